@@ -30,9 +30,10 @@ tls=$state/tls
 balancer_address=127.0.0.1:$port
 admin=127.0.0.1:$((port + 2))
 admin_grpc=127.0.0.1:$((port + 3))
-client_address() { echo "127.0.0.1:$((${1}0000 + port))"; }
-peer_address() { echo "127.0.0.1:$((${1}0000 + port + 1))"; }
-metrics_address() { echo "127.0.0.1:$((${1}0000 + port + 2))"; }
+# These functions take the number of a node and, outside the root, the number of its shard.
+client_address() { echo "127.0.0.1:$((${1}0000 + 4 * ${2:-0} + port))"; }
+peer_address() { echo "127.0.0.1:$((${1}0000 + 4 * ${2:-0} + port + 1))"; }
+metrics_address() { echo "127.0.0.1:$((${1}0000 + 4 * ${2:-0} + port + 2))"; }
 
 # Prints the header comment of the calling script.
 usage() {

@@ -16,7 +16,7 @@ esac
 take_lock
 # Stop the balancer first, so that no call is routed to a node that is shutting down.
 stop balancer
-for pid_file in "$state"/n*.pid; do
+for pid_file in "$state"/{s*-,}n*.pid; do
   [ -e "$pid_file" ] || continue
   name=${pid_file##*/}
   stop "${name%.pid}"

@@ -3,6 +3,7 @@
 #
 #   deploy/local/up.sh                  start any processes that are not running
 #   SYNOD_NODES=5 deploy/local/up.sh    start five nodes (valid counts are 1, 3 and 5)
+#   SYNOD_SHARDS=2 deploy/local/up.sh   start two shards: the root and s1 (at most 16)
 #   SYNOD_PORT=2479 deploy/local/up.sh  run the balancer on port 2479 and shift the other ports
 #                                       by the same amount
 #   deploy/local/up.sh --tls            enable TLS on all ports, with generated certificates
@@ -19,7 +20,25 @@ source "$(dirname "${BASH_SOURCE[0]}")/cluster.sh"
 
 nodes=${SYNOD_NODES:-$(recorded_nodes)}
 nodes=${nodes:-3}
-unset SYNOD_NODES # Do not pass this variable to child processes.
+recorded_shards=$(cat "$state/shards" 2> /dev/null || echo 1)
+shards=${SYNOD_SHARDS:-$recorded_shards}
+unset SYNOD_NODES SYNOD_SHARDS # Do not pass these variables to child processes.
+
+# The root's nodes are named n1, n2, ..., and those of the shard s1 are named s1-n1, s1-n2, ....
+# nodes_of PREFIX: prints the names of one shard's nodes.
+nodes_of() { seq -f "${1}n%g" "$nodes"; }
+
+# address_of client|peer|metrics NODE
+address_of() {
+  [[ $2 =~ ^(s([0-9]+)-)?n([0-9])$ ]]
+  "$1_address" "${BASH_REMATCH[3]}" "${BASH_REMATCH[2]}"
+}
+
+# Prints the comma-separated client addresses of the nodes with this prefix.
+endpoints_of() {
+  local name
+  for name in $(nodes_of "$1"); do address_of client "$name"; done | paste -sd ,
+}
 
 is_port_open() {
   (exec 3<> "/dev/tcp/${1%:*}/${1##*:}") 2> /dev/null
@@ -27,10 +46,9 @@ is_port_open() {
 
 # Prints the addresses that NAME listens on.
 addresses_of() {
-  local i=${1#n}
   case $1 in
     balancer) echo "$balancer_address $admin $admin_grpc" ;;
-    *) echo "$(client_address "$i") $(peer_address "$i") $(metrics_address "$i")" ;;
+    *) echo "$(address_of client "$1") $(address_of peer "$1") $(address_of metrics "$1")" ;;
   esac
 }
 
@@ -76,13 +94,16 @@ stop_started_on_failure() {
 }
 
 start_node() {
-  local i=$1
-  start "n$i" "$bin/synod-node" "--name=n$i" "--data-dir=$state/n$i" \
-    "--listen-client-urls=$scheme://$(client_address "$i")" \
-    "--advertise-client-urls=$scheme://$(client_address "$i")" \
-    "--listen-peer-urls=$scheme://$(peer_address "$i")" \
-    "--initial-advertise-peer-urls=$scheme://$(peer_address "$i")" \
-    "--listen-metrics-urls=$scheme://$(metrics_address "$i")" \
+  local name=$1 member initial_cluster=
+  for member in $(nodes_of "${name%n*}"); do
+    initial_cluster+=${initial_cluster:+,}$member=$scheme://$(address_of peer "$member")
+  done
+  start "$name" "$bin/synod-node" "--name=$name" "--data-dir=$state/$name" \
+    "--listen-client-urls=$scheme://$(address_of client "$name")" \
+    "--advertise-client-urls=$scheme://$(address_of client "$name")" \
+    "--listen-peer-urls=$scheme://$(address_of peer "$name")" \
+    "--initial-advertise-peer-urls=$scheme://$(address_of peer "$name")" \
+    "--listen-metrics-urls=$scheme://$(address_of metrics "$name")" \
     "--initial-cluster=$initial_cluster" --initial-cluster-state=new \
     --initial-cluster-token=synod-local "${node_tls[@]}"
 }
@@ -90,8 +111,8 @@ start_node() {
 start_balancer() {
   # The policy is set in a file so that it can be edited and reloaded with SIGHUP.
   [ -e "$state/balancer.json" ] || echo '{ "policy": "performance" }' > "$state/balancer.json"
-  start balancer "$bin/synod-balancer" "--listen=$balancer_address" "--backends=$backends" \
-    "--admin-listen=$admin" "--admin-grpc-listen=$admin_grpc" \
+  start balancer "$bin/synod-balancer" "--listen=$balancer_address" \
+    "--backends=$(endpoints_of "")" "--admin-listen=$admin" "--admin-grpc-listen=$admin_grpc" \
     "--config-file=$state/balancer.json" "${balancer_tls[@]}"
 }
 
@@ -102,6 +123,7 @@ use_tls() {
   [ -d "$tls/peer" ] || "$scripts/certificates.sh" "$tls/peer" node
   scheme=https
   node_tls=("--cert-file=$tls/node.crt" "--key-file=$tls/node.key"
+    "--shard-trusted-ca-file=$tls/ca.crt"
     "--peer-cert-file=$tls/peer/node.crt" "--peer-key-file=$tls/peer/node.key"
     "--peer-trusted-ca-file=$tls/peer/ca.crt" --peer-client-cert-auth)
   balancer_tls=("--cert-file=$tls/balancer.crt" "--key-file=$tls/balancer.key"
@@ -133,7 +155,10 @@ check_processes() {
 # Waits up to one minute until ADDRESS serves a read, or rejects it for a reason that will not pass.
 await() {
   local name=$1 address=$2 error="its port is closed" deadline=$((SECONDS + 60))
-  until is_port_open "$address" && error=$(client "$address" get synod/hello 2>&1 > /dev/null); do
+  local read=(get synod/hello)
+  # Another shard may own the key.
+  [ "$shards" = 1 ] || [ "$name" = balancer ] || read=(member list)
+  until is_port_open "$address" && error=$(client "$address" "${read[@]}" 2>&1 > /dev/null); do
     case $error in
       *"user name is empty"*) needs_login=yes && return ;;
       *"permission denied"* | *"authentication failed"* | *"corrupt cluster"*) return 0 ;;
@@ -143,6 +168,17 @@ await() {
     [ -e "$state/$name.pid" ] || return 0
     [ $SECONDS -lt $deadline ] ||
       fail "$name did not become ready: $error (full log: $state/$name.log)"
+  done
+}
+
+# Adds each shard only once, so that a shard that the user has removed stays removed.
+add_shards() {
+  local i
+  for ((i = 1; i < shards; i++)); do
+    [ ! -e "$state/s$i.added" ] || continue
+    client "$balancer_address" shard add "s$i" "--shard-endpoints=$(endpoints_of "s$i-")" ||
+      fail "the cluster is running but the shard s$i was not added; fix the error above and run $0 again"
+    touch "$state/s$i.added"
   done
 }
 
@@ -158,16 +194,16 @@ write_and_read_one_key() {
 }
 
 print_summary() {
-  local i
+  local name
   echo
   echo "Synod is up."
   printf '  %-10s %-16s etcd v3 API (client endpoint)\n' balancer "$balancer_address"
   printf '  %-10s %-16s console: %s://%s/\n' "" "$admin" "$scheme" "$admin"
   printf '  %-10s %-16s gRPC admin service\n' "" "$admin_grpc"
-  for ((i = 1; i <= nodes; i++)); do
-    [ -e "$state/n$i.pid" ] || continue
-    printf '  %-10s %-16s metrics: %s://%s/metrics\n' "n$i" "$(client_address "$i")" \
-      "$scheme" "$(metrics_address "$i")"
+  for name in "${names[@]}"; do
+    [ -e "$state/$name.pid" ] || continue
+    printf '  %-10s %-16s metrics: %s://%s/metrics\n' "$name" "$(address_of client "$name")" \
+      "$scheme" "$(address_of metrics "$name")"
   done
   echo "  data, logs and PID files: $state"
 }
@@ -186,6 +222,7 @@ print_next_steps() {
     printf '  export {ETCDCTL,SYNODCTL}_CACERT=%q\n' "$tls/ca.crt"
     bench+=' --trusted-ca-file="$ETCDCTL_CACERT"'
   fi
+  [ "$shards" = 1 ] || echo "  synodctl shard move greeting --to=s1 --observe=0 && synodctl shard list"
   cat << TRY
   $ctl put greeting hello && $ctl get greeting
   synodctl doctor
@@ -206,7 +243,10 @@ case "$#:${1:-}" in
   *) fail "unknown argument '$*'; allowed: --help, --tls, or nothing (SYNOD_NODES=5 starts five nodes)" ;;
 esac
 case $nodes in 1 | 3 | 5) ;; *) fail "SYNOD_NODES is '$nodes'; expected 1, 3 or 5" ;; esac
+case $shards in [1-9] | 1[0-6]) ;; *) fail "SYNOD_SHARDS is '$shards'; expected 1 to 16" ;; esac
 take_lock
+[ "$shards" -ge "$recorded_shards" ] ||
+  fail "$state contains $recorded_shards shards; to start fewer, first run deploy/local/down.sh --wipe"
 [ "$(recorded_nodes)" = "" ] || [ "$(recorded_nodes)" = "$nodes" ] ||
   fail "$state contains a $(recorded_nodes)-node cluster; to start a $nodes-node cluster, first run deploy/local/down.sh --wipe"
 recorded_port=$(cat "$state/port" 2> /dev/null || true)
@@ -216,8 +256,10 @@ recorded_port=$(cat "$state/port" 2> /dev/null || true)
 [ -z "$want_tls" ] || [ -d "$tls" ] || [ -z "$recorded_port" ] ||
   fail "$state contains a cluster without TLS; to enable TLS, first run deploy/local/down.sh --wipe"
 
-names=()
-for ((i = 1; i <= nodes; i++)); do names+=("n$i"); done
+mapfile -t names < <(
+  nodes_of ""
+  for ((i = 1; i < shards; i++)); do nodes_of "s$i-"; done
+)
 require_free_addresses "${names[@]}" balancer
 
 if [ -e "$root/deploy/build.sh" ]; then
@@ -232,25 +274,23 @@ balancer_tls=()
 client_tls=()
 [ -z "$want_tls" ] || [ -d "$tls" ] || "$scripts/certificates.sh" "$tls" node balancer
 [ ! -d "$tls" ] || use_tls
-initial_cluster=
-backends=
-for ((i = 1; i <= nodes; i++)); do
-  initial_cluster+=${initial_cluster:+,}n$i=$scheme://$(peer_address "$i")
-  backends+=${backends:+,}$(client_address "$i")
-done
 
 echo "$nodes" > "$state/nodes"
+echo "$shards" > "$state/shards"
 echo "$port" > "$state/port"
 started=()
 needs_login=
 trap stop_started_on_failure EXIT
-for ((i = 1; i <= nodes; i++)); do start_node "$i"; done
+for name in "${names[@]}"; do start_node "$name"; done
 start_balancer
-for ((i = 1; i <= nodes; i++)); do await "n$i" "$(client_address "$i")"; done
+for name in "${names[@]}"; do await "$name" "$(address_of client "$name")"; done
 await balancer "$balancer_address"
 trap - EXIT # If the cluster rejects the write, it must keep running so that it can be repaired.
+add_shards
 if [ -n "$needs_login" ]; then
   echo "authentication is enabled, so no key was written; to log in, export SYNODCTL_USER=NAME:PASSWORD"
+  [ "$shards" = 1 ] || [ -n "${SYNOD_BALANCER_BACKEND_USER:-}" ] ||
+    echo "the balancer needs a login to find the shards; restart it with SYNOD_BALANCER_BACKEND_USER=NAME:PASSWORD"
 else
   write_and_read_one_key
 fi

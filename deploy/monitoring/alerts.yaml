@@ -9,15 +9,15 @@ groups:
       # Also fires if no member can be scraped or discovered.
       - alert: SynodNoQuorum
         expr: |
-          group by (cluster) (up{job=~"synod-node.*"} or absent(up{job=~"synod-node.*"}))
-          unless on (cluster) etcd_server_has_leader{job=~"synod-node.*"} == 1
+          group by (cluster, shard) (up{job=~"synod-node.*"} or absent(up{job=~"synod-node.*"}))
+          unless on (cluster, shard) etcd_server_has_leader{job=~"synod-node.*"} == 1
         for: 30s
         labels: { severity: critical }
         annotations:
           summary: The cluster has no quorum.
           description: >-
-            No reachable member of {{ $labels.cluster }} has a leader. Writes and linearizable reads
-            fail.
+            No reachable member of {{ with $labels.shard }}shard {{ . }} of
+            {{ end }}{{ $labels.cluster }} has a leader. Writes and linearizable reads fail.
           runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#no-quorum
 
       # The second clause detects a voter that has no target, such as a pod that is not scheduled.
@@ -25,8 +25,8 @@ groups:
         expr: |
           up{job=~"synod-node.*"} == 0
           or
-          max by (cluster) (synod_cluster_voters{job=~"synod-node.*"})
-            > count by (cluster) (
+          max by (cluster, shard) (synod_cluster_voters{job=~"synod-node.*"})
+            > count by (cluster, shard) (
               up{job=~"synod-node.*"} unless etcd_server_is_learner{job=~"synod-node.*"} == 1
             )
         for: 1m
@@ -42,7 +42,7 @@ groups:
       - alert: SynodMemberIsolated
         expr: |
           synod_condition_duration_seconds{job=~"synod-node.*", condition="no_leader"} > 0
-          and on (cluster) etcd_server_has_leader{job=~"synod-node.*"} == 1
+          and on (cluster, shard) etcd_server_has_leader{job=~"synod-node.*"} == 1
         for: 45s
         labels: { severity: warning }
         annotations:
@@ -56,7 +56,8 @@ groups:
       - alert: SynodPeerUnreachable
         expr: |
           synod_condition_duration_seconds{job=~"synod-node.*", condition="peer_unreachable"} > 0
-          unless on (cluster) ALERTS{alertname=~"SynodNoQuorum|SynodMemberDown|SynodMemberIsolated"}
+          unless on (cluster, shard)
+            ALERTS{alertname=~"SynodNoQuorum|SynodMemberDown|SynodMemberIsolated"}
         for: 45s
         labels: { severity: warning }
         annotations:
@@ -68,7 +69,7 @@ groups:
 
       - alert: SynodNoSpaceAlarm
         expr: |
-          max by (cluster) (
+          max by (cluster, shard) (
             synod_condition_duration_seconds{job=~"synod-node.*", condition="nospace_alarm"}
           ) > 0
         labels: { severity: critical }
@@ -81,7 +82,7 @@ groups:
 
       - alert: SynodCorruptAlarm
         expr: |
-          max by (cluster) (
+          max by (cluster, shard) (
             synod_condition_duration_seconds{job=~"synod-node.*", condition="corrupt_alarm"}
           ) > 0
         labels: { severity: critical }
@@ -93,7 +94,7 @@ groups:
 
       - alert: SynodMemberStalled
         expr: |
-          max by (cluster) (
+          max by (cluster, shard) (
             synod_condition_duration_seconds{job=~"synod-node.*", condition="stalled"}
           ) > 30
         labels: { severity: warning }
@@ -149,7 +150,7 @@ groups:
 
       - alert: SynodCatchUpBlocked
         expr: |
-          max by (cluster) (
+          max by (cluster, shard) (
             synod_condition_duration_seconds{job=~"synod-node.*", condition="catch_up_too_slow"}
             or synod_condition_duration_seconds{job=~"synod-node.*", condition="catch_up_disk_full"}
             or synod_condition_duration_seconds{job=~"synod-node.*", condition="log_not_retained"}
@@ -175,7 +176,7 @@ groups:
 
       - alert: SynodSlowLink
         expr: |
-          max by (cluster) (
+          max by (cluster, shard) (
             synod_condition_duration_seconds{job=~"synod-node.*", condition="slow_link"}
           ) > 60
         labels: { severity: warning }
@@ -239,7 +240,7 @@ groups:
 
       - alert: SynodNearQuota
         expr: |
-          max by (cluster) (
+          max by (cluster, shard) (
             synod_condition_duration_seconds{job=~"synod-node.*", condition="near_quota"}
           ) > 60
         labels: { severity: warning }
@@ -265,7 +266,7 @@ groups:
 
       - alert: SynodClockSkew
         expr: |
-          max by (cluster) (
+          max by (cluster, shard) (
             synod_condition_duration_seconds{job=~"synod-node.*", condition="clock_skew"}
           ) > 60
         labels: { severity: warning }
@@ -279,7 +280,7 @@ groups:
       # The delay allows for a rolling upgrade.
       - alert: SynodMixedVersions
         expr: |
-          max by (cluster) (
+          max by (cluster, shard) (
             synod_condition_duration_seconds{job=~"synod-node.*", condition="mixed_versions"}
           ) > 300
         labels: { severity: warning }
@@ -305,7 +306,7 @@ groups:
       # Members that have restarted are ignored, because a rolling restart moves the leader.
       - alert: SynodFrequentLeaderChanges
         expr: |
-          max by (cluster) (
+          max by (cluster, shard) (
             increase(etcd_server_leader_changes_seen_total{job=~"synod-node.*"}[15m])
             unless changes(process_start_time_seconds{job=~"synod-node.*"}[15m]) > 0
           ) >= 4
@@ -368,3 +369,54 @@ groups:
             The balancer {{ $labels.instance }} of {{ $labels.cluster }} sends no calls to
             {{ or $labels.backend "any backend" }}.
           runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#backend-unavailable
+
+      - alert: SynodShardUnreachable
+        expr: |
+          max by (cluster) (
+            synod_condition_duration_seconds{job=~"synod-node.*", condition="shard_unreachable"}
+          ) > 30
+        labels: { severity: critical }
+        annotations:
+          summary: The root cannot reach a shard.
+          description: >-
+            Compaction, backups and lease revocation fail in {{ $labels.cluster }}. Run
+            `synodctl shard list` to identify the shard.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#shard-unreachable
+
+      - alert: SynodRootUnreachable
+        expr: |
+          max by (cluster, shard) (
+            synod_condition_duration_seconds{job=~"synod-node.*", condition="root_unreachable"}
+          ) > 30
+        labels: { severity: critical }
+        annotations:
+          summary: A shard cannot reach the root.
+          description: >-
+            Puts with a lease fail in shard {{ $labels.shard }} of {{ $labels.cluster }}.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#root-unreachable
+
+      - alert: SynodRangeFrozen
+        expr: |
+          max by (cluster) (
+            synod_condition_duration_seconds{job=~"synod-node.*", condition="range_frozen"}
+          ) > 15
+        labels: { severity: critical }
+        annotations:
+          summary: The hand-over of a range is stuck.
+          description: >-
+            A range of {{ $labels.cluster }} has been unavailable for
+            {{ $value | humanizeDuration }}.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#range-frozen
+
+      - alert: SynodMoveFailing
+        expr: |
+          max by (cluster) (synod_shard_move_failures{job=~"synod-node.*"}) > 0
+          and on (cluster) synod_shard_move_state{job=~"synod-node.*", state="running"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A move is being retried.
+          description: >-
+            An attempt to move a range of {{ $labels.cluster }} has failed. Run
+            `synodctl shard list` for the cause.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#move-failing

@@ -13,6 +13,9 @@ scrape_configs:
     static_configs:
       - targets: ["127.0.0.1:12381", "127.0.0.1:22381", "127.0.0.1:32381"]
         labels: { cluster: local }
+      # With SYNOD_SHARDS=2:
+      # - targets: ["127.0.0.1:12385", "127.0.0.1:22385", "127.0.0.1:32385"]
+      #   labels: { cluster: local, shard: s1 }
     # For https URLs. The client certificate is needed only with --client-cert-auth.
     # scheme: https
     # tls_config: { ca_file: ca.crt, cert_file: prometheus.crt, key_file: prometheus.key }

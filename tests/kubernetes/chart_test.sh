@@ -65,8 +65,9 @@ everything+=,nodes.nodeSelector.d=e,jobs.tolerations[0].key=f
 everything+=,networkPolicy.clients[0].ipBlock.cidr=::/0
 everything+=,monitoring.podMonitor.enabled=true,monitoring.rules.enabled=true
 everything+=,monitoring.dashboard.enabled=true
+shards='shards[0].name=s1,shards[1].name=s2,shards[1].replicas=1,shards[1].storage.size=7Gi'
 helm lint --quiet --strict --kube-version 1.34.0 $chart
-helm lint --quiet --strict --kube-version 1.34.0 $chart --set "$everything"
+helm lint --quiet --strict --kube-version 1.34.0 $chart --set "$everything,$shards"
 
 deploy/helm/render-manifests.sh | diff deploy/kubernetes/synod.yaml - ||
   fail "run: deploy/helm/render-manifests.sh > deploy/kubernetes/synod.yaml"
@@ -110,6 +111,20 @@ pod_templates() { render "$1" node replica balancer | sed -n '/^  template:/,/^-
 diff <(pod_templates nodes.replicas=3,readReplicas.replicas=1) \
   <(pod_templates nodes.replicas=7,readReplicas.replicas=3,balancer.replicas=5) ||
   fail "the pod templates depend on the number of replicas"
+diff <(pod_templates "$everything") <(pod_templates "$everything,$shards") ||
+  fail "the pod templates depend on the shards"
+
+expect_rejected 'shards[0].name=root' name
+expect_rejected 'shards[0].name=s-0' name
+expect_rejected "$shards,shards[1].replicas=2" replicas
+expect_rejected "$shards,shards[1].name=s1" "lists s1 twice"
+expect "$everything,$shards,shards[1].onePerMachine=false,nodes.storage.className=fast" shards \
+  2 "kind: StatefulSet" 6 "kind: Service" 1 PodDisruptionBudget 1 podAntiAffinity 1 7Gi \
+  2 "storageClassName: fast" 1 token=synod-shard-s1 2 synod-shard-s1-seeds 0 synod-node-0 \
+  1 --shard-endpoints=https://synod-shard-s2-0.synod.svc:2379 2 SYNODCTL_PASSWORD 0 pre-upgrade
+expect "$shards" network-policy 4 "kind: NetworkPolicy" 1 "values: [shard-s1]"
+expect "$shards" prune 3 "kind: Job" 1 --shard=s2 1 --keep=synod-shard-s2-0 0 pre-upgrade
+expect "$everything,$shards" monitoring 2 "targetLabel: shard"
 
 expect nodes.replicas=1,readReplicas.replicas=1 prune 1 --keep=synod-node-0,synod-replica-0
 expect jobs.alwaysPrune=false prune 0 pre-upgrade 0 PersistentVolumeClaim
@@ -131,10 +146,18 @@ expect 'ipFamilies={IPv6}' balancer 1 'ipFamilies: ["IPv6"]'
 cp -rL $chart "$work/chart"
 rm "$work/chart/values.schema.json"
 sed -Ei 's/lookup "[^"]+" "(\w+)" \S+ (\S+)/dig "\1" (\2 | default "all") dict $.Values.live/' \
-  "$work/chart/templates/prune.yaml"
+  "$work"/chart/templates/{prune,shards}.yaml
 cat >> "$work/chart/values.yaml" << EOF
 live:
-  StatefulSet: { synod-node: { spec: { replicas: 3 }, status: { readyReplicas: 3 } } }
+  StatefulSet:
+    synod-node: { spec: { replicas: 3 }, status: { readyReplicas: 3 } }
+    synod-shard-s2: { spec: { replicas: 3 }, status: { readyReplicas: 3 } }
+    all:
+      items:
+        - metadata: { name: synod-node, labels: { app.kubernetes.io/instance: synod } }
+        - metadata: { name: synod-shard-s2, labels: { app.kubernetes.io/instance: synod } }
+        - metadata: { name: synod-shard-node, labels: { app.kubernetes.io/instance: synod-shard } }
+        - metadata: { name: unlabeled }
   ConfigMap:
     synod-unused-claims: { data: { revision: "0", a: "1", b: "1", c: "$(date +%s)", d: "1" } }
   PersistentVolumeClaim:
@@ -144,6 +167,7 @@ live:
         - metadata: { name: data-synod-node-3, uid: b }
         - metadata: { name: data-synod-replica-0, uid: c }
         - metadata: { name: data-other-synod-node-3, uid: d }
+        - metadata: { name: data-synod-shard-s2-3, uid: d }
 EOF
 expect_hooks() { chart=$work/chart expect "$1" prune "${@:2}"; }
 expect_hooks nodes.replicas=3 1 "name: data-" 1 data-synod-node-3 1 ' c: "' \
@@ -152,6 +176,9 @@ expect_hooks nodes.replicas=5 0 "name: data-" 0 ' b: "' 0 pre-upgrade
 expect_hooks nodes.replicas=1,jobs.claimRetentionHours=0 2 "name: data-" 1 ' a: "' 0 ' a: "1"'
 expect_hooks live.StatefulSet.synod-node.status.readyReplicas=2 0 "name: data-" 1 ' b: "1"'
 expect_hooks live.ConfigMap.synod-unused-claims.data.revision=7 0 "name: data-" 0 ' b: "1"'
+expect_hooks "nodes.replicas=5,$shards" 1 pre-upgrade 1 "name: data-" 1 data-synod-shard-s2-3
+chart=$work/chart expect "$shards" shards 0 pre-upgrade
+chart=$work/chart expect shards=null shards 1 pre-upgrade 1 synod-remove-s2 0 discard-data
 
 alerts=$(grep -c 'alert: ' deploy/monitoring/alerts.yaml)
 expect "$everything" monitoring "$alerts" "alert: " 2 'replacement: "synod/synod"' \

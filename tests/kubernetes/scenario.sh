@@ -7,6 +7,8 @@
 #   tests/kubernetes/scenario.sh STEP...   runs these steps and leaves the lab running
 #   tests/kubernetes/scenario.sh --list    prints the steps in order
 #
+# To test only sharding, run the steps: build up install shards shard-backup down
+#
 # lab.sh describes the environment variables. SYNOD_LAB_DIR/diagnostics receives the logs of a step
 # that fails.
 set -euo pipefail
@@ -15,12 +17,15 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 export SYNOD_LAB_DIR=${SYNOD_LAB_DIR:-$PWD/build/kubernetes}
 export SYNOD_BIN_DIR=${SYNOD_BIN_DIR:-$PWD/build/release/bin}
 source tests/kubernetes/functions.sh
+source tests/kubernetes/shards.sh
 
 steps=(
   build
   # Three machines, mutual TLS, and authentication by certificate.
   up install delete-leader lose-volume scale read-replicas rotate-certificates upgrade backup
   power-cut lose-quorum recover restore down
+  # The same installation with a shard.
+  up install shards shard-backup down
   # One machine, IPv6 only, no TLS, and authentication by password.
   up-ipv6 services development manifests down
 )

@@ -440,3 +440,71 @@ tests:
         exp_samples:
           - { labels: '{alertname="SynodMemberDown", cluster="a", instance="n2"}', value: 1 }
           - { labels: '{alertname="SynodBackendUnavailable", cluster="a", instance="lb"}', value: 1 }
+
+  - name: the root's members do not count for another shard
+    interval: 15s
+    input_series:
+      - series: up{
+          job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: etcd_server_has_leader{
+          job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: up{
+          job="synod-node", cluster="a", shard="s1", instance="n4"}
+        values: 1x60
+      - series: synod_cluster_voters{
+          job="synod-node", cluster="a", shard="s1", instance="n4"}
+        values: 2x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", shard="s1", instance="n4", condition="no_leader"}
+        values: 0+15x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="peer_unreachable"}
+        values: 0+15x60
+    promql_expr_test:
+      - eval_time: 2m
+        expr: group by (alertname, shard) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="SynodNoQuorum", shard="s1"}', value: 1 }
+          - { labels: '{alertname="SynodMemberDown", shard="s1"}', value: 1 }
+          - { labels: '{alertname="SynodPeerUnreachable"}', value: 1 }
+
+  - name: a partition between shards interrupts a move
+    interval: 15s
+    input_series:
+      - series: up{
+          job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: etcd_server_has_leader{
+          job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="shard_unreachable"}
+        values: 0+15x30 0x30
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", shard="s1", instance="n4", condition="root_unreachable"}
+        values: 0+15x30 0x30
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", shard="s1", instance="n4", condition="range_frozen"}
+        values: 0+15x30 0x30
+      - series: synod_shard_move_failures{
+          job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: synod_shard_move_state{
+          job="synod-node", cluster="a", instance="n1", state="running"}
+        values: 1x30 0x30
+    promql_expr_test:
+      - eval_time: 15s
+        expr: group by (alertname, shard) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 6m
+        expr: group by (alertname, shard) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="SynodShardUnreachable"}', value: 1 }
+          - { labels: '{alertname="SynodRootUnreachable", shard="s1"}', value: 1 }
+          - { labels: '{alertname="SynodRangeFrozen"}', value: 1 }
+          - { labels: '{alertname="SynodMoveFailing"}', value: 1 }
+      - eval_time: 9m
+        expr: group by (alertname, shard) (ALERTS{alertstate="firing"})
+        exp_samples: []

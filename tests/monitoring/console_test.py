@@ -14,7 +14,7 @@ import tempfile
 import unittest
 
 from browser import Browser
-from cluster import Cluster
+from cluster import Cluster, encode
 from process import ROOT, TLS, Process, request, wait_for
 
 _HOSTILE_NAME = "n3<iframe>"
@@ -97,6 +97,32 @@ class ConsoleTest(unittest.TestCase):
         background = self.browser.evaluate("getComputedStyle(document.body).backgroundColor")
         is_dark = max(map(int, re.findall(r"\d+", background))) < 64
         self.assertEqual(is_dark, color_scheme == "dark")
+
+    def test_shows_shards_and_moves(self):
+        self.start(["n1"])
+        shard = self.enterContext(Cluster(self.options.programs, size=1)).nodes[0]
+        shard.start()
+        shard.wait_until_ready()
+        for command in (["add", "s1", f"--shard-endpoints=http://{shard.client_address}"],
+                        ["move", b"/<iframe>\xff", "--to=s1", "--observe=0s"],
+                        ["move", "/pods", "--to=s1", "--observe=0s"]):
+            result = self.cluster.synodctl("shard", *command)
+            self.assertEqual(result.returncode, 0, result.stderr)
+        self.cluster.balancer.put("/pods/a", "value")
+        self.assertEqual(shard.call("kv/range", {"key": encode("/pods/a")})["count"], "1")
+        self.cluster.balancer.put("/events/a", "value")
+        move = Process(self.cluster.programs / "synodctl", self.cluster.directory / "move.log")
+        move.flags = [f"--endpoints={self.address}", "shard", "move", "/events", "--to=s1",
+                      "--observe=10m"]
+        move.start()
+        self.addCleanup(move.kill)
+        self.expect("#move", "1 of 1 keys")
+        self.expect("#shards", r"/<iframe>\\xff")
+        self.expect("#timeline", "Move completed: /pods from root to s1")
+        self.check_page("shards")
+        shard.kill()
+        self.expect("#verdict", "^Critical.*s1")
+        self.check_page("shards-phone", width=390, color_scheme="dark")
 
     def test_damaged_member_is_not_shown_as_ready(self):
         self.start(["n1", "n2"])

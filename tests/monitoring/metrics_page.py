@@ -27,10 +27,27 @@ labels `To`, `From` and `server_id` are member IDs, as `synodctl member list` pr
 through the JSON gateway count as gRPC calls.
 """
 
+_SHARD_NOTES = """\
+These metrics exist only in a [sharded cluster](operating/sharding.md). Only the root's leader
+reports the reachability of the shards and the progress of a move.
+"""
+
+
+def _add_shard(cluster, node):
+    node.name = "s1-n1"
+    node.start()
+    node.wait_until_ready()
+    for command in (["add", "s1", f"--shard-endpoints={node.client_address}"],
+                    ["move", "moved", "--to=s1", "--observe=0"]):
+        result = cluster.synodctl("shard", *command)
+        assert result.returncode == 0, result.stderr
+    cluster.balancer.put("moved", "value")
+    wait_for("the shard metrics", lambda: "synod_shard_reachable" in cluster.leader().metrics())
+
 
 @contextlib.contextmanager
 def sample_cluster(programs):
-    """Yields a running cluster and a generic balancer. Together they export every label."""
+    """Yields a sharded cluster and a generic balancer. Together they export every label."""
     with Cluster(programs) as cluster, contextlib.ExitStack() as cleanup:
         tls = cluster.directory / "tls"
         subprocess.run([ROOT / "deploy/local/certificates.sh", tls, "node"], check=True)
@@ -39,6 +56,7 @@ def sample_cluster(programs):
             f"--listen-client-urls=http://{node.client_address},https://{free_address()}",
             f"--cert-file={tls}/node.crt", f"--key-file={tls}/node.key"]
         cluster.start()
+        _add_shard(cluster, cleanup.enter_context(Cluster(programs, size=1)).nodes[0])
         generic = Balancer(cluster, "generic")
         generic.flags.append("--generic")
         cleanup.callback(generic.kill)
@@ -67,12 +85,15 @@ def render(cluster, generic_balancer):
     node = cluster.nodes[0].metrics()
     balancer = cluster.balancer.metrics()
     generic = generic_balancer.metrics()
+    leader = cluster.leader().metrics()
+    sharding = {name for name in leader if name.startswith("synod_shard_")}
     shared = node.keys() & balancer.keys()
     from_etcd = {name for name in node if name.startswith(("etcd_", "grpc_"))}
     return "\n".join([
         _INTRODUCTION,
         "## Node metrics shared with etcd\n", _ETCD_NOTES, _table(node, from_etcd),
-        "## Other node metrics\n", _table(node, node.keys() - from_etcd - shared),
+        "## Other node metrics\n", _table(node, node.keys() - from_etcd - shared - sharding),
+        "## Node metrics for shards\n", _SHARD_NOTES, _table(leader, sharding),
         "## Balancer metrics\n", _table(generic, generic.keys() - shared),
         "The following metrics do not exist in [generic mode](generic-mode.md).\n",
         _table(balancer, balancer.keys() - generic.keys()),

@@ -43,6 +43,12 @@ readReplicas:
   nodeSelector: {}
   tolerations: []
 
+# Additional clusters that can take over key ranges (docs/operating/sharding.md), such as
+# [{ name: events, storage: { size: 50Gi } }]. At most 15. A name has up to 12 lowercase letters and
+# digits. An entry accepts the keys of `nodes` and defaults to their values, except that `replicas`
+# defaults to 3. Removing an entry fails while the shard holds keys or history.
+shards: []
+
 balancer:
   # Ignored if autoscaling is enabled.
   replicas: 2
@@ -99,9 +105,10 @@ tls:
 # Secrets with the keys `username` and `password`, for a cluster that has authentication enabled but
 # no TLS. With TLS, the certificates identify the balancers and the Jobs.
 auth:
-  # A user with the root role, for backups and for removing members.
+  # A user with the root role, for backups and for changing members and shards.
   adminSecret: ""
-  # Any user, with or without a role. The balancers need one to discover the members.
+  # The balancers need a user to discover members and shards. It needs the role `synod-balancer` to
+  # hide failures and moves of ranges from watchers whose tokens have expired.
   balancerSecret: ""
 
 # Scheduled backups to a volume. The volume is kept when the release is uninstalled.
@@ -121,13 +128,15 @@ restore:
   # The name of a file that a scheduled backup has written to the backup volume.
   file: ""
 
-# The pods that take backups and remove members.
+# The pods that take backups, remove members, and add and remove shards.
 jobs:
   # Runs the Job that removes members before every upgrade, not only if Helm sees that a StatefulSet
   # shrinks. Set it after the installation if you deploy with `helm template`, as Argo CD does.
   alwaysPrune: false
   # Time for one attempt of that Job, which needs about 4 s per gigabyte and voter.
   pruneTimeoutSeconds: 120
+  # Time for a new shard to start, or for a removed shard to finish erasing its former ranges.
+  shardTimeoutSeconds: 300
   # How long the claim of a removed member is kept. The first upgrade after that time deletes it.
   claimRetentionHours: 168
   resources:

@@ -1,10 +1,51 @@
-{{/* (list $ COMPONENT VALUES). The objects for the voters ("node") or read replicas ("replica"). */}}
+{{/* Maps the name of each shard to its values, which default to those of the root's voters. */}}
+{{- define "synod.shards" -}}
+{{- $shards := dict -}}
+{{- range $entry := .Values.shards -}}
+{{- if hasKey $shards $entry.name }}{{ fail (printf "shards lists %s twice" $entry.name) }}{{ end -}}
+{{- $values := set (deepCopy $.Values.nodes) "replicas" 3 -}}
+{{- range $key, $value := $entry }}{{ $_ := set $values $key $value }}{{ end -}}
+{{- $_ := set $values "storage" (merge dict $values.storage $.Values.nodes.storage) -}}
+{{- $_ = set $shards $entry.name $values -}}
+{{- end -}}
+{{- toYaml $shards -}}
+{{- end -}}
+
+{{/* (COMPONENT). Distinguishes a shard's seeds and token from those of the root. */}}
+{{- define "synod.clusterSuffix" -}}
+{{- if hasPrefix "shard-" . }}-{{ . }}{{ end -}}
+{{- end -}}
+
+{{/* (list $ COMPONENT VALUES). The list of the voters of the root or of a shard. */}}
+{{- define "synod.seeds" -}}
+{{- $ := first . -}}
+{{- $component := index . 1 -}}
+{{- $members := list -}}
+{{- range $ordinal := until (int (last .).replicas) -}}
+{{- $pod := printf "%s-%s-%d" (include "synod.name" $) $component $ordinal -}}
+{{- $members = append $members (printf "%s=%s://%s.%s.svc:2380" $pod (include "synod.scheme" $) $pod $.Release.Namespace) -}}
+{{- end -}}
+# Nodes read this list when they start. It is not part of the pod templates, so that changing the
+# number of voters does not restart any node.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "synod.metadata" (list $ $component (print (include "synod.clusterSuffix" $component) "-seeds")) | nindent 2 }}
+data:
+  initial-cluster: {{ join "," $members }}
+{{- end -}}
+
+{{/*
+(list $ COMPONENT VALUES). The objects for the root's voters ("node"), its read replicas ("replica")
+or the voters of a shard ("shard-NAME").
+*/}}
 {{- define "synod.members" -}}
 {{- $ := first . -}}
 {{- $component := index . 1 -}}
 {{- $values := last . -}}
 {{- $prefix := include "synod.name" $ -}}
 {{- $name := printf "%s-%s" $prefix $component -}}
+{{- $cluster := print $prefix (include "synod.clusterSuffix" $component) -}}
 {{- $metadata := include "synod.metadata" (list $ $component (printf "-%s" $component)) -}}
 {{- $labels := include "synod.labels" (list $ $component) -}}
 {{- $scheme := include "synod.scheme" $ -}}
@@ -106,7 +147,7 @@ spec:
             - --listen-metrics-urls=http://0.0.0.0:2381
             - --initial-cluster=$(INITIAL_CLUSTER)
             - --initial-cluster-state=auto
-            - --initial-cluster-token={{ $prefix }}
+            - --initial-cluster-token={{ $cluster }}
             - --allow-auto-join
             # A removed member stays idle until its pod is replaced, and then joins again.
             - --instance-id=$(POD_UID)
@@ -134,7 +175,7 @@ spec:
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
             - { name: POD_UID, valueFrom: { fieldRef: { fieldPath: metadata.uid } } }
             - name: INITIAL_CLUSTER
-              valueFrom: { configMapKeyRef: { name: {{ $prefix }}-seeds, key: initial-cluster } }
+              valueFrom: { configMapKeyRef: { name: {{ $cluster }}-seeds, key: initial-cluster } }
             # For `kubectl exec POD -- synodctl`.
             - { name: SYNODCTL_ENDPOINTS, value: "{{ $scheme }}://{{ $prefix }}.$(POD_NAMESPACE).svc:2379" }
             {{- if $.Values.tls.enabled }}

@@ -31,6 +31,12 @@ spec:
         - { action: replace, targetLabel: job, replacement: {{ $job }} }
         - { action: replace, targetLabel: cluster, replacement: {{ quote $cluster }} }
         - { action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name] }
+        {{- if $.Values.shards }}
+        - action: replace
+          targetLabel: shard
+          sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_component]
+          regex: shard-(.+)
+        {{- end }}
     {{- end }}
 {{- end }}
 

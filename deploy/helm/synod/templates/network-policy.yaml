@@ -1,18 +1,21 @@
 {{- if .Values.networkPolicy.enabled -}}
 {{- $labels := include "synod.releaseLabels" . -}}
 {{- $values := .Values.networkPolicy -}}
+{{- $clusters := dict "node" "node, replica" -}}
+{{- range .Values.shards }}{{ $_ := set $clusters (print "shard-" .name) (print "shard-" .name) }}{{ end -}}
+{{- range $voters, $components := $clusters -}}
 # Only members may reach the peer port, because any process that the port accepts can participate in
 # consensus. Clients must connect through the balancers.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  {{- include "synod.metadata" (list $ "node" "-node") | nindent 2 }}
+  {{- include "synod.metadata" (list $ $voters (print "-" $voters)) | nindent 2 }}
 spec:
   podSelector: &members
     matchLabels:
       {{- $labels | nindent 6 }}
     matchExpressions:
-      - { key: app.kubernetes.io/component, operator: In, values: [node, replica] }
+      - { key: app.kubernetes.io/component, operator: In, values: [{{ $components }}] }
   policyTypes: [Ingress]
   ingress:
     - from:
@@ -32,6 +35,7 @@ spec:
         - { protocol: TCP, port: http-metrics }
     {{- end }}
 ---
+{{ end -}}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
