@@ -1,7 +1,7 @@
 # The deterministic cluster simulator. It runs a whole cluster on one thread in virtual time.
-synod_library(sim
+synod_library(sim_cluster
   SOURCES
-    liveness_oracle.cc phases.cc run.cc seed_files.cc shrink.cc sweep.cc
+    cluster.cc liveness_oracle.cc phases.cc
     checks/coverage_tracker.cc checks/linearizer.cc checks/observer.cc checks/serialize_result.cc
     checks/shadow_acceptor.cc checks/witness.cc
     clients/balancer.cc clients/balancer_calls.cc clients/barriers.cc
@@ -13,14 +13,27 @@ synod_library(sim
     node/faulty_engine.cc node/node_repair.cc node/observed_core.cc node/repair_checks.cc
     node/node_merge.cc node/snapshot_stream.cc
     world/coverage.cc world/disk.cc world/event_loop.cc world/message_trace.cc world/network.cc
-    world/process.cc world/trace.cc world/workers.cc world/world.cc
+    world/process.cc world/shard_coverage.cc world/trace.cc world/workers.cc world/world.cc
   DEPS synod::base synod::control_core synod::memory_engine synod::kv synod::paxos synod::cluster
     synod::candidates synod::fault_env synod::reference_model synod::storage synod::watch
     synod::failover synod::stall_handover absl::any_invocable absl::synchronization
   PRIVATE_DEPS PkgConfig::xxhash synod::grpc_service synod::peer_codec synod::protos
     synod::api synod::grpc_text synod::scenario_format)
+synod_library(sim_shard_checks
+  SOURCES sharding/key_history.cc sharding/log_checker.cc
+  DEPS synod::sim_cluster synod::protos)
+synod_library(sim_sharding
+  SOURCES
+    sharding/shard.cc sharding/shard_api.cc sharding/shard_balancer.cc sharding/shard_bugs.cc
+    sharding/shard_nemesis.cc sharding/shard_network.cc sharding/shard_operator.cc
+    sharding/shard_watch.cc sharded_run.cc sharding/workload.cc
+  DEPS synod::sim_shard_checks
+  PRIVATE_DEPS synod::api synod::grpc_service synod::grpc_text)
+synod_library(sim SOURCES run.cc seed_files.cc shrink.cc sweep.cc DEPS synod::sim_sharding)
 # GCC 12 reports the inactive alternative of a moved std::variant as uninitialized.
-target_compile_options(synod_sim PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
+foreach(library synod_sim_cluster synod_sim_shard_checks synod_sim_sharding)
+  target_compile_options(${library} PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
+endforeach()
 
 synod_binary(synod-sim SOURCES main.cc DEPS synod::allocator synod::commit synod::sim synod::config)
 
@@ -54,6 +67,8 @@ synod_command_test(sim_canary BUILD synod-sim LABELS sim
 
 # Uses a different range of seeds on every run and prints that range. tests/release.sh runs more.
 synod_sim_test(sim_random synod-sim --random 100 --jobs 1)
+synod_sim_test(sim_sharded_random synod-sim --sharded --random 40 --jobs 1)
+synod_sim_test(sim_sharded_coverage synod-sim --sharded --seeds 1-150 --jobs 1 --coverage)
 
 # See seed_files.h. To replace outdated seeds, add --update to these two commands.
 synod_sim_test(sim_regressions

@@ -32,6 +32,7 @@ class Cluster {
   // Pending events hold resources that belong to nodes, such as snapshots on disk, so the events
   // must be destroyed before the nodes.
   ~Cluster() { world_.loop.Clear(); }
+  static Schedule ScheduleOf(uint64_t seed);
   void Simulate();
   RunResult Result(uint64_t seed) const;
 

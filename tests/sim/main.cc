@@ -23,7 +23,6 @@
 
 namespace {
 
-using synod::sim::Bug;
 using synod::sim::Concat;
 using synod::sim::kExitSuccess;
 using synod::sim::kExitUsage;
@@ -40,15 +39,14 @@ int UsageError(absl::string_view message) {
   return kExitUsage;
 }
 
-void PrintFailure(const RunResult& result, Bug bug) {
+void PrintFailure(const RunResult& result, const RunSpec& spec) {
   std::cout << "seed " << result.seed << " FAILED: " << result.failure
-            << "\n  replay: " << synod::sim::ReplayCommand(result.seed, bug) << " --trace"
-            << "\n  shrink: " << synod::sim::ReplayCommand(result.seed, bug) << " --shrink"
-            << std::endl;
+            << "\n  replay: " << synod::sim::ReplayCommand(spec) << " --trace"
+            << "\n  shrink: " << synod::sim::ReplayCommand(spec) << " --shrink" << std::endl;
 }
 
 int RunSeed(const RunSpec& spec, bool trace, bool print_coverage) {
-  synod::sim::SetCurrentRun(spec.seed, spec.bug);
+  synod::sim::SetCurrentRun(spec);
   const RunResult result = synod::sim::Run(spec, trace ? &std::cout : nullptr);
   std::cout << "seed " << spec.seed << ": trace_hash=" << std::hex << result.trace_hash << std::dec
             << " events=" << result.events
@@ -58,9 +56,11 @@ int RunSeed(const RunSpec& spec, bool trace, bool print_coverage) {
             << " operations=" << result.operations << " succeeded=" << result.successful_operations
             << " timeouts_until_leader=" << result.timeouts_until_leader
             << " timeouts_until_recovery=" << result.timeouts_until_recovery << "\n";
-  if (print_coverage) std::cout << result.coverage.FormatTable();
+  if (print_coverage)
+    std::cout << (spec.has_shards() ? result.shard_coverage.FormatTable()
+                                    : result.coverage.FormatTable());
   if (result.failure.empty()) return kExitSuccess;
-  PrintFailure(result, spec.bug);
+  PrintFailure(result, spec);
   return kExitViolation;
 }
 
@@ -69,15 +69,14 @@ int RunSeed(const RunSpec& spec, bool trace, bool print_coverage) {
 int ShrinkSeed(const RunSpec& spec) {
   const std::string rule = synod::sim::RunInSubprocess(spec);  // ID of the violated invariant.
   if (rule.empty()) return UsageError(Concat("seed ", spec.seed, " does not fail"));
-  const Schedule original_schedule =
-      spec.schedule ? *spec.schedule : synod::sim::ScheduleOf(spec.seed);
+  const Schedule original_schedule = spec.schedule ? *spec.schedule : synod::sim::ScheduleOf(spec);
   const Schedule minimal_schedule =
       synod::sim::Shrink(original_schedule, kMaxShrinkRuns, [&](const Schedule& schedule) {
-        return synod::sim::RunInSubprocess({spec.seed, spec.bug, schedule}) == rule;
+        return synod::sim::RunInSubprocess({spec.seed, spec.bug, schedule, spec.is_sharded}) ==
+               rule;
       });
   std::cout << "# " << minimal_schedule.size() << " of " << original_schedule.size()
-            << " faults still violate " << rule
-            << "; replay: " << synod::sim::ReplayCommand(spec.seed, spec.bug)
+            << " faults still violate " << rule << "; replay: " << synod::sim::ReplayCommand(spec)
             << " --schedule FILE\n"
             << synod::sim::FormatSchedule(minimal_schedule);
   return kExitViolation;
@@ -101,7 +100,16 @@ void PrintTotals(const synod::sim::SweepTotals& totals, double wall_seconds, int
       "%d faults (%.1f per run), %d messages lost, duplicated or delayed, %d elections, "
       "%d chosen slots, %d events, "
       "trace_hash %016x\n"
-      "%d operations, %d succeeded; "
+      "%d operations, %d succeeded\n",
+      totals.runs, totals.failures, totals.repeated_runs, simulated_seconds, wall_seconds,
+      simulated_seconds / wall_seconds, jobs, simulated_seconds / 60 / cpu_seconds, totals.faults,
+      static_cast<double>(totals.faults) / static_cast<double>(totals.runs),
+      totals.disturbed_messages, totals.elections, totals.chosen_slots, totals.events,
+      totals.combined_trace_hash, totals.operations, totals.successful_operations);
+}
+
+void PrintUnshardedTotals(const synod::sim::SweepTotals& totals) {
+  std::cout << absl::StrFormat(
       "the linearizability search verified %d histories, gave up on %d and skipped %d "
       "(%d too long, %d with leases, evicted request IDs or an earlier failure)\n"
       "runs exempt from liveness checks because members lost their disks during bootstrap: "
@@ -109,11 +117,6 @@ void PrintTotals(const synod::sim::SweepTotals& totals, double wall_seconds, int
       "worst case once a majority is healthy: %.1f election timeouts to elect a leader (seed %d), "
       "%.1f to complete a write on every node (seed %d); %d runs needed extra time for snapshots "
       "or for promises split across messages\n",
-      totals.runs, totals.failures, totals.repeated_runs, simulated_seconds, wall_seconds,
-      simulated_seconds / wall_seconds, jobs, simulated_seconds / 60 / cpu_seconds, totals.faults,
-      static_cast<double>(totals.faults) / static_cast<double>(totals.runs),
-      totals.disturbed_messages, totals.elections, totals.chosen_slots, totals.events,
-      totals.combined_trace_hash, totals.operations, totals.successful_operations,
       totals.verified_histories, totals.abandoned_searches,
       totals.overlong_histories + totals.unsupported_histories, totals.overlong_histories,
       totals.unsupported_histories, totals.bootstrap_failures, totals.max_timeouts_until_leader,
@@ -121,19 +124,26 @@ void PrintTotals(const synod::sim::SweepTotals& totals, double wall_seconds, int
       totals.slowest_recovery_seed, totals.runs_with_adjusted_election_time);
 }
 
-int RunSweep(const synod::sim::SweepOptions& options, bool check_coverage) {
-  const auto start = std::chrono::steady_clock::now();
-  const synod::sim::SweepTotals totals = synod::sim::Sweep(
-      options, [&options](const RunResult& result) { PrintFailure(result, options.bug); });
-  const std::chrono::duration<double> wall_seconds = std::chrono::steady_clock::now() - start;
-  PrintTotals(totals, wall_seconds.count(), options.jobs);
-  if (totals.failures > 0) return kExitViolation;
-  if (!check_coverage) return kExitSuccess;
-  std::cout << totals.coverage.FormatTable();
-  const std::string missing_points = totals.coverage.FormatMissingPoints();
+template <class Coverage>
+int CheckCoverage(const Coverage& coverage) {
+  std::cout << coverage.FormatTable();
+  const std::string missing_points = coverage.FormatMissingPoints();
   if (missing_points.empty()) return kExitSuccess;
   std::cout << "NOT COVERED: " << missing_points << "\n";
   return kExitViolation;
+}
+
+int RunSweep(const synod::sim::SweepOptions& options, bool check_coverage) {
+  const auto start = std::chrono::steady_clock::now();
+  const synod::sim::SweepTotals totals = synod::sim::Sweep(
+      options,
+      [&options](const RunResult& result) { PrintFailure(result, options.SpecOf(result.seed)); });
+  const std::chrono::duration<double> wall_seconds = std::chrono::steady_clock::now() - start;
+  PrintTotals(totals, wall_seconds.count(), options.jobs);
+  if (!options.is_sharded) PrintUnshardedTotals(totals);
+  if (totals.failures > 0) return kExitViolation;
+  if (!check_coverage) return kExitSuccess;
+  return options.is_sharded ? CheckCoverage(totals.shard_coverage) : CheckCoverage(totals.coverage);
 }
 
 // Parses a seed range such as "1-1000".
@@ -151,7 +161,7 @@ void PickRandomSeedRange(int64_t runs, synod::sim::SweepOptions& options) {
   options.first_seed = 1 + random_bits % kMaxRandomFirstSeed;
   options.last_seed = options.first_seed + static_cast<uint64_t>(runs) - 1;
   std::cout << "random seed range; to reproduce: synod-sim --seeds " << options.first_seed << "-"
-            << options.last_seed << std::endl;
+            << options.last_seed << (options.is_sharded ? " --sharded" : "") << std::endl;
 }
 
 int ListBugs() {
@@ -193,6 +203,8 @@ int main(int argc, char** argv) {
   flags.Add("seeds", &seed_range, "Run all seeds in a range, such as 1-1000");
   flags.Add("random", &num_random_seeds,
             "Run this many consecutive seeds, starting at a random seed, and print the range");
+  flags.Add("sharded", &options.is_sharded,
+            "Simulate several shards, and move ranges between them");
   flags.Add("jobs", &jobs, "Number of seeds to run in parallel");
   flags.Add("bug", &bug_name, "Inject this bug (see --list-bugs)");
   flags.Add("trace", &trace, "With --seed: print every event");
@@ -225,6 +237,7 @@ int main(int argc, char** argv) {
     const auto bug = synod::sim::FindBug(bug_name);
     if (!bug) return UsageError(Concat("unknown bug '", bug_name, "'; see synod-sim --list-bugs"));
     options.bug = *bug;
+    options.is_sharded |= synod::sim::RequiresShards(*bug);
   }
   if ((seed > 0) + (num_random_seeds > 0) + !seed_range.empty() != 1 || jobs < 1) {
     return UsageError(
@@ -232,7 +245,7 @@ int main(int argc, char** argv) {
         "positive");
   }
   if (seed > 0) {
-    RunSpec spec{static_cast<uint64_t>(seed), options.bug, std::nullopt};
+    RunSpec spec = options.SpecOf(static_cast<uint64_t>(seed));
     if (auto status = LoadSchedule(schedule_file, spec); !status.ok()) {
       return UsageError(Concat("--schedule: ", status.message()));
     }

@@ -19,6 +19,7 @@
 #include "tests/sim/faults/fault.h"
 #include "tests/sim/node/bug.h"
 #include "tests/sim/world/coverage.h"
+#include "tests/sim/world/shard_coverage.h"
 
 namespace synod::sim {
 
@@ -27,6 +28,9 @@ struct RunSpec {
   uint64_t seed = 1;
   Bug bug = Bug::kNone;
   std::optional<Schedule> schedule{};  // Overrides the fault schedule derived from the seed.
+  bool is_sharded = false;             // Simulates several shards (sharded_run.h).
+
+  bool has_shards() const { return is_sharded || RequiresShards(bug); }
 };
 
 struct RunResult {
@@ -37,6 +41,7 @@ struct RunResult {
   absl::Duration simulated_time;
   Schedule schedule;  // The fault schedule that was used.
   Coverage coverage;
+  ShardCoverage shard_coverage;
   uint64_t faults = 0;              // Number of faults injected.
   uint64_t disturbed_messages = 0;  // Number of messages lost, duplicated, or delayed.
   uint64_t elections = 0;
@@ -58,8 +63,8 @@ struct RunResult {
 // Executes a run. The result depends only on `spec`. `trace` may be null.
 RunResult Run(const RunSpec& spec, std::ostream* trace);
 
-// Returns the fault schedule derived from `seed`.
-Schedule ScheduleOf(uint64_t seed);
+// Returns the fault schedule derived from `spec.seed`.
+Schedule ScheduleOf(const RunSpec& spec);
 
 }  // namespace synod::sim
 

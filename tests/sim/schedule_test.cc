@@ -1,4 +1,4 @@
-// Tests parsing, replaying, and shrinking of fault schedules. ScheduleOf(n) returns the schedule
+// Tests parsing, replaying, and shrinking of fault schedules. ScheduleOf({n}) returns the schedule
 // that seed n generates. Rule names such as A1 and L1 refer to the checks in docs/testing.md.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -27,7 +27,7 @@ Schedule OneFaultPerSecond(int count) {
 }
 
 TEST(ScheduleTest, SurvivesFormatAndParseRoundTrip) {
-  const Schedule original = ScheduleOf(11);
+  const Schedule original = ScheduleOf({11});
   ASSERT_GT(original.size(), 5);
   const auto parsed = ParseSchedule("# by hand\n\n" + FormatSchedule(original));
   ASSERT_TRUE(parsed.ok()) << parsed.status();
@@ -87,7 +87,7 @@ TEST(ShrinkTest, ShrinksScheduleThatExposesInjectedBug) {
   for (; rule.empty() && seed <= 60; ++seed) rule = RunInSubprocess({seed, spec.bug, std::nullopt});
   ASSERT_FALSE(rule.empty());
   --seed;
-  const Schedule original = ScheduleOf(seed);
+  const Schedule original = ScheduleOf({seed});
   const Schedule shrunk_schedule = Shrink(original, 200, [&](const Schedule& schedule) {
     return RunInSubprocess({seed, spec.bug, schedule}) == rule;
   });

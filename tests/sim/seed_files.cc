@@ -86,7 +86,7 @@ int CheckRegressionSeeds(const std::string& path, const SeedFileOptions& options
   std::map<uint64_t, Coverage> coverage_by_seed;  // Lets all points share one run of each seed.
   const auto coverage_of = [&](uint64_t seed) -> const Coverage& {
     if (coverage_by_seed.contains(seed)) return coverage_by_seed[seed];
-    SetCurrentRun(seed, Bug::kNone);
+    SetCurrentRun({seed});
     const RunResult result = Run({seed}, nullptr);
     if (!result.failure.empty()) {
       have_all_passed = false;

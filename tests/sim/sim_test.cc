@@ -18,8 +18,7 @@ TEST(SimTest, SeedRangePassesAndExercisesCluster) {
   options.last_seed = 30;
   options.jobs = 2;
   const SweepTotals totals = Sweep(options, [](const RunResult& result) {
-    ADD_FAILURE() << result.failure << "\nreplay: " << ReplayCommand(result.seed, Bug::kNone)
-                  << " --trace";
+    ADD_FAILURE() << result.failure << "\nreplay: " << ReplayCommand({result.seed}) << " --trace";
   });
   EXPECT_EQ(totals.runs, 30);
   // Make sure that the runs did not pass merely because nothing happened in them.
@@ -37,6 +36,13 @@ TEST(SimTest, SameSeedProducesSameRunWithAndWithoutTracing) {
   EXPECT_EQ(first.events, second.events);
   EXPECT_THAT(trace.str(), ::testing::HasSubstr(": Heartbeat ballot "));
   EXPECT_NE(first.trace_hash, sim::Run({8}, nullptr).trace_hash);
+}
+
+TEST(SimTest, SameSeedProducesSameShardedRunWithAndWithoutTracing) {
+  const RunSpec spec{.seed = 7, .is_sharded = true};
+  std::ostringstream trace;
+  EXPECT_EQ(sim::Run(spec, nullptr).trace_hash, sim::Run(spec, &trace).trace_hash);
+  EXPECT_THAT(trace.str(), ::testing::HasSubstr(" shard=s1 node=1 "));
 }
 
 }  // namespace

@@ -59,6 +59,7 @@ void AddToTotals(SweepTotals& totals, const RunResult& result) {
   totals.runs_with_adjusted_election_time += result.election_time_adjusted ? 1 : 0;
   totals.simulated_time += result.simulated_time;
   totals.coverage.Add(result.coverage);
+  totals.shard_coverage.Add(result.shard_coverage);
   if (result.timeouts_until_leader > totals.max_timeouts_until_leader) {
     totals.max_timeouts_until_leader = result.timeouts_until_leader;
     totals.slowest_election_seed = result.seed;
@@ -84,8 +85,8 @@ class SweepRunner {
 
   void RunSeeds() {
     for (uint64_t seed = NextSeed(); seed != 0; seed = NextSeed()) {
-      SetCurrentRun(seed, options_.bug);
-      const RunSpec spec{seed, options_.bug, std::nullopt};
+      const RunSpec spec = options_.SpecOf(seed);
+      SetCurrentRun(spec);
       const absl::Duration start = ThreadCpuTime();
       RunResult result = Run(spec, nullptr);
       const absl::Duration cpu_time = ThreadCpuTime() - start;
@@ -128,15 +129,16 @@ class SweepRunner {
 
 }  // namespace
 
-std::string ReplayCommand(uint64_t seed, Bug bug) {
-  std::string command = Concat("synod-sim --seed ", seed);
-  if (bug != Bug::kNone) command += Concat(" --bug ", NameOf(bug));
+std::string ReplayCommand(const RunSpec& spec) {
+  std::string command = Concat("synod-sim --seed ", spec.seed);
+  if (spec.is_sharded) command += " --sharded";
+  if (spec.bug != Bug::kNone) command += Concat(" --bug ", NameOf(spec.bug));
   return command;
 }
 
-void SetCurrentRun(uint64_t seed, Bug bug) {
+void SetCurrentRun(const RunSpec& spec) {
   std::snprintf(crash_message, sizeof crash_message, "crashed; replay: %s\n",
-                ReplayCommand(seed, bug).c_str());
+                ReplayCommand(spec).c_str());
 }
 
 void InstallCrashHandler() {

@@ -19,8 +19,11 @@ struct SweepOptions {
   uint64_t last_seed = 1;  // Inclusive.
   int jobs = 1;
   Bug bug = Bug::kNone;  // The bug to inject into every run (bug.h).
+  bool is_sharded = false;
   bool stop_at_failure = false;
   uint64_t repeat_every = 20;  // Every Nth seed is run twice to check determinism.
+
+  RunSpec SpecOf(uint64_t seed) const { return {seed, bug, std::nullopt, is_sharded}; }
 };
 
 struct SweepTotals {
@@ -46,6 +49,7 @@ struct SweepTotals {
   absl::Duration simulated_time;
   absl::Duration cpu_time;  // Total CPU time of the runs, excluding repetitions.
   Coverage coverage;
+  ShardCoverage shard_coverage;
   double max_timeouts_until_leader = 0;  // In election timeouts; see RunResult in run.h.
   uint64_t slowest_election_seed = 0;
   double max_timeouts_until_recovery = 0;  // In election timeouts; see RunResult in run.h.
@@ -58,13 +62,13 @@ SweepTotals Sweep(const SweepOptions& options,
                   const std::function<void(const RunResult&)>& on_failure);
 
 // Returns the command line that reproduces a run.
-std::string ReplayCommand(uint64_t seed, Bug bug);
+std::string ReplayCommand(const RunSpec& spec);
 
 // Installs signal handlers that print the current run's replay command to stderr if the process
 // aborts or crashes.
 void InstallCrashHandler();
 // Records the calling thread's current run for the crash handler.
-void SetCurrentRun(uint64_t seed, Bug bug);
+void SetCurrentRun(const RunSpec& spec);
 
 }  // namespace synod::sim
 

@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
 #include "services/kv/model/types.h"
+#include "services/kv/read/changes.h"
 
 namespace synod::sim {
 
@@ -18,6 +19,12 @@ inline std::string FormatPut(const kv::KeyValueView& kv) {
 
 inline std::string FormatDelete(absl::string_view key) {
   return absl::StrCat("delete ", key);
+}
+
+inline std::string FormatChange(const kv::Change& change, bool with_prev_kv) {
+  std::string text = change.deleted ? FormatDelete(change.kv.key) : FormatPut(change.kv);
+  if (with_prev_kv && change.prev_kv) absl::StrAppend(&text, " after ", FormatPut(*change.prev_kv));
+  return text;
 }
 
 }  // namespace synod::sim

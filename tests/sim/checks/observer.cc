@@ -123,6 +123,7 @@ void Observer::AdvanceChosenPrefix() {
        it = chosen_values_.find(chosen_through_.next())) {
     const auto& [slot, value] = *it;
     chosen_through_ = slot;
+    if (chosen_hook_) chosen_hook_(value);
     if (value.kind() != paxos::Value::Kind::kConfiguration) continue;
     // A change stays pending until its own slot and all earlier slots are chosen.
     pending_changes_.erase(value.configuration().id);

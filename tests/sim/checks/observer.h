@@ -20,6 +20,7 @@
 #define SYNOD_TESTS_SIM_CHECKS_OBSERVER_H_
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <optional>
 #include <set>
@@ -81,6 +82,11 @@ class Observer {
   void OnAcknowledged(NodeId node, const paxos::CommandId& command);
   void OnLeader(NodeId node, uint64_t boot_id, const paxos::Ballot& ballot);
 
+  // Runs `hook` for each slot, in order, as soon as it and all earlier slots are chosen.
+  void SetChosenHook(std::function<void(const paxos::Value&)> hook) {
+    chosen_hook_ = std::move(hook);
+  }
+
   // Returns the chosen values from slot 1 up to the first gap.
   std::vector<paxos::Value> ChosenLog() const;
 
@@ -126,6 +132,7 @@ class Observer {
   void CheckBallotOwner(NodeId node, uint64_t boot_id, const paxos::Ballot& ballot);
 
   World& world_;
+  std::function<void(const paxos::Value&)> chosen_hook_;
   std::vector<ShadowAcceptor> acceptors_;
   std::vector<Epoch> epochs_;
   const uint64_t window_;

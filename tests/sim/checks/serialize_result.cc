@@ -75,6 +75,10 @@ void AppendResponse(std::string& out, const kv::OpenSessionResponse& response) {
   AppendNumber(out, response.id);
 }
 
+void AppendResponse(std::string& out, const kv::ShardResponse& response) {
+  AppendNumber(out, response.is_accepted ? 1 : 0);
+}
+
 void AppendResponse(std::string& out, const kv::TxnResponse& response) {
   AppendNumber(out, response.succeeded ? 1 : 0);
   for (const kv::OperationResponse& operation_response : response.responses) {

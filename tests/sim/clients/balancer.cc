@@ -18,21 +18,22 @@ std::string NameOf(NodeId node) {
   return absl::StrCat("n", node.value());
 }
 
-std::string AddressOf(NodeId node) {
-  return absl::StrCat(NameOf(node), ":2379");
-}
-
 balancer::DesiredState DesiredStateOf(const BalancerOptions& options) {
   balancer::DesiredState desired;
   desired.settings = options.settings;
   for (int i = 1; i <= options.num_seed_nodes; ++i) {
-    desired.seeds.push_back(AddressOf(NodeId(static_cast<uint64_t>(i))));
+    desired.seeds.push_back(BackendAddressOf(NodeId(static_cast<uint64_t>(i))));
   }
   return desired;
 }
 
-// Builds the cluster view that `node` reports to balancers. Mirrors the production code in
-// view_service.cc and status_cache.cc.
+}  // namespace
+
+std::string BackendAddressOf(NodeId node) {
+  return absl::StrCat(NameOf(node), ":2379");
+}
+
+// Mirrors the production code in view_service.cc and status_cache.cc.
 balancer::NodeView ViewOf(const Node& node) {
   const paxos::ReplicaStatus status = *node.Status();
   balancer::NodeView view;
@@ -43,7 +44,7 @@ balancer::NodeView ViewOf(const Node& node) {
   if (status.configuration != nullptr) {
     for (const paxos::ConfigMember& member : status.configuration->members()) {
       view.members.push_back(
-          {member.id.value(), NameOf(member.id), {AddressOf(member.id)}, !member.voter});
+          {member.id.value(), NameOf(member.id), {BackendAddressOf(member.id)}, !member.voter});
     }
   }
   view.configuration_version = status.configuration_slot.value();
@@ -54,8 +55,6 @@ balancer::NodeView ViewOf(const Node& node) {
   view.quorum_contact_age = node.quorum_contact_age();
   return view;
 }
-
-}  // namespace
 
 Balancer::VolatileState::VolatileState(uint64_t seed, const balancer::DesiredState& desired)
     : context(view_updater.Update(desired, observed, MonotonicTime()), seed, {}, &counters) {}
@@ -106,11 +105,11 @@ void Balancer::Heal() {
 }
 
 bool Balancer::IsMonitoring(NodeId node) const {
-  return volatile_state_->monitors.contains(AddressOf(node));
+  return volatile_state_->monitors.contains(BackendAddressOf(node));
 }
 
 void Balancer::AddSeeds(const std::vector<NodeId>& nodes) {
-  for (const NodeId node : nodes) desired_.seeds.push_back(AddressOf(node));
+  for (const NodeId node : nodes) desired_.seeds.push_back(BackendAddressOf(node));
 }
 
 size_t Balancer::NodeIndexOf(const std::string& address) const {

@@ -44,6 +44,10 @@ struct BalancerOptions {
   Bug bug = Bug::kNone;
 };
 
+std::string BackendAddressOf(NodeId node);
+// Builds the cluster view that `node` reports to balancers. Requires node.HasJoined().
+balancer::NodeView ViewOf(const Node& node);
+
 // What a client sends to a balancer besides the operation.
 struct CallMetadata {
   absl::Duration timeout = absl::InfiniteDuration();

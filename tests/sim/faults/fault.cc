@@ -21,7 +21,8 @@ constexpr std::array<const char*, kNumFaults> kFaultNames = {
     "chain",          "clog",          "swizzle",      "storm",         "balancer-crash",
     "balancer-stall", "stale-views",   "damage-state", "crash-install", "damage-snapshot",
     "stall-apply",    "damage-values", "damage-each",  "damage-others", "damage-all",
-    "damage-table",   "damage-tables", "crash-merge"};
+    "damage-table",   "damage-tables", "crash-merge",  "isolate-shard", "no-space",
+    "stale-map"};
 
 bool NeedsFaultyDisk(Fault fault) {
   return (fault >= Fault::kDamageLog && fault <= Fault::kLoseEngine) ||

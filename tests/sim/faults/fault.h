@@ -66,8 +66,12 @@ enum class Fault {
   // Damage that requires a merge.
   kDamageEveryTable,  // A different key or history record on every node.
   kCrashDuringMerge,  // Every node crashes when it next reaches a certain MergeStep.
+  // Sharded runs only (sharding/shard_nemesis.h).
+  kIsolateShard,  // Cuts one or both directions between a shard and all other shards.
+  kNoSpace,       // A shard has a NOSPACE alarm.
+  kStaleMap,      // A balancer receives no new shard maps.
 };
-inline constexpr int kNumFaults = static_cast<int>(Fault::kCrashDuringMerge) + 1;
+inline constexpr int kNumFaults = static_cast<int>(Fault::kStaleMap) + 1;
 inline constexpr int kFirstBalancerFault = static_cast<int>(Fault::kBalancerCrash);
 inline constexpr int kFirstStateFault = static_cast<int>(Fault::kDamageState);
 inline constexpr int kFirstThreadFault = static_cast<int>(Fault::kStallApply);

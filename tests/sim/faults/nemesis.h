@@ -27,6 +27,8 @@ class Nemesis {
   // Must be called only once. `schedule` must outlive the run. Faults that refer to a nonexistent
   // node are skipped.
   void Start(const Schedule& schedule);
+  // Injects `fault`, which must outlive the run, immediately. Must follow Start().
+  void Inject(const PlannedFault& fault);
   // Stops injecting faults. Faults that are already active stay in effect until Heal() is called.
   void Stop() { active_ = false; }
 
@@ -37,7 +39,6 @@ class Nemesis {
   uint64_t num_injected() const { return num_injected_; }
 
  private:
-  void Inject(const PlannedFault& fault);
   void ArmSnapshotFault(Node& node, const PlannedFault& fault);  // Fires during a later transfer.
   void InjectDiskFault(Node& node, const PlannedFault& fault);
   void InjectRepairFault(Node& node, const PlannedFault& fault);

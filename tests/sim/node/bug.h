@@ -105,6 +105,22 @@ enum class Bug {
   kCompareLostValue,
   kHideLostValue,
   kMergeSkipsRecord,
+  // Sharding.
+  kServeBeforeCommit,
+  kUnfreezeOnTimer,
+  kImportSkipsDeletes,
+  kImportDropsGrant,
+  kHeaderAboveFinal,
+  kProgressAboveFinal,
+  kPurgeBeforeCompaction,
+  kImportWithEvents,
+  kOwnershipBeforeDedup,
+  kAcceptOldRequestId,
+  kSkipLeaseAudit,
+  kEndNewestGrant,
+  kReadWithoutOwnership,
+  kRedirectToCurrentRevision,
+  kPurgeOnlyOnce,
 };
 
 struct BugInfo {
@@ -136,6 +152,11 @@ inline bool RequiresFailureHiding(Bug bug) {
 // Returns true if the bug can only be detected in a run with damaged values.
 inline bool RequiresDamage(Bug bug) {
   return bug >= Bug::kRepairWithWrongValue && bug <= Bug::kMergeSkipsRecord;
+}
+
+// Returns true if the bug can only be injected into a sharded run.
+inline bool RequiresShards(Bug bug) {
+  return bug >= Bug::kServeBeforeCommit;
 }
 
 }  // namespace synod::sim

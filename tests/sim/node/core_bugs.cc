@@ -4,6 +4,7 @@
 #include <variant>
 
 #include "services/kv/command/command.h"
+#include "services/kv/shard/placement.h"
 #include "tests/sim/node/node_storage.h"
 #include "tests/sim/node/observed_core.h"
 
@@ -33,6 +34,20 @@ void ObservedCore::StripGrantIdFromRevocation(paxos::Command& command) {
   auto* revoke = decoded.ok() ? std::get_if<kv::LeaseRevokeRequest>(&decoded->request) : nullptr;
   if (revoke == nullptr) return;
   revoke->grant_id = 0;
+  command.payload = kv::EncodeCommand(decoded->request, decoded->header);
+  command.checksum = 0;
+}
+
+void ObservedCore::SkipMovedPhase(paxos::Command& command) {
+  auto decoded = kv::DecodeCommand(command.payload);
+  auto* request = decoded.ok() ? std::get_if<kv::ShardRequest>(&decoded->request) : nullptr;
+  shardpb::Command step;
+  if (request == nullptr || !step.ParseFromString(request->command) || !step.has_change_map())
+    return;
+  for (shardpb::Range& range : *step.mutable_change_map()->mutable_map()->mutable_ranges()) {
+    if (range.phase() == shardpb::Range::MOVED) range.set_phase(shardpb::Range::PURGING);
+  }
+  request->command = step.SerializeAsString();
   command.payload = kv::EncodeCommand(decoded->request, decoded->header);
   command.checksum = 0;
 }

@@ -10,6 +10,15 @@
 #include "tests/support/null_telemetry.h"
 
 namespace synod::sim {
+namespace {
+
+bool IsCorruptionAlarm(const kv::Result& result) {
+  const auto* response = std::get_if<kv::AlarmResponse>(&result.response);
+  return response != nullptr &&
+         std::ranges::count(response->alarms, kv::AlarmType::kCorrupt, &kv::Alarm::type) > 0;
+}
+
+}  // namespace
 
 Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
     : world_(world),
@@ -37,7 +46,7 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
                     if (std::holds_alternative<kv::RaiseClusterVersionResponse>(result.response)) {
                       world_.coverage.Hit(CoveragePoint::kClusterVersionRaised);
                     }
-                    if (std::holds_alternative<kv::AlarmResponse>(result.response)) {
+                    if (IsCorruptionAlarm(result)) {
                       world_.verdict.Fail("E2: the leader raised a false corruption alarm");
                     }
                   }
@@ -184,7 +193,8 @@ void Node::CreateLocalMember(paxos::RecoveredState recovered) {
       .corruption_check_interval = options_.corruption_check_interval,
       .scrub_interval =
           IsInjected(Bug::kNeverScrub) ? absl::ZeroDuration() : options_.scrub_interval,
-      .finalize_delay = options_.finalize_delay};
+      .finalize_delay = options_.finalize_delay,
+      .sharding = options_.sharding};
   options.group.applier.self = id();
   options.group.applier.window = options_.replica.window;
   group::Group::Recovered group_state{recovered.votes_discarded_through, recovered.configurations};
@@ -194,13 +204,14 @@ void Node::CreateLocalMember(paxos::RecoveredState recovered) {
       ObservedCore::Deps{world_, observer_, coverage_tracker_, *volatile_state.storage.log},
       paxos::Replica::New(std::move(replica), std::move(recovered)), random_.Fork());
   volatile_state.core = core.get();
+  if (options_.new_shard_client) volatile_state.shard_client = options_.new_shard_client(id());
   volatile_state.member = std::make_unique<cluster::LocalMember>(
       options,
-      cluster::LocalMember::Deps{volatile_state.workers.get(), volatile_state.storage.log.get(),
-                                 volatile_state.storage.state.get(),
-                                 storage_.StateStorageOf(volatile_state.storage),
-                                 volatile_state.membership.get(), volatile_state.status_cache.get(),
-                                 this, &telemetry.metrics, &telemetry.logger, &clock_},
+      cluster::LocalMember::Deps{
+          volatile_state.workers.get(), volatile_state.storage.log.get(),
+          volatile_state.storage.state.get(), storage_.StateStorageOf(volatile_state.storage),
+          volatile_state.membership.get(), volatile_state.status_cache.get(), this,
+          &telemetry.metrics, &telemetry.logger, &clock_, volatile_state.shard_client.get()},
       cluster::LocalMember::Callbacks{.fatal = std::bind_front(&Node::OnFatalError, this),
                                       .measure_load = [] { return cluster::LoadReport(); },
                                       .random_member_id = [this] { return NextUnusedMemberId(); },

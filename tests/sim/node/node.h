@@ -130,7 +130,8 @@ class Node final : private cluster::PeerClient {
   void OnFaultsEnded() { have_faults_ended_ = true; }
   // Returns the time of the last or pending restart that damage has caused.
   MonotonicTime restart_time() const { return restart_time_; }
-  // These three methods require HasJoined().
+  // These four methods require HasJoined().
+  cluster::LocalMember& member() const { return *volatile_state_->member; }
   const group::State& state() const { return *volatile_state_->storage.state->Get(); }
   bool has_damage() const { return FaultyEngine::Of(state()).has_damage(); }
   cluster::DamageReport ReportedDamage() const { return volatile_state_->member->Status().damage; }
@@ -203,6 +204,11 @@ class Node final : private cluster::PeerClient {
   void ResumeWatch(watch::Stream* stream);
   void RequestWatchProgress(watch::Stream* stream);
   void RequestWatchCheckpoint(watch::Stream* stream);
+  // Returns the hub, and schedules its next run.
+  watch::Hub& UseWatchHub() {
+    WakeWatchHub();
+    return volatile_state_->watch_hub;
+  }
 
   // Runs `action` after `delay`, unless the process dies first.
   void After(absl::Duration delay, EventLoop::Action action) {
@@ -241,7 +247,8 @@ class Node final : private cluster::PeerClient {
     std::unique_ptr<cluster::StatusCache> status_cache;
     std::unique_ptr<cluster::MembershipTracker> membership;
     std::unique_ptr<cluster::LocalMember> member;
-    paxos::Replica* core = nullptr;  // Owned by `member`.
+    std::shared_ptr<cluster::ShardClient> shard_client;  // Holds callbacks of `member`.
+    paxos::Replica* core = nullptr;                      // Owned by `member`.
     std::unique_ptr<group::SnapshotStore> snapshots;
     InstallProgress install;
     watch::Hub watch_hub = MakeWatchHub();
@@ -304,6 +311,7 @@ class Node final : private cluster::PeerClient {
   void CompleteLogSyncs();
 
   // Communication with other nodes (node_peers.cc).
+  std::vector<std::string> ClientUrls() const;
   void ConnectToPeers();
   void OnPeerConnected(NodeId peer);
   void CloseConnections();  // Called when the process dies but its machine keeps running.

@@ -4,17 +4,30 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
+#include <memory>
 #include <optional>
+#include <string>
 #include <vector>
 
+#include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
 #include "common/base/ids.h"
+#include "services/cluster/shard/shard_options.h"
 #include "services/group/pipeline/applier.h"
 #include "services/kv/state_machine.h"
 #include "services/paxos/replica.h"
 #include "tests/sim/node/bug.h"
 
+namespace synod::cluster {
+class ShardClient;
+}  // namespace synod::cluster
+
 namespace synod::sim {
+
+inline std::string ClientUrlOf(absl::string_view shard, NodeId node) {
+  return absl::StrCat("http://n", node.value(), ".", shard, ":2379");
+}
 
 struct SnapshotOptions {
   size_t chunk_bytes = 4096;                                     // Size of each chunk sent.
@@ -50,6 +63,11 @@ struct NodeOptions {
   kv::DedupLimits dedup;
   std::optional<absl::Duration> finalize_delay;  // See cluster::LocalMember::Options.
   Bug bug = Bug::kNone;                          // A deliberately injected bug (see bug.h).
+
+  // The remaining fields are set only in sharded runs.
+  std::string shard;
+  cluster::ShardOptions sharding;
+  std::function<std::shared_ptr<cluster::ShardClient>(NodeId)> new_shard_client;  // Per start.
 };
 
 }  // namespace synod::sim

@@ -7,11 +7,16 @@
 
 namespace synod::sim {
 
+std::vector<std::string> Node::ClientUrls() const {
+  if (options_.shard.empty()) return {};
+  return {ClientUrlOf(options_.shard, id())};
+}
+
 // Simulates the handshake with every running node. A simulated connection stays up until one of the
 // two nodes restarts. Apart from MaybeReportPeerDown(), the only sign that a peer is unreachable is
 // therefore that it stops responding.
 void Node::ConnectToPeers() {
-  volatile_state_->status_cache->SetPeerMetadata(id(), {});
+  volatile_state_->status_cache->SetPeerMetadata(id(), {"", ClientUrls()});
   for (const auto& peer : nodes_) {
     if (peer.get() == this || !peer->HasJoined()) continue;
     OnPeerConnected(peer->id());
@@ -23,7 +28,8 @@ void Node::OnPeerConnected(NodeId peer) {
   volatile_state_->membership->OnLinkChanged(peer,
                                              absl::UnavailableError("the peer has restarted"));
   volatile_state_->membership->OnLinkChanged(peer, absl::OkStatus());
-  volatile_state_->status_cache->SetPeerMetadata(peer, {Concat("n", peer), {}});
+  volatile_state_->status_cache->SetPeerMetadata(peer,
+                                                 {Concat("n", peer), NodeOf(peer).ClientUrls()});
 }
 
 void Node::CloseConnections() {

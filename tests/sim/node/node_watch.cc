@@ -10,9 +10,7 @@
 namespace synod::sim {
 
 watch::Hub Node::MakeWatchHub() {
-  return watch::Hub([](const kv::Change& change, bool) {
-    return change.deleted ? FormatDelete(change.kv.key) : FormatPut(change.kv);
-  });
+  return watch::Hub(FormatChange);
 }
 
 void Node::AwaitRevision(kv::Revision min_revision, std::function<void(bool)> done) {

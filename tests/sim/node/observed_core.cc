@@ -28,6 +28,7 @@ void ObservedCore::Step(paxos::Message message) {
 paxos::Admission ObservedCore::Propose(paxos::Command command) {
   if (IsInjected(Bug::kRevokeWithoutBallot)) StripBallotFromRevocation(command);
   if (IsInjected(Bug::kRevokeWithoutGrantId)) StripGrantIdFromRevocation(command);
+  if (IsInjected(Bug::kPurgeBeforeCompaction)) SkipMovedPhase(command);
   deps_.observer.OnProposed(command);
   if (const auto decoded = kv::DecodeCommand(command.payload);
       decoded.ok() && std::holds_alternative<kv::LeaseCheckpointRequest>(decoded->request)) {

@@ -55,6 +55,7 @@ class ObservedCore final : public testing::ForwardingReplica {
   // Bug injection (core_bugs.cc). A revocation is a command that revokes a lease.
   static void StripBallotFromRevocation(paxos::Command& command);
   static void StripGrantIdFromRevocation(paxos::Command& command);
+  static void SkipMovedPhase(paxos::Command& command);
   void InjectReadyBugs(paxos::Ready& ready);
   void InjectChosenBugs(std::vector<paxos::ChosenValue>& chosen) const;
   void InjectReceiveBugs(paxos::Message& message);

@@ -17,7 +17,8 @@ void Trace::Mix(uint64_t word) {  // Adds `word` to the running hash of the trac
 }
 
 void Trace::Record(MonotonicTime now, NodeId node, absl::string_view event,
-                   std::initializer_list<Field> fields, absl::string_view text) {
+                   std::initializer_list<Field> fields, absl::string_view text,
+                   absl::string_view shard) {
   ++num_events_;
   Mix(static_cast<uint64_t>(absl::ToInt64Nanoseconds(now.SinceOrigin())));
   Mix(node.value());
@@ -25,6 +26,7 @@ void Trace::Record(MonotonicTime now, NodeId node, absl::string_view event,
   for (const Field& field : fields) Mix(field.value);
   if (out_ == nullptr) return;
   *out_ << "t=" << std::fixed << std::setprecision(6) << absl::ToDoubleSeconds(now.SinceOrigin());
+  if (!shard.empty()) *out_ << " shard=" << shard;
   if (node) *out_ << " node=" << node;
   *out_ << " " << event;
   if (!text.empty()) {

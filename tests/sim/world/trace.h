@@ -32,7 +32,8 @@ class Trace {
 
   // Records an event. If `text` is not empty, it is printed instead of the fields.
   void Record(MonotonicTime now, NodeId node, absl::string_view event,
-              std::initializer_list<Field> fields, absl::string_view text = "");
+              std::initializer_list<Field> fields, absl::string_view text = "",
+              absl::string_view shard = "");
 
   // Returns true if events are printed. If they are not, callers can skip formatting `text`.
   bool is_printing() const { return out_ != nullptr; }

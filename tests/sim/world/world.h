@@ -4,6 +4,7 @@
 #define SYNOD_TESTS_SIM_WORLD_WORLD_H_
 
 #include <initializer_list>
+#include <memory>
 #include <ostream>
 #include <string>
 #include <utility>
@@ -31,17 +32,32 @@ class Verdict {
   std::string failure_;
 };
 
-struct World {
-  explicit World(std::ostream* trace_out) : trace(trace_out) {}
+class World {
+ private:
+  struct Shared {
+    explicit Shared(std::ostream* trace_out) : trace(trace_out) {}
+
+    EventLoop loop;
+    Trace trace;
+    Verdict verdict;
+  };
+
+  const std::shared_ptr<Shared> shared_;
+  const std::string shard_;
+
+ public:
+  explicit World(std::ostream* trace_out) : shared_(std::make_shared<Shared>(trace_out)) {}
+  // Creates the world of one shard, which shares everything but its coverage with `parent`.
+  World(World& parent, std::string shard) : shared_(parent.shared_), shard_(std::move(shard)) {}
 
   void Record(NodeId node, absl::string_view event, std::initializer_list<Trace::Field> fields,
               absl::string_view text = "") {
-    trace.Record(loop.now(), node, event, fields, text);
+    trace.Record(loop.now(), node, event, fields, text, shard_);
   }
 
-  EventLoop loop;
-  Trace trace;
-  Verdict verdict;
+  EventLoop& loop = shared_->loop;
+  Trace& trace = shared_->trace;
+  Verdict& verdict = shared_->verdict;
   Coverage coverage;
 };
 
