@@ -11,12 +11,15 @@
 #   tidy          clang-tidy
 #   h2spec        HTTP/2 conformance of a node and of the balancer
 #   etcd          etcd's own end-to-end tests (the package `common`) against a node
-#   seeds         SYNOD_SEEDS simulator seeds (default: 5000) from a random start
+#   seeds         SYNOD_SEEDS simulator seeds (default: 5000) from a random start, with and
+#                 without shards
 #   damage        200 random corruptions of any file under load, with TLS and authentication
 #   robustness    random actions and partial failures for SYNOD_E2E_SECONDS (default: 1800)
+#   moves         random moves between shards under faults, also for SYNOD_E2E_SECONDS
 #   joins         joins under load over slow and distant links, with up to 490 MB of data
 #   upgrade       a rolling upgrade from 1.0.0 and a rollback, under load
-#   integrations  the tests labeled "release": packages, the archive, and slow third-party clients
+#   integrations  the tests labeled "release": packages, the archive, slow third-party clients,
+#                 and moves between shards under a kube-apiserver
 #   kubernetes    the operator's guide on a real Kubernetes, and a control plane on Synod
 #   debian13      up.sh and the default tests in a bare Debian 13 root
 #   conda         up.sh and the quick tests as an ordinary user, with libraries from conda-forge
@@ -25,8 +28,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-steps=(asan tsan fuzz tidy h2spec etcd seeds damage robustness joins upgrade integrations kubernetes
-  debian13 conda)
+steps=(asan tsan fuzz tidy h2spec etcd seeds damage robustness moves joins upgrade integrations
+  kubernetes debian13 conda)
 release_1_0_0=5c0be81e
 logs=build/release-checks
 export CI=true # Makes tests/run.sh fail if a test is skipped.
@@ -58,6 +61,7 @@ step_etcd() {
 step_seeds() {
   build synod-sim
   build/release/bin/synod-sim --random "${SYNOD_SEEDS:-5000}"
+  build/release/bin/synod-sim --sharded --random "${SYNOD_SEEDS:-5000}"
 }
 
 step_damage() {
@@ -68,6 +72,11 @@ step_damage() {
 step_robustness() {
   build robustness_test
   SYNOD_E2E_SECONDS=${SYNOD_E2E_SECONDS:-1800} build/release/tests/e2e_tests robustness_test.cc
+}
+
+step_moves() {
+  build random_moves_test
+  SYNOD_E2E_SECONDS=${SYNOD_E2E_SECONDS:-1800} build/release/tests/e2e_tests random_moves_test.cc
 }
 
 step_joins() {

@@ -4,6 +4,7 @@
 # about 100,000 seeds or more. Arguments are passed to synod-sim.
 #
 #   tests/sweep.sh --random 100000 --coverage
+#   tests/sweep.sh --sharded --random 100000 --coverage
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -15,5 +16,6 @@ build() { # build FLAG...
 build -fprofile-generate
 find build/sweep -name '*.gcda' -delete
 build/sweep/bin/synod-sim --seeds 1-100 --jobs 1
+build/sweep/bin/synod-sim --sharded --seeds 1-50 --jobs 1
 build -fprofile-use -Wno-missing-profile
 exec build/sweep/bin/synod-sim "$@"

@@ -32,6 +32,15 @@ synod_clients_test(gateway clients ${needs_go})
 synod_test(compatibility_table_test SOURCES compatibility_clients_test.cc
   ARGS --gtest_filter=CompatibilityTableTest.* BUILD programs LABELS release TIMEOUT 900)
 
+synod_command_test(kube_apiserver COMMAND ${CMAKE_SOURCE_DIR}/tests/kubernetes/install.sh cluster
+  LABELS clients TIMEOUT 1500 PROPERTIES FIXTURES_SETUP kube_apiserver)
+synod_clients_test(sharding clients ARGS --gtest_filter=ApiServerMoveTest.*)
+synod_test(api_server_moves_test SOURCES sharding_clients_test.cc
+  ARGS --gtest_filter=ApiServerMoveReleaseTest.* BUILD programs LABELS release TIMEOUT 1500
+  LOAD machine)
+set_property(TEST sharding_clients_test api_server_moves_test
+  APPEND PROPERTY FIXTURES_REQUIRED go_clients kube_apiserver)
+
 # Defines the test of a toolchain's clients, and the fixture that downloads and builds them.
 function(synod_toolchain_test toolchain label)
   set(fixture ${toolchain}_clients)

@@ -16,6 +16,7 @@
 #include "tests/e2e/support/client.h"
 #include "tests/e2e/support/cluster.h"
 #include "tests/e2e/support/etcd.h"
+#include "tests/e2e/support/sharded_cluster.h"
 #include "tests/support/process/process.h"
 #include "tests/support/process/temp_dir.h"
 
@@ -160,6 +161,35 @@ TEST_P(BackupClientsTest, MigratesFromEtcdAndBack) {
   EXPECT_EQ(KeysOf(etcd.address()), keys);
   EXPECT_EQ(LeasesOf(etcd.address()), leases);
   EXPECT_TRUE(Client(etcd.address()).Put("k/new", "2", e2e::kTimeout).ok());
+}
+
+TEST_P(BackupClientsTest, RestoresBackupOfShardsIntoEtcd) {
+  e2e::ShardedCluster cluster;
+  const std::string address = cluster.endpoint().address;
+  const auto expect_restores = [&](const std::string& file) {
+    SaveSnapshot(address, file);
+    const Etcd etcd({.program = release_.etcd,
+                     .restore_command = {release_.etcdutl, "snapshot", "restore", file}});
+    ASSERT_TRUE(etcd.AwaitServing());
+    EXPECT_EQ(KeysOf(etcd.address()), KeysOf(address));
+    EXPECT_EQ(LeasesOf(etcd.address()), LeasesOf(address));
+    EXPECT_EQ(OutputOf({release_.etcdctl, "--endpoints=" + etcd.address(), "get", "", "--prefix"}),
+              OutputOf({release_.etcdctl, "--endpoints=" + address, "get", "", "--prefix"}));
+  };
+  ASSERT_NO_FATAL_FAILURE(WriteRandomData(address));
+  ASSERT_TRUE(cluster.Move("k/1", "s1"));
+  ASSERT_TRUE(cluster.StartMove("k/2", "s1", {absl::Hours(1), /*force=*/false}).ok());
+  for (int i = 0; i < 100; ++i) {  // The two shards use the same revisions.
+    ASSERT_TRUE(cluster.client().Put(absl::StrCat("k/", 1 + i % 2, i), "new", e2e::kTimeout).ok());
+  }
+  expect_restores(dir_ / "during-move");
+
+  ASSERT_TRUE(cluster.AbortMove("k/2").ok());
+  ASSERT_TRUE(cluster.CompactAndAwaitPurge());
+  ASSERT_TRUE(cluster.Move("k/1", "root"));
+  ASSERT_TRUE(cluster.CompactAndAwaitPurge());
+  ASSERT_TRUE(cluster.RemoveShard("s1").ok());
+  expect_restores(dir_ / "after-removal");
 }
 
 INSTANTIATE_TEST_SUITE_P(Releases, BackupClientsTest, ::testing::Values("debian", "newest"),

@@ -136,6 +136,15 @@ class SynodctlJsonTest : public ::testing::Test {
     Check("lb undrain", "n1");
   }
 
+  void CheckShardCommands() {
+    const Cluster shard({.nodes = 1}, cluster_, "s1");
+    CheckEventually("shard add", "s1 --shard-endpoints=" + shard.node_address(1));
+    EXPECT_EQ(Check("shard list")["map"]["shards"][1]["name"], "s1");
+    EXPECT_EQ(Check("shard move", "/a --to=s1 --dry-run --observe=0")["source"], "root");
+    CheckRejected("shard abort", "/a");
+    Check("shard remove", "s1");
+  }
+
   void CheckMemberCommands() {
     const int follower = cluster_.Leader() % cluster_.size() + 1;
     Check("move-leader", absl::StrCat("n", follower));
@@ -181,6 +190,7 @@ TEST_F(SynodctlJsonTest, EveryCommandPrintsJson) {
   Check("downgrade cancel");
   CheckDataCommands();
   CheckBalancerCommands();
+  CheckShardCommands();
   CheckBackupCommands();
   CheckAuthCommands();
   CheckMemberCommands();

@@ -212,6 +212,28 @@ TEST_F(RollingUpgradeTest, FinalizesOnlyWhenAllMembersAreUpgradedAndReachable) {
   EXPECT_TRUE(testing::Await(kUpgradeTimeout, [&] { return Finalize(0).exit_code == 0; }));
 }
 
+TEST_F(RollingUpgradeTest, AddsShardOnlyAfterFinalization) {
+  if (old_version_ >= kv::kShardingClusterVersion) GTEST_SKIP() << "both releases support shards";
+  const Cluster shard({.nodes = 1, .security = kTlsAndAuth}, *cluster_, "s1");
+  ASSERT_TRUE(AwaitMetric(shard, "synod_cluster_version", kv::kNewestClusterVersion));
+  const auto add_shard = [&] {
+    return RunSynodctl(*cluster_, 0,
+                       {"shard", "add", "s1", "--shard-endpoints=" + shard.client_url(1)});
+  };
+  EXPECT_THAT(add_shard().error, HasSubstr("upgrade all nodes first"));
+  ASSERT_NO_FATAL_FAILURE(RollBalancer(Release::kNew));  // The old nodes store the keys that move.
+  for (const int node : {1, 2, 3}) ASSERT_NO_FATAL_FAILURE(Restart(node, Release::kNew));
+  EXPECT_THAT(add_shard().error, HasSubstr("cluster-version finalize"));
+
+  ASSERT_TRUE(testing::Await(kUpgradeTimeout, [&] { return Finalize(0).exit_code == 0; }));
+  const testing::ProcessResult added = add_shard();
+  ASSERT_EQ(added.exit_code, 0) << added.error;
+  const testing::ProcessResult moved =
+      RunSynodctl(*cluster_, 0, {"shard", "move", "written", "--to=s1", "--observe=0"});
+  ASSERT_EQ(moved.exit_code, 0) << moved.error;
+  EXPECT_THAT(balancer_load_->Verify(cluster_->endpoint()), IsEmpty());
+}
+
 TEST_F(RollingUpgradeTest, OldReleaseCannotReturnAfterFinalization) {
   if (!HasNewVersion()) GTEST_SKIP() << kOnlyOneVersion;
   for (const int node : {1, 2, 3}) ASSERT_NO_FATAL_FAILURE(Restart(node, Release::kNew));

@@ -34,5 +34,20 @@ TEST(LocalClusterTest, RestartsWithoutRemovedMember) {
               HasSubstr("wrote and read the key"));
 }
 
+TEST(LocalClusterTest, RestartsShardsWithTlsAndAuthentication) {
+  const LocalCluster cluster(/*tls=*/true, /*shards=*/2);
+  const auto result = cluster.Run(absl::StrCat(
+      "set -e; export PATH=$PWD/build/release/bin:$PATH SYNODCTL_ENDPOINTS=", cluster.endpoint(),
+      " SYNODCTL_CACERT=", cluster.ca_file(), R"(
+      synodctl shard move synod --to=s1 --observe=0
+      synodctl user add root:secret; synodctl auth enable
+      deploy/local/down.sh
+      SYNODCTL_USER=root:secret SYNOD_BALANCER_BACKEND_USER=root:secret deploy/local/up.sh)"));
+  EXPECT_EQ(result.exit_code, 0) << result.output << result.error;
+  EXPECT_THAT(result.output, HasSubstr("s1-n3 stopped"));
+  EXPECT_THAT(result.output, HasSubstr("wrote and read the key"));
+  EXPECT_THAT(cluster.Run("SYNOD_SHARDS=1 deploy/local/up.sh").error, HasSubstr("--wipe"));
+}
+
 }  // namespace
 }  // namespace synod::e2e

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <map>
 #include <set>
+#include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "tests/sim/checks/linearizer.h"
@@ -138,7 +139,7 @@ void CheckWatches(const History& history, Violations& violations) {
   int64_t revision = history.start_revision;
   for (const WatchEvent& event : history.event_log) {
     // Every write in this test changes a single key, so each revision has exactly one event.
-    if (event.revision != revision + 1) {
+    if (history.is_sharded ? event.revision <= revision : event.revision != revision + 1) {
       violations.push_back(
           absl::StrCat("the event log jumps from revision ", revision, " to ", event.revision));
     }
@@ -152,6 +153,18 @@ void CheckWatches(const History& history, Violations& violations) {
     if (expected == history.event_log.end()) continue;
     violations.push_back(absl::StrCat("a watcher's events differ from the event log at revision ",
                                       expected->revision));
+  }
+}
+
+// Where revisions have gaps, only the versions reveal a missing or repeated event.
+void CheckVersionsAreConsecutive(const History& history, Violations& violations) {
+  std::map<std::string, int64_t> versions;
+  for (const WatchEvent& event : history.event_log) {
+    const int64_t version = event.state_after.version;
+    const int64_t previous = std::exchange(versions[event.key], version);
+    if (version == previous + 1 || (version == 0 && previous > 0)) continue;
+    violations.push_back(absl::StrCat(event.key, " jumps from version ", previous, " to ", version,
+                                      " at revision ", event.revision));
   }
 }
 
@@ -185,6 +198,7 @@ std::vector<std::string> FindViolations(const History& history) {
   CheckRevisionsFollowRealTime(history, violations);
   CheckOperationsMatchEventLog(history, violations);
   CheckWatches(history, violations);
+  if (history.is_sharded) CheckVersionsAreConsecutive(history, violations);
   CheckLeases(history, violations);
   if (violations.size() > kMaxReportedViolations) violations.resize(kMaxReportedViolations);
   return violations;

@@ -71,6 +71,16 @@ TEST_F(RobustnessChecksTest, DetectsGapInEventLog) {
   ExpectViolation("from revision 12 to 14");
 }
 
+TEST_F(RobustnessChecksTest, ShardedHistoryMaySkipRevisionsButNotVersions) {
+  history_.is_sharded = true;
+  history_.event_log.back().revision = history_.watcher_events[0].back().revision = 20;
+  EXPECT_THAT(FindViolations(history_), IsEmpty());
+  history_.event_log.push_back({21, "leased"});
+  history_.event_log.push_back({22, "k", {"d", 4}});
+  ExpectViolation("leased jumps from version 0 to 0");
+  ExpectViolation("k jumps from version 2 to 4");
+}
+
 TEST_F(RobustnessChecksTest, DetectsReorderedAndMissingEvents) {
   std::swap(history_.watcher_events[0][0], history_.watcher_events[0][1]);
   history_.watcher_events.push_back({event_log_.begin(), event_log_.end() - 1});

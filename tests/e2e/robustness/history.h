@@ -59,8 +59,10 @@ struct LeaseRecord {
 struct History {
   // The revision of the store before the first operation.
   int64_t start_revision = 0;
+  // If true, the history covers one range of a sharded cluster, so its revisions have gaps.
+  bool is_sharded = false;
   std::vector<KeyOperation> operations = {};
-  // All events after start_revision, read by a single watch once the clients have stopped. Every
+  // All events after start_revision, read before a compaction or at the end of the test. Every
   // response and every watcher's events are checked against this list.
   std::vector<WatchEvent> event_log = {};
   // The events that each watcher received, concatenated across all of its connections.

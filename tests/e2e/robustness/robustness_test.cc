@@ -10,7 +10,6 @@
 //
 // The seed does not determine the timing, so a failure may take several runs to reproduce.
 #include <csignal>
-#include <cstdlib>
 #include <filesystem>
 #include <functional>
 #include <iostream>
@@ -21,14 +20,13 @@
 #include <vector>
 
 #include "absl/strings/match.h"
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
-#include "common/base/check.h"
 #include "common/base/random.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "tests/e2e/robustness/checks.h"
+#include "tests/e2e/robustness/seeds.h"
 #include "tests/e2e/robustness/workload.h"
 #include "tests/e2e/support/cluster.h"
 #include "tests/e2e/support/random_damage.h"
@@ -463,24 +461,8 @@ void RunSeed(uint64_t seed, ActionCounts& counts) {
   ++counts["seeds"];
 }
 
-std::optional<uint64_t> NumberFromEnvironment(const char* name) {
-  const char* const text = std::getenv(name);
-  if (text == nullptr) return std::nullopt;
-  uint64_t number = 0;
-  SYNOD_CHECK(absl::SimpleAtoi(text, &number));
-  return number;
-}
-
 TEST(RobustnessTest, GuaranteesHoldUnderOperatorActions) {
-  const std::optional<uint64_t> seed = NumberFromEnvironment("SYNOD_E2E_SEED");
-  const std::optional<uint64_t> seconds = NumberFromEnvironment("SYNOD_E2E_SECONDS");
-  const absl::Time deadline = absl::Now() + absl::Seconds(seconds.value_or(0));
-  uint64_t next_seed = seed.value_or(seconds ? RandomNumber() % 1'000'000'000'000 : kDefaultSeed);
-  ActionCounts counts;
-  do {
-    RunSeed(next_seed++, counts);
-  } while (absl::Now() < deadline && !HasFailure());
-  PrintCounts(counts);
+  RunSeeds(kDefaultSeed, RunSeed);
 }
 
 }  // namespace

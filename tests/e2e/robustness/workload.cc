@@ -113,9 +113,10 @@ Endpoint WithoutUser(Endpoint endpoint) {
 
 Workload::Workload(const WorkloadOptions& options)
     : options_(options),
-      operation_key_prefix_(absl::StrCat(kKeyPrefix, options.start_revision, "/key/")),
-      lease_key_prefix_(absl::StrCat(kKeyPrefix, options.start_revision, "/lease/")),
+      operation_key_prefix_(absl::StrCat(options.key_prefix, options.start_revision, "/key/")),
+      lease_key_prefix_(absl::StrCat(options.key_prefix, options.start_revision, "/lease/")),
       history_{.start_revision = options.start_revision,
+               .is_sharded = options.is_sharded,
                .watcher_events = std::vector<std::vector<WatchEvent>>(kWatcherCount)} {
   SetEndpoints(options.endpoints);
   Random random(options.seed);
@@ -203,7 +204,10 @@ void Workload::ReadAndWrite(Random random) {
     operation.return_time = Now();
     last_version =
         operation.state_before.version + (operation.outcome == Outcome::kWritten ? 1 : 0);
-    if (operation.revision > 0) ++success_count_;
+    if (operation.revision > 0) {
+      ++success_count_;
+      recent_revision_ = operation.revision;
+    }
     absl::MutexLock lock(&mutex_);
     history_.operations.push_back(std::move(operation));
   }
@@ -214,7 +218,10 @@ void Workload::Write(KeyOperation& operation, int64_t expected_version, Random& 
   // Writes without an ID rely on the balancer's sessions.
   const bool has_request_id = options_.use_request_ids && random.Chance(0.5);
   if (has_request_id) {
-    call_options.request_id = absl::StrCat(options_.start_revision, "/", operation.value);
+    // The new owner of a range rejects the IDs with a revision from before the move.
+    const int64_t revision =
+        options_.is_sharded ? recent_revision_.load() : options_.start_revision;
+    call_options.request_id = absl::StrCat(revision, "/", options_.seed, "-", operation.value);
   }
   operation.outcome = Outcome::kNotExecuted;
   for (int attempt = 0; attempt < (has_request_id ? kMaxAttempts : 1); ++attempt) {
@@ -242,7 +249,7 @@ void Workload::Watch(size_t watcher, Random random) {
   for (; last_seen_revision() < final_revision_; SleepUpTo(50, random)) {
     const absl::Duration watch_duration = absl::Milliseconds(random.Between(200, 1500));
     PickConnection(random)->root_client->Watch(
-        kKeyPrefix, last_seen_revision() + 1, watch_duration, [&](const auto& response) {
+        options_.key_prefix, last_seen_revision() + 1, watch_duration, [&](const auto& response) {
           AppendEvents(response, events);
           return !response.canceled() && last_seen_revision() < final_revision_;
         });
@@ -303,31 +310,55 @@ History Workload::Finish() {
     ReportViolation(
         absl::StrCat(leased_keys.kvs_size(), " leases did not expire, or the cluster is down"));
   }
-  const int64_t final_revision = std::max(leased_keys.header().revision(), options_.start_revision);
-  final_revision_ = final_revision;
-  std::vector<WatchEvent> event_log;
-  Client watcher(options_.endpoints.front());  // The token of `client` may be about to expire.
-  watcher.Watch(kKeyPrefix, options_.start_revision + 1, kFinishTimeout, [&](const auto& response) {
-    AppendEvents(response, event_log);
-    return !response.canceled() &&
-           (event_log.empty() || event_log.back().revision < final_revision);
+  final_revision_ = PutMarker(options_.start_revision);
+  CollectEvents(final_revision_);
+  absl::MutexLock lock(&mutex_);
+  history_.event_log = std::move(event_log_);
+  return history_;
+}
+
+void Workload::ReleaseHistory(int64_t revision) {
+  CollectEvents(PutMarker(revision));
+}
+
+int64_t Workload::PutMarker(int64_t min_revision) {
+  Client client(options_.endpoints.front());
+  etcdserverpb::PutRequest request;
+  request.set_key(options_.key_prefix + "marker");
+  etcdserverpb::PutResponse response;
+  const bool is_written = testing::Await(kFinishTimeout, [&] {
+    return client.Call(&etcdserverpb::KV::Stub::Put, request, {kFinishTimeout}, &response).ok() &&
+           response.header().revision() >= min_revision;
   });
-  std::erase_if(event_log,
-                [&](const WatchEvent& event) { return event.revision > final_revision; });
-  if (event_log.empty() || event_log.back().revision < final_revision)
-    ReportViolation("the event log could not be read up to the final revision");
+  if (!is_written) ReportViolation("the cluster accepts no writes");
+  return response.header().revision();
+}
+
+void Workload::CollectEvents(int64_t revision) {
+  const auto last_revision = [this] {
+    return event_log_.empty() ? options_.start_revision : event_log_.back().revision;
+  };
+  const grpc::Status status =
+      Client(options_.endpoints.front())
+          .Watch(options_.key_prefix, last_revision() + 1, kFinishTimeout,
+                 [&](const auto& response) {
+                   AppendEvents(response, event_log_);
+                   return !response.canceled() && last_revision() < revision;
+                 });
+  std::erase_if(event_log_, [&](const WatchEvent& event) { return event.revision > revision; });
+  if (last_revision() < revision) {
+    ReportViolation(absl::StrCat("the event log could not be read up to revision ", revision, ": ",
+                                 CodeAndMessage(status)));
+  }
 
   // Wait for the watchers to catch up. A timeout is ignored here, because FindViolations() reports
   // any watcher that is missing events.
   testing::Await(kFinishTimeout, [&] {
     absl::MutexLock lock(&mutex_);
     return std::ranges::all_of(history_.watcher_events, [&](const std::vector<WatchEvent>& events) {
-      return !events.empty() && events.back().revision >= final_revision;
+      return !events.empty() && events.back().revision >= revision;
     });
   });
-  absl::MutexLock lock(&mutex_);
-  history_.event_log = std::move(event_log);
-  return history_;
 }
 
 }  // namespace synod::e2e

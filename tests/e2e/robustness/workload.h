@@ -34,6 +34,8 @@ struct WorkloadOptions {
   // Whether writers send request IDs and retry failed writes with the same ID.
   bool use_request_ids = false;
   uint64_t seed = 0;
+  std::string key_prefix = kKeyPrefix;
+  bool is_sharded = false;  // See History.
 };
 
 // Tries a read, a write, a membership change and a watch without an auth token. Returns a
@@ -59,6 +61,10 @@ class Workload {
   // The revision of the latest acknowledged put.
   int64_t last_written_revision() const;
 
+  // Waits until neither the watchers nor the event log need the events before `revision`, which may
+  // then be compacted. The cluster must be healthy.
+  void ReleaseHistory(int64_t revision);
+
   // Stops the clients and waits until their leases have expired and the watchers have caught up.
   // Returns the recorded history. The cluster must be healthy. Must be called only once.
   History Finish();
@@ -79,12 +85,18 @@ class Workload {
   void CallAnonymously(Random random);
   void ReportViolation(std::string violation);
   void JoinClients();
+  // Causes an event at `min_revision` or later, and returns its revision.
+  int64_t PutMarker(int64_t min_revision);
+  // Extends the event log through the event at `revision`, and waits for the watchers to reach it.
+  void CollectEvents(int64_t revision);
 
   const WorkloadOptions options_;
   const std::string operation_key_prefix_;
   const std::string lease_key_prefix_;
   std::atomic<int64_t> next_operation_number_ = 1;
   std::atomic<int64_t> success_count_ = 0;
+  std::atomic<int64_t> recent_revision_ = options_.start_revision;
+  std::vector<WatchEvent> event_log_;
   std::atomic<bool> is_stopping_ = false;
   // Watchers stop when they have received this revision.
   std::atomic<int64_t> final_revision_ = INT64_MAX;

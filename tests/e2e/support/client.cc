@@ -4,9 +4,8 @@
 #include "tests/support/process/temp_dir.h"
 
 namespace synod::e2e {
-namespace {
 
-std::shared_ptr<grpc::Channel> Connect(const Endpoint& endpoint) {
+std::shared_ptr<grpc::Channel> OpenChannel(const Endpoint& endpoint) {
   grpc::ChannelArguments arguments;
   // Use a dedicated connection, and reconnect quickly after the server restarts.
   arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
@@ -22,6 +21,8 @@ std::shared_ptr<grpc::Channel> Connect(const Endpoint& endpoint) {
                                                        testing::ReadFile(files.cert_file)});
   return grpc::CreateCustomChannel(endpoint.address, credentials, arguments);
 }
+
+namespace {
 
 // wait_for_ready is required for fast reconnection. gRPC's synchronous client actively reconnects
 // only while a call is waiting. Otherwise, the client polls the connection only every five seconds.
@@ -41,8 +42,9 @@ std::string PrefixRangeEnd(std::string prefix) {
 
 Client::Client(const Endpoint& endpoint)
     : credentials_(endpoint.credentials),
-      channel_(Connect(endpoint)),
-      stubs_(channel_, channel_, channel_, channel_, channel_, channel_) {}
+      shard_(endpoint.shard),
+      channel_(OpenChannel(endpoint)),
+      stubs_(channel_, channel_, channel_, channel_, channel_, channel_, channel_) {}
 
 grpc::Status Client::GetToken(absl::Time deadline, std::string* token) {
   absl::MutexLock lock(&mutex_);
@@ -84,6 +86,7 @@ grpc::Status Client::RunOnce(const CallOptions& options, absl::Time deadline,
   grpc::ClientContext context;
   ConfigureContext(context, deadline);
   if (!options.request_id.empty()) context.AddMetadata("synod-request-id", options.request_id);
+  if (!shard_.empty()) context.AddMetadata("synod-shard", shard_);
   if (!credentials_.user.empty()) {
     std::string token;
     if (grpc::Status status = GetToken(deadline, &token); !status.ok()) return status;

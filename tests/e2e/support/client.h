@@ -25,6 +25,7 @@
 #include "etcd/lease.grpc.pb.h"
 #include "etcd/maintenance.grpc.pb.h"
 #include "etcd/watch.grpc.pb.h"
+#include "synod/sharding/v1/admin.grpc.pb.h"
 
 namespace synod::e2e {
 
@@ -58,7 +59,11 @@ struct Endpoint {
 
   std::string address;
   Credentials credentials;
+  std::string shard;  // If not empty, sent in the synod-shard header.
 };
+
+// Returns a channel with its own connection.
+std::shared_ptr<grpc::Channel> OpenChannel(const Endpoint& endpoint);
 
 struct CallOptions {
   absl::Duration timeout;
@@ -118,19 +123,23 @@ class Client {
                      etcdserverpb::AlarmType type, absl::Duration timeout,
                      etcdserverpb::AlarmResponse* response);
 
- private:
   // Runs `call` with a context that carries the deadline, the request ID and the auth token.
   grpc::Status RunWithContext(const CallOptions& options,
                               absl::FunctionRef<grpc::Status(grpc::ClientContext&)> call);
+  const std::shared_ptr<grpc::Channel>& channel() const { return channel_; }
+
+ private:
   grpc::Status RunOnce(const CallOptions& options, absl::Time deadline,
                        absl::FunctionRef<grpc::Status(grpc::ClientContext&)> call);
   grpc::Status GetToken(absl::Time deadline, std::string* token);
   void ClearToken();
 
   const Credentials credentials_;
+  const std::string shard_;
   const std::shared_ptr<grpc::Channel> channel_;
   std::tuple<etcdserverpb::Auth::Stub, etcdserverpb::Cluster::Stub, etcdserverpb::KV::Stub,
-             etcdserverpb::Lease::Stub, etcdserverpb::Maintenance::Stub, etcdserverpb::Watch::Stub>
+             etcdserverpb::Lease::Stub, etcdserverpb::Maintenance::Stub, etcdserverpb::Watch::Stub,
+             sharding::v1::Shards::Stub>
       stubs_;
   absl::Mutex mutex_;
   std::string token_ ABSL_GUARDED_BY(mutex_);

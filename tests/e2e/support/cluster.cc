@@ -32,12 +32,13 @@ void Append(std::vector<std::string>& argv, const std::vector<std::string>& flag
 }
 
 // If the current test has failed, copies the log files in `source_dir` to SYNOD_LOG_DIR.
-void SaveLogsOnFailure(const std::string& source_dir) {
+void SaveLogsOnFailure(const std::string& source_dir, const std::string& subdirectory) {
   namespace fs = std::filesystem;
   const auto* test = ::testing::UnitTest::GetInstance()->current_test_info();
   if (test == nullptr || !test->result()->Failed()) return;
-  const fs::path target_dir =
-      fs::path(SYNOD_LOG_DIR) / absl::StrCat(test->test_suite_name(), ".", test->name());
+  const fs::path target_dir = fs::path(SYNOD_LOG_DIR) /
+                              absl::StrCat(test->test_suite_name(), ".", test->name()) /
+                              subdirectory;
   std::error_code error;
   fs::create_directories(target_dir, error);
   for (const auto& entry : fs::directory_iterator(source_dir)) {
@@ -59,6 +60,30 @@ Cluster::Cluster(ClusterOptions options)
     : options_(std::move(options)),
       certificates_(options_.security.tls ? TempPath("tls") : ""),
       root_credentials_(certificates_.ClientCredentials()) {
+  const std::vector<int> ports = testing::FreePorts(3);
+  balancer_port_ = ports[0];
+  admin_port_ = ports[1];
+  admin_grpc_port_ = ports[2];
+  testing::WriteFile(balancer_config_path(), "{}\n");
+  StartFirstNodes();
+  StartBalancer();
+  EXPECT_TRUE(AwaitServing(kStartTimeout)) << "the cluster did not start serving";
+  EXPECT_TRUE(AwaitAllReady(kStartTimeout)) << "the balancer did not discover all nodes";
+  if (options_.security.auth) EnableAuth();
+}
+
+Cluster::Cluster(ClusterOptions options, const Cluster& root, std::string name)
+    : options_(std::move(options)),
+      shard_name_(std::move(name)),
+      certificates_(root.certificates_),
+      root_credentials_(root.root_credentials_),
+      balancer_port_(root.balancer_port_),
+      admin_port_(root.admin_port_),
+      admin_grpc_port_(root.admin_grpc_port_) {
+  StartFirstNodes();
+}
+
+void Cluster::StartFirstNodes() {
   SYNOD_CHECK(options_.nodes > 0 && options_.delayed_node <= options_.nodes);
   for (int node = 1; node <= options_.nodes; ++node) {
     const std::vector<int> ports = testing::FreePorts(4);
@@ -67,20 +92,11 @@ Cluster::Cluster(ClusterOptions options)
     MaybeStartPeerRelay(nodes_.back());
     if (is_delayed) delay_proxy_ = std::make_unique<testing::DelayProxy>(ports[3], ports[0]);
   }
-  const std::vector<int> ports = testing::FreePorts(3);
-  balancer_port_ = ports[0];
-  admin_port_ = ports[1];
-  admin_grpc_port_ = ports[2];
-  testing::WriteFile(balancer_config_path(), "{}\n");
   for (int node = 1; node <= options_.nodes; ++node) {
     nodes_[node - 1].initial_cluster = InitialClusterFlagValue();
     if (!options_.backup.empty()) RestoreNode(node, options_.backup);
   }
   for (int node = 1; node <= options_.nodes; ++node) StartNode(node);
-  StartBalancer();
-  EXPECT_TRUE(AwaitServing(kStartTimeout)) << "the cluster did not start serving";
-  EXPECT_TRUE(AwaitAllReady(kStartTimeout)) << "the balancer did not discover all nodes";
-  if (options_.security.auth) EnableAuth();
 }
 
 void Cluster::MaybeStartPeerRelay(Node& node) const {
@@ -119,7 +135,7 @@ void Cluster::EnableAuth() {
 Cluster::~Cluster() {
   balancer_.reset();
   StopNodes();
-  SaveLogsOnFailure(directory_.path());
+  SaveLogsOnFailure(directory_.path(), shard_name_);
 }
 
 std::string Cluster::TempPath(const std::string& name) const {
@@ -154,7 +170,9 @@ std::vector<std::string> Cluster::endpoints() const {
 }
 
 Endpoint Cluster::endpoint(int node) const {
-  return {node == 0 ? balancer_address() : node_address(node), root_credentials_};
+  Endpoint result(node == 0 ? balancer_address() : node_address(node), root_credentials_);
+  if (node == 0) result.shard = shard_name_;
+  return result;
 }
 
 std::vector<int> Cluster::members() const {
@@ -176,6 +194,10 @@ testing::Command Cluster::CtlCommand(const std::string& program, int node,
 
 std::string Cluster::Url(int port) const {
   return absl::StrCat(options_.security.tls ? "https://" : "http://", testing::Loopback(port));
+}
+
+std::string Cluster::client_url(int node) const {
+  return Url(nodes_.at(node - 1).advertised_port);
 }
 
 std::string Cluster::peer_url(int node) const {
@@ -279,7 +301,7 @@ void Cluster::StartNode(int node_number, const std::vector<std::string>& extra_f
       .argv = {
           ServerProgram("synod-node"),
           "--listen-client-urls=" + Url(node.client_port),
-          "--advertise-client-urls=" + Url(node.advertised_port),
+          "--advertise-client-urls=" + client_url(node_number),
           "--listen-peer-urls=" + Url(node.peer_port),
           "--listen-metrics-urls=http://" + metrics_address(node_number),
           node.join_existing ? "--initial-cluster-state=existing" : "--initial-cluster-state=new",

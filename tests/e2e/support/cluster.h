@@ -48,6 +48,9 @@ class Cluster {
   // Starts all processes and waits until a linearizable read through the balancer succeeds. Fails
   // the test if that takes more than 30 seconds.
   explicit Cluster(ClusterOptions options);
+  // Starts a cluster that can become the shard `name` of `root` (see sharded_cluster.h), and does
+  // not wait for it. It uses the certificates, the root user and the balancer of `root`.
+  Cluster(ClusterOptions options, const Cluster& root, std::string name);
   ~Cluster();
 
   // Returns the number of nodes, including removed ones. Nodes are numbered from 1.
@@ -66,6 +69,7 @@ class Cluster {
   // Returns a command that runs etcdctl or synodctl as root against endpoint(node).
   testing::Command CtlCommand(const std::string& program, int node,
                               std::vector<std::string> arguments) const;
+  std::string client_url(int node) const;  // The URL that the node advertises.
   std::string peer_address(int node) const;
   std::string peer_url(int node) const;
   std::string metrics_address(int node) const;
@@ -150,6 +154,7 @@ class Cluster {
     std::unique_ptr<testing::DelayProxy> peer_relay = nullptr;
   };
 
+  void StartFirstNodes();
   void MaybeStartPeerRelay(Node& node) const;
   std::string TempPath(const std::string& name) const;
   std::string Url(int port) const;
@@ -166,6 +171,7 @@ class Cluster {
   std::string ServerProgram(const std::string& name) const;
 
   ClusterOptions options_;
+  const std::string shard_name_;  // Empty if the cluster has its own balancer.
   testing::TempDir directory_;
   const Certificates certificates_;
   Credentials root_credentials_;

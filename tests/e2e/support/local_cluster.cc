@@ -16,9 +16,9 @@ constexpr absl::Duration kCommandTimeout = absl::Seconds(60);
 constexpr int kNodeCount = 3;
 constexpr int kPortsPerProcess = 4;
 
-bool ClaimPorts(int base_port) {
+bool ClaimPorts(int base_port, int shards) {
   for (int node = 0; node <= kNodeCount; ++node) {
-    for (int i = 0; i < kPortsPerProcess; ++i) {
+    for (int i = 0; i < kPortsPerProcess * shards; ++i) {
       if (!testing::ClaimPort(node * 10'000 + base_port + i)) return false;
     }
   }
@@ -28,15 +28,17 @@ bool ClaimPorts(int base_port) {
 // The balancer listens on the base port, and node N on the base port plus N * 10,000. The base port
 // is limited so that the third node's ports stay below 32768, where the ephemeral port range
 // begins.
-int FindFreeBasePort() {
+int FindFreeBasePort(int shards) {
   int port = 2400;
-  for (; !ClaimPorts(port); port += kPortsPerProcess) SYNOD_CHECK(port < 2760) << "no free ports";
+  for (; !ClaimPorts(port, shards); port += kPortsPerProcess)
+    SYNOD_CHECK(port < 2760) << "no free ports";
   return port;
 }
 
 }  // namespace
 
-LocalCluster::LocalCluster(bool tls) : use_tls_(tls), base_port_(FindFreeBasePort()) {
+LocalCluster::LocalCluster(bool tls, int shards)
+    : use_tls_(tls), base_port_(FindFreeBasePort(shards)) {
   std::filesystem::copy(SYNOD_SOURCE_DIR "/deploy", directory_ / "deploy",
                         std::filesystem::copy_options::recursive);
   for (const char* script : {"deploy/packages.sh", "deploy/build.sh"}) {
@@ -45,8 +47,8 @@ LocalCluster::LocalCluster(bool tls) : use_tls_(tls), base_port_(FindFreeBasePor
   std::filesystem::create_directories(directory_ / "build/release");
   std::filesystem::create_symlink(std::filesystem::path(Program("synod-node")).parent_path(),
                                   directory_ / "build/release/bin");
-  const auto result =
-      Run(absl::StrCat("SYNOD_PORT=", base_port_, " deploy/local/up.sh", use_tls_ ? " --tls" : ""));
+  const auto result = Run(absl::StrCat("SYNOD_SHARDS=", shards, " SYNOD_PORT=", base_port_,
+                                       " deploy/local/up.sh", use_tls_ ? " --tls" : ""));
   EXPECT_EQ(result.exit_code, 0) << result.output << result.error
                                  << Run("tail -n 30 build/local/*.log").output;
 }

@@ -16,8 +16,8 @@ namespace synod::e2e {
 class LocalCluster {
  public:
   // Starts the cluster. If `tls` is true, all ports use TLS. Fails the test if the cluster does not
-  // start.
-  explicit LocalCluster(bool tls);
+  // start. `shards` includes the root.
+  explicit LocalCluster(bool tls, int shards = 1);
   ~LocalCluster();
 
   // Returns the client port of `node` (numbered from 1), or the balancer's port if `node` is 0.

@@ -1,0 +1,11 @@
+# End-to-end tests of sharded clusters.
+synod_e2e_test(shard_admin_test)
+synod_e2e_test(shard_security_test)
+synod_e2e_test(shard_operations_test)
+synod_e2e_test(shard_balancer_test)
+synod_e2e_test(spanning_reads_test)
+synod_e2e_test(shard_backup_test)
+synod_e2e_test(shard_calls_test)
+synod_e2e_test(shard_locks_test)
+synod_e2e_test(shard_users_test)
+synod_e2e_test(shard_watch_test)

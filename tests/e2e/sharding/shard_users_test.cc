@@ -1,0 +1,94 @@
+// Users, permissions and tokens on a sharded cluster.
+#include <string>
+#include <thread>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "tests/e2e/sharding/calls.h"
+#include "tests/support/await.h"
+
+namespace synod::e2e::calls {
+namespace {
+
+using ::testing::HasSubstr;
+
+void RunShardedCtl(const ShardedCluster& cluster, std::vector<std::string> arguments) {
+  const testing::ProcessResult result = cluster.Ctl(std::move(arguments));
+  EXPECT_EQ(result.exit_code, 0) << result.error;
+}
+
+// Waits until the first member of `shard` has started, and returns its verdict on `token`.
+std::string UseToken(const Cluster& shard, const std::string& token) {
+  std::string status;
+  testing::Await(kTimeout, [&] {
+    status = TryWithToken(shard.endpoint(1), token, kTxn, {});
+    return !status.starts_with("14 ");
+  });
+  return status;
+}
+
+TEST(ShardUsersTest, PermissionsApplyInAllShardsAtOnce) {
+  ShardedCluster cluster({.cluster = {.nodes = 1, .security = kTlsAndAuth}, .shard_nodes = 3});
+  ASSERT_TRUE(cluster.Move("/a", "s1"));
+  RunShardedCtl(cluster, {"user", "add", "alice:secret"});
+  RunShardedCtl(cluster, {"role", "add", "app"});
+  RunShardedCtl(cluster, {"user", "grant-role", "alice", "app"});
+  Endpoint endpoint = cluster.endpoint();
+  endpoint.credentials.user = "alice";
+  Client alice(endpoint);
+  ASSERT_TRUE(alice.LeaseGrant(1, 600, kTimeout).ok());
+  Do(cluster.client(), kPut, PutOf("/a/1", "", 1));
+
+  const auto is_denied = FailsWith(grpc::PERMISSION_DENIED, "permission denied");
+  EXPECT_THAT(Try(alice, kRange, RangeOf("/a/1")), is_denied);
+  EXPECT_THAT(Try(alice, kTimeToLive, KeysOf(1)), is_denied);
+  EXPECT_THAT(CodeAndMessage(alice.Compact(1, kTimeout)), is_denied);
+  EXPECT_THAT(Try(alice, &etcdserverpb::Lease::Stub::LeaseLeases, {}), is_denied);
+  RunShardedCtl(cluster, {"role", "grant-permission", "app", "read", "/a/1"});
+  RunShardedCtl(cluster, {"role", "grant-permission", "app", "write", "/a/2"});
+  Do(alice, kPut, PutOf("/a/2"));
+  EXPECT_THAT(Try(alice, kPut, PutOf("/a/2", "", 1)), is_denied);
+  EXPECT_THAT(CodeAndMessage(alice.LeaseRevoke(1, kTimeout)), is_denied);
+  EXPECT_EQ(Do(alice, kTimeToLive, KeysOf(1)).keys_size(), 1);
+  RunShardedCtl(cluster, {"role", "grant-permission", "app", "readwrite", "/a/1"});
+  EXPECT_EQ(CodeAndMessage(alice.LeaseRevoke(1, kTimeout)), "0 ");
+  EXPECT_EQ(Do(alice, kRange, RangeOf("/a/1")).count(), 0);
+  RunShardedCtl(cluster, {"role", "grant-permission", "app", "read", "/a", "--prefix"});
+  Do(alice, &etcdserverpb::Lease::Stub::LeaseLeases, {});
+
+  const std::string token = LogIn(cluster.shard("s1").endpoint(2), "alice");
+  EXPECT_EQ(UseToken(cluster.root(), token), "0 ");
+  RunShardedCtl(cluster, {"user", "delete", "alice"});
+  EXPECT_NE(TryWithToken(endpoint, token, kRange, RangeOf("/a/1")), "0 ");
+}
+
+TEST(ShardUsersTest, TokenInUseOnOneShardStaysValidOnAll) {
+  constexpr absl::Duration kSignedLifetime = absl::Seconds(5);  // The TTL plus a quarter.
+  ShardedCluster cluster(
+      {.shards = 2,
+       .cluster = {.nodes = 1, .node_flags = {"--auth-token-ttl=4"}, .security = kTlsAndAuth}});
+  Cluster& added_later = cluster.StartShard("s3");
+  RunShardedCtl(cluster, {"user", "add", "busy:secret"});
+  RunShardedCtl(cluster, {"user", "add", "idle:secret"});
+  const std::string idle = LogIn(cluster.endpoint(), "idle");
+  const std::string busy = LogIn(cluster.endpoint(), "busy");
+  const absl::Time signed_expiry = absl::Now() + kSignedLifetime;
+  const std::jthread user([&busy, &shard = cluster.shard("s1")](const std::stop_token& stop) {
+    for (; !stop.stop_requested(); absl::SleepFor(absl::Milliseconds(200)))
+      EXPECT_EQ(UseToken(shard, busy), "0 ");
+  });
+  for (const char* name : {"root", "s2"}) cluster.shard(name).KillNode(1);
+  testing::Await(kTimeout, [&] { return absl::Now() > signed_expiry; });
+  EXPECT_THAT(UseToken(cluster.shard("s1"), idle), HasSubstr("invalid auth token"));
+
+  for (const char* name : {"root", "s2"}) {
+    cluster.shard(name).StartNode(1);
+    EXPECT_EQ(UseToken(cluster.shard(name), busy), "0 ") << name;
+  }
+  ASSERT_EQ(CodeAndMessage(cluster.AddShard("s3")), "0 ");
+  EXPECT_EQ(UseToken(added_later, busy), "0 ");
+  EXPECT_THAT(UseToken(added_later, idle), HasSubstr("invalid auth token"));
+}
+
+}  // namespace
+}  // namespace synod::e2e::calls
