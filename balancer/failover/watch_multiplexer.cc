@@ -213,8 +213,7 @@ bool WatchMultiplexer::TryHandleRequest(const etcdserverpb::WatchRequest& reques
 }
 
 bool WatchMultiplexer::TryCreate(const etcdserverpb::WatchCreateRequest& request) {
-  while (request.watch_id() == 0 && watchers_.contains(next_watch_id_)) ++next_watch_id_;
-  const int64_t id = request.watch_id() == 0 ? next_watch_id_ : request.watch_id();
+  const int64_t id = IdFor(request);
   if (!prefetches_.empty() && prefetches_.front().watcher.id() != id) DiscardPrefetches();
   if (const auto found = watchers_.find(id); found != watchers_.end()) {
     if (found->second.is_canceling) return false;
@@ -228,6 +227,15 @@ bool WatchMultiplexer::TryCreate(const etcdserverpb::WatchCreateRequest& request
   return true;
 }
 
+int64_t WatchMultiplexer::IdFor(const etcdserverpb::WatchCreateRequest& request) const {
+  if (request.watch_id() != 0) return request.watch_id();
+  int64_t id = next_watch_id_;
+  for (auto used = watchers_.find(id); used != watchers_.end(); ++used, ++id) {
+    if (used->first != id || used->second.is_canceling) break;
+  }
+  return id;
+}
+
 void WatchMultiplexer::Cancel(int64_t id) {
   const auto found = watchers_.find(id);
   if (found == watchers_.end() || std::exchange(found->second.is_canceling, true)) return;
@@ -237,16 +245,21 @@ void WatchMultiplexer::Cancel(int64_t id) {
 }
 
 void WatchMultiplexer::BypassBlockedShard() {
-  if (examined_requests_ == requests_.size()) return;
+  if (requests_.empty()) return;
   // Without a pending creation, the first request waits for the ID of a watcher that is canceling.
-  const int64_t id = creation_ ? creation_->id : requests_.front().create_request().watch_id();
+  const int64_t id = creation_ ? creation_->id : IdFor(requests_.front().create_request());
   const ShardStream* const blocked = watchers_.at(id).stream;
+  const size_t new_requests = requests_.size() - examined_requests_;
+  // The shard that blocked the queue before has not received the examined requests.
+  if (std::exchange(blocked_stream_, blocked) != blocked)
+    examined_requests_ -= std::min(examined_requests_, std::exchange(once_examined_requests_, 0));
   while (examined_requests_ < requests_.size()) {
     const auto request = requests_.begin() + static_cast<ptrdiff_t>(examined_requests_);
     if (TryBypass(*request, blocked)) {
       request_bytes_ -= MemoryUsageOf(request->create_request());
       requests_.erase(request);
     } else {
+      if (requests_.size() - examined_requests_ <= new_requests) ++once_examined_requests_;
       ++examined_requests_;
     }
   }
@@ -266,9 +279,14 @@ bool WatchMultiplexer::TryBypass(const etcdserverpb::WatchRequest& request,
   const auto found = watchers_.find(id);
   if (found == watchers_.end() || found->second.stream == blocked || found->second.is_canceling)
     return false;
-  // An earlier creation with this ID must still be rejected as a duplicate.
-  for (size_t i = 0; id != 0 && i < examined_requests_; ++i) {
-    if (requests_[i].create_request().watch_id() == id) return false;
+  // An earlier creation must still find the ID in use, and be rejected or skip the ID.
+  const bool may_be_assigned =
+      id >= next_watch_id_ &&
+      std::cmp_less(id - next_watch_id_, watchers_.size() + examined_requests_);
+  for (size_t i = 0; i < examined_requests_; ++i) {
+    if (!requests_[i].has_create_request()) continue;
+    const int64_t requested_id = requests_[i].create_request().watch_id();
+    if (requested_id == 0 ? may_be_assigned : requested_id == id) return false;
   }
   Cancel(id);
   return true;
@@ -653,7 +671,7 @@ MessageAction WatchMultiplexer::OnCreated(ShardStream& stream, absl::string_view
   watcher.wait_time = absl::ZeroDuration();
   if (!is_new(watcher)) return MessageAction::kDrop;
   if (watcher.request.start_revision() == 0) watcher.AdvanceTo(HeaderRevision(response_) + 1);
-  if (creation_->has_automatic_id) ++next_watch_id_;
+  if (creation_->has_automatic_id) next_watch_id_ = id + 1;
   creation_.reset();
   prefetch_window_ = std::min(prefetch_window_ + 1, kMaxPrefetches);
   return MessageAction::kForward;

@@ -131,6 +131,8 @@ class WatchMultiplexer {
   void PopRequest();
   bool TryHandleRequest(const etcdserverpb::WatchRequest& request);  // False if it must wait.
   bool TryCreate(const etcdserverpb::WatchCreateRequest& request);
+  // Returns the ID that `request` gets if its turn is now. A canceling watcher may still hold it.
+  int64_t IdFor(const etcdserverpb::WatchCreateRequest& request) const;
   void Cancel(int64_t id);
   // While the queue waits for one shard, serves its progress and cancel requests in the others.
   void BypassBlockedShard();
@@ -175,6 +177,9 @@ class WatchMultiplexer {
   GrpcMessageReader request_reader_;
   std::deque<etcdserverpb::WatchRequest> requests_;  // Received but not handled.
   size_t examined_requests_ = 0;  // How many of them TryBypass() has left in the queue.
+  // The last `once_examined_requests_` of those were examined only while `blocked_stream_` blocked.
+  size_t once_examined_requests_ = 0;
+  const ShardStream* blocked_stream_ = nullptr;
   std::map<int64_t, Watcher> watchers_;
   std::set<int64_t> waiting_;       // The watchers that are on no backend stream.
   std::set<int64_t> progress_due_;  // The watchers that need a notification of their own.

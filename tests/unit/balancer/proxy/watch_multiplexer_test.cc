@@ -1,13 +1,16 @@
 // Messages are written in the protobuf text format. Shard s1 owns the range "b".
 #include "balancer/failover/watch_multiplexer.h"
 
+#include <algorithm>
 #include <deque>
 #include <map>
 #include <memory>
 #include <optional>
 #include <random>
+#include <set>
 #include <string>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/watch_redirect.h"
@@ -232,6 +235,15 @@ TEST_F(WatchMultiplexerTest, CancellationWaitsForEarlierCreationWithItsId) {
   EXPECT_EQ(RequestsTo("s1"), cancel);
 }
 
+TEST_F(WatchMultiplexerTest, RequestsReachShardThatNoLongerBlocksQueue) {
+  WatchBothShards();
+  const std::string requests = Request("cancel_request {}") + progress_request_;
+  Send(Create("key: 'c'") + Create("key: 'b2'") + requests);
+  EXPECT_EQ(RequestsTo("root"), Create("key: 'c' watch_id: 2"));
+  Receive("root", Created(2, 10));
+  EXPECT_EQ(RequestsTo("root"), requests);
+}
+
 TEST_F(WatchMultiplexerTest, ReportsMissingLeaderIfClientRequiresOne) {
   headers_.Add(etcd::kHasLeaderKey, "true");
   multiplexer_.emplace(headers_, MakeMap());
@@ -321,6 +333,7 @@ class WatchPipelineTest : public WatchMultiplexerTest {
   struct ModelWatcher {
     std::string key;
     int64_t next_revision;
+    std::optional<int64_t> awaited_progress{};  // The lowest revision that satisfies the client.
   };
   struct Node {
     std::string requests;
@@ -339,14 +352,31 @@ class WatchPipelineTest : public WatchMultiplexerTest {
     EXPECT_TRUE(status.ok());
   }
 
-  // Requests a watcher and predicts the ID that etcd would confirm.
+  void Submit(const std::string& text) {
+    pending_.push_back(Parse<etcdserverpb::WatchRequest>(text));
+    multiplexer_->OnRequestBytes(GrpcFrame(pending_.back()));
+    CheckResponses();
+  }
   void Watch(const std::string& key, int64_t id = 0) {
-    multiplexer_->OnRequestBytes(Create(absl::StrCat("key: '", key, "' watch_id: ", id)));
-    if (id == 0) {
-      while (client_.contains(id)) ++id;
-    }
-    const bool is_accepted = key != "denied" && client_.emplace(id, ModelWatcher{key, 0}).second;
-    expected_ids_.push_back(is_accepted ? id : -1);
+    Submit(absl::StrCat("create_request { key: '", key, "' watch_id: ", id, " }"));
+  }
+  void Cancel(int64_t id) { Submit(absl::StrCat("cancel_request { watch_id: ", id, " }")); }
+  // After a failover or a move, a notification that was in flight may be the only response.
+  void RequestProgress(bool expects_current_revision) {
+    CheckResponses();
+    for (auto& [id, watcher] : client_)
+      watcher.awaited_progress = expects_current_revision ? revision_ : 0;
+    Submit("progress_request {}");
+  }
+  // Does nothing unless the other shard has a watcher, which keeps the client's stream open.
+  void FailShard(const std::string& shard) {
+    CheckResponses();
+    const auto is_elsewhere = [&](const auto& entry) {
+      return shard == "s1" ? entry.second.key[0] == 'a'
+                           : entry.second.key[0] == 'b' && map_version_ == 1;
+    };
+    if (std::ranges::none_of(client_, is_elsewhere) || nodes_.erase(shard) == 0) return;
+    multiplexer_->OnShardFailed(shard, {});
   }
   void MoveRange() {
     owner_ = owner_ == "s1" ? "root" : "s1";
@@ -358,6 +388,7 @@ class WatchPipelineTest : public WatchMultiplexerTest {
 
   void Serve(const std::string& shard, Node& node) {
     const auto has_moved = [&](const std::string& key) { return key[0] == 'b' && shard != owner_; };
+    bool needs_progress = false;
     node.requests += multiplexer_->TakeRequests(shard);
     ForEach<etcdserverpb::WatchRequest>(std::exchange(node.requests, {}), [&](const auto& request) {
       const etcdserverpb::WatchCreateRequest& create = request.create_request();
@@ -365,6 +396,8 @@ class WatchPipelineTest : public WatchMultiplexerTest {
         const int64_t id = request.cancel_request().watch_id();
         if (node.watchers.erase(id) > 0)
           node.responses += Response(id, revision_, "canceled: true");
+      } else if (request.has_progress_request()) {
+        needs_progress = true;
       } else if (create.key() == "denied") {
         node.responses += Response(-1, revision_, "created: true canceled: true");
       } else if (has_moved(create.key())) {
@@ -383,21 +416,65 @@ class WatchPipelineTest : public WatchMultiplexerTest {
         node.responses += Redirect(id, {map_version_, owner_, watcher.next_revision});
     }
     std::erase_if(node.watchers, [&](const auto& entry) { return has_moved(entry.second.key); });
+    if (needs_progress && !node.watchers.empty()) node.responses += Response(-1, revision_);
   }
 
+  void ApplyRequestsBeforeNextCreation() {
+    for (; !pending_.empty() && !pending_.front().has_create_request(); pending_.pop_front()) {
+      if (pending_.front().has_cancel_request())
+        etcd_ids_.erase(pending_.front().cancel_request().watch_id());
+    }
+  }
+  void CheckCreated(const etcdserverpb::WatchResponse& response) {
+    ApplyRequestsBeforeNextCreation();
+    ASSERT_FALSE(pending_.empty());
+    const etcdserverpb::WatchCreateRequest create = pending_.front().create_request();
+    pending_.pop_front();
+    const bool has_automatic_id = create.watch_id() == 0;
+    int64_t id = has_automatic_id ? etcd_next_id_ : create.watch_id();
+    while (has_automatic_id && etcd_ids_.contains(id)) ++id;
+    const bool is_rejected = create.key() == "denied" || id == -1 || etcd_ids_.contains(id) ||
+                             absl::StrContains(response.cancel_reason(), "is unavailable");
+    ASSERT_EQ(response.canceled(), is_rejected);
+    ASSERT_EQ(response.watch_id(), is_rejected ? -1 : id);
+    if (is_rejected) return;
+    etcd_ids_.insert(id);
+    if (has_automatic_id) etcd_next_id_ = id + 1;
+    ModelWatcher watcher{create.key(), response.header().revision() + 1};
+    if (std::ranges::any_of(pending_, &etcdserverpb::WatchRequest::has_progress_request))
+      watcher.awaited_progress = 0;
+    ASSERT_TRUE(client_.emplace(id, watcher).second);
+  }
+  static void CheckProgress(ModelWatcher& watcher, int64_t revision) {
+    EXPECT_EQ(revision, watcher.next_revision - 1);
+    if (watcher.awaited_progress <= revision) watcher.awaited_progress.reset();
+  }
   void Check(const etcdserverpb::WatchResponse& response) {
+    if (response.created()) return CheckCreated(response);
     const int64_t revision = response.header().revision();
-    if (response.created()) {
-      ASSERT_FALSE(expected_ids_.empty());
-      ASSERT_EQ(response.watch_id(), expected_ids_.front());
-      expected_ids_.pop_front();
-      if (!response.canceled()) client_.at(response.watch_id()).next_revision = revision + 1;
+    if (response.watch_id() == -1) {
+      for (auto& [id, watcher] : client_) CheckProgress(watcher, revision);
       return;
     }
-    ModelWatcher& watcher = client_.at(response.watch_id());
-    ASSERT_EQ(response.events_size(), 1);
-    EXPECT_EQ(response.events(0).kv().key(), watcher.key);
-    EXPECT_EQ(revision, watcher.next_revision++);
+    const int64_t id = response.watch_id();
+    ASSERT_TRUE(client_.contains(id)) << id;
+    ModelWatcher& watcher = client_.at(id);
+    if (response.canceled()) {
+      const auto cancels = [id](const auto& request) {
+        return request.has_cancel_request() && request.cancel_request().watch_id() == id;
+      };
+      EXPECT_TRUE(!etcd_ids_.contains(id) || std::ranges::any_of(pending_, cancels));
+      client_.erase(id);
+    } else if (response.events().empty()) {
+      CheckProgress(watcher, revision);
+    } else {
+      EXPECT_EQ(response.events(0).kv().key(), watcher.key);
+      EXPECT_EQ(revision, watcher.next_revision++);
+    }
+  }
+  void CheckResponses() {
+    ForEach<etcdserverpb::WatchResponse>(multiplexer_->TakeResponses(),
+                                         [this](const auto& response) { Check(response); });
   }
 
   // With `random`, only a prefix of each node's responses arrives.
@@ -413,14 +490,19 @@ class WatchPipelineTest : public WatchMultiplexerTest {
       multiplexer_->OnResponseBytes(shard, node.responses.substr(0, size));
       node.responses.erase(0, size);
     }
-    ForEach<etcdserverpb::WatchResponse>(multiplexer_->TakeResponses(),
-                                         [this](const auto& response) { Check(response); });
+    CheckResponses();
   }
   void ExpectCompleteAfter(int round_trips) {
     for (int i = 0; i < round_trips; ++i) RoundTrip();
     ASSERT_FALSE(multiplexer_->failure());
-    ASSERT_THAT(expected_ids_, ::testing::IsEmpty());
-    for (const auto& [id, watcher] : client_) ASSERT_EQ(watcher.next_revision, revision_ + 1);
+    ApplyRequestsBeforeNextCreation();
+    ASSERT_TRUE(pending_.empty());
+    ASSERT_EQ(client_.size(), etcd_ids_.size());
+    for (const auto& [id, watcher] : client_) {
+      ASSERT_TRUE(etcd_ids_.contains(id)) << id;
+      ASSERT_EQ(watcher.next_revision, revision_ + 1) << id;
+      ASSERT_FALSE(watcher.awaited_progress) << id;
+    }
     size_t count = 0;
     for (const auto& [shard, node] : nodes_) count += node.watchers.size();
     EXPECT_EQ(count, client_.size());
@@ -431,7 +513,10 @@ class WatchPipelineTest : public WatchMultiplexerTest {
   std::string owner_ = "s1";
   std::map<std::string, Node> nodes_;
   std::map<int64_t, ModelWatcher> client_;
-  std::deque<int64_t> expected_ids_;
+  // A model of etcd, which handles the requests strictly in order.
+  std::deque<etcdserverpb::WatchRequest> pending_;
+  std::set<int64_t> etcd_ids_;
+  int64_t etcd_next_id_ = 0;
 };
 
 TEST_F(WatchPipelineTest, CreatesAndMovesManyWatchersInFewRoundTrips) {
@@ -442,21 +527,37 @@ TEST_F(WatchPipelineTest, CreatesAndMovesManyWatchersInFewRoundTrips) {
   EXPECT_EQ(nodes_.at("root").watchers.size(), 1000);
 }
 
-TEST_F(WatchPipelineTest, MatchesEtcdUnderRandomRejectionsMovesAndFailovers) {
+TEST_F(WatchPipelineTest, MatchesEtcdUnderRandomRequestsMovesAndFailures) {
   for (uint32_t seed = 0; seed < 200 && !HasFailure(); ++seed) {
     SCOPED_TRACE(seed);
     multiplexer_.emplace(HeaderList(), MakeMap());
     nodes_.clear();
     client_.clear();
+    etcd_ids_.clear();
+    etcd_next_id_ = 0;
+    map_version_ = 1;
+    owner_ = "s1";
+    const bool has_faults = seed % 4 != 0;
     std::mt19937 random(seed);
     const auto one_in = [&](uint32_t count) { return random() % count == 0; };
-    for (int step = 0; step < 60; ++step) {
+    // IDs near the next automatic one collide most often.
+    const auto random_id = [&] {
+      return (one_in(4) ? 0 : etcd_next_id_) + static_cast<int64_t>(random() % 8) - 2;
+    };
+    for (int step = 0; step < 60 && !HasFailure(); ++step) {
       const std::string key = one_in(10) ? "denied" : absl::StrCat(one_in(2) ? "a" : "b", step);
-      Watch(key, one_in(5) ? static_cast<int64_t>(random() % 60) : 0);
+      if (!one_in(3)) Watch(key, one_in(3) ? random_id() : 0);
+      if (one_in(2 + seed % 5)) {
+        const int64_t id = random_id();
+        Cancel(id);
+        if (one_in(3)) Watch(key, id);
+      }
+      if (one_in(10)) RequestProgress(/*expects_current_revision=*/!has_faults);
       if (one_in(6)) ++revision_;
-      if (one_in(30)) MoveRange();
+      if (has_faults && one_in(30)) MoveRange();
+      if (has_faults && one_in(15)) FailShard(one_in(2) ? "root" : "s1");
       for (const auto& [shard, node] : nodes_) {
-        if (one_in(30)) Connect(shard);
+        if (has_faults && one_in(30)) Connect(shard);
       }
       multiplexer_->SetBacklogged(one_in(8));
       if (!one_in(3)) RoundTrip(&random);
