@@ -9,6 +9,7 @@
 #include "services/api/call/piecewise_response.h"
 #include "services/api/core/error_table.h"
 #include "services/api/core/etcd_codec.h"
+#include "services/kv/shard/placement.h"
 
 namespace synod::api {
 namespace {
@@ -245,6 +246,9 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest req
     observer.RecordTogether(stream.usage_caller(), ColocatedKeys(state.shard_key, request));
   if (stream.is_json() && !state.shard_key)
     state.shard_key = request.key.substr(0, etcd::kMaxShardPrefixBytes);
+  // The watcher may have missed the checkpoint of a move while it was between two nodes.
+  const bool needs_checkpoint = request.is_resumed && request.replayed_revision == 0 &&
+                                stream.is_resumable() && kv::IsSharded(view->shard_state());
   const watch::Hub::CreateResult create_result =
       hub_.Create(&stream, std::move(request), current_revision, view->shard_state());
   switch (create_result.rejection) {
@@ -263,6 +267,7 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest req
                                  environment_.options.memory.watchers() >> 20,
                                  " MiB) is exhausted; cancel watches or use another endpoint"));
   }
+  if (needs_checkpoint) hub_.RequestCheckpoint(&stream);
   if (state.creator.user.empty()) state.creator = *principal;
   response.set_watch_id(create_result.id);
   stream.SendResponse(std::min(current_revision, create_result.placement.limit.max_revision),
@@ -405,8 +410,12 @@ void WatchService::SendDueCheckpoints() {
   const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
   const bool is_due = view->revision() != last_checkpoint_.revision &&
                       now - last_checkpoint_.time >= kCheckpointInterval;
-  if (!is_due && view->compact_revision() == last_checkpoint_.compact_revision) return;
-  last_checkpoint_ = {now, view->revision(), view->compact_revision()};
+  // A move is often followed by a compaction just above its final revision.
+  const int64_t map_version = view->shard_state() ? view->shard_state()->map().version() : 0;
+  if (!is_due && view->compact_revision() == last_checkpoint_.compact_revision &&
+      map_version == last_checkpoint_.map_version)
+    return;
+  last_checkpoint_ = {now, view->revision(), view->compact_revision(), map_version};
   for (const auto& [id, state] : streams_) {
     if (state.stream->is_resumable()) hub_.RequestCheckpoint(state.stream);
   }

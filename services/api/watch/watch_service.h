@@ -158,6 +158,7 @@ class WatchService final : private WatchStream::Owner {
     MonotonicTime time = MonotonicTime::InfinitePast();
     kv::Revision revision = 0;
     kv::Revision compact_revision = 0;
+    int64_t map_version = 0;
   } last_checkpoint_;
   bool shut_down_ = false;
   std::atomic<bool> run_scheduled_{false};  // A call to RunOnce() has been posted.

@@ -79,6 +79,20 @@ void PutWatchedKey(ShardedCluster& cluster, const std::string& key, const std::s
   EXPECT_EQ(CodeAndMessage(cluster.client().Put(key, value, kTimeout)), "0 ");
 }
 
+// The revision never changes, so only the first checkpoint is a periodic one.
+TEST(ShardWatchTest, CheckpointsFollowRestoredWatchersAndMapChanges) {
+  ShardedCluster cluster;
+  const auto restore_one = [](auto& context) { context.AddMetadata("synod-resume-watch", "1/1"); };
+  std::optional<ShardWatchStream> stream;
+  for (int i = 0; i < 2; ++i) {
+    stream.emplace(cluster.root().endpoint(1), restore_one);
+    stream->Watch("/idle", /*start_revision=*/1);
+    EXPECT_TRUE(stream->Next().fragment());
+  }
+  ASSERT_TRUE(cluster.RemoveShard("s1").ok());
+  EXPECT_TRUE(stream->Next().fragment());
+}
+
 TEST(ShardWatchTest, StreamOutlivesItsTokenAndTheWholeLifeOfAShard) {
   ShardedCluster cluster(
       {.cluster = {.nodes = 1, .security = kExpiringTokens}, .add_shards = false});
