@@ -151,8 +151,8 @@ std::string DescribeCertificate(const X509* certificate) {
     return "";
   }
   char* subject_data = nullptr;
-  const auto subject_size =
-      static_cast<size_t>(BIO_ctrl(subject.get(), BIO_CTRL_INFO, 0, &subject_data));
+  const auto subject_size = static_cast<size_t>(
+      BIO_ctrl(subject.get(), BIO_CTRL_INFO, 0, static_cast<void*>(&subject_data)));
   std::string text = absl::StrCat(
       "Hash=", absl::BytesToHexString({reinterpret_cast<const char*>(hash), hash_size}),
       ";Subject=\"", absl::string_view(subject_data, subject_size), "\"");

@@ -40,7 +40,7 @@ bool AddAlternativeNames(X509* certificate, std::set<std::string> hosts) {
 
 absl::Status WritePemFile(const std::string& dir, absl::string_view name, BIO* pem) {
   char* data = nullptr;
-  const auto size = static_cast<size_t>(BIO_ctrl(pem, BIO_CTRL_INFO, 0, &data));
+  const auto size = static_cast<size_t>(BIO_ctrl(pem, BIO_CTRL_INFO, 0, static_cast<void*>(&data)));
   RETURN_IF_ERROR(storage::Env::Posix()->CreateDirs(dir));
   return storage::WriteDurably(storage::Env::Posix(), dir, name, {data, size});
 }
