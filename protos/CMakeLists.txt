@@ -14,7 +14,8 @@ set(client_services
   etcd/watch
   synod/balancer/v1/admin
   synod/cluster/v1/cluster
-  synod/sharding/v1/admin)
+  synod/sharding/v1/admin
+  synod/store/v1/store)
 # Services whose gRPC client stubs are used only by tests.
 set(test_services
   grpc/reflection/v1/reflection

@@ -54,6 +54,12 @@ inline constexpr char kClusterKey[] = "synod-cluster";
 inline constexpr char kAllowStaleKey[] = "synod-allow-stale";
 // Set on a Snapshot call to omit the keys whose values are damaged and cannot be repaired.
 inline constexpr char kSkipDamagedValuesKey[] = "synod-skip-damaged-values";
+// Set on a Snapshot call to select an earlier revision of the keys. Older servers ignore it, so the
+// caller must check the revision in the response header.
+inline constexpr char kBackupRevisionKey[] = "synod-backup-revision";
+// If this is "true" on a Txn call that only compares the mod_revision of a key and puts that key,
+// then only the put counts toward --max-request-bytes.
+inline constexpr char kGuardedPutKey[] = "synod-guarded-put";
 
 // The version of the shard map by which a balancer routed the call. Absent if it has no map.
 inline constexpr char kMapVersionKey[] = "synod-map-version";
@@ -72,6 +78,8 @@ inline constexpr char kRevisionKey[] = "synod-revision";
 // Trailer of a Snapshot call that omitted keys. It names the keys in a form that is meant for
 // users.
 inline constexpr char kSkippedKeysKey[] = "synod-skipped-keys";
+// Trailer of a successful Snapshot call. Holds the cluster UUID.
+inline constexpr char kBackupClusterKey[] = "synod-backup-cluster";
 
 // Indexing is safe because revisions are not secret, and because a balancer discards the session
 // and client keys if a client sends them.

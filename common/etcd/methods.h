@@ -68,6 +68,7 @@ enum class Method : uint8_t {
   kFinalizeUpgrade,  // Not part of etcd.
   kRecordBackup,     // Not part of etcd.
   kTraceWrite,       // Not part of etcd.
+  kGrowth,           // Not part of etcd.
   kAddShard,         // Not part of etcd. This method and the next five administer shards.
   kRemoveShard,
   kStartMove,
@@ -75,11 +76,21 @@ enum class Method : uint8_t {
   kAbortMove,
   kListShards,
   kShardPeerCall,  // Not part of etcd. Only for other shards, so balancers do not forward it.
+  kUsage,          // Not part of etcd. This method and the next five form the Store service.
+  kLoad,
+  kHistory,
+  kRevisionAt,
+  kChanges,
+  kListLeases,
   kHealthCheck,
   kHealthWatch,
   kReflection,
   kReflectionV1Alpha,
 };
+
+constexpr bool IsStoreMethod(Method method) {
+  return method >= Method::kUsage && method <= Method::kListLeases;
+}
 
 // Determines how a call is routed.
 enum class MethodKind : uint8_t {
