@@ -2,7 +2,7 @@
 # also contains common/limits (resource limits), which is too small for a target of its own.
 synod_library(base
   SOURCES
-    byte_size.cc check.cc cluster_uuid.cc random.cc suggestion.cc utf8.cc version.cc
+    byte_size.cc check.cc cluster_uuid.cc random.cc suggestion.cc time_text.cc utf8.cc version.cc
     ../limits/descriptor_budget.cc ../limits/fair_pool.cc ../limits/fair_share.cc
     ../limits/memory_budget.cc ../limits/resource_limits.cc
     work_pool.cc

@@ -33,7 +33,8 @@ synod_library(cluster
     lease/lease_expiry_queue.cc lease/lessor.cc
     maintenance/compactor.cc maintenance/corruption_checker.cc maintenance/defragmenter.cc
     maintenance/disk_space_monitor.cc
-    maintenance/alarm_cleaner.cc maintenance/upgrade_finalizer.cc
+    maintenance/alarm_cleaner.cc maintenance/time_marker.cc
+    maintenance/upgrade_finalizer.cc
     membership/cluster_identity.cc membership/join_decision.cc membership/member_changes.cc
     repair/copy_finder.cc repair/log_search.cc repair/repairer.cc repair/scrubber.cc
     repair/merge_source.cc repair/record_collector.cc repair/state_merger.cc

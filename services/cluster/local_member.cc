@@ -103,6 +103,10 @@ LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks cal
   if (options.retention.period > absl::ZeroDuration() || options.retention.revisions > 0) {
     compactor_.emplace(options.retention, &group_);
   }
+  if (options.time_mark_interval > absl::ZeroDuration()) {
+    time_marker_.emplace(options.time_mark_interval, deps.clock)
+        .Start(&group_, &deps.membership->identity());
+  }
   if (options.finalize_delay) {
     upgrade_finalizer_.emplace(
         UpgradeFinalizer::Options{*options.finalize_delay, options.election_timeout / 10},

@@ -27,6 +27,7 @@
 #include "services/cluster/maintenance/compactor.h"
 #include "services/cluster/maintenance/corruption_checker.h"
 #include "services/cluster/maintenance/defragmenter.h"
+#include "services/cluster/maintenance/time_marker.h"
 #include "services/cluster/maintenance/upgrade_finalizer.h"
 #include "services/cluster/membership/member_changes.h"
 #include "services/cluster/membership/membership_tracker.h"
@@ -60,6 +61,7 @@ class LocalMember final : public Backend, private group::Host {
     kv::CommandLimits command_limits = {};
     int max_pending_member_changes = MemberChanges::Options().max_changes_in_flight;
     ShardOptions sharding = {};
+    absl::Duration time_mark_interval = absl::Seconds(1);  // Zero disables the time index.
   };
 
   // All dependencies must outlive the member.
@@ -211,6 +213,7 @@ class LocalMember final : public Backend, private group::Host {
   Defragmenter defragmenter_;
   std::optional<CorruptionChecker> corruption_checker_;
   std::optional<Compactor> compactor_;
+  std::optional<TimeMarker> time_marker_;
   std::optional<UpgradeFinalizer> upgrade_finalizer_;
   std::unique_ptr<ShardMember> shard_member_;
 };

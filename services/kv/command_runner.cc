@@ -11,6 +11,7 @@
 #include "services/kv/auth/access.h"
 #include "services/kv/auth/logins.h"
 #include "services/kv/lease/leases.h"
+#include "services/kv/mvcc/time_index.h"
 #include "services/kv/read/state_hash.h"
 #include "services/kv/shard/command_placement.h"
 #include "services/kv/txn.h"
@@ -280,6 +281,13 @@ absl::StatusOr<Result> CommandRunner::Handle(const ShardRequest& request) {
   }
   ASSIGN_OR_RETURN(const bool is_accepted, shard_commands().Apply(command, RevocationRules()));
   return MakeResult(ShardResponse{is_accepted});
+}
+
+absl::StatusOr<Result> CommandRunner::Handle(const MarkTimeRequest& request) {
+  if (!header_->is_internal()) return Reject(Error::kPermissionDenied);
+  if (request.mark.revision > state_.revision) return Reject(Error::kFutureRevision);
+  UpdateTimeIndex(writes_, request);
+  return MakeResult(MarkTimeResponse());
 }
 
 }  // namespace synod::kv

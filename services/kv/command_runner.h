@@ -98,6 +98,7 @@ class CommandRunner {
   absl::StatusOr<Result> Handle(const RecordBackupRequest& request);
   absl::StatusOr<Result> Handle(const ExtendLoginRequest& request);
   absl::StatusOr<Result> Handle(const ShardRequest& request);
+  absl::StatusOr<Result> Handle(const MarkTimeRequest& request);
 
   const ClusterVersion cluster_version_;  // at the start of the slot; governs all of its commands
   const ClusterVersionRules& rules_;

@@ -36,6 +36,7 @@ RunOptions DrawOptions(uint64_t seed, Random random) {
   MaybeAddApplierStalls(seed, options);
   ConfigureFailover(seed, options.node);
   options.node.finalize_delay = DrawFinalizeDelay(seed);
+  options.node.time_mark_interval = TimeMarkIntervalFor(seed);
   if (ShouldInjectDamage(seed)) AddRepairFaults(seed, options);
   if (options.node.expects_damage && ShouldForceMerges(seed)) AddMergeFaults(seed, options);
   return options;

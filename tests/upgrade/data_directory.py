@@ -193,6 +193,12 @@ def _write_data(programs, node, prefix, lease):
     node.call("auth/role/grant", {"name": "reader", "perm": permission})
     with _run_balancer(programs, node) as balancer:  # Opens a session.
         balancer.put(prefix + "session", "value")
+    node.put(prefix + "dated", "value")
+    _await("a time mark", lambda: "time_ms" in _history(node, prefix + "dated")[0])
+
+
+def _history(node, key):
+    return node.call("store/history", {"key": _encode(key)})["versions"]
 
 
 def _enable_auth(node):
@@ -228,12 +234,14 @@ def _add_and_remove_shard(programs, node, work):
 def _read_contents(node):
     """Returns everything that clients can observe, except for what depends on time."""
     has_deferred_txn = "kvs" in node.call("kv/range", {"key": _encode("log/deferred")})
+    has_times = "kvs" in node.call("kv/range", {"key": _encode("log/dated")})
     store_hash = node.call("maintenance/hashkv", {})
     compacted = int(store_hash["compact_revision"])
     leases = node.call("lease/leases", {})["leases"]
     lease_states = [node.call("lease/timetolive", {**lease, "keys": True}) for lease in leases]
     return {
         **({"deferred": _deferred_txn(node)["responses"][-1]} if has_deferred_txn else {}),
+        **{key: _history(node, key) for key in ("state/dated", "log/dated") if has_times},
         "retries": [_deduplicated_put(node, prefix) for prefix in ("state/", "log/")],
         "keys": node.call("kv/range", _ALL_KEYS),
         "oldest keys": node.call("kv/range", {**_ALL_KEYS, "revision": compacted,

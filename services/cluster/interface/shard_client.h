@@ -30,6 +30,11 @@ struct ShardTarget {
   ShardCredentials credentials = {};
 };
 
+// Returns whether `request` is a read on behalf of a client of the Store service.
+inline bool IsStoreRead(const shardpb::Request& request) {
+  return request.has_client() && !request.has_scan();
+}
+
 class ShardClient {
  public:
   virtual ~ShardClient() = default;

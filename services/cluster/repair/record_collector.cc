@@ -112,7 +112,7 @@ void RecordCollector::UpdateKeys(const kv::RecordCursor& cursor, const LoggedWri
 }
 
 std::optional<RecordCollector::LoggedWrites> RecordCollector::ReadWritesAfter(Slot slot) const {
-  static_assert(std::variant_size_v<kv::Request> == 14, "handle a new request if it changes keys");
+  static_assert(std::variant_size_v<kv::Request> == 15, "handle a new request if it changes keys");
   LoggedWrites writes;
   size_t bytes = 0;
   const auto add_put = [&](const kv::PutRequest& put) {

@@ -17,6 +17,8 @@ namespace {
 constexpr absl::Duration kHedgeDelay = absl::Milliseconds(500);
 constexpr size_t kMaxHedgedRequestBytes = 64 << 10;
 constexpr absl::Duration kMaxAttemptPause = absl::Milliseconds(250);
+// The deadline of a Store read allows for a long scan, so it is no bound on waiting for a shard.
+constexpr int kMaxStoreReadPasses = 10;
 
 // A member that lags behind may not know the caller's credentials yet.
 bool MaySucceedOnAnotherMember(const absl::Status& status) {
@@ -25,9 +27,11 @@ bool MaySucceedOnAnotherMember(const absl::Status& status) {
          absl::IsCancelled(status);
 }
 
-// Further copies of a large message would only make a slow link slower.
+// Further copies of a large message would only make a slow link slower, and those of a long scan
+// would occupy every member.
 bool MayHedge(const shardpb::Request& request) {
   return !request.has_export_page() && !request.has_scan() && !request.has_lease_keys() &&
+         !request.has_usage() && !request.has_change_page() &&
          request.ByteSizeLong() <= kMaxHedgedRequestBytes;
 }
 
@@ -115,6 +119,8 @@ void ShardCaller::StartAttempt(const std::shared_ptr<PendingCall>& call) {
         pending->awaited_urls.erase(url);
         const auto completed_passes =
             static_cast<int64_t>(pending->attempt_count / pending->urls.size());
+        if (IsStoreRead(pending->request) && completed_passes >= kMaxStoreReadPasses)
+          return Finish(*pending, pending->error);
         ScheduleAttempt(pending, std::min(completed_passes * kShardRetryDelay, kMaxAttemptPause));
       };
   client_.Call(call->target, call->request, call->deadline,

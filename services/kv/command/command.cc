@@ -267,6 +267,7 @@ ClusterVersion MinClusterVersion(const Request& request) {
   if (std::holds_alternative<RecordBackupRequest>(request)) return 2;
   if (std::holds_alternative<ExtendLoginRequest>(request)) return 4;
   if (std::holds_alternative<ShardRequest>(request)) return kShardingClusterVersion;
+  if (std::holds_alternative<MarkTimeRequest>(request)) return kTimeIndexClusterVersion;
   const auto* txn = std::get_if<TxnRequest>(&request);
   if (txn != nullptr && NestingDepth(*txn) > kMaxTxnDepthBeforeVersion4) return 4;
   return kInitialClusterVersion;

@@ -46,6 +46,8 @@ enum class Kind : uint8_t {
   kExtendLogin = 26,
   // Added with cluster version 5.
   kShard = 27,
+  // Added with cluster version 6.
+  kMarkTime = 28,
 };
 
 template <class T>
@@ -65,6 +67,7 @@ constexpr Kind KindOf() {
   if constexpr (std::is_same_v<T, RecordBackupRequest>) return Kind::kRecordBackup;
   if constexpr (std::is_same_v<T, ExtendLoginRequest>) return Kind::kExtendLogin;
   if constexpr (std::is_same_v<T, ShardRequest>) return Kind::kShard;
+  if constexpr (std::is_same_v<T, MarkTimeRequest>) return Kind::kMarkTime;
   if constexpr (std::is_same_v<T, EnableAuth>) return Kind::kEnableAuth;
   if constexpr (std::is_same_v<T, DisableAuth>) return Kind::kDisableAuth;
   if constexpr (std::is_same_v<T, AddUser>) return Kind::kAddUser;
@@ -278,6 +281,20 @@ void Fields(Codec& codec, Of<Codec, ExtendLoginRequest>& request) {
 template <class Codec>
 void Fields(Codec& codec, Of<Codec, ShardRequest>& request) {
   codec.Bytes(request.command);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, Revision>& revision) {
+  codec.Number(revision);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, MarkTimeRequest>& request) {
+  codec.Number(request.mark.revision);
+  codec.Number(request.mark.time_ms);
+  codec.Number(request.mark.start_revision);
+  codec.Number(request.mark.start_time_ms);
+  codec.List(request.erased_revisions);
 }
 
 }  // namespace synod::kv

@@ -32,6 +32,7 @@ struct ResponseKinds {
     if constexpr (std::is_same_v<T, RecordBackupResponse>) return 13;
     if constexpr (std::is_same_v<T, ExtendLoginResponse>) return 14;
     if constexpr (std::is_same_v<T, ShardResponse>) return 15;
+    if constexpr (std::is_same_v<T, MarkTimeResponse>) return 16;
   }
 };
 
@@ -139,6 +140,9 @@ void Fields(Codec&, Of<Codec, RecordBackupResponse>&) {}
 
 template <class Codec>
 void Fields(Codec&, Of<Codec, ExtendLoginResponse>&) {}
+
+template <class Codec>
+void Fields(Codec&, Of<Codec, MarkTimeResponse>&) {}
 
 template <class Codec>
 void Fields(Codec& codec, Of<Codec, ShardResponse>& response) {

@@ -138,8 +138,16 @@ inline constexpr ClusterVersionRules kVersion5Rules = [] {
   return rules;
 }();
 
+// Version 6 adds MarkTimeRequest and its records.
+inline constexpr ClusterVersion kTimeIndexClusterVersion = 6;
+inline constexpr ClusterVersionRules kVersion6Rules = [] {
+  ClusterVersionRules rules = kVersion5Rules;
+  rules.state_format = 11;
+  return rules;
+}();
+
 inline constexpr ClusterVersionRules kRulesByVersion[] = {
-    kVersion1Rules, kVersion2Rules, kVersion3Rules, kVersion4Rules, kVersion5Rules};
+    kVersion1Rules, kVersion2Rules, kVersion3Rules, kVersion4Rules, kVersion5Rules, kVersion6Rules};
 
 inline constexpr ClusterVersion kInitialClusterVersion = 1;
 inline constexpr ClusterVersion kNewestClusterVersion = std::size(kRulesByVersion);

@@ -69,6 +69,18 @@ std::optional<Span> KeySet::NextGap(absl::string_view from) const {
   return Span{std::string(from), next == ranges_.end() ? std::string() : next->first};
 }
 
+std::vector<Span> KeySet::Within(const Span& span, size_t limit) const {
+  std::vector<Span> parts;
+  auto range = Find(span.lower);
+  if (range == ranges_.end()) range = ranges_.upper_bound(span.lower);
+  for (; range != ranges_.end() && parts.size() < limit; ++range) {
+    Span part = Intersect({range->first, range->second}, span);
+    if (part.empty()) break;
+    parts.push_back(std::move(part));
+  }
+  return parts;
+}
+
 bool KeySet::Covers(const Span& span) const {
   const auto range = Find(span.lower);
   if (range == ranges_.end()) return false;

@@ -9,6 +9,7 @@
 #include <map>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "absl/strings/string_view.h"
 
@@ -47,6 +48,8 @@ class KeySet {
   bool Contains(absl::string_view key) const;
   // Returns true if the set contains every key in `span`.
   bool Covers(const Span& span) const;
+  // Returns, in order, the first `limit` parts of the set that are in `span`.
+  std::vector<Span> Within(const Span& span, size_t limit) const;
 
   // Returns the first gap at or after `from`, where a gap is a maximal span of keys that are not in
   // the set. Returns nullopt if the set contains all keys >= `from`.

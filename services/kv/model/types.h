@@ -416,6 +416,26 @@ struct ShardResponse {
   bool is_accepted = false;  // false if the command's precondition did not hold
 };
 
+// Two observations of the revision by a leader (mvcc/time_index.h). Times are Unix milliseconds.
+struct TimeMark {
+  // The store had reached `revision` by `time_ms`.
+  Revision revision = 0;
+  int64_t time_ms = 0;
+  // The store was still at `start_revision` at `start_time_ms`.
+  Revision start_revision = 0;
+  int64_t start_time_ms = 0;
+
+  friend bool operator==(const TimeMark&, const TimeMark&) = default;
+};
+
+// Adds a mark to the time index and erases others. Requires cluster version 6.
+struct MarkTimeRequest {
+  TimeMark mark{};
+  std::vector<Revision> erased_revisions{};
+};
+
+struct MarkTimeResponse {};
+
 // See CommandHeader::lease_grants.
 struct LeaseGrantId {
   int64_t lease = 0;
@@ -452,12 +472,12 @@ using Request =
     std::variant<PutRequest, DeleteRangeRequest, TxnRequest, CompactRequest, AlarmRequest,
                  LeaseGrantRequest, LeaseRevokeRequest, LeaseCheckpointRequest, AuthRequest,
                  OpenSessionRequest, RaiseClusterVersionRequest, RecordBackupRequest,
-                 ExtendLoginRequest, ShardRequest>;
+                 ExtendLoginRequest, ShardRequest, MarkTimeRequest>;
 using Response =
     std::variant<PutResponse, DeleteRangeResponse, TxnResponse, CompactResponse, AlarmResponse,
                  LeaseGrantResponse, LeaseRevokeResponse, LeaseCheckpointResponse, AuthResponse,
                  OpenSessionResponse, RaiseClusterVersionResponse, RecordBackupResponse,
-                 ExtendLoginResponse, ShardResponse>;
+                 ExtendLoginResponse, ShardResponse, MarkTimeResponse>;
 
 // Reasons why the state machine rejects a request. api/core/error_table.h maps each to etcd's
 // status code and message. The numeric values are persisted in deduplication sessions, so

@@ -25,6 +25,7 @@
 //             "kv.last_backup"         -> time and revision of the last backup (cluster version 2)
 //             "kv.logins." user        -> extended logins (auth/logins.h; cluster version 4)
 //             "kv.shard"               -> sharding state (shard/shard_record.h; cluster version 5)
+//             "kv.time." revision      -> a time mark (time_index.h; cluster version 6)
 //
 // Since cluster version 3, values are stored in the engine's value log, and versions hold their
 // addresses. Earlier cluster versions stored a value inline, or in kValues if it was large. Those

@@ -45,31 +45,6 @@ absl::Status ScanFirstChanges(const Versions& versions, FirstChanges& changes) {
   return absl::IsCancelled(status) ? status : absl::OkStatus();
 }
 
-// Finds the newest version of `key` before `read_bound` by walking the history backward from
-// `start`. Returns false if there is no such version. Precondition: `start` >= `read_bound`. The
-// walk visits only records that are newer than the compaction revision. `*found` points into
-// `*bytes`.
-absl::StatusOr<bool> FindOlderVersion(const Versions& versions, absl::string_view key,
-                                      Position start, ReadBound read_bound, VersionLifetime* found,
-                                      std::string* bytes) {
-  Position position = start;
-  while (true) {
-    RETURN_IF_ERROR(versions.GetHistory(position, key, bytes));
-    HistoryRecord record;
-    if (!DecodeHistory(*bytes, &record)) {
-      return CorruptRecordError("history record", HistoryKey(position, key));
-    }
-    if (record.skip_pointer >= read_bound) {
-      position = record.skip_pointer;  // A shortcut to an older version, as in a skip list.
-    } else if (record.replaced && record.replaced->version.position >= read_bound) {
-      position = record.replaced->version.position;
-    } else {
-      if (record.replaced) *found = *record.replaced;
-      return record.replaced.has_value();
-    }
-  }
-}
-
 // Decodes the records of Column::kCurrent (the newest version of each key; see format.h) and visits
 // the keys that were live at `options.read_bound`.
 class LiveKeyVisitor {
@@ -327,6 +302,27 @@ absl::Status WalkDeletedKeys(const HistoryRecord& record,
     if (!visit(key)) break;
   }
   return absl::OkStatus();
+}
+
+absl::StatusOr<bool> FindOlderVersion(const Versions& versions, absl::string_view key,
+                                      Position start, ReadBound read_bound, VersionLifetime* found,
+                                      std::string* bytes) {
+  Position position = start;
+  while (true) {
+    RETURN_IF_ERROR(versions.GetHistory(position, key, bytes));
+    HistoryRecord record;
+    if (!DecodeHistory(*bytes, &record)) {
+      return CorruptRecordError("history record", HistoryKey(position, key));
+    }
+    if (record.skip_pointer >= read_bound) {
+      position = record.skip_pointer;  // A shortcut to an older version, as in a skip list.
+    } else if (record.replaced && record.replaced->version.position >= read_bound) {
+      position = record.replaced->version.position;
+    } else {
+      if (record.replaced) *found = *record.replaced;
+      return record.replaced.has_value();
+    }
+  }
 }
 
 absl::Status WalkLiveKeys(const Versions& versions, KeyRange range, const ReadOptions& options,

@@ -197,6 +197,14 @@ absl::StatusOr<std::optional<LeaseRecord>> ReadLease(const Versions& versions, i
 absl::Status WalkDeletedKeys(const HistoryRecord& record,
                              absl::FunctionRef<bool(absl::string_view key)> visit);
 
+// Finds the newest version of `key` before `read_bound` by walking the history backward from
+// `start`. Returns false if there is no such version. Precondition: `start` >= `read_bound`. The
+// walk visits only records that are newer than the compaction revision. `*found` points into
+// `*bytes`.
+absl::StatusOr<bool> FindOlderVersion(const Versions& versions, absl::string_view key,
+                                      Position start, ReadBound read_bound, VersionLifetime* found,
+                                      std::string* bytes);
+
 // Options for WalkLiveKeys() and WalkLiveKeysInSpan().
 struct ReadOptions {
   ReadBound read_bound = kNewest;   // must not be below the compaction revision

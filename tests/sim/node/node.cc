@@ -194,7 +194,8 @@ void Node::CreateLocalMember(paxos::RecoveredState recovered) {
       .scrub_interval =
           IsInjected(Bug::kNeverScrub) ? absl::ZeroDuration() : options_.scrub_interval,
       .finalize_delay = options_.finalize_delay,
-      .sharding = options_.sharding};
+      .sharding = options_.sharding,
+      .time_mark_interval = options_.time_mark_interval};
   options.group.applier.self = id();
   options.group.applier.window = options_.replica.window;
   group::Group::Recovered group_state{recovered.votes_discarded_through, recovered.configurations};

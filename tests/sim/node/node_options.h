@@ -62,6 +62,7 @@ struct NodeOptions {
   uint64_t segment_bytes = 64 << 10;  // Size of one segment file of the acceptor log.
   kv::DedupLimits dedup;
   std::optional<absl::Duration> finalize_delay;  // See cluster::LocalMember::Options.
+  absl::Duration time_mark_interval;             // Likewise.
   Bug bug = Bug::kNone;                          // A deliberately injected bug (see bug.h).
 
   // The remaining fields are set only in sharded runs.

@@ -75,6 +75,23 @@ TEST_F(ShardCallerTest, RequestsAPageFromOneMemberAtATime) {
   EXPECT_EQ(attempts_.back().url, "b");
 }
 
+TEST_F(ShardCallerTest, HedgesHistoryButNotUsageOrChanges) {
+  shardpb::Request request;
+  request.mutable_client();
+  const auto count_attempts = [&] {
+    attempts_.clear();
+    StartCall(request);
+    RunFor(absl::Seconds(1));
+    return attempts_.size();
+  };
+  request.mutable_usage();
+  EXPECT_EQ(count_attempts(), 1);
+  request.mutable_change_page();
+  EXPECT_EQ(count_attempts(), 1);
+  request.mutable_history();
+  EXPECT_EQ(count_attempts(), 2);
+}
+
 TEST_F(ShardCallerTest, NamesTheShardAndTheCauseAtTheDeadline) {
   StartCall();
   attempts_[0].respond(absl::UnauthenticatedError("synod: wrong secret"));
