@@ -5,17 +5,18 @@ synod_library(kv
     model/key_range.cc
     command/command.cc command/validate.cc
     mvcc/buckets.cc mvcc/format.cc mvcc/key_ownership.cc mvcc/mutation.cc
-    mvcc/skip_path.cc mvcc/version_cache.cc mvcc/versions.cc
+    mvcc/skip_path.cc mvcc/time_index.cc mvcc/version_cache.cc mvcc/versions.cc
     mvcc/write_set.cc
     mvcc/sweeper.cc mvcc/value_collector.cc
     read/changes.cc read/compares.cc read/range.cc read/record_pages.cc read/scrub.cc
-    read/descending.cc read/state_hash.cc
+    read/descending.cc read/key_history.cc read/state_hash.cc read/usage.cc
     lease/leases.cc
     auth/access.cc auth/auth_store.cc auth/logins.cc
     dedup/large_responses.cc dedup/lookup.cc dedup/records.cc dedup/request_id.cc
     dedup/response_codec.cc dedup/table.cc
     shard/command_placement.cc shard/export.cc shard/import.cc shard/shard_record.cc
     shard/placement.cc shard/shard_commands.cc
+    change_feed.cc
     alarms.cc check_values.cc command_runner.cc probe_write.cc read_view.cc snapshot_view.cc
     shard_reads.cc state_machine.cc store_import.cc txn.cc update_metadata.cc
   DEPS

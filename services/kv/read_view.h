@@ -8,6 +8,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <limits>
+#include <memory>
 #include <optional>
 #include <string>
 #include <vector>
@@ -152,6 +153,10 @@ class ReadView {
   // readable for a while. Once that history has been dropped, this method returns kCompacted.
   virtual ReadResult<ChangeCursor> Changes(const ChangeCursor& from,
                                            ChangeReader& reader) const = 0;
+
+  // Returns the last view with an earlier compaction revision, or null once that has been released
+  // (see StateMachine::Options::compaction_grace). The result must not outlive this view.
+  virtual std::shared_ptr<const ReadView> BeforeCompaction() const { return nullptr; }
 
   // Returns the alarms of `type`, or all alarms for kNone, sorted by member ID.
   virtual ReadResult<AlarmResponse> Alarms(AlarmType type) const = 0;

@@ -143,6 +143,7 @@ class SnapshotView final : public ReadView {
         cache_(memory.cache),
         history_cache_(memory.history_cache),
         history_pin_(memory.history_pin),
+        before_compaction_(memory.before_compaction),
         cluster_version_(memory.cluster_version),
         dropped_revision_(std::move(dropped_revision)),
         state_(state == nullptr ? State() : WithLostHistoryCompacted(*state)),
@@ -326,6 +327,10 @@ class SnapshotView final : public ReadView {
     return {Error::kNone, *std::move(end)};
   }
 
+  std::shared_ptr<const ReadView> BeforeCompaction() const override {
+    return before_compaction_.lock();
+  }
+
   ReadResult<AlarmResponse> Alarms(AlarmType type) const override {
     const absl::StatusOr<kv::Alarms> alarms = kv::Alarms::Load(*snapshot_);
     if (!alarms.ok()) return {ToReadError(alarms.status()), {}};
@@ -425,6 +430,7 @@ class SnapshotView final : public ReadView {
   const std::shared_ptr<const VersionCache> cache_;
   const std::shared_ptr<HistoryCache> history_cache_;
   const std::shared_ptr<const Revision> history_pin_;
+  const std::weak_ptr<const ReadView> before_compaction_;
   const ClusterVersion cluster_version_;
   const std::shared_ptr<const std::atomic<Revision>> dropped_revision_;  // See EngineVersions.
   const State state_;  // The store's applied slot and revisions, as of the snapshot.

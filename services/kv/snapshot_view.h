@@ -28,6 +28,7 @@ struct MemoryState {
   // The compaction revision. No later history is dropped while a reference exists.
   std::shared_ptr<const Revision> history_pin;
   DamageHandler* damage_handler = nullptr;
+  std::weak_ptr<const ReadView> before_compaction{};  // see ReadView::BeforeCompaction()
 };
 
 // Takes an engine snapshot and returns a view of it. `newest` is the in-memory state after the last

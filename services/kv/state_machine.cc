@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <deque>
 #include <map>
 #include <utility>
 
@@ -27,6 +28,9 @@ namespace {
 using storage::Column;
 
 constexpr size_t kMaxBatchBytes = 8 << 20;
+constexpr size_t kMaxRetainedViews = 16;
+// A defragmentation waits for the retained views, and etcdctl's default timeout is 5 s.
+constexpr absl::Duration kMaxDefragmentationGrace = absl::Seconds(1);
 constexpr int kSweepsSkippedAfterDamage = 60;  // An idle applier calls Sweep() once per second.
 
 size_t TotalCommandBytes(absl::Span<const SlotCommands> slots) {
@@ -106,6 +110,8 @@ class MvccStateMachine final : public StateMachine {
   }
 
   absl::StatusOr<Slot> DurableAppliedSlot() override {
+    while (!retained_views_.empty() && retained_views_.front().expiry <= Now())
+      retained_views_.pop_front();
     std::string bytes;
     ASSIGN_OR_RETURN(const bool found, engine_.GetDurableMeta(kStateKey, &bytes));
     if (!found) return Slot();
@@ -118,7 +124,9 @@ class MvccStateMachine final : public StateMachine {
   Revision min_viewed_compact_revision() const override { return history_pins_.begin()->first; }
 
   absl::StatusOr<bool> Sweep() override {
-    if (sweeps_to_skip_ > 0 && !is_defragmenting() && --sweeps_to_skip_ > 0) return false;
+    if (sweeps_to_skip_ > 0 && !is_defragmenting()) {
+      if (--sweeps_to_skip_ > 0) return false;
+    }
     WriteSet writes = NewWriteSet();
     writes.Begin();
     const absl::StatusOr<bool> has_more =
@@ -142,12 +150,15 @@ class MvccStateMachine final : public StateMachine {
   void SetDefragmenting(bool enable) override {
     if (!enable) return sweeper_->CancelDefragmentation();
     sweeper_->RequestDefragmentation(state_.compact_revision);
+    for (RetainedView& retained : retained_views_)
+      retained.expiry = std::min(retained.expiry, GraceExpiry());
   }
   bool is_defragmenting() const override { return sweeper_->is_defragmenting(); }
   uint64_t garbage_bytes() const override { return garbage_bytes_.load(std::memory_order_relaxed); }
 
   void SetDamageHandler(DamageHandler* handler) override {
     stored_versions_.set_damage_handler(handler);
+    retained_views_.clear();
     absl::MutexLock lock(&mutex_);
     newest_state_.damage_handler = next_state_.damage_handler = handler;
     view_ = nullptr;
@@ -165,6 +176,11 @@ class MvccStateMachine final : public StateMachine {
   }
 
  private:
+  struct RetainedView {  // See Options::compaction_grace.
+    std::shared_ptr<const ReadView> view;
+    MonotonicTime expiry;
+  };
+
   MonotonicTime Now() const {
     return options_.clock != nullptr ? options_.clock->Monotonic() : MonotonicTime();
   }
@@ -261,6 +277,7 @@ class MvccStateMachine final : public StateMachine {
   // either the old or the new state, so the buckets (see mvcc/buckets.h) of both states must be
   // available.
   absl::Status Write(WriteSet& writes, State state) {
+    if (state.compact_revision != state_.compact_revision) RetainView();
     ++state.batch_number;
     const bool buckets_changed = buckets_.has_changes();
     ASSIGN_OR_RETURN(const auto batch, writes.MakeBatch(state, options_.max_bucket_keys));
@@ -273,7 +290,8 @@ class MvccStateMachine final : public StateMachine {
                            state.cluster_version,
                            history_cache_,
                            PinHistory(state.compact_revision),
-                           stored_versions_.damage_handler()};
+                           stored_versions_.damage_handler(),
+                           retained_views_.empty() ? nullptr : retained_views_.back().view};
     {
       absl::MutexLock lock(&mutex_);
       next_state_ = next;
@@ -290,6 +308,17 @@ class MvccStateMachine final : public StateMachine {
     newest_state_ = next;
     old_view.swap(view_);
     return absl::OkStatus();
+  }
+
+  void RetainView() {
+    if (options_.compaction_grace == absl::ZeroDuration()) return;
+    if (retained_views_.size() == kMaxRetainedViews) retained_views_.pop_front();
+    retained_views_.push_back({View(), GraceExpiry()});
+  }
+
+  MonotonicTime GraceExpiry() const {
+    const absl::Duration grace = options_.compaction_grace;
+    return Now() + (is_defragmenting() ? std::min(grace, kMaxDefragmentationGrace) : grace);
   }
 
   std::shared_ptr<const Revision> PinHistory(Revision compact_revision) {
@@ -329,6 +358,7 @@ class MvccStateMachine final : public StateMachine {
   std::atomic<uint64_t> garbage_bytes_{0};  // mirrors sweeper_->garbage_bytes()
   // See MemoryState::history_pin. Never empty, because `newest_state_` holds a pin.
   std::map<Revision, std::weak_ptr<const Revision>> history_pins_;
+  std::deque<RetainedView> retained_views_;  // the oldest first
   DedupCache dedup_cache_;
   State state_;
   std::atomic<ClusterVersion> cluster_version_;  // mirrors state_.cluster_version

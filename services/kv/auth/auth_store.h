@@ -70,6 +70,9 @@ class AuthStore {
   // source cluster must authenticate again.
   void AdvanceRevision(uint64_t revision) { revision_ = std::max(revision_, revision); }
 
+  // Prepares a copy of the store for leaving the cluster.
+  void ClearTokenKey() { token_key_.clear(); }
+
   // Encode() returns the record that is stored under kAuthKey, and Load() reads that record. See
   // mvcc/versions.h for the status codes that Load() returns.
   std::string Encode() const;

@@ -31,7 +31,7 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
         reader_.InterestIn(position.revision, key, record.kind == HistoryRecord::Kind::kDelete);
     if (interest == Interest::kNone) return true;
     if (interest == Interest::kStop) return StopAt(position, key);
-    Change change;
+    Change change{.sub_revision = position.sub};
     if (record.kind == HistoryRecord::Kind::kDelete) {
       change = MakeDeletion(position, key);
     } else if (!ReadPut(position, key, record, change)) {
@@ -50,7 +50,9 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
 
  private:
   static Change MakeDeletion(Position position, absl::string_view key) {
-    return {.deleted = true, .kv = {.key = key, .mod_revision = position.revision}};
+    return {.deleted = true,
+            .kv = {.key = key, .mod_revision = position.revision},
+            .sub_revision = position.sub};
   }
 
   // Returns a view of `version` whose value has been copied to `buffer`.
@@ -66,6 +68,16 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
     if (span.empty() || !reader_.WantsBulkDelete(position.revision, span.lower, span.upper))
       return true;
     if (position.revision <= compact_revision_) return Fail(CompactedError(position.revision));
+    do {
+      if (reader_.StopsBeforeBucket()) return StopAt(position, span.lower);
+      const Span bucket = Intersect(span, versions_.buckets().SpanAt(span.lower));
+      if (!VisitDeletedBucket(position, bucket)) return false;
+      span.lower = bucket.upper;
+    } while (span.lower != span.upper);
+    return true;
+  }
+
+  bool VisitDeletedBucket(Position position, const Span& span) {
     const absl::Status status = WalkLiveKeysInSpan(
         versions_, span, {.read_bound = position},
         [&](absl::string_view key, const Version& version) {

@@ -23,6 +23,7 @@ struct Change {
   bool deleted = false;
   KeyValueView kv{};                      // only `key` and `mod_revision` are set for a delete
   std::optional<KeyValueView> prev_kv{};  // the key's previous version, if requested
+  uint32_t sub_revision = 0;              // see Position
 };
 
 // A point in the history, immediately before the change to `key` at `position`. It identifies where
@@ -53,6 +54,10 @@ class ChangeReader {
   // An empty `upper` means no bound. Returning false skips these keys without reading them.
   virtual bool WantsBulkDelete(Revision revision, absl::string_view lower,
                                absl::string_view upper) = 0;
+
+  // Called before each bucket of a deleted range, which may hold only keys that were already dead.
+  // Returning true ends the walk there.
+  virtual bool StopsBeforeBucket() { return false; }
 
   // The strings of `change` are valid only during the call.
   virtual void OnChange(const Change& change) = 0;

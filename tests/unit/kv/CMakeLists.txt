@@ -9,7 +9,7 @@ synod_test(kv_test
     mvcc/compaction_test.cc mvcc/large_ranges_test.cc mvcc/large_values_test.cc
     mvcc/skip_path_test.cc mvcc/value_collector_test.cc mvcc/version_cache_test.cc
     read/changes_test.cc read/compares_test.cc read/hash_test.cc read/range_test.cc
-    read/record_pages_test.cc
+    mvcc/time_index_test.cc read/key_history_test.cc read/record_pages_test.cc read/usage_test.cc
     support/random_requests.cc support/text.cc
   DEPS
     synod::fault_env synod::kv synod::memory_engine synod::reference_model synod::rocksdb_engine
@@ -22,6 +22,7 @@ synod_test(kv_concurrent_test
 
 synod_test(kv_shard_test
   SOURCES
+    shard/change_feed_test.cc
     shard/placement_test.cc shard/random_moves_test.cc shard/shard_commands_test.cc
     support/random_requests.cc support/text.cc
   DEPS synod::kv synod::memory_engine synod::reference_model

@@ -165,6 +165,22 @@ class RandomMovesTest : public ShardedStoresTest, public ::testing::WithParamInt
     ASSERT_EQ(list.changes, expected);
   }
 
+  // The shards delete the keys of a lease separately, so the order can differ from the model's.
+  void CheckChangeFeed(Revision after) {
+    std::vector<std::string> expected;
+    for (Revision next = after + 1; next <= model_.revision(); ++next) {
+      for (const Change& change : model_.ChangesAt(next))
+        expected.push_back(Text(ToKeyValue(change.kv)));
+    }
+    std::vector<std::string> changes;
+    store::v1::ChangeCursor cursor;
+    for (cursor.set_revision(after); cursor.revision() < model_.revision();)
+      ASSERT_EQ(ReadChanges(cursor, random_.Below(2000), changes), Error::kNone);
+    std::ranges::sort(expected);
+    std::ranges::sort(changes);
+    ASSERT_EQ(changes, expected);
+  }
+
   void CheckReadsAndLeases() {
     const RangeRequest range = requests_.Range(model_.revision());
     for (auto& [name, shard] : shards_) {
@@ -222,6 +238,7 @@ TEST_P(RandomMovesTest, ShardsMatchModel) {
     older.reset();
     if (random_.Chance(0.3)) Maintain(RandomShard());
     CheckHistory(RandomPrefix(), RandomRevision());
+    CheckChangeFeed(RandomRevision());
     CheckReadsAndLeases();
   }
 }

@@ -9,8 +9,11 @@
 #include <map>
 #include <memory>
 #include <string>
+#include <vector>
 
+#include "services/kv/change_feed.h"
 #include "services/kv/shard_reads.h"
+#include "tests/support/manual_clock.h"
 #include "tests/unit/kv/support/store.h"
 #include "tests/unit/kv/support/text.h"
 
@@ -222,6 +225,44 @@ class ShardedStoresTest : public ::testing::Test {
     Settle(range);
   }
 
+  // Makes all replicas keep their views for a second of `clock_` after a compaction.
+  void EnableCompactionGrace() {
+    for (auto& [name, shard] : shards_) {
+      for (const auto& replica : shard.replicas) {
+        replica->options().clock = &clock_;
+        replica->options().compaction_grace = absl::Seconds(1);
+      }
+      shard.Restart();
+    }
+  }
+
+  // Acts like Store.Changes. Appends the next page to `changes` and advances `cursor`.
+  // Precondition: the shards are aligned.
+  Error ReadChanges(store::v1::ChangeCursor& cursor, size_t max_bytes,
+                    std::vector<std::string>& changes) {
+    if (MayLackShardHistory(*root_.View(), cursor.revision())) return Error::kCompacted;
+    shardpb::ChangePageRequest request;
+    *request.mutable_from() = cursor;
+    request.set_last_revision(root_.revision());
+    request.set_max_bytes(max_bytes);
+    std::vector<shardpb::ChangePage> pages;
+    for (const shardpb::Shard& shard : map_.shards()) {
+      const auto [error, page] =
+          ReadChangePage(*shards_[shard.name()].View(), request, {[] { return false; }});
+      if (error != Error::kNone) return error;
+      pages.push_back(page);
+    }
+    store::v1::ChangesResponse response;
+    MergeChangePages(pages, max_bytes, response);
+    for (const mvccpb::KeyValue& kv : response.changes()) {
+      changes.push_back(Text(KeyValue{kv.key(), kv.value(), kv.create_revision(), kv.mod_revision(),
+                                      kv.version(), kv.lease()}));
+    }
+    cursor = response.to();
+    return Error::kNone;
+  }
+
+  testing::ManualClock clock_;
   std::map<std::string, ReplicatedStore> shards_;
   ReplicatedStore& root_ = shards_["root"];
   ReplicatedStore& s1_ = shards_["s1"];

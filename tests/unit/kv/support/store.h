@@ -98,11 +98,12 @@ class Store {
     return records;
   }
 
+  StateMachine::Options& options() { return options_; }  // Changes take effect in Reopen().
   StateMachine& machine() { return *machine_; }
   storage::Engine& engine() { return *engine_; }
 
  private:
-  const StateMachine::Options options_;
+  StateMachine::Options options_;
   const std::shared_ptr<storage::MemoryDisk> disk_ = std::make_shared<storage::MemoryDisk>();
   std::unique_ptr<storage::Engine> engine_;
   std::unique_ptr<StateMachine> machine_;

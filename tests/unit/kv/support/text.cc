@@ -89,6 +89,10 @@ std::string Text(const RecordBackupResponse&) {
   return "backup recorded";
 }
 
+std::string Text(const MarkTimeResponse&) {
+  return "time marked";
+}
+
 std::string Text(const ShardResponse& response) {
   return response.is_accepted ? "accepted" : "not accepted";
 }
