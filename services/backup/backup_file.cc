@@ -114,7 +114,7 @@ absl::StatusOr<std::string> FindValue(const BoltFile& backup, const std::string&
 
 // Visits all key versions in revision order. `kv.key()` is empty for the placeholder record that
 // etcdutl writes to bump the revision.
-absl::Status WalkVersions(
+absl::Status WalkKeyRecords(
     const BoltFile& backup,
     absl::FunctionRef<absl::Status(const RevisionKey& revision_key, const mvccpb::KeyValue& kv)>
         visit) {
@@ -131,16 +131,21 @@ absl::Status WalkVersions(
   });
 }
 
-absl::Status ImportVersion(const RevisionKey& revision_key, const mvccpb::KeyValue& kv,
-                           kv::StoreImporter& store) {
-  if (kv.key().empty()) return absl::OkStatus();
-  if (revision_key.is_tombstone) return store.Delete(kv.key());
+absl::Status CheckPutRecord(const RevisionKey& revision_key, const mvccpb::KeyValue& kv) {
   if (kv.mod_revision() != revision_key.revision || kv.create_revision() < 1 ||
       kv.create_revision() > revision_key.revision || kv.version() < 1 ||
       revision_key.sub_revision > std::numeric_limits<uint32_t>::max()) {
     return CorruptionError(
         absl::StrCat("inconsistent key metadata at revision ", revision_key.revision));
   }
+  return absl::OkStatus();
+}
+
+absl::Status ImportVersion(const RevisionKey& revision_key, const mvccpb::KeyValue& kv,
+                           kv::StoreImporter& store) {
+  if (kv.key().empty()) return absl::OkStatus();
+  if (revision_key.is_tombstone) return store.Delete(kv.key());
+  RETURN_IF_ERROR(CheckPutRecord(revision_key, kv));
   return store.Put({.key = kv.key(),
                     .value = kv.value(),
                     .create_revision = kv.create_revision(),
@@ -148,18 +153,6 @@ absl::Status ImportVersion(const RevisionKey& revision_key, const mvccpb::KeyVal
                     .version = kv.version(),
                     .lease = kv.lease()},
                    static_cast<uint32_t>(revision_key.sub_revision));
-}
-
-absl::Status ImportLeases(const BoltFile& backup, kv::StoreImporter& store) {
-  return backup.Walk(kLeaseBucket, [&](absl::string_view key, absl::string_view value) {
-    leasepb::Lease lease;
-    if (!lease.ParseFromArray(value.data(), static_cast<int>(value.size())) || lease.id() == 0 ||
-        key != LeaseIdKey(lease.id()) || lease.ttl() < 1 || lease.ttl() > kv::kMaxLeaseTtl ||
-        lease.remainingttl() < 0 || lease.remainingttl() > lease.ttl()) {
-      return CorruptionError("invalid lease record");
-    }
-    return store.AddLease({lease.id(), lease.ttl(), lease.remainingttl()});
-  });
 }
 
 absl::Status ReadBucket(const BoltFile& backup, const char* bucket, StoredAuth::Records& records) {
@@ -173,6 +166,11 @@ absl::Status ReadBucket(const BoltFile& backup, const char* bucket, StoredAuth::
 
 absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check,
                                     ReadProgressCallback on_read) {
+  ASSIGN_OR_RETURN(const BackupBytes file, OpenBackupBytes(path, std::move(on_read)));
+  return OpenBackup(file, check);
+}
+
+absl::StatusOr<BackupBytes> OpenBackupBytes(const std::string& path, ReadProgressCallback on_read) {
   const int descriptor = open(path.c_str(), O_RDONLY | O_CLOEXEC);
   if (descriptor < 0) return absl::ErrnoToStatus(errno, "cannot open file");
   const auto file = std::make_shared<const ReadOnlyFile>(descriptor);
@@ -183,7 +181,11 @@ absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check,
     if (chunk.ok()) on_read(chunk->size());
     return chunk;
   };
-  auto bytes = static_cast<uint64_t>(file_stat.st_size);
+  return BackupBytes{read, static_cast<uint64_t>(file_stat.st_size)};
+}
+
+absl::StatusOr<BoltFile> OpenBackup(const BackupBytes& file, HashCheck check) {
+  auto [read, bytes] = file;
   const bool has_hash = bytes % kSectorBytes == Sha256::kDigestBytes;
   if (has_hash) bytes -= Sha256::kDigestBytes;
   // Parse before checking the hash, to get a clearer error if the file is not a snapshot at all.
@@ -211,10 +213,28 @@ absl::StatusOr<uint32_t> HashRecords(const BoltFile& backup) {
   return hash.value();
 }
 
-absl::Status WalkChanges(const BoltFile& backup, absl::FunctionRef<void(const KeyChange&)> visit) {
-  return WalkVersions(backup, [&](const RevisionKey& revision_key, const mvccpb::KeyValue& kv) {
-    if (!kv.key().empty()) visit({kv.key(), kv.value(), kv.lease(), revision_key.is_tombstone});
-    return absl::OkStatus();
+absl::Status WalkVersions(const BoltFile& backup,
+                          absl::FunctionRef<absl::Status(const kv::KeyValueView&)> visit) {
+  return WalkKeyRecords(backup, [&](const RevisionKey& revision_key, const mvccpb::KeyValue& kv) {
+    if (kv.key().empty()) return absl::OkStatus();
+    if (revision_key.is_tombstone)
+      return visit({.key = kv.key(), .mod_revision = revision_key.revision});
+    RETURN_IF_ERROR(CheckPutRecord(revision_key, kv));
+    return visit(
+        {kv.key(), kv.value(), kv.create_revision(), kv.mod_revision(), kv.version(), kv.lease()});
+  });
+}
+
+absl::Status WalkLeases(const BoltFile& backup,
+                        absl::FunctionRef<absl::Status(const kv::Lease&)> visit) {
+  return backup.Walk(kLeaseBucket, [&](absl::string_view key, absl::string_view value) {
+    leasepb::Lease lease;
+    if (!lease.ParseFromArray(value.data(), static_cast<int>(value.size())) || lease.id() == 0 ||
+        key != LeaseIdKey(lease.id()) || lease.ttl() < 1 || lease.ttl() > kv::kMaxLeaseTtl ||
+        lease.remainingttl() < 0 || lease.remainingttl() > lease.ttl()) {
+      return CorruptionError("invalid lease record");
+    }
+    return visit({lease.id(), lease.ttl(), lease.remainingttl()});
   });
 }
 
@@ -245,7 +265,7 @@ absl::StatusOr<BackupStatus> GetBackupStatus(const BoltFile& backup) {
   ASSIGN_OR_RETURN(result.hash, HashRecords(backup));
   absl::flat_hash_set<uint64_t> live_key_hashes;
   RETURN_IF_ERROR(
-      WalkVersions(backup, [&](const RevisionKey& revision_key, const mvccpb::KeyValue& kv) {
+      WalkKeyRecords(backup, [&](const RevisionKey& revision_key, const mvccpb::KeyValue& kv) {
         result.revision = std::max(result.revision, revision_key.revision);
         if (kv.key().empty()) return absl::OkStatus();
         const uint64_t key_hash = XXH3_64bits(kv.key().data(), kv.key().size());
@@ -266,11 +286,12 @@ absl::Status Import(const BoltFile& backup, const ImportOptions& options, storag
   kv::Revision max_revision = std::max<kv::Revision>(1, compact_revision);
   kv::StoreImporter store(engine);
   RETURN_IF_ERROR(
-      WalkVersions(backup, [&](const RevisionKey& revision_key, const mvccpb::KeyValue& kv) {
+      WalkKeyRecords(backup, [&](const RevisionKey& revision_key, const mvccpb::KeyValue& kv) {
         max_revision = std::max(max_revision, revision_key.revision);
         return ImportVersion(revision_key, kv, store);
       }));
-  RETURN_IF_ERROR(ImportLeases(backup, store));
+  RETURN_IF_ERROR(
+      WalkLeases(backup, [&](const kv::Lease& lease) { return store.AddLease(lease); }));
   ASSIGN_OR_RETURN(const kv::AuthStore auth, ReadAuthStore(backup));
   RETURN_IF_ERROR(store.SetAuthStore(auth));
   if (options.revision_bump < 0 || options.revision_bump > kMaxRevision) {

@@ -36,18 +36,26 @@ using ReadProgressCallback = std::function<void(uint64_t bytes)>;
 absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check,
                                     ReadProgressCallback on_read);
 
+// The two steps of the function above, for callers that decode the file's bytes in between.
+struct BackupBytes {
+  BoltFile::ReadAtFunction read;
+  uint64_t size = 0;
+};
+absl::StatusOr<BackupBytes> OpenBackupBytes(const std::string& path, ReadProgressCallback on_read);
+absl::StatusOr<BoltFile> OpenBackup(const BackupBytes& file, HashCheck check);
+
 // Returns the CRC-32C of all records.
 absl::StatusOr<uint32_t> HashRecords(const BoltFile& backup);
 
-// A put or a delete in the backup's history. The views are valid only during the visit.
-struct KeyChange {
-  absl::string_view key;
-  absl::string_view value;
-  int64_t lease = 0;
-  bool is_delete = false;
-};
-// Visits all changes in revision order.
-absl::Status WalkChanges(const BoltFile& backup, absl::FunctionRef<void(const KeyChange&)> visit);
+// Visits all versions of all keys in revision order. A deletion has only `key` and `mod_revision`.
+// Synod's own backups have one version per key and no deletions. The strings are valid only during
+// the visit. Like WalkLeases(), stops at the first error of `visit` and returns it.
+absl::Status WalkVersions(const BoltFile& backup,
+                          absl::FunctionRef<absl::Status(const kv::KeyValueView&)> visit);
+
+// Visits the leases in the order of their IDs as unsigned numbers.
+absl::Status WalkLeases(const BoltFile& backup,
+                        absl::FunctionRef<absl::Status(const kv::Lease&)> visit);
 
 // Returns the revision of the last compaction, or 0 if there was none. The store's revision is at
 // least the compaction revision, even if all remaining records are older.

@@ -28,12 +28,17 @@ enum Bucket : char { kAuth, kRoles, kUsers, kKeys, kLeases, kMeta };
 absl::Status ToStatus(kv::Error error) {
   if (error == kv::Error::kNone) return absl::OkStatus();
   if (error == kv::Error::kCancelled) return absl::CancelledError("snapshot canceled");
+  if (error == kv::Error::kCompacted || error == kv::Error::kFutureRevision)
+    return absl::OutOfRangeError("the store does not have the requested revision");
   return absl::DataLossError("cannot read the local store");
 }
 
 // Keys that were written in different shards can have the same revision and sub-revision. While the
 // keys are sorted, a sequence number of this size makes their revision keys unique.
 constexpr size_t kSequenceBytes = sizeof(uint64_t);
+
+// Every key with a lease adds a placeholder record. Its rank is above those of the real leases.
+constexpr uint64_t kFirstPlaceholderRank = uint64_t{1} << 63;
 
 std::string UniqueRevisionKey(const RevisionKey& key, int64_t sequence) {
   std::string bytes = EncodeRevisionKey(key);
@@ -43,9 +48,9 @@ std::string UniqueRevisionKey(const RevisionKey& key, int64_t sequence) {
 
 }  // namespace
 
-BackupBuilder::BackupBuilder(const kv::ReadView* root,
-                             std::optional<SortedRecords::Options> options)
-    : root_(*root) {
+BackupBuilder::BackupBuilder(std::optional<SortedRecords::Options> options,
+                             const kv::ReadView* lease_filter)
+    : lease_filter_(lease_filter) {
   if (options) records_ = std::make_unique<SortedRecords>(*std::move(options));
 }
 
@@ -55,10 +60,27 @@ absl::Status BackupBuilder::Add(char bucket, absl::string_view key, absl::string
   return records_->Add(sort_key_, value);
 }
 
-absl::Status BackupBuilder::AddKey(absl::string_view key, const kv::Version& version) {
-  if (version.lease != 0 && root_.shard_state() != nullptr) {
+absl::Status BackupBuilder::AddKey(const kv::KeyValueView& pair, uint32_t sub_revision) {
+  if (pair.lease != 0 && std::exchange(last_placeholder_id_, pair.lease) != pair.lease) {
+    RETURN_IF_ERROR(
+        AddLeaseRecord({pair.lease, kPlaceholderLeaseTtl}, kFirstPlaceholderRank + ++lease_count_));
+  }
+  max_mod_revision_ = std::max(max_mod_revision_, pair.mod_revision);
+  mvccpb::KeyValue stored;
+  stored.set_key(std::string(pair.key));
+  stored.set_value(std::string(pair.value));
+  stored.set_create_revision(pair.create_revision);
+  stored.set_mod_revision(pair.mod_revision);
+  stored.set_version(pair.version);
+  stored.set_lease(pair.lease);
+  return Add(kKeys, UniqueRevisionKey({pair.mod_revision, sub_revision}, key_count_++),
+             stored.SerializeAsString());
+}
+
+absl::Status BackupBuilder::AddVersion(absl::string_view key, const kv::Version& version) {
+  if (version.lease != 0 && lease_filter_ != nullptr && lease_filter_->shard_state() != nullptr) {
     if (last_lease_.lease != version.lease) {
-      const auto [error, lease] = root_.FindLease(version.lease);
+      const auto [error, lease] = lease_filter_->FindLease(version.lease);
       RETURN_IF_ERROR(ToStatus(error));
       last_lease_ = {version.lease, lease ? lease->grant_id : 0};
     }
@@ -67,47 +89,47 @@ absl::Status BackupBuilder::AddKey(absl::string_view key, const kv::Version& ver
       return absl::OkStatus();
     }
   }
-  max_mod_revision_ = std::max(max_mod_revision_, version.mod_revision());
-  mvccpb::KeyValue stored;
-  stored.set_key(std::string(key));
-  stored.set_value(std::string(version.value));
-  stored.set_create_revision(version.create_revision);
-  stored.set_mod_revision(version.mod_revision());
-  stored.set_version(version.version);
-  stored.set_lease(version.lease);
-  return Add(kKeys, UniqueRevisionKey({version.mod_revision(), version.position.sub}, key_count_++),
-             stored.SerializeAsString());
+  return AddKey(kv::ViewOf(key, version), version.position.sub);
 }
 
 absl::Status BackupBuilder::AddKeys(const kv::ReadView& view, const kv::Span& span,
-                                    kv::IsCancelled is_cancelled) {
+                                    kv::IsCancelled is_cancelled, kv::Revision revision) {
+  if (revision == 0) revision = view.revision();
   absl::Status status;
   const auto add = [&](absl::string_view key, const kv::Version& version) {
-    status = AddKey(key, version);
+    status = AddVersion(key, version);
     return status.ok();
   };
-  const kv::Error error = view.Walk(span, view.revision(), add, is_cancelled, &skipped_keys_);
+  const kv::Error error = view.Walk(span, revision, add, is_cancelled, &skipped_keys_);
   return status.ok() ? ToStatus(error) : status;
 }
 
-absl::Status BackupBuilder::AddLeases() {
+absl::Status BackupBuilder::AddLease(const kv::Lease& lease) {
+  return AddLeaseRecord(lease, kFirstPlaceholderRank - ++lease_count_);
+}
+
+absl::Status BackupBuilder::AddLeaseRecord(const kv::Lease& lease, uint64_t rank) {
+  leasepb::Lease stored;
+  stored.set_id(lease.id);
+  stored.set_ttl(lease.ttl);
+  stored.set_remainingttl(lease.remaining_ttl);
+  std::string key = LeaseIdKey(lease.id);
+  AppendBigEndian(key, rank);
+  return Add(kLeases, key, stored.SerializeAsString());
+}
+
+absl::Status BackupBuilder::AddLeasesAndAuth(const kv::ReadView& root) {
   for (int64_t last_lease_id = 0;;) {
-    const auto [error, leases] = root_.Leases(last_lease_id, kLeaseBatchSize);
+    const auto [error, leases] = root.Leases(last_lease_id, kLeaseBatchSize);
     RETURN_IF_ERROR(ToStatus(error));
-    for (const kv::Lease& lease : leases) {
-      leasepb::Lease stored;
-      stored.set_id(lease.id);
-      stored.set_ttl(lease.ttl);
-      stored.set_remainingttl(lease.remaining_ttl);
-      RETURN_IF_ERROR(Add(kLeases, LeaseIdKey(lease.id), stored.SerializeAsString()));
-    }
-    if (leases.size() < kLeaseBatchSize) return absl::OkStatus();
+    for (const kv::Lease& lease : leases) RETURN_IF_ERROR(AddLease(lease));
+    if (leases.size() < kLeaseBatchSize) return AddAuth(root.auth());
     last_lease_id = leases.back().id;
   }
 }
 
-absl::Status BackupBuilder::AddAuth() {
-  const StoredAuth stored = ToStoredAuth(root_.auth());
+absl::Status BackupBuilder::AddAuth(const kv::AuthStore& auth) {
+  const StoredAuth stored = ToStoredAuth(auth);
   for (const auto& [key, value] : stored.auth) RETURN_IF_ERROR(Add(kAuth, key, value));
   for (const auto& [key, value] : stored.roles) RETURN_IF_ERROR(Add(kRoles, key, value));
   for (const auto& [key, value] : stored.users) RETURN_IF_ERROR(Add(kUsers, key, value));
@@ -128,8 +150,6 @@ absl::StatusOr<std::unique_ptr<BackupStream>> BackupBuilder::Finish(kv::Revision
   // empty key at that revision, as etcdutl does.
   if (max_mod_revision_ < revision)
     RETURN_IF_ERROR(Add(kKeys, UniqueRevisionKey({revision}, key_count_), ""));
-  RETURN_IF_ERROR(AddLeases());
-  RETURN_IF_ERROR(AddAuth());
   RETURN_IF_ERROR(Add(kMeta, kFinishedCompactionKey, EncodeRevisionKey({revision})));
   RETURN_IF_ERROR(Add(kMeta, kScheduledCompactionKey, EncodeRevisionKey({revision})));
   RETURN_IF_ERROR(Add(kMeta, kStorageVersionKey, kBackupVersion));
@@ -178,6 +198,8 @@ class BackupStream::PageGenerator {
       while (buckets_started_ <= bucket) writer_.BeginBucket(kBuckets[buckets_started_++]);
       if (has_record && bucket == kKeys) {
         RETURN_IF_ERROR(AddKey());
+      } else if (has_record && bucket == kLeases) {
+        AddLeaseUnlessRepeated();
       } else if (has_record) {
         writer_.Add(reader_.key().substr(1), reader_.value());
       } else {
@@ -205,8 +227,14 @@ class BackupStream::PageGenerator {
     return absl::OkStatus();
   }
 
+  void AddLeaseUnlessRepeated() {
+    const absl::string_view id = reader_.key().substr(1, sizeof(int64_t));
+    if (std::exchange(last_lease_id_, std::string(id)) != id) writer_.Add(id, reader_.value());
+  }
+
   SortedRecords::Reader reader_;
   RevisionKey last_key_;
+  std::string last_lease_id_;
   std::string out_;
   BoltWriter writer_;
   size_t buckets_started_ = 0;  // Index of the next bucket in kBuckets.
@@ -217,13 +245,14 @@ BackupStream::BackupStream() = default;
 
 BackupStream::~BackupStream() = default;
 
-absl::StatusOr<std::unique_ptr<BackupStream>> BackupStream::Create(const kv::ReadView& view,
-                                                                   SortedRecords::Options options,
-                                                                   kv::IsCancelled is_cancelled,
-                                                                   DamagedValues damaged_values) {
-  BackupBuilder builder(&view, std::move(options));
-  RETURN_IF_ERROR(builder.AddKeys(view, /*span=*/{}, is_cancelled));
-  return builder.Finish(view.revision(), damaged_values, is_cancelled);
+absl::StatusOr<std::unique_ptr<BackupStream>> BackupStream::Create(
+    const kv::ReadView& view, SortedRecords::Options options, kv::IsCancelled is_cancelled,
+    DamagedValues damaged_values, std::optional<kv::Revision> exact_revision) {
+  const kv::Revision revision = exact_revision > 0 ? *exact_revision : view.revision();
+  BackupBuilder builder(std::move(options), exact_revision ? nullptr : &view);
+  RETURN_IF_ERROR(builder.AddKeys(view, /*span=*/{}, is_cancelled, revision));
+  RETURN_IF_ERROR(builder.AddLeasesAndAuth(view));
+  return builder.Finish(revision, damaged_values, is_cancelled);
 }
 
 absl::StatusOr<std::unique_ptr<BackupStream>> BackupStream::FromRecords(

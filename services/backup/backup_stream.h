@@ -27,6 +27,10 @@ namespace synod::backup {
 // a storage version, and newer releases upgrade the file at startup.
 inline constexpr char kBackupVersion[] = "3.6.0";
 
+// The TTL, in seconds, of a lease that a key refers to but that has ended. Leases have no history,
+// so a backup needs such leases in order to equal a read at its revision.
+inline constexpr int64_t kPlaceholderLeaseTtl = 10;
+
 // What a backup does with the values and key ranges that are damaged and cannot be repaired.
 enum class DamagedValues : uint8_t {
   kFail,  // Fails with a DataLoss error that names the keys.
@@ -39,10 +43,13 @@ std::string FormatKeyList(const kv::SkippedKeys& skipped);
 
 class BackupStream {
  public:
-  // Reads the entire store of an unsharded cluster. Returns the errors of BackupBuilder.
+  // Reads the entire store of an unsharded cluster. With `exact_revision`, the keys equal a read
+  // at that revision (0 selects the view's), even if their leases have ended. Returns the errors of
+  // BackupBuilder.
   static absl::StatusOr<std::unique_ptr<BackupStream>> Create(
       const kv::ReadView& view, SortedRecords::Options options, kv::IsCancelled is_cancelled,
-      DamagedValues damaged_values = DamagedValues::kFail);
+      DamagedValues damaged_values = DamagedValues::kFail,
+      std::optional<kv::Revision> exact_revision = std::nullopt);
   // Streams the `records` that a BackupBuilder has collected.
   static absl::StatusOr<std::unique_ptr<BackupStream>> FromRecords(
       std::unique_ptr<SortedRecords> records, kv::Revision revision, kv::SkippedKeys skipped_keys,
@@ -77,21 +84,31 @@ class BackupStream {
   bool hash_sent_ = false;
 };
 
-// Collects the contents of a backup, which may come from several shards. The methods return
+// Collects the contents of a backup in any order and with bounded memory. The methods return
 // Cancelled shortly after `is_cancelled` returns true, DataLoss if a store cannot be read, or any
 // error from SortedRecords.
 class BackupBuilder {
  public:
-  // `root` supplies the leases, users and roles, and must outlive the builder. Without `options`,
-  // the builder only verifies that everything is readable, and uses no disk space.
-  BackupBuilder(const kv::ReadView* root, std::optional<SortedRecords::Options> options);
+  // Without `options`, the builder only verifies that everything is readable, and uses no disk
+  // space. Unless `lease_filter` is null, it is a view of the root that outlives the builder.
+  explicit BackupBuilder(std::optional<SortedRecords::Options> options,
+                         const kv::ReadView* lease_filter = nullptr);
 
-  // Adds a key, whose `version` must hold its value. Omits the key if `root` lacks its lease, which
-  // is possible because shards delete the keys of a lease separately.
-  absl::Status AddKey(absl::string_view key, const kv::Version& version);
-  // Adds the newest version of each key in `span`.
-  absl::Status AddKeys(const kv::ReadView& view, const kv::Span& span,
-                       kv::IsCancelled is_cancelled);
+  // Adds a live key, which must not be added again. If its lease is never added, the backup has a
+  // placeholder with that ID. `sub_revision` orders the keys of one revision.
+  absl::Status AddKey(const kv::KeyValueView& pair, uint32_t sub_revision = 0);
+  // Like AddKey(), but omits the key if `lease_filter` lacks the grant of its lease. That is
+  // possible because shards delete the keys of a lease separately. `version` must hold its value.
+  absl::Status AddVersion(absl::string_view key, const kv::Version& version);
+  // Calls AddVersion() for `span` at `revision`, or at the view's revision if that is 0. Returns
+  // OutOfRange if the view does not have that revision.
+  absl::Status AddKeys(const kv::ReadView& view, const kv::Span& span, kv::IsCancelled is_cancelled,
+                       kv::Revision revision = 0);
+  // Replaces any lease that was added with the same ID.
+  absl::Status AddLease(const kv::Lease& lease);
+  // At most one call of these two methods is allowed. The key that signs tokens is omitted.
+  absl::Status AddAuth(const kv::AuthStore& auth);
+  absl::Status AddLeasesAndAuth(const kv::ReadView& root);
 
   // Completes the backup at `revision`, which must cover all keys. Must be called at most once.
   // Returns null if the builder only verifies.
@@ -105,16 +122,18 @@ class BackupBuilder {
 
  private:
   absl::Status Add(char bucket, absl::string_view key, absl::string_view value);
-  absl::Status AddLeases();
-  absl::Status AddAuth();
+  // Of the records with one lease ID, only the one with the lowest `rank` is streamed.
+  absl::Status AddLeaseRecord(const kv::Lease& lease, uint64_t rank);
 
-  const kv::ReadView& root_;
+  const kv::ReadView* const lease_filter_;
+  kv::LeaseGrantId last_lease_;  // The result of the last lookup in `lease_filter_`.
+  int64_t keys_without_lease_ = 0;
   std::unique_ptr<SortedRecords> records_;  // Null if the builder only verifies.
   std::string sort_key_;
   int64_t key_count_ = 0;
   kv::Revision max_mod_revision_ = 1;
-  kv::LeaseGrantId last_lease_;  // The result of the last lookup in `root_`.
-  int64_t keys_without_lease_ = 0;
+  uint64_t lease_count_ = 0;
+  int64_t last_placeholder_id_ = 0;
   kv::SkippedKeys skipped_keys_;
 };
 

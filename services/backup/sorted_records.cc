@@ -104,17 +104,24 @@ class SortedRecords::Reader::RunReader {
         end_offset_(range.end),
         read_chunk_bytes_(read_chunk_bytes) {}
 
+  // Reads the next key. The value is read separately, so that only one run holds a large value.
+  // Precondition: ReadValue() has been called for the current record, if there is one.
   absl::StatusOr<bool> Next() {
     record_offset_ += record_bytes();
+    if (record_bytes() > read_chunk_bytes_) {
+      buffer_.erase(0, std::exchange(record_offset_, 0));
+      buffer_.shrink_to_fit();
+    }
     key_bytes_ = value_bytes_ = 0;
     if (record_offset_ == buffer_.size() && file_offset_ == end_offset_) return false;
     RETURN_IF_ERROR(FillBuffer(kRecordHeaderBytes));
     ByteReader lengths(absl::string_view(buffer_).substr(record_offset_, kRecordHeaderBytes));
     key_bytes_ = lengths.ReadFixed<uint32_t>();
     value_bytes_ = lengths.ReadFixed<uint32_t>();
-    RETURN_IF_ERROR(FillBuffer(record_bytes()));
+    RETURN_IF_ERROR(FillBuffer(kRecordHeaderBytes + key_bytes_));
     return true;
   }
+  absl::Status ReadValue() { return FillBuffer(record_bytes()); }
 
   absl::string_view key() const {
     return absl::string_view(buffer_).substr(record_offset_ + kRecordHeaderBytes, key_bytes_);
@@ -185,7 +192,9 @@ absl::StatusOr<bool> SortedRecords::Reader::Next() {
     merge_heap_.push_back(std::move(runs_to_advance_.back()));
     std::push_heap(merge_heap_.begin(), merge_heap_.end(), has_greater_key);
   }
-  return !merge_heap_.empty();
+  if (merge_heap_.empty()) return false;
+  RETURN_IF_ERROR(merge_heap_.front()->ReadValue());
+  return true;
 }
 
 absl::string_view SortedRecords::Reader::key() const {

@@ -58,16 +58,17 @@ std::string DescribeKeyViolation(absl::string_view key, size_t value_bytes,
 
 absl::StatusOr<LiveKeys> FindLiveKeys(const backup::BoltFile& database, const DataLimits& limits) {
   LiveKeys keys;
-  RETURN_IF_ERROR(backup::WalkChanges(database, [&](const backup::KeyChange& change) {
+  RETURN_IF_ERROR(backup::WalkVersions(database, [&](const kv::KeyValueView& change) {
     const XXH128_hash_t digest = XXH3_128bits(change.key.data(), change.key.size());
     const LiveKeys::Hash hash(digest.high64, digest.low64);
     keys.all.erase(hash);
     keys.violations.erase(hash);
-    if (change.is_delete) return;
+    if (change.version == 0) return absl::OkStatus();
     keys.all[hash] = {static_cast<uint32_t>(change.key.size()),
                       static_cast<uint32_t>(change.value.size()), change.lease};
     std::string violation = DescribeKeyViolation(change.key, change.value.size(), limits);
     if (!violation.empty()) keys.violations[hash] = std::move(violation);
+    return absl::OkStatus();
   }));
   return keys;
 }

@@ -303,7 +303,7 @@ absl::Status Survivor::Load() {
 
 absl::Status Survivor::Verify() {
   const std::shared_ptr<const kv::ReadView> view = state_->machine->View();
-  backup::BackupBuilder builder(view.get(), /*options=*/std::nullopt);
+  backup::BackupBuilder builder(/*options=*/std::nullopt, view.get());
   RETURN_IF_ERROR(Build(builder).status());
   report_.skipped = std::move(builder.skipped_keys());
   if (builder.keys_without_lease() > 0) {
@@ -319,6 +319,7 @@ absl::StatusOr<std::unique_ptr<backup::BackupStream>> Survivor::Build(
   for (const auto& [member, keys] : *parts_)
     RETURN_IF_ERROR(
         builder.AddKeys(*member->state_->machine->View(), keys, options_.stop_requested));
+  RETURN_IF_ERROR(builder.AddLeasesAndAuth(*state_->machine->View()));
   return builder.Finish(report_.revision, damaged_values(), options_.stop_requested);
 }
 
@@ -440,7 +441,7 @@ absl::StatusOr<std::string> Survivor::Replay(const Selection& selection, Slot tr
 absl::Status Survivor::WriteSnapshot(
     absl::FunctionRef<absl::Status(absl::string_view)> write) const {
   const std::shared_ptr<const kv::ReadView> view = state_->machine->View();
-  backup::BackupBuilder builder(view.get(), backup::SortedRecords::Options{work_dir_->path()});
+  backup::BackupBuilder builder(backup::SortedRecords::Options{work_dir_->path()}, view.get());
   ASSIGN_OR_RETURN(const auto stream, Build(builder));
   if (stream->skipped_keys() != report_.skipped) {
     return absl::DataLossError(

@@ -238,33 +238,48 @@ TEST_F(BackupTest, LastRecordHasStoreRevision) {
   EXPECT_EQ(last_key.revision, store.revision());
 }
 
-TEST_F(BackupTest, RenumbersKeysOfShardsAndOmitsEndedGrants) {
-  kv::Store root;
+void MakeRootWithLease(kv::Store& root) {
   shardpb::Command command;
   command.mutable_change_map()->set_secret("shard secret");
   command.mutable_change_map()->mutable_map()->set_version(1);
   command.mutable_change_map()->mutable_map()->add_shards()->set_name(etcd::kRootShard);
   root.Apply(kv::ShardRequest{command.SerializeAsString()}, {.member = NodeId(1)});
   root.Apply(kv::LeaseGrantRequest{.id = 7, .ttl = 60});
+}
+
+TEST_F(BackupTest, OmitsKeysOfEndedGrantsOnlyWithLeaseFilter) {
+  kv::Store root;
+  MakeRootWithLease(root);
   root.Apply(kv::LeaseRevokeRequest{.id = 7});
   root.Apply(kv::LeaseGrantRequest{.id = 7, .ttl = 60});
-  const auto view = root.machine().View();
-  BackupBuilder builder(view.get(), SortedRecords::Options{dir_.path()});
-  const auto add = [&](const char* key, uint32_t sub_revision, kv::LeaseGrantId grant) {
-    EXPECT_TRUE(builder
-                    .AddKey(key, {.position = {5, sub_revision},
-                                  .create_revision = 5,
-                                  .version = 1,
-                                  .lease = grant.lease,
-                                  .grant_id = grant.grant_id})
-                    .ok());
+  const auto is_omitted = [](const kv::ReadView* filter, kv::LeaseGrantId grant) {
+    BackupBuilder builder(/*options=*/std::nullopt, filter);
+    const kv::Version version{.position = {5, 0}, .lease = grant.lease, .grant_id = grant.grant_id};
+    EXPECT_TRUE(builder.AddVersion("key", version).ok());
+    return builder.keys_without_lease() == 1;
   };
-  add("a", 0, {});
-  add("b", 1, {});
-  add("current grant", 0, {7, 2});
-  add("earlier grant", 0, {7, 1});
-  add("no lease", 0, {8, 1});
-  EXPECT_EQ(builder.keys_without_lease(), 2);
+  const auto view = root.machine().View();
+  EXPECT_FALSE(is_omitted(view.get(), {}));
+  EXPECT_FALSE(is_omitted(view.get(), {7, 2}));
+  EXPECT_TRUE(is_omitted(view.get(), {7, 1}));
+  EXPECT_TRUE(is_omitted(view.get(), {8, 1}));
+  EXPECT_FALSE(is_omitted(nullptr, {8, 1}));
+}
+
+TEST_F(BackupTest, RenumbersKeysOfShardsAndAddsPlaceholdersForEndedLeases) {
+  kv::Store root;
+  MakeRootWithLease(root);
+  BackupBuilder builder(SortedRecords::Options{.dir = dir_.path(), .memory_bytes = 100});
+  const auto add = [&](const char* key, uint32_t sub_revision, int64_t lease) {
+    const kv::KeyValueView pair{
+        .key = key, .create_revision = 5, .mod_revision = 5, .version = 1, .lease = lease};
+    EXPECT_TRUE(builder.AddKey(pair, sub_revision).ok());
+  };
+  EXPECT_TRUE(builder.AddLease({.id = 7, .ttl = 30}).ok());
+  EXPECT_TRUE(builder.AddLeasesAndAuth(*root.machine().View()).ok());
+  add("a", 0, 8);
+  add("b", 1, 7);
+  add("c", 0, 8);
 
   const auto stream = builder.Finish(5, DamagedValues::kFail, [] { return false; }).value();
   std::string file;
@@ -279,6 +294,13 @@ TEST_F(BackupTest, RenumbersKeysOfShardsAndOmitsEndedGrants) {
   };
   EXPECT_TRUE(OpenInMemory(file)->Walk(kKeyBucket, collect).ok());
   EXPECT_THAT(sub_revisions, ::testing::ElementsAre(0, 1, 2));
+  std::vector<kv::Lease> leases;
+  const auto collect_lease = [&](const kv::Lease& lease) {
+    leases.push_back(lease);
+    return absl::OkStatus();
+  };
+  EXPECT_TRUE(WalkLeases(*OpenInMemory(file), collect_lease).ok());
+  EXPECT_THAT(leases, ::testing::ElementsAre(kv::Lease{7, 60}, kv::Lease{8, kPlaceholderLeaseTtl}));
 }
 
 // Returns a backup that has no keys and was compacted at `revision`.
