@@ -42,6 +42,7 @@ enum class Limit : uint8_t {
   kAlarms,
   kUnreadResponses,
   kSpanningReads,
+  kStoreReads,
   // Limits of the balancer.
   kWindowMemory,
   kBackendStreams,
@@ -93,6 +94,7 @@ inline constexpr LimitInfo kLimits[] = {
     {Limit::kAlarms, "alarms", "too many alarms; ignoring a new one"},
     {Limit::kUnreadResponses, "unread_responses", "too many unread responses; delaying a read"},
     {Limit::kSpanningReads, "spanning_reads", "too many reads across shards; delaying a read"},
+    {Limit::kStoreReads, "store_reads", "too many reads of usage, history or changes"},
     {Limit::kWindowMemory, "window_memory", "buffer memory is low; slowing a transfer"},
     {Limit::kBackendStreams, "backend_streams", "backend stream limit reached"},
     {Limit::kBackendConnectTimeout, "backend_connect_timeout", "timed out connecting to backend"},

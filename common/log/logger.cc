@@ -21,6 +21,8 @@
 namespace synod {
 namespace {
 
+constexpr absl::Duration kRoutineAuditInterval = absl::Minutes(1);
+
 // The sink needs no lock, because it is called only from the logger's single background thread.
 class FunctionSink final : public spdlog::sinks::base_sink<spdlog::details::null_mutex> {
  public:
@@ -79,7 +81,8 @@ bool IsReasonField(absl::string_view key) {
 }
 
 absl::string_view AuditOutcomeName(AuditOutcome outcome) {
-  constexpr absl::string_view kNames[] = {"success", "started", "unknown", "denied", "failure"};
+  constexpr absl::string_view kNames[] = {"success", "started", "unknown",
+                                          "denied",  "failure", "duplicate"};
   return kNames[static_cast<size_t>(outcome)];
 }
 
@@ -97,6 +100,7 @@ std::string FormatAuditRecord(LogFormat format, const AuditRecord& record) {
   add("certificate", record.certificate);
   add("client", record.client);
   add("forwarded_for", record.forwarded_for);
+  add("claimed_for", record.claimed_for);
   for (const auto& [key, value] : record.details) add(key, value);
   add("error", record.error);
   return line;
@@ -191,6 +195,7 @@ Logger::Logger(LogOptions options, const Clock* clock, Sink sink, Sink audit_sin
       clock_(clock),
       limiter_(options.max_lines_per_interval, options.repeat_interval),
       audit_limiter_(options.max_audit_records_per_interval, options.repeat_interval),
+      routine_audit_limiter_(options.max_audit_records_per_interval, kRoutineAuditInterval),
       pool_(std::make_shared<spdlog::details::thread_pool>(options.max_queued_lines, 1)),
       backend_(std::make_shared<spdlog::async_logger>(
           "", std::make_shared<FunctionSink>(std::move(sink), options.format), pool_,
@@ -206,20 +211,27 @@ void Logger::Audit(const AuditRecord& record) {
   if (audit_logger_ != nullptr) return audit_logger_->Audit(record);
   const bool had_no_effect =
       record.outcome == AuditOutcome::kDenied || record.outcome == AuditOutcome::kFailure;
-  if (!record.is_authentication && !had_no_effect) {
+  if (!record.is_authentication && !had_no_effect && !record.routine_limit) {
     return Write(FormatAuditRecord(options_.format, record));
   }
   // Each category has its own limit, so failed logins cannot hide a successful login or a denied
   // change. The details do not count as a new reason, because a client can vary them freely.
   const char* const credential_kind = record.action == "Authenticate" ? "login " : "token ";
-  const std::string category = absl::StrCat(record.is_authentication ? credential_kind : "change ",
-                                            AuditOutcomeName(record.outcome));
+  std::string category = absl::StrCat(record.is_authentication ? credential_kind : "change ",
+                                      AuditOutcomeName(record.outcome));
   // A direct client can forge the forwarded address, so that address yields few distinct reasons.
   constexpr size_t kMaxReasonsPerAddress = 32;
-  const size_t origin = std::hash<std::string>()(record.forwarded_for) % kMaxReasonsPerAddress;
-  const std::string reason =
+  const size_t origin =
+      std::hash<std::string>()(record.forwarded_for + record.claimed_for) % kMaxReasonsPerAddress;
+  std::string reason =
       absl::StrCat(record.action, " ", record.client, " ", origin, " ", record.user);
-  if (const auto suppressed_count = audit_limiter_.Admit(category, clock_->Monotonic(), reason)) {
+  if (const auto& routine = record.routine_limit) {
+    absl::StrAppend(&category, " ", routine->size_class);
+    const size_t subject = std::hash<std::string>()(std::string(routine->subject));
+    absl::StrAppend(&reason, " ", subject % kMaxReasonsPerAddress);
+  }
+  RepeatLimiter& limiter = record.routine_limit ? routine_audit_limiter_ : audit_limiter_;
+  if (const auto suppressed_count = limiter.Admit(category, clock_->Monotonic(), reason)) {
     WriteRateLimited(FormatAuditRecord(options_.format, record), *suppressed_count);
   }
 }

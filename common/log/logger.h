@@ -189,7 +189,7 @@ class Logger {
   LimitCounts limit_counts() const;
 
   // Writes a record to the audit log (see audit_record.h), regardless of the log level. The record
-  // of a change that may have taken effect is never rate-limited.
+  // of a change that may have taken effect is rate-limited only if it has a `routine_limit`.
   void Audit(const AuditRecord& record);
 
   MemberNames& member_names() { return member_names_; }
@@ -209,6 +209,7 @@ class Logger {
   MemberNames member_names_;
   RepeatLimiter limiter_;
   RepeatLimiter audit_limiter_;
+  RepeatLimiter routine_audit_limiter_;
   std::atomic<uint64_t> rate_limited_lines_dropped_{0};
   std::array<std::atomic<uint64_t>, std::size(kLimits)> limit_counts_ = {};
   std::unique_ptr<Logger> audit_logger_;  // Null unless audit records have their own sink.

@@ -27,6 +27,8 @@
 #include "services/api/shard_handlers.h"
 #include "services/api/status/health_service.h"
 #include "services/api/status/view_service.h"
+#include "services/api/store/load_service.h"
+#include "services/api/store/store_service.h"
 #include "services/api/watch/watch_service.h"
 
 namespace synod::api {
@@ -161,7 +163,7 @@ class LoopService final : public HttpService {
  public:
   LoopService(EventLoop* loop, CallEnvironment& call_environment, const GrpcServerLimits* limits,
               JsonGateway* gateway, HealthService* health, ViewService* view, ShardServices* shards,
-              WatchService* watch)
+              StoreReads* store_reads, LoadService* load, WatchService* watch)
       : read_gate_(call_environment.backend, loop,
                    call_environment.options.memory.Scale(ReadGate::kMaxChargedReads)),
         revocation_monitor_(call_environment.backend, loop),
@@ -176,6 +178,8 @@ class LoopService final : public HttpService {
     RegisterAuthService(calls);
     RegisterLockServices(calls, watch);
     RegisterExtensionMethods(calls);
+    RegisterStoreService(calls, store_reads);
+    load->Register(calls);
     shards->Register(calls);
     watch->Register(calls);
     view->Register(methods_);
@@ -247,7 +251,8 @@ class GrpcClientServer final : public ClientServer {
                                                   return std::make_unique<LoopService>(
                                                       loop, environment_, &grpc_limits_, &gateway_,
                                                       &health_service_, &view_service_,
-                                                      &shard_services_, watch_services_.Assign());
+                                                      &shard_services_, &store_reads_,
+                                                      &load_service_, watch_services_.Assign());
                                                 }));
     status_feed_.emplace(environment_.backend, [this](bool changed) {
       const cluster::NodeStatus status = environment_.backend->Status();
@@ -302,6 +307,8 @@ class GrpcClientServer final : public ClientServer {
   WatchServicePool watch_services_;
   ShardHandlers shard_handlers_{&environment_};
   ScanService scan_service_{&environment_};
+  StoreReads store_reads_{&environment_, StoreServiceReaders()};
+  LoadService load_service_{&environment_, &store_reads_};
   ShardServices shard_services_{&environment_};
   GrpcServerLimits MakeGrpcLimits(MemoryBudget* responses) {
     return {.max_message_bytes = environment_.options.max_request_bytes + kGrpcOverheadBytes,

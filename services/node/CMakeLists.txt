@@ -9,7 +9,7 @@ synod_library(node
     auto_tls.cc etcd_data_dir.cc force_new_cluster.cc threads.cc
     config/etcd_flags.cc
     config/options.cc
-    condition_tracker.cc health_monitor.cc
+    condition_tracker.cc health_monitor.cc size_history.cc
     shard/shard_link.cc shard/shard_monitor.cc shard/shard_transport.cc
   DEPS
     synod::api synod::cluster synod::config synod::log synod::metrics synod::peers synod::storage

@@ -216,6 +216,12 @@ void HealthMonitor::SampleStorage(
   if (volume.total_bytes > 0) free_bytes_gauge_.Set(static_cast<double>(volume.free_bytes));
   const absl::MutexLock lock(&mutex_);
   storage_ = sample;
+  size_history_.Add(now, sample.database_bytes);
+}
+
+void HealthMonitor::AppendSizeHistory(cluster::v1::GrowthResponse& response) const {
+  const absl::MutexLock lock(&mutex_);
+  size_history_.AppendTo(deps_.clock->Monotonic(), response);
 }
 
 std::vector<Condition> HealthMonitor::conditions() const {

@@ -25,6 +25,7 @@
 #include "services/cluster/interface/node_status.h"
 #include "services/cluster/local_member.h"
 #include "services/node/condition_tracker.h"
+#include "services/node/size_history.h"
 #include "services/node/stall_handover.h"
 #include "services/peers/peer_transport.h"
 #include "services/storage/disk_budget.h"
@@ -97,6 +98,9 @@ class HealthMonitor {
   // Returns the conditions as of the last Poll().
   std::vector<Condition> conditions() const;
 
+  // Appends the database sizes that SampleStorage() has measured.
+  void AppendSizeHistory(cluster::v1::GrowthResponse& response) const;
+
  private:
   void LogChanges(const std::vector<Condition>& before, const std::vector<Condition>& after) const;
 
@@ -111,6 +115,7 @@ class HealthMonitor {
 
   mutable absl::Mutex mutex_;
   StorageSample storage_ ABSL_GUARDED_BY(mutex_);
+  SizeHistory size_history_ ABSL_GUARDED_BY(mutex_);
   std::vector<Condition> conditions_ ABSL_GUARDED_BY(mutex_);
 };
 

@@ -36,6 +36,7 @@
 #include "services/node/http_endpoints.h"
 #include "services/node/node.h"
 #include "services/node/peer_endpoint.h"
+#include "services/peers/peer_calls.h"
 
 namespace synod::node {
 namespace {
@@ -309,10 +310,16 @@ absl::Status Serve(const Process& process, Node& node) {
   client_options.tls = process.client_tls;
   client_options.observer = node.call_observer();
   client_options.conditions = [&node] { return node.health().conditions(); };
+  client_options.append_size_history =
+      std::bind_front(&HealthMonitor::AppendSizeHistory, &node.health());
   client_options.backups = {options.data_dir, node.disk_budget().backup_reserve_bytes()};
   client_options.logger = &process.log;
   client_options.fetch_slot_times =
       std::bind_front(&PeerEndpoint::FetchSlotTimes, &node.peer_endpoint());
+  client_options.load_sketch = node.peer_endpoint().load_sketch();
+  client_options.fetch_load = [&node](NodeId member, const auto&... arguments) {
+    peers::FetchLoad({node.peer_endpoint().transport(), member}, arguments...);
+  };
   ASSIGN_OR_RETURN(auto client_server,
                    api::ClientServer::Start(std::move(client_options), &node.backend()));
   ASSIGN_OR_RETURN(auto metrics_server, StartMetricsServer(process, NodeEndpoints(&node)));

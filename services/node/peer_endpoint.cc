@@ -6,7 +6,9 @@
 #include <utility>
 #include <vector>
 
+#include "common/base/random.h"
 #include "common/base/status_macros.h"
+#include "services/api/store/load_report.h"
 #include "services/cluster/maintenance/corruption_checker.h"
 #include "services/node/auto_tls.h"
 #include "services/peers/peer_calls.h"
@@ -79,6 +81,11 @@ absl::StatusOr<std::unique_ptr<PeerEndpoint>> PeerEndpoint::Listen(const NodeOpt
   std::unique_ptr<PeerEndpoint> endpoint(new PeerEndpoint(options, status.cluster, deps.clock));
   SetHandshakeHandlers(transport, deps);
   endpoint->SetRequestHandlers(transport);
+  transport.report_load = [sketch = endpoint->load_sketch_, clock = deps.clock](const auto& query) {
+    api::LoadReport report(query);
+    report.Add(*sketch, clock->Monotonic());
+    return std::move(report).Finish();
+  };
   const peers::TransportClient::Options client_options{status.self, options.election_timeout,
                                                        transport.hash_store};
   const auto receive = [self = endpoint.get()](std::vector<paxos::Message> messages) {
@@ -94,6 +101,7 @@ absl::StatusOr<std::unique_ptr<PeerEndpoint>> PeerEndpoint::Listen(const NodeOpt
 
 PeerEndpoint::PeerEndpoint(const NodeOptions& options, ClusterId cluster_id, const Clock* clock)
     : allow_auto_join_(options.auto_join.allow_others),
+      load_sketch_(std::make_shared<api::LoadSketch>(RandomNumber())),
       snapshots_(
           {options.data_dir + "/snapshots", cluster_id}, storage::Env::Posix(),
           [this](const std::string& dir) -> absl::StatusOr<Slot> {

@@ -17,6 +17,7 @@
 #include "common/base/clock.h"
 #include "common/log/logger.h"
 #include "common/tls/tls_context.h"
+#include "services/api/core/load_sketch.h"
 #include "services/cluster/local_member.h"
 #include "services/group/pipeline/snapshot_store.h"
 #include "services/node/config/options.h"
@@ -70,6 +71,9 @@ class PeerEndpoint {
   // Deletes the snapshot kept for peers if it has not been used recently.
   void RemoveIdleSnapshots() { snapshots_.RemoveIdle(); }
 
+  // Returns the sketch from which the endpoint reports load to its peers.
+  const std::shared_ptr<api::LoadSketch>& load_sketch() const { return load_sketch_; }
+
   peers::PeerTransport* transport() { return transport_.get(); }
   cluster::PeerClient* client() { return client_.get(); }
   EventLoop* loop() { return transport_->loop(); }
@@ -91,6 +95,7 @@ class PeerEndpoint {
   absl::StatusOr<kv::HashResponse> HashStore(kv::Revision revision, kv::IsCancelled is_cancelled);
 
   const bool allow_auto_join_;
+  const std::shared_ptr<api::LoadSketch> load_sketch_;
   std::atomic<cluster::LocalMember*> member_{nullptr};  // Null unless the endpoint is serving.
   std::atomic<bool> canceled_{false};
   group::SnapshotStore snapshots_;

@@ -9,6 +9,7 @@
 #include "common/base/clock.h"
 #include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
+#include "common/net/event_loop.h"
 #include "services/peers/codec/member_codec.h"
 #include "synod/paxos/v1/peer.pb.h"
 
@@ -260,6 +261,28 @@ absl::StatusOr<group::SlotTimes> FetchSlotTimes(Callee callee, Slot slot, absl::
         {NodeId(vote.acceptor()), times.proposed + absl::Microseconds(vote.time_us())});
   }
   return times;
+}
+
+void FetchLoad(Callee callee, const store::v1::LoadRequest& query, absl::Duration timeout,
+               std::function<void(absl::StatusOr<store::v1::LoadResponse>)> done) {
+  paxos::v1::Request request;
+  *request.mutable_load() = query;
+  // The response and the timer both run on the loop. The first of them takes the callback.
+  const auto pending = std::make_shared<decltype(done)>(std::move(done));
+  const auto on_response = [pending](absl::StatusOr<paxos::v1::Response> response) {
+    const auto callback = std::exchange(*pending, nullptr);
+    if (callback == nullptr) return;
+    if (!response.ok()) return callback(response.status());
+    callback(std::move(*response->mutable_load()));
+  };
+  const uint64_t id = callee.transport->Call(callee.member, std::move(request), on_response);
+  const auto on_timeout = [=] {
+    if (*pending == nullptr) return;
+    callee.transport->CancelCall(callee.member, id);
+    on_response(absl::DeadlineExceededError("the member did not respond"));
+  };
+  EventLoop* const loop = callee.transport->loop();
+  loop->Post([=] { loop->AddTimer(timeout, on_timeout); });
 }
 
 std::unique_ptr<cluster::SnapshotStream> OpenSnapshotStream(Callee sender,

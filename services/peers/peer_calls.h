@@ -1,5 +1,5 @@
 // Functions that make RPCs to another member over a PeerTransport connection. All functions except
-// OpenSnapshotStream() block until the response arrives.
+// FetchLoad() and OpenSnapshotStream() block until the response arrives.
 //
 // If there is no connection, a call sends nothing and fails with FailedPrecondition. If the
 // connection closes before the response arrives, the call fails with Unavailable. `is_cancelled` is
@@ -62,6 +62,12 @@ absl::StatusOr<cluster::RecordCopy> FetchRecords(Callee callee, const kv::Record
 // no timing.
 absl::StatusOr<group::SlotTimes> FetchSlotTimes(Callee callee, Slot slot, absl::Duration timeout,
                                                 kv::IsCancelled is_cancelled);
+
+// Fetches the load of the callee's clients, without blocking. `done` runs exactly once, on the
+// transport's event loop, and the transport must exist until then. The error is Unimplemented if
+// the callee runs a release that records no load.
+void FetchLoad(Callee callee, const store::v1::LoadRequest& query, absl::Duration timeout,
+               std::function<void(absl::StatusOr<store::v1::LoadResponse>)> done);
 
 // Starts fetching a snapshot from `sender`, without blocking. The sender stays at most a few chunks
 // ahead of the stream's reader. The transport must outlive the stream. See

@@ -17,6 +17,7 @@ namespace {
 // Limits on queued and running requests, across all peers.
 constexpr size_t kMaxSnapshotRequests = 128;
 constexpr size_t kMaxHashRequests = 2;
+constexpr size_t kMaxLoadRequests = 64;
 constexpr size_t kMaxValueRequests = 64;
 
 // Upper limit on the timeout that a peer may request. A peer that forwards a client request also
@@ -45,6 +46,7 @@ PeerService::PeerService(const PeerTransportOptions& options)
     : options_(options),
       snapshot_pool_(/*threads=*/1, kMaxSnapshotRequests),
       hash_pool_(/*threads=*/1, kMaxHashRequests),
+      load_pool_(/*threads=*/1, kMaxLoadRequests),
       value_pool_(/*threads=*/1, kMaxValueRequests) {}
 
 void PeerService::Serve(const std::shared_ptr<IncomingCall>& call) {
@@ -57,6 +59,8 @@ void PeerService::Serve(const std::shared_ptr<IncomingCall>& call) {
       return call->respond(FindSlotTimes(*call));
     case paxos::v1::Request::kHashStore:
       return RunOnPool(hash_pool_, &PeerService::HashStore, call);
+    case paxos::v1::Request::kLoad:
+      return RunOnPool(load_pool_, &PeerService::ReportLoad, call);
     case paxos::v1::Request::kCopyValue:
       return RunOnPool(value_pool_, &PeerService::CopyValue, call);
     case paxos::v1::Request::kCopyRecords:
@@ -158,6 +162,13 @@ PeerService::Result PeerService::HashStore(const IncomingCall& call) const {
   out.set_omitted_count(hash.omitted.count);
   out.set_omitted_digest(hash.omitted.digest);
   out.set_first_omitted_key(hash.omitted.first_key);
+  return response;
+}
+
+PeerService::Result PeerService::ReportLoad(const IncomingCall& call) const {
+  if (call.canceled.load()) return absl::CancelledError();
+  paxos::v1::Response response;
+  *response.mutable_load() = options_.report_load(call.request.load());
   return response;
 }
 

@@ -49,6 +49,7 @@ class PeerService final {
 
   void RunOnPool(WorkPool& pool, BlockingMethod method, const std::shared_ptr<IncomingCall>& call);
   Result HashStore(const IncomingCall& call) const;
+  Result ReportLoad(const IncomingCall& call) const;
   Result CopyValue(const IncomingCall& call) const;
   Result CopyRecords(const IncomingCall& call) const;
   Result OpenSnapshot(const IncomingCall& call) const;
@@ -58,6 +59,7 @@ class PeerService final {
   const PeerTransportOptions& options_;
   WorkPool snapshot_pool_;  // Single-threaded, so that the requests of a transfer run in order.
   WorkPool hash_pool_;
+  WorkPool load_pool_;
   WorkPool value_pool_;  // Separate, because reads on the peer wait for these requests.
 };
 

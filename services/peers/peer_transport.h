@@ -36,6 +36,7 @@
 #include "services/group/requests/timeline.h"
 #include "services/kv/state_machine.h"
 #include "services/paxos/message.h"
+#include "synod/store/v1/store.pb.h"
 
 namespace synod::paxos::v1 {
 class Request;
@@ -160,6 +161,10 @@ struct PeerTransportOptions {
   std::function<void(std::vector<cluster::LeaseQuery> queries, absl::Duration timeout,
                      cluster::LeaseResultsCallback done)>
       query_leases;
+
+  // Returns the recent load of this node's clients. Runs on a worker thread.
+  std::function<store::v1::LoadResponse(const store::v1::LoadRequest&)> report_load =
+      [](const store::v1::LoadRequest&) { return store::v1::LoadResponse(); };
 
   // Returns this node's timing of a recent slot.
   std::function<std::optional<group::SlotTimes>(Slot)> slot_times = [](Slot) {

@@ -13,6 +13,7 @@
 #include "common/grpc/decoded_size.h"
 #include "common/grpc/outcome.h"
 #include "services/api/call/call_audit.h"
+#include "services/api/call/call_load.h"
 #include "services/api/call/shard_waits.h"
 #include "services/api/core/error_table.h"
 #include "services/api/core/placement_error.h"
@@ -46,7 +47,8 @@ bool RequiresUser(Method method) {
 // The other shards have a copy of the users, so they serve the public methods themselves.
 bool IsRootOnly(Method method) {
   const absl::string_view path = etcd::GetMethodInfo(method).path;
-  return method == Method::kCompact || absl::StartsWith(path, "/etcdserverpb.Lease/") ||
+  return method == Method::kCompact || etcd::IsStoreMethod(method) ||
+         absl::StartsWith(path, "/etcdserverpb.Lease/") ||
          (absl::StartsWith(path, "/etcdserverpb.Auth/") && !IsPublic(method));
 }
 
@@ -258,6 +260,11 @@ void AdmittedCall::ConsultOtherShards(MonotonicTime deadline, bool has_looked_up
 void AdmittedCall::ResumeAdmission(group::Failure read_result) {
   if (read_result == group::Failure::kOverloaded) RecordLimit(Limit::kWorkQueue);
   ResumeRequest([this, read_result] { TryAdmit(read_result); });
+}
+
+void AdmittedCall::Reject(const absl::Status& status) {
+  RecordLoad(*this, Traffic());
+  AbortWithStatus(status);
 }
 
 void AdmittedCall::Accept(bool anonymous) {

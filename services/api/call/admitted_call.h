@@ -83,7 +83,7 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   virtual void OnAdmitted() {}
   // Ends a call that was not admitted. The default implementation sends `status` and then runs
   // OnCancel().
-  virtual void Reject(const absl::Status& status) { AbortWithStatus(status); }
+  virtual void Reject(const absl::Status& status);
 
  private:
   void OnStart() final;

@@ -10,6 +10,7 @@
 #include "common/grpc/outcome.h"
 #include "common/grpc/slow_clients.h"
 #include "services/api/call/call_audit.h"
+#include "services/api/call/call_load.h"
 #include "services/api/call/shard_waits.h"
 #include "services/api/core/error_table.h"
 
@@ -55,6 +56,7 @@ Call::~Call() {
 void Call::OnMessage(absl::string_view bytes) {
   if (state_ != State::kAwaitingRequest) return Fail(WrongMessageCountError());
   state_ = State::kAwaitingHalfClose;
+  request_bytes_ = bytes.size();
   if (const auto decoded = Decode(bytes, request_message()); !decoded.ok())
     return Fail(decoded.status());
   if (paused()) state_ = State::kAwaitingRequest;
@@ -188,6 +190,7 @@ void Call::SendNextPiece() {
 }
 
 void Call::SendChunk(std::string messages) {
+  RecordLoad(*this, {.calls = 0, .response_bytes = messages.size()}, &request_message());
   PostToLoop([this, messages = std::move(messages)]() mutable {
     if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
     const bool reads_ahead =
@@ -216,10 +219,11 @@ void Call::CompleteWith(std::string message, kv::Revision revision) {
 void Call::SendResponse(const absl::Status& status, std::string message, HeaderList trailers) {
   trailers.Add(etcd::kMemberKey, environment().name);
   if (IsObserved(options(), method()) && pieces_ == nullptr) RecordLatency(status, message.size());
+  const google::protobuf::Message* const request = has_begun() ? &request_message() : nullptr;
+  RecordLoad(*this, {.request_bytes = request_bytes_, .response_bytes = message.size()}, request);
   if (IsAudited(method())) {
     const bool started = reader_.has_authorized() || writer_.has_proposed();
-    AuditCall(*this, CallAuditOutcome(status, started), status,
-              has_begun() ? &request_message() : nullptr);
+    AuditCall(*this, CallAuditOutcome(status, started), status, request);
   }
   // A call may fail after one of its writes has been applied. In that case, the error must not
   // claim that the call had no effect.

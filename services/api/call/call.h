@@ -163,6 +163,7 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
   kv::Revision pieces_revision_ = 0;
   std::weak_ptr<const kv::ReadView> pinned_view_;  // Owned by the callback of `unpin_timer_`.
   std::optional<EventLoop::TimerId> unpin_timer_;
+  size_t request_bytes_ = 0;
   State state_ = State::kAwaitingRequest;
 };
 

@@ -1,6 +1,9 @@
 #include "services/api/call/call_audit.h"
 
+#include <bit>
 #include <string>
+#include <variant>
+#include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
@@ -132,6 +135,79 @@ std::string ForwardedAddress(const AdmittedCall& call) {
   return ProxiedAddress(call.Metadata(kClientKey));
 }
 
+AuditRecord CallRecord(const AdmittedCall& call, AuditOutcome outcome, const absl::Status& status,
+                       const Message* request) {
+  const absl::string_view path = etcd::GetMethodInfo(call.method()).path;
+  return {.action = path.substr(path.rfind('/') + 1),
+          .outcome = outcome,
+          .user = AuthenticatedUser(call, outcome, request),
+          .certificate = std::string(call.authorizer().credentials().certificate_name),
+          .client = call.connection().host(),
+          .forwarded_for = ForwardedAddress(call),
+          .error = std::string(status.message())};
+}
+
+// Deletes of this size cannot flood the log, because their keys must be written first.
+constexpr int64_t kMinAlwaysAuditedKeys = 1000;
+
+struct RangeDelete {
+  const pb::DeleteRangeRequest* request;
+  const kv::DeleteRangeResponse* response;  // Null if it is not available.
+};
+
+template <class Response>
+const Response* ResponseOf(const AuditedWrite& write) {
+  if (write.result == nullptr || write.result->error != kv::Error::kNone) return nullptr;
+  return std::get_if<Response>(&write.result->response);
+}
+
+// Follows the branches that were executed, or all branches if `response` is null.
+void FindRangeDeletes(const pb::TxnRequest& txn, const kv::TxnResponse* response,
+                      std::vector<RangeDelete>& deletes) {
+  for (const bool succeeded : {true, false}) {
+    if (response != nullptr && response->succeeded != succeeded) continue;
+    size_t index = 0;
+    for (const pb::RequestOp& op : succeeded ? txn.success() : txn.failure()) {
+      const bool has_result = response != nullptr && index < response->responses.size();
+      const kv::OperationResponse* result = has_result ? &response->responses[index++] : nullptr;
+      if (op.has_request_txn()) {
+        FindRangeDeletes(op.request_txn(), std::get_if<kv::TxnResponse>(result), deletes);
+      } else if (!op.request_delete_range().range_end().empty()) {
+        deletes.push_back(
+            {&op.request_delete_range(), std::get_if<kv::DeleteRangeResponse>(result)});
+      }
+    }
+  }
+}
+
+void AuditRangeDelete(const AdmittedCall& call, const RangeDelete& range_delete,
+                      const AuditedWrite& write) {
+  Logger* const logger = call.options().logger;
+  if (logger == nullptr) return;
+  const auto& [request, response] = range_delete;
+  AuditRecord record = CallRecord(call, write.outcome, write.status, /*request=*/nullptr);
+  // No balancer is trusted by default, but the record must still lead to the caller.
+  if (record.forwarded_for.empty()) record.claimed_for = ProxiedAddress(call.Metadata(kClientKey));
+  record.details = {{"key", request->key()}, {"range_end", request->range_end()}};
+  const bool has_deleted = write.outcome == AuditOutcome::kSuccess;
+  // If the response was discarded, only the count of the entire command remains.
+  const bool is_count_exact = response != nullptr || call.method() == Method::kDeleteRange;
+  int64_t count = 0;
+  if (response != nullptr || has_deleted) {
+    count = response != nullptr ? response->deleted : write.result->delete_count;
+    record.details.emplace_back(is_count_exact ? "deleted" : "txn_deleted", absl::StrCat(count));
+  }
+  if (write.result != nullptr)
+    record.details.emplace_back("revision", absl::StrCat(write.result->revision));
+  if (!has_deleted || !is_count_exact || count < kMinAlwaysAuditedKeys) {
+    const absl::string_view key = request->key();
+    record.routine_limit = AuditRecord::RoutineLimit{
+        .size_class = static_cast<int>(std::bit_width(static_cast<uint64_t>(count))),
+        .subject = key.substr(0, key.find('/', 1))};
+  }
+  logger->Audit(record);
+}
+
 }  // namespace
 
 AuditOutcome CallAuditOutcome(const absl::Status& status, bool started) {
@@ -150,16 +226,26 @@ void AuditCall(const AdmittedCall& call, AuditOutcome outcome, const absl::Statu
   Logger* const logger = call.environment().options.logger;
   const Method method = call.method();
   if (logger == nullptr || IsAlarmQuery(method, outcome, request)) return;
-  const absl::string_view path = etcd::GetMethodInfo(method).path;
-  logger->Audit({.action = path.substr(path.rfind('/') + 1),
-                 .outcome = outcome,
-                 .is_authentication = method == Method::kAuthenticate || !IsAudited(method),
-                 .user = AuthenticatedUser(call, outcome, request),
-                 .certificate = std::string(call.authorizer().credentials().certificate_name),
-                 .client = call.connection().host(),
-                 .forwarded_for = ForwardedAddress(call),
-                 .details = RequestDetails(request, logger->member_names()),
-                 .error = std::string(status.message())});
+  AuditRecord record = CallRecord(call, outcome, status, request);
+  record.is_authentication = method == Method::kAuthenticate || !IsAudited(method);
+  record.details = RequestDetails(request, logger->member_names());
+  logger->Audit(record);
+}
+
+void AuditRangeDeletes(const AdmittedCall& call, const pb::DeleteRangeRequest& request,
+                       const AuditedWrite& write) {
+  if (request.range_end().empty()) return;
+  AuditRangeDelete(call, {&request, ResponseOf<kv::DeleteRangeResponse>(write)}, write);
+}
+
+void AuditRangeDeletes(const AdmittedCall& call, const pb::TxnRequest& request,
+                       const AuditedWrite& write) {
+  std::vector<RangeDelete> deletes;
+  FindRangeDeletes(request, ResponseOf<kv::TxnResponse>(write), deletes);
+  for (const RangeDelete& range_delete : deletes) {
+    AuditRangeDelete(call, range_delete, write);
+    if (write.outcome == AuditOutcome::kDenied) return;
+  }
 }
 
 }  // namespace synod::api

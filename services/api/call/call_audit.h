@@ -1,4 +1,5 @@
-// Writes the audit records (see common/log/audit_record.h) of logins and administrative calls.
+// Writes the audit records (see common/log/audit_record.h) of logins, administrative calls and
+// range deletes.
 //
 // A record is written when the node finishes a call, not when the client receives the response, so
 // a client cannot avoid the record by disconnecting.
@@ -10,12 +11,13 @@
 #include "absl/status/status.h"
 #include "common/etcd/methods.h"
 #include "common/log/audit_record.h"
+#include "etcd/kv.pb.h"
 #include "services/api/call/admitted_call.h"
 
 namespace synod::api {
 
 // Returns whether calls to `method` are recorded. Calls to other methods are recorded only if they
-// present an invalid token.
+// present an invalid token or delete a range.
 constexpr bool IsAudited(etcd::Method method) {
   using enum etcd::Method;
   switch (method) {
@@ -60,6 +62,20 @@ AuditOutcome CallAuditOutcome(const absl::Status& status, bool started);
 // request has not been read. Only fields that cannot contain secrets are copied from it.
 void AuditCall(const AdmittedCall& call, AuditOutcome outcome, const absl::Status& status,
                const google::protobuf::Message* request = nullptr);
+
+// How a write ended.
+struct AuditedWrite {
+  AuditOutcome outcome;
+  const kv::Result* result = nullptr;  // Null unless the write is known to have been executed.
+  absl::Status status = {};
+};
+
+// These functions write a record for each delete with a `range_end` that was or may have been
+// executed. A denied request has at most one record.
+void AuditRangeDeletes(const AdmittedCall& call, const etcdserverpb::DeleteRangeRequest& request,
+                       const AuditedWrite& write);
+void AuditRangeDeletes(const AdmittedCall& call, const etcdserverpb::TxnRequest& request,
+                       const AuditedWrite& write);
 
 }  // namespace synod::api
 

@@ -38,6 +38,20 @@ constexpr size_t kMaxCountedLeaseBytes = 512 << 10;
 constexpr absl::Duration kMaxLeaseCountTime = absl::Milliseconds(20);
 constexpr int64_t kRevokedKeysPerOperation = 8;
 
+bool HasTakenEffect(kv::Error error) {
+  return error == kv::Error::kNone || error == kv::Error::kResponseDropped ||
+         error == kv::Error::kResponseNotStored || error == kv::Error::kResponseUnreadable;
+}
+
+template <class RequestOrOperation>
+bool HasRangeDelete(const RequestOrOperation& request) {
+  if (const auto* deletion = std::get_if<kv::DeleteRangeRequest>(&request))
+    return !deletion->range_end.empty();
+  const auto* txn = std::get_if<kv::TxnRequest>(&request);
+  return txn != nullptr && (std::ranges::any_of(txn->success, HasRangeDelete<kv::Operation>) ||
+                            std::ranges::any_of(txn->failure, HasRangeDelete<kv::Operation>));
+}
+
 }  // namespace
 
 absl::Status WriteSubmitter::ParseMetadata() {
@@ -91,6 +105,7 @@ void WriteSubmitter::HandleRetryDuringNoSpaceAlarm(kv::Request request) {
   header_.principal = *std::move(principal);
   auto [error, result] = view->FindRetryResult({std::move(request), header_});
   if (error == kv::Error::kNone) error = result ? result->error : kv::Error::kNoSpace;
+  if (result && HasTakenEffect(error)) owner_.OnExecuted(*result);
   if (error != kv::Error::kNone)
     return owner_.Fail(result ? WriteError(*result, header_.session.has_value()) : ToStatus(error));
   has_written_ = true;
@@ -314,7 +329,11 @@ void WriteSubmitter::Propose(kv::Request request) {
   if (std::holds_alternative<kv::TxnRequest>(command.request))
     command.header.allowance = write_.allowance
                                << std::min(stale_hints_count_, kMaxAllowanceDoublings);
-  call_.backend().Propose(std::move(command), deadline_.value(),
+  // The audit log needs the result of a range delete even if the client does not wait for it.
+  const MonotonicTime deadline = HasRangeDelete(command.request)
+                                     ? deadline_.start_time() + call_.options().request_timeout
+                                     : deadline_.value();
+  call_.backend().Propose(std::move(command), deadline,
                           [this](group::ProposeOutcome outcome) { OnOutcome(std::move(outcome)); });
 }
 
@@ -335,6 +354,7 @@ void WriteSubmitter::OnOutcome(group::ProposeOutcome outcome) {
   header_.request_id.clear();
   const bool is_in_session = ExchangeSession(std::nullopt).has_value();
   if (outcome.failure != group::Failure::kNone) return FailWith(outcome.failure);
+  if (HasTakenEffect(error)) owner_.OnExecuted(outcome.result);
   if (error == kv::Error::kTooManyKeys) call_.RecordLimit(Limit::kTxnKeys);
   if (error == kv::Error::kResponseTooLarge) call_.RecordLimit(Limit::kResponseSize);
   if (error == kv::Error::kResponseDropped) call_.RecordLimit(Limit::kResponseDropped);

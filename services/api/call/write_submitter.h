@@ -37,6 +37,9 @@ class WriteSubmitter {
     // Called when the write has been applied locally without an error.
     virtual void OnApplied(kv::Result result) = 0;
     virtual void Fail(const absl::Status& status) = 0;
+    // Precedes those methods if the write or an earlier attempt of it has taken effect, even if its
+    // response has been discarded.
+    virtual void OnExecuted(const kv::Result& /*result*/) {}
     // Called on the event loop before a write waits for the root shard. Returns the wait's
     // deadline.
     virtual MonotonicTime BeginRootWait() = 0;

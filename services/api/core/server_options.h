@@ -23,8 +23,10 @@
 #include "services/api/auth/passwords.h"
 #include "services/api/auth/tokens.h"
 #include "services/api/core/call_observer.h"
+#include "services/api/core/load_sketch.h"
 #include "services/api/core/write_trace.h"
 #include "synod/cluster/v1/cluster.pb.h"
+#include "synod/store/v1/store.pb.h"
 
 namespace synod::api {
 
@@ -108,6 +110,8 @@ struct ClientServerOptions {
 
   // Returns the conditions that the node's view reports. Must be thread-safe. May be null.
   std::function<std::vector<cluster::v1::Condition>()> conditions;
+  // Appends the earlier sizes of the database. Must be thread-safe. May be null.
+  std::function<void(cluster::v1::GrowthResponse&)> append_size_history;
 
   // Issues and verifies auth tokens. If null, simple tokens with the default TTL are used.
   std::shared_ptr<const TokenProvider> tokens;
@@ -144,6 +148,15 @@ struct ClientServerOptions {
   absl::Duration slow_request_threshold = absl::InfiniteDuration();
   // Used by TraceWrite. Required if the backend replicates to other members.
   SlotTimesFetcher fetch_slot_times;
+
+  // Receives the traffic of all calls.
+  std::shared_ptr<LoadSketch> load_sketch = std::make_shared<LoadSketch>(/*seed=*/0);
+  // Fetches the load of another member. See peers::FetchLoad().
+  std::function<void(NodeId member, const store::v1::LoadRequest&, absl::Duration timeout,
+                     std::function<void(absl::StatusOr<store::v1::LoadResponse>)> done)>
+      fetch_load = [](NodeId, const auto&, absl::Duration, const auto& done) {
+        done(absl::UnavailableError("this server has no peer transport"));
+      };
 
   CallObserver* observer = nullptr;  // Must outlive the server.
   Logger* logger = nullptr;          // Also receives audit records. Must outlive the server.

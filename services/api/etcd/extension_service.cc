@@ -1,6 +1,6 @@
 // Implements Synod's extensions of etcd's API. A balancer uses them to obtain sessions for
 // exactly-once writes. synodctl uses them to finalize an upgrade, report a backup and trace a
-// write.
+// write. The console uses them to show the growth of the database.
 #include <algorithm>
 #include <string>
 #include <variant>
@@ -14,6 +14,7 @@
 #include "services/api/etcd/etcd_services.h"
 #include "services/cluster/interface/upgrade_readiness.h"
 #include "synod/cluster/v1/cluster.pb.h"
+#include "synod/sharding/v1/state.pb.h"
 
 namespace synod::api {
 namespace {
@@ -164,6 +165,29 @@ class TraceWriteCall final
   }
 };
 
+class GrowthCall final : public UnaryCall<cluster::v1::GrowthRequest, cluster::v1::GrowthResponse> {
+ public:
+  using UnaryCall::UnaryCall;
+
+ private:
+  // Computing the size inspects all files, so it runs on the threads for range reads.
+  void Begin() override { reader().Start(/*linearizable=*/false, ReadKind::kRange); }
+
+  void Read(const kv::ReadView& view) override {
+    const kv::ReadResult<kv::BackupRecord> backup = view.LastBackup();
+    if (backup.error != kv::Error::kNone) return Fail(ToStatus(backup.error));
+    response_.set_backup_time_ms(backup.response.unix_time_ms);
+    response_.set_backup_revision(backup.response.revision);
+    if (options().append_size_history) options().append_size_history(response_);
+    response_.add_samples()->set_bytes(backend().Size().bytes);
+    response_.set_quota_bytes(backend().Status().db_size_quota_bytes);
+    if (const auto* state = view.shard_state()) {
+      for (const auto& shard : state->map().shards()) response_.add_shards(shard.name());
+    }
+    Complete(view.revision());
+  }
+};
+
 }  // namespace
 
 void RegisterExtensionMethods(const CallRegistry& calls) {
@@ -173,6 +197,7 @@ void RegisterExtensionMethods(const CallRegistry& calls) {
   calls.Add<FinalizeUpgradeCall>(kFinalizeUpgrade);
   calls.Add<RecordBackupCall>(kRecordBackup);
   calls.Add<TraceWriteCall>(kTraceWrite);
+  calls.Add<GrowthCall>(kGrowth);
 }
 
 }  // namespace synod::api

@@ -2,12 +2,15 @@
 #include <limits>
 #include <memory>
 #include <string>
+#include <type_traits>
 #include <utility>
 #include <variant>
 #include <vector>
 
+#include "common/etcd/metadata.h"
 #include "etcd/kv.pb.h"
 #include "services/api/call/call.h"
+#include "services/api/call/call_audit.h"
 #include "services/api/call/shard_waits.h"
 #include "services/api/core/error_table.h"
 #include "services/api/core/etcd_codec.h"
@@ -44,6 +47,14 @@ absl::string_view FirstKey(const pb::TxnRequest& txn) {
     if (operation.has_request_delete_range()) return operation.request_delete_range().key();
   }
   return {};
+}
+
+// Returns whether `txn` only compares the mod_revision of a key and puts that key.
+bool IsGuardedPut(const pb::TxnRequest& txn) {
+  if (txn.compare_size() != 1 || txn.success_size() != 1 || !txn.failure().empty()) return false;
+  const pb::Compare& guard = txn.compare(0);
+  return guard.target() == pb::Compare::MOD && guard.value().empty() && guard.range_end().empty() &&
+         txn.success(0).has_request_put() && txn.success(0).request_put().key() == guard.key();
 }
 
 // These functions visit the deferred read of each operation in order, even if it is null.
@@ -104,7 +115,7 @@ class KvCall : public UnaryCall<Request, Response, Base> {
   // Like writer().Submit(), but rejects requests that are too large. As in etcd, the limit applies
   // to the size of the log entry and is checked after all other validation.
   void ProposeWithSizeCheck(kv::Request request) {
-    if (this->request_.ByteSizeLong() + kEnvelopeBytes > this->options().max_request_bytes) {
+    if (CountedBytes() + kEnvelopeBytes > this->options().max_request_bytes) {
       this->RecordLimit(Limit::kRequestSize);
       return this->Fail(ToStatus(errors::kRequestTooLarge));
     }
@@ -128,6 +139,16 @@ class KvCall : public UnaryCall<Request, Response, Base> {
   }
 
   absl::string_view LoggedKey() const final { return FirstKey(this->request_); }
+
+ private:
+  // The limit on the gRPC message bounds the bytes that do not count.
+  size_t CountedBytes() const {
+    if constexpr (std::is_same_v<Request, pb::TxnRequest>) {
+      if (this->Metadata(etcd::kGuardedPutKey) == "true" && IsGuardedPut(this->request_))
+        return this->request_.success(0).request_put().ByteSizeLong();
+    }
+    return this->request_.ByteSizeLong();
+  }
 };
 
 class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse, RangeReadCall> {
@@ -320,8 +341,10 @@ class MutationCall : public KvCall<Request, Response> {
     return access;
   }
 
-  // The error of a read would tell the client that the write was rejected.
   void Fail(const absl::Status& status) override {
+    const AuditOutcome outcome = CallAuditOutcome(status, this->writer().has_proposed());
+    if (outcome != AuditOutcome::kFailure) AuditOnce({.outcome = outcome, .status = status});
+    // The error of a read would tell the client that the write was rejected.
     if (!is_applied() || absl::IsUnavailable(status) || this->cancelled())
       return Call::Fail(status);
     this->RecordLimit(Limit::kResponseDropped);
@@ -329,6 +352,17 @@ class MutationCall : public KvCall<Request, Response> {
   }
 
  private:
+  void OnExecuted(const kv::Result& result) final {
+    AuditOnce({result.is_duplicate ? AuditOutcome::kDuplicate : AuditOutcome::kSuccess, &result});
+  }
+
+  void AuditOnce([[maybe_unused]] const AuditedWrite& write) {
+    if constexpr (!std::is_same_v<Request, pb::PutRequest>) {
+      if (!std::exchange(is_audited_, true)) AuditRangeDeletes(*this, this->request_, write);
+    }
+  }
+
+  bool is_audited_ = false;
   std::vector<kv::DeferredRead> reads_;
   kv::Revision revision_ = 0;
 };

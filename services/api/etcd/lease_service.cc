@@ -14,6 +14,7 @@
 #include "common/grpc/slow_clients.h"
 #include "etcd/lease.pb.h"
 #include "services/api/call/call.h"
+#include "services/api/call/call_load.h"
 #include "services/api/call/shard_waits.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
@@ -273,6 +274,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
 
   void OnMessage(absl::string_view bytes) override {
     if (final_status_.has_value()) return;
+    RecordLoad(*this, {.request_bytes = bytes.size()});
     pb::LeaseKeepAliveRequest request;
     if (const auto decoded = Decode(bytes, request); !decoded.ok()) return End(decoded.status());
     if (renewals_.size() >= options().memory.Scale(kMaxPendingRenewals) ||
@@ -402,7 +404,9 @@ class LeaseKeepAliveCall final : public AdmittedCall {
       frames += GrpcFrame(renewals_.front().response);
       renewals_.pop_front();
     }
-    if (!frames.empty()) Send(std::move(frames));
+    if (frames.empty()) return;
+    RecordLoad(*this, {.calls = 0, .response_bytes = frames.size()});
+    Send(std::move(frames));
   }
 
   void OnHalfClose() override { End(absl::OkStatus()); }

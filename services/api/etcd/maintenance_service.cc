@@ -21,6 +21,7 @@
 #include "etcd/maintenance.pb.h"
 #include "services/api/call/call.h"
 #include "services/api/call/call_audit.h"
+#include "services/api/call/call_load.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/api/shard/sharded_backup.h"
@@ -293,6 +294,12 @@ class SnapshotCall final : public AdmittedCall {
     if (options().backups.dir.empty()) {
       return End(absl::UnimplementedError("synod: this member has no backup directory configured"));
     }
+    if (const absl::string_view text = Metadata(etcd::kBackupRevisionKey);
+        !text.empty() &&
+        (!absl::SimpleAtoi(text, &exact_revision_.emplace()) || exact_revision_ < 0)) {
+      return End(absl::InvalidArgumentError(
+          "synod: synod-backup-revision must be a non-negative integer"));
+    }
     if (!TryStartWork()) return;
     if (Metadata(etcd::kSkipDamagedValuesKey) == "true") {
       damaged_values_ = backup::DamagedValues::kSkip;
@@ -367,11 +374,14 @@ class SnapshotCall final : public AdmittedCall {
           absl::UnavailableError("synod: this member is damaged; back up another member"),
           rpc::Reason::kUnavailable, rpc::Execution::kNotExecuted));
     }
+    if (exact_revision_ > 0 && exact_revision_ < view->compact_revision())
+      return Fail(ToStatus(kv::Error::kCompacted));
     if (kv::IsSharded(view->shard_state())) return CopyShards(*view->shard_state());
+    if (exact_revision_ > view->revision()) return Fail(ToStatus(kv::Error::kFutureRevision));
     const auto& [dir, reserve_bytes] = options().backups;
     StartSending(backup::BackupStream::Create(
         *view, {.dir = dir, .reserve_bytes = reserve_bytes}, [this] { return cancelled(); },
-        damaged_values_));
+        damaged_values_, exact_revision_));
   }
 
   void CopyShards(const shardpb::ShardState& state) {
@@ -381,7 +391,8 @@ class SnapshotCall final : public AdmittedCall {
                        "backup contains all shards, so use a balancer or a member of the root")));
     }
     const auto done = [this](ShardedBackup::Result stream) { StartSending(std::move(stream)); };
-    sharded_backup_.emplace(this, ShardedBackup::Options{damaged_values_, allows_stale(), done});
+    sharded_backup_.emplace(
+        this, ShardedBackup::Options{damaged_values_, allows_stale(), exact_revision_, done});
     PostToLoop([this] { sharded_backup_->Start(); });
   }
 
@@ -402,6 +413,7 @@ class SnapshotCall final : public AdmittedCall {
     FillHeader(stream_->revision(), response.mutable_header());
     response.set_remaining_bytes(stream_->bytes_left());
     response.set_version(backup::kBackupVersion);
+    RecordLoad(*this, {.calls = 0, .response_bytes = chunk->size()});
     *response.mutable_blob() = *std::move(chunk);
     {
       absl::MutexLock lock(&mutex_);
@@ -432,9 +444,12 @@ class SnapshotCall final : public AdmittedCall {
 
   // Finishes the call. The object may be destroyed by the time this returns.
   void End(const absl::Status& status) {
+    RecordLoad(*this, Traffic());
     AuditCall(*this, CallAuditOutcome(status, /*started=*/stream_ != nullptr), status);
     HeaderList trailers;
     trailers.Add(etcd::kMemberKey, environment().name);
+    if (status.ok())
+      trailers.Add(etcd::kBackupClusterKey, backend().Status().cluster_uuid.ToString());
     if (stream_ != nullptr && !stream_->skipped_keys().empty()) {
       trailers.Add(etcd::kSkippedKeysKey, backup::FormatKeyList(stream_->skipped_keys()));
     }
@@ -454,6 +469,7 @@ class SnapshotCall final : public AdmittedCall {
   MemoryShare backup_permit_{&environment().backup_budget, client()};  // One unit per backup.
   std::optional<ShardedBackup> sharded_backup_;
   backup::DamagedValues damaged_values_ = backup::DamagedValues::kFail;
+  std::optional<kv::Revision> exact_revision_;  // See BackupStream::Create().
   std::unique_ptr<backup::BackupStream> stream_;
 
   absl::Mutex mutex_;

@@ -26,7 +26,8 @@ ScanService::ScanService(const CallEnvironment* environment)
   backend_.sharding()->SetHandler(
       shardpb::Request::kScan, cluster::Sharding::Callers::kRoot,
       [this](const shardpb::Request& request, MonotonicTime deadline, auto done) {
-        Start(std::make_shared<Task>(Task{request.scan(), deadline, std::move(done)}));
+        Start(std::make_shared<Task>(
+            Task{request.scan(), request.client(), deadline, std::move(done)}));
       });
 }
 
@@ -71,7 +72,7 @@ void ScanService::CatchUp(std::shared_ptr<Task> task) {
 void ScanService::Schedule(std::shared_ptr<Task> task) {
   {
     absl::MutexLock lock(&mutex_);
-    const ClientId client{task->request.principal(), task->request.connection()};
+    const ClientId client{task->client.principal(), task->client.connection()};
     if (pool_->Post(client, [this, task] { Run(task); })) return;
   }
   Finish(*task, absl::UnavailableError(ToStatus(group::Failure::kOverloaded).message()));

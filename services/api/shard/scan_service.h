@@ -35,6 +35,7 @@ class ScanService {
  private:
   struct Task {
     shardpb::ScanRequest request;
+    shardpb::ClientHashes client;
     MonotonicTime deadline;
     cluster::ShardCallback<shardpb::Response> done;
     bool has_caught_up = false;

@@ -43,11 +43,20 @@ absl::Status AsClusterFault(const absl::Status& status) {
 
 }  // namespace
 
+const shardpb::ShardMap& ShardMapOf(const kv::ReadView& view) {
+  return view.shard_state() ? view.shard_state()->map() : shardpb::ShardMap::default_instance();
+}
+
+void SetClient(const ClientId& client, shardpb::Request& request) {
+  request.mutable_client()->set_principal(client.principal);
+  request.mutable_client()->set_connection(client.groups().back());
+}
+
 void AwaitResource(const AdmittedCall& call, MonotonicTime deadline,
-                   std::function<bool()> try_acquire, std::function<void(bool)> done) {
+                   std::function<bool()> try_acquire, std::function<void(bool)> done, Limit limit) {
   if (call.cancelled()) return done(false);
   if (try_acquire()) return done(true);
-  call.RecordLimit(Limit::kSpanningReads);
+  call.RecordLimit(limit);
   PollResource(call, deadline, Backoff(absl::Milliseconds(2), absl::Milliseconds(100)),
                std::move(try_acquire), std::move(done));
 }
@@ -114,16 +123,14 @@ shardpb::Request ShardScan::NewRequest(Mode mode) const {
   ScanRequest& scan = *request.mutable_scan();
   scan.set_mode(mode);
   scan.set_scan_id(id_);
-  scan.set_principal(call_.client().principal);
-  scan.set_connection(call_.client().groups().back());
+  SetClient(call_.client(), request);
   return request;
 }
 
 void ShardScan::Route() {
   const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
   // A member that is rebuilding its state may have no map for a while.
-  const shardpb::ShardMap& map =
-      view->shard_state() ? view->shard_state()->map() : shardpb::ShardMap::default_instance();
+  const shardpb::ShardMap& map = ShardMapOf(*view);
   for (Segment& segment : std::exchange(segments_, {})) {
     if (segment.is_checked) {
       segments_.push_back(std::move(segment));

@@ -49,12 +49,13 @@ void ShardedBackup::Open() {
       const auto& [dir, reserve_bytes] = call_.options().backups;
       builder_.reset();
       root_view_ = call_.backend().View();
-      builder_.emplace(root_view_.get(),
-                       backup::SortedRecords::Options{.dir = dir, .reserve_bytes = reserve_bytes});
-      call_.loop().Post([this] { CopyNextPage(); });
+      builder_.emplace(backup::SortedRecords::Options{.dir = dir, .reserve_bytes = reserve_bytes},
+                       options_.exact_revision ? nullptr : root_view_.get());
+      ContinueOnLoop(builder_->AddLeasesAndAuth(*root_view_));
     });
   };
-  const kv::Revision revision = options_.allow_stale ? ShardScan::kUnaligned : ShardScan::kAligned;
+  const kv::Revision newest = options_.allow_stale ? ShardScan::kUnaligned : ShardScan::kAligned;
+  const kv::Revision revision = options_.exact_revision > 0 ? *options_.exact_revision : newest;
   scan_.Open(revision, shardpb::ScanRequest::CHECK, /*pin=*/true, [this, on_readable] {
     const absl::Duration timeout =
         options_.allow_stale ? kStaleLeaseReadTimeout : call_.options().request_timeout;
@@ -67,18 +68,20 @@ void ShardedBackup::CopyNextPage() {
   scan_.Next(shardpb::ScanRequest::BACKUP, /*limit=*/0, kBackupPageBytes,
              [this](shardpb::ScanResponse response) {
                const auto page = std::make_shared<shardpb::ScanResponse>(std::move(response));
-               PostToWorker([this, page] {
-                 call_.loop().Post([this, status = AddPage(*page)] {
-                   if (!status.ok()) return Finish(status);
-                   CopyNextPage();
-                 });
-               });
+               PostToWorker([this, page] { ContinueOnLoop(AddPage(*page)); });
              });
+}
+
+void ShardedBackup::ContinueOnLoop(const absl::Status& status) {
+  call_.loop().Post([this, status] {
+    if (!status.ok()) return Finish(status);
+    CopyNextPage();
+  });
 }
 
 absl::Status ShardedBackup::AddPage(const shardpb::ScanResponse& page) {
   for (const shardpb::Import::Key& key : page.keys()) {
-    RETURN_IF_ERROR(builder_->AddKey(key.key(), kv::FromImportKey(key)));
+    RETURN_IF_ERROR(builder_->AddVersion(key.key(), kv::FromImportKey(key)));
   }
   kv::SkippedKeys& skipped = builder_->skipped_keys();
   for (const std::string& key : page.skipped_keys()) skipped.keys.push_back(key);
@@ -88,9 +91,11 @@ absl::Status ShardedBackup::AddPage(const shardpb::ScanResponse& page) {
 }
 
 void ShardedBackup::OnError(const absl::Status& status) {
-  if (absl::IsOutOfRange(status) && attempts_ < kMaxBackupAttempts) return Open();
+  const bool is_revision_fixed = options_.exact_revision > 0;
+  if (absl::IsOutOfRange(status) && !is_revision_fixed && attempts_ < kMaxBackupAttempts)
+    return Open();
   const absl::string_view cause = absl::StripPrefix(status.message(), "synod: ");
-  if (!absl::IsUnavailable(status)) return Finish({status.code(), cause});
+  if (!absl::IsUnavailable(status) || is_revision_fixed) return Finish({status.code(), cause});
   Finish(absl::UnavailableError(absl::StrCat(
       cause, options_.allow_stale
                  ? " (a backup needs a running member of every shard)"

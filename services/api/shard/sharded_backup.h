@@ -27,7 +27,8 @@ class ShardedBackup {
     backup::DamagedValues damaged_values = backup::DamagedValues::kFail;
     // Copies each shard at the newest revision of one of its members, which needs no quorum.
     bool allow_stale = false;
-    std::function<void(Result)> done;  // Runs once, on any thread.
+    std::optional<kv::Revision> exact_revision;  // As in BackupStream::Create().
+    std::function<void(Result)> done;            // Runs once, on any thread.
   };
 
   // `call` must outlive this object, which must not be destroyed between Start() and `done`.
@@ -39,6 +40,7 @@ class ShardedBackup {
   void Open();
   void RenewPinsLater();
   void CopyNextPage();
+  void ContinueOnLoop(const absl::Status& status);
   absl::Status AddPage(const shardpb::ScanResponse& page);
   void OnError(const absl::Status& status);
   void Finish(const absl::Status& status);

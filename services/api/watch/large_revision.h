@@ -34,6 +34,7 @@ class LargeRevision final : private kv::ChangeReader {
   bool is_done() const { return is_sized_ && sent_bytes_ == event_bytes_; }
   bool is_mid_message() const { return has_sent() && !is_done() && !request_.fragment; }
   int64_t watch_id() const { return request_.id; }
+  kv::KeyRange watched_keys() const { return {request_.key, request_.range_end}; }
   kv::Revision first_revision() const { return first_revision_; }
   kv::Revision revision() const { return envelope_.header().revision(); }
   // The key whose lost value made NextPiece() fail, if any.

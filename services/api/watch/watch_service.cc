@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "services/api/call/call_load.h"
 #include "services/api/call/piecewise_response.h"
 #include "services/api/core/error_table.h"
 #include "services/api/core/etcd_codec.h"
@@ -310,6 +311,9 @@ void WatchService::OnPieceRead(WatchStream& stream, kv::ReadResult<std::string> 
   if (piece.error == kv::Error::kUnreadable)
     return End(stream, UnreadableError(revision.lost_key()));
   if (piece.error == kv::Error::kNone) {
+    RecordLoad(stream,
+               {.calls = revision.is_done() ? 1 : 0, .response_bytes = piece.response.size()},
+               revision.watched_keys());
     stream.SendPiece(std::move(piece.response), revision.is_mid_message());
   } else if (revision.has_sent() || stream.has_held_responses()) {
     // A cancellation cannot be sent in order. The client receives it when it resumes the watch.

@@ -14,6 +14,7 @@
 #include "common/grpc/server_call.h"
 #include "common/grpc/slow_clients.h"
 #include "common/log/logger.h"
+#include "services/api/call/call_load.h"
 #include "services/api/call/piecewise_response.h"
 #include "services/api/core/error_table.h"
 #include "services/api/core/placement_error.h"
@@ -120,6 +121,7 @@ void WatchStream::OnAdmitted() {
 void WatchStream::OnMessage(absl::string_view bytes) {
   Request request;
   const absl::StatusOr<size_t> decoded_bytes = Decode(bytes, request.message);
+  RecordLoad(*this, {.request_bytes = bytes.size()}, &request.message);
   if (!decoded_bytes.ok()) return AbortWithStatus(decoded_bytes.status());
   request.bytes = kPerRequestOverheadBytes + *decoded_bytes;
   request.is_resumed =
@@ -265,6 +267,8 @@ bool WatchStream::Deliver(const watch::Watcher& watcher,
   absl::MutexLock lock(&mutex_);
   if (!ReserveEventMemory(large_event_bytes)) return false;
   buffered_frames_.large_event_bytes += large_event_bytes;
+  RecordLoad(*this, {.response_bytes = frames.size()},
+             {watcher.request.key, watcher.request.range_end});
   BufferAndSend(std::move(frames));
   return true;
 }

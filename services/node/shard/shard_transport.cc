@@ -13,7 +13,7 @@ constexpr char kTransportStopped[] = "this member is stopping";
 }  // namespace
 
 ShardTransport::Lane ShardTransport::LaneOf(const shardpb::Request& request, size_t bytes) {
-  if (request.has_scan()) return Lane::kReads;
+  if (request.has_scan() || cluster::IsStoreRead(request)) return Lane::kReads;
   const bool is_page = request.has_export_page() || request.has_import_page();
   return is_page || bytes > kMaxControlRequestBytes ? Lane::kMove : Lane::kControl;
 }

@@ -42,5 +42,9 @@ synod_test(write_queue_test SOURCES read_gate_test.cc write_queue_test.cc write_
   DEPS synod::api_test_node)
 synod_test(usage_observer_test SOURCES shard/usage_observer_test.cc DEPS synod::api)
 synod_test(scan_pages_test SOURCES shard/scan_pages_test.cc DEPS synod::api synod::memory_engine)
+synod_test(history_calls_test SOURCES store/history_calls_test.cc
+  DEPS synod::api synod::memory_engine)
 synod_test(moving_range_test SOURCES moving_range_test.cc
   DEPS synod::api_test_node synod::test_support)
+synod_test(load_service_test SOURCES store/load_report_test.cc store/load_service_test.cc
+  DEPS synod::api_test_node synod::grpc_text synod::test_http2 synod::test_support)

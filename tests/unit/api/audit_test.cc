@@ -15,7 +15,10 @@
 namespace synod::api {
 namespace {
 
+using ::testing::Contains;
 using ::testing::ElementsAre;
+using ::testing::HasSubstr;
+using ::testing::Not;
 using ::testing::StartsWith;
 
 class AuditTest : public AuthFixture {
@@ -140,6 +143,132 @@ TEST_F(DirectClientAuditTest, IgnoresForgedAddress) {
   CallJson("admin", Method::kAuthDisable, "{}", {{"synod-client", "10.1.2.3/1"}});
   EXPECT_THAT(StopAndGetRecords(),
               ElementsAre("AuthDisable outcome=success user=admin client=127.0.0.1"));
+}
+
+class RangeDeleteAuditTest : public DirectClientAuditTest {
+ protected:
+  RangeDeleteAuditTest() {
+    for (const char* key : {"a1", "a2", "b1"}) node_.Apply(kv::PutRequest{key, "v"});
+  }
+
+  static etcdserverpb::DeleteRangeRequest Delete(const std::string& key, const std::string& end) {
+    etcdserverpb::DeleteRangeRequest request;
+    request.set_key(key);
+    request.set_range_end(end);
+    return request;
+  }
+
+  static std::string Record(absl::string_view action_and_outcome, absl::string_view details) {
+    return absl::StrCat(action_and_outcome, " user=u client=127.0.0.1 ", details);
+  }
+
+  void Send(Method method, const google::protobuf::Message& request,
+            const test::Headers& headers = {}) {
+    client_.AwaitStatus(client_.Start(method, GrpcFrame(request), true, headers));
+  }
+
+  RawClient client_ = Connect("u");
+};
+
+TEST_F(RangeDeleteAuditTest, RecordsRangeButNotSingleKey) {
+  CallJson("u", Method::kDeleteRange, R"({"key": "YQ==", "range_end": "Yg=="})",
+           {{"synod-client", "10.1.2.3/1"}});
+  Send(Method::kDeleteRange, Delete("b1", ""));
+  EXPECT_THAT(StopAndGetRecords(),
+              ElementsAre(Record("DeleteRange outcome=success",
+                                 "claimed_for=10.1.2.3 key=a range_end=b deleted=2 revision=5")));
+}
+
+TEST_F(RangeDeleteAuditTest, RecordsOnlyExecutedBranchesOfNestedTransactions) {
+  etcdserverpb::TxnRequest txn;
+  *txn.add_failure()->mutable_request_delete_range() = Delete("x", "y");
+  txn.add_success()->mutable_request_put()->set_key("p");
+  *txn.add_success()->mutable_request_delete_range() = Delete("b", "c");
+  etcdserverpb::TxnRequest& nested = *txn.add_success()->mutable_request_txn();
+  nested.add_compare()->set_key("a1");  // Fails, because the version is not 0.
+  *nested.add_success()->mutable_request_delete_range() = Delete("y", "z");
+  *nested.add_failure()->mutable_request_delete_range() = Delete("a", "b");
+  Send(Method::kTxn, txn);
+  EXPECT_THAT(StopAndGetRecords(),
+              ElementsAre(Record("Txn outcome=success", "key=b range_end=c deleted=1 revision=5"),
+                          Record("Txn outcome=success", "key=a range_end=b deleted=2 revision=5")));
+}
+
+TEST_F(RangeDeleteAuditTest, RecordsCanceledCallAndMarksItsRetryAsDuplicate) {
+  const test::Headers id = {{"synod-request-id", "4/x"}};
+  const etcdserverpb::DeleteRangeRequest empty;
+  node_.Stall(true);
+  const int32_t call = client_.Start(Method::kDeleteRange, GrpcFrame(Delete("a", "b")), true, id);
+  Send(Method::kHealthCheck, empty);  // Proves that the server has processed all earlier frames.
+  EXPECT_TRUE(node_.AwaitStalledRequests(1));
+  client_.peer().Reset(call, NGHTTP2_CANCEL);
+  Send(Method::kHealthCheck, empty);
+  node_.Stall(false);
+  Send(Method::kDeleteRange, Delete("a", "b"), id);
+  const std::string details = "key=a range_end=b deleted=2 revision=5";
+  EXPECT_THAT(StopAndGetRecords(), ElementsAre(Record("DeleteRange outcome=success", details),
+                                               Record("DeleteRange outcome=duplicate", details)));
+}
+
+TEST_F(RangeDeleteAuditTest, RecordsResultThatArrivesAfterClientDeadline) {
+  etcdserverpb::TxnRequest txn;
+  *txn.add_success()->mutable_request_delete_range() = Delete("a", "b");
+  node_.Stall(true);
+  const int32_t call = client_.Start(Method::kTxn, GrpcFrame(txn), true, {{"grpc-timeout", "1S"}});
+  Send(Method::kHealthCheck, etcdserverpb::TxnRequest());
+  EXPECT_TRUE(node_.AwaitStalledRequests(1));
+  // Waits for a later call with the same timeout to expire.
+  Send(Method::kDeleteRange, Delete("b1", ""), {{"grpc-timeout", "1S"}});
+  node_.Stall(false);
+  client_.AwaitStatus(call);
+  EXPECT_THAT(StopAndGetRecords(),
+              ElementsAre(Record("Txn outcome=success", "key=a range_end=b deleted=2 revision=5")));
+}
+
+TEST_F(RangeDeleteAuditTest, NeverSuppressesDeleteOfThousandKeys) {
+  const auto put_and_delete = [this](int count) {
+    kv::TxnRequest puts;
+    for (int i = 0; i < count; ++i) {
+      puts.success.emplace_back(kv::PutRequest{absl::StrCat("x", i), ""});
+      if (i % 100 == 99 || i == count - 1) node_.Apply(std::exchange(puts, {}));
+    }
+    Send(Method::kDeleteRange, Delete("x", "y"));
+  };
+  // All of these sizes share one limit.
+  for (int i = 0; i < 110; ++i) put_and_delete(512);
+  put_and_delete(999);
+  put_and_delete(1000);
+  const std::vector<std::string> records = StopAndGetRecords();
+  EXPECT_THAT(records, Not(Contains(HasSubstr("deleted=999"))));
+  EXPECT_THAT(records, Contains(HasSubstr("deleted=1000")));
+}
+
+TEST_F(RangeDeleteAuditTest, RecordsTimeoutAndDenialButNoOtherFailure) {
+  for (const auto failure : {group::Failure::kNoLeader, group::Failure::kTimeout}) {
+    node_.FailWith(failure);
+    Send(Method::kDeleteRange, Delete("a", "b"));
+  }
+  node_.FailWith(group::Failure::kNone);
+  ApplyAuthChange(kv::RevokeRole{"u", "all"});
+  Send(Method::kDeleteRange, Delete("a", "b"));
+  const std::string details = "key=a range_end=b error=";
+  EXPECT_THAT(StopAndGetRecords(),
+              ElementsAre(StartsWith(Record("DeleteRange outcome=unknown", details)),
+                          StartsWith(Record("DeleteRange outcome=denied", details))));
+}
+
+TEST_F(RangeDeleteAuditTest, FloodOfEmptyRangesIsLimitedAndHidesNoRealDelete) {
+  for (int i = 0; i < 10; ++i) {
+    etcdserverpb::TxnRequest txn;
+    for (int j = 0; j < 100; ++j)
+      *txn.add_success()->mutable_request_delete_range() = Delete(absl::StrCat("x", i, j), "y");
+    if (i == 9) *txn.add_success()->mutable_request_delete_range() = Delete("b", "c");
+    Send(Method::kTxn, txn);
+  }
+  const std::vector<std::string> records = StopAndGetRecords();
+  EXPECT_LT(records.size(), 150u);
+  EXPECT_THAT(records,
+              Contains(Record("Txn outcome=success", "key=b range_end=c deleted=1 revision=5")));
 }
 
 }  // namespace

@@ -314,6 +314,7 @@ TYPED_TEST(ReflectionTest, ListsAndDescribesServices) {
                                           "synod.cluster.v1.Cluster",
                                           "synod.sharding.v1.ShardPeer",
                                           "synod.sharding.v1.Shards",
+                                          "synod.store.v1.Store",
                                           "grpc.health.v1.Health",
                                           "grpc.reflection.v1.ServerReflection",
                                           "grpc.reflection.v1alpha.ServerReflection"};

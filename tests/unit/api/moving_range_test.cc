@@ -16,7 +16,9 @@
 #include "etcd/lease.grpc.pb.h"
 #include "etcd/lock.grpc.pb.h"
 #include "services/api/shard_handlers.h"
+#include "services/api/store/store_reads.h"
 #include "services/cluster/interface/sharding.h"
+#include "synod/store/v1/store.grpc.pb.h"
 #include "tests/unit/api/support/candidates_fixture.h"
 
 namespace synod::api {
@@ -26,7 +28,7 @@ using ::testing::ElementsAre;
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
-// Passes calls for the root to the real handlers, and calls for s1 to `other_shard`.
+// Passes calls for the root to the real handlers, and calls for s1 to `other_shard` if it is set.
 class ScriptedSharding final : public cluster::Sharding {
  public:
   void SetHandler(shardpb::Request::KindCase kind, Callers, Handler handler) override {
@@ -34,14 +36,14 @@ class ScriptedSharding final : public cluster::Sharding {
   }
   void Call(std::string shard, shardpb::Request request, MonotonicTime deadline,
             cluster::ShardCallback<shardpb::Response> done) override {
-    if (shard != etcd::kRootShard) return done(other_shard(request));
+    if (shard != etcd::kRootShard && other_shard) return done(other_shard(request));
     handlers_.at(request.kind_case())(request, deadline, std::move(done));
   }
   void Align(std::vector<std::string>, MonotonicTime,
              cluster::ShardCallback<kv::Revision> done) override {
     ++alignment_count;
     if (on_align) on_align();
-    done(Unreachable());
+    done(alignment);
   }
 
   bool Authenticate(const cluster::ShardCredentials&) const override { return false; }
@@ -88,6 +90,7 @@ class ScriptedSharding final : public cluster::Sharding {
 
   std::function<shardpb::Response(const shardpb::Request&)> other_shard;
   std::function<void()> on_align;
+  absl::StatusOr<kv::Revision> alignment = Unreachable();
   std::atomic<int> alignment_count{0};
 
  private:
@@ -204,6 +207,27 @@ TEST_F(MovingRangeTest, FrozenRangeServesOnlyPastRevisions) {
   EXPECT_EQ(outcome, "not-executed;reason=rejected;fault=client");
   ASSERT_EQ(Get("l/a", frozen_revision), "OK");
   EXPECT_EQ(got.header().revision(), frozen_revision);
+}
+
+TEST_F(MovingRangeTest, CanceledUsageCallStopsScanOfNewOwner) {
+  Enter(shardpb::Range::FROZEN);
+  Enter(shardpb::Range::MOVED);
+  sharding.alignment = frozen_revision;
+  static std::atomic<int> started_scans;  // A StoreReader cannot capture.
+  started_scans = 0;
+  const StoreReader scan = [](const shardpb::Request&, const kv::ReadView&, kv::ReadLimits limits) {
+    ++started_scans;
+    EXPECT_TRUE(testing::Await(absl::Seconds(20), [&] { return limits.is_cancelled(); }));
+    return ShardResult(absl::CancelledError());
+  };
+  StoreReads new_owner(&environment, {{shardpb::Request::kUsage, scan}});
+  AsyncCall<store::v1::UsageResponse> call([this](auto* context, auto* response) {
+    return store::v1::Store::NewStub(harness.channel)->Usage(context, {}, response);
+  });
+  // The second scan runs on the thread for long reads.
+  EXPECT_TRUE(testing::Await(absl::Seconds(20), [] { return started_scans == 2; }));
+  call.Cancel();
+  harness.server.reset();  // Waits for the call to end.
 }
 
 TEST_F(MovingRangeTest, SessionKeepsRejectionOfFullSourceAfterFreezeEnds) {

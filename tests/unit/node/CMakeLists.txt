@@ -2,7 +2,7 @@ synod_test(node_test
   SOURCES
     data_dir_test.cc joining_test.cc load_meter_test.cc options_test.cc snapshot_fetch_test.cc
     etcd_flag_table_test.cc etcd_flags_test.cc metrics_test.cc threads_test.cc wal_dir_test.cc
-    condition_tracker_test.cc stall_handover_test.cc
+    condition_tracker_test.cc size_history_test.cc stall_handover_test.cc
   DEPS synod::node synod::scenarios synod::test_support
   SLOW DataDirTest.* LOAD light)
 # This test is slow because it starts a node several hundred times, and the storage engine syncs

@@ -1,0 +1,233 @@
+#include "services/api/store/feed_calls.h"
+
+#include <algorithm>
+#include <optional>
+#include <set>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "common/base/bytes.h"
+#include "common/base/status_macros.h"
+#include "services/api/core/error_table.h"
+#include "services/api/store/store_call.h"
+#include "services/kv/change_feed.h"
+#include "services/kv/mvcc/time_index.h"
+
+namespace synod::api {
+namespace {
+
+constexpr size_t kMaxChangePageBytes = 8 << 20;
+// The shards divide a page into at most this many parts, because one of them may have all changes.
+constexpr int kMaxChangePageParts = 4;
+constexpr uint32_t kDefaultLeasesPerPage = 1000;
+constexpr uint32_t kMaxLeasesPerPage = 10'000;
+
+void FillStoreLease(const kv::Lease& lease, storepb::Lease& out) {
+  out.set_id(lease.id);
+  out.set_ttl_seconds(lease.ttl);
+}
+
+// After the alignment, no shard can write at or below the current revision. The call then collects
+// a page from each shard, and merges the pages on a read thread.
+//
+// On a saturated cluster, waiting for a quorum takes longer than writing a page. A cursor that has
+// not caught up therefore carries the result of the alignment, which the next calls reuse.
+class ChangesCall final
+    : public UnaryCall<storepb::ChangesRequest, storepb::ChangesResponse, StoreCall> {
+ public:
+  using UnaryCall::UnaryCall;
+
+ private:
+  // The first part of a client's continuation.
+  struct Backlog {
+    kv::Revision revision;  // All shards have reached it.
+    Slot root_slot;  // Includes all shards and leases that the changes through `revision` involve.
+  };
+
+  size_t page_bytes() const {
+    return std::min(kMaxChangePageBytes, options().memory.one_read() / 4);
+  }
+
+  void Begin() override {
+    if (std::exchange(has_parsed_cursor_, true)) {
+      backlog_.reset();
+    } else if (!ParseCursor()) {
+      return Fail(absl::InvalidArgumentError("synod: invalid change cursor"));
+    }
+    reader().Authorize(/*linearizable=*/!backlog_);
+  }
+
+  // Removes the Backlog from the request's cursor, and keeps it if this member can use it.
+  bool ParseCursor() {
+    const storepb::ChangeCursor& from = request_.from();
+    if (from.continuation().empty()) return kv::IsValidCursor(from);
+    ByteReader bytes(from.continuation());
+    const Backlog backlog{static_cast<kv::Revision>(bytes.ReadFixed<uint64_t>()),
+                          Slot(bytes.ReadFixed<uint64_t>())};
+    request_.mutable_from()->set_continuation(std::string(bytes.remaining()));
+    if (!bytes.ok() || !kv::IsValidCursor(from)) return false;
+    if (from.revision() + 1 < backlog.revision && backlog.root_slot <= backend().View()->applied())
+      backlog_ = backlog;
+    return true;
+  }
+
+  void OnAuthorized() override {
+    *map_.mutable_shards() = ShardMapOf(*backend().View()).shards();
+    if (backlog_) return OnAligned(backlog_->revision);
+    Align({}, [this](kv::Revision revision) { OnAligned(revision); });
+  }
+
+  void OnAligned(kv::Revision revision) {
+    response_.set_current_revision(revision);
+    response_.set_time_ms(absl::ToUnixMillis(environment().clock.Wall()));
+    const storepb::ChangeCursor& from = request_.from();
+    if (from.revision() > revision - (from.continuation().empty() ? 0 : 1))
+      return Fail(ToStatus(kv::Error::kFutureRevision));
+    if (!request_.has_from() || from.revision() == revision) {
+      response_.mutable_to()->set_revision(revision);
+      return reader().Start(/*linearizable=*/false, ReadKind::kRange);
+    }
+    shardpb::Request request;
+    shardpb::ChangePageRequest& page = *request.mutable_change_page();
+    *page.mutable_from() = from;
+    // Only a new alignment may report that the client has caught up.
+    page.set_last_revision(backlog_ ? revision - 1 : revision);
+    page.set_max_bytes(page_bytes() / std::clamp(map_.shards_size(), 1, kMaxChangePageParts));
+    Requests requests = {{etcd::kRootShard, request}};
+    for (const shardpb::Shard& shard : map_.shards()) requests[shard.name()] = request;
+    ReadFromShards(std::move(requests),
+                   [this](Responses responses) { OnPages(std::move(responses)); });
+  }
+
+  void OnPages(Responses responses) {
+    for (auto& [shard, response] : responses) {
+      const auto& page = pages_.emplace_back(std::move(*response.mutable_change_page()));
+      if (!page.has_to() || !kv::IsValidCursor(page.to()) ||
+          page.changes_size() != page.sub_revisions_size() ||
+          page.changes_size() != page.earliest_times_ms_size() ||
+          page.changes_size() != page.latest_times_ms_size()) {
+        return Fail(absl::InternalError("synod: a shard sent a malformed response"));
+      }
+    }
+    // The view must be newer than the alignment. See Backlog::root_slot.
+    ResetDeadline();
+    reader().Start(/*linearizable=*/!backlog_ && pages_.size() > 1, ReadKind::kRange);
+  }
+
+  void Read(const kv::ReadView& view) override {
+    if (auto pages = std::exchange(pages_, {}); !pages.empty()) {
+      if (!kv::HasShardsOf(map_, ShardMapOf(view))) return loop().Post([this] { Restart(); });
+      if (kv::MayLackShardHistory(view, request_.from().revision()))
+        return Fail(ToStatus(kv::Error::kCompacted));
+      kv::MergeChangePages(std::move(pages), page_bytes(), response_);
+      if (response_.to().revision() < response_.current_revision())
+        AddToCursor(backlog_.value_or(Backlog{response_.current_revision(), view.applied()}));
+    }
+    if (const kv::Error error = SetLeases(view); error != kv::Error::kNone)
+      return reader().FailOrRestart(error);
+    if (const kv::Error error = CheckHistory(view); error != kv::Error::kNone)
+      return reader().FailOrRestart(error);
+    response_.set_cluster_uuid(backend().Status().cluster_uuid.ToString());
+    response_.set_auth_digest(request_.auth_digest());
+    if (!backlog_ || request_.auth_digest().empty())
+      SetAuth(view.auth());  // The view may be stale.
+    Respond(response_, view.revision());
+  }
+
+  void AddToCursor(const Backlog& backlog) {
+    std::string bytes;
+    AppendFixed(bytes, static_cast<uint64_t>(backlog.revision));
+    AppendFixed(bytes, backlog.root_slot.value());
+    response_.mutable_to()->mutable_continuation()->insert(0, bytes);
+  }
+
+  kv::Error CheckHistory(const kv::ReadView& view) {
+    return view.ReadVersions(reader().limits(), [&](const kv::Versions& versions) -> absl::Status {
+      kv::HistoryMark mark = {request_.history_mark().revision(),
+                              request_.history_mark().time_ms()};
+      ASSIGN_OR_RETURN(const bool was_rolled_back, kv::WasRolledBack(versions, mark));
+      // The member that serves the next page of a backlog may have only Backlog::root_slot.
+      if (!backlog_ && !was_rolled_back) {
+        ASSIGN_OR_RETURN(mark, kv::AdvanceHistoryMark(versions, mark));
+      }
+      response_.set_was_rolled_back(was_rolled_back);
+      response_.mutable_history_mark()->set_revision(mark.revision);
+      response_.mutable_history_mark()->set_time_ms(mark.time_ms);
+      return absl::OkStatus();
+    });
+  }
+
+  kv::Error SetLeases(const kv::ReadView& view) {
+    response_.clear_leases();
+    std::set<int64_t> ids;
+    for (const mvccpb::KeyValue& change : response_.changes()) {
+      if (change.lease() == 0 || !ids.insert(change.lease()).second) continue;
+      if (reader().limits().is_cancelled()) return kv::Error::kCancelled;
+      const auto [error, lease] = view.FindLease(change.lease());
+      if (error != kv::Error::kNone) return error;
+      if (lease) FillStoreLease(*lease, *response_.add_leases());
+    }
+    return kv::Error::kNone;
+  }
+
+  // Enabling authentication is the only exported change that keeps the auth revision.
+  void SetAuth(const kv::AuthStore& auth) {
+    response_.set_auth_digest(
+        absl::StrCat(response_.cluster_uuid(), "/", auth.revision(), "/", auth.enabled()));
+    if (response_.auth_digest() == request_.auth_digest()) return;
+    kv::AuthStore exported = auth;
+    exported.ClearTokenKey();
+    response_.set_auth_store(exported.Encode());
+  }
+
+  bool has_parsed_cursor_ = false;
+  std::optional<Backlog> backlog_;
+  shardpb::ShardMap map_;  // Has only the shards, as of before the alignment.
+  std::vector<shardpb::ChangePage> pages_;
+};
+
+class ListLeasesCall final
+    : public UnaryCall<storepb::ListLeasesRequest, storepb::ListLeasesResponse> {
+ public:
+  using UnaryCall::UnaryCall;
+
+ private:
+  void Begin() override { reader().Start(/*linearizable=*/true, ReadKind::kRange); }
+
+  void Read(const kv::ReadView& view) override {
+    const size_t limit = request_.limit() == 0 ? kDefaultLeasesPerPage
+                                               : std::min(request_.limit(), kMaxLeasesPerPage);
+    auto [error, leases] = view.Leases(request_.after_id(), limit + 1);
+    if (error != kv::Error::kNone) return reader().FailOrRestart(error);
+    response_.set_more(leases.size() > limit);
+    if (response_.more()) leases.pop_back();
+    for (const kv::Lease& lease : leases) FillStoreLease(lease, *response_.add_leases());
+    if (ReserveResponseMemory(response_.ByteSizeLong())) return Complete(view.revision());
+    DropResponse();
+    OnResponseDropped();
+  }
+};
+
+}  // namespace
+
+ShardResult ReadShardChanges(const shardpb::Request& request, const kv::ReadView& view,
+                             kv::ReadLimits limits) {
+  std::string lost_key;
+  limits.lost_key = &lost_key;
+  auto [error, page] = kv::ReadChangePage(view, request.change_page(), limits);
+  if (error == kv::Error::kFutureRevision) return StaleMapError();  // The shard was not aligned.
+  if (error == kv::Error::kUnreadable) return UnreadableError(lost_key);
+  if (error != kv::Error::kNone) return ToStatus(error);
+  shardpb::Response response;
+  *response.mutable_change_page() = std::move(page);
+  return response;
+}
+
+void RegisterFeedCalls(const CallRegistry& calls, StoreReads* reads) {
+  calls.Add<ChangesCall>(Method::kChanges, reads);
+  calls.Add<ListLeasesCall>(Method::kListLeases);
+}
+
+}  // namespace synod::api
