@@ -19,6 +19,7 @@ dependencies:
   - libgrpc=1.83.1
   - libnghttp2=1.68.1
   - libprotobuf=7.35.1
+  - libsodium=1.0.22
   - libxcrypt=4.4.38
   - ninja=1.13.2
   - nlohmann_json=3.12.0
@@ -30,3 +31,4 @@ dependencies:
   - xxhash=0.8.3
   - yaml=0.2.5
   - zlib=1.3.2
+  - zstd=1.5.7

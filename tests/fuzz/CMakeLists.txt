@@ -13,6 +13,7 @@ synod_library(fuzz_targets
     targets/cluster_views.cc
     targets/commands.cc
     targets/config_files.cc
+    targets/envelopes.cc
     targets/etcd_requests.cc
     targets/grpc_headers.cc
     targets/grpc_messages.cc
@@ -32,7 +33,7 @@ synod_library(fuzz_targets
     synod::grpc_service synod::grpc_text synod::kv synod::member_codec synod::memory_engine
     synod::peer_codec synod::proxy synod::storage synod::test_http2 synod::url PkgConfig::xxhash
     synod::api_test_node synod::etcd synod::test_support OpenSSL::Crypto ZLIB::ZLIB Boost::headers
-    synod::failover synod::protos)
+    synod::archive synod::failover synod::protos)
 
 synod_test(fuzz_replay_test SOURCES mutation.cc replay_test.cc DEPS synod::fuzz_targets
   LABELS integration)

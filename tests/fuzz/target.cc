@@ -6,10 +6,11 @@ namespace synod::fuzz {
 
 const std::vector<Target>& Targets() {
   static const auto& targets = *new std::vector<Target>{
-      kAddresses,        kApiSequences,  kBackendResponses, kBackups,     kClusterViews,
-      kCommands,         kConfigFiles,   kEtcdRequests,     kGrpcHeaders, kGrpcMessages,
-      kHttp1Requests,    kHttp2Requests, kLogFiles,         kLogSegments, kPeerMessages,
-      kResumableStreams, kSnapshots,     kTokens,           kTxnScripts,  kValues,
+      kAddresses,    kApiSequences,     kBackendResponses, kBackups,      kClusterViews,
+      kCommands,     kConfigFiles,      kEnvelopes,        kEtcdRequests, kGrpcHeaders,
+      kGrpcMessages, kHttp1Requests,    kHttp2Requests,    kLogFiles,     kLogSegments,
+      kPeerMessages, kResumableStreams, kSnapshots,        kTokens,       kTxnScripts,
+      kValues,
   };
   return targets;
 }

@@ -32,6 +32,7 @@ extern const Target kBackups;
 extern const Target kClusterViews;
 extern const Target kCommands;
 extern const Target kConfigFiles;
+extern const Target kEnvelopes;
 extern const Target kEtcdRequests;
 extern const Target kGrpcHeaders;
 extern const Target kGrpcMessages;
