@@ -1,0 +1,5 @@
+# Plans and applies `synodctl undo`. Independent of gRPC, and optimized, unlike synod::ctl.
+synod_library(undo
+  SOURCES apply.cc plan_file.cc planner.cc
+  DEPS synod::base synod::protos absl::flat_hash_map absl::function_ref
+  PRIVATE_DEPS PkgConfig::xxhash)
