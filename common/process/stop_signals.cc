@@ -20,6 +20,9 @@ namespace {
 // How long a forced exit waits for its message to be written.
 constexpr absl::Duration kMessageTimeout = absl::Milliseconds(250);
 
+// timeout(1) signals both its child and the process group, so the same signal arrives twice.
+constexpr absl::Duration kDuplicateSignalWindow = absl::Milliseconds(250);
+
 // The signal by which RequestStop() reaches the signal thread.
 int StopRequestSignal() {
   return SIGRTMIN;
@@ -104,9 +107,11 @@ void StopSignals::ReceiveSignals() {
   const SystemClock clock;
   const absl::Duration grace_period = BeginStop();
   const auto deadline = clock.Monotonic() + grace_period;
+  const auto duplicates_end = clock.Monotonic() + kDuplicateSignalWindow;
   bool was_signaled = IsStopSignal(number);
   while (clock.Monotonic() < deadline) {
-    if (!IsStopSignal(NextSignal(deadline - clock.Monotonic()))) continue;
+    const int next = NextSignal(deadline - clock.Monotonic());
+    if (!IsStopSignal(next) || (next == number && clock.Monotonic() < duplicates_end)) continue;
     if (std::exchange(was_signaled, true)) ExitWithError("received a second signal; exiting now");
   }
   ExitWithError(absl::StrCat("shutdown did not finish within ", absl::FormatDuration(grace_period),

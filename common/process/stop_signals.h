@@ -4,7 +4,8 @@
 // starts the grace period. If the process is still running when the grace period ends, or when a
 // second signal arrives, that thread exits the process with status 1. The thread does not depend on
 // the disk, the network or the logger. It also does not rely on the default action of a signal,
-// which the kernel does not apply to process 1 of a container.
+// which the kernel does not apply to process 1 of a container. An immediate repeat of the first
+// signal is ignored.
 //
 // A forced exit is equivalent to a crash, so it loses no acknowledged write.
 //

@@ -168,6 +168,7 @@ ExitCode Run(int argc, const char* const* argv) {
     action = PrintVersion;
   });
   AddKvCommands(app, action);
+  AddHistoryCommand(app, action);
   AddLeaseCommands(app, action);
   std::vector<std::string> child_command;
   AddWatchCommand(app, child_command, action);
@@ -175,6 +176,8 @@ ExitCode Run(int argc, const char* const* argv) {
   AddClusterCommands(app, action);
   AddMaintenanceCommands(app, action);
   AddSnapshotCommands(app, action);
+  AddBackupCommands(app, action);
+  AddUndoCommand(app, action);
   AddRecoverCommand(app, action);
   AddAuthCommands(app, action);
   AddUserCommands(app, action);
@@ -183,6 +186,7 @@ ExitCode Run(int argc, const char* const* argv) {
   AddBalancerCommands(app, action);
   AddNodeCommands(app, action);
   AddClusterVersionCommand(app, action);
+  AddDuCommand(app, action);
   AddTopCommand(app, action);
   AddHelpCommand(app, action);
   AddCompletionCommand(app, action);
@@ -207,6 +211,9 @@ ExitCode Run(int argc, const char* const* argv) {
   } catch (const CLI::ParseError& error) {
     return Session::FailUsage(DescribeParseError(app, error));
   }
+  // The one request of du may have to scan the whole store.
+  if (app.got_subcommand("du") && app.count("--command-timeout") == 0)
+    flags.command_timeout = absl::Minutes(10);
   const absl::StatusOr<Session> session = Session::Make(flags);
   if (!session.ok()) return Session::FailUsage(session.status().message());
   if (app.count("--shard") == 0) return action(*session);

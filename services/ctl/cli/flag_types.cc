@@ -4,17 +4,18 @@
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
 #include "common/base/byte_size.h"
-#include "common/base/duration_text.h"
+#include "common/base/time_text.h"
 
 namespace synod::ctl {
 
 CLI::Option* AddDurationFlag(CLI::App& command, const std::string& name, absl::Duration& value,
                              const std::string& description, bool allow_zero) {
   const auto parse = [&value, allow_zero](const std::string& text) -> std::string {
-    if (ParseDurationText(text, &value) &&
-        (allow_zero ? value >= absl::ZeroDuration() : value > absl::ZeroDuration()) &&
-        value != absl::InfiniteDuration()) {
+    const std::optional<absl::Duration> parsed = ParseDurationWithDays(text);
+    if (parsed && (allow_zero || *parsed > absl::ZeroDuration())) {
+      value = *parsed;
       return "";
     }
     return absl::StrCat("\"", text, "\" is not a ", allow_zero ? "non-negative" : "positive",
@@ -41,6 +42,17 @@ CLI::Option* AddSizeFlag(CLI::App& command, const std::string& name, int64_t& by
       ->type_name("SIZE")
       ->default_str(bytes > 0 ? FormatByteSize(static_cast<uint64_t>(bytes)) : "")
       ->check(parse);
+}
+
+CLI::Option* AddTimeFlag(CLI::App& command, const std::string& name,
+                         std::optional<absl::Time>& value, const std::string& description) {
+  const auto parse = [&value](const std::string& text) -> std::string {
+    const absl::StatusOr<absl::Time> time = ParseTimeText(text, absl::Now(), absl::LocalTimeZone());
+    if (!time.ok()) return std::string(time.status().message());
+    value = *time;
+    return "";
+  };
+  return command.add_option(name)->description(description)->type_name("TIME")->check(parse);
 }
 
 }  // namespace synod::ctl

@@ -3,6 +3,7 @@
 #define SYNOD_SERVICES_CTL_CLI_FLAG_TYPES_H_
 
 #include <cstdint>
+#include <optional>
 #include <string>
 
 #include "absl/time/time.h"
@@ -23,6 +24,11 @@ CLI::Option* AddDurationFlag(CLI::App& command, const std::string& name, absl::D
 // etcd uses negative values to disable a limit.
 CLI::Option* AddSizeFlag(CLI::App& command, const std::string& name, int64_t& bytes,
                          const std::string& description);
+
+// Adds a flag that takes a time (see ParseTimeText() in common/base/time_text.h) in the local time
+// zone. `value` is set only if the flag is given, and must outlive `command`.
+CLI::Option* AddTimeFlag(CLI::App& command, const std::string& name,
+                         std::optional<absl::Time>& value, const std::string& description);
 
 }  // namespace synod::ctl
 

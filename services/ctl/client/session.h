@@ -31,6 +31,7 @@ enum ExitCode : int {
   kServerError = 4,
   kUnhealthy = 5,
   kInterrupted = 5,  // Same value as kUnhealthy, as in etcdctl.
+  kKeysSkipped = 5,
   kBadArguments = 128,
 };
 

@@ -50,6 +50,14 @@ void AddClusterCommands(CLI::App& app, Action& action);
 void AddMaintenanceCommands(CLI::App& app, Action& action);
 // Adds `snapshot {save,status,restore}` and `migrate`.
 void AddSnapshotCommands(CLI::App& app, Action& action);
+// Adds `backup {run,list,verify,export}`, and calls AddKeygenCommand().
+void AddBackupCommands(CLI::App& app, Action& action);
+// Adds `keygen` to the `backup` command.
+void AddKeygenCommand(CLI::App& backup, Action& action);
+// Adds `history`.
+void AddHistoryCommand(CLI::App& app, Action& action);
+// Adds `undo`.
+void AddUndoCommand(CLI::App& app, Action& action);
 // Adds `recover`.
 void AddRecoverCommand(CLI::App& app, Action& action);
 // Adds `auth {enable,disable,status}`.
@@ -68,6 +76,8 @@ void AddBalancerCommands(CLI::App& app, Action& action);
 void AddNodeCommands(CLI::App& app, Action& action);
 // Adds `cluster-version` and `cluster-version finalize`.
 void AddClusterVersionCommand(CLI::App& app, Action& action);
+// Adds `du`.
+void AddDuCommand(CLI::App& app, Action& action);
 // Adds `top`.
 void AddTopCommand(CLI::App& app, Action& action);
 // Adds `completion {bash,zsh,fish}`.

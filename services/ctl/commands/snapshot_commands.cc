@@ -8,7 +8,9 @@
 #include <cstring>
 #include <functional>
 #include <iostream>
+#include <limits>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -18,13 +20,18 @@
 #include "absl/time/clock.h"
 #include "common/base/sha256.h"
 #include "common/base/status_macros.h"
+#include "common/base/time_text.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/outcome.h"
 #include "common/net/initial_cluster.h"
 #include "common/process/private_files.h"
 #include "etcd/maintenance.grpc.pb.h"
+#include "services/archive/envelope.h"
+#include "services/archive/snapshot_file.h"
 #include "services/backup/backup_file.h"
+#include "services/ctl/cli/archive_flags.h"
 #include "services/ctl/cli/flag_types.h"
+#include "services/ctl/client/resolve_time.h"
 #include "services/ctl/client/survey.h"
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/atomic_file_writer.h"
@@ -51,9 +58,12 @@ constexpr char kStdoutPath[] = "-";
 struct SaveArguments {
   std::string file;
   std::string dir;
-  int keep = 0;  // Zero keeps all backups.
+  int keep = 0;          // Zero keeps all backups.
+  int64_t revision = 0;  // Zero selects the current revision.
+  std::optional<absl::Time> time;
   bool force = false;
   bool skip_damaged_values = false;
+  std::vector<archive::Recipient> recipients;
 };
 
 enum class Consistency { kLinearizable, kAllowStale };
@@ -110,6 +120,8 @@ absl::StatusOr<Download> DownloadSnapshot(const Session& session, const SaveArgu
   session.AddToken(context);
   if (consistency == Consistency::kAllowStale) context.AddMetadata(etcd::kAllowStaleKey, "true");
   if (arguments.skip_damaged_values) context.AddMetadata(etcd::kSkipDamagedValuesKey, "true");
+  if (arguments.revision > 0)
+    context.AddMetadata(etcd::kBackupRevisionKey, absl::StrCat(arguments.revision));
   const auto stub = Maintenance::NewStub(channel);
   const auto stream = stub->Snapshot(&context, {});
   etcdserverpb::SnapshotResponse response;
@@ -117,6 +129,11 @@ absl::StatusOr<Download> DownloadSnapshot(const Session& session, const SaveArgu
   ProgressMeter progress("Downloading the snapshot");
   std::string last_chunk;  // The last chunk is the SHA-256 hash of all preceding chunks.
   while (status.ok() && stream->Read(&response)) {
+    if (arguments.revision > 0 && response.header().revision() != arguments.revision) {
+      status = absl::FailedPreconditionError(
+          "this server cannot save an earlier revision; that requires Synod 1.1.0 or later");
+      break;
+    }
     hash.Add(last_chunk);
     last_chunk = std::move(*response.mutable_blob());
     progress.Add(last_chunk.size(), response.remaining_bytes());
@@ -179,12 +196,34 @@ absl::StatusOr<Download> DownloadBestSnapshot(const Session& session,
   return DownloadSnapshot(session, arguments, channel, Consistency::kAllowStale, sink);
 }
 
-// Reads the file back and parses every record.
-absl::Status VerifyBackup(const std::string& path) {
+// Like DownloadBestSnapshot(), but `sink` receives an envelope if there are recipients. The
+// envelope stays incomplete if the download fails.
+absl::StatusOr<Download> DownloadAndEncrypt(const Session& session, const SaveArguments& arguments,
+                                            const SnapshotSink& sink) {
+  if (arguments.recipients.empty()) return DownloadBestSnapshot(session, arguments, sink);
+  std::optional<archive::EnvelopeWriter> writer;
+  const auto restart = [&] {
+    writer.emplace(archive::kSnapshotEnvelopeName, arguments.recipients, sink.write);
+    return sink.restart();
+  };
+  const auto write = [&](absl::string_view bytes) { return writer->Write(bytes); };
+  ASSIGN_OR_RETURN(Download download, DownloadBestSnapshot(session, arguments, {restart, write}));
+  RETURN_IF_ERROR(writer->Finish());
+  return download;
+}
+
+// Reads the file back and parses every record. Only the checksums of an encrypted file are
+// verified.
+absl::Status VerifyBackup(const std::string& path, bool is_encrypted) {
   ProgressMeter progress("Verifying the snapshot");
-  const auto file = backup::OpenBackup(path, backup::HashCheck::kRequired,
-                                       [&](uint64_t bytes) { progress.Add(bytes); });
-  const absl::Status status = file.ok() ? backup::GetBackupStatus(*file).status() : file.status();
+  const auto on_read = [&](uint64_t bytes) { progress.Add(bytes); };
+  absl::Status status;
+  if (is_encrypted) {
+    status = archive::VerifyEncryptedSnapshot(path, on_read);
+  } else {
+    const auto file = backup::OpenBackup(path, backup::HashCheck::kRequired, on_read);
+    status = file.ok() ? backup::GetBackupStatus(*file).status() : file.status();
+  }
   return {status.code(), absl::StrCat("cannot verify ", path, ": ", status.message())};
 }
 
@@ -201,12 +240,12 @@ absl::StatusOr<Download> SaveToFile(const Session& session, const SaveArguments&
   AtomicFileWriter file(path);
   const SnapshotSink sink = {.restart = [&] { return file.Create(); },
                              .write = [&](absl::string_view bytes) { return file.Write(bytes); }};
-  auto download = DownloadBestSnapshot(session, arguments, sink);
+  auto download = DownloadAndEncrypt(session, arguments, sink);
   if (!download.ok()) return ExplainSaveError(download.status());
   const bool is_scheduled = !arguments.dir.empty();
   const bool is_stale = download->consistency == Consistency::kAllowStale;
   download->path = is_scheduled && is_stale ? BackupDirectory::StalePath(path) : path;
-  if (is_scheduled) RETURN_IF_ERROR(VerifyBackup(file.temp_path()));
+  if (is_scheduled) RETURN_IF_ERROR(VerifyBackup(file.temp_path(), !arguments.recipients.empty()));
   RETURN_IF_ERROR(file.FinishAs(download->path));
   return download;
 }
@@ -222,7 +261,7 @@ absl::StatusOr<Download> SaveToStdout(const Session& session, const SaveArgument
     if (std::cout << bytes << std::flush) return absl::OkStatus();
     return absl::UnknownError(absl::StrCat("cannot write to stdout: ", std::strerror(errno)));
   };
-  auto download = DownloadBestSnapshot(session, arguments, {restart, write});
+  auto download = DownloadAndEncrypt(session, arguments, {restart, write});
   if (download.ok()) return download;
   const absl::Status& error = download.status();
   if (!has_written) return ExplainSaveError(error);
@@ -264,7 +303,7 @@ absl::Status SaveAndRecord(const Session& session, const SaveArguments& argument
   if (!download.version.empty()) {
     result.Add({{"version", download.version}}, "Server version " + download.version + "\n");
   }
-  if (!is_stale && !is_incomplete) RecordBackup(session, download);
+  if (!is_stale && !is_incomplete && arguments.revision == 0) RecordBackup(session, download);
   return absl::OkStatus();
 }
 
@@ -296,7 +335,7 @@ absl::Status SaveToDirectory(const Session& session, const SaveArguments& argume
   return prune(path);
 }
 
-ExitCode SaveSnapshot(const Session& session, const SaveArguments& arguments) {
+ExitCode SaveSnapshot(const Session& session, SaveArguments arguments) {
   if (arguments.file.empty() == arguments.dir.empty()) {
     return Session::FailUsage("snapshot save requires either a file or --dir");
   }
@@ -306,6 +345,15 @@ ExitCode SaveSnapshot(const Session& session, const SaveArguments& arguments) {
         "cannot write a snapshot to a terminal; redirect stdout or specify a file");
   }
   ResultPrinter result(session.json(), to_stdout ? std::cerr : std::cout);
+  if (arguments.time) {
+    const auto resolved = ResolveTime(session, /*prefix=*/"", *arguments.time);
+    if (!resolved.ok()) return Session::Fail(resolved.status());
+    arguments.revision = resolved->revision;
+    const std::string time = FormatTimeText(resolved->time);
+    result.Add({{"time", time}},
+               absl::StrCat("Revision ", arguments.revision, " as of ", time, "\n"));
+    WarnIfTimeIsUncertain(*resolved, *arguments.time, "--revision", result);
+  }
   const absl::Status status = arguments.dir.empty()
                                   ? SaveAndRecord(session, arguments, arguments.file, result)
                                   : SaveToDirectory(session, arguments, result);
@@ -314,6 +362,7 @@ ExitCode SaveSnapshot(const Session& session, const SaveArguments& arguments) {
 
 struct SnapshotArguments {
   std::string file;
+  std::vector<archive::Identity> identities;
   bool skip_hash_check = false;
   RestoreOptions restore = {.bump_revision = recovery::kDefaultRevisionBump};
 };
@@ -347,8 +396,9 @@ ExitCode FailWithFileError(const SnapshotArguments& arguments, const absl::Statu
 
 ExitCode PrintSnapshotStatus(const Session& session, const SnapshotArguments& arguments) {
   ProgressMeter progress("Reading " + arguments.file);
-  const auto file = backup::OpenBackup(arguments.file, backup::HashCheck::kIfPresent,
-                                       [&](uint64_t bytes) { progress.Add(bytes); });
+  const auto file =
+      archive::OpenSnapshotFile(arguments.file, arguments.identities, backup::HashCheck::kIfPresent,
+                                [&](uint64_t bytes) { progress.Add(bytes); });
   const auto info = file.ok() ? backup::GetBackupStatus(*file) : file.status();
   progress.Stop();
   if (!info.ok()) return FailWithFileError(arguments, info.status());
@@ -403,8 +453,8 @@ ExitCode RestoreSnapshot(const Session& session, const SnapshotArguments& argume
   ProgressMeter progress("Reading " + arguments.file);
   const auto check =
       arguments.skip_hash_check ? backup::HashCheck::kSkipped : backup::HashCheck::kRequired;
-  const auto file =
-      backup::OpenBackup(arguments.file, check, [&](uint64_t bytes) { progress.Add(bytes); });
+  const auto file = archive::OpenSnapshotFile(arguments.file, arguments.identities, check,
+                                              [&](uint64_t bytes) { progress.Add(bytes); });
   SetPrivateUmask();
   const auto dir = file.ok() ? recovery::RestoreDataDir(*file, arguments.restore) : file.status();
   progress.Stop();
@@ -533,8 +583,19 @@ void AddSnapshotSaveCommand(CLI::App& snapshot, Action& action) {
                    "Number of snapshots to keep in --dir; older ones are deleted (default: all)")
       ->check(CLI::Range(1, 1'000'000))
       ->needs(dir);
-  command->add_flag("--force", arguments->force,
-                    "Without a quorum, save a member's local data, which may lack recent writes");
+  auto* force = command->add_flag(
+      "--force", arguments->force,
+      "Without a quorum, save a member's local data, which may lack recent writes");
+  // In --dir, an old revision would displace a newer backup.
+  auto* revision =
+      command
+          ->add_option("--revision", arguments->revision,
+                       "Save the keys as of this uncompacted revision")
+          ->check(CLI::Range(int64_t{1}, std::numeric_limits<int64_t>::max()).description(""))
+          ->excludes(dir, force);
+  AddTimeFlag(*command, "--time", arguments->time, "Save the keys as of this time")
+      ->excludes(dir, force, revision);
+  AddRecipientFlag(*command, arguments->recipients);
   // In --dir, incomplete backups would displace the ones that still contain the lost values.
   command
       ->add_flag("--skip-damaged-values", arguments->skip_damaged_values,
@@ -557,6 +618,7 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
       return command(session, *arguments);
     });
     subcommand->add_option("file", arguments->file, "Snapshot file")->required();
+    AddIdentityFlag(*subcommand, arguments->identities);
     return subcommand;
   };
   AddSnapshotSaveCommand(*snapshot, action);

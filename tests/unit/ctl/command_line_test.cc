@@ -7,7 +7,9 @@
 #include <utility>
 #include <vector>
 
+#include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
+#include "services/archive/keys.h"
 #include "services/ctl/client/member_lookup.h"
 #include "services/ctl/commands/atomic_file_writer.h"
 #include "services/ctl/output/json.h"
@@ -37,6 +39,10 @@ std::vector<Json> HelpOfAllCommands() {
 }
 
 TEST(CommandLineTest, EveryCommandHasExamplesThatParse) {
+  const testing::TempDir directory;
+  const std::string key_file = directory / "backup.key";
+  const auto identity = archive::Identity::Generate();
+  testing::WriteFile(key_file, identity.ToFile());
   for (const Json& command : HelpOfAllCommands()) {
     const std::string name = command["name"];
     EXPECT_FALSE(command["examples"].empty()) << "add " << name << " to cli/help.cc";
@@ -44,6 +50,8 @@ TEST(CommandLineTest, EveryCommandHasExamplesThatParse) {
       std::string line = example["command_line"];
       ASSERT_THAT(line, HasSubstr(name));
       line.erase(0, line.find(' ', line.find(name)));
+      absl::StrReplaceAll(
+          {{"$PUBLIC_KEY", identity.recipient().ToString()}, {"backup.key", key_file}}, &line);
       EXPECT_THAT(ParseOnly(line.substr(0, line.find_first_of("|<>)"))).output,
                   HasSubstr("parsed-successfully"))
           << line;
