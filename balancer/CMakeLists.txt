@@ -9,4 +9,4 @@ synod_binary(synod-balancer
   SOURCES main.cc options.cc pool_options.cc pool_set.cc route_options.cc
   DEPS synod::allocator synod::commit synod::control synod::grpc_credentials synod::proxy
     synod::config synod::log synod::metrics synod::service_manager synod::stop_signals
-    nlohmann_json::nlohmann_json)
+    synod::gateway_text nlohmann_json::nlohmann_json)

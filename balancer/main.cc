@@ -33,7 +33,10 @@
 #include "common/base/status_macros.h"
 #include "common/base/version.h"
 #include "common/config/flags.h"
+#include "common/etcd/methods.h"
+#include "common/grpc/gateway/gateway_errors.h"
 #include "common/grpc/library_logging.h"
+#include "common/http/server/endpoint_exchange.h"
 #include "common/http/server/endpoints.h"
 #include "common/http/server/server.h"
 #include "common/log/log_outputs.h"
@@ -79,6 +82,35 @@ int CheckConfig(const Options& options) {
   return EXIT_SUCCESS;
 }
 
+// Returns the options of the HTTP admin port, given those of the client port.
+ProxyOptions AdminProxyOptions(const Options& options, ProxyOptions proxy,
+                               ConsoleControls controls) {
+  proxy.listen = options.admin_listen.ToString();
+  proxy.role = ListenerRole::kControl;
+  proxy.threads = 1;
+  proxy.forward_client_names = false;
+  proxy.has_evictable_calls = true;  // Slow calls must not lock out /metrics and /readyz.
+  proxy.max_client_connections = HttpServerOptions().max_connections;
+  proxy.max_header_bytes = HttpServerOptions().max_header_bytes;
+  proxy.max_streams_per_client_connection = 100;
+  proxy.max_connections_per_backend = 1;
+  proxy.buffer_memory_bytes = 64 << 20;
+  proxy.retry_memory_bytes = 8 << 20;
+  proxy.max_window_bytes = 1 << 20;
+  proxy.drain_timeout = absl::ZeroDuration();
+  proxy.intercept = [controls = std::move(controls), data = options.console_data](
+                        const HeaderList& headers,
+                        ServerConnection* client) -> std::unique_ptr<Exchange> {
+    if (!etcd::IsGatewayPath(headers.Get(":path"))) return controls.Begin(headers, client);
+    const absl::Status status = data.Check(headers, client->host());
+    if (status.ok()) return nullptr;
+    return std::make_unique<EndpointExchange>(
+        client,
+        HttpResponse{HttpStatusFor(status.code()), "application/json", GatewayError(status)});
+  };
+  return proxy;
+}
+
 // The running balancer. Members are destroyed in reverse order of declaration.
 class Balancer {
  public:
@@ -90,6 +122,12 @@ class Balancer {
         read_options_(std::move(read_options)),
         signals_(signals),
         log_(options_.log, &clock_, StderrSink(), std::move(audit_sink)) {}
+
+  // The HTTP handlers of the proxies use `pools_`, which is destroyed before the proxies.
+  ~Balancer() {
+    if (admin_proxy_ != nullptr) admin_proxy_->Drain();
+    if (proxy_ != nullptr) proxy_->Drain();
+  }
 
   absl::Status Start() {
     log_.Info("starting").With("release", BuildRelease()).With("commit", BuildCommit());
@@ -163,35 +201,30 @@ class Balancer {
         options_.pools.front().control.generic
             ? "This port serves gRPC. Use a gRPC client."
             : "This port serves the etcd v3 gRPC API. Use a client such as etcdctl.");
-    ASSIGN_OR_RETURN(proxy_, Proxy::Start(std::move(options), pools_.routing(), &clock_));
-    pools_.Attach(proxy_.get());
-    return StartAdmin(handlers, source);
+    ASSIGN_OR_RETURN(proxy_, Proxy::Start(options, pools_.routing(), &clock_));
+    return StartAdmin(options, handlers, source);
   }
 
-  absl::Status StartAdmin(const std::map<std::string, HttpHandler>& handlers,
+  absl::Status StartAdmin(const ProxyOptions& client_port,
+                          const std::map<std::string, HttpHandler>& handlers,
                           const PoolSources& source) {
     const AdminActions actions(source, &log_);
     const auto endpoints =
         std::make_shared<HttpEndpoints>(handlers, "This port is for administration.");
     const ConsoleControls::Options controls{options_.console_controls, options_.proxy.allowed_hosts,
                                             actions, endpoints};
-    ASSIGN_OR_RETURN(
-        http_server_,
-        HttpServer::Start(
-            {.program = "synod-balancer",
-             .listen = {(admin_tls_ ? "https://" : "http://") + options_.admin_listen.ToString()},
-             .tls = admin_tls_,
-             .endpoints = endpoints,
-             .logger = &log_,
-             .allowed_hosts = options_.proxy.allowed_hosts,
-             .share_port = options_.proxy.share_port},
-            &clock_, [&](EventLoop*) { return std::make_unique<ConsoleControls>(controls); }));
+    ProxyOptions admin_port = AdminProxyOptions(options_, client_port, ConsoleControls(controls));
+    admin_port.tls = admin_tls_;
+    admin_port.endpoints = endpoints;
+    ASSIGN_OR_RETURN(admin_proxy_,
+                     Proxy::Start(std::move(admin_port), pools_.admin_routing(), &clock_));
+    pools_.Attach(proxy_.get(), admin_proxy_.get());
     ASSIGN_OR_RETURN(admin_server_, AdminServer::Start({options_.admin_grpc_listen, admin_tls_,
                                                         options_.proxy.share_port},
                                                        {actions, source, &log_, &clock_}));
     log_.Info("serving")
         .With("listen", ReplacePort(options_.proxy.listen, proxy_->port()))
-        .With("admin", ReplacePort(options_.admin_listen.ToString(), http_server_->ports().front()))
+        .With("admin", ReplacePort(options_.admin_listen.ToString(), admin_proxy_->port()))
         .With("admin_grpc",
               ReplacePort(options_.admin_grpc_listen.ToString(), admin_server_->port()))
         .With("policy", options_.pools.front().control.settings.policy)
@@ -251,9 +284,9 @@ class Balancer {
   CertificateMonitor certificate_monitor_{TlsFlagGroups(options_, options_.pools), &clock_, &log_};
   std::atomic<bool> draining_{false};
   std::unique_ptr<Proxy> proxy_;
-  // Publishes to proxy_, so it must be destroyed first.
+  std::unique_ptr<Proxy> admin_proxy_;  // See balancer/admin/console_data.h.
+  // Publishes to the proxies, so it must be destroyed first.
   PoolSet pools_{&options_, &certificate_monitor_, &log_, &clock_};
-  std::unique_ptr<HttpServer> http_server_;
   std::unique_ptr<AdminServer> admin_server_;
 };
 

@@ -25,6 +25,8 @@ struct FlagValues {
   std::string admin_listen = "127.0.0.1:2381";
   std::string admin_grpc_listen = "127.0.0.1:2382";
   bool console_controls = false;
+  bool console_data = false;
+  std::string console_data_clients;
   PoolFlagValues default_pool;
   std::string pools;   // JSON.
   std::string routes;  // JSON.
@@ -270,6 +272,11 @@ void AddFlags(Flags& flags, FlagValues* values) {
   flags.Add("console-controls", &values->console_controls,
             "Let everyone who can connect to --admin-listen change the policy and the weights and "
             "drain backends in the web console");
+  flags.Add("console-data", &values->console_data,
+            "Enable the web console's read-only data page, where viewers log in as Synod users");
+  flags.Add("console-data-clients=LIST", &values->console_data_clients,
+            "Addresses and CIDR ranges that may use the data page (empty means all); required if "
+            "--admin-listen is less protected than --listen");
   flags.Add("admin-grpc-listen=HOST:PORT", &values->admin_grpc_listen,
             "Address for the gRPC admin service (synod.balancer.v1.Admin)");
 
@@ -280,6 +287,45 @@ void AddFlags(Flags& flags, FlagValues* values) {
   flags.Add("audit-log-outputs=LIST", &values->audit_log_outputs, kAuditLogOutputsHelp);
   AddAccessLogFlags(flags, values);
   AddTlsFlags(flags, values);
+}
+
+bool IsLoopbackListener(const HostPort& address) {
+  return address.host == "localhost" ||
+         AddressRanges::Parse("127.0.0.0/8,::1")->Contains(address.host);
+}
+
+// Returns what the admin port needs in order to be as protected as the client port, if anything.
+absl::string_view FindMissingAdminProtection(const Options& options, const HostPort& listen) {
+  if (IsLoopbackListener(listen) && !IsLoopbackListener(options.admin_listen))
+    return "a loopback address in --admin-listen";
+  for (const auto& [setting, flag] :
+       {std::pair(&TlsFiles::certificate, "--admin-cert-file"),
+        std::pair(&TlsFiles::trusted_ca, "--admin-trusted-ca-file"),
+        std::pair(&TlsFiles::crl, "--admin-crl-file"),
+        std::pair(&TlsFiles::allowed_common_names, "--admin-cert-allowed-cn"),
+        std::pair(&TlsFiles::allowed_hostnames, "--admin-cert-allowed-hostname")}) {
+    if (!(options.client_tls.*setting).empty() && (options.admin_tls.*setting).empty()) return flag;
+  }
+  return "";
+}
+
+absl::Status ApplyConsoleDataFlags(const FlagValues& values, const HostPort& listen,
+                                   Options& options) {
+  if (!values.console_data) return absl::OkStatus();
+  if (FindDataPool(options.routes, options.pools) == nullptr)
+    return absl::InvalidArgumentError("--console-data requires a route to a Synod cluster");
+  options.console_data = {.enabled = true, .hosts = options.proxy.allowed_hosts};
+  if (!values.console_data_clients.empty()) {
+    absl::Status status;
+    AssignOrRecordError("console-data-clients", AddressRanges::Parse(values.console_data_clients),
+                        options.console_data.clients.emplace(), status);
+    return status;
+  }
+  const absl::string_view missing = FindMissingAdminProtection(options, listen);
+  if (missing.empty()) return absl::OkStatus();
+  return absl::InvalidArgumentError(
+      absl::StrCat("--console-data would bypass the protection of the client port; set ", missing,
+                   ", or list the trusted addresses in --console-data-clients"));
 }
 
 absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {
@@ -321,6 +367,7 @@ absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {
                               : std::min<int>(ResourceLimits::ForProcess().cpus, kMaxThreads);
   RETURN_IF_ERROR(ApplyLimitFlags(values, options.proxy));
   options.proxy.allowed_hosts = AllowedHosts(values.host_whitelist);
+  RETURN_IF_ERROR(ApplyConsoleDataFlags(values, listen_address, options));
   options.proxy.drain_timeout = values.drain_timeout;
   options.audit_log_outputs = values.audit_log_outputs;
   options.log.level = ParseLogLevel(values.log_level).value_or(LogLevel::kInfo);

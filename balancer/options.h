@@ -9,6 +9,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "balancer/admin/console_data.h"
 #include "balancer/pool_options.h"
 #include "balancer/proxy/proxy.h"
 #include "common/config/flags.h"
@@ -24,6 +25,7 @@ struct Options {
   HostPort admin_listen;
   HostPort admin_grpc_listen;
   bool console_controls = false;
+  ConsoleDataPolicy console_data;
   // Each of these is empty if TLS is disabled for the corresponding connections.
   TlsFiles client_tls;
   TlsFiles admin_tls;

@@ -3,6 +3,7 @@
 #include <set>
 #include <utility>
 
+#include "balancer/route_options.h"
 #include "common/base/status_macros.h"
 #include "common/diagnosis/diagnose.h"
 #include "common/grpc/credentials.h"
@@ -112,6 +113,8 @@ absl::Status PoolSet::Configure(const std::vector<PoolOptions>& pools, const Rou
   RETURN_IF_ERROR(CheckHandover(next, routes));
 
   routes_ = routes;
+  const PoolOptions* const data_pool = FindDataPool(routes, pools);
+  data_pool_ = options_.console_data.enabled && data_pool != nullptr ? data_pool->control.pool : "";
   absl::ReleasableMutexLock lock(&mutex_);
   const std::vector<Pool> previous = std::exchange(pools_, std::move(next));
   lock.Release();
@@ -121,6 +124,7 @@ absl::Status PoolSet::Configure(const std::vector<PoolOptions>& pools, const Rou
   for (const Pool& pool : previous) pool.control->SetPublishCallback(nullptr);
   for (const Pool& pool : pools_) pool.control->Reconfigure(pool.options.control);
   proxy_.load()->SetRouting(routing());
+  admin_proxy_->SetRouting(admin_routing());
   PublishViews();
   return absl::OkStatus();
 }
@@ -131,16 +135,24 @@ Routing PoolSet::routing() const {
   return routing;
 }
 
-void PoolSet::Attach(Proxy* proxy) {
+Routing PoolSet::admin_routing() const {
+  const Pool* const pool = Find(pools_, data_pool_);
+  return pool == nullptr ? Routing() : Routing::To({pool->control->view(), pool->tls});
+}
+
+void PoolSet::Attach(Proxy* proxy, Proxy* admin_proxy) {
+  admin_proxy_ = admin_proxy;
   proxy_ = proxy;
   PublishViews();
 }
 
 void PoolSet::PublishViews() {
   for (const Pool& pool : pools_) {
-    pool.control->SetPublishCallback([proxy = proxy_.load()](std::shared_ptr<const View> view) {
-      proxy->SetView(std::move(view));
-    });
+    pool.control->SetPublishCallback(
+        [proxy = proxy_.load(), admin_proxy = admin_proxy_](std::shared_ptr<const View> view) {
+          admin_proxy->SetView(view);
+          proxy->SetView(std::move(view));
+        });
   }
 }
 
@@ -184,7 +196,8 @@ StateSource PoolSet::MakeSource(const std::shared_ptr<Control>& control,
           .timeline = &control->timeline(),
           .console_controls = options_.console_controls,
           .control = control.get(),
-          .reload_failed = reload_failed_};
+          .reload_failed = reload_failed_,
+          .console_data = options_.console_data.enabled};
 }
 
 std::vector<StateSource> PoolSet::Sources() const {

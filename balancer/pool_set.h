@@ -29,9 +29,11 @@ class PoolSet {
   absl::Status Configure(const std::vector<PoolOptions>& pools, const RouteTable& routes);
 
   Routing routing() const;
+  // Returns the routing of the admin port, which is empty without --console-data.
+  Routing admin_routing() const;
 
-  // Publishes the views and all later changes to `proxy`, which must outlive the set.
-  void Attach(Proxy* proxy);
+  // Publishes the views and all later changes to the proxies, which must outlive the set.
+  void Attach(Proxy* proxy, Proxy* admin_proxy);
 
   void set_reload_failed(bool failed) { reload_failed_ = failed; }
 
@@ -66,8 +68,10 @@ class PoolSet {
   Logger* const log_;
   const Clock* const clock_;
   std::atomic<Proxy*> proxy_ = nullptr;
+  Proxy* admin_proxy_ = nullptr;
   std::atomic<bool> reload_failed_ = false;
   RouteTable routes_;
+  std::string data_pool_;  // The pool of the data page. Empty if there is none.
   mutable absl::Mutex shard_traffic_mutex_;
   mutable std::map<std::string, std::shared_ptr<TrafficHistory>> shard_traffic_
       ABSL_GUARDED_BY(shard_traffic_mutex_);

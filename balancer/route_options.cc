@@ -243,4 +243,14 @@ absl::StatusOr<RouteTable> ParseRoutes(const std::string& json,
   return RouteParser(pools).Parse(Field(&routes, "routes"));
 }
 
+const PoolOptions* FindDataPool(const RouteTable& routes, const std::vector<PoolOptions>& pools) {
+  const RouteRule* rule = routes.FindNamed("/etcdserverpb.KV/Range");
+  if (rule == nullptr) rule = routes.default_rule();
+  if (rule == nullptr) return nullptr;
+  for (const PoolOptions& pool : pools) {
+    if (pool.control.pool == rule->targets.front().pool && !pool.control.generic) return &pool;
+  }
+  return nullptr;
+}
+
 }  // namespace synod::balancer

@@ -1,6 +1,6 @@
 // Parses the value of --routes. docs/pools.md describes the format.
 //
-// Thread safety: ParseRoutes() is a pure function.
+// Thread safety: the functions are pure.
 #ifndef SYNOD_BALANCER_ROUTE_OPTIONS_H_
 #define SYNOD_BALANCER_ROUTE_OPTIONS_H_
 
@@ -18,6 +18,9 @@ namespace synod::balancer {
 // names the key.
 absl::StatusOr<RouteTable> ParseRoutes(const std::string& json,
                                        const std::vector<PoolOptions>& pools);
+
+// Returns the cluster that clients read keys from, or null if there is none.
+const PoolOptions* FindDataPool(const RouteTable& routes, const std::vector<PoolOptions>& pools);
 
 }  // namespace synod::balancer
 

@@ -49,7 +49,7 @@ HttpResponse ToHttpResponse(const absl::Status& status) {
 }  // namespace
 
 std::unique_ptr<Exchange> ConsoleControls::Begin(const HeaderList& headers,
-                                                 ServerConnection* connection) {
+                                                 ServerConnection* connection) const {
   const absl::string_view target = headers.Get(":path");
   const ControlRoute* const route =
       std::ranges::find(kControlRoutes, target.substr(0, target.find('?')), &ControlRoute::path);
@@ -84,14 +84,18 @@ absl::Status ConsoleControls::Authorize(const HeaderList& headers) const {
     return absl::PermissionDeniedError(
         "the console is read-only; start the balancer with --console-controls");
   }
+  return CheckSentByConsole(headers, options_.hosts);
+}
+
+absl::Status CheckSentByConsole(const HeaderList& headers, const AllowedHosts& hosts) {
   if (headers.Get("origin").empty() || !AllowedOrigins().Allows(headers)) {
     return absl::PermissionDeniedError(
-        "the Origin header does not match this server; use the console or synodctl lb");
+        "the Origin header does not match this server; use the console or synodctl");
   }
-  if (!options_.hosts.RulesOutRebinding(headers)) {
+  if (!hosts.RulesOutRebinding(headers)) {
     return absl::PermissionDeniedError(
-        "changes are not allowed under this host name; list it in --host-whitelist, or use an IP "
-        "address or TLS");
+        "the request is not allowed under this host name; list it in --host-whitelist, or use an "
+        "IP address or TLS");
   }
   return absl::OkStatus();
 }

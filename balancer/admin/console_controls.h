@@ -26,7 +26,10 @@
 
 namespace synod::balancer {
 
-class ConsoleControls final : public HttpService {
+// Returns PermissionDenied if a page of another site may have sent the request.
+absl::Status CheckSentByConsole(const HeaderList& headers, const AllowedHosts& hosts);
+
+class ConsoleControls {
  public:
   struct Options {
     bool enabled;  // If false, every change is rejected.
@@ -37,7 +40,8 @@ class ConsoleControls final : public HttpService {
 
   explicit ConsoleControls(Options options) : options_(std::move(options)) {}
 
-  std::unique_ptr<Exchange> Begin(const HeaderList& headers, ServerConnection* connection) override;
+  // Returns the exchange that serves or rejects the request. Never returns null.
+  std::unique_ptr<Exchange> Begin(const HeaderList& headers, ServerConnection* connection) const;
 
  private:
   absl::Status Authorize(const HeaderList& headers) const;

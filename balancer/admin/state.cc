@@ -316,6 +316,7 @@ std::string StateJson(const StateSource& source, const std::vector<StateSource>&
       {"policies", PolicyNames()},
       {"static_weights", view.static_weights},
       {"console_controls", source.console_controls},
+      {"console_data", source.console_data},
       {"write_routing", std::string(WriteRoutingName(view.write_routing))},
       {"zone", view.zone},
       {"generic", view.generic},  // True if the backends are arbitrary gRPC servers.

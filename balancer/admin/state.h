@@ -30,6 +30,7 @@ struct StateSource {
   bool console_controls = false;
   Control* control = nullptr;
   bool reload_failed = false;  // The last reload was rejected.
+  bool console_data = false;
 };
 
 // Returns the sources of all pools, of which there is at least one. The first pool is the one to

@@ -29,6 +29,12 @@ HttpResponse ConsoleResponse(absl::string_view content_type, absl::string_view b
                       {"x-content-type-options", "nosniff"}}};
 }
 
+std::string ConsolePath(const ConsoleFile& file) {
+  if (file.name == "index.html") return "/";
+  if (file.name == "data/index.html") return "/data";
+  return absl::StrCat(kConsolePrefix, file.name);
+}
+
 bool IsGenericPool(const StateSource& pool) {
   return pool.view()->generic;
 }
@@ -75,9 +81,7 @@ std::map<std::string, HttpHandler> MakeStatusHandlers(PoolSources pools,
                                                       const Clock* clock) {
   std::map<std::string, HttpHandler> handlers;
   for (const ConsoleFile& file : ConsoleFiles()) {
-    const std::string path =
-        file.name == "index.html" ? "/" : absl::StrCat(kConsolePrefix, file.name);
-    handlers[path] = [file](const HttpQuery&) {
+    handlers[ConsolePath(file)] = [file](const HttpQuery&) {
       return ConsoleResponse(file.content_type, file.contents);
     };
   }
@@ -124,7 +128,7 @@ std::map<std::string, HttpHandler> MakeStatusHandlers(PoolSources pools,
 
 std::map<std::string, HttpHandler> FilterClientPortHandlers(
     std::map<std::string, HttpHandler> handlers) {
-  for (const char* path : {"/", "/state", "/history", "/healthz"}) handlers.erase(path);
+  for (const char* path : {"/", "/data", "/state", "/history", "/healthz"}) handlers.erase(path);
   std::erase_if(handlers,
                 [](const auto& entry) { return absl::StartsWith(entry.first, kConsolePrefix); });
   return handlers;

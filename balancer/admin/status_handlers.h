@@ -13,7 +13,7 @@
 namespace synod::balancer {
 
 // Returns the handlers, keyed by path:
-//   /                  The web console. Its other files are under /console/.
+//   /, /data           The web console. Its other files are under /console/.
 //   /state             The current state as JSON.
 //   /history           The traffic of the last 15 minutes and the timeline as JSON.
 //   /diagnosis         The problems of all pools as JSON. 404 unless there is a generic pool.

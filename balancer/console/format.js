@@ -25,9 +25,9 @@ export function formatLatency(microseconds) {
 
 export function formatBytes(bytes) {
   if (bytes === null) return MISSING;
-  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
-  const exponent = Math.min(Math.floor(Math.log2(Math.max(bytes, 1)) / 10), units.length - 1);
-  return `${threeDigits.format(bytes / 1024 ** exponent)} ${units[exponent]}`;
+  const units = ["B", "kB", "MB", "GB", "TB"];  // As in synodctl.
+  const exponent = Math.min(Math.floor(Math.log10(Math.max(bytes, 1)) / 3), units.length - 1);
+  return `${threeDigits.format(bytes / 1000 ** exponent)} ${units[exponent]}`;
 }
 
 // Includes the day unless it is today.

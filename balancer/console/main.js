@@ -51,6 +51,7 @@ function renderPage() {
   renderPools();
   document.body.className = state.generic ? "generic" : "";
   byId("panels").hidden = false;
+  byId("data-link").hidden = !state.console_data;
   const cluster = `Cluster ${state.cluster_uuid || "not selected"}`;
   render(byId("identity"), state.generic ? "Generic mode" : cluster, ` · release ${state.release}`);
   renderDiagnosis(state.diagnosis);

@@ -17,7 +17,7 @@ export function renderDiagnosis({ verdict, summary, problems }) {
     html("p", {}, problem.remedy))));
 }
 
-function figure(label, value, detail, isAbnormal = false) {
+export function figure(label, value, detail, isAbnormal = false) {
   return html("div", {},
     html("dt", {}, label),
     html("dd", { class: isAbnormal ? "value critical" : "value" }, value),

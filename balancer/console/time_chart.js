@@ -5,7 +5,7 @@ import { html, note, render, strong, svg } from "./dom.js";
 import { formatTime } from "./format.js";
 
 const HEIGHT = 170;
-const PLOT = { top: 14, bottom: HEIGHT - 24, left: 50, rightMargin: 16 };
+const PLOT = { top: 14, bottom: HEIGHT - 24, left: 54, rightMargin: 16 };
 const MINUTE_MS = 60_000;
 
 // A scale has round tick values that cover the data, and maps a value to a position from 0 to 1.

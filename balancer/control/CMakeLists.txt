@@ -28,6 +28,7 @@ synod_library(control
     ../admin/admin_actions.cc
     ../admin/admin_server.cc
     ../admin/console_controls.cc
+    ../admin/console_data.cc
     ../admin/metrics.cc
     ../admin/state.cc
     ../admin/status_handlers.cc

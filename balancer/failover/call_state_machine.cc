@@ -54,7 +54,8 @@ bool WaitsForRecovery(const etcd::MethodInfo& info) {
 bool MayCrashBackend(etcd::Method method) {
   using enum etcd::Method;
   return method == kRange || method == kRangeStream || method == kHash || method == kHashKv ||
-         method == kLeaseTimeToLive || method == kLeaseLeases || method == kLeader;
+         method == kLeaseTimeToLive || method == kLeaseLeases || method == kLeader ||
+         method == kUsage;
 }
 
 bool IsSingleKeyRead(const etcd::MethodInfo* method, const OutgoingBody& body) {
@@ -113,8 +114,9 @@ bool RequiresLeader(const HeaderList& headers) {
   return headers.Get(etcd::kHasLeaderKey) == "true";
 }
 
-bool AdministersShards(etcd::Method method) {
-  return method >= etcd::Method::kAddShard && method <= etcd::Method::kListShards;
+bool IsClusterWide(etcd::Method method) {
+  return (method >= etcd::Method::kAddShard && method <= etcd::Method::kListShards) ||
+         etcd::IsStoreMethod(method);
 }
 
 RetryRules ChooseRetryRules(const etcd::MethodInfo* method, const HeaderList& headers,
@@ -201,7 +203,7 @@ void CallStateMachine::StartAttempt(Route route) {
 void CallStateMachine::StartLatencyTimer() {
   if (!body.ended() || response_ != Response::kNone) return;
   if (method_ != nullptr &&
-      (method_->method == etcd::Method::kAuthenticate || AdministersShards(method_->method)))
+      (method_->method == etcd::Method::kAuthenticate || IsClusterWide(method_->method)))
     return;
   stats_.StartLatencyTimer(Now());
 }
@@ -760,7 +762,7 @@ void CallStateMachine::FailForLackOfRoom() {
 }
 
 bool CallStateMachine::MayAwaitOtherShard() const {
-  if (AdministersShards(method_->method)) return true;
+  if (IsClusterWide(method_->method)) return true;
   if (context_ != context_->root) return context_->root->view->ConfirmedLeader() == nullptr;
   if (is_write() && IsRoutedByKey(method_->method)) return false;
   return std::ranges::any_of(context_->shards, [](const auto& entry) {

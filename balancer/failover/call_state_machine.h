@@ -83,8 +83,9 @@ bool HasRequestId(const HeaderList& headers);
 // Returns true if the client wants the call to fail while the cluster has no leader.
 bool RequiresLeader(const HeaderList& headers);
 
-// Returns true for the calls that administer shards. Their latency says nothing about a backend.
-bool AdministersShards(etcd::Method method);
+// Returns true for the calls that administer shards or describe the whole store. Their latency says
+// nothing about a backend.
+bool IsClusterWide(etcd::Method method);
 
 // Returns the rules for a client's call. `method` is null if the method is unknown.
 RetryRules ChooseRetryRules(const etcd::MethodInfo* method, const HeaderList& headers,

@@ -115,7 +115,7 @@ bool IsRoutedByName(etcd::Method method) {
          method == kAlarm || method == kDefragment || method == kHash || method == kHashKv ||
          method == kMoveLeader || method == kDowngrade || method == kWatchView ||
          method == kFinalizeUpgrade || method == kTraceWrite || method == kHealthCheck ||
-         method == kHealthWatch;
+         method == kHealthWatch || method == kGrowth;
 }
 
 bool CanScanShardKey(absl::string_view body) {

@@ -435,7 +435,7 @@ bool Call::IsTimed(absl::StatusCode code) const {
   if (!request_ended() || code == absl::StatusCode::kCancelled) return false;
   if (method_ != nullptr)
     return method_->kind != etcd::MethodKind::kStream &&
-           method_->method != etcd::Method::kWatchView && !AdministersShards(method_->method);
+           method_->method != etcd::Method::kWatchView && !IsClusterWide(method_->method);
   // The type of the method is unknown. A unary call returns either one message or an error.
   return pool_.view->generic &&
          response_messages_.count() == (code == absl::StatusCode::kOk ? 1 : 0);

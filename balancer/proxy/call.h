@@ -47,6 +47,7 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   void OnDrain() final;
   void Abort(absl::string_view reason) final;
   void CheckStall(absl::Duration stall_timeout) final;
+  bool IsEvictable() const final { return worker_.options.has_evictable_calls; }
 
  protected:
   // Called once the request headers are in `backend_`. Must eventually start `backend_`.

@@ -117,7 +117,8 @@ void ClientState::PrepareRequest(const PoolContext& pool, const etcd::MethodInfo
   // clients arrive on one connection. The node also writes the address to its audit log.
   const absl::string_view path = headers.Get(":path");
   if (absl::StartsWith(path, "/etcdserverpb.") || absl::StartsWith(path, "/v3") ||
-      absl::StartsWith(path, "/synod.cluster.") || absl::StartsWith(path, "/synod.sharding.")) {
+      absl::StartsWith(path, "/synod.cluster.") || absl::StartsWith(path, "/synod.sharding.") ||
+      absl::StartsWith(path, "/synod.store.")) {
     headers.SetOrAdd(kClientKey, id_header_,
                      /*never_index=*/counter_.use_count() > kMaxIndexedClients);
   }

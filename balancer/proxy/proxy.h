@@ -61,6 +61,10 @@ struct ProxyOptions {
   Logger* log = nullptr;  // Receives warnings, such as lost connections. May be null.
   ListenerRole role = ListenerRole::kClients;  // Determines which connections may be evicted.
   AllowedHosts allowed_hosts = {};             // From --host-whitelist.
+  // If set, receives each request first, and returns null to have the request forwarded.
+  std::function<std::unique_ptr<Exchange>(const HeaderList&, ServerConnection*)> intercept = {};
+  // If true, a forwarded call does not protect its connection from eviction under kControl.
+  bool has_evictable_calls = false;
 
   // Resolves a backend's name. May block.
   NameLookup::Resolver resolve = NameLookup::SystemResolver;

@@ -170,6 +170,9 @@ PoolContext& Worker::ChoosePool(const RouteRule& rule) {
 }
 
 std::unique_ptr<Exchange> Worker::Begin(const HeaderList& headers, ServerConnection* client) {
+  if (options.intercept) {
+    if (std::unique_ptr<Exchange> exchange = options.intercept(headers, client)) return exchange;
+  }
   const absl::string_view path = headers.Get(":path");
   const etcd::MethodInfo* const method = etcd::FindMethod(path);
   bool is_grpc = IsGrpcContentType(headers.Get("content-type")) && !client->uses_http1();

@@ -48,6 +48,7 @@ absl::StatusOr<AddressRanges> AddressRanges::Parse(absl::string_view list) {
 }
 
 bool AddressRanges::Contains(absl::string_view host) const {
+  if (ranges_.empty()) return false;
   const std::optional<absl::uint128> address = ParseIpAddress(host);
   return address && std::ranges::any_of(ranges_, [&](const Range& range) {
            return ((*address ^ range.address) & range.mask) == 0;

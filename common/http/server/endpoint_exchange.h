@@ -32,7 +32,7 @@ class EndpointExchange final : public Exchange, private Http2Stream {
   Http2Stream* stream() override { return this; }
   void Abort(absl::string_view) override {}
   void CheckStall(absl::Duration limit) override;
-  bool IsWaitingOnlyForClient() const override { return !handler_running_; }
+  bool IsEvictable() const override { return !handler_running_; }
 
   void OnHeaders(HeaderList&& request, bool end_stream) override;
   void OnData(absl::string_view bytes) override;

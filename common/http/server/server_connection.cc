@@ -95,7 +95,7 @@ bool ServerConnection::IsEvictable() const {
   if (session_ended_) return false;
   if (options_.role == ListenerRole::kClients) return exchanges_.empty() && !settings_received_;
   return std::all_of(exchanges_.begin(), exchanges_.end(),
-                     [](const auto& exchange) { return exchange->IsWaitingOnlyForClient(); });
+                     [](const auto& exchange) { return exchange->IsEvictable(); });
 }
 
 bool ServerConnection::UpdateCharge(size_t& charge, size_t bytes) {

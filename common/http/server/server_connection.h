@@ -43,9 +43,8 @@ class Exchange {
   // Called every few seconds. Ends the exchange if it has been waiting for its client for longer
   // than `limit`.
   virtual void CheckStall(absl::Duration limit) = 0;
-  // Returns true if the server has no work in progress for this exchange and is only waiting for
-  // the client.
-  virtual bool IsWaitingOnlyForClient() const { return false; }
+  // Returns true if a control listener may abandon this exchange to admit another connection.
+  virtual bool IsEvictable() const { return false; }
 
  private:
   friend class ServerConnection;

@@ -1,0 +1,104 @@
+// The versions of one key, and the difference between two of them. Only those two values are read.
+
+import { badge, byId, html, note, render, strong } from "../dom.js";
+import { formatBytes, formatDateTime } from "../format.js";
+import { call } from "./api.js";
+import { Diff, formatsFor } from "./diff.js";
+import { leaseText } from "./leases.js";
+import { button, keyText, link, load, paginate, paginateItems, replace } from "./widgets.js";
+
+const VERSIONS_PER_PAGE = 50;
+const ROWS_PER_PAGE = 200;
+const ROW_TAGS = { added: "ins", removed: "del", same: "span", skipped: "span" };
+
+// Returns null if no version exists at `revision`. A deletion has an empty value.
+async function fetchValue(key, revision, signal) {
+  const { versions } =
+    await call("store/history", { key: btoa(key), revision, limit: 1 }, { signal });
+  return versions ? atob(versions[0].kv.value ?? "") : null;
+}
+
+function describeTime({ time_ms, is_recent }) {
+  if (time_ms) return `about ${formatDateTime(Number(time_ms))}`;
+  return is_recent ? `about ${formatDateTime(Date.now())}` : "time unknown";
+}
+
+function showDiff(container, before, after, format) {
+  const diff = new Diff(before, after, format);
+  const rows = html("div", { class: `diff ${format.toLowerCase()}`, tabindex: 0 });
+  paginateItems(rows, diff.rowCount, ROWS_PER_PAGE, index => {
+    const { kind, label, text } = diff.row(index);
+    return html("div", { class: kind, "data-label": label }, html(ROW_TAGS[kind], {}, text));
+  });
+  replace(container,
+    diff.isUnchanged && note(before === after ? "The values are equal." : "Only spacing differs."),
+    diff.isCoarse && note("There are too many changes to match, so they appear as one block."),
+    diff.rowCount > 0 ? rows : note("The value is empty."));
+}
+
+// `bases` are the revisions to offer for comparison, as options.
+function showVersion(key, revision, lease, bases) {
+  const base = html("select", { id: "base", "aria-label": "Compare with" }, bases);
+  const format = html("select", { id: "format", "aria-label": "Format" });
+  const value = html("div", { id: "value" });
+  const compare = () => load(value, async signal => {
+    const [before, after] = await Promise.all([
+      base.value ? fetchValue(key, base.value, signal) : null,
+      fetchValue(key, revision, signal),
+    ]);
+    if (!value.isConnected) return [];  // The viewer has selected another version.
+    if (after === null) return note("This version has been compacted.");
+    const container = html("div", {});
+    replace(format, formatsFor([before ?? "", after]).map(name => html("option", {}, name)));
+    format.onchange = () => showDiff(container, before, after, format.value);
+    format.onchange();
+    return [base.value && before === null && note("No earlier version is stored."), container];
+  });
+  base.addEventListener("change", compare);
+  replace(byId("version"),
+    html("div", { class: "options" }, base, format,
+      lease && link("lease", lease, "Lease ", leaseText(lease))),
+    value);
+  compare();
+}
+
+function versionRows(key, { versions, next_revision, compact_revision = 0 }) {
+  // The oldest version may have been written before the oldest revision that can be read.
+  const revisions = versions.map(({ kv }) =>
+    BigInt(kv.mod_revision) < BigInt(compact_revision) ? compact_revision : kv.mod_revision);
+  const option = (value, label) => html("option", { value }, label);
+  const select = index => {
+    rows.forEach((element, i) => { element.ariaCurrent = String(i === index); });
+    const previous = revisions[index + 1] ?? next_revision;
+    showVersion(key, revisions[index], versions[index].kv.lease, [
+      previous && option(previous, "Changes in this version"),
+      option("", "Whole value"),
+      revisions.slice(index + 2).map(revision => option(revision, `Changes since ${revision}`)),
+    ]);
+  };
+  const rows = versions.map(({ kv, value_bytes = 0, ...time }, index) => button([
+    html("div", {}, strong(`Revision ${kv.mod_revision}`), note(describeTime(time))),
+    kv.version ? note(formatBytes(Number(value_bytes))) : badge("deleted", "critical"),
+  ], () => select(index), { class: "link row" }));
+  select(0);
+  return rows;
+}
+
+// A null key clears the panel.
+export function showKey(key) {
+  render(byId("key-name"), key && keyText(key, 400));
+  replace(byId("versions"));
+  paginate(byId("versions"), async (revision, signal) => {
+    replace(byId("version"));
+    if (!key) return { items: note("Select a key to see its versions.") };
+    const request = { key: btoa(key), revision, limit: VERSIONS_PER_PAGE, max_value_bytes: 1 };
+    const page = await call("store/history", request, { signal });
+    const { versions, next_revision: next, compact_revision } = page;
+    signal.throwIfAborted();
+    const items = [
+      versions ? versionRows(key, page) : note("No versions"),
+      !next && compact_revision > 0 && note(`History is compacted before ${compact_revision}.`),
+    ];
+    return { items, next };
+  });
+}
