@@ -113,7 +113,7 @@ start_balancer() {
   [ -e "$state/balancer.json" ] || echo '{ "policy": "performance" }' > "$state/balancer.json"
   start balancer "$bin/synod-balancer" "--listen=$balancer_address" \
     "--backends=$(endpoints_of "")" "--admin-listen=$admin" "--admin-grpc-listen=$admin_grpc" \
-    "--config-file=$state/balancer.json" "${balancer_tls[@]}"
+    "--config-file=$state/balancer.json" --console-data "${balancer_tls[@]}"
 }
 
 # Sets the TLS flags of the nodes and the balancer. Members authenticate each other with a separate

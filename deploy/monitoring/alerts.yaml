@@ -303,6 +303,38 @@ groups:
             A backup of {{ $labels.cluster }} has been overdue for {{ $value | humanizeDuration }}.
           runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#stale-backup
 
+      # Also fires if the agent is down. An agent whose target has disappeared is remembered until
+      # SynodBackupStale fires. The revision is zero while nothing can be restored.
+      - alert: SynodArchiveLagging
+        expr: |
+          group by (cluster, job) (max_over_time(up{job=~"synod-backup-agent.*"}[25h]))
+          unless on (cluster, job) (
+            synod_backup_agent_lag_seconds{job=~"synod-backup-agent.*"} < 60
+            and synod_backup_agent_revision{job=~"synod-backup-agent.*"} > 0
+          )
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The continuous backup is behind or down.
+          description: >-
+            No backup agent of {{ $labels.cluster }} has an archive that is less than a minute
+            behind. A restore would lose recent writes.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#archive-lagging
+
+      # The agent repeats a failed deletion within 40 minutes.
+      - alert: SynodArchiveMaintenanceFailing
+        expr: |
+          sum by (cluster, job, operation) (increase(synod_backup_agent_failures_total{
+            job=~"synod-backup-agent.*", operation=~"base|retention"}[50m])) > 0
+        for: 90m
+        labels: { severity: warning }
+        annotations:
+          summary: The backup agent cannot take bases or delete expired objects.
+          description: >-
+            The {{ $labels.operation }} operation of the backup agent of {{ $labels.cluster }} keeps
+            failing. The archive grows, and damage to it may go unnoticed.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#archive-maintenance-failing
+
       # Members that have restarted are ignored, because a rolling restart moves the leader.
       - alert: SynodFrequentLeaderChanges
         expr: |

@@ -25,3 +25,9 @@ scrape_configs:
     static_configs:
       - targets: ["127.0.0.1:2381"]
         labels: { cluster: local }
+
+  # The --listen-metrics address of `synodctl backup run`. Use one job for each archive of a cluster.
+  # - job_name: synod-backup-agent
+  #   static_configs:
+  #     - targets: ["127.0.0.1:2384"]
+  #       labels: { cluster: local }

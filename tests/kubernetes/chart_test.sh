@@ -58,6 +58,16 @@ expect_valid_flags() {
   "$programs/$3" "${flags[@]}" --check-config > "$work/error" 2>&1 || fail "$(cat "$work/error")"
 }
 
+# expect_valid_command VALUES TEMPLATE GROUP COMMAND: synodctl accepts the container's arguments.
+# The invalid endpoint stops it right after it has parsed them.
+expect_valid_command() {
+  local arguments output
+  mapfile -t arguments < <(render "$1" "$2" | sed -nE "s|/etc/synod/identity|$work|; s/\"//g
+    /command: .synodctl, $3, $4/,/(env|volumeMounts):/s/^ *- //p")
+  output=$("$programs/synodctl" --endpoints=parsed "$3" "$4" "${arguments[@]}" 2>&1 || true)
+  [[ $output = *parsed* ]] || fail "$output"
+}
+
 everything=tls.enabled=true,tls.certManager.enabled=true,backup.enabled=true,nodes.replicas=5
 everything+=,nodes.onePerMachine=true,readReplicas.replicas=2,balancer.autoscaling.enabled=true
 everything+=,auth.adminSecret=a,auth.balancerSecret=b,image.pullSecrets[0]=c
@@ -87,6 +97,39 @@ fi
 
 expect 'balancer.pools.a.backends=etcd:///a,balancer.routes[0].pool=a,balancer.secrets[0]=b' \
   balancer 1 '--pools={\"a\":{\"backends\":\"etcd:///a\"}}' 1 '--routes=[{' 1 /etc/synod/secrets/b
+
+recipient=synod-public-$(printf '%072d' 0)
+[ -z "$programs" ] || recipient=$("$programs/synodctl" backup keygen "$work/backup.key" 2> /dev/null)
+agent="backupAgent.enabled=true,backup.recipients={$recipient}"
+s3=$(printf 'backupAgent.s3.%s,' url=s3://a/b endpoint=https://c region=d virtualHost=true \
+  credentialsSecret=e caSecret=f)'backupAgent.extraEnv[0].name=HTTPS_PROXY'
+from_archive=nodes.replicas=1,restore.fromArchive=true,restore.identitySecret=g
+helm lint --quiet --strict --kube-version 1.34.0 $chart --set "$everything,$agent,$s3,$from_archive"
+expect "$agent,$shards" backup-agent 1 "kind: Deployment" 2 synod-archive 1 "resource-policy: keep" \
+  1 "--recipient=$recipient" 0 AWS_
+expect "$agent,backupAgent.existingClaim=mine" backup-agent 1 "claimName: mine" 1 "kind: "
+expect "$everything,$agent,$s3,$from_archive" backup-agent 0 VolumeClaim 4 --s3- 0 identity \
+  1 "secretName: synod-admin-tls" 1 SYNODCTL_PASSWORD 1 "name: e, key: AWS_SECRET_ACCESS_KEY"
+expect "$everything,$agent" backup 2 "--recipient=$recipient"
+expect "$everything,$agent" monitoring 1 "port: http-backup" 1 "replacement: synod-backup-agent"
+expect "$agent" network-policy 3 "kind: NetworkPolicy" 1 "port: http-backup"
+expect "$from_archive,restore.revision=3000000001,nodes.storage.className=fast" restore \
+  1 --revision=3000000001 1 "claimName: synod-archive" 2 "storageClassName: fast" 1 60Gi \
+  1 --raise-revision
+expect nodes.replicas=1,restore.file=a.db,restore.identitySecret=g restore 0 initContainers \
+  1 --identity= 1 "secretName: g" 1 "claimName: synod-backup" 1 --bump-revision=1000000000
+expect_rejected "backup.recipients={${recipient/public/secret}}" recipients
+expect_rejected "$agent,backupAgent.s3.url=s3://a" "requires a credentialsSecret"
+expect_rejected "$agent,backupAgent.s3.endpoint=https://a" "requires a url"
+expect_rejected restore.time=10m "require restore.fromArchive"
+expect_rejected "$from_archive,restore.file=a.db" "only one of"
+if [ -n "$programs" ]; then
+  expect_valid_command "$agent,$s3" backup-agent backup run
+  expect_valid_command "$from_archive,$s3,restore.time=2026-03-01T14:05:00Z" restore backup export
+  expect_valid_command "$from_archive,restore.revision=1,restore.clusterUuid=$(
+    cat /proc/sys/kernel/random/uuid)" restore backup export
+  expect_valid_command "$from_archive" restore snapshot restore
+fi
 
 expect_rejected balancer.pools.a.policy=random backends
 expect_rejected nodes.replicas=0 replicas

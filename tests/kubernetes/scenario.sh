@@ -8,6 +8,7 @@
 #   tests/kubernetes/scenario.sh --list    prints the steps in order
 #
 # To test only sharding, run the steps: build up install shards shard-backup down
+# To test only continuous backup: build up install archive down
 #
 # lab.sh describes the environment variables. SYNOD_LAB_DIR/diagnostics receives the logs of a step
 # that fails.
@@ -23,7 +24,7 @@ steps=(
   build
   # Three machines, mutual TLS, and authentication by certificate.
   up install delete-leader lose-volume scale read-replicas rotate-certificates upgrade backup
-  power-cut lose-quorum recover restore down
+  power-cut lose-quorum recover restore archive down
   # The same installation with a shard.
   up install shards shard-backup down
   # One machine, IPv6 only, no TLS, and authentication by password.
@@ -245,6 +246,28 @@ step_restore() {
   BACKUP=$BACKUP guide "Restore a backup" 1
   expect_members 3 1
   expect_value app/in-backup yes
+}
+
+is_archived() {
+  kubectl exec deploy/synod-backup-agent -- synodctl backup list /var/backups/synod/archive -w json |
+    jq -e "any(.clusters[].windows[]; .last_revision >= $1)"
+}
+
+step_archive() {
+  local revision newest
+  local -x PATH=$SYNOD_BIN_DIR:$PATH
+  kubectl delete pod client --ignore-not-found
+  set_values readReplicas.replicas=0
+  guide "Back up continuously" 1
+  revision=$(synodctl put app/in-archive yes -w json | jq -er .header.revision)
+  kubectl delete pod -l app.kubernetes.io/component=backup-agent
+  newest=$(synodctl put app/in-archive no -w json | jq -er .header.revision)
+  await 120 is_archived "$newest"
+  guide "Uninstall" 1 2
+  REVISION=$revision guide "Restore a backup" 2
+  expect_members 3 0
+  expect_value app/in-archive yes
+  await 120 is_archived "$(synodctl put app/restored yes -w json | jq -er .header.revision)"
 }
 
 has_only_new_service_pods() {

@@ -7,6 +7,11 @@ synod_command_test(console_test
     --screenshots=${CMAKE_CURRENT_BINARY_DIR}
   BUILD synod-node synod-balancer synod-bench LABELS tools TIMEOUT 300 LOAD light)
 
+synod_command_test(console_data_test
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/console_data_test.py
+    --programs=${CMAKE_RUNTIME_OUTPUT_DIRECTORY} --screenshots=${CMAKE_CURRENT_BINARY_DIR}
+  BUILD synod-node synod-balancer synodctl LABELS tools TIMEOUT 300 LOAD light)
+
 add_library(skewed_clock MODULE skewed_clock.cc)
 # Runs alone, because its 30 nodes would slow down the disk for other tests.
 synod_command_test(induced_faults_test

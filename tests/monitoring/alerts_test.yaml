@@ -508,3 +508,73 @@ tests:
       - eval_time: 9m
         expr: group by (alertname, shard) (ALERTS{alertstate="firing"})
         exp_samples: []
+
+  - name: an archive lags unless a running agent keeps it current
+    interval: 1m
+    input_series:
+      - series: etcd_server_has_leader{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: up{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: up{job="synod-backup-agent", cluster="replaced", instance="old"}
+        values: 1 stale
+      - series: synod_backup_agent_lag_seconds{
+          job="synod-backup-agent", cluster="replaced", instance="old"}
+        values: 3 stale
+      - series: synod_backup_agent_revision{
+          job="synod-backup-agent", cluster="replaced", instance="old"}
+        values: 9 stale
+      - series: up{job="synod-backup-agent", cluster="replaced", instance="new"}
+        values: _ _ _ 1x60
+      - series: synod_backup_agent_lag_seconds{
+          job="synod-backup-agent", cluster="replaced", instance="new"}
+        values: _ _ _ 3x60
+      - series: synod_backup_agent_revision{
+          job="synod-backup-agent", cluster="replaced", instance="new"}
+        values: _ _ _ 9x60
+      - series: up{job="synod-backup-agent", cluster="behind", instance="a"}
+        values: 1x60
+      - series: synod_backup_agent_lag_seconds{
+          job="synod-backup-agent", cluster="behind", instance="a"}
+        values: 0+60x60
+      - series: synod_backup_agent_revision{
+          job="synod-backup-agent", cluster="behind", instance="a"}
+        values: 9x60
+      - series: up{job="synod-backup-agent", cluster="empty", instance="a"}
+        values: 1x60
+      - series: synod_backup_agent_lag_seconds{
+          job="synod-backup-agent", cluster="empty", instance="a"}
+        values: 5x60
+      - series: synod_backup_agent_revision{
+          job="synod-backup-agent", cluster="empty", instance="a"}
+        values: 0x60
+      - series: up{job="synod-backup-agent", cluster="dead", instance="a"}
+        values: 0x60
+      - series: up{job="synod-backup-agent", cluster="unscheduled", instance="a"}
+        values: 1 stale
+    promql_expr_test:
+      - eval_time: 4m
+        expr: *firing
+        exp_samples: []
+      - eval_time: 30m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodArchiveLagging", cluster="behind"}', value: 1 }
+          - { labels: '{alertname="SynodArchiveLagging", cluster="empty"}', value: 1 }
+          - { labels: '{alertname="SynodArchiveLagging", cluster="dead"}', value: 1 }
+          - { labels: '{alertname="SynodArchiveLagging", cluster="unscheduled"}', value: 1 }
+
+  - name: only persistent failures of archive maintenance fire
+    interval: 1m
+    input_series:
+      - series: synod_backup_agent_failures_total{
+          job="synod-backup-agent", cluster="stuck", operation="retention"}
+        values: 0 1x39 2x39 3x39
+      - series: synod_backup_agent_failures_total{
+          job="synod-backup-agent", cluster="recovered", operation="base"}
+        values: 0+1x20 20x100
+    promql_expr_test:
+      - eval_time: 100m
+        expr: group by (alertname, cluster) (ALERTS{alertstate="firing", alertname=~"SynodArch.*"})
+        exp_samples:
+          - { labels: '{alertname="SynodArchiveMaintenanceFailing", cluster="stuck"}', value: 1 }

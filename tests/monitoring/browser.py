@@ -77,6 +77,11 @@ class Browser(contextlib.ExitStack):
         self._call(self._element(selector) + "/clear")
         self._call(self._element(selector) + "/value", text=text)
 
+    def press(self, keys):
+        """Sends each key to the element that has the focus."""
+        actions = [{"type": kind, "value": key} for key in keys for kind in ("keyDown", "keyUp")]
+        self._call("/actions", actions=[{"type": "key", "id": "keyboard", "actions": actions}])
+
     def take_errors(self):
         """Returns the script errors, failed requests and policy violations since the last call."""
         return [entry["message"] for entry in self._call("/se/log", type="browser")]

@@ -18,11 +18,11 @@ from process import TIMEOUT_SECONDS, Process, fetch, free_address, wait_for
 
 def encode(text):
     """Encodes a key or a value for the JSON gateway."""
-    return base64.b64encode(text.encode()).decode()
+    return base64.b64encode(text if isinstance(text, bytes) else text.encode()).decode()
 
 
 class Server(Process):
-    """A node or a balancer."""
+    """A node, a balancer or a backup agent."""
 
     def __init__(self, program, name, directory):
         super().__init__(program, directory / f"{name}.log")
@@ -87,6 +87,17 @@ class Balancer(Server):
                 f"--admin-grpc-listen={self.admin_grpc_address}"]
 
 
+class BackupAgent(Server):
+    def __init__(self, cluster):
+        super().__init__(cluster.programs / "synodctl", "agent", cluster.directory)
+        self._cluster = cluster
+
+    def default_flags(self):
+        return ["backup", "run", str(self._cluster.directory / "archive"),
+                f"--endpoints={self._cluster.balancer.client_address}",
+                f"--listen-metrics={self.metrics_address}"]
+
+
 class Cluster:
     """Nothing runs before start(). Leaving the `with` block kills the servers and deletes their
     files."""
@@ -98,12 +109,13 @@ class Cluster:
         self.directory = pathlib.Path(self._temporary.name)
         self.nodes = [Node(self, f"n{i + 1}") for i in range(size)]
         self.balancer = Balancer(self)
+        self.agents = []
 
     def __enter__(self):
         return self
 
     def __exit__(self, *_):
-        for server in [self.balancer, *self.nodes]:
+        for server in [*self.agents, self.balancer, *self.nodes]:
             server.kill()
         self._temporary.cleanup()
 
@@ -115,6 +127,12 @@ class Cluster:
             node.wait_until_ready()
         self.balancer.start()
         self.balancer.wait_until_ready()
+
+    def start_backup_agent(self):
+        agent = BackupAgent(self)
+        self.agents.append(agent)
+        agent.start()
+        agent.wait_until_ready()
 
     def leader(self):
         return wait_for("a leader", lambda: next(filter(Node.is_leader, self.nodes), None))

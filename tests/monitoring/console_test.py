@@ -3,40 +3,18 @@
 
     console_test.py --programs=DIR --screenshots=DIR [unittest arguments]
 """
-import argparse
 import json
-import pathlib
-import re
 import signal
-import subprocess
-import sys
-import tempfile
-import unittest
 
-from browser import Browser
 from cluster import Cluster, encode
-from process import ROOT, TLS, Process, request, wait_for
+from page_test_case import PageTestCase, main
+from process import Process, request, wait_for
 
 _HOSTILE_NAME = "n3<iframe>"
 _LATENCY = r"[\d.]+ [µm]?s"
 
 
-class ConsoleTest(unittest.TestCase):
-    options = None
-
-    @classmethod
-    def setUpClass(cls):
-        cls.browser = cls.enterClassContext(Browser())
-        cls.tls = cls.enterClassContext(tempfile.TemporaryDirectory())
-        subprocess.run([ROOT / "deploy/local/certificates.sh", cls.tls, "admin"], check=True)
-        TLS.load_verify_locations(f"{cls.tls}/ca.crt")
-        TLS.load_cert_chain(f"{cls.tls}/admin.crt", f"{cls.tls}/admin.key")
-
-    def setUp(self):
-        self.browser.open("about:blank")
-        self.browser.emulate()
-        self.browser.take_errors()
-
+class ConsoleTest(PageTestCase):
     def start_cluster(self, names, *flags, tls=False):
         self.cluster = self.enterContext(Cluster(self.options.programs, size=len(names)))
         self.nodes = dict(zip(names, self.cluster.nodes))
@@ -63,15 +41,6 @@ class ConsoleTest(unittest.TestCase):
         load.start()
         self.addCleanup(load.kill)
 
-    def await_match(self, pattern, read_text):
-        try:
-            wait_for(pattern, lambda: re.search(pattern, read_text()))
-        except AssertionError:
-            self.fail(f"no {pattern} in: {read_text()}\nerrors: {self.browser.take_errors()}")
-
-    def expect(self, selector, pattern):
-        self.await_match(pattern, lambda: self.browser.text(selector))
-
     def expect_log(self, pattern):
         self.await_match(pattern, self.cluster.balancer.log_path.read_text)
 
@@ -83,20 +52,7 @@ class ConsoleTest(unittest.TestCase):
         self.browser.emulate(width, color_scheme)
         self.browser.open(self.url)
         self.expect("#backends", "ready|down")
-        self.browser.screenshot(self.options.screenshots / f"{name}.png")
-        self.assertEqual(self.browser.take_errors(), [])
-        self.assertNotRegex(self.browser.text("body"), "undefined|null|NaN")
-        self.assertEqual(self.browser.evaluate("document.documentElement.scrollWidth"), width)
-        clipped_cells = self.browser.evaluate(
-            "[...document.querySelectorAll('td')].map(cell => cell.getBoundingClientRect())"
-            f".filter(box => box.width === 0 || box.right > {width})")
-        self.assertEqual(clipped_cells, [])
-        origins = self.browser.evaluate(
-            "performance.getEntriesByType('resource').map(entry => new URL(entry.name).origin)")
-        self.assertEqual(set(origins), {self.url})
-        background = self.browser.evaluate("getComputedStyle(document.body).backgroundColor")
-        is_dark = max(map(int, re.findall(r"\d+", background))) < 64
-        self.assertEqual(is_dark, color_scheme == "dark")
+        self.check_rendering(name, self.url, width, color_scheme)
 
     def test_shows_shards_and_moves(self):
         self.start(["n1"])
@@ -256,8 +212,4 @@ class ConsoleTest(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    parser = argparse.ArgumentParser(usage=__doc__)
-    parser.add_argument("--programs", type=pathlib.Path, required=True)
-    parser.add_argument("--screenshots", type=pathlib.Path, required=True)
-    ConsoleTest.options, unittest_arguments = parser.parse_known_args()
-    unittest.main(argv=sys.argv[:1] + unittest_arguments, verbosity=2)
+    main(__doc__)

@@ -57,6 +57,7 @@ def sample_cluster(programs):
             f"--cert-file={tls}/node.crt", f"--key-file={tls}/node.key"]
         cluster.start()
         _add_shard(cluster, cleanup.enter_context(Cluster(programs, size=1)).nodes[0])
+        cluster.start_backup_agent()
         generic = Balancer(cluster, "generic")
         generic.flags.append("--generic")
         cleanup.callback(generic.kill)
@@ -85,6 +86,7 @@ def render(cluster, generic_balancer):
     node = cluster.nodes[0].metrics()
     balancer = cluster.balancer.metrics()
     generic = generic_balancer.metrics()
+    agent = cluster.agents[0].metrics()
     leader = cluster.leader().metrics()
     sharding = {name for name in leader if name.startswith("synod_shard_")}
     shared = node.keys() & balancer.keys()
@@ -97,7 +99,10 @@ def render(cluster, generic_balancer):
         "## Balancer metrics\n", _table(generic, generic.keys() - shared),
         "The following metrics do not exist in [generic mode](generic-mode.md).\n",
         _table(balancer, balancer.keys() - generic.keys()),
-        "## Metrics of both programs\n", _table(node, shared)])
+        "## Metrics of both programs\n", _table(node, shared),
+        "## Backup agent metrics\n",
+        "`synodctl backup run --listen-metrics` serves these metrics, and those of its process.\n",
+        _table(agent, agent.keys() - shared)])
 
 
 if __name__ == "__main__":

@@ -105,7 +105,7 @@ class RunningClusterTest(unittest.TestCase):
             wait_for(f"data from {query}", lambda: has_data(query) or write_and_retry(query))
 
     def test_metrics_pass_promtool(self):
-        for server in (self.node, self.cluster.balancer, self.generic):
+        for server in (self.node, self.cluster.balancer, self.generic, *self.cluster.agents):
             with self.subTest(server.name):
                 _promtool("check", "metrics", stdin=server.get("/metrics"))
 

@@ -29,11 +29,13 @@ class Prometheus(Process):
         self.address = free_address()
         nodes = [_target(cluster, node) for cluster in clusters for node in cluster.nodes]
         balancers = [_target(cluster, cluster.balancer) for cluster in clusters]
+        agents = [_target(cluster, agent) for cluster in clusters for agent in cluster.agents]
         self.config = {
             "global": {"scrape_interval": interval, "evaluation_interval": interval},
             "rule_files": [str(rules)],
             "scrape_configs": [{"job_name": "synod-node", "static_configs": nodes},
-                               {"job_name": "synod-balancer", "static_configs": balancers}]}
+                               {"job_name": "synod-balancer", "static_configs": balancers},
+                               {"job_name": "synod-backup-agent", "static_configs": agents}]}
 
     def __enter__(self):
         return self

@@ -13,7 +13,8 @@ cd "$scratch"
 PATH=$scratch/usr/bin:$PATH
 
 expect '*libc6 (>= *libssl3 (>= *' dpkg-deb --field "$package" Depends
-expect "$(printf '/etc/synod/%s\n' backup.env balancer.json node.json)" cat DEBIAN/conffiles
+expect "$(printf '/etc/synod/%s\n' backup{-agent,}.env balancer.json node.json)" \
+  cat DEBIAN/conffiles
 
 release=$(dpkg-deb --field "$package" Version)
 for program in synod-node synod-balancer synod-bench synodctl; do

@@ -54,6 +54,9 @@ balancer:
   replicas: 2
   # performance, round_robin, random, weighted, least_request or ring_hash.
   policy: performance
+  # The console's read-only data page (docs/console.md), only for kubectl port-forward. With
+  # tls.enabled, it requires authentication, because viewers present no certificate.
+  consoleData: false
   # Other gRPC services behind the same port (docs/pools.md). The cluster is the pool "default".
   pools: {}
   routes: []
@@ -122,11 +125,65 @@ backup:
   # An existing PersistentVolumeClaim. If empty, the chart creates one from `storage`.
   existingClaim: ""
   storage: { size: 100Gi, className: "" }
+  # Public keys from `synodctl backup keygen`. They encrypt these backups and those of backupAgent.
+  recipients: []
+
+# Continuous backup of all shards to an archive in a bucket or on a volume.
+backupAgent:
+  enabled: false
+  # How far back a restore can go.
+  retention: 168h
+  # Time between full copies of the data.
+  baseInterval: 24h
+  s3:
+    # s3://BUCKET/PREFIX. If empty, the archive is on a volume.
+    url: ""
+    # The defaults are Amazon S3 and us-east-1.
+    endpoint: ""
+    region: ""
+    # Puts the bucket into the host name of `endpoint` instead of its path.
+    virtualHost: false
+    # A Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or with the key
+    # `credentials` in the format of ~/.aws/credentials. The latter can change without a restart.
+    credentialsSecret: ""
+    # A Secret with the key ca.crt, for a server with a private CA.
+    caSecret: ""
+  # As under `backup`, if there is no bucket. The volume is kept when the release is uninstalled.
+  existingClaim: ""
+  storage: { size: 100Gi, className: "" }
+  resources:
+    requests: { cpu: 100m, memory: 256Mi }
+    limits: { memory: 512Mi }
+  # Additional flags for `synodctl backup run`.
+  extraArgs: []
+  # Additional variables for accessing the archive, such as [{ name: HTTPS_PROXY, value: URL }].
+  extraEnv: []
+  podAnnotations: {}
+  priorityClassName: ""
+  nodeSelector: {}
+  # Replaces the agent soon after its machine fails. Kubernetes' default is five minutes.
+  tolerations:
+    - { key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 10 }
+    - { key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 10 }
 
 # Creates the cluster from a backup. Requires a new installation with nodes.replicas=1.
 restore:
   # The name of a file that a scheduled backup has written to the backup volume.
   file: ""
+  # Restores from the archive that backupAgent describes, instead of from a file.
+  fromArchive: false
+  # The archived revision, or a time such as "2026-03-01T14:05:00Z". The default is the newest state.
+  revision: 0
+  time: ""
+  # Required if the archive holds several clusters, as it does after a restore.
+  clusterUuid: ""
+  # Size of a temporary volume for restoring from the archive. Allow three times the data.
+  scratchSize: 60Gi
+  # For an encrypted file or archive, a Secret with the key file under the key backup.key.
+  identitySecret: ""
+  # Added to the file's revision, or to the highest revision of any cluster in the archive. The sum
+  # must exceed every revision that clients have seen. 0 keeps the restored revision.
+  bumpRevision: 1000000000
 
 # The pods that take backups, remove members, and add and remove shards.
 jobs:
@@ -150,7 +207,7 @@ jobs:
 monitoring:
   # The `cluster` label of the metrics and alerts. The default is NAMESPACE/NAME.
   cluster: ""
-  # Scrapes the members and the balancers.
+  # Scrapes the members, the balancers and the backup agent.
   podMonitor:
     enabled: false
     labels: {}

@@ -53,6 +53,22 @@ labels:
 - { name: SYNODCTL_KEY, value: /etc/synod/tls/tls.key }
 {{- end -}}
 
+{{/* The variables that connect synodctl to the balancers as an administrator. */}}
+{{- define "synod.adminEnv" -}}
+- name: SYNODCTL_ENDPOINTS
+  value: {{ include "synod.scheme" $ }}://{{ include "synod.name" $ }}.{{ $.Release.Namespace }}.svc:2379
+- { name: SYNODCTL_DIAL_TIMEOUT, value: 20s }
+{{- if $.Values.tls.enabled }}
+{{ include "synod.synodctlTls" $ }}
+{{- end }}
+{{- with $.Values.auth.adminSecret }}
+- name: SYNODCTL_USER
+  valueFrom: { secretKeyRef: { name: {{ . }}, key: username } }
+- name: SYNODCTL_PASSWORD
+  valueFrom: { secretKeyRef: { name: {{ . }}, key: password } }
+{{- end }}
+{{- end -}}
+
 {{- define "synod.backupClaim" -}}
 {{- .Values.backup.existingClaim | default (printf "%s-backup" (include "synod.name" .)) -}}
 {{- end -}}
@@ -139,8 +155,7 @@ maps the names of PersistentVolumeClaims to mount paths.
 {{- $ := first . -}}
 {{- $component := index . 1 -}}
 {{- $claims := last . -}}
-{{- /* A restore binds the first voter's volume, so it must run where a voter can. */ -}}
-{{- $values := ternary $.Values.nodes $.Values.jobs (eq $component "restore") -}}
+{{- $values := $.Values.jobs -}}
 metadata:
   labels:
     {{- include "synod.labels" (list $ $component) | nindent 4 }}
@@ -154,18 +169,7 @@ spec:
       args:
         {{- toYaml (index . 2) | nindent 8 }}
       env:
-        - name: SYNODCTL_ENDPOINTS
-          value: {{ include "synod.scheme" $ }}://{{ include "synod.name" $ }}.{{ $.Release.Namespace }}.svc:2379
-        - { name: SYNODCTL_DIAL_TIMEOUT, value: 20s }
-        {{- if $.Values.tls.enabled }}
-        {{- include "synod.synodctlTls" $ | nindent 8 }}
-        {{- end }}
-        {{- with $.Values.auth.adminSecret }}
-        - name: SYNODCTL_USER
-          valueFrom: { secretKeyRef: { name: {{ . }}, key: username } }
-        - name: SYNODCTL_PASSWORD
-          valueFrom: { secretKeyRef: { name: {{ . }}, key: password } }
-        {{- end }}
+        {{- include "synod.adminEnv" $ | nindent 8 }}
   {{- if or $claims $.Values.tls.enabled }}
       volumeMounts:
         {{- range $claim, $path := $claims }}

@@ -2,6 +2,7 @@
 {{- $values := .Values.backup -}}
 {{- $claim := include "synod.backupClaim" . -}}
 {{- $args := list "snapshot" "save" "--dir=/var/backups/synod/snapshots" (printf "--keep=%d" (int $values.keep)) -}}
+{{- range $values.recipients }}{{ $args = append $args (print "--recipient=" .) }}{{ end -}}
 {{- $template := include "synod.jobTemplate" (list $ "backup" $args (dict $claim "/var/backups/synod")) -}}
 apiVersion: batch/v1
 kind: CronJob

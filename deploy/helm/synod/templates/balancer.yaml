@@ -101,6 +101,13 @@ spec:
             {{- end }}
             - --threads={{ $values.threads }}
             - --admin-listen=0.0.0.0:2381
+            {{- if $values.consoleData }}
+            {{- if and .Values.tls.enabled (not .Values.auth.balancerSecret) }}
+            {{- fail "balancer.consoleData with tls.enabled requires authentication; enable it and set auth.balancerSecret" }}
+            {{- end }}
+            - --console-data
+            - --console-data-clients=127.0.0.1,::1
+            {{- end }}
             # Changing the routing requires kubectl exec or kubectl port-forward.
             - --admin-grpc-listen=127.0.0.1:2382
             {{- if .Values.tls.enabled }}

@@ -24,7 +24,9 @@ spec:
       {{- include "synod.releaseLabels" . | nindent 6 }}
   # These ports use plain HTTP even with tls.enabled.
   podMetricsEndpoints:
-    {{- range $port, $job := dict "http-metrics" $values.podMonitor.nodeJob "http-admin" "synod-balancer" }}
+    {{- $jobs := dict "http-metrics" $values.podMonitor.nodeJob "http-admin" "synod-balancer" }}
+    {{- if .Values.backupAgent.enabled }}{{ $_ := set $jobs "http-backup" "synod-backup-agent" }}{{ end }}
+    {{- range $port, $job := $jobs }}
     - port: {{ $port }}
       interval: {{ $values.podMonitor.interval }}
       relabelings:

@@ -61,4 +61,23 @@ spec:
       ports:
         - { protocol: TCP, port: http-admin }
     {{- end }}
+{{- if .Values.backupAgent.enabled }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  {{- include "synod.metadata" (list $ "backup-agent" "-backup-agent") | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- include "synod.labels" (list $ "backup-agent") | nindent 6 }}
+  policyTypes: [Ingress]
+  {{- with $values.monitoring }}
+  ingress:
+    - from:
+        {{- toYaml . | nindent 8 }}
+      ports:
+        - { protocol: TCP, port: http-backup }
+  {{- end }}
+{{- end }}
 {{- end }}

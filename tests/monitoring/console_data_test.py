@@ -1,0 +1,288 @@
+#!/usr/bin/python3 -B
+"""Tests the console's data page in headless Chromium, and the calls that the admin port relays.
+
+    console_data_test.py --programs=DIR --screenshots=DIR [unittest arguments]
+"""
+import json
+import pathlib
+import socket
+import subprocess
+
+from cluster import Cluster, encode
+from page_test_case import PageTestCase, main
+from process import TIMEOUT_SECONDS, request, wait_for
+
+_ENTER, _ESCAPE, _LEFT, _RIGHT, _DOWN = "\ue007", "\ue00c", "\ue012", "\ue014", "\ue015"
+_LEASE = 0x7fffffffffffff01  # A JavaScript number cannot represent this ID.
+
+
+class DataPageTest(PageTestCase):
+    def new_cluster(self, *flags):
+        self.cluster = self.enterContext(Cluster(self.options.programs, size=1))
+        self.balancer = self.cluster.balancer
+        self.balancer.flags += flags
+
+    def start(self, *flags):
+        self.new_cluster(*flags)
+        self.cluster.start()
+
+    def synodctl(self, command):
+        result = self.cluster.synodctl(*command.split())
+        self.assertEqual(result.returncode, 0, result.stderr)
+
+    def start_secured(self):
+        """Starts two shards with TLS and authentication. The balancer has every privilege."""
+        def tls_flags(prefix, name):
+            return [f"--{prefix}cert-file={self.tls}/{name}.crt",
+                    f"--{prefix}key-file={self.tls}/{name}.key",
+                    f"--{prefix}trusted-ca-file={self.tls}/ca.crt"]
+        self.new_cluster("--console-data", "--backend-user=root:secret",
+                         *tls_flags("backend-", "root"), *tls_flags("admin-", "admin")[:2])
+        self.balancer.metrics_url = f"https://{self.balancer.metrics_address}"
+        self.shard = self.enterContext(Cluster(self.options.programs, size=1)).nodes[0]
+        for node, quota in (self.cluster.nodes[0], 10**9), (self.shard, 2 * 10**9):
+            node.flags += [*tls_flags("", "admin"), f"--shard-trusted-ca-file={self.tls}/ca.crt",
+                           f"--listen-client-urls=https://{node.client_address}",
+                           f"--advertise-client-urls=https://{node.client_address}",
+                           "--client-cert-auth", "--trusted-balancer-cn=root", "--bcrypt-cost=4",
+                           f"--quota-backend-bytes={quota}"]
+        self.shard.start()
+        self.cluster.start()
+        self.shard.wait_until_ready()
+        self.balancer.put("/app/config", "before the move")
+        self.synodctl(f"shard add s1 --shard-endpoints=https://{self.shard.client_address}")
+        self.synodctl("shard move /app --to=s1 --observe=0s")
+        self.balancer.put("/app/config", "after the move")
+        self.put_with_lease(_LEASE, "/app/own")
+        self.put_with_lease(7, "/app/shared", "/private/key")
+        for command in ("user add root:secret", "user grant-role root root", "role add app",
+                        "role grant-permission app read /app/ --prefix", "user add alice:secret",
+                        "user grant-role alice app", "auth enable"):
+            self.synodctl(command)
+
+    def put_with_lease(self, lease, *keys):
+        self.balancer.call("lease/grant", {"ID": str(lease), "TTL": 3600})
+        for key in keys:
+            self.balancer.call("kv/put", {"key": encode(key), "lease": str(lease)})
+
+    def relay(self, path, body=None, **headers):
+        url = self.balancer.metrics_url
+        return request(f"{url}/v3/{path}", json.dumps(body or {}).encode(),
+                       headers={"Origin": url, **headers})
+
+    def open_page(self):
+        self.browser.open(self.balancer.metrics_url + "/data")
+
+    def log_in(self, user, password="secret"):
+        self.expect("#login:not([hidden])", "Log in")
+        self.browser.type("#user", user)
+        self.browser.type("#password", password + _ENTER)
+
+    def click(self, selector):
+        wait_for(selector, lambda: self.browser.evaluate(
+            f"!!document.querySelector({selector!r}) && !document.querySelector('[aria-busy]')"))
+        self.browser.evaluate(  # The pager covers the bottom of a list.
+            f"document.querySelector({selector!r}).scrollIntoView({{block: 'center'}})")
+        self.browser.click(selector)
+
+    def follow(self, panel, target):
+        self.click(f'{panel} [data-target="{encode(target)}"]')
+
+    def check_page(self, name, width=1360, color_scheme="light"):
+        self.browser.emulate(width, color_scheme)
+        self.check_rendering(f"data-{name}", self.balancer.metrics_url, width, color_scheme)
+
+    def count_calls(self, path):
+        url = f"{self.balancer.metrics_url}/v3/{path}"
+        return self.browser.evaluate(f"performance.getEntriesByName({url!r}).length")
+
+    def test_browses_prefixes_deleted_keys_and_leases(self):
+        self.start("--console-data")
+        for start in 0, 125:
+            self.balancer.call("kv/txn", {"success": [
+                {"request_put": {"key": encode(f"/flat/{i:03}"), "value": encode("old")}}
+                for i in range(start, start + 125)]})
+        self.synodctl("compaction 3")
+        self.synodctl("del /flat/249")
+        self.put_with_lease(_LEASE, "/locks/a")
+        self.synodctl(f"snapshot save {self.cluster.directory}/backup.db")
+        self.browser.open(self.balancer.metrics_url)
+        self.click("#data-link:not([hidden])")
+        self.expect("#summary", r"Keys 250 .* Last backup \d+ \w+ ago revision 5 .* five minutes")
+
+        self.browser.evaluate("document.querySelector('#tree summary').focus()")
+        self.browser.press(_RIGHT)
+        self.expect("#tree", "flat/ 249 keys 000 .* 099 .* Page 1")
+        self.browser.press(_DOWN + _DOWN + _ENTER)
+        self.expect("#key-panel", "/flat/001 Revision 2 .* old$")
+        self.browser.press(_ESCAPE + _LEFT)
+        self.expect("#tree", "^flat/ 249 keys locks/ 1 key$")
+
+        self.follow("#treemap", "/flat/")
+        self.click("#tree [name=Next]")
+        self.expect("#tree", "^100 .* 199 ")
+        self.click("#tree [name=Next]")
+        self.expect("#tree", "^200 .* 249 deleted")
+        self.follow("#tree", "/flat/249")
+        self.expect("#value del", "^old$")
+        self.browser.evaluate("history.go(-2)")
+        self.expect("#treemap", "^flat/")
+
+        self.click("#leases summary")
+        self.expect("#leases", f"{_LEASE:x} TTL 3,600 s 1 key.* /locks/a")
+
+        def shows_load():
+            self.balancer.put("/hot/key", "value")
+            self.balancer.call("lease/timetolive", {"ID": str(_LEASE)})
+            self.browser.evaluate("document.dispatchEvent(new Event('visibilitychange'))")
+            text = self.browser.text("#hot-prefixes")
+            return "/hot/" in text and "calls without keys" in text
+        scan_count = self.count_calls("store/usage")
+        wait_for("the hot prefix", shows_load)
+        self.expect("#hot-clients", "127.0.0.1")
+        self.assertEqual(self.count_calls("store/usage"), scan_count)
+        self.check_page("desktop")
+
+    def test_shows_untrusted_keys_and_values_as_text(self):
+        self.start("--console-data")
+        large = bytes(range(256)) * 5860
+        cases = [  # The key, its name on the page, two values, and the rows that the second adds.
+            ("__proto__", "^__proto__$", '{"id":9007199254740992,"__proto__":1}',
+             '{"id":9007199254740993,"__proto__":1}', '^"id": 9007199254740993,$'),
+            ("<iframe>", "^<iframe>$", "a\nb\n", "a\n<iframe>\nb\n", "^<iframe>$"),
+            ("é\u202egnp", r"^é\\xe2\\x80\\xaegnp$", "", "\u2066x", r"^\\xe2\\x81\\xa6x$"),
+            (b"\xff\0\\", r"^\\xff\\x00\\\\$", large, large[:800_000] + b"new" + large[800_000:],
+             "^6e65 7700 .{0,80}$"),
+            ("k" * 1000, "^k{200}…k{200}$", "a" * 1_500_000, "b" * 1_500_000, None),
+        ]
+        for key, _, before, after, _ in cases:
+            self.balancer.put(key, before)
+            self.balancer.put(key, after)
+        self.balancer.put("long" * 2048, "")
+        self.open_page()
+        for key, name, _, _, added in cases:
+            self.follow("#tree", key)
+            self.expect("#key-name", name)
+            self.expect(*(("#value ins", added) if added else ("#value", "too many changes")))
+            self.assertEqual(self.browser.evaluate("frames.length"), 0)
+        self.check_page("untrusted", width=360)
+        self.browser.type("#find-text", r"\xff" + _ENTER)
+        self.expect("#tree", r"^\\xff\S+ 1.5 MB$")
+
+    def test_diff_transforms_random_values_with_fewest_edits(self):
+        self.start()
+        self.browser.open(self.balancer.metrics_url)
+        script = pathlib.Path(__file__).with_name("diff_check.js").read_text()
+        self.assertIsNone(self.browser.evaluate(f"import('/console/data/diff.js').then({script})"))
+
+    def test_shows_each_user_only_what_the_user_may_read(self):
+        self.start_secured()
+        self.open_page()
+        self.log_in("root", "wrong")
+        self.expect("#login-error", "authentication failed")
+        self.browser.take_errors()
+        self.check_page("login", width=360)
+        self.browser.emulate()
+        self.log_in("root")
+        self.expect("#quotas", "root .* of 1 GB .* s1 .* of 2 GB")
+        self.expect("#treemap", "app/ .*s1.* private/")
+        self.check_page("shards", color_scheme="dark")
+        self.assertEqual(self.browser.evaluate(
+            "[document.cookie, localStorage.length, sessionStorage.length]"), ["", 0, 0])
+
+        self.click("#logout")
+        self.log_in("alice")
+        self.follow("#tree", "/app/own")
+        self.click("#version [data-kind=lease]")
+        self.expect("#lease", f"{_LEASE:x} .* /app/own")
+        self.follow("#tree", "/app/config")
+        self.expect("#value", "before the move after the move")
+        self.check_page("limited")
+        self.follow("#tree", "/app/shared")
+        self.click("#version [data-kind=lease]")
+        self.expect("#lease", "permission denied")
+        self.follow("#path", "/")
+        self.expect("#summary", "^Keys 3 that you may read")
+        self.assertNotRegex(self.browser.evaluate("document.body.innerHTML"), "private|GB")
+
+        self.synodctl("--user=root:secret user delete alice")
+        self.click("#refresh")
+        self.expect("#login-error", "expired")
+        self.assertNotIn("config", self.browser.evaluate("document.body.innerHTML"))
+
+        self.shard.kill()
+        self.log_in("root")
+        self.expect("#identity", "root")
+        self.browser.type("#find-text", "/private/" + _ENTER)
+        self.expect("#tree", "^key ")
+        self.expect("#quotas", "root .* of 1 GB .* s1 synod-balancer: shard s1")
+        self.expect("#hot-prefixes", "No data from .*s1")
+        self.browser.screenshot(self.options.screenshots / "data-dead-shard.png")
+
+    def test_relay_never_uses_identity_of_balancer(self):
+        self.start_secured()
+        forged = {"synod-forwarded-name": "root", "synod-forwarded": "1"}
+        login = self.relay("auth/authenticate", {"name": "alice", "password": "secret"})
+        private = {"key": encode("/private/key"), "prefix": encode("/private/"), "name": "root",
+                   "ID": 7, "keys": True}
+        for path in ("auth/user/get", "cluster/growth", "lease/timetolive", "store/history",
+                     "store/leases", "store/load", "store/usage"):
+            for headers in {}, forged, {f"grpc-metadata-{name}": forged[name] for name in forged}:
+                self.assertIn("user name is empty", self.relay(path, private, **headers)[1])
+            self.assertIn("permission denied",
+                          self.relay(path, private, authorization=json.loads(login[1])["token"])[1])
+
+    def test_relay_rejects_other_calls_and_other_sites(self):
+        self.start("--console-data")
+        self.assertEqual(self.relay("store/usage")[0], 200)
+        for path in "kv/put", "kv/txn", "maintenance/snapshot", "store/usage/../../kv/put":
+            self.assertEqual(self.relay(path)[0], 403)
+        for origin in "null", "", "http://attacker.test":
+            self.assertEqual(self.relay("store/usage", Origin=origin)[0], 403)
+        url = self.balancer.metrics_url
+        self.assertEqual(request(url + "/v3/store/usage")[0], 404)
+        self.assertEqual(request(url + "/etcdserverpb.KV/Put", b"")[0], 405)
+        self.browser.open(url.replace("127.0.0.1", "rebound.test") + "/data")
+        self.expect("#startup", "--host-whitelist")
+
+    def test_relay_is_off_by_default_and_can_be_limited_to_addresses(self):
+        self.start()
+        self.open_page()
+        self.expect("#startup", "start the balancer with --console-data")
+        self.balancer.flags += ["--console-data", "--console-data-clients=10.0.0.0/8"]
+        self.balancer.restart()
+        self.balancer.wait_until_ready()
+        self.assertIn("--console-data-clients", self.relay("store/usage")[1])
+
+    def test_admin_port_must_be_as_protected_as_client_port(self):
+        tls = [f"--cert-file={self.tls}/admin.crt", f"--key-file={self.tls}/admin.key",
+               f"--trusted-ca-file={self.tls}/ca.crt", "--client-cert-allowed-cn=admin"]
+        admin = [flag.replace("--", "--admin-", 1) for flag in tls[:3]]
+        for flags, expected in [
+                (["--generic"], "requires a route to a Synod cluster"),
+                (["--admin-listen=0.0.0.0:2381"], "set a loopback address"),
+                (tls, "set --admin-cert-file"),
+                (tls + admin[:2], "set --admin-trusted-ca-file"),
+                (tls + admin, "set --admin-cert-allowed-cn"),
+                (tls[:3] + admin, "is valid"),
+                (tls + ["--console-data-clients=::1"], "is valid")]:
+            result = subprocess.run(
+                [self.options.programs / "synod-balancer", "--backends=127.0.0.1:1",
+                 "--console-data", "--check-config", *flags],
+                capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False)
+            self.assertIn(expected, result.stdout + result.stderr)
+
+    def test_stalled_calls_do_not_lock_out_monitoring(self):
+        self.start("--console-data")
+        address = self.balancer.metrics_address
+        for _ in range(300):  # More than the admin port's limit on connections.
+            connection = self.enterContext(socket.create_connection(address.split(":")))
+            connection.sendall(f"POST /v3/store/usage HTTP/1.1\r\nHost: {address}\r\n"
+                               f"Origin: http://{address}\r\nContent-Length: 9\r\n\r\n{{".encode())
+            self.assertIn("ok", self.balancer.get("/readyz"))
+        self.assertIn("synod_balancer_", self.balancer.get("/metrics"))
+        self.assertEqual(self.relay("store/usage")[0], 200)
+
+
+if __name__ == "__main__":
+    main(__doc__)
