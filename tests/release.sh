@@ -16,6 +16,7 @@
 #   damage        200 random corruptions of any file under load, with TLS and authentication
 #   robustness    random actions and partial failures for SYNOD_E2E_SECONDS (default: 1800)
 #   moves         random moves between shards under faults, also for SYNOD_E2E_SECONDS
+#   backup        continuous backup to S3 under faults, also for SYNOD_E2E_SECONDS, and a restore
 #   joins         joins under load over slow and distant links, with up to 490 MB of data
 #   upgrade       a rolling upgrade from 1.0.0 and a rollback, under load
 #   integrations  the tests labeled "release": packages, the archive, slow third-party clients,
@@ -28,8 +29,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-steps=(asan tsan fuzz tidy h2spec etcd seeds damage robustness moves joins upgrade integrations
-  kubernetes debian13 conda)
+steps=(asan tsan fuzz tidy h2spec etcd seeds damage robustness moves backup joins upgrade
+  integrations kubernetes debian13 conda)
 release_1_0_0=5c0be81e
 logs=build/release-checks
 export CI=true # Makes tests/run.sh fail if a test is skipped.
@@ -77,6 +78,11 @@ step_robustness() {
 step_moves() {
   build random_moves_test
   SYNOD_E2E_SECONDS=${SYNOD_E2E_SECONDS:-1800} build/release/tests/e2e_tests random_moves_test.cc
+}
+
+step_backup() {
+  build archive_faults_test
+  SYNOD_E2E_SECONDS=${SYNOD_E2E_SECONDS:-1800} build/release/tests/e2e_tests archive_faults_test.cc
 }
 
 step_joins() {

@@ -11,7 +11,8 @@ target_include_directories(synod_interop_proto SYSTEM PUBLIC ${CMAKE_CURRENT_BIN
 target_link_libraries(synod_interop_proto PUBLIC protobuf::libprotobuf)
 
 synod_test_library(clients_support
-  SOURCES support/clients.cc support/etcd_clusters.cc support/interop_servers.cc support/interop_service.cc support/random_commands.cc
+  SOURCES support/api_server.cc support/clients.cc
+    support/etcd_clusters.cc support/interop_servers.cc support/interop_service.cc support/random_commands.cc
   DEPS synod::e2e_support synod::grpc_service synod_interop_proto)
 
 # synod_clients_test(NAME LABEL [options of synod_test ...])
@@ -40,6 +41,7 @@ synod_test(api_server_moves_test SOURCES sharding_clients_test.cc
   LOAD machine)
 set_property(TEST sharding_clients_test api_server_moves_test
   APPEND PROPERTY FIXTURES_REQUIRED go_clients kube_apiserver)
+synod_clients_test(undo release PROPERTIES FIXTURES_REQUIRED kube_apiserver)
 
 # Defines the test of a toolchain's clients, and the fixture that downloads and builds them.
 function(synod_toolchain_test toolchain label)

@@ -14,6 +14,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "gtest/gtest.h"
+#include "tests/clients/support/api_server.h"
 #include "tests/clients/support/clients.h"
 #include "tests/e2e/support/sharded_cluster.h"
 #include "tests/support/await.h"
@@ -22,7 +23,6 @@
 namespace synod::clients {
 namespace {
 
-constexpr char kApiServer[] = SYNOD_SOURCE_DIR "/build/kubernetes/env/bin/kube-apiserver";
 constexpr const char* kResourcePrefixes[] = {"/registry/pods", "/registry/events",
                                              "/registry/example.com/widgets"};
 constexpr absl::Duration kLoadTimeout = absl::Minutes(3);
@@ -68,23 +68,8 @@ class ApiServerMoveTest : public ::testing::Test {
 
     const e2e::Credentials tls = cluster_->endpoint().credentials;
     const int port = testing::FreePorts(1)[0];
-    testing::WriteFile(directory_ / "tokens", "token,admin,admin,system:masters\n");
-    const Argv server = {kApiServer,
-                         "--etcd-servers=https://" + cluster_->endpoint().address,
-                         "--etcd-cafile=" + tls.ca_file,
-                         "--etcd-certfile=" + tls.cert_file,
-                         "--etcd-keyfile=" + tls.key_file,
-                         "--bind-address=127.0.0.1",
-                         absl::StrCat("--secure-port=", port),
-                         "--advertise-address=192.0.2.1",
-                         "--tls-cert-file=" + tls.cert_file,
-                         "--tls-private-key-file=" + tls.key_file,
-                         "--service-account-key-file=" + tls.cert_file,
-                         "--service-account-signing-key-file=" + tls.key_file,
-                         "--service-account-issuer=https://kubernetes.default.svc",
-                         "--service-cluster-ip-range=10.96.0.0/16",
-                         "--token-auth-file=" + directory_ / "tokens"};
-    server_.emplace(testing::Command{server}, directory_ / "server");
+    server_.emplace(ApiServerCommand(cluster_->endpoint(), port, directory_),
+                    directory_ / "server");
     const Argv load = {InstallDir("go") + "/apiload", "https://" + testing::Loopback(port),
                        tls.ca_file, directory_ / "stop"};
     load_.emplace(testing::Command{load}, directory_ / "load");

@@ -8,9 +8,9 @@ synod_test_library(e2e_support
   SOURCES
     support/client.cc support/cluster.cc support/cluster_members.cc support/etcd.cc
     support/etcdctl.cc support/local_cluster.cc support/read_load.cc support/security.cc
-    support/random_damage.cc support/sharded_cluster.cc support/write_load.cc
+    support/random_damage.cc support/s3_server.cc support/sharded_cluster.cc support/write_load.cc
   DEPS synod::base synod::shard_map synod::stubs synod::test_support absl::synchronization
-    GTest::gtest)
+    synod::sha256 GTest::gtest)
 target_compile_definitions(synod_e2e_support PUBLIC
   SYNOD_LOG_DIR="${CMAKE_BINARY_DIR}/e2e-logs"
   SYNOD_FAULTY_RESOLVER="$<TARGET_FILE:faulty_resolver>" SYNOD_SLOW_DISK="$<TARGET_FILE:slow_disk>")
@@ -30,3 +30,4 @@ add_subdirectory(recovery)
 add_subdirectory(robustness)
 add_subdirectory(security)
 add_subdirectory(sharding)
+add_subdirectory(store)

@@ -56,6 +56,8 @@ constexpr std::array kAllowedPaths = {
     "services/node/node.cc",
     // Counts recent rebuilds by the age of their directories.
     "services/datadir/rocksdb_state_store.cc",
+    "services/archive/",  // Archives record the time of day, and S3 signatures include it.
+    "services/cluster/maintenance/time_marker.cc",  // The time index records the time of day.
     // Measure clock skew and the age of backups.
     "services/node/health_monitor.cc",
     "services/peers/peer_service.cc",

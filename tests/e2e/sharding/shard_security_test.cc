@@ -51,8 +51,12 @@ class ShardSecurityTest : public ::testing::Test {
 
   static shardpb::Request EmptyRequest(int kind) {
     shardpb::Request request;
-    request.GetReflection()->MutableMessage(&request,
-                                            request.GetDescriptor()->FindFieldByNumber(kind));
+    const auto* const field = request.GetDescriptor()->FindFieldByNumber(kind);
+    if (field->message_type() != nullptr) {
+      request.GetReflection()->MutableMessage(&request, field);
+    } else {
+      request.GetReflection()->SetInt64(&request, field, 0);
+    }
     return request;
   }
 

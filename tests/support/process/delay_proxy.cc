@@ -160,6 +160,7 @@ void DelayProxy::Run() {
     const bool is_alive = Receive(source_fd, due_time, buffer);
     if (buffer.chunks.size() == index) return is_alive;
     Chunk& chunk = buffer.chunks.back();
+    relayed_bytes_ += chunk.bytes.size();
     if (const int64_t rate = bytes_per_second_; rate > 0) {
       if (index > 0) chunk.due_time = std::max(due_time, buffer.chunks[index - 1].due_time);
       chunk.due_time += absl::Seconds(chunk.bytes.size()) / rate;

@@ -32,6 +32,9 @@ class DelayProxy {
   void SetCorruptionProbability(double probability) { corruption_probability_ = probability; }
   int flipped_bits() const { return flipped_bits_; }
 
+  // Returns the number of bytes received in both directions. Thread-safe.
+  size_t relayed_bytes() const { return relayed_bytes_; }
+
   // Stops forwarding on all existing connections without closing them, as if their packets were
   // being dropped. New connections are not affected. Takes effect when data next arrives.
   // Thread-safe.
@@ -47,6 +50,7 @@ class DelayProxy {
   std::atomic<int64_t> bytes_per_second_{0};
   std::atomic<double> corruption_probability_{0};
   std::atomic<int> flipped_bits_{0};
+  std::atomic<size_t> relayed_bytes_{0};
   std::atomic<bool> freeze_requested_{false};
   std::thread thread_;
 };

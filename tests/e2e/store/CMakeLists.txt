@@ -1,0 +1,11 @@
+# End-to-end tests of the Store service and of the commands that use it.
+synod_e2e_test(du_test)
+synod_e2e_test(key_history_test)
+synod_e2e_test(restricted_user_test)
+synod_e2e_test(undo_command_test)
+synod_e2e_test(top_by_test)
+synod_e2e_test(changes_test DEPS synod::backup)
+synod_e2e_test(archive_faults_test DEPS synod::archive synod::backup LOAD core LABELS clients)
+synod_e2e_test(encrypted_snapshot_test)
+synod_e2e_test(s3_test DEPS synod::archive LABELS clients)
+synod_e2e_test(backup_commands_test DEPS synod::backup)
