@@ -286,6 +286,9 @@ absl::StatusOr<Result> CommandRunner::Handle(const ShardRequest& request) {
 absl::StatusOr<Result> CommandRunner::Handle(const MarkTimeRequest& request) {
   if (!header_->is_internal()) return Reject(Error::kPermissionDenied);
   if (request.mark.revision > state_.revision) return Reject(Error::kFutureRevision);
+  // A deposed leader observes an old revision at a later time, which would look like a rollback.
+  ASSIGN_OR_RETURN(const bool is_deposed, IsFromDeposedLeader(writes_, *header_));
+  if (is_deposed) return Reject(Error::kLeaderChanged);
   UpdateTimeIndex(writes_, request);
   return MakeResult(MarkTimeResponse());
 }

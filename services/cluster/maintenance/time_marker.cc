@@ -24,8 +24,10 @@ void TimeMarker::Start(group::Group* group, const ClusterIdentity* identity) {
     if (state.Get()->machine->Precheck(kv::MarkTimeRequest(), header) != kv::Error::kNone)
       return done();
     // A mark from a view that lacks the previous leader's marks would look like a rollback.
-    if (std::exchange(ballot_, status.leader_ballot) != status.leader_ballot)
+    if (std::exchange(ballot_, status.leader_ballot) != status.leader_ballot) {
       inherited_slot_ = status.chosen_through;
+      start_.reset();  // It may have been observed after another leader had taken over.
+    }
     if (state.View()->applied() < inherited_slot_) return done();
     if (!start_ && identity->IsNewCluster()) start_ = initial;
     const std::optional<kv::MarkTimeRequest> request = Poll(*state.View());

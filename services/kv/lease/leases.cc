@@ -234,6 +234,11 @@ absl::StatusOr<bool> IsFromLeaseLeader(const Versions& versions, const CommandHe
   return BallotOf(header) == state.ballot;
 }
 
+absl::StatusOr<bool> IsFromDeposedLeader(const Versions& versions, const CommandHeader& header) {
+  ASSIGN_OR_RETURN(const LeaseState state, ReadLeaseState(versions));
+  return BallotOf(header) < state.ballot;
+}
+
 absl::StatusOr<std::optional<LeaseCheckpointResponse>> CheckpointLeases(
     WriteSet& writes, const CommandHeader& header, const LeaseCheckpointRequest& request) {
   ASSIGN_OR_RETURN(LeaseState state, ReadLeaseState(writes));

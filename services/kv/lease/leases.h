@@ -90,6 +90,9 @@ absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes,
 // for client commands, which have no ballot.
 absl::StatusOr<bool> IsFromLeaseLeader(const Versions& versions, const CommandHeader& header);
 
+// Returns true if a leader with a higher ballot than that of `header` has taken over the leases.
+absl::StatusOr<bool> IsFromDeposedLeader(const Versions& versions, const CommandHeader& header);
+
 // Applies a checkpoint. The leader that proposed it becomes the lease leader. Deadlines of leases
 // that have been revoked are ignored. If a later leader has already taken over the leases, returns
 // nullopt without changing anything.

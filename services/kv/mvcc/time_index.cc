@@ -132,7 +132,7 @@ int64_t LastTimeAtRevision(absl::Span<const TimeMark> marks, Revision revision) 
   // If a later mark has an earlier time, then `next` may come from a clock that was ahead.
   if (next != marks.end() && next->start_revision <= revision &&
       std::ranges::min_element(next, marks.end(), {}, &TimeMark::time_ms) == next) {
-    // A leader's first observation may date from its previous term.
+    // A leader's first observation may date from its startup.
     if (next->start_time_ms > previous_ms || previous_ms > next->time_ms)
       return next->start_time_ms;
   }

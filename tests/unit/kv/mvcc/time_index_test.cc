@@ -27,6 +27,15 @@ TEST(TimeIndexTest, RejectsInvalidMarks) {
             Error::kFutureRevision);
 }
 
+TEST(TimeIndexTest, RejectsMarkOfDeposedLeader) {
+  const MarkTimeRequest request{{1, 10}};
+  Store store;
+  ASSERT_EQ(store.Apply(LeaseCheckpointRequest(), {.ballot_round = 2}).error, Error::kNone);
+  EXPECT_EQ(store.Apply(request, {.ballot_round = 1}).error, Error::kLeaderChanged);
+  EXPECT_EQ(store.Apply(request, {.ballot_round = 2}).error, Error::kNone);
+  EXPECT_EQ(store.Apply(request, {.ballot_round = 3}).error, Error::kNone);
+}
+
 TEST(TimeIndexTest, MarksFullStoreWithoutNewRevision) {
   Store store;
   store.Apply(
