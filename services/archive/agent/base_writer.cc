@@ -10,11 +10,14 @@
 namespace synod::archive {
 namespace {
 
-// Repeating a request is much cheaper than repeating the base.
+// Repeating a request is much cheaper than repeating the base. DataLoss includes an object that
+// is only unreadable for a while (see ReadObject()).
 absl::Status WithBaseRetries(absl::FunctionRef<absl::Status()> request) {
   constexpr int kMaxRequests = 5;
   absl::Status status = request();
-  for (int i = 1; i < kMaxRequests && absl::IsUnavailable(status); ++i) status = request();
+  for (int i = 1; i < kMaxRequests && (absl::IsUnavailable(status) || absl::IsDataLoss(status));
+       ++i)
+    status = request();
   return status;
 }
 

@@ -28,18 +28,23 @@ absl::Status RolledBackError() {
       "location");
 }
 
-// Judges by the newest series whose last object is readable.
+// Judges by the newest series whose last object is readable. Fails if no such object is readable.
 absl::Status CheckUnencrypted(ObjectStore& store, const Catalog& catalog) {
+  absl::Status first_error;
   for (auto entry = catalog.series().rbegin(); entry != catalog.series().rend(); ++entry) {
     if (entry->second.objects.empty()) continue;
     const absl::StatusOr<EnvelopeInfo> info = CheckObject(store, entry->second.objects.back());
+    first_error.Update(info.status());
     if (absl::IsDataLoss(info.status())) continue;
     if (!info.ok() || info->recipients.empty()) return info.status();
     return absl::FailedPreconditionError(
         "the archive is encrypted; pass --recipient, or use a new location for unencrypted "
         "backups");
   }
-  return absl::OkStatus();
+  if (first_error.ok()) return first_error;
+  return absl::FailedPreconditionError(
+      absl::StrCat("cannot determine whether the archive is encrypted: ", first_error.message(),
+                   "; pass --recipient, or use a new location"));
 }
 
 }  // namespace
@@ -107,7 +112,11 @@ absl::Status Tailer::CloseArchive() const {
 absl::Status Tailer::Resume(ClusterUuid cluster, kv::Revision current) {
   ObjectStore& store = environment_.store;
   ASSIGN_OR_RETURN(const bool is_closed, HasObject(store, RollbackMarkerName(cluster)));
-  if (is_closed) return RolledBackError();
+  if (is_closed) {
+    return absl::AlreadyExistsError(absl::StrCat(RolledBackError().message(), ", or delete ",
+                                                 RollbackMarkerName(cluster),
+                                                 " if only a copy of the cluster was rolled back"));
+  }
   ASSIGN_OR_RETURN(const std::vector<Catalog> catalogs, Catalog::LoadAll(store));
   std::optional<Mark> archived;
   Mark history_mark;

@@ -510,6 +510,18 @@ TEST_F(ContinuousBackupTest, NeverDropsEncryptionAndReportsUnencryptedObjects) {
   EXPECT_TRUE(absl::IsFailedPrecondition(agents_[0]->tailer.Poll().status()));
 }
 
+TEST_F(ContinuousBackupTest, KeepsEncryptionIfOnlyHeadsAreReadable) {
+  options_.recipients = {Identity::Generate().recipient()};
+  Restart();
+  WriteRevisions(2);
+  for (const auto& [name, contents] : store_.objects) {
+    if (name.find("/heads/") == std::string::npos) store_.unreadable.insert(name);
+  }
+  options_.recipients.clear();
+  Restart();
+  EXPECT_TRUE(absl::IsFailedPrecondition(agents_[0]->tailer.Poll().status()));
+}
+
 TEST_F(ContinuousBackupTest, DamagedNewestHeadRequiresTarget) {
   WriteRevisions(3);
   const std::string last = store_.Names("/changes/").back();
