@@ -18,7 +18,9 @@
 namespace synod::ctl {
 namespace {
 
-constexpr int kMaxSkippedDuLevels = 3;  // Each level costs a scan.
+// Skipping a level costs another scan.
+constexpr int kMaxSkippedDuLevels = 3;
+constexpr int64_t kMaxRescannedKeys = 250'000;
 
 struct DuFlags {
   std::optional<std::string> prefix;
@@ -68,7 +70,7 @@ ExitCode ShowUsageOfChildren(const Session& session, const DuFlags& flags) {
   for (int level = 0;; ++level) {
     const auto response = CallStore(session, channel, &store::v1::Store::Stub::Usage, request);
     if (flags.prefix || level == kMaxSkippedDuLevels || !response.ok() ||
-        !HasOnlyOnePrefix(*response))
+        !HasOnlyOnePrefix(*response) || response->total().keys() > kMaxRescannedKeys)
       return PrintResponse(session, response, PrintUsageOfChildren);
     request.set_prefix(response->children(0).prefix());
   }
@@ -81,7 +83,7 @@ void AddDuCommand(CLI::App& app, Action& action) {
   auto* du = app.add_subcommand("du", "Shows the keys, bytes and history under each prefix");
   du->add_option_function<std::string>(
       "prefix", [flags](const std::string& prefix) { flags->prefix = prefix; },
-      "Prefix whose children to show (default: the prefix that all keys share)");
+      "Prefix whose children to show (default: all keys)");
   du->add_option("--delimiter", flags->delimiter, "Text that ends the name of a child")
       ->type_name("STRING")
       ->capture_default_str();
