@@ -101,6 +101,9 @@ class SynodctlJsonTest : public ::testing::Test {
     CheckFirstLine("lock", "mutex");
     CheckFirstLine("elect", "election value");
     Check("del", "k");
+    Check("du", "k");
+    Check("history", "k");
+    Check("undo", "k --to-revision=2 --apply --save-plan=" + dir_ / "undo.plan");
     Check("compaction", "2");
     const std::string lease =
         absl::StrCat(absl::Hex(Check("lease grant", "600").at("ID").get<int64_t>()));
@@ -168,6 +171,16 @@ class SynodctlJsonTest : public ::testing::Test {
     Check("migrate", file + " --dry-run --quota-backend-bytes=8GiB");
   }
 
+  void CheckArchiveCommands() {
+    const std::string archive = dir_ / "archive";
+    Check("backup keygen", dir_ / "backup.key");
+    // The agent prints only its log.
+    const testing::Process agent(Prepare("backup run", archive), dir_ / "agent.log");
+    CheckEventually("backup export", archive + " " + dir_ / "exported.db");
+    Check("backup list", archive);
+    Check("backup verify", archive);
+  }
+
   Cluster cluster_{ClusterOptions()};
   testing::TempDir dir_;
   std::set<std::string> untested_;
@@ -192,6 +205,7 @@ TEST_F(SynodctlJsonTest, EveryCommandPrintsJson) {
   CheckBalancerCommands();
   CheckShardCommands();
   CheckBackupCommands();
+  CheckArchiveCommands();
   CheckAuthCommands();
   CheckMemberCommands();
   // The output of `completion` is a shell script in every format.

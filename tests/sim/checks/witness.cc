@@ -109,12 +109,11 @@ class WitnessChecker {
   // command to open a session. Returns false for any other command.
   bool ReplayInternalCommand(absl::string_view payload, Position position) {
     const auto command = kv::DecodeCommand(payload);
-    // A time mark changes nothing that the model contains.
-    if (command.ok() && std::holds_alternative<kv::MarkTimeRequest>(command->request)) return true;
     const bool is_internal =
         command.ok() &&
         (std::holds_alternative<kv::LeaseRevokeRequest>(command->request) ||
          std::holds_alternative<kv::LeaseCheckpointRequest>(command->request) ||
+         std::holds_alternative<kv::MarkTimeRequest>(command->request) ||
          std::holds_alternative<kv::RaiseClusterVersionRequest>(command->request) ||
          std::holds_alternative<kv::OpenSessionRequest>(command->request) ||
          (std::holds_alternative<kv::CompactRequest>(command->request) && command->header.member));

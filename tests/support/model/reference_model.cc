@@ -127,6 +127,10 @@ Error ReferenceModel::Execute(const Request& request, const CommandHeader& heade
     response = RaiseClusterVersionResponse();  // The modeled requests are the same in all versions.
     return Error::kNone;
   }
+  if (std::holds_alternative<MarkTimeRequest>(request)) {
+    response = MarkTimeResponse();  // The time index is not modeled.
+    return Error::kNone;
+  }
   SYNOD_CHECK(std::holds_alternative<LeaseCheckpointRequest>(request))
       << "the model does not support request type " << request.index();
   response = LeaseCheckpointResponse();

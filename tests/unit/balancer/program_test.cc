@@ -292,7 +292,11 @@ TEST_F(ProgramTest, SecondSigtermExitsImmediately) {
     return synod::testing::ReadFile(log_file_path()).find("draining") != std::string::npos;
   }));
   EXPECT_TRUE(process_->IsRunning());
-  process_->Signal(SIGTERM);
+  // An immediate repeat is ignored.
+  ASSERT_TRUE(Await(kTimeout, [&] {
+    process_->Signal(SIGTERM);
+    return !process_->IsRunning();
+  }));
   const auto exit_status = process_->WaitForExit(kTimeout);
   ASSERT_TRUE(exit_status);
   EXPECT_NE(*exit_status, 0);
