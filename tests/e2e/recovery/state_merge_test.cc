@@ -44,6 +44,11 @@ class StateMergeTest : public ::testing::Test {
     ASSERT_TRUE(cluster_->AwaitEqualRevisions(kTimeout));
     for (const int node : cluster_->members()) {
       EXPECT_TRUE(Client(cluster_->endpoint(node)).Defragment(kTimeout).ok());
+      // A member without a state needs these files, which are written in the background.
+      for (const char* name : {"/log/cluster-uuid", "/log/peer-urls"}) {
+        ASSERT_TRUE(
+            testing::Await(kTimeout, [&] { return fs::exists(cluster_->data_dir(node) + name); }));
+      }
       if (delay_peers) cluster_->peer_relay(node).SetDelay(absl::Milliseconds(10));
     }
   }

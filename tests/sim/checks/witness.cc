@@ -105,7 +105,7 @@ class WitnessChecker {
     last_position_ = position + 1;
   }
 
-  // Replays a leader's lease or cluster version command, a merge's compaction, or a balancer's
+  // Replays a leader's own command, a merge's compaction, or a balancer's
   // command to open a session. Returns false for any other command.
   bool ReplayInternalCommand(absl::string_view payload, Position position) {
     const auto command = kv::DecodeCommand(payload);
