@@ -28,7 +28,8 @@ absl::Status RolledBackError() {
       "location");
 }
 
-// Judges by the newest series whose last object is readable. Fails if no such object is readable.
+// Judges by the newest series whose last object is readable. Fails if the archive has a base, but
+// no such series.
 absl::Status CheckUnencrypted(ObjectStore& store, const Catalog& catalog) {
   absl::Status first_error;
   for (auto entry = catalog.series().rbegin(); entry != catalog.series().rend(); ++entry) {
@@ -41,7 +42,7 @@ absl::Status CheckUnencrypted(ObjectStore& store, const Catalog& catalog) {
         "the archive is encrypted; pass --recipient, or use a new location for unencrypted "
         "backups");
   }
-  if (first_error.ok()) return first_error;
+  if (first_error.ok() || catalog.Windows().empty()) return absl::OkStatus();
   return absl::FailedPreconditionError(
       absl::StrCat("cannot determine whether the archive is encrypted: ", first_error.message(),
                    "; pass --recipient, or use a new location"));
