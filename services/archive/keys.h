@@ -1,6 +1,6 @@
 // The X25519 key pairs that encrypt backups. A recipient is a public key, and an identity is a
 // secret key. Their text forms include a checksum, so that a mistyped recipient cannot produce
-// backups that nobody can read. Error messages never repeat the text of a key.
+// backups that no key decrypts. Error messages never repeat the text of a key.
 //
 // Both classes are immutable values.
 #ifndef SYNOD_SERVICES_ARCHIVE_KEYS_H_

@@ -27,7 +27,7 @@ class VersionMerger {
  public:
   explicit VersionMerger(const std::string& temp_dir) : records_({.dir = temp_dir}) {}
 
-  // Of two versions with the same revision, the one that is added later is newer.
+  // If two versions have the same revision, the one that is added later is newer.
   absl::Status Add(kv::KeyValueView pair) {
     // The escaped and terminated key has the order of the key, regardless of what follows it.
     std::string sort_key = absl::StrReplaceAll(pair.key, {{kZero, kEscapedZero}});

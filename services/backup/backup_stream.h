@@ -122,7 +122,7 @@ class BackupBuilder {
 
  private:
   absl::Status Add(char bucket, absl::string_view key, absl::string_view value);
-  // Of the records with one lease ID, only the one with the lowest `rank` is streamed.
+  // For each lease ID, only the record with the lowest `rank` is streamed.
   absl::Status AddLeaseRecord(const kv::Lease& lease, uint64_t rank);
 
   const kv::ReadView* const lease_filter_;

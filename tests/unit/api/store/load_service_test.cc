@@ -1,4 +1,4 @@
-// Tests which traffic a server counts as load, and for whom.
+// Tests which traffic a server counts as load, and for which caller.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
