@@ -307,7 +307,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: balancer
-          image: synod:1.0.0
+          image: synod:1.1.0
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
@@ -421,7 +421,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: node
-          image: synod:1.0.0
+          image: synod:1.1.0
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
