@@ -20,7 +20,7 @@ build_packages=(
   "g++                         C++20 compiler"
   "cmake>=3.25                 configures the build"
   "ninja-build                 runs the build"
-  "ccache                      speeds up rebuilds, even in another clone of the repository"
+  "ccache                      speeds up rebuilds"
   "pkgconf|pkg-config          finds the libraries that have no CMake config files"
   "protobuf-compiler           generates message classes from protos/"
   "protobuf-compiler-grpc      generates gRPC stubs from protos/"
