@@ -85,15 +85,17 @@ const mvccpb::KeyValue& PairIn(const pb::TxnResponse& txn) {
 
 struct Task {
   Change change;
-  bool guard_failed = false;
+  bool guard_failed = false;  // The key has changed since the plan was made.
   std::optional<Outcome> outcome = {};
 };
 
 // Determines the outcomes of batches, and learns the server's limits. Thread-safe.
 class BatchRunner {
  public:
-  BatchRunner(const ApplyOptions& options, LiveStore* store)
+  BatchRunner(const ApplyOptions& options, int64_t plan_revision, LiveStore* store)
       : drop_ended_leases_(options.drop_ended_leases),
+        check_history_(options.check_history),
+        plan_revision_(plan_revision),
         store_(*store),
         max_keys_(options.max_txn_keys > 0 ? options.max_txn_keys : kDefaultBatchKeys) {}
 
@@ -104,6 +106,22 @@ class BatchRunner {
 
   // Sets the outcome of every task, unless it returns an error. Reorders the tasks.
   absl::Status Run(absl::Span<Task> tasks) {
+    if (check_history_) RETURN_IF_ERROR(CheckHistory(tasks));
+    return RunSteps(tasks);
+  }
+
+ private:
+  absl::Status CheckHistory(absl::Span<Task> tasks) {
+    for (Task& task : tasks) {
+      if (task.change.kind != Change::Kind::kRestore || !ShouldWrite(task)) continue;
+      ASSIGN_OR_RETURN(const int64_t revision,
+                       store_.FindLastChange(task.change.key, /*max_revision=*/0));
+      task.guard_failed = revision > plan_revision_;
+    }
+    return absl::OkStatus();
+  }
+
+  absl::Status RunSteps(absl::Span<Task> tasks) {
     while (!tasks.empty()) {
       size_t bytes = 0;
       for (const Task& task : tasks) bytes += task.change.bytes();
@@ -123,10 +141,9 @@ class BatchRunner {
     return absl::OkStatus();
   }
 
- private:
   absl::Status RunHalves(absl::Span<Task> tasks) {
-    RETURN_IF_ERROR(Run(tasks.first(tasks.size() / 2)));
-    return Run(tasks.subspan(tasks.size() / 2));
+    RETURN_IF_ERROR(RunSteps(tasks.first(tasks.size() / 2)));
+    return RunSteps(tasks.subspan(tasks.size() / 2));
   }
 
   // Returns whether smaller batches may avoid `error`, and lowers the limit that caused it.
@@ -211,6 +228,8 @@ class BatchRunner {
   }
 
   const bool drop_ended_leases_;
+  const bool check_history_;
+  const int64_t plan_revision_;
   LiveStore& store_;
   mutable absl::Mutex mutex_;
   size_t max_keys_ ABSL_GUARDED_BY(mutex_);
@@ -221,8 +240,9 @@ class BatchRunner {
 // must be called on one thread. They return the first error of any batch.
 class BatchPipeline {
  public:
-  BatchPipeline(const ApplyOptions* options, LiveStore* store, OutcomeCallback on_outcome)
-      : options_(*options), on_outcome_(on_outcome), runner_(*options, store) {}
+  BatchPipeline(const ApplyOptions* options, int64_t plan_revision, LiveStore* store,
+                OutcomeCallback on_outcome)
+      : options_(*options), on_outcome_(on_outcome), runner_(*options, plan_revision, store) {}
 
   absl::Status Add(Change change) {
     if (!batch_.empty() && !CanJoinBatch(change)) RETURN_IF_ERROR(StartBatch());
@@ -291,7 +311,7 @@ class BatchPipeline {
 
 absl::Status Apply(PlanFile& plan, const ApplyOptions& options, LiveStore& store,
                    OutcomeCallback on_outcome) {
-  BatchPipeline pipeline(&options, &store, on_outcome);
+  BatchPipeline pipeline(&options, plan.info().revision, &store, on_outcome);
   RETURN_IF_ERROR(plan.Walk([&](Change change) { return pipeline.Add(std::move(change)); }));
   return pipeline.Finish();
 }

@@ -3,8 +3,10 @@
 // Each change is a transaction that compares its key's mod_revision. A batch nests these
 // transactions in an unconditional one, so a conflict affects only its own key. If a comparison
 // fails, a second transaction checks whether the key already has the planned state. That makes it
-// safe to repeat a call with an unknown outcome, or the whole plan. An absent key has no
-// mod_revision, so its guard also holds if the key has been created and deleted again.
+// safe to repeat a call with an unknown outcome, or the whole plan.
+//
+// An absent key has no mod_revision, so its guard also holds if the key has been created and
+// deleted again. Only the key's history shows that, and reading it is not atomic with the write.
 //
 // A server does not publish its limits, so a rejected batch is split, and later batches are
 // smaller.
@@ -35,6 +37,8 @@ enum class Outcome : uint8_t {
 
 struct ApplyOptions {
   bool drop_ended_leases = false;  // Writes a key without its lease instead of skipping it.
+  // Restores a key only if its history has no change after the plan. Costs one call per such key.
+  bool check_history = false;
   // Limit on the keys per transaction. 0 selects a default, which is 1 for the keys of Kubernetes.
   size_t max_txn_keys = 0;
   // No transaction combines a key below one of these keys with a key at or above it. A shard

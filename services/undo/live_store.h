@@ -5,6 +5,7 @@
 #define SYNOD_SERVICES_UNDO_LIVE_STORE_H_
 
 #include <cstdint>
+#include <string>
 
 #include "absl/status/statusor.h"
 #include "etcd/kv.pb.h"
@@ -26,6 +27,11 @@ class LiveStore {
 
   // Returns whether the lease has expired or has been revoked. Retries after transient errors.
   virtual absl::StatusOr<bool> HasLeaseEnded(int64_t lease) = 0;
+
+  // Returns the revision of the last put or deletion of `key` through `max_revision`, where 0
+  // selects the current revision. Returns 0 if the available history has no such change. Retries
+  // after transient errors.
+  virtual absl::StatusOr<int64_t> FindLastChange(const std::string& key, int64_t max_revision) = 0;
 };
 
 }  // namespace synod::undo

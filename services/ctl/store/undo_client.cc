@@ -9,6 +9,7 @@
 #include "common/etcd/metadata.h"
 #include "etcd/lease.grpc.pb.h"
 #include "services/ctl/client/survey.h"
+#include "synod/store/v1/store.grpc.pb.h"
 
 namespace synod::ctl {
 namespace {
@@ -77,6 +78,22 @@ absl::StatusOr<bool> UndoClient::HasLeaseEnded(int64_t lease) {
   ASSIGN_OR_RETURN(const auto response,
                    CallWithRetries<Lease>(&Lease::Stub::LeaseTimeToLive, request));
   return response.ttl() < 0;
+}
+
+absl::StatusOr<int64_t> UndoClient::FindLastChange(const std::string& key, int64_t max_revision) {
+  using store::v1::Store;
+  store::v1::HistoryRequest request;
+  request.set_key(key);
+  request.set_revision(max_revision);
+  request.set_limit(1);
+  request.set_max_value_bytes(1);  // 0 would select the whole value.
+  const auto page = CallWithRetries<Store>(&Store::Stub::History, request);
+  // Release 1.0.0 lacks the call, and the previous owner of a moved key may have compacted it.
+  const bool lacks_history =
+      absl::IsUnimplemented(page.status()) || absl::IsOutOfRange(page.status());
+  if (lacks_history && max_revision == 0) return 0;
+  RETURN_IF_ERROR(page.status());
+  return page->versions().empty() ? 0 : page->versions(0).kv().mod_revision();
 }
 
 absl::Status UndoClient::Retry(Session::Attempt attempt) {

@@ -9,6 +9,7 @@
 #include <chrono>
 #include <cstdint>
 #include <memory>
+#include <string>
 
 #include "absl/status/statusor.h"
 #include "etcd/kv.grpc.pb.h"
@@ -36,6 +37,7 @@ class UndoClient final : public undo::LiveStore {
 
   absl::StatusOr<etcdserverpb::TxnResponse> Txn(const etcdserverpb::TxnRequest& request) override;
   absl::StatusOr<bool> HasLeaseEnded(int64_t lease) override;
+  absl::StatusOr<int64_t> FindLastChange(const std::string& key, int64_t max_revision) override;
 
   // Streams a span of keys in key order, and resumes after the last key if the stream
   // fails. Not thread-safe.

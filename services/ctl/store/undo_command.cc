@@ -256,6 +256,8 @@ class UndoCommand {
       options.boundaries.insert({range.prefix(), etcd::PrefixEnd(range.prefix())});
     ASSIGN_OR_RETURN(const int64_t start_revision,
                      client_.CurrentRevision(UndoSpan(info.prefix, info.is_exact)));
+    // A plan that this command has just made is too recent to justify a call per key.
+    options.check_history = !arguments_.plan.empty() && start_revision > info.revision;
 
     ProgressMeter progress("Applying");
     if (arguments_.list) progress.Stop();

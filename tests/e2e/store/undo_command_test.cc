@@ -129,6 +129,22 @@ TEST_F(UndoCommandTest, ReviewedPlanOutlivesCompactionAndReportsSkippedKeys) {
   EXPECT_EQ(Contents()["/a/50"], "new");
 }
 
+TEST_F(UndoCommandTest, SavedPlanSkipsKeysThatWereDeletedAgainInAnyShard) {
+  Start({.cluster = {.nodes = 1}});
+  for (const char* prefix : {"/a/", "/b/"}) PutHundreds(prefix, 10);
+  const std::string target = ToNow();
+  Ctl({"del", "/", "--prefix"});
+  Ctl({"undo", "/", target, "--save-plan=plan"});
+  Put("/b/1", "new");
+  Ctl({"del", "/b/1"});
+  ASSERT_TRUE(cluster_->Move("/b/", "s1"));
+  // Small batches make the concurrent calls exceed the server's limit on reads of the history.
+  const Words apply = {"undo", "--plan=plan", "--apply", "--max-txn-keys=10"};
+  EXPECT_THAT(Ctl(apply, 5), HasSubstr("conflict /b/1\n1999 applied"));
+  for (const char* key : {"/a/2", "/b/2"}) Ctl({"del", key});
+  EXPECT_THAT(Ctl(apply, 5), HasSubstr("\n0 applied, 1997 already applied, 3 skipped"));
+}
+
 TEST_F(UndoCommandTest, ReturnsToTime) {
   Start();
   Put("/a", "old");

@@ -13,6 +13,7 @@
 #include "services/api/core/error_table.h"
 #include "services/api/core/etcd_codec.h"
 #include "services/kv/command/validate.h"
+#include "services/kv/read/key_history.h"
 #include "services/undo/apply.h"
 #include "services/undo/planner.h"
 #include "tests/support/process/temp_dir.h"
@@ -49,6 +50,22 @@ struct LocalStore final : LiveStore {
   }
 
   absl::StatusOr<bool> HasLeaseEnded(int64_t lease) override { return ended.contains(lease); }
+
+  absl::StatusOr<int64_t> FindLastChange(const std::string& key, int64_t max_revision) override {
+    absl::MutexLock lock(&mutex);
+    const auto view = state.machine().View();
+    const kv::RevisionBounds bounds{max_revision > 0 ? max_revision : view->revision(),
+                                    view->compact_revision()};
+    int64_t revision = 0;
+    const auto read = [&](const kv::Versions& versions) {
+      return kv::WalkKeyHistory(versions, key, bounds, [&](const kv::Version& version) {
+        revision = version.mod_revision();
+        return false;
+      });
+    };
+    RETURN_IF_ERROR(api::ToStatus(view->ReadVersions({[] { return false; }}, read)));
+    return revision;
+  }
 
   absl::Status CheckSize(const google::protobuf::Message& request) const {
     if (request.ByteSizeLong() <= max_bytes) return absl::OkStatus();
@@ -94,7 +111,8 @@ class UndoTest : public ::testing::Test {
         scope, [&] { return next < current.size() ? &current[next++] : nullptr; }, &store_,
         &writer);
     for (const mvccpb::KeyValue& pair : Pairs(target)) ASSERT_TRUE(planner.AddTarget(pair).ok());
-    ASSERT_TRUE(planner.Finish().ok() && writer.Finish({"uuid", "", target, 99}).ok());
+    ASSERT_TRUE(planner.Finish().ok() &&
+                writer.Finish({"uuid", "", target, state_.revision()}).ok());
     EXPECT_FALSE(planner.Contradicts(target));
     testing::WriteFile(path_, bytes);
   }
@@ -210,13 +228,18 @@ TEST_F(UndoTest, SkipsOnlyTheKeysThatTheServerRejects) {
   EXPECT_EQ(ApplyPlan(), (Outcomes{{kApplied, 10}, {kLeaseDenied, 1}, {kTooLarge, 1}}));
 }
 
-TEST_F(UndoTest, RestoresAbsentKeyRegardlessOfItsHistory) {
-  state_.Put("a", "old");
+TEST_F(UndoTest, SkipsKeysThatWereDeletedAgainUntilCompaction) {
+  const ApplyOptions options = {.check_history = true};
+  for (const char* key : {"a", "b", "c"}) state_.Put(key, "old");
   DeleteAllAndPlan();
   state_.Put("a", "new");
   state_.Delete("a");
-  EXPECT_EQ(ApplyPlan(), (Outcomes{{kApplied, 1}}));
-  EXPECT_EQ(ContentsAt(), (Contents{{"a", "old"}}));
+  EXPECT_EQ(ApplyPlan(options), (Outcomes{{kApplied, 2}, {kConflict, 1}}));
+  state_.Delete("b");
+  EXPECT_EQ(ApplyPlan(options), (Outcomes{{kAlreadyApplied, 1}, {kConflict, 2}}));
+  EXPECT_EQ(ContentsAt(), (Contents{{"c", "old"}}));
+  state_.Compact(state_.revision());
+  EXPECT_EQ(ApplyPlan(options), (Outcomes{{kApplied, 2}, {kAlreadyApplied, 1}}));
 }
 
 TEST_F(UndoTest, SplitsBatchesAtKnownAndUnknownShardBoundaries) {
@@ -248,7 +271,7 @@ TEST_F(UndoTest, StopsWhenTheStoreIsFull) {
 
 TEST_F(UndoTest, RejectsEveryDamagedOrTruncatedPlan) {
   DeleteAllAndPlan(2);
-  EXPECT_EQ(PlanFile::Open(path_).value().info(), (PlanInfo{"uuid", "", 3, 99}));
+  EXPECT_EQ(PlanFile::Open(path_).value().info(), (PlanInfo{"uuid", "", 3, 4}));
   const std::string bytes = testing::ReadFile(path_);
   for (size_t i = 0; i < bytes.size(); ++i) {
     std::string flipped = bytes;
