@@ -185,6 +185,17 @@ class UndoCommand {
     return absl::OkStatus();
   }
 
+  absl::StatusOr<ResolvedTime> ResolveTargetTime() {
+    const absl::Time time = *arguments_.target.time;
+    ASSIGN_OR_RETURN(const ResolvedTime resolved, ResolveTime(session_, *arguments_.prefix, time));
+    if (!arguments_.exact || resolved.uncertain_revision == 0) return resolved;
+    // The uncertain writes may belong to other keys that start with this key.
+    ASSIGN_OR_RETURN(const int64_t last_change,
+                     client_.FindLastChange(*arguments_.prefix, resolved.uncertain_revision));
+    if (last_change <= resolved.revision) return ResolvedTime{resolved.revision, time};
+    return ResolvedTime{resolved.revision, resolved.time, last_change};
+  }
+
   // This method and the next pass the target's keys to `planner`.
   absl::StatusOr<archive::RestorePoint> ReadHistory(int64_t current_revision,
                                                     undo::Planner& planner) {
@@ -195,7 +206,7 @@ class UndoCommand {
           "--to-revision=", target.revision, " exceeds the current revision, ", current_revision));
     }
     if (arguments_.target.time) {
-      const auto resolved = ResolveTime(session_, *arguments_.prefix, *arguments_.target.time);
+      const auto resolved = ResolveTargetTime();
       if (absl::IsOutOfRange(resolved.status()))
         return AddUndoAdvice(resolved.status(), kUndoFromBackupAdvice);
       RETURN_IF_ERROR(resolved.status());

@@ -167,6 +167,21 @@ TEST_F(UndoCommandTest, WarnsIfPrefixChangedAroundTime) {
   EXPECT_THAT(Ctl({"undo", "/b", flag}), ::testing::Not(HasSubstr("Warning")));
 }
 
+TEST_F(UndoCommandTest, ExactWarnsOnlyIfItsKeyChangedAroundTime) {
+  Start();
+  Put("/k1", "old");
+  AwaitTimeOf("/k1");
+  Put("/k10", "v");
+  const std::string flag =
+      "--to-time=" + absl::FormatTime(AwaitTimeOf("/k10") - absl::Milliseconds(1));
+  Put("/k1", "new");
+  EXPECT_THAT(Ctl({"undo", "/k1", flag}), HasSubstr("between revisions 2 and 3"));
+  EXPECT_THAT(Ctl({"undo", "/k10", "--exact", flag}), HasSubstr("between revisions 2 and 3"));
+  EXPECT_THAT(Ctl({"undo", "/k1", "--exact", flag, "--apply"}),
+              ::testing::Not(HasSubstr("Warning")));
+  EXPECT_EQ(Contents()["/k1"], "old");
+}
+
 TEST_F(UndoCommandTest, OnlySavesPlanIfNoRevisionMatchesTime) {
   Start({.shards = 2, .cluster = {.nodes = 1}});
   ASSERT_TRUE(cluster_->Move("/a/", "s1"));
