@@ -84,9 +84,7 @@ bool Maintainer::ProbeForLoss() {
 absl::StatusOr<bool> Maintainer::Check(const Progress& progress) {
   Logger& logger = environment_.logger;
   ASSIGN_OR_RETURN(Catalog catalog, Catalog::Load(environment_.store, progress.cluster));
-  std::erase_if(damage_, [&](const auto& damage) {
-    return !catalog.MarkDamaged(damage.object, damage.problem);
-  });
+  RecheckDamage(catalog);
   std::erase_if(next_to_scrub_,
                 [&](const auto& entry) { return !catalog.series().contains(entry.first); });
   std::optional<Plan> plan = PlanIfIntact(catalog, progress);
@@ -124,6 +122,17 @@ absl::StatusOr<bool> Maintainer::Check(const Progress& progress) {
   next_to_scrub_[manifest.series] = manifest.index;
   has_checked_recipients_ = true;
   return true;
+}
+
+void Maintainer::RecheckDamage(Catalog& catalog) {
+  std::erase_if(damage_, [&](const ArchiveReader::Damage& damage) {
+    if (!CheckObject(environment_.store, damage.object).ok())
+      return !catalog.MarkDamaged(damage.object, damage.problem);
+    environment_.logger.Info("a damaged object is intact again")
+        .With("object", damage.object.Name());
+    next_to_scrub_.erase(damage.object.series);  // Verify() records only the first damaged object.
+    return true;
+  });
 }
 
 absl::Status Maintainer::Scrub(Catalog& catalog, const Plan& plan) {

@@ -41,6 +41,8 @@ class Maintainer {
   bool ProbeForLoss();
   // Returns whether it took a base.
   absl::StatusOr<bool> Check(const Progress& progress);
+  // Forgets the damaged objects that have been repaired or have expired, and marks the others.
+  void RecheckDamage(Catalog& catalog);
   // Reads back the objects of `plan` that this process has not verified yet.
   absl::Status Scrub(Catalog& catalog, const Plan& plan);
   // Reads back objects of one series, records any damage, and returns whether they are intact.

@@ -479,6 +479,21 @@ TEST_F(ContinuousBackupTest, UnreadableObjectIsDamageAndExpires) {
   }
 }
 
+TEST_F(ContinuousBackupTest, UsesBaseAgainOnceAllItsPartsAreReadable) {
+  WriteRevisions(2);
+  const std::vector<std::string> parts = store_.Names("/parts/");
+  store_.unreadable = {parts.at(0), parts.at(1)};
+  cluster_.on_chunk = [](std::string& chunk) { chunk[0] ^= 1; };  // Prevents a new base.
+  Restart();
+  Run(1);
+  for (const std::string& part : {parts[0], parts[1]}) {
+    EXPECT_FALSE(agents_[0]->journal.progress().has_base);
+    store_.unreadable.erase(part);
+    Run(61);
+  }
+  EXPECT_TRUE(agents_[0]->journal.progress().has_base);
+}
+
 TEST_F(ContinuousBackupTest, FailureOfAllReadsIsNotDamage) {
   WriteRevisions(2);
   for (const auto& [name, contents] : store_.objects) store_.unreadable.insert(name);
