@@ -69,6 +69,12 @@ Mark EndOf(absl::Span<const Object> objects) {
   return {objects.back().to_revision, marked == objects.rend() ? 0 : marked->last_ms};
 }
 
+absl::Status DivergedError() {
+  return absl::AlreadyExistsError(
+      "a cluster and its copy both wrote to this archive, so states after the time of the copy may "
+      "mix their data; back up each cluster to a new location");
+}
+
 absl::StatusOr<std::vector<Catalog>> Catalog::LoadAll(ObjectStore& store, ClusterUuid cluster) {
   std::map<ClusterUuid, Catalog> by_cluster;
   RETURN_IF_ERROR(ListArchive(store, cluster, [&](const Object& object, uint64_t bytes) {
@@ -77,6 +83,7 @@ absl::StatusOr<std::vector<Catalog>> Catalog::LoadAll(ObjectStore& store, Cluste
   }));
   std::vector<Catalog> catalogs;
   for (auto& [uuid, catalog] : by_cluster) {
+    ASSIGN_OR_RETURN(catalog.has_diverged_, HasObject(store, DivergenceMarkerName(uuid)));
     RETURN_IF_ERROR(catalog.ReadHeads(store));
     catalog.CountIntactObjects();
     const auto is_suspect = [](const auto& entry) {
@@ -119,6 +126,7 @@ absl::Status Catalog::ReadHeads(ObjectStore& store) {
     const auto contents = text.ok() ? HeadContents::Parse(*text) : std::nullopt;
     if (contents && contents->newest.Head().Name() == head.Name()) {
       RaiseNewest(series, contents->newest);
+      series.history_mark = contents->history_mark;
       history_mark_ = std::max(history_mark_, contents->history_mark);
     } else {
       series.has_damaged_head = true;
@@ -142,6 +150,7 @@ absl::Status Catalog::ListAgain(ObjectStore& store) {
     if (!series.has_head) continue;  // The series may have expired since the head was read.
     series.newest = previous.at(id).newest;
     series.has_damaged_head = previous.at(id).has_damaged_head;
+    series.history_mark = previous.at(id).history_mark;
     series.problems = previous.at(id).problems;
   }
   CountIntactObjects();
@@ -187,6 +196,7 @@ std::vector<std::string> Catalog::Problems() const {
       oldest_base = series.written_end();
   }
   std::vector<std::string> problems;
+  if (has_diverged_) problems.emplace_back(DivergedError().message());
   for (const auto& [id, series] : series_) {
     const bool is_expired = !series.has_head && oldest_base && Precedes(series, *oldest_base);
     if (!is_expired)

@@ -26,6 +26,7 @@ struct Series {
   std::vector<Object> objects;  // The listed objects except the head, ordered by index.
   bool has_head = false;
   bool has_damaged_head = false;
+  Mark history_mark;  // That of the head.
   // The newest object that is known to have been written. It is the head itself if that is all that
   // remains and is unreadable.
   Object newest;
@@ -69,6 +70,9 @@ struct Plan {
   std::vector<absl::Span<const Object>> runs = {};
 };
 
+// Describes an archive that has diverged. The code is AlreadyExists.
+absl::Status DivergedError();
+
 class Catalog {
  public:
   // Returns the catalogs of all clusters in `store`, oldest cluster first, or only that of
@@ -80,6 +84,7 @@ class Catalog {
   ClusterUuid cluster() const { return cluster_; }
   uint64_t stored_bytes() const { return stored_bytes_; }
   Mark history_mark() const { return history_mark_; }  // The newest one in any head.
+  bool has_diverged() const { return has_diverged_; }  // See DivergenceMarkerName().
   const std::map<SeriesId, Series>& series() const { return series_; }
   // Returns the usable objects of each base or each run, ordered by their first revisions.
   std::vector<absl::Span<const Object>> Usable(bool (Series::*has_type)() const) const;
@@ -87,7 +92,7 @@ class Catalog {
   // Excludes `object` from later plans. `problem` must name it. Returns false if its series is
   // unknown.
   bool MarkDamaged(const Object& object, absl::string_view problem);
-  // Describes the missing and damaged objects, except those that no base could use.
+  // Describes any divergence, and the missing and damaged objects that a base could use.
   std::vector<std::string> Problems() const;
 
   // Both are in ascending order.
@@ -127,6 +132,7 @@ class Catalog {
   ClusterUuid cluster_;
   uint64_t stored_bytes_ = 0;
   Mark history_mark_;
+  bool has_diverged_ = false;
   std::map<SeriesId, Series> series_;
 };
 

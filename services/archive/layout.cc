@@ -80,6 +80,10 @@ std::string RollbackMarkerName(ClusterUuid cluster) {
   return cluster.ToString() + "/rolled-back";
 }
 
+std::string DivergenceMarkerName(ClusterUuid cluster) {
+  return cluster.ToString() + "/diverged";
+}
+
 void AppendRecord(const Record& record, std::string& out) {
   const auto append_numbers = [&](std::initializer_list<int64_t> numbers) {
     for (const int64_t number : numbers) AppendFixed(out, static_cast<uint64_t>(number));

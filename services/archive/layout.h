@@ -79,6 +79,8 @@ struct HeadContents {
 
 // Returns the name of the object that closes the archive of a cluster that was rolled back.
 std::string RollbackMarkerName(ClusterUuid cluster);
+// Returns the name of the object that closes an archive that two copies of a cluster have written.
+std::string DivergenceMarkerName(ClusterUuid cluster);
 
 struct LeaseRecord {
   int64_t id = 0;

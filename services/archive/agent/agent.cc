@@ -121,7 +121,7 @@ void Agent::NoteResult(Operation& operation, const absl::Status& status) {
     return;
   }
   ++operation.failures;
-  if ((&operation == &read_ && absl::IsAlreadyExists(status)) ||
+  if (absl::IsAlreadyExists(status) ||
       (progress().uploaded_bytes == 0 && IndicatesMisconfiguration(status))) {
     absl::MutexLock lock(&mutex_);
     fatal_error_.Update(status);

@@ -1,6 +1,7 @@
 #include "services/archive/agent/maintainer.h"
 
 #include <algorithm>
+#include <set>
 #include <string>
 
 #include "common/base/status_macros.h"
@@ -19,6 +20,8 @@ constexpr absl::Duration kRetentionRetryDelay = absl::Minutes(30);
 constexpr absl::Duration kReportInterval = absl::Minutes(5);
 // The cluster records the time of the report, so an older state is not reported.
 constexpr absl::Duration kMaxReportedLag = absl::Minutes(1);
+// Each run costs a request, and earlier checks have covered the runs that ended before this period.
+constexpr absl::Duration kRecentRunPeriod = absl::Hours(1);
 // Another agent may still be writing a younger base.
 constexpr absl::Duration kMinOrphanAge = absl::Hours(6);
 
@@ -84,6 +87,7 @@ bool Maintainer::ProbeForLoss() {
 absl::StatusOr<bool> Maintainer::Check(const Progress& progress) {
   Logger& logger = environment_.logger;
   ASSIGN_OR_RETURN(Catalog catalog, Catalog::Load(environment_.store, progress.cluster));
+  RETURN_IF_ERROR(CheckForCopies(catalog));
   RecheckDamage(catalog);
   std::erase_if(next_to_scrub_,
                 [&](const auto& entry) { return !catalog.series().contains(entry.first); });
@@ -122,6 +126,47 @@ absl::StatusOr<bool> Maintainer::Check(const Progress& progress) {
   next_to_scrub_[manifest.series] = manifest.index;
   has_checked_recipients_ = true;
   return true;
+}
+
+absl::Status Maintainer::CheckForCopies(const Catalog& catalog) {
+  ObjectStore& store = environment_.store;
+  if (catalog.has_diverged()) return DivergedError();
+  if (HasForeignRun(catalog)) {
+    RETURN_IF_ERROR(store.Put(DivergenceMarkerName(catalog.cluster()), DivergedError().message()));
+    return DivergedError();
+  }
+  const std::string marker = RollbackMarkerName(catalog.cluster());
+  if (HasObject(store, marker).value_or(false)) {
+    environment_.logger
+        .Error(
+            "the agent of a copy of the cluster closed the archive; stop that agent and delete "
+            "the marker, or this agent cannot restart")
+        .With("marker", marker);
+  }
+  return absl::OkStatus();
+}
+
+bool Maintainer::HasForeignRun(const Catalog& catalog) const {
+  // Returns nothing if the cluster is unreachable, which the tailer reports.
+  const auto is_in_history = [&](Mark mark) -> std::optional<bool> {
+    const auto present = environment_.source.Changes(RollbackProbe(mark));
+    if (!present.ok() || present->cluster_uuid() != catalog.cluster().ToString())
+      return std::nullopt;
+    return !present->was_rolled_back();
+  };
+  const int64_t recent_ms = absl::ToUnixMillis(environment_.clock.Wall() - kRecentRunPeriod);
+  std::set<Mark> marks;
+  for (const auto& [id, series] : catalog.series()) {
+    if (series.is_run() && series.written_end().time_ms >= recent_ms)
+      marks.insert(series.history_mark);
+  }
+  for (const Mark mark : marks) {
+    const std::optional<bool> is_known = is_in_history(mark);
+    if (!is_known.has_value()) return false;
+    // If the cluster lacks the journal's mark too, it was rolled back, which the tailer handles.
+    if (!*is_known) return is_in_history(journal_.progress().history_mark).value_or(false);
+  }
+  return false;
 }
 
 void Maintainer::RecheckDamage(Catalog& catalog) {

@@ -29,7 +29,7 @@ class Maintainer {
       : environment_(*environment), journal_(*journal) {}
 
   // Does the work that is due, which can take minutes. Returns whether it checked the archive.
-  // Failed work becomes due again after a delay.
+  // Failed work becomes due again after a delay. Returns AlreadyExists if the archive has diverged.
   absl::StatusOr<bool> Step();
 
   // Returns the Unix time of the newest usable base, or 0.
@@ -41,6 +41,10 @@ class Maintainer {
   bool ProbeForLoss();
   // Returns whether it took a base.
   absl::StatusOr<bool> Check(const Progress& progress);
+  // Closes the archive and fails if the agent of a copy of the cluster has written to it.
+  absl::Status CheckForCopies(const Catalog& catalog);
+  // Returns whether a recent run is known to belong to another history than the journal.
+  bool HasForeignRun(const Catalog& catalog) const;
   // Forgets the damaged objects that have been repaired or have expired, and marks the others.
   void RecheckDamage(Catalog& catalog);
   // Reads back the objects of `plan` that this process has not verified yet.

@@ -124,6 +124,7 @@ absl::Status Tailer::Resume(ClusterUuid cluster, kv::Revision current) {
   for (const Catalog& catalog : catalogs) {
     if (environment_.options.recipients.empty()) RETURN_IF_ERROR(CheckUnencrypted(store, catalog));
     if (catalog.cluster() == cluster) {
+      if (catalog.has_diverged()) return DivergedError();
       ASSIGN_OR_RETURN(archived, FindResumePoint(catalog));
       history_mark = catalog.history_mark();
     } else {

@@ -145,7 +145,8 @@ class ContinuousBackupTest : public ::testing::Test {
 
   const testing::TempDir directory_;
   testing::ManualClock clock_;
-  Logger logger_{{}, &clock_, [](absl::string_view) {}};
+  std::string log_;
+  Logger logger_{{}, &clock_, [this](absl::string_view line) { absl::StrAppend(&log_, line); }};
   FakeCluster cluster_{&clock_, directory_.path()};
   FakeStore store_;
   AgentEnvironment environment_ = {
@@ -460,6 +461,49 @@ TEST_F(ContinuousBackupTest, DetectsRollbackAfterRevisionHasCaughtUp) {
     Restart();
   }
   EXPECT_EQ(List().NewestRevision(), 4);
+}
+
+TEST_F(ContinuousBackupTest, ContinuesAfterAgentOfOutdatedCopyClosedArchive) {
+  WriteRevisions(2);
+  FakeCluster copy = cluster_;
+  WriteRevisions(1);
+  const AgentEnvironment environment = {options_, copy, store_, clock_, logger_};
+  EXPECT_TRUE(absl::IsAlreadyExists(Parts(&environment).tailer.Poll().status()));
+  clock_.Advance(absl::Minutes(10));
+  WriteRevisions(2);
+  ExpectCurrentState();
+  const std::string marker = RollbackMarkerName(cluster_.uuid);
+  EXPECT_THAT(log_, HasSubstr(marker));
+  Restart();
+  EXPECT_THAT(agents_[0]->tailer.Poll().status().ToString(), HasSubstr("delete " + marker));
+  store_.objects.erase(marker);
+  WriteRevisions(1);
+  ExpectCurrentState();
+  EXPECT_THAT(Verify().Problems(), IsEmpty());
+}
+
+TEST_F(ContinuousBackupTest, ClosesArchiveThatCopyOfIdleClusterHasContinued) {
+  WriteRevisions(2);
+  FakeCluster copy = cluster_;
+  const AgentEnvironment environment = {options_, copy, store_, clock_, logger_};
+  agents_.push_back(std::make_unique<Parts>(&environment));
+  copy.Write({"staging"}, "1");
+  Run(6);
+  WriteRevisions(3);
+  clock_.Advance(absl::Minutes(10));
+  for (const auto& agent : agents_) EXPECT_EQ(agent->maintainer.Step().status(), DivergedError());
+  Restart();
+  EXPECT_EQ(agents_[0]->tailer.Poll().status(), DivergedError());
+  EXPECT_THAT(Restore({.revision = 4}).value().point.problems, ElementsAre(HasSubstr("its copy")));
+  ExpectRevision(3);
+}
+
+TEST_F(ContinuousBackupTest, RollbackIsNotDivergence) {
+  WriteRevisions(3);
+  cluster_.history.resize(3);
+  clock_.Advance(absl::Minutes(10));
+  EXPECT_TRUE(agents_[0]->maintainer.Step().value());
+  EXPECT_THAT(List().Problems(), IsEmpty());
 }
 
 TEST_F(ContinuousBackupTest, UnreadableObjectIsDamageAndExpires) {
