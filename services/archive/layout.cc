@@ -13,6 +13,9 @@
 namespace synod::archive {
 namespace {
 
+// Leaves room for arithmetic on the revision in the name of a stray file.
+constexpr kv::Revision kMaxNamedRevision = 9'000'000'000'000'000'000;
+
 // Indexed by Object::Kind.
 constexpr std::array<absl::string_view, 4> kKindDirectories = {"changes", "parts", "manifests",
                                                                "heads"};
@@ -55,8 +58,10 @@ std::optional<Object> Object::Parse(absl::string_view name) {
   for (const absl::string_view text : absl::StrSplit(path[2], '-')) {
     if (count == fields.size() || !absl::SimpleAtoi(text, fields[count++])) return std::nullopt;
   }
-  if (static_cast<size_t>(object.bytes) > kMaxObjectBytes || object.Name() != name)
+  if (static_cast<size_t>(object.bytes) > kMaxObjectBytes ||
+      object.to_revision > kMaxNamedRevision || object.Name() != name) {
     return std::nullopt;
+  }
   return object;
 }
 

@@ -1,4 +1,5 @@
 // Runs the parts of the agent in virtual time, and compares exports with a model of the cluster.
+#include <limits>
 #include <memory>
 #include <string>
 #include <utility>
@@ -602,6 +603,14 @@ TEST_F(ContinuousBackupTest, IgnoresStrayManifests) {
   Restart();
   WriteRevisions(5);
   EXPECT_THAT(store_.Names("/manifests/"), SizeIs(4));
+  ExpectCurrentState();
+}
+
+TEST_F(ContinuousBackupTest, IgnoresNameWhoseRevisionWouldOverflow) {
+  WriteRevisions(2);
+  const Object stray = {.cluster = cluster_.uuid,
+                        .to_revision = std::numeric_limits<kv::Revision>::max()};
+  store_.objects[stray.Name()];
   ExpectCurrentState();
 }
 
