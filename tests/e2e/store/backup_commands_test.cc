@@ -170,6 +170,31 @@ TEST_F(BackupCommandsTest, RefusesClusterWhoseVolumeWasRolledBack) {
   EXPECT_THAT(Backup({"run", archive_, endpoints}).error, HasSubstr("went back"));
 }
 
+TEST_F(BackupCommandsTest, NamesUnavailableShardAndCatchesUpWhenItReturns) {
+  ShardedCluster cluster;
+  Client& client = cluster.client();
+  ASSERT_TRUE(cluster.Move("b", "s1"));
+  ASSERT_TRUE(StartAgent(cluster.root().CtlCommand(Program("synodctl"), 0,
+                                                   {"backup", "run", "--upload-interval=100ms"})));
+  const auto await_log = [&](const char* text) {
+    return testing::Await(kTimeout,
+                          [&] { return absl::StrContains(testing::ReadFile(log_), text); });
+  };
+  cluster.shard("s1").KillNode(1);
+  ASSERT_TRUE(client.Put("a", "1", kTimeout).ok());
+  ASSERT_TRUE(await_log("shard s1 is unavailable"));
+  EXPECT_TRUE(testing::Await(kTimeout, [&] {
+    return ::testing::Value(testing::HttpGet(metrics_, "/metrics").body,
+                            ::testing::ContainsRegex("synod_backup_agent_lag_seconds [1-9]"));
+  }));
+
+  cluster.shard("s1").StartNode(1);
+  ASSERT_TRUE(await_log("operation recovered"));
+  ASSERT_TRUE(AwaitArchived(client));
+  ASSERT_EQ(Backup({"export", archive_, file_}).error, "");
+  EXPECT_EQ(ReadSnapshotContents(file_).keys, DescribeKeys(ReadWholeStore(client)));
+}
+
 TEST_F(BackupCommandsTest, MissingNewestObjectFailsVerifyAndExport) {
   Cluster cluster({.nodes = 1});
   ASSERT_TRUE(StartAgent(cluster.CtlCommand(Program("synodctl"), 0, {"backup", "run"})));
