@@ -323,6 +323,7 @@ void LocalMember::MaybeEnableChecksums() {
 void LocalMember::OnConfigurationChanged(const paxos::ConfigurationHistory& configurations) {
   PublishMembers(configurations);
   ConnectToMembers(configurations);
+  callbacks_.on_configuration_changed();
 }
 
 void LocalMember::PublishMembers(const paxos::ConfigurationHistory& configurations) {

@@ -90,6 +90,9 @@ class LocalMember final : public Backend, private group::Host {
     std::function<bool(absl::Duration)> wait;                     // See Repairer::Deps.
     std::function<Readers()> readers = [] { return Readers(); };  // Likewise.
     RecordFetcher fetch_records;
+    // Runs on each new configuration, after the membership tracker has it and before its slot
+    // counts as applied.
+    std::function<void()> on_configuration_changed = [] {};
   };
 
   // `core` and `recovered` must have been created from the same paxos::RecoveredState.

@@ -415,9 +415,11 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
             return true;
           },
           [this] { return metrics_.calls.readers(); },
-          std::bind_front(&PeerEndpoint::FetchRecords, peer_endpoint_.get())},
+          std::bind_front(&PeerEndpoint::FetchRecords, peer_endpoint_.get()),
+          [this] { RecordClusterFiles(); }},
       paxos::Replica::New(std::move(replica_options), std::move(recovered)),
       std::move(group_state));
+  RecordClusterFiles();
   // Attach the member to the peer endpoint first. If the member started earlier, the first messages
   // from its peers could be dropped.
   peer_endpoint_->Serve(member_.get());
@@ -480,8 +482,7 @@ void Node::StartMaintenance(group::FatalHandler fatal) {
     health_->SampleStorage([this] { return datadir::MeasureVolumes(options_.data_dir); });
     alarm_cleaner_->Poll(membership_.members().Get());
     peer_endpoint_->RemoveIdleSnapshots();
-    RecordClusterUuid();
-    RecordPeerUrls();
+    RecordClusterFiles();
     return disk_budget_.check_interval;
   });
 }
@@ -494,10 +495,9 @@ Node::~Node() {
     disk_space_monitor_.reset();
     health_worker_->Stop();
     member_->Stop();
-    RecordPeerUrls();
   }
   peer_endpoint_.reset();  // Destroy it now, because its threads may still be using `member_`.
-  RecordClusterUuid();
+  RecordClusterFiles();
   if (auto status = data_dir_->state()->Get()->engine->Flush(); !status.ok()) {
     logger_->Error("cannot flush the database").With("error", status.message());
   }
@@ -545,15 +545,13 @@ cluster::LoadReport Node::MeasureLoad() {
   return load;
 }
 
-// Saves the cluster UUID in the data directory. A failure is not fatal, because the UUID is also
-// part of the replicated state and the maintenance worker retries the write.
-void Node::RecordClusterUuid() {
+// A failure is not fatal, because the replicated state has the same information and the maintenance
+// worker retries the write.
+void Node::RecordClusterFiles() {
+  absl::MutexLock lock(&cluster_files_mutex_);
   if (auto status = data_dir_->RecordClusterUuid(membership_.identity().uuid()); !status.ok()) {
     logger_->Warn("cannot record the cluster UUID").With("error", status.message());
   }
-}
-
-void Node::RecordPeerUrls() {
   const cluster::NodeStatus status = status_cache_.Read(clock_->Monotonic());
   std::vector<std::string> urls;
   for (const cluster::Member& member : status.members) {

@@ -10,7 +10,9 @@
 #include <optional>
 #include <vector>
 
+#include "absl/base/thread_annotations.h"
 #include "absl/status/statusor.h"
+#include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
 #include "common/log/logger.h"
 #include "services/cluster/local_member.h"
@@ -91,8 +93,9 @@ class Node {
   // Returns true if a state that was unreadable at startup should be tried again.
   bool ShouldRetryState();
   cluster::LoadReport MeasureLoad();
-  void RecordClusterUuid();  // Stores the UUID in the data directory.
-  void RecordPeerUrls();     // Stores the URLs of the other members in the data directory.
+  // Stores the cluster UUID and the URLs of the other members next to the log. A member that loses
+  // its state needs them to find its cluster. Thread-safe.
+  void RecordClusterFiles();
 
   const NodeOptions options_;
   const storage::DiskBudget disk_budget_;
@@ -102,7 +105,8 @@ class Node {
   // The order matters, because later fields use earlier ones.
   const std::unique_ptr<datadir::DataDir> data_dir_;
   NodeMetrics metrics_;
-  std::vector<std::string> recorded_peer_urls_;           // Used by RecordPeerUrls().
+  absl::Mutex cluster_files_mutex_;
+  std::vector<std::string> recorded_peer_urls_ ABSL_GUARDED_BY(cluster_files_mutex_);
   MonotonicTime last_leader_time_ = clock_->Monotonic();  // Used by ShouldRetryState().
   LoadMeter load_meter_;
   cluster::StatusCache status_cache_;

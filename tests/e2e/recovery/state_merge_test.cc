@@ -7,6 +7,7 @@
 #include <map>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
@@ -44,11 +45,6 @@ class StateMergeTest : public ::testing::Test {
     ASSERT_TRUE(cluster_->AwaitEqualRevisions(kTimeout));
     for (const int node : cluster_->members()) {
       EXPECT_TRUE(Client(cluster_->endpoint(node)).Defragment(kTimeout).ok());
-      // A member without a state needs these files, which are written in the background.
-      for (const char* name : {"/log/cluster-uuid", "/log/peer-urls"}) {
-        ASSERT_TRUE(
-            testing::Await(kTimeout, [&] { return fs::exists(cluster_->data_dir(node) + name); }));
-      }
       if (delay_peers) cluster_->peer_relay(node).SetDelay(absl::Milliseconds(10));
     }
   }
@@ -161,6 +157,21 @@ class StateMergeTest : public ::testing::Test {
   std::map<std::string, std::string> values_;
   std::optional<Cluster> cluster_;
 };
+
+// A member without a state cannot take part in a merge unless it has these files.
+TEST_F(StateMergeTest, ClusterFilesAreWrittenBeforeConfigurationIsApplied) {
+  cluster_.emplace(ClusterOptions{.nodes = 1});
+  const auto expect_files = [&](const std::vector<std::string>& names) {
+    for (const int node : cluster_->members()) {
+      ASSERT_TRUE(Client(cluster_->endpoint(node)).Put("key", "value", kTimeout).ok());
+      for (const std::string& name : names)
+        EXPECT_TRUE(fs::exists(cluster_->data_dir(node) + "/log/" + name)) << node << " " << name;
+    }
+  };
+  expect_files({"cluster-uuid"});
+  ASSERT_NE(cluster_->AddVoter(kTimeout), 0);
+  expect_files({"cluster-uuid", "peer-urls"});
+}
 
 TEST_F(StateMergeTest, RunningMembersSupplyDifferentKeys) {
   Start(kTlsAndExpiringTokens);
