@@ -130,7 +130,10 @@ MemberChanges::Callbacks LocalMember::MakeMemberChangeCallbacks() {
             return group_.AwaitReadable(deadline, std::move(done));
           },
       .propose =
-          std::bind_front(&group::Group::Propose, &group_, paxos::CommandKind::kConfiguration),
+          [this](std::string change, MonotonicTime deadline, group::ProposeCallback done) {
+            return group_.Propose(paxos::CommandKind::kConfiguration, std::move(change), deadline,
+                                  std::move(done));
+          },
       .transfer_leadership = std::bind_front(&group::Group::TransferLeadership, &group_),
       .forward_change = std::bind_front(&PeerClient::ForwardMemberChange, deps_.peers),
       .random_member_id = callbacks_.random_member_id,
@@ -176,12 +179,13 @@ void LocalMember::Stop() {
 
 // --- client requests ---------------------------------------------------------------------------
 
-void LocalMember::Propose(kv::Command command, MonotonicTime deadline,
-                          group::ProposeCallback done) {
+void LocalMember::ProposeWithLateResult(kv::Command command, MonotonicTime deadline,
+                                        group::ProposeCallback done,
+                                        std::unique_ptr<group::LateResultHandler> late_handler) {
   command.header.allowance =
       command_limits_.AllowanceFor(command.request, command.header.allowance);
   group_.Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(command.request, command.header),
-                 deadline, std::move(done));
+                 deadline, std::move(done), std::move(late_handler));
 }
 
 uint64_t LocalMember::AwaitReadable(MonotonicTime deadline, group::ReadCallback done) {

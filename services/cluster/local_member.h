@@ -129,7 +129,9 @@ class LocalMember final : public Backend, private group::Host {
   absl::Duration StateStall() const;
 
   // Backend implementation.
-  void Propose(kv::Command command, MonotonicTime deadline, group::ProposeCallback done) override;
+  void ProposeWithLateResult(kv::Command command, MonotonicTime deadline,
+                             group::ProposeCallback done,
+                             std::unique_ptr<group::LateResultHandler> late_handler) override;
   uint64_t AwaitReadable(MonotonicTime deadline, group::ReadCallback done) override;
   void QueryLease(const LeaseQuery& query, MonotonicTime deadline,
                   LeaseOutcomeCallback done) override;

@@ -74,7 +74,8 @@ void Group::RejectRequests() {
 }
 
 std::optional<paxos::CommandId> Group::Propose(paxos::CommandKind kind, std::string payload,
-                                               MonotonicTime deadline, ProposeCallback done) {
+                                               MonotonicTime deadline, ProposeCallback done,
+                                               std::unique_ptr<LateResultHandler> late_handler) {
   deps_.metrics->proposals.Increment();
   if (rejecting_requests_.load(std::memory_order_relaxed)) {
     done({Failure::kStopped, {}});
@@ -86,10 +87,11 @@ std::optional<paxos::CommandId> Group::Propose(paxos::CommandKind kind, std::str
     done({Failure::kNone, {.error = kv::Error::kUndecodable, .response = {}}});
     return std::nullopt;
   }
-  const auto id = pending_.Add(deadline, done, [&](paxos::CommandId command) {
+  const auto post = [&](paxos::CommandId command) {
     return inbox_.PostCommand(
         {command, std::move(payload), kind, checksum ? checksum->WithId(command) : 0});
-  });
+  };
+  const auto id = pending_.Add(deadline, done, post, std::move(late_handler));
   if (!id) done({Failure::kOverloaded, {}});
   return id;
 }

@@ -90,8 +90,9 @@ class Group final {
   // this replica has applied the command. If the command has not been applied by `deadline`, `done`
   // receives a failure. Returns the command ID, or nullopt if the command was rejected immediately.
   // A request that cannot be decoded is rejected with kv::Error::kUndecodable.
-  std::optional<paxos::CommandId> Propose(paxos::CommandKind kind, std::string payload,
-                                          MonotonicTime deadline, ProposeCallback done);
+  std::optional<paxos::CommandId> Propose(
+      paxos::CommandKind kind, std::string payload, MonotonicTime deadline, ProposeCallback done,
+      std::unique_ptr<LateResultHandler> late_handler = nullptr);
 
   // Makes Propose() add a checksum to each command. Precondition: all members support checksums.
   void EnableChecksums() { has_checksums_.store(true); }

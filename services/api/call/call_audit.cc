@@ -2,6 +2,7 @@
 
 #include <bit>
 #include <string>
+#include <utility>
 #include <variant>
 #include <vector>
 
@@ -180,18 +181,41 @@ void FindRangeDeletes(const pb::TxnRequest& txn, const kv::TxnResponse* response
   }
 }
 
-void AuditRangeDelete(const AdmittedCall& call, const RangeDelete& range_delete,
-                      const AuditedWrite& write) {
-  Logger* const logger = call.options().logger;
-  if (logger == nullptr) return;
-  const auto& [request, response] = range_delete;
+std::vector<RangeDelete> RangeDeletesOf(const pb::DeleteRangeRequest& request,
+                                        const AuditedWrite& write) {
+  if (request.range_end().empty()) return {};
+  return {RangeDelete{&request, ResponseOf<kv::DeleteRangeResponse>(write)}};
+}
+
+std::vector<RangeDelete> RangeDeletesOf(const pb::TxnRequest& request, const AuditedWrite& write) {
+  std::vector<RangeDelete> deletes;
+  FindRangeDeletes(request, ResponseOf<kv::TxnResponse>(write), deletes);
+  return deletes;
+}
+
+// The part of a range delete's record that does not depend on the request or the result.
+struct DeleteCaller {
+  Logger* logger;
+  Method method;
+  AuditRecord record;
+};
+
+DeleteCaller DeleteCallerOf(const AdmittedCall& call, const AuditedWrite& write) {
   AuditRecord record = CallRecord(call, write.outcome, write.status, /*request=*/nullptr);
   // No balancer is trusted by default, but the record must still lead to the caller.
   if (record.forwarded_for.empty()) record.claimed_for = ProxiedAddress(call.Metadata(kClientKey));
+  return {call.options().logger, call.method(), std::move(record)};
+}
+
+void AuditRangeDelete(const DeleteCaller& caller, const RangeDelete& range_delete,
+                      const AuditedWrite& write) {
+  const auto& [request, response] = range_delete;
+  AuditRecord record = caller.record;
+  record.outcome = write.outcome;
   record.details = {{"key", request->key()}, {"range_end", request->range_end()}};
   const bool has_deleted = write.outcome == AuditOutcome::kSuccess;
   // If the response was discarded, only the count of the entire command remains.
-  const bool is_count_exact = response != nullptr || call.method() == Method::kDeleteRange;
+  const bool is_count_exact = response != nullptr || caller.method == Method::kDeleteRange;
   int64_t count = 0;
   if (response != nullptr || has_deleted) {
     count = response != nullptr ? response->deleted : write.result->delete_count;
@@ -205,7 +229,34 @@ void AuditRangeDelete(const AdmittedCall& call, const RangeDelete& range_delete,
         .size_class = static_cast<int>(std::bit_width(static_cast<uint64_t>(count))),
         .subject = key.substr(0, key.find('/', 1))};
   }
-  logger->Audit(record);
+  caller.logger->Audit(record);
+}
+
+template <class Request>
+void AuditDeletesOf(const AdmittedCall& call, const Request& request, const AuditedWrite& write) {
+  if (call.options().logger == nullptr) return;
+  for (const RangeDelete& range_delete : RangeDeletesOf(request, write)) {
+    AuditRangeDelete(DeleteCallerOf(call, write), range_delete, write);
+    if (write.outcome == AuditOutcome::kDenied) return;
+  }
+}
+
+template <class Request>
+std::unique_ptr<group::LateResultHandler> MakeLateAuditOf(const AdmittedCall& call,
+                                                          const Request& request) {
+  constexpr size_t kOverheadBytes = 1024;
+  if (call.options().logger == nullptr) return nullptr;
+  DeleteCaller caller = DeleteCallerOf(call, {AuditOutcome::kUnknown});
+  auto handler = std::make_unique<group::LateResultHandler>();
+  handler->bytes = kOverheadBytes + caller.record.user.size() + request.SpaceUsedLong();
+  handler->done = [caller = std::move(caller),
+                   request = request](const group::ProposeOutcome& outcome) {
+    if (!HasTakenEffect(outcome.result.error)) return;
+    const AuditedWrite write = AuditedWrite::Executed(outcome.result);
+    for (const RangeDelete& range_delete : RangeDeletesOf(request, write))
+      AuditRangeDelete(caller, range_delete, write);
+  };
+  return handler;
 }
 
 }  // namespace
@@ -234,18 +285,22 @@ void AuditCall(const AdmittedCall& call, AuditOutcome outcome, const absl::Statu
 
 void AuditRangeDeletes(const AdmittedCall& call, const pb::DeleteRangeRequest& request,
                        const AuditedWrite& write) {
-  if (request.range_end().empty()) return;
-  AuditRangeDelete(call, {&request, ResponseOf<kv::DeleteRangeResponse>(write)}, write);
+  AuditDeletesOf(call, request, write);
 }
 
 void AuditRangeDeletes(const AdmittedCall& call, const pb::TxnRequest& request,
                        const AuditedWrite& write) {
-  std::vector<RangeDelete> deletes;
-  FindRangeDeletes(request, ResponseOf<kv::TxnResponse>(write), deletes);
-  for (const RangeDelete& range_delete : deletes) {
-    AuditRangeDelete(call, range_delete, write);
-    if (write.outcome == AuditOutcome::kDenied) return;
-  }
+  AuditDeletesOf(call, request, write);
+}
+
+std::unique_ptr<group::LateResultHandler> MakeLateAudit(const AdmittedCall& call,
+                                                        const pb::DeleteRangeRequest& request) {
+  return MakeLateAuditOf(call, request);
+}
+
+std::unique_ptr<group::LateResultHandler> MakeLateAudit(const AdmittedCall& call,
+                                                        const pb::TxnRequest& request) {
+  return MakeLateAuditOf(call, request);
 }
 
 }  // namespace synod::api

@@ -8,11 +8,14 @@
 #ifndef SYNOD_SERVICES_API_CALL_CALL_AUDIT_H_
 #define SYNOD_SERVICES_API_CALL_CALL_AUDIT_H_
 
+#include <memory>
+
 #include "absl/status/status.h"
 #include "common/etcd/methods.h"
 #include "common/log/audit_record.h"
 #include "etcd/kv.pb.h"
 #include "services/api/call/admitted_call.h"
+#include "services/group/requests/outcome.h"
 
 namespace synod::api {
 
@@ -63,8 +66,18 @@ AuditOutcome CallAuditOutcome(const absl::Status& status, bool started);
 void AuditCall(const AdmittedCall& call, AuditOutcome outcome, const absl::Status& status,
                const google::protobuf::Message* request = nullptr);
 
+// Returns whether a write whose result has `error` was executed.
+constexpr bool HasTakenEffect(kv::Error error) {
+  return error == kv::Error::kNone || error == kv::Error::kResponseDropped ||
+         error == kv::Error::kResponseNotStored || error == kv::Error::kResponseUnreadable;
+}
+
 // How a write ended.
 struct AuditedWrite {
+  static AuditedWrite Executed(const kv::Result& result) {
+    return {result.is_duplicate ? AuditOutcome::kDuplicate : AuditOutcome::kSuccess, &result};
+  }
+
   AuditOutcome outcome;
   const kv::Result* result = nullptr;  // Null unless the write is known to have been executed.
   absl::Status status = {};
@@ -76,6 +89,13 @@ void AuditRangeDeletes(const AdmittedCall& call, const etcdserverpb::DeleteRange
                        const AuditedWrite& write);
 void AuditRangeDeletes(const AdmittedCall& call, const etcdserverpb::TxnRequest& request,
                        const AuditedWrite& write);
+
+// These functions return a handler that writes the same records if the write is executed after the
+// call has failed. The handler refers only to the logger. They return null if there is no logger.
+std::unique_ptr<group::LateResultHandler> MakeLateAudit(
+    const AdmittedCall& call, const etcdserverpb::DeleteRangeRequest& request);
+std::unique_ptr<group::LateResultHandler> MakeLateAudit(const AdmittedCall& call,
+                                                        const etcdserverpb::TxnRequest& request);
 
 }  // namespace synod::api
 

@@ -12,6 +12,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
 #include "common/etcd/metadata.h"
+#include "services/api/call/call_audit.h"
 #include "services/api/call/shard_waits.h"
 #include "services/api/core/error_table.h"
 #include "services/api/core/placement_error.h"
@@ -37,11 +38,6 @@ constexpr int kMaxAllowanceDoublings = 3;
 constexpr size_t kMaxCountedLeaseBytes = 512 << 10;
 constexpr absl::Duration kMaxLeaseCountTime = absl::Milliseconds(20);
 constexpr int64_t kRevokedKeysPerOperation = 8;
-
-bool HasTakenEffect(kv::Error error) {
-  return error == kv::Error::kNone || error == kv::Error::kResponseDropped ||
-         error == kv::Error::kResponseNotStored || error == kv::Error::kResponseUnreadable;
-}
 
 template <class RequestOrOperation>
 bool HasRangeDelete(const RequestOrOperation& request) {
@@ -330,11 +326,13 @@ void WriteSubmitter::Propose(kv::Request request) {
     command.header.allowance = write_.allowance
                                << std::min(stale_hints_count_, kMaxAllowanceDoublings);
   // The audit log needs the result of a range delete even if the client does not wait for it.
-  const MonotonicTime deadline = HasRangeDelete(command.request)
-                                     ? deadline_.start_time() + call_.options().request_timeout
-                                     : deadline_.value();
-  call_.backend().Propose(std::move(command), deadline,
-                          [this](group::ProposeOutcome outcome) { OnOutcome(std::move(outcome)); });
+  const bool is_audited = HasRangeDelete(command.request);
+  const MonotonicTime deadline =
+      is_audited ? deadline_.start_time() + call_.options().request_timeout : deadline_.value();
+  call_.backend().ProposeWithLateResult(
+      std::move(command), deadline,
+      [this](group::ProposeOutcome outcome) { OnOutcome(std::move(outcome)); },
+      is_audited ? owner_.MakeLateResultHandler() : nullptr);
 }
 
 void WriteSubmitter::FailWith(group::Failure failure) {

@@ -40,6 +40,8 @@ class WriteSubmitter {
     // Precedes those methods if the write or an earlier attempt of it has taken effect, even if its
     // response has been discarded.
     virtual void OnExecuted(const kv::Result& /*result*/) {}
+    // Called before a write with a range delete is proposed. The handler may outlive the RPC.
+    virtual std::unique_ptr<group::LateResultHandler> MakeLateResultHandler() { return nullptr; }
     // Called on the event loop before a write waits for the root shard. Returns the wait's
     // deadline.
     virtual MonotonicTime BeginRootWait() = 0;

@@ -352,8 +352,14 @@ class MutationCall : public KvCall<Request, Response> {
   }
 
  private:
-  void OnExecuted(const kv::Result& result) final {
-    AuditOnce({result.is_duplicate ? AuditOutcome::kDuplicate : AuditOutcome::kSuccess, &result});
+  void OnExecuted(const kv::Result& result) final { AuditOnce(AuditedWrite::Executed(result)); }
+
+  std::unique_ptr<group::LateResultHandler> MakeLateResultHandler() final {
+    if constexpr (std::is_same_v<Request, pb::PutRequest>) {
+      return nullptr;
+    } else {
+      return MakeLateAudit(*this, this->request_);
+    }
   }
 
   void AuditOnce([[maybe_unused]] const AuditedWrite& write) {

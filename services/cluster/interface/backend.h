@@ -11,6 +11,7 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <utility>
 
 #include "absl/status/status.h"
 #include "common/base/ids.h"
@@ -50,8 +51,14 @@ class Backend {
   // Proposes `command`, forwarding it to the leader if necessary. `done` runs once this replica has
   // applied the command. If that has not happened by `deadline`, `done` receives a failure.
   // Precondition: the request is valid and within the size limit.
-  virtual void Propose(kv::Command command, MonotonicTime deadline,
-                       group::ProposeCallback done) = 0;
+  void Propose(kv::Command command, MonotonicTime deadline, group::ProposeCallback done) {
+    ProposeWithLateResult(std::move(command), deadline, std::move(done), nullptr);
+  }
+  // Like Propose(). If the command is applied after `done` has received a failure, the result goes
+  // to `late_handler`, which may be null.
+  virtual void ProposeWithLateResult(kv::Command command, MonotonicTime deadline,
+                                     group::ProposeCallback done,
+                                     std::unique_ptr<group::LateResultHandler> late_handler) = 0;
 
   // Runs `done` once View() reflects every write that any member acknowledged before
   // AwaitReadable() was called. Returns the read round, for a lookup in timeline(). Unlike other

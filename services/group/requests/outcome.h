@@ -2,6 +2,7 @@
 #ifndef SYNOD_SERVICES_GROUP_REQUESTS_OUTCOME_H_
 #define SYNOD_SERVICES_GROUP_REQUESTS_OUTCOME_H_
 
+#include <cstddef>
 #include <cstdint>
 #include <functional>
 
@@ -38,6 +39,13 @@ struct ProposeOutcome {
 // that accepts the callback states otherwise.
 using ProposeCallback = std::function<void(ProposeOutcome)>;
 using ReadCallback = std::function<void(Failure)>;
+
+// Receives the result of a command that this replica applies after its proposal has failed with an
+// unknown outcome. PendingTable limits how many handlers wait, and for how long.
+struct LateResultHandler {
+  ProposeCallback done;  // Runs at most once, on a completion worker, and never with a failure.
+  size_t bytes = 0;      // The memory that `done` holds.
+};
 
 }  // namespace synod::group
 

@@ -15,7 +15,8 @@ CompletionPool::Completion MakeFailedCompletion(ProposeCallback done, Failure fa
 }  // namespace
 
 std::optional<paxos::CommandId> PendingTable::Add(MonotonicTime deadline, ProposeCallback& done,
-                                                  absl::FunctionRef<bool(paxos::CommandId)> post) {
+                                                  absl::FunctionRef<bool(paxos::CommandId)> post,
+                                                  std::unique_ptr<LateResultHandler> late_handler) {
   absl::MutexLock lock(&mutex_);
   const paxos::CommandId id{self_, next_sequence_};
   if (pending_.size() >= max_pending_ || !post(id)) {
@@ -23,7 +24,8 @@ std::optional<paxos::CommandId> PendingTable::Add(MonotonicTime deadline, Propos
     return std::nullopt;
   }
   ++next_sequence_;
-  pending_.emplace(id.sequence, PendingProposal{deadline, std::move(done)});
+  pending_.emplace(id.sequence,
+                   PendingProposal{deadline, std::move(done), std::move(late_handler)});
   earliest_deadline_ = std::min(earliest_deadline_, deadline);
   return id;
 }
@@ -32,7 +34,8 @@ std::vector<bool> PendingTable::ArePending(absl::Span<const paxos::CommandId> co
   std::vector<bool> is_pending(commands.size());
   absl::MutexLock lock(&mutex_);
   for (size_t i = 0; i < commands.size(); ++i) {
-    is_pending[i] = commands[i].origin == self_ && pending_.count(commands[i].sequence) != 0;
+    is_pending[i] = commands[i].origin == self_ && (pending_.contains(commands[i].sequence) ||
+                                                    overdue_.contains(commands[i].sequence));
   }
   return is_pending;
 }
@@ -57,13 +60,15 @@ void PendingTable::Resolve(std::vector<AppliedCommand> applied) {
   {
     absl::MutexLock lock(&mutex_);
     for (AppliedCommand& entry : applied) {
-      const auto it = pending_.find(entry.sequence);
-      if (it == pending_.end()) {
+      if (auto pending = pending_.extract(entry.sequence)) {
+        completions.push_back(MakeCompletion(std::move(pending.mapped().done), std::move(entry)));
+      } else if (auto overdue = overdue_.extract(entry.sequence)) {
+        LateResultHandler& handler = *overdue.mapped().late_handler;
+        overdue_bytes_ -= handler.bytes;
+        completions.push_back(MakeCompletion(std::move(handler.done), std::move(entry)));
+      } else {
         reserved_bytes_.fetch_sub(entry.reserved_bytes);
-        continue;
       }
-      completions.push_back(MakeCompletion(std::move(it->second.done), std::move(entry)));
-      pending_.erase(it);
     }
   }
   completions_->Post(std::move(completions));
@@ -78,7 +83,12 @@ std::vector<CompletionPool::Completion> PendingTable::FailIf(Predicate predicate
     if (predicate(current->first, current->second)) {
       completions.push_back(
           MakeFailedCompletion(std::move(current->second.done), failure, current->first));
-      pending_.erase(current);
+      auto failed = pending_.extract(current);
+      const LateResultHandler* const handler = failed.mapped().late_handler.get();
+      if (handler != nullptr && overdue_bytes_ + handler->bytes <= kMaxLateHandlerBytes) {
+        overdue_bytes_ += handler->bytes;
+        overdue_.insert(std::move(failed));
+      }
       ++failed_total_;
     } else {
       earliest_deadline_ = std::min(earliest_deadline_, current->second.deadline);
@@ -122,6 +132,10 @@ void PendingTable::Expire(MonotonicTime now) {
   std::vector<CompletionPool::Completion> completions;
   {
     absl::MutexLock lock(&mutex_);
+    while (!overdue_.empty() && overdue_.begin()->second.deadline + kMaxLateResultWait <= now) {
+      overdue_bytes_ -= overdue_.begin()->second.late_handler->bytes;
+      overdue_.erase(overdue_.begin());
+    }
     if (now < earliest_deadline_) return;
     completions =
         FailIf([now](uint64_t, const PendingProposal& pending) { return pending.deadline <= now; },

@@ -1,7 +1,8 @@
 // Tracks the outstanding proposals that this node has made for its clients.
 //
 // Each proposal completes exactly once: when this replica applies the command, when the deadline
-// expires, or when the command is lost in a leader change.
+// expires, or when the command is lost in a leader change. A proposal that has failed may still be
+// applied. If it has a LateResultHandler, that handler then receives the result.
 //
 // Thread safety: all methods are thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_REQUESTS_PENDING_TABLE_H_
@@ -11,6 +12,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <map>
+#include <memory>
 #include <optional>
 #include <vector>
 
@@ -31,6 +33,10 @@ class PendingTable {
  public:
   // Memory limit for results that have been produced but not yet delivered, in bytes.
   static constexpr size_t kMaxUndeliveredResultBytes = 128 << 20;
+  // Limits on the LateResultHandlers of failed proposals. The wait is measured from the deadline.
+  // New handlers are dropped first, because the oldest command is the one that delays the others.
+  static constexpr size_t kMaxLateHandlerBytes = 16 << 20;
+  static constexpr absl::Duration kMaxLateResultWait = absl::Hours(1);
 
   // Sequence numbers start at `first_sequence`, which should be random so that this node does not
   // reuse command IDs after a restart. `completions` must outlive the table.
@@ -45,9 +51,11 @@ class PendingTable {
   // called in ID order and must not reenter the table. Returns nullopt, without consuming `done`,
   // if the table is full or `post` returns false.
   std::optional<paxos::CommandId> Add(MonotonicTime deadline, ProposeCallback& done,
-                                      absl::FunctionRef<bool(paxos::CommandId)> post);
+                                      absl::FunctionRef<bool(paxos::CommandId)> post,
+                                      std::unique_ptr<LateResultHandler> late_handler = nullptr);
 
-  // Returns, for each command, whether a local client is waiting for its result.
+  // Returns, for each command, whether a local client or a LateResultHandler is waiting for its
+  // result.
   std::vector<bool> ArePending(absl::Span<const paxos::CommandId> commands) const;
 
   // Reserves memory for a result. The memory is released when the result is delivered. Returns
@@ -81,6 +89,7 @@ class PendingTable {
   struct PendingProposal {
     MonotonicTime deadline;
     ProposeCallback done;
+    std::unique_ptr<LateResultHandler> late_handler;  // May be null.
   };
   CompletionPool::Completion MakeCompletion(ProposeCallback done, AppliedCommand applied);
   template <class Predicate>
@@ -95,6 +104,9 @@ class PendingTable {
   mutable absl::Mutex mutex_;
   uint64_t next_sequence_ ABSL_GUARDED_BY(mutex_);
   std::map<uint64_t, PendingProposal> pending_ ABSL_GUARDED_BY(mutex_);
+  // Failed proposals whose `late_handler` is waiting.
+  std::map<uint64_t, PendingProposal> overdue_ ABSL_GUARDED_BY(mutex_);
+  size_t overdue_bytes_ ABSL_GUARDED_BY(mutex_) = 0;
   uint64_t failed_total_ ABSL_GUARDED_BY(mutex_) = 0;
   // Lower bound on the pending deadlines. It may be the deadline of a proposal that has already
   // completed.

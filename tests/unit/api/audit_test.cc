@@ -225,6 +225,32 @@ TEST_F(RangeDeleteAuditTest, RecordsResultThatArrivesAfterClientDeadline) {
               ElementsAre(Record("Txn outcome=success", "key=a range_end=b deleted=2 revision=5")));
 }
 
+TEST_F(RangeDeleteAuditTest, RecordsResultThatArrivesAfterCallHasFailed) {
+  node_.FailWith(group::Failure::kTimeout);
+  Send(Method::kDeleteRange, Delete("a", "b"));
+  node_.ApplyLate();
+  etcdserverpb::TxnRequest txn;
+  *txn.add_success()->mutable_request_delete_range() = Delete("b", "c");
+  *txn.add_failure()->mutable_request_delete_range() = Delete("x", "y");
+  Send(Method::kTxn, txn);
+  server_.reset();
+  node_.ApplyLate();
+  EXPECT_THAT(
+      StopAndGetRecords(),
+      ElementsAre(StartsWith("DeleteRange outcome=unknown"),
+                  Record("DeleteRange outcome=success", "key=a range_end=b deleted=2 revision=5"),
+                  StartsWith("Txn outcome=unknown"), StartsWith("Txn outcome=unknown"),
+                  Record("Txn outcome=success", "key=b range_end=c deleted=1 revision=6")));
+}
+
+TEST_F(RangeDeleteAuditTest, DoesNotRecordLateRejectionAsSuccess) {
+  node_.FailWith(group::Failure::kTimeout);
+  Send(Method::kDeleteRange, Delete("a", "b"));
+  ApplyAuthChange(kv::RevokeRole{"u", "all"});
+  node_.ApplyLate();
+  EXPECT_THAT(StopAndGetRecords(), ElementsAre(StartsWith("DeleteRange outcome=unknown")));
+}
+
 TEST_F(RangeDeleteAuditTest, NeverSuppressesDeleteOfThousandKeys) {
   const auto put_and_delete = [this](int count) {
     kv::TxnRequest puts;

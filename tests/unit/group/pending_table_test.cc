@@ -14,17 +14,26 @@ class PendingTableTest : public ::testing::Test {
  protected:
   // Adds a proposal that records its outcome in `outcomes_`. Returns its sequence number, or 0 if
   // the table is full.
-  uint64_t Add(MonotonicTime deadline) {
+  uint64_t Add(MonotonicTime deadline, std::unique_ptr<LateResultHandler> late_handler = nullptr) {
     const uint64_t expected_sequence = next_sequence_++;
     ProposeCallback done = [this, expected_sequence](ProposeOutcome outcome) {
       EXPECT_TRUE(outcomes_.emplace(expected_sequence, std::move(outcome)).second)
           << "the proposal completed twice";
     };
-    const auto id = table_.Add(deadline, done, [](paxos::CommandId) { return true; });
+    const auto id =
+        table_.Add(deadline, done, [](paxos::CommandId) { return true; }, std::move(late_handler));
     if (!id) return 0;
     EXPECT_EQ(id->origin, NodeId(7));
     EXPECT_EQ(id->sequence, expected_sequence);
     return id->sequence;
+  }
+
+  // Adds a proposal whose handler needs the entire memory limit.
+  uint64_t AddWithLateHandler() {
+    auto handler = std::make_unique<LateResultHandler>();
+    handler->done = [this](const ProposeOutcome& outcome) { late_.push_back(outcome.sequence); };
+    handler->bytes = PendingTable::kMaxLateHandlerBytes;
+    return Add(AtSecond(1), std::move(handler));
   }
 
   void Run() { workers_.Run(); }
@@ -37,7 +46,35 @@ class PendingTableTest : public ::testing::Test {
   CompletionPool completions_{workers_, 1};
   PendingTable table_{NodeId(7), 100, /*max_pending=*/3, &completions_};
   std::map<uint64_t, ProposeOutcome> outcomes_;
+  std::vector<uint64_t> late_;
 };
+
+TEST_F(PendingTableTest, LateHandlerRunsOnceAndOnlyAfterFailure) {
+  table_.Resolve({{AddWithLateHandler(), {}}});
+  const uint64_t expired = AddWithLateHandler();
+  table_.Expire(AtSecond(1));
+  EXPECT_EQ(table_.size(), 0u);
+  EXPECT_TRUE(table_.ArePending({paxos::CommandId{NodeId(7), expired}})[0]);
+  table_.Resolve({{expired, {}}});
+  const uint64_t orphaned = AddWithLateHandler();
+  table_.FailThrough(orphaned, Failure::kTimeoutLeaderFailed);
+  table_.Resolve({{expired, {}}, {orphaned, {}}});
+  Run();
+  EXPECT_EQ(FailureOf(expired), Failure::kTimeout);
+  EXPECT_EQ(late_, (std::vector<uint64_t>{expired, orphaned}));
+}
+
+TEST_F(PendingTableTest, LateHandlersAreLimitedInTimeAndMemory) {
+  const uint64_t lost = AddWithLateHandler();
+  table_.Expire(AtSecond(1));
+  table_.Expire(AtSecond(1) + PendingTable::kMaxLateResultWait);
+  const uint64_t kept = AddWithLateHandler();
+  const uint64_t over_limit = AddWithLateHandler();
+  table_.FailAll(Failure::kStopped);
+  table_.Resolve({{lost, {}}, {kept, {}}, {over_limit, {}}});
+  Run();
+  EXPECT_EQ(late_, std::vector<uint64_t>{kept});
+}
 
 TEST_F(PendingTableTest, ResolveDeliversResult) {
   const uint64_t first = Add(AtSecond(1));

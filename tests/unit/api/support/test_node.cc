@@ -115,10 +115,17 @@ kv::Result TestNode::ApplyAtNextSlot(const kv::Command& command) {
   return results->front();
 }
 
-void TestNode::Propose(kv::Command command, MonotonicTime deadline, group::ProposeCallback done) {
+void TestNode::ProposeWithLateResult(kv::Command command, MonotonicTime deadline,
+                                     group::ProposeCallback done,
+                                     std::unique_ptr<group::LateResultHandler> late_handler) {
   {
     absl::MutexLock lock(&mutex_);
     last_proposal_timeout_ = deadline - Now();
+    if (late_handler != nullptr) {
+      apply_late_ = [this, command, handler = *late_handler] {
+        handler.done({group::Failure::kNone, ApplyAtNextSlot(command)});
+      };
+    }
   }
   Enqueue(deadline, [this, command = std::move(command),
                      done = std::move(done)](group::Failure failure) {
@@ -126,6 +133,15 @@ void TestNode::Propose(kv::Command command, MonotonicTime deadline, group::Propo
     done(failure == group::Failure::kNone ? group::ProposeOutcome{failure, ApplyAtNextSlot(command)}
                                           : group::ProposeOutcome{failure, {}});
   });
+}
+
+void TestNode::ApplyLate() {
+  std::function<void()> apply;
+  {
+    absl::MutexLock lock(&mutex_);
+    apply.swap(apply_late_);
+  }
+  if (apply) apply();
 }
 
 void TestNode::ApplyOnNextSync(const kv::Request& request) {

@@ -80,8 +80,12 @@ class TestNode final : public cluster::Backend {
 
   // Applies `request` immediately, bypassing fault injection. Returns the resulting revision.
   kv::Revision Apply(const kv::Request& request);
+  // Applies the last proposal that had a LateResultHandler, and runs that handler.
+  void ApplyLate();
 
-  void Propose(kv::Command command, MonotonicTime deadline, group::ProposeCallback done) override;
+  void ProposeWithLateResult(kv::Command command, MonotonicTime deadline,
+                             group::ProposeCallback done,
+                             std::unique_ptr<group::LateResultHandler> late_handler) override;
   uint64_t AwaitReadable(MonotonicTime deadline, group::ReadCallback done) override;
   void QueryLease(const cluster::LeaseQuery& query, MonotonicTime deadline,
                   cluster::LeaseOutcomeCallback done) override;
@@ -133,6 +137,7 @@ class TestNode final : public cluster::Backend {
   kv::CommandHeader last_header_ ABSL_GUARDED_BY(mutex_);
   std::optional<kv::Request> deferred_request_ ABSL_GUARDED_BY(mutex_);
   absl::Duration last_proposal_timeout_ ABSL_GUARDED_BY(mutex_);
+  std::function<void()> apply_late_ ABSL_GUARDED_BY(mutex_);
   cluster::NodeStatus status_ ABSL_GUARDED_BY(mutex_);
   cluster::MemberOutcome member_outcome_ ABSL_GUARDED_BY(mutex_);
   cluster::TransferOutcome transfer_outcome_ ABSL_GUARDED_BY(mutex_) =
