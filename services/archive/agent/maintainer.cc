@@ -20,7 +20,7 @@ constexpr absl::Duration kRetentionRetryDelay = absl::Minutes(30);
 constexpr absl::Duration kReportInterval = absl::Minutes(5);
 // The cluster records the time of the report, so an older state is not reported.
 constexpr absl::Duration kMaxReportedLag = absl::Minutes(1);
-// Each run costs a request, and earlier checks have covered the runs that ended before this period.
+// Only the runs of this period are compared with the cluster, whose older time marks are sparse.
 constexpr absl::Duration kRecentRunPeriod = absl::Hours(1);
 // Another agent may still be writing a younger base.
 constexpr absl::Duration kMinOrphanAge = absl::Hours(6);
@@ -163,8 +163,10 @@ bool Maintainer::HasForeignRun(const Catalog& catalog) const {
   for (const Mark mark : marks) {
     const std::optional<bool> is_known = is_in_history(mark);
     if (!is_known.has_value()) return false;
+    if (*is_known) continue;
     // If the cluster lacks the journal's mark too, it was rolled back, which the tailer handles.
-    if (!*is_known) return is_in_history(journal_.progress().history_mark).value_or(false);
+    const Mark own = journal_.progress().history_mark;  // Zero at the start of a chain.
+    return own.revision > 0 && is_in_history(own).value_or(false);
   }
   return false;
 }
