@@ -115,6 +115,7 @@ run_section() ( # Runs $section in a subshell, with its own clusters and setting
   : > "$results"
   "section_${section//-/_}"
   jq -n --arg section "$section" --arg date "$(date -u +%F)" --argjson cores "$(nproc)" \
+    --arg release "$("$bin/synod-node" --version | awk 'NR == 1 { print $2 }')" \
     --arg etcd "$("$etcd" --version | awk 'NR == 1 { print $3 }')" \
     --argjson busy "$busy" --argjson rounds "$rounds" '$ARGS.named' | record run machine 0
   mv "$results" "$saved/$section.jsonl"
