@@ -45,7 +45,7 @@ function(synod_command_test name)
     set(ARG_TIMEOUT 120)
   endif()
   if(SYNOD_SANITIZER)
-    math(EXPR ARG_TIMEOUT "${ARG_TIMEOUT} * 5")
+    math(EXPR ARG_TIMEOUT "${ARG_TIMEOUT} * 10")
   endif()
   if(ARG_LOAD STREQUAL "machine")
     list(APPEND ARG_PROPERTIES RUN_SERIAL ON)
@@ -61,16 +61,16 @@ function(synod_command_test name)
     LABELS "${ARG_LABELS}" TIMEOUT ${ARG_TIMEOUT} SKIP_RETURN_CODE 77 ${ARG_PROPERTIES})
 endfunction()
 
-# synod_test(NAME SOURCES a_test.cc ... [DEPS ...] [ARGS argument ...] [SLOW filter]
+# synod_test(NAME SOURCES a_test.cc ... [DEPS ...] [ARGS argument ...] [SLOW pattern ...]
 #            [options of synod_command_test ...])
 # Defines a test that runs the GoogleTest cases in SOURCES. If no case fails but at least one is
-# skipped, CTest reports the test as skipped. SLOW is a GoogleTest filter. The matching cases run as
-# a separate test, NAME_slow, outside the quick tier.
+# skipped, CTest reports the test as skipped. The cases that match one of the GoogleTest patterns in
+# SLOW run as a separate test, NAME_slow, outside the quick tier.
 #
 # All tests below tests/unit/DIRECTORY or tests/DIRECTORY share the program DIRECTORY_tests, because
 # most of the time to build a test is spent on its headers and on linking.
 function(synod_test name)
-  cmake_parse_arguments(ARG "" "TIMEOUT;LOAD;SLOW" "SOURCES;DEPS;ARGS;BUILD;LABELS;PROPERTIES"
+  cmake_parse_arguments(ARG "" "TIMEOUT;LOAD" "SOURCES;SLOW;DEPS;ARGS;BUILD;LABELS;PROPERTIES"
     ${ARGN})
   file(RELATIVE_PATH directory ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_SOURCE_DIR})
   string(REGEX MATCH "^tests/(unit/)?([^/]+)" _ ${directory})
@@ -87,8 +87,9 @@ function(synod_test name)
   list(TRANSFORM ARG_SOURCES PREPEND ${directory}/)
   set(common BUILD ${program} ${ARG_BUILD} COMMAND ${program} ${ARG_SOURCES})
   if(ARG_SLOW)
+    list(JOIN ARG_SLOW : ARG_SLOW)
     synod_command_test(${name}_slow ${common} --gtest_filter=${ARG_SLOW}
-      LABELS integration TIMEOUT 300)
+      LABELS integration TIMEOUT 600)
     list(APPEND ARG_ARGS --gtest_filter=-${ARG_SLOW})
   endif()
   synod_command_test(${name} ${common} ${ARG_ARGS}

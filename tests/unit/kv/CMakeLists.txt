@@ -15,7 +15,8 @@ synod_test(kv_test
     synod::fault_env synod::kv synod::memory_engine synod::reference_model synod::rocksdb_engine
     synod::test_support Threads::Threads
   SLOW
-    *.LostHistory*:RecordPagesTest.Merged*:KeyBudgetTest.*:LargeRangesTest.*:Seeds/ReferenceModelTest.*)
+    *.LostHistory* *.RandomHistories* CompareHintsTest.* KeyBudgetTest.* KeyHistoryTest.MatchesModel
+    LargeRangesTest.* RecordPagesTest.Merged* Seeds/ReferenceModelTest.*)
 
 synod_test(kv_concurrent_test
   SOURCES concurrent_reads_test.cc DEPS synod::kv synod::memory_engine synod::reference_model Threads::Threads)
