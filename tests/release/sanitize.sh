@@ -1,5 +1,6 @@
 #!/bin/bash
-# Runs the unit and integration tests, and the fault tests on real processes, under a sanitizer.
+# Runs the unit and integration tests under a sanitizer, and the end-to-end tests of faults and of
+# the Store service.
 #
 #   tests/release/sanitize.sh asan|tsan [CTEST_ARGUMENT ...]
 #
@@ -49,6 +50,6 @@ else
 fi
 
 status=0
-SYNOD_PRESET=$preset tests/run.sh -L '^(unit|integration|faults)$' "${@:2}" || status=$?
+SYNOD_PRESET=$preset tests/run.sh -L '^(unit|integration|faults|store)$' "${@:2}" || status=$?
 if grep -rhE 'SUMMARY|runtime error' "$reports" | sort | uniq -c; then status=1; fi
 exit "$status"

@@ -1,4 +1,5 @@
 # End-to-end tests of the Store service and of the commands that use it.
+set_property(DIRECTORY PROPERTY LABELS store)
 synod_e2e_test(du_test)
 synod_e2e_test(key_history_test)
 synod_e2e_test(restricted_user_test)
