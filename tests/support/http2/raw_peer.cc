@@ -123,13 +123,14 @@ struct RawPeer::Callbacks {
                                   size_t length, uint32_t* flags, nghttp2_data_source*,
                                   void* user_data) {
     OutgoingData& out = Self(user_data)->outgoing_[id];
-    const size_t n = std::min(length, out.bytes.size());
+    const size_t n = std::min(length, out.bytes.size() - out.offset);
     if (n == 0 && !out.end) {
       out.deferred = true;
       return NGHTTP2_ERR_DEFERRED;
     }
-    std::memcpy(buffer, out.bytes.data(), n);
-    out.bytes.erase(0, n);
+    std::memcpy(buffer, out.bytes.data() + out.offset, n);
+    out.offset += n;
+    if (2 * out.offset >= out.bytes.size()) out.bytes.erase(0, std::exchange(out.offset, 0));
     if (out.bytes.empty() && out.end) {
       *flags |= NGHTTP2_DATA_FLAG_EOF;
       if (!out.trailers.empty()) {

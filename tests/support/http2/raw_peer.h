@@ -88,7 +88,7 @@ class RawPeer {
 
   RawStream& stream(int32_t id) { return streams_[id]; }
   const std::map<int32_t, RawStream>& streams() const { return streams_; }
-  size_t bytes_unsent(int32_t id) { return outgoing_[id].bytes.size(); }
+  size_t bytes_unsent(int32_t id) { return outgoing_[id].bytes.size() - outgoing_[id].offset; }
 
   bool closed() const { return closed_; }  // True if either side closed the connection.
   int goaway_count() const { return goaway_count_; }
@@ -111,6 +111,7 @@ class RawPeer {
     bool end = false;
     Headers trailers;
     bool deferred = false;  // nghttp2 is waiting for more body data.
+    size_t offset = 0;      // Position of the first unsent byte.
   };
   struct Callbacks;
 
