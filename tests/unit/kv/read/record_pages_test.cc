@@ -187,7 +187,8 @@ TEST(RecordPagesTest, KeysOfUnreadableBucketComeFromAnotherReplica) {
 
 TEST(RecordPagesTest, OlderMetadataReplacesOnlyTablesThatPrecedeIt) {
   const testing::TempDir dir;
-  auto engine = storage::OpenRocksdbEngine({.dir = dir.path()}).value();
+  // An automatic compaction would replace the first table.
+  auto engine = storage::OpenRocksdbEngine({.dir = dir.path(), .is_salvaging = true}).value();
   auto machine = StateMachine::Open(engine.get()).value();
   const auto apply = [&](const Request& request) {
     ASSERT_TRUE(machine->Apply({{machine->applied().next(), {EncodeCommand(request, {})}}}).ok());
