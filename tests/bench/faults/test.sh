@@ -4,4 +4,5 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 go list -m > /dev/null || exit 77
-exec go test . ./workloads
+# Go would reuse a cached result after a change to the method table, which is outside the module.
+exec go test -count=1 . ./workloads

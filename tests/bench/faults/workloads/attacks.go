@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -207,6 +208,26 @@ func unlock(c client) func(int) []byte {
 	return func(n int) []byte { return serialize(encode(manyKeys.key(n))) }
 }
 
+// listVersions returns an attack that requests one byte of every version of a key.
+func listVersions(versions, valueSize int) attack {
+	return func(c client) func(int) []byte {
+		const key, writers = "/versions", 50
+		parallel(writers, func(writer int) {
+			for range versions / writers {
+				c.put(key, value(writer, valueSize))
+			}
+		})
+		return constant(encode(key, nil, versions, 1))
+	}
+}
+
+// translateBusyTime asks for a time at which only the keys of another prefix were written.
+func translateBusyTime(c client) func(int) []byte {
+	start := time.Now()
+	manyKeys.write(c, 0)
+	return constant(encode("/other/", start.Add(time.Since(start)/2).UnixMilli()))
+}
+
 func floods() (all []flood) {
 	// The numbers of callers. Few callers suffice for large messages, which this process buffers.
 	const few, many, streams = 32, 512, 4000
@@ -257,7 +278,28 @@ func floods() (all []flood) {
 	add("Observe", streams, repeat(encode(crowdedName), manyKeys))
 	add("Resign", few, resign)
 
+	service = "synod.store.v1.Store"
+	add("Usage-many", many, repeat(encode(manyKeys.prefix, nil, 1000), manyKeys, manyKeys))
+	add("Usage-large", many, repeat(encode(largeValues.prefix), largeValues, largeValues))
+	add("History-many", many, listVersions(20_000, 16))
+	add("History-large", many, listVersions(100, largeValues.valueSize))
+	add("RevisionAt", many, translateBusyTime)
+
 	// Most of the following methods need the root role, so they measure the cost of a rejection.
+	add("Load", many, repeat(""))
+	add("Changes", many, repeat(encode(encode(1)), manyKeys))
+	add("ListLeases", many, listManyLeases)
+
+	service = "synod.sharding.v1.Shards"
+	for _, method := range []string{"AddShard", "RemoveShard", "StartMove", "AbortMove"} {
+		add(method, few, repeat(encode(largeText)))
+	}
+	add("CheckMove", few, repeat(encode(encode(largeText))))
+	add("ListShards", many, repeat(""))
+
+	service = "synod.sharding.v1.ShardPeer"
+	add("Call", many, repeat(""))
+
 	service = "etcdserverpb.Cluster"
 	var urls []string
 	for i := range 50_000 {
@@ -297,7 +339,7 @@ func floods() (all []flood) {
 	add("RoleGrantPermission", few, repeat(encode(workloadUser, encode(nil, largeText))))
 
 	service = "synod.cluster.v1.Cluster"
-	for _, method := range []string{"Identify", "OpenSession", "FinalizeUpgrade"} {
+	for _, method := range []string{"Identify", "OpenSession", "FinalizeUpgrade", "Growth"} {
 		add(method, many, repeat(""))
 	}
 	add("WatchView", streams, repeat(encode(1)))    // The shortest interval.
