@@ -49,10 +49,10 @@ list_tests() {
     sed -n 's/^ *Test *#[0-9]*: //p'
 }
 
-# Copies CTest's output, and inserts the durations before its summary. Fails if CI is set and a test
-# was skipped.
+# Copies CTest's output, and inserts the durations and the failed assertions before its summary.
+# Fails if CI is set and a test was skipped.
 report() {
-  local line start=$SECONDS durations='' skipped=''
+  local line start=$SECONDS durations='' skipped='' output=''
   local result='^ *[0-9]+/[0-9]+ Test +#[0-9]+: ([^ ]+) .* ([0-9]+)\.[0-9]+ sec$'
   while IFS= read -r line; do
     if [[ $line =~ $result ]]; then
@@ -61,6 +61,9 @@ report() {
     elif [[ $line = [0-9]*'% tests passed'* ]]; then
       printf 'Slowest tests:\n%s\n' "$(sort -rn <<< "$durations" | sed -n 1,15p)"
       printf 'Phases:\n%s%7d s  tests\n%7d s  total\n\n' "$phases" $((SECONDS - start)) "$SECONDS"
+      grep -m 5 -B 1 -A 8 ':[0-9]*: Failure$' <<< "$output" | cut -c 1-300 || true
+    else
+      output+=$line$'\n'
     fi
     printf '%s\n' "$line"
   done
