@@ -7,6 +7,7 @@
 #include <map>
 #include <optional>
 #include <string>
+#include <thread>
 #include <vector>
 
 #include "absl/strings/match.h"
@@ -81,6 +82,7 @@ class StateMergeTest : public ::testing::Test {
       std::fstream file(entry.path());
       file.seekp(static_cast<std::streamoff>(contents.size() * from / 100));
       count += (file << std::string(contents.size() * (to - from) / 100, '?')).good();
+      damaged_tables_.push_back(entry.path());
     }
     EXPECT_GT(count, 0);
   }
@@ -96,8 +98,8 @@ class StateMergeTest : public ::testing::Test {
     return count;
   }
 
-  // Acts as the supervisor, and writes, until every member has a new state. RocksDB may instead
-  // rewrite a damaged table from its block cache.
+  // Acts as the supervisor, and writes, until the damaged tables are gone and every member serves.
+  // The logs do not suffice: RocksDB may rewrite a damaged table from its block cache unnoticed.
   void AwaitNewStates() {
     Client client(cluster_->endpoint());
     ASSERT_TRUE(testing::Await(2 * kTimeout, [&] {
@@ -105,13 +107,16 @@ class StateMergeTest : public ::testing::Test {
         if (!cluster_->process(node).IsRunning()) cluster_->StartNode(node);
       }
       const std::string key = absl::StrCat("key/new/", values_.size());
-      if (client.Put(key, "new", absl::Milliseconds(300)).ok()) values_[key] = "new";
-      return std::ranges::all_of(cluster_->members(), [&](int node) {
-        const std::string log = cluster_->LogOf(node);
-        return absl::StrContains(log, "installing the merged") ||
-               absl::StrContains(log, "snapshot installed") ||
-               absl::StrContains(log, "no longer damaged");
+      if (!client.Put(key, "new", absl::Seconds(1)).ok()) return false;
+      values_[key] = "new";
+      std::erase_if(damaged_tables_, [](const std::string& path) {
+        return !absl::StrContains(testing::ReadFile(path), std::string(32, '?'));
       });
+      const auto is_serving = [&](int node) {
+        Client member(cluster_->endpoint(node));
+        return member.Get(key, Read::kLinearizable, absl::Seconds(1), nullptr).ok();
+      };
+      return damaged_tables_.empty() && std::ranges::all_of(cluster_->members(), is_serving);
     }));
   }
 
@@ -134,11 +139,10 @@ class StateMergeTest : public ::testing::Test {
   }
 
   grpc::Status ReadAt(int64_t revision) {
-    pb::TxnRequest request;
-    pb::RangeRequest& range = *request.add_success()->mutable_request_range();
-    range.set_key(KeyAt(0));
-    range.set_revision(revision);
-    return Client(cluster_->endpoint()).Txn(request, kTimeout, nullptr);
+    pb::RangeRequest request;
+    request.set_key(KeyAt(0));
+    request.set_revision(revision);
+    return Client(cluster_->endpoint()).Call(&pb::KV::Stub::Range, request, {kTimeout});
   }
 
   // Stops all members after node 1 has missed a compaction. The writes of `change` are in a
@@ -158,6 +162,7 @@ class StateMergeTest : public ::testing::Test {
   const std::string large_value_ = std::string(1000, 'v');
   Random random_{1};
   std::map<std::string, std::string> values_;
+  std::vector<std::string> damaged_tables_;
   std::optional<Cluster> cluster_;
 };
 
@@ -267,11 +272,17 @@ TEST_F(StateMergeTest, MetadataIsMergedUnderLoad) {
   Start(kPlain);
   for (const int node : cluster_->members())
     cluster_->peer_relay(node).SetDelay(absl::ZeroDuration());
-  Client client(cluster_->endpoint());
-  for (int i = 0; i < 6000; ++i) {
-    const auto id = static_cast<int64_t>(1 + random_.Below(uint64_t{1} << 62));
-    ASSERT_TRUE(client.LeaseGrant(id, /*ttl=*/3600, kTimeout).ok());
+  std::vector<std::thread> threads;
+  for (uint64_t seed = 1; seed <= 30; ++seed) {
+    threads.emplace_back([this, random = Random(seed)]() mutable {
+      Client client(cluster_->endpoint());
+      for (int i = 0; i < 200; ++i) {
+        const auto id = static_cast<int64_t>(1 + random.Below(uint64_t{1} << 62));
+        ASSERT_EQ(CodeAndMessage(client.LeaseGrant(id, /*ttl=*/3600, kTimeout)), "0 ");
+      }
+    });
   }
+  for (std::thread& thread : threads) thread.join();
   for (const int node : cluster_->members()) {
     ASSERT_TRUE(
         Client(cluster_->endpoint(node)).Get("large", Read::kLinearizable, kTimeout, nullptr).ok());
