@@ -12,6 +12,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
 #include "common/base/random.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
@@ -98,6 +99,20 @@ class StateMergeTest : public ::testing::Test {
     return count;
   }
 
+  // Returns each member's last log message about its repair.
+  std::string DescribeProgress() const {
+    std::string text;
+    for (const int node : cluster_->members()) {
+      const std::string log = cluster_->LogOf(node);
+      absl::string_view last;
+      for (const absl::string_view line : absl::StrSplit(log, '\n')) {
+        if (absl::StrContains(line, "merg") || absl::StrContains(line, "the state")) last = line;
+      }
+      absl::StrAppend(&text, "n", node, ": ", last, "\n");
+    }
+    return text;
+  }
+
   // Acts as the supervisor, and writes, until the damaged tables are gone and every member serves.
   // The logs do not suffice: RocksDB may rewrite a damaged table from its block cache unnoticed.
   void AwaitNewStates() {
@@ -117,7 +132,7 @@ class StateMergeTest : public ::testing::Test {
         return member.Get(key, Read::kLinearizable, absl::Seconds(1), nullptr).ok();
       };
       return damaged_tables_.empty() && std::ranges::all_of(cluster_->members(), is_serving);
-    }));
+    })) << DescribeProgress();
   }
 
   void ExpectRepair() {
