@@ -132,10 +132,11 @@ class ArchiveFaultsTest : public ::testing::Test {
     return testing::RunToCompletion({arguments, s3_.Environment()}, 5 * kTimeout);
   }
 
-  void AwaitWrites(int64_t steps = 20) {
+  void AwaitWrites() {
+    constexpr int kSteps = 20;
     std::vector<int64_t> goals;
     for (const PrefixWriter& writer : writers_)
-      goals.push_back(writer.acknowledged_steps() + steps);
+      goals.push_back(writer.acknowledged_steps() + kSteps);
     for (size_t i = 0; i < goals.size(); ++i)
       ASSERT_TRUE(
           testing::Await(kTimeout, [&] { return writers_[i].acknowledged_steps() >= goals[i]; }));
@@ -278,7 +279,8 @@ TEST_F(ArchiveFaultsTest, ExportsEqualReadsAndBucketAloneRestoresCluster) {
     ASSERT_NO_FATAL_FAILURE(AwaitArchived(revision));
     ASSERT_TRUE(cluster_->CompactAndAwaitPurge());
   } while (absl::Now() < end);
-  AwaitWrites(static_cast<int64_t>(random_.Between(100, 400)));  // A random time after an upload.
+  // The cluster fails at a random time after an upload.
+  for (auto i = random_.Between(5, 20); i > 0; --i) ASSERT_NO_FATAL_FAILURE(AwaitWrites());
   DestroyAllButBucket();
   ASSERT_NO_FATAL_FAILURE(RestoreAndCheckLoss());
 
