@@ -56,7 +56,8 @@ std::optional<Object> Object::Parse(absl::string_view name) {
                              &object.last_ms,         &object.bytes};
   size_t count = 0;
   for (const absl::string_view text : absl::StrSplit(path[2], '-')) {
-    if (count == fields.size() || !absl::SimpleAtoi(text, fields[count++])) return std::nullopt;
+    if (count == fields.size() || !absl::SimpleAtoi(text, fields[count])) return std::nullopt;
+    ++count;
   }
   if (static_cast<size_t>(object.bytes) > kMaxObjectBytes ||
       object.to_revision > kMaxNamedRevision || object.Name() != name) {
