@@ -43,9 +43,6 @@ class StateMergeTest : public ::testing::Test {
                                     .backup = source.SaveBackup(),
                                     .security = security,
                                     .relay_peers = delay_peers});
-    // The cluster starts at version 1, whose history is unreadable without the member's keys.
-    ASSERT_TRUE(
-        testing::Await(kTimeout, [&] { return CountLogsWith("cluster version raised") > 0; }));
     Write(*cluster_, /*stride=*/10);
     ASSERT_TRUE(cluster_->AwaitEqualRevisions(kTimeout));
     for (const int node : cluster_->members()) {

@@ -1,6 +1,7 @@
 // Starts and stops the processes of a Cluster. See also cluster_members.cc.
 #include "tests/e2e/support/cluster.h"
 
+#include <algorithm>
 #include <csignal>
 #include <cstdlib>
 #include <filesystem>
@@ -13,6 +14,7 @@
 #include "common/base/check.h"
 #include "gtest/gtest.h"
 #include "nlohmann/json.hpp"
+#include "services/kv/model/cluster_version.h"
 #include "tests/support/await.h"
 #include "tests/support/process/http_get.h"
 #include "tests/support/process/tcp_ports.h"
@@ -49,6 +51,16 @@ void SaveLogsOnFailure(const std::string& source_dir, const std::string& subdire
   std::cerr << "logs saved in " << target_dir.string() << "\n";
 }
 
+// A new cluster starts at version 1. The raise changes the format of records and flushes the state,
+// so a test that races with it cannot predict the contents of the tables.
+bool AwaitNewestVersion(const Cluster& cluster) {
+  const std::string field = absl::StrCat(" cluster_version=", kv::kNewestClusterVersion);
+  return testing::Await(kStartTimeout, [&] {
+    return std::ranges::all_of(
+        cluster.members(), [&](int node) { return absl::StrContains(cluster.LogOf(node), field); });
+  });
+}
+
 }  // namespace
 
 std::string Program(const std::string& name) {
@@ -69,6 +81,10 @@ Cluster::Cluster(ClusterOptions options)
   StartBalancer();
   EXPECT_TRUE(AwaitServing(kStartTimeout)) << "the cluster did not start serving";
   EXPECT_TRUE(AwaitAllReady(kStartTimeout)) << "the balancer did not discover all nodes";
+  const bool is_this_build = ServerProgram("synod-node") == SYNOD_BIN_DIR "/synod-node";
+  if (is_this_build && std::ranges::count(options_.node_flags, "--auto-finalize-delay=0") == 0) {
+    EXPECT_TRUE(AwaitNewestVersion(*this)) << "the cluster version was not raised";
+  }
   if (options_.security.auth) EnableAuth();
 }
 
