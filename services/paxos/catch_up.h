@@ -35,6 +35,8 @@ class CatchUp {
 
   // Returns true if a peer has reported chosen slots above `chosen_through`.
   bool IsBehind(Slot chosen_through) const { return max_peer_chosen_through_ > chosen_through; }
+  // Returns true if this node has asked the leader to pause its Accept messages.
+  bool is_far_behind() const { return last_notice_.pauses_accepts; }
 
   // Returns the peer to query for the slots above `chosen_through`, or nullopt if no request is due
   // at `now` (in ticks).

@@ -238,7 +238,7 @@ class ReplicaImpl final : public Replica {
     if (IsLogDelayed() && !election_.leader_ballot()) election_.ResetTimer();
     if (!election_.Tick()) return;
     // Forget an unresponsive leader even if this node cannot become the leader itself.
-    if (!log_.MayLead() || IsLogDelayed()) return StepDown();
+    if (!log_.MayLead() || IsLogDelayed() || YieldsToOtherCandidates()) return StepDown();
     // A candidate keeps its ballot until the new pre-vote succeeds. Voters that are still syncing
     // their promises deny the pre-vote, and those promises then elect the candidate.
     election_.StepDown(election_.ticks_since_contact());
@@ -248,6 +248,12 @@ class ReplicaImpl final : public Replica {
   // Returns true if this node could not make a promise durable in time.
   bool IsLogDelayed() const {
     return outbox_.PendingSyncTicks(now_) > static_cast<uint64_t>(options_.election_ticks / 2);
+  }
+
+  // A leader cannot serve before it has caught up, so the other voters should time out first.
+  bool YieldsToOtherCandidates() const {
+    return catch_up_.is_far_behind() &&
+           election_.ticks_since_contact() < 2 * options_.election_ticks;
   }
 
   void StartPreVote() {

@@ -159,6 +159,19 @@ TEST(ReplicaTest, LaggingFollowerOfDeadLeaderStartsPreVoteLast) {
   EXPECT_EQ(CountPreVotes(replica, 1), 1u);
 }
 
+TEST(ReplicaTest, FollowerThatFetchesSnapshotLetsOthersCampaignFirst) {
+  for (const bool is_leader_down : {false, true}) {
+    ReplicaHarness replica = FollowerOfNode1(2);
+    replica.Receive(3, SnapshotOffer{Slot(9)});
+    replica.Receive(1, Heartbeat{BallotOf(1), Slot(9), 0, Slot()});
+    if (is_leader_down) replica->OnPeerDown(NodeId(1));
+    const int timeout = ReplicaOptions().election_ticks;
+    EXPECT_EQ(CountPreVotes(replica, 2 * timeout - 1), 0u);
+    EXPECT_FALSE(replica->status().leader);
+    EXPECT_GT(CountPreVotes(replica, 3 * timeout / 2), 0u);
+  }
+}
+
 TEST(ReplicaTest, RepeatsEarlyPreVoteOnlyForLimitedTime) {
   ReplicaHarness replica = FollowerOfNode1(3);
   replica->OnPeerDown(NodeId(1));
