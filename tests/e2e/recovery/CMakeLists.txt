@@ -12,7 +12,7 @@ synod_e2e_test(hidden_failures_test
 synod_e2e_test(interrupted_responses_test
   DEPS synod::grpc_service synod::test_http2 LOAD core LABELS faults)
 synod_e2e_test(leader_failover_test LOAD core LABELS faults)
-synod_e2e_test(log_bound_test LOAD core LABELS faults)
+synod_e2e_test(log_bound_test LOAD machine LABELS faults)
 synod_e2e_test(peer_links_test LABELS faults)
 synod_e2e_test(reconfiguration_test
   DEPS synod::test_stubs LABELS faults)
