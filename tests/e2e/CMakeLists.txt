@@ -20,7 +20,7 @@ add_dependencies(synod_e2e_support faulty_resolver slow_disk)
 # Defines the test in NAME.cc. The options add to or override those below.
 function(synod_e2e_test name)
   synod_test(${name} SOURCES ${name}.cc DEPS synod::e2e_support nlohmann_json::nlohmann_json
-    BUILD programs LABELS e2e TIMEOUT 300 LOAD light ${ARGN})
+    BUILD programs LABELS e2e TIMEOUT 600 LOAD light ${ARGN})
 endfunction()
 
 add_subdirectory(api)

@@ -7,7 +7,7 @@ foreach(page IN LISTS pages)
   string(TOLOWER ${name} name)
   synod_command_test(${name}
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/run.py --programs=${CMAKE_BINARY_DIR}/bin ${page}
-    BUILD programs LABELS e2e guide TIMEOUT 300 LOAD light)
+    BUILD programs LABELS e2e guide LOAD light)
 endforeach()
 
 # synod_example_test(NAME PAGE LABEL [run.py argument ...])

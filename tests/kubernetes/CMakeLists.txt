@@ -1,7 +1,7 @@
 # scenario.sh takes too long for CTest (docs/testing.md).
 synod_command_test(chart_test
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/chart_test.sh ${CMAKE_RUNTIME_OUTPUT_DIRECTORY}
-  BUILD synod-node synod-balancer synodctl LABELS tools TIMEOUT 300)
+  BUILD synod-node synod-balancer synodctl LABELS tools)
 
 synod_command_test(large_secrets_test
   COMMAND ${CMAKE_SOURCE_DIR}/tests/bench/workloads.sh kubernetes

@@ -12,7 +12,7 @@ synod_test(lint_test
     wall_clock_test.cc)
 
 synod_command_test(format COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/format.sh
-  LABELS lint TIMEOUT 300)
+  LABELS lint)
 
 synod_command_test(links COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/links.py LABELS lint)
 

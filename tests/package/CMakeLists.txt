@@ -15,10 +15,10 @@ synod_command_test(archive
 set(work_dir ${CMAKE_BINARY_DIR}/package)
 synod_command_test(debian_package
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/debian.sh ${CMAKE_BINARY_DIR} ${work_dir}
-  BUILD programs LABELS release package TIMEOUT 300 PROPERTIES FIXTURES_SETUP deb)
+  BUILD programs LABELS release package PROPERTIES FIXTURES_SETUP deb)
 synod_command_test(debian_systemd
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/systemd.sh ${work_dir}
   LABELS release package TIMEOUT 900 PROPERTIES FIXTURES_REQUIRED deb)
 synod_command_test(container_image
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/image.sh ${CMAKE_RUNTIME_OUTPUT_DIRECTORY}
-  BUILD programs LABELS release package TIMEOUT 300)
+  BUILD programs LABELS release package)

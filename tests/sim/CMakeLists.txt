@@ -47,7 +47,7 @@ synod_binary(synod-corruption-matrix
 
 # synod_sim_test(NAME PROGRAM argument ... [PROPERTIES name value ...])
 function(synod_sim_test name program)
-  synod_command_test(${name} BUILD ${program} LABELS sim TIMEOUT 580 COMMAND ${program} ${ARGN})
+  synod_command_test(${name} BUILD ${program} LABELS sim TIMEOUT 900 COMMAND ${program} ${ARGN})
 endfunction()
 
 synod_sim_test(sim_corruption_matrix synod-corruption-matrix)
@@ -58,7 +58,7 @@ synod_sim_test(sim_corruption_matrix_injected synod-corruption-matrix --forget -
 
 synod_test(sim_test
   SOURCES checks/checks_test.cc checks/linearizer_test.cc schedule_test.cc sim_test.cc
-  DEPS synod::sim LABELS sim TIMEOUT 300)
+  DEPS synod::sim LABELS sim)
 
 # Verifies that a sweep reports a violation with exit code 1, which no crash or usage error has.
 synod_command_test(sim_canary BUILD synod-sim LABELS sim

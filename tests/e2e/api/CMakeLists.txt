@@ -3,7 +3,7 @@ synod_e2e_test(auth_test ARGS --gtest_filter=-*/Newest)
 # The */Newest cases need the newest etcd. Debian does not package it, so the go_clients fixture
 # builds it from source.
 synod_test(auth_clients_test SOURCES auth_test.cc ARGS --gtest_filter=*/Newest BUILD programs
-  LABELS clients TIMEOUT 300 PROPERTIES FIXTURES_REQUIRED go_clients)
+  LABELS clients PROPERTIES FIXTURES_REQUIRED go_clients)
 synod_e2e_test(lease_test)
 synod_e2e_test(lock_test)
 synod_e2e_test(policies_test LOAD machine)
