@@ -87,6 +87,7 @@ class BootedMachine(Machine):
                 messages += notifications.recv(4096).decode() + "\n"
         except TimeoutError:
             raise PageError(f"{self.host} did not boot:\n{console.read_text()}") from None
+        notifications.close()  # systemd-nspawn blocks if unread notifications fill the queue.
         return int(re.search(r"X_NSPAWN_LEADER_PID=(\d+)", messages)[1])
 
     @staticmethod
