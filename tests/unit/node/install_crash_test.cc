@@ -13,8 +13,10 @@
 #include <algorithm>
 #include <filesystem>
 #include <functional>
+#include <map>
 #include <memory>
 #include <string>
+#include <system_error>
 #include <utility>
 #include <vector>
 
@@ -112,19 +114,26 @@ class HookedEnv final : public storage::Env {
   storage::Env* const posix_ = storage::Env::Posix();
 };
 
-// Copies a directory tree. Skips files that cannot be copied, because the engine may be deleting
-// obsolete files concurrently.
-void CopyTree(const fs::path& from, const fs::path& to) {
-  fs::create_directory(to);
-  for (const auto& entry : fs::directory_iterator(from)) {
-    const fs::path copy = to / entry.path().filename();
-    std::error_code ignored;
-    if (entry.is_directory()) {
-      CopyTree(entry.path(), copy);
-    } else {
-      fs::copy_file(entry.path(), copy, ignored);
-    }
+std::map<fs::path, uintmax_t> FileSizes(const fs::path& dir) {
+  std::map<fs::path, uintmax_t> sizes;
+  std::error_code ignored;
+  for (const auto& entry : fs::recursive_directory_iterator(dir)) {
+    sizes[entry.path()] = entry.file_size(ignored);
   }
+  return sizes;
+}
+
+// Copies a directory tree as it is at one moment. Starts again if a background compaction changes
+// the tree, because the copy could then have a manifest that refers to a deleted table.
+void CopyTree(const fs::path& from, const fs::path& to) {
+  std::map<fs::path, uintmax_t> sizes;
+  std::error_code error;
+  do {
+    fs::remove_all(to);
+    sizes = FileSizes(from);
+    fs::copy(from, to, fs::copy_options::recursive, error);
+  } while (error == std::errc::no_such_file_or_directory || FileSizes(from) != sizes);
+  ASSERT_FALSE(error) << error.message();
 }
 
 std::string ValueOf(Slot slot) {
