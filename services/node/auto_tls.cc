@@ -73,6 +73,14 @@ absl::Status GenerateCertificate(const SelfSignedCertificate& spec, absl::Time n
   return WritePemFile(spec.dir, SelfSignedCertificate::kCertificateFile, pem.get());
 }
 
+bool HasUsableCertificate(const SelfSignedCertificate& spec, absl::Time now) {
+  TlsFlagGroup group;
+  spec.SetPaths(group.files);
+  if (!TlsContext::Check(group.files).ok()) return false;
+  std::vector<std::string> warnings;
+  return CheckExpiries({group}, now, warnings).ok() && warnings.empty();
+}
+
 class UnverifiedTlsContext final : public TlsContext {
  public:
   explicit UnverifiedTlsContext(std::shared_ptr<TlsContext> base) : base_(std::move(base)) {}
@@ -92,12 +100,7 @@ class UnverifiedTlsContext final : public TlsContext {
 
 absl::Status RefreshSelfSignedCertificates(const NodeOptions& options, absl::Time now) {
   for (const SelfSignedCertificate& spec : options.self_signed_certificates) {
-    TlsFiles files;
-    spec.SetPaths(files);
-    std::vector<std::string> warnings;
-    const bool is_usable = TlsContext::Check(files).ok() &&
-                           CheckExpiries({{"", files}}, now, warnings).ok() && warnings.empty();
-    if (!is_usable) RETURN_IF_ERROR(GenerateCertificate(spec, now));
+    if (!HasUsableCertificate(spec, now)) RETURN_IF_ERROR(GenerateCertificate(spec, now));
   }
   return absl::OkStatus();
 }
