@@ -151,8 +151,9 @@ TEST_F(SurvivorTest, GuessesComparisonWithoutOutcomeOnlyOnRequest) {
   for (uint64_t slot = 1; slot <= 3; ++slot) {
     const std::string& command = commands[slot - 1];
     Vote(slot, kOldBallot, paxos::Value::FromCommands({{{kSelf, slot}, command}}), slot - 1);
-    ASSERT_TRUE(slot == 3 ||
-                state->machine->Apply({{kv::SlotCommands{Slot(slot), {command}}}}).ok());
+    if (slot == 3) break;
+    const kv::SlotCommands chosen{Slot(slot), {command}};
+    ASSERT_TRUE(state->machine->Apply({{chosen}}).ok());
   }
   ASSERT_TRUE(state->engine->Flush().ok());
   state.reset();
