@@ -21,7 +21,7 @@ git -C "$source_dir" archive --prefix=synod/ HEAD | tar -x -C "$root/srv"
 if [ "$1" = conda ]; then
   micromamba=$(type -P micromamba) || fail "micromamba is not installed"
   install "$micromamba" "$root/usr/local/bin/"
-  cp --parents /etc/ssl/certs/ca-certificates.crt "$root"
+  cp -r --parents /etc/ssl/certs/ca-certificates.crt /usr/share/zoneinfo "$root"
   echo "$user:x:1000:100::/srv:/bin/bash" >> "$root/etc/passwd"
   chown -R 1000:100 "$root/srv"
 fi
