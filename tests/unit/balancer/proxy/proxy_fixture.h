@@ -32,14 +32,15 @@ inline const std::vector<std::string> kUnusedBackends = {"127.0.0.1:1"};
 
 class TestProxy {
  public:
+  // If `clock` is set, it must outlive the proxy, and Advance() has no effect.
   explicit TestProxy(const std::vector<std::string>& addresses, ProxyOptions options = {},
-                     Mode mode = kGenericMode) {
+                     Mode mode = kGenericMode, const Clock* clock = nullptr) {
     options.listen = "127.0.0.1:0";
     // Enables liveness checks, without periodic pings that the test would have to acknowledge.
     options.backend_ping_interval = std::min(options.backend_ping_interval, absl::Hours(1000));
     if (options.log == nullptr) options.log = &log_;
-    auto proxy =
-        Proxy::Start(std::move(options), Routing::To({MakeView(addresses, mode)}), &clock_);
+    if (clock == nullptr) clock = &clock_;
+    auto proxy = Proxy::Start(std::move(options), Routing::To({MakeView(addresses, mode)}), clock);
     SYNOD_CHECK(proxy.ok()) << proxy.status().ToString();
     proxy_ = *std::move(proxy);
   }

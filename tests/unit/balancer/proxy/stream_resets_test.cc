@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "tests/support/http2/frame_bytes.h"
+#include "tests/support/manual_clock.h"
 #include "tests/unit/balancer/proxy/proxy_fixture.h"
 
 namespace synod::balancer {
@@ -38,13 +39,13 @@ TEST(StreamResetsTest, ClosesIdleConnectionAfterClientGoaway) {
 }
 
 TEST(StreamResetsTest, RapidResetClosesConnection) {
-  const SystemClock clock;
-  std::string log_output;  // Owned by the logger's thread until the logger is destroyed.
+  const testing::ManualClock clock;  // Every reset is immediate, however slow the machine is.
+  std::string log_output;            // Owned by the logger's thread until the logger is destroyed.
   auto log = std::make_unique<Logger>(LogOptions(), &clock, [&log_output](absl::string_view line) {
     log_output.append(line.data(), line.size());
   });
   RawListener silent_listener;
-  TestProxy proxy({silent_listener.address()}, {.log = log.get()});
+  TestProxy proxy({silent_listener.address()}, {.log = log.get()}, kGenericMode, &clock);
   auto client = RawPeer::Connect(proxy.port());
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->has_received_settings(); }));
   for (int i = 0; i < 100'000 && client->goaway_count() == 0 && !client->closed(); ++i) {
@@ -69,19 +70,19 @@ TEST(StreamResetsTest, RapidResetClosesConnection) {
 // Each client stays below its own reset limit, but the combined rate would make a node close the
 // shared backend connection.
 TEST(StreamResetsTest, ResetsFromManyClientsDoNotExceedBackendLimit) {
+  const testing::ManualClock clock;  // Every reset is immediate, however slow the machine is.
   RawListener listener;
-  TestProxy proxy({listener.address()});
+  TestProxy proxy({listener.address()}, {}, kGenericMode, &clock);
   auto unrelated_client = RawPeer::Connect(proxy.port());
   const int32_t unrelated_stream_id =
       unrelated_client->Request(GrpcRequest("/a.B/C"), "unrelated call");
   unrelated_client->Step(0);
   auto backend = listener.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1000}}});
   ASSERT_TRUE(RunUntil({backend.get()}, [&] { return backend->stream(1).ended; }));
-  // Keep starting calls and resetting them until no more of them reach the backend. The proxy's
-  // reset budget refills over time, so more calls get through on a slow machine.
+  // Keep starting calls and resetting them until no more of them reach the backend.
   for (size_t previous_stream_count = 0; previous_stream_count < backend->streams().size();) {
     previous_stream_count = backend->streams().size();
-    ASSERT_LT(previous_stream_count, 30'000u)
+    ASSERT_LT(previous_stream_count, 6000u)
         << "the connection keeps accepting calls that are reset immediately";
     auto client = RawPeer::Connect(proxy.port());
     std::vector<int32_t> stream_ids;
