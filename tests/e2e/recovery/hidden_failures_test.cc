@@ -21,12 +21,13 @@
 #include "tests/e2e/recovery/checked_load.h"
 #include "tests/e2e/support/client.h"
 #include "tests/e2e/support/cluster.h"
+#include "tests/e2e/support/write_load.h"
 #include "tests/support/await.h"
 
 namespace synod::e2e {
 namespace {
 
-constexpr absl::Duration kRecoveryTimeout = absl::Seconds(30);
+constexpr absl::Duration kRecoveryTimeout = absl::Seconds(30 * kSanitizerSlowdown);
 
 // Round robin spreads the streams over all nodes. Short ejections keep the test fast.
 ClusterOptions OptionsForFailures(Security security = kPlain) {
