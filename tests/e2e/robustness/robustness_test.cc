@@ -30,6 +30,7 @@
 #include "tests/e2e/robustness/workload.h"
 #include "tests/e2e/support/cluster.h"
 #include "tests/e2e/support/random_damage.h"
+#include "tests/e2e/support/write_load.h"
 #include "tests/support/await.h"
 #include "tests/support/process/tcp_ports.h"
 
@@ -307,7 +308,7 @@ class Scenario {
     const std::string prefix = absl::StrCat(kKeyPrefix, "large/");
     const std::string key = absl::StrCat(prefix, random_.Next());
     if (client.Put(key, key + std::string(5000, 'v'), kProbeTimeout).ok())
-      client.Defragment(kProbeTimeout);
+      client.Defragment(kSanitizerSlowdown * kProbeTimeout);
     etcdserverpb::RangeResponse response;
     if (!cluster_.process(node).IsRunning() ||
         !client.List(prefix, Read::kSerializable, kProbeTimeout, &response).ok())
