@@ -114,7 +114,7 @@ class StateMergeTest : public ::testing::Test {
   // The logs do not suffice: RocksDB may rewrite a damaged table from its block cache unnoticed.
   void AwaitNewStates() {
     Client client(cluster_->endpoint());
-    ASSERT_TRUE(testing::Await(2 * kTimeout, [&] {
+    ASSERT_TRUE(testing::Await(2 * kSanitizerSlowdown * kTimeout, [&] {
       for (const int node : cluster_->members()) {
         if (!cluster_->process(node).IsRunning()) cluster_->StartNode(node);
       }
