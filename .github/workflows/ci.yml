@@ -74,7 +74,7 @@ jobs:
       matrix:
         step:
           [asan, tsan, fuzz, h2spec, etcd, seeds, damage, robustness, upgrade, integrations,
-           joins, debian13, conda]
+           moves, backup, joins, debian13, conda]
     env:
       SYNOD_FUZZ_SECONDS: 300
       SYNOD_SEEDS: 50000
