@@ -37,6 +37,8 @@ class SkipPath {
   // Returns Position() if there are fewer than two roots.
   Position skip_pointer() const;
 
+  bool has_single_record() const { return roots_.size() == 1 && roots_.front().height == 1; }
+
   std::string Encode() const;
 
   // Returns false unless `bytes` is exactly one encoded path.

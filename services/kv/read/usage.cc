@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "common/base/status_macros.h"
+#include "services/kv/mvcc/skip_path.h"
 
 namespace synod::kv {
 namespace {
@@ -67,10 +68,11 @@ class OldVersionMeter {
         start_(ReadBoundAfter(std::max<Revision>(query.bounds.compact_revision, 1))) {}
 
   // Must be called for all keys in order. Adds to the result of the next FinishChild().
-  absl::Status Measure(absl::string_view key, absl::string_view child, Position newest) {
-    if (!HasRecord(key, newest)) return absl::OkStatus();
+  absl::Status Measure(absl::string_view key, absl::string_view child, const NewestRecord& newest) {
+    if (!HasRecord(key, newest.version.position)) return absl::OkStatus();
     if (!IsScanned(key)) {
-      ASSIGN_OR_RETURN(const std::optional<int64_t> bytes, LookUp(key, newest));
+      if (IsFirstWrite(key, newest)) return absl::OkStatus();
+      ASSIGN_OR_RETURN(const std::optional<int64_t> bytes, LookUp(key, newest.version.position));
       child_bytes_ += bytes.value_or(0);
       if (bytes) return absl::OkStatus();
       CollectScannedBytes();
@@ -96,6 +98,15 @@ class OldVersionMeter {
  private:
   bool HasRecord(absl::string_view key, Position position) const {
     return position >= start_ && position >= HistoryStartOf(versions_.ownership(), key);
+  }
+
+  // Returns true if the key is known to have no older version. A skip path proves that only if the
+  // history is complete, because it omits compacted and imported versions.
+  bool IsFirstWrite(absl::string_view key, const NewestRecord& newest) const {
+    if (query_.bounds.compact_revision > 0) return false;
+    if (HistoryStartOf(versions_.ownership(), key) > start_) return false;
+    SkipPath path;
+    return path.Parse(newest.skip_path) && path.has_single_record();
   }
 
   bool IsScanned(absl::string_view key) const {
@@ -239,7 +250,7 @@ absl::Status AddKeyUsage(absl::string_view key, absl::string_view bytes, const D
     ++child.keys;
     child.live_bytes += size;
   }
-  return meter.Measure(key, child.name, version.position);
+  return meter.Measure(key, child.name, newest);
 }
 
 }  // namespace

@@ -144,6 +144,33 @@ TEST(UsageTest, DoesNotScanLongHistoryForSmallPrefix) {
   EXPECT_EQ(walk({"b", "c"}), Error::kCancelled);
 }
 
+TEST(UsageTest, DoesNotReadHistoryOfKeysThatWereWrittenOnce) {
+  Store store;
+  for (int i = 0; i < 100; ++i) store.Put(absl::StrCat(i), "");
+  const auto view = store.machine().View();
+  int checks = 0;  // One per span and one per lookup.
+  const Error error = view->ReadVersions({[] { return false; }}, [&](const Versions& versions) {
+    return WalkUsage(
+        versions, {.spans = {{NulKey(), ""}}, .bounds = {view->revision()}},
+        [&] { return ++checks > 1; }, [](const ChildUsage&) { return true; });
+  });
+  EXPECT_EQ(error, Error::kNone);
+}
+
+TEST(UsageTest, CountsVersionsFromBeforeABulkDeleteOfRecreatedKeys) {
+  for (const bool compacts : {false, true}) {
+    Store store({.max_bucket_keys = 6, .large_value_threshold = 0});
+    const auto put_keys = [&] {
+      for (int i = 10; i < 60; ++i) store.Put(absl::StrCat("a/", i), "");
+    };
+    put_keys();
+    if (compacts) store.Compact(store.revision());
+    store.Delete("a", "b");
+    put_keys();
+    EXPECT_EQ(MeasureUsage(*store.machine().View()), (UsageTable{{"a/", {50, 200, 200}}}));
+  }
+}
+
 using ShardUsageTest = ShardedStoresTest;
 
 TEST_F(ShardUsageTest, CountsEachVersionOnceInEveryPhaseOfAMove) {
