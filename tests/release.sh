@@ -13,7 +13,8 @@
 #   etcd          etcd's own end-to-end tests (the package `common`) against a node
 #   seeds         SYNOD_SEEDS simulator seeds (default: 5000) from a random start, with and
 #                 without shards
-#   damage        200 random corruptions of any file under load, with TLS and authentication
+#   damage        200 random corruptions of any file under load, with TLS and authentication, and
+#                 a flip of each bit at the start of a peer connection
 #   robustness    random actions and partial failures for SYNOD_E2E_SECONDS (default: 1800)
 #   moves         random moves between shards under faults, also for SYNOD_E2E_SECONDS
 #   backup        continuous backup to S3 under faults, also for SYNOD_E2E_SECONDS, and a restore
@@ -66,7 +67,8 @@ step_seeds() {
 }
 
 step_damage() {
-  build damaged_files_test
+  build damaged_files_test peer_transport_test
+  SYNOD_FLIP_EVERY_BIT=1 build/release/tests/peers_tests damaged_link_test.cc
   SYNOD_E2E_CORRUPTIONS=200 build/release/tests/e2e_tests damaged_files_test.cc
 }
 

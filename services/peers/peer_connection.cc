@@ -15,7 +15,9 @@ namespace {
 constexpr size_t kMaxIncomingCalls = 64;
 constexpr size_t kMaxUnsentResponseBytes = 32 << 20;
 
-constexpr absl::Duration kPartialFrameCheckInterval = absl::Seconds(1);
+constexpr absl::Duration kStreamCheckInterval = absl::Seconds(1);
+// Longer than a PING takes to time out. Counting checks excludes pauses of this process.
+constexpr int kMaxChecksWithoutData = 8;
 
 PeerConnection::Channel ChannelOf(const paxos::v1::Request& request) {
   const bool is_snapshot_request =
@@ -51,15 +53,30 @@ absl::Status PeerConnection::VerifyChecksum(Channel channel, absl::string_view b
                                                               : DamagedMessageError();
 }
 
-// A damaged length could make a stream wait for a gigabyte of data while its PINGs succeed.
-void PeerConnection::SchedulePartialFrameCheck() {
-  frame_check_timer_ = deps_.loop->AddTimer(kPartialFrameCheckInterval, [this] {
+void PeerConnection::ScheduleStreamCheck() {
+  stream_check_timer_ = deps_.loop->AddTimer(kStreamCheckInterval, [this] {
     if (state_ == State::kClosed) return;
-    for (const Channel channel : {kExchange, kSnapshots}) {
-      if (!verifier_.VerifyStart(PartialFrame(channel))) return Close(DamagedMessageError());
-    }
-    SchedulePartialFrameCheck();
+    ScheduleStreamCheck();
+    if (!verifier_.is_required()) return;  // Releases without checksums send no keepalives either.
+    if (absl::Status status = CheckStreams(); !status.ok()) return Close(status);
+    if (UnsentBytes(kExchange) == 0) SendFrame(kExchange, UnsealedFrame(paxos::v1::Envelope()));
   });
+}
+
+// Damaged framing can stall a stream while PINGs succeed. The receiver may wait for a gigabyte of
+// data, or the sender for flow-control credit that the receiver has already granted.
+absl::Status PeerConnection::CheckStreams() {
+  uint64_t received_bytes = received_frame_bytes_;
+  for (const Channel channel : {kExchange, kSnapshots}) {
+    if (!verifier_.VerifyStart(PartialFrame(channel))) return DamagedMessageError();
+    received_bytes += PartialFrame(channel).size();
+  }
+  const bool has_new_data = std::exchange(bytes_at_last_check_, received_bytes) != received_bytes;
+  checks_without_data_ = has_new_data ? 0 : checks_without_data_ + 1;
+  if (checks_without_data_ < kMaxChecksWithoutData) return absl::OkStatus();
+  return absl::UnavailableError(absl::StrCat(
+      "received no data for ", absl::FormatDuration(kMaxChecksWithoutData * kStreamCheckInterval),
+      "; check the network hardware"));
 }
 
 void PeerConnection::ReportPeerMetadata(const paxos::v1::Hello& hello) {
@@ -68,7 +85,7 @@ void PeerConnection::ReportPeerMetadata(const paxos::v1::Hello& hello) {
 
 void PeerConnection::Open() {
   state_ = State::kOpen;
-  SchedulePartialFrameCheck();
+  ScheduleStreamCheck();
   observer_->OnOpen(this);
 }
 
@@ -120,6 +137,7 @@ void PeerConnection::OnEnvelope(Channel channel, absl::string_view bytes) {
   if (in_handshake()) {
     return Close(absl::InvalidArgumentError("received an envelope during the handshake"));
   }
+  received_frame_bytes_ += kGrpcPrefixBytes + bytes.size();
   observer_->OnEnvelopeReceived(bytes.size());
   if (absl::Status status = VerifyChecksum(channel, bytes); !status.ok()) return Close(status);
   paxos::v1::Envelope& envelope = receive_envelope_.Reset();

@@ -86,7 +86,7 @@ class PeerConnection : public EventLoop::Handler {
     virtual void OnClosed(PeerConnection* connection, const absl::Status& reason) = 0;
   };
 
-  ~PeerConnection() override { deps_.loop->CancelTimer(frame_check_timer_); }
+  ~PeerConnection() override { deps_.loop->CancelTimer(stream_check_timer_); }
 
   // Returns whether the caller should wait for OnDrained() before calling SendMessages().
   bool is_send_buffer_full() const { return UnsentBytes(kExchange) >= kTargetEnvelopeBytes; }
@@ -162,7 +162,9 @@ class PeerConnection : public EventLoop::Handler {
 
   void OnFlush() final { CloseSocket(); }
 
-  void SchedulePartialFrameCheck();
+  // Periodically calls CheckStreams() and sends an empty envelope as a keepalive.
+  void ScheduleStreamCheck();
+  absl::Status CheckStreams();
   void SendFrame(Channel channel, std::string frame);  // `frame` is not sealed yet.
   absl::Status Dispatch(Channel channel, paxos::v1::Envelope& envelope);
   absl::Status DeliverMessages(paxos::v1::Envelope& envelope);
@@ -177,7 +179,10 @@ class PeerConnection : public EventLoop::Handler {
   ChecksumVerifier verifier_;
   std::array<uint32_t, 2> sent_frames_{};      // Per channel.
   std::array<uint32_t, 2> received_frames_{};  // Per channel.
-  EventLoop::TimerId frame_check_timer_{MonotonicTime::InfiniteFuture(), 0};
+  uint64_t received_frame_bytes_ = 0;          // Complete frames on both streams.
+  uint64_t bytes_at_last_check_ = 0;           // Includes incomplete frames.
+  int checks_without_data_ = 0;
+  EventLoop::TimerId stream_check_timer_{MonotonicTime::InfiniteFuture(), 0};
   ScratchEnvelope send_envelope_;
   ScratchEnvelope receive_envelope_;
   std::map<uint64_t, OutgoingCall> outgoing_calls_;

@@ -42,6 +42,9 @@ class ChecksumVerifier {
   // Returns false if the start of an incomplete frame, including its gRPC prefix, is damaged.
   bool VerifyStart(absl::string_view partial_frame) const;
 
+  // Returns whether the peer has sent a checksum.
+  bool is_required() const { return is_required_; }
+
  private:
   bool is_required_ = false;
 };

@@ -155,7 +155,9 @@ void DelayProxy::SetDelay(absl::Duration delay) {
 void DelayProxy::Run() {
   std::list<Relay> relays;
   Random random(RandomNumber());
-  const auto receive = [&](int source_fd, absl::Time due_time, RelayBuffer& buffer) {
+  const auto receive = [&](Relay& relay, Direction direction, absl::Time due_time) {
+    const int source_fd = direction == kToServer ? relay.client_fd : relay.server_fd;
+    RelayBuffer& buffer = direction == kToServer ? relay.to_server : relay.to_client;
     const size_t index = buffer.chunks.size();
     const bool is_alive = Receive(source_fd, due_time, buffer);
     if (buffer.chunks.size() == index) return is_alive;
@@ -165,8 +167,12 @@ void DelayProxy::Run() {
       if (index > 0) chunk.due_time = std::max(due_time, buffer.chunks[index - 1].due_time);
       chunk.due_time += absl::Seconds(chunk.bytes.size()) / rate;
     }
-    if (random.Chance(corruption_probability_)) {
-      chunk.bytes[random.Below(chunk.bytes.size())] ^= static_cast<char>(1 << random.Below(8));
+    const int64_t bits = 8 * std::ssize(chunk.bytes);
+    int64_t bit = bits_until_flip_[direction].fetch_sub(bits);
+    if (random.Chance(corruption_probability_))
+      bit = static_cast<int64_t>(random.Below(8 * chunk.bytes.size()));
+    if (bit >= 0 && bit < bits) {
+      chunk.bytes[static_cast<size_t>(bit / 8)] ^= static_cast<char>(1 << (bit % 8));
       ++flipped_bits_;
     }
     return is_alive;
@@ -201,10 +207,8 @@ void DelayProxy::Run() {
       }
       constexpr short kReadable = POLLIN | POLLHUP | POLLERR;
       bool is_alive = true;
-      if (fds[fd_index].revents & kReadable)
-        is_alive &= receive(relay->client_fd, due_time, relay->to_server);
-      if (fds[fd_index + 1].revents & kReadable)
-        is_alive &= receive(relay->server_fd, now, relay->to_client);
+      if (fds[fd_index].revents & kReadable) is_alive &= receive(*relay, kToServer, due_time);
+      if (fds[fd_index + 1].revents & kReadable) is_alive &= receive(*relay, kToClient, now);
       is_alive = is_alive && SendDueChunks(relay->server_fd, now, relay->to_server) &&
                  SendDueChunks(relay->client_fd, now, relay->to_client);
       fd_index += 2;

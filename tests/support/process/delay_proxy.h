@@ -5,6 +5,7 @@
 #ifndef SYNOD_TESTS_SUPPORT_PROCESS_DELAY_PROXY_H_
 #define SYNOD_TESTS_SUPPORT_PROCESS_DELAY_PROXY_H_
 
+#include <array>
 #include <atomic>
 #include <string>
 #include <thread>
@@ -15,6 +16,8 @@ namespace synod::testing {
 
 class DelayProxy {
  public:
+  enum Direction { kToServer, kToClient };
+
   // Listens on 127.0.0.1:`port` and relays to 127.0.0.1:`target_port`.
   DelayProxy(int port, int target_port);
   ~DelayProxy();
@@ -30,6 +33,9 @@ class DelayProxy {
   // Sets the probability that a chunk of data, in either direction, has a random bit flipped.
   // Thread-safe.
   void SetCorruptionProbability(double probability) { corruption_probability_ = probability; }
+  // Flips the bit that follows `offset` others in `direction`, counting all connections. Call this
+  // before the first connection.
+  void FlipBit(Direction direction, int64_t offset) { bits_until_flip_[direction] = offset; }
   int flipped_bits() const { return flipped_bits_; }
 
   // Returns the number of bytes received in both directions. Thread-safe.
@@ -49,6 +55,7 @@ class DelayProxy {
   std::atomic<int64_t> delay_us_{0};
   std::atomic<int64_t> bytes_per_second_{0};
   std::atomic<double> corruption_probability_{0};
+  std::array<std::atomic<int64_t>, 2> bits_until_flip_{-1, -1};  // Per direction.
   std::atomic<int> flipped_bits_{0};
   std::atomic<size_t> relayed_bytes_{0};
   std::atomic<bool> freeze_requested_{false};
