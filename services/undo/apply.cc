@@ -245,6 +245,11 @@ class BatchPipeline {
       : options_(*options), on_outcome_(on_outcome), runner_(*options, plan_revision, store) {}
 
   absl::Status Add(Change change) {
+    if (options_.Excludes(change)) {
+      absl::MutexLock lock(&mutex_);
+      on_outcome_(change, Outcome::kLeased);
+      return status_;
+    }
     if (!batch_.empty() && !CanJoinBatch(change)) RETURN_IF_ERROR(StartBatch());
     batch_bytes_ += change.bytes();
     batch_.push_back({std::move(change)});

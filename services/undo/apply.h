@@ -30,12 +30,14 @@ enum class Outcome : uint8_t {
   kAlreadyApplied,  // The key had the planned state, for example because of an earlier attempt.
   // With the remaining outcomes, the key was skipped.
   kConflict,  // The key has changed since the plan was made.
+  kLeased,    // See ApplyOptions::Excludes().
   kLeaseEnded,
   kLeaseDenied,  // The user may not write the key or another key of its lease.
   kTooLarge,     // The change exceeds the server's --max-request-bytes.
 };
 
 struct ApplyOptions {
+  bool include_leased = false;     // Also writes the keys that belong to a live lease.
   bool drop_ended_leases = false;  // Writes a key without its lease instead of skipping it.
   // Restores a key only if its history has no change after the plan. Costs one call per such key.
   bool check_history = false;
@@ -44,6 +46,9 @@ struct ApplyOptions {
   // No transaction combines a key below one of these keys with a key at or above it. A shard
   // boundary that is missing here costs a few rejected calls.
   std::set<std::string> boundaries = {};
+
+  // Returns whether `change` is skipped because it could break a lock or an election.
+  bool Excludes(const Change& change) const { return !include_leased && change.AffectsLiveLease(); }
 };
 
 // Receives the outcome of each change, in any order. Called on several threads, one at a time.

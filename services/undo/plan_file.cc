@@ -13,7 +13,7 @@ namespace synod::undo {
 namespace {
 
 constexpr absl::string_view kPlanMagic = "synod-undo-plan\n";
-constexpr uint32_t kPlanFormat = 1;
+constexpr uint32_t kPlanFormat = 2;
 constexpr uint8_t kInfoRecord = 0xff;  // The other payloads start with a Change::Kind.
 constexpr size_t kPlanBufferBytes = 1 << 20;
 
@@ -35,6 +35,7 @@ absl::Status PlanWriter::Add(const Change& change) {
   AppendBytes(payload, change.value);
   AppendFixed(payload, static_cast<uint64_t>(change.lease));
   AppendFixed(payload, static_cast<uint8_t>(change.lease_ended));
+  AppendFixed(payload, static_cast<uint8_t>(change.current_has_lease));
   AddRecord(payload);
   return buffer_.size() < kPlanBufferBytes ? absl::OkStatus() : sink_(std::exchange(buffer_, {}));
 }
@@ -101,7 +102,8 @@ absl::Status PlanFile::Walk(absl::FunctionRef<absl::Status(Change)> visit) {
                      .expected_revision = ReadInt64(reader),
                      .value = std::string(reader.ReadBytes()),
                      .lease = ReadInt64(reader),
-                     .lease_ended = reader.ReadFixed<uint8_t>() != 0};
+                     .lease_ended = reader.ReadFixed<uint8_t>() != 0,
+                     .current_has_lease = reader.ReadFixed<uint8_t>() != 0};
     if (!reader.done() || change.kind > Change::Kind::kDelete) return DamageError();
     RETURN_IF_ERROR(visit(std::move(change)));
   }

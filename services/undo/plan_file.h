@@ -36,6 +36,11 @@ struct Change {
   std::string value = {};
   int64_t lease = 0;
   bool lease_ended = false;
+  bool current_has_lease = false;  // The version at `expected_revision` is attached to a lease.
+
+  // Returns whether the change affects a key that a running client owns through a lease. Such a key
+  // may be a lock, whose owner would not notice that the key was removed or brought back.
+  bool AffectsLiveLease() const { return current_has_lease || (lease != 0 && !lease_ended); }
 
   size_t bytes() const { return key.size() + value.size(); }
 };

@@ -48,6 +48,7 @@ absl::Status Planner::Compare(const mvccpb::KeyValue* target, const mvccpb::KeyV
     if (scope_ == Scope::kDeletedKeys) return absl::OkStatus();
     change.kind = target != nullptr ? Change::Kind::kRevert : Change::Kind::kDelete;
     change.expected_revision = current->mod_revision();
+    change.current_has_lease = current->lease() != 0;
   }
   if (target != nullptr) {
     change.value = target->value();

@@ -105,7 +105,7 @@ class UndoCommand {
     if (arguments_.plan.empty()) RETURN_IF_ERROR(SavePlan());
     auto plan = WithProgress("Verifying the plan", [this] { return undo::PlanFile::Open(path_); });
     if (!plan.ok()) return Session::FailInput(plan.status());
-    RETURN_IF_ERROR(report_.PrintPlan(*plan));
+    RETURN_IF_ERROR(report_.PrintPlan(*plan, arguments_.apply_options));
     if (!origin_warning_.empty()) {
       report_.printer().Add({{"warning", origin_warning_}}, "");
       std::cerr << "Warning: " << ToSingleLine(origin_warning_) << "\n";
@@ -290,6 +290,7 @@ class UndoCommand {
   void PrintApplyCommand(absl::string_view introduction) {
     const undo::ApplyOptions& options = arguments_.apply_options;
     std::string command = "synodctl undo --plan=" + QuoteForShell(path_);
+    if (options.include_leased) command += " --include-leased";
     if (options.drop_ended_leases) command += " --drop-ended-leases";
     if (options.max_txn_keys > 0)
       absl::StrAppend(&command, " --max-txn-keys=", options.max_txn_keys);
@@ -300,6 +301,7 @@ class UndoCommand {
   void PrintRevertCommand(const undo::PlanInfo& info, int64_t start_revision) {
     std::string text = absl::StrCat(
         "To undo this undo, run: synodctl undo --to-revision=", start_revision,
+        arguments_.apply_options.include_leased ? " --include-leased" : "",
         info.is_exact ? " --exact" : "", absl::StartsWith(info.prefix, "-") ? " -- " : " ",
         QuoteForShell(info.prefix), "\n");
     if (!arguments_.plan.empty() && info.revision < start_revision) {
@@ -367,6 +369,8 @@ void AddUndoCommand(CLI::App& app, Action& action) {
                  "--save-plan");
   command->add_flag("--list", arguments->list, "List all keys instead of a sample");
   command->add_flag("--apply", arguments->apply, "Write the changes instead of only printing them");
+  command->add_flag("--include-leased", arguments->apply_options.include_leased,
+                    "Also change keys with a live lease, which can break locks and elections");
   command->add_flag("--drop-ended-leases", arguments->apply_options.drop_ended_leases,
                     "If a key's lease has ended, write the key without a lease");
   command

@@ -19,7 +19,7 @@ constexpr int64_t kSampledKeysPerLabel = 5;
 
 // Indexed by undo::Change::Kind and by undo::Outcome.
 constexpr const char* kChangeLabels[] = {"restore", "revert", "delete"};
-constexpr const char* kOutcomeLabels[] = {"applied",     "already_applied", "conflict",
+constexpr const char* kOutcomeLabels[] = {"applied",     "already_applied", "conflict", "leased",
                                           "lease_ended", "lease_denied",    "too_large"};
 
 const char* ExplainSkipped(undo::Outcome outcome) {
@@ -29,6 +29,8 @@ const char* ExplainSkipped(undo::Outcome outcome) {
       break;
     case undo::Outcome::kConflict:
       return "changed after the plan was made; a new plan would include them";
+    case undo::Outcome::kLeased:
+      return "may be in use as locks, because of a live lease; --include-leased changes them too";
     case undo::Outcome::kLeaseEnded:
       return "had a lease that has ended; --drop-ended-leases writes them without it";
     case undo::Outcome::kLeaseDenied:
@@ -37,6 +39,11 @@ const char* ExplainSkipped(undo::Outcome outcome) {
       return "exceeded the nodes' --max-request-bytes; raise it and apply the plan again";
   }
   return nullptr;
+}
+
+const char* LeaseNote(const undo::Change& change) {
+  if (change.AffectsLiveLease()) return " (live lease)";
+  return change.lease_ended ? " (lease ended)" : "";
 }
 
 }  // namespace
@@ -50,7 +57,7 @@ std::string QuoteForShell(absl::string_view bytes) {
   return absl::StrCat("$'", absl::CEscape(bytes), "'");
 }
 
-absl::Status UndoReport::PrintPlan(undo::PlanFile& plan) {
+absl::Status UndoReport::PrintPlan(undo::PlanFile& plan, const undo::ApplyOptions& options) {
   const undo::PlanInfo& info = plan.info();
   printer_.Add({{"prefix", absl::Base64Escape(info.prefix)},
                 {"exact", info.is_exact},
@@ -60,12 +67,17 @@ absl::Status UndoReport::PrintPlan(undo::PlanFile& plan) {
                             " to revision ", info.target_revision, ":\n"));
   int64_t counts[std::size(kChangeLabels)] = {};
   int64_t with_ended_lease = 0;
+  int64_t with_live_lease = 0;
   RETURN_IF_ERROR(plan.Walk([&](const undo::Change& change) {
-    const auto kind = static_cast<size_t>(change.kind);
-    AddKey(change, kChangeLabels[kind], ++counts[kind]);
     ++planned_keys_;
-    with_ended_lease += change.lease_ended;
     planned_bytes_ += change.bytes();
+    if (options.Excludes(change)) {
+      AddKey(change, "skip", ++with_live_lease);
+    } else {
+      const auto kind = static_cast<size_t>(change.kind);
+      AddKey(change, kChangeLabels[kind], ++counts[kind]);
+      with_ended_lease += change.lease_ended;
+    }
     return absl::OkStatus();
   }));
   PrintSample("sample", planned_keys_);
@@ -77,6 +89,9 @@ absl::Status UndoReport::PrintPlan(undo::PlanFile& plan) {
   const std::string lease_note =
       absl::StrCat(with_ended_lease, " of them ", ExplainSkipped(undo::Outcome::kLeaseEnded), "\n");
   printer_.Add({{"with_ended_lease", with_ended_lease}}, with_ended_lease > 0 ? lease_note : "");
+  const std::string skip_note = absl::StrCat(with_live_lease, " to skip, which ",
+                                             ExplainSkipped(undo::Outcome::kLeased), "\n");
+  printer_.Add({{"skip", with_live_lease}}, with_live_lease > 0 ? skip_note : "");
   return absl::OkStatus();
 }
 
@@ -105,7 +120,7 @@ void UndoReport::PrintOutcomes() {
 void UndoReport::AddKey(const undo::Change& change, const char* label, int64_t ordinal) {
   if (!list_all_ && ordinal > kSampledKeysPerLabel) return;
   const std::string line = absl::StrFormat("  %-8s %s%s\n", label, QuoteForShell(change.key),
-                                           change.lease_ended ? " (lease ended)" : "");
+                                           LeaseNote(change));
   Json item = {{"type", label}, {"key", absl::Base64Escape(change.key)}};
   if (change.lease_ended) item["lease_ended"] = true;
   if (list_all_) {

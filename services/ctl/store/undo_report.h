@@ -25,8 +25,8 @@ class UndoReport {
   // summaries contain a sample of each kind of change and of each reason for skipping a key.
   UndoReport(bool json, bool list_all) : json_(json), list_all_(list_all), printer_(json) {}
 
-  // Returns the errors of PlanFile::Walk().
-  absl::Status PrintPlan(undo::PlanFile& plan);
+  // Prints what applying `plan` with `options` would do. Returns the errors of PlanFile::Walk().
+  absl::Status PrintPlan(undo::PlanFile& plan, const undo::ApplyOptions& options);
   void AddOutcome(const undo::Change& change, undo::Outcome outcome);
   void PrintOutcomes();
 

@@ -129,6 +129,29 @@ TEST_F(UndoCommandTest, ReviewedPlanOutlivesCompactionAndReportsSkippedKeys) {
   EXPECT_EQ(Contents()["/a/50"], "new");
 }
 
+TEST_F(UndoCommandTest, NeitherReleasesNorRevivesLocks) {
+  Start({.cluster = {.nodes = 1, .security = kTlsAndExpiringTokens}});
+  ASSERT_TRUE(cluster_->Move("/app/", "s1"));
+  for (const int lease : {1, 2})
+    ASSERT_TRUE(cluster_->client().LeaseGrant(lease, 600, kTimeout).ok());
+  Put("/app/config", "v");
+  Ctl({"put", "/app/lock/1", "released", "--lease=1"});
+  const std::string target = ToNow();
+  Ctl({"snapshot", "save", "before.db"});
+  Ctl({"del", "/app/lock/1"});
+  Ctl({"put", "/app/lock/2", "held", "--lease=2"});
+  const auto expected = Contents();
+
+  for (const std::string& source : Words{target, "--from=before.db"}) {
+    for (const char* scope : {"--only-deleted=false", "--only-deleted"}) {
+      Ctl({"del", "/app/config"});
+      EXPECT_THAT(Ctl({"undo", "/app/", source, scope, "--apply"}, 5),
+                  HasSubstr("skip     /app/lock/1 (live lease)"));
+      EXPECT_EQ(Contents(), expected) << source << " " << scope;
+    }
+  }
+}
+
 TEST_F(UndoCommandTest, SavedPlanSkipsKeysThatWereDeletedAgainInAnyShard) {
   Start({.cluster = {.nodes = 1}});
   for (const char* prefix : {"/a/", "/b/"}) PutHundreds(prefix, 10);
@@ -383,10 +406,12 @@ TEST_F(UndoCommandTest, UserOfOnePrefixUndoesAcrossShardsAndUndoesTheUndo) {
   for (const char* key : {"/app/a1", "/app/m2", "/app/m3", "/app/m-new"})
     Put(key, after[key] = "x");
 
-  const auto result = nlohmann::json::parse(Ctl({"undo", "/app/", target, "--apply", "-wjson"}));
+  const auto result =
+      nlohmann::json::parse(Ctl({"undo", "/app/", target, "--include-leased", "--apply", "-wjson"}));
   EXPECT_EQ(result.at("applied"), 301);
   EXPECT_EQ(Contents(), before);
-  Ctl({"undo", "/app/", "--to-revision=" + result.at("revert_revision").dump(), "--apply"});
+  Ctl({"undo", "/app/", "--to-revision=" + result.at("revert_revision").dump(),
+       "--include-leased", "--apply"});
   EXPECT_EQ(Contents(), after);
   EXPECT_EQ(Ctl({"undo", "/", target}, 1), "Error: etcdserver: permission denied\n");
 }

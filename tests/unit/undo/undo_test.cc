@@ -193,6 +193,25 @@ TEST_F(UndoTest, CanLeaveExistingKeysAlone) {
   EXPECT_EQ(ContentsAt(), (Contents{{"a", "old"}, {"b", "new"}, {"c", "new"}}));
 }
 
+TEST_F(UndoTest, SkipsKeysWhoseCurrentOrTargetVersionHasLiveLease) {
+  PutWithNewLease("released", 1);
+  PutWithNewLease("detached", 2);
+  PutWithNewLease("taken over", 3);
+  const int64_t target = state_.Put("attached", "old").revision;
+  state_.Delete("released");
+  state_.Put("detached", "new");
+  Revoke(3);
+  PutWithNewLease("acquired", 4);
+  PutWithNewLease("attached", 5);
+  state_.Apply(kv::PutRequest{.key = "taken over", .value = "new", .lease = 5});
+  const Contents expected = ContentsAt();
+  state_.Put("ordinary", "new");
+
+  Plan(target);
+  EXPECT_EQ(ApplyPlan({.drop_ended_leases = true}), (Outcomes{{kApplied, 1}, {kLeased, 5}}));
+  EXPECT_EQ(ContentsAt(), expected);
+}
+
 TEST_F(UndoTest, DropsEndedLeasesOnlyOnRequest) {
   for (int lease = 1; lease <= 3; ++lease) PutWithNewLease(absl::StrCat(lease), lease);
   const int64_t target = state_.revision();
@@ -200,11 +219,11 @@ TEST_F(UndoTest, DropsEndedLeasesOnlyOnRequest) {
   Revoke(1);
   Plan(target);
   Revoke(2);
-  EXPECT_EQ(ApplyPlan(), (Outcomes{{kApplied, 1}, {kLeaseEnded, 2}}));
-  EXPECT_EQ(ApplyPlan({.drop_ended_leases = true}),
+  EXPECT_EQ(ApplyPlan({.include_leased = true}), (Outcomes{{kApplied, 1}, {kLeaseEnded, 2}}));
+  EXPECT_EQ(ApplyPlan({.include_leased = true, .drop_ended_leases = true}),
             (Outcomes{{kApplied, 2}, {kAlreadyApplied, 1}}));
   EXPECT_EQ(ContentsAt(), (Contents{{"1", "old"}, {"2", "old"}, {"3", "old with lease"}}));
-  EXPECT_EQ(ApplyPlan(), (Outcomes{{kAlreadyApplied, 3}}));
+  EXPECT_EQ(ApplyPlan({.include_leased = true}), (Outcomes{{kAlreadyApplied, 3}}));
   Plan(target);
   EXPECT_EQ(ApplyPlan(), Outcomes{});
 }
@@ -213,7 +232,7 @@ TEST_F(UndoTest, RevertsChangeOfLease) {
   const int64_t target = state_.Put("a", "old").revision;
   PutWithNewLease("a", 1);
   Plan(target);
-  ApplyPlan();
+  ApplyPlan({.include_leased = true});
   EXPECT_EQ(ContentsAt(), (Contents{{"a", "old"}}));
 }
 
@@ -225,7 +244,8 @@ TEST_F(UndoTest, SkipsOnlyTheKeysThatTheServerRejects) {
   store_.check_keys = [](const auto& keys) {
     return keys.contains("shared") ? absl::PermissionDeniedError("") : absl::OkStatus();
   };
-  EXPECT_EQ(ApplyPlan(), (Outcomes{{kApplied, 10}, {kLeaseDenied, 1}, {kTooLarge, 1}}));
+  EXPECT_EQ(ApplyPlan({.include_leased = true}),
+            (Outcomes{{kApplied, 10}, {kLeaseDenied, 1}, {kTooLarge, 1}}));
 }
 
 TEST_F(UndoTest, SkipsKeysThatWereDeletedAgainUntilCompaction) {
