@@ -19,6 +19,7 @@
 #include "common/base/byte_size.h"
 #include "common/base/check.h"
 #include "common/base/duration_text.h"
+#include "common/base/local_path.h"
 #include "common/base/status_macros.h"
 #include "common/base/suggestion.h"
 #include "common/base/version.h"
@@ -228,7 +229,7 @@ void Flags::AddChoice(absl::string_view name, FlagTarget value,
     type = allowed_values.empty() ? FlagTypeName(value) : absl::StrJoin(allowed_values, "|");
   }
   help_.flags.push_back({current_group_, flag, type, FlagValueText(value), std::string(help)});
-  flags_.emplace(flag, Flag{value, std::move(allowed_values)});
+  flags_.emplace(flag, Flag{value, std::move(allowed_values), type == "FILE" || type == "DIR"});
 }
 
 absl::StatusOr<FlagsOutcome> Flags::Parse(int argc, const char* const* argv,
@@ -459,8 +460,9 @@ absl::Status Flags::Apply(const Settings& settings) {
     settings_[name] = setting;
     const auto flag = flags_.find(name);
     if (flag == flags_.end()) continue;  // A foreign flag.
-    const absl::Status status =
+    absl::Status status =
         SetFlagValue(setting.value, flag->second.allowed_values, flag->second.target);
+    if (flag->second.is_path) status.Update(CheckLocalPath(setting.value));
     if (!status.ok()) return WithSource(setting, status);
   }
   return absl::OkStatus();

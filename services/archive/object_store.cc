@@ -8,6 +8,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
+#include "common/base/local_path.h"
 #include "common/base/status_macros.h"
 #include "services/archive/directory_store.h"
 #include "services/archive/s3_store.h"
@@ -21,9 +22,7 @@ absl::StatusOr<std::unique_ptr<ObjectStore>> OpenObjectStore(const std::string& 
     RETURN_IF_ERROR(LoadS3Credentials().status());
     return NewS3Store(std::move(config));
   }
-  // A mistyped URL must not send the backups to a local directory.
-  if (location.empty() || absl::StrContains(location, ":/") ||
-      absl::StartsWithIgnoreCase(location, "s3:")) {
+  if (location.empty() || !CheckLocalPath(location).ok()) {
     return absl::InvalidArgumentError("the archive must be a directory or s3://BUCKET/PREFIX");
   }
   return NewDirectoryStore(location);

@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "common/base/byte_size.h"
+#include "common/base/local_path.h"
 #include "common/base/time_text.h"
 
 namespace synod::ctl {
@@ -53,6 +54,20 @@ CLI::Option* AddTimeFlag(CLI::App& command, const std::string& name,
     return "";
   };
   return command.add_option(name)->description(description)->type_name("TIME")->check(parse);
+}
+
+void RejectUrlsAsPaths(CLI::App& command) {
+  const auto check = [](const std::string& path) {
+    return std::string(CheckLocalPath(path).message());
+  };
+  for (CLI::Option* const option : command.get_options()) {
+    const std::string type = option->get_type_name();
+    // Unlike check(), transform() runs before the validators that open the file.
+    if (type == "FILE" || type == "DIR" || type == "PATH")
+      option->transform(CLI::Validator(check, /*validator_desc=*/""));
+  }
+  for (CLI::App* const subcommand : command.get_subcommands(/*filter=*/nullptr))
+    RejectUrlsAsPaths(*subcommand);
 }
 
 }  // namespace synod::ctl

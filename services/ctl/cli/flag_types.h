@@ -1,4 +1,5 @@
-// Flags whose values have a unit. An invalid value is a parse error that names the flag.
+// Flags whose values have a unit or are paths. An invalid value is a parse error that names the
+// flag.
 #ifndef SYNOD_SERVICES_CTL_CLI_FLAG_TYPES_H_
 #define SYNOD_SERVICES_CTL_CLI_FLAG_TYPES_H_
 
@@ -29,6 +30,10 @@ CLI::Option* AddSizeFlag(CLI::App& command, const std::string& name, int64_t& by
 // zone. `value` is set only if the flag is given, and must outlive `command`.
 CLI::Option* AddTimeFlag(CLI::App& command, const std::string& name,
                          std::optional<absl::Time>& value, const std::string& description);
+
+// Makes the flags and arguments of the types FILE, DIR and PATH reject URLs, in `command` and all of
+// its subcommands. Must be called after they have been added.
+void RejectUrlsAsPaths(CLI::App& command);
 
 }  // namespace synod::ctl
 

@@ -552,7 +552,7 @@ void AddMigrateCommand(CLI::App& app, Action& action) {
             [arguments](const Session& session) { return Migrate(session, *arguments); });
   migrate
       ->add_option("source", arguments->source.path,
-                   "Data directory of a stopped etcd member, or an etcd snapshot file")
+                   "Data directory of a stopped etcd member, or an etcd snapshot file")->type_name("PATH")
       ->required();
   migrate->add_option("--wal-dir", arguments->source.wal_dir, "Value of etcd's --wal-dir flag")
       ->type_name("DIR");
@@ -573,7 +573,7 @@ void AddSnapshotSaveCommand(CLI::App& snapshot, Action& action) {
   const auto arguments = std::make_shared<SaveArguments>();
   auto* command = snapshot.add_subcommand("save", "Saves a snapshot to a file or to stdout");
   command->footer("--command-timeout does not apply to the download.");
-  command->add_option("file", arguments->file, "Snapshot file, or - for stdout");
+  command->add_option("file", arguments->file, "Snapshot file, or - for stdout")->type_name("FILE");
   auto* dir = command
                   ->add_option("--dir", arguments->dir,
                                "Instead of a file: save and verify a timestamped snapshot here")
@@ -617,7 +617,7 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
     SetAction(subcommand, action, [arguments, command](const Session& session) {
       return command(session, *arguments);
     });
-    subcommand->add_option("file", arguments->file, "Snapshot file")->required();
+    subcommand->add_option("file", arguments->file, "Snapshot file")->type_name("FILE")->required();
     AddIdentityFlag(*subcommand, arguments->identities);
     return subcommand;
   };

@@ -11,6 +11,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
+#include "common/base/local_path.h"
 #include "common/base/random.h"
 #include "common/base/status_macros.h"
 #include "common/base/time_text.h"
@@ -55,7 +56,7 @@ struct UndoArguments {
 
   bool IsFromSnapshot() const {
     std::error_code ignored;
-    return !from.empty() && !absl::StrContains(from, "://") &&
+    return !from.empty() && CheckLocalPath(from).ok() &&
            !std::filesystem::is_directory(from, ignored);
   }
 

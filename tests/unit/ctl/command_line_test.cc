@@ -67,6 +67,22 @@ TEST(CommandLineTest, EveryFlagHasSpecificType) {
   }
 }
 
+TEST(CommandLineTest, PathsRejectUrls) {
+  for (const std::string command :
+       {"snapshot save ", "snapshot save --dir=", "snapshot status ", "snapshot restore ",
+        "snapshot restore a.db --data-dir=", "snapshot status a.db --identity=", "backup keygen ",
+        "backup export archive ", "backup export archive a.db --temp-dir=", "migrate ",
+        "migrate etcd --data-dir=", "recover ", "recover n1 --snapshot=", "recover n1 --data-dir=",
+        "undo / --save-plan=", "undo --plan=", "get a --password-file="}) {
+    EXPECT_THAT(ParseOnly(command + "s3://bucket/x").output, HasSubstr("not a URL")) << command;
+  }
+  const std::string save = "snapshot save --dir=";
+  for (const char* url : {"gs://b", "S3:/b", "s3:b", "file:///b", "me@host:/b", "/var/s3://b"})
+    EXPECT_THAT(ParseOnly(save + url).output, HasSubstr("not a URL")) << url;
+  for (const char* path : {"./s3:/b", "backup-14:05", "s3/b"})
+    EXPECT_THAT(ParseOnly(save + path).output, HasSubstr("parsed-successfully")) << path;
+}
+
 TEST(CommandLineTest, HelpGroupsCommandsAndShowsTypesAndDefaults) {
   const std::string help = ParseOnly("--help").output;
   EXPECT_THAT(help, HasSubstr("\nKey-value commands:\n  get "));

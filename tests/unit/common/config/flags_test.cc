@@ -63,6 +63,15 @@ TEST_F(FlagsTest, KeepsDefaultsWithoutArguments) {
   EXPECT_EQ(timeout_, absl::Seconds(1));
 }
 
+TEST_F(FlagsTest, PathsRejectUrls) {
+  std::string path;
+  flags_.Add("data-dir=DIR", &path, "a directory");
+  flags_.Add("report=FILE", &path, "a file");
+  EXPECT_THAT(ParseError({"--data-dir=s3://bucket/x"}), HasSubstr("not a URL"));
+  EXPECT_THAT(ParseError({}, {{"SYNOD_TEST_REPORT", "https://host/x"}}), HasSubstr("not a URL"));
+  EXPECT_TRUE(Parse({"--name=s3://bucket/x", "--data-dir=n1:2379"}).ok());
+}
+
 TEST_F(FlagsTest, AcceptsSpaceAndEqualsSyntax) {
   ASSERT_TRUE(Parse({"--name", "a", "--threads=4", "--verbose", "--quota-bytes=5000000000",
                      "--election-timeout=1500ms", "--policy=weighted"})

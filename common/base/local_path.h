@@ -1,0 +1,25 @@
+// Distinguishes local paths from URLs. The file system accepts "s3://bucket/x" as a relative path,
+// so without this check, data that is meant for another machine would silently stay on this one.
+#ifndef SYNOD_COMMON_BASE_LOCAL_PATH_H_
+#define SYNOD_COMMON_BASE_LOCAL_PATH_H_
+
+#include "absl/status/status.h"
+#include "absl/strings/match.h"
+#include "absl/strings/string_view.h"
+
+namespace synod {
+
+// Returns InvalidArgument if `path` is a URL, a mistyped one such as "s3:/bucket" or "s3:bucket",
+// or has the form "host:/path". A local file with such a name can be written as "./s3:/bucket". The
+// message names neither `path` nor its flag.
+inline absl::Status CheckLocalPath(absl::string_view path) {
+  if (absl::StrContains(path, "://") || absl::EndsWith(path.substr(0, path.find('/')), ":") ||
+      absl::StartsWithIgnoreCase(path, "s3:")) {
+    return absl::InvalidArgumentError("must be a local path, not a URL");
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace synod
+
+#endif  // SYNOD_COMMON_BASE_LOCAL_PATH_H_
