@@ -14,6 +14,7 @@
 #include "common/etcd/metadata.h"
 #include "common/etcd/queue_entry.h"
 #include "common/grpc/grpc_headers.h"
+#include "common/http/server/server_options.h"
 
 namespace synod::balancer {
 namespace {
@@ -95,6 +96,7 @@ void ClientState::SetForwardedHeaders(HeaderList& headers) {
     headers.RemoveIf([](absl::string_view name) { return DescribesCaller(name); });
   AppendElement(kForwardedForKey,
                 absl::StripSuffix(absl::StripPrefix(connection_.host(), "["), "]"), headers);
+  AppendElement("via", kViaBalancer, headers);
   if (!certificate_identity_) certificate_identity_ = connection_.session().PeerIdentity();
   if (!certificate_identity_->empty())
     AppendElement(kForwardedCertificateKey, *certificate_identity_, headers);

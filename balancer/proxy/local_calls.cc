@@ -119,8 +119,12 @@ class HealthCall final : public LocalCall {
   std::optional<HealthCheckResponse::ServingStatus> last_status_;
 };
 
-// Sends each request to one pool after another, with the client's metadata. The list of services is
-// merged from all pools. Any other request gets the first response that is not an error.
+// Sends each request to one pool after another. The list of services is merged from all pools. Any
+// other request gets the first response that is not an error.
+//
+// Any metadata may be a credential, so only the pools that the call is for receive it. These are
+// the pools of the route that names the symbol in the first request. Later requests cannot add
+// pools, because a client that describes all services sends them with the same credentials.
 class ReflectionCall final : public LocalCall {
  public:
   using LocalCall::LocalCall;
@@ -172,6 +176,7 @@ class ReflectionCall final : public LocalCall {
     // Pools may define the same names. Prefer the pool that serves the service or method, and then
     // the pool whose imports the client is probably fetching.
     const std::string& symbol = request.file_containing_symbol();
+    if (!addressed_pools_) addressed_pools_ = PoolsNamedFor(symbol);
     std::set<std::string> owners;
     for (const std::string& service : {symbol, symbol.substr(0, symbol.rfind('.'))}) {
       if (routes.PoolsOf(service) != routes.PoolsOf("")) owners.merge(routes.PoolsOf(service));
@@ -182,6 +187,26 @@ class ReflectionCall final : public LocalCall {
     AskPool();
   }
 
+  // `symbol` is a service or a method. Ignores the catch-all route, which matches any symbol.
+  std::set<std::string> PoolsNamedFor(const std::string& symbol) const {
+    std::string path = "/" + symbol;
+    const RouteRule* rule = worker_.routes().FindNamed(path + "/");
+    if (const size_t dot = path.rfind('.'); rule == nullptr && dot != std::string::npos)
+      rule = worker_.routes().FindNamed(path.replace(dot, 1, "/"));
+    std::set<std::string> pools;
+    if (rule == nullptr) return pools;
+    for (const RouteRule::Target& target : rule->targets) pools.insert(target.pool);
+    return pools;
+  }
+
+  bool ShouldForwardHeader(absl::string_view name, const View& pool) const {
+    if (absl::StartsWith(name, ":") || name == "host" || name == "content-type" || name == "te")
+      return true;
+    if (absl::StartsWith(name, "grpc-") || name == "content-length") return false;
+    if (name == etcd::kTokenKey && pool.generic && worker_.HasClusterPool()) return false;
+    return addressed_pools_->contains(pool.pool);
+  }
+
   // More servers implement v1alpha than v1. The messages are the same.
   void AskPool(etcd::Method version = etcd::Method::kReflectionV1Alpha) {
     std::erase_if(query_->pools,
@@ -190,15 +215,9 @@ class ReflectionCall final : public LocalCall {
     PoolContext* const pool = worker_.FindPool(query_->pools.back());
     const etcd::MethodInfo& method = etcd::GetMethodInfo(version);
     HeaderList headers = request_headers();
-    headers.RemoveIf([](absl::string_view name) {
-      return absl::StartsWith(name, "grpc-") || name == "content-length";
-    });
+    headers.RemoveIf(
+        [&](absl::string_view name) { return !ShouldForwardHeader(name, *pool->view); });
     headers.Set(":path", method.path);
-    const auto is_cluster = [this](const std::string& name) {
-      return !worker_.FindPool(name)->view->generic;
-    };
-    if (pool->view->generic && std::ranges::any_of(worker_.routes().pools(), is_cluster))
-      headers.RemoveIf([](absl::string_view name) { return name == etcd::kTokenKey; });
     ClientState::Of(connection())
         .PrepareRequest(*pool, pool->view->generic ? nullptr : &method, /*is_grpc=*/true, headers);
 
@@ -264,6 +283,7 @@ class ReflectionCall final : public LocalCall {
   bool has_all_requests_ = false;
   std::optional<Query> query_;
   std::unique_ptr<InternalCall> backend_call_;
+  std::optional<std::set<std::string>> addressed_pools_;  // Set by the first request.
   std::string last_pool_;  // The pool that provided the last response.
 };
 

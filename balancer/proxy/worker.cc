@@ -1,8 +1,10 @@
 #include "balancer/proxy/worker.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "absl/algorithm/container.h"
+#include "absl/strings/match.h"
 #include "balancer/failover/resumable_stream.h"
 #include "balancer/proxy/backend_call.h"
 #include "balancer/proxy/forwarded_call.h"
@@ -144,6 +146,10 @@ PoolContext* Worker::FindPool(const std::string& name) const {
   return found == pools_.end() ? nullptr : found->second.get();
 }
 
+bool Worker::HasClusterPool() const {
+  return std::ranges::any_of(pools_, [](const auto& pool) { return !pool.second->view->generic; });
+}
+
 void Worker::Sweep() {
   loop.AddTimer(kSweepInterval, [this] { Sweep(); });
   for (const auto& [name, pool] : pools_) pool->Sweep();
@@ -169,6 +175,16 @@ PoolContext& Worker::ChoosePool(const RouteRule& rule) {
   return *chosen;
 }
 
+bool Worker::MayGoToGenericPool(absl::string_view path, const etcd::MethodInfo* method,
+                                const RouteRule& rule) const {
+  if (absl::StartsWith(path, "/synod.balancer.") || absl::StartsWith(path, "/synod.paxos."))
+    return options.role == ListenerRole::kControl;
+  // Calls to Synod's API carry the cluster's tokens and passwords. If the routes to the cluster
+  // omit a service, the catch-all route must not hand these credentials to another pool.
+  const bool is_for_cluster = method != nullptr && !SpansPools(method) && HasClusterPool();
+  return !is_for_cluster || &rule != routes_.default_rule();
+}
+
 std::unique_ptr<Exchange> Worker::Begin(const HeaderList& headers, ServerConnection* client) {
   if (options.intercept) {
     if (std::unique_ptr<Exchange> exchange = options.intercept(headers, client)) return exchange;
@@ -190,6 +206,8 @@ std::unique_ptr<Exchange> Worker::Begin(const HeaderList& headers, ServerConnect
 
   PoolContext& pool = ChoosePool(*rule);
   if (pool.view->generic) {
+    if (!MayGoToGenericPool(path, method, *rule))
+      return MakeLocalCall(this, method, is_grpc, {headers, client, local_call_limits_});
     const Call::Args args{pool, client, /*method=*/nullptr, is_grpc, rule->timeout};
     if (is_grpc && rule->repeat) return std::make_unique<RepeatableCall>(args, *rule->repeat);
     return std::make_unique<ForwardedCall>(args);

@@ -82,6 +82,7 @@ class Worker final : public HttpService {
   void SetRouting(const Routing& routing, const PoolStatsMap& stats);
   const RouteTable& routes() const { return routes_; }
   PoolContext* FindPool(const std::string& name) const;  // Returns null if there is none.
+  bool HasClusterPool() const;                           // Whether any pool is a Synod cluster.
 
   void OnConnection(ServerConnection* client) override;
   std::unique_ptr<Exchange> Begin(const HeaderList& headers, ServerConnection* client) override;
@@ -96,6 +97,9 @@ class Worker final : public HttpService {
 
  private:
   PoolContext& ChoosePool(const RouteRule& rule);
+  // Returns whether a generic pool may receive a call. `method` is null unless Synod serves `path`.
+  bool MayGoToGenericPool(absl::string_view path, const etcd::MethodInfo* method,
+                          const RouteRule& rule) const;
   void Sweep();  // Runs periodically to find stalled calls and to free removed pools.
 
   const GrpcServerLimits local_call_limits_;

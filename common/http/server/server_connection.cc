@@ -179,6 +179,10 @@ Http2Stream* ServerConnection::OnNewStream(const HeaderList& headers) {
         this, HttpResponse{.status = 421,
                            .body = "the Host header is not listed in --host-whitelist; add it "
                                    "there, or use TLS\n"});
+  } else if (options_.role == ListenerRole::kControl &&
+             absl::StrContains(headers.Get("via"), kViaBalancer)) {
+    exchange = std::make_unique<EndpointExchange>(
+        this, HttpResponse{.status = 403, .body = "this port cannot be a balancer's backend\n"});
   } else if (method == "GET" || method == "HEAD") {
     exchange = std::make_unique<EndpointExchange>(this, options_.endpoints.get());
   } else {

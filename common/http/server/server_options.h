@@ -22,9 +22,15 @@ namespace synod {
 // descriptors run out.
 enum class ListenerRole : uint8_t {
   // For the peer, metrics, and admin ports. May evict any connection without an active request.
+  // Rejects requests that a balancer has forwarded (see kViaBalancer).
   kControl,
   kClients,  // May evict only idle connections that have not started HTTP/2.
 };
+
+// A balancer appends this element to the Via header (RFC 9110, section 7.6.3) of the requests that
+// it sends to generic backends. Users can register any address as such a backend, so they could
+// otherwise reach control ports that only the balancer's machine may connect to.
+inline constexpr char kViaBalancer[] = "2 synod-balancer";
 
 struct HttpServerOptions {
   std::string program = {};                       // Prefix of error messages, e.g. "synod-node".

@@ -55,7 +55,8 @@ void InteropServers::StartServer() {
   auto server = HttpServer::Start(
       {.program = "interop",
        .listen = {"http://127.0.0.1:0", "https://127.0.0.1:0"},
-       .tls = *std::move(tls)},
+       .tls = *std::move(tls),
+       .role = ListenerRole::kClients},
       &clock_, [this](EventLoop*) { return std::make_unique<GrpcService>(&methods_, &limits_); });
   ASSERT_TRUE(server.ok()) << server.status();
   server_ = *std::move(server);

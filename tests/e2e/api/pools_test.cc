@@ -21,18 +21,19 @@ using ::testing::HasSubstr;
 
 class PoolsTest : public ::testing::Test {
  protected:
-  PoolsTest() {
+  explicit PoolsTest(const std::string& routes = "[{name: [{service: test.Echo}], pool: echo}]") {
     testing::WriteFile(cluster_.balancer_config_path(),
                        "pools: {echo: {backends: 'etcd:///services/echo', health-check: false}}\n"
-                       "routes: [{name: [{service: test.Echo}], pool: echo}]");
+                       "routes: " +
+                           routes);
     cluster_.balancer().Signal(SIGHUP);
   }
 
-  void Register(const test::EchoServer& server, int64_t lease) {
+  void Register(const std::string& address, int64_t lease) {
     ASSERT_TRUE(client_.LeaseGrant(lease, /*ttl=*/600, kTimeout).ok());
     etcdserverpb::PutRequest put;
-    put.set_key("services/echo/" + server.address());
-    put.set_value(absl::StrCat(R"({"Op":0,"Addr":")", server.address(), R"(","Metadata":null})"));
+    put.set_key("services/echo/" + address);
+    put.set_value(absl::StrCat(R"({"Op":0,"Addr":")", address, R"(","Metadata":null})"));
     put.set_lease(lease);
     ASSERT_TRUE(client_.Call(&etcdserverpb::KV::Stub::Put, put, {kTimeout}).ok());
   }
@@ -52,13 +53,17 @@ class PoolsTest : public ::testing::Test {
     });
   }
 
-  // Calls the echo service, and returns the client certificate that the backend was told about.
-  std::string CallEcho() {
+  std::shared_ptr<grpc::Channel> Connect() {
     const Credentials files = cluster_.endpoint().credentials;
-    test::EchoClient client(grpc::CreateChannel(
+    return grpc::CreateChannel(
         cluster_.balancer_address(),
         grpc::SslCredentials({testing::ReadFile(files.ca_file), testing::ReadFile(files.key_file),
-                              testing::ReadFile(files.cert_file)})));
+                              testing::ReadFile(files.cert_file)}));
+  }
+
+  // Calls the echo service, and returns the client certificate that the backend was told about.
+  std::string CallEcho() {
+    test::EchoClient client(Connect());
     grpc::ClientContext context;
     context.AddMetadata("x-forwarded-client-cert", "forged");
     std::string response;
@@ -86,7 +91,7 @@ class PoolsTest : public ::testing::Test {
 TEST_F(PoolsTest, FollowsRegistryAndKeepsBackendsDuringOutage) {
   ASSERT_TRUE(client_.Put("services/echo/invalid", "[1]", kTimeout).ok());
   ASSERT_TRUE(client_.Put("services/echoes/other", R"({"Addr":"127.0.0.1:1"})", kTimeout).ok());
-  Register(first_, 1);
+  Register(first_.address(), 1);
   ASSERT_TRUE(AwaitBackends({first_.address()}));
 
   cluster_.KillNode(1);
@@ -96,7 +101,7 @@ TEST_F(PoolsTest, FollowsRegistryAndKeepsBackendsDuringOutage) {
 
   cluster_.StartNode(1);
   ASSERT_TRUE(cluster_.AwaitServing(kTimeout));
-  Register(second_, 2);
+  Register(second_.address(), 2);
   ASSERT_TRUE(AwaitBackends({first_.address(), second_.address()}));
   ASSERT_TRUE(client_.LeaseRevoke(1, kTimeout).ok());
   ASSERT_TRUE(AwaitBackends({second_.address()}));
@@ -104,7 +109,7 @@ TEST_F(PoolsTest, FollowsRegistryAndKeepsBackendsDuringOutage) {
 }
 
 TEST_F(PoolsTest, BackendLearnsVerifiedIdentityOfCaller) {
-  Register(first_, 1);
+  Register(first_.address(), 1);
   ASSERT_TRUE(AwaitBackends({first_.address()}));
   EXPECT_THAT(CallEcho(),
               ::testing::AllOf(::testing::ContainsRegex("^Hash=[0-9a-f]{64};Subject=\"CN="),
@@ -112,7 +117,7 @@ TEST_F(PoolsTest, BackendLearnsVerifiedIdentityOfCaller) {
 }
 
 TEST_F(PoolsTest, AdministersEachPool) {
-  Register(first_, 1);
+  Register(first_.address(), 1);
   ASSERT_TRUE(AwaitBackends({first_.address()}));
   EXPECT_THAT(RunLb({"policy", "random", "--pool=echo"}), HasSubstr("pool echo\npolicy random"));
   EXPECT_THAT(RunLb({"drain", first_.address()}), HasSubstr("draining"));
@@ -123,6 +128,50 @@ TEST_F(PoolsTest, AdministersEachPool) {
           .output,
       HasSubstr("Critical: no backend in rotation"));
   EXPECT_THAT(Get("/metrics"), HasSubstr("synod_balancer_verdict{pool=\"echo\"} 3"));
+}
+
+// The registered backends receive all calls that have no other route.
+class CatchAllPoolTest : public PoolsTest {
+ protected:
+  CatchAllPoolTest()
+      : PoolsTest(
+            "[{name: [{service: etcdserverpb.KV}, {service: etcdserverpb.Lease},"
+            " {service: etcdserverpb.Auth}]}, {pool: echo}]") {}
+
+  void UseBackend(const std::string& address) {
+    Register(address, 1);
+    ASSERT_TRUE(AwaitBackends({address}));
+    // The routes take effect after the pool has appeared.
+    ASSERT_TRUE(testing::Await(kTimeout, [&] {
+      Call("/test.Echo/Unary");
+      return nlohmann::json::parse(Get("/state?pool=echo"))["backends"][0]["calls_total"] > 0;
+    }));
+  }
+
+  grpc::Status Call(const std::string& path) {
+    grpc::ClientContext context;
+    context.AddMetadata("via", "1.1 decoy");
+    std::string response;
+    return test::EchoClient(Connect()).Unary(path, "", &response, &context);
+  }
+};
+
+TEST_F(CatchAllPoolTest, DoesNotReceiveCallsToCluster) {
+  UseBackend(first_.address());
+  EXPECT_EQ(CodeAndMessage(Call("/etcdserverpb.Maintenance/Status")),
+            "12 synod-balancer: no route for /etcdserverpb.Maintenance/Status");
+}
+
+TEST_F(CatchAllPoolTest, DoesNotExposeAdminService) {
+  UseBackend(cluster_.admin_grpc_address());
+  EXPECT_EQ(Call("/synod.balancer.v1.Admin/GetState").error_code(), grpc::UNIMPLEMENTED);
+  EXPECT_EQ(Call("/grpc.channelz.v1.Channelz/GetServers").error_code(), grpc::PERMISSION_DENIED);
+}
+
+TEST_F(CatchAllPoolTest, DoesNotExposeConsole) {
+  UseBackend(cluster_.admin_address());
+  // The console itself would respond with status 405, which gRPC reports as UNKNOWN.
+  EXPECT_EQ(Call("/control/unknown").error_code(), grpc::PERMISSION_DENIED);
 }
 
 }  // namespace

@@ -56,6 +56,7 @@ TEST_F(FramesTest, ForwardsRequestHeadersUnchanged) {
   std::erase_if(actual_headers, [](const auto& header) { return header.first == "grpc-timeout"; });
   test::Headers expected_headers = headers;
   expected_headers.emplace_back("x-forwarded-for", "127.0.0.1");
+  expected_headers.emplace_back("via", "2 synod-balancer");
   std::erase_if(expected_headers,
                 [](const auto& header) { return header.first == "grpc-timeout"; });
   EXPECT_EQ(actual_headers, expected_headers);

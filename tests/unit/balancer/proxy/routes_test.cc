@@ -278,6 +278,47 @@ TEST_F(RoutesTest, ReflectionListsRoutedServicesOfAllPoolsAndAsksOwnerOfSymbol) 
   EXPECT_FALSE(IsAtA(NextCall()));
 }
 
+TEST_F(RoutesTest, ReflectionSendsMetadataOnlyToPoolThatFirstRequestNames) {
+  routes_.Add("x.A", "", {{{"a"}}});
+  RouteAll({{{"b"}}});
+  // Returns the pools that received a credential. No pool knows the symbols, so all are asked.
+  const auto recipients = [&](const std::vector<std::string>& symbols) {
+    std::string body;
+    for (const std::string& symbol : symbols) {
+      v1::ReflectionRequest request;
+      symbol.empty() ? request.set_list_services("") : request.set_file_containing_symbol(symbol);
+      body += GrpcFrame(request);
+    }
+    client_->Request(GrpcRequest("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
+                                 {{"authorization", "secret"}, {"x-api-key", "secret"}}),
+                     body);
+    v1::ReflectionResponse not_found;
+    not_found.set_error_response("");
+    std::string pools;
+    for (size_t i = 0; i < 2 * symbols.size(); ++i) {
+      const ScriptedBackend::Call call = NextCall();
+      EXPECT_EQ(call.stream().Header("authorization"), call.stream().Header("x-api-key"));
+      if (call.stream().Header("authorization") == "secret") pools += IsAtA(call) ? "a" : "b";
+      call.Succeed(GrpcFrame(not_found));
+    }
+    return pools;
+  };
+  EXPECT_EQ(recipients({"x.A"}), "a");
+  EXPECT_EQ(recipients({"x.A.Method", "x.Other"}), "aa");
+  EXPECT_EQ(recipients({"etcdserverpb.RangeRequest"}), "");
+  EXPECT_EQ(recipients({"", "x.A"}), "");
+}
+
+TEST_F(RoutesTest, NeverForwardsAdminOrPeerService) {
+  routes_.Add("synod.balancer.v1.Admin", "Undrain", {{{"a"}}});
+  RouteAll({{{"a"}}});
+  for (const char* path : {"/synod.balancer.v1.Admin/Drain", "/synod.balancer.v1.Admin/Undrain",
+                           "/synod.paxos.v1.Peer/Connect"}) {
+    EXPECT_EQ(AwaitStatus(Send(path)), "12") << path;
+  }
+  EXPECT_TRUE(new_calls_.empty());
+}
+
 TEST_F(RoutesTest, HedgeThatStallsDoesNotHoldBackUpload) {
   Start({.replay_buffer_bytes = 16 << 20});
   Hedge();
