@@ -490,6 +490,10 @@ spec:
           app.kubernetes.io/name: synod
           app.kubernetes.io/instance: synod
           app.kubernetes.io/component: node
+        annotations:
+          helm.sh/resource-policy: keep
+          argocd.argoproj.io/sync-options: Prune=false,Delete=false
+          kustomize.toolkit.fluxcd.io/prune: disabled
       spec:
         accessModes: [ReadWriteOnce]
         resources:

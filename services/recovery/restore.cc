@@ -91,12 +91,17 @@ absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
   return dir;
 }
 
-absl::Status CheckDataDirEmpty(const std::string& dir) {
+absl::StatusOr<bool> IsDataDirEmpty(const std::string& dir) {
   auto entries = storage::Env::Posix()->List(dir);
-  if (absl::IsNotFound(entries.status())) return absl::OkStatus();
+  if (absl::IsNotFound(entries.status())) return true;
   if (!entries.ok()) return entries.status();
   std::erase(*entries, "lost+found");  // The directory may be the root of a new file system.
-  if (entries->empty()) return absl::OkStatus();
+  return entries->empty();
+}
+
+absl::Status CheckDataDirEmpty(const std::string& dir) {
+  ASSIGN_OR_RETURN(const bool is_empty, IsDataDirEmpty(dir));
+  if (is_empty) return absl::OkStatus();
   return absl::FailedPreconditionError(
       absl::StrCat("--data-dir ", dir, " is not empty; specify a new directory"));
 }

@@ -50,6 +50,9 @@ struct RestoreOptions {
 absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
                                            const RestoreOptions& options);
 
+// Returns whether `dir` is empty or does not exist, or the error from listing it.
+absl::StatusOr<bool> IsDataDirEmpty(const std::string& dir);
+
 // Returns FailedPrecondition if `dir` exists and is not empty, or the error from listing it.
 absl::Status CheckDataDirEmpty(const std::string& dir);
 

@@ -46,6 +46,13 @@ expect_rejected() {
   grep -qF -e "$2" "$work/error" || fail "the error for $1 lacks \"$2\": $(cat "$work/error")"
 }
 
+# expect_claims_kept VALUES: no claim is a hook, which a sync may delete, and none can be pruned.
+expect_claims_kept() {
+  render "$1" | awk -v RS='\n---\n' '/kind: PersistentVolumeClaim/ &&
+    (/\/hook/ || !/resource-policy: keep/ || !/Prune=false,Delete=false/)' > "$work/claims"
+  [ ! -s "$work/claims" ] || fail "a sync can delete these claims:"$'\n'"$(cat "$work/claims")"
+}
+
 # expect_valid_flags VALUES TEMPLATE PROGRAM: the program accepts the flags that a pod would get.
 expect_valid_flags() {
   local seeds flags
@@ -105,6 +112,13 @@ s3=$(printf 'backupAgent.s3.%s,' url=s3://a/b endpoint=https://c region=d virtua
   credentialsSecret=e caSecret=f)'backupAgent.extraEnv[0].name=HTTPS_PROXY'
 from_archive=nodes.replicas=1,restore.fromArchive=true,restore.identitySecret=g
 helm lint --quiet --strict --kube-version 1.34.0 $chart --set "$everything,$agent,$s3,$from_archive"
+expect_claims_kept "$everything,$agent,$shards"
+expect_claims_kept "$everything,$agent,$from_archive"
+expect_claims_kept nodes.replicas=1,restore.file=a.db
+expect "$from_archive,$shards" shards 0 initContainers
+expect "$from_archive,readReplicas.replicas=1" replica 0 initContainers
+expect "$from_archive,$agent" backup-agent 1 podAffinity
+expect nodes.replicas=1,restore.file=a.db,backup.enabled=true backup 2 podAffinity
 expect "$agent,$shards" backup-agent 1 "kind: Deployment" 2 synod-archive 1 "resource-policy: keep" \
   1 "--recipient=$recipient" 0 AWS_
 expect "$agent,backupAgent.existingClaim=mine" backup-agent 1 "claimName: mine" 1 "kind: "
@@ -113,10 +127,10 @@ expect "$everything,$agent,$s3,$from_archive" backup-agent 0 VolumeClaim 4 --s3-
 expect "$everything,$agent" backup 2 "--recipient=$recipient"
 expect "$everything,$agent" monitoring 1 "port: http-backup" 1 "replacement: synod-backup-agent"
 expect "$agent" network-policy 3 "kind: NetworkPolicy" 1 "port: http-backup"
-expect "$from_archive,restore.revision=3000000001,nodes.storage.className=fast" restore \
+expect "$from_archive,restore.revision=3000000001,nodes.storage.className=fast" node \
   1 --revision=3000000001 1 "claimName: synod-archive" 2 "storageClassName: fast" 1 60Gi \
-  1 --raise-revision
-expect nodes.replicas=1,restore.file=a.db,restore.identitySecret=g restore 0 initContainers \
+  1 --raise-revision 2 --if-empty
+expect nodes.replicas=1,restore.file=a.db,restore.identitySecret=g node 0 export 1 --if-empty \
   1 --identity= 1 "secretName: g" 1 "claimName: synod-backup" 1 --bump-revision=1000000000
 expect_rejected "backup.recipients={${recipient/public/secret}}" recipients
 expect_rejected "$agent,backupAgent.s3.url=s3://a" "requires a credentialsSecret"
@@ -125,10 +139,10 @@ expect_rejected restore.time=10m "require restore.fromArchive"
 expect_rejected "$from_archive,restore.file=a.db" "only one of"
 if [ -n "$programs" ]; then
   expect_valid_command "$agent,$s3" backup-agent backup run
-  expect_valid_command "$from_archive,$s3,restore.time=2026-03-01T14:05:00Z" restore backup export
+  expect_valid_command "$from_archive,$s3,restore.time=2026-03-01T14:05:00Z" node backup export
   expect_valid_command "$from_archive,restore.revision=1,restore.clusterUuid=$(
-    cat /proc/sys/kernel/random/uuid)" restore backup export
-  expect_valid_command "$from_archive" restore snapshot restore
+    cat /proc/sys/kernel/random/uuid)" node backup export
+  expect_valid_command "$from_archive" node snapshot restore
 fi
 
 expect_rejected balancer.pools.a.policy=random backends
@@ -170,9 +184,8 @@ expect "$shards" prune 3 "kind: Job" 1 --shard=s2 1 --keep=synod-shard-s2-0 0 pr
 expect "$everything,$shards" monitoring 2 "targetLabel: shard"
 
 expect nodes.replicas=1,readReplicas.replicas=1 prune 1 --keep=synod-node-0,synod-replica-0
-expect jobs.alwaysPrune=false prune 0 pre-upgrade 0 PersistentVolumeClaim
-expect jobs.alwaysPrune=true prune 1 pre-upgrade 0 PersistentVolumeClaim
-expect nodes.replicas=1,restore.file=a.db,nodes.nodeSelector.disk=fast restore 1 "disk: fast"
+expect jobs.alwaysPrune=false prune 0 pre-upgrade
+expect jobs.alwaysPrune=true prune 1 pre-upgrade
 expect nodes.replicas=1 node 0 PodDisruptionBudget 0 podAntiAffinity
 expect "$everything" node 1 podAntiAffinity 6 "kind: Service"
 expect "$everything" balancer 1 HorizontalPodAutoscaler 0 " replicas:"
@@ -193,33 +206,18 @@ sed -Ei 's/lookup "[^"]+" "(\w+)" \S+ (\S+)/dig "\1" (\2 | default "all") dict $
 cat >> "$work/chart/values.yaml" << EOF
 live:
   StatefulSet:
-    synod-node: { spec: { replicas: 3 }, status: { readyReplicas: 3 } }
-    synod-shard-s2: { spec: { replicas: 3 }, status: { readyReplicas: 3 } }
+    synod-node: { spec: { replicas: 3 } }
+    synod-shard-s2: { spec: { replicas: 3 } }
     all:
       items:
         - metadata: { name: synod-node, labels: { app.kubernetes.io/instance: synod } }
         - metadata: { name: synod-shard-s2, labels: { app.kubernetes.io/instance: synod } }
         - metadata: { name: synod-shard-node, labels: { app.kubernetes.io/instance: synod-shard } }
         - metadata: { name: unlabeled }
-  ConfigMap:
-    synod-unused-claims: { data: { revision: "0", a: "1", b: "1", c: "$(date +%s)", d: "1" } }
-  PersistentVolumeClaim:
-    all:
-      items:
-        - metadata: { name: data-synod-node-2, uid: a }
-        - metadata: { name: data-synod-node-3, uid: b }
-        - metadata: { name: data-synod-replica-0, uid: c }
-        - metadata: { name: data-other-synod-node-3, uid: d }
-        - metadata: { name: data-synod-shard-s2-3, uid: d }
 EOF
-expect_hooks() { chart=$work/chart expect "$1" prune "${@:2}"; }
-expect_hooks nodes.replicas=3 1 "name: data-" 1 data-synod-node-3 1 ' c: "' \
-  1 pre-upgrade 0 no-quorum
-expect_hooks nodes.replicas=5 0 "name: data-" 0 ' b: "' 0 pre-upgrade
-expect_hooks nodes.replicas=1,jobs.claimRetentionHours=0 2 "name: data-" 1 ' a: "' 0 ' a: "1"'
-expect_hooks live.StatefulSet.synod-node.status.readyReplicas=2 0 "name: data-" 1 ' b: "1"'
-expect_hooks live.ConfigMap.synod-unused-claims.data.revision=7 0 "name: data-" 0 ' b: "1"'
-expect_hooks "nodes.replicas=5,$shards" 1 pre-upgrade 1 "name: data-" 1 data-synod-shard-s2-3
+chart=$work/chart expect nodes.replicas=1 prune 1 pre-upgrade 0 no-quorum
+chart=$work/chart expect nodes.replicas=5 prune 0 pre-upgrade
+chart=$work/chart expect "nodes.replicas=5,$shards" prune 1 pre-upgrade
 chart=$work/chart expect "$shards" shards 0 pre-upgrade
 chart=$work/chart expect shards=null shards 1 pre-upgrade 1 synod-remove-s2 0 discard-data
 

@@ -119,9 +119,7 @@ step_read_replicas() {
   set_values readReplicas.replicas=1
   expect_members 3 1
   await 120 has_unused_claims synod-node-3 synod-node-4 synod-replica-1
-  set_values jobs.claimRetentionHours=0
-  await 120 has_unused_claims
-  set_values jobs.claimRetentionHours=168
+  kubectl delete pvc data-synod-{node-3,node-4,replica-1}
   expect_no_restart "$before"
   check_clients
 }

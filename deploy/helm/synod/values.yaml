@@ -166,7 +166,8 @@ backupAgent:
     - { key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 10 }
     - { key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 10 }
 
-# Creates the cluster from a backup. Requires a new installation with nodes.replicas=1.
+# Creates the cluster from a backup. Requires nodes.replicas=1, and has no effect if that
+# member's volume holds data.
 restore:
   # The name of a file that a scheduled backup has written to the backup volume.
   file: ""
@@ -194,8 +195,6 @@ jobs:
   pruneTimeoutSeconds: 120
   # Time for a new shard to start, or for a removed shard to finish erasing its former ranges.
   shardTimeoutSeconds: 300
-  # How long the claim of a removed member is kept. The first upgrade after that time deletes it.
-  claimRetentionHours: 168
   resources:
     requests: { cpu: 50m, memory: 64Mi }
     limits: { memory: 512Mi }

@@ -42,6 +42,7 @@ struct BackupArguments {
   std::string listen_metrics;
   archive::RestoreOptions restore;
   std::string file;
+  std::string if_empty;
   std::vector<archive::Recipient> file_recipients;
 };
 
@@ -179,6 +180,14 @@ absl::Status WriteExport(backup::BackupStream& stream,
 }
 
 absl::Status ExportBackup(const Session& session, const BackupArguments& arguments) {
+  if (!arguments.if_empty.empty()) {
+    ASSIGN_OR_RETURN(const bool is_empty, recovery::IsDataDirEmpty(arguments.if_empty));
+    if (!is_empty) {
+      ResultPrinter(session.json())
+          .Add({{"skipped", true}}, arguments.if_empty + " is not empty; nothing was exported\n");
+      return absl::OkStatus();
+    }
+  }
   ASSIGN_OR_RETURN(const auto store, archive::OpenObjectStore(arguments.location, arguments.s3));
   if (arguments.file == "-")
     return absl::InvalidArgumentError("cannot export to stdout; specify a file");
@@ -251,6 +260,10 @@ void AddBackupExportFlags(CLI::App& command, BackupArguments& arguments) {
   command
       .add_option("--temp-dir", options.temp_dir,
                   "Directory for temporary files (default: that of the file)")
+      ->type_name("DIR");
+  command
+      .add_option("--if-empty", arguments.if_empty,
+                  "Succeed without exporting unless this data directory is empty")
       ->type_name("DIR");
   command.add_flag("--raise-revision", options.raise_revision,
                    "Give the snapshot the highest revision of any cluster in the archive");

@@ -364,6 +364,7 @@ struct SnapshotArguments {
   std::string file;
   std::vector<archive::Identity> identities;
   bool skip_hash_check = false;
+  bool if_empty = false;
   RestoreOptions restore = {.bump_revision = recovery::kDefaultRevisionBump};
 };
 
@@ -445,6 +446,16 @@ void WarnOfCorruptAlarms(const backup::BoltFile& database) {
 ExitCode RestoreSnapshot(const Session& session, const SnapshotArguments& arguments) {
   if (arguments.restore.bump_revision < 0) {
     return Session::FailInput(absl::InvalidArgumentError("--bump-revision must be at least 0"));
+  }
+  if (arguments.if_empty) {
+    const std::string& data_dir = arguments.restore.data_dir;
+    const absl::StatusOr<bool> is_empty = recovery::IsDataDirEmpty(data_dir);
+    if (!is_empty.ok()) return Session::Fail(is_empty.status());
+    if (!*is_empty) {
+      ResultPrinter(session.json())
+          .Add({{"skipped", true}}, data_dir + " is not empty; nothing was restored\n");
+      return kOk;
+    }
   }
   if (arguments.restore.bump_revision == 0) {
     std::cerr << "Warning: with --bump-revision=0, clients cannot detect the restore; restart "
@@ -629,6 +640,10 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
       "Restores an etcd or Synod snapshot into the data directory of a new cluster member",
       RestoreSnapshot);
   AddNodeFlags(*restore, arguments->restore);
+  restore
+      ->add_flag("--if-empty", arguments->if_empty,
+                 "Succeed without restoring unless the data directory is empty")
+      ->needs("--data-dir");
   restore->add_flag(
       "--skip-hash-check", arguments->skip_hash_check,
       "Skip the integrity hash check (required for a file copied from a data directory)");

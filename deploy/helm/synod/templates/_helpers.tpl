@@ -73,6 +73,16 @@ labels:
 {{- .Values.backup.existingClaim | default (printf "%s-backup" (include "synod.name" .)) -}}
 {{- end -}}
 
+{{/*
+The annotations of every claim that holds data. They keep Helm, Argo CD and Flux from deleting a
+claim that has the release's labels but is no longer among its manifests.
+*/}}
+{{- define "synod.keepClaim" -}}
+helm.sh/resource-policy: keep
+argocd.argoproj.io/sync-options: Prune=false,Delete=false
+kustomize.toolkit.fluxcd.io/prune: disabled
+{{- end -}}
+
 {{/* The spec of a PersistentVolumeClaim, given a `storage` value. */}}
 {{- define "synod.claimSpec" -}}
 accessModes: [ReadWriteOnce]
@@ -162,6 +172,9 @@ metadata:
 spec:
   restartPolicy: Never
   {{- include "synod.podSpec" (list $ $values) | nindent 2 }}
+  {{- if and $claims $.Values.restore.file (include "synod.isRestoring" $) }}
+  {{- include "synod.restoreAffinity" $ | nindent 2 }}
+  {{- end }}
   containers:
     - name: {{ $component }}
       {{- include "synod.container" (list $ $values) | nindent 6 }}

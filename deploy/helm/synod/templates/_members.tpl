@@ -49,6 +49,7 @@ or the voters of a shard ("shard-NAME").
 {{- $metadata := include "synod.metadata" (list $ $component (printf "-%s" $component)) -}}
 {{- $labels := include "synod.labels" (list $ $component) -}}
 {{- $scheme := include "synod.scheme" $ -}}
+{{- $isRestoring := and (eq $component "node") (include "synod.isRestoring" $) -}}
 apiVersion: v1
 kind: Service
 metadata:
@@ -133,6 +134,10 @@ spec:
                   {{- $labels | nindent 18 }}
       {{- end }}
       terminationGracePeriodSeconds: 30
+      {{- if $isRestoring }}
+      initContainers:
+        {{- include "synod.restoreContainers" $ | trim | nindent 8 }}
+      {{- end }}
       containers:
         - name: node
           {{- include "synod.container" (list $ $values) | nindent 10 }}
@@ -207,7 +212,14 @@ spec:
       {{- if $.Values.tls.enabled }}
             - { name: node-tls, mountPath: /etc/synod/tls, readOnly: true }
             - { name: peer-tls, mountPath: /etc/synod/peer-tls, readOnly: true }
+      {{- end }}
+      {{- if or $isRestoring $.Values.tls.enabled }}
       volumes:
+      {{- end }}
+      {{- if $isRestoring }}
+        {{- include "synod.restoreVolumes" $ | trim | nindent 8 }}
+      {{- end }}
+      {{- if $.Values.tls.enabled }}
         {{- include "synod.tlsVolume" (list $ "node") | nindent 8 }}
         {{- include "synod.tlsVolume" (list $ "peer") | nindent 8 }}
       {{- end }}
@@ -218,6 +230,8 @@ spec:
         name: data
         labels:
           {{- $labels | nindent 10 }}
+        annotations:
+          {{- include "synod.keepClaim" $ | nindent 10 }}
       spec:
         {{- include "synod.claimSpec" $values.storage | nindent 8 }}
 {{- end -}}

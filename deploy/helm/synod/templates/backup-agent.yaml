@@ -22,6 +22,9 @@ spec:
       {{- end }}
     spec:
       {{- include "synod.podSpec" (list $ $values) | nindent 6 }}
+      {{- if and (not $values.s3.url) .Values.restore.fromArchive (include "synod.isRestoring" .) }}
+      {{- include "synod.restoreAffinity" . | nindent 6 }}
+      {{- end }}
       containers:
         - name: backup-agent
           {{- include "synod.container" (list $ $values) | nindent 10 }}
@@ -69,7 +72,7 @@ kind: PersistentVolumeClaim
 metadata:
   {{- include "synod.metadata" (list $ "backup-agent" "-archive") | nindent 2 }}
   annotations:
-    helm.sh/resource-policy: keep
+    {{- include "synod.keepClaim" $ | nindent 4 }}
 spec:
   {{- include "synod.claimSpec" $values.storage | nindent 2 }}
 {{- end }}

@@ -26,7 +26,7 @@ kind: PersistentVolumeClaim
 metadata:
   {{- include "synod.metadata" (list $ "backup" "-backup") | nindent 2 }}
   annotations:
-    helm.sh/resource-policy: keep
+    {{- include "synod.keepClaim" $ | nindent 4 }}
 spec:
   {{- include "synod.claimSpec" $values.storage | nindent 2 }}
 {{- if ne (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $claim | dig "status" "phase" "") "Bound" }}
