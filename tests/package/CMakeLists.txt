@@ -22,3 +22,6 @@ synod_command_test(debian_systemd
 synod_command_test(container_image
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/image.sh ${CMAKE_RUNTIME_OUTPUT_DIRECTORY}
   BUILD programs LABELS release package)
+synod_command_test(compose
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/compose.sh ${CMAKE_RUNTIME_OUTPUT_DIRECTORY}
+  BUILD programs LABELS release package)
