@@ -1,4 +1,5 @@
 cmake_minimum_required(VERSION 3.25...3.31)
+include(cmake/SelectCompiler.cmake)
 project(synod VERSION 1.1.0 LANGUAGES CXX)
 
 option(BUILD_TESTING "Build the tests, the simulator and the benchmarks" ON)
@@ -10,6 +11,9 @@ include(SynodDependencies)
 
 # Each directory may depend only on the directories listed before it.
 add_subdirectory(protos)
+if(CMAKE_UNITY_BUILD AND CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
+  synod_precompile(optimized cmake/precompiled.h)
+endif()
 add_subdirectory(common)
 add_subdirectory(services)
 add_subdirectory(balancer)

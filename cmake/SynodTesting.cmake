@@ -5,26 +5,19 @@ find_package(GTest REQUIRED)
 # Test code is not optimized, because tests spend most of their time in production code. All of it
 # is compiled with the same options, which lets it share one precompiled header.
 add_library(synod_test_options INTERFACE)
-target_compile_options(synod_test_options INTERFACE ${SYNOD_WARNINGS} ${SYNOD_UNOPTIMIZED} -pthread)
 target_compile_definitions(synod_test_options INTERFACE
   SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}" SYNOD_BIN_DIR="${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
-target_include_directories(synod_test_options INTERFACE ${CMAKE_SOURCE_DIR})
 target_link_libraries(synod_test_options INTERFACE GTest::gmock absl::synchronization synod::stubs)
 
-add_library(synod_test_main OBJECT ${CMAKE_SOURCE_DIR}/tests/support/test_main.cc)
-target_link_libraries(synod_test_main PRIVATE synod_test_options)
-target_precompile_headers(synod_test_main PRIVATE ${CMAKE_SOURCE_DIR}/tests/support/precompiled.h)
+synod_precompile(test ${CMAKE_SOURCE_DIR}/tests/support/precompiled.h)
 
-function(synod_compile_as_test target)
-  target_link_libraries(${target} PRIVATE synod_test_options)
-  target_precompile_headers(${target} REUSE_FROM synod_test_main)
-endfunction()
+add_library(synod_test_main OBJECT ${CMAKE_SOURCE_DIR}/tests/support/test_main.cc)
+synod_apply_profile(synod_test_main test)
 
 # synod_test_library(NAME SOURCES a.cc ... [DEPS ...] [PRIVATE_DEPS ...])
 # Like synod_library, for test support code whose speed does not matter.
 function(synod_test_library name)
-  synod_library(${name} ${ARGN})
-  synod_compile_as_test(synod_${name})
+  synod_library(${name} PROFILE test ${ARGN})
 endfunction()
 
 # synod_command_test(NAME COMMAND program argument ... [BUILD target ...] [LABELS unit]
@@ -64,37 +57,44 @@ function(synod_command_test name)
     LABELS "${ARG_LABELS}" TIMEOUT ${ARG_TIMEOUT} SKIP_RETURN_CODE 77 ${ARG_PROPERTIES})
 endfunction()
 
-# synod_test(NAME SOURCES a_test.cc ... [DEPS ...] [ARGS argument ...] [SLOW pattern ...]
+# synod_test(NAME SOURCES a_test.cc ... [DEPS ...]
+#            [SLOW pattern ... | FAST pattern ... | ONLY pattern ...] [EXCLUDE pattern ...]
 #            [options of synod_command_test ...])
-# Defines a test that runs the GoogleTest cases in SOURCES. If no case fails but at least one is
-# skipped, CTest reports the test as skipped. The cases that match one of the GoogleTest patterns in
-# SLOW run as a separate test, NAME_slow, outside the quick tier.
+# Defines a test that runs the GoogleTest cases in SOURCES. ONLY and EXCLUDE narrow them down with
+# GoogleTest patterns. The cases that match SLOW, or that do not match FAST, run as a separate test,
+# NAME_slow, which has the additional label "full". If no case fails but at least one is skipped,
+# CTest reports the test as skipped.
 #
 # All tests below tests/unit/DIRECTORY or tests/DIRECTORY share the program DIRECTORY_tests, because
 # most of the time to build a test is spent on its headers and on linking.
 function(synod_test name)
-  cmake_parse_arguments(ARG "" "TIMEOUT;LOAD" "SOURCES;SLOW;DEPS;ARGS;BUILD;LABELS;PROPERTIES"
-    ${ARGN})
+  cmake_parse_arguments(ARG "" "TIMEOUT;LOAD"
+    "SOURCES;SLOW;FAST;ONLY;EXCLUDE;DEPS;BUILD;LABELS;PROPERTIES" ${ARGN})
   file(RELATIVE_PATH directory ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_SOURCE_DIR})
   string(REGEX MATCH "^tests/(unit/)?([^/]+)" _ ${directory})
   set(program ${CMAKE_MATCH_2}_tests)
   if(NOT TARGET ${program})
     add_executable(${program})
     target_link_libraries(${program} PRIVATE synod_test_main)
-    synod_compile_as_test(${program})
+    synod_apply_profile(${program} test)
     set_target_properties(${program} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
   endif()
   target_sources(${program} PRIVATE ${ARG_SOURCES})
   target_link_libraries(${program} PRIVATE ${ARG_DEPS})
 
   list(TRANSFORM ARG_SOURCES PREPEND ${directory}/)
-  set(common BUILD ${program} ${ARG_BUILD} COMMAND ${program} ${ARG_SOURCES})
-  if(ARG_SLOW)
-    list(JOIN ARG_SLOW : ARG_SLOW)
-    synod_command_test(${name}_slow ${common} --gtest_filter=${ARG_SLOW}
-      LABELS integration TIMEOUT 600)
-    list(APPEND ARG_ARGS --gtest_filter=-${ARG_SLOW})
+  if(NOT ARG_LABELS)
+    set(ARG_LABELS unit)
   endif()
-  synod_command_test(${name} ${common} ${ARG_ARGS}
-    LABELS ${ARG_LABELS} TIMEOUT ${ARG_TIMEOUT} LOAD ${ARG_LOAD} PROPERTIES ${ARG_PROPERTIES})
+  set(common BUILD ${program} ${ARG_BUILD} LABELS ${ARG_LABELS} TIMEOUT ${ARG_TIMEOUT}
+    LOAD ${ARG_LOAD} PROPERTIES ${ARG_PROPERTIES} COMMAND ${program} ${ARG_SOURCES})
+  foreach(patterns SLOW FAST ONLY EXCLUDE)
+    list(JOIN ARG_${patterns} : ${patterns})
+  endforeach()
+  # An empty list before the hyphen selects all cases.
+  synod_command_test(${name} ${common} --gtest_filter=${ONLY}${FAST}-${SLOW}:${EXCLUDE})
+  if(SLOW OR FAST)
+    synod_command_test(${name}_slow ${common} --gtest_filter=${SLOW}-${FAST}:${EXCLUDE}
+      LABELS full TIMEOUT 900)
+  endif()
 endfunction()

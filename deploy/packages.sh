@@ -12,12 +12,12 @@
 # shellcheck disable=SC2034 # The arrays are accessed by name.
 set -euo pipefail
 
-groups=(build tour test full lint debian archive package analysis kubernetes bench)
+groups=(build clang tour test full lint debian archive package analysis arm64 kubernetes bench)
 
 # Needed to build the programs and to run the quick tests.
 build_packages=(
   # package                    reason
-  "g++                         C++20 compiler"
+  "g++                         C++20 compiler and standard library"
   "cmake>=3.25                 configures the build"
   "ninja-build                 runs the build"
   "ccache                      speeds up rebuilds"
@@ -48,6 +48,12 @@ build_packages=(
   "libgmock-dev                test matchers"
   "curl                        calls the HTTP endpoints in tests and in the README's tour"
   "libjemalloc-dev             memory allocator; glibc malloc accounted for 20% of the time spent on writes"
+)
+
+# Installed with the "build" group if apt offers them. Without them, the build uses GCC.
+clang_packages=(
+  "clang-19                    compiles Synod much faster than GCC, and checks the use of mutexes"
+  "lld-19                      links much faster than GNU ld"
 )
 
 # Used by the README's tour. up.sh installs these if it can.
@@ -91,7 +97,7 @@ full_unpacked=(
 
 # Debian 12 and 13 both offer Clang 19, so the same formatting is accepted on both.
 lint_packages=(
-  "clang-19                    thread-safety analysis, which g++ lacks"
+  "${clang_packages[@]}"
   "clang-format-19             checks the formatting of C++ sources"
 )
 
@@ -108,6 +114,12 @@ package_packages=(
   "${debian_packages[@]}"
   "${archive_packages[@]}"
   "buildah                     builds the container image"
+  "podman                      runs the container image"
+  "podman-compose              starts deploy/docker/compose.yaml"
+  "runc                        starts its containers; crun rejects machines with both cgroup versions"
+  "aardvark-dns                resolves the names of its containers"
+  "netavark                    connects its containers"
+  "iptables                    publishes its ports"
   "mmdebstrap                  creates bare Debian roots"
   "debian-archive-keyring      verifies their packages"
   "systemd-container           boots such a root with systemd-nspawn"
@@ -119,6 +131,13 @@ analysis_packages=(
   "libclang-rt-19-dev          libFuzzer and its sanitizers, for tests/fuzz.sh"
   "dpkg-dev                    unpacks Abseil's sources, for ThreadSanitizer"
   "gcovr                       coverage reports, for tests/coverage.sh"
+)
+
+arm64_packages=(
+  "${clang_packages[@]}"
+  "mmdebstrap                  unpacks Debian's arm64 libraries"
+  "debian-archive-keyring      verifies their packages"
+  "qemu-user                   runs arm64 programs"
 )
 
 kubernetes_packages=(
@@ -283,6 +302,11 @@ done
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 
+# An existing build directory keeps its compiler.
+if [[ -z ${CXX:-} && ! -e $root/build/release/build.ninja && -n $(missing_packages clang) ]]; then
+  install_with_apt "$(missing_packages build clang "$@")" 2> /dev/null ||
+    echo "Clang 19 cannot be installed; the build takes longer with GCC"
+fi
 missing=$(missing_packages build "$@")
 if [ -n "$missing" ] && ! install_with_apt "$missing"; then
   if [ -n "$(missing_packages "${required_groups[@]}")" ]; then

@@ -53,11 +53,13 @@ function(synod_generated_library name generator suffix)
   add_library(synod::${name} ALIAS synod_${name})
   target_include_directories(synod_${name} SYSTEM PUBLIC ${CMAKE_CURRENT_BINARY_DIR})
   set_target_properties(synod_${name} PROPERTIES UNITY_BUILD ON)
+  target_compile_options(synod_${name} PRIVATE -g0) # Function names suffice in generated code.
 endfunction()
 
 # The message classes of all .proto files.
 synod_generated_library(protos cpp .pb ${client_services} ${test_services} ${messages_only})
 target_link_libraries(synod_protos PUBLIC protobuf::libprotobuf)
+target_compile_options(synod_protos PRIVATE -fno-exceptions) # Protobuf does not use them.
 # Every generated file defines the same static variables, which vary with protobuf's release. Give
 # their names a per-file suffix so that they do not collide in the unity build.
 set_target_properties(synod_protos PROPERTIES

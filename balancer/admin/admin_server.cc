@@ -25,7 +25,7 @@ namespace {
 namespace proto = synod::balancer::v1;
 
 // gRPC's synchronous API uses one thread per in-flight call.
-constexpr int kMaxThreads = 32;
+constexpr int kMaxAdminThreads = 32;
 constexpr int kMaxConcurrentCalls = 256;
 constexpr int kMaxRequestBytes = 64 << 10;
 
@@ -135,7 +135,7 @@ absl::StatusOr<std::unique_ptr<AdminServer>> AdminServer::Start(const Listener& 
   admin->service_ = std::make_unique<AdminService>(deps.actions, deps.pools);
   grpc::ServerBuilder builder;
   builder.RegisterService(admin->service_.get());
-  builder.SetResourceQuota(grpc::ResourceQuota().SetMaxThreads(kMaxThreads));
+  builder.SetResourceQuota(grpc::ResourceQuota().SetMaxThreads(kMaxAdminThreads));
   builder.SetMaxReceiveMessageSize(kMaxRequestBytes);
   builder.AddChannelArgument(GRPC_ARG_MAX_CONCURRENT_STREAMS, kMaxConcurrentCalls);
   admin->server_ = builder.BuildAndStart();

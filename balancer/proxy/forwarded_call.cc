@@ -168,11 +168,11 @@ void ForwardedCall::TakeQueueEntry(HeaderList& headers) {
 
 // Growing the buffer in steps would copy a large response several times.
 void ForwardedCall::ReserveHeldResponse(absl::string_view first_bytes) {
-  constexpr size_t kFreeMemoryDivisor = 16;
+  constexpr size_t kReservationDivisor = 16;
   if (first_bytes.size() < kGrpcPrefixBytes) return;
   const size_t bytes = kGrpcPrefixBytes + ReadBigEndian<uint32_t>(first_bytes.substr(1));
   if (bytes > kInitialWindowBytes && bytes <= MaxHeldResponseBytes() &&
-      bytes <= client_state_.connection().free_memory_bytes() / kFreeMemoryDivisor)
+      bytes <= client_state_.connection().free_memory_bytes() / kReservationDivisor)
     response_body().Reserve(bytes);
 }
 

@@ -50,8 +50,8 @@ ResourceLimits MachineResources() {
 }  // namespace
 
 ResourceLimits ResourceLimits::ForProcess() {
-  static const ResourceLimits kLimits = MachineResources().WithinCgroup("/");
-  return kLimits;
+  static const ResourceLimits kProcessLimits = MachineResources().WithinCgroup("/");
+  return kProcessLimits;
 }
 
 ResourceLimits ResourceLimits::WithinCgroup(const std::string& root) const {

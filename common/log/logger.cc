@@ -54,8 +54,8 @@ bool NeedsQuotes(absl::string_view value) {
 
 // Replaces invalid UTF-8 with U+FFFD, so that the line remains valid JSON.
 std::string ToJsonString(absl::string_view value) {
-  using Json = nlohmann::json;
-  return Json(std::string(value)).dump(-1, ' ', false, Json::error_handler_t::replace);
+  using nlohmann::json;
+  return json(std::string(value)).dump(-1, ' ', false, json::error_handler_t::replace);
 }
 
 std::string BeginLine(LogFormat format, LogLevel level, absl::string_view event) {

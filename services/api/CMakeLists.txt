@@ -1,7 +1,3 @@
-# Determines the order in which clients acquire a lock or win an election. This is a separate target
-# because the simulator also uses it.
-synod_library(candidates SOURCES locks/candidates.cc DEPS synod::kv)
-
 # The client API: etcd's services, the cluster view, health checking and reflection.
 synod_library(api
   SOURCES
@@ -16,7 +12,7 @@ synod_library(api
     etcd/auth_service.cc etcd/cluster_service.cc etcd/extension_service.cc
     etcd/kv_response.cc etcd/kv_service.cc etcd/lease_service.cc etcd/maintenance_service.cc
     etcd/shard_services.cc
-    locks/lock_services.cc
+    locks/candidates.cc locks/lock_services.cc
     shard/gather_call.cc shard/scan_pages.cc shard/scan_service.cc shard/shard_scan.cc
     shard/sharded_backup.cc
     shard/lease_keys.cc shard/read_placement.cc
@@ -26,8 +22,8 @@ synod_library(api
     store/load_report.cc store/load_service.cc
     store/store_call.cc store/store_reads.cc store/store_service.cc store/usage_call.cc
     watch/change_waits.cc watch/large_revision.cc watch/watch_service.cc watch/watch_stream.cc
-  DEPS synod::base synod::grpc_service synod::group synod::kv synod::protos synod::watch
+  DEPS synod::common synod::group synod::kv synod::protos synod::watch
     absl::synchronization absl::time
-  PRIVATE_DEPS synod::backup synod::candidates synod::grpc_text synod::member_codec synod::url
+  PRIVATE_DEPS synod::backup synod::peer_codec
     nlohmann_json::nlohmann_json OpenSSL::Crypto crypt)
 synod_raise_inlining_limit(synod_api)

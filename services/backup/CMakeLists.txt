@@ -3,5 +3,5 @@ synod_library(backup
   SOURCES
     backup_file.cc backup_stream.cc bolt_file.cc bolt_page.cc bolt_writer.cc etcd_store.cc
     sorted_records.cc
-  DEPS synod::base synod::engine synod::kv synod::sha256 absl::function_ref
+  DEPS synod::common synod::engine synod::kv absl::function_ref
   PRIVATE_DEPS synod::protos absl::flat_hash_set PkgConfig::xxhash)

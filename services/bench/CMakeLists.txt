@@ -4,10 +4,10 @@ synod_library(bench
     client.cc compactor.cc resource_usage.cc histogram.cc load.cc plot.cc
     report.cc revision_table.cc watchers.cc worker.cc workload.cc
   DEPS
-    synod::base synod::http synod::net synod::tls absl::status absl::statusor absl::strings
+    synod::common absl::status absl::statusor absl::strings
     absl::synchronization absl::time
   PRIVATE_DEPS
-    synod::grpc_service synod::grpc_text synod::protos synod::url absl::cleanup absl::str_format
+    synod::protos absl::cleanup absl::str_format
     nlohmann_json::nlohmann_json)
 synod_binary(synod-bench SOURCES main.cc
-  DEPS synod::allocator synod::bench synod::commit synod::config)
+  DEPS synod::allocator synod::bench synod::commit synod::common)

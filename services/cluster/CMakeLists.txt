@@ -11,22 +11,6 @@
 #   snapshot/        snapshot download and installation, and recovery at startup
 #   status/          the cached node status, and forwarding of requests to the leader
 #   interface/       the types and interfaces that the API and the peer transport use
-
-# Member IDs and attributes. This is a separate target because synodctl needs it to restore a
-# backup.
-synod_library(membership
-  SOURCES membership/identity.cc membership/member_attributes.cc
-  DEPS synod::base synod::paxos synod::url
-  PRIVATE_DEPS OpenSSL::Crypto)
-
-synod_library(sharding
-  SOURCES
-    shard/conflicts.cc shard/coordinator.cc shard/local_shard.cc shard/map_rules.cc
-    shard/range_copy.cc shard/shard_admin.cc shard/shard_caller.cc shard/shard_leases.cc
-    shard/shard_member.cc shard/shard_server.cc shard/shard_syncer.cc shard/task_queue.cc
-  DEPS synod::group
-  PRIVATE_DEPS synod::sha256 synod::url)
-
 synod_library(cluster
   SOURCES
     local_member.cc
@@ -39,6 +23,10 @@ synod_library(cluster
     repair/copy_finder.cc repair/log_search.cc repair/repairer.cc repair/scrubber.cc
     repair/merge_source.cc repair/record_collector.cc repair/state_merger.cc
     membership/membership_rules.cc membership/membership_tracker.cc membership/voter_verifier.cc
+    membership/identity.cc membership/member_attributes.cc
+    shard/conflicts.cc shard/coordinator.cc shard/local_shard.cc shard/map_rules.cc
+    shard/range_copy.cc shard/shard_admin.cc shard/shard_caller.cc shard/shard_leases.cc
+    shard/shard_member.cc shard/shard_server.cc shard/shard_syncer.cc shard/task_queue.cc
     snapshot/snapshot_receiver.cc snapshot/state_recovery.cc
     status/leader_call.cc status/status_cache.cc
-  DEPS synod::group synod::membership synod::sharding)
+  DEPS synod::group)

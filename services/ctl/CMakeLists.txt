@@ -6,7 +6,7 @@
 #   backup/     the `backup` commands, and the flags for keys and object storage
 #   client/     connections, authentication and retries
 #   output/     JSON, tables and progress
-synod_library(ctl
+synod_library(ctl PROFILE unoptimized
   SOURCES
     backup/backup_commands.cc
     backup/cluster_source.cc
@@ -63,16 +63,15 @@ synod_library(ctl
     store/undo_command.cc
     store/undo_report.cc
   DEPS
-    synod::diagnosis synod::shard_map
-    synod::base synod::tls absl::status absl::statusor absl::strings absl::time synod::stubs
+    synod::common
+    absl::status absl::statusor absl::strings absl::time synod::stubs
   PRIVATE_DEPS
     synod::archive
-    synod::backup synod::etcd synod::grpc_credentials synod::http synod::migration synod::recovery
-    synod::grpc_text synod::stop_signals synod::storage synod::undo synod::url
+    synod::backup synod::grpc_credentials synod::migration synod::recovery
+    synod::storage synod::undo
     absl::str_format CLI11::CLI11 nlohmann_json::nlohmann_json)
 # Most files in commands/ include CLI11, which is header-only and slow to compile, so this library
 # always uses a unity build. Compiler optimization is off, because the program mostly waits for the
 # network.
 set_target_properties(synod_ctl PROPERTIES UNITY_BUILD ON)
-target_compile_options(synod_ctl PRIVATE ${SYNOD_UNOPTIMIZED})
 synod_binary(synodctl SOURCES main.cc DEPS synod::commit synod::ctl)

@@ -14,7 +14,7 @@ synod_library(group
     requests/completion_pool.cc requests/pending_table.cc requests/read_batcher.cc
     requests/timeline.cc runtime/metrics.cc pipeline/snapshot_store.cc
   DEPS
-    synod::base synod::kv synod::log synod::metrics synod::paxos synod::storage
+    synod::common synod::kv synod::paxos synod::storage
     absl::any_invocable absl::btree absl::function_ref absl::inlined_vector absl::span
     absl::synchronization prometheus-cpp::core)
 synod_raise_inlining_limit(synod_group)

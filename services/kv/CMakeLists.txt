@@ -20,8 +20,8 @@ synod_library(kv
     alarms.cc check_values.cc command_runner.cc probe_write.cc read_view.cc snapshot_view.cc
     shard_reads.cc state_machine.cc store_import.cc txn.cc update_metadata.cc
   DEPS
-    synod::base synod::engine synod::etcd synod::shard_map
+    synod::common synod::engine
     absl::btree absl::flat_hash_map absl::function_ref
     absl::inlined_vector absl::synchronization
-  PRIVATE_DEPS synod::sha256 absl::flat_hash_set PkgConfig::xxhash)
+  PRIVATE_DEPS absl::flat_hash_set PkgConfig::xxhash)
 synod_raise_inlining_limit(synod_kv)

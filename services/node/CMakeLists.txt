@@ -1,6 +1,3 @@
-# The simulator also runs this library.
-synod_library(stall_handover SOURCES stall_handover.cc DEPS synod::cluster synod::protos)
-
 # All of the node's code except main() is in a library, so that tests can run a whole cluster in one
 # process.
 synod_library(node
@@ -9,14 +6,13 @@ synod_library(node
     auto_tls.cc etcd_data_dir.cc force_new_cluster.cc threads.cc
     config/etcd_flags.cc
     config/options.cc
-    condition_tracker.cc health_monitor.cc size_history.cc
+    condition_tracker.cc health_monitor.cc size_history.cc stall_handover.cc
     shard/shard_link.cc shard/shard_monitor.cc shard/shard_transport.cc
   DEPS
-    synod::api synod::cluster synod::config synod::log synod::metrics synod::peers synod::storage
-    synod::diagnosis synod::datadir synod::url absl::synchronization prometheus-cpp::core
-    synod::stall_handover
-  PRIVATE_DEPS synod::etcd_http synod::recovery synod::rocksdb_engine synod::service_manager
+    synod::api synod::cluster synod::common synod::peers synod::storage
+    synod::datadir absl::synchronization prometheus-cpp::core
+  PRIVATE_DEPS synod::recovery synod::rocksdb_engine
     OpenSSL::SSL)
 
 synod_binary(synod-node SOURCES main.cc
-  DEPS synod::allocator synod::commit synod::node synod::service_manager synod::stop_signals)
+  DEPS synod::allocator synod::commit synod::node synod::common)

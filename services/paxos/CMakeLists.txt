@@ -18,5 +18,5 @@ synod_library(paxos
     replica.cc
     replicated_log.cc
     value.cc
-  DEPS synod::base absl::inlined_vector
+  DEPS synod::common absl::inlined_vector
   PRIVATE_DEPS PkgConfig::xxhash)

@@ -5,8 +5,8 @@
 #   survivor.h      a data directory -> a backup, with the values that selection.h picks
 #                   and, in a sharded cluster, the keys that shard_copies.h picks
 #   new_cluster.h   combines the two, and installs the result atomically (replacement.h)
-synod_library(recovery
+synod_library(recovery PROFILE light
   SOURCES
     new_cluster.cc replacement.cc restore.cc selection.cc shard_copies.cc survivor.cc
-  DEPS synod::backup synod::base synod::storage
-  PRIVATE_DEPS synod::cluster synod::net synod::datadir synod::rocksdb_engine)
+  DEPS synod::backup synod::common synod::storage
+  PRIVATE_DEPS synod::cluster synod::datadir synod::rocksdb_engine)

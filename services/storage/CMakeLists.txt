@@ -4,7 +4,7 @@
 # The engine interface and the record format of the value log.
 synod_library(engine
   SOURCES engine/value_record.cc
-  DEPS synod::base absl::status absl::statusor absl::strings
+  DEPS synod::common absl::status absl::statusor absl::strings
   PRIVATE_DEPS PkgConfig::xxhash)
 
 # The filesystem abstraction, the acceptor log and snapshots.
@@ -18,7 +18,7 @@ synod_library(storage
     log/sequence_ranges.cc
     log/segment.cc log/segment_pool.cc
     log/segment_scan.cc log/tolerant_read.cc
-  DEPS synod::base synod::paxos absl::btree absl::synchronization Threads::Threads
+  DEPS synod::common synod::paxos absl::btree absl::synchronization Threads::Threads
   PRIVATE_DEPS synod::engine PkgConfig::xxhash)
 
 # The production engine. It links Debian's static RocksDB library, because the shared library makes

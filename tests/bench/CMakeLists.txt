@@ -3,7 +3,7 @@ synod_binary(watch-bench SOURCES micro/watch.cc DEPS synod::bench synod::stubs a
 synod_command_test(fault_checks_test
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/faults/test.sh LABELS clients TIMEOUT 900)
 
-synod_library(queueing SOURCES queueing/simulation.cc DEPS synod::control_core)
+synod_library(queueing SOURCES queueing/simulation.cc DEPS synod::balancer)
 synod_binary(queueing-bench SOURCES queueing/main.cc DEPS synod::queueing absl::str_format)
 
 # Microbenchmarks that are only run manually (see docs/benchmarks.md).
@@ -17,6 +17,6 @@ set(kv_service ${CMAKE_BINARY_DIR}/protos/etcd/kv.grpc.pb.cc)
 set_source_files_properties(${kv_service} PROPERTIES GENERATED ON COMPILE_OPTIONS -w)
 synod_binary(grpc-server-bench
   SOURCES micro/grpc_server.cc ${kv_service}
-  DEPS synod::allocator synod::grpc_service synod::protos gRPC::grpc++)
+  DEPS synod::allocator synod::common synod::protos gRPC::grpc++)
 add_dependencies(grpc-server-bench synod_stubs)
 set_target_properties(grpc-server-bench PROPERTIES EXCLUDE_FROM_ALL ON)

@@ -13,7 +13,7 @@ target_link_libraries(synod_interop_proto PUBLIC protobuf::libprotobuf)
 synod_test_library(clients_support
   SOURCES support/api_server.cc support/clients.cc
     support/etcd_clusters.cc support/interop_servers.cc support/interop_service.cc support/random_commands.cc
-  DEPS synod::e2e_support synod::grpc_service synod_interop_proto)
+  DEPS synod::e2e_support synod::common synod_interop_proto)
 
 # synod_clients_test(NAME LABEL [options of synod_test ...])
 # Defines the test in NAME_clients_test.cc.
@@ -27,17 +27,17 @@ synod_clients_test(debian clients)
 # These tests need the newest etcd release, which the go_clients fixture builds.
 set(needs_go PROPERTIES FIXTURES_REQUIRED go_clients)
 synod_clients_test(backup clients ${needs_go})
-synod_clients_test(compatibility clients ARGS --gtest_filter=-CompatibilityTableTest.* ${needs_go})
+synod_clients_test(compatibility clients EXCLUDE CompatibilityTableTest.* ${needs_go})
 synod_clients_test(etcdctl clients SOURCES synodctl_test.cc ${needs_go})
 synod_clients_test(gateway clients ${needs_go})
 synod_test(compatibility_table_test SOURCES compatibility_clients_test.cc
-  ARGS --gtest_filter=CompatibilityTableTest.* BUILD programs LABELS release TIMEOUT 900)
+  ONLY CompatibilityTableTest.* BUILD programs LABELS release TIMEOUT 900)
 
 synod_command_test(kube_apiserver COMMAND ${CMAKE_SOURCE_DIR}/tests/kubernetes/install.sh cluster
   LABELS clients TIMEOUT 1500 PROPERTIES FIXTURES_SETUP kube_apiserver)
-synod_clients_test(sharding clients ARGS --gtest_filter=ApiServerMoveTest.*)
+synod_clients_test(sharding clients ONLY ApiServerMoveTest.*)
 synod_test(api_server_moves_test SOURCES sharding_clients_test.cc
-  ARGS --gtest_filter=ApiServerMoveReleaseTest.* BUILD programs LABELS release TIMEOUT 1500
+  ONLY ApiServerMoveReleaseTest.* BUILD programs LABELS release TIMEOUT 1500
   LOAD machine)
 set_property(TEST sharding_clients_test api_server_moves_test
   APPEND PROPERTY FIXTURES_REQUIRED go_clients kube_apiserver)

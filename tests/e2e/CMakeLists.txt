@@ -9,16 +9,20 @@ synod_test_library(e2e_support
     support/client.cc support/cluster.cc support/cluster_members.cc support/etcd.cc
     support/etcdctl.cc support/local_cluster.cc support/read_load.cc support/security.cc
     support/random_damage.cc support/s3_server.cc support/sharded_cluster.cc support/write_load.cc
-  DEPS synod::base synod::shard_map synod::stubs synod::test_support absl::synchronization
-    synod::sha256 GTest::gtest)
+  DEPS synod::common synod::stubs synod::test_support absl::synchronization
+    GTest::gtest)
 target_compile_definitions(synod_e2e_support PUBLIC
   SYNOD_LOG_DIR="${CMAKE_BINARY_DIR}/e2e-logs"
   SYNOD_FAULTY_RESOLVER="$<TARGET_FILE:faulty_resolver>" SYNOD_SLOW_DISK="$<TARGET_FILE:slow_disk>")
 add_dependencies(synod_e2e_support faulty_resolver slow_disk)
 
 # synod_e2e_test(NAME [options of synod_test ...])
-# Defines the test in NAME.cc. The options add to or override those below.
+# Defines the test in NAME.cc. The options add to or override those below. The default tier
+# runs only the cases in FAST, which should cover each feature once (docs/testing.md).
 function(synod_e2e_test name)
+  if(NOT "FAST" IN_LIST ARGN)
+    list(APPEND ARGN LABELS full)
+  endif()
   synod_test(${name} SOURCES ${name}.cc DEPS synod::e2e_support nlohmann_json::nlohmann_json
     BUILD programs LABELS e2e TIMEOUT 600 LOAD light ${ARGN})
 endfunction()

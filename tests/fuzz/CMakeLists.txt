@@ -1,5 +1,10 @@
 # Fuzz targets for the parsers of untrusted input. Each target also checks the parser's invariants.
-synod_library(fuzz_targets
+if(SYNOD_SANITIZER STREQUAL "fuzzer")
+  set(profile optimized)
+else()
+  set(profile test)
+endif()
+synod_library(fuzz_targets PROFILE ${profile}
   SOURCES
     api_client.cc
     connection.cc
@@ -29,19 +34,17 @@ synod_library(fuzz_targets
     targets/values.cc
   DEPS absl::strings
   PRIVATE_DEPS
-    synod::api synod::backup synod::config synod::control synod::ctl synod::fault_env synod::gateway_text
-    synod::grpc_service synod::grpc_text synod::kv synod::member_codec synod::memory_engine
-    synod::peer_codec synod::proxy synod::storage synod::test_http2 synod::url PkgConfig::xxhash
-    synod::api_test_node synod::etcd synod::test_support OpenSSL::Crypto ZLIB::ZLIB Boost::headers
-    synod::archive synod::failover synod::protos)
+    synod::api synod::backup synod::common synod::control synod::ctl synod::fault_env
+    synod::kv synod::peer_codec synod::memory_engine
+    synod::balancer synod::storage synod::test_http2 PkgConfig::xxhash
+    synod::api_test_node synod::test_support OpenSSL::Crypto ZLIB::ZLIB Boost::headers
+    synod::archive synod::protos)
 
 synod_test(fuzz_replay_test SOURCES mutation.cc replay_test.cc DEPS synod::fuzz_targets
-  LABELS integration)
+  LABELS integration full)
 
 # Built and run by tests/fuzz.sh. Clang's libFuzzer provides main().
 if(SYNOD_SANITIZER STREQUAL "fuzzer")
   synod_binary(synod-fuzz SOURCES libfuzzer.cc DEPS synod::fuzz_targets)
   target_link_options(synod-fuzz PRIVATE -fsanitize=fuzzer)
-else()
-  synod_compile_as_test(synod_fuzz_targets)
 endif()

@@ -7,7 +7,7 @@ foreach(page IN LISTS pages)
   string(TOLOWER ${name} name)
   synod_command_test(${name}
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/run.py --programs=${CMAKE_BINARY_DIR}/bin ${page}
-    BUILD programs LABELS e2e guide LOAD light)
+    BUILD programs LABELS e2e guide full LOAD light)
 endforeach()
 
 # synod_example_test(NAME PAGE LABEL [run.py argument ...])
@@ -16,7 +16,7 @@ function(synod_example_test name page label)
   synod_command_test(example_${name}
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/run.py --programs=${CMAKE_BINARY_DIR}/bin --checkout ${ARGN}
             ${CMAKE_SOURCE_DIR}/${page}
-    BUILD programs LABELS ${label} examples TIMEOUT 900 LOAD light)
+    BUILD programs LABELS ${label} examples full TIMEOUT 900 LOAD light)
 endfunction()
 
 synod_example_test(readme README.md e2e)

@@ -16,6 +16,8 @@ synod_command_test(format COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/format.sh
 
 synod_command_test(links COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/links.py LABELS lint)
 
-synod_command_test(lock_annotations
-  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/lock_annotations.sh ${CMAKE_BINARY_DIR}/protos
-  BUILD synod_stubs LABELS lint TIMEOUT 600)
+if(TARGET synod_pch_optimized)
+  synod_command_test(gcc
+    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/gcc.sh ${CMAKE_BINARY_DIR} -Wall -Wextra -Wshadow
+    BUILD programs LABELS lint TIMEOUT 1200)
+endif()

@@ -12,7 +12,7 @@ case ${1:-} in
 esac
 
 deploy/packages.sh analysis
-deploy/build.sh release synod_stubs # Generates the protobuf headers.
+deploy/build.sh release programs # Generates the protobuf headers and the precompiled header.
 
 # The release preset compiles most targets as one generated file that includes all of their sources.
 # Checking those files is much faster than checking each source, but they trigger

@@ -1,7 +1,7 @@
 # Scripted scenarios for small clusters, and the runner that checks their output (docs/testing.md).
-synod_library(scenario_format SOURCES cluster/format.cc DEPS synod::base synod::paxos absl::strings)
+synod_library(scenario_format SOURCES cluster/format.cc DEPS synod::common synod::paxos absl::strings)
 
-synod_library(scenarios
+synod_library(scenarios PROFILE light
   SOURCES
     cluster/cluster.cc
     cluster/disk_damage.cc
@@ -15,7 +15,7 @@ synod_library(scenarios
     commands/membership_commands.cc
     runner.cc
     script.cc
-  DEPS synod::base synod::fault_env synod::paxos synod::group synod::memory_engine
+  DEPS synod::common synod::fault_env synod::paxos synod::group synod::memory_engine
        synod::scenario_format synod::storage)
 target_compile_definitions(synod_scenarios PUBLIC
   SYNOD_SCENARIOS_DIR="${CMAKE_CURRENT_SOURCE_DIR}")

@@ -14,40 +14,38 @@ synod_library(sim_cluster
     node/node_merge.cc node/snapshot_stream.cc
     world/coverage.cc world/disk.cc world/event_loop.cc world/message_trace.cc world/network.cc
     world/process.cc world/shard_coverage.cc world/trace.cc world/workers.cc world/world.cc
-  DEPS synod::base synod::control_core synod::memory_engine synod::kv synod::paxos synod::cluster
-    synod::candidates synod::fault_env synod::reference_model synod::storage synod::watch
-    synod::failover synod::stall_handover absl::any_invocable absl::synchronization
-  PRIVATE_DEPS PkgConfig::xxhash synod::grpc_service synod::peer_codec synod::protos
-    synod::api synod::grpc_text synod::scenario_format)
-synod_library(sim_shard_checks
-  SOURCES sharding/key_history.cc sharding/log_checker.cc
-  DEPS synod::sim_cluster synod::protos)
-synod_library(sim_sharding
+  DEPS synod::common synod::balancer synod::memory_engine synod::kv synod::paxos synod::cluster
+    synod::api synod::fault_env synod::reference_model synod::storage synod::watch
+    synod::node absl::any_invocable absl::synchronization
+  PRIVATE_DEPS PkgConfig::xxhash synod::peer_codec synod::protos
+    synod::scenario_format)
+synod_library(sim
   SOURCES
+    run.cc seed_files.cc shrink.cc sweep.cc sharding/key_history.cc sharding/log_checker.cc
     sharding/shard.cc sharding/shard_api.cc sharding/shard_balancer.cc sharding/shard_bugs.cc
     sharding/shard_nemesis.cc sharding/shard_network.cc sharding/shard_operator.cc
     sharding/shard_watch.cc sharded_run.cc sharding/workload.cc
-  DEPS synod::sim_shard_checks
-  PRIVATE_DEPS synod::api synod::grpc_service synod::grpc_text)
-synod_library(sim SOURCES run.cc seed_files.cc shrink.cc sweep.cc DEPS synod::sim_sharding)
+  DEPS synod::sim_cluster
+  PRIVATE_DEPS synod::api synod::common)
 # GCC 12 reports the inactive alternative of a moved std::variant as uninitialized.
-foreach(library synod_sim_cluster synod_sim_shard_checks synod_sim_sharding)
+foreach(library synod_sim_cluster synod_sim)
   target_compile_options(${library} PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
 endforeach()
 
-synod_binary(synod-sim SOURCES main.cc DEPS synod::allocator synod::commit synod::sim synod::config)
+synod_binary(synod-sim SOURCES main.cc DEPS synod::allocator synod::commit synod::sim synod::common)
 
 # Enumerates combinations of storage corruption on three nodes (docs/testing.md).
 synod_library(corruption_matrix
   SOURCES
     corruption/corruption_case.cc corruption/corruption_disk.cc corruption/corruption_matrix.cc
-  DEPS synod::base synod::paxos synod::scenarios synod::storage)
+  DEPS synod::common synod::paxos synod::scenarios synod::storage)
 synod_binary(synod-corruption-matrix
-  SOURCES corruption/corruption_main.cc DEPS synod::corruption_matrix synod::config)
+  SOURCES corruption/corruption_main.cc DEPS synod::corruption_matrix synod::common)
 
 # synod_sim_test(NAME PROGRAM argument ... [PROPERTIES name value ...])
+# Defines a test that only tests/run.sh --full runs.
 function(synod_sim_test name program)
-  synod_command_test(${name} BUILD ${program} LABELS sim TIMEOUT 900 COMMAND ${program} ${ARGN})
+  synod_command_test(${name} BUILD ${program} LABELS sim full TIMEOUT 900 COMMAND ${program} ${ARGN})
 endfunction()
 
 synod_sim_test(sim_corruption_matrix synod-corruption-matrix)
@@ -58,7 +56,7 @@ synod_sim_test(sim_corruption_matrix_injected synod-corruption-matrix --forget -
 
 synod_test(sim_test
   SOURCES checks/checks_test.cc checks/linearizer_test.cc schedule_test.cc sim_test.cc
-  DEPS synod::sim LABELS sim)
+  DEPS synod::sim LABELS sim SLOW ShrinkTest.*)
 
 # Verifies that a sweep reports a violation with exit code 1, which no crash or usage error has.
 synod_command_test(sim_canary BUILD synod-sim LABELS sim
@@ -66,6 +64,9 @@ synod_command_test(sim_canary BUILD synod-sim LABELS sim
     $<TARGET_FILE:synod-sim> --seeds 1-20 --until-failure --bug reply-before-sync)
 
 # Uses a different range of seeds on every run and prints that range. tests/release.sh runs more.
+synod_command_test(sim_short BUILD synod-sim LABELS sim COMMAND synod-sim --random 30 --jobs 1)
+synod_command_test(sim_sharded_short BUILD synod-sim LABELS sim
+  COMMAND synod-sim --sharded --random 10 --jobs 1)
 synod_sim_test(sim_random synod-sim --random 100 --jobs 1)
 synod_sim_test(sim_sharded_random synod-sim --sharded --random 40 --jobs 1)
 synod_sim_test(sim_sharded_coverage synod-sim --sharded --seeds 1-150 --jobs 1 --coverage)

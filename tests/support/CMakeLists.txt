@@ -2,7 +2,7 @@
 # depend on the generated protobuf code.
 synod_test_library(test_support
   SOURCES await.cc process/delay_proxy.cc process/http_get.cc process/process.cc process/temp_dir.cc process/tcp_ports.cc
-  DEPS synod::base absl::status absl::statusor absl::strings absl::time absl::synchronization Threads::Threads)
+  DEPS synod::common absl::status absl::statusor absl::strings absl::time absl::synchronization Threads::Threads)
 # In-memory storage engine for the simulator and the state machine tests.
 synod_library(memory_engine
   SOURCES memory_disk.cc memory_engine.cc memory_tree.cc
@@ -13,13 +13,13 @@ synod_library(memory_engine
 synod_library(fault_env
   SOURCES
     disk/damage.cc disk/disk_image.cc disk/disk_state.cc disk/fault_env.cc disk/manifest_copies.cc
-  DEPS synod::base synod::storage absl::strings)
+  DEPS synod::common synod::storage absl::strings)
 # Reference model of the key-value store. It does not link synod::kv, so it cannot call the code
 # that it checks.
 synod_library(reference_model
   SOURCES model/key_space.cc model/queries.cc model/reference_model.cc model/request_id_model.cc
     model/session_model.cc
-  DEPS synod::base absl::statusor absl::strings
+  DEPS synod::common absl::statusor absl::strings
   PRIVATE_DEPS PkgConfig::xxhash)
 # GCC 12 wrongly reports the inactive alternative of a moved std::variant as uninitialized.
 target_compile_options(synod_reference_model PRIVATE

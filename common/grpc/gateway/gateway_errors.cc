@@ -2,13 +2,14 @@
 
 #include <nlohmann/json.hpp>
 
+#include "absl/strings/str_cat.h"
+
 namespace synod {
 namespace {
 
-using Json = nlohmann::ordered_json;
-
-std::string ToText(const Json& json) {
-  return json.dump(-1, ' ', false, Json::error_handler_t::replace);
+std::string MessageAsJson(const absl::Status& status) {
+  using nlohmann::json;
+  return json(std::string(status.message())).dump(-1, ' ', false, json::error_handler_t::replace);
 }
 
 }  // namespace
@@ -47,14 +48,14 @@ int HttpStatusFor(absl::StatusCode code) {
 }
 
 std::string GatewayError(const absl::Status& status) {
-  const std::string message(status.message());
-  return ToText({{"error", message}, {"code", status.raw_code()}, {"message", message}});
+  const std::string message = MessageAsJson(status);
+  return absl::StrCat(R"({"error":)", message, R"(,"code":)", status.raw_code(), R"(,"message":)",
+                      message, "}");
 }
 
 std::string GatewayStreamError(const absl::Status& status) {
-  return ToText({{"error",
-                  {{"code", status.raw_code()}, {"message", std::string(status.message())}}}}) +
-         "\n";
+  return absl::StrCat(R"({"error":{"code":)", status.raw_code(), R"(,"message":)",
+                      MessageAsJson(status), "}}\n");
 }
 
 }  // namespace synod

@@ -249,7 +249,9 @@ void AddBackupRunFlags(CLI::App& command, BackupArguments& arguments) {
 
 void AddBackupExportFlags(CLI::App& command, BackupArguments& arguments) {
   archive::RestoreOptions& options = arguments.restore;
-  command.add_option("file", arguments.file, "Snapshot file to write")->type_name("FILE")->required();
+  command.add_option("file", arguments.file, "Snapshot file to write")
+      ->type_name("FILE")
+      ->required();
   auto* revision = command
                        .add_option("--revision,--to-revision", options.revision,
                                    "Revision to export (default: the newest)")

@@ -43,7 +43,9 @@ void AddKeygenCommand(CLI::App& backup, Action& action) {
   const auto path = std::make_shared<std::string>();
   auto* command = backup.add_subcommand(
       "keygen", "Creates a key file for --identity, and prints its public key for --recipient");
-  command->add_option("file", *path, "File for the secret key; must not exist")->type_name("FILE")->required();
+  command->add_option("file", *path, "File for the secret key; must not exist")
+      ->type_name("FILE")
+      ->required();
   SetAction(command, action,
             [path](const Session& session) { return GenerateKey(session, *path); });
 }

@@ -224,7 +224,8 @@ void AddRecoverCommand(CLI::App& app, Action& action) {
       "recover", "Recovers the data of a stopped member after the cluster has lost its quorum");
   command
       ->add_option("source", arguments->source_dirs,
-                   "The member's data directory, or one for each shard (not modified)")->type_name("DIR")
+                   "The member's data directory, or one for each shard (not modified)")
+      ->type_name("DIR")
       ->required();
   command
       ->add_option("--lost-shard", arguments->lost_shards,

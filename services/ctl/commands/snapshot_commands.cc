@@ -563,7 +563,8 @@ void AddMigrateCommand(CLI::App& app, Action& action) {
             [arguments](const Session& session) { return Migrate(session, *arguments); });
   migrate
       ->add_option("source", arguments->source.path,
-                   "Data directory of a stopped etcd member, or an etcd snapshot file")->type_name("PATH")
+                   "Data directory of a stopped etcd member, or an etcd snapshot file")
+      ->type_name("PATH")
       ->required();
   migrate->add_option("--wal-dir", arguments->source.wal_dir, "Value of etcd's --wal-dir flag")
       ->type_name("DIR");

@@ -119,8 +119,8 @@ void UndoReport::PrintOutcomes() {
 
 void UndoReport::AddKey(const undo::Change& change, const char* label, int64_t ordinal) {
   if (!list_all_ && ordinal > kSampledKeysPerLabel) return;
-  const std::string line = absl::StrFormat("  %-8s %s%s\n", label, QuoteForShell(change.key),
-                                           LeaseNote(change));
+  const std::string line =
+      absl::StrFormat("  %-8s %s%s\n", label, QuoteForShell(change.key), LeaseNote(change));
   Json item = {{"type", label}, {"key", absl::Base64Escape(change.key)}};
   if (change.lease_ended) item["lease_ended"] = true;
   if (list_all_) {

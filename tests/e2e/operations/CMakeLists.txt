@@ -1,11 +1,11 @@
 # End-to-end tests of operator tasks.
-synod_e2e_test(local_cluster_test)
-synod_e2e_test(migration_test)
+synod_e2e_test(local_cluster_test FAST *.RestartsWithAuthentication)
+synod_e2e_test(migration_test FAST *.NodeRejectsEtcdDirectory*)
 synod_e2e_test(stop_signal_test)
 synod_e2e_test(auto_join_test
   SOURCES auto_cluster.cc
-  DEPS synod::kv synod::peers synod::rocksdb_engine)
+  DEPS synod::kv synod::peers synod::rocksdb_engine FAST *.JoinsThroughAnyUrlOfSeed)
 synod_e2e_test(slow_join_test LOAD core)
-synod_e2e_test(disaster_recovery_test)
+synod_e2e_test(disaster_recovery_test FAST *.RecoverKeepsAuth*)
 synod_e2e_test(etcd_config_test
-  SOURCES tracing_test.cc)
+  SOURCES tracing_test.cc FAST *.FormsTlsClusterFromYaml)

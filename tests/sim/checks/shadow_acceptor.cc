@@ -100,7 +100,7 @@ std::string ShadowAcceptor::CheckPromise(const paxos::Promise& promise) const {
   for (auto it = votes_.upper_bound(promise.reported_above); it != votes_.end(); ++it) {
     const auto& [slot, vote] = *it;
     if (vote.learned || vote.ballot >= promise.ballot) continue;
-    const auto has_slot = [slot = slot](const auto& reported) { return reported.slot == slot; };
+    const auto has_slot = [&](const auto& reported) { return reported.slot == it->first; };
     const auto reported = std::find_if(promise.accepted.begin(), promise.accepted.end(), has_slot);
     if (IsOmissionDeclared(promise, slot, vote.ballot)) continue;
     if (reported == promise.accepted.end() || reported->ballot != vote.ballot ||

@@ -2,4 +2,4 @@
 # The others are scripted HTTP/2 peers that can misbehave.
 synod_test_library(test_http2
   SOURCES frame_bytes.cc grpc_echo.cc raw_peer.cc
-  DEPS synod::base absl::strings absl::synchronization absl::time gRPC::grpc++ PkgConfig::nghttp2)
+  DEPS synod::common absl::strings absl::synchronization absl::time gRPC::grpc++ PkgConfig::nghttp2)

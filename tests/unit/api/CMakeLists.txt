@@ -8,12 +8,12 @@ synod_test(auth_service_test SOURCES auth_service_test.cc
 synod_test(admission_test
   SOURCES fair_limits_test.cc hostile_requests_test.cc method_access_test.cc revocation_test.cc
     audit_test.cc continuation_test.cc node_limits_test.cc operator_service_test.cc
-  DEPS synod::api_test_node synod::grpc_text synod::test_http2 synod::test_support ZLIB::ZLIB)
+  DEPS synod::api_test_node synod::common synod::test_http2 synod::test_support ZLIB::ZLIB)
 synod_test(tokens_test SOURCES tokens_test.cc
   DEPS synod::api_test_node synod::test_support OpenSSL::Crypto)
 synod_test(request_id_test SOURCES request_id_test.cc DEPS synod::api_test_node)
 synod_test(call_test SOURCES call_test.cc request_timing_test.cc slow_request_log_test.cc
-  DEPS synod::api_test_node synod::grpc_text synod::test_http2 synod::test_support)
+  DEPS synod::api_test_node synod::common synod::test_http2 synod::test_support)
 synod_test(abandoned_reads_test SOURCES abandoned_reads_test.cc
   DEPS synod::api_test_node synod::test_support)
 synod_test(kv_service_test SOURCES kv_service_test.cc DEPS synod::api_test_node)
@@ -47,4 +47,4 @@ synod_test(history_calls_test SOURCES store/history_calls_test.cc
 synod_test(moving_range_test SOURCES moving_range_test.cc
   DEPS synod::api_test_node synod::test_support)
 synod_test(load_service_test SOURCES store/load_report_test.cc store/load_service_test.cc
-  DEPS synod::api_test_node synod::grpc_text synod::test_http2 synod::test_support)
+  DEPS synod::api_test_node synod::common synod::test_http2 synod::test_support)

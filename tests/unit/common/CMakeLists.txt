@@ -9,26 +9,26 @@ synod_test(common_test
     config/config_file_test.cc config/flags_test.cc log/log_test.cc tls/certificates_test.cc
     net/dialer_test.cc net/socket_test.cc net/url_test.cc process/stop_signals_test.cc
   DEPS
-    synod::base synod::config synod::log synod::metrics synod::net synod::tls synod::url
-    synod::stop_signals synod::test_support absl::synchronization)
+    synod::common
+    synod::test_support absl::synchronization)
 synod_test(diagnosis_test
-  SOURCES diagnosis/diagnose_test.cc diagnosis/shards_test.cc DEPS synod::diagnosis)
-synod_test(etcd_test SOURCES etcd/etcd_test.cc DEPS synod::etcd)
+  SOURCES diagnosis/diagnose_test.cc diagnosis/shards_test.cc DEPS synod::common)
+synod_test(etcd_test SOURCES etcd/etcd_test.cc DEPS synod::common)
 synod_test(grpc_service_test
   SOURCES grpc/grpc_service_test.cc grpc/outcome_test.cc grpc/slow_clients_test.cc
-  DEPS synod::grpc_service synod::test_http2 ZLIB::ZLIB)
+  DEPS synod::common synod::test_http2 ZLIB::ZLIB)
 synod_test(json_gateway_test
   SOURCES
     grpc/decoded_size_test.cc grpc/gateway/json_gateway_test.cc grpc/gateway/json_messages_test.cc
-  DEPS synod::etcd synod::gateway_text synod::grpc_service synod::protos synod::test_http2)
+  DEPS synod::common synod::protos synod::test_http2)
 synod_test(endpoints_test
   SOURCES http/server/endpoints_test.cc
-  DEPS synod::metrics synod::test_http2 synod::test_support)
+  DEPS synod::common synod::test_http2 synod::test_support)
 synod_test(server_limits_test
   SOURCES http/server/server_limits_test.cc
-  DEPS synod::http synod::test_http2)
+  DEPS synod::common synod::test_http2)
 synod_test(http_rules_test
   SOURCES
     http/http1_parser_test.cc http/request_validation_test.cc http/server/origin_policy_test.cc
     http/http2_session_test.cc http/trace_context_test.cc
-  DEPS synod::http)
+  DEPS synod::common)

@@ -6,7 +6,9 @@
 #include <unistd.h>
 
 #include <filesystem>
+#include <map>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "gmock/gmock.h"
@@ -48,6 +50,34 @@ TEST_F(LocalScriptsTest, HelpHasNoSideEffects) {
     EXPECT_THAT(result.output, Not(HasSubstr("set -e")));
   }
   EXPECT_FALSE(std::filesystem::exists(directory_.path() + "/build"));
+}
+
+TEST(MaxJobsTest, RespectsLimitsOfCgroupAndItsAncestors) {
+  using Files = std::map<std::string, std::string>;
+  const std::pair<Files, std::string> cases[] = {
+      {{{"cpu.max", "max 100000"}, {"memory.max", "max"}, {"cpu/cpu.cfs_quota_us", "-1"}}, "32"},
+      {{{"cpu.max", "250000 100000"}}, "3"},
+      {{{"a/memory.max", "4294967296"}, {"a/b/memory.max", "max"}}, "4"},
+      {{{"a/b/memory.high", "1000"}}, "1"},
+      {{{"cpu/c/cpu.cfs_quota_us", "100000"}, {"cpu/c/cpu.cfs_period_us", "50000"}}, "2"},
+      {{{"memory/memory.limit_in_bytes", "5368709120"}}, "5"},
+      {{{"memory/memory.limit_in_bytes", "9223372036854771712"}}, "32"}};
+  for (const auto& [files, expected] : cases) {
+    const testing::TempDir root;
+    const auto write = [&](const std::string& name, const std::string& text) {
+      std::filesystem::create_directories(std::filesystem::path(root / name).parent_path());
+      testing::WriteFile(root / name, text + "\n");
+    };
+    write("proc/meminfo", "MemAvailable: 33554432 kB");
+    write("proc/self/cgroup", "2:memory:/outside\n1:cpu:/c\n0::/a/b");
+    for (const auto& [name, text] : files) write("sys/fs/cgroup/" + name, text);
+    // nproc prints the value of OMP_NUM_THREADS.
+    const auto result = testing::RunToCompletion(
+        {.argv = {SYNOD_SOURCE_DIR "/deploy/max-jobs.sh", "1024", root.path()},
+         .environment = {{"OMP_NUM_THREADS", "64"}, {"SYNOD_JOBS", ""}}},
+        absl::Seconds(60));
+    EXPECT_EQ(result.output + result.error, expected + "\n") << ::testing::PrintToString(files);
+  }
 }
 
 TEST_F(LocalScriptsTest, RejectsUnknownArguments) {

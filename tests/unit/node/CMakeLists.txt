@@ -10,21 +10,21 @@ synod_test(node_test
 synod_test(node_install_crash_test
   SOURCES install_crash_test.cc DEPS synod::node synod::scenarios synod::test_support
   TIMEOUT 400
-  LABELS integration)
+  LABELS integration full)
 synod_test(node_cluster_test SOURCES cluster_test.cc
   DEPS synod::node synod::stubs synod::test_support
-  LABELS integration LOAD light)
+  LABELS integration full LOAD light)
 synod_test(node_reconfiguration_test SOURCES reconfiguration_test.cc
   DEPS synod::node synod::stubs synod::test_support
-  LABELS integration LOAD light)
+  LABELS integration LOAD light FAST *.GrowsAndShrinks* *.LaggingMemberReceivesSnapshot*)
 synod_test(node_corruption_test SOURCES corruption_test.cc
   DEPS synod::node synod::rocksdb_engine synod::stubs synod::test_support
   LABELS integration)
 synod_test(node_leases_test SOURCES leases_test.cc
   DEPS synod::node synod::stubs synod::test_support
-  LABELS integration LOAD light)
+  LABELS integration full LOAD light)
 synod_test(node_restore_test SOURCES restore_test.cc
   DEPS synod::backup synod::recovery synod::memory_engine synod::node synod::stubs synod::test_support
-  LABELS integration LOAD light)
+  LABELS integration LOAD light FAST *.RestoredClusterServes*)
 synod_test(shard_transport_test SOURCES shard_transport_test.cc
   DEPS synod::node synod::test_support LOAD light)

@@ -25,8 +25,7 @@ synod_test(storage_damage_test
   SOURCES acceptor_log_damage_test.cc acceptor_log_loss_test.cc acceptor_log_random_damage_test.cc
           segment_scan_test.cc sequence_ranges_test.cc
   DEPS synod::fault_env synod::storage
-  TIMEOUT 400
-  LABELS integration)
+  SLOW *.EveryBitFlip* AcceptorLogRandomDamageTest.* LABELS integration)
 
 synod_test(storage_snapshot_test
   SOURCES snapshot_test.cc snapshot_engine_test.cc

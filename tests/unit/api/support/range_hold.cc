@@ -150,7 +150,9 @@ void RangeHold::Hold(bool held) {
 
 bool RangeHold::AwaitBlockedReads(size_t count) {
   absl::MutexLock lock(&mutex_);
-  const auto enough_reads_blocked = [&] { return blocked_count_ >= count; };
+  const auto enough_reads_blocked = [&]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) {
+    return blocked_count_ >= count;
+  };
   return mutex_.AwaitWithTimeout(absl::Condition(&enough_reads_blocked), absl::Seconds(20));
 }
 

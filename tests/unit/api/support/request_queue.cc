@@ -30,7 +30,9 @@ void RequestQueue::Stall(bool stalled) {
 
 bool RequestQueue::AwaitStalledRequests(size_t count) {
   absl::MutexLock lock(&mutex_);
-  const auto enough_requests_stalled = [&] { return stalled_ && work_queue_.size() >= count; };
+  const auto enough_requests_stalled = [&]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) {
+    return stalled_ && work_queue_.size() >= count;
+  };
   return mutex_.AwaitWithTimeout(absl::Condition(&enough_requests_stalled), absl::Seconds(20));
 }
 

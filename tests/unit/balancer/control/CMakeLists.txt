@@ -6,10 +6,10 @@ synod_test(balancer_control_core_test
     settings_test.cc
     view_builder_test.cc
     view_updater_test.cc
-  DEPS synod::control_core)
+  DEPS synod::balancer)
 
 synod_test_library(test_fake_node SOURCES fake_node.cc
-  DEPS synod::stubs synod::base absl::synchronization)
+  DEPS synod::stubs synod::common absl::synchronization)
 synod_test(balancer_control_test
   SOURCES backend_monitor_test.cc control_test.cc from_proto_test.cc shard_controls_test.cc
   DEPS synod::control synod::test_fake_node synod::test_support)

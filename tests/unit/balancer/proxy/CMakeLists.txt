@@ -7,4 +7,4 @@ synod_test(balancer_proxy_test
     flow_control_test.cc partial_failures_test.cc replay_test.cc routes_test.cc
     shard_routing_test.cc
     watch_multiplexer_test.cc
-  DEPS synod::grpc_service synod::protos synod::proxy synod::test_http2 LOAD light)
+  DEPS synod::common synod::protos synod::balancer synod::test_http2 LOAD light)

@@ -1,0 +1,70 @@
+// The headers that many translation units include and that are slow to parse. A unity build with
+// Clang precompiles this file. Source files must still include the headers that they use.
+#ifndef SYNOD_CMAKE_PRECOMPILED_H_
+#define SYNOD_CMAKE_PRECOMPILED_H_
+
+#include <algorithm>
+#include <array>
+#include <atomic>
+#include <bit>
+#include <bitset>
+#include <chrono>
+#include <cmath>
+#include <condition_variable>
+#include <deque>
+#include <filesystem>
+#include <fstream>
+#include <functional>
+#include <future>
+#include <list>
+#include <map>
+#include <memory>
+#include <nlohmann/json.hpp>
+#include <optional>
+#include <set>
+#include <string>
+#include <thread>
+#include <variant>
+#include <vector>
+
+#include "absl/algorithm/container.h"
+#include "absl/cleanup/cleanup.h"
+#include "absl/container/btree_map.h"
+#include "absl/container/flat_hash_map.h"
+#include "absl/container/flat_hash_set.h"
+#include "absl/container/inlined_vector.h"
+#include "absl/functional/any_invocable.h"
+#include "absl/functional/function_ref.h"
+#include "absl/status/statusor.h"
+#include "absl/strings/escaping.h"
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
+#include "absl/strings/str_join.h"
+#include "absl/strings/str_replace.h"
+#include "absl/strings/str_split.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/time/clock.h"
+#include "common/config/flags.h"
+#include "common/grpc/service.h"
+#include "common/http/client_connection.h"
+#include "common/http/server/server.h"
+#include "common/log/logger.h"
+#include "etcd/auth.pb.h"
+#include "etcd/cluster.pb.h"
+#include "etcd/election.pb.h"
+#include "etcd/kv.pb.h"
+#include "etcd/lease.pb.h"
+#include "etcd/lock.pb.h"
+#include "etcd/maintenance.pb.h"
+#include "etcd/watch.pb.h"
+#include "services/cluster/interface/backend.h"
+#include "services/group/group.h"
+#include "services/kv/command/command.h"
+#include "synod/cluster/v1/cluster.pb.h"
+#include "synod/paxos/v1/peer.pb.h"
+#include "synod/sharding/v1/admin.pb.h"
+#include "synod/sharding/v1/shard.pb.h"
+#include "synod/store/v1/store.pb.h"
+
+#endif  // SYNOD_CMAKE_PRECOMPILED_H_

@@ -1,4 +1,0 @@
-synod_library(metrics
-  SOURCES
-    instruments.cc metrics_endpoint.cc
-  DEPS synod::http prometheus-cpp::core)
