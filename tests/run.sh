@@ -2,8 +2,9 @@
 # Installs missing packages, builds the selected tests, runs them and prints CTest's summary.
 #
 #   tests/run.sh --quick     unit tests and scripted Paxos scenarios
-#   tests/run.sh             also end-to-end and simulation tests
-#   tests/run.sh --full      also third-party clients and tools, the linters, and all injected bugs
+#   tests/run.sh             also a short simulation, and each feature on real processes
+#   tests/run.sh --full      also the long fault tests, the guides, third-party clients and tools,
+#                            the linters, and all injected bugs; requires root
 #
 # Other arguments are passed to ctest. -R and -L select from all tests unless --quick is given:
 #
@@ -28,8 +29,8 @@ for argument in "$@"; do
   arguments+=("$argument")
 done
 case ${tier:-$implied_tier} in
-  quick) arguments+=(-L '^unit$') groups=(build) ;;
-  default) arguments+=(-LE '^(bugs|clients|lint|tools|release)$') groups=(test) ;;
+  quick) arguments+=(-L '^unit$' -LE '^full$') groups=(build) ;;
+  default) arguments+=(-LE '^(full|bugs|clients|lint|tools|release)$') groups=(test) ;;
   full) arguments+=(-LE '^release$') groups=(test full lint) ;;
   any) groups=(build) ;;
 esac
@@ -96,6 +97,6 @@ fi
 phase build deploy/build.sh "$preset" "${tests[@]}"
 
 # See LOAD in cmake/SynodTesting.cmake.
-slots=$((2 * $(nproc)))
+slots=$((2 * $(deploy/max-jobs.sh 1500)))
 PATH=$PATH:$PWD/build/third_party/usr/bin \
   ctest --test-dir "build/$preset" --output-on-failure -j "$slots" "${arguments[@]}" | report

@@ -48,6 +48,20 @@ class LeaseTest : public ::testing::TestWithParam<std::tuple<bool, Security>> {
   testing::TempDir directory_;
 };
 
+TEST_P(LeaseTest, ExpiresWithoutKeepAlive) {
+  if (!std::get<bool>(GetParam())) node_ = 1;
+  Client client(cluster_.endpoint(node_));
+  ASSERT_TRUE(client.LeaseGrant(1, /*ttl=*/600, kTimeout).ok());
+  ASSERT_TRUE(client.LeaseGrant(2, /*ttl=*/2, kTimeout).ok());
+  ASSERT_EQ(Run({"put", "session", "mine", "--lease=1"}), "OK\n");
+  EXPECT_TRUE(testing::Await(
+      kTimeout, [&] { return Run({"lease", "list"}) == "found 1 leases\n0000000000000001\n"; }));
+  EXPECT_EQ(Run({"lease", "keep-alive", "--once", "1"}),
+            "lease 0000000000000001 keepalived with TTL(600)\n");
+  ASSERT_TRUE(client.LeaseRevoke(1, kTimeout).ok());
+  EXPECT_EQ(Run({"del", "session"}), "0\n");
+}
+
 TEST_P(LeaseTest, SurvivesLeaderCrashAndExpiresWithoutKeepAlive) {
   const int leader = cluster_.Leader();
   ASSERT_NE(leader, 0);

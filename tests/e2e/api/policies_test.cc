@@ -8,7 +8,9 @@
 #include <thread>
 #include <vector>
 
+#include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
+#include "etcd/kv.grpc.pb.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "synod/balancer/v1/admin.grpc.pb.h"
@@ -74,6 +76,38 @@ std::vector<double> MeasureReadDistribution(const std::vector<std::string>& bala
   for (size_t i = 0; i < after.size(); ++i) total += after[i] - before[i];
   EXPECT_EQ(total, kReads);
   return ReadFractions(before, after);
+}
+
+// Sends one read at a time, so that the results do not depend on the speed of the machine.
+TEST(PoliciesTest, EachPolicyDistributesSequentialReads) {
+  Cluster cluster({.balancer_flags = {"--slow-start=0"}});
+  AdminClient admin(cluster);
+  const auto kv = etcdserverpb::KV::NewStub(OpenChannel(cluster.endpoint()));
+  const auto fractions = [&](const std::string& policy, int hash_keys = 1) {
+    EXPECT_EQ(CodeAndMessage(admin.SetPolicy(policy)), "0 ");
+    const std::vector<int64_t> before = ReadCountsByNode(cluster);
+    etcdserverpb::RangeRequest request;
+    request.set_key("k");
+    request.set_serializable(true);
+    for (int i = 0; i < 600; ++i) {
+      grpc::ClientContext context;
+      context.AddMetadata("x-hash-key", absl::StrCat(i % hash_keys));
+      etcdserverpb::RangeResponse response;
+      EXPECT_EQ(CodeAndMessage(kv->Range(&context, request, &response)), "0 ") << policy;
+    }
+    return ReadFractions(before, ReadCountsByNode(cluster));
+  };
+  const auto near = [](double fraction) { return DoubleNear(fraction, 0.01); };
+  const auto roughly_equal = ::testing::Each(DoubleNear(1.0 / 3, 0.12));  // Six sigma.
+
+  EXPECT_THAT(fractions("performance"), ::testing::Each(::testing::Gt(0)));
+  EXPECT_THAT(fractions("round_robin"), ::testing::Each(near(1.0 / 3)));
+  EXPECT_THAT(fractions("random"), roughly_equal);
+  EXPECT_THAT(fractions("least_request"), roughly_equal);
+  EXPECT_THAT(fractions("ring_hash", /*hash_keys=*/600), roughly_equal);
+  EXPECT_THAT(fractions("ring_hash"), ::testing::Contains(near(1)));
+  ASSERT_TRUE(admin.SetWeight("n1", 4).ok());
+  EXPECT_THAT(fractions("weighted"), ElementsAre(near(4.0 / 6), near(1.0 / 6), near(1.0 / 6)));
 }
 
 TEST(PoliciesTest, RoundRobinIsUniformWithinOnePercent) {

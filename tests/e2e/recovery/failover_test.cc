@@ -41,7 +41,7 @@ size_t WritesPerPhase() {
   return 200 * static_cast<size_t>(seconds);
 }
 
-TEST(FailoverTest, LeaderCrashUnderLoadLosesNoWrites) {
+TEST(FailoverTest, LeaderCrashUnderLoadPausesWritesBriefly) {
   Cluster cluster({});
   WriteLoad load(cluster.balancer_address(), kFailoverWriters);
   ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kFailoverTimeout));
@@ -59,6 +59,17 @@ TEST(FailoverTest, LeaderCrashUnderLoadLosesNoWrites) {
   EXPECT_LT(load.LongestPause(kill_time), kSanitizerSlowdown * absl::Seconds(2));
   EXPECT_THAT(load.Verify(cluster.balancer_address()), IsEmpty());
   EXPECT_TRUE(cluster.AwaitEqualRevisions(kFailoverTimeout)) << "the killed node did not catch up";
+}
+
+TEST(FailoverTest, LeaderCrashIsHiddenFromClients) {
+  Cluster cluster({});
+  WriteLoad load(cluster.balancer_address(), kFailoverWriters, kFailoverTimeout);
+  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kFailoverTimeout));
+  cluster.KillNode(cluster.Leader());
+  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kFailoverTimeout));
+  load.Stop();
+  EXPECT_THAT(load.Errors(), IsEmpty());
+  EXPECT_THAT(load.Verify(cluster.balancer_address()), IsEmpty());
 }
 
 // The leader transfers leadership before it exits. Without the transfer, an election would pause

@@ -406,12 +406,12 @@ TEST_F(UndoCommandTest, UserOfOnePrefixUndoesAcrossShardsAndUndoesTheUndo) {
   for (const char* key : {"/app/a1", "/app/m2", "/app/m3", "/app/m-new"})
     Put(key, after[key] = "x");
 
-  const auto result =
-      nlohmann::json::parse(Ctl({"undo", "/app/", target, "--include-leased", "--apply", "-wjson"}));
+  const auto result = nlohmann::json::parse(
+      Ctl({"undo", "/app/", target, "--include-leased", "--apply", "-wjson"}));
   EXPECT_EQ(result.at("applied"), 301);
   EXPECT_EQ(Contents(), before);
-  Ctl({"undo", "/app/", "--to-revision=" + result.at("revert_revision").dump(),
-       "--include-leased", "--apply"});
+  Ctl({"undo", "/app/", "--to-revision=" + result.at("revert_revision").dump(), "--include-leased",
+       "--apply"});
   EXPECT_EQ(Contents(), after);
   EXPECT_EQ(Ctl({"undo", "/", target}, 1), "Error: etcdserver: permission denied\n");
 }
