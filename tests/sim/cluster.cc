@@ -36,9 +36,11 @@ RunOptions DrawOptions(uint64_t seed, Random random) {
   MaybeAddApplierStalls(seed, options);
   ConfigureFailover(seed, options.node);
   options.node.finalize_delay = DrawFinalizeDelay(seed);
-  options.node.time_mark_interval = TimeMarkIntervalFor(seed);
   if (ShouldInjectDamage(seed)) AddRepairFaults(seed, options);
   if (options.node.expects_damage && ShouldForceMerges(seed)) AddMergeFaults(seed, options);
+  // The checks of repairs expect every read of a value to use the value log.
+  options.node.has_production_sizes =
+      !options.node.expects_damage && ShouldUseProductionSizes(seed);
   return options;
 }
 

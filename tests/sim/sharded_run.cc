@@ -78,7 +78,7 @@ ShardedOptions DrawShardedOptions(uint64_t seed) {
     options.shard_sizes.push_back(random.Chance(i == 0 ? 0.7 : 0.4) ? kMaxNodesPerShard : 1);
   options.num_balancers = DrawOneOf(random, {1, 2});
   options.node = DrawShardNodeOptions(random);
-  options.node.time_mark_interval = TimeMarkIntervalFor(seed);
+  options.node.has_production_sizes = ShouldUseProductionSizes(seed);
   options.peer_network.latency =
       DrawBetween(random, absl::Microseconds(100), absl::Milliseconds(3));
   options.shard_network.latency =

@@ -236,7 +236,8 @@ void Nemesis::InjectDiskFault(Node& node, const PlannedFault& fault) {
       if (random.Chance(0.7)) Crash(node, fault.duration, random.Chance(0.3));
       const int num_corruptions = 1 << random.Below(4);
       for (int i = 0; i < num_corruptions; ++i) {
-        node.CorruptLog(static_cast<Damage>(random.Below(kNumDamageKinds)), random.Fork());
+        const Random fork = random.Fork();
+        node.CorruptLog(static_cast<Damage>(random.Below(kNumDamageKinds)), fork);
       }
       break;
     }
@@ -244,7 +245,8 @@ void Nemesis::InjectDiskFault(Node& node, const PlannedFault& fault) {
       if (!node.may_vote()) break;
       const int num_corruptions = 1 << random.Below(4);
       for (int i = 0; i < num_corruptions; ++i) {
-        node.CorruptState(static_cast<Damage>(random.Below(kNumDamageKinds)), random.Fork());
+        const Random fork = random.Fork();
+        node.CorruptState(static_cast<Damage>(random.Below(kNumDamageKinds)), fork);
       }
       // Corruption is detected when the state is opened or sent to another member.
       if (random.Chance(0.5)) Crash(node, fault.duration, random.Chance(0.3));

@@ -288,8 +288,9 @@ void EnableFailureHiding(uint64_t seed, bool use_sessions, RunOptions& options) 
       random, std::array{absl::Milliseconds(300), absl::Seconds(2), absl::InfiniteDuration()});
 }
 
-absl::Duration TimeMarkIntervalFor(uint64_t seed) {
-  return seed >= 10'000 && seed % 2 == 0 ? absl::Seconds(1) : absl::ZeroDuration();
+bool ShouldUseProductionSizes(uint64_t seed) {
+  constexpr uint64_t kSalt = 0x512e5;
+  return Random(seed ^ kSalt).Chance(0.25);
 }
 
 std::optional<absl::Duration> DrawFinalizeDelay(uint64_t seed) {

@@ -87,9 +87,8 @@ void EnableFailureHiding(uint64_t seed, bool use_sessions, RunOptions& options);
 // at the initial version.
 std::optional<absl::Duration> DrawFinalizeDelay(uint64_t seed);
 
-// Returns the interval between time marks, or zero if the run has none. Half of all random runs
-// have marks, but the low seeds that the seed files list do not.
-absl::Duration TimeMarkIntervalFor(uint64_t seed);
+// Draws NodeOptions::has_production_sizes.
+bool ShouldUseProductionSizes(uint64_t seed);
 
 // Returns a one-line, human-readable summary of `options`.
 std::string DescribeRun(const RunOptions& options);

@@ -32,7 +32,7 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
       disk_random_(random.Fork()),
       process_(world.loop),
       storage_({options_.replica.self, options_.voters, options_.segment_bytes, options_.dedup,
-                options_.bug},
+                options_.has_production_sizes, &clock_, options_.bug},
                random.Fork(), world,
                {[this](Slot slot, absl::Span<const kv::Result> results) {
                   std::string serialized_results;
@@ -194,8 +194,7 @@ void Node::CreateLocalMember(paxos::RecoveredState recovered) {
       .scrub_interval =
           IsInjected(Bug::kNeverScrub) ? absl::ZeroDuration() : options_.scrub_interval,
       .finalize_delay = options_.finalize_delay,
-      .sharding = options_.sharding,
-      .time_mark_interval = options_.time_mark_interval};
+      .sharding = options_.sharding};
   options.group.applier.self = id();
   options.group.applier.window = options_.replica.window;
   group::Group::Recovered group_state{recovered.votes_discarded_through, recovered.configurations};

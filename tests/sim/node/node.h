@@ -378,6 +378,8 @@ class Node final : private cluster::PeerClient {
   Random random_;
   Random disk_random_;
   Process process_;
+  absl::Duration clock_offset_;  // Offset from the simulator's clock.
+  NodeClock clock_{world_.loop, clock_offset_};
   NodeStorage storage_;
   Random snapshot_random_;
   Random peer_down_random_;
@@ -395,9 +397,7 @@ class Node final : private cluster::PeerClient {
   bool retired_ = false;
   bool wiped_ = false;
   std::set<Damage> log_damage_;  // The kinds of damage that the log has ever suffered.
-  absl::Duration clock_offset_;  // Offset from the simulator's clock.
   MonotonicTime resumed_at_ = MonotonicTime::InfinitePast();
-  NodeClock clock_{world_.loop, clock_offset_};
   std::array<std::function<bool()>, kNumSnapshotStages> snapshot_hooks_;
   bool state_corrupted_since_open_ = false;
   bool state_corrupted_before_open_ = false;  // Reset when recovery finishes.

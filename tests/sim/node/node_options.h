@@ -61,8 +61,9 @@ struct NodeOptions {
   SnapshotOptions snapshot;
   uint64_t segment_bytes = 64 << 10;  // Size of one segment file of the acceptor log.
   kv::DedupLimits dedup;
+  // If false, the store's cache, buckets and files are so small that a few short values fill them.
+  bool has_production_sizes = false;
   std::optional<absl::Duration> finalize_delay;  // See cluster::LocalMember::Options.
-  absl::Duration time_mark_interval;             // Likewise.
   Bug bug = Bug::kNone;                          // A deliberately injected bug (see bug.h).
 
   // The remaining fields are set only in sharded runs.

@@ -110,15 +110,18 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenState(const std::
   if (!engine.ok()) return engine.status();
   if (options_.bug == Bug::kSkipRewrite)
     (*engine)->set_rewrite_mode(FaultyEngine::RewriteMode::kIgnore);
-  // Use small limits, so that even a few keys and short values produce multiple buckets and
-  // separately stored values.
-  auto machine = kv::StateMachine::Open(engine->get(), {.cache_bytes = 4096,
-                                                        .max_bucket_keys = 4,
-                                                        .large_value_threshold = 8,
-                                                        .small_value_threshold = 4,
-                                                        .value_file_bytes = 256,
-                                                        .dedup = options_.dedup,
-                                                        .tolerates_lost_history = is_read_only});
+  kv::StateMachine::Options options{.dedup = options_.dedup,
+                                    .clock = options_.clock,
+                                    .compaction_grace = absl::Seconds(3),
+                                    .tolerates_lost_history = is_read_only};
+  if (!options_.has_production_sizes) {
+    options.cache_bytes = 4096;
+    options.max_bucket_keys = 4;
+    options.large_value_threshold = 8;
+    options.small_value_threshold = 4;
+    options.value_file_bytes = 256;
+  }
+  auto machine = kv::StateMachine::Open(engine->get(), options);
   if (!machine.ok()) return machine.status();
   auto state = std::make_shared<group::State>();
   state->dir = dir;

@@ -63,6 +63,8 @@ class NodeStorage final : private cluster::StateStore {
     std::vector<NodeId> voters;  // Initial voters. Empty for a node that joins later.
     uint64_t segment_bytes = 64 << 10;
     kv::DedupLimits dedup{};
+    bool has_production_sizes = false;  // See NodeOptions.
+    const Clock* clock = nullptr;
     Bug bug = Bug::kNone;
   };
 
