@@ -19,10 +19,12 @@
 
 #include "absl/strings/str_format.h"
 #include "common/base/check.h"
+#include "common/base/clock.h"
 #include "common/base/random.h"
 #include "services/kv/command/command.h"
 #include "services/kv/state_machine.h"
 #include "services/storage/engine/rocksdb_engine.h"
+#include "tests/support/cluster_version.h"
 
 namespace synod::kv {
 namespace {
@@ -57,9 +59,9 @@ class Bench {
   }
 
   void Reopen(size_t cache_bytes) {
-    auto machine = StateMachine::Open(engine_.get(), {.cache_bytes = cache_bytes});
-    SYNOD_CHECK(machine.ok()) << machine.status();
-    machine_ = *std::move(machine);
+    machine_.reset();
+    machine_ =
+        testing::OpenStateMachine(engine_.get(), {.cache_bytes = cache_bytes, .clock = &clock_});
   }
 
   // Applies `count` puts to the keys chosen by `next_key` and prints the mean cost.
@@ -99,6 +101,7 @@ class Bench {
   Revision revision() const { return machine_->View()->revision(); }
 
  private:
+  const SystemClock clock_;
   std::unique_ptr<storage::Engine> engine_;
   std::unique_ptr<StateMachine> machine_;
   Random random_{1};

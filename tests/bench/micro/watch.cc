@@ -11,6 +11,7 @@
 // Prints one line per metric, with the label and the value separated by a tab. For every metric,
 // lower values are better.
 #include <grpcpp/grpcpp.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cstdint>
@@ -119,7 +120,7 @@ double ResidentMib(int pid) {
   std::ifstream file(absl::StrCat("/proc/", pid, "/statm"));
   int64_t pages = 0;
   file >> pages >> pages;
-  return static_cast<double>(pages) * 4096 / (1 << 20);
+  return static_cast<double>(pages) * getpagesize() / (1 << 20);
 }
 
 std::shared_ptr<grpc::Channel> Connect(const std::string& address) {

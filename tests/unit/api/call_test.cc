@@ -42,9 +42,17 @@ TEST_F(CallTest, MapsNodeFailuresToEtcdErrors) {
             "14 etcdserver: request timed out, possibly due to connection lost");
 }
 
-TEST_F(CallTest, RespondsWithinServerTimeout) {
+TEST(CallDeadlineTest, RespondsWithinServerTimeout) {
+  ClientServerOptions options;
+  options.request_timeout = absl::Milliseconds(300);
+  NodeWithServer harness(options);
   harness.node.Stall(true);
-  EXPECT_EQ(Text(Put("a", "1")), "14 etcdserver: request timed out");
+  Context context;
+  pb::PutRequest put;
+  put.set_key("a");
+  pb::PutResponse response;
+  EXPECT_EQ(Text(pb::KV::NewStub(harness.channel)->Put(&context, put, &response)),
+            "14 etcdserver: request timed out");
   EXPECT_LE(harness.node.last_proposal_timeout(), absl::Milliseconds(300));
 }
 

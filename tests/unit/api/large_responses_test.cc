@@ -25,7 +25,8 @@ constexpr char kTooLargeError[] =
 
 class LargeResponsesTest : public ::testing::Test {
  protected:
-  LargeResponsesTest() {
+  explicit LargeResponsesTest(kv::ClusterVersion version = kv::kNewestClusterVersion)
+      : harness({}, version) {
     grpc::ChannelArguments arguments;
     arguments.SetMaxReceiveMessageSize(-1);
     channel =
@@ -58,8 +59,6 @@ class LargeResponsesTest : public ::testing::Test {
     return txn;
   }
 
-  void Upgrade() { harness.node.Apply(kv::RaiseClusterVersionRequest{kv::kNewestClusterVersion}); }
-
   NodeWithServer harness;
   std::shared_ptr<grpc::Channel> channel;
   std::unique_ptr<pb::KV::Stub> kv;
@@ -74,6 +73,16 @@ TEST_F(LargeResponsesTest, RejectsTxnWithOversizedResponse) {
     pb::TxnResponse response;
     EXPECT_EQ(Text(kv->Txn(&context, txn, &response)), kTooLargeError);
   }
+}
+
+class LargeResponsesBeforeUpgradeTest : public LargeResponsesTest {
+ protected:
+  LargeResponsesBeforeUpgradeTest() : LargeResponsesTest(/*version=*/3) {}
+};
+
+TEST_F(LargeResponsesBeforeUpgradeTest, RejectsWriteWithOversizedResponse) {
+  pb::TxnRequest txn;
+  *txn.add_success()->mutable_request_range() = LargeRangeRequest();
   txn.add_failure()->mutable_request_put()->set_key("a");  // Turns the txn into a write.
   Context context;
   pb::TxnResponse response;
@@ -101,7 +110,6 @@ TEST_F(LargeResponsesTest, ServesConcurrentLargeReads) {
 }
 
 TEST_F(LargeResponsesTest, ServesLargeResultOfWriteAndOfItsRetry) {
-  Upgrade();
   pb::TxnRequest txn;
   for (int i = 0; i < 8; ++i) *txn.add_success()->mutable_request_range() = LargeRangeRequest();
   pb::DeleteRangeRequest& deletion = *txn.add_success()->mutable_request_delete_range();
@@ -128,7 +136,6 @@ TEST_F(LargeResponsesTest, ServesLargeResultOfWriteAndOfItsRetry) {
 }
 
 TEST_F(LargeResponsesTest, TxnThatExceedsCompareAllowanceIsAppliedOnce) {
-  Upgrade();
   const pb::TxnRequest txn = TxnThatComparesValues(10);
   const Slot start = harness.node.View()->applied();
   for (int attempt = 0; attempt < 2; ++attempt) {
@@ -142,7 +149,6 @@ TEST_F(LargeResponsesTest, TxnThatExceedsCompareAllowanceIsAppliedOnce) {
 }
 
 TEST_F(LargeResponsesTest, LargeComparisonDoesNotBlockOtherWrites) {
-  Upgrade();
   const pb::TxnRequest txn = TxnThatComparesValues(1);
   harness.node.HoldRanges(true);
   pb::TxnResponse response;
@@ -158,7 +164,6 @@ TEST_F(LargeResponsesTest, LargeComparisonDoesNotBlockOtherWrites) {
 }
 
 TEST_F(LargeResponsesTest, SortsMoreValuesThanFitInMemory) {
-  Upgrade();
   for (int i = 0; i < 150; ++i) {
     harness.node.Apply(
         kv::PutRequest{.key = absl::StrCat("big/x", i),
@@ -178,7 +183,6 @@ TEST_F(LargeResponsesTest, SortsMoreValuesThanFitInMemory) {
 }
 
 TEST_F(LargeResponsesTest, WatchReceivesLargeRevisionInOrder) {
-  Upgrade();
   for (int i = 0; i < 6000; ++i)
     harness.node.Apply(
         kv::PutRequest{.key = absl::StrCat("big/x", i), .value = std::string(10'000, 'x')});
@@ -271,14 +275,12 @@ class DeferredReadsTest : public ::testing::TestWithParam<uint64_t> {
   }
 
   Random random_{GetParam()};
-  TestNode old_node_;
+  TestNode old_node_{/*version=*/3};
   TestNode new_node_;
 };
 
 TEST_P(DeferredReadsTest, MatchInlineReads) {
   for (int i = 0; i < 100; ++i) PutOnBothNodes();  // These values are not in the value log.
-  old_node_.Apply(kv::RaiseClusterVersionRequest{3});
-  new_node_.Apply(kv::RaiseClusterVersionRequest{4});
   for (int round = 0; round < 25; ++round) {
     const kv::Revision newest = old_node_.View()->revision();
     const std::string key = Key();

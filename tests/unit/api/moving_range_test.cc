@@ -108,7 +108,6 @@ class MovingRangeTest : public CandidatesTest {
     harness.node.set_sharding(&sharding);
     environment.startup_gate.Open();
     handlers.emplace(&environment);
-    harness.node.Apply(kv::RaiseClusterVersionRequest{kv::kShardingClusterVersion});
     for (const char* name : {etcd::kRootShard, "s1"}) map.add_shards()->set_name(name);
     map.add_ranges()->set_prefix("l");
     Enter(shardpb::Range::COPYING);
@@ -360,7 +359,6 @@ TEST(ShardTokenKeyTest, FetchesMissingKeyBeforeRejectingToken) {
   ScriptedSharding sharding;
   NodeWithServer shard;
   shard.node.set_sharding(&sharding);
-  shard.node.Apply(kv::RaiseClusterVersionRequest{kv::kShardingClusterVersion});
   shardpb::Command command;
   command.mutable_join()->set_name("s1");
   command.mutable_join()->set_secret("secret");

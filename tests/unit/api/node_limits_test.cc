@@ -22,7 +22,10 @@ using ::testing::StartsWith;
 
 class NodeLimitsTest : public AuthFixture {
  protected:
-  NodeLimitsTest() { options_.logger = &logger_; }
+  explicit NodeLimitsTest(kv::ClusterVersion version = kv::kNewestClusterVersion)
+      : AuthFixture(version) {
+    options_.logger = &logger_;
+  }
   ~NodeLimitsTest() override { server_.reset(); }
 
   uint64_t Hits(Limit limit) const { return logger_.limit_counts()[static_cast<size_t>(limit)]; }
@@ -181,7 +184,12 @@ TEST_F(NodeLimitsTest, PendingWatchRequestsScaleWithBufferMemory) {
   node_.Stall(false);
 }
 
-TEST_F(NodeLimitsTest, ServesDeeplyNestedTxnFromClusterVersion4) {
+class NodeLimitsBeforeUpgradeTest : public NodeLimitsTest {
+ protected:
+  NodeLimitsBeforeUpgradeTest() : NodeLimitsTest(/*version=*/3) {}
+};
+
+TEST_F(NodeLimitsBeforeUpgradeTest, ServesDeeplyNestedTxnFromClusterVersion4) {
   Serve();
   const auto invoke_with_depth = [&](int depth) {
     etcdserverpb::TxnRequest request;
@@ -194,7 +202,7 @@ TEST_F(NodeLimitsTest, ServesDeeplyNestedTxnFromClusterVersion4) {
   const Slot applied = node_.View()->applied();
   EXPECT_THAT(invoke_with_depth(9), StartsWith("9 synod: the request requires a higher"));
   EXPECT_EQ(node_.View()->applied(), applied) << "an older member could not decode the command";
-  node_.Apply(kv::RaiseClusterVersionRequest{4});
+  node_.Apply(kv::RaiseClusterVersionRequest{kv::kNewestClusterVersion});
   EXPECT_EQ(invoke_with_depth(32), "OK");
   EXPECT_EQ(invoke_with_depth(33), "3 etcdserver: too many operations in txn request");
   EXPECT_EQ(Hits(Limit::kRequestSize), 1u);
@@ -263,7 +271,6 @@ TEST_F(LargeListLimitsTest, CountsReadThatWaitsForUnreadResponses) {
 }
 
 TEST_F(NodeLimitsTest, RevokesLeaseWithHundredsOfKeysInOneWrite) {
-  node_.Apply(kv::RaiseClusterVersionRequest{4});
   node_.Apply(kv::LeaseGrantRequest{.id = 1, .ttl = 60});
   for (int i = 0; i < 500; ++i) node_.Apply(kv::PutRequest{.key = absl::StrCat(i), .lease = 1});
   Serve();

@@ -12,7 +12,7 @@ namespace {
 
 class OperatorServiceTest : public AuthFixture {
  protected:
-  OperatorServiceTest() {
+  OperatorServiceTest() : AuthFixture(kv::kInitialClusterVersion) {
     SetLearnerVersions(kv::kSupportedClusterVersions);
     ServeWithAuth();
   }

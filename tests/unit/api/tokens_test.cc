@@ -92,7 +92,9 @@ TEST_F(TokensTest, TokenIsInvalidAfterPasswordChangeOrUserDeletion) {
 
 class LoginsTest : public TokensTest {
  protected:
-  LoginsTest() { node_.Apply(kv::AuthRequest{kv::AddUser{"u"}}); }
+  explicit LoginsTest(kv::ClusterVersion version = kv::kNewestClusterVersion) : node_(version) {
+    node_.Apply(kv::AuthRequest{kv::AddUser{"u"}});
+  }
 
   // Uses `token` on a member that has not seen it before, and waits for any extension.
   bool Use(const TokenProvider& provider, const std::string& token) {
@@ -108,7 +110,6 @@ class LoginsTest : public TokensTest {
 };
 
 TEST_F(LoginsTest, SimpleTokenExpiresOnlyWhenUnused) {
-  node_.Apply(kv::RaiseClusterVersionRequest{4});
   const auto provider = MakeProvider("simple");
   const std::string idle_token = provider->Sign("u", auth_store_);
   clock_.Advance(absl::Seconds(1));
@@ -126,7 +127,12 @@ TEST_F(LoginsTest, SimpleTokenExpiresOnlyWhenUnused) {
   EXPECT_FALSE(Use(*provider, token));
 }
 
-TEST_F(LoginsTest, ProposesNoExtensionBeforeUpgradeIsFinalized) {
+class LoginsBeforeUpgradeTest : public LoginsTest {
+ protected:
+  LoginsBeforeUpgradeTest() : LoginsTest(/*version=*/3) {}
+};
+
+TEST_F(LoginsBeforeUpgradeTest, ProposesNoExtension) {
   const auto provider = MakeProvider("simple");
   const std::string token = provider->Sign("u", auth_store_);
   const Slot start = node_.View()->applied();
@@ -139,7 +145,7 @@ TEST_F(LoginsTest, UnreadableExtensionIsAnErrorOnceTokenDependsOnIt) {
   const auto batch = node_.engine().NewBatch();
   batch->Put(storage::Column::kMeta, "kv.logins.u", "corrupt");
   ASSERT_TRUE(node_.engine().Write(*batch).ok());
-  node_.Apply(kv::RaiseClusterVersionRequest{4});
+  node_.Apply(kv::PutRequest{.key = "k"});  // Publishes the damage.
   const auto provider = MakeProvider("simple");
   const std::string token = provider->Sign("u", auth_store_);
   const Slot start = node_.View()->applied();
@@ -152,7 +158,6 @@ TEST_F(LoginsTest, UnreadableExtensionIsAnErrorOnceTokenDependsOnIt) {
 }
 
 TEST_F(LoginsTest, JwtExpiresEvenWhileInUse) {
-  node_.Apply(kv::RaiseClusterVersionRequest{4});
   const TokenProvider provider(SigningKey::FromSecret("key"), absl::Minutes(5), &clock_);
   const std::string token = provider.Sign("u", auth_store_);
   clock_.Advance(absl::Minutes(4));

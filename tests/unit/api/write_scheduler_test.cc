@@ -28,14 +28,14 @@ TEST(WriteSchedulerTest, TimedOutWriteStaysInFlightUntilApplierCatchesUp) {
 }
 
 TEST(WriteSchedulerTest, RunsIndependentLocksConcurrentlyOnceReadsAreBounded) {
-  TestNode node;
+  TestNode node(kv::kInitialClusterVersion);
   WriteScheduler scheduler(&node, /*max_waiters=*/100);
   const kv::RangeRequest owner{.key = "l/", .range_end = "l0", .limit = 1};
   const kv::TxnRequest lock{.compare = {{.key = "l/1"}},
                             .success = {kv::PutRequest{.key = "l/1"}, owner},
                             .failure = {kv::RangeRequest{.key = "l/1"}, owner}};
   EXPECT_TRUE(scheduler.Describe(lock).is_unbounded);
-  node.Apply(kv::RaiseClusterVersionRequest{4});
+  node.Apply(kv::RaiseClusterVersionRequest{kv::kNewestClusterVersion});
   WriteQueue::Write write = scheduler.Describe(lock);
   for (int i = 0; i < 250; ++i) ASSERT_TRUE(scheduler.TryStart(write));
   for (int i = 0; i < 250; ++i) scheduler.Finish(write, {});
@@ -43,7 +43,6 @@ TEST(WriteSchedulerTest, RunsIndependentLocksConcurrentlyOnceReadsAreBounded) {
 
 TEST(WriteSchedulerTest, CountsDeletedKeysThatRangeStepsOver) {
   TestNode node;
-  node.Apply(kv::RaiseClusterVersionRequest{4});
   const WriteScheduler scheduler(&node, /*max_waiters=*/100);
   const kv::TxnRequest scan{.compare = {{.key = "k", .range_end = "l"}}};
   for (int i = 0; i < 5000; ++i) {

@@ -41,8 +41,7 @@ TEST(ApplierTest, DeferredReadPrecedesCompactionThatIsAlreadyChosen) {
   const std::string value(8000, 'v');
   kv::TxnRequest txn{.success = std::vector<kv::Operation>(10, kv::RangeRequest{.key = "k"})};
   txn.success.emplace_back(kv::DeleteRangeRequest{.key = "k", .prev_kv = true});
-  const kv::Request requests[] = {kv::RaiseClusterVersionRequest{4},
-                                  kv::PutRequest{.key = "k", .value = value}, txn,
+  const kv::Request requests[] = {kv::PutRequest{.key = "k", .value = value}, txn,
                                   kv::CompactRequest{3}};
   std::vector<kv::Result> results(std::size(requests));
   group->applier().Pause();
@@ -56,9 +55,9 @@ TEST(ApplierTest, DeferredReadPrecedesCompactionThatIsAlreadyChosen) {
   group.Run();
 
   ASSERT_EQ(state.View()->compact_revision(), 3);
-  ASSERT_NE(results[2].view, nullptr);
-  const auto& deletion = std::get<kv::TxnResponse>(results[2].response).responses.back();
-  const auto read = results[2].view->Range(*std::get<kv::DeleteRangeResponse>(deletion).deferred);
+  ASSERT_NE(results[1].view, nullptr);
+  const auto& deletion = std::get<kv::TxnResponse>(results[1].response).responses.back();
+  const auto read = results[1].view->Range(*std::get<kv::DeleteRangeResponse>(deletion).deferred);
   ASSERT_EQ(read.error, kv::Error::kNone);
   EXPECT_EQ(read.response.kvs.at(0).value, value);
 }

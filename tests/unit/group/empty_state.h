@@ -5,6 +5,7 @@
 #include <memory>
 
 #include "services/group/pipeline/applied_state.h"
+#include "tests/support/cluster_version.h"
 #include "tests/support/memory_engine.h"
 
 namespace synod::group {
@@ -12,7 +13,7 @@ namespace synod::group {
 inline std::shared_ptr<State> EmptyState() {
   auto state = std::make_shared<State>();
   state->engine = storage::OpenMemoryEngine(std::make_shared<storage::MemoryDisk>()).value();
-  state->machine = kv::StateMachine::Open(state->engine.get()).value();
+  state->machine = testing::OpenStateMachine(state->engine.get());
   return state;
 }
 

@@ -222,11 +222,6 @@ TEST_F(ClusterTest, DefragmentAfterCompactionReclaimsSpace) {
 TEST_F(ClusterTest, RestartRepairsCorruptionFoundDuringApply) {
   DefineCluster(3);
   StartAll();
-  // Raising the cluster version flushes the engine. If that flush split the keys over two sets of
-  // tables, the node would find the corruption, and repair it, while it opens the state.
-  ASSERT_TRUE(testing::Await(kLongTimeout, [&] {
-    return backend(2).View()->cluster_version() > kv::kInitialClusterVersion;
-  }));
   const std::string long_key(1000, 'k');  // Long enough for the keys alone to fill entire blocks.
   const auto put_all = [&](const std::string& value) {
     for (int i = 0; i < 10; ++i) MustPut(0, absl::StrCat(i, long_key), value);
@@ -249,9 +244,6 @@ TEST_F(ClusterTest, RestartRepairsCorruptionFoundDuringApply) {
 TEST_F(ClusterTest, ReadRepairsTruncatedValueLog) {
   DefineCluster(3);
   StartAll();
-  ASSERT_TRUE(testing::Await(kLongTimeout, [&] {
-    return backend(2).View()->cluster_version() == kv::kNewestClusterVersion;
-  }));
   const std::string value(2000, 'v');
   MustPut(2, "key", value);
   nodes_[2].reset();

@@ -164,7 +164,9 @@ class ClusterTest : public ::testing::Test {
     exit_statuses_[i] = status;
   }
   bool AwaitExit(size_t i) {
-    const auto has_exited = [&] { return exit_statuses_.contains(i); };
+    const auto has_exited = [&]() ABSL_SHARED_LOCKS_REQUIRED(exit_mutex_) {
+      return exit_statuses_.contains(i);
+    };
     absl::MutexLock lock(&exit_mutex_);
     return exit_mutex_.AwaitWithTimeout(absl::Condition(&has_exited), kLongTimeout);
   }
@@ -186,9 +188,15 @@ class ClusterTest : public ::testing::Test {
   }
 
   // Starts all nodes and waits until each one serves linearizable reads.
+  // Returns once the nodes serve and have left the initial cluster version.
   void StartAll() {
     for (size_t i = 0; i < nodes_.size(); ++i) ASSERT_NO_FATAL_FAILURE(Start(i));
     for (size_t i = 0; i < nodes_.size(); ++i) AwaitServing(i);
+    for (size_t i = 0; i < nodes_.size(); ++i) {
+      EXPECT_TRUE(testing::Await(kLongTimeout, [&] {
+        return backend(i).View()->cluster_version() == kv::kNewestClusterVersion;
+      }));
+    }
   }
 
   // Retries until a linearizable read succeeds. On a busy machine, the first read may time out

@@ -24,7 +24,6 @@ class ServedKvFixture : public ::testing::Test {
   static ClientServerOptions Options() {
     ClientServerOptions options;
     options.max_request_bytes = 100'000;
-    options.request_timeout = absl::Milliseconds(300);
     return options;
   }
 

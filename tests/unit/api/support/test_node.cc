@@ -4,6 +4,7 @@
 
 #include "common/base/check.h"
 #include "services/kv/command/command.h"
+#include "tests/support/cluster_version.h"
 #include "tests/support/memory_engine.h"
 
 namespace synod::api {
@@ -11,11 +12,9 @@ namespace synod::api {
 // Header for internal commands, which skip permission checks.
 const kv::CommandHeader kInternalHeader{.member = NodeId(0xa2)};
 
-TestNode::TestNode()
-    : engine_(storage::OpenMemoryEngine(std::make_shared<storage::MemoryDisk>()).value()) {
-  auto machine = kv::StateMachine::Open(engine_.get());
-  SYNOD_CHECK(machine.ok()) << machine.status();
-  machine_ = *std::move(machine);
+TestNode::TestNode(kv::ClusterVersion version)
+    : engine_(storage::OpenMemoryEngine(std::make_shared<storage::MemoryDisk>()).value()),
+      machine_(testing::OpenStateMachine(engine_.get(), {.clock = &clock_}, version)) {
   {
     absl::MutexLock lock(&mutex_);
     status_.cluster = ClusterId(0xc1);

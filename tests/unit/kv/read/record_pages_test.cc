@@ -14,6 +14,7 @@
 #include "services/kv/store_import.h"
 #include "services/kv/update_metadata.h"
 #include "services/storage/engine/rocksdb_engine.h"
+#include "tests/support/cluster_version.h"
 #include "tests/support/process/temp_dir.h"
 #include "tests/unit/kv/support/change_list.h"
 #include "tests/unit/kv/support/random_requests.h"
@@ -189,7 +190,7 @@ TEST(RecordPagesTest, OlderMetadataReplacesOnlyTablesThatPrecedeIt) {
   const testing::TempDir dir;
   // An automatic compaction would replace the first table.
   auto engine = storage::OpenRocksdbEngine({.dir = dir.path(), .is_salvaging = true}).value();
-  auto machine = StateMachine::Open(engine.get()).value();
+  auto machine = testing::OpenStateMachine(engine.get());
   const auto apply = [&](const Request& request) {
     ASSERT_TRUE(machine->Apply({{machine->applied().next(), {EncodeCommand(request, {})}}}).ok());
   };

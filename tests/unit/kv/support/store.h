@@ -14,6 +14,7 @@
 #include "services/kv/command/command.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/state_machine.h"
+#include "tests/support/cluster_version.h"
 #include "tests/support/memory_engine.h"
 
 namespace synod::kv {
@@ -29,9 +30,7 @@ class Store {
 
   // Changes the cluster version without using a slot. Flushes and reopens the store.
   void SetClusterVersion(ClusterVersion version) {
-    const auto batch = engine_->NewBatch();
-    batch->Put(storage::Column::kMeta, kFormatKey, EncodeFormat(version));
-    SYNOD_CHECK(engine_->Write(*batch).ok() && engine_->Flush().ok());
+    testing::StoreClusterVersion(*engine_, version);
     Reopen();
   }
 
