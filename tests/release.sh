@@ -25,13 +25,14 @@
 #   kubernetes    the operator's guide on a real Kubernetes, and a control plane on Synod
 #   debian13      up.sh and the default tests in a bare Debian 13 root
 #   conda         up.sh and the quick tests as an ordinary user, with libraries from conda-forge
+#   arm64         the quick tests on emulated arm64, and a cluster of arm64 and amd64 members
 #
 # Each step writes its output to build/release-checks/STEP.log. A failed step does not stop the run.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 steps=(asan tsan fuzz tidy h2spec etcd seeds damage robustness moves backup joins upgrade
-  integrations kubernetes debian13 conda)
+  integrations kubernetes debian13 conda arm64)
 release_1_0_0=5c0be81e
 logs=build/release-checks
 export CI=true # Makes tests/run.sh fail if a test is skipped.
@@ -48,6 +49,7 @@ step_tidy() { tests/lint/tidy.sh; }
 step_upgrade() { tests/upgrade/run.sh "$release_1_0_0"; }
 step_integrations() { tests/run.sh -L '^release$'; }
 step_debian13() { tests/release/other_system.sh debian13; }
+step_arm64() { tests/release/arm64.sh; }
 step_conda() { tests/release/other_system.sh conda; }
 
 step_h2spec() {

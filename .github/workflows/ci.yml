@@ -44,6 +44,26 @@ jobs:
             build/release.log
             build/release/e2e-logs
 
+  # The README's two commands with the other architecture and compiler. Unlike emulation, an arm64
+  # machine has weak memory ordering.
+  platforms:
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { runner: ubuntu-24.04-arm, compiler: "" }
+          - { runner: ubuntu-24.04, compiler: g++ }
+    runs-on: ${{ matrix.runner }}
+    container: debian:12
+    timeout-minutes: 60
+    env:
+      CXX: ${{ matrix.compiler }}
+      SYNOD_WERROR: "ON"
+    steps:
+      - uses: actions/checkout@v4
+      - run: deploy/local/up.sh && deploy/local/down.sh --wipe
+      - run: tests/run.sh
+
   tidy:
     runs-on: ubuntu-24.04
     container: debian:12
@@ -74,7 +94,7 @@ jobs:
       matrix:
         step:
           [asan, tsan, fuzz, h2spec, etcd, seeds, damage, robustness, upgrade, integrations,
-           moves, backup, joins, debian13, conda]
+           moves, backup, joins, debian13, conda, arm64]
     env:
       SYNOD_FUZZ_SECONDS: 300
       SYNOD_SEEDS: 50000

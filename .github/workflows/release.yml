@@ -14,7 +14,10 @@ jobs:
 
   # Programs that are built on the oldest supported system also run on the newer ones.
   build:
-    runs-on: ubuntu-24.04
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
     container: debian:12
     timeout-minutes: 60
     env:
@@ -27,11 +30,32 @@ jobs:
       - run: deploy/debian/build.sh --output build/dist
       - uses: actions/upload-artifact@v4
         with:
-          name: dist
+          name: dist-${{ runner.arch }}
           path: build/dist
 
-  publish:
+  image:
     needs: [checks, build]
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    permissions:
+      contents: read
+      packages: write
+    env:
+      GH_TOKEN: ${{ github.token }}
+    steps:
+      - uses: actions/checkout@v4
+      - name: Publish the image of one architecture
+        run: |
+          image=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/synod:${GITHUB_REF_NAME#v}-$(dpkg --print-architecture)
+          deploy/docker/build.sh --tag "$image"
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$GH_TOKEN"
+          docker push "$image"
+
+  publish:
+    needs: image
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     permissions:
@@ -43,7 +67,8 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/download-artifact@v4
         with:
-          name: dist
+          pattern: dist-*
+          merge-multiple: true
           path: build/dist
       - uses: azure/setup-helm@v4
         with:
@@ -51,12 +76,12 @@ jobs:
       - name: Publish the image and the chart
         run: |
           registry=ghcr.io/${GITHUB_REPOSITORY_OWNER,,} version=${GITHUB_REF_NAME#v}
-          deploy/docker/build.sh --tag "$registry/synod:$version"
           sed -i "s,^  repository: synod$,  repository: $registry/synod," deploy/helm/synod/values.yaml
           helm package deploy/helm/synod --version "$version" --destination build/dist
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$GH_TOKEN"
           helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$GH_TOKEN"
-          docker push "$registry/synod:$version"
+          docker buildx imagetools create --tag "$registry/synod:$version" \
+            "$registry/synod:$version"-{amd64,arm64}
           helm push "build/dist/synod-$version.tgz" "oci://$registry/charts"
       - name: Publish the release
         working-directory: build/dist
