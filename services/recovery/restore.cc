@@ -87,21 +87,29 @@ absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
     storage::RemoveDirectory(env, state_dir).IgnoreError();
     return status;
   }
-  RETURN_IF_ERROR(CreateLog(dir + "/log", identity));
+  RETURN_IF_ERROR(CreateLog(dir + "/log.tmp", identity));
+  RETURN_IF_ERROR(env->Rename(dir + "/log.tmp", dir + "/log"));
+  RETURN_IF_ERROR(env->SyncDir(dir));
   return dir;
 }
 
-absl::StatusOr<bool> IsDataDirEmpty(const std::string& dir) {
-  auto entries = storage::Env::Posix()->List(dir);
-  if (absl::IsNotFound(entries.status())) return true;
-  if (!entries.ok()) return entries.status();
-  std::erase(*entries, "lost+found");  // The directory may be the root of a new file system.
-  return entries->empty();
+absl::StatusOr<bool> HoldsMember(const std::string& dir) {
+  if (std::error_code ignored; std::filesystem::exists(dir + "/log/identity", ignored)) return true;
+  const absl::Status status = CheckDataDirEmpty(dir);
+  if (status.ok()) return false;
+  if (!absl::IsFailedPrecondition(status)) return status;
+  return absl::FailedPreconditionError(absl::StrCat(
+      dir,
+      " is neither empty nor the directory of a member; if a restore was interrupted, delete "
+      "the directory and try again"));
 }
 
 absl::Status CheckDataDirEmpty(const std::string& dir) {
-  ASSIGN_OR_RETURN(const bool is_empty, IsDataDirEmpty(dir));
-  if (is_empty) return absl::OkStatus();
+  auto entries = storage::Env::Posix()->List(dir);
+  if (absl::IsNotFound(entries.status())) return absl::OkStatus();
+  if (!entries.ok()) return entries.status();
+  std::erase(*entries, "lost+found");  // The directory may be the root of a new file system.
+  if (entries->empty()) return absl::OkStatus();
   return absl::FailedPreconditionError(
       absl::StrCat("--data-dir ", dir, " is not empty; specify a new directory"));
 }

@@ -50,8 +50,9 @@ struct RestoreOptions {
 absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
                                            const RestoreOptions& options);
 
-// Returns whether `dir` is empty or does not exist, or the error from listing it.
-absl::StatusOr<bool> IsDataDirEmpty(const std::string& dir);
+// Returns true if `dir` is the data directory of a member, and false if it is empty or missing.
+// Returns FailedPrecondition for any other contents, such as those of an interrupted restore.
+absl::StatusOr<bool> HoldsMember(const std::string& dir);
 
 // Returns FailedPrecondition if `dir` exists and is not empty, or the error from listing it.
 absl::Status CheckDataDirEmpty(const std::string& dir);

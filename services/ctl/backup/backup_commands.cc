@@ -181,10 +181,11 @@ absl::Status WriteExport(backup::BackupStream& stream,
 
 absl::Status ExportBackup(const Session& session, const BackupArguments& arguments) {
   if (!arguments.if_empty.empty()) {
-    ASSIGN_OR_RETURN(const bool is_empty, recovery::IsDataDirEmpty(arguments.if_empty));
-    if (!is_empty) {
+    ASSIGN_OR_RETURN(const bool holds_member, recovery::HoldsMember(arguments.if_empty));
+    if (holds_member) {
       ResultPrinter(session.json())
-          .Add({{"skipped", true}}, arguments.if_empty + " is not empty; nothing was exported\n");
+          .Add({{"skipped", true}},
+               arguments.if_empty + " already holds a member; nothing was exported\n");
       return absl::OkStatus();
     }
   }
@@ -265,7 +266,7 @@ void AddBackupExportFlags(CLI::App& command, BackupArguments& arguments) {
       ->type_name("DIR");
   command
       .add_option("--if-empty", arguments.if_empty,
-                  "Succeed without exporting unless this data directory is empty")
+                  "Succeed without exporting if this data directory holds a member")
       ->type_name("DIR");
   command.add_flag("--raise-revision", options.raise_revision,
                    "Give the snapshot the highest revision of any cluster in the archive");

@@ -449,11 +449,11 @@ ExitCode RestoreSnapshot(const Session& session, const SnapshotArguments& argume
   }
   if (arguments.if_empty) {
     const std::string& data_dir = arguments.restore.data_dir;
-    const absl::StatusOr<bool> is_empty = recovery::IsDataDirEmpty(data_dir);
-    if (!is_empty.ok()) return Session::Fail(is_empty.status());
-    if (!*is_empty) {
+    const absl::StatusOr<bool> holds_member = recovery::HoldsMember(data_dir);
+    if (!holds_member.ok()) return Session::Fail(holds_member.status());
+    if (*holds_member) {
       ResultPrinter(session.json())
-          .Add({{"skipped", true}}, data_dir + " is not empty; nothing was restored\n");
+          .Add({{"skipped", true}}, data_dir + " already holds a member; nothing was restored\n");
       return kOk;
     }
   }
@@ -643,7 +643,7 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
   AddNodeFlags(*restore, arguments->restore);
   restore
       ->add_flag("--if-empty", arguments->if_empty,
-                 "Succeed without restoring unless the data directory is empty")
+                 "Succeed without restoring if the data directory holds a member")
       ->needs("--data-dir");
   restore->add_flag(
       "--skip-hash-check", arguments->skip_hash_check,

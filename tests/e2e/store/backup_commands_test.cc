@@ -83,6 +83,9 @@ TEST_F(BackupCommandsTest, RepeatedRestoreKeepsDataAndNeedsNoBackup) {
     EXPECT_THAT(result.output, HasSubstr(expected));
     for (const std::string& backup : {archive_, file_}) std::filesystem::remove_all(backup);
   }
+  std::filesystem::remove_all(data_dir + "/log");  // As after an interrupted restore.
+  EXPECT_THAT(Backup({"export", archive_, file_, "--if-empty=" + data_dir}).error,
+              HasSubstr("neither empty nor the directory of a member"));
 }
 
 TEST_F(BackupCommandsTest, FlushesEncryptedShardsOnSigtermAfterTokenBecameInvalid) {

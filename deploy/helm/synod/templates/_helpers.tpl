@@ -171,9 +171,10 @@ metadata:
     {{- include "synod.labels" (list $ $component) | nindent 4 }}
 spec:
   restartPolicy: Never
-  {{- include "synod.podSpec" (list $ $values) | nindent 2 }}
   {{- if and $claims $.Values.restore.file (include "synod.isRestoring" $) }}
-  {{- include "synod.restoreAffinity" $ | nindent 2 }}
+  {{- include "synod.podSpecBesideRestore" $ | nindent 2 }}
+  {{- else }}
+  {{- include "synod.podSpec" (list $ $values) | nindent 2 }}
   {{- end }}
   containers:
     - name: {{ $component }}

@@ -74,7 +74,7 @@ true
     - {{ quote $file }}
     - --data-dir=/var/lib/synod/data
     - --if-empty
-    - --name={{ $pod }}
+    - --name=$(POD_NAME)
     - --initial-cluster={{ $pod }}={{ $url }}
     - --initial-advertise-peer-urls={{ $url }}
     - --initial-cluster-token={{ $name }}
@@ -82,6 +82,9 @@ true
     {{- if $values.identitySecret }}
     - --identity=/etc/synod/identity/backup.key
     {{- end }}
+  env:
+    # Any other pod, as after `kubectl scale`, fails before it writes to its volume.
+    - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
   volumeMounts:
     - { name: data, mountPath: /var/lib/synod }
     - { name: input, mountPath: /input }
@@ -110,8 +113,12 @@ true
 {{- end }}
 {{- end -}}
 
-{{/* For a pod that shares a claim with the restore. Only one machine can mount that claim. */}}
-{{- define "synod.restoreAffinity" -}}
+{{/*
+Replaces synod.podSpec in a pod that shares a claim with the restore. Only one machine can mount
+that claim.
+*/}}
+{{- define "synod.podSpecBesideRestore" -}}
+{{ include "synod.podSpec" (list $ $.Values.nodes) }}
 affinity:
   podAffinity:
     requiredDuringSchedulingIgnoredDuringExecution:

@@ -21,9 +21,10 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      {{- include "synod.podSpec" (list $ $values) | nindent 6 }}
       {{- if and (not $values.s3.url) .Values.restore.fromArchive (include "synod.isRestoring" .) }}
-      {{- include "synod.restoreAffinity" . | nindent 6 }}
+      {{- include "synod.podSpecBesideRestore" . | nindent 6 }}
+      {{- else }}
+      {{- include "synod.podSpec" (list $ $values) | nindent 6 }}
       {{- end }}
       containers:
         - name: backup-agent

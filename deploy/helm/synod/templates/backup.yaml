@@ -29,7 +29,8 @@ metadata:
     {{- include "synod.keepClaim" $ | nindent 4 }}
 spec:
   {{- include "synod.claimSpec" $values.storage | nindent 2 }}
-{{- if ne (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $claim | dig "status" "phase" "") "Bound" }}
+{{- $phase := lookup "v1" "PersistentVolumeClaim" .Release.Namespace $claim | dig "status" "phase" "" }}
+{{- if and (ne $phase "Bound") (not .Values.restore.file) }}
 ---
 # Takes the first backup at once. Many storage classes bind a claim only when a pod uses it, so
 # `helm --wait` would otherwise wait for the first scheduled backup.
