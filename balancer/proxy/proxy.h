@@ -59,8 +59,9 @@ struct ProxyOptions {
   int threads = 1;                                // At least 1.
   std::shared_ptr<AccessLog> access_log = nullptr;
   Logger* log = nullptr;  // Receives warnings, such as lost connections. May be null.
-  ListenerRole role = ListenerRole::kClients;  // Determines which connections may be evicted.
-  AllowedHosts allowed_hosts = {};             // From --host-whitelist.
+  // Only a proxy with the role kControl forwards calls to the admin service.
+  ListenerRole role = ListenerRole::kClients;
+  AllowedHosts allowed_hosts = {};  // From --host-whitelist.
   // If set, receives each request first, and returns null to have the request forwarded.
   std::function<std::unique_ptr<Exchange>(const HeaderList&, ServerConnection*)> intercept = {};
   // If true, a forwarded call does not protect its connection from eviction under kControl.

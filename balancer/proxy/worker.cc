@@ -175,14 +175,19 @@ PoolContext& Worker::ChoosePool(const RouteRule& rule) {
   return *chosen;
 }
 
-bool Worker::MayGoToGenericPool(absl::string_view path, const etcd::MethodInfo* method,
-                                const RouteRule& rule) const {
-  if (absl::StartsWith(path, "/synod.balancer.") || absl::StartsWith(path, "/synod.paxos."))
+bool Worker::MayGoToGenericPool(absl::string_view path, const RouteRule& rule) const {
+  const auto has_prefix = [path](absl::string_view prefix) {
+    return absl::StartsWith(path, prefix);
+  };
+  if (has_prefix("/synod.balancer.") || has_prefix("/synod.paxos."))
     return options.role == ListenerRole::kControl;
-  // Calls to Synod's API carry the cluster's tokens and passwords. If the routes to the cluster
+  // Calls to the services of a cluster carry its tokens and passwords. If the routes to the cluster
   // omit a service, the catch-all route must not hand these credentials to another pool.
-  const bool is_for_cluster = method != nullptr && !SpansPools(method) && HasClusterPool();
-  return !is_for_cluster || &rule != routes_.default_rule();
+  static constexpr absl::string_view kClusterPrefixes[] = {
+      "/etcdserverpb.", "/v3",           "/synod.cluster.",  "/synod.sharding.",
+      "/synod.store.",  "/grpc.health.", "/grpc.reflection."};
+  return &rule != routes_.default_rule() || !HasClusterPool() ||
+         std::ranges::none_of(kClusterPrefixes, has_prefix);
 }
 
 std::unique_ptr<Exchange> Worker::Begin(const HeaderList& headers, ServerConnection* client) {
@@ -206,7 +211,7 @@ std::unique_ptr<Exchange> Worker::Begin(const HeaderList& headers, ServerConnect
 
   PoolContext& pool = ChoosePool(*rule);
   if (pool.view->generic) {
-    if (!MayGoToGenericPool(path, method, *rule))
+    if (!MayGoToGenericPool(path, *rule))
       return MakeLocalCall(this, method, is_grpc, {headers, client, local_call_limits_});
     const Call::Args args{pool, client, /*method=*/nullptr, is_grpc, rule->timeout};
     if (is_grpc && rule->repeat) return std::make_unique<RepeatableCall>(args, *rule->repeat);

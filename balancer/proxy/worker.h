@@ -97,9 +97,7 @@ class Worker final : public HttpService {
 
  private:
   PoolContext& ChoosePool(const RouteRule& rule);
-  // Returns whether a generic pool may receive a call. `method` is null unless Synod serves `path`.
-  bool MayGoToGenericPool(absl::string_view path, const etcd::MethodInfo* method,
-                          const RouteRule& rule) const;
+  bool MayGoToGenericPool(absl::string_view path, const RouteRule& rule) const;
   void Sweep();  // Runs periodically to find stalled calls and to free removed pools.
 
   const GrpcServerLimits local_call_limits_;

@@ -85,7 +85,7 @@ class PoolsTest : public ::testing::Test {
   test::EchoServer first_;
   test::EchoServer second_;
   Cluster cluster_{{.nodes = 1, .security = kTlsAndExpiringTokens}};
-  Client client_{cluster_.endpoint()};
+  Client client_{cluster_.endpoint(1)};
 };
 
 TEST_F(PoolsTest, FollowsRegistryAndKeepsBackendsDuringOutage) {
@@ -130,13 +130,10 @@ TEST_F(PoolsTest, AdministersEachPool) {
   EXPECT_THAT(Get("/metrics"), HasSubstr("synod_balancer_verdict{pool=\"echo\"} 3"));
 }
 
-// The registered backends receive all calls that have no other route.
+// The cluster is only the registry, and the registered backends receive all calls.
 class CatchAllPoolTest : public PoolsTest {
  protected:
-  CatchAllPoolTest()
-      : PoolsTest(
-            "[{name: [{service: etcdserverpb.KV}, {service: etcdserverpb.Lease},"
-            " {service: etcdserverpb.Auth}]}, {pool: echo}]") {}
+  CatchAllPoolTest() : PoolsTest("[{pool: echo}]") {}
 
   void UseBackend(const std::string& address) {
     Register(address, 1);
@@ -144,8 +141,12 @@ class CatchAllPoolTest : public PoolsTest {
     // The routes take effect after the pool has appeared.
     ASSERT_TRUE(testing::Await(kTimeout, [&] {
       Call("/test.Echo/Unary");
-      return nlohmann::json::parse(Get("/state?pool=echo"))["backends"][0]["calls_total"] > 0;
+      return BackendCalls() > 0;
     }));
+  }
+
+  int64_t BackendCalls() {
+    return nlohmann::json::parse(Get("/state?pool=echo"))["backends"][0]["calls_total"];
   }
 
   grpc::Status Call(const std::string& path) {
@@ -160,6 +161,11 @@ TEST_F(CatchAllPoolTest, DoesNotReceiveCallsToCluster) {
   UseBackend(first_.address());
   EXPECT_EQ(CodeAndMessage(Call("/etcdserverpb.Maintenance/Status")),
             "12 synod-balancer: no route for /etcdserverpb.Maintenance/Status");
+  EXPECT_EQ(CodeAndMessage(Call("/etcdserverpb.KV/Future")),
+            "12 synod-balancer: no route for /etcdserverpb.KV/Future");
+  const int64_t calls = BackendCalls();
+  EXPECT_EQ(CodeAndMessage(Call("/grpc.health.v1.Health/Check")), "0 ");
+  EXPECT_EQ(BackendCalls(), calls);
 }
 
 TEST_F(CatchAllPoolTest, DoesNotExposeAdminService) {
