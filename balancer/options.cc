@@ -208,7 +208,7 @@ void AddExamples(Flags& flags) {
 }
 
 void AddAccessLogFlags(Flags& flags, FlagValues* values) {
-  flags.Add("access-log-outputs=LIST", &values->access_log_outputs,
+  flags.Add("access-log-outputs=FILES", &values->access_log_outputs,
             "Comma-separated list of destinations for a JSON access log: stderr, stdout, or the "
             "path of a file (default: no access log)");
   flags.Add("access-log-sample", &values->access_log.sample_one_in,
@@ -284,7 +284,7 @@ void AddFlags(Flags& flags, FlagValues* values) {
   flags.AddChoice("log-level", &values->log_level, {"debug", "info", "warn", "error"},
                   "Minimum log level; debug is currently equivalent to info");
   flags.AddChoice("log-format", &values->log_format, {"text", "json"}, "Format of log lines");
-  flags.Add("audit-log-outputs=LIST", &values->audit_log_outputs, kAuditLogOutputsHelp);
+  flags.Add("audit-log-outputs=FILES", &values->audit_log_outputs, kAuditLogOutputsHelp);
   AddAccessLogFlags(flags, values);
   AddTlsFlags(flags, values);
 }

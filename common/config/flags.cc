@@ -229,7 +229,8 @@ void Flags::AddChoice(absl::string_view name, FlagTarget value,
     type = allowed_values.empty() ? FlagTypeName(value) : absl::StrJoin(allowed_values, "|");
   }
   help_.flags.push_back({current_group_, flag, type, FlagValueText(value), std::string(help)});
-  flags_.emplace(flag, Flag{value, std::move(allowed_values), type == "FILE" || type == "DIR"});
+  flags_.emplace(flag, Flag{value, std::move(allowed_values),
+                            type == "FILE" || type == "FILES" || type == "DIR"});
 }
 
 absl::StatusOr<FlagsOutcome> Flags::Parse(int argc, const char* const* argv,
@@ -462,7 +463,10 @@ absl::Status Flags::Apply(const Settings& settings) {
     if (flag == flags_.end()) continue;  // A foreign flag.
     absl::Status status =
         SetFlagValue(setting.value, flag->second.allowed_values, flag->second.target);
-    if (flag->second.is_path) status.Update(CheckLocalPath(setting.value));
+    if (flag->second.is_path) {
+      for (const absl::string_view path : absl::StrSplit(setting.value, ','))
+        status.Update(CheckLocalPath(path));
+    }
     if (!status.ok()) return WithSource(setting, status);
   }
   return absl::OkStatus();

@@ -110,7 +110,7 @@ class Flags {
   // Defines a flag. `value` points to a variable that holds the default and receives the parsed
   // value. Durations are written as "1.5s" or "100ms". A bare number means milliseconds, as in
   // etcd. --help shows the type and the default. To show a more specific type, append it to
-  // `name`, as in "data-dir=DIR". The types FILE and DIR reject URLs.
+  // `name`, as in "data-dir=DIR". The types FILE, FILES and DIR reject URLs.
   void Add(absl::string_view name, FlagTarget value, absl::string_view help) {
     AddChoice(name, value, {}, help);
   }

@@ -10,7 +10,6 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
-#include "common/base/local_path.h"
 
 namespace synod {
 
@@ -29,8 +28,6 @@ absl::StatusOr<Logger::Sink> OpenLogOutputs(absl::string_view flag, absl::string
   for (const std::string& name : names) {
     if (name == "stdout" || name == "stderr") {
       files.emplace_back(name == "stdout" ? stdout : stderr, [](std::FILE*) {});
-    } else if (const absl::Status status = CheckLocalPath(name); !status.ok()) {
-      return absl::InvalidArgumentError(absl::StrCat(flag, ": ", status.message()));
     } else if (std::FILE* const file = std::fopen(name.c_str(), "ae")) {
       files.emplace_back(file, [](std::FILE* opened) { std::fclose(opened); });
     } else {

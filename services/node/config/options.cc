@@ -372,9 +372,9 @@ void DefineTlsFlags(Flags& flags, RawOptions& raw) {
 void DefineMonitoringFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
   flags.BeginGroup("Logging and monitoring");
   raw.log.AddTo(flags);
-  flags.Add("log-outputs=LIST", &options.log_outputs,
+  flags.Add("log-outputs=FILES", &options.log_outputs,
             "Comma-separated list of log destinations: stderr, stdout, or the path of a file");
-  flags.Add("audit-log-outputs=LIST", &options.audit_log_outputs, kAuditLogOutputsHelp);
+  flags.Add("audit-log-outputs=FILES", &options.audit_log_outputs, kAuditLogOutputsHelp);
   flags.AddChoice(
       "metrics", &raw.metrics, {"basic", "extensive"},
       "Level of detail of /metrics; basic omits the latency histograms of client calls");
