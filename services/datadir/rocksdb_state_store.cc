@@ -19,9 +19,6 @@
 namespace synod::datadir {
 namespace {
 
-// Covers several polls of the backup agent.
-constexpr absl::Duration kCompactionGrace = absl::Seconds(3);
-
 // A file with this name marks a state directory as corrupt and holds the error message. The file is
 // inside the directory, so renaming the directory preserves the mark.
 constexpr absl::string_view kCorruptMarkerFile = "DAMAGED";
@@ -99,8 +96,7 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
                                         .spare_disk_bytes = std::bind_front(
                                             SpareDiskBytes, options.dir, sizes.disk_reserve_bytes),
                                         .quota_bytes = sizes.quota_bytes,
-                                        .clock = &kClock,
-                                        .compaction_grace = kCompactionGrace}));
+                                        .clock = &kClock}));
   return state;
 }
 

@@ -311,7 +311,7 @@ class MvccStateMachine final : public StateMachine {
   }
 
   void RetainView() {
-    if (options_.compaction_grace == absl::ZeroDuration()) return;
+    if (options_.clock == nullptr) return;
     if (retained_views_.size() == kMaxRetainedViews) retained_views_.pop_front();
     retained_views_.push_back({View(), GraceExpiry()});
   }

@@ -70,8 +70,8 @@ class StateMachine {
     // Measures Result::apply_time and `compaction_grace`. It never affects the state. May be null.
     const Clock* clock = nullptr;
     // How long the last view before a compaction remains available to change_feed.h. This delays
-    // only the release of disk space. A defragmentation cuts it to 1 s. Requires `clock`.
-    absl::Duration compaction_grace = absl::ZeroDuration();
+    // only the release of disk space. A defragmentation cuts it to 1 s. Ignored without `clock`.
+    absl::Duration compaction_grace = absl::Seconds(3);  // Several polls of the backup agent.
 
     // Lets Open() succeed if the end of the history is unreadable. A replica must not set this.
     bool tolerates_lost_history = false;

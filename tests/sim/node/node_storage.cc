@@ -110,10 +110,8 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenState(const std::
   if (!engine.ok()) return engine.status();
   if (options_.bug == Bug::kSkipRewrite)
     (*engine)->set_rewrite_mode(FaultyEngine::RewriteMode::kIgnore);
-  kv::StateMachine::Options options{.dedup = options_.dedup,
-                                    .clock = options_.clock,
-                                    .compaction_grace = absl::Seconds(3),
-                                    .tolerates_lost_history = is_read_only};
+  kv::StateMachine::Options options{
+      .dedup = options_.dedup, .clock = options_.clock, .tolerates_lost_history = is_read_only};
   if (!options_.has_production_sizes) {
     options.cache_bytes = 4096;
     options.max_bucket_keys = 4;
