@@ -69,7 +69,7 @@ synod_command_test(sim_sharded_short BUILD synod-sim LABELS sim
   COMMAND synod-sim --sharded --random 10 --jobs 1)
 synod_sim_test(sim_random synod-sim --random 100 --jobs 1)
 synod_sim_test(sim_sharded_random synod-sim --sharded --random 40 --jobs 1)
-synod_sim_test(sim_sharded_coverage synod-sim --sharded --seeds 1-150 --jobs 1 --coverage)
+synod_sim_test(sim_sharded_coverage synod-sim --sharded --seeds 1-190 --jobs 1 --coverage)
 
 # See seed_files.h. To replace outdated seeds, add --update to these two commands.
 synod_sim_test(sim_regressions
@@ -86,7 +86,7 @@ function(synod_schedule_test bug rule seed)
 endfunction()
 synod_schedule_test(durable-early L3 12)
 synod_schedule_test(lowest-vote-wins O1 860)
-synod_schedule_test(reuse-ballot O6 155)
+synod_schedule_test(reuse-ballot O6 7)
 synod_schedule_test(truncate-after-swap S1 3)
 
 # Regression test: a delayed cluster view must not make a balancer treat a dead node as alive.
