@@ -13,6 +13,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 source deploy/environment.sh
 
 preset=${1:?usage: deploy/build.sh PRESET [target ...]}
+[[ $preset != -* ]] || exec sed -n '2,/^set/{/^#/s/^# \{0,1\}//p}' deploy/build.sh
 shift
 log=build/$preset.log
 mkdir -p build

@@ -1,11 +1,12 @@
 #!/bin/bash
 # Prints how many jobs can run at once, if each needs one core and MEMORY_MIB of memory. Respects
-# the CPU affinity and the limits of a container or any other cgroup. SYNOD_JOBS overrides the result.
+# the CPU affinity and the limits of a container or any other cgroup. SYNOD_JOBS overrides it.
 #
 #   deploy/max-jobs.sh MEMORY_MIB [ROOT]      ROOT is the parent of proc and sys (default: /)
 set -euo pipefail
 
-job_bytes=$((${1:?usage: deploy/max-jobs.sh MEMORY_MIB [ROOT]} << 20))
+[[ ${1:-} = [1-9]* ]] || { echo "usage: max-jobs.sh MEMORY_MIB [ROOT]" >&2 && exit 2; }
+job_bytes=$(($1 << 20))
 root=${2:-}
 if [ -n "${SYNOD_JOBS:-}" ]; then
   [[ ! $SYNOD_JOBS =~ ^[1-9][0-9]*$ ]] || exec echo "$SYNOD_JOBS"
@@ -13,7 +14,7 @@ if [ -n "${SYNOD_JOBS:-}" ]; then
   exit 1
 fi
 
-jobs=$(nproc)
+jobs=$(env -u OMP_NUM_THREADS -u OMP_THREAD_LIMIT nproc)
 limit_jobs() { jobs=$(($1 < jobs ? $1 : jobs)); }
 
 # Reads the files of cgroup v2 and v1. Without a limit, they contain "max" or -1.

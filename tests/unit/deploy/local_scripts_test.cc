@@ -71,10 +71,11 @@ TEST(MaxJobsTest, RespectsLimitsOfCgroupAndItsAncestors) {
     write("proc/meminfo", "MemAvailable: 33554432 kB");
     write("proc/self/cgroup", "2:memory:/outside\n1:cpu:/c\n0::/a/b");
     for (const auto& [name, text] : files) write("sys/fs/cgroup/" + name, text);
-    // nproc prints the value of OMP_NUM_THREADS.
+    write("nproc", "#!/bin/sh\necho 64");
+    std::filesystem::permissions(root / "nproc", std::filesystem::perms::owner_all);
     const auto result = testing::RunToCompletion(
         {.argv = {SYNOD_SOURCE_DIR "/deploy/max-jobs.sh", "1024", root.path()},
-         .environment = {{"OMP_NUM_THREADS", "64"}, {"SYNOD_JOBS", ""}}},
+         .environment = {{"PATH", root.path() + ":/usr/bin:/bin"}, {"SYNOD_JOBS", ""}}},
         absl::Seconds(60));
     EXPECT_EQ(result.output + result.error, expected + "\n") << ::testing::PrintToString(files);
   }
