@@ -23,7 +23,7 @@
 #   integrations  the tests labeled "release": packages, the archive, slow third-party clients,
 #                 and moves between shards under a kube-apiserver
 #   kubernetes    the operator's guide on a real Kubernetes, and a control plane on Synod
-#   debian13      up.sh and the default tests in a bare Debian 13 root
+#   debian13      up.sh and the tests that need only Debian, in a bare Debian 13 root
 #   conda         up.sh and the quick tests as an ordinary user, with libraries from conda-forge
 #   arm64         the quick tests on emulated arm64, and a cluster of arm64 and amd64 members
 #

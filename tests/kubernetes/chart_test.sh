@@ -93,6 +93,7 @@ if [ -n "$programs" ]; then
   release=$("$programs/synod-node" --version | grep -oE '[0-9]+(\.[0-9]+){2}' | sed -n 1p)
   [ "$(grep -cxE "(version|appVersion): $release" $chart/Chart.yaml)" = 2 ] ||
     fail "the versions in Chart.yaml must be $release"
+  grep -qF "synod:$release}" deploy/docker/compose.yaml || fail "compose.yaml must use $release"
   deploy/local/certificates.sh "$work/tls" tls
   deploy/local/certificates.sh "$work/peer-tls" tls
   for values in nodes.replicas=1,readReplicas.replicas=1 "$everything"; do
@@ -118,7 +119,7 @@ expect_claims_kept nodes.replicas=1,restore.file=a.db
 expect "$from_archive,$shards" shards 0 initContainers
 expect "$from_archive,readReplicas.replicas=1" replica 0 initContainers
 expect "$from_archive,$agent" backup-agent 1 podAffinity
-expect nodes.replicas=1,restore.file=a.db,backup.enabled=true backup 2 podAffinity
+expect nodes.replicas=1,restore.file=a.db,backup.enabled=true backup 1 podAffinity 0 first-backup
 expect "$agent,$shards" backup-agent 1 "kind: Deployment" 2 synod-archive 1 "resource-policy: keep" \
   1 "--recipient=$recipient" 0 AWS_
 expect "$agent,backupAgent.existingClaim=mine" backup-agent 1 "claimName: mine" 1 "kind: "

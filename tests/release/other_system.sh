@@ -1,14 +1,14 @@
 #!/bin/bash
 # Runs the README's two commands on the committed sources, in a bare Debian 13 root. Requires root.
 #
-#   other_system.sh debian13    as root, with Debian's packages; runs the default tests
+#   other_system.sh debian13    as root, with Debian's packages; also runs faults and guides
 #   other_system.sh conda       as an ordinary user who has only micromamba; runs the quick tests
 #
 # After a failure, the root remains in build/systems for inspection.
 source "$(dirname "${BASH_SOURCE[0]}")/../package/common.sh"
 
 case ${1:-} in
-  debian13) user=root tier= ;;
+  debian13) user=root tier="-L '^(unit|integration|sim|e2e)$' -LE clients" ;;
   conda) user=tester tier=--quick ;;
   *) fail "usage: other_system.sh debian13|conda" ;;
 esac

@@ -13,12 +13,12 @@
 
 namespace synod::testing {
 
-// Durably changes the cluster version without using a slot. It applies to the next state machine
+// Changes the cluster version without using a slot. It applies to the next state machine
 // that is opened on `engine`.
 inline void StoreClusterVersion(storage::Engine& engine, kv::ClusterVersion version) {
   const auto batch = engine.NewBatch();
   batch->Put(storage::Column::kMeta, kv::kFormatKey, kv::EncodeFormat(version));
-  SYNOD_CHECK(engine.Write(*batch).ok() && engine.Flush().ok());
+  SYNOD_CHECK(engine.Write(*batch).ok());
 }
 
 // Opens a state machine at `version`. `engine` must outlive it.

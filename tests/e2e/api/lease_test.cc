@@ -48,7 +48,7 @@ class LeaseTest : public ::testing::TestWithParam<std::tuple<bool, Security>> {
   testing::TempDir directory_;
 };
 
-TEST_P(LeaseTest, ExpiresWithoutKeepAlive) {
+TEST_P(LeaseTest, CanBeRenewedRevokedOrLeftToExpire) {
   if (!std::get<bool>(GetParam())) node_ = 1;
   Client client(cluster_.endpoint(node_));
   ASSERT_TRUE(client.LeaseGrant(1, /*ttl=*/600, kTimeout).ok());

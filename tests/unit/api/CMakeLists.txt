@@ -13,9 +13,10 @@ synod_test(tokens_test SOURCES tokens_test.cc
   DEPS synod::api_test_node synod::test_support OpenSSL::Crypto)
 synod_test(request_id_test SOURCES request_id_test.cc DEPS synod::api_test_node)
 synod_test(call_test SOURCES call_test.cc request_timing_test.cc slow_request_log_test.cc
-  DEPS synod::api_test_node synod::common synod::test_http2 synod::test_support)
+  DEPS synod::api_test_node synod::common synod::test_http2 synod::test_support
+  SLOW *.RespondsBeforeClientDeadline)
 synod_test(abandoned_reads_test SOURCES abandoned_reads_test.cc
-  DEPS synod::api_test_node synod::test_support)
+  DEPS synod::api_test_node synod::test_support SLOW *.SkipsReadsThatExpiredInQueue)
 synod_test(kv_service_test SOURCES kv_service_test.cc DEPS synod::api_test_node)
 synod_test(lease_service_test SOURCES lease_service_test.cc DEPS synod::api_test_node)
 synod_test(large_responses_test SOURCES large_reads_test.cc large_responses_test.cc

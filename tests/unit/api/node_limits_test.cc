@@ -52,7 +52,7 @@ TEST_F(NodeLimitsTest, CountsOversizedRequests) {
 }
 
 TEST_F(NodeLimitsTest, CountsRejectedGrowthOfUsersAndRoles) {
-  ApplyAuthChange(kv::AddRole{std::string(3 << 20, 'a')});
+  ApplyAuthChange(kv::AddRole{std::string(kv::kNewestRules.max_auth_bytes - (1 << 20), 'a')});
   Serve();
   etcdserverpb::AuthRoleAddRequest request;
   request.set_name(std::string(1 << 20, 'b'));

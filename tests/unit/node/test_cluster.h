@@ -187,8 +187,7 @@ class ClusterTest : public ::testing::Test {
     nodes_[i] = *std::move(node);
   }
 
-  // Starts all nodes and waits until each one serves linearizable reads.
-  // Returns once the nodes serve and have left the initial cluster version.
+  // Starts all nodes and waits until each one serves linearizable reads at the newest version.
   void StartAll() {
     for (size_t i = 0; i < nodes_.size(); ++i) ASSERT_NO_FATAL_FAILURE(Start(i));
     for (size_t i = 0; i < nodes_.size(); ++i) AwaitServing(i);

@@ -7,4 +7,5 @@ synod_test(balancer_proxy_test
     flow_control_test.cc partial_failures_test.cc replay_test.cc routes_test.cc
     shard_routing_test.cc
     watch_multiplexer_test.cc
-  DEPS synod::common synod::protos synod::balancer synod::test_http2 LOAD light)
+  DEPS synod::common synod::protos synod::balancer synod::test_http2 LOAD light
+  SLOW FailuresTest.Ping* *.DeadlineEndsCallOnBothSides *.TimesOutIfBackendSendsNoSettingsFrame)

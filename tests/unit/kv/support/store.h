@@ -31,6 +31,7 @@ class Store {
   // Changes the cluster version without using a slot. Flushes and reopens the store.
   void SetClusterVersion(ClusterVersion version) {
     testing::StoreClusterVersion(*engine_, version);
+    SYNOD_CHECK(engine_->Flush().ok());
     Reopen();
   }
 
