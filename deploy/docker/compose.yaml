@@ -1,6 +1,6 @@
 # Runs three nodes and a balancer on one machine, without TLS or authentication.
 #
-#   docker compose -f deploy/docker/compose.yaml build
+#   deploy/docker/build.sh
 #   docker compose -f deploy/docker/compose.yaml up -d
 #   docker compose -f deploy/docker/compose.yaml exec balancer synodctl put greeting hello
 #   docker compose -f deploy/docker/compose.yaml down       add --volumes to delete the data
@@ -54,7 +54,7 @@ services:
 
   balancer:
     <<: *synod
-    # All services share this image, so only one of them builds it.
+    # Builds the shared image if it is missing. Unlike build.sh, this does not record the commit.
     build:
       context: ../..
       dockerfile: deploy/docker/Dockerfile
