@@ -15,8 +15,7 @@ namespace {
 constexpr double kMinSlowStartFraction = 0.1;
 
 bool WasTried(const Attempt& attempt, const Backend& backend) {
-  const auto& tried = attempt.tried_addresses;
-  return std::find(tried.begin(), tried.end(), backend.address) != tried.end();
+  return std::ranges::count(attempt.tried_addresses, backend.address) > 0;
 }
 
 std::string DescribeBackend(const Backend& backend, const Attempt& attempt) {

@@ -84,9 +84,8 @@ bool IsPseudoHeader(absl::string_view name) {
 }  // namespace
 
 bool IsHopByHopHeader(absl::string_view name) {
-  static constexpr absl::string_view kNames[] = {"connection", "keep-alive", "proxy-connection",
-                                                 "transfer-encoding", "upgrade"};
-  return std::find(std::begin(kNames), std::end(kNames), name) != std::end(kNames);
+  return name == "connection" || name == "keep-alive" || name == "proxy-connection" ||
+         name == "transfer-encoding" || name == "upgrade";
 }
 
 bool AreValidRequestHeaders(const HeaderList& headers) {
