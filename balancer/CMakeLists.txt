@@ -32,7 +32,7 @@ synod_raise_inlining_limit(synod_balancer)
 
 # The backend monitors, the control loop, the admin listeners and the configuration. Only these
 # sources need the headers of the gRPC library.
-synod_library(control PROFILE light
+synod_library(control
   SOURCES
     control/backend_monitor.cc control/control.cc control/evidence_collector.cc
     control/from_proto.cc control/registry_watcher.cc control/shard_controls.cc control/timeline.cc

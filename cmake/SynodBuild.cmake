@@ -61,9 +61,9 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
 endif()
 add_compile_options(-pthread) # Must be the same for a precompiled header and its users.
 
-# Options for code whose compile time matters more than its speed and its line numbers.
-set(SYNOD_LIGHT -O1 -g0 $<$<CXX_COMPILER_ID:Clang>:-mllvm=-inline-threshold=25>)
-set(SYNOD_UNOPTIMIZED -O0 -U_FORTIFY_SOURCE $<$<CONFIG:RelWithDebInfo>:-g0>)
+# Options for code whose compile time matters more than its speed.
+set(SYNOD_LIGHT -O1 $<$<CXX_COMPILER_ID:Clang>:-mllvm=-inline-threshold=25>)
+set(SYNOD_UNOPTIMIZED -O0 -U_FORTIFY_SOURCE)
 
 if(NOT CMAKE_CXX_COMPILER_LAUNCHER)
   # Compilers spend much of their time on allocations and TLB misses. jemalloc with huge pages makes
@@ -102,7 +102,7 @@ endfunction()
 
 # Applies one of these sets of options to a target:
 #   optimized    the default
-#   light        less inlining, for configuration and administration
+#   light        less inlining, for tools and startup
 #   unoptimized  not for servers, because the linker may pick this copy of a shared template
 #   test         unoptimized, with GoogleTest (SynodTesting.cmake)
 # The targets with the same profile share the precompiled header of synod_pch_PROFILE, if it exists.

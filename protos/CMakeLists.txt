@@ -53,7 +53,6 @@ function(synod_generated_library name generator suffix)
   add_library(synod::${name} ALIAS synod_${name})
   target_include_directories(synod_${name} SYSTEM PUBLIC ${CMAKE_CURRENT_BINARY_DIR})
   set_target_properties(synod_${name} PROPERTIES UNITY_BUILD ON)
-  target_compile_options(synod_${name} PRIVATE -g0) # Function names suffice in generated code.
 endfunction()
 
 # The message classes of all .proto files.

@@ -4,7 +4,7 @@
 #   deploy/debian/build.sh [OPTION ...]
 #
 #   --build-dir DIRECTORY   package the programs in an existing CMake build directory, instead of
-#                           installing the build dependencies and building build/release
+#                           installing the build dependencies and building build/symbols
 #   --output DIRECTORY      where to write the packages (default: build/debian)
 #
 # DEB_BUILD_OPTIONS and SOURCE_DATE_EPOCH have their usual meanings.
@@ -33,8 +33,8 @@ done
 
 if [ -z "$build_dir" ]; then
   "$source_dir/deploy/packages.sh" debian
-  "$source_dir/deploy/build.sh" release programs
-  build_dir=$source_dir/build/release
+  "$source_dir/deploy/build.sh" symbols programs
+  build_dir=$source_dir/build/symbols
 fi
 [ -x "$build_dir/bin/synod-node" ] || fail "$build_dir/bin/synod-node not found; build it first"
 command -v dh > /dev/null || fail "debhelper is not installed; run: deploy/packages.sh debian"
