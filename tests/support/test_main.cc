@@ -8,10 +8,14 @@
 #include <gtest/gtest.h>
 
 #include <algorithm>
+#include <cstdio>
+#include <cstdlib>
+#include <filesystem>
 #include <iostream>
 #include <string>
 #include <vector>
 
+#include "absl/cleanup/cleanup.h"
 #include "common/process/deadlock_detection.h"
 
 namespace {
@@ -46,6 +50,15 @@ class FilterHider final : public ::testing::EmptyTestEventListener {
 int main(int argc, char** argv) {
   synod::DisableDeadlockDetection();
   ::testing::InitGoogleMock(&argc, argv);
+  // Keeps the files in ::testing::TempDir() apart from those of other runs and other users.
+  std::string temp_dir = ::testing::TempDir() + "synod-XXXXXX";
+  if (mkdtemp(temp_dir.data()) == nullptr) {
+    std::perror(temp_dir.c_str());
+    return 1;
+  }
+  setenv("TEST_TMPDIR", (temp_dir + "/").c_str(), /*overwrite=*/1);
+  const absl::Cleanup remove_temp_dir = [&] { std::filesystem::remove_all(temp_dir); };
+
   ::testing::UnitTest& tests = *::testing::UnitTest::GetInstance();
   if (argc > 1) {
     SelectSources(tests, {argv + 1, argv + argc});
