@@ -77,7 +77,8 @@ if(NOT CMAKE_CXX_COMPILER_LAUNCHER)
   if(CCACHE_PROGRAM)
     # Without the sloppiness, ccache does not cache files that use a precompiled header. The depend
     # mode saves a run of the preprocessor on every miss.
-    list(APPEND launcher CCACHE_SLOPPINESS=pch_defines,time_macros CCACHE_DEPEND=1 ${CCACHE_PROGRAM})
+    list(APPEND launcher CCACHE_SLOPPINESS=pch_defines,time_macros CCACHE_DEPEND=1
+      ${CCACHE_PROGRAM})
   endif()
   set(CMAKE_CXX_COMPILER_LAUNCHER ${launcher})
 endif()

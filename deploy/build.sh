@@ -60,7 +60,8 @@ show_progress() {
     fi
     ((total_cost > 0 && SECONDS >= shown + 15)) || continue
     shown=$SECONDS remaining=
-    ((end == 0)) || remaining=", about $(minutes $((end > shown + 10 ? end - shown : 10))) remaining"
+    ((end == 0)) ||
+      remaining=", about $(minutes $((end > shown + 10 ? end - shown : 10))) remaining"
     printf 'building: %3d %%, %s elapsed%s\n' $((100 * finished_cost / total_cost)) \
       "$(minutes "$shown")" "$remaining"
   done

@@ -116,7 +116,7 @@ package_packages=(
   "buildah                     builds the container image"
   "podman                      runs the container image"
   "podman-compose              starts deploy/docker/compose.yaml"
-  "runc                        starts its containers; crun rejects machines with both cgroup versions"
+  "runc                        starts its containers; crun rejects hybrid cgroups"
   "aardvark-dns                resolves the names of its containers"
   "netavark                    connects its containers"
   "iptables                    publishes its ports"

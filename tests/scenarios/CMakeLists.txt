@@ -1,5 +1,5 @@
 # Scripted scenarios for small clusters, and the runner that checks their output (docs/testing.md).
-synod_library(scenario_format SOURCES cluster/format.cc DEPS synod::common synod::paxos absl::strings)
+synod_library(scenario_format SOURCES cluster/format.cc DEPS synod::paxos)
 
 synod_library(scenarios PROFILE light
   SOURCES

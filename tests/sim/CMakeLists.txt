@@ -45,7 +45,8 @@ synod_binary(synod-corruption-matrix
 # synod_sim_test(NAME PROGRAM argument ... [PROPERTIES name value ...])
 # Defines a test that only tests/run.sh --full runs.
 function(synod_sim_test name program)
-  synod_command_test(${name} BUILD ${program} LABELS sim full TIMEOUT 900 COMMAND ${program} ${ARGN})
+  synod_command_test(${name} BUILD ${program} LABELS sim full TIMEOUT 900
+    COMMAND ${program} ${ARGN})
 endfunction()
 
 synod_sim_test(sim_corruption_matrix synod-corruption-matrix)

@@ -2,7 +2,7 @@
 # depend on the generated protobuf code.
 synod_test_library(test_support
   SOURCES await.cc process/delay_proxy.cc process/http_get.cc process/process.cc process/temp_dir.cc process/tcp_ports.cc
-  DEPS synod::common absl::status absl::statusor absl::strings absl::time absl::synchronization Threads::Threads)
+  DEPS synod::common)
 # In-memory storage engine for the simulator and the state machine tests.
 synod_library(memory_engine
   SOURCES memory_disk.cc memory_engine.cc memory_tree.cc
