@@ -89,7 +89,9 @@ size_t Transport::UnacknowledgedBytes() const {
 
 bool Transport::HasUnsentBytes() const {
   int bytes = 0;
-  return ioctl(fd_, SIOCOUTQNSD, &bytes) == 0 && bytes > 0;
+  // Emulators such as QEMU lack this request. The unacknowledged bytes include the unsent ones.
+  if (ioctl(fd_, SIOCOUTQNSD, &bytes) != 0) return UnacknowledgedBytes() > 0;
+  return bytes > 0;
 }
 
 void Transport::ShutdownWrite() {

@@ -207,7 +207,8 @@ TEST_P(GracefulCloseTest, SlowReaderReceivesLastResponse) {
     ASSERT_LT(count, kStreamCount);
     Send(count, kBytes);
     server_.session->OnFlush();
-    ioctl(server_.fd, SIOCOUTQNSD, &unsent_bytes);
+    ASSERT_TRUE(ioctl(server_.fd, SIOCOUTQNSD, &unsent_bytes) == 0 ||
+                ioctl(server_.fd, SIOCOUTQ, &unsent_bytes) == 0);  // QEMU has only the latter.
   }
   server_.session->CloseWhenWritten();
   server_.session->OnFlush();
