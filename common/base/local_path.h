@@ -9,11 +9,15 @@
 
 namespace synod {
 
-// Returns InvalidArgument if `path` is a URL, a mistyped one such as "s3:/bucket" or "s3:bucket",
-// or has the form "host:/path". A local file with such a name can be written as "./s3:/bucket". The
+// Returns InvalidArgument if `path` is a URL, a mistyped one such as "s3:/bucket" or "gs:bucket",
+// or has the form "host:path". A local file with such a name can be written as "./s3:/bucket". The
 // message names neither `path` nor its flag.
 inline absl::Status CheckLocalPath(absl::string_view path) {
-  if (absl::StrContains(path, "://") || absl::EndsWith(path.substr(0, path.find('/')), ":") ||
+  const size_t colon = path.substr(0, path.find('/')).find(':');
+  // A digit follows the colon in a time of day and in an address, which are common in file names.
+  const bool has_scheme_or_host =
+      colon != absl::string_view::npos && path.find_first_of("0123456789", colon) != colon + 1;
+  if (has_scheme_or_host || absl::StrContains(path, "://") ||
       absl::StartsWithIgnoreCase(path, "s3:")) {
     return absl::InvalidArgumentError("must be a local path, not a URL");
   }

@@ -31,8 +31,8 @@ CLI::Option* AddSizeFlag(CLI::App& command, const std::string& name, int64_t& by
 CLI::Option* AddTimeFlag(CLI::App& command, const std::string& name,
                          std::optional<absl::Time>& value, const std::string& description);
 
-// Makes the flags and arguments of the types FILE, DIR and PATH reject URLs, in `command` and all
-// of its subcommands. Must be called after they have been added.
+// Makes the flags and arguments of the types FILE, DIR and PATH reject URLs, in `command` and its
+// subcommands. Must be called after they have been added.
 void RejectUrlsAsPaths(CLI::App& command);
 
 }  // namespace synod::ctl

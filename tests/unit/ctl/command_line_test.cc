@@ -77,7 +77,8 @@ TEST(CommandLineTest, PathsRejectUrls) {
     EXPECT_THAT(ParseOnly(command + "s3://bucket/x").output, HasSubstr("not a URL")) << command;
   }
   const std::string save = "snapshot save --dir=";
-  for (const char* url : {"gs://b", "S3:/b", "s3:b", "file:///b", "me@host:/b", "/var/s3://b"})
+  for (const char* url :
+       {"gs://b", "S3:/b", "s3:b", "file:///b", "me@host:/b", "/var/s3://b", "gs:b/x", "host:b"})
     EXPECT_THAT(ParseOnly(save + url).output, HasSubstr("not a URL")) << url;
   for (const char* path : {"./s3:/b", "backup-14:05", "s3/b"})
     EXPECT_THAT(ParseOnly(save + path).output, HasSubstr("parsed-successfully")) << path;
