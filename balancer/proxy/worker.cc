@@ -176,6 +176,8 @@ PoolContext& Worker::ChoosePool(const RouteRule& rule) {
 }
 
 bool Worker::MayGoToGenericPool(absl::string_view path, const RouteRule& rule) const {
+  // Clients of the JSON gateway send "//v3/kv/range" if their endpoint ends with a slash.
+  while (absl::StartsWith(path, "//")) path.remove_prefix(1);
   const auto has_prefix = [path](absl::string_view prefix) {
     return absl::StartsWith(path, prefix);
   };

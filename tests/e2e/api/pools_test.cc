@@ -163,6 +163,7 @@ TEST_F(CatchAllPoolTest, DoesNotReceiveCallsToCluster) {
             "12 synod-balancer: no route for /etcdserverpb.Maintenance/Status");
   EXPECT_EQ(CodeAndMessage(Call("/etcdserverpb.KV/Future")),
             "12 synod-balancer: no route for /etcdserverpb.KV/Future");
+  EXPECT_EQ(CodeAndMessage(Call("//v3/kv/range")), "12 synod-balancer: no route for //v3/kv/range");
   const int64_t calls = BackendCalls();
   EXPECT_EQ(CodeAndMessage(Call("/grpc.health.v1.Health/Check")), "0 ");
   EXPECT_EQ(BackendCalls(), calls);
