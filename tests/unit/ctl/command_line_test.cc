@@ -126,7 +126,14 @@ TEST(CommandLineTest, ReportsEachMistakeInOneLine) {
 
 TEST(CommandLineTest, RefusedConnectionDoesNotSuggestTls) {
   for (const std::string endpoint : {"127.0.0.1:1", "https://127.0.0.1:1"}) {
-    EXPECT_EQ(RunWithEndpoints(endpoint, {"get", "a", "--dial-timeout=1s"}).output,
+    // The command always waits for the whole timeout. On a slow machine, a short one can expire
+    // while gRPC is still loading the system's certificates.
+    std::string output;
+    for (const char* timeout : {"--dial-timeout=1s", "--dial-timeout=30s"}) {
+      output = RunWithEndpoints(endpoint, {"get", "a", timeout}).output;
+      if (output.find("no response within") == std::string::npos) break;
+    }
+    EXPECT_EQ(output,
               "Error: cannot connect to " + endpoint +
                   " (connection refused); check --endpoints and that the server is running\n");
   }
