@@ -128,7 +128,7 @@ package_packages=(
 analysis_packages=(
   "${lint_packages[@]}"
   "clang-tidy-19               static analysis, for tests/lint/tidy.sh"
-  "libclang-rt-19-dev          libFuzzer and its sanitizers, for tests/fuzz.sh"
+  "libclang-rt-19-dev          AddressSanitizer, UBSan and libFuzzer"
   "dpkg-dev                    unpacks Abseil's sources, for ThreadSanitizer"
   "gcovr                       coverage reports, for tests/coverage.sh"
 )

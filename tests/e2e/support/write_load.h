@@ -13,6 +13,7 @@
 #include <thread>
 #include <vector>
 
+#include "absl/base/config.h"
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
@@ -21,7 +22,7 @@
 namespace synod::e2e {
 
 // Factor for limits on write pauses. Sanitizers slow down the servers about this much.
-#if defined(__SANITIZE_THREAD__) || defined(__SANITIZE_ADDRESS__)
+#if defined(ABSL_HAVE_THREAD_SANITIZER) || defined(ABSL_HAVE_ADDRESS_SANITIZER)
 inline constexpr int kSanitizerSlowdown = 10;
 #else
 inline constexpr int kSanitizerSlowdown = 1;
