@@ -197,9 +197,8 @@ void CheckLocalCondition(const std::string& name, const Condition& condition,
                  "a disk read or an apply operation has been running for " + FormatSeconds(value));
     case Condition::DAMAGED:
       return add(Kind::kMemberDamaged, kDegraded, name + " damaged",
-                 value == 0
-                     ? "its state is waiting for automatic repair; its log shows the progress"
-                     : "no reachable member has a good copy of " + FormatValueCount(value));
+                 value == 0 ? "its state must be rebuilt from an intact member; see its log"
+                            : "no reachable member has a good copy of " + FormatValueCount(value));
     case Condition::DAMAGED_FILES:
       return add(Kind::kMemberDamaged, kDegraded, "damaged files on " + name,
                  "its Paxos log or a metadata file has not been repaired yet");

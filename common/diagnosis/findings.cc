@@ -51,7 +51,8 @@ constexpr KindInfo kKinds[] = {
      "Check the member's disk and the kernel log. The member recovers when the operation ends."},
     {Kind::kMemberDamaged, "member_damaged",
      "Keep the data directory, and start any member that is down. The log names the keys of lost "
-     "values, and why a merge fails. See docs/operating/corruption.md."},
+     "values, and the command that saves the readable keys if no member is intact. See "
+     "docs/operating/corruption.md."},
     {Kind::kFailingDisk, "failing_disk", "Take a backup, then replace the member's disk."},
     {Kind::kLinkDown, "link_down",
      "Check that both members are running and can reach each other's peer URL."},

@@ -76,10 +76,6 @@ LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks cal
       group_(options.group,
              {deps.workers, deps.log, deps.state, this, deps.metrics, deps.logger, deps.clock},
              std::move(core), recovered),
-      merger_({deps.state, deps.state_storage, [this] { return Status(); },
-               callbacks_.fetch_records, deps.log, &group_.log_retention(),
-               std::bind_front(&LocalMember::Compact, this), [this] { InstallMergedState(); },
-               callbacks_.readers, deps.logger, deps.clock}),
       snapshot_receiver_(
           {deps.state_storage, deps.state, &group_.applier(), &group_.log_writer(), deps.peers,
            deps.logger, deps.clock, &repairer_, &repairer_.snapshot_handler()},
@@ -150,7 +146,7 @@ void LocalMember::Start() {
   repair_worker_->Start([this] {
     const absl::Duration pause = repairer_.RunOnce();
     awaits_new_state_ = deps_.state->quarantined() != nullptr;
-    return std::min(pause, merger_.RunOnce());
+    return pause;
   });
   snapshot_receiver_.Start();
   defragmenter_.Start();
@@ -284,10 +280,6 @@ ValueCopy LocalMember::CopyValue(const kv::VersionId& id) {
   return copy;
 }
 
-RecordCopy LocalMember::CopyRecords(const kv::RecordCursor& cursor) {
-  return HasDiverged() ? RecordCopy() : merger_.Serve(cursor);
-}
-
 bool LocalMember::HasDiverged() const {
   return std::ranges::count(
              deps_.state->NewestView()->Alarms(kv::AlarmType::kCorrupt).response.alarms,
@@ -375,20 +367,6 @@ void LocalMember::RebuildState(std::shared_ptr<group::State> state, absl::Status
   Resign(MonotonicTime::InfiniteFuture(), exit);
 }
 
-void LocalMember::Compact(kv::Revision revision, group::ProposeCallback done) {
-  constexpr absl::Duration kTimeout = absl::Seconds(10);
-  Propose({kv::CompactRequest{revision}, {.member = deps_.status_cache->Read(Now()).self}},
-          Now() + kTimeout, std::move(done));
-}
-
-void LocalMember::InstallMergedState() {
-  if (group_.applier().applied())
-    return RebuildState(deps_.state->Get(), absl::DataLossError("the state is damaged"));
-  callbacks_.fatal(
-      "verifying the state",
-      absl::DataLossError("the state is damaged; restart the node to install the merged state"));
-}
-
 void LocalMember::OnLogFailure(absl::string_view operation, const absl::Status& error) {
   callbacks_.fatal(operation, error);
 }
@@ -397,7 +375,7 @@ void LocalMember::OnStateFailure(const group::State& state, absl::string_view op
                                  const absl::Status& error) {
   if (!absl::IsDataLoss(error)) return callbacks_.fatal(operation, error);
   MarkCorrupt(state, error);
-  // The newer the state, the more of its records a merge can use.
+  // The newer the quarantined state, the more values it can supply to repairs and to a recovery.
   state.engine->Flush().IgnoreError();
   if (!callbacks_.readers().has_backups) return callbacks_.fatal(operation, error);
   // A backup that has begun no longer needs the state, and cannot move to another member.

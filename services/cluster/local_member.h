@@ -32,7 +32,6 @@
 #include "services/cluster/membership/member_changes.h"
 #include "services/cluster/membership/membership_tracker.h"
 #include "services/cluster/repair/repairer.h"
-#include "services/cluster/repair/state_merger.h"
 #include "services/cluster/shard/shard_options.h"
 #include "services/cluster/snapshot/snapshot_receiver.h"
 #include "services/cluster/snapshot/state_store.h"
@@ -89,7 +88,6 @@ class LocalMember final : public Backend, private group::Host {
     std::function<absl::Duration()> oldest_read;
     std::function<bool(absl::Duration)> wait;                     // See Repairer::Deps.
     std::function<Readers()> readers = [] { return Readers(); };  // Likewise.
-    RecordFetcher fetch_records;
     // Runs on each new configuration, after the membership tracker has it and before its slot
     // counts as applied.
     std::function<void()> on_configuration_changed = [] {};
@@ -166,9 +164,6 @@ class LocalMember final : public Backend, private group::Host {
 
   // Serves the ValueFetcher of a peer. Blocks on disk I/O.
   ValueCopy CopyValue(const kv::VersionId& id);
-  // Likewise for its RecordFetcher.
-  RecordCopy CopyRecords(const kv::RecordCursor& cursor);
-  bool is_merging() const { return merger_.is_merging(); }
   // See CopyFinder::RepairFromLog(). Blocks on disk I/O.
   void RepairFromLog() { repairer_.RepairFromLog(); }
 
@@ -196,8 +191,6 @@ class LocalMember final : public Backend, private group::Host {
   void PublishMembers(const paxos::ConfigurationHistory& configurations);
   void ConnectToMembers(const paxos::ConfigurationHistory& configurations);
   void RebuildState(std::shared_ptr<group::State> state, absl::Status cause);
-  void InstallMergedState();
-  void Compact(kv::Revision revision, group::ProposeCallback done);
   // Returns true if this member has diverged. It must then not pass its data on.
   bool HasDiverged() const;
   void MarkCorrupt(const group::State& state, const absl::Status& cause);
@@ -211,7 +204,6 @@ class LocalMember final : public Backend, private group::Host {
   Repairer repairer_;
   std::unique_ptr<group::Worker> repair_worker_;
   group::Group group_;
-  StateMerger merger_;
   SnapshotReceiver snapshot_receiver_;
   MemberChanges member_changes_;
   Lessor lessor_;

@@ -62,8 +62,7 @@ bool LacksRoomForCopy(const std::string& dir, uint64_t min_free_bytes) {
 
 bool IsMemberData(absl::string_view name) {
   return name == "log" || name == "snapshots" || name == "state" || name == "state-2" ||
-         absl::StartsWith(name, "state-control") || absl::StartsWith(name, "state.damaged-") ||
-         absl::StartsWith(name, "state.merged");
+         absl::StartsWith(name, "state-control") || absl::StartsWith(name, "state.damaged-");
 }
 
 absl::StatusOr<ClusterUuid> ReadClusterUuid(storage::Env* env, const std::string& data_dir) {

@@ -124,8 +124,7 @@ absl::Status DataDir::Load() {
                                                              options_.initial_configuration));
   RETURN_IF_ERROR(LoadClusterUuid(recovered_state_.configurations));
   if (applied < log_->State().truncated_through)
-    state_->SetQuarantined(
-        state_store_.OpenQuarantined(cluster_uuid_, /*tolerates_lost_metadata=*/true));
+    state_->SetQuarantined(state_store_.OpenQuarantined(cluster_uuid_));
   return absl::OkStatus();
 }
 

@@ -6,7 +6,6 @@
 //   <data-dir>/state/, state-2/    one holds the current state; the other receives snapshots
 //   <data-dir>/state-control       which state is current (storage/snapshot/state_directories.h)
 //   <data-dir>/state.damaged-<n>/  a corrupt state, retained for inspection
-//   <data-dir>/state.merged/       a replacement for it (cluster/repair/state_merger.h)
 //   <data-dir>/snapshots/          snapshots created for other members
 //
 // The directory is locked against other processes for the lifetime of the DataDir object.
@@ -80,8 +79,7 @@ class DataDir {
   storage::AcceptorLog* log() const { return log_.get(); }
   group::AppliedState* state() const { return state_.get(); }
   cluster::StateStorage state_storage() {
-    return {options_.cluster, options_.env, directories_.get(),
-            &state_store_,    &files_,      path() + "/state.merged"};
+    return {options_.cluster, options_.env, directories_.get(), &state_store_, &files_};
   }
 
   // Returns the cluster UUID that is recorded in the directory, or the nil UUID if there is none

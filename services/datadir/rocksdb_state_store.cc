@@ -136,8 +136,7 @@ std::optional<std::string> RocksdbStateStore::FindUnreadableState() const {
   return newest;
 }
 
-std::shared_ptr<group::State> RocksdbStateStore::OpenQuarantined(
-    ClusterUuid uuid, bool tolerates_lost_metadata) const {
+std::shared_ptr<group::State> RocksdbStateStore::OpenQuarantined(ClusterUuid uuid) const {
   const auto states = ListQuarantinedStates(env_, data_dir_);
   if (!states.ok()) return nullptr;
   for (auto it = states->rbegin(); it != states->rend(); ++it) {
@@ -146,9 +145,7 @@ std::shared_ptr<group::State> RocksdbStateStore::OpenQuarantined(
                                               .is_read_only = true});
     if (!engine.ok()) continue;
     auto machine =
-        kv::StateMachine::Open(engine->get(), {.cache_bytes = 0,
-                                               .tolerates_lost_history = true,
-                                               .tolerates_lost_metadata = tolerates_lost_metadata});
+        kv::StateMachine::Open(engine->get(), {.cache_bytes = 0, .tolerates_lost_history = true});
     if (!machine.ok()) continue;
     const auto history = paxos::ConfigurationHistory::Parse((*machine)->configurations());
     if (!history.ok() || history->latest().configuration->cluster_uuid() != uuid) continue;
@@ -164,11 +161,6 @@ absl::StatusOr<std::shared_ptr<group::State>> RocksdbStateStore::OpenForSalvage(
   ASSIGN_OR_RETURN(auto machine,
                    kv::StateMachine::Open(engine.get(), {.tolerates_lost_history = true}));
   return std::make_shared<group::State>(group::State{dir, std::move(engine), std::move(machine)});
-}
-
-bool RocksdbStateStore::HasSpareSpace() const {
-  return storage::MeasureVolume(data_dir_).value_or(storage::VolumeSpace()).free_bytes >
-         sizes_.disk_reserve_bytes + 4 * sizes_.write_buffer_bytes;
 }
 
 int RocksdbStateStore::CountRecentQuarantines() const {

@@ -71,12 +71,9 @@ class RocksdbStateStore final : public cluster::StateStore {
   absl::Status MarkCorrupt(const std::string& dir, absl::string_view reason) override;
   absl::StatusOr<std::string> Quarantine(const std::string& dir) override;
   std::vector<std::string> PruneQuarantine() override;
-  bool HasSpareSpace() const override;
 
   // Opens the newest usable quarantined state of cluster `uuid` for reading. May return null.
-  // See kv::StateMachine::Options for `tolerates_lost_metadata`.
-  std::shared_ptr<group::State> OpenQuarantined(ClusterUuid uuid,
-                                                bool tolerates_lost_metadata = false) const;
+  std::shared_ptr<group::State> OpenQuarantined(ClusterUuid uuid) const;
 
   // Opens a temporary copy of a state for writing, even if it is damaged or marked as corrupt.
   static absl::StatusOr<std::shared_ptr<group::State>> OpenForSalvage(const std::string& dir);

@@ -8,7 +8,7 @@ synod_library(kv
     mvcc/skip_path.cc mvcc/time_index.cc mvcc/version_cache.cc mvcc/versions.cc
     mvcc/write_set.cc
     mvcc/sweeper.cc mvcc/value_collector.cc
-    read/changes.cc read/compares.cc read/range.cc read/record_pages.cc read/scrub.cc
+    read/changes.cc read/compares.cc read/range.cc read/scrub.cc
     read/descending.cc read/key_history.cc read/state_hash.cc read/usage.cc
     lease/leases.cc
     auth/access.cc auth/auth_store.cc auth/logins.cc
@@ -18,7 +18,7 @@ synod_library(kv
     shard/placement.cc shard/shard_commands.cc
     change_feed.cc
     alarms.cc check_values.cc command_runner.cc probe_write.cc read_view.cc snapshot_view.cc
-    shard_reads.cc state_machine.cc store_import.cc txn.cc update_metadata.cc
+    shard_reads.cc state_machine.cc store_import.cc txn.cc
   DEPS
     synod::common synod::engine
     absl::btree absl::flat_hash_map absl::function_ref

@@ -177,7 +177,7 @@ absl::StatusOr<Result> CommandRunner::Handle(const TxnRequest& request) {
 absl::StatusOr<Result> CommandRunner::Handle(const CompactRequest& request) {
   if (request.revision <= state_.compact_revision) return Reject(Error::kCompacted);
   if (request.revision > state_.revision) return Reject(Error::kFutureRevision);
-  state_.Compact(request.revision);
+  state_.compact_revision = request.revision;
   return MakeResult(CompactResponse());
 }
 

@@ -68,7 +68,7 @@ class CommandRunner {
   absl::StatusOr<Result> ExecuteDeduplicated(const Command& command);
 
   RevisionBounds bounds() const {
-    return {state_.revision, state_.compact_revision, state_.lost_revision, state_.put_cost};
+    return {state_.revision, state_.compact_revision, state_.put_cost};
   }
   bool has_allowance() const { return rules_.honors_allowance && header_->allowance > 0; }
   size_t AllowanceOr(size_t limit) const { return has_allowance() ? header_->allowance : limit; }

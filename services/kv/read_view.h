@@ -22,7 +22,6 @@
 #include "services/kv/mvcc/versions.h"
 #include "services/kv/read/changes.h"
 #include "services/kv/read/range_cursor.h"
-#include "services/kv/read/record_pages.h"
 #include "services/kv/read/scrub.h"
 
 namespace synod::sharding::v1 {
@@ -68,8 +67,7 @@ class ReadView {
   virtual ~ReadView() = default;
   virtual Slot applied() const = 0;  // The last log slot that this view reflects.
   virtual Revision revision() const = 0;
-  virtual Revision compact_revision() const = 0;  // Lost history counts as compacted.
-  virtual Revision lost_revision() const = 0;     // See State in mvcc/format.h.
+  virtual Revision compact_revision() const = 0;
   virtual ClusterVersion cluster_version() const = 0;
 
   // Returns null if the cluster has never been sharded. Otherwise, the store may hold keys that it
@@ -142,12 +140,6 @@ class ReadView {
   // See read/scrub.h.
   virtual absl::StatusOr<uint64_t> ScrubValues(ScrubCursor& cursor) const = 0;
   virtual absl::StatusOr<std::string> ReadVersion(const VersionId& id, bool repair) const = 0;
-
-  // See read/record_pages.h and update_metadata.h.
-  virtual RecordPage ReadRecords(const RecordCursor& cursor, size_t max_bytes) const = 0;
-  virtual RecordPage UpdateMetadata(const RecordCursor& cursor, RecordPage older,
-                                    size_t max_bytes) const = 0;
-  RecordCursor NewRecordCursor() const;
 
   // Runs WalkChanges() (changes.h) up to revision(). History below compact_revision() may remain
   // readable for a while. Once that history has been dropped, this method returns kCompacted.

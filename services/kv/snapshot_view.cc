@@ -16,7 +16,6 @@
 #include "services/kv/read/state_hash.h"
 #include "services/kv/shard/command_placement.h"
 #include "services/kv/txn.h"
-#include "services/kv/update_metadata.h"
 
 namespace synod::kv {
 namespace {
@@ -126,11 +125,6 @@ void SetDefaultRevision(Revision revision, TxnRequest& txn) {
   }
 }
 
-State WithLostHistoryCompacted(State state) {
-  if (state.lost_revision > 0) state.compact_revision = state.lost_revision;
-  return state;
-}
-
 class SnapshotView final : public ReadView {
  public:
   SnapshotView(std::shared_ptr<const storage::EngineReader> snapshot, const State* state,
@@ -146,7 +140,7 @@ class SnapshotView final : public ReadView {
         before_compaction_(memory.before_compaction),
         cluster_version_(memory.cluster_version),
         dropped_revision_(std::move(dropped_revision)),
-        state_(state == nullptr ? State() : WithLostHistoryCompacted(*state)),
+        state_(state == nullptr ? State() : *state),
         is_readable_(state != nullptr) {
     versions_.set_damage_handler(memory.damage_handler);
     if (shard_ != nullptr) versions_.set_ownership(&shard_->ownership());
@@ -156,7 +150,6 @@ class SnapshotView final : public ReadView {
   Slot applied() const override { return state_.applied; }
   Revision revision() const override { return state_.revision; }
   Revision compact_revision() const override { return state_.compact_revision; }
-  Revision lost_revision() const override { return state_.lost_revision; }
   ClusterVersion cluster_version() const override { return cluster_version_; }
 
   const shardpb::ShardState* shard_state() const override {
@@ -307,15 +300,6 @@ class SnapshotView final : public ReadView {
     return kv::ReadVersion(versions_, bounds(), id, repair);
   }
 
-  RecordPage ReadRecords(const RecordCursor& cursor, size_t max_bytes) const override {
-    return is_readable_ ? ReadRecordPage(versions_, state_, cursor, max_bytes) : RecordPage();
-  }
-
-  RecordPage UpdateMetadata(const RecordCursor& cursor, RecordPage older,
-                            size_t max_bytes) const override {
-    return UpdateMetadataPage(*snapshot_, cursor, std::move(older), max_bytes);
-  }
-
   ReadResult<ChangeCursor> Changes(const ChangeCursor& from, ChangeReader& reader) const override {
     if (!is_readable_) return {Error::kUnreadable, {}};
     const auto never = [] { return false; };
@@ -405,7 +389,7 @@ class SnapshotView final : public ReadView {
   }
 
   RevisionBounds bounds() const {
-    return {state_.revision, state_.compact_revision, state_.lost_revision, state_.put_cost};
+    return {state_.revision, state_.compact_revision, state_.put_cost};
   }
 
   template <class T>

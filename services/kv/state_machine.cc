@@ -54,8 +54,7 @@ class MvccStateMachine final : public StateMachine {
   MvccStateMachine(storage::Engine* engine, const Options& options, State state, Buckets buckets,
                    Metadata metadata)
       : engine_(*engine),
-        dropped_revision_(std::make_shared<std::atomic<Revision>>(
-            state.lost_revision > 0 ? state.lost_revision : state.compact_revision - 1)),
+        dropped_revision_(std::make_shared<std::atomic<Revision>>(state.compact_revision - 1)),
         options_(options),
         buckets_(std::move(buckets)),
         cache_(std::make_shared<VersionCache>(options.cache_bytes)),
@@ -297,7 +296,6 @@ class MvccStateMachine final : public StateMachine {
       next_state_ = next;
     }
     writes.UpdateCache(*cache_, state.batch_number);
-    engine_.SetSlot(state.applied);
     RETURN_IF_ERROR(engine_.Write(*batch));
     if (engine_.value_log_tail().size >= options_.value_file_bytes) engine_.SealValueLogTail();
     state_ = state;
@@ -418,9 +416,8 @@ absl::Status CheckHistoryEnd(const storage::Engine& engine, const State& state,
   if (it->Valid() && !DecodeHistoryKey(it->key(), &last_position, &key)) {
     return CorruptRecordError("history key", it->key());
   }
-  const bool may_be_missing = state.revision == state.compact_revision ||
-                              state.revision == state.last_empty_revision ||
-                              state.revision == state.lost_revision;
+  const bool may_be_missing =
+      state.revision == state.compact_revision || state.revision == state.last_empty_revision;
   if (last_position.revision == state.revision ||
       (may_be_missing && last_position.revision < state.revision)) {
     return absl::OkStatus();
@@ -435,19 +432,17 @@ absl::Status CheckHistoryEnd(const storage::Engine& engine, const State& state,
 absl::StatusOr<std::unique_ptr<StateMachine>> StateMachine::Open(storage::Engine* engine,
                                                                  const Options& options) {
   ASSIGN_OR_RETURN(State state, LoadState(engine));
-  engine->SetSlot(state.applied);
   RETURN_IF_ERROR(CheckHistoryEnd(*engine, state, options.tolerates_lost_history));
-  ASSIGN_OR_RETURN(Buckets buckets, Buckets::Load(*engine, options.tolerates_lost_metadata));
+  ASSIGN_OR_RETURN(Buckets buckets, Buckets::Load(*engine));
   ASSIGN_OR_RETURN(Alarms alarms, Alarms::Load(*engine));
-  absl::StatusOr<AuthStore> auth = AuthStore::Load(*engine);
-  if (!auth.ok() && !options.tolerates_lost_metadata) return auth.status();
+  ASSIGN_OR_RETURN(AuthStore auth, AuthStore::Load(*engine));
   ASSIGN_OR_RETURN(std::shared_ptr<const ShardRecord> shard, ShardRecord::Load(*engine));
   std::string configurations;
   RETURN_IF_ERROR(engine->Get(Column::kMeta, kConfigurationsKey, &configurations).status());
   return std::make_unique<MvccStateMachine>(
       engine, options, state, std::move(buckets),
-      MvccStateMachine::Metadata{std::move(alarms), std::move(auth).value_or(AuthStore()),
-                                 std::move(shard), std::move(configurations)});
+      MvccStateMachine::Metadata{std::move(alarms), std::move(auth), std::move(shard),
+                                 std::move(configurations)});
 }
 
 }  // namespace synod::kv

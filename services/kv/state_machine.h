@@ -75,8 +75,6 @@ class StateMachine {
 
     // Lets Open() succeed if the end of the history is unreadable. A replica must not set this.
     bool tolerates_lost_history = false;
-    // Likewise for the buckets and the users. Only ReadView's methods for repairs may then be used.
-    bool tolerates_lost_metadata = false;
   };
 
   // Loads the state from `engine`, which must outlive the state machine. Returns DataLoss if the

@@ -7,7 +7,6 @@
 #include "common/base/status_macros.h"
 #include "services/kv/dedup/table.h"
 #include "services/kv/mvcc/format.h"
-#include "services/kv/mvcc/mutation.h"
 
 namespace synod::kv {
 namespace {
@@ -23,12 +22,14 @@ constexpr int64_t kImportedGrantId = 1;
 
 absl::Status StoreImporter::Put(const KeyValue& kv, uint32_t sub) {  // `sub` is the sub-revision.
   RETURN_IF_ERROR(EraseIfPresent(kv.key));
-  AddFirstVersion(kv.key, {.position = {kv.mod_revision, sub},
-                           .create_revision = kv.create_revision,
-                           .version = kv.version,
-                           .lease = kv.lease,
-                           .grant_id = kv.lease != 0 ? kImportedGrantId : 0,
-                           .value = kv.value});
+  Version version{.position = {kv.mod_revision, sub},
+                  .create_revision = kv.create_revision,
+                  .version = kv.version,
+                  .lease = kv.lease,
+                  .grant_id = kv.lease != 0 ? kImportedGrantId : 0,
+                  .value = kv.value};
+  writes().StoreValue(kv.key, version);
+  writes().PutNewest(kv.key, nullptr, {version, {}});
   return MaybeWriteBatch(kv.key.size() + kv.value.size());
 }
 
@@ -52,73 +53,8 @@ absl::Status StoreImporter::SetAuthStore(const AuthStore& auth) {
   return MaybeWriteBatch(0);
 }
 
-absl::Status StoreImporter::AddPage(const RecordCursor& cursor, const RecordPage& page) {
-  engine_.SetSlot(cursor.applied);
-  writes().Begin();
-  for (const auto& [key, bytes] : page.records)
-    RETURN_IF_ERROR(AddRecord(key[0], absl::ClippedSubstr(key, 1), bytes));
-  if (!page.next_key.starts_with(kEndOfRecords)) return Write(State());
-  replica_state_.lost_revision = cursor.lost_revision;
-  RETURN_IF_ERROR(Write(replica_state_));
-  return engine_.Flush();
-}
-
-absl::Status StoreImporter::AddRecord(char section, absl::string_view key,
-                                      const std::string& bytes) {
-  NewestRecord newest;
-  Position position;
-  HistoryRecord change;
-  if (section == kMetaSection && key == kStateKey) {
-    if (!DecodeState(bytes, &replica_state_)) return CorruptRecordError("state", key);
-  } else if (section == kMetaSection) {
-    writes().PutMeta(key, bytes);
-  } else if (section == kKeySection && DecodeNewest(bytes, &newest)) {
-    AddFirstVersion(key, newest.version);
-  } else if (section == kChangeSection && DecodeHistoryKey(key, &position, &key) &&
-             DecodeHistory(bytes, &change)) {
-    return AddChange(position, key, change);
-  } else {
-    return CorruptRecordError("copied record", key);
-  }
-  return absl::OkStatus();
-}
-
-absl::Status StoreImporter::AddChange(Position position, absl::string_view key,
-                                      const HistoryRecord& record) {
-  if (position.revision == replica_state_.compact_revision) {  // Only watches read this record.
-    writes().AppendHistory(position, key, record);
-    return absl::OkStatus();
-  }
-  std::string bytes;
-  ASSIGN_OR_RETURN(bool found, writes().GetNewest(key, &bytes));
-  if (!found && record.replaced) {
-    AddFirstVersion(key, record.replaced->version);
-    ASSIGN_OR_RETURN(found, writes().GetNewest(key, &bytes));
-  }
-  NewestRecord current;
-  if (found && !DecodeNewest(bytes, &current)) return CorruptRecordError("version record", key);
-  Version version = record.written.value_or(Version());
-  version.position = position;
-  const bool is_successor = version.is_live() ? version.version == current.version.version + 1
-                                              : current.version.is_live();
-  if (!is_successor) return CorruptRecordError("copied history", key);
-  StoreValue(key, version);
-  return Mutation(writes(), {position.revision - 1, replica_state_.compact_revision})
-      .Write(key, found ? &current : nullptr, version);
-}
-
-void StoreImporter::StoreValue(absl::string_view key, Version& version) {
-  if (version.value_address.empty()) return writes().StoreValue(key, version);
-  version.value_address = writes().AppendLostValue(version.value_address.size);
-}
-
-void StoreImporter::AddFirstVersion(absl::string_view key, Version version) {
-  StoreValue(key, version);
-  writes().PutNewest(key, nullptr, {version, {}});
-}
-
 WriteSet& StoreImporter::writes() {
-  const WriteSet::Layout layout{.uses_value_log = RulesOf(version_).uses_value_log,
+  const WriteSet::Layout layout{.uses_value_log = RulesOf(kInitialClusterVersion).uses_value_log,
                                 .large_value_threshold = options_.large_value_threshold,
                                 .small_value_threshold = options_.small_value_threshold};
   if (!writes_) writes_.emplace(engine_, stored_versions_, buckets_, layout);
@@ -152,14 +88,13 @@ absl::Status StoreImporter::Write(const State& state) {
 }
 
 absl::Status StoreImporter::Finish(const InitialState& initial_state) {
-  writes().PutMeta(kFormatKey, EncodeFormat(version_));
+  writes().PutMeta(kFormatKey, EncodeFormat(kInitialClusterVersion));
   writes().PutMeta(kLeaseStateKey, EncodeLeaseState({.last_grant_id = kImportedGrantId}));
   writes().PutMeta(kConfigurationsKey, initial_state.configurations);
   DedupTable::InitAfterRestore(writes(), initial_state.revision);
   const State state{.applied = initial_state.applied,
                     .revision = initial_state.revision,
                     .compact_revision = initial_state.revision};
-  engine_.SetSlot(state.applied);
   RETURN_IF_ERROR(Write(state));
   return engine_.Flush();
 }

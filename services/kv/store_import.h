@@ -4,8 +4,6 @@
 // Like an empty store, it starts at kInitialClusterVersion, so members that are restored by
 // different releases agree on the version.
 //
-// Alternatively, it rebuilds an exact replica, including its history, from read/record_pages.h.
-//
 // Errors come from the engine unless noted otherwise. Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_STORE_IMPORT_H_
 #define SYNOD_SERVICES_KV_STORE_IMPORT_H_
@@ -33,13 +31,7 @@ namespace synod::kv {
 class StoreImporter {
  public:
   // `engine` must outlive this object.
-  explicit StoreImporter(storage::Engine* engine, ClusterVersion version = kInitialClusterVersion)
-      : engine_(*engine), version_(version) {}
-
-  // Adds the page at `cursor` of a state that has the importer's cluster version. The store is
-  // durable after the last page. Returns DataLoss if the records contradict each other. Must not be
-  // combined with the other methods.
-  absl::Status AddPage(const RecordCursor& cursor, const RecordPage& page);
+  explicit StoreImporter(storage::Engine* engine) : engine_(*engine) {}
 
   // The versions of a key must be added in the order in which they were written, and the last one
   // wins. `sub` is the index of the change within its revision. Precondition: `kv` is not a
@@ -62,18 +54,12 @@ class StoreImporter {
 
  private:
   WriteSet& writes();
-  absl::Status AddRecord(char section, absl::string_view key, const std::string& bytes);
-  absl::Status AddChange(Position position, absl::string_view key, const HistoryRecord& record);
-  void StoreValue(absl::string_view key, Version& version);
-  void AddFirstVersion(absl::string_view key, Version version);
   // Erases the current version of `key`, if there is one.
   absl::Status EraseIfPresent(absl::string_view key);
   absl::Status MaybeWriteBatch(size_t bytes);  // Counts `bytes` and writes the batch if it is full.
   absl::Status Write(const State& state);
 
   storage::Engine& engine_;
-  const ClusterVersion version_;
-  State replica_state_;  // from the metadata section
   const StateMachine::Options options_;
   Buckets buckets_;
   const std::atomic<Revision> dropped_revision_{0};  // an import never drops history

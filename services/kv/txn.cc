@@ -114,7 +114,7 @@ class TxnRunner {
   absl::StatusOr<OperationResponse> operator()(const TxnRequest& request) { return Run(request); }
 
   absl::StatusOr<OperationResponse> operator()(const RangeRequest& request) {
-    // A replica may have lost the history, and the stored response must not depend on that.
+    // Only the member that responds reads the history, so that this work delays no other write.
     if (mutation_ != nullptr && request.revision > 0 && request.revision < revision_)
       budget_.DeferReads();
     if (!budget_.is_deferring()) {

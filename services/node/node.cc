@@ -183,7 +183,7 @@ absl::StatusOr<RunningCluster> FetchMembers(const NodeOptions& options,
   absl::StatusOr<RunningCluster> discovered;
   const absl::Status status = WaitForCluster(deps, [&] {
     discovered = RediscoverCluster(options, callbacks, identity, uuid);
-    // The other members may also have lost their states, and need this one for a merge.
+    // The other members may also have lost their states. A running member can report that.
     if (last_known && !discovered.ok() &&
         (absl::IsUnavailable(discovered.status()) || last_known->peers.empty()))
       discovered = *last_known;
@@ -305,6 +305,13 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
       std::unique_ptr<datadir::DataDir> data_dir,
       datadir::DataDir::Open(MakeDataDirOptions(options, identity, disk_budget, callbacks)));
   for (const std::string& warning : data_dir->warnings()) logger->Warn(warning);
+  if (data_dir->state()->View()->applied() < data_dir->log()->State().truncated_through) {
+    logger->Warn("the log cannot rebuild the state; it must come from another member")
+        .With("advice",
+              absl::StrCat("if no member is intact, stop all members, save the readable keys with ",
+                           "'synodctl recover ", options.data_dir,
+                           " --snapshot FILE --skip-damaged-values' and restore that backup"));
+  }
 
   paxos::RecoveredState recovered = data_dir->TakeRecoveredState();
   if (!recovered.configurations.empty()) {
@@ -414,9 +421,7 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
             absl::SleepFor(duration);
             return true;
           },
-          [this] { return metrics_.calls.readers(); },
-          std::bind_front(&PeerEndpoint::FetchRecords, peer_endpoint_.get()),
-          [this] { RecordClusterFiles(); }},
+          [this] { return metrics_.calls.readers(); }, [this] { RecordClusterFiles(); }},
       paxos::Replica::New(std::move(replica_options), std::move(recovered)),
       std::move(group_state));
   RecordClusterFiles();
@@ -449,7 +454,7 @@ bool Node::ShouldRetryState() {
       member_->snapshot_receiver().step() != cluster::SnapshotReceiver::Step::kIdle)
     last_leader_time_ = clock_->Monotonic();
   return clock_->Monotonic() - last_leader_time_ > kElectionTimeouts * options_.election_timeout &&
-         !member_->is_merging() && data_dir_->MayRegainStateByRestart();
+         data_dir_->MayRegainStateByRestart();
 }
 
 void Node::StartMaintenance(group::FatalHandler fatal) {

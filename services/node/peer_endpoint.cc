@@ -145,12 +145,6 @@ void PeerEndpoint::SetRequestHandlers(peers::PeerTransportOptions& transport) {
     if (member == nullptr) return NotServingError();
     return member->CopyValue(id);
   };
-  transport.copy_records =
-      [this](const kv::RecordCursor& cursor) -> absl::StatusOr<cluster::RecordCopy> {
-    cluster::LocalMember* const member = member_.load();
-    if (member == nullptr) return NotServingError();
-    return member->CopyRecords(cursor);
-  };
   transport.change_members = [this](cluster::MemberChange change, absl::Duration timeout,
                                     cluster::MemberChangeCallback done) {
     cluster::LocalMember* const member = member_.load();
@@ -207,13 +201,6 @@ absl::StatusOr<cluster::ValueCopy> PeerEndpoint::FetchValue(NodeId member, const
                                                             absl::Duration timeout) {
   return peers::FetchValue({transport_.get(), member}, id, timeout,
                            [this] { return canceled_.load(); });
-}
-
-absl::StatusOr<cluster::RecordCopy> PeerEndpoint::FetchRecords(NodeId member,
-                                                               const kv::RecordCursor& cursor,
-                                                               absl::Duration timeout) {
-  return peers::FetchRecords({transport_.get(), member}, cursor, timeout,
-                             [this] { return canceled_.load(); });
 }
 
 void PeerEndpoint::CancelCalls() {

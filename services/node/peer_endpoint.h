@@ -78,9 +78,6 @@ class PeerEndpoint {
   cluster::PeerClient* client() { return client_.get(); }
   EventLoop* loop() { return transport_->loop(); }
 
-  // See cluster::RecordFetcher.
-  absl::StatusOr<cluster::RecordCopy> FetchRecords(NodeId member, const kv::RecordCursor& cursor,
-                                                   absl::Duration timeout);
   // See cluster::ValueFetcher.
   absl::StatusOr<cluster::ValueCopy> FetchValue(NodeId member, const kv::VersionId& id,
                                                 absl::Duration timeout);

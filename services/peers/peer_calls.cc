@@ -219,30 +219,6 @@ absl::StatusOr<cluster::ValueCopy> FetchValue(Callee callee, const kv::VersionId
                             Slot(in.applied_slot()), in.is_state_damaged(), in.is_verified()};
 }
 
-absl::StatusOr<cluster::RecordCopy> FetchRecords(Callee callee, const kv::RecordCursor& cursor,
-                                                 absl::Duration timeout,
-                                                 kv::IsCancelled is_cancelled) {
-  paxos::v1::Request request = RequestWithTimeout(timeout);
-  paxos::v1::CopyRecordsRequest& out = *request.mutable_copy_records();
-  out.set_applied_slot(cursor.applied.value());
-  out.set_revision(cursor.revision);
-  out.set_compact_revision(cursor.compact_revision);
-  out.set_next_key(cursor.next_key);
-  out.set_accepts_lost_value(cursor.accepts_lost_value);
-  out.set_lost_revision(cursor.lost_revision);
-  out.set_shard_change_count(cursor.shard_change_count);
-  out.set_scope(static_cast<int32_t>(cursor.scope));
-  ASSIGN_OR_RETURN(const auto response,
-                   PendingCall(callee, std::move(request))
-                       .Wait(paxos::v1::Response::kCopyRecords, timeout, is_cancelled));
-  const paxos::v1::CopyRecordsResponse& in = response.copy_records();
-  cluster::RecordCopy copy{
-      {{}, in.next_key(), Slot(in.applied_slot())}, Slot(in.intact_slot()), in.is_merging()};
-  for (const auto& record : in.records())
-    copy.page.records.emplace_back(record.key(), record.value());
-  return copy;
-}
-
 absl::StatusOr<group::SlotTimes> FetchSlotTimes(Callee callee, Slot slot, absl::Duration timeout,
                                                 kv::IsCancelled is_cancelled) {
   paxos::v1::Request request = RequestWithTimeout(timeout);

@@ -52,11 +52,6 @@ absl::StatusOr<kv::HashResponse> FetchHash(Callee callee, kv::Revision revision,
 absl::StatusOr<cluster::ValueCopy> FetchValue(Callee callee, const kv::VersionId& id,
                                               absl::Duration timeout, kv::IsCancelled is_cancelled);
 
-// See cluster::RecordFetcher.
-absl::StatusOr<cluster::RecordCopy> FetchRecords(Callee callee, const kv::RecordCursor& cursor,
-                                                 absl::Duration timeout,
-                                                 kv::IsCancelled is_cancelled);
-
 // Returns the callee's timing of a recent slot, without the apply times. Only the differences
 // between the times are meaningful. Returns Unimplemented if the callee runs a release that records
 // no timing.

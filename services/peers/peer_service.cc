@@ -63,8 +63,6 @@ void PeerService::Serve(const std::shared_ptr<IncomingCall>& call) {
       return RunOnPool(load_pool_, &PeerService::ReportLoad, call);
     case paxos::v1::Request::kCopyValue:
       return RunOnPool(value_pool_, &PeerService::CopyValue, call);
-    case paxos::v1::Request::kCopyRecords:
-      return RunOnPool(value_pool_, &PeerService::CopyRecords, call);
     case paxos::v1::Request::kOpenSnapshot:
       return RunOnPool(snapshot_pool_, &PeerService::OpenSnapshot, call);
     case paxos::v1::Request::kReadSnapshot:
@@ -184,29 +182,6 @@ PeerService::Result PeerService::CopyValue(const IncomingCall& call) const {
   out.set_applied_slot(copy.applied.value());
   out.set_is_state_damaged(copy.is_state_damaged);
   out.set_is_verified(copy.is_verified);
-  return response;
-}
-
-PeerService::Result PeerService::CopyRecords(const IncomingCall& call) const {
-  if (call.canceled.load()) return absl::CancelledError();
-  const paxos::v1::CopyRecordsRequest& in = call.request.copy_records();
-  ASSIGN_OR_RETURN(
-      cluster::RecordCopy copy,
-      options_.copy_records({Slot(in.applied_slot()), in.revision(), in.compact_revision(),
-                             in.lost_revision(), in.next_key(), in.accepts_lost_value(),
-                             static_cast<kv::RecordCursor::Scope>(in.scope()),
-                             in.shard_change_count()}));
-  paxos::v1::Response response;
-  paxos::v1::CopyRecordsResponse& out = *response.mutable_copy_records();
-  for (auto& [key, value] : copy.page.records) {
-    paxos::v1::CopyRecordsResponse::Record& record = *out.add_records();
-    record.set_key(std::move(key));
-    record.set_value(std::move(value));
-  }
-  out.set_next_key(copy.page.next_key);
-  out.set_applied_slot(copy.page.applied.value());
-  out.set_intact_slot(copy.intact_slot.value());
-  out.set_is_merging(copy.is_merging);
   return response;
 }
 

@@ -51,7 +51,6 @@ class PeerService final {
   Result HashStore(const IncomingCall& call) const;
   Result ReportLoad(const IncomingCall& call) const;
   Result CopyValue(const IncomingCall& call) const;
-  Result CopyRecords(const IncomingCall& call) const;
   Result OpenSnapshot(const IncomingCall& call) const;
   Result ReadSnapshot(const IncomingCall& call) const;
   Result CloseSnapshot(const IncomingCall& call) const;

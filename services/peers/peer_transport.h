@@ -147,10 +147,6 @@ struct PeerTransportOptions {
   std::function<absl::StatusOr<cluster::ValueCopy>(const kv::VersionId& id)> copy_value =
       [](const kv::VersionId&) { return absl::UnavailableError("this node has no store"); };
 
-  // Likewise for a page of records.
-  std::function<absl::StatusOr<cluster::RecordCopy>(const kv::RecordCursor& cursor)> copy_records =
-      [](const kv::RecordCursor&) { return absl::UnavailableError("this node has no store"); };
-
   // Starts a membership change. If this node is not the leader, returns false without calling
   // `done`.
   std::function<bool(cluster::MemberChange change, absl::Duration timeout,

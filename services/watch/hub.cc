@@ -268,8 +268,7 @@ void Hub::ThrottleMostExpensiveWatchers(WatcherGroup& group) {
 bool Hub::ReadPage(WatcherGroup& group, const kv::ReadView& view) {
   // Before reading, cancel the unsynced watchers that need compacted revisions. The synced group is
   // exempt: it may briefly fall behind the compaction revision.
-  const kv::Revision compact_revision =
-      view.lost_revision() > 0 ? view.lost_revision() + 1 : view.compact_revision();
+  const kv::Revision compact_revision = view.compact_revision();
   if (&group != &synced_group_ && !group.is_mid_revision() &&
       group.next_revision() < compact_revision) {
     CancelCompactedWatchers(group, compact_revision);

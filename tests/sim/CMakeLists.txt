@@ -11,7 +11,7 @@ synod_library(sim_cluster
     node/bug.cc node/core_bugs.cc node/node.cc node/node_bugs.cc node/node_peers.cc
     node/node_requests.cc node/node_snapshot.cc node/node_storage.cc node/node_watch.cc
     node/faulty_engine.cc node/node_repair.cc node/observed_core.cc node/repair_checks.cc
-    node/node_merge.cc node/snapshot_stream.cc
+    node/snapshot_stream.cc
     world/coverage.cc world/disk.cc world/event_loop.cc world/message_trace.cc world/network.cc
     world/process.cc world/shard_coverage.cc world/trace.cc world/workers.cc world/world.cc
   DEPS synod::common synod::balancer synod::memory_engine synod::kv synod::paxos synod::cluster

@@ -37,7 +37,7 @@ RunOptions DrawOptions(uint64_t seed, Random random) {
   ConfigureFailover(seed, options.node);
   options.node.finalize_delay = DrawFinalizeDelay(seed);
   if (ShouldInjectDamage(seed)) AddRepairFaults(seed, options);
-  if (options.node.expects_damage && ShouldForceMerges(seed)) AddMergeFaults(seed, options);
+  if (options.node.expects_damage && ShouldDamageAllNodes(seed)) AddSharedDamage(seed, options);
   // The checks of repairs expect every read of a value to use the value log.
   options.node.has_production_sizes =
       !options.node.expects_damage && ShouldUseProductionSizes(seed);
@@ -62,8 +62,6 @@ Cluster::Cluster(const RunSpec& spec, std::ostream* trace)
   options_.node.bug = spec.bug;
   if (RequiresDamage(spec.bug) && !options_.node.expects_damage)
     AddRepairFaults(spec.seed, options_);
-  if (spec.bug == Bug::kMergeSkipsRecord && !options_.expects_merges)
-    AddMergeFaults(spec.seed, options_);
   if (spec.bug == Bug::kCompareLostValue) options_.client.compares_values = true;
   const bool use_leases = ShouldUseLeases(spec.seed) || RequiresLeases(spec.bug);
   if (use_leases) lease_checker_.emplace(world_);

@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "tests/sim/node/repair_checks.h"
-
 namespace synod::sim {
 
 bool LivenessOracle::IsHealthyVoter(NodeId node) const {
@@ -75,17 +73,11 @@ bool LivenessOracle::IsWaitingForSnapshots(NodeSet healed_nodes) const {
 }
 
 bool LivenessOracle::CanRegainState(const Node& node) const {
-  std::vector<const group::State*> sources;
-  for (const auto& peer : nodes_) {
-    if (!MustConverge(*peer) || !peer->HasJoined()) continue;
-    if (IsHealthyVoter(peer->id()) && !peer->NeedsNewState() &&
-        peer->applied() >= std::max(node.applied(), node.truncated_through()))
-      return true;
-    sources.push_back(peer->NewestState().get());
-  }
-  const group::State& state = *node.NewestState();
-  return state.machine->applied() >= std::max(Slot(1), node.truncated_through()) &&
-         HasCopyOfEveryRecord(sources, state);
+  return std::ranges::any_of(nodes_, [&](const auto& peer) {
+    return MustConverge(*peer) && peer->HasJoined() && IsHealthyVoter(peer->id()) &&
+           !peer->NeedsNewState() &&
+           peer->applied() >= std::max(node.applied(), node.truncated_through());
+  });
 }
 
 }  // namespace synod::sim

@@ -61,8 +61,7 @@ class LivenessOracle {
   // limited window above its last known chosen slot (paxos/configuration.h).
   bool IsWaitingForSnapshots(NodeSet healed_nodes) const;
 
-  // Returns true if the members have the data for a new state of `node`, either as a snapshot or as
-  // the records for a merge. Requires node.HasJoined().
+  // Returns true if an intact voter can send `node` a snapshot. Requires node.HasJoined().
   bool CanRegainState(const Node& node) const;
 
  private:

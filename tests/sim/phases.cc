@@ -25,9 +25,8 @@ constexpr double kMaxMessageDelayRatio = 0.25;
 // Covers the scrub interval and the repairer's pauses between attempts.
 constexpr absl::Duration kRepairTimeout = absl::Seconds(90);
 
-// Covers the merger's backoff, and its wait for an unreachable voter after each injected crash.
-// A lagging member may also wait a minute after the rejected snapshot of a damaged peer.
-constexpr absl::Duration kMergeTimeout = absl::Minutes(10);
+// A lagging member may wait a minute after the rejected snapshot of a damaged peer.
+constexpr absl::Duration kRebuildTimeout = absl::Minutes(3);
 
 }  // namespace
 
@@ -39,11 +38,11 @@ void Cluster::Simulate() {
   watcher_.Start();
   nemesis_.Start(options_.schedule);
   RunFor(options_.fault_phase_duration);
-  // A merge may need the records of every member.
+  // Any member may be the only intact one.
   const NodeSet healed_nodes =
-      options_.expects_merges ? kAllNodes : oracle_.DrawHealthyMajority(random_);
+      options_.damages_all_nodes ? kAllNodes : oracle_.DrawHealthyMajority(random_);
   HealMajority(healed_nodes);
-  if ((!options_.expects_merges || ExpectNewStates()) && ExpectProgress(healed_nodes)) {
+  if ((!options_.damages_all_nodes || ExpectNewStates()) && ExpectProgress(healed_nodes)) {
     HealAll();
     ExpectConvergence();
     if (options_.node.expects_damage) ExpectRepairs();
@@ -228,7 +227,7 @@ bool Cluster::ExpectNewStates() {
   const auto is_waiting = [this](const auto& node) {
     return oracle_.MustConverge(*node) && (!node->HasJoined() || node->NeedsNewState());
   };
-  const MonotonicTime deadline = world_.loop.now() + kMergeTimeout;
+  const MonotonicTime deadline = world_.loop.now() + kRebuildTimeout;
   while (world_.loop.now() < deadline) {
     if (std::ranges::none_of(nodes_, is_waiting)) return true;
     RunFor(absl::Seconds(1));
@@ -244,9 +243,9 @@ bool Cluster::ExpectNewStates() {
     }
     if (is_waiting(node) && (!node->HasJoined() || oracle_.CanRegainState(*node)))
       world_.verdict.Fail(
-          Concat("R5: node ", node->id(), " has no intact state despite good copies"));
+          Concat("R4: node ", node->id(), " has no intact state despite an intact voter"));
   }
-  world_.coverage.Hit(CoveragePoint::kRecordLostEverywhere);
+  world_.coverage.Hit(CoveragePoint::kNoIntactVoter);
   return false;
 }
 

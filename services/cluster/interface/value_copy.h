@@ -10,7 +10,6 @@
 #include "absl/time/time.h"
 #include "common/base/ids.h"
 #include "services/kv/mvcc/damage.h"
-#include "services/kv/read/record_pages.h"
 
 namespace synod::cluster {
 
@@ -25,16 +24,6 @@ struct ValueCopy {
 // Unimplemented if the peer runs an earlier release. Thread-safe.
 using ValueFetcher = std::function<absl::StatusOr<ValueCopy>(NodeId peer, const kv::VersionId& id,
                                                              absl::Duration timeout)>;
-
-struct RecordCopy {
-  kv::RecordPage page{};
-  Slot intact_slot{};       // The peer's applied slot, or zero if its state is damaged or missing.
-  bool is_merging = false;  // See StateMerger.
-};
-
-// Like ValueFetcher. A cursor with an empty key requests no records.
-using RecordFetcher = std::function<absl::StatusOr<RecordCopy>(
-    NodeId peer, const kv::RecordCursor& cursor, absl::Duration timeout)>;
 
 }  // namespace synod::cluster
 

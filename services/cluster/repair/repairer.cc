@@ -204,7 +204,10 @@ void Repairer::MarkStateDamaged(const absl::Status& cause) {
   state_damage_ = cause;
   may_be_damaged_ = true;
   deps_.logger->Error("the state is damaged; it will be rebuilt once the other members are healthy")
-      .With("error", cause.message());
+      .With("error", cause.message())
+      .With("advice",
+            "if no member is intact, save the readable keys with "
+            "'synodctl snapshot save FILE --skip-damaged-values' and restore that backup");
 }
 
 void Repairer::MaybeRebuild(const std::shared_ptr<group::State>& state) {

@@ -62,9 +62,12 @@ absl::StatusOr<paxos::ConfigurationHistory> RecoverConfigurations(
   return paxos::ConfigurationHistory(*initial_configuration);
 }
 
-absl::StatusOr<std::shared_ptr<group::State>> OpenStateOrSnapshot(
-    const StateStorage& state_storage, storage::AcceptorLog& log,
-    std::function<bool()> stop_requested, std::vector<std::string>& warnings) {
+}  // namespace
+
+absl::StatusOr<std::shared_ptr<group::State>> RecoverState(const StateStorage& state_storage,
+                                                           storage::AcceptorLog& log,
+                                                           std::function<bool()> stop_requested,
+                                                           std::vector<std::string>& warnings) {
   storage::StateDirectories& directories = *state_storage.directories;
   ASSIGN_OR_RETURN(auto state, OpenOrReplaceActiveState(state_storage, warnings));
 
@@ -104,40 +107,11 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenStateOrSnapshot(
   return OpenOrReplaceActiveState(state_storage, warnings);
 }
 
-absl::Status RenameStateDurably(storage::Env& env, const std::string& from, const std::string& to) {
-  RETURN_IF_ERROR(env.Rename(from, to));
-  return env.SyncDir(to.substr(0, to.rfind('/')));
-}
-
-}  // namespace
-
-absl::StatusOr<std::shared_ptr<group::State>> RecoverState(const StateStorage& state_storage,
-                                                           storage::AcceptorLog& log,
-                                                           std::function<bool()> stop_requested,
-                                                           std::vector<std::string>& warnings) {
-  ASSIGN_OR_RETURN(auto state,
-                   OpenStateOrSnapshot(state_storage, log, std::move(stop_requested), warnings));
-  const std::string& merged_dir = state_storage.merged_dir;
-  if (merged_dir.empty()) return state;
-  const std::string incomplete_dir = merged_dir + ".tmp";
-  RETURN_IF_ERROR(storage::RemoveDirectory(state_storage.env, incomplete_dir));
-  if (!state_storage.env->List(merged_dir).ok()) return state;
-  if (state->machine->applied()) {
-    // The rename keeps a partly deleted state from being installed later.
-    RETURN_IF_ERROR(RenameStateDurably(*state_storage.env, merged_dir, incomplete_dir));
-    RETURN_IF_ERROR(storage::RemoveDirectory(state_storage.env, incomplete_dir));
-    return state;
-  }
-  warnings.push_back("installing the merged state");
-  state.reset();
-  RETURN_IF_ERROR(ReplaceEmptyState(state_storage, merged_dir));
-  return OpenOrReplaceActiveState(state_storage, warnings);
-}
-
 absl::Status ReplaceEmptyState(const StateStorage& state_storage, const std::string& dir) {
   const std::string active_dir = state_storage.directories->active_dir();
   RETURN_IF_ERROR(storage::RemoveDirectory(state_storage.env, active_dir));
-  return RenameStateDurably(*state_storage.env, dir, active_dir);
+  RETURN_IF_ERROR(state_storage.env->Rename(dir, active_dir));
+  return state_storage.env->SyncDir(active_dir.substr(0, active_dir.rfind('/')));
 }
 
 absl::StatusOr<paxos::RecoveredState> RecoverReplica(

@@ -22,8 +22,7 @@ namespace synod::cluster {
 // Opens the member's key-value state. If the state is corrupt, moves it aside and starts with an
 // empty state. The member later rebuilds the state from its log or from a peer. If a fully
 // downloaded snapshot is newer than the state, this function verifies the snapshot, truncates `log`
-// and then installs the snapshot. The result of a StateMerger replaces an empty state, and is
-// otherwise deleted.
+// and then installs the snapshot.
 //
 // Appends one line to `warnings` for each problem that was handled. Returns absl::CancelledError if
 // `stop_requested` returns true while a snapshot is being verified.

@@ -46,9 +46,6 @@ class StateStore {
   // only if the current state and log are intact. If they are damaged, a quarantined state may be
   // the only copy of the data.
   virtual std::vector<std::string> PruneQuarantine() = 0;
-
-  // Returns false if more data would soon raise the NOSPACE alarm.
-  virtual bool HasSpareSpace() const { return true; }
 };
 
 // Everything that is needed to replace a member's state. The pointers are not owned.
@@ -58,9 +55,6 @@ struct StateStorage {
   storage::StateDirectories* directories;
   StateStore* store;
   storage::FileMirror* files = nullptr;  // The small files of the data directory.
-  // Holds the result of a StateMerger until the next startup. The suffix ".tmp" marks an
-  // incomplete result.
-  std::string merged_dir{};
 };
 
 }  // namespace synod::cluster

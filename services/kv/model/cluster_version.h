@@ -94,9 +94,6 @@ struct ClusterVersionRules {
   size_t max_alarms = 1024;
 
   DedupLimits dedup{};
-
-  // Without deferred reads, the success of a transaction depends on the history that it reads.
-  bool may_drop_history() const { return max_inline_result_bytes > 0; }
 };
 
 inline constexpr ClusterVersionRules kVersion1Rules{};

@@ -66,38 +66,21 @@ Buckets::Buckets() {
   chunks_.push_back(MakeChunk(std::move(initial_buckets)));
 }
 
-absl::StatusOr<Buckets> Buckets::Load(const storage::EngineReader& reader, bool tolerates_damage) {
-  const auto append = [](const storage::EngineIterator& it, std::vector<Bucket>& out) {
+absl::StatusOr<Buckets> Buckets::Load(const storage::EngineReader& reader) {
+  std::vector<Bucket> loaded_buckets;
+  const auto it = reader.NewIterator(storage::Column::kMeta, BucketKey(""), BucketKeysEnd());
+  for (it->SeekToFirst(); it->Valid(); it->Next()) {
     BucketRecord record;
-    if (!it.Valid() || !DecodeBucket(it.value(), &record)) return false;
-    Bucket& bucket = out.emplace_back();
-    bucket.lower = std::make_shared<std::string>(LowerBoundOfBucket(it.key()));
+    if (!DecodeBucket(it->value(), &record)) return CorruptRecordError("bucket", it->key());
+    Bucket& bucket = loaded_buckets.emplace_back();
+    bucket.lower = std::make_shared<std::string>(LowerBoundOfBucket(it->key()));
     bucket.total_keys = record.total_keys;
     bucket.live_keys = record.live_keys;
     if (!record.deletions.empty()) {
       bucket.deletions = std::make_shared<Deletions>(std::move(record.deletions));
     }
-    return true;
-  };
-  std::vector<Bucket> loaded_buckets;
-  auto it = reader.NewIterator(storage::Column::kMeta, BucketKey(""), BucketKeysEnd());
-  it->SeekToFirst();
-  while (append(*it, loaded_buckets)) it->Next();
-  if (it->Valid() || !it->status().ok()) {
-    if (!tolerates_damage)
-      return it->Valid() ? CorruptRecordError("bucket", it->key()) : it->status();
-    // The last readable bucket is unknown too, because its upper bound is unreadable.
-    if (loaded_buckets.empty()) loaded_buckets.push_back({std::make_shared<std::string>(kMinKey)});
-    Bucket& unknown = loaded_buckets.back();
-    unknown = {.lower = unknown.lower, .total_keys = 1, .live_keys = 1, .is_unknown = true};
-    std::vector<Bucket> tail;  // In descending order.
-    do {
-      it = reader.NewIterator(storage::Column::kMeta, BucketKey(*unknown.lower) + '\0',
-                              tail.empty() ? BucketKeysEnd() : BucketKey(*tail.back().lower));
-      it->SeekToLast();
-    } while (append(*it, tail));
-    loaded_buckets.insert(loaded_buckets.end(), tail.rbegin(), tail.rend());
   }
+  if (!it->status().ok()) return it->status();
   Buckets buckets;
   if (loaded_buckets.empty()) return buckets;
   if (*loaded_buckets.front().lower != kMinKey) return CorruptRecordError("first bucket", kMinKey);

@@ -46,13 +46,8 @@ class Buckets {
   // Creates a single empty bucket.
   Buckets();
 
-  // Loads the buckets saved by Write(). See versions.h for status codes. With
-  // `tolerates_damage`, a single unknown bucket replaces the unreadable ones and those in between.
-  static absl::StatusOr<Buckets> Load(const storage::EngineReader& reader,
-                                      bool tolerates_damage = false);
-
-  // Returns true if `key` is in the unknown bucket, so that it may wrongly appear to be live.
-  bool IsUnknown(absl::string_view key) const { return At(Locate(key)).is_unknown; }
+  // Loads the buckets saved by Write(). See versions.h for status codes.
+  static absl::StatusOr<Buckets> Load(const storage::EngineReader& reader);
 
   // Returns the deletions of the bucket that contains `key`, or null if it has none.
   const Deletions* DeletionsAt(absl::string_view key) const;
@@ -129,7 +124,6 @@ class Buckets {
     uint32_t live_keys = 0;
     std::shared_ptr<const Deletions> deletions{};  // null if there are none
     bool is_dirty = false;                         // modified since the last Write()
-    bool is_unknown = false;
   };
   struct Totals {
     int64_t total_keys = 0;

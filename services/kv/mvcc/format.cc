@@ -244,16 +244,6 @@ std::string BucketKeysEnd() {
   return end;
 }
 
-std::vector<Span> PrimaryMetaSpans() {
-  std::vector<Span> spans = {{"kv.", {}}};
-  for (const absl::string_view derived : {kLeaseIndexPrefix, kBucketPrefix, kReplacedPrefix}) {
-    spans.back().upper = std::string(derived);
-    spans.push_back({std::string(derived), {}});
-    ++spans.back().lower.back();
-  }
-  return spans;
-}
-
 std::string EncodeLease(const LeaseRecord& lease) {
   std::string out;
   AppendNumber(out, lease.grant_id);
@@ -347,8 +337,8 @@ std::string EncodeState(const State& state) {
   AppendNumber(out, state.revision);
   AppendNumber(out, state.compact_revision);
   AppendNumber(out, state.last_empty_revision);
-  if (state.lost_revision > 0 || state.put_cost > 0) {
-    AppendNumber(out, state.lost_revision);
+  if (state.put_cost > 0) {
+    AppendNumber(out, 0);  // Reserved.
     AppendNumber(out, state.put_cost);
   }
   return out;
@@ -361,7 +351,8 @@ bool DecodeState(absl::string_view bytes, State* state) {
   state->revision = ReadNumber(reader);
   state->compact_revision = ReadNumber(reader);
   state->last_empty_revision = ReadNumber(reader);
-  state->lost_revision = reader.done() ? 0 : ReadNumber(reader);
+  // Release 1.1.0 sets the reserved field in a state that lacks a part of its history.
+  if (!reader.done() && ReadNumber(reader) != 0) return false;
   state->put_cost = reader.done() ? 0 : ReadNumber(reader);
   return reader.done();
 }

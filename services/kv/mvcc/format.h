@@ -187,10 +187,6 @@ std::string LeaseIndexEnd(LeaseGrantId grant);
 LeaseGrantId GrantOfLeaseIndexKey(absl::string_view index_key);
 absl::string_view UserKeyOfLeaseIndexKey(absl::string_view index_key);
 
-// Returns, in order, the parts of kMeta that depend neither on the keys nor on the replica's
-// layout.
-std::vector<Span> PrimaryMetaSpans();
-
 // The Paxos ballot of a leader, which consists of a round number and the leader's node ID.
 struct LeaderBallot {
   uint64_t round = 0;  // zero if there is no ballot
@@ -215,19 +211,11 @@ struct State {
   Revision revision = 1;
   Revision compact_revision = -1;    // -1 before the first compaction
   Revision last_empty_revision = 0;  // newest revision that changed no key
-  // If nonzero, a merge has dropped the history through this revision. Replicas may differ in this
-  // field, so it affects no write. Requires ClusterVersionRules::may_drop_history().
-  Revision lost_revision = 0;
   // The total cost (see OperationCosts) of reading the keys of all puts. Counting starts at 1 with
   // cluster version 4. CompareEvaluator charges differences, so that it needs no history.
   int64_t put_cost = 0;
   // Not encoded in the state record, because the format record determines it.
   ClusterVersion cluster_version = kInitialClusterVersion;
-
-  void Compact(Revision new_compact_revision) {
-    compact_revision = new_compact_revision;
-    if (compact_revision > lost_revision) lost_revision = 0;
-  }
 };
 std::string EncodeState(const State& state);
 bool DecodeState(absl::string_view bytes, State* state);

@@ -226,14 +226,6 @@ storage::ValueExtent WriteSet::AppendValue(absl::string_view value) {
   return storage::AppendValueRecord(engine_.value_log_tail(), value, value_records_);
 }
 
-storage::ValueExtent WriteSet::AppendLostValue(uint32_t record_bytes) {
-  const size_t offset = value_records_.size();
-  const storage::ValueExtent address =
-      AppendValue(std::string(record_bytes - storage::kValueHeaderBytes, '\0'));
-  value_records_.replace(offset, storage::kValueHeaderBytes, storage::kValueHeaderBytes, '\0');
-  return address;
-}
-
 void WriteSet::PutNewest(absl::string_view key, const Version* old_version,
                          const NewestRecord& newest) {
   buckets_.Update(key, old_version, &newest.version);

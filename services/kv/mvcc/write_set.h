@@ -114,9 +114,6 @@ class WriteSet final : public Versions {
   // to refer to it. Does nothing if `version` already refers to a stored value.
   void StoreValue(absl::string_view key, Version& version);
 
-  // Appends an invalid record of `record_bytes`, which a repair can later replace with the value.
-  storage::ValueExtent AppendLostValue(uint32_t record_bytes);
-
   // These methods let garbage collection move a value. AppendValue() adds a value to the value log.
   // RewriteNewest() replaces a record with one that differs only in the address of its value.
   storage::ValueExtent AppendValue(absl::string_view value);

@@ -92,7 +92,7 @@ void CompareEvaluator::UseValueChecks(const ValueChecks& checks,
 }
 
 // The charges decide whether the command exceeds its allowance. They must not depend on the
-// history, because replicas record deletes in different ways and may have lost records.
+// history, because replicas record deletes in different ways.
 absl::Status CompareEvaluator::UseHints(const CompareHints& hints, RevisionBounds bounds) {
   const int64_t cost = bounds.put_cost - hints.put_cost;
   // The limit bounds the memory of `written_keys_`.
@@ -103,14 +103,6 @@ absl::Status CompareEvaluator::UseHints(const CompareHints& hints, RevisionBound
       !budget_.ChargeKeys(cost))
     return absl::OkStatus();
   hints_ = &hints;
-  if (hints.revision < bounds.lost_revision) {
-    return WalkLiveKeysInSpan(versions_, {}, {},
-                              [&](absl::string_view key, const Version& version) {
-                                if (version.mod_revision() > hints.revision)
-                                  written_keys_.emplace(key);
-                                return true;
-                              });
-  }
   return versions_.WalkHistory(ReadBoundAfter(hints.revision), kNewest,
                                [&](Position, absl::string_view key, const HistoryRecord& record) {
                                  if (record.kind == HistoryRecord::Kind::kPut)

@@ -165,7 +165,7 @@ absl::StatusOr<bool> ShardCommands::Sync(const shardpb::Sync& sync) {
   }
   RaiseRevision(sync.revision());
   if (sync.compact_revision() > std::max<Revision>(state.compact_revision, 0))
-    state.Compact(sync.compact_revision());
+    state.compact_revision = sync.compact_revision();
   if (has_new_map) InstallMap(current(), sync.map());
   if (has_new_auth) RETURN_IF_ERROR(InstallAuth(std::move(auth), sync));
   return true;

@@ -72,13 +72,6 @@ class EngineReader {
                                    std::string* value) const = 0;
   virtual std::unique_ptr<EngineIterator> NewIterator(Column column, absl::string_view lower,
                                                       absl::string_view upper) const = 0;
-  // Visits at least the keys that were put after `slot` (see Engine::SetSlot()) and still exist.
-  // Avoids older files, which may be damaged. Any other key may be outdated or deleted.
-  virtual std::unique_ptr<EngineIterator> NewIteratorAfter(Slot /*slot*/, Column column,
-                                                           absl::string_view lower,
-                                                           absl::string_view upper) const {
-    return NewIterator(column, lower, upper);
-  }
 
   // Reads from the value log without verifying checksums. Returns fewer bytes than requested only
   // at the end of the file. Returns DataLoss if the file does not exist or is unreadable.
@@ -98,10 +91,6 @@ class Engine : public EngineReader {
   // Applies the batch atomically across all columns. Once this method returns, readers can see the
   // changes.
   virtual absl::Status Write(EngineBatch& batch) = 0;
-
-  // Declares that the stored data, and all batches until the next call, belong to log slots up to
-  // `slot`. Only the writer may call this method.
-  virtual void SetSlot(Slot /*slot*/) {}
 
   // Returns the whole extent of the file to which the next batch appends. The extent is empty if
   // the file does not exist yet. Only the writer may call this method and the next one.

@@ -28,7 +28,6 @@
 #include "services/storage/engine/rocksdb_status.h"
 #include "services/storage/engine/rocksdb_value_log.h"
 #include "services/storage/engine/table_parity.h"
-#include "services/storage/engine/table_slots.h"
 #include "services/storage/media.h"
 
 namespace synod::storage {
@@ -86,7 +85,7 @@ class RocksdbIterator final : public EngineIterator {
  public:
   RocksdbIterator(rocksdb::DB* db, RangeCompactor* compactor, Column column,
                   rocksdb::ColumnFamilyHandle* handle, rocksdb::ReadOptions options,
-                  absl::string_view lower, absl::string_view upper, Slot after)
+                  absl::string_view lower, absl::string_view upper)
       : compactor_(*compactor),
         column_(column),
         lower_(lower),
@@ -97,7 +96,6 @@ class RocksdbIterator final : public EngineIterator {
     if (!lower_.empty()) options.iterate_lower_bound = &lower_slice_;
     if (!upper_.empty()) options.iterate_upper_bound = &upper_slice_;
     options.fill_cache = !UncachedReads::is_enabled();
-    if (after) options.table_filter = std::bind_front(&TableSlots::MayHaveWritesAfter, after);
     it_.reset(db->NewIterator(options, handle));
   }
   RocksdbIterator(const RocksdbIterator&) = delete;
@@ -140,9 +138,9 @@ struct ColumnReader {
     return true;
   }
   std::unique_ptr<EngineIterator> NewIterator(Column column, absl::string_view lower,
-                                              absl::string_view upper, Slot after = {}) const {
+                                              absl::string_view upper) const {
     return std::make_unique<RocksdbIterator>(db, compactor, column, HandleOf(column), options,
-                                             lower, upper, after);
+                                             lower, upper);
   }
   rocksdb::ColumnFamilyHandle* HandleOf(Column column) const {
     return handles[static_cast<size_t>(column)];
@@ -171,11 +169,6 @@ class RocksdbSnapshot final : public EngineReader {
   std::unique_ptr<EngineIterator> NewIterator(Column column, absl::string_view lower,
                                               absl::string_view upper) const override {
     return columns_.NewIterator(column, lower, upper);
-  }
-  std::unique_ptr<EngineIterator> NewIteratorAfter(Slot slot, Column column,
-                                                   absl::string_view lower,
-                                                   absl::string_view upper) const override {
-    return columns_.NewIterator(column, lower, upper, slot);
   }
   absl::StatusOr<std::string> ReadValues(ValueExtent extent) const override {
     return ReadValueExtent(*value_files_, extent);
@@ -239,7 +232,6 @@ struct DatabaseDeps {
   uint64_t manifest_corrections = 0;
   RocksdbPacing pacing;
   std::array<std::shared_ptr<DroppedRange>, kNumColumns> dropped_ranges;
-  const std::shared_ptr<TableSlots> table_slots = std::make_shared<TableSlots>();
 };
 
 class RocksdbEngine final : public Engine {
@@ -298,8 +290,6 @@ class RocksdbEngine final : public Engine {
     if (!values.deleted_files.empty()) value_log_worker_->OnFileRetired();
     return absl::OkStatus();
   }
-
-  void SetSlot(Slot slot) override { deps_->table_slots->Set(slot); }
 
   ValueExtent value_log_tail() const override { return value_log_.tail(); }
   void SealValueLogTail() override { value_log_.Seal(); }
@@ -512,9 +502,6 @@ absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOpt
     deps->dropped_ranges[i] = std::make_shared<DroppedRange>();
     columns[i].options.compaction_filter_factory = deps->dropped_ranges[i];
   }
-  // Only metadata is read with NewIteratorAfter().
-  columns[static_cast<size_t>(Column::kMeta)]
-      .options.table_properties_collector_factories.push_back(deps->table_slots);
   std::vector<rocksdb::ColumnFamilyHandle*> column_handles;
   std::unique_ptr<rocksdb::DB> owned_db;
   const rocksdb::Status status =

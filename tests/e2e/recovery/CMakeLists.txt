@@ -19,5 +19,5 @@ synod_e2e_test(reconfiguration_test
   DEPS synod::test_stubs LABELS faults FAST *.WipedMember*/Plain)
 synod_e2e_test(lost_values_test LABELS faults)
 synod_e2e_test(restore_test LABELS faults)
-synod_e2e_test(state_merge_test LOAD core TIMEOUT 900 LABELS faults)
+synod_e2e_test(damaged_tables_test LOAD core TIMEOUT 900 LABELS faults)
 synod_e2e_test(table_parity_test LABELS faults FAST *.AllMembersCorrectTheirTables)

@@ -105,18 +105,16 @@ class WitnessChecker {
     last_position_ = position + 1;
   }
 
-  // Replays a leader's own command, a merge's compaction, or a balancer's
-  // command to open a session. Returns false for any other command.
+  // Replays a leader's own command or a balancer's command to open a session. Returns false for
+  // any other command.
   bool ReplayInternalCommand(absl::string_view payload, Position position) {
     const auto command = kv::DecodeCommand(payload);
     const bool is_internal =
-        command.ok() &&
-        (std::holds_alternative<kv::LeaseRevokeRequest>(command->request) ||
-         std::holds_alternative<kv::LeaseCheckpointRequest>(command->request) ||
-         std::holds_alternative<kv::MarkTimeRequest>(command->request) ||
-         std::holds_alternative<kv::RaiseClusterVersionRequest>(command->request) ||
-         std::holds_alternative<kv::OpenSessionRequest>(command->request) ||
-         (std::holds_alternative<kv::CompactRequest>(command->request) && command->header.member));
+        command.ok() && (std::holds_alternative<kv::LeaseRevokeRequest>(command->request) ||
+                         std::holds_alternative<kv::LeaseCheckpointRequest>(command->request) ||
+                         std::holds_alternative<kv::MarkTimeRequest>(command->request) ||
+                         std::holds_alternative<kv::RaiseClusterVersionRequest>(command->request) ||
+                         std::holds_alternative<kv::OpenSessionRequest>(command->request));
     if (!is_internal) return false;
     first_position_by_revision_.emplace(Apply(command->request, command->header, position).revision,
                                         position + 1);

@@ -63,9 +63,8 @@ enum class Fault {
   kDamageOtherCopies,      // The same values on all nodes except `node`.
   kDamageAllCopies,        // The same values on all nodes.
   kDamageTable,  // A table, or values that cannot be rewritten. The node needs a new state.
-  // Damage that requires a merge.
+  // Damage that may leave no node intact.
   kDamageEveryTable,  // A different key or history record on every node.
-  kCrashDuringMerge,  // Every node crashes when it next reaches a certain MergeStep.
   // Sharded runs only (sharding/shard_nemesis.h).
   kIsolateShard,  // Cuts one or both directions between a shard and all other shards.
   kNoSpace,       // A shard has a NOSPACE alarm.
@@ -76,7 +75,7 @@ inline constexpr int kFirstBalancerFault = static_cast<int>(Fault::kBalancerCras
 inline constexpr int kFirstStateFault = static_cast<int>(Fault::kDamageState);
 inline constexpr int kFirstThreadFault = static_cast<int>(Fault::kStallApply);
 inline constexpr int kFirstRepairFault = static_cast<int>(Fault::kDamageValues);
-inline constexpr int kFirstMergeFault = static_cast<int>(Fault::kDamageEveryTable);
+inline constexpr int kFirstSharedFault = static_cast<int>(Fault::kDamageEveryTable);
 
 absl::string_view NameOf(Fault fault);
 

@@ -156,10 +156,6 @@ void Nemesis::Inject(const PlannedFault& fault) {  // fault.h describes each kin
     case Fault::kDamageEveryTable:
       DamageEveryTable(nodes_, Random(fault.seed));
       break;
-    case Fault::kCrashDuringMerge:
-      for (const auto& target : nodes_)
-        target->CrashAt(static_cast<MergeStep>(fault.seed % kNumMergeSteps));
-      break;
     case Fault::kCrashDuringInstall:
     case Fault::kDamageSnapshot:
       ArmSnapshotFault(*node, fault);

@@ -223,7 +223,7 @@ void AddRepairFaults(uint64_t seed, RunOptions& options) {
   ScheduleOptions faults;
   faults.length = options.fault_phase_duration;
   faults.allowed_faults =
-      random.Between(1, (uint64_t{1} << (kFirstMergeFault - kFirstRepairFault)) - 1)
+      random.Between(1, (uint64_t{1} << (kFirstSharedFault - kFirstRepairFault)) - 1)
       << kFirstRepairFault;
   faults.mean_interval = DrawBetween(random, absl::Milliseconds(200), absl::Seconds(2));
   faults.num_nodes = options.num_nodes + options.num_spares;
@@ -231,16 +231,16 @@ void AddRepairFaults(uint64_t seed, RunOptions& options) {
   MergeIntoSchedule(DrawSchedule(faults, random.Fork()), options.schedule);
 }
 
-bool ShouldForceMerges(uint64_t seed) {
+bool ShouldDamageAllNodes(uint64_t seed) {
   constexpr uint64_t kSalt = 0x3e26e;
-  return Random(seed ^ kSalt).Chance(0.3);
+  return Random(seed ^ kSalt).Chance(0.15);
 }
 
-void AddMergeFaults(uint64_t seed, RunOptions& options) {
+void AddSharedDamage(uint64_t seed, RunOptions& options) {
   constexpr uint64_t kSalt = 0x7ab1e5;
   Random random(seed ^ kSalt);
-  options.expects_merges = true;
-  // A node with a complete log rebuilds its state without a merge.
+  options.damages_all_nodes = true;
+  // A node with a complete log rebuilds its state without a peer.
   if (random.Chance(0.7)) EnableAggressiveTruncation(options.node);
   // A damaged voter does not restart while the quorum depends on it, so it would wait for an
   // operator to replace the wiped voter.
@@ -248,7 +248,7 @@ void AddMergeFaults(uint64_t seed, RunOptions& options) {
                 [](const PlannedFault& fault) { return fault.fault == Fault::kWipe; });
   ScheduleOptions faults;
   faults.length = options.fault_phase_duration;
-  faults.allowed_faults = uint64_t{random.Chance(0.5) ? 3U : 1U} << kFirstMergeFault;
+  faults.allowed_faults = uint64_t{1} << kFirstSharedFault;
   faults.mean_interval = DrawBetween(random, absl::Seconds(2), absl::Seconds(8));
   faults.num_nodes = options.num_nodes;
   MergeIntoSchedule(DrawSchedule(faults, random.Fork()), options.schedule);

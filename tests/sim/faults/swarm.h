@@ -19,9 +19,9 @@ namespace synod::sim {
 
 struct RunOptions {
   int num_nodes = 3;
-  int num_spares = 0;           // Number of nodes that may join later.
-  uint64_t faulty_disks = 0;    // Bit set of the nodes that may lose data. Always a minority.
-  bool expects_merges = false;  // True if the run damages the tables of all nodes.
+  int num_spares = 0;         // Number of nodes that may join later.
+  uint64_t faulty_disks = 0;  // Bit set of the nodes that may lose data. Always a minority.
+  bool damages_all_nodes = false;
   int num_clients = 4;
   int num_balancers = 0;  // If zero, clients connect directly to the nodes.
   NodeOptions node;       // Shared by all nodes, except for the ID, voters and clock drift.
@@ -58,11 +58,11 @@ bool ShouldInjectDamage(uint64_t seed);
 // Adds faults that damage values and tables, and enables the scrubber.
 void AddRepairFaults(uint64_t seed, RunOptions& options);
 
-// Returns true if a run with damage should also call AddMergeFaults().
-bool ShouldForceMerges(uint64_t seed);
+// Returns true if a run with damage should also call AddSharedDamage().
+bool ShouldDamageAllNodes(uint64_t seed);
 
-// Adds faults that damage the tables of all nodes and that interrupt merges.
-void AddMergeFaults(uint64_t seed, RunOptions& options);
+// Adds faults that damage the tables of all nodes.
+void AddSharedDamage(uint64_t seed, RunOptions& options);
 
 // Returns true if clients should use leases.
 bool ShouldUseLeases(uint64_t seed);

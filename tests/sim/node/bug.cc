@@ -112,7 +112,6 @@ const std::vector<BugInfo>& Bugs() {
       {Bug::kMixedSnapshot, "mixed-snapshot", "the files of a snapshot come from different slots"},
       {Bug::kReadCompactedRevision, "read-compacted-revision",
        "a read of a compacted revision returns an empty result instead of an error"},
-      {Bug::kMergeSkipsRecord, "merge-skips-record", "a peer omits a record that a merge needs"},
       {Bug::kRevokeWithoutBallot, "revoke-without-ballot",
        "the command that revokes an expired lease omits the ballot of the proposing leader"},
       {Bug::kRevokeWithoutGrantId, "expire-any-grant",

@@ -104,7 +104,6 @@ enum class Bug {
   kInstallDamagedValues,
   kCompareLostValue,
   kHideLostValue,
-  kMergeSkipsRecord,
   // Sharding.
   kServeBeforeCommit,
   kUnfreezeOnTimer,
@@ -151,7 +150,7 @@ inline bool RequiresFailureHiding(Bug bug) {
 
 // Returns true if the bug can only be detected in a run with damaged values.
 inline bool RequiresDamage(Bug bug) {
-  return bug >= Bug::kRepairWithWrongValue && bug <= Bug::kMergeSkipsRecord;
+  return bug >= Bug::kRepairWithWrongValue && bug <= Bug::kHideLostValue;
 }
 
 // Returns true if the bug can only be injected into a sharded run.

@@ -8,7 +8,7 @@
 namespace synod::sim {
 namespace {
 
-// These keys sort before those of the state machine, so a merge does not copy them.
+// These keys sort before those of the state machine.
 constexpr char kFlippedBytesKey[] = "!flipped-bytes";
 constexpr char kDamagedTableKey[] = "!damaged-table";
 constexpr char kCorruptMarkKey[] = "!corrupt";
@@ -62,7 +62,6 @@ class FaultyEngine::Reader final : public storage::EngineReader {
 
   absl::StatusOr<std::string> ReadValues(ValueExtent extent) const override {
     ASSIGN_OR_RETURN(std::string bytes, base_->ReadValues(extent));
-    if (engine_.hides_damage_) return bytes;
     const auto& flipped = engine_.flipped_bytes_;
     const auto end = flipped.lower_bound({extent.file, extent.offset + bytes.size()});
     for (auto it = flipped.lower_bound({extent.file, extent.offset}); it != end; ++it)
@@ -183,13 +182,6 @@ void FaultyEngine::DamageTable(Column column, std::string key) {
   damaged_column_ = column;
   damaged_key_ = std::move(key);
   SaveDamage();
-}
-
-void FaultyEngine::AdoptLostValue(ValueExtent address, absl::string_view original) {
-  storage::OverwriteValue(*base_, address, original);
-  flipped_bytes_.emplace(address.file, address.offset + storage::kValueHeaderBytes - 1);
-  flipped_bytes_.emplace(address.file, address.end() - 1);
-  Flush().IgnoreError();
 }
 
 void FaultyEngine::RestoreValue(ValueExtent address) const {

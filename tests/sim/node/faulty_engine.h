@@ -48,13 +48,9 @@ class FaultyEngine final : public storage::Engine {
   void DamageValue(ValueExtent address, Random& random);
   // Makes the verification of the table fail, as well as reads of `key` unless it is empty.
   void DamageTable(Column column, std::string key);
-  // Turns the invalid record at `address` into a damaged copy of `original`.
-  void AdoptLostValue(ValueExtent address, absl::string_view original);
   // Reverts DamageValue().
   void RestoreValue(ValueExtent address) const;
   void set_rewrite_mode(RewriteMode mode) { rewrite_mode_ = mode; }  // Lasts until a restart.
-  // Lets a check read the original data.
-  void set_hides_damage(bool hides) { hides_damage_ = hides; }
 
   bool IsDamaged(ValueExtent address) const;
   bool has_damaged_table() const { return damaged_key_.has_value(); }
@@ -95,9 +91,7 @@ class FaultyEngine final : public storage::Engine {
                std::shared_ptr<Engine> base)
       : world_(world), disk_(std::move(disk)), dir_(std::move(dir)), base_(std::move(base)) {}
 
-  bool HasDamageIn(Column column) const {
-    return damaged_key_ && column == damaged_column_ && !hides_damage_;
-  }
+  bool HasDamageIn(Column column) const { return damaged_key_ && column == damaged_column_; }
 
   // The damage is recorded in the durable image, under keys that the state machine does not use.
   void LoadDamage();
@@ -110,7 +104,6 @@ class FaultyEngine final : public storage::Engine {
   mutable std::set<std::pair<uint64_t, uint64_t>> flipped_bytes_;  // File and offset.
   std::optional<std::string> damaged_key_;
   Column damaged_column_ = Column::kCurrent;
-  bool hides_damage_ = false;
   RewriteMode rewrite_mode_ = RewriteMode::kSucceed;
 };
 

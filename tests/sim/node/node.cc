@@ -77,7 +77,6 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
     process_.After(absl::ZeroDuration(),
                    [this, message = std::move(message)]() mutable { Receive(std::move(message)); });
   });
-  storage_.SetMergeHook(std::bind_front(&Node::OnMergeStep, this));
   if (IsInjected(Bug::kIgnoreSyncs)) storage_.disk().IgnoreFileSyncs();
   if (IsInjected(Bug::kIgnoreDirectorySyncs)) storage_.disk().IgnoreDirectorySyncs();
 }
@@ -217,8 +216,7 @@ void Node::CreateLocalMember(paxos::RecoveredState recovered) {
                                       .random_member_id = [this] { return NextUnusedMemberId(); },
                                       .fetch_value = std::bind_front(&Node::FetchValue, this),
                                       .oldest_read = [this] { return InjectedStall(); },
-                                      .wait = [this](absl::Duration) { return WaitForCopy(); },
-                                      .fetch_records = std::bind_front(&Node::FetchRecords, this)},
+                                      .wait = [this](absl::Duration) { return WaitForCopy(); }},
       std::move(core), std::move(group_state));
 }
 
@@ -285,8 +283,7 @@ void Node::CleanUpProcess() {
 // fatal error fails the run, unless damage to the state explains it.
 void Node::OnFatalError(absl::string_view operation, const absl::Status& error) {
   if (HasJoined() && volatile_state_->is_applier_blocked && kv::IsLostValue(error)) return;
-  if (HasJoined() && absl::IsDataLoss(error) &&
-      (has_damage() || volatile_state_->member->is_merging())) {
+  if (HasJoined() && absl::IsDataLoss(error) && has_damage()) {
     world_.coverage.Hit(CoveragePoint::kDamagedStateDiscarded);
     return ExitAndRestart();
   }
@@ -364,7 +361,6 @@ absl::Duration Node::WakeUpDelay(group::WorkerKind worker_kind) {
 // the applier waits for an injected stall to end.
 absl::Duration Node::BusyTime(group::WorkerKind worker_kind) {
   if (worker_kind == group::WorkerKind::kSnapshot) return AfterSnapshotStep();
-  if (worker_kind == group::WorkerKind::kMaintenance) return AfterMaintenanceStep();
   if (worker_kind == group::WorkerKind::kApply && apply_stalled_until_ > world_.loop.now()) {
     world_.coverage.Hit(CoveragePoint::kApplyStalled);
     return apply_stalled_until_ - world_.loop.now();

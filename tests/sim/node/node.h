@@ -136,8 +136,6 @@ class Node final : private cluster::PeerClient {
   bool has_damage() const { return FaultyEngine::Of(state()).has_damage(); }
   cluster::DamageReport ReportedDamage() const { return volatile_state_->member->Status().damage; }
 
-  // Makes the node crash and restart when it next reaches `step`, even after the fault phase.
-  void CrashAt(MergeStep step) { merge_crashes_.insert(step); }
   // Returns the quarantined state if it is in use, and otherwise state(). This method and the next
   // two require HasJoined().
   std::shared_ptr<group::State> NewestState() const;
@@ -255,10 +253,6 @@ class Node final : private cluster::PeerClient {
     bool is_watch_hub_scheduled = false;
     bool has_watch_failed = false;  // The hub does not run until the stream is closed.
     bool is_applier_blocked = false;
-    // The state that the merge in progress must reproduce.
-    std::shared_ptr<group::State> merge_source;
-    std::shared_ptr<const kv::ReadView> merge_view;
-    std::weak_ptr<group::State> served_state;  // Last pinned for the merge of a peer.
     node::StallHandover handover{node::ConditionTracker::Limits().stall_timeout};
   };
   // A request to another node. `handler` runs on the callee, and `done` runs on the caller.
@@ -339,13 +333,6 @@ class Node final : private cluster::PeerClient {
   absl::Duration InjectedStall() const;  // Returns how long StallApply() has been in effect.
   void SampleHealth();
 
-  // Merges of damaged states (node_merge.cc).
-  absl::StatusOr<cluster::RecordCopy> FetchRecords(NodeId peer_id, const kv::RecordCursor& cursor,
-                                                   absl::Duration timeout);
-  void OnMergeStep(MergeStep step);
-  absl::Duration AfterMaintenanceStep();  // Returns how long the step takes.
-  void CheckMergedState();
-
   // Snapshots (node_snapshot.cc).
   void StartSnapshotStore();
   void RemoveIdleSnapshots();
@@ -391,7 +378,6 @@ class Node final : private cluster::PeerClient {
   MonotonicTime apply_stalled_since_;
   MonotonicTime apply_stalled_until_;
   MonotonicTime restart_time_;
-  std::set<MergeStep> merge_crashes_;
   bool have_faults_ended_ = false;
   bool may_vote_ = false;
   bool retired_ = false;

@@ -34,6 +34,15 @@ kv::Revision CheckedRevision(const storage::AcceptorLog& log, Slot applied) {
 
 }  // namespace
 
+std::shared_ptr<group::State> Node::NewestState() const {
+  const group::AppliedState& states = *volatile_state_->storage.state;
+  return states.quarantined() != nullptr ? states.quarantined() : states.Get();
+}
+
+bool Node::NeedsNewState() const {
+  return FaultyEngine::Of(state()).has_damaged_table() || applied() < truncated_through();
+}
+
 bool Node::CanCall(const Node& peer, absl::Duration timeout) {
   return peer.HasJoined() && !peer.paused() &&
          network_.TryRoundTrip(id(), peer.id(), timeout, repair_random_);

@@ -177,8 +177,6 @@ void Node::ServeRead(const PendingRead& read) {
     result.error = kv::Error::kNone;
   }
   if (result.error == kv::Error::kCompacted) {
-    // The compaction of lost history may not be in the log yet.
-    if (view->lost_revision() > 0) return read.done({Outcome::kRejected, {}, 0});
     world_.coverage.Hit(CoveragePoint::kCompactedReadRejected);
     if (IsInjected(Bug::kReadCompactedRevision)) result.error = kv::Error::kNone;
   }

@@ -56,8 +56,6 @@ void Node::BeforeSnapshotStep() {
   installed_snapshot_slot_ = slot;
   if (FaultyEngine::Of(state()).has_damaged_table())
     world_.coverage.Hit(CoveragePoint::kDamagedStateReplaced);
-  if (volatile_state_->served_state.lock().get() == &state())
-    world_.coverage.Hit(CoveragePoint::kMergeSourceReplaced);
   if (applied() && NewestState().get() != &state())
     world_.coverage.Hit(CoveragePoint::kStateBehindQuarantineReplaced);
   // Simulate a read that keeps using the old state for a while.

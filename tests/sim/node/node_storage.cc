@@ -19,9 +19,7 @@ NodeStorage::NodeStorage(Options options, Random random, World& world, ObservedM
       hooks_(std::move(hooks)),
       map_truncation_slot_(std::move(map_truncation_slot)),
       disk_(random.Fork(), world.coverage),
-      engine_disk_(std::make_shared<storage::MemoryDisk>(&disk_)) {
-  disk_.rename_directory = std::bind_front(&NodeStorage::RenameState, this);
-}
+      engine_disk_(std::make_shared<storage::MemoryDisk>(&disk_)) {}
 
 absl::StatusOr<OpenedStorage> NodeStorage::Recover() {
   disk_.StartProcess();
@@ -96,11 +94,6 @@ absl::Status NodeStorage::OpenDirectories(OpenedStorage& opened) {
 }
 
 absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::Open(const std::string& dir) {
-  if (dir == kIncompleteMergeDir && !disk_.List(dir).ok()) {
-    engine_disk_->Remove(dir);
-    RETURN_IF_ERROR(disk_.CreateDirs(dir));
-    merge_hook_(MergeStep::kStart);
-  }
   return OpenState(dir, /*is_read_only=*/false);
 }
 
@@ -168,26 +161,6 @@ std::shared_ptr<group::State> NodeStorage::OpenQuarantined() {
     if (state.ok() && !(*state)->machine->configurations().empty()) return *state;
   }
   return nullptr;
-}
-
-// A merged state has an image but no files. The rename is atomic and immediately durable.
-absl::Status NodeStorage::RenameState(const std::string& from, const std::string& to) {
-  const bool is_commit = to == kMergedDir;
-  const bool is_discard = to == kIncompleteMergeDir;
-  if (!is_discard) merge_hook_(is_commit ? MergeStep::kBeforeCommit : MergeStep::kBeforeInstall);
-  if (disk_.List(to).ok()) return absl::AlreadyExistsError(to + ": not empty");
-  RETURN_IF_ERROR(disk_.Remove(from));
-  disk_.WipeUnder(to);
-  RETURN_IF_ERROR(disk_.CreateDirs(to));
-  engine_disk_->Remove(to);
-  engine_disk_->Store(to, engine_disk_->Load(from));
-  engine_disk_->Remove(from);
-  if (is_discard) {
-    coverage_.Hit(CoveragePoint::kMergedStateDiscarded);
-  } else {
-    merge_hook_(is_commit ? MergeStep::kAfterCommit : MergeStep::kAfterInstall);
-  }
-  return absl::OkStatus();
 }
 
 std::optional<paxos::Configuration> NodeStorage::InitialConfiguration() const {

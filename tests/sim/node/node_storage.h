@@ -33,19 +33,6 @@ inline constexpr ClusterId kCluster{1};
 inline constexpr char kLogDir[] = "log";
 
 inline constexpr char kDataDir[] = "data";  // Holds the state directories and snapshots.
-inline constexpr char kMergedDir[] = "data/state.merged";
-inline constexpr char kIncompleteMergeDir[] = "data/state.merged.tmp";
-
-// A merge is committed by renaming its directory, and installed by another rename at startup.
-enum class MergeStep {
-  kStart,
-  kCopyOrVerify,
-  kBeforeCommit,
-  kAfterCommit,
-  kBeforeInstall,
-  kAfterInstall
-};
-inline constexpr uint64_t kNumMergeSteps = static_cast<uint64_t>(MergeStep::kAfterInstall) + 1;
 
 // The storage objects that exist only while the simulated process is alive. The order of the fields
 // matters, because they are destroyed in reverse order.
@@ -76,9 +63,6 @@ class NodeStorage final : private cluster::StateStore {
   // Sets the nodes that a joining node contacts first.
   void SetContacts(std::vector<NodeId> contacts) { contacts_ = std::move(contacts); }
 
-  // `hook` runs at each step of a merge that changes a directory. It may stop the disk.
-  void SetMergeHook(std::function<void(MergeStep)> hook) { merge_hook_ = std::move(hook); }
-
   absl::StatusOr<std::shared_ptr<group::State>> OpenState(const std::string& dir,
                                                           bool is_read_only);
 
@@ -86,7 +70,7 @@ class NodeStorage final : private cluster::StateStore {
   absl::StatusOr<OpenedStorage> Recover();
 
   cluster::StateStorage StateStorageOf(const OpenedStorage& opened) {
-    return {kCluster, &disk_, opened.directories.get(), this, /*files=*/nullptr, kMergedDir};
+    return {kCluster, &disk_, opened.directories.get(), this};
   }
 
   // Returns the first configuration of the cluster, or nullopt if this node joins later.
@@ -111,7 +95,6 @@ class NodeStorage final : private cluster::StateStore {
   absl::Status OpenLog(OpenedStorage& opened);
   absl::Status OpenDirectories(OpenedStorage& opened);
   absl::Status LoadState(OpenedStorage& opened);
-  absl::Status RenameState(const std::string& from, const std::string& to);
   std::shared_ptr<group::State> OpenQuarantined();
 
   // cluster::StateStore implementation.
@@ -135,7 +118,6 @@ class NodeStorage final : private cluster::StateStore {
   Disk disk_;
   std::shared_ptr<storage::MemoryDisk> engine_disk_;
   std::weak_ptr<group::State> verified_state_;
-  std::function<void(MergeStep)> merge_hook_;
   std::vector<std::string> quarantine_dirs_;  // Newest first.
   bool state_lost_ = false;
   int num_corrupt_snapshots_ = 0;  // Number of snapshots that have failed verification.

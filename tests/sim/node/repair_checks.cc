@@ -12,19 +12,6 @@ absl::Status ReadWithoutRepair(const group::State& state, const kv::VersionId& i
   return state.machine->View()->ReadVersion(id, /*repair=*/false).status();
 }
 
-bool CanReadRecords(const std::vector<const group::State*>& sources, kv::RecordCursor cursor) {
-  cursor.accepts_lost_value = true;
-  while (!cursor.is_done()) {
-    std::string next_key;
-    for (const group::State* source : sources)
-      next_key = std::max(
-          next_key, source->machine->View()->ReadRecords(cursor, /*max_bytes=*/1 << 20).next_key);
-    if (next_key <= cursor.next_key) return false;
-    cursor.next_key = next_key;
-  }
-  return true;
-}
-
 }  // namespace
 
 std::map<kv::VersionId, storage::ValueExtent> ListDamagedValues(const group::State& state) {
@@ -41,15 +28,6 @@ std::map<kv::VersionId, storage::ValueExtent> ListDamagedValues(const group::Sta
 bool HasGoodCopy(const std::vector<const group::State*>& sources, const kv::VersionId& id) {
   return std::ranges::any_of(
       sources, [&](const group::State* source) { return ReadWithoutRepair(*source, id).ok(); });
-}
-
-bool HasCopyOfEveryRecord(const std::vector<const group::State*>& sources,
-                          const group::State& state) {
-  const auto view = state.machine->View();
-  kv::RecordCursor cursor = view->NewRecordCursor();
-  if (CanReadRecords(sources, cursor)) return true;
-  cursor.DropHistory(cursor.revision);
-  return kv::RulesOf(view->cluster_version()).may_drop_history() && CanReadRecords(sources, cursor);
 }
 
 std::string FindRepairableDamage(const group::State& state,

@@ -1,4 +1,4 @@
-// Checks that damage is repaired and that good copies are kept (R2, R3, R5 in docs/testing.md). The
+// Checks that damage is repaired and that good copies are kept (R2, R3 in docs/testing.md). The
 // functions inspect the states of simulated nodes without repairing them.
 #ifndef SYNOD_TESTS_SIM_NODE_REPAIR_CHECKS_H_
 #define SYNOD_TESTS_SIM_NODE_REPAIR_CHECKS_H_
@@ -16,10 +16,6 @@ namespace synod::sim {
 std::map<kv::VersionId, storage::ValueExtent> ListDamagedValues(const group::State& state);
 
 bool HasGoodCopy(const std::vector<const group::State*>& sources, const kv::VersionId& id);
-
-// Returns true if each record of `state`, except for lost values, is readable in one of `sources`.
-bool HasCopyOfEveryRecord(const std::vector<const group::State*>& sources,
-                          const group::State& state);
 
 // Describes a damaged table of `state`, or a damaged value that has a good copy in `sources`.
 // Returns an empty string if there is neither.

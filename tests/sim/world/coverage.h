@@ -157,27 +157,8 @@ enum class CoveragePoint {
   kDamagedLeaderHandedOver,
   kVerifiedRemoval,
   kUnverifiedRemovalRejected,
-
-  // Merges of damaged states. The crashes are in the order of MergeStep.
-  kMergeUsedPeer,
-  kMergeUsedQuarantinedPeer,
-  kQuarantinedStateMerged,
-  kActiveStateMerged,
-  kMergeKeptLostValue,
-  kMergeDroppedHistory,
-  kMergeUsedLaggingPeer,
-  kMergeAbandoned,
-  kMergedStateInstalled,
-  kMergedStateDiscarded,
-  kMergeSourceReplaced,
   kStateBehindQuarantineReplaced,
-  kRecordLostEverywhere,
-  kCrashAtMergeStart,
-  kCrashDuringMerge,
-  kCrashBeforeMergeCommit,
-  kCrashAfterMergeCommit,
-  kCrashBeforeMergeInstall,
-  kCrashAfterMergeInstall,
+  kNoIntactVoter,
 
   kClusterVersionRaised,
 };

@@ -5,7 +5,6 @@
 #ifndef SYNOD_TESTS_SIM_WORLD_DISK_H_
 #define SYNOD_TESTS_SIM_WORLD_DISK_H_
 
-#include <functional>
 #include <string>
 
 #include "common/base/random.h"
@@ -22,13 +21,6 @@ class Disk final : public storage::FaultEnv {
  public:
   // `coverage` counts the effects of injected faults. It must outlive the disk.
   Disk(Random random, Coverage& coverage);
-
-  absl::Status Rename(const std::string& from, const std::string& to) override {
-    return List(from).ok() ? rename_directory(from, to) : FaultEnv::Rename(from, to);
-  }
-
-  // Only state directories are renamed, and NodeStorage holds their contents.
-  std::function<absl::Status(const std::string& from, const std::string& to)> rename_directory;
 };
 
 }  // namespace synod::sim

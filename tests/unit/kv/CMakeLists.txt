@@ -9,14 +9,14 @@ synod_test(kv_test
     mvcc/compaction_test.cc mvcc/large_ranges_test.cc mvcc/large_values_test.cc
     mvcc/skip_path_test.cc mvcc/value_collector_test.cc mvcc/version_cache_test.cc
     read/changes_test.cc read/compares_test.cc read/hash_test.cc read/range_test.cc
-    mvcc/time_index_test.cc read/key_history_test.cc read/record_pages_test.cc read/usage_test.cc
+    mvcc/time_index_test.cc read/key_history_test.cc read/usage_test.cc
     support/random_requests.cc support/text.cc
   DEPS
     synod::fault_env synod::kv synod::memory_engine synod::reference_model synod::rocksdb_engine
     synod::test_support Threads::Threads
   SLOW
-    *.LostHistory* *.RandomHistories* CompareHintsTest.* KeyBudgetTest.* KeyHistoryTest.MatchesModel
-    LargeRangesTest.* RecordPagesTest.Merged* Seeds/ReferenceModelTest.*)
+    *.RandomHistories* CompareHintsTest.* KeyBudgetTest.* KeyHistoryTest.MatchesModel
+    LargeRangesTest.* Seeds/ReferenceModelTest.*)
 
 synod_test(kv_concurrent_test
   SOURCES concurrent_reads_test.cc DEPS synod::kv synod::memory_engine synod::reference_model Threads::Threads)

@@ -21,7 +21,6 @@ class RangeHold::BlockingView final : public kv::ReadView {
   Slot applied() const override { return view_->applied(); }
   kv::Revision revision() const override { return view_->revision(); }
   kv::Revision compact_revision() const override { return view_->compact_revision(); }
-  kv::Revision lost_revision() const override { return view_->lost_revision(); }
   kv::ClusterVersion cluster_version() const override { return view_->cluster_version(); }
   kv::ReadResult<kv::BackupRecord> LastBackup() const override { return view_->LastBackup(); }
   const sharding::v1::ShardState* shard_state() const override { return view_->shard_state(); }
@@ -77,13 +76,6 @@ class RangeHold::BlockingView final : public kv::ReadView {
     return view_->Hash(revision, limits);
   }
 
-  kv::RecordPage ReadRecords(const kv::RecordCursor& cursor, size_t max_bytes) const override {
-    return view_->ReadRecords(cursor, max_bytes);
-  }
-  kv::RecordPage UpdateMetadata(const kv::RecordCursor& cursor, kv::RecordPage older,
-                                size_t max_bytes) const override {
-    return view_->UpdateMetadata(cursor, std::move(older), max_bytes);
-  }
   absl::StatusOr<uint64_t> ScrubValues(kv::ScrubCursor& cursor) const override {
     return view_->ScrubValues(cursor);
   }

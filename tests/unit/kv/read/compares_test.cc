@@ -7,7 +7,6 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/random.h"
 #include "services/kv/check_values.h"
-#include "services/kv/store_import.h"
 #include "tests/unit/kv/support/store.h"
 
 namespace synod::kv {
@@ -111,26 +110,6 @@ TEST_F(CompareHintsTest, HintsChangeNoResultOnAnyReplica) {
     ASSERT_EQ(Precompute(replica, txn, hints), Precompute(store_, txn)) << round;
     const auto allowance = static_cast<uint32_t>(1 + random_.Below(20));
     ASSERT_EQ(Run(replica, txn, allowance, hints), Run(store_, txn, allowance, hints)) << round;
-  }
-}
-
-TEST_F(CompareHintsTest, LostHistoryChangesNoResultAndNoCharge) {
-  for (int round = 0; round < 500; ++round) {
-    const TxnRequest txn = RandomTxn(2, store_.revision());
-    const CompareHints hints = Precompute(store_, txn);
-    for (uint64_t i = random_.Below(8); i > 0; --i) store_.Apply(RandomWrite(store_.revision()));
-    const auto view = store_.machine().View();
-    RecordCursor cursor = view->NewRecordCursor();
-    cursor.DropHistory(view->revision());
-    Store merged;
-    for (StoreImporter importer(&merged.engine(), kNewestClusterVersion); !cursor.is_done();) {
-      const RecordPage page = view->ReadRecords(cursor, /*max_bytes=*/1 << 20);
-      ASSERT_TRUE(page.next_key > cursor.next_key && importer.AddPage(cursor, page).ok());
-      cursor.next_key = page.next_key;
-    }
-    merged.Reopen();
-    for (uint32_t allowance = 1; allowance < 20; ++allowance)
-      ASSERT_EQ(Run(merged, txn, allowance, hints), Run(store_, txn, allowance, hints)) << round;
   }
 }
 

@@ -7,7 +7,6 @@
 #include <vector>
 
 #include "common/base/random.h"
-#include "services/kv/store_import.h"
 #include "tests/support/model/reference_model.h"
 #include "tests/unit/kv/support/change_list.h"
 #include "tests/unit/kv/support/deferred_reader.h"
@@ -124,23 +123,6 @@ class RandomMovesTest : public ShardedStoresTest, public ::testing::WithParamInt
     if (random_.Chance(0.1)) shards_[name].Restart();
   }
 
-  // Replaces a replica with a merge of the current states and of an older one.
-  void Merge(ReplicatedStore& shard, std::shared_ptr<const ReadView> older) {
-    auto merged = std::make_unique<Store>(StateMachine::Options{.cache_bytes = 4096});
-    RecordCursor cursor = shard.View()->NewRecordCursor();
-    for (StoreImporter importer(&merged->engine(), kNewestClusterVersion); !cursor.is_done();) {
-      RecordPage page = older->ReadRecords(cursor, random_.Below(200));
-      if (page.next_key <= cursor.next_key || random_.Chance(0.5))
-        page = shard.View()->ReadRecords(cursor, random_.Below(200));
-      ASSERT_GT(page.next_key, cursor.next_key);
-      ASSERT_EQ(importer.AddPage(cursor, page), absl::OkStatus());
-      cursor.next_key = page.next_key;
-    }
-    merged->Reopen();
-    older.reset();
-    shard.replicas[1] = std::move(merged);
-  }
-
   // Every uncompacted revision of a range has one shard, which also has its events.
   void CheckHistory(const std::string& prefix, Revision revision) {
     const RangeRequest range{
@@ -234,7 +216,6 @@ TEST_P(RandomMovesTest, ShardsMatchModel) {
     shard.Run(sent_[sent_.size() - 1 - random_.Below(std::min<size_t>(sent_.size(), 30))]);
     Align();
     CheckHashes(*older, *shard.replicas[1]->machine().View());
-    if (random_.Chance(0.05)) Merge(shard, std::move(older));
     older.reset();
     if (random_.Chance(0.3)) Maintain(RandomShard());
     CheckHistory(RandomPrefix(), RandomRevision());

@@ -1,17 +1,16 @@
-// Destroys parts of the tables of every member, so that no voter can send a snapshot.
+// Destroys parts of the tables of several members, beyond what parity can correct.
 #include <algorithm>
 #include <csignal>
 #include <filesystem>
 #include <fstream>
-#include <functional>
 #include <map>
 #include <optional>
 #include <string>
-#include <thread>
 #include <vector>
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
 #include "common/base/random.h"
 #include "gmock/gmock.h"
@@ -30,7 +29,7 @@ namespace pb = etcdserverpb;
 using ::testing::AllOf;
 using ::testing::HasSubstr;
 
-class StateMergeTest : public ::testing::Test {
+class DamagedTablesTest : public ::testing::Test {
  protected:
   static constexpr int kKeys = 10'000;
 
@@ -38,7 +37,6 @@ class StateMergeTest : public ::testing::Test {
   void Start(Security security, bool delay_peers = true) {
     Cluster source({.nodes = 1});
     Write(source, /*stride=*/1);
-    ASSERT_TRUE(Client(source.endpoint()).Put("large", large_value_, kTimeout).ok());
     cluster_.emplace(ClusterOptions{.node_flags = {"--scrub-interval=1s"},
                                     .backup = source.SaveBackup(),
                                     .security = security,
@@ -70,12 +68,12 @@ class StateMergeTest : public ::testing::Test {
   }
 
   // Overwrites every table of a column family from one percentage of its size to another.
-  void Destroy(int node, const std::string& column, size_t from, size_t to, size_t min_bytes = 0) {
+  void Destroy(int node, const std::string& column, size_t from, size_t to) {
     int count = 0;
     for (const auto& entry : fs::directory_iterator(cluster_->data_dir(node) + "/state")) {
       if (entry.path().extension() != ".sst") continue;
       const std::string contents = testing::ReadFile(entry.path());
-      if (!absl::StrContains(contents, "name" + column) || contents.size() < min_bytes) continue;
+      if (!absl::StrContains(contents, "name" + column)) continue;
       fs::remove(fs::path(entry.path()).replace_extension(".parity"));
       std::fstream file(entry.path());
       file.seekp(static_cast<std::streamoff>(contents.size() * from / 100));
@@ -103,7 +101,7 @@ class StateMergeTest : public ::testing::Test {
       const std::string log = cluster_->LogOf(node);
       absl::string_view last;
       for (const absl::string_view line : absl::StrSplit(log, '\n')) {
-        if (absl::StrContains(line, "merg") || absl::StrContains(line, "the state")) last = line;
+        if (absl::StrContains(line, "the state")) last = line;
       }
       absl::StrAppend(&text, "n", node, ": ", last, "\n");
     }
@@ -143,43 +141,14 @@ class StateMergeTest : public ::testing::Test {
     for (const auto& [key, value] : values_) ASSERT_EQ(stored[key], value) << key;
   }
 
-  int64_t Revision() {
-    pb::RangeResponse response;
-    EXPECT_TRUE(
-        Client(cluster_->endpoint()).Get("large", Read::kLinearizable, kTimeout, &response).ok());
-    return response.header().revision();
-  }
-
-  grpc::Status ReadAt(int64_t revision) {
-    pb::RangeRequest request;
-    request.set_key(KeyAt(0));
-    request.set_revision(revision);
-    return Client(cluster_->endpoint()).Call(&pb::KV::Stub::Range, request, {kTimeout});
-  }
-
-  // Stops all members after node 1 has missed a compaction. The writes of `change` are in a
-  // separate table.
-  void StopWithLaggingMember(const std::function<void(Client&)>& change) {
-    cluster_->KillNode(1);
-    Client client(cluster_->endpoint());
-    change(client);
-    ASSERT_TRUE(client.Compact(Revision(), kTimeout).ok());
-    for (const int node : {2, 3})
-      ASSERT_TRUE(Client(cluster_->endpoint(node))
-                      .Get("large", Read::kLinearizable, kTimeout, nullptr)
-                      .ok());
-    cluster_->StopNodes();
-  }
-
-  const std::string large_value_ = std::string(1000, 'v');
   Random random_{1};
   std::map<std::string, std::string> values_;
   std::vector<std::string> damaged_tables_;
   std::optional<Cluster> cluster_;
 };
 
-// A member without a state cannot take part in a merge unless it has these files.
-TEST_F(StateMergeTest, ClusterFilesAreWrittenBeforeConfigurationIsApplied) {
+// A member without a state cannot find its cluster unless it has these files.
+TEST_F(DamagedTablesTest, ClusterFilesAreWrittenBeforeConfigurationIsApplied) {
   cluster_.emplace(ClusterOptions{.nodes = 1});
   const auto expect_files = [&](const std::vector<std::string>& names) {
     for (const int node : cluster_->members()) {
@@ -193,127 +162,17 @@ TEST_F(StateMergeTest, ClusterFilesAreWrittenBeforeConfigurationIsApplied) {
   expect_files({"cluster-uuid", "peer-urls"});
 }
 
-TEST_F(StateMergeTest, RunningMembersSupplyDifferentKeys) {
+TEST_F(DamagedTablesTest, OneIntactMemberRebuildsBothOthers) {
   Start(kTlsAndExpiringTokens);
   SignalAll(SIGSTOP);
   Destroy(1, "current", 5, 55);
   Destroy(2, "current", 35, 85);
-  Destroy(3, "current", 5, 25);
-  Destroy(3, "current", 65, 85);
   SignalAll(SIGCONT);
   ExpectRepair();
 }
 
-TEST_F(StateMergeTest, QuarantinedStatesSupplyDifferentColumns) {
-  Start(kPlain);
-  for (const int node : cluster_->members()) cluster_->KillNode(node);
-  Destroy(1, "default", 0, 100);
-  Destroy(2, "current", 0, 100);
-  Destroy(3, "history", 0, 100);
-  ExpectRepair();
-}
-
-TEST_F(StateMergeTest, LostValueCostsOnlyThatValue) {
-  Start(kPlain);
-  for (const int node : cluster_->members()) cluster_->KillNode(node);
-  for (const int node : cluster_->members()) {
-    for (const auto& entry : fs::directory_iterator(cluster_->data_dir(node) + "/state")) {
-      const size_t offset = testing::ReadFile(entry.path()).find(large_value_);
-      if (offset != std::string::npos)
-        std::fstream(entry.path()).seekp(static_cast<std::streamoff>(offset)) << '?';
-    }
-    Destroy(node, node == 1 ? "current" : "history", 0, 100);
-  }
-  ASSERT_NO_FATAL_FAILURE(AwaitNewStates());
-  Client client(cluster_->endpoint());
-  EXPECT_EQ(client.Get("large", Read::kLinearizable, kTimeout, nullptr).error_code(),
-            grpc::StatusCode::DATA_LOSS);
-  EXPECT_TRUE(client.List("key/", Read::kLinearizable, kTimeout, nullptr).ok());
-}
-
-TEST_F(StateMergeTest, HistoryThatEveryMemberHasLostIsCompacted) {
-  Start(kTlsAndExpiringTokens);
-  const int64_t revision = Revision();
-  for (const int node : cluster_->members()) cluster_->KillNode(node);
-  for (const int node : cluster_->members()) Destroy(node, "history", 0, 100);
-  ASSERT_NO_FATAL_FAILURE(ExpectRepair());
-  EXPECT_THAT(ReadAt(revision - 1).error_message(), HasSubstr("compacted"));
-  EXPECT_TRUE(ReadAt(revision).ok());
-}
-
-TEST_F(StateMergeTest, HistoryAfterLastGapIsKept) {
-  Start(kPlain);
-  const int64_t revision = Revision();
-  SignalAll(SIGSTOP);
-  for (const int node : cluster_->members()) Destroy(node, "history", 10, 30);
-  SignalAll(SIGCONT);
-  ASSERT_NO_FATAL_FAILURE(ExpectRepair());
-  EXPECT_TRUE(ReadAt(revision - 2).ok());
-}
-
-TEST_F(StateMergeTest, CompleteLogRestoresLostHistory) {
-  cluster_.emplace(ClusterOptions{.nodes = 1, .node_flags = {"--scrub-interval=1s"}});
-  Write(*cluster_, /*stride=*/10);
-  cluster_->StopNodes();  // Flushes the state. A defragmentation would truncate the log.
-  Destroy(1, "history", 10, 30);
-  cluster_->StartNode(1);
-  ASSERT_TRUE(cluster_->process(1).WaitForExit(kTimeout).has_value());
-  cluster_->StartNode(1);
-  EXPECT_TRUE(testing::Await(kTimeout, [&] { return ReadAt(1).ok(); }));
-}
-
-// Node 1 can neither catch up nor merge its own state.
-TEST_F(StateMergeTest, MemberThatMissedCompactionSuppliesUnchangedKeys) {
-  Start(kPlain);
-  const int index = kKeys * 45 / 100;
-  StopWithLaggingMember([&](Client& client) {
-    for (const std::string& key : {KeyAt(index), KeyAt(index) + "/new"})
-      EXPECT_TRUE(client.Put(key, values_[key] = "changed", kTimeout).ok());
-    pb::TxnRequest deletion;
-    deletion.add_success()->mutable_request_delete_range()->set_key(KeyAt(index + 1));
-    EXPECT_TRUE(client.Txn(deletion, kTimeout, nullptr).ok());
-    values_[KeyAt(index + 1)] = "";
-  });
-  Destroy(1, "history", 0, 100);
-  Destroy(1, "current", 5, 20);
-  for (const int node : {2, 3}) Destroy(node, "current", 30, 60, /*min_bytes=*/100'000);
-  ExpectRepair();
-}
-
-TEST_F(StateMergeTest, MetadataIsMergedUnderLoad) {
-  Start(kPlain);
-  for (const int node : cluster_->members())
-    cluster_->peer_relay(node).SetDelay(absl::ZeroDuration());
-  std::vector<std::thread> threads;
-  for (uint64_t seed = 1; seed <= 30; ++seed) {
-    threads.emplace_back([this, random = Random(seed)]() mutable {
-      Client client(cluster_->endpoint());
-      for (int i = 0; i < 200; ++i) {
-        const auto id = static_cast<int64_t>(1 + random.Below(uint64_t{1} << 62));
-        ASSERT_EQ(CodeAndMessage(client.LeaseGrant(id, /*ttl=*/3600, kTimeout)), "0 ");
-      }
-    });
-  }
-  for (std::thread& thread : threads) thread.join();
-  for (const int node : cluster_->members()) {
-    ASSERT_TRUE(
-        Client(cluster_->endpoint(node)).Get("large", Read::kLinearizable, kTimeout, nullptr).ok());
-    ASSERT_TRUE(Client(cluster_->endpoint(node)).Defragment(kTimeout).ok());
-    cluster_->peer_relay(node).SetDelay(absl::Milliseconds(10));
-  }
-  WriteLoad load(cluster_->endpoint(), /*writers=*/8);
-  SignalAll(SIGSTOP);
-  Destroy(1, "default", 20, 25, /*min_bytes=*/50'000);
-  Destroy(2, "default", 40, 45, /*min_bytes=*/50'000);
-  Destroy(3, "default", 60, 65, /*min_bytes=*/50'000);
-  SignalAll(SIGCONT);
-  ASSERT_NO_FATAL_FAILURE(AwaitNewStates());
-  load.Stop();
-  EXPECT_THAT(load.Verify(cluster_->endpoint()), ::testing::IsEmpty());
-}
-
-// Every member has lost the same keys, so the merge fails.
-class SharedDamageTest : public StateMergeTest {
+// Every member has lost the same keys.
+class SharedDamageTest : public DamagedTablesTest {
  protected:
   static constexpr int kLostIndex = kKeys * 45 / 100;
   static constexpr char kSkip[] = "--skip-damaged-values";
@@ -329,13 +188,26 @@ class SharedDamageTest : public StateMergeTest {
   void RestartDamaged() {
     KillAndDestroy();
     for (const int node : cluster_->members()) cluster_->StartNode(node);
-    ASSERT_TRUE(testing::Await(
-        kTimeout, [&] { return CountLogsWith("no reachable member can read the keys") == 3; }));
+    ASSERT_TRUE(testing::Await(kTimeout,
+                               [&] { return CountLogsWith("'synodctl snapshot save FILE") == 3; }));
   }
 
   testing::ProcessResult Synodctl(const std::vector<std::string>& arguments) const {
     return testing::RunToCompletion(cluster_->CtlCommand(Program("synodctl"), 0, arguments),
                                     kTimeout);
+  }
+
+  // Runs the command that the log of node 1 recommends, and returns its warnings.
+  std::string FollowAdvice(const std::string& backup) const {
+    const std::string log = cluster_->LogOf(1);
+    const std::string quote = "with 'synodctl ";
+    const size_t start = log.rfind(quote) + quote.size();
+    std::vector<std::string> arguments =
+        absl::StrSplit(log.substr(start, log.find('\'', start) - start), ' ');
+    std::ranges::replace(arguments, "FILE", backup);
+    const testing::ProcessResult result = Synodctl(arguments);
+    EXPECT_EQ(result.exit_code, 0) << result.error;
+    return result.error;
   }
 
   // Expects exactly the keys outside the range that `warnings` names.
@@ -412,8 +284,31 @@ TEST_F(SharedDamageTest, BackupSkipsUnreadableRangeOnRequest) {
   const testing::TempDir dir;
   EXPECT_THAT(Synodctl({"snapshot", "save", dir / "backup"}).error,
               AllOf(HasSubstr(kRangeStart), HasSubstr(kSkip), HasSubstr("synodctl")));
-  const std::string warnings = Synodctl({"snapshot", "save", dir / "backup", kSkip}).error;
+  const std::string warnings = FollowAdvice(dir / "backup");
+  for (const std::string& path : damaged_tables_) EXPECT_TRUE(fs::exists(path)) << path;
   ASSERT_TRUE(fs::exists(dir / "backup")) << warnings;
+  ExpectSalvaged(Cluster({.nodes = 1, .backup = dir / "backup"}).endpoint(), warnings);
+}
+
+TEST_F(SharedDamageTest, MembersWithoutStateKeepTheirFilesAndNameRecovery) {
+  KillAndDestroy();
+  for (const int node : cluster_->members())
+    testing::WriteFile(cluster_->data_dir(node) + "/state/DAMAGED", "checksum mismatch");
+  // More restarts than a member keeps quarantined states.
+  for (int round = 0; round < 4; ++round) {
+    for (const int node : cluster_->members()) {
+      const size_t offset = cluster_->LogOf(node).size();
+      cluster_->StartNode(node);
+      ASSERT_TRUE(testing::Await(kTimeout, [&] {
+        return absl::StrContains(cluster_->LogOf(node).substr(offset), "'synodctl recover ");
+      }));
+    }
+    for (const int node : cluster_->members()) cluster_->KillNode(node);
+  }
+  for (const std::string& path : damaged_tables_)
+    EXPECT_TRUE(fs::exists(absl::StrReplaceAll(path, {{"/state/", "/state.damaged-1/"}}))) << path;
+  const testing::TempDir dir;
+  const std::string warnings = FollowAdvice(dir / "backup");
   ExpectSalvaged(Cluster({.nodes = 1, .backup = dir / "backup"}).endpoint(), warnings);
 }
 
