@@ -20,7 +20,7 @@ synod_library(cluster
     maintenance/alarm_cleaner.cc maintenance/time_marker.cc
     maintenance/upgrade_finalizer.cc
     membership/cluster_identity.cc membership/join_decision.cc membership/member_changes.cc
-    repair/copy_finder.cc repair/log_search.cc repair/repairer.cc repair/scrubber.cc
+    repair/copy_finder.cc repair/repairer.cc repair/scrubber.cc
     membership/membership_rules.cc membership/membership_tracker.cc membership/voter_verifier.cc
     membership/identity.cc membership/member_attributes.cc
     shard/conflicts.cc shard/coordinator.cc shard/local_shard.cc shard/map_rules.cc

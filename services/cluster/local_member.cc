@@ -273,7 +273,6 @@ ValueCopy LocalMember::CopyValue(const kv::VersionId& id) {
   copy.is_verified = id.key.empty() && repairer_.RequestVerification();
   if (id.key.empty() || has_diverged) return copy;
   absl::StatusOr<std::string> value = View()->ReadVersion(id, /*repair=*/false);
-  if (absl::IsDataLoss(value.status())) repairer_.SuspectValue(id);
   if (!value.ok() && deps_.state->quarantined() != nullptr)
     value = deps_.state->NewestView()->ReadVersion(id, /*repair=*/false);
   if (value.ok()) copy.value = *std::move(value);

@@ -164,8 +164,6 @@ class LocalMember final : public Backend, private group::Host {
 
   // Serves the ValueFetcher of a peer. Blocks on disk I/O.
   ValueCopy CopyValue(const kv::VersionId& id);
-  // See CopyFinder::RepairFromLog(). Blocks on disk I/O.
-  void RepairFromLog() { repairer_.RepairFromLog(); }
 
   group::Group& group() { return group_; }
   const SnapshotReceiver& snapshot_receiver() const { return snapshot_receiver_; }

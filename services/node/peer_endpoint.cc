@@ -184,10 +184,6 @@ absl::StatusOr<kv::HashResponse> PeerEndpoint::HashStore(kv::Revision revision,
   cluster::LocalMember* const member = member_.load();
   if (member == nullptr) return NotServingError();
   const auto should_stop = [&] { return canceled_.load() || is_cancelled(); };
-  absl::StatusOr<kv::HashResponse> hash = cluster::HashStore(*member, revision, should_stop);
-  if (!hash.ok() || hash->omitted.count == 0) return hash;
-  // The leader may remove this member for having no copy, which must also be true of its log.
-  member->RepairFromLog();
   return cluster::HashStore(*member, revision, should_stop);
 }
 

@@ -10,7 +10,6 @@ constexpr absl::Duration kCopyPollInterval = absl::Milliseconds(500);
 constexpr absl::Duration kMinRepairBackoff = absl::Milliseconds(100);
 constexpr absl::Duration kMaxRepairBackoff = absl::Seconds(10);
 constexpr absl::Duration kLostValueGracePeriod = absl::Seconds(30);  // Spans several retries.
-constexpr absl::Duration kLogSearchInterval = absl::Minutes(10);
 // Further lost values are not counted, and are retried only when they are read.
 constexpr size_t kMaxLostValues = 4096;
 
@@ -25,16 +24,7 @@ void CopyFinder::Stop() {
   absl::MutexLock lock(&fetch_mutex_);
 }
 
-absl::StatusOr<std::string> CopyFinder::Await(const kv::DamagedValue& value,
-                                              const storage::EngineReader& reader) {
-  if (deps_.log != nullptr) {
-    std::optional<std::string> logged;
-    SearchLog(
-        *deps_.log, *deps_.state, {{value.id, DamagedRecord(value.address, reader)}},
-        [this] { return is_stopped_.load(); },
-        [&](const kv::VersionId&, const std::string& copy) { logged = copy; });
-    if (logged) return *std::move(logged);
-  }
+absl::StatusOr<std::string> CopyFinder::Await(const kv::DamagedValue& value) {
   while (!is_stopped_ && deps_.wait(kMinRepairBackoff)) {
     const Slot chosen = deps_.status().chosen;  // At least the slot that is being applied.
     if (!deps_.wait(kCopyPollInterval)) break;
@@ -49,8 +39,7 @@ absl::StatusOr<std::string> CopyFinder::Await(const kv::DamagedValue& value,
   return kv::LostValueError(value);
 }
 
-std::optional<std::string> CopyFinder::Find(const kv::DamagedValue& value,
-                                            const storage::EngineReader& reader) {
+std::optional<std::string> CopyFinder::Find(const kv::DamagedValue& value) {
   // The error may be transient, a small value has a second copy, and `value` may belong to an
   // incoming snapshot.
   absl::StatusOr<std::string> local = deps_.state->View()->ReadVersion(value.id, /*repair=*/false);
@@ -63,14 +52,12 @@ std::optional<std::string> CopyFinder::Find(const kv::DamagedValue& value,
   {
     absl::MutexLock lock(&mutex_);
     if (const auto lost = lost_values_.find(value.id); lost != lost_values_.end()) {
-      if (lost->second.logged_copy) return lost->second.logged_copy;
       if (deps_.clock->Monotonic() < lost->second.retry_time) return std::nullopt;
       backoff = std::min(2 * lost->second.backoff, kMaxRepairBackoff);
     }
   }
   std::optional<std::string> copy = FetchFromAnyPeer(value).value;
   if (copy || absl::IsNotFound(local.status())) return copy;
-  const DamagedRecord record(value.address, reader);
   absl::MutexLock lock(&mutex_);
   if (!lost_values_.contains(value.id)) {
     deps_.logger->Error("a value is damaged and no member has a good copy")
@@ -79,10 +66,7 @@ std::optional<std::string> CopyFinder::Find(const kv::DamagedValue& value,
         .With("error", value.cause.message());
     if (lost_values_.size() == kMaxLostValues) return std::nullopt;
   }
-  LostValue& lost = lost_values_.try_emplace(value.id, LostValue{{}, {}, record}).first->second;
-  lost.backoff = backoff;
-  lost.retry_time = deps_.clock->Monotonic() + backoff;
-  if (!lost.record.has_checksum()) lost.record = record;
+  lost_values_[value.id] = {backoff, deps_.clock->Monotonic() + backoff};
   return std::nullopt;
 }
 
@@ -130,8 +114,6 @@ void CopyFinder::RetryLostValues() {
   {
     absl::MutexLock lock(&mutex_);
     const MonotonicTime now = deps_.clock->Monotonic();
-    due.assign(suspects_.begin(), suspects_.end());
-    suspects_.clear();
     for (const auto& [id, lost] : lost_values_) {
       if (lost.retry_time <= now) due.push_back(id);
     }
@@ -141,37 +123,6 @@ void CopyFinder::RetryLostValues() {
     absl::MutexLock lock(&mutex_);
     if (status.ok() || absl::IsNotFound(status)) lost_values_.erase(id);
   }
-  RepairFromLog();
-}
-
-void CopyFinder::Suspect(const kv::VersionId& id) {
-  absl::MutexLock lock(&mutex_);
-  if (suspects_.size() < kMaxLostValues && !lost_values_.contains(id)) suspects_.insert(id);
-}
-
-void CopyFinder::RepairFromLog() {
-  absl::MutexLock search_lock(&log_search_mutex_);
-  DamagedRecords records;
-  {
-    absl::MutexLock lock(&mutex_);
-    const MonotonicTime now = deps_.clock->Monotonic();
-    for (auto& [id, lost] : lost_values_) {
-      if (now < lost.log_search_time) continue;
-      lost.log_search_time = now + kLogSearchInterval;
-      records.emplace(id, lost.record);
-    }
-  }
-  if (records.empty() || deps_.log == nullptr) return;
-  const auto repair = [this](const kv::VersionId& id, const std::string& copy) {
-    {
-      absl::MutexLock lock(&mutex_);
-      if (const auto lost = lost_values_.find(id); lost != lost_values_.end())
-        lost->second.logged_copy = copy;
-    }
-    deps_.state->View()->ReadVersion(id, /*repair=*/true).IgnoreError();
-  };
-  SearchLog(
-      *deps_.log, *deps_.state, std::move(records), [this] { return is_stopped_.load(); }, repair);
 }
 
 void CopyFinder::OnFound(const kv::VersionId& id) {

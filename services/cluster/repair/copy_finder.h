@@ -8,7 +8,6 @@
 #include <functional>
 #include <map>
 #include <optional>
-#include <set>
 #include <string>
 #include <utility>
 
@@ -17,7 +16,6 @@
 #include "common/log/logger.h"
 #include "services/cluster/interface/node_status.h"
 #include "services/cluster/interface/value_copy.h"
-#include "services/cluster/repair/log_search.h"
 #include "services/group/pipeline/applied_state.h"
 
 namespace synod::cluster {
@@ -32,7 +30,6 @@ class CopyFinder {
     Logger* logger;
     const Clock* clock;
     std::function<bool(absl::Duration)> wait;
-    const storage::AcceptorLog* log;
   };
 
   CopyFinder(absl::Duration fetch_timeout, Deps deps)
@@ -42,22 +39,14 @@ class CopyFinder {
   void Stop();
 
   // Returns a good copy, or records the value as lost. Peers are asked again only after a backoff.
-  std::optional<std::string> Find(const kv::DamagedValue& value,
-                                  const storage::EngineReader& reader);
+  std::optional<std::string> Find(const kv::DamagedValue& value);
   // Waits for a good copy. Returns DataLoss once only a new state can help.
-  absl::StatusOr<std::string> Await(const kv::DamagedValue& value,
-                                    const storage::EngineReader& reader);
+  absl::StatusOr<std::string> Await(const kv::DamagedValue& value);
   // Records that a value is no longer lost.
   void OnFound(const kv::VersionId& id);
 
   // Reads, and thereby repairs, the lost values whose backoff has ended.
   void RetryLostValues();
-  // Makes RetryLostValues() read a value that a peer has requested in vain. This is how a member
-  // obtains a value from the log of a peer.
-  void Suspect(const kv::VersionId& id);
-  // Repairs the lost values whose puts are in the local log, unless it was searched for them
-  // recently.
-  void RepairFromLog();
   size_t lost_count() const;
   // Returns true if a peer that can send only a whole state may have a copy of a lost value.
   bool needs_snapshot() const { return has_old_peer_ && lost_count() > 0; }
@@ -73,9 +62,6 @@ class CopyFinder {
   struct LostValue {
     absl::Duration backoff;
     MonotonicTime retry_time;
-    DamagedRecord record;
-    MonotonicTime log_search_time = MonotonicTime::InfinitePast();
-    std::optional<std::string> logged_copy{};  // Passes a copy from RepairFromLog() to Find().
   };
 
   absl::StatusOr<ValueCopy> Fetch(NodeId peer, const kv::VersionId& id, absl::Duration timeout);
@@ -85,14 +71,12 @@ class CopyFinder {
   const absl::Duration fetch_timeout_;
   const Deps deps_;
 
-  absl::Mutex log_search_mutex_;           // Held throughout RepairFromLog().
   absl::Mutex fetch_mutex_;                // Shared by the fetches in progress.
   std::atomic<bool> has_old_peer_{false};  // As of the last search that failed.
   std::atomic<bool> is_stopped_{false};
 
   mutable absl::Mutex mutex_;  // Never held during I/O.
   std::map<kv::VersionId, LostValue> lost_values_ ABSL_GUARDED_BY(mutex_);
-  std::set<kv::VersionId> suspects_ ABSL_GUARDED_BY(mutex_);
   std::map<NodeId, MonotonicTime> skip_peer_until_ ABSL_GUARDED_BY(mutex_);
   // The current series of calls to MayNeedPeer() during which values were lost.
   MonotonicTime first_request_time_ ABSL_GUARDED_BY(mutex_);

@@ -50,7 +50,7 @@ Repairer::Repairer(const Options& options, Deps deps)
           std::min(kRebuildBackoffUnit * options.recent_rebuilds * options.recent_rebuilds,
                    kMaxRebuildBackoff)),
       copies_(options.fetch_timeout, {deps_.state, deps_.status, deps_.fetch_value, deps_.logger,
-                                      deps_.clock, deps_.wait, deps_.log}),
+                                      deps_.clock, deps_.wait}),
       incidents_(static_cast<size_t>(options.recent_rebuilds), {deps_.clock->Monotonic(), 1}) {
   absl::MutexLock lock(&mutex_);
   if (options.startup_repairs > 0) CountRepairs(options.startup_repairs);
@@ -91,7 +91,7 @@ void Repairer::RepairLog() {
                                 absl::IsDataLoss(small_files_status_);
   }
   if (!log_status_.needs_repair) return;
-  // While the state is damaged too, the log may hold the only good copy of a value.
+  // While the state is damaged too, a rebuild or a recovery may need the whole log.
   const DamageReport damage = report();
   const bool is_state_intact = !damage.is_state_damaged && damage.lost_values == 0;
   deps_.repair_log(is_state_intact ? log_status_.damaged_through : Slot());
@@ -104,9 +104,9 @@ absl::StatusOr<std::string> Repairer::RepairValue(const kv::DamagedValue& value,
                                                   bool must_wait) {
   const MonotonicTime start = deps_.clock->Monotonic();
   std::optional<std::string> copy = FindCachedCopy(value.address, reader);
-  if (!copy) copy = copies_.Find(value, reader);
+  if (!copy) copy = copies_.Find(value);
   if (!copy && must_wait) {
-    ASSIGN_OR_RETURN(copy, copies_.Await(value, reader));
+    ASSIGN_OR_RETURN(copy, copies_.Await(value));
   }
   if (!copy) return kv::LostValueError(value);
   RecordRepair(value, reader.RewriteValue(value.address, *copy));
@@ -117,7 +117,7 @@ absl::StatusOr<std::string> Repairer::RepairValue(const kv::DamagedValue& value,
 
 absl::StatusOr<std::string> Repairer::SnapshotHandler::RepairValue(
     const kv::DamagedValue& value, const storage::EngineReader& reader, bool /*must_wait*/) {
-  std::optional<std::string> copy = copies_.Find(value, reader);
+  std::optional<std::string> copy = copies_.Find(value);
   if (!copy) return kv::LostValueError(value);
   RETURN_IF_ERROR(reader.RewriteValue(value.address, *copy));
   return *std::move(copy);

@@ -82,10 +82,6 @@ class Repairer final : public kv::DamageHandler {
   // See Backend::may_be_damaged().
   bool may_be_damaged() const { return may_be_damaged_; }
 
-  // See CopyFinder.
-  void SuspectValue(const kv::VersionId& id) { copies_.Suspect(id); }
-  void RepairFromLog() { copies_.RepairFromLog(); }
-
   // Repairs the values of an incoming snapshot, whose damage is not caused by the local disk.
   kv::DamageHandler& snapshot_handler() { return snapshot_handler_; }
 

@@ -13,7 +13,6 @@
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
-#include "services/group/pipeline/recent_puts.h"
 #include "services/kv/state_machine.h"
 #include "services/storage/engine/engine.h"
 
@@ -42,9 +41,6 @@ class AppliedState {
     state_.swap(state);
   }
 
-  RecentPuts& recent_puts() { return recent_puts_; }
-  const RecentPuts& recent_puts() const { return recent_puts_; }
-
   // While a damaged state is being rebuilt, it may have the only good copies of some records.
   void SetQuarantined(std::shared_ptr<State> state);
   // Returns that state, or null once the current state has overtaken it.
@@ -53,7 +49,6 @@ class AppliedState {
   std::shared_ptr<const kv::ReadView> NewestView() const;
 
  private:
-  RecentPuts recent_puts_;
   mutable absl::Mutex mutex_;
   std::shared_ptr<State> state_ ABSL_GUARDED_BY(mutex_);
   mutable std::shared_ptr<State> quarantined_ ABSL_GUARDED_BY(mutex_);

@@ -59,25 +59,6 @@ void CountChanges(const std::vector<kv::Result>& results, GroupMetrics& metrics)
   metrics.keys_deleted.Increment(static_cast<double>(deletes));
 }
 
-// `ids` and `results` have one element per command in `batch`.
-std::vector<RecentPuts::Entry> ListPuts(const std::vector<kv::SlotCommands>& batch,
-                                        const std::vector<paxos::CommandId>& ids,
-                                        const std::vector<kv::Result>& results) {
-  std::vector<RecentPuts::Entry> puts;
-  puts.reserve(ids.size());
-  size_t i = 0;
-  for (const kv::SlotCommands& slot : batch) {
-    for (const absl::string_view command : slot.commands) {
-      if (command.size() >= RecentPuts::kMinCommandBytes && results[i].put_count > 0 &&
-          !results[i].is_duplicate) {
-        puts.push_back({results[i].revision, slot.slot, ids[i]});
-      }
-      ++i;
-    }
-  }
-  return puts;
-}
-
 }  // namespace
 
 Applier::Applier(Options options, const Deps& deps, paxos::ConfigurationHistory configurations,
@@ -180,7 +161,6 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
       << command_results->size() << " results for " << command_ids.size() << " commands";
   deps_.host->OnResults(*command_results);
   CountChanges(*command_results, *deps_.metrics);
-  deps_.state->recent_puts().Add(ListPuts(batch, command_ids, *command_results));
   for (size_t i = 0; i < command_ids.size(); ++i) {
     remote_commands_ += command_ids[i].origin != options_.self;
     if (!has_waiter[i]) continue;

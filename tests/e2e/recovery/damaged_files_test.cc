@@ -173,7 +173,7 @@ class DamagedFilesTest : public ::testing::Test {
     return std::nullopt;
   }
 
-  // Damages ValueOf(key) and its checksum, so that a restarted node cannot find it in the log.
+  // Damages ValueOf(key) and its checksum.
   Damage DamageValue(int node, const std::string& key) const {
     const auto location = FindValue(node, key);
     SYNOD_CHECK(location.has_value()) << "no value file contains " << key;

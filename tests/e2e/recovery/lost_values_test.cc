@@ -33,7 +33,6 @@ class LostValuesTest : public ::testing::Test {
     int size;
   };
   static constexpr Bytes kContents{10, 1};
-  static constexpr Bytes kChecksum{-2, 1};
   static constexpr Bytes kChecksumAndContents{-8, 100};
 
   static std::string Value(char name) { return std::string("<") + name + std::string(1000, 'v'); }
@@ -48,9 +47,7 @@ class LostValuesTest : public ::testing::Test {
     // The value log is used once the cluster version has been raised.
     EXPECT_TRUE(testing::Await(
         kTimeout, [&] { return put_and_drain_buffer() && Damage(1, Value('p'), {0, 0}); }));
-    // The log gets an older value and a newer one that is never written, all of the same size.
     for (const char name : {'a', 'b'}) EXPECT_TRUE(client.Put(kKey, Value(name), kTimeout).ok());
-    EXPECT_FALSE(PutIfValueIs('a', kKey, Value('c')));
     EXPECT_TRUE(put_and_drain_buffer());
     EXPECT_TRUE(cluster_->AwaitEqualRevisions(kTimeout));
     for (const int node : cluster_->members())
@@ -120,26 +117,6 @@ TEST_F(LostValuesTest, ReplaysComparisonOfLostValue) {
   cluster_->StartNode(1);
   ExpectValue("guarded", "written");
   EXPECT_EQ(Get(kKey), "");
-}
-
-TEST_F(LostValuesTest, RepairsRightVersionFromOwnLog) {
-  Start(1);
-  ASSERT_TRUE(Damage(1, Value('b'), kChecksumAndContents));
-  ExpectValue(kKey, Value('b'));
-  Restart();  // Only the checksum identifies the put from now on.
-  for (const Bytes bytes : {kContents, kChecksum}) {
-    ASSERT_TRUE(Damage(1, Value('b'), bytes));
-    ExpectValue(kKey, Value('b'));
-  }
-}
-
-TEST_F(LostValuesTest, RepairsFromLogOfPeer) {
-  Start(2);
-  cluster_->process(1).Signal(SIGTERM);
-  ASSERT_EQ(cluster_->process(1).WaitForExit(kTimeout), 0);
-  for (const int node : {1, 2}) ASSERT_TRUE(Damage(node, Value('b'), kChecksumAndContents));
-  cluster_->StartNode(1);
-  ExpectValue(kKey, Value('b'));
 }
 
 TEST_F(LostValuesTest, FetchFromSilentPeerDoesNotBlockEventLoop) {
