@@ -88,6 +88,7 @@ class LocalMember final : public Backend, private group::Host {
     std::function<absl::Duration()> oldest_read;
     std::function<bool(absl::Duration)> wait;                     // See Repairer::Deps.
     std::function<Readers()> readers = [] { return Readers(); };  // Likewise.
+    Repairer::FileRepair repair_files = [] { return 0; };
     // Runs on each new configuration, after the membership tracker has it and before its slot
     // counts as applied.
     std::function<void()> on_configuration_changed = [] {};

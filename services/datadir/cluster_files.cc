@@ -120,6 +120,31 @@ absl::Status WriteClusterToken(storage::Env* env, const std::string& data_dir,
   return absl::OkStatus();
 }
 
+absl::StatusOr<int> RepairClusterFiles(storage::Env* env, const std::string& data_dir,
+                                       ClusterUuid uuid,
+                                       const std::vector<std::string>& peer_urls) {
+  int count = 0;
+  const auto repair = [&](const std::string& dir, absl::string_view name, absl::string_view magic,
+                          const std::string& text) {
+    if (text.empty()) return absl::OkStatus();
+    const std::string bytes = storage::Seal(magic, text);
+    const auto stored = storage::ReadWholeFile(env, absl::StrCat(dir, "/", name));
+    // A lack of file descriptors is not evidence of damage.
+    if (absl::IsResourceExhausted(stored.status())) return stored.status();
+    if (stored.ok() && *stored == bytes) return absl::OkStatus();
+    ++count;
+    return storage::WriteDurably(env, dir, name, bytes);
+  };
+  const std::string log_dir = data_dir + "/log";
+  if (uuid) RETURN_IF_ERROR(repair(log_dir, kUuidFile, kUuidMagic, uuid.ToString()));
+  RETURN_IF_ERROR(repair(log_dir, kPeerUrlsFile, kPeerUrlsMagic, absl::StrJoin(peer_urls, "\n")));
+  // If both copies are lost, the next startup takes the token from the flags or reports the loss.
+  const std::string token = ReadClusterToken(env, data_dir).value_or("");
+  RETURN_IF_ERROR(repair(data_dir, kTokenFile, kTokenMagic, token));
+  RETURN_IF_ERROR(repair(log_dir, kTokenFile, kTokenMagic, token));
+  return count;
+}
+
 absl::Status MarkDuplicateCluster(storage::Env* env, const std::string& data_dir,
                                   absl::string_view message) {
   return storage::WriteDurably(env, data_dir, kDuplicateClusterFile, message);

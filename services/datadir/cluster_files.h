@@ -60,6 +60,11 @@ absl::StatusOr<std::string> ReadClusterToken(storage::Env* env, const std::strin
 absl::Status WriteClusterToken(storage::Env* env, const std::string& data_dir,
                                absl::string_view token);
 
+// Rewrites those of the above files that are damaged or missing, and returns their number. `uuid`
+// and `peer_urls` are the recorded values, or empty. Each copy of the token restores the other.
+absl::StatusOr<int> RepairClusterFiles(storage::Env* env, const std::string& data_dir,
+                                       ClusterUuid uuid, const std::vector<std::string>& peer_urls);
+
 // Durably creates the duplicate-cluster file, which prevents the node from restarting with this
 // data directory.
 absl::Status MarkDuplicateCluster(storage::Env* env, const std::string& data_dir,

@@ -150,8 +150,7 @@ absl::Status DataDir::LoadLog() {
 }
 
 absl::Status DataDir::LoadState() {
-  ASSIGN_OR_RETURN(directories_,
-                   storage::StateDirectories::Open(options_.env, options_.path, &files_));
+  ASSIGN_OR_RETURN(directories_, storage::StateDirectories::Open(options_.env, options_.path));
   if (directories_->was_repaired()) {
     ++repaired_files_;
     warnings_.push_back("state-control was corrupt and has been rewritten");
@@ -209,33 +208,18 @@ absl::Status DataDir::RecordClusterUuid(ClusterUuid uuid) {
                      ", but the state belongs to cluster ", uuid.ToString(),
                      "; if the state was copied here, delete it so that it is rebuilt"));
   }
-  absl::Status status;
-  files_.Update(path() + "/log/cluster-uuid",
-                [&] { status = WriteClusterUuid(options_.env, path(), uuid); });
-  RETURN_IF_ERROR(status);
+  RETURN_IF_ERROR(WriteClusterUuid(options_.env, path(), uuid));
   cluster_uuid_ = uuid;
   return absl::OkStatus();
 }
 
-absl::Status DataDir::RecordPeerUrls(const std::vector<std::string>& urls) {
-  absl::Status status;
-  files_.Update(path() + "/log/peer-urls",
-                [&] { status = datadir::RecordPeerUrls(options_.env, path(), urls); });
-  return status;
-}
-
-absl::Status DataDir::RecordInstanceId(absl::string_view id) {
-  absl::Status status;
-  files_.Update(path() + "/instance-id",
-                [&] { status = WriteInstanceId(options_.env, path(), id); });
-  return status;
-}
-
-void DataDir::MirrorStartupFiles() {
-  for (const char* name : {"/cluster-token", "/log/cluster-token", "/log/cluster-uuid",
-                           "/log/identity", "/log/identity-copy", "/log/owner", "/log/recovered"}) {
-    files_.Add(path() + name);
-  }
+absl::StatusOr<int> DataDir::RepairSmallFiles(const std::vector<std::string>& peer_urls) const {
+  ASSIGN_OR_RETURN(
+      const bool was_identity_damaged,
+      storage::RepairIdentity(options_.env, path() + "/log", {options_.cluster, options_.self}));
+  ASSIGN_OR_RETURN(const int count,
+                   RepairClusterFiles(options_.env, path(), cluster_uuid_, peer_urls));
+  return count + (was_identity_damaged ? 1 : 0);
 }
 
 }  // namespace synod::datadir

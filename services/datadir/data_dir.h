@@ -29,7 +29,6 @@
 #include "services/paxos/configuration.h"
 #include "services/paxos/record.h"
 #include "services/storage/env.h"
-#include "services/storage/file_mirror.h"
 #include "services/storage/log/acceptor_log.h"
 #include "services/storage/snapshot/state_directories.h"
 
@@ -79,7 +78,7 @@ class DataDir {
   storage::AcceptorLog* log() const { return log_.get(); }
   group::AppliedState* state() const { return state_.get(); }
   cluster::StateStorage state_storage() {
-    return {options_.cluster, options_.env, directories_.get(), &state_store_, &files_};
+    return {options_.cluster, options_.env, directories_.get(), &state_store_};
   }
 
   // Returns the cluster UUID that is recorded in the directory, or the nil UUID if there is none
@@ -91,13 +90,10 @@ class DataDir {
   // cluster_uuid().
   absl::Status RecordClusterUuid(ClusterUuid uuid);
 
-  // These methods write the files that cluster_files.h describes. While the directory is open, the
-  // scrubber undoes any other change to those files. Thread-safe.
-  absl::Status RecordPeerUrls(const std::vector<std::string>& urls);
-  absl::Status RecordInstanceId(absl::string_view id);
-
-  // Makes the scrubber preserve the files that only startup writes. Call it once they are final.
-  void MirrorStartupFiles();
+  // Rewrites the log's identity and the files of RepairClusterFiles() if they are damaged, and
+  // returns the number of repairs. Otherwise, damage could reach both copies of a file before the
+  // next startup. Must not run concurrently with other writes of these files.
+  absl::StatusOr<int> RepairSmallFiles(const std::vector<std::string>& peer_urls) const;
 
   // Returns the replica state recovered from the log and the engine. May be called only once. The
   // configuration history is empty if the membership must be obtained from another member.
@@ -129,7 +125,6 @@ class DataDir {
 
   const Options options_;
   const DirectoryLock lock_;
-  storage::FileMirror files_{options_.env};
   RocksdbStateStore state_store_;
   int recent_rebuilds_ = 0;
   uint64_t repaired_files_ = 0;

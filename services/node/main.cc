@@ -29,6 +29,7 @@
 #include "common/process/stop_signals.h"
 #include "common/tls/certificates.h"
 #include "services/api/client_server.h"
+#include "services/datadir/cluster_files.h"
 #include "services/node/auto_tls.h"
 #include "services/node/bootstrap.h"
 #include "services/node/config/options.h"
@@ -224,8 +225,8 @@ absl::StatusOr<std::unique_ptr<Node>> StartNode(const Process& process) {
 // recorded.
 bool RecordInstanceIdIfReady(const Process& process, const Node& node) {
   if (!IsActiveMember(node) || node.membership().removed()) return false;
-  const absl::Status status =
-      node.data_dir().RecordInstanceId(process.options.auto_join.instance_id);
+  const absl::Status status = datadir::WriteInstanceId(
+      storage::Env::Posix(), process.options.data_dir, process.options.auto_join.instance_id);
   if (!status.ok()) process.log.Warn("cannot record --instance-id").With("error", status.message());
   return status.ok();
 }

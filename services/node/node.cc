@@ -329,7 +329,6 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
       new Node(options, identity, std::move(data_dir), disk_budget, logger, clock, callbacks));
   NodeOptions peer_options = options;
   peer_options.initial_cluster_token = ResolveClusterToken(options, identity, *logger);
-  node->data_dir_->MirrorStartupFiles();
   ASSIGN_OR_RETURN(node->peer_endpoint_,
                    PeerEndpoint::Listen(peer_options, {&node->membership_, &node->status_cache_,
                                                        client_tls, logger, clock}));
@@ -421,7 +420,12 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
             absl::SleepFor(duration);
             return true;
           },
-          [this] { return metrics_.calls.readers(); }, [this] { RecordClusterFiles(); }},
+          [this] { return metrics_.calls.readers(); },
+          [this] {
+            absl::MutexLock lock(&cluster_files_mutex_);
+            return data_dir_->RepairSmallFiles(recorded_peer_urls_);
+          },
+          [this] { RecordClusterFiles(); }},
       paxos::Replica::New(std::move(replica_options), std::move(recovered)),
       std::move(group_state));
   RecordClusterFiles();
@@ -565,7 +569,8 @@ void Node::RecordClusterFiles() {
   }
   // The list is also empty while the member waits for a new state.
   if (urls.empty() || urls == recorded_peer_urls_) return;
-  const absl::Status written = data_dir_->RecordPeerUrls(urls);
+  const absl::Status written =
+      datadir::RecordPeerUrls(storage::Env::Posix(), options_.data_dir, urls);
   if (written.ok()) {
     recorded_peer_urls_ = std::move(urls);
   } else {

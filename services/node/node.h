@@ -78,7 +78,6 @@ class Node {
 
   // Returns the observer that api::ClientServer uses to record RPC metrics.
   api::CallObserver* call_observer() { return &metrics_.calls; }
-  datadir::DataDir& data_dir() const { return *data_dir_; }
   PeerEndpoint& peer_endpoint() { return *peer_endpoint_; }
 
  private:

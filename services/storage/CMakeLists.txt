@@ -10,8 +10,7 @@ synod_library(engine
 # The filesystem abstraction, the acceptor log and snapshots.
 synod_library(storage
   SOURCES
-    disk_budget.cc durable_file.cc file_mirror.cc media.cc pacer.cc posix_env.cc read_watch.cc
-    sealed.cc
+    disk_budget.cc durable_file.cc media.cc pacer.cc posix_env.cc read_watch.cc sealed.cc
     snapshot/snapshot.cc snapshot/snapshot_download.cc snapshot/state_directories.cc
     log/acceptor_log.cc log/log_recovery.cc log/slot_index.cc
     log/identity.cc log/log_files.cc log/manifest.cc log/record_codec.cc
@@ -26,8 +25,7 @@ synod_library(storage
 # shared library, each such update requires a call into the dynamic loader.
 synod_library(rocksdb_engine
   SOURCES
-    engine/btree_memtable.cc engine/rocksdb_engine.cc engine/rocksdb_mirror.cc
-    engine/rocksdb_options.cc
+    engine/btree_memtable.cc engine/rocksdb_engine.cc engine/rocksdb_options.cc
     engine/rocksdb_pacing.cc engine/rocksdb_status.cc engine/rocksdb_value_log.cc
     engine/range_compactor.cc engine/rocksdb_manifest.cc engine/table_parity.cc engine/value_log.cc
   DEPS synod::engine synod::storage

@@ -87,8 +87,9 @@ void Repairer::RepairLog() {
   {
     absl::MutexLock lock(&mutex_);
     // The log writer gets one round to dismiss a suspicion.
-    totals_.has_damaged_files = (log_status_.needs_repair && previous.needs_repair) ||
-                                absl::IsDataLoss(small_files_status_);
+    totals_.has_damaged_files =
+        (log_status_.needs_repair && previous.needs_repair) ||
+        (!small_files_status_.ok() && !absl::IsResourceExhausted(small_files_status_));
   }
   if (!log_status_.needs_repair) return;
   // While the state is damaged too, a rebuild or a recovery may need the whole log.
@@ -206,7 +207,7 @@ void Repairer::MarkStateDamaged(const absl::Status& cause) {
   deps_.logger->Error("the state is damaged; it will be rebuilt once the other members are healthy")
       .With("error", cause.message())
       .With("advice",
-            "if no member is intact, save the readable keys with "
+            "if no member is intact, do not restart this one; save the readable keys with "
             "'synodctl snapshot save FILE --skip-damaged-values' and restore that backup");
 }
 
@@ -269,21 +270,17 @@ void Repairer::CountCorrections(const group::State& state) {
 }
 
 void Repairer::ScrubSmallFiles() {
-  // The files of a state that a snapshot has just replaced must not be restored.
-  const std::shared_ptr<group::State> state = deps_.state->Get();
-  small_files_status_ = absl::OkStatus();
-  for (storage::FileMirror* files : {deps_.files, state->engine->file_mirror()}) {
-    if (files == nullptr) continue;
-    small_files_status_.Update(files->Scrub());
-    for (const std::string& path : files->TakeRepairs()) {
-      deps_.logger->Warn("repaired a damaged file").With("path", path);
-      absl::MutexLock lock(&mutex_);
-      CountRepairs(1);
-    }
+  const storage::UncachedReads uncached;
+  const absl::StatusOr<int> count = deps_.repair_files();
+  small_files_status_ = count.status();
+  if (!count.ok()) {
+    deps_.logger->Error("cannot repair a file").With("error", count.status().message());
+    small_files_retry_time_ = deps_.clock->Monotonic() + kSmallFilesRetryInterval;
+  } else if (*count > 0) {
+    deps_.logger->Warn("repaired the files that identify the member").With("files", *count);
+    absl::MutexLock lock(&mutex_);
+    CountRepairs(static_cast<uint64_t>(*count));
   }
-  if (small_files_status_.ok()) return;
-  deps_.logger->Error("cannot verify a file").With("error", small_files_status_.message());
-  small_files_retry_time_ = deps_.clock->Monotonic() + kSmallFilesRetryInterval;
 }
 
 void Repairer::Scrub(const group::State& state) {

@@ -6,7 +6,7 @@
 //     repairs delay readers for too long. It is rebuilt once a peer has verified its own state and
 //     the cluster can do without this member, unless a later verification finds no damage.
 //   - A damaged segment of the log is deleted once the state has made its slots durable.
-//   - A small file is restored from its copy in memory (storage/file_mirror.h).
+//   - The files that identify the member and its cluster are rewritten.
 //
 // Thread safety: RunOnce() must be called from one thread. The other methods are thread-safe.
 #ifndef SYNOD_SERVICES_CLUSTER_REPAIR_REPAIRER_H_
@@ -30,12 +30,14 @@
 #include "services/cluster/repair/scrubber.h"
 #include "services/group/pipeline/applied_state.h"
 #include "services/kv/mvcc/damage.h"
-#include "services/storage/file_mirror.h"
 
 namespace synod::cluster {
 
 class Repairer final : public kv::DamageHandler {
  public:
+  // Rewrites the damaged small files outside of the state, and returns their number.
+  using FileRepair = std::function<absl::StatusOr<int>()>;
+
   struct Options {
     absl::Duration scrub_interval;  // See Scrubber.
     absl::Duration fetch_timeout;  // How long a reader waits for one peer, apart from the transfer.
@@ -57,7 +59,7 @@ class Repairer final : public kv::DamageHandler {
     const storage::AcceptorLog* log = nullptr;  // If null, only the state is repaired.
     std::function<void(Slot discard_through)> repair_log = nullptr;  // See Group::RepairLog().
     std::function<Readers()> readers = [] { return Readers(); };     // Must not block.
-    storage::FileMirror* files = nullptr;  // The small files outside of the state.
+    FileRepair repair_files = [] { return 0; };
   };
 
   Repairer(const Options& options, Deps deps);

@@ -54,6 +54,9 @@ absl::StatusOr<uint64_t> ScrubPass::Step(const group::State& state,
   } else if (log != nullptr) {
     bytes = log->Scrub(log_cursor_);
   }
+  if (bytes.ok() && is_done()) {
+    if (const absl::Status status = state.engine->VerifyMetadata(); !status.ok()) bytes = status;
+  }
   has_failed_ |= !bytes.ok();
   return bytes;
 }

@@ -1,5 +1,6 @@
 // Verifies the stored data in the background, so that damage is found while other members still
-// have good copies. A pass reads the tables, the value log and the acceptor log sequentially.
+// have good copies. A pass reads the tables, the value log, the acceptor log and the engine's
+// metadata sequentially.
 //
 // Thread safety: none.
 #ifndef SYNOD_SERVICES_CLUSTER_REPAIR_SCRUBBER_H_

@@ -54,7 +54,6 @@ struct StateStorage {
   storage::Env* env;
   storage::StateDirectories* directories;
   StateStore* store;
-  storage::FileMirror* files = nullptr;  // The small files of the data directory.
 };
 
 }  // namespace synod::cluster

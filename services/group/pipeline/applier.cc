@@ -245,6 +245,7 @@ absl::Status Applier::Replace(std::shared_ptr<State> state) {
 absl::StatusOr<Slot> Applier::Checkpoint(const std::string& dir) {
   const std::shared_ptr<State> state = deps_.state->Get();
   state->engine->CorrectTables();  // The files of a checkpoint are sent as they are.
+  RETURN_IF_ERROR(state->engine->VerifyMetadata());
   // Flush first, so that most of the work is done without holding the mutex.
   RETURN_IF_ERROR(state->engine->Flush());
   absl::MutexLock lock(&mutex_);

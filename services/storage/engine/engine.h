@@ -28,8 +28,6 @@
 
 namespace synod::storage {
 
-class FileMirror;
-
 // A column is a separate keyspace, like a RocksDB column family. Its keys are ordered bytewise. See
 // services/kv/mvcc/format.h for the contents of each column.
 enum class Column { kMeta, kCurrent, kHistory, kValues };
@@ -149,8 +147,9 @@ class Engine : public EngineReader {
   // Returns the number of damaged pages that the engine has corrected, including while opening.
   virtual uint64_t corrected_pages() const { return 0; }
 
-  // Returns the mirror of the engine's metadata files, or null if there are none. Thread-safe.
-  virtual FileMirror* file_mirror() { return nullptr; }
+  // Reads the files that list the tables, which are otherwise read only by the next startup.
+  // Returns DataLoss if one is damaged or missing. Thread-safe.
+  virtual absl::Status VerifyMetadata() const { return absl::OkStatus(); }
 
   // Creates a consistent copy in `dir`, which must not exist. The copy shares files with this
   // engine. Only the writer may call this method.

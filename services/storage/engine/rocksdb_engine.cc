@@ -22,7 +22,6 @@
 #include "services/storage/engine/range_compactor.h"
 #include "services/storage/engine/rocksdb_compat.h"
 #include "services/storage/engine/rocksdb_manifest.h"
-#include "services/storage/engine/rocksdb_mirror.h"
 #include "services/storage/engine/rocksdb_options.h"
 #include "services/storage/engine/rocksdb_pacing.h"
 #include "services/storage/engine/rocksdb_status.h"
@@ -220,16 +219,15 @@ class DroppedRange final : public rocksdb::CompactionFilterFactory {
 struct DatabaseDeps {
   explicit DatabaseDeps(const RocksdbEngineOptions& options)
       : value_log(ValueLogOptions(options)),
-        env(rocksdb::NewCompositeEnv(NewMirroringFileSystem(parity, options.dir, &mirror))),
+        env(rocksdb::NewCompositeEnv(parity)),
         pacing(env.get(), options.write_buffer_bytes) {}
 
   ValueLog value_log;
   const std::unique_ptr<rocksdb::Env> syncing_env = NewValueLogSyncingEnv(&value_log);
   const std::shared_ptr<ParityFileSystem> parity =
       std::make_shared<ParityFileSystem>(syncing_env->GetFileSystem());
-  FileMirror mirror{Env::Posix()};
   const std::unique_ptr<rocksdb::Env> env;
-  uint64_t manifest_corrections = 0;
+  bool has_restored_current = false;
   RocksdbPacing pacing;
   std::array<std::shared_ptr<DroppedRange>, kNumColumns> dropped_ranges;
 };
@@ -376,17 +374,22 @@ class RocksdbEngine final : public Engine {
     }
   }
   uint64_t corrected_pages() const override {
-    return deps_->parity->corrected_pages() + deps_->manifest_corrections;
+    return deps_->parity->corrected_pages() + (deps_->has_restored_current ? 1 : 0);
   }
 
-  FileMirror* file_mirror() override { return &deps_->mirror; }
+  absl::Status VerifyMetadata() const override {
+    ASSIGN_OR_RETURN(const RocksdbMetadata metadata, LiveMetadata());
+    const absl::Status status = VerifyRocksdbMetadata(db_->GetName(), metadata);
+    // RocksDB may have replaced a file in the meantime.
+    ASSIGN_OR_RETURN(const RocksdbMetadata latest, LiveMetadata());
+    return latest.names == metadata.names ? status : absl::OkStatus();
+  }
 
   absl::Status Checkpoint(const std::string& dir) override {
     if (std::error_code error; std::filesystem::exists(dir, error)) {
       return absl::AlreadyExistsError(absl::StrCat("engine: checkpoint: ", dir, " exists"));
     }
     const Pacer::Bypass bypass = deps_->pacing.BypassFlushLimit();
-    deps_->mirror.Scrub().IgnoreError();  // RocksDB copies these files without verifying them.
     rocksdb::Checkpoint* raw_checkpoint = nullptr;
     rocksdb::Status status = rocksdb::Checkpoint::Create(db_.get(), &raw_checkpoint);
     const std::unique_ptr<rocksdb::Checkpoint> checkpoint(raw_checkpoint);
@@ -447,6 +450,15 @@ class RocksdbEngine final : public Engine {
     return has_removed.status();
   }
 
+  absl::StatusOr<RocksdbMetadata> LiveMetadata() const {
+    RocksdbMetadata metadata;
+    RETURN_IF_ERROR(FromRocksdb(
+        db_->GetLiveFiles(metadata.names, &metadata.manifest_bytes, /*flush_memtable=*/false),
+        "list files"));
+    std::erase_if(metadata.names, [](const std::string& name) { return name.ends_with(".sst"); });
+    return metadata;
+  }
+
   uint64_t SumIntProperty(const std::string& name) const {
     uint64_t sum = 0;
     return db_->GetAggregatedIntProperty(name, &sum) ? sum : 0;
@@ -491,9 +503,10 @@ absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOpt
     return absl::ErrnoToStatus(error.value(),
                                absl::StrCat("engine: create directory ", options.dir));
   }
-  ASSIGN_OR_RETURN(const uint64_t corrections, CorrectRocksdbManifest(options.dir));
+  ASSIGN_OR_RETURN(const bool has_restored_current, RestoreRocksdbCurrent(options.dir));
+  RETURN_IF_ERROR(CheckRocksdbManifest(options.dir));
   auto deps = std::make_unique<DatabaseDeps>(options);
-  deps->manifest_corrections = corrections;
+  deps->has_restored_current = has_restored_current;
   ValueLog& value_log = deps->value_log;
   rocksdb::DBOptions database_options = DatabaseOptions(options, deps->env.get());
   deps->pacing.Install(database_options);

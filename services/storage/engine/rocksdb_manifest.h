@@ -5,15 +5,29 @@
 
 #include <cstdint>
 #include <string>
+#include <vector>
 
 #include "absl/status/statusor.h"
 
 namespace synod::storage {
 
-// Durably corrects the file CURRENT in `dir`, and one flipped bit per record of the MANIFEST that
-// it names. Returns the number of corrections. Returns DataLoss if an intact record follows an
-// uncorrectable one. Call this function before opening the database.
-absl::StatusOr<uint64_t> CorrectRocksdbManifest(const std::string& dir);
+// Rewrites a damaged or missing file CURRENT of the closed database in `dir`, provided that there
+// is only one MANIFEST to name. Returns true if it did.
+absl::StatusOr<bool> RestoreRocksdbCurrent(const std::string& dir);
+
+// Returns DataLoss if an intact record follows a damaged one in the MANIFEST of the closed database
+// in `dir`. Missing and unreadable files are left for RocksDB to report.
+absl::Status CheckRocksdbManifest(const std::string& dir);
+
+// The files of an open database other than its tables.
+struct RocksdbMetadata {
+  std::vector<std::string> names;  // Each starts with a slash.
+  uint64_t manifest_bytes = 0;     // Excludes a record that is being written.
+};
+
+// Returns DataLoss if one of these files in `dir` is missing, unreadable or damaged, and
+// ResourceExhausted if the process cannot open more files.
+absl::Status VerifyRocksdbMetadata(const std::string& dir, const RocksdbMetadata& metadata);
 
 }  // namespace synod::storage
 

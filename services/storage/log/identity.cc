@@ -94,6 +94,7 @@ absl::StatusOr<bool> RepairIdentity(Env* env, const std::string& dir, const LogI
   for (const absl::string_view name : {kIdentityFileName, kIdentityCopyFileName}) {
     const auto stored = ReadIdentityFile(env, absl::StrCat(dir, "/", name));
     if (stored.ok() && *stored == identity) continue;
+    if (absl::IsResourceExhausted(stored.status())) return stored.status();
     was_damaged |= name == kIdentityFileName || !absl::IsNotFound(stored.status());
     RETURN_IF_ERROR(WriteDurably(env, dir, name, Encode(identity)));
   }

@@ -47,10 +47,10 @@ bool Decode(absl::string_view body, size_t& active_index,
 
 }  // namespace
 
-absl::StatusOr<std::unique_ptr<StateDirectories>> StateDirectories::Open(Env* env, std::string root,
-                                                                         FileMirror* mirror) {
+absl::StatusOr<std::unique_ptr<StateDirectories>> StateDirectories::Open(Env* env,
+                                                                         std::string root) {
   RETURN_IF_ERROR(env->CreateDirs(root));
-  std::unique_ptr<StateDirectories> directories(new StateDirectories(env, std::move(root), mirror));
+  std::unique_ptr<StateDirectories> directories(new StateDirectories(env, std::move(root)));
   RETURN_IF_ERROR(directories->LoadControlFile());
   return directories;
 }
@@ -73,13 +73,11 @@ absl::Status StateDirectories::LoadControlFile() {
       RETURN_IF_ERROR(RepairControlFile(bytes.substr(bytes.size() / 2)));
     } else if (!Decode(*body, active_index_, incoming_)) {
       return ControlFileError("damaged");
-    } else if (const std::string intact = Encode(active_index_, incoming_);
-               mirror_ != nullptr && bytes != intact) {
+    } else if (const std::string intact = Encode(active_index_, incoming_); bytes != intact) {
       // The second copy is damaged, unless the file is from release 1.0.0, which writes only one.
       was_repaired_ =
           WriteControlFile(active_index_, incoming_).ok() && 2 * bytes.size() != intact.size();
     }
-    if (mirror_ != nullptr) mirror_->Add(path);
   }
   // Clean up after an interrupted installation. A failure here is harmless: the leftover files only
   // waste disk space until BeginDownload() deletes them.
@@ -156,16 +154,7 @@ absl::Status StateDirectories::Discard() {
 
 absl::Status StateDirectories::WriteControlFile(size_t active_index,
                                                 std::optional<IncomingSnapshot> incoming) {
-  absl::Status status;
-  const auto write = [&] {
-    status = WriteDurably(env_, root_, kControlFileName, Encode(active_index, incoming));
-  };
-  if (mirror_ == nullptr) {
-    write();
-  } else {
-    mirror_->Update(absl::StrCat(root_, "/", kControlFileName), write);
-  }
-  RETURN_IF_ERROR(status);
+  RETURN_IF_ERROR(WriteDurably(env_, root_, kControlFileName, Encode(active_index, incoming)));
   active_index_ = active_index;
   incoming_ = std::move(incoming);
   return absl::OkStatus();

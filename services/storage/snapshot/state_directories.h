@@ -23,7 +23,6 @@
 #include "absl/strings/string_view.h"
 #include "common/base/ids.h"
 #include "services/storage/env.h"
-#include "services/storage/file_mirror.h"
 #include "services/storage/snapshot/snapshot.h"
 
 namespace synod::storage {
@@ -38,10 +37,8 @@ class StateDirectories {
  public:
   // Opens `root`, creating it if necessary. Returns DataLoss if a corrupt or missing control file
   // makes it impossible to tell which directory is active. Returns FailedPrecondition if the
-  // control file has a different format version. Unless null, `mirror` receives the control file
-  // and must outlive the result.
-  static absl::StatusOr<std::unique_ptr<StateDirectories>> Open(Env* env, std::string root,
-                                                                FileMirror* mirror = nullptr);
+  // control file has a different format version.
+  static absl::StatusOr<std::unique_ptr<StateDirectories>> Open(Env* env, std::string root);
 
   std::string active_dir() const;    // The engine's directory.
   std::string incoming_dir() const;  // The directory that receives snapshots.
@@ -65,8 +62,7 @@ class StateDirectories {
   absl::Status Discard();
 
  private:
-  StateDirectories(Env* env, std::string root, FileMirror* mirror)
-      : env_(env), root_(std::move(root)), mirror_(mirror) {}
+  StateDirectories(Env* env, std::string root) : env_(env), root_(std::move(root)) {}
   std::string Path(size_t index) const;
   bool IsEmpty(size_t index) const;
   absl::Status LoadControlFile();
@@ -76,7 +72,6 @@ class StateDirectories {
 
   Env* const env_;
   const std::string root_;
-  FileMirror* const mirror_;
   size_t active_index_ = 0;
   bool was_repaired_ = false;
   std::optional<IncomingSnapshot> incoming_;

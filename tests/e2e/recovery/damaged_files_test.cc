@@ -336,6 +336,18 @@ TEST_F(DamagedFilesTest, DamagedCompactedValueDoesNotBlockSnapshot) {
               AllOf(HasSubstr("snapshot installed"), Not(HasSubstr("failed to fetch a snapshot"))));
 }
 
+TEST_F(DamagedFilesTest, SnapshotRequestRevealsDamagedManifest) {
+  Start(3);
+  Stop(3);
+  fs::remove_all(cluster_->data_dir(3) + "/state");
+  for (const int node : {1, 2}) fs::resize_file(Files(node, "MANIFEST").at(0), 10);
+  cluster_->StartNode(3);
+  EXPECT_TRUE(testing::Await(kTimeout, [&] {
+    return absl::StrContains(cluster_->LogOf(1) + cluster_->LogOf(2), "'synodctl snapshot save");
+  }));
+  cluster_->SaveBackup();
+}
+
 TEST_F(DamagedFilesTest, LeaderWithDamagedTableResignsAndRebuildsState) {
   Start(3, kPlain, /*scrub_interval=*/"5s");  // Reads miss the damage if its block is cached.
   const int node = cluster_->Leader();

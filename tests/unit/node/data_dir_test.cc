@@ -78,18 +78,6 @@ class DataDirTest : public ::testing::Test {
   const testing::TempDir dir_;
 };
 
-TEST_F(DataDirTest, ScrubRestoresLatestControlFile) {
-  ASSERT_TRUE(Open().ok());
-  ReceiveSnapshot();
-  for (int start = 0; start < 2; ++start) {  // Only the first start rewrites the file.
-    const auto data_dir = Open().value();
-    const std::string contents = testing::ReadFile(dir_ / "state-control");
-    ASSERT_TRUE(fs::remove(dir_ / "state-control"));
-    EXPECT_TRUE(data_dir->state_storage().files->Scrub().ok());
-    EXPECT_EQ(testing::ReadFile(dir_ / "state-control"), contents);
-  }
-}
-
 TEST_F(DataDirTest, KeepsStateAfterTransientReadError) {
   {
     const auto data_dir = Open().value();

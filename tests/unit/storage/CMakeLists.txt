@@ -1,7 +1,7 @@
 synod_test(storage_engine_test
   SOURCES engine/engine_test.cc engine/rocksdb_engine_test.cc engine/value_log_test.cc
           engine/btree_memtable_test.cc engine/rocksdb_pacing_test.cc support/engine_under_test.cc
-          engine/correction_test.cc engine/rocksdb_mirror_test.cc
+          engine/correction_test.cc
   DEPS synod::fault_env synod::memory_engine synod::rocksdb_engine synod::test_support
        RocksDB::rocksdb LOAD light)
 
@@ -11,7 +11,7 @@ synod_test(storage_kill_test
   LABELS integration)
 
 synod_test(storage_env_test
-  SOURCES disk_budget_test.cc fault_env_test.cc file_mirror_test.cc pacer_test.cc posix_env_test.cc
+  SOURCES disk_budget_test.cc fault_env_test.cc pacer_test.cc posix_env_test.cc
   DEPS synod::fault_env synod::storage synod::test_support)
 
 synod_test(storage_log_test

@@ -302,24 +302,42 @@ TEST_F(CorrectionTest, ReadaheadSurvivesTruncationOfOpenTable) {
   EXPECT_TRUE(absl::IsDataLoss(it->status())) << it->status();
 }
 
-TEST_F(CorrectionTest, CorrectsFlippedBitInEveryByteOfMetadata) {
+TEST_F(CorrectionTest, OpenEngineDetectsDamageInEveryByteOfMetadata) {
   Create(1);
-  engine_.reset();
   for (const char* name : {"CURRENT", "MANIFEST"}) {
     const std::string path = Files(name).at(0);
     const std::string original = Contents(path);
     for (size_t offset = 0; offset < original.size(); ++offset) {
       Flip(path, offset);
-      ASSERT_EQ(CorrectRocksdbManifest(state_).value(), 1) << name << offset;
-      ASSERT_EQ(Contents(path), original);
+      ASSERT_TRUE(absl::IsDataLoss(engine_->VerifyMetadata())) << name << offset;
+      fs::resize_file(path, offset);
+      ASSERT_TRUE(absl::IsDataLoss(engine_->VerifyMetadata())) << name << offset;
+      ASSERT_EQ(Env::Posix()->Open(path).value()->WriteAt(0, original), absl::OkStatus());
     }
+    EXPECT_EQ(engine_->VerifyMetadata(), absl::OkStatus());
   }
-  for (const char* name : {"CURRENT", "MANIFEST", "OPTIONS", "IDENTITY"}) {
+  for (const std::string& path : Files("OPTIONS")) fs::remove(path);
+  EXPECT_TRUE(absl::IsDataLoss(engine_->VerifyMetadata()));
+}
+
+TEST_F(CorrectionTest, DamagedOptionsAndIdentityDoNotAffectCheckpoints) {
+  Create(1);
+  for (const char* name : {"OPTIONS", "IDENTITY"}) {
+    for (const std::string& path : Files(name)) fs::resize_file(path, 5);
+  }
+  ASSERT_EQ(engine_->Checkpoint(state_ + "-copy"), absl::OkStatus());
+  EXPECT_EQ(OpenRocksdbEngine({.dir = state_ + "-copy"}).status(), absl::OkStatus());
+}
+
+TEST_F(CorrectionTest, OpensDespiteDamageInRedundantMetadata) {
+  Create(1);
+  engine_.reset();
+  for (const char* name : {"CURRENT", "OPTIONS", "IDENTITY"}) {
     for (const std::string& path : Files(name)) Flip(path, 5);
   }
   Open();
   EXPECT_EQ(CountKeys(), 1);
-  EXPECT_EQ(engine_->corrected_pages(), 2);
+  EXPECT_EQ(engine_->corrected_pages(), 1);
 }
 
 TEST_F(CorrectionTest, DistinguishesDamagedManifestFromInterruptedWrite) {
@@ -327,11 +345,11 @@ TEST_F(CorrectionTest, DistinguishesDamagedManifestFromInterruptedWrite) {
   engine_.reset();
   const std::string path = Files("MANIFEST").at(0);
   Flip(path, 4, 2);  // The record now appears to extend beyond the end of the file.
-  EXPECT_TRUE(absl::IsDataLoss(CorrectRocksdbManifest(state_).status()));
+  EXPECT_TRUE(absl::IsDataLoss(CheckRocksdbManifest(state_)));
   Flip(path, 4, 2);
   for (size_t size = fs::file_size(path); size > 0; --size) {
     fs::resize_file(path, size);
-    ASSERT_EQ(CorrectRocksdbManifest(state_).value(), 0);
+    ASSERT_EQ(CheckRocksdbManifest(state_), absl::OkStatus());
   }
 }
 
