@@ -10,6 +10,7 @@
 #include "absl/hash/hash.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/check.h"
 #include "common/base/status_macros.h"
 #include "common/etcd/metadata.h"
 #include "services/api/call/call_audit.h"
@@ -28,9 +29,11 @@ namespace {
 // writes.
 constexpr size_t kMaxRequestIdBytes = 80;
 
+// A slower preparation moves to the threads for large reads, so that it delays no small ones.
+constexpr absl::Duration kMaxSmallPreparationTime = absl::Milliseconds(100);
+
 // Hints may also use what their request leaves of --max-request-bytes.
 constexpr size_t kMaxCompareHintsBytes = 2 << 20;
-constexpr absl::Duration kMaxSmallCompareTime = absl::Milliseconds(100);
 // If concurrent writes keep changing the compared keys, the allowance doubles up to this often.
 constexpr int kMaxAllowanceDoublings = 3;
 
@@ -72,34 +75,57 @@ absl::Status WriteSubmitter::ParseMetadata() {
   return absl::OkStatus();
 }
 
-void WriteSubmitter::Submit(kv::Request request) {
-  if (Precheck(request).ok()) return Schedule(std::move(request));
+void WriteSubmitter::Start(kv::Request&& request, Stage first) {
+  request_.emplace(std::move(request));
+  RunFrom(first);
+}
+
+// An ordinary put passes all stages in one call, without waiting.
+void WriteSubmitter::RunFrom(Stage first) {
+  const auto enter = [this, first](Stage stage) {
+    stage_ = stage;
+    return stage >= first;
+  };
+  if (enter(Stage::kAdmit) && !Admit()) return;
+  if (enter(Stage::kCheckKeySize) && !CheckKeySize()) return;
+  // The next two stages attach sharding and repair. They precede the scheduler, so that waiting for
+  // another shard or for a good copy does not delay other writes.
+  if (enter(Stage::kConsultShards) && call_.is_sharded() && !ConsultShards()) return;
+  if (enter(Stage::kCheckReadable) && !CheckReadable()) return;
+  if (enter(Stage::kEstimateCost) && !EstimateCost()) return;
+  if (enter(Stage::kAwaitTurn) && !AwaitTurn()) return;
+  if (enter(Stage::kPropose)) Propose();
+}
+
+void WriteSubmitter::Resume() {
+  SYNOD_CHECK(stage_ < Stage::kPropose) << "the write has already been proposed";
+  RunFrom(static_cast<Stage>(static_cast<int>(stage_) + 1));
+}
+
+bool WriteSubmitter::Admit() {
+  if (Precheck().ok()) return true;
   // The local state may be stale: an alarm may have been cleared, or the user may have been granted
   // permission. Check again after a linearizable read. Unlike a proposal, the read adds nothing to
   // the log.
-  call_.read_gate().Await(call_.client(), deadline_.value(),
-                          [this, request = std::move(request)](group::Failure failure) mutable {
-                            if (failure != group::Failure::kNone) return FailWith(failure);
-                            Recheck(std::move(request));
-                          });
+  call_.read_gate().Await(call_.client(), deadline_.value(), [this](group::Failure failure) {
+    if (failure != group::Failure::kNone) return FailWith(failure);
+    const absl::Status rejection = Precheck();
+    if (rejection.ok()) return Resume();
+    if (header_.is_deduplicated() &&
+        call_.backend().CheckAdmission(*request_, header_) == kv::Error::kNoSpace) {
+      return HandleRetryDuringNoSpaceAlarm();
+    }
+    owner_.Fail(rejection);
+  });
+  return false;
 }
 
-void WriteSubmitter::Recheck(kv::Request request) {
-  const absl::Status rejection = Precheck(request);
-  if (rejection.ok()) return Schedule(std::move(request));
-  if (header_.is_deduplicated() &&
-      call_.backend().CheckAdmission(request, header_) == kv::Error::kNoSpace) {
-    return HandleRetryDuringNoSpaceAlarm(std::move(request));
-  }
-  owner_.Fail(rejection);
-}
-
-void WriteSubmitter::HandleRetryDuringNoSpaceAlarm(kv::Request request) {
+void WriteSubmitter::HandleRetryDuringNoSpaceAlarm() {
   const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
   absl::StatusOr<kv::Principal> principal = call_.authorizer().Identify(view->auth());
   if (!principal.ok()) return owner_.Fail(principal.status());
   header_.principal = *std::move(principal);
-  auto [error, result] = view->FindRetryResult({std::move(request), header_});
+  auto [error, result] = view->FindRetryResult({*std::move(request_), header_});
   if (error == kv::Error::kNone) error = result ? result->error : kv::Error::kNoSpace;
   if (result && HasTakenEffect(error)) owner_.OnExecuted(*result);
   if (error != kv::Error::kNone)
@@ -108,7 +134,8 @@ void WriteSubmitter::HandleRetryDuringNoSpaceAlarm(kv::Request request) {
   owner_.OnApplied(*std::move(result));
 }
 
-absl::Status WriteSubmitter::Precheck(const kv::Request& request) {
+absl::Status WriteSubmitter::Precheck() {
+  const kv::Request& request = *request_;
   kv::Error error = call_.backend().CheckAdmission(request, header_);
   if (error != kv::Error::kUserEmpty) return ToStatus(error);  // kUserEmpty: a user is required.
   const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
@@ -121,204 +148,201 @@ absl::Status WriteSubmitter::Precheck(const kv::Request& request) {
   kv::RequiredAccess access = kv::RequiredAccessFor(request);
   access.leases.clear();
   error = view->Authorize(header_.principal, access, [] { return false; });
-  if (error != kv::Error::kNone) header_.principal = {};  // Recheck() identifies the caller again.
+  if (error != kv::Error::kNone) header_.principal = {};  // The next check identifies it again.
   return ToStatus(error);
 }
 
-void WriteSubmitter::Schedule(kv::Request request) {
-  if (const size_t key_bytes = kv::MaxPutKeyBytes(request); key_bytes > kv::kMaxKeyBytes) {
-    call_.RecordLimit(Limit::kKeySize);
-    return owner_.Fail(absl::InvalidArgumentError(
-        absl::StrCat("synod: key is too long (", key_bytes, " bytes, limit ", kv::kMaxKeyBytes,
-                     "); move the excess data into the value")));
-  }
-  if (call_.is_sharded()) return ConsultOtherShards(std::move(request));
-  ProbeIfNeeded(std::move(request));
+bool WriteSubmitter::CheckKeySize() {
+  const size_t key_bytes = kv::MaxPutKeyBytes(*request_);
+  if (key_bytes <= kv::kMaxKeyBytes) return true;
+  call_.RecordLimit(Limit::kKeySize);
+  owner_.Fail(absl::InvalidArgumentError(absl::StrCat("synod: key is too long (", key_bytes,
+                                                      " bytes, limit ", kv::kMaxKeyBytes,
+                                                      "); move the excess data into the value")));
+  return false;
 }
 
-void WriteSubmitter::ConsultOtherShards(kv::Request request) {
-  if (!header_.member) call_.RecordUsage(request);
-  ShardDependencies needs = FindShardDependencies(request, header_.request_id);
+bool WriteSubmitter::ConsultShards() {
+  if (!header_.member) call_.RecordUsage(*request_);
+  ShardDependencies needs = FindShardDependencies(*request_, header_.request_id);
   if (call_.is_in_root()) needs.leases.clear();
   const auto is_behind = [this, revision = needs.revision] {
     return revision > 0 && call_.backend().View()->revision() < revision;
   };
-  if (needs.leases.empty() && !is_behind()) return ProbeIfNeeded(std::move(request));
-  const auto proceed = [this, write = std::make_shared<kv::Request>(std::move(request)),
-                        leases = std::move(needs.leases)](group::Failure failure) {
+  if (needs.leases.empty() && !is_behind()) return true;
+  const auto proceed = [this, leases = std::move(needs.leases)](group::Failure failure) {
     if (failure != group::Failure::kNone) return FailWith(failure);
-    CheckLeases(write, leases);
+    FetchLeaseGrants(leases);
   };
   const auto align_if_behind = [this, is_behind, proceed](group::Failure failure) {
     if (failure != group::Failure::kNone || !is_behind()) return proceed(failure);
     AwaitAlignment(call_, deadline_.value(), proceed);
   };
+  // This member may merely lag behind its own shard, which is cheaper to rule out than to align.
   call_.loop().Post([this, is_behind, align_if_behind] {
     if (!is_behind()) return align_if_behind(group::Failure::kNone);
     call_.read_gate().Await(call_.client(), deadline_.value(), align_if_behind);
   });
+  return false;
 }
 
-void WriteSubmitter::CheckLeases(std::shared_ptr<kv::Request> request,
-                                 std::vector<int64_t> leases) {
-  if (leases.empty()) return ProbeIfNeeded(std::move(*request));
+void WriteSubmitter::FetchLeaseGrants(std::vector<int64_t> leases) {
+  if (leases.empty()) return Resume();
   const MonotonicTime deadline = owner_.BeginRootWait();
-  auto done = [this, request, deadline](absl::StatusOr<std::vector<kv::LeaseGrantId>> grants) {
+  auto done = [this, deadline](absl::StatusOr<std::vector<kv::LeaseGrantId>> grants) {
     if (!grants.ok() && deadline < deadline_.value()) call_.RecordLimit(Limit::kRequestMemory);
     if (!grants.ok())
       return owner_.Fail(ShardWaitError(call_, grants.status(), ChangeState::kNotCommitted));
     header_.lease_grants = *std::move(grants);
-    ProbeIfNeeded(std::move(*request));
+    Resume();
   };
   call_.backend().sharding()->CheckLeases(std::move(leases), deadline,
                                           OnLoopOf(call_, std::move(done)));
 }
 
-void WriteSubmitter::ProbeIfNeeded(kv::Request&& request) {
-  if (call_.backend().may_be_damaged()) return Probe(std::move(request), /*is_large_read=*/false);
-  CheckValuesIfNeeded(std::move(request));
-}
-
-void WriteSubmitter::Probe(kv::Request request, bool is_large_read) {
-  auto probe = [this, is_large_read, request = std::move(request)]() mutable {
-    const MonotonicTime end =
-        is_large_read ? deadline_.value() : call_.backend().Now() + kMaxSmallCompareTime;
-    const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
-    if (header_.is_deduplicated()) {
-      const auto [error, result] = view->FindRetryResult({request, header_});
-      if (error != kv::Error::kNone) return owner_.Fail(ToStatus(error));
-      // The retry of an applied write is not executed again.
-      if (result && result->error == kv::Error::kNone) return Enqueue(std::move(request));
-    }
-    const auto [error, key] =
-        view->ProbeWrite(request, [&] { return call_.backend().Now() >= end; });
-    if (error == kv::Error::kNone) return CheckValuesIfNeeded(std::move(request));
-    // An earlier attempt may still be in flight, so the error must not be marked as stored.
-    if (error != kv::Error::kCancelled) return owner_.Fail(UnwritableError(key));
-    if (is_large_read) return FailWith(group::Failure::kOverloaded);
-    Probe(std::move(request), /*is_large_read=*/true);
-  };
-  PostRead(std::move(probe), is_large_read);
-}
-
-void WriteSubmitter::CheckValuesIfNeeded(kv::Request request) {
+// A chosen command that needs unreadable data stops the applier, so such a write must fail here.
+bool WriteSubmitter::CheckReadable() {
   header_.value_checks.reset();
-  const auto* txn = std::get_if<kv::TxnRequest>(&request);
-  if (txn == nullptr) return Enqueue(std::move(request));
+  if (call_.backend().may_be_damaged())
+    return Prepare(&WriteSubmitter::ProbeAndCheckValues, ReadKind::kRange);
+  const auto* txn = std::get_if<kv::TxnRequest>(&*request_);
+  if (txn == nullptr) return true;
   const kv::ValueDependencies values = kv::FindValueDependencies(*txn);
-  if (values.empty()) return Enqueue(std::move(request));
+  if (values.empty()) return true;
   const bool is_point_read =
       values.sorts.empty() && values.compares.size() == 1 && values.compares[0]->range_end.empty();
-  CheckValues(std::move(request), is_point_read ? ReadKind::kPoint : ReadKind::kRange);
+  return Prepare(&WriteSubmitter::CheckValues, is_point_read ? ReadKind::kPoint : ReadKind::kRange);
 }
 
-void WriteSubmitter::CheckValues(kv::Request request, ReadKind kind) {
-  auto check = [this, kind, request = std::move(request)]() mutable {
-    const MonotonicTime end =
-        kind == ReadKind::kLarge ? deadline_.value() : call_.backend().Now() + kMaxSmallCompareTime;
-    const auto is_late = [&] { return call_.backend().Now() >= end; };
-    std::string lost_key;
-    auto [error, checks] = kv::CheckValues(
-        *call_.backend().View(), kv::FindValueDependencies(std::get<kv::TxnRequest>(request)),
-        {.is_cancelled = is_late, .lost_key = &lost_key, .may_repair = kind != ReadKind::kPoint});
-    header_.value_checks = std::move(checks);
-    if (error == kv::Error::kNone) return Enqueue(std::move(request));
-    if (error != kv::Error::kCancelled) return owner_.Fail(UnreadableError(lost_key));
-    if (kind == ReadKind::kLarge) return FailWith(group::Failure::kOverloaded);
-    CheckValues(std::move(request), kind == ReadKind::kPoint ? ReadKind::kRange : ReadKind::kLarge);
-  };
-  if (kind == ReadKind::kPoint) return check();
-  PostRead(std::move(check), kind == ReadKind::kLarge);
+absl::Status WriteSubmitter::ProbeAndCheckValues(const kv::ReadView& view, kv::ReadLimits limits) {
+  if (header_.is_deduplicated()) {
+    const auto [error, result] = view.FindRetryResult({*request_, header_});
+    RETURN_IF_ERROR(ToStatus(error));
+    // The retry of an applied write is not executed again.
+    if (result && result->error == kv::Error::kNone) return absl::OkStatus();
+  }
+  const auto [error, key] = view.ProbeWrite(*request_, limits.is_cancelled);
+  if (error == kv::Error::kNone) return CheckValues(view, limits);
+  // An earlier attempt may still be in flight, so the error must not be marked as stored.
+  return error == kv::Error::kCancelled ? absl::CancelledError() : UnwritableError(key);
 }
 
-void WriteSubmitter::PostRead(std::function<void()> read, bool is_large_read) {
-  CallEnvironment& env = call_.environment();
-  const bool is_queued = is_large_read ? env.large_reads.Post(call_.client(), std::move(read))
-                                       : env.range_read_pool.Post(call_.client(), std::move(read));
-  if (!is_queued) FailWith(group::Failure::kOverloaded);
+absl::Status WriteSubmitter::CheckValues(const kv::ReadView& view, kv::ReadLimits limits) {
+  const auto* txn = std::get_if<kv::TxnRequest>(&*request_);
+  const auto values = txn != nullptr ? kv::FindValueDependencies(*txn) : kv::ValueDependencies();
+  if (values.empty()) return absl::OkStatus();
+  std::string lost_key;
+  limits.lost_key = &lost_key;
+  auto [error, checks] = kv::CheckValues(view, values, limits);
+  if (error == kv::Error::kCancelled) return absl::CancelledError();
+  if (error != kv::Error::kNone) return UnreadableError(lost_key);
+  header_.value_checks = std::move(checks);
+  return absl::OkStatus();
 }
 
-void WriteSubmitter::Enqueue(kv::Request request) {
-  write_ = call_.environment().write_scheduler.Describe(request);
+bool WriteSubmitter::EstimateCost() {
+  write_ = call_.environment().write_scheduler.Describe(*request_);
   // The write queue treats all connections of an authenticated user as a single client.
   write_.client =
       header_.principal.user.empty() ? call_.client() : ClientId{call_.client().principal};
   header_.compare_hints.reset();
   header_.allowance = 0;
-  const auto* revocation = std::get_if<kv::LeaseRevokeRequest>(&request);
-  const bool needs_read =
-      write_.is_unbounded ? std::holds_alternative<kv::TxnRequest>(request) : revocation != nullptr;
+  const auto* revocation = std::get_if<kv::LeaseRevokeRequest>(&*request_);
+  const bool needs_read = write_.is_unbounded ? std::holds_alternative<kv::TxnRequest>(*request_)
+                                              : revocation != nullptr;
   if (!needs_read || !kv::RulesOf(call_.backend().View()->cluster_version()).honors_allowance)
-    return AwaitTurn(std::move(request));
-  if (revocation != nullptr) return CountLeaseKeys(*revocation);
-  PrecomputeCompares(std::move(request));
-}
-
-void WriteSubmitter::CountLeaseKeys(const kv::LeaseRevokeRequest& request) {
-  const bool posted = call_.environment().range_read_pool.Post(call_.client(), [this, request] {
-    const MonotonicTime end = call_.backend().Now() + kMaxLeaseCountTime;
-    const auto [error, keys] = call_.backend().View()->KeysOfLease(
-        request.id, {[&] { return call_.backend().Now() >= end; }, kMaxCountedLeaseBytes});
-    if (error == kv::Error::kNone) {
-      write_.operations += std::ssize(keys) / kRevokedKeysPerOperation;
-      header_.allowance =
-          static_cast<uint32_t>(std::ssize(keys) + kv::kNewestRules.max_small_lease_keys);
-    }
-    AwaitTurn(request);
+    return true;
+  if (revocation == nullptr) return Prepare(&WriteSubmitter::PrecomputeCompares, ReadKind::kRange);
+  // The count is only an optimization, so the write continues if the pool is full.
+  return !call_.environment().range_read_pool.Post(call_.client(), [this, lease = revocation->id] {
+    CountLeaseKeys(lease);
+    Resume();
   });
-  if (!posted) AwaitTurn(request);
 }
 
-void WriteSubmitter::PrecomputeCompares(kv::Request request, bool is_large_read) {
-  write_.is_unbounded = true;
-  auto read = [this, is_large_read, request = std::move(request)]() mutable {
-    const MonotonicTime end =
-        is_large_read ? deadline_.value()
-                      : std::min(deadline_.value(), call_.backend().Now() + kMaxSmallCompareTime);
-    // A write on behalf of this member cleans up after a client that may have disconnected.
-    const auto should_stop = [&] {
-      return (call_.cancelled() && !header_.member) || call_.backend().Now() >= end;
-    };
-    if (is_large_read && should_stop()) return FailWith(group::Failure::kOverloaded);
-    const size_t max_hint_bytes =
-        std::max(call_.options().max_request_bytes, write_.bytes + kMaxCompareHintsBytes) -
-        write_.bytes;
-    auto [error, hints] = call_.backend().View()->PrecomputeCompares(
-        std::get<kv::TxnRequest>(request), header_.compare_hints, {should_stop, max_hint_bytes});
-    if (error == kv::Error::kCancelled) {
-      if (is_large_read) return FailWith(group::Failure::kOverloaded);
-      return PrecomputeCompares(std::move(request), /*is_large_read=*/true);
-    }
-    if (error == kv::Error::kResponseTooLarge) {
-      call_.RecordLimit(Limit::kTxnKeys);
-      return owner_.Fail(absl::ResourceExhaustedError(
-          absl::StrCat("synod: the keys that fail the comparisons exceed ", max_hint_bytes >> 20,
-                       " MiB; use fewer nested transactions or raise --max-request-bytes")));
-    }
-    if (error != kv::Error::kNone) return owner_.Fail(ToStatus(error));
-    header_.compare_hints = std::move(hints);
-    AwaitTurn(std::move(request));
+void WriteSubmitter::CountLeaseKeys(int64_t lease) {
+  const MonotonicTime end = call_.backend().Now() + kMaxLeaseCountTime;
+  const auto [error, keys] = call_.backend().View()->KeysOfLease(
+      lease, {[&] { return call_.backend().Now() >= end; }, kMaxCountedLeaseBytes});
+  if (error != kv::Error::kNone) return;
+  write_.operations += std::ssize(keys) / kRevokedKeysPerOperation;
+  header_.allowance =
+      static_cast<uint32_t>(std::ssize(keys) + kv::kNewestRules.max_small_lease_keys);
+}
+
+absl::Status WriteSubmitter::PrecomputeCompares(const kv::ReadView& view, kv::ReadLimits limits) {
+  limits.max_response_bytes =
+      std::max(call_.options().max_request_bytes, write_.bytes + kMaxCompareHintsBytes) -
+      write_.bytes;
+  auto [error, hints] =
+      view.PrecomputeCompares(std::get<kv::TxnRequest>(*request_), header_.compare_hints, limits);
+  if (error == kv::Error::kResponseTooLarge) {
+    call_.RecordLimit(Limit::kTxnKeys);
+    return absl::ResourceExhaustedError(absl::StrCat(
+        "synod: the keys that fail the comparisons exceed ", limits.max_response_bytes >> 20,
+        " MiB; use fewer nested transactions or raise --max-request-bytes"));
+  }
+  if (error == kv::Error::kNone) header_.compare_hints = std::move(hints);
+  return ToStatus(error);
+}
+
+bool WriteSubmitter::Prepare(Preparation preparation, ReadKind kind) {
+  if (kind == ReadKind::kPoint) return PrepareOnThisThread(preparation, kind);
+  const auto read = [this, preparation, kind] {
+    if (PrepareOnThisThread(preparation, kind)) Resume();
   };
-  PostRead(std::move(read), is_large_read);
+  CallEnvironment& env = call_.environment();
+  const bool is_queued = kind == ReadKind::kLarge ? env.large_reads.Post(call_.client(), read)
+                                                  : env.range_read_pool.Post(call_.client(), read);
+  if (!is_queued) FailWith(group::Failure::kOverloaded);
+  return false;
 }
 
-void WriteSubmitter::AwaitTurn(kv::Request request) {
+bool WriteSubmitter::PrepareOnThisThread(Preparation preparation, ReadKind kind) {
+  const MonotonicTime end = kind == ReadKind::kLarge
+                                ? deadline_.value()
+                                : call_.backend().Now() + kMaxSmallPreparationTime;
+  const bool is_on_pool = kind != ReadKind::kPoint;
+  const auto should_stop = [&] {
+    const MonotonicTime now = call_.backend().Now();
+    // A write on behalf of this member cleans up after a client that may have disconnected.
+    const bool is_abandoned = now >= deadline_.value() || (call_.cancelled() && !header_.member);
+    return now >= end || (is_on_pool && is_abandoned);
+  };
+  const absl::Status status =
+      kind == ReadKind::kLarge && should_stop()
+          ? absl::CancelledError()
+          : (this->*preparation)(*call_.backend().View(),
+                                 {.is_cancelled = should_stop, .may_repair = is_on_pool});
+  if (status.ok()) return true;
+  if (!absl::IsCancelled(status)) {
+    owner_.Fail(status);
+  } else if (kind == ReadKind::kLarge) {
+    FailWith(group::Failure::kOverloaded);
+  } else {
+    Prepare(preparation, is_on_pool ? ReadKind::kLarge : ReadKind::kRange);
+  }
+  return false;
+}
+
+bool WriteSubmitter::AwaitTurn() {
   WriteScheduler& scheduler = call_.environment().write_scheduler;
-  if (scheduler.TryStart(write_)) return Propose(std::move(request));
-  auto done = [this, request = std::move(request)](std::optional<WriteQueue::Write> write) mutable {
+  if (scheduler.TryStart(write_)) return true;
+  auto done = [this](std::optional<WriteQueue::Write> write) {
     // Report overload rather than a timeout. The write had no effect, and a long wait in the queue
     // does not mean that the member is unhealthy.
     if (!write) return FailWith(group::Failure::kOverloaded);
     write_ = *write;
-    Propose(std::move(request));
+    Resume();
   };
   if (!scheduler.Add({write_, deadline_.value(), std::move(done)}))
     FailWith(group::Failure::kOverloaded);
+  return false;
 }
 
-void WriteSubmitter::Propose(kv::Request request) {
+void WriteSubmitter::Propose() {
   has_proposed_ = true;
-  kv::Command command{std::move(request), header_};
+  kv::Command command{*std::move(request_), header_};
   if (header_.is_deduplicated() && header_.principal.user.empty()) {
     command.header.client_hash = static_cast<uint8_t>(absl::HashOf(call_.client().groups().back()));
   }
@@ -346,7 +370,12 @@ void WriteSubmitter::OnOutcome(group::ProposeOutcome outcome) {
   const kv::Error error = outcome.result.error;
   if (error == kv::Error::kAllowanceExceeded) {
     stale_hints_count_ += header_.compare_hints.has_value();
-    return PrecomputeCompares(std::move(*outcome.result.unexecuted_request));
+    // The estimate was too low. The transaction had no effect, so it can take another turn.
+    request_ = std::move(*outcome.result.unexecuted_request);
+    write_.is_unbounded = true;
+    stage_ = Stage::kEstimateCost;
+    Prepare(&WriteSubmitter::PrecomputeCompares, ReadKind::kRange);
+    return;
   }
   // The request ID and the session apply only to this write, but the RPC may propose more writes.
   header_.request_id.clear();

@@ -1,5 +1,6 @@
 // Submits the writes of one RPC. For each write, it checks alarms and permissions against the local
 // state, waits for the write scheduler (core/write_scheduler.h), and proposes the command.
+// RunFrom() shows these stages in order.
 //
 // The command carries the caller's principal. The state machine checks permissions when it applies
 // the write (see kv/auth/access.h). The local checks are only an optimization: they avoid logging
@@ -10,7 +11,7 @@
 #ifndef SYNOD_SERVICES_API_CALL_WRITE_SUBMITTER_H_
 #define SYNOD_SERVICES_API_CALL_WRITE_SUBMITTER_H_
 
-#include <functional>
+#include <cstdint>
 #include <memory>
 #include <optional>
 #include <utility>
@@ -68,11 +69,11 @@ class WriteSubmitter {
   // Proposes `request`, unless an alarm blocks it or the caller lacks permission. The local state
   // may be stale, so a failed check is repeated after a linearizable read. The write is rejected
   // only if the check fails again. Must be called on the event loop.
-  void Submit(kv::Request request);
+  void Submit(kv::Request request) { Start(std::move(request), Stage::kAdmit); }
 
   // Like Submit(), but skips the alarm and permission checks. Intended for additional writes by an
   // RPC that has already passed these checks. May be called from any thread.
-  void SubmitFollowUp(kv::Request request) { Schedule(std::move(request)); }
+  void SubmitFollowUp(kv::Request request) { Start(std::move(request), Stage::kCheckKeySize); }
 
   // Returns whether any write of this RPC has been proposed.
   bool has_proposed() const { return has_proposed_; }
@@ -82,42 +83,68 @@ class WriteSubmitter {
   const std::optional<WriteProgress>& progress() const { return progress_; }
 
  private:
+  enum class Stage : uint8_t {
+    kAdmit,
+    kCheckKeySize,
+    kConsultShards,
+    kCheckReadable,
+    kEstimateCost,
+    kAwaitTurn,
+    kPropose,
+  };
+  // A read that prepares the write. Returns Cancelled if it exceeds its limits, and otherwise the
+  // status with which the write must fail, or OK.
+  using Preparation = absl::Status (WriteSubmitter::*)(const kv::ReadView&, kv::ReadLimits);
+
+  void Start(kv::Request&& request, Stage first);
+  void RunFrom(Stage first);
+  // Continues after the stage that was waiting.
+  void Resume();
+
+  // The stages. Each returns true if the next one may run at once. Otherwise, it has completed the
+  // write, or a callback will complete it or call Resume(). The caller must then no longer access
+  // this object, which another thread may be using or may have destroyed.
+  bool Admit();
+  bool CheckKeySize();
+  bool ConsultShards();
+  bool CheckReadable();
+  bool EstimateCost();
+  bool AwaitTurn();
+  void Propose();
+
   // Returns an error if the local state shows that the write would be rejected. Also identifies the
   // caller if the write requires a principal.
-  absl::Status Precheck(const kv::Request& request);
-  // Repeats a failed Precheck() after a linearizable read.
-  void Recheck(kv::Request request);
+  absl::Status Precheck();
   // Handles a deduplicated write while the NOSPACE alarm is active. Nothing is proposed.
   // If an earlier attempt of the write was applied, responds with the stored result. Otherwise,
   // fails with the alarm's error. Must be called after a linearizable read.
-  void HandleRetryDuringNoSpaceAlarm(kv::Request request);
-  void Schedule(kv::Request request);
-  // Obtains the write's ShardDependencies (shard_waits.h). This step precedes the write scheduler,
-  // so that an unreachable shard does not delay other writes.
-  void ConsultOtherShards(kv::Request request);
-  void CheckLeases(std::shared_ptr<kv::Request> request, std::vector<int64_t> leases);
-  void ProbeIfNeeded(kv::Request&& request);
-  // Rejects a write that this member could not apply, because all members may share the damage.
-  void Probe(kv::Request request, bool is_large_read);
-  void CheckValuesIfNeeded(kv::Request request);
-  // Runs kv::CheckValues() as a read of `kind`, which is kPoint, kRange or kLarge.
-  void CheckValues(kv::Request request, ReadKind kind);
-  void Enqueue(kv::Request request);
-  void PostRead(std::function<void()> read, bool is_large_read);
+  void HandleRetryDuringNoSpaceAlarm();
+  // Obtains the grants of `leases` from the root shard, and then resumes.
+  void FetchLeaseGrants(std::vector<int64_t> leases);
   // Gives a revocation an allowance for the keys that its lease has now, so that it usually needs
   // no unbounded follow-up write.
-  void CountLeaseKeys(const kv::LeaseRevokeRequest& request);
+  void CountLeaseKeys(int64_t lease);
+
+  // Runs `preparation` as a read of `kind`, which is kPoint, kRange or kLarge. A read that is too
+  // slow starts again as the next of these kinds. Both methods return what a stage returns.
+  bool Prepare(Preparation preparation, ReadKind kind);
+  bool PrepareOnThisThread(Preparation preparation, ReadKind kind);
+  // Rejects a write that this member could not apply, because all members may share the damage.
+  absl::Status ProbeAndCheckValues(const kv::ReadView& view, kv::ReadLimits limits);
+  // See kv::CheckValues().
+  absl::Status CheckValues(const kv::ReadView& view, kv::ReadLimits limits);
   // Evaluates a transaction's comparisons as a read, so that they do not block other writes.
-  void PrecomputeCompares(kv::Request request, bool is_large_read = false);
-  void AwaitTurn(kv::Request request);
-  void Propose(kv::Request request);
+  absl::Status PrecomputeCompares(const kv::ReadView& view, kv::ReadLimits limits);
+
   void OnOutcome(group::ProposeOutcome outcome);
   void FailWith(group::Failure failure);
 
   const AdmittedCall& call_;
   const CallDeadline& deadline_;
   Owner& owner_;
+  std::optional<kv::Request> request_;  // Moved into the command by Propose().
   kv::CommandHeader header_;
+  Stage stage_ = Stage::kAdmit;
   int stale_hints_count_ = 0;  // Attempts that exceeded their allowance despite hints.
   bool has_proposed_ = false;
   WriteQueue::Write write_;  // Describes the latest write.
