@@ -13,7 +13,7 @@ synod_library(api
     etcd/kv_response.cc etcd/kv_service.cc etcd/lease_service.cc etcd/maintenance_service.cc
     etcd/shard_services.cc
     locks/candidates.cc locks/lock_services.cc
-    shard/gather_call.cc shard/scan_pages.cc shard/scan_service.cc shard/shard_scan.cc
+    shard/gatherer.cc shard/scan_pages.cc shard/scan_service.cc shard/shard_scan.cc
     shard/sharded_backup.cc
     shard/lease_keys.cc shard/read_placement.cc
     status/health_service.cc status/view_service.cc

@@ -1,4 +1,4 @@
-// The resources of the reads that the root gathers from several shards (shard/gather_call.h). They
+// The resources of the reads that the root gathers from several shards (shard/gatherer.h). They
 // are separate from those of other reads, which a dead shard must not affect.
 //
 // Thread safety: thread-safe.

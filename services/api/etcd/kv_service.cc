@@ -16,7 +16,7 @@
 #include "services/api/core/etcd_codec.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/api/etcd/kv_response.h"
-#include "services/api/shard/gather_call.h"
+#include "services/api/shard/gatherer.h"
 #include "services/api/shard/read_placement.h"
 #include "services/kv/command/validate.h"
 

@@ -4,7 +4,7 @@
 
 #include "common/base/status_macros.h"
 #include "services/api/core/placement_error.h"
-#include "services/api/shard/gather_call.h"
+#include "services/api/shard/gatherer.h"
 
 namespace synod::api {
 

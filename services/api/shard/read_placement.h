@@ -14,7 +14,7 @@ namespace synod::api {
 
 struct PlacedRead {
   kv::Revision max_revision = 0;  // The highest revision that the response may report.
-  bool must_gather = false;       // See gather_call.h.
+  bool must_gather = false;       // See gatherer.h.
 };
 
 // These functions return an error from core/placement_error.h unless this shard serves the read.

@@ -1,4 +1,4 @@
-#include "services/api/shard/gather_call.h"
+#include "services/api/shard/gatherer.h"
 
 #include <algorithm>
 #include <string>

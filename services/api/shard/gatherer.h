@@ -8,8 +8,8 @@
 // The bytes of a response do not depend on the shard map, so a balancer can replay the response.
 //
 // Thread safety: same as Call.
-#ifndef SYNOD_SERVICES_API_SHARD_GATHER_CALL_H_
-#define SYNOD_SERVICES_API_SHARD_GATHER_CALL_H_
+#ifndef SYNOD_SERVICES_API_SHARD_GATHERER_H_
+#define SYNOD_SERVICES_API_SHARD_GATHERER_H_
 
 #include <memory>
 
@@ -45,4 +45,4 @@ class GatherCall : public Call {
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_SHARD_GATHER_CALL_H_
+#endif  // SYNOD_SERVICES_API_SHARD_GATHERER_H_
