@@ -65,6 +65,9 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
     UsageObserver& observer = environment().usage_observer;
     if (observer.is_active()) observer.Record(usage_caller(), keys);
   }
+  void FillHeader(kv::Revision revision, etcdserverpb::ResponseHeader* header) const;
+  // Lets a balancer continue the response on another member. Must precede the first message.
+  void AnnounceOrigin(const etcdserverpb::ResponseHeader& header);
   using GrpcCall::cancelled;
   using GrpcCall::connection;
   using GrpcCall::Metadata;
@@ -73,9 +76,6 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   // Returns whether the call was admitted without authentication.
   bool is_anonymous() const { return anonymous_; }
 
-  void FillHeader(kv::Revision revision, etcdserverpb::ResponseHeader* header) const;
-  // Lets a balancer continue the response on another member. Must precede the first message.
-  void AnnounceOrigin(const etcdserverpb::ResponseHeader& header);
   // Returns the revision that a read treats as current, which is older than `view` in a replay.
   kv::Revision ReadRevision(const kv::ReadView& view) const;
 

@@ -55,6 +55,32 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
   Call(const LoopEnvironment& environment, Method method, const GrpcCallArgs& args);
   ~Call() override;
 
+  const CallDeadline& deadline() const { return deadline_; }
+
+  // Returns the permissions that the client needs for Read() or OnAuthorized().
+  kv::RequiredAccess RequiredAccess() const override {
+    return kv::RequiredAccessFor(kv::AdminAction());
+  }
+
+  // Reserves memory for a response. The reservation lasts until the response has been sent. Large
+  // reads block until memory is available. If this method returns false, discard the response and
+  // invoke OnResponseDropped().
+  bool ReserveResponseMemory(size_t bytes);
+  void OnResponseDropped();
+
+  // Sends `messages`, which already have gRPC framing, as one chunk of the response.
+  // ReserveResponseMemory() must have been called first. Once the chunk has been sent, the memory
+  // is released and OnChunkSent() runs on the event loop. If the client has disconnected, Fail()
+  // runs instead.
+  void SendChunk(std::string messages);
+  using GrpcCall::set_mid_message;
+
+  // These methods send the response. The call must not be accessed afterward.
+  void Complete(kv::Revision revision) { CompleteWith(TakeResponse(), revision); }
+  void CompleteWith(std::string message, kv::Revision revision);  // `message` has gRPC framing.
+  void Fail(const absl::Status& status) override { SendResponse(status, std::string()); }
+  void FailWith(group::Failure failure);
+
  protected:
   // Runs once the request and its metadata are parsed. Must eventually invoke Complete() or Fail().
   virtual void Begin() = 0;
@@ -63,12 +89,6 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
 
   ScheduledRead& reader() { return reader_; }
   WriteSubmitter& writer() { return writer_; }
-  const CallDeadline& deadline() const { return deadline_; }
-
-  // Returns the permissions that the client needs for Read() or OnAuthorized().
-  kv::RequiredAccess RequiredAccess() const override {
-    return kv::RequiredAccessFor(kv::AdminAction());
-  }
 
   // A subclass must override the continuation of each step that it starts.
   void Read(const kv::ReadView&) override { SYNOD_CHECK(false) << MethodName(method()); }
@@ -94,18 +114,6 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
   // Returns the key that identifies the request in the slow-request log, if there is one.
   virtual absl::string_view LoggedKey() const { return {}; }
 
-  // Reserves memory for a response. The reservation lasts until the response has been sent. Large
-  // reads block until memory is available. If this method returns false, discard the response and
-  // invoke OnResponseDropped().
-  bool ReserveResponseMemory(size_t bytes);
-  void OnResponseDropped();
-
-  // Sends `messages`, which already have gRPC framing, as one chunk of the response.
-  // ReserveResponseMemory() must have been called first. Once the chunk has been sent, the memory
-  // is released and OnChunkSent() runs on the event loop. If the client has disconnected, Fail()
-  // runs instead.
-  void SendChunk(std::string messages);
-
   // Keeps `view` for max_view_pin_time(), after which pinned_view() returns null. Does nothing if a
   // view was pinned before. PinView() must be called on the event loop.
   void PinView(std::shared_ptr<const kv::ReadView> view);
@@ -115,12 +123,6 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
   // been reserved. The call must not be accessed afterward.
   void CompleteInPieces(std::unique_ptr<PiecewiseResponse> response,
                         std::shared_ptr<const kv::ReadView> view, kv::Revision revision);
-
-  // These methods send the response. The call must not be accessed afterward.
-  void Complete(kv::Revision revision) { CompleteWith(TakeResponse(), revision); }
-  void CompleteWith(std::string message, kv::Revision revision);  // `message` has gRPC framing.
-  void Fail(const absl::Status& status) override { SendResponse(status, std::string()); }
-  void FailWith(group::Failure failure);
 
  private:
   enum class State : uint8_t { kAwaitingRequest, kAwaitingHalfClose, kRunning, kSendingChunk };

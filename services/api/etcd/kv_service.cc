@@ -80,10 +80,10 @@ std::vector<kv::DeferredRead> DeferredReadsOf(const Response& response) {
   return reads;
 }
 
-// Base class of Range and RangeStream.
-class RangeReadCall : public GatherCall {
+// Base class of Range and RangeStream. Sharding attaches here, and does nothing without shards.
+class RangeReadCall : public Call {
  public:
-  using GatherCall::GatherCall;
+  using Call::Call;
 
  protected:
   // Returns true if `view`, which has a shard state, can serve `request`, and lowers `revision` to
@@ -98,12 +98,22 @@ class RangeReadCall : public GatherCall {
       return false;
     }
     if (placed->must_gather) {
-      Gather(std::move(range));
+      reader().Finish();
+      PostToLoop([this, range = std::move(range)] {
+        gatherer_ = Gatherer::New(this, range);
+        gatherer_->Start();
+      });
       return false;
     }
     revision = std::min(revision, placed->max_revision);
     return true;
   }
+
+  bool is_gathering() const { return gatherer_ != nullptr; }
+  void OnChunkSent() override { gatherer_->OnChunkSent(); }
+
+ private:
+  std::unique_ptr<Gatherer> gatherer_;
 };
 
 template <class Request, class Response, class Base = Call>
@@ -297,7 +307,7 @@ class RangeStreamCall final
   }
 
   void OnChunkSent() override {
-    if (is_gathering()) return GatherCall::OnChunkSent();
+    if (is_gathering()) return RangeReadCall::OnChunkSent();
     reader().Start(/*linearizable=*/false, ReadKind::kRange);
   }
 

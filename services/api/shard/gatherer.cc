@@ -27,12 +27,10 @@ shardpb::ScanRequest::Options ToScanOptions(const kv::RangeRequest& range) {
   return options;
 }
 
-}  // namespace
-
-// Runs on the event loop. The methods appear in the order in which they run.
-class GatherCall::Gatherer {
+// The methods appear in the order in which they run.
+class ScanningGatherer final : public Gatherer {
  public:
-  Gatherer(GatherCall* call, kv::RangeRequest range)
+  ScanningGatherer(Call* call, kv::RangeRequest range)
       : call_(*call),
         range_(std::move(range)),
         scan_(call, {.keys = kv::SpanOf({range_.key, range_.range_end}),
@@ -41,7 +39,11 @@ class GatherCall::Gatherer {
                      .on_error = [this](const absl::Status& status) { OnError(status); }}),
         piece_permit_(&call->environment().gather_budgets.pieces(), call->client()) {}
 
-  void Start(bool pin) {
+  void Start() override { OpenScan(/*pin=*/false); }
+  void OnChunkSent() override { StartPiece(); }
+
+ private:
+  void OpenScan(bool pin) {
     scan_.Open(requested_revision(), shardpb::ScanRequest::COUNT, pin, [this] {
       call_.FillHeader(HeaderRevision(), head_.mutable_header());
       const int64_t count = scan_.key_count();
@@ -69,7 +71,6 @@ class GatherCall::Gatherer {
     Await(try_acquire, [this] { FillPiece(); });
   }
 
- private:
   bool is_stream() const { return call_.method() == Method::kRangeStream; }
   bool has_all_pairs() const { return remaining_pairs_ <= 0 || scan_.at_end(); }
 
@@ -193,7 +194,7 @@ class GatherCall::Gatherer {
     if (!absl::IsOutOfRange(status) || has_sent_ || requested_revision() != ShardScan::kAligned)
       return Fail(status);
     DropPiece();
-    Start(/*pin=*/true);
+    OpenScan(/*pin=*/true);
   }
 
   void Fail(const absl::Status& status) {
@@ -207,7 +208,7 @@ class GatherCall::Gatherer {
     piece_permit_.Resize(0);
   }
 
-  GatherCall& call_;
+  Call& call_;
   const kv::RangeRequest range_;
   ShardScan scan_;
   // The fields that precede and follow the pairs.
@@ -223,21 +224,10 @@ class GatherCall::Gatherer {
   ShardScan::Position second_piece_;  // Where to continue after measuring.
 };
 
-GatherCall::GatherCall(const LoopEnvironment& environment, Method method, const GrpcCallArgs& args)
-    : Call(environment, method, args) {}
+}  // namespace
 
-GatherCall::~GatherCall() = default;
-
-void GatherCall::Gather(kv::RangeRequest range) {
-  reader().Finish();
-  PostToLoop([this, range = std::move(range)] {
-    gatherer_ = std::make_unique<Gatherer>(this, range);
-    gatherer_->Start(/*pin=*/false);
-  });
-}
-
-void GatherCall::OnChunkSent() {
-  gatherer_->StartPiece();
+std::unique_ptr<Gatherer> Gatherer::New(Call* call, kv::RangeRequest range) {
+  return std::make_unique<ScanningGatherer>(call, std::move(range));
 }
 
 }  // namespace synod::api

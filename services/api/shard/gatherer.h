@@ -1,4 +1,4 @@
-// Base class of Range and RangeStream, which lets the root serve a read that spans shards.
+// Lets the root serve a Range or RangeStream call that spans shards.
 //
 // The root first counts the keys, with one call to each shard, and then fetches the pairs one piece
 // at a time, as the client reads them. A gRPC message starts with its length, so the shards measure
@@ -7,7 +7,7 @@
 //
 // The bytes of a response do not depend on the shard map, so a balancer can replay the response.
 //
-// Thread safety: same as Call.
+// Thread safety: all methods must be called on the call's event loop.
 #ifndef SYNOD_SERVICES_API_SHARD_GATHERER_H_
 #define SYNOD_SERVICES_API_SHARD_GATHERER_H_
 
@@ -23,24 +23,18 @@ inline bool CanGather(const kv::RangeRequest& range) {
   return range.sort_target == kv::SortTarget::kKey;
 }
 
-class GatherCall : public Call {
+class Gatherer {
  public:
-  GatherCall(const LoopEnvironment& environment, Method method, const GrpcCallArgs& args);
-  ~GatherCall() override;
+  // `call` must outlive the result and must not have sent anything. `range` is the client's
+  // unmodified request. Precondition: CanGather(range).
+  static std::unique_ptr<Gatherer> New(Call* call, kv::RangeRequest range);
 
- protected:
-  // Sends the whole response to `range`, the client's unmodified request, and ends the call. Must
-  // be called from Read() on the root, before anything is sent. Precondition: CanGather(range).
-  void Gather(kv::RangeRequest range);
-  bool is_gathering() const { return gatherer_ != nullptr; }
+  virtual ~Gatherer() = default;
 
-  // An override must call this method instead of its own code if is_gathering().
-  void OnChunkSent() override;
-
- private:
-  class Gatherer;
-
-  std::unique_ptr<Gatherer> gatherer_;
+  // Sends the whole response and ends the call, which may destroy this object.
+  virtual void Start() = 0;
+  // Must be called from Call::OnChunkSent().
+  virtual void OnChunkSent() = 0;
 };
 
 }  // namespace synod::api
