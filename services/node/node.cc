@@ -308,9 +308,10 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
   if (data_dir->state()->View()->applied() < data_dir->log()->State().truncated_through) {
     logger->Warn("the log cannot rebuild the state; it must come from another member")
         .With("advice",
-              absl::StrCat("if no member is intact, stop all members, save the readable keys with ",
-                           "'synodctl recover ", options.data_dir,
-                           " --snapshot FILE --skip-damaged-values' and restore that backup"));
+              "if no member is intact, stop all members, save the readable keys with this command, "
+              "and restore that backup")
+        .With("command", absl::StrCat("synodctl recover ", options.data_dir,
+                                      " --snapshot FILE --skip-damaged-values"));
   }
 
   paxos::RecoveredState recovered = data_dir->TakeRecoveredState();

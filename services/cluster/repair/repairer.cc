@@ -207,8 +207,9 @@ void Repairer::MarkStateDamaged(const absl::Status& cause) {
   deps_.logger->Error("the state is damaged; it will be rebuilt once the other members are healthy")
       .With("error", cause.message())
       .With("advice",
-            "if no member is intact, do not restart this one; save the readable keys with "
-            "'synodctl snapshot save FILE --skip-damaged-values' and restore that backup");
+            "if no member is intact, do not restart this one; save the readable keys with this "
+            "command, and restore that backup")
+      .With("command", "synodctl snapshot save FILE --skip-damaged-values");
 }
 
 void Repairer::MaybeRebuild(const std::shared_ptr<group::State>& state) {

@@ -343,7 +343,7 @@ TEST_F(DamagedFilesTest, SnapshotRequestRevealsDamagedManifest) {
   for (const int node : {1, 2}) fs::resize_file(Files(node, "MANIFEST").at(0), 10);
   cluster_->StartNode(3);
   EXPECT_TRUE(testing::Await(kTimeout, [&] {
-    return absl::StrContains(cluster_->LogOf(1) + cluster_->LogOf(2), "'synodctl snapshot save");
+    return absl::StrContains(cluster_->LogOf(1) + cluster_->LogOf(2), "synodctl snapshot save");
   }));
   cluster_->SaveBackup();
 }

@@ -189,7 +189,8 @@ class SharedDamageTest : public DamagedTablesTest {
     KillAndDestroy();
     for (const int node : cluster_->members()) cluster_->StartNode(node);
     ASSERT_TRUE(testing::Await(kTimeout,
-                               [&] { return CountLogsWith("'synodctl snapshot save FILE") == 3; }));
+                               [&] { return CountLogsWith("synodctl snapshot save FILE") == 3; }));
+    ASSERT_TRUE(cluster_->AwaitAllReady(kTimeout));
   }
 
   testing::ProcessResult Synodctl(const std::vector<std::string>& arguments) const {
@@ -200,10 +201,10 @@ class SharedDamageTest : public DamagedTablesTest {
   // Runs the command that the log of node 1 recommends, and returns its warnings.
   std::string FollowAdvice(const std::string& backup) const {
     const std::string log = cluster_->LogOf(1);
-    const std::string quote = "with 'synodctl ";
-    const size_t start = log.rfind(quote) + quote.size();
+    const std::string prefix = "command=\"synodctl ";
+    const size_t start = log.rfind(prefix) + prefix.size();
     std::vector<std::string> arguments =
-        absl::StrSplit(log.substr(start, log.find('\'', start) - start), ' ');
+        absl::StrSplit(log.substr(start, log.find('"', start) - start), ' ');
     std::ranges::replace(arguments, "FILE", backup);
     const testing::ProcessResult result = Synodctl(arguments);
     EXPECT_EQ(result.exit_code, 0) << result.error;
@@ -300,7 +301,7 @@ TEST_F(SharedDamageTest, MembersWithoutStateKeepTheirFilesAndNameRecovery) {
       const size_t offset = cluster_->LogOf(node).size();
       cluster_->StartNode(node);
       ASSERT_TRUE(testing::Await(kTimeout, [&] {
-        return absl::StrContains(cluster_->LogOf(node).substr(offset), "'synodctl recover ");
+        return absl::StrContains(cluster_->LogOf(node).substr(offset), "synodctl recover ");
       }));
     }
     for (const int node : cluster_->members()) cluster_->KillNode(node);
