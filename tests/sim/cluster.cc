@@ -62,6 +62,7 @@ Cluster::Cluster(const RunSpec& spec, std::ostream* trace)
   options_.node.bug = spec.bug;
   if (RequiresDamage(spec.bug) && !options_.node.expects_damage)
     AddRepairFaults(spec.seed, options_);
+  if (spec.bug == Bug::kInstallOlderSnapshot) MakeSnapshotsSlow(options_.node);
   if (spec.bug == Bug::kCompareLostValue) options_.client.compares_values = true;
   const bool use_leases = ShouldUseLeases(spec.seed) || RequiresLeases(spec.bug);
   if (use_leases) lease_checker_.emplace(world_);

@@ -74,7 +74,7 @@ class Cluster {
   // every balancer (L4). Returns false if the cluster failed to bootstrap and therefore cannot make
   // progress.
   bool ExpectProgress(NodeSet healed_nodes);
-  // Waits until all states are intact (rule R5). Returns false if that is impossible.
+  // Waits until all states are intact (rule R4). Returns false if that is impossible.
   bool ExpectNewStates();
   void HealAll();
   bool HasConverged() const;

@@ -254,6 +254,12 @@ void AddSharedDamage(uint64_t seed, RunOptions& options) {
   MergeIntoSchedule(DrawSchedule(faults, random.Fork()), options.schedule);
 }
 
+void MakeSnapshotsSlow(NodeOptions& node) {
+  EnableAggressiveTruncation(node);
+  node.snapshot.chunk_bytes = 4096;
+  node.snapshot.mean_chunk_interval = absl::Milliseconds(30);
+}
+
 bool ShouldUseLeases(uint64_t seed) {
   constexpr uint64_t kSalt = 0x1ea5e;
   return Random(seed ^ kSalt).Chance(0.2);

@@ -64,6 +64,9 @@ bool ShouldDamageAllNodes(uint64_t seed);
 // Adds faults that damage the tables of all nodes.
 void AddSharedDamage(uint64_t seed, RunOptions& options);
 
+// Makes snapshots frequent and slow, so that the log sometimes overtakes a download.
+void MakeSnapshotsSlow(NodeOptions& node);
+
 // Returns true if clients should use leases.
 bool ShouldUseLeases(uint64_t seed);
 

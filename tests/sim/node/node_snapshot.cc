@@ -56,8 +56,6 @@ void Node::BeforeSnapshotStep() {
   installed_snapshot_slot_ = slot;
   if (FaultyEngine::Of(state()).has_damaged_table())
     world_.coverage.Hit(CoveragePoint::kDamagedStateReplaced);
-  if (applied() && NewestState().get() != &state())
-    world_.coverage.Hit(CoveragePoint::kStateBehindQuarantineReplaced);
   // Simulate a read that keeps using the old state for a while.
   install.old_state = volatile_state_->storage.state->Get();
   process_.After(DrawDuration(snapshot_random_, options_.snapshot.read_drain_time),

@@ -124,7 +124,6 @@ constexpr std::array<const char*, kNumCoveragePoints> kNames = {
     "damaged leader transferred leadership",
     "member removed after the voters were verified",
     "removal rejected because a voter was not verified",
-    "snapshot replaced a state older than the quarantined one",
     "no voter has an intact state",
     "cluster version raised",
 };

@@ -157,7 +157,6 @@ enum class CoveragePoint {
   kDamagedLeaderHandedOver,
   kVerifiedRemoval,
   kUnverifiedRemovalRejected,
-  kStateBehindQuarantineReplaced,
   kNoIntactVoter,
 
   kClusterVersionRaised,
