@@ -105,6 +105,9 @@ class InputCall final : public TestCall<StreamingInputCallRequest> {
     total_payload_bytes_ += request.payload().body().size();
   }
   void OnLastRequest() override {
+    // In the case cancel_after_begin, gRPC-Go half-closes the call while another goroutine cancels
+    // it. The client would report success if a response overtook that goroutine.
+    if (total_payload_bytes_ == 0) return;
     StreamingInputCallResponse response;
     response.set_aggregated_payload_size(static_cast<int32_t>(total_payload_bytes_));
     End(absl::OkStatus(), GrpcFrame(response));
