@@ -65,14 +65,14 @@ endfunction()
 # NAME_slow, which has the additional label "full". If no case fails but at least one is skipped,
 # CTest reports the test as skipped.
 #
-# All tests below tests/unit/DIRECTORY or tests/DIRECTORY share the program DIRECTORY_tests, because
-# most of the time to build a test is spent on its headers and on linking.
+# All tests of a component, such as tests/unit/store/kv or tests/e2e, share one program (kv_tests,
+# e2e_tests), because most of the time to build a test is spent on its headers and on linking.
 function(synod_test name)
   cmake_parse_arguments(ARG "" "TIMEOUT;LOAD"
     "SOURCES;SLOW;FAST;ONLY;EXCLUDE;DEPS;BUILD;LABELS;PROPERTIES" ${ARGN})
   file(RELATIVE_PATH directory ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_SOURCE_DIR})
-  string(REGEX MATCH "^tests/(unit/)?([^/]+)" _ ${directory})
-  set(program ${CMAKE_MATCH_2}_tests)
+  string(REGEX MATCH "^tests/(unit/)?(store/|replication/|tools/)?([^/]+)" _ ${directory})
+  set(program ${CMAKE_MATCH_3}_tests)
   if(NOT TARGET ${program})
     add_executable(${program})
     target_link_libraries(${program} PRIVATE synod_test_main)

@@ -24,6 +24,6 @@ synod_library(api
     watch/change_waits.cc watch/large_revision.cc watch/watch_service.cc watch/watch_stream.cc
   DEPS synod::common synod::group synod::kv synod::protos synod::watch
     absl::synchronization absl::time
-  PRIVATE_DEPS synod::backup synod::peer_codec
+  PRIVATE_DEPS synod::etcd_snapshot synod::peer_codec
     nlohmann_json::nlohmann_json OpenSSL::Crypto crypt)
 synod_raise_inlining_limit(synod_api)

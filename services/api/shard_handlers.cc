@@ -10,8 +10,8 @@
 #include "services/api/core/error_table.h"
 #include "services/api/locks/candidates.h"
 #include "services/api/shard/lease_keys.h"
-#include "services/cluster/interface/sharding.h"
-#include "services/kv/shard/placement.h"
+#include "services/replication/cluster/interface/sharding.h"
+#include "services/store/kv/shard/placement.h"
 
 namespace synod::api {
 namespace {

@@ -1,3 +1,6 @@
+add_subdirectory(datadir)
+add_subdirectory(recovery)
+
 # All of the node's code except main() is in a library, so that tests can run a whole cluster in one
 # process.
 synod_library(node

@@ -31,10 +31,10 @@
 #include "common/base/ids.h"
 #include "common/log/logger.h"
 #include "common/tls/tls_context.h"
-#include "services/cluster/membership/join_decision.h"
 #include "services/node/config/options.h"
 #include "services/paxos/configuration.h"
-#include "services/peers/peer_transport.h"
+#include "services/replication/cluster/membership/join_decision.h"
+#include "services/replication/peers/peer_transport.h"
 #include "services/storage/log/identity.h"
 
 namespace synod::node {

@@ -14,11 +14,11 @@
 #include "common/base/status_macros.h"
 #include "common/net/socket.h"
 #include "common/process/directory_lock.h"
-#include "services/cluster/membership/member_attributes.h"
-#include "services/datadir/cluster_files.h"
 #include "services/node/bootstrap.h"
-#include "services/recovery/new_cluster.h"
-#include "services/recovery/replacement.h"
+#include "services/node/datadir/cluster_files.h"
+#include "services/node/recovery/new_cluster.h"
+#include "services/node/recovery/replacement.h"
+#include "services/replication/cluster/membership/member_attributes.h"
 
 namespace synod::node {
 namespace {

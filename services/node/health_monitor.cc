@@ -8,7 +8,7 @@
 #include "absl/strings/ascii.h"
 #include "common/base/version.h"
 #include "common/metrics/instruments.h"
-#include "services/kv/shard/placement.h"
+#include "services/store/kv/shard/placement.h"
 #include "synod/paxos/v1/peer.pb.h"
 
 namespace synod::node {

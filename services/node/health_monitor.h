@@ -22,12 +22,12 @@
 #include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
 #include "common/log/logger.h"
-#include "services/cluster/interface/node_status.h"
-#include "services/cluster/local_member.h"
 #include "services/node/condition_tracker.h"
 #include "services/node/size_history.h"
 #include "services/node/stall_handover.h"
-#include "services/peers/peer_transport.h"
+#include "services/replication/cluster/interface/node_status.h"
+#include "services/replication/cluster/local_member.h"
+#include "services/replication/peers/peer_transport.h"
 #include "services/storage/disk_budget.h"
 
 namespace synod::node {

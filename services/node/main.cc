@@ -29,15 +29,15 @@
 #include "common/process/stop_signals.h"
 #include "common/tls/certificates.h"
 #include "services/api/client_server.h"
-#include "services/datadir/cluster_files.h"
 #include "services/node/auto_tls.h"
 #include "services/node/bootstrap.h"
 #include "services/node/config/options.h"
+#include "services/node/datadir/cluster_files.h"
 #include "services/node/etcd_data_dir.h"
 #include "services/node/http_endpoints.h"
 #include "services/node/node.h"
 #include "services/node/peer_endpoint.h"
-#include "services/peers/peer_calls.h"
+#include "services/replication/peers/peer_calls.h"
 
 namespace synod::node {
 namespace {

@@ -19,11 +19,11 @@
 #include "common/base/clock.h"
 #include "common/metrics/instruments.h"
 #include "services/api/core/call_observer.h"
-#include "services/cluster/interface/backend.h"
-#include "services/cluster/repair/drain.h"
-#include "services/group/runtime/metrics.h"
-#include "services/kv/read_view.h"
-#include "services/peers/peer_transport.h"
+#include "services/replication/cluster/interface/backend.h"
+#include "services/replication/group/runtime/metrics.h"
+#include "services/replication/peers/peer_transport.h"
+#include "services/replication/repair/drain.h"
+#include "services/store/kv/read_view.h"
 
 namespace synod::node {
 

@@ -13,12 +13,12 @@
 #include "common/base/steady_wait.h"
 #include "common/limits/resource_limits.h"
 #include "common/metrics/metrics_endpoint.h"
-#include "services/cluster/maintenance/corruption_checker.h"
-#include "services/cluster/membership/member_attributes.h"
-#include "services/datadir/cluster_files.h"
-#include "services/datadir/wal_dir.h"
 #include "services/node/auto_tls.h"
+#include "services/node/datadir/cluster_files.h"
+#include "services/node/datadir/wal_dir.h"
 #include "services/node/force_new_cluster.h"
+#include "services/replication/cluster/maintenance/corruption_checker.h"
+#include "services/replication/cluster/membership/member_attributes.h"
 #include "services/storage/read_watch.h"
 
 namespace synod::node {

@@ -15,12 +15,9 @@
 #include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
 #include "common/log/logger.h"
-#include "services/cluster/local_member.h"
-#include "services/cluster/maintenance/alarm_cleaner.h"
-#include "services/cluster/maintenance/disk_space_monitor.h"
-#include "services/datadir/data_dir.h"
 #include "services/node/bootstrap.h"
 #include "services/node/config/options.h"
+#include "services/node/datadir/data_dir.h"
 #include "services/node/health_monitor.h"
 #include "services/node/load_meter.h"
 #include "services/node/metrics.h"
@@ -28,6 +25,9 @@
 #include "services/node/shard/shard_monitor.h"
 #include "services/node/shard/shard_transport.h"
 #include "services/node/threads.h"
+#include "services/replication/cluster/local_member.h"
+#include "services/replication/cluster/maintenance/alarm_cleaner.h"
+#include "services/replication/cluster/maintenance/disk_space_monitor.h"
 #include "services/storage/disk_budget.h"
 
 namespace synod::node {

@@ -9,9 +9,9 @@
 #include "common/base/random.h"
 #include "common/base/status_macros.h"
 #include "services/api/store/load_report.h"
-#include "services/cluster/maintenance/corruption_checker.h"
 #include "services/node/auto_tls.h"
-#include "services/peers/peer_calls.h"
+#include "services/replication/cluster/maintenance/corruption_checker.h"
+#include "services/replication/peers/peer_calls.h"
 
 namespace synod::node {
 namespace {

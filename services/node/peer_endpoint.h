@@ -18,11 +18,11 @@
 #include "common/log/logger.h"
 #include "common/tls/tls_context.h"
 #include "services/api/core/load_sketch.h"
-#include "services/cluster/local_member.h"
-#include "services/group/pipeline/snapshot_store.h"
 #include "services/node/config/options.h"
-#include "services/peers/peer_transport.h"
-#include "services/peers/transport_client.h"
+#include "services/replication/cluster/local_member.h"
+#include "services/replication/group/pipeline/snapshot_store.h"
+#include "services/replication/peers/peer_transport.h"
+#include "services/replication/peers/transport_client.h"
 
 namespace synod::node {
 

@@ -6,7 +6,7 @@
 #include <memory>
 
 #include "common/net/event_loop.h"
-#include "services/group/runtime/worker.h"
+#include "services/replication/group/runtime/worker.h"
 
 namespace synod::node {
 

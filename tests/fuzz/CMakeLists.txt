@@ -34,7 +34,7 @@ synod_library(fuzz_targets PROFILE ${profile}
     targets/values.cc
   DEPS absl::strings
   PRIVATE_DEPS
-    synod::api synod::backup synod::common synod::control synod::ctl synod::fault_env
+    synod::api synod::etcd_snapshot synod::common synod::control synod::ctl synod::fault_env
     synod::kv synod::peer_codec synod::memory_engine
     synod::balancer synod::storage synod::test_http2 PkgConfig::xxhash
     synod::api_test_node synod::test_support OpenSSL::Crypto ZLIB::ZLIB Boost::headers

@@ -14,7 +14,7 @@
 #include <vector>
 
 #include "services/api/client_server.h"
-#include "services/kv/state_machine.h"
+#include "services/store/kv/state_machine.h"
 #include "tests/support/http2/raw_peer.h"
 #include "tests/unit/api/support/test_node.h"
 

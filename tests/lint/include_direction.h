@@ -15,7 +15,7 @@
 namespace synod::lint {
 
 // Returns one message per forbidden include, sorted by path. Example:
-//   services/paxos/replica.cc:12: services/paxos must not include services/kv/store.h (...)
+//   services/paxos/replica.cc:12: services/paxos must not include services/store/kv/store.h (...)
 // Also returns one message for each file whose directory has no rule.
 std::vector<std::string> ForbiddenIncludes(const SourceTree& tree);
 

@@ -35,13 +35,13 @@ constexpr std::array kPatterns = {
 constexpr std::array kAllowedPaths = {
     "common/base/clock.h",                  // The clock abstraction itself.
     "services/api/",                        // gRPC deadlines are wall-clock times.
-    "services/ctl/",                        // gRPC deadlines.
+    "services/tools/ctl/",                  // gRPC deadlines.
     "balancer/control/backend_monitor.cc",  // gRPC deadlines.
     "balancer/admin/admin_server.cc",       // gRPC deadlines.
     "balancer/proxy/proxy.cc",              // Seeds a random number generator.
     // Computes the age of the cluster, which must be measured across restarts.
-    "services/cluster/membership/cluster_identity.cc",
-    "services/recovery/new_cluster.cc",  // A cluster UUID contains its creation time.
+    "services/replication/cluster/membership/cluster_identity.cc",
+    "services/node/recovery/new_cluster.cc",  // A cluster UUID contains its creation time.
     // The console shows the time of day of samples and events.
     "balancer/admin/state.cc",
     "balancer/control/timeline.cc",
@@ -55,12 +55,13 @@ constexpr std::array kAllowedPaths = {
     "services/node/bootstrap.cc",
     "services/node/node.cc",
     // Counts recent rebuilds by the age of their directories.
-    "services/datadir/rocksdb_state_store.cc",
-    "services/archive/",  // Archives record the time of day, and S3 signatures include it.
-    "services/cluster/maintenance/time_marker.cc",  // The time index records the time of day.
+    "services/node/datadir/rocksdb_state_store.cc",
+    "services/tools/archive/",  // Archives record the time of day, and S3 signatures include it.
+    "services/replication/cluster/maintenance/time_marker.cc",  // The time index records the time
+                                                                // of day.
     // Measure clock skew and the age of backups.
     "services/node/health_monitor.cc",
-    "services/peers/peer_service.cc",
+    "services/replication/peers/peer_service.cc",
 };
 
 bool IsAllowed(const std::string& path) {

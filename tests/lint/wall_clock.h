@@ -12,7 +12,7 @@ namespace synod::lint {
 
 // Returns one message for each line that reads the wall clock or waits for a wall-clock deadline,
 // sorted by path. The paths listed in wall_clock.cc are exempt. Example:
-//   services/kv/store.cc:12: absl::Now( reads the wall clock
+//   services/store/kv/store.cc:12: absl::Now( reads the wall clock
 std::vector<std::string> WallClockUses(const SourceTree& tree);
 
 }  // namespace synod::lint

@@ -21,8 +21,9 @@ TEST(WallClockTest, CatchesEachForbiddenUse) {
                           "std::time(nullptr)", "clock_gettime(CLOCK_REALTIME, &now)",
                           "gettimeofday(&now, nullptr)", "mutex_.AwaitWithTimeout(ready, timeout)",
                           "done.WaitForNotificationWithTimeout(timeout)"}) {
-    const SourceTree tree = {{"services/kv/a.cc", std::string("// text\n  Use(") + use + ");\n"}};
-    EXPECT_THAT(WallClockUses(tree), ::testing::Contains(StartsWith("services/kv/a.cc:2: ")))
+    const SourceTree tree = {
+        {"services/store/kv/a.cc", std::string("// text\n  Use(") + use + ");\n"}};
+    EXPECT_THAT(WallClockUses(tree), ::testing::Contains(StartsWith("services/store/kv/a.cc:2: ")))
         << use;
   }
 }
@@ -36,7 +37,7 @@ TEST(WallClockTest, AllowsUseInListedPaths) {
 }
 
 TEST(WallClockTest, IgnoresComments) {
-  EXPECT_THAT(WallClockUses({{"services/kv/a.cc", "// not absl::Now()\n"}}), IsEmpty());
+  EXPECT_THAT(WallClockUses({{"services/store/kv/a.cc", "// not absl::Now()\n"}}), IsEmpty());
 }
 
 }  // namespace

@@ -6,10 +6,10 @@
 #include <memory>
 
 #include "common/base/check.h"
-#include "services/kv/model/cluster_version.h"
-#include "services/kv/mvcc/format.h"
-#include "services/kv/state_machine.h"
 #include "services/storage/engine/engine.h"
+#include "services/store/kv/model/cluster_version.h"
+#include "services/store/kv/mvcc/format.h"
+#include "services/store/kv/state_machine.h"
 
 namespace synod::testing {
 

@@ -7,8 +7,8 @@
 
 #include <string>
 
-#include "services/kv/mvcc/format.h"
 #include "services/storage/engine/rocksdb_engine.h"
+#include "services/store/kv/mvcc/format.h"
 
 namespace synod::testing {
 

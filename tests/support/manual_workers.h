@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "common/base/clock.h"
-#include "services/group/runtime/worker.h"
+#include "services/replication/group/runtime/worker.h"
 
 namespace synod::testing {
 

@@ -4,7 +4,7 @@
 
 #include "common/base/clock.h"
 #include "common/log/logger.h"
-#include "services/group/runtime/metrics.h"
+#include "services/replication/group/runtime/metrics.h"
 
 namespace synod::testing {
 

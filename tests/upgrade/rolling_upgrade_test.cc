@@ -14,7 +14,7 @@
 #include "absl/functional/function_ref.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "services/kv/model/cluster_version.h"
+#include "services/store/kv/model/cluster_version.h"
 #include "tests/e2e/recovery/checked_load.h"
 #include "tests/e2e/support/write_load.h"
 #include "tests/upgrade/cluster_probes.h"

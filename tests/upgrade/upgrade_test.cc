@@ -4,7 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
-#include "services/kv/model/cluster_version.h"
+#include "services/store/kv/model/cluster_version.h"
 #include "tests/upgrade/cluster_probes.h"
 
 namespace synod::e2e {

@@ -10,9 +10,9 @@
 #include "absl/strings/string_view.h"
 #include "common/net/event_loop.h"
 #include "services/api/auth/logins.h"
-#include "services/cluster/interface/backend.h"
-#include "services/kv/auth/auth_store.h"
-#include "services/kv/command/command.h"
+#include "services/replication/cluster/interface/backend.h"
+#include "services/store/kv/auth/auth_store.h"
+#include "services/store/kv/command/command.h"
 
 namespace synod::api {
 

@@ -4,8 +4,8 @@
 #include <iterator>
 #include <utility>
 
-#include "services/cluster/interface/sharding.h"
-#include "services/kv/shard/placement.h"
+#include "services/replication/cluster/interface/sharding.h"
+#include "services/store/kv/shard/placement.h"
 
 namespace synod::api {
 namespace {

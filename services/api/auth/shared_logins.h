@@ -19,8 +19,8 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "common/log/logger.h"
-#include "services/cluster/interface/backend.h"
-#include "services/cluster/interface/shard_client.h"
+#include "services/replication/cluster/interface/backend.h"
+#include "services/replication/cluster/interface/shard_client.h"
 
 namespace synod::api {
 

@@ -20,8 +20,8 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/base/clock.h"
-#include "services/kv/auth/auth_store.h"
-#include "services/kv/command/command.h"
+#include "services/store/kv/auth/auth_store.h"
+#include "services/store/kv/command/command.h"
 
 namespace synod::api {
 

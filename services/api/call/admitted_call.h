@@ -26,8 +26,8 @@
 #include "services/api/auth/credentials.h"
 #include "services/api/call/authorizer.h"
 #include "services/api/core/environment.h"
-#include "services/group/requests/outcome.h"
-#include "services/kv/auth/auth_store.h"
+#include "services/replication/group/requests/outcome.h"
+#include "services/store/kv/auth/auth_store.h"
 
 namespace synod::api {
 

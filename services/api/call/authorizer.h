@@ -20,9 +20,9 @@
 #include "common/http/header_list.h"
 #include "services/api/auth/credentials.h"
 #include "services/api/auth/logins.h"
-#include "services/kv/auth/access.h"
-#include "services/kv/auth/auth_store.h"
-#include "services/kv/command/command.h"
+#include "services/store/kv/auth/access.h"
+#include "services/store/kv/auth/auth_store.h"
+#include "services/store/kv/command/command.h"
 
 namespace synod::api {
 

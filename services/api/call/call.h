@@ -41,8 +41,8 @@
 #include "services/api/call/scheduled_read.h"
 #include "services/api/call/write_submitter.h"
 #include "services/api/core/environment.h"
-#include "services/kv/auth/access.h"
-#include "services/kv/model/types.h"
+#include "services/store/kv/auth/access.h"
+#include "services/store/kv/model/types.h"
 
 namespace synod::api {
 

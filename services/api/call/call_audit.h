@@ -15,7 +15,7 @@
 #include "common/log/audit_record.h"
 #include "etcd/kv.pb.h"
 #include "services/api/call/admitted_call.h"
-#include "services/group/requests/outcome.h"
+#include "services/replication/group/requests/outcome.h"
 
 namespace synod::api {
 

@@ -9,7 +9,7 @@
 #include "absl/time/time.h"
 #include "common/base/monotonic_time.h"
 #include "services/api/core/environment.h"
-#include "services/group/requests/outcome.h"
+#include "services/replication/group/requests/outcome.h"
 
 namespace synod::api {
 

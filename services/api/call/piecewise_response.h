@@ -8,7 +8,7 @@
 #include <cstddef>
 #include <string>
 
-#include "services/kv/read_view.h"
+#include "services/store/kv/read_view.h"
 
 namespace synod::api {
 

@@ -17,7 +17,7 @@
 #include "common/base/monotonic_time.h"
 #include "services/api/call/admitted_call.h"
 #include "services/api/call/call_deadline.h"
-#include "services/kv/model/types.h"
+#include "services/store/kv/model/types.h"
 
 namespace synod::api {
 

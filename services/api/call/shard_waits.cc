@@ -6,7 +6,7 @@
 #include "absl/strings/numbers.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/outcome.h"
-#include "services/kv/dedup/request_id.h"
+#include "services/store/kv/dedup/request_id.h"
 
 namespace synod::api {
 namespace {

@@ -11,7 +11,7 @@
 
 #include "services/api/call/admitted_call.h"
 #include "services/api/core/placement_error.h"
-#include "services/cluster/interface/sharding.h"
+#include "services/replication/cluster/interface/sharding.h"
 
 namespace synod::api {
 

@@ -17,10 +17,10 @@
 #include "services/api/call/shard_waits.h"
 #include "services/api/core/error_table.h"
 #include "services/api/core/placement_error.h"
-#include "services/kv/auth/access.h"
-#include "services/kv/check_values.h"
-#include "services/kv/command/validate.h"
-#include "services/kv/dedup/request_id.h"
+#include "services/store/kv/auth/access.h"
+#include "services/store/kv/check_values.h"
+#include "services/store/kv/command/validate.h"
+#include "services/store/kv/dedup/request_id.h"
 
 namespace synod::api {
 namespace {

@@ -22,9 +22,9 @@
 #include "services/api/call/call_deadline.h"
 #include "services/api/call/scheduled_read.h"
 #include "services/api/core/phases.h"
-#include "services/group/requests/outcome.h"
-#include "services/kv/command/command.h"
-#include "services/kv/model/types.h"
+#include "services/replication/group/requests/outcome.h"
+#include "services/store/kv/command/command.h"
+#include "services/store/kv/model/types.h"
 
 namespace synod::api {
 

@@ -24,8 +24,8 @@
 #include "services/api/core/slow_request_log.h"
 #include "services/api/core/usage_observer.h"
 #include "services/api/core/write_scheduler.h"
-#include "services/cluster/interface/backend.h"
-#include "services/kv/model/types.h"
+#include "services/replication/cluster/interface/backend.h"
+#include "services/store/kv/model/types.h"
 
 namespace synod::api {
 

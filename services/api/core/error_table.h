@@ -9,8 +9,8 @@
 #include <cstddef>
 
 #include "absl/status/status.h"
-#include "services/cluster/interface/backend.h"
-#include "services/kv/model/types.h"
+#include "services/replication/cluster/interface/backend.h"
+#include "services/store/kv/model/types.h"
 
 namespace synod::api {
 

@@ -8,7 +8,7 @@
 
 #include "etcd/watch.pb.h"
 #include "services/api/core/error_table.h"
-#include "services/kv/command/validate.h"
+#include "services/store/kv/command/validate.h"
 
 namespace synod::api {
 namespace {

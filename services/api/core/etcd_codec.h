@@ -12,8 +12,8 @@
 
 #include "absl/status/status.h"
 #include "etcd/kv.pb.h"
-#include "services/kv/model/types.h"
-#include "services/kv/read/changes.h"
+#include "services/store/kv/model/types.h"
+#include "services/store/kv/read/changes.h"
 
 namespace synod::api {
 

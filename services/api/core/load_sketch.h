@@ -23,7 +23,7 @@
 #include "absl/synchronization/mutex.h"
 #include "common/base/monotonic_time.h"
 #include "common/etcd/methods.h"
-#include "services/kv/model/key_range.h"
+#include "services/store/kv/model/key_range.h"
 
 namespace synod::api {
 

@@ -12,8 +12,8 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "common/base/monotonic_time.h"
-#include "services/group/requests/outcome.h"
-#include "services/group/requests/timeline.h"
+#include "services/replication/group/requests/outcome.h"
+#include "services/replication/group/requests/timeline.h"
 
 namespace synod::api {
 

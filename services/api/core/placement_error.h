@@ -9,7 +9,7 @@
 
 #include "absl/status/status.h"
 #include "common/etcd/shard_map.h"
-#include "services/kv/shard/placement.h"
+#include "services/store/kv/shard/placement.h"
 
 namespace synod::api {
 

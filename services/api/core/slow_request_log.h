@@ -16,7 +16,7 @@
 #include "common/log/logger.h"
 #include "common/log/repeat_limiter.h"
 #include "services/api/core/phases.h"
-#include "services/group/requests/timeline.h"
+#include "services/replication/group/requests/timeline.h"
 
 namespace synod::api {
 

@@ -19,9 +19,9 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/types/span.h"
 #include "common/etcd/methods.h"
-#include "services/cluster/interface/shard_client.h"
-#include "services/kv/model/key_range.h"
-#include "services/kv/model/types.h"
+#include "services/replication/cluster/interface/shard_client.h"
+#include "services/store/kv/model/key_range.h"
+#include "services/store/kv/model/types.h"
 
 namespace synod::api {
 

@@ -22,7 +22,7 @@
 #include "common/limits/client_id.h"
 #include "common/limits/fair_queue.h"
 #include "common/limits/fair_share.h"
-#include "services/cluster/interface/backend.h"
+#include "services/replication/cluster/interface/backend.h"
 
 namespace synod::api {
 

@@ -12,7 +12,7 @@
 #include "services/api/core/error_table.h"
 #include "services/api/core/write_trace.h"
 #include "services/api/etcd/etcd_services.h"
-#include "services/cluster/interface/upgrade_readiness.h"
+#include "services/replication/cluster/interface/upgrade_readiness.h"
 #include "synod/cluster/v1/cluster.pb.h"
 #include "synod/sharding/v1/state.pb.h"
 

@@ -12,8 +12,8 @@
 #include "absl/types/span.h"
 #include "etcd/kv.pb.h"
 #include "services/api/call/piecewise_response.h"
-#include "services/kv/model/types.h"
-#include "services/kv/read_view.h"
+#include "services/store/kv/model/types.h"
+#include "services/store/kv/read_view.h"
 
 namespace synod::api {
 

@@ -18,7 +18,7 @@
 #include "services/api/etcd/kv_response.h"
 #include "services/api/shard/gatherer.h"
 #include "services/api/shard/read_placement.h"
-#include "services/kv/command/validate.h"
+#include "services/store/kv/command/validate.h"
 
 namespace synod::api {
 namespace {

@@ -25,8 +25,8 @@
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/api/shard/sharded_backup.h"
-#include "services/backup/backup_stream.h"
-#include "services/kv/shard/placement.h"
+#include "services/store/etcd_snapshot/backup_stream.h"
+#include "services/store/kv/shard/placement.h"
 
 namespace synod::api {
 namespace {
@@ -302,7 +302,7 @@ class SnapshotCall final : public AdmittedCall {
     }
     if (!TryStartWork()) return;
     if (Metadata(etcd::kSkipDamagedValuesKey) == "true") {
-      damaged_values_ = backup::DamagedValues::kSkip;
+      damaged_values_ = etcd_snapshot::DamagedValues::kSkip;
     }
     const MonotonicTime deadline =
         backend().Now() + (allows_stale() ? kStaleBackupReadTimeout : options().request_timeout);
@@ -379,7 +379,7 @@ class SnapshotCall final : public AdmittedCall {
     if (kv::IsSharded(view->shard_state())) return CopyShards(*view->shard_state());
     if (exact_revision_ > view->revision()) return Fail(ToStatus(kv::Error::kFutureRevision));
     const auto& [dir, reserve_bytes] = options().backups;
-    StartSending(backup::BackupStream::Create(
+    StartSending(etcd_snapshot::BackupStream::Create(
         *view, {.dir = dir, .reserve_bytes = reserve_bytes}, [this] { return cancelled(); },
         damaged_values_, exact_revision_));
   }
@@ -396,7 +396,7 @@ class SnapshotCall final : public AdmittedCall {
     PostToLoop([this] { sharded_backup_->Start(); });
   }
 
-  void StartSending(absl::StatusOr<std::unique_ptr<backup::BackupStream>> stream) {
+  void StartSending(absl::StatusOr<std::unique_ptr<etcd_snapshot::BackupStream>> stream) {
     if (!stream.ok()) return Fail(stream.status());
     stream_ = *std::move(stream);
     // Record the call before any data is sent, because a client can keep the call open
@@ -412,7 +412,7 @@ class SnapshotCall final : public AdmittedCall {
     etcdserverpb::SnapshotResponse response;
     FillHeader(stream_->revision(), response.mutable_header());
     response.set_remaining_bytes(stream_->bytes_left());
-    response.set_version(backup::kBackupVersion);
+    response.set_version(etcd_snapshot::kBackupVersion);
     RecordLoad(*this, {.calls = 0, .response_bytes = chunk->size()});
     *response.mutable_blob() = *std::move(chunk);
     {
@@ -451,7 +451,7 @@ class SnapshotCall final : public AdmittedCall {
     if (status.ok())
       trailers.Add(etcd::kBackupClusterKey, backend().Status().cluster_uuid.ToString());
     if (stream_ != nullptr && !stream_->skipped_keys().empty()) {
-      trailers.Add(etcd::kSkippedKeysKey, backup::FormatKeyList(stream_->skipped_keys()));
+      trailers.Add(etcd::kSkippedKeysKey, etcd_snapshot::FormatKeyList(stream_->skipped_keys()));
     }
     stream_.reset();
     backup_permit_.Resize(0);
@@ -468,9 +468,9 @@ class SnapshotCall final : public AdmittedCall {
   // Accessed only by the active worker.
   MemoryShare backup_permit_{&environment().backup_budget, client()};  // One unit per backup.
   std::optional<ShardedBackup> sharded_backup_;
-  backup::DamagedValues damaged_values_ = backup::DamagedValues::kFail;
+  etcd_snapshot::DamagedValues damaged_values_ = etcd_snapshot::DamagedValues::kFail;
   std::optional<kv::Revision> exact_revision_;  // See BackupStream::Create().
-  std::unique_ptr<backup::BackupStream> stream_;
+  std::unique_ptr<etcd_snapshot::BackupStream> stream_;
 
   absl::Mutex mutex_;
   Phase phase_ ABSL_GUARDED_BY(mutex_) = Phase::kWaiting;

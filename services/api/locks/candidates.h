@@ -13,9 +13,9 @@
 #include <string>
 
 #include "absl/strings/string_view.h"
-#include "services/kv/auth/access.h"
-#include "services/kv/model/types.h"
-#include "services/kv/state_machine.h"
+#include "services/store/kv/auth/access.h"
+#include "services/store/kv/model/types.h"
+#include "services/store/kv/state_machine.h"
 
 namespace synod::api {
 

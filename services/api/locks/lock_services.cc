@@ -31,9 +31,9 @@
 #include "services/api/core/etcd_codec.h"
 #include "services/api/core/placement_error.h"
 #include "services/api/locks/candidates.h"
-#include "services/kv/command/validate.h"
-#include "services/kv/model/types.h"
-#include "services/watch/watcher.h"
+#include "services/store/kv/command/validate.h"
+#include "services/store/kv/model/types.h"
+#include "services/store/watch/watcher.h"
 
 namespace synod::api {
 namespace {

@@ -8,7 +8,7 @@
 #include "services/api/core/error_table.h"
 #include "services/api/core/etcd_codec.h"
 #include "services/api/shard/shard_scan.h"
-#include "services/kv/read/range.h"
+#include "services/store/kv/read/range.h"
 
 namespace synod::api {
 namespace {

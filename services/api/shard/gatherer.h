@@ -14,7 +14,7 @@
 #include <memory>
 
 #include "services/api/call/call.h"
-#include "services/kv/model/types.h"
+#include "services/store/kv/model/types.h"
 
 namespace synod::api {
 

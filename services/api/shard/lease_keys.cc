@@ -7,7 +7,7 @@
 #include "common/base/status_macros.h"
 #include "services/api/call/shard_waits.h"
 #include "services/api/core/error_table.h"
-#include "services/kv/shard_reads.h"
+#include "services/store/kv/shard_reads.h"
 
 namespace synod::api {
 namespace {

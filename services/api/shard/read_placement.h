@@ -8,7 +8,7 @@
 #define SYNOD_SERVICES_API_SHARD_READ_PLACEMENT_H_
 
 #include "absl/status/statusor.h"
-#include "services/kv/read_view.h"
+#include "services/store/kv/read_view.h"
 
 namespace synod::api {
 

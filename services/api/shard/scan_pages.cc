@@ -6,10 +6,10 @@
 #include "common/base/status_macros.h"
 #include "services/api/core/error_table.h"
 #include "services/api/core/etcd_codec.h"
-#include "services/kv/read/descending.h"
-#include "services/kv/read/range.h"
-#include "services/kv/shard/import_key.h"
-#include "services/kv/shard/placement.h"
+#include "services/store/kv/read/descending.h"
+#include "services/store/kv/read/range.h"
+#include "services/store/kv/shard/import_key.h"
+#include "services/store/kv/shard/placement.h"
 
 namespace synod::api {
 namespace {

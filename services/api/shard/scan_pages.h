@@ -9,7 +9,7 @@
 
 #include "absl/status/statusor.h"
 #include "common/etcd/shard_map.h"
-#include "services/kv/read_view.h"
+#include "services/store/kv/read_view.h"
 #include "synod/sharding/v1/shard.pb.h"
 
 namespace synod::api {

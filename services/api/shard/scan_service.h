@@ -18,7 +18,7 @@
 #include "common/limits/fair_pool.h"
 #include "services/api/core/environment.h"
 #include "services/api/shard/scan_pages.h"
-#include "services/cluster/interface/sharding.h"
+#include "services/replication/cluster/interface/sharding.h"
 
 namespace synod::api {
 

@@ -21,8 +21,8 @@
 
 #include "common/limits/memory_budget.h"
 #include "services/api/call/admitted_call.h"
-#include "services/cluster/interface/sharding.h"
-#include "services/kv/model/key_range.h"
+#include "services/replication/cluster/interface/sharding.h"
+#include "services/store/kv/model/key_range.h"
 
 namespace synod::api {
 

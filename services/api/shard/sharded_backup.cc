@@ -7,7 +7,7 @@
 #include "absl/strings/strip.h"
 #include "common/base/status_macros.h"
 #include "services/api/core/error_table.h"
-#include "services/kv/shard/import_key.h"
+#include "services/store/kv/shard/import_key.h"
 
 namespace synod::api {
 namespace {
@@ -49,8 +49,9 @@ void ShardedBackup::Open() {
       const auto& [dir, reserve_bytes] = call_.options().backups;
       builder_.reset();
       root_view_ = call_.backend().View();
-      builder_.emplace(backup::SortedRecords::Options{.dir = dir, .reserve_bytes = reserve_bytes},
-                       options_.exact_revision ? nullptr : root_view_.get());
+      builder_.emplace(
+          etcd_snapshot::SortedRecords::Options{.dir = dir, .reserve_bytes = reserve_bytes},
+          options_.exact_revision ? nullptr : root_view_.get());
       ContinueOnLoop(builder_->AddLeasesAndAuth(*root_view_));
     });
   };

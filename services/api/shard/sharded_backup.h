@@ -14,17 +14,17 @@
 
 #include "services/api/call/admitted_call.h"
 #include "services/api/shard/shard_scan.h"
-#include "services/backup/backup_stream.h"
+#include "services/store/etcd_snapshot/backup_stream.h"
 
 namespace synod::api {
 
 class ShardedBackup {
  public:
   // The error is Unavailable if a shard cannot be read.
-  using Result = absl::StatusOr<std::unique_ptr<backup::BackupStream>>;
+  using Result = absl::StatusOr<std::unique_ptr<etcd_snapshot::BackupStream>>;
 
   struct Options {
-    backup::DamagedValues damaged_values = backup::DamagedValues::kFail;
+    etcd_snapshot::DamagedValues damaged_values = etcd_snapshot::DamagedValues::kFail;
     // Copies each shard at the newest revision of one of its members, which needs no quorum.
     bool allow_stale = false;
     std::optional<kv::Revision> exact_revision;  // As in BackupStream::Create().
@@ -53,7 +53,7 @@ class ShardedBackup {
   int attempts_ = 0;  // The number of times that copying has started.
   std::optional<EventLoop::TimerId> renewal_timer_;
   std::shared_ptr<const kv::ReadView> root_view_;
-  std::optional<backup::BackupBuilder> builder_;
+  std::optional<etcd_snapshot::BackupBuilder> builder_;
 };
 
 }  // namespace synod::api

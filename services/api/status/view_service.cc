@@ -8,9 +8,9 @@
 #include "common/http/server/server_connection.h"
 #include "services/api/core/environment.h"
 #include "services/api/core/error_table.h"
-#include "services/cluster/interface/sharding.h"
-#include "services/kv/shard/placement.h"
-#include "services/peers/codec/member_codec.h"
+#include "services/replication/cluster/interface/sharding.h"
+#include "services/replication/peers/codec/member_codec.h"
+#include "services/store/kv/shard/placement.h"
 
 namespace synod::api {
 namespace {

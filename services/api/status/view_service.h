@@ -23,7 +23,7 @@
 #include "common/base/monotonic_time.h"
 #include "common/grpc/service.h"
 #include "services/api/status/latest_stream.h"
-#include "services/cluster/interface/backend.h"
+#include "services/replication/cluster/interface/backend.h"
 #include "synod/cluster/v1/cluster.pb.h"
 
 namespace synod::api {

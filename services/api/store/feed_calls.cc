@@ -12,8 +12,8 @@
 #include "common/base/status_macros.h"
 #include "services/api/core/error_table.h"
 #include "services/api/store/store_call.h"
-#include "services/kv/change_feed.h"
-#include "services/kv/mvcc/time_index.h"
+#include "services/store/kv/change_feed.h"
+#include "services/store/kv/mvcc/time_index.h"
 
 namespace synod::api {
 namespace {

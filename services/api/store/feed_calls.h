@@ -1,4 +1,4 @@
-// Store.Changes and Store.ListLeases. See services/kv/change_feed.h for the order of changes.
+// Store.Changes and Store.ListLeases. See services/store/kv/change_feed.h for the order of changes.
 //
 // Thread safety: the functions are stateless.
 #ifndef SYNOD_SERVICES_API_STORE_FEED_CALLS_H_

@@ -12,10 +12,10 @@
 #include "common/base/time_text.h"
 #include "services/api/core/error_table.h"
 #include "services/api/core/etcd_codec.h"
-#include "services/kv/change_feed.h"
-#include "services/kv/mvcc/time_index.h"
-#include "services/kv/read/key_history.h"
-#include "services/kv/shard/placement.h"
+#include "services/store/kv/change_feed.h"
+#include "services/store/kv/mvcc/time_index.h"
+#include "services/store/kv/read/key_history.h"
+#include "services/store/kv/shard/placement.h"
 
 namespace synod::api {
 namespace {

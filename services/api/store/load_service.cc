@@ -12,7 +12,7 @@
 #include "services/api/call/shard_waits.h"
 #include "services/api/core/error_table.h"
 #include "services/api/store/load_report.h"
-#include "services/kv/shard/placement.h"
+#include "services/store/kv/shard/placement.h"
 
 namespace synod::api {
 namespace {

@@ -20,7 +20,7 @@
 #include "absl/synchronization/mutex.h"
 #include "common/limits/fair_pool.h"
 #include "services/api/core/environment.h"
-#include "services/cluster/interface/sharding.h"
+#include "services/replication/cluster/interface/sharding.h"
 
 namespace synod::api {
 

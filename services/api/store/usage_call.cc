@@ -11,7 +11,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/api/core/error_table.h"
 #include "services/api/store/store_call.h"
-#include "services/kv/read/usage.h"
+#include "services/store/kv/read/usage.h"
 
 namespace synod::api {
 namespace {

@@ -15,9 +15,9 @@
 #include "absl/status/status.h"
 #include "common/limits/client_id.h"
 #include "common/limits/memory_budget.h"
-#include "services/kv/model/types.h"
-#include "services/watch/hub.h"
-#include "services/watch/watcher.h"
+#include "services/store/kv/model/types.h"
+#include "services/store/watch/hub.h"
+#include "services/store/watch/watcher.h"
 
 namespace synod::api {
 

@@ -13,8 +13,8 @@
 #include <string>
 
 #include "etcd/watch.pb.h"
-#include "services/kv/read_view.h"
-#include "services/watch/watcher.h"
+#include "services/store/kv/read_view.h"
+#include "services/store/watch/watcher.h"
 
 namespace synod::api {
 

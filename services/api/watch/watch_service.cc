@@ -10,7 +10,7 @@
 #include "services/api/call/piecewise_response.h"
 #include "services/api/core/error_table.h"
 #include "services/api/core/etcd_codec.h"
-#include "services/kv/shard/placement.h"
+#include "services/store/kv/shard/placement.h"
 
 namespace synod::api {
 namespace {

@@ -41,7 +41,7 @@
 #include "services/api/core/environment.h"
 #include "services/api/watch/change_waits.h"
 #include "services/api/watch/watch_stream.h"
-#include "services/watch/hub.h"
+#include "services/store/watch/hub.h"
 
 namespace synod::api {
 

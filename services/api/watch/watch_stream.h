@@ -29,7 +29,7 @@
 #include "services/api/call/admitted_call.h"
 #include "services/api/core/environment.h"
 #include "services/api/watch/large_revision.h"
-#include "services/watch/watcher.h"
+#include "services/store/watch/watcher.h"
 
 namespace synod::api {
 

@@ -20,8 +20,8 @@
 #include "common/net/address_ranges.h"
 #include "common/net/socket.h"
 #include "common/tls/tls_context.h"
-#include "services/datadir/rocksdb_state_store.h"
 #include "services/node/config/etcd_flags.h"
+#include "services/node/datadir/rocksdb_state_store.h"
 #include "services/storage/disk_budget.h"
 #include "services/storage/log/identity.h"
 

@@ -21,7 +21,7 @@
 #include "services/api/auth/passwords.h"
 #include "services/api/auth/tokens.h"
 #include "services/api/core/server_options.h"
-#include "services/kv/command/command.h"
+#include "services/store/kv/command/command.h"
 
 namespace synod::node {
 

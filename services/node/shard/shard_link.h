@@ -15,7 +15,7 @@
 #include "common/http/client_connection.h"
 #include "common/net/dialer.h"
 #include "common/net/url.h"
-#include "services/cluster/interface/shard_client.h"
+#include "services/replication/cluster/interface/shard_client.h"
 
 namespace synod::node {
 

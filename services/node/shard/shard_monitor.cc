@@ -6,8 +6,8 @@
 
 #include "absl/strings/ascii.h"
 #include "common/metrics/instruments.h"
-#include "services/cluster/interface/sharding.h"
-#include "services/kv/shard/placement.h"
+#include "services/replication/cluster/interface/sharding.h"
+#include "services/store/kv/shard/placement.h"
 
 namespace synod::node {
 namespace {

@@ -12,9 +12,9 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "common/base/lifetime_guard.h"
-#include "services/cluster/interface/backend.h"
 #include "services/node/shard/shard_sample.h"
 #include "services/node/shard/shard_transport.h"
+#include "services/replication/cluster/interface/backend.h"
 
 namespace synod::node {
 

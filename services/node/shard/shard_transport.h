@@ -18,8 +18,8 @@
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
-#include "services/cluster/interface/shard_client.h"
 #include "services/node/shard/shard_link.h"
+#include "services/replication/cluster/interface/shard_client.h"
 
 namespace synod::node {
 

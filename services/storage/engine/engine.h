@@ -29,7 +29,7 @@
 namespace synod::storage {
 
 // A column is a separate keyspace, like a RocksDB column family. Its keys are ordered bytewise. See
-// services/kv/mvcc/format.h for the contents of each column.
+// services/store/kv/mvcc/format.h for the contents of each column.
 enum class Column { kMeta, kCurrent, kHistory, kValues };
 inline constexpr int kNumColumns = 4;
 

@@ -21,9 +21,9 @@
 #include "common/base/check.h"
 #include "common/base/clock.h"
 #include "common/base/random.h"
-#include "services/kv/command/command.h"
-#include "services/kv/state_machine.h"
 #include "services/storage/engine/rocksdb_engine.h"
+#include "services/store/kv/command/command.h"
+#include "services/store/kv/state_machine.h"
 #include "tests/support/cluster_version.h"
 
 namespace synod::kv {

@@ -31,9 +31,9 @@
 #include "common/process/deadlock_detection.h"
 #include "etcd/kv.grpc.pb.h"
 #include "etcd/watch.grpc.pb.h"
-#include "services/bench/histogram.h"
-#include "services/bench/resource_usage.h"
-#include "services/bench/workload.h"
+#include "services/tools/bench/histogram.h"
+#include "services/tools/bench/resource_usage.h"
+#include "services/tools/bench/workload.h"
 
 namespace synod::bench {
 namespace {

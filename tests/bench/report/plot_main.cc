@@ -11,7 +11,7 @@
 #include <utility>
 #include <vector>
 
-#include "services/bench/plot.h"
+#include "services/tools/bench/plot.h"
 
 namespace synod::bench {
 namespace {

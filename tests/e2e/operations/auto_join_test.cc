@@ -10,7 +10,7 @@
 #include "absl/strings/str_cat.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
-#include "services/peers/join_call.h"
+#include "services/replication/peers/join_call.h"
 #include "tests/e2e/operations/auto_cluster.h"
 #include "tests/support/await.h"
 #include "tests/support/corrupt_value.h"

@@ -9,7 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
-#include "services/kv/model/cluster_version.h"
+#include "services/store/kv/model/cluster_version.h"
 #include "tests/e2e/support/cluster.h"
 #include "tests/e2e/support/write_load.h"
 #include "tests/support/await.h"

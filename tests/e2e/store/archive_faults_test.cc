@@ -17,8 +17,8 @@
 #include "absl/time/clock.h"
 #include "common/base/random.h"
 #include "gtest/gtest.h"
-#include "services/archive/keys.h"
-#include "services/backup/backup_stream.h"
+#include "services/store/etcd_snapshot/backup_stream.h"
+#include "services/tools/archive/keys.h"
 #include "tests/e2e/robustness/seeds.h"
 #include "tests/e2e/store/store_contents.h"
 #include "tests/e2e/support/s3_server.h"
@@ -212,7 +212,7 @@ class ArchiveFaultsTest : public ::testing::Test {
     const SnapshotContents contents = ReadSnapshotContents(file_);
     ASSERT_EQ(contents.keys, expected);
     for (const auto& [lease, ttl] : contents.lease_ttls) {
-      if (ttl == backup::kPlaceholderLeaseTtl && PrefixWriter::IsShortLived(lease)) continue;
+      if (ttl == etcd_snapshot::kPlaceholderLeaseTtl && PrefixWriter::IsShortLived(lease)) continue;
       ASSERT_EQ(ttl, PrefixWriter::TtlOf(lease)) << "lease " << lease;
     }
   }

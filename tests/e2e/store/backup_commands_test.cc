@@ -114,8 +114,9 @@ TEST_F(BackupCommandsTest, FlushesEncryptedShardsOnSigtermAfterTokenBecameInvali
   EXPECT_EQ(ReadSnapshotContents(file_).keys, DescribeKeys(ReadWholeStore(client)));
   EXPECT_EQ(ReadSnapshotContents(file_).lease_ttls,
             (std::map<int64_t, int64_t>{{1, 1000}, {2, 2000}}));
-  const auto snapshot = backup::OpenBackup(file_, backup::HashCheck::kRequired, [](uint64_t) {});
-  const kv::AuthStore auth = backup::ReadAuthStore(snapshot.value()).value();
+  const auto snapshot =
+      etcd_snapshot::OpenBackup(file_, etcd_snapshot::HashCheck::kRequired, [](uint64_t) {});
+  const kv::AuthStore auth = etcd_snapshot::ReadAuthStore(snapshot.value()).value();
   EXPECT_TRUE(auth.enabled() && auth.roles().contains("late"));
 
   const std::string revision = absl::StrCat("--to-revision=", earlier.header().revision());

@@ -10,7 +10,7 @@
 #include "absl/time/clock.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
-#include "services/backup/backup_stream.h"
+#include "services/store/etcd_snapshot/backup_stream.h"
 #include "synod/store/v1/store.grpc.pb.h"
 #include "tests/e2e/store/store_contents.h"
 #include "tests/e2e/support/etcd.h"
@@ -85,7 +85,7 @@ class ChangesTest : public ::testing::Test {
       Ctl({"snapshot", "save", flag, file_});
       SnapshotContents contents = ReadSnapshotContents(file_);
       EXPECT_EQ(contents.keys, DescribeKeys(expected)) << flag;
-      EXPECT_EQ(contents.lease_ttls[7], backup::kPlaceholderLeaseTtl);
+      EXPECT_EQ(contents.lease_ttls[7], etcd_snapshot::kPlaceholderLeaseTtl);
       EXPECT_THAT(cluster_->Ctl({"snapshot", "save", flag, "--dir", dir_.path()}).error,
                   HasSubstr("--dir"));
     }

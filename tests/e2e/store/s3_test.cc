@@ -6,7 +6,7 @@
 #include <thread>
 
 #include "absl/strings/str_cat.h"
-#include "services/archive/object_store.h"
+#include "services/tools/archive/object_store.h"
 #include "tests/e2e/support/s3_server.h"
 #include "tests/support/process/scoped_environment.h"
 

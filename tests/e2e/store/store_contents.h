@@ -9,7 +9,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
-#include "services/backup/backup_file.h"
+#include "services/store/etcd_snapshot/backup_file.h"
 #include "tests/e2e/support/client.h"
 #include "tests/support/await.h"
 
@@ -39,11 +39,12 @@ inline SnapshotContents ReadSnapshotContents(const std::string& path) {
     contents.lease_ttls[lease.id] = lease.ttl;
     return absl::OkStatus();
   };
-  const auto file = backup::OpenBackup(path, backup::HashCheck::kRequired, [](uint64_t) {});
+  const auto file =
+      etcd_snapshot::OpenBackup(path, etcd_snapshot::HashCheck::kRequired, [](uint64_t) {});
   EXPECT_EQ(file.status(), absl::OkStatus());
   if (!file.ok()) return contents;
-  EXPECT_EQ(backup::WalkVersions(*file, add_key), absl::OkStatus());
-  EXPECT_EQ(backup::WalkLeases(*file, add_lease), absl::OkStatus());
+  EXPECT_EQ(etcd_snapshot::WalkVersions(*file, add_key), absl::OkStatus());
+  EXPECT_EQ(etcd_snapshot::WalkLeases(*file, add_lease), absl::OkStatus());
   return contents;
 }
 

@@ -1,4 +1,4 @@
-// Runs `synodctl undo` against real clusters. tests/unit/undo covers races and rare errors.
+// Runs `synodctl undo` against real clusters. tests/unit/tools/undo covers races and rare errors.
 #include <csignal>
 #include <filesystem>
 #include <map>

@@ -14,7 +14,7 @@
 #include "common/base/check.h"
 #include "gtest/gtest.h"
 #include "nlohmann/json.hpp"
-#include "services/kv/model/cluster_version.h"
+#include "services/store/kv/model/cluster_version.h"
 #include "tests/support/await.h"
 #include "tests/support/process/http_get.h"
 #include "tests/support/process/tcp_ports.h"

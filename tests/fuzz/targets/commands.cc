@@ -2,7 +2,7 @@
 // peers. All nodes must decode a command identically. This target checks that every decoded command
 // survives being encoded and decoded again.
 #include "common/base/check.h"
-#include "services/kv/command/command.h"
+#include "services/store/kv/command/command.h"
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {

@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "common/base/check.h"
-#include "services/archive/envelope.h"
+#include "services/tools/archive/envelope.h"
 #include "tests/fuzz/target.h"
 #include "tests/support/envelope_frames.h"
 

@@ -5,10 +5,10 @@
 #include "common/base/check.h"
 #include "etcd/kv.pb.h"
 #include "services/api/core/etcd_codec.h"
-#include "services/kv/command/command.h"
-#include "services/kv/command/validate.h"
+#include "services/store/kv/command/command.h"
+#include "services/store/kv/command/validate.h"
 #include "tests/fuzz/target.h"
-#include "tests/unit/kv/support/store.h"
+#include "tests/unit/store/kv/support/store.h"
 
 namespace synod::fuzz {
 namespace etcd_requests {

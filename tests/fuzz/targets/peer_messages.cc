@@ -1,8 +1,8 @@
 // Fuzzes the decoder for Paxos messages from peers. Every message that the decoder accepts must
 // survive an encode/decode round trip.
 #include "common/base/check.h"
-#include "services/peers/codec/member_codec.h"
-#include "services/peers/codec/peer_codec.h"
+#include "services/replication/peers/codec/member_codec.h"
+#include "services/replication/peers/codec/peer_codec.h"
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {

@@ -7,7 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
 #include "etcd/kv.pb.h"
-#include "services/ctl/commands/txn_script.h"
+#include "services/tools/ctl/commands/txn_script.h"
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {

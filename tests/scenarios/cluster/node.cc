@@ -2,7 +2,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
-#include "services/group/recovery.h"
+#include "services/replication/group/recovery.h"
 #include "tests/scenarios/cluster/format.h"
 
 namespace synod::scenarios {

@@ -1,8 +1,8 @@
-// A cluster member for tests, consisting of a real replication group (services/group) and a log on
-// an in-memory disk. The group's background workers run on the test thread. After each operation on
-// the node, they run until they are idle. A test can block the worker that writes the log. The
-// clock advances only when the test advances it. The state machine merely records the values that
-// are applied to it.
+// A cluster member for tests, consisting of a real replication group (services/replication/group)
+// and a log on an in-memory disk. The group's background workers run on the test thread. After each
+// operation on the node, they run until they are idle. A test can block the worker that writes the
+// log. The clock advances only when the test advances it. The state machine merely records the
+// values that are applied to it.
 //
 // Not thread-safe.
 #ifndef SYNOD_TESTS_SCENARIOS_CLUSTER_NODE_H_
@@ -20,8 +20,8 @@
 #include "absl/types/span.h"
 #include "common/base/ids.h"
 #include "common/base/monotonic_time.h"
-#include "services/group/group.h"
 #include "services/paxos/replica.h"
+#include "services/replication/group/group.h"
 #include "services/storage/log/acceptor_log.h"
 #include "tests/scenarios/cluster/network.h"
 #include "tests/scenarios/cluster/transcript.h"

@@ -7,8 +7,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
-#include "services/kv/model/types.h"
-#include "services/kv/read/changes.h"
+#include "services/store/kv/model/types.h"
+#include "services/store/kv/read/changes.h"
 
 namespace synod::sim {
 

@@ -11,9 +11,9 @@
 
 #include "common/base/ids.h"
 #include "common/base/monotonic_time.h"
-#include "services/group/requests/outcome.h"
-#include "services/kv/model/types.h"
 #include "services/paxos/value.h"
+#include "services/replication/group/requests/outcome.h"
+#include "services/store/kv/model/types.h"
 
 namespace synod::sim {
 

@@ -21,7 +21,7 @@
 
 #include "absl/time/time.h"
 #include "common/base/monotonic_time.h"
-#include "services/kv/model/types.h"
+#include "services/store/kv/model/types.h"
 #include "tests/sim/world/format.h"
 #include "tests/sim/world/world.h"
 

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "services/cluster/membership/member_attributes.h"
+#include "services/replication/cluster/membership/member_attributes.h"
 #include "tests/sim/world/format.h"
 
 namespace synod::sim {

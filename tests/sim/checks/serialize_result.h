@@ -8,7 +8,7 @@
 
 #include <string>
 
-#include "services/kv/model/types.h"
+#include "services/store/kv/model/types.h"
 
 namespace synod::sim {
 

@@ -7,7 +7,7 @@
 #include <set>
 #include <utility>
 
-#include "services/kv/command/command.h"
+#include "services/store/kv/command/command.h"
 #include "tests/sim/checks/serialize_result.h"
 #include "tests/sim/world/format.h"
 #include "tests/support/model/reference_model.h"

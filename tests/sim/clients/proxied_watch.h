@@ -17,7 +17,7 @@
 #include "balancer/failover/message_splitter.h"
 #include "balancer/failover/resumable_stream.h"
 #include "common/base/random.h"
-#include "services/kv/model/types.h"
+#include "services/store/kv/model/types.h"
 #include "tests/sim/node/node.h"
 #include "tests/sim/world/world.h"
 

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "absl/strings/str_join.h"
-#include "services/kv/command/command.h"
+#include "services/store/kv/command/command.h"
 #include "tests/sim/checks/change_text.h"
 #include "tests/sim/world/format.h"
 #include "tests/support/model/reference_model.h"

@@ -15,9 +15,9 @@
 #include <vector>
 
 #include "common/base/random.h"
-#include "services/kv/model/types.h"
 #include "services/paxos/value.h"
-#include "services/watch/watcher.h"
+#include "services/store/kv/model/types.h"
+#include "services/store/watch/watcher.h"
 #include "tests/sim/clients/proxied_watch.h"
 #include "tests/sim/node/node.h"
 #include "tests/sim/world/world.h"

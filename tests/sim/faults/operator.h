@@ -19,8 +19,8 @@
 #include <vector>
 
 #include "common/base/random.h"
-#include "services/cluster/interface/member_change.h"
 #include "services/paxos/configuration.h"
+#include "services/replication/cluster/interface/member_change.h"
 #include "tests/sim/checks/observer.h"
 #include "tests/sim/node/node.h"
 #include "tests/sim/world/world.h"

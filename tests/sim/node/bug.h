@@ -67,7 +67,7 @@ enum class Bug {
   kCountNonVoterInQuorum,
   kTreatAcceptedAsChosen,
   kReadAfterPause,
-  // Bugs in the driver and its workers (services/group).
+  // Bugs in the driver and its workers (services/replication/group).
   kLoseWakeUps,
   kReleaseBeforeSync,
   kReadOldView,

@@ -3,8 +3,8 @@
 #include <utility>
 #include <variant>
 
-#include "services/kv/command/command.h"
-#include "services/kv/shard/placement.h"
+#include "services/store/kv/command/command.h"
+#include "services/store/kv/shard/placement.h"
 #include "tests/sim/node/node_storage.h"
 #include "tests/sim/node/observed_core.h"
 

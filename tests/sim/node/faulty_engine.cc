@@ -2,7 +2,7 @@
 
 #include "common/base/bytes.h"
 #include "common/base/status_macros.h"
-#include "services/kv/mvcc/format.h"
+#include "services/store/kv/mvcc/format.h"
 #include "tests/support/memory_engine.h"
 
 namespace synod::sim {

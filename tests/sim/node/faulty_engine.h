@@ -15,9 +15,9 @@
 #include <utility>
 #include <vector>
 
-#include "services/group/pipeline/applied_state.h"
-#include "services/kv/mvcc/damage.h"
+#include "services/replication/group/pipeline/applied_state.h"
 #include "services/storage/engine/engine.h"
+#include "services/store/kv/mvcc/damage.h"
 #include "tests/sim/world/world.h"
 #include "tests/support/memory_disk.h"
 

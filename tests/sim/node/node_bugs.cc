@@ -3,7 +3,7 @@
 #include <utility>
 #include <variant>
 
-#include "services/kv/dedup/records.h"
+#include "services/store/kv/dedup/records.h"
 #include "tests/sim/node/node.h"
 
 namespace synod::sim {

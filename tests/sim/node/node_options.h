@@ -13,10 +13,10 @@
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
 #include "common/base/ids.h"
-#include "services/cluster/shard/shard_options.h"
-#include "services/group/pipeline/applier.h"
-#include "services/kv/state_machine.h"
 #include "services/paxos/replica.h"
+#include "services/replication/cluster/shard/shard_options.h"
+#include "services/replication/group/pipeline/applier.h"
+#include "services/store/kv/state_machine.h"
 #include "tests/sim/node/bug.h"
 
 namespace synod::cluster {

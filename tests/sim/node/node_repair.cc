@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <limits>
 
-#include "services/kv/read/compares.h"
+#include "services/store/kv/read/compares.h"
 #include "tests/sim/node/node.h"
 #include "tests/sim/node/repair_checks.h"
 

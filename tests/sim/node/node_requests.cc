@@ -2,8 +2,8 @@
 // that verify that the simulator's checks catch them (see "Injected bugs" in docs/testing.md).
 #include <utility>
 
-#include "services/kv/check_values.h"
-#include "services/kv/command/command.h"
+#include "services/store/kv/check_values.h"
+#include "services/store/kv/command/command.h"
 #include "tests/sim/node/node.h"
 
 namespace synod::sim {

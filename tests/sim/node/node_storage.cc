@@ -3,8 +3,8 @@
 #include <algorithm>
 
 #include "common/base/status_macros.h"
-#include "services/cluster/membership/identity.h"
-#include "services/cluster/snapshot/state_recovery.h"
+#include "services/replication/cluster/membership/identity.h"
+#include "services/replication/cluster/snapshot/state_recovery.h"
 #include "tests/sim/node/repair_checks.h"
 #include "tests/sim/world/format.h"
 

@@ -3,7 +3,7 @@
 #include <string>
 #include <utility>
 
-#include "services/kv/read/changes.h"
+#include "services/store/kv/read/changes.h"
 #include "tests/sim/checks/change_text.h"
 #include "tests/sim/node/node.h"
 

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <iterator>
 
-#include "services/kv/command/command.h"
+#include "services/store/kv/command/command.h"
 
 namespace synod::sim {
 namespace {

@@ -10,7 +10,7 @@
 #include <utility>
 #include <vector>
 
-#include "services/kv/state_machine.h"
+#include "services/store/kv/state_machine.h"
 #include "tests/sim/world/coverage.h"
 
 namespace synod::sim {

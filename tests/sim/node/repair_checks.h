@@ -7,8 +7,8 @@
 #include <string>
 #include <vector>
 
-#include "services/group/pipeline/applied_state.h"
-#include "services/kv/mvcc/damage.h"
+#include "services/replication/group/pipeline/applied_state.h"
+#include "services/store/kv/mvcc/damage.h"
 
 namespace synod::sim {
 

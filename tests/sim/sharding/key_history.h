@@ -13,7 +13,7 @@
 #include <string>
 #include <vector>
 
-#include "services/kv/model/key_range.h"
+#include "services/store/kv/model/key_range.h"
 #include "tests/sim/checks/history.h"
 #include "tests/sim/world/world.h"
 #include "tests/support/model/reference_model.h"

@@ -16,9 +16,9 @@
 #include <string>
 #include <vector>
 
-#include "services/kv/shard/placement.h"
-#include "services/kv/state_machine.h"
 #include "services/paxos/value.h"
+#include "services/store/kv/shard/placement.h"
+#include "services/store/kv/state_machine.h"
 #include "tests/sim/sharding/key_history.h"
 #include "tests/sim/world/shard_coverage.h"
 

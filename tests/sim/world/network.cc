@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "common/base/check.h"
-#include "services/peers/codec/peer_codec.h"
+#include "services/replication/peers/codec/peer_codec.h"
 #include "tests/sim/world/format.h"
 #include "tests/sim/world/message_trace.h"
 

@@ -9,7 +9,7 @@
 #include <memory>
 
 #include "absl/time/time.h"
-#include "services/group/runtime/worker.h"
+#include "services/replication/group/runtime/worker.h"
 #include "tests/sim/world/event_loop.h"
 #include "tests/sim/world/process.h"
 

@@ -10,8 +10,8 @@
 #include <string>
 #include <vector>
 
-#include "services/kv/model/types.h"
-#include "services/kv/read/changes.h"
+#include "services/store/kv/model/types.h"
+#include "services/store/kv/read/changes.h"
 
 namespace synod::kv {
 

@@ -4,7 +4,7 @@
 #ifndef SYNOD_TESTS_SUPPORT_MODEL_QUERIES_H_
 #define SYNOD_TESTS_SUPPORT_MODEL_QUERIES_H_
 
-#include "services/kv/model/types.h"
+#include "services/store/kv/model/types.h"
 #include "tests/support/model/key_space.h"
 
 namespace synod::kv {

@@ -5,7 +5,7 @@
 //
 // The model covers ranges, puts, deletes, transactions, compactions, alarms, leases, request IDs
 // and deduplication sessions. It does not cover authentication, size limits or the remaining TTLs
-// of leases. Requests must be valid (services/kv/command/validate.h).
+// of leases. Requests must be valid (services/store/kv/command/validate.h).
 //
 // This class is a thread-compatible value type. Copying it and calling digest() must stay cheap,
 // because the linearizability checker does both at every step of its search.
@@ -20,10 +20,10 @@
 #include <vector>
 
 #include "common/base/ids.h"
-#include "services/kv/command/command.h"
-#include "services/kv/model/types.h"
-#include "services/kv/read/changes.h"
-#include "services/kv/state_machine.h"
+#include "services/store/kv/command/command.h"
+#include "services/store/kv/model/types.h"
+#include "services/store/kv/read/changes.h"
+#include "services/store/kv/state_machine.h"
 #include "tests/support/model/key_space.h"
 #include "tests/support/model/request_id_model.h"
 #include "tests/support/model/session_model.h"

@@ -1,6 +1,6 @@
-// A reference model of the deduplication table (services/kv/dedup/table.h). It covers only what the
-// simulator's clients use. All clients are anonymous, and every response is small enough to be
-// stored. For sessions, see session_model.h.
+// A reference model of the deduplication table (services/store/kv/dedup/table.h). It covers only
+// what the simulator's clients use. All clients are anonymous, and every response is small enough
+// to be stored. For sessions, see session_model.h.
 //
 // This class is a thread-compatible value type.
 #ifndef SYNOD_TESTS_SUPPORT_MODEL_REQUEST_ID_MODEL_H_
@@ -11,7 +11,7 @@
 #include <string>
 #include <utility>
 
-#include "services/kv/model/types.h"
+#include "services/store/kv/model/types.h"
 
 namespace synod::kv {
 

@@ -1,5 +1,5 @@
-// A reference model of the sessions in the deduplication table (services/kv/dedup/table.h). It
-// covers only what the simulator's balancers use. All clients are anonymous, every response is
+// A reference model of the sessions in the deduplication table (services/store/kv/dedup/table.h).
+// It covers only what the simulator's balancers use. All clients are anonymous, every response is
 // small enough to be stored, and the table never reaches DedupLimits::max_entries.
 //
 // The model identifies a session by its secret, which must be unique. It does not predict the IDs
@@ -16,7 +16,7 @@
 #include <vector>
 
 #include "common/etcd/session_write.h"
-#include "services/kv/model/types.h"
+#include "services/store/kv/model/types.h"
 
 namespace synod::kv {
 

@@ -7,7 +7,7 @@
 #include <string>
 
 #include "etcd/watch.pb.h"
-#include "services/kv/mvcc/format.h"
+#include "services/store/kv/mvcc/format.h"
 
 namespace synod::api {
 namespace {

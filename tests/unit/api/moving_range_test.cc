@@ -17,7 +17,7 @@
 #include "etcd/lock.grpc.pb.h"
 #include "services/api/shard_handlers.h"
 #include "services/api/store/store_reads.h"
-#include "services/cluster/interface/sharding.h"
+#include "services/replication/cluster/interface/sharding.h"
 #include "synod/store/v1/store.grpc.pb.h"
 #include "tests/unit/api/support/candidates_fixture.h"
 

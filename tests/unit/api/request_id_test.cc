@@ -1,7 +1,7 @@
 // Tests how the API handles request IDs: which requests count as retries, and which requests are
 // written to the Paxos log. A request ID has the form "REVISION/NAME" (see
-// services/kv/dedup/table.h). Errors are compared as "CODE message", where CODE is the numeric gRPC
-// status code.
+// services/store/kv/dedup/table.h). Errors are compared as "CODE message", where CODE is the
+// numeric gRPC status code.
 #include <gtest/gtest.h>
 
 #include <memory>

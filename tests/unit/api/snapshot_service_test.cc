@@ -1,5 +1,5 @@
 // Tests for the Snapshot RPC: message format, slow clients and disconnected clients. The contents
-// of the snapshot file (called a backup in Synod) are tested in tests/unit/backup.
+// of the snapshot file (called a backup in Synod) are tested in tests/unit/store/etcd_snapshot.
 #include <gtest/gtest.h>
 
 #include <memory>

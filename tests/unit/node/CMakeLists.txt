@@ -1,3 +1,5 @@
+add_subdirectory(recovery)
+
 synod_test(node_test
   SOURCES
     data_dir_test.cc joining_test.cc load_meter_test.cc options_test.cc snapshot_fetch_test.cc
@@ -24,7 +26,7 @@ synod_test(node_leases_test SOURCES leases_test.cc
   DEPS synod::node synod::stubs synod::test_support
   LABELS integration full LOAD light)
 synod_test(node_restore_test SOURCES restore_test.cc
-  DEPS synod::backup synod::recovery synod::memory_engine synod::node synod::stubs synod::test_support
+  DEPS synod::etcd_snapshot synod::recovery synod::memory_engine synod::node synod::stubs synod::test_support
   LABELS integration LOAD light FAST *.RestoredClusterServes*)
 synod_test(shard_transport_test SOURCES shard_transport_test.cc
   DEPS synod::node synod::test_support LOAD light)

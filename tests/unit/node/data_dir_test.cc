@@ -1,5 +1,5 @@
 // Tests for opening corrupt or incomplete data directories.
-#include "services/datadir/data_dir.h"
+#include "services/node/datadir/data_dir.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -12,11 +12,11 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "services/datadir/cluster_files.h"
-#include "services/datadir/rocksdb_state_store.h"
-#include "services/kv/command/command.h"
+#include "services/node/datadir/cluster_files.h"
+#include "services/node/datadir/rocksdb_state_store.h"
 #include "services/storage/snapshot/snapshot.h"
 #include "services/storage/snapshot/snapshot_download.h"
+#include "services/store/kv/command/command.h"
 #include "tests/support/process/temp_dir.h"
 #include "tests/unit/node/corrupt_tables.h"
 

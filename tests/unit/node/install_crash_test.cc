@@ -21,9 +21,9 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "services/datadir/data_dir.h"
-#include "services/kv/command/command.h"
+#include "services/node/datadir/data_dir.h"
 #include "services/storage/snapshot/snapshot.h"
+#include "services/store/kv/command/command.h"
 #include "tests/support/process/temp_dir.h"
 #include "tests/unit/node/receiver_harness.h"
 

@@ -8,8 +8,8 @@
 
 #include "absl/synchronization/mutex.h"
 #include "common/base/steady_wait.h"
-#include "services/cluster/membership/identity.h"
 #include "services/node/bootstrap.h"
+#include "services/replication/cluster/membership/identity.h"
 #include "services/storage/env.h"
 #include "services/storage/log/identity.h"
 #include "tests/support/process/temp_dir.h"

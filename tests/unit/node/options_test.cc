@@ -3,7 +3,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "services/datadir/rocksdb_state_store.h"
+#include "services/node/datadir/rocksdb_state_store.h"
 
 namespace synod::node {
 namespace {

@@ -21,16 +21,16 @@
 #include "absl/time/time.h"
 #include "common/base/monotonic_time.h"
 #include "common/base/steady_wait.h"
-#include "services/cluster/snapshot/snapshot_receiver.h"
-#include "services/datadir/data_dir.h"
-#include "services/peers/peer_transport.h"
-#include "services/peers/transport_client.h"
+#include "services/node/datadir/data_dir.h"
+#include "services/replication/cluster/snapshot/snapshot_receiver.h"
+#include "services/replication/peers/peer_transport.h"
+#include "services/replication/peers/transport_client.h"
 #include "tests/support/await.h"
 #include "tests/support/configuration_of.h"
 #include "tests/support/manual_clock.h"
 #include "tests/support/manual_workers.h"
 #include "tests/support/null_telemetry.h"
-#include "tests/unit/group/group_harness.h"
+#include "tests/unit/replication/group/group_harness.h"
 
 namespace synod::node {
 

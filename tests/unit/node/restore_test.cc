@@ -1,6 +1,6 @@
 // Tests for in-process clusters that are restored from a backup. A restored cluster must serve
 // requests, recover lost members, and exclude members that were not restored from the same backup.
-#include "services/recovery/restore.h"
+#include "services/node/recovery/restore.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -10,10 +10,10 @@
 #include <string>
 
 #include "absl/strings/str_join.h"
-#include "services/backup/backup_stream.h"
-#include "tests/unit/backup/in_memory_file.h"
-#include "tests/unit/kv/support/store.h"
+#include "services/store/etcd_snapshot/backup_stream.h"
 #include "tests/unit/node/test_cluster.h"
+#include "tests/unit/store/etcd_snapshot/in_memory_file.h"
+#include "tests/unit/store/kv/support/store.h"
 
 namespace synod::node {
 namespace {
@@ -28,8 +28,8 @@ class RestoreTest : public ClusterTest {
     backup_.clear();
     kv::Store store;
     store.Put("k", value);
-    auto stream =
-        backup::BackupStream::Create(*store.machine().View(), {.dir = dir_}, [] { return false; });
+    auto stream = etcd_snapshot::BackupStream::Create(*store.machine().View(), {.dir = dir_},
+                                                      [] { return false; });
     SYNOD_CHECK(stream.ok()) << stream.status();
     while ((*stream)->bytes_left() > 0) backup_ += (*stream)->Next().value();
   }
@@ -40,7 +40,7 @@ class RestoreTest : public ClusterTest {
         absl::StrJoin(node.initial_cluster, ",", [](std::string* out, const ClusterMember& member) {
           absl::StrAppend(out, member.name, "=", member.peer_urls[0].ToString());
         });
-    return recovery::RestoreDataDir(backup::OpenInMemory(backup_).value(),
+    return recovery::RestoreDataDir(etcd_snapshot::OpenInMemory(backup_).value(),
                                     {.name = node.name,
                                      .data_dir = node.data_dir,
                                      .initial_cluster = cluster,

@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "common/base/steady_wait.h"
-#include "services/datadir/data_dir.h"
+#include "services/node/datadir/data_dir.h"
 #include "tests/support/manual_clock.h"
 #include "tests/support/process/temp_dir.h"
 #include "tests/unit/node/corrupt_tables.h"

@@ -15,10 +15,10 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "services/datadir/rocksdb_state_store.h"
-#include "services/group/pipeline/snapshot_store.h"
-#include "services/kv/command/command.h"
-#include "services/peers/peer_transport.h"
+#include "services/node/datadir/rocksdb_state_store.h"
+#include "services/replication/group/pipeline/snapshot_store.h"
+#include "services/replication/peers/peer_transport.h"
+#include "services/store/kv/command/command.h"
 #include "tests/unit/node/receiver_harness.h"
 
 namespace synod::node {

@@ -10,7 +10,7 @@
 
 #include "absl/synchronization/notification.h"
 #include "common/base/clock.h"
-#include "services/group/runtime/mailbox.h"
+#include "services/replication/group/runtime/mailbox.h"
 
 namespace synod::node {
 namespace {

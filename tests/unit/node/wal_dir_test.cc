@@ -1,4 +1,4 @@
-#include "services/datadir/wal_dir.h"
+#include "services/node/datadir/wal_dir.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -6,8 +6,8 @@
 #include <filesystem>
 
 #include "common/base/clock.h"
-#include "services/datadir/cluster_files.h"
-#include "services/datadir/data_dir.h"
+#include "services/node/datadir/cluster_files.h"
+#include "services/node/datadir/data_dir.h"
 #include "tests/support/process/temp_dir.h"
 
 namespace synod::node {

@@ -7,7 +7,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "etcd/kv.pb.h"
-#include "tests/unit/kv/support/store.h"
+#include "tests/unit/store/kv/support/store.h"
 
 namespace synod::api {
 namespace {

@@ -7,8 +7,8 @@
 #include <vector>
 
 #include "absl/time/time.h"
-#include "services/kv/command/command.h"
-#include "services/kv/command/validate.h"
+#include "services/store/kv/command/command.h"
+#include "services/store/kv/command/validate.h"
 
 namespace synod::api {
 

@@ -10,7 +10,7 @@
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
-#include "services/kv/state_machine.h"
+#include "services/store/kv/state_machine.h"
 
 namespace synod::api {
 

@@ -14,7 +14,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/base/monotonic_time.h"
-#include "services/group/requests/outcome.h"
+#include "services/replication/group/requests/outcome.h"
 
 namespace synod::api {
 

@@ -3,7 +3,7 @@
 #include <utility>
 
 #include "common/base/check.h"
-#include "services/kv/command/command.h"
+#include "services/store/kv/command/command.h"
 #include "tests/support/cluster_version.h"
 #include "tests/support/memory_engine.h"
 

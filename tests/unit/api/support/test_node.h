@@ -13,9 +13,9 @@
 #include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
 #include "common/base/hook.h"
-#include "services/cluster/interface/backend.h"
-#include "services/kv/state_machine.h"
+#include "services/replication/cluster/interface/backend.h"
 #include "services/storage/engine/engine.h"
+#include "services/store/kv/state_machine.h"
 #include "tests/unit/api/support/range_hold.h"
 #include "tests/unit/api/support/request_queue.h"
 

@@ -1,0 +1,61 @@
+#include "services/node/recovery/new_cluster.h"
+
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "common/base/clock.h"
+#include "common/base/status_macros.h"
+#include "services/node/datadir/cluster_files.h"
+#include "services/node/recovery/replacement.h"
+#include "services/storage/durable_file.h"
+#include "services/store/etcd_snapshot/backup_file.h"
+
+namespace synod::recovery {
+namespace {
+
+constexpr char kRecoveredMarker[] = "recovered";
+
+absl::Status SaveSnapshot(const Survivor& survivor, const std::string& path) {
+  ASSIGN_OR_RETURN(const auto file, storage::Env::Posix()->CreateZeroed(path, 0));
+  uint64_t offset = 0;
+  return survivor.WriteSnapshot([&](absl::string_view chunk) {
+    return file->WriteAt(std::exchange(offset, offset + chunk.size()), chunk);
+  });
+}
+
+}  // namespace
+
+absl::StatusOr<ClusterUuid> CreateNewCluster(std::unique_ptr<Survivor> survivor,
+                                             const NewMember& member) {
+  storage::Env* const env = storage::Env::Posix();
+  ASSIGN_OR_RETURN(const auto work_dir, WorkDirectory::Create(member.data_dir));
+  const std::string snapshot_path = work_dir->path() + "/snapshot.db";
+  RETURN_IF_ERROR(SaveSnapshot(*survivor, snapshot_path));
+  const std::string token = survivor->report().cluster_token;
+  survivor.reset();  // Frees its disk space and closes the files that may be replaced.
+
+  ASSIGN_OR_RETURN(const auto snapshot,
+                   etcd_snapshot::OpenBackup(snapshot_path, etcd_snapshot::HashCheck::kRequired,
+                                             [](uint64_t) {}));
+  const std::string new_dir = work_dir->path() + "/new";
+  const ClusterUuid uuid = ClusterUuid::Generate(SystemClock().Wall());
+  // A unique token yields IDs that no old member knows, even after repeated recoveries.
+  RETURN_IF_ERROR(RestoreDataDir(snapshot, {.name = member.name,
+                                            .data_dir = new_dir,
+                                            .initial_advertise_peer_urls = member.peer_urls,
+                                            .initial_cluster_token = uuid.ToString(),
+                                            .bump_revision = member.bump_revision,
+                                            .cluster_uuid = uuid})
+                      .status());
+  RETURN_IF_ERROR(datadir::WriteClusterUuid(env, new_dir, uuid));
+  RETURN_IF_ERROR(storage::WriteDurably(env, new_dir + "/log", kRecoveredMarker, ""));
+  if (!token.empty()) RETURN_IF_ERROR(datadir::WriteClusterToken(env, member.data_dir, token));
+  RETURN_IF_ERROR(ReplaceDataDir(env, new_dir, member.data_dir));
+  return uuid;
+}
+
+std::string RecoveredMarkerPath(const std::string& data_dir) {
+  return absl::StrCat(data_dir, "/log/", kRecoveredMarker);
+}
+
+}  // namespace synod::recovery

@@ -1,0 +1,66 @@
+// Restores a backup into the data directory for one member of a new cluster.
+//
+// The operator restores the same backup once for each member, using the flags that the member will
+// be started with. The restored state counts as the result of applying the first log slot. No
+// member's log contains that slot. A member that joins later or loses its state must therefore
+// fetch a snapshot from another member.
+//
+// Thread safety: RestoreDataDir() keeps no shared state. It blocks on disk I/O.
+#ifndef SYNOD_SERVICES_NODE_RECOVERY_RESTORE_H_
+#define SYNOD_SERVICES_NODE_RECOVERY_RESTORE_H_
+
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "common/base/cluster_uuid.h"
+#include "services/node/recovery/replacement.h"
+#include "services/store/etcd_snapshot/bolt_file.h"
+
+namespace synod::recovery {
+
+// By default, a restore adds this amount to the backup's revision. The new revision should exceed
+// every revision that clients of the old cluster have seen, even if the backup is years old.
+inline constexpr int64_t kDefaultRevisionBump = 1'000'000'000;
+
+struct RestoreOptions {
+  // The values of the synod-node flags with the same names. An empty string selects synod-node's
+  // default.
+  std::string name = {};
+  std::string data_dir = {};
+  std::string initial_cluster = {};
+  std::string initial_advertise_peer_urls = {};
+  std::string initial_cluster_token = {};
+
+  // Amount added to the backup's revision. Must be at least 0 (see backup/backup_file.h).
+  int64_t bump_revision = 1;
+
+  // If set, identifies the data in the new cluster's ID instead of etcd_snapshot::HashRecords().
+  std::optional<uint64_t> fingerprint = {};
+
+  // If nil, the cluster's first leader chooses the UUID. Must be the same for all members.
+  ClusterUuid cluster_uuid = {};
+};
+
+// Restores `backup` and returns the path of the data directory. Invalid options cause the same
+// errors as in synod-node. Returns FailedPrecondition if the directory is not empty. If the backup
+// cannot be imported, the directory is left empty.
+absl::StatusOr<std::string> RestoreDataDir(const etcd_snapshot::BoltFile& backup,
+                                           const RestoreOptions& options);
+
+// Returns true if `dir` is the data directory of a member, and false if it is empty or missing.
+// Returns FailedPrecondition for any other contents, such as those of an interrupted restore.
+absl::StatusOr<bool> HoldsMember(const std::string& dir);
+
+// Returns FailedPrecondition if `dir` exists and is not empty, or the error from listing it.
+absl::Status CheckDataDirEmpty(const std::string& dir);
+
+// For dry runs. Checks that `dir` is empty, and creates a temporary directory in `dir` or in its
+// closest existing ancestor. This needs the same volume and permissions as filling `dir`.
+absl::StatusOr<std::unique_ptr<WorkDirectory>> CreateTrialDataDir(const std::string& dir);
+
+}  // namespace synod::recovery
+
+#endif  // SYNOD_SERVICES_NODE_RECOVERY_RESTORE_H_

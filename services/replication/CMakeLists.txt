@@ -1,0 +1,4 @@
+# Runs Paxos and the store as a member of a cluster.
+add_subdirectory(group)
+add_subdirectory(cluster)
+add_subdirectory(peers)

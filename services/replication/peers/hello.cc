@@ -1,0 +1,128 @@
+#include "services/replication/peers/hello.h"
+
+#include <algorithm>
+
+#include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
+#include "services/replication/peers/codec/peer_codec.h"
+
+namespace synod::peers {
+namespace {
+
+std::string NameOrId(const std::string& name, NodeId id) {
+  constexpr size_t kMaxNameBytes = 255;  // The name may come from an unknown peer.
+  return name.empty() ? HexId(id) : name.substr(0, kMaxNameBytes);
+}
+
+template <class... Reason>
+absl::Status HelloRejectedError(const PeerTransportOptions& options, const Reason&... reason) {
+  return absl::FailedPreconditionError(absl::StrCat("node ",
+                                                    NameOrId(options.metadata.name, options.self),
+                                                    " rejected the connection: ", reason...));
+}
+
+// Releases that support only the initial cluster version do not announce it.
+kv::ClusterVersion AnnouncedVersion(uint32_t field) {
+  return std::max(field, kv::kInitialClusterVersion);
+}
+
+absl::Status CheckHelloIdentity(const PeerTransportOptions& options,
+                                const paxos::v1::Hello& hello) {
+  const NodeId sender(hello.from());
+  const std::optional<ClusterUuid> uuid = ClusterUuid::Parse(hello.cluster_uuid());
+  if (!uuid) return absl::InvalidArgumentError("the Hello has a malformed cluster UUID");
+  if (!options.accept_identity(sender,
+                               {*uuid, hello.incarnation(), hello.receiver_incarnation()})) {
+    const auto describe = [](ClusterUuid id) { return id ? id.ToString() : "not chosen yet"; };
+    return HelloRejectedError(
+        options,
+        "the nodes belong to different clusters that were bootstrapped with the same flags: "
+        "the local cluster UUID is ",
+        describe(options.identity_for(sender).cluster_uuid), ", but node ", SenderName(hello),
+        " has ", describe(*uuid), "; run synodctl doctor");
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+std::string SenderName(const paxos::v1::Hello& hello) {
+  return NameOrId(hello.name(), NodeId(hello.from()));
+}
+
+paxos::v1::Hello MakeHello(const PeerTransportOptions& options, NodeId to) {
+  paxos::v1::Hello hello;
+  hello.set_cluster_id(options.cluster.value());
+  hello.set_from(options.self.value());
+  hello.set_to(to.value());
+  hello.set_protocol_version(kPeerProtocolVersion);
+  for (const std::string& url : options.metadata.client_urls) hello.add_client_urls(url);
+  hello.set_name(options.metadata.name);
+  hello.set_min_cluster_version(options.metadata.supported_versions.min);
+  hello.set_max_cluster_version(options.metadata.supported_versions.max);
+  hello.set_configuration_version(options.configuration_version());
+  const cluster::PeerIdentity identity = options.identity_for(to);
+  hello.set_cluster_uuid(identity.cluster_uuid.ToString());
+  hello.set_incarnation(identity.incarnation);
+  hello.set_receiver_incarnation(identity.receiver_incarnation);
+  return hello;
+}
+
+absl::Status CheckProtocolVersion(const PeerTransportOptions& options, uint32_t version) {
+  if (version == kPeerProtocolVersion) return absl::OkStatus();
+  return absl::FailedPreconditionError(
+      absl::StrCat("peer protocol mismatch: node ", NameOrId(options.metadata.name, options.self),
+                   " uses version ", kPeerProtocolVersion, " and its peer uses version ", version,
+                   "; upgrade the older member"));
+}
+
+absl::Status CheckClusterVersion(const PeerTransportOptions& options,
+                                 uint32_t announced_max_version) {
+  const kv::ClusterVersion version = options.cluster_version();
+  const kv::ClusterVersion max_version = AnnouncedVersion(announced_max_version);
+  if (max_version >= version) return absl::OkStatus();
+  return HelloRejectedError(options, "the cluster version is ", version,
+                            ", but the other node runs a release that supports at most version ",
+                            max_version, "; upgrade that node");
+}
+
+cluster::PeerMetadata MetadataOf(const paxos::v1::Hello& hello) {
+  return {hello.name(),
+          {hello.client_urls().begin(), hello.client_urls().end()},
+          {AnnouncedVersion(hello.min_cluster_version()),
+           AnnouncedVersion(hello.max_cluster_version())}};
+}
+
+absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::Hello& hello) {
+  RETURN_IF_ERROR(CheckProtocolVersion(options, hello.protocol_version()));
+  if (ClusterId(hello.cluster_id()) != options.cluster) {
+    return HelloRejectedError(
+        options, "the sender is in cluster ", absl::Hex(hello.cluster_id()),
+        ", but this node belongs to ", absl::Hex(options.cluster.value()),
+        "; check that both nodes use the same --initial-cluster and --initial-cluster-token (and, "
+        "after a restore, the same backup and --bump-revision); to join a running cluster, start "
+        "with an empty --data-dir and "
+        "--initial-cluster-state=existing");
+  }
+  if (NodeId(hello.to()) != options.self) {
+    return HelloRejectedError(options, "the connection is meant for node ", absl::Hex(hello.to()),
+                              "; check the peer URLs in --initial-cluster");
+  }
+  RETURN_IF_ERROR(CheckHelloIdentity(options, hello));
+  return CheckClusterVersion(options, hello.max_cluster_version());
+}
+
+absl::Status UnknownPeerError(const PeerTransportOptions& options,
+                              std::optional<uint64_t> configuration_version,
+                              const paxos::v1::Hello& hello) {
+  if (!configuration_version) return absl::UnavailableError("the peer is starting or stopping");
+  if (hello.configuration_version() < *configuration_version) {
+    // NotFound makes the sender shut down. A proxy or firewall cannot cause such a shutdown by
+    // accident, because the sender treats any non-gRPC response as Unavailable.
+    return absl::NotFoundError(
+        absl::StrCat("node ", SenderName(hello), " has been removed from the cluster"));
+  }
+  return HelloRejectedError(options, "node ", SenderName(hello), " is not a known member");
+}
+
+}  // namespace synod::peers

@@ -1,0 +1,146 @@
+#include "services/replication/repair/copy_finder.h"
+
+#include <algorithm>
+#include <vector>
+
+namespace synod::cluster {
+namespace {
+
+constexpr absl::Duration kCopyPollInterval = absl::Milliseconds(500);
+constexpr absl::Duration kMinRepairBackoff = absl::Milliseconds(100);
+constexpr absl::Duration kMaxRepairBackoff = absl::Seconds(10);
+constexpr absl::Duration kLostValueGracePeriod = absl::Seconds(30);  // Spans several retries.
+// Further lost values are not counted, and are retried only when they are read.
+constexpr size_t kMaxLostValues = 4096;
+
+constexpr double kMinFetchBytesPerSecond = 512 << 10;
+// Readers skip a peer for this long after it has timed out.
+constexpr absl::Duration kSilentPeerPause = absl::Seconds(5);
+
+}  // namespace
+
+void CopyFinder::Stop() {
+  is_stopped_ = true;
+  absl::MutexLock lock(&fetch_mutex_);
+}
+
+absl::StatusOr<std::string> CopyFinder::Await(const kv::DamagedValue& value) {
+  while (!is_stopped_ && deps_.wait(kMinRepairBackoff)) {
+    const Slot chosen = deps_.status().chosen;  // At least the slot that is being applied.
+    if (!deps_.wait(kCopyPollInterval)) break;
+    // The error may have been transient.
+    if (auto local = deps_.state->View()->ReadVersion(value.id, /*repair=*/false); local.ok())
+      return local;
+    ValueCopy copy = FetchFromAnyPeer(value);
+    if (copy.value) return *std::move(copy.value);
+    // A peer has applied the command and no longer has the value.
+    if (copy.applied && copy.applied >= chosen) return value.cause;
+  }
+  return kv::LostValueError(value);
+}
+
+std::optional<std::string> CopyFinder::Find(const kv::DamagedValue& value) {
+  // The error may be transient, a small value has a second copy, and `value` may belong to an
+  // incoming snapshot.
+  absl::StatusOr<std::string> local = deps_.state->View()->ReadVersion(value.id, /*repair=*/false);
+  if (local.ok()) return *std::move(local);
+  if (deps_.state->quarantined() != nullptr) {
+    auto kept = deps_.state->NewestView()->ReadVersion(value.id, /*repair=*/false);
+    if (kept.ok()) return *std::move(kept);
+  }
+  absl::Duration backoff = kMinRepairBackoff;
+  {
+    absl::MutexLock lock(&mutex_);
+    if (const auto lost = lost_values_.find(value.id); lost != lost_values_.end()) {
+      if (deps_.clock->Monotonic() < lost->second.retry_time) return std::nullopt;
+      backoff = std::min(2 * lost->second.backoff, kMaxRepairBackoff);
+    }
+  }
+  std::optional<std::string> copy = FetchFromAnyPeer(value).value;
+  if (copy || absl::IsNotFound(local.status())) return copy;
+  absl::MutexLock lock(&mutex_);
+  if (!lost_values_.contains(value.id)) {
+    deps_.logger->Error("a value is damaged and no member has a good copy")
+        .With("key", value.id.key)
+        .With("revision", value.id.position.revision)
+        .With("error", value.cause.message());
+    if (lost_values_.size() == kMaxLostValues) return std::nullopt;
+  }
+  lost_values_[value.id] = {backoff, deps_.clock->Monotonic() + backoff};
+  return std::nullopt;
+}
+
+ValueCopy CopyFinder::FetchFromAnyPeer(const kv::DamagedValue& value) {
+  const absl::Duration timeout =
+      fetch_timeout_ + absl::Seconds(value.address.size / kMinFetchBytesPerSecond);
+  const NodeStatus status = deps_.status();
+  ValueCopy result;
+  bool has_old_peer = false;
+  for (const Member& member : status.members) {
+    if (member.id == status.self) continue;
+    absl::StatusOr<ValueCopy> copy = Fetch(member.id, value.id, timeout);
+    has_old_peer |= absl::IsUnimplemented(copy.status());
+    if (!copy.ok()) continue;
+    if (copy->value && copy->value->size() + storage::kValueHeaderBytes == value.address.size)
+      return *std::move(copy);
+    if (!copy->is_state_damaged) result.applied = std::max(result.applied, copy->applied);
+  }
+  // An earlier release can send only a whole state.
+  if (has_old_peer) result.applied = std::max(result.applied, status.chosen);
+  has_old_peer_ = has_old_peer;
+  return result;
+}
+
+absl::StatusOr<ValueCopy> CopyFinder::Fetch(NodeId peer, const kv::VersionId& id,
+                                            absl::Duration timeout) {
+  absl::ReaderMutexLock fetch_lock(&fetch_mutex_);
+  if (is_stopped_) return absl::CancelledError();
+  {
+    absl::MutexLock lock(&mutex_);
+    const MonotonicTime now = deps_.clock->Monotonic();
+    std::erase_if(skip_peer_until_, [now](const auto& entry) { return entry.second <= now; });
+    if (skip_peer_until_.contains(peer)) return absl::UnavailableError("the peer is unresponsive");
+  }
+  absl::StatusOr<ValueCopy> copy = deps_.fetch_value(peer, id, timeout);
+  if (absl::IsDeadlineExceeded(copy.status())) {
+    absl::MutexLock lock(&mutex_);
+    skip_peer_until_[peer] = deps_.clock->Monotonic() + kSilentPeerPause;
+  }
+  return copy;
+}
+
+void CopyFinder::RetryLostValues() {
+  std::vector<kv::VersionId> due;
+  {
+    absl::MutexLock lock(&mutex_);
+    const MonotonicTime now = deps_.clock->Monotonic();
+    for (const auto& [id, lost] : lost_values_) {
+      if (lost.retry_time <= now) due.push_back(id);
+    }
+  }
+  for (const kv::VersionId& id : due) {
+    const absl::Status status = deps_.state->View()->ReadVersion(id, /*repair=*/true).status();
+    absl::MutexLock lock(&mutex_);
+    if (status.ok() || absl::IsNotFound(status)) lost_values_.erase(id);
+  }
+}
+
+void CopyFinder::OnFound(const kv::VersionId& id) {
+  absl::MutexLock lock(&mutex_);
+  lost_values_.erase(id);
+}
+
+size_t CopyFinder::lost_count() const {
+  absl::MutexLock lock(&mutex_);
+  return lost_values_.size();
+}
+
+bool CopyFinder::MayNeedPeer() {
+  absl::MutexLock lock(&mutex_);
+  if (lost_values_.empty()) return false;
+  const MonotonicTime now = deps_.clock->Monotonic();
+  if (std::exchange(last_request_time_, now) < now - kMaxRepairBackoff) first_request_time_ = now;
+  return now - first_request_time_ < kLostValueGracePeriod;
+}
+
+}  // namespace synod::cluster

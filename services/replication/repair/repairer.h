@@ -1,0 +1,177 @@
+// Repairs the damage that reads, commands and the scrubber find in a member's data:
+//
+//   - A value is fetched from a peer and rewritten in place while the reader waits. Without a good
+//     copy, the value is *lost*, and the repair is retried with backoff.
+//   - The *state* is damaged if a table cannot be corrected, a value cannot be rewritten, or the
+//     repairs delay readers for too long. It is rebuilt once a peer has verified its own state and
+//     the cluster can do without this member, unless a later verification finds no damage.
+//   - A damaged segment of the log is deleted once the state has made its slots durable.
+//   - The files that identify the member and its cluster are rewritten.
+//
+// Thread safety: RunOnce() must be called from one thread. The other methods are thread-safe.
+#ifndef SYNOD_SERVICES_REPLICATION_REPAIR_REPAIRER_H_
+#define SYNOD_SERVICES_REPLICATION_REPAIR_REPAIRER_H_
+
+#include <atomic>
+#include <deque>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "absl/synchronization/mutex.h"
+#include "common/base/clock.h"
+#include "common/log/logger.h"
+#include "services/replication/cluster/interface/node_status.h"
+#include "services/replication/cluster/interface/value_copy.h"
+#include "services/replication/group/pipeline/applied_state.h"
+#include "services/replication/repair/copy_finder.h"
+#include "services/replication/repair/drain.h"
+#include "services/replication/repair/scrubber.h"
+#include "services/store/kv/mvcc/damage.h"
+
+namespace synod::cluster {
+
+class Repairer final : public kv::DamageHandler {
+ public:
+  // Rewrites the damaged small files outside of the state, and returns their number.
+  using FileRepair = std::function<absl::StatusOr<int>()>;
+
+  struct Options {
+    absl::Duration scrub_interval;  // See Scrubber.
+    absl::Duration fetch_timeout;  // How long a reader waits for one peer, apart from the transfer.
+    int recent_rebuilds = 0;  // By earlier processes. Each one delays the next rebuild further.
+    uint64_t startup_repairs = 0;  // Files that were repaired before the member started.
+  };
+
+  // All dependencies must outlive the repairer.
+  struct Deps {
+    const group::AppliedState* state;
+    std::function<NodeStatus()> status;  // Must supply `self`, `members` and `chosen`.
+    ValueFetcher fetch_value;
+    // Makes the member discard its state. Called at most once.
+    std::function<void(std::shared_ptr<group::State> state, absl::Status cause)> rebuild;
+    Logger* logger;
+    const Clock* clock;
+    // Blocks the thread that waits for a good copy. Returns false to abandon the wait.
+    std::function<bool(absl::Duration)> wait;
+    const storage::AcceptorLog* log = nullptr;  // If null, only the state is repaired.
+    std::function<void(Slot discard_through)> repair_log = nullptr;  // See Group::RepairLog().
+    std::function<Readers()> readers = [] { return Readers(); };     // Must not block.
+    FileRepair repair_files = [] { return 0; };
+  };
+
+  Repairer(const Options& options, Deps deps);
+
+  // Does the background work that is due, and returns the time until the next call. May block.
+  absl::Duration RunOnce();
+  // Waits for the fetches in progress, and makes later ones fail.
+  void Stop() { copies_.Stop(); }
+
+  DamageReport report() const;
+
+  // Reports that nothing more can be applied to the state. The rebuild then waits only for clients.
+  void OnStateFailed(const absl::Status& cause);
+  bool has_state_failed() const { return has_state_failed_; }
+
+  // Returns true if the state has just passed a verification. Otherwise, schedules one. The caller
+  // is about to discard its state, so lost values delay the result until they have been retried.
+  bool RequestVerification();
+  // Asks `peer` to do the same. Blocks for up to the fetch timeout.
+  void SuspectPeer(NodeId peer) { copies_.Probe(peer).IgnoreError(); }
+
+  // See Backend::may_be_damaged().
+  bool may_be_damaged() const { return may_be_damaged_; }
+
+  // Repairs the values of an incoming snapshot, whose damage is not caused by the local disk.
+  kv::DamageHandler& snapshot_handler() { return snapshot_handler_; }
+
+  // kv::DamageHandler implementation.
+  absl::StatusOr<std::string> RepairValue(const kv::DamagedValue& value,
+                                          const storage::EngineReader& reader,
+                                          bool must_wait) override;
+  void OnReadError(const absl::Status& error) override;
+
+ private:
+  class SnapshotHandler final : public kv::DamageHandler {
+   public:
+    explicit SnapshotHandler(CopyFinder* copies) : copies_(*copies) {}
+    absl::StatusOr<std::string> RepairValue(const kv::DamagedValue& value,
+                                            const storage::EngineReader& reader,
+                                            bool must_wait) override;
+    void OnReadError(const absl::Status&) override {}
+
+   private:
+    CopyFinder& copies_;
+  };
+  // An unpaced pass over the state.
+  struct Verification {
+    ScrubPass pass;
+    MonotonicTime start_time;
+  };
+  // The value repairs since `start_time`.
+  struct Burst {
+    MonotonicTime start_time = MonotonicTime::InfinitePast();
+    int repairs = 0;
+    absl::Duration delay = {};
+  };
+  // Repairs that are close in time probably have the same cause.
+  struct Incident {
+    MonotonicTime start_time;
+    uint64_t repairs = 0;
+  };
+
+  void RecordRepair(const kv::DamagedValue& value, const absl::Status& rewrite_status);
+  void CountRepairs(uint64_t count) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // A snapshot is tried only once, because it may lack the values too.
+  bool NeedsSnapshotForValues() const {
+    return options_.recent_rebuilds == 0 && copies_.needs_snapshot();
+  }
+  void MarkStateDamaged(const absl::Status& cause);
+  // Records how long a repair took. Returns true if a rebuild would be faster than such repairs.
+  bool IsWidespread(absl::Duration delay);
+
+  // The parts of RunOnce().
+  void RepairLog();
+  void ScrubSmallFiles();
+  void Scrub(const group::State& state);
+  void Verify(const group::State& state);
+  void CountCorrections(const group::State& state);
+  void MaybeRebuild(const std::shared_ptr<group::State>& state);
+
+  const Options options_;
+  const Deps deps_;
+  const MonotonicTime min_rebuild_time_;
+  CopyFinder copies_;
+  SnapshotHandler snapshot_handler_{&copies_};
+
+  // Used only by RunOnce().
+  std::weak_ptr<group::State> current_state_;
+  std::optional<Scrubber> scrubber_;
+  storage::LogRepairStatus log_status_;
+  absl::Status small_files_status_;
+  MonotonicTime small_files_retry_time_;
+  uint64_t corrected_pages_ = 0;
+  std::optional<Verification> verification_;
+  MonotonicTime next_verification_time_ = MonotonicTime::InfinitePast();
+  MonotonicTime next_rebuild_poll_time_ = MonotonicTime::InfinitePast();
+  Drain drain_;
+  Slot rebuild_slot_;  // The peers must have applied it by the next poll.
+
+  std::atomic<bool> has_state_failed_{false};
+  std::atomic<bool> may_be_damaged_{false};  // Modified only under `mutex_`.
+  std::atomic<bool> needs_verification_{false};
+  std::atomic<bool> has_rewritten_value_{false};  // Since the last verification began.
+
+  mutable absl::Mutex mutex_;                               // Never held during I/O.
+  std::deque<Incident> incidents_ ABSL_GUARDED_BY(mutex_);  // Oldest first.
+  absl::Status state_damage_ ABSL_GUARDED_BY(mutex_);
+  Burst burst_ ABSL_GUARDED_BY(mutex_);
+  MonotonicTime verified_until_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfinitePast();
+  DamageReport totals_ ABSL_GUARDED_BY(mutex_);  // report() adds the derived fields.
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_REPLICATION_REPAIR_REPAIRER_H_

@@ -1,0 +1,4 @@
+# etcd's data model. Nothing here knows about consensus or the network.
+add_subdirectory(kv)
+add_subdirectory(watch)
+add_subdirectory(etcd_snapshot)

@@ -1,0 +1,299 @@
+#include "services/store/etcd_snapshot/backup_stream.h"
+
+#include <algorithm>
+#include <array>
+#include <utility>
+
+#include "absl/strings/escaping.h"
+#include "absl/strings/str_cat.h"
+#include "common/base/bytes.h"
+#include "common/base/status_macros.h"
+#include "etcd/mvcc.pb.h"
+#include "etcd/stored_lease.pb.h"
+#include "services/store/etcd_snapshot/bolt_writer.h"
+#include "services/store/etcd_snapshot/etcd_store.h"
+
+namespace synod::etcd_snapshot {
+namespace {
+
+constexpr size_t kChunkBytes = 64 << 10;
+constexpr size_t kLeaseBatchSize = 1024;
+
+// Bucket names in sorted order. To sort the records by bucket, each key is prefixed with the index
+// of its bucket in this list.
+constexpr std::array<const char*, 6> kBuckets = {kAuthBucket, kRoleBucket,  kUserBucket,
+                                                 kKeyBucket,  kLeaseBucket, kMetaBucket};
+enum Bucket : char { kAuth, kRoles, kUsers, kKeys, kLeases, kMeta };
+
+absl::Status ToStatus(kv::Error error) {
+  if (error == kv::Error::kNone) return absl::OkStatus();
+  if (error == kv::Error::kCancelled) return absl::CancelledError("snapshot canceled");
+  if (error == kv::Error::kCompacted || error == kv::Error::kFutureRevision)
+    return absl::OutOfRangeError("the store does not have the requested revision");
+  return absl::DataLossError("cannot read the local store");
+}
+
+// Keys that were written in different shards can have the same revision and sub-revision. While the
+// keys are sorted, a sequence number of this size makes their revision keys unique.
+constexpr size_t kSequenceBytes = sizeof(uint64_t);
+
+// Every key with a lease adds a placeholder record. Its rank is above those of the real leases.
+constexpr uint64_t kFirstPlaceholderRank = uint64_t{1} << 63;
+
+std::string UniqueRevisionKey(const RevisionKey& key, int64_t sequence) {
+  std::string bytes = EncodeRevisionKey(key);
+  AppendFixed(bytes, static_cast<uint64_t>(sequence));
+  return bytes;
+}
+
+}  // namespace
+
+BackupBuilder::BackupBuilder(std::optional<SortedRecords::Options> options,
+                             const kv::ReadView* lease_filter)
+    : lease_filter_(lease_filter) {
+  if (options) records_ = std::make_unique<SortedRecords>(*std::move(options));
+}
+
+absl::Status BackupBuilder::Add(char bucket, absl::string_view key, absl::string_view value) {
+  if (records_ == nullptr) return absl::OkStatus();
+  sort_key_.assign(1, bucket).append(key.data(), key.size());
+  return records_->Add(sort_key_, value);
+}
+
+absl::Status BackupBuilder::AddKey(const kv::KeyValueView& pair, uint32_t sub_revision) {
+  if (pair.lease != 0 && std::exchange(last_placeholder_id_, pair.lease) != pair.lease) {
+    RETURN_IF_ERROR(
+        AddLeaseRecord({pair.lease, kPlaceholderLeaseTtl}, kFirstPlaceholderRank + ++lease_count_));
+  }
+  max_mod_revision_ = std::max(max_mod_revision_, pair.mod_revision);
+  mvccpb::KeyValue stored;
+  stored.set_key(std::string(pair.key));
+  stored.set_value(std::string(pair.value));
+  stored.set_create_revision(pair.create_revision);
+  stored.set_mod_revision(pair.mod_revision);
+  stored.set_version(pair.version);
+  stored.set_lease(pair.lease);
+  return Add(kKeys, UniqueRevisionKey({pair.mod_revision, sub_revision}, key_count_++),
+             stored.SerializeAsString());
+}
+
+absl::Status BackupBuilder::AddVersion(absl::string_view key, const kv::Version& version) {
+  if (version.lease != 0 && lease_filter_ != nullptr && lease_filter_->shard_state() != nullptr) {
+    if (last_lease_.lease != version.lease) {
+      const auto [error, lease] = lease_filter_->FindLease(version.lease);
+      RETURN_IF_ERROR(ToStatus(error));
+      last_lease_ = {version.lease, lease ? lease->grant_id : 0};
+    }
+    if (last_lease_.grant_id != version.grant_id) {
+      ++keys_without_lease_;
+      return absl::OkStatus();
+    }
+  }
+  return AddKey(kv::ViewOf(key, version), version.position.sub);
+}
+
+absl::Status BackupBuilder::AddKeys(const kv::ReadView& view, const kv::Span& span,
+                                    kv::IsCancelled is_cancelled, kv::Revision revision) {
+  if (revision == 0) revision = view.revision();
+  absl::Status status;
+  const auto add = [&](absl::string_view key, const kv::Version& version) {
+    status = AddVersion(key, version);
+    return status.ok();
+  };
+  const kv::Error error = view.Walk(span, revision, add, is_cancelled, &skipped_keys_);
+  return status.ok() ? ToStatus(error) : status;
+}
+
+absl::Status BackupBuilder::AddLease(const kv::Lease& lease) {
+  return AddLeaseRecord(lease, kFirstPlaceholderRank - ++lease_count_);
+}
+
+absl::Status BackupBuilder::AddLeaseRecord(const kv::Lease& lease, uint64_t rank) {
+  leasepb::Lease stored;
+  stored.set_id(lease.id);
+  stored.set_ttl(lease.ttl);
+  stored.set_remainingttl(lease.remaining_ttl);
+  std::string key = LeaseIdKey(lease.id);
+  AppendBigEndian(key, rank);
+  return Add(kLeases, key, stored.SerializeAsString());
+}
+
+absl::Status BackupBuilder::AddLeasesAndAuth(const kv::ReadView& root) {
+  for (int64_t last_lease_id = 0;;) {
+    const auto [error, leases] = root.Leases(last_lease_id, kLeaseBatchSize);
+    RETURN_IF_ERROR(ToStatus(error));
+    for (const kv::Lease& lease : leases) RETURN_IF_ERROR(AddLease(lease));
+    if (leases.size() < kLeaseBatchSize) return AddAuth(root.auth());
+    last_lease_id = leases.back().id;
+  }
+}
+
+absl::Status BackupBuilder::AddAuth(const kv::AuthStore& auth) {
+  const StoredAuth stored = ToStoredAuth(auth);
+  for (const auto& [key, value] : stored.auth) RETURN_IF_ERROR(Add(kAuth, key, value));
+  for (const auto& [key, value] : stored.roles) RETURN_IF_ERROR(Add(kRoles, key, value));
+  for (const auto& [key, value] : stored.users) RETURN_IF_ERROR(Add(kUsers, key, value));
+  return absl::OkStatus();
+}
+
+absl::StatusOr<std::unique_ptr<BackupStream>> BackupBuilder::Finish(kv::Revision revision,
+                                                                    DamagedValues damaged_values,
+                                                                    kv::IsCancelled is_cancelled) {
+  if (!skipped_keys_.empty() && damaged_values == DamagedValues::kFail) {
+    return absl::DataLossError(
+        absl::StrCat("damaged keys ", FormatKeyList(skipped_keys_),
+                     "; to omit them, add --skip-damaged-values to ",
+                     records_ == nullptr ? "the command" : "'synodctl snapshot save'"));
+  }
+  // For --bump-revision, etcdutl reads the current revision from the last record in the "key"
+  // bucket. If no live key was modified at the current revision, add a placeholder record with an
+  // empty key at that revision, as etcdutl does.
+  if (max_mod_revision_ < revision)
+    RETURN_IF_ERROR(Add(kKeys, UniqueRevisionKey({revision}, key_count_), ""));
+  RETURN_IF_ERROR(Add(kMeta, kFinishedCompactionKey, EncodeRevisionKey({revision})));
+  RETURN_IF_ERROR(Add(kMeta, kScheduledCompactionKey, EncodeRevisionKey({revision})));
+  RETURN_IF_ERROR(Add(kMeta, kStorageVersionKey, kBackupVersion));
+  if (records_ == nullptr) return std::unique_ptr<BackupStream>();
+  return BackupStream::FromRecords(std::move(records_), revision, skipped_keys_, is_cancelled);
+}
+
+std::string FormatKeyList(const kv::SkippedKeys& skipped) {
+  constexpr size_t kMaxKeyBytes = 256;  // Escaping can quadruple the size.
+  constexpr size_t kMaxListBytes = 2 << 10;
+  const auto quote = [&](const std::string& key) {
+    return absl::StrCat("\"", absl::CHexEscape(key.substr(0, kMaxKeyBytes)),
+                        key.size() > kMaxKeyBytes ? "\"..." : "\"");
+  };
+  const auto& [keys, ranges] = skipped;
+  const size_t count = ranges.size() + keys.size();
+  std::string list;
+  for (size_t i = 0; i < count; ++i) {
+    std::string item = i == 0 ? "" : ", ";
+    if (i < ranges.size()) {
+      absl::StrAppend(&item, "[", quote(ranges[i].lower), ", ",
+                      ranges[i].upper.empty() ? "end" : quote(ranges[i].upper), ")");
+    } else {
+      item += quote(keys[i - ranges.size()]);
+    }
+    if (i > 0 && list.size() + item.size() > kMaxListBytes) {
+      return absl::StrCat(list, " and ", count - i, " more");
+    }
+    list += item;
+  }
+  return list;
+}
+
+// Converts the sorted records into bbolt pages.
+class BackupStream::PageGenerator {
+ public:
+  explicit PageGenerator(const SortedRecords& records) : reader_(records), writer_(&out_) {}
+
+  // Returns about kChunkBytes of pages, or an empty string at the end.
+  absl::StatusOr<std::string> Next() {
+    while (!finished_ && out_.size() < kChunkBytes) {
+      ASSIGN_OR_RETURN(const bool has_record, reader_.Next());
+      const size_t bucket =
+          has_record ? static_cast<size_t>(reader_.key()[0]) : kBuckets.size() - 1;
+      // Empty buckets must be written too.
+      while (buckets_started_ <= bucket) writer_.BeginBucket(kBuckets[buckets_started_++]);
+      if (has_record && bucket == kKeys) {
+        RETURN_IF_ERROR(AddKey());
+      } else if (has_record && bucket == kLeases) {
+        AddLeaseUnlessRepeated();
+      } else if (has_record) {
+        writer_.Add(reader_.key().substr(1), reader_.value());
+      } else {
+        writer_.Finish();
+        finished_ = true;
+      }
+    }
+    return std::exchange(out_, {});
+  }
+
+  uint64_t page_count() const { return writer_.page_count(); }
+
+ private:
+  // Raises the key's sub-revision as far as necessary to make it unique.
+  absl::Status AddKey() {
+    absl::string_view bytes = reader_.key().substr(1);
+    bytes.remove_suffix(std::min(bytes.size(), kSequenceBytes));
+    RevisionKey key;
+    if (!DecodeRevisionKey(bytes, &key))
+      return absl::DataLossError("a key has an invalid revision");
+    if (key.revision == last_key_.revision)
+      key.sub_revision = std::max(key.sub_revision, last_key_.sub_revision + 1);
+    last_key_ = key;
+    writer_.Add(EncodeRevisionKey(key), reader_.value());
+    return absl::OkStatus();
+  }
+
+  void AddLeaseUnlessRepeated() {
+    const absl::string_view id = reader_.key().substr(1, sizeof(int64_t));
+    if (std::exchange(last_lease_id_, std::string(id)) != id) writer_.Add(id, reader_.value());
+  }
+
+  SortedRecords::Reader reader_;
+  RevisionKey last_key_;
+  std::string last_lease_id_;
+  std::string out_;
+  BoltWriter writer_;
+  size_t buckets_started_ = 0;  // Index of the next bucket in kBuckets.
+  bool finished_ = false;
+};
+
+BackupStream::BackupStream() = default;
+
+BackupStream::~BackupStream() = default;
+
+absl::StatusOr<std::unique_ptr<BackupStream>> BackupStream::Create(
+    const kv::ReadView& view, SortedRecords::Options options, kv::IsCancelled is_cancelled,
+    DamagedValues damaged_values, std::optional<kv::Revision> exact_revision) {
+  const kv::Revision revision = exact_revision > 0 ? *exact_revision : view.revision();
+  BackupBuilder builder(std::move(options), exact_revision ? nullptr : &view);
+  RETURN_IF_ERROR(builder.AddKeys(view, /*span=*/{}, is_cancelled, revision));
+  RETURN_IF_ERROR(builder.AddLeasesAndAuth(view));
+  return builder.Finish(revision, damaged_values, is_cancelled);
+}
+
+absl::StatusOr<std::unique_ptr<BackupStream>> BackupStream::FromRecords(
+    std::unique_ptr<SortedRecords> records, kv::Revision revision, kv::SkippedKeys skipped_keys,
+    kv::IsCancelled is_cancelled) {
+  RETURN_IF_ERROR(records->FinishAdding());
+  std::unique_ptr<BackupStream> stream(new BackupStream);
+  stream->records_ = std::move(records);
+  stream->revision_ = revision;
+  stream->skipped_keys_ = std::move(skipped_keys);
+  RETURN_IF_ERROR(stream->ComputeSize(is_cancelled));
+  return stream;
+}
+
+// The file header contains the page count, so the pages are first generated in a dry run and
+// counted.
+absl::Status BackupStream::ComputeSize(kv::IsCancelled is_cancelled) {
+  PageGenerator generator(*records_);
+  for (;;) {
+    if (is_cancelled()) return ToStatus(kv::Error::kCancelled);
+    ASSIGN_OR_RETURN(const std::string chunk, generator.Next());
+    if (chunk.empty()) break;
+  }
+  bytes_left_ = generator.page_count() * BoltWriter::kPageBytes;
+  header_ = BoltWriter::FileHeader(generator.page_count());
+  page_generator_ = std::make_unique<PageGenerator>(*records_);
+  return absl::OkStatus();
+}
+
+absl::StatusOr<std::string> BackupStream::Next() {
+  if (hash_sent_) return std::string();
+  absl::StatusOr<std::string> chunk = std::exchange(header_, {});
+  if (chunk->empty()) chunk = page_generator_->Next();
+  if (!chunk.ok()) return chunk;
+  if (chunk->empty()) {
+    hash_sent_ = true;
+    return hash_.Finish();
+  }
+  hash_.Add(*chunk);
+  bytes_left_ -= chunk->size();
+  return chunk;
+}
+
+}  // namespace synod::etcd_snapshot

@@ -1,0 +1,76 @@
+#include "services/store/kv/check_values.h"
+
+#include <algorithm>
+#include <string>
+#include <utility>
+
+namespace synod::kv {
+namespace {
+
+class OutcomeRecorder {
+ public:
+  explicit OutcomeRecorder(ValueChecks* checks) : runs_(checks->runs) {}
+
+  // Must be called in ascending order of `index` and `key`.
+  void Add(uint32_t index, absl::string_view key, bool holds) {
+    using Outcome = ValueChecks::Outcome;
+    const Outcome outcome = holds ? Outcome::kHolds : Outcome::kFails;
+    const Outcome previous = runs_.empty() ? Outcome::kHolds : runs_.back().outcome;
+    if (std::exchange(index_, index) != index) {
+      change_count_ = 0;
+      if (outcome != previous) runs_.push_back({index, "", outcome});
+      return;
+    }
+    if (outcome == previous || previous == Outcome::kUnknown) return;
+    key_bytes_ += key.size();
+    if (++change_count_ <= kMaxChanges && key_bytes_ <= kMaxTotalKeyBytes) {
+      runs_.push_back({index, std::string(key), outcome});
+    } else if (!runs_.empty() && runs_.back().index == index) {
+      runs_.back().outcome = Outcome::kUnknown;
+    } else {
+      runs_.push_back({index, "", Outcome::kUnknown});
+    }
+  }
+
+ private:
+  // A comparison ends at its first failure, so the later outcomes matter only if all earlier
+  // failing keys are written before the command is applied.
+  static constexpr int kMaxChanges = 16;
+  static constexpr size_t kMaxTotalKeyBytes = 32 << 10;
+
+  std::vector<ValueChecks::Run>& runs_;
+  int64_t index_ = -1;
+  int change_count_ = 0;  // Changes in the current comparison.
+  size_t key_bytes_ = 0;
+};
+
+}  // namespace
+
+ReadResult<std::optional<ValueChecks>> CheckValues(const ReadView& view,
+                                                   const ValueDependencies& dependencies,
+                                                   ReadLimits limits) {
+  const auto read = [&](const RangeRequest& range, KeyValueSink sink) {
+    return limits.is_cancelled() ? Error::kCancelled : view.Range(range, limits, sink).error;
+  };
+  ValueChecks checks{.revision = view.revision()};
+  OutcomeRecorder recorder(&checks);
+  for (uint32_t index = 0; index < dependencies.compares.size(); ++index) {
+    const Compare& compare = *dependencies.compares[index];
+    const Error error =
+        read({.key = compare.key, .range_end = compare.range_end}, [&](const KeyValueView& pair) {
+          recorder.Add(index, pair.key, HoldsForValue(compare, pair.value));
+        });
+    if (error != Error::kNone) return {error, {}};
+  }
+  for (const RangeRequest* sort : dependencies.sorts) {
+    // A future revision may exist by the time the command is applied.
+    const Revision revision = std::min(sort->revision, view.revision());
+    const Error error = read({.key = sort->key, .range_end = sort->range_end, .revision = revision},
+                             [](const KeyValueView&) {});
+    if (error == Error::kUnreadable || error == Error::kCancelled) return {error, {}};
+  }
+  if (!RulesOf(view.cluster_version()).honors_allowance) return {};
+  return {Error::kNone, std::move(checks)};
+}
+
+}  // namespace synod::kv

@@ -1,0 +1,23 @@
+// Reads the values on which a transaction depends before it is proposed. See "Repair" in
+// docs/ARCHITECTURE.md.
+//
+// Thread safety: stateless.
+#ifndef SYNOD_SERVICES_STORE_KV_CHECK_VALUES_H_
+#define SYNOD_SERVICES_STORE_KV_CHECK_VALUES_H_
+
+#include <optional>
+
+#include "services/store/kv/read/compares.h"
+#include "services/store/kv/read_view.h"
+
+namespace synod::kv {
+
+// Returns CommandHeader::value_checks, which is unset before cluster version 4. Fails with
+// kCancelled, or with kUnreadable if a value is lost. The transaction must then not be proposed.
+ReadResult<std::optional<ValueChecks>> CheckValues(const ReadView& view,
+                                                   const ValueDependencies& dependencies,
+                                                   ReadLimits limits);
+
+}  // namespace synod::kv
+
+#endif  // SYNOD_SERVICES_STORE_KV_CHECK_VALUES_H_

@@ -1,0 +1,302 @@
+// Defines the encoding of each request type. A request is encoded as a kind byte followed by its
+// fields in order. The same Fields() overloads serve both encoding and decoding: `Codec` is either
+// a writer or a reader, and Of<Codec, T> is `const T` for a writer and `T` for a reader. The second
+// argument of Enum() is the highest valid value.
+#ifndef SYNOD_SERVICES_STORE_KV_COMMAND_COMMAND_FIELDS_H_
+#define SYNOD_SERVICES_STORE_KV_COMMAND_COMMAND_FIELDS_H_
+
+#include <cstdint>
+#include <type_traits>
+
+#include "services/store/kv/command/field_codec.h"
+#include "services/store/kv/model/types.h"
+
+namespace synod::kv {
+
+enum class Kind : uint8_t {
+  kPut = 1,
+  kDeleteRange = 2,
+  kTxn = 3,
+  kCompact = 4,
+  kRange = 5,
+  kAlarm = 6,
+  kLeaseGrant = 7,
+  kLeaseRevoke = 8,
+  kLeaseCheckpoint = 9,
+  kAuth = 10,
+  // Auth changes, nested in kAuth.
+  kEnableAuth = 11,
+  kDisableAuth = 12,
+  kAddUser = 13,
+  kDeleteUser = 14,
+  kChangePassword = 15,
+  kGrantRole = 16,
+  kRevokeRole = 17,
+  kAddRole = 18,
+  kDeleteRole = 19,
+  kGrantPermission = 20,
+  kRevokePermission = 21,
+  kInitTokenKey = 22,  // Sets the key that signs auth tokens.
+  // Top-level requests, continued.
+  kOpenSession = 23,  // Opens a session for exactly-once writes (dedup/table.h).
+  // Added with cluster version 2.
+  kRaiseClusterVersion = 24,
+  kRecordBackup = 25,
+  // Added with cluster version 4.
+  kExtendLogin = 26,
+  // Added with cluster version 5.
+  kShard = 27,
+  // Added with cluster version 6.
+  kMarkTime = 28,
+};
+
+template <class T>
+constexpr Kind KindOf() {
+  if constexpr (std::is_same_v<T, PutRequest>) return Kind::kPut;
+  if constexpr (std::is_same_v<T, DeleteRangeRequest>) return Kind::kDeleteRange;
+  if constexpr (std::is_same_v<T, TxnRequest>) return Kind::kTxn;
+  if constexpr (std::is_same_v<T, CompactRequest>) return Kind::kCompact;
+  if constexpr (std::is_same_v<T, RangeRequest>) return Kind::kRange;
+  if constexpr (std::is_same_v<T, AlarmRequest>) return Kind::kAlarm;
+  if constexpr (std::is_same_v<T, LeaseGrantRequest>) return Kind::kLeaseGrant;
+  if constexpr (std::is_same_v<T, LeaseRevokeRequest>) return Kind::kLeaseRevoke;
+  if constexpr (std::is_same_v<T, LeaseCheckpointRequest>) return Kind::kLeaseCheckpoint;
+  if constexpr (std::is_same_v<T, AuthRequest>) return Kind::kAuth;
+  if constexpr (std::is_same_v<T, OpenSessionRequest>) return Kind::kOpenSession;
+  if constexpr (std::is_same_v<T, RaiseClusterVersionRequest>) return Kind::kRaiseClusterVersion;
+  if constexpr (std::is_same_v<T, RecordBackupRequest>) return Kind::kRecordBackup;
+  if constexpr (std::is_same_v<T, ExtendLoginRequest>) return Kind::kExtendLogin;
+  if constexpr (std::is_same_v<T, ShardRequest>) return Kind::kShard;
+  if constexpr (std::is_same_v<T, MarkTimeRequest>) return Kind::kMarkTime;
+  if constexpr (std::is_same_v<T, EnableAuth>) return Kind::kEnableAuth;
+  if constexpr (std::is_same_v<T, DisableAuth>) return Kind::kDisableAuth;
+  if constexpr (std::is_same_v<T, AddUser>) return Kind::kAddUser;
+  if constexpr (std::is_same_v<T, DeleteUser>) return Kind::kDeleteUser;
+  if constexpr (std::is_same_v<T, ChangePassword>) return Kind::kChangePassword;
+  if constexpr (std::is_same_v<T, GrantRole>) return Kind::kGrantRole;
+  if constexpr (std::is_same_v<T, RevokeRole>) return Kind::kRevokeRole;
+  if constexpr (std::is_same_v<T, AddRole>) return Kind::kAddRole;
+  if constexpr (std::is_same_v<T, DeleteRole>) return Kind::kDeleteRole;
+  if constexpr (std::is_same_v<T, GrantPermission>) return Kind::kGrantPermission;
+  if constexpr (std::is_same_v<T, RevokePermission>) return Kind::kRevokePermission;
+  if constexpr (std::is_same_v<T, InitTokenKey>) return Kind::kInitTokenKey;
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, RangeRequest>& range) {
+  codec.Bytes(range.key);
+  codec.Bytes(range.range_end);
+  codec.Number(range.limit);
+  codec.Number(range.revision);
+  codec.Enum(range.sort_order, SortOrder::kDescend);
+  codec.Enum(range.sort_target, SortTarget::kValue);
+  codec.Bool(range.serializable);
+  codec.Bool(range.keys_only);
+  codec.Bool(range.count_only);
+  codec.Number(range.min_mod_revision);
+  codec.Number(range.max_mod_revision);
+  codec.Number(range.min_create_revision);
+  codec.Number(range.max_create_revision);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, PutRequest>& put) {
+  codec.Bytes(put.key);
+  codec.Bytes(put.value);
+  codec.Number(put.lease);
+  codec.Bool(put.prev_kv);
+  codec.Bool(put.ignore_value);
+  codec.Bool(put.ignore_lease);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, DeleteRangeRequest>& request) {
+  codec.Bytes(request.key);
+  codec.Bytes(request.range_end);
+  codec.Bool(request.prev_kv);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, Compare>& compare) {
+  codec.Enum(compare.result, CompareResult::kNotEqual);
+  codec.Enum(compare.target, CompareTarget::kLease);
+  codec.Bytes(compare.key);
+  codec.Bytes(compare.range_end);
+  codec.Number(compare.number);
+  codec.Bytes(compare.value);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, Operation>& operation) {
+  codec.OneOf(operation);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, TxnRequest>& txn) {
+  codec.BeginNested();
+  codec.List(txn.compare);
+  codec.List(txn.success);
+  codec.List(txn.failure);
+  codec.EndNested();
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, CompactRequest>& compact) {
+  codec.Number(compact.revision);
+  codec.Bool(compact.physical);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, AlarmRequest>& request) {
+  codec.Enum(request.action, AlarmAction::kDeactivate);
+  codec.Enum(request.alarm.type, AlarmType::kCorrupt);
+  codec.Id(request.alarm.member);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, LeaseGrantRequest>& grant) {
+  codec.Number(grant.id);
+  codec.Number(grant.ttl);
+  codec.Bool(grant.generated_id);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, LeaseRevokeRequest>& revoke) {
+  codec.Number(revoke.id);
+  codec.Number(revoke.grant_id);
+  codec.Bool(revoke.allow_large);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, LeaseCheckpointRequest::Deadline>& deadline) {
+  codec.Number(deadline.id);
+  codec.Number(deadline.grant_id);
+  codec.Number(deadline.time_ms);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, LeaseCheckpointRequest>& checkpoint) {
+  codec.List(checkpoint.leases);
+  codec.Number(checkpoint.time_ms);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, EnableAuth>& change) {
+  codec.Bytes(change.token_key);
+}
+
+template <class Codec>
+void Fields(Codec&, Of<Codec, DisableAuth>&) {}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, InitTokenKey>& change) {
+  codec.Bytes(change.token_key);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, AddUser>& change) {
+  codec.Bytes(change.name);
+  codec.Bytes(change.password_hash);
+  codec.Bool(change.no_password);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, DeleteUser>& change) {
+  codec.Bytes(change.name);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, ChangePassword>& change) {
+  codec.Bytes(change.user);
+  codec.Bytes(change.password_hash);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, GrantRole>& change) {
+  codec.Bytes(change.user);
+  codec.Bytes(change.role);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, RevokeRole>& change) {
+  codec.Bytes(change.user);
+  codec.Bytes(change.role);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, AddRole>& change) {
+  codec.Bytes(change.name);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, DeleteRole>& change) {
+  codec.Bytes(change.name);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, GrantPermission>& change) {
+  codec.Bytes(change.role);
+  codec.Enum(change.permission.type, PermissionType::kReadWrite);
+  codec.Bytes(change.permission.key);
+  codec.Bytes(change.permission.range_end);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, RevokePermission>& change) {
+  codec.Bytes(change.role);
+  codec.Bytes(change.key);
+  codec.Bytes(change.range_end);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, AuthRequest>& request) {
+  codec.OneOf(request.change);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, OpenSessionRequest>& open) {
+  codec.Number(open.secret);
+}
+
+// An unsupported version makes the command undecodable, like an unknown enum value.
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, RaiseClusterVersionRequest>& raise) {
+  codec.Enum(raise.version, kNewestClusterVersion);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, RecordBackupRequest>& request) {
+  codec.Number(request.backup.unix_time_ms);
+  codec.Number(request.backup.revision);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, ExtendLoginRequest>& request) {
+  codec.Bytes(request.user);
+  codec.Number(request.signed_expiry);
+  codec.Number(request.new_expiry);
+  codec.Number(request.now);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, ShardRequest>& request) {
+  codec.Bytes(request.command);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, Revision>& revision) {
+  codec.Number(revision);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, MarkTimeRequest>& request) {
+  codec.Number(request.mark.revision);
+  codec.Number(request.mark.time_ms);
+  codec.Number(request.mark.start_revision);
+  codec.Number(request.mark.start_time_ms);
+  codec.List(request.erased_revisions);
+}
+
+}  // namespace synod::kv
+
+#endif  // SYNOD_SERVICES_STORE_KV_COMMAND_COMMAND_FIELDS_H_

@@ -1,0 +1,62 @@
+// The interface through which the store reports damaged data and obtains good copies of values. See
+// "Repair" in docs/ARCHITECTURE.md.
+#ifndef SYNOD_SERVICES_STORE_KV_MVCC_DAMAGE_H_
+#define SYNOD_SERVICES_STORE_KV_MVCC_DAMAGE_H_
+
+#include <compare>
+#include <cstdint>
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "services/storage/engine/engine.h"
+#include "services/store/kv/mvcc/format.h"
+
+namespace synod::kv {
+
+// Identifies a version on every replica.
+struct VersionId {
+  std::string key;
+  Position position;
+
+  friend auto operator<=>(const VersionId&, const VersionId&) = default;
+};
+
+// Determines what happens if a value is damaged and no good copy is available.
+enum class ValueUse : uint8_t {
+  kRead,      // The read fails.
+  kResponse,  // Likewise, except that a command is applied and loses only its response.
+  kDecision,  // Likewise, except that a command waits, because the value affects the state.
+};
+
+struct DamagedValue {
+  VersionId id;
+  storage::ValueExtent address;
+  absl::Status cause;
+  ValueUse use = ValueUse::kRead;
+};
+
+// A value without a good copy has its own status code, because DataLoss condemns the whole state.
+absl::Status LostValueError(const DamagedValue& value);
+inline bool IsLostValue(const absl::Status& status) {
+  return absl::IsUnavailable(status);
+}
+
+// Thread safety: the methods are called on every thread that reads the store.
+class DamageHandler {
+ public:
+  virtual ~DamageHandler() = default;
+
+  // Returns a good copy of `value` and rewrites it through `reader`, or returns LostValueError().
+  // Blocks like a slow disk read. With `must_wait`, keeps trying, and returns DataLoss if the state
+  // can be rebuilt instead.
+  virtual absl::StatusOr<std::string> RepairValue(const DamagedValue& value,
+                                                  const storage::EngineReader& reader,
+                                                  bool must_wait) = 0;
+
+  // Reports that a read of the engine's columns has failed.
+  virtual void OnReadError(const absl::Status& error) = 0;
+};
+
+}  // namespace synod::kv
+
+#endif  // SYNOD_SERVICES_STORE_KV_MVCC_DAMAGE_H_

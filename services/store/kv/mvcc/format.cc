@@ -1,0 +1,462 @@
+#include "services/store/kv/mvcc/format.h"
+
+#include "absl/strings/str_cat.h"
+#include "common/base/byte_buffer.h"
+#include "common/base/bytes.h"
+#include "common/etcd/shard_map.h"
+
+namespace synod::kv {
+namespace {
+
+// In the following functions, `out` is a std::string or a ByteBuffer.
+
+void AppendNumber(auto& out, int64_t value) {
+  AppendFixed(out, static_cast<uint64_t>(value));
+}
+
+int64_t ReadNumber(ByteReader& reader) {
+  return static_cast<int64_t>(reader.ReadFixed<uint64_t>());
+}
+
+void AppendPosition(auto& out, Position position) {
+  AppendNumber(out, position.revision);
+  AppendFixed(out, position.sub);
+}
+
+Position ReadPosition(ByteReader& reader) {
+  Position position;
+  position.revision = ReadNumber(reader);
+  position.sub = reader.ReadFixed<uint32_t>();
+  return position;
+}
+
+constexpr absl::string_view kBucketPrefix = "kv.bucket.";  // See format.h for the record types.
+constexpr absl::string_view kReplacedPrefix = "kv.replaced.";
+constexpr absl::string_view kLeasePrefix = "kv.lease.";
+constexpr absl::string_view kLeaseIndexPrefix = "kv.attached.";
+constexpr size_t kPositionBytes = 12;
+constexpr uint32_t kHasGrantIdBit = uint32_t{1} << 31;  // in the key count of a Deletion
+
+// NewestRecord and HistoryRecord have two encodings. All cluster versions can read the fixed-width
+// encoding. The compact encoding uses varints and is chosen only for contents that require cluster
+// version 3.
+
+constexpr size_t kTypicalRecordBytes = 80;  // excluding values, keys and the skip path
+
+// These bits mark the compact encoding. The fixed-width encoding never sets them.
+constexpr uint64_t kCompactRevisionBit = uint64_t{1} << 63;  // in a NewestRecord
+constexpr uint8_t kCompactKindBit = 0x80;                    // in a HistoryRecord
+constexpr uint8_t kHasWrittenKindBit = 0x40;
+
+// In both encodings, AppendContent() appends all fields of a version except its position.
+struct FixedWidthEncoding {
+  static void Append(ByteBuffer& out, Position position) { AppendPosition(out, position); }
+  static Position Read(ByteReader& reader) { return ReadPosition(reader); }
+
+  static void AppendContent(ByteBuffer& out, const Version& version) {
+    AppendNumber(out, version.create_revision);
+    AppendNumber(out, version.version);
+    AppendNumber(out, version.lease);
+    if (version.lease != 0) AppendNumber(out, version.grant_id);
+    AppendBytes(out, version.value);
+    const bool is_out_of_line = version.value_position != Position();
+    AppendFixed(out, static_cast<uint8_t>(is_out_of_line));
+    if (is_out_of_line) AppendPosition(out, version.value_position);
+  }
+
+  static void ReadContent(ByteReader& reader, Version* version) {
+    version->create_revision = ReadNumber(reader);
+    version->version = ReadNumber(reader);
+    version->lease = ReadNumber(reader);
+    version->grant_id = version->lease != 0 ? ReadNumber(reader) : 0;
+    version->value = reader.ReadBytes();
+    version->value_position = reader.ReadFixed<uint8_t>() != 0 ? ReadPosition(reader) : Position();
+  }
+};
+
+struct CompactEncoding {
+  // The optional fields of a version, in order.
+  static constexpr uint8_t kHasLease = 1;
+  static constexpr uint8_t kHasValue = 2;
+  static constexpr uint8_t kHasValueAddress = 4;
+  static constexpr uint8_t kHasValuePosition = 8;
+
+  static void AppendVarints(ByteBuffer& out, auto... numbers) {
+    for (uint64_t number : {static_cast<uint64_t>(numbers)...}) {
+      for (; number >= 0x80; number >>= 7) AppendFixed(out, static_cast<uint8_t>(number | 0x80));
+      AppendFixed(out, static_cast<uint8_t>(number));
+    }
+  }
+
+  template <class... T>
+  static void ReadVarints(ByteReader& reader, T&... numbers) {
+    const auto read = [&reader] {
+      uint64_t number = 0;
+      for (int shift = 0; shift < 64; shift += 7) {
+        const auto byte = reader.ReadFixed<uint8_t>();
+        number |= uint64_t{byte & 0x7fu} << shift;
+        if (byte < 0x80) break;
+      }
+      return number;
+    };
+    ((numbers = static_cast<T>(read())), ...);
+  }
+
+  static void Append(ByteBuffer& out, Position position) {
+    AppendVarints(out, position.revision, position.sub);
+  }
+
+  static Position Read(ByteReader& reader) {
+    Position position;
+    ReadVarints(reader, position.revision, position.sub);
+    return position;
+  }
+
+  static void AppendContent(ByteBuffer& out, const Version& version) {
+    const storage::ValueExtent& address = version.value_address;
+    const int fields = (version.lease != 0 ? kHasLease : 0) |
+                       (!version.value.empty() ? kHasValue : 0) |
+                       (!address.empty() ? kHasValueAddress : 0) |
+                       (version.value_position != Position() ? kHasValuePosition : 0);
+    AppendVarints(out, fields, version.create_revision, version.version);
+    if (fields & kHasLease) AppendVarints(out, version.lease, version.grant_id);
+    if (fields & kHasValue) AppendBytes(out, version.value);
+    if (fields & kHasValueAddress) AppendVarints(out, address.file, address.offset, address.size);
+    if (fields & kHasValuePosition) Append(out, version.value_position);
+  }
+
+  static void ReadContent(ByteReader& reader, Version* version) {
+    storage::ValueExtent& address = version->value_address;
+    int fields = 0;
+    ReadVarints(reader, fields, version->create_revision, version->version);
+    if (fields & kHasLease) ReadVarints(reader, version->lease, version->grant_id);
+    if (fields & kHasValue) version->value = reader.ReadBytes();
+    if (fields & kHasValueAddress) ReadVarints(reader, address.file, address.offset, address.size);
+    if (fields & kHasValuePosition) version->value_position = Read(reader);
+  }
+};
+
+// Appends the fields of a kPut or kDelete record that refer to older versions.
+template <class Encoding>
+void AppendPredecessors(ByteBuffer& out, const HistoryRecord& record) {
+  Encoding::Append(out, record.skip_pointer);
+  if (!record.replaced) return;
+  Encoding::Append(out, record.replaced->version.position);
+  Encoding::Append(out, record.replaced->bulk_deleted_at);
+  Encoding::AppendContent(out, record.replaced->version);
+}
+
+template <class Encoding>
+bool ReadPredecessors(ByteReader& reader, HistoryRecord* record) {
+  record->skip_pointer = Encoding::Read(reader);
+  if (reader.ok() && !reader.done()) {
+    VersionLifetime& replaced = record->replaced.emplace();
+    replaced.version.position = Encoding::Read(reader);
+    replaced.bulk_deleted_at = Encoding::Read(reader);
+    Encoding::ReadContent(reader, &replaced.version);
+  }
+  return reader.done();
+}
+
+}  // namespace
+
+KeyValueView ViewOf(absl::string_view key, const Version& version) {
+  return {.key = key,
+          .value = version.value,
+          .create_revision = version.create_revision,
+          .mod_revision = version.mod_revision(),
+          .version = version.version,
+          .lease = version.lease};
+}
+
+KeyValue ToKeyValue(const KeyValueView& view) {
+  return {.key = std::string(view.key),
+          .value = std::string(view.value),
+          .create_revision = view.create_revision,
+          .mod_revision = view.mod_revision,
+          .version = view.version,
+          .lease = view.lease};
+}
+
+std::string HistoryKey(Position position, absl::string_view key) {
+  ByteBuffer out(kPositionBytes + key.size());
+  AppendBigEndian(out, static_cast<uint64_t>(position.revision));
+  AppendBigEndian(out, position.sub);
+  out.append(key.data(), key.size());
+  return out.Release();
+}
+
+bool DecodeHistoryKey(absl::string_view bytes, Position* position, absl::string_view* key) {
+  if (bytes.size() < kPositionBytes) return false;
+  position->revision = static_cast<Revision>(ReadBigEndian<uint64_t>(bytes));
+  position->sub = ReadBigEndian<uint32_t>(bytes.substr(8));
+  *key = bytes.substr(kPositionBytes);
+  return true;
+}
+
+std::string ReplacedValueKey(Position replaced_at, absl::string_view value_key) {
+  return absl::StrCat(kReplacedPrefix, HistoryKey(replaced_at, value_key));
+}
+
+absl::string_view ValueKeyOf(absl::string_view replaced_value_key) {
+  return replaced_value_key.substr(kReplacedPrefix.size() + kPositionBytes);
+}
+
+std::string EncodeBucket(uint32_t total_keys, uint32_t live_keys, const Deletions* deletions) {
+  std::string out;
+  AppendFixed(out, total_keys);
+  AppendFixed(out, live_keys);
+  if (deletions == nullptr) return out;
+  for (const Deletion& deletion : *deletions) {
+    AppendPosition(out, deletion.position);
+    AppendFixed(out, deletion.key_count | (deletion.grant_id != 0 ? kHasGrantIdBit : 0));
+    AppendNumber(out, deletion.lease);
+    if (deletion.grant_id != 0) AppendNumber(out, deletion.grant_id);
+  }
+  return out;
+}
+
+bool DecodeBucket(absl::string_view bytes, BucketRecord* record) {
+  ByteReader reader(bytes);
+  *record = {.total_keys = reader.ReadFixed<uint32_t>(),
+             .live_keys = reader.ReadFixed<uint32_t>(),
+             .deletions = {}};
+  while (reader.ok() && !reader.done()) {
+    const Position position = ReadPosition(reader);
+    const auto count = reader.ReadFixed<uint32_t>();
+    record->deletions.push_back({position, count & ~kHasGrantIdBit, ReadNumber(reader)});
+    if (count & kHasGrantIdBit) record->deletions.back().grant_id = ReadNumber(reader);
+  }
+  return reader.ok();
+}
+
+std::string BucketKey(absl::string_view lower) {
+  return absl::StrCat(kBucketPrefix, lower);
+}
+
+absl::string_view LowerBoundOfBucket(absl::string_view key) {
+  return key.substr(kBucketPrefix.size());
+}
+
+std::string BucketKeysEnd() {
+  std::string end(kBucketPrefix);
+  ++end.back();
+  return end;
+}
+
+std::string EncodeLease(const LeaseRecord& lease) {
+  std::string out;
+  AppendNumber(out, lease.grant_id);
+  AppendNumber(out, lease.ttl);
+  AppendNumber(out, lease.deadline_ms);
+  AppendBytes(out, lease.first_key);
+  if (lease.map_version != 0) AppendNumber(out, lease.map_version);
+  return out;
+}
+
+bool DecodeLease(absl::string_view key, absl::string_view bytes, LeaseRecord* lease) {
+  if (key.size() != kLeasePrefix.size() + sizeof lease->id) return false;
+  lease->id = static_cast<int64_t>(ReadBigEndian<uint64_t>(key.substr(kLeasePrefix.size())));
+  ByteReader reader(bytes);
+  lease->grant_id = ReadNumber(reader);
+  lease->ttl = ReadNumber(reader);
+  lease->deadline_ms = ReadNumber(reader);
+  lease->first_key = std::string(reader.ReadBytes());
+  lease->map_version = reader.done() ? 0 : ReadNumber(reader);
+  return reader.done();
+}
+
+std::string LeaseKey(int64_t id) {
+  std::string key(kLeasePrefix);
+  AppendBigEndian(key, static_cast<uint64_t>(id));
+  return key;
+}
+
+std::string LeaseKeysEnd() {
+  std::string end(kLeasePrefix);
+  ++end.back();
+  return end;
+}
+
+std::string LeaseIndexKey(int64_t lease, int64_t grant_id, absl::string_view key) {
+  std::string out(kLeaseIndexPrefix);
+  AppendBigEndian(out, static_cast<uint64_t>(lease));
+  AppendBigEndian(out, static_cast<uint64_t>(grant_id));
+  out.append(key.data(), key.size());
+  return out;
+}
+
+std::string EncodeLeaseIndexValue(Position position) {
+  std::string out;
+  AppendPosition(out, position);
+  return out;
+}
+
+bool DecodeLeaseIndexValue(absl::string_view bytes, Position* position) {
+  ByteReader reader(bytes);
+  *position = ReadPosition(reader);
+  return reader.done();
+}
+
+std::string LeaseIndexEnd(LeaseGrantId grant) {
+  return etcd::PrefixEnd(LeaseIndexKey(grant.lease, grant.grant_id));
+}
+
+LeaseGrantId GrantOfLeaseIndexKey(absl::string_view index_key) {
+  const absl::string_view ids = index_key.substr(kLeaseIndexPrefix.size());
+  return {static_cast<int64_t>(ReadBigEndian<uint64_t>(ids)),
+          static_cast<int64_t>(ReadBigEndian<uint64_t>(ids.substr(sizeof(int64_t))))};
+}
+
+absl::string_view UserKeyOfLeaseIndexKey(absl::string_view index_key) {
+  return index_key.substr(kLeaseIndexPrefix.size() + 2 * sizeof(int64_t));
+}
+
+std::string EncodeLeaseState(const LeaseState& state) {
+  std::string out;
+  AppendFixed(out, state.ballot.round);
+  AppendFixed(out, state.ballot.node.value());
+  AppendNumber(out, state.last_grant_id);
+  AppendNumber(out, state.time_ms);
+  return out;
+}
+
+bool DecodeLeaseState(absl::string_view bytes, LeaseState* state) {
+  ByteReader reader(bytes);
+  state->ballot.round = reader.ReadFixed<uint64_t>();
+  state->ballot.node = NodeId(reader.ReadFixed<uint64_t>());
+  state->last_grant_id = ReadNumber(reader);
+  state->time_ms = ReadNumber(reader);
+  return reader.done();
+}
+
+std::string EncodeState(const State& state) {
+  std::string out;
+  AppendFixed(out, state.applied.value());
+  AppendFixed(out, state.batch_number);
+  AppendNumber(out, state.revision);
+  AppendNumber(out, state.compact_revision);
+  AppendNumber(out, state.last_empty_revision);
+  if (state.put_cost > 0) {
+    AppendNumber(out, 0);  // Reserved.
+    AppendNumber(out, state.put_cost);
+  }
+  return out;
+}
+
+bool DecodeState(absl::string_view bytes, State* state) {
+  ByteReader reader(bytes);
+  state->applied = Slot(reader.ReadFixed<uint64_t>());
+  state->batch_number = reader.ReadFixed<uint64_t>();
+  state->revision = ReadNumber(reader);
+  state->compact_revision = ReadNumber(reader);
+  state->last_empty_revision = ReadNumber(reader);
+  // Release 1.1.0 sets the reserved field in a state that lacks a part of its history.
+  if (!reader.done() && ReadNumber(reader) != 0) return false;
+  state->put_cost = reader.done() ? 0 : ReadNumber(reader);
+  return reader.done();
+}
+
+std::string EncodeBackupRecord(const BackupRecord& backup) {
+  std::string out;
+  AppendNumber(out, backup.unix_time_ms);
+  AppendNumber(out, backup.revision);
+  return out;
+}
+
+bool DecodeBackupRecord(absl::string_view bytes, BackupRecord* backup) {
+  ByteReader reader(bytes);
+  backup->unix_time_ms = ReadNumber(reader);
+  backup->revision = ReadNumber(reader);
+  return reader.done();
+}
+
+std::string EncodeFormat(ClusterVersion version) {
+  std::string out;
+  AppendFixed(out, RulesOf(version).state_format);
+  return out;
+}
+
+bool DecodeFormat(absl::string_view bytes, uint32_t* format) {
+  ByteReader reader(bytes);
+  *format = reader.ReadFixed<uint32_t>();
+  return reader.done();
+}
+
+std::string EncodeNewest(const NewestRecord& newest) {
+  const Version& version = newest.version;
+  ByteBuffer out(kTypicalRecordBytes + version.value.size() + newest.skip_path.size());
+  if (version.value_address.empty()) {
+    AppendPosition(out, version.position);
+    FixedWidthEncoding::AppendContent(out, version);
+  } else {
+    AppendFixed(out, static_cast<uint64_t>(version.position.revision) | kCompactRevisionBit);
+    CompactEncoding::AppendVarints(out, version.position.sub);
+    CompactEncoding::AppendContent(out, version);
+  }
+  out.append(newest.skip_path.data(), newest.skip_path.size());
+  return out.Release();
+}
+
+bool DecodeNewest(absl::string_view bytes, NewestRecord* newest) {
+  ByteReader reader(bytes);
+  const auto revision = reader.ReadFixed<uint64_t>();
+  Version& version = newest->version;
+  version = {.position = {static_cast<Revision>(revision & ~kCompactRevisionBit)}};
+  if (revision & kCompactRevisionBit) {
+    CompactEncoding::ReadVarints(reader, version.position.sub);
+    CompactEncoding::ReadContent(reader, &version);
+  } else {
+    version.position.sub = reader.ReadFixed<uint32_t>();
+    FixedWidthEncoding::ReadContent(reader, &version);
+  }
+  newest->skip_path = reader.remaining();
+  return reader.ok();
+}
+
+std::string EncodeHistory(const HistoryRecord& record) {
+  ByteBuffer out(kTypicalRecordBytes + record.upper.size() +
+                 (record.replaced ? record.replaced->version.value.size() : 0));
+  const bool is_compact =
+      record.written || (record.replaced && !record.replaced->version.value_address.empty());
+  const int bits = (is_compact ? kCompactKindBit : 0) | (record.written ? kHasWrittenKindBit : 0);
+  AppendFixed(out, static_cast<uint8_t>(static_cast<int>(record.kind) | bits));
+  if (record.kind == HistoryRecord::Kind::kDeleteRange) {
+    out.append(record.upper.data(), record.upper.size());
+  } else if (record.kind == HistoryRecord::Kind::kDeleteKeys) {
+    AppendBytes(out, record.upper);
+    out.append(record.keys.data(), record.keys.size());
+  } else if (is_compact) {
+    if (record.written) CompactEncoding::AppendContent(out, *record.written);
+    AppendPredecessors<CompactEncoding>(out, record);
+  } else {
+    AppendPredecessors<FixedWidthEncoding>(out, record);
+  }
+  return out.Release();
+}
+
+bool DecodeHistory(absl::string_view bytes, HistoryRecord* record) {
+  ByteReader reader(bytes);
+  const auto first_byte = reader.ReadFixed<uint8_t>();
+  *record = {.kind = static_cast<HistoryRecord::Kind>(first_byte &
+                                                      ~(kCompactKindBit | kHasWrittenKindBit))};
+  switch (record->kind) {
+    case HistoryRecord::Kind::kDeleteRange:
+      record->upper = reader.remaining();
+      return reader.ok();
+    case HistoryRecord::Kind::kDeleteKeys:
+      record->upper = reader.ReadBytes();
+      record->keys = reader.remaining();
+      return reader.ok();
+    case HistoryRecord::Kind::kPut:
+    case HistoryRecord::Kind::kDelete:
+      if (first_byte & kHasWrittenKindBit) {
+        CompactEncoding::ReadContent(reader, &record->written.emplace());
+      }
+      return first_byte & kCompactKindBit ? ReadPredecessors<CompactEncoding>(reader, record)
+                                          : ReadPredecessors<FixedWidthEncoding>(reader, record);
+  }
+  return false;
+}
+
+}  // namespace synod::kv

@@ -1,0 +1,78 @@
+// The agent behind `synodctl backup run`. The tailer, the journal's uploads and the maintainer each
+// have a thread, so that neither a base nor a failing bucket stops the reading of changes. Those
+// three classes make all decisions. This class adds the threads, the retries and the monitoring.
+//
+// Run() must be called at most once. The HTTP handlers are thread-safe.
+#ifndef SYNOD_SERVICES_TOOLS_ARCHIVE_AGENT_AGENT_H_
+#define SYNOD_SERVICES_TOOLS_ARCHIVE_AGENT_AGENT_H_
+
+#include <atomic>
+#include <cstdint>
+#include <map>
+#include <string>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/functional/function_ref.h"
+#include "absl/status/status.h"
+#include "absl/synchronization/mutex.h"
+#include "common/base/steady_wait.h"
+#include "common/http/server/endpoints.h"
+#include "services/tools/archive/agent/environment.h"
+#include "services/tools/archive/agent/journal.h"
+#include "services/tools/archive/agent/maintainer.h"
+#include "services/tools/archive/agent/tailer.h"
+
+namespace synod::archive {
+
+class Agent {
+ public:
+  // `environment` must outlive the agent.
+  explicit Agent(const AgentEnvironment* environment);
+
+  // Archives the cluster until `wait_for_stop`, which blocks for at most the given time, returns
+  // true. Then uploads the remaining changes, and returns an error if that is impossible. Returns
+  // early if an error before the first upload indicates a misconfiguration, or if the cluster's
+  // history contradicts the archive. Retries after all other errors.
+  absl::Status Run(absl::FunctionRef<bool(absl::Duration)> wait_for_stop);
+
+  Progress progress() const { return journal_.progress(); }
+
+  // Returns the handlers of /metrics, /livez and /readyz. They must not outlive the agent.
+  std::map<std::string, HttpHandler> HttpHandlers() const;
+
+ private:
+  // The results of one thread's work.
+  struct Operation {
+    const char* name;
+    std::atomic<uint64_t> failures = 0;
+    std::string last_error = {};  // Empty after a success.
+  };
+
+  void Tail(absl::FunctionRef<bool(absl::Duration)> wait_for_stop);
+  void ReadRemainingChanges();
+  // Calls `step` until the agent stops. `step` returns whether it has done any work.
+  void Repeat(Operation& operation, absl::FunctionRef<absl::StatusOr<bool>()> step);
+  absl::Status Flush();
+  void LogProgress(const char* message) const;
+  void NoteResult(Operation& operation, const absl::Status& status);
+  absl::Status fatal_error() const;
+  absl::Duration Lag() const;
+  HttpResponse Metrics() const;
+
+  const AgentEnvironment& environment_;
+  const int64_t start_ms_;
+  const absl::Duration poll_interval_;
+  Journal journal_;
+  Tailer tailer_;
+  Maintainer maintainer_;
+  Operation read_{"read"};
+  Operation upload_{"upload"};
+  Operation base_{"base"};
+  Event stopping_;
+  mutable absl::Mutex mutex_;
+  absl::Status fatal_error_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace synod::archive
+
+#endif  // SYNOD_SERVICES_TOOLS_ARCHIVE_AGENT_AGENT_H_

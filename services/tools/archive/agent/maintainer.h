@@ -1,0 +1,83 @@
+// Does the agent's slow work. It checks that the archive can restore what the journal has uploaded,
+// takes bases, deletes expired objects, and reports the progress to the cluster.
+//
+// Not thread-safe, except for last_base_ms() and retention_failures().
+#ifndef SYNOD_SERVICES_TOOLS_ARCHIVE_AGENT_MAINTAINER_H_
+#define SYNOD_SERVICES_TOOLS_ARCHIVE_AGENT_MAINTAINER_H_
+
+#include <atomic>
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "common/net/backoff.h"
+#include "services/tools/archive/agent/environment.h"
+#include "services/tools/archive/agent/journal.h"
+#include "services/tools/archive/archive_reader.h"
+#include "services/tools/archive/catalog.h"
+
+namespace synod::archive {
+
+class Maintainer {
+ public:
+  // The arguments must outlive the maintainer.
+  Maintainer(const AgentEnvironment* environment, Journal* journal)
+      : environment_(*environment), journal_(*journal) {}
+
+  // Does the work that is due, which can take minutes. Returns whether it checked the archive.
+  // Failed work becomes due again after a delay. Returns AlreadyExists if the archive has diverged.
+  absl::StatusOr<bool> Step();
+
+  // Returns the Unix time of the newest usable base, or 0.
+  int64_t last_base_ms() const { return last_base_ms_; }
+  uint64_t retention_failures() const { return retention_failures_; }
+
+ private:
+  // Returns whether one of `sentinels_` has disappeared. Limits its own rate.
+  bool ProbeForLoss();
+  // Returns whether it took a base.
+  absl::StatusOr<bool> Check(const Progress& progress);
+  // Closes the archive and fails if the agent of a copy of the cluster has written to it.
+  absl::Status CheckForCopies(const Catalog& catalog);
+  // Returns whether a recent run is known to belong to another history than the journal.
+  bool HasForeignRun(const Catalog& catalog) const;
+  // Forgets the damaged objects that have been repaired or have expired, and marks the others.
+  void RecheckDamage(Catalog& catalog);
+  // Reads back the objects of `plan` that this process has not verified yet.
+  absl::Status Scrub(Catalog& catalog, const Plan& plan);
+  // Reads back objects of one series, records any damage, and returns whether they are intact.
+  absl::StatusOr<bool> Verify(Catalog& catalog, absl::Span<const Object> objects);
+  // Returns the reason for a new base in an intact archive, if there is one.
+  absl::StatusOr<std::optional<absl::string_view>> FindBaseReason(const Plan& plan);
+  void ApplyRetention(Catalog& catalog);
+  absl::Status DeleteExpired(Catalog& catalog);
+  void ReportProgress();
+
+  const AgentEnvironment& environment_;
+  Journal& journal_;
+
+  Progress checked_;  // The progress before the last check.
+  MonotonicTime next_check_;
+  MonotonicTime earliest_check_;
+  Backoff backoff_{absl::Seconds(1), absl::Minutes(1)};
+  MonotonicTime next_report_;
+  MonotonicTime next_probe_;
+  MonotonicTime earliest_retention_;
+  std::vector<std::string> sentinels_;  // An object of each kind that the newest state needs.
+
+  std::optional<SeriesId> known_base_;  // The base for which the journal has begun a run.
+  bool has_checked_recipients_ = false;
+  std::map<SeriesId, int64_t> next_to_scrub_;  // The index in each series.
+  std::vector<ArchiveReader::Damage> damage_;
+
+  std::atomic<int64_t> last_base_ms_ = 0;
+  std::atomic<uint64_t> retention_failures_ = 0;
+};
+
+}  // namespace synod::archive
+
+#endif  // SYNOD_SERVICES_TOOLS_ARCHIVE_AGENT_MAINTAINER_H_

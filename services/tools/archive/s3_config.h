@@ -1,0 +1,43 @@
+// Derives the address of an S3 bucket and its credentials from the options and the standard AWS_*
+// environment variables. Error messages never contain credentials.
+//
+// The functions are thread-safe.
+#ifndef SYNOD_SERVICES_TOOLS_ARCHIVE_S3_CONFIG_H_
+#define SYNOD_SERVICES_TOOLS_ARCHIVE_S3_CONFIG_H_
+
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
+#include "absl/time/time.h"
+#include "services/tools/archive/object_store.h"
+
+namespace synod::archive {
+
+inline constexpr absl::string_view kS3Scheme = "s3://";
+
+struct S3Config {
+  std::string bucket;
+  std::string bucket_url;  // Does not end with a slash.
+  std::string prefix;      // Empty, or ends with a slash. Not percent-encoded.
+  std::string region;
+  std::string ca_file;  // If empty, libcurl's default applies.
+  absl::Duration stall_timeout;
+};
+
+// `location` is s3://BUCKET[/PREFIX]. Returns InvalidArgument if any input is malformed.
+absl::StatusOr<S3Config> ResolveS3Config(absl::string_view location, const S3Options& options);
+
+struct S3Credentials {
+  std::string access_key_id;
+  std::string secret_access_key;
+  std::string session_token;  // May be empty.
+};
+
+// Reads the credentials from the environment, or else from the shared credentials file. Nothing is
+// cached, so a replaced file takes effect at once. Returns FailedPrecondition on any error.
+absl::StatusOr<S3Credentials> LoadS3Credentials();
+
+}  // namespace synod::archive
+
+#endif  // SYNOD_SERVICES_TOOLS_ARCHIVE_S3_CONFIG_H_

@@ -1,0 +1,77 @@
+# synodctl is an ordinary client. It accesses a running cluster only through the public API.
+#
+#   program.h   parses the command line and runs one command
+#   cli/        help, examples, flag types and usage errors
+#   commands/   the flags and the implementation of each command
+#   backup/     the `backup` commands, and the flags for keys and object storage
+#   client/     connections, authentication and retries
+#   output/     JSON, tables and progress
+synod_library(ctl PROFILE unoptimized
+  SOURCES
+    backup/backup_commands.cc
+    backup/cluster_source.cc
+    backup/keygen_command.cc
+    cli/archive_flags.cc
+    cli/flag_types.cc
+    cli/help.cc
+    cli/parse_error.cc
+    client/failover_channel.cc
+    client/http_get.cc
+    client/lease_renewer.cc
+    client/long_running_command.cc
+    client/member_lookup.cc
+    client/password.cc
+    client/resolve_time.cc
+    client/session.cc
+    client/shard_lookup.cc
+    client/survey.cc
+    commands/atomic_file_writer.cc
+    commands/auth_commands.cc
+    commands/backup_directory.cc
+    commands/balancer_commands.cc
+    commands/child_program.cc
+    commands/cluster_commands.cc
+    commands/cluster_version.cc
+    commands/commands.cc
+    commands/completion.cc
+    commands/frame.cc
+    commands/full_screen.cc
+    commands/kv_commands.cc
+    commands/lease_commands.cc
+    commands/load_frame.cc
+    commands/lock_commands.cc
+    commands/maintenance_commands.cc
+    commands/member_commands.cc
+    commands/node_commands.cc
+    commands/recover_command.cc
+    commands/sample.cc
+    commands/shard_commands.cc
+    commands/snapshot_commands.cc
+    commands/top_command.cc
+    commands/txn_script.cc
+    commands/watch_command.cc
+    output/diagnosis.cc
+    output/json.cc
+    output/progress_meter.cc
+    output/shards.cc
+    output/table.cc
+    output/terminal.cc
+    program.cc
+    store/du_command.cc
+    store/history_command.cc
+    store/undo_client.cc
+    store/undo_command.cc
+    store/undo_report.cc
+  DEPS
+    synod::common
+    absl::status absl::statusor absl::strings absl::time synod::stubs
+  PRIVATE_DEPS
+    synod::archive
+    synod::etcd_snapshot synod::grpc_credentials synod::migration synod::recovery
+    synod::storage synod::undo
+    absl::str_format CLI11::CLI11 nlohmann_json::nlohmann_json)
+# Most files in commands/ include CLI11, which is header-only and slow to compile, so this library
+# always uses a unity build. Compiler optimization is off, because the program mostly waits for the
+# network.
+set_target_properties(synod_ctl PROPERTIES UNITY_BUILD ON)
+synod_binary(synodctl SOURCES main.cc DEPS synod::commit synod::ctl)

@@ -1,0 +1,72 @@
+#include "services/tools/ctl/cli/archive_flags.h"
+
+#include <CLI/CLI.hpp>
+#include <cerrno>
+#include <cstring>
+#include <fstream>
+#include <string>
+
+#include "absl/strings/str_cat.h"
+#include "services/tools/archive/envelope.h"
+
+namespace synod::ctl {
+
+void AddRecipientFlag(CLI::App& command, std::vector<archive::Recipient>& recipients) {
+  const auto parse = [&recipients](const std::string& text) -> std::string {
+    const auto recipient = archive::Recipient::Parse(text);
+    if (!recipient.ok()) return std::string(recipient.status().message());
+    if (recipients.size() == archive::kMaxRecipients) {
+      return absl::StrCat("at most ", archive::kMaxRecipients, " recipients are allowed");
+    }
+    recipients.push_back(*recipient);
+    return "";
+  };
+  command.add_option("--recipient")
+      ->description("Encrypt for this public key from 'backup keygen' (may be repeated)")
+      ->type_name("KEY")
+      ->take_all()
+      ->check(parse);
+}
+
+void AddIdentityFlag(CLI::App& command, std::vector<archive::Identity>& identities) {
+  const auto parse = [&identities](const std::string& path) -> std::string {
+    constexpr std::streamsize kMaxKeyFileBytes = 1 << 20;
+    if (archive::Identity::ParseFile(path).ok()) return "expected the key's file, not the key";
+    std::string text(kMaxKeyFileBytes, '\0');
+    std::ifstream file(path);  // May be a pipe.
+    file.read(text.data(), kMaxKeyFileBytes);
+    if (file.good()) return path + " is too large for a key file";
+    if (!file.eof()) return absl::StrCat("cannot read ", path, ": ", std::strerror(errno));
+    text.resize(static_cast<size_t>(file.gcount()));
+    const auto parsed = archive::Identity::ParseFile(text);
+    if (!parsed.ok()) return absl::StrCat(path, ": ", parsed.status().message());
+    identities.insert(identities.end(), parsed->begin(), parsed->end());
+    return "";
+  };
+  command.add_option("--identity")
+      ->description("Decrypt with this key file from 'backup keygen' (may be repeated)")
+      ->type_name("FILE")
+      ->take_all()
+      ->check(parse);
+}
+
+void AddS3Flags(CLI::App& command, archive::S3Options& options) {
+  command
+      .add_option(
+          "--s3-endpoint", options.endpoint,
+          "S3-compatible server (default: $AWS_ENDPOINT_URL, or Amazon S3). Credentials come "
+          "from $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY, or from ~/.aws/credentials")
+      ->type_name("URL");
+  command
+      .add_option("--s3-region", options.region,
+                  "Region of the bucket (default: $AWS_REGION, or us-east-1)")
+      ->type_name("NAME");
+  command
+      .add_option("--s3-cacert", options.ca_file,
+                  "CA bundle (PEM) of the S3 server (default: $AWS_CA_BUNDLE, or the system's CAs)")
+      ->type_name("FILE");
+  command.add_flag("--s3-virtual-host", options.virtual_host,
+                   "Put the bucket into the endpoint's host name instead of its path");
+}
+
+}  // namespace synod::ctl

@@ -1,0 +1,30 @@
+// A minimal blocking HTTP client. Unlike the gRPC library, it reports why a TLS handshake failed.
+#ifndef SYNOD_SERVICES_TOOLS_CTL_CLIENT_HTTP_GET_H_
+#define SYNOD_SERVICES_TOOLS_CTL_CLIENT_HTTP_GET_H_
+
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
+#include "absl/time/time.h"
+#include "common/tls/tls_files.h"
+
+namespace synod::ctl {
+
+// Sends a GET request and returns the response body. `endpoint` is host:port, or https://host:port
+// to connect with the TLS files in `tls`. Returns Unavailable if the HTTP status is not 200, the
+// response exceeds 64 KiB, or `timeout` expires. As a side effect, the process ignores SIGPIPE from
+// then on.
+absl::StatusOr<std::string> HttpGet(absl::string_view endpoint, absl::string_view path,
+                                    const TlsFiles& tls, absl::Duration timeout);
+
+// Connects to `target` (host:port or unix:path) and returns an error that describes the step that
+// failed, if any. The error suggests TLS flags only if the server accepted the connection. `tls` is
+// null for plaintext. `server_name` overrides the name that the certificate must match. Has the
+// same side effect as HttpGet().
+absl::Status ProbeConnection(absl::string_view target, const TlsFiles* tls,
+                             const std::string& server_name, absl::Duration timeout);
+
+}  // namespace synod::ctl
+
+#endif  // SYNOD_SERVICES_TOOLS_CTL_CLIENT_HTTP_GET_H_

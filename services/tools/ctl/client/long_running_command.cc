@@ -1,0 +1,123 @@
+#include "services/tools/ctl/client/long_running_command.h"
+
+#include <csignal>
+
+#include "common/base/status_macros.h"
+#include "etcd/lease.grpc.pb.h"
+#include "services/tools/ctl/client/unary_call.h"
+
+namespace synod::ctl {
+namespace {
+
+namespace pb = etcdserverpb;
+
+sigset_t TerminationSignals() {
+  sigset_t signals;
+  sigemptyset(&signals);
+  sigaddset(&signals, SIGINT);
+  sigaddset(&signals, SIGTERM);
+  return signals;
+}
+
+}  // namespace
+
+void LongRunningCommand::BlockSignals() {
+  const sigset_t signals = TerminationSignals();
+  pthread_sigmask(SIG_BLOCK, &signals, nullptr);
+}
+
+absl::StatusOr<std::unique_ptr<LongRunningCommand>> LongRunningCommand::Start(
+    const Session* session, int64_t ttl_seconds) {
+  pb::LeaseGrantResponse grant_response;
+  if (ttl_seconds != 0) {
+    pb::LeaseGrantRequest request;
+    request.set_ttl(ttl_seconds);
+    ASSIGN_OR_RETURN(grant_response, ctl::Call<pb::Lease>(*session, session->Connect(),
+                                                          &pb::Lease::Stub::LeaseGrant, request));
+  }
+  return std::unique_ptr<LongRunningCommand>(
+      new LongRunningCommand(session, grant_response.id(), absl::Seconds(grant_response.ttl())));
+}
+
+LongRunningCommand::LongRunningCommand(const Session* session, int64_t lease, absl::Duration ttl)
+    : session_(*session),
+      lease_(lease),
+      renewer_(session, lease, ttl),
+      thread_([this] { Run(); }) {}
+
+LongRunningCommand::~LongRunningCommand() {
+  {
+    absl::MutexLock lock(&mutex_);
+    stopping_ = true;
+  }
+  // NOLINTNEXTLINE(bugprone-bad-signal-to-kill-thread): the signal is blocked.
+  pthread_kill(thread_.native_handle(), SIGTERM);  // Wakes the thread from sigtimedwait().
+  thread_.join();
+}
+
+void LongRunningCommand::Run() {
+  const sigset_t signals = TerminationSignals();
+  while (true) {
+    const timespec timeout =
+        absl::ToTimespec(lease_ == 0 ? absl::Hours(1) : renewer_.NextRenewalDelay());
+    const bool signaled = sigtimedwait(&signals, nullptr, &timeout) > 0;
+    {
+      absl::MutexLock lock(&mutex_);
+      if (stopping_) return;
+    }
+    if (signaled) {
+      SetExitReason(ExitReason::kSignal);
+    } else if (lease_ != 0) {
+      renewer_.Renew().IgnoreError();  // A failure matters only if the lease expires.
+      if (renewer_.MayHaveExpired()) SetExitReason(ExitReason::kLeaseExpired);
+    }
+  }
+}
+
+void LongRunningCommand::SetExitReason(ExitReason reason) {
+  absl::MutexLock lock(&mutex_);
+  if (exit_reason_ == ExitReason::kNone) exit_reason_ = reason;
+  if (active_context_ != nullptr) active_context_->TryCancel();
+}
+
+LongRunningCommand::ExitReason LongRunningCommand::Wait() {
+  absl::MutexLock lock(&mutex_);
+  const auto has_exit_reason = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS {
+    return exit_reason_ != ExitReason::kNone;
+  };
+  mutex_.Await(absl::Condition(&has_exit_reason));
+  return exit_reason_;
+}
+
+absl::Status LongRunningCommand::Call(Method method) {
+  const auto attempt = [&](const std::shared_ptr<grpc::Channel>& channel) {
+    grpc::ClientContext context;
+    session_.AddToken(context);
+    SetActiveContext(&context);
+    const grpc::Status call_status = method(channel, &context);
+    SetActiveContext(nullptr);
+    return ToAbslStatus(call_status);
+  };
+  const auto is_cancelled = [this] {
+    absl::MutexLock lock(&mutex_);
+    return exit_reason_ != ExitReason::kNone;
+  };
+  const absl::Status status =
+      RetryWhileUnavailable(session_, session_.Connect(), attempt, is_cancelled);
+  return is_cancelled() ? absl::CancelledError("context canceled") : status;
+}
+
+void LongRunningCommand::SetActiveContext(grpc::ClientContext* context) {
+  absl::MutexLock lock(&mutex_);
+  active_context_ = context;
+  if (context != nullptr && exit_reason_ != ExitReason::kNone) context->TryCancel();
+}
+
+absl::Status LongRunningCommand::Revoke() {
+  pb::LeaseRevokeRequest request;
+  request.set_id(lease_);
+  return ctl::Call<pb::Lease>(session_, session_.Connect(), &pb::Lease::Stub::LeaseRevoke, request)
+      .status();
+}
+
+}  // namespace synod::ctl

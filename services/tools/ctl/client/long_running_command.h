@@ -1,0 +1,77 @@
+// Support for commands such as `lock` and `elect`, which run until they receive a signal. This
+// class keeps a lease alive for the duration of the command and lets a signal interrupt blocking
+// RPCs.
+//
+// Not thread-safe. An internal thread handles signals and renews the lease.
+#ifndef SYNOD_SERVICES_TOOLS_CTL_CLIENT_LONG_RUNNING_COMMAND_H_
+#define SYNOD_SERVICES_TOOLS_CTL_CLIENT_LONG_RUNNING_COMMAND_H_
+
+#include <grpcpp/grpcpp.h>
+
+#include <cstdint>
+#include <memory>
+#include <thread>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/functional/function_ref.h"
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
+#include "services/tools/ctl/client/lease_renewer.h"
+#include "services/tools/ctl/client/session.h"
+
+namespace synod::ctl {
+
+class LongRunningCommand {
+ public:
+  // Blocks SIGINT and SIGTERM so that the internal thread can wait for them. Must be called before
+  // any thread is started.
+  static void BlockSignals();
+
+  // Creates a lease with the given TTL and starts the internal thread. No lease is created if
+  // `ttl_seconds` is 0. `session` holds synodctl's connection settings and must outlive the
+  // returned object.
+  static absl::StatusOr<std::unique_ptr<LongRunningCommand>> Start(const Session* session,
+                                                                   int64_t ttl_seconds);
+  ~LongRunningCommand();
+
+  int64_t lease() const { return lease_; }
+
+  enum class ExitReason : uint8_t { kNone, kSignal, kLeaseExpired };
+
+  // Blocks until a signal arrives or the lease expires.
+  ExitReason Wait();
+
+  // Call() runs `method` without a deadline and retries it while it fails with Unavailable. Returns
+  // absl::CancelledError if a signal arrives or the lease expires before the RPC completes.
+  using Method =
+      absl::FunctionRef<grpc::Status(const std::shared_ptr<grpc::Channel>&, grpc::ClientContext*)>;
+  absl::Status Call(Method method);
+
+  // Revokes the lease, which deletes its keys.
+  absl::Status Revoke();
+
+ private:
+  LongRunningCommand(const Session* session, int64_t lease, absl::Duration ttl);
+
+  void Run();
+  void SetExitReason(ExitReason reason);
+  // Sets the RPC that will be canceled when a signal arrives or the lease expires. `context` may be
+  // null.
+  void SetActiveContext(grpc::ClientContext* context);
+
+  const Session& session_;
+  const int64_t lease_;
+  LeaseRenewer renewer_;  // Accessed only by `thread_`.
+
+  absl::Mutex mutex_;
+  ExitReason exit_reason_ ABSL_GUARDED_BY(mutex_) = ExitReason::kNone;
+  grpc::ClientContext* active_context_ ABSL_GUARDED_BY(mutex_) = nullptr;
+  bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
+  std::thread thread_;
+};
+
+}  // namespace synod::ctl
+
+#endif  // SYNOD_SERVICES_TOOLS_CTL_CLIENT_LONG_RUNNING_COMMAND_H_

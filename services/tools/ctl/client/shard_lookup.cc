@@ -1,0 +1,95 @@
+#include "services/tools/ctl/client/shard_lookup.h"
+
+#include <algorithm>
+#include <future>
+#include <iostream>
+#include <utility>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/escaping.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
+#include "common/base/status_macros.h"
+#include "common/etcd/shard_map.h"
+#include "services/tools/ctl/client/survey.h"
+
+namespace synod::ctl {
+namespace {
+
+// Fetches the views of all endpoints concurrently, and returns the endpoints whose result matches.
+template <class Predicate>
+std::vector<std::string> FilterEndpointsByView(const Session& session, Predicate matches) {
+  std::vector<std::future<bool>> results;
+  for (const std::string& endpoint : session.endpoints()) {
+    results.push_back(std::async(std::launch::async, [&, endpoint] {
+      return matches(FetchView(session, session.Dial(endpoint)));
+    }));
+  }
+  std::vector<std::string> endpoints;
+  for (size_t i = 0; i < results.size(); ++i) {
+    if (results[i].get()) endpoints.push_back(session.endpoints()[i]);
+  }
+  return endpoints;
+}
+
+// Every endpoint is checked, so that a command can never reach a member of another shard.
+std::vector<std::string> EndpointsServingShard(const Session& session, const std::string& name) {
+  if (!std::ranges::all_of(name, absl::ascii_isgraph)) return {};  // Not valid in metadata.
+  return FilterEndpointsByView(session.ForShard(name, session.endpoints()), [&](const auto& view) {
+    return view.ok() && ShardOf(*view) == name;
+  });
+}
+
+}  // namespace
+
+std::string ShardOf(const cluster::v1::View& view) {
+  return view.shard_name().empty() ? etcd::kRootShard : view.shard_name();
+}
+
+std::vector<std::string> OtherShards(const cluster::v1::View& view) {
+  if (ShardOf(view) != etcd::kRootShard) return {};
+  std::vector<std::string> names;
+  for (const shardpb::Shard& shard : view.shard_map().shards()) {
+    if (shard.name() != etcd::kRootShard) names.push_back(shard.name());
+  }
+  return names;
+}
+
+void WarnIfShardsAreHidden(const cluster::v1::View& view) {
+  if (ShardOf(view) != etcd::kRootShard) {
+    std::cerr << "Warning: only shard " << absl::CHexEscape(view.shard_name())
+              << " was checked; to check all shards, set --endpoints to a balancer or the root\n";
+  }
+  if (view.shard_name() != etcd::kRootShard || !view.has_restriction()) return;
+  std::cerr << "Warning: only the root shard was checked: " << CheckUnrestricted(view).message()
+            << "\n";
+}
+
+// No shard has the name "?", so a balancer responds by itself, even if its map is outdated or a
+// shard is down. With credentials, it returns NotFound. A node ignores the name.
+std::vector<std::string> BalancersWithoutCredentials(const Session& session,
+                                                     std::vector<std::string> endpoints) {
+  return FilterEndpointsByView(session.ForShard("?", std::move(endpoints)), [](const auto& view) {
+    return absl::IsFailedPrecondition(view.status());
+  });
+}
+
+absl::StatusOr<Session> SelectShard(const Session& session, const std::string& name) {
+  std::vector<std::string> endpoints = EndpointsServingShard(session, name);
+  if (!endpoints.empty()) return session.ForShard(name, std::move(endpoints));
+
+  ASSIGN_OR_RETURN(const auto view, FetchFullestView(session, session.Connect()));
+  RETURN_IF_ERROR(CheckUnrestricted(view));
+  const shardpb::Shard* const shard = etcd::FindShard(view.shard_map(), name);
+  if (shard == nullptr) {
+    return absl::NotFoundError(
+        absl::StrCat("unknown shard \"", name, "\"; see 'synodctl shard list'"));
+  }
+  for (const std::string& url :
+       shard->client_urls().empty() ? shard->endpoints() : shard->client_urls()) {
+    endpoints.emplace_back(absl::StripPrefix(url, "http://"));
+  }
+  return session.ForShard(name, std::move(endpoints));
+}
+
+}  // namespace synod::ctl

@@ -1,0 +1,85 @@
+#include "services/tools/ctl/commands/atomic_file_writer.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdio>
+#include <filesystem>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "services/storage/env.h"
+
+namespace synod::ctl {
+namespace {
+
+// Returns false if another writer has replaced the file that `fd` was opened as.
+bool IsSameFile(int fd, const std::string& path) {
+  struct stat opened{};
+  struct stat named{};
+  return fstat(fd, &opened) == 0 && stat(path.c_str(), &named) == 0 &&
+         opened.st_ino == named.st_ino;
+}
+
+}  // namespace
+
+AtomicFileWriter::AtomicFileWriter(std::string path)
+    : path_(std::move(path)), temp_path_(path_ + ".part") {}
+
+AtomicFileWriter::~AtomicFileWriter() {
+  if (fd_ < 0) return;
+  if (IsSameFile(fd_, temp_path_)) unlink(temp_path_.c_str());
+  close(fd_);
+}
+
+absl::Status AtomicFileWriter::Create() {
+  std::error_code ignored;
+  const auto file_status = std::filesystem::status(path_, ignored);
+  if (std::filesystem::exists(file_status) && !std::filesystem::is_regular_file(file_status)) {
+    return absl::InvalidArgumentError(
+        absl::StrCat(path_, " exists and is not a regular file; choose another path"));
+  }
+  if (fd_ >= 0) close(fd_);
+  unlink(temp_path_.c_str());  // A leftover file might be readable by other users.
+  fd_ = open(temp_path_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+  return fd_ >= 0 ? absl::OkStatus() : IoError("create");
+}
+
+absl::Status AtomicFileWriter::Write(absl::string_view bytes) {
+  while (!bytes.empty()) {
+    const ssize_t n = write(fd_, bytes.data(), bytes.size());
+    if (n < 0 && errno == EINTR) continue;
+    if (n <= 0) return IoError("write");
+    bytes.remove_prefix(static_cast<size_t>(n));
+  }
+  return absl::OkStatus();
+}
+
+absl::Status AtomicFileWriter::FinishAs(const std::string& path) {
+  if (fsync(fd_) != 0) return IoError("sync");
+  if (!IsSameFile(fd_, temp_path_)) {
+    return absl::AbortedError(
+        temp_path_ + " was replaced by another process; run one command per file at a time");
+  }
+  if (std::rename(temp_path_.c_str(), path.c_str()) != 0) return IoError("rename");
+  close(std::exchange(fd_, -1));
+  // The rename is not durable until the directory is synced.
+  return storage::Env::Posix()->SyncDir(directory());
+}
+
+std::string AtomicFileWriter::directory() const {
+  const std::filesystem::path dir = std::filesystem::path(path_).parent_path();
+  return dir.empty() ? "." : dir.string();
+}
+
+absl::Status AtomicFileWriter::IoError(absl::string_view operation) const {
+  const int error = errno;
+  const absl::Status status =
+      absl::ErrnoToStatus(error, absl::StrCat("cannot ", operation, " ", temp_path_));
+  if (error != ENOSPC && error != EDQUOT) return status;
+  return {status.code(), absl::StrCat(status.message(), "; free up space, or keep fewer backups")};
+}
+
+}  // namespace synod::ctl

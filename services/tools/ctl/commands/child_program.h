@@ -1,0 +1,19 @@
+// Runs the child process of the `lock` and `watch` commands.
+#ifndef SYNOD_SERVICES_TOOLS_CTL_COMMANDS_CHILD_PROGRAM_H_
+#define SYNOD_SERVICES_TOOLS_CTL_COMMANDS_CHILD_PROGRAM_H_
+
+#include <string>
+#include <vector>
+
+#include "services/tools/ctl/client/session.h"
+
+namespace synod::ctl {
+
+// Runs `program` with no signals blocked and waits for it to exit. The NAME=value entries in
+// `environment` are added to the inherited environment and override variables with the same name.
+// Returns the exit code of the child. Failures are also reported on stderr.
+ExitCode RunProgram(std::vector<std::string> program, std::vector<std::string> environment);
+
+}  // namespace synod::ctl
+
+#endif  // SYNOD_SERVICES_TOOLS_CTL_COMMANDS_CHILD_PROGRAM_H_

@@ -1,0 +1,75 @@
+// The `cluster-version` command, which shows the progress of a rolling upgrade and finalizes it.
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <iostream>
+#include <string>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
+#include "services/tools/ctl/client/survey.h"
+#include "services/tools/ctl/client/unary_call.h"
+#include "services/tools/ctl/commands/commands.h"
+#include "services/tools/ctl/output/table.h"
+#include "synod/cluster/v1/cluster.grpc.pb.h"
+
+namespace synod::ctl {
+namespace {
+
+absl::Status NodeNotUpgradedError() {
+  return absl::FailedPreconditionError(
+      "the node that served the request supports only cluster version 1; upgrade it first");
+}
+
+absl::StatusOr<cluster::v1::View> FetchViewWithVersions(const Session& session) {
+  ASSIGN_OR_RETURN(auto view, FetchView(session, session.Connect()));
+  if (view.cluster_version() == 0) return NodeNotUpgradedError();
+  RETURN_IF_ERROR(CheckUnrestricted(view));
+  return view;
+}
+
+std::string DescribeSupportedVersions(const cluster::v1::Member& member) {
+  if (member.max_cluster_version() == 0) return "unknown (unreachable)";
+  if (member.min_cluster_version() == member.max_cluster_version()) {
+    return absl::StrCat(member.max_cluster_version());
+  }
+  return absl::StrCat(member.min_cluster_version(), " to ", member.max_cluster_version());
+}
+
+void PrintClusterVersion(const cluster::v1::View& view) {
+  std::vector<Row> rows;
+  for (const cluster::v1::Member& member : view.members()) {
+    rows.push_back({member.name().empty() ? absl::StrCat(absl::Hex(member.id())) : member.name(),
+                    DescribeSupportedVersions(member)});
+  }
+  std::sort(rows.begin(), rows.end());
+  std::cout << "Cluster version: " << view.cluster_version() << "\n"
+            << FormatTable({"MEMBER", "SUPPORTED VERSIONS"}, rows);
+}
+
+ExitCode ShowClusterVersion(const Session& session) {
+  return PrintResponse(session, FetchViewWithVersions(session), PrintClusterVersion);
+}
+
+ExitCode FinalizeUpgrade(const Session& session) {
+  using cluster::v1::Cluster;
+  const auto response = Call<Cluster>(session, session.Connect(), &Cluster::Stub::FinalizeUpgrade,
+                                      cluster::v1::FinalizeUpgradeRequest());
+  if (absl::IsUnimplemented(response.status())) return Session::Fail(NodeNotUpgradedError());
+  return PrintResponse(session, response, [](const cluster::v1::FinalizeUpgradeResponse& result) {
+    std::cout << "Cluster version: " << result.cluster_version() << "\n";
+  });
+}
+
+}  // namespace
+
+void AddClusterVersionCommand(CLI::App& app, Action& action) {
+  auto* command = app.add_subcommand(
+      "cluster-version", "Shows the cluster version and the versions that each member supports");
+  const auto* finalize = command->add_subcommand(
+      "finalize", "Raises the cluster version after an upgrade, which rules out a rollback");
+  command->callback(
+      [&action, finalize] { action = finalize->parsed() ? FinalizeUpgrade : ShowClusterVersion; });
+}
+
+}  // namespace synod::ctl

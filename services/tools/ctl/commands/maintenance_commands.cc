@@ -1,0 +1,163 @@
+// The `alarm list`, `alarm disarm`, `defrag` and `downgrade` commands, modeled on etcdctl.
+#include <CLI/CLI.hpp>
+#include <iostream>
+#include <memory>
+#include <nlohmann/json.hpp>
+#include <string>
+
+#include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
+#include "etcd/maintenance.grpc.pb.h"
+#include "services/tools/ctl/client/shard_lookup.h"
+#include "services/tools/ctl/client/survey.h"
+#include "services/tools/ctl/client/unary_call.h"
+#include "services/tools/ctl/commands/commands.h"
+#include "services/tools/ctl/output/progress_meter.h"
+
+namespace synod::ctl {
+namespace {
+
+using etcdserverpb::Maintenance;
+
+using AlarmResult = absl::StatusOr<etcdserverpb::AlarmResponse>;
+using AlarmOperation = AlarmResult (*)(const Session&, const std::shared_ptr<grpc::Channel>&);
+
+AlarmResult ListAlarms(const Session& session, const std::shared_ptr<grpc::Channel>& channel) {
+  return Call<Maintenance>(session, channel, &Maintenance::Stub::Alarm, {});
+}
+
+// Disarms all active alarms, one request per alarm.
+AlarmResult DisarmAlarms(const Session& session, const std::shared_ptr<grpc::Channel>& channel) {
+  ASSIGN_OR_RETURN(const auto alarms, ListAlarms(session, channel));
+  etcdserverpb::AlarmResponse disarmed_alarms;
+  for (const auto& alarm : alarms.alarms()) {
+    etcdserverpb::AlarmRequest request;
+    request.set_action(etcdserverpb::AlarmRequest::DEACTIVATE);
+    request.set_memberid(alarm.memberid());
+    request.set_alarm(alarm.alarm());
+    ASSIGN_OR_RETURN(const auto response,
+                     Call<Maintenance>(session, channel, &Maintenance::Stub::Alarm, request));
+    disarmed_alarms.MergeFrom(response);
+  }
+  return disarmed_alarms;
+}
+
+AlarmResult RunInShard(const Session& session, const std::string& name, AlarmOperation operation) {
+  ASSIGN_OR_RETURN(const Session shard, SelectShard(session, name));
+  ASSIGN_OR_RETURN(const auto channel, shard.Connect());
+  return operation(shard, channel);
+}
+
+std::string FormatAlarm(const etcdserverpb::AlarmMember& alarm) {
+  return absl::StrCat("memberID:", alarm.memberid(),
+                      " alarm:", etcdserverpb::AlarmType_Name(alarm.alarm()), " ");
+}
+
+// Runs `operation` and prints the alarms that it returns. Covers all shards unless one is selected,
+// because an empty list must mean that no alarm is blocking writes.
+ExitCode RunAlarmCommand(const Session& session, AlarmOperation operation) {
+  const auto channel = session.Connect();
+  AlarmResult response = channel.ok() ? operation(session, *channel) : channel.status();
+  if (!response.ok()) return Session::Fail(response.status());
+  std::string text;
+  for (const auto& alarm : response->alarms()) text += FormatAlarm(alarm) + "\n";
+  ResultPrinter result(session.json());
+  result.Add(Json::parse(ToJson(*response)), text);
+  if (!session.shard().empty()) return kOk;
+
+  const auto view = FetchFullestView(session, channel);
+  if (absl::IsUnimplemented(view.status())) return kOk;  // The server is etcd.
+  if (!view.ok()) return Session::Fail(view.status());
+  WarnIfShardsAreHidden(*view);
+  ExitCode code = kOk;
+  for (const std::string& shard : OtherShards(*view)) {
+    response = RunInShard(session, shard, operation);
+    if (!response.ok()) {
+      code = Session::Fail({response.status().code(),
+                            absl::StrCat("shard ", shard, ": ", response.status().message())});
+      continue;
+    }
+    for (const auto& alarm : response->alarms()) {
+      result.Append("alarms",
+                    {{"memberID", alarm.memberid()}, {"alarm", alarm.alarm()}, {"shard", shard}},
+                    absl::StrCat(FormatAlarm(alarm), "shard:", shard, "\n"));
+    }
+  }
+  return code;
+}
+
+ExitCode AlarmList(const Session& session) {
+  return RunAlarmCommand(session, ListAlarms);
+}
+
+ExitCode AlarmDisarm(const Session& session) {
+  return RunAlarmCommand(session, DisarmAlarms);
+}
+
+ExitCode Defrag(const Session& session) {
+  ExitCode result = kOk;
+  Json outcomes = Json::array();
+  for (const std::string& endpoint : session.endpoints()) {
+    const auto response = WithProgress("Defragmenting " + endpoint, [&] {
+      return Call<Maintenance>(session, session.ConnectTo(endpoint), &Maintenance::Stub::Defragment,
+                               {});
+    });
+    outcomes.push_back({{"endpoint", endpoint}, {"defragmented", response.ok()}});
+    if (!response.ok()) {
+      outcomes.back()["error"] = std::string(response.status().message());
+      Session::FailEndpoint("defragment", endpoint, response.status());
+      result = kError;
+    } else if (!session.json()) {
+      std::cout << "Finished defragmenting etcd member[" << endpoint << "]\n";
+    }
+  }
+  if (session.json()) PrintJson(outcomes);
+  return result;
+}
+
+void AddDowngradeCommands(CLI::App& app, Action& action) {
+  using Request = etcdserverpb::DowngradeRequest;
+  auto* downgrade =
+      app.add_subcommand("downgrade", "Manages cluster downgrades (for etcdctl compatibility)")
+          ->require_subcommand(1);
+  const auto add_command = [&](const char* verb, Request::DowngradeAction downgrade_action,
+                               const char* help) {
+    const auto request = std::make_shared<Request>();
+    request->set_action(downgrade_action);
+    auto* command = downgrade->add_subcommand(verb, help);
+    if (downgrade_action != Request::CANCEL)
+      command->add_option("target", *request->mutable_version(), "Target version, such as 3.6")
+          ->required();
+    const auto print = [verb](const etcdserverpb::DowngradeResponse& response) {
+      std::cout << "Downgrade " << verb << " success, cluster version " << response.version()
+                << "\n";
+    };
+    SetAction(command, action, [request, print](const Session& session) {
+      return CallAndPrint<Maintenance>(session, &Maintenance::Stub::Downgrade, *request, print);
+    });
+  };
+  add_command("validate", Request::VALIDATE,
+              "Checks that the target is one minor version below the cluster version");
+  add_command("enable", Request::ENABLE,
+              "Starts a downgrade (always rejected: Synod does not use etcd's storage format)");
+  add_command("cancel", Request::CANCEL, "Cancels an ongoing downgrade");
+}
+
+}  // namespace
+
+void AddMaintenanceCommands(CLI::App& app, Action& action) {
+  auto* alarm = app.add_subcommand("alarm", "Lists or disarms alarms")->require_subcommand(1);
+  alarm->add_subcommand("list", "Lists all active alarms")->callback([&action] {
+    action = AlarmList;
+  });
+  alarm->add_subcommand("disarm", "Disarms all alarms (fix the underlying problem first)")
+      ->callback([&action] { action = AlarmDisarm; });
+  auto* defrag = app.add_subcommand(
+      "defrag", "Defragments the storage of each endpoint (may need a longer --command-timeout)");
+  defrag->callback([with_cluster_flag = AddClusterFlag(*defrag), &action] {
+    action = with_cluster_flag(Defrag);
+  });
+  AddDowngradeCommands(app, action);
+}
+
+}  // namespace synod::ctl

@@ -1,0 +1,262 @@
+// The `paxos status` and `doctor` commands, which report each node's view of the cluster, and
+// `paxos trace`, which performs one write and prints the timing of each step.
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <cstdint>
+#include <future>
+#include <iostream>
+#include <map>
+#include <memory>
+#include <string>
+#include <tuple>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
+#include "common/diagnosis/diagnose.h"
+#include "common/diagnosis/shards.h"
+#include "common/etcd/shard_map.h"
+#include "google/protobuf/util/json_util.h"
+#include "services/tools/ctl/cli/flag_types.h"
+#include "services/tools/ctl/client/shard_lookup.h"
+#include "services/tools/ctl/client/survey.h"
+#include "services/tools/ctl/client/unary_call.h"
+#include "services/tools/ctl/commands/commands.h"
+#include "services/tools/ctl/output/diagnosis.h"
+#include "services/tools/ctl/output/json.h"
+#include "services/tools/ctl/output/table.h"
+#include "synod/cluster/v1/cluster.grpc.pb.h"
+
+namespace synod::ctl {
+namespace {
+
+std::string LeaderName(const cluster::v1::View& view) {
+  for (const auto& member : view.members()) {
+    if (member.id() == view.leader_id()) return member.name();
+  }
+  if (view.leader_id() == view.member_id()) return view.name();
+  return view.leader_id() == 0 ? "unknown" : absl::StrCat(absl::Hex(view.leader_id()));
+}
+
+std::string ConsensusRole(const cluster::v1::View& view) {
+  if (view.leading()) return "leader";
+  bool is_learner = view.restriction().non_voting();
+  for (const auto& member : view.members()) {
+    if (member.id() == view.member_id()) is_learner = member.non_voting();
+  }
+  return is_learner ? "learner" : "follower";
+}
+
+std::string DescribeBuild(const cluster::v1::View& view) {
+  if (view.release().empty()) return "unknown";
+  return absl::StrCat(view.release(), " (", view.commit(), ")");
+}
+
+ExitCode PaxosStatus(const Session& session) {
+  std::vector<Row> rows;
+  absl::Status last_error;
+  for (const std::string& endpoint : session.endpoints()) {
+    const auto view = FetchView(session, session.ConnectTo(endpoint));
+    if (!view.ok()) {
+      Session::FailEndpoint("get the status of", endpoint, view.status());
+      last_error = view.status();
+      continue;
+    }
+    if (session.json()) {
+      std::cout << ToJson(*view) << "\n";
+      continue;
+    }
+    rows.push_back({view->name(), endpoint, ConsensusRole(*view), LeaderName(*view),
+                    absl::StrCat(view->leader_ballot().round()), absl::StrCat(view->chosen_slot()),
+                    absl::StrCat(view->applied_slot()), absl::StrCat(view->revision()),
+                    absl::StrCat(view->quorum_contact_age_ms(), " ms"), DescribeBuild(*view)});
+  }
+  if (!rows.empty()) {
+    std::cout << FormatTable({"NODE", "ENDPOINT", "ROLE", "LEADER", "BALLOT", "CHOSEN", "APPLIED",
+                              "REVISION", "LAST QUORUM CONTACT", "RELEASE"},
+                             rows);
+  }
+  return ExitCodeOf(last_error);
+}
+
+// Omits the endpoints that did not respond, because they would cost another timeout.
+std::vector<std::string> ResponsiveEndpoints(const Session& session,
+                                             const diagnosis::Evidence& evidence) {
+  std::vector<std::string> endpoints = session.endpoints();
+  for (const diagnosis::Observation& observation : evidence.observations) {
+    if (observation.is_silent) std::erase(endpoints, observation.address);
+  }
+  return endpoints;
+}
+
+// A balancer with generic pools knows about backends that no cluster view covers. Returns the
+// worst of `cluster_diagnosis` and those of such balancers.
+cluster::v1::Diagnosis DiagnoseEndpoints(const Session& session,
+                                         const diagnosis::Evidence& evidence,
+                                         const cluster::v1::Diagnosis& cluster_diagnosis) {
+  google::protobuf::util::JsonParseOptions options;
+  options.ignore_unknown_fields = true;
+  std::vector<std::future<absl::StatusOr<std::string>>> responses;
+  for (const std::string& endpoint : ResponsiveEndpoints(session, evidence)) {
+    responses.push_back(std::async(std::launch::async, [&session, endpoint] {
+      return session.FetchHttp(endpoint, "/diagnosis");
+    }));
+  }
+  std::vector<cluster::v1::Diagnosis> results;
+  for (auto& response : responses) {
+    const absl::StatusOr<std::string> json = response.get();
+    cluster::v1::Diagnosis result;
+    if (json.ok() && google::protobuf::util::JsonStringToMessage(*json, &result, options).ok() &&
+        !result.verdict().empty()) {
+      results.push_back(std::move(result));
+    }
+  }
+  const auto is_node = [](const diagnosis::Observation& observation) {
+    return observation.view != nullptr && observation.view->member_id() != 0;
+  };
+  if (results.size() < session.endpoints().size() ||
+      std::ranges::any_of(evidence.observations, is_node))
+    results.push_back(cluster_diagnosis);
+  return std::ranges::max(
+      results, {}, [](const auto& result) { return diagnosis::ParseSeverity(result.verdict()); });
+}
+
+absl::StatusOr<cluster::v1::Diagnosis> ExamineShard(const Session& session) {
+  ASSIGN_OR_RETURN(const auto evidence, Survey(&session).Run());
+  return diagnosis::Diagnose(evidence);
+}
+
+// Examines the other shards in `root_view` concurrently, and adds the results to `root`.
+cluster::v1::Diagnosis ExamineOtherShards(const Session& session,
+                                          const cluster::v1::View& root_view,
+                                          const cluster::v1::Diagnosis& root) {
+  WarnIfShardsAreHidden(root_view);
+  std::map<std::string, std::future<cluster::v1::Diagnosis>> pending;
+  for (const std::string& name : OtherShards(root_view)) {
+    pending[name] = std::async(std::launch::async, [&session, name] {
+      const absl::StatusOr<Session> shard = SelectShard(session, name);
+      const auto result = shard.ok() ? ExamineShard(*shard) : shard.status();
+      if (result.ok()) return *result;
+      return diagnosis::Summarize(
+          {{diagnosis::Kind::kMembersUnchecked, diagnosis::Severity::kDegraded, "",
+            "members not checked", std::nullopt, std::string(result.status().message())}},
+          "");
+    });
+  }
+  if (pending.empty()) return root;
+  std::map<std::string, cluster::v1::Diagnosis> shards;
+  for (auto& [name, result] : pending) shards[name] = result.get();
+  return diagnosis::DiagnoseShards(root, shards, root_view.shard_map(), &root_view.shard_report());
+}
+
+absl::StatusOr<cluster::v1::Diagnosis> ExamineCluster(const Session& session) {
+  ASSIGN_OR_RETURN(auto evidence, Survey(&session).Run());
+  const auto rank = [](const cluster::v1::View* view) {
+    return std::tuple(view->shard_name() == etcd::kRootShard, view->has_shard_report(),
+                      view->shard_map().version(), !view->shard_name().empty());
+  };
+  cluster::v1::View root_view;
+  for (const diagnosis::Observation& observation : evidence.observations) {
+    const cluster::v1::View* const view = observation.current_view();
+    if (view != nullptr && rank(view) > rank(&root_view)) root_view = *view;
+  }
+  // The endpoints may include members of other shards, which are not a sign of a split brain.
+  const std::vector<std::string> others = OtherShards(root_view);
+  std::erase_if(evidence.observations, [&](const diagnosis::Observation& observation) {
+    return observation.view != nullptr &&
+           std::ranges::count(others, observation.view->shard_name()) > 0;
+  });
+  auto result = ExamineOtherShards(session, root_view, diagnosis::Diagnose(evidence));
+  if (!others.empty() || (root_view.has_restriction() && !root_view.shard_name().empty())) {
+    for (const std::string& endpoint :
+         BalancersWithoutCredentials(session, ResponsiveEndpoints(session, evidence))) {
+      diagnosis::AddUnreadableShardMap("balancer " + endpoint, result);
+    }
+  }
+  return DiagnoseEndpoints(session, evidence, result);
+}
+
+// A warning is not a failure by default, so that a script can wait for each step of a rolling
+// upgrade.
+ExitCode Doctor(const Session& session, bool is_strict) {
+  const auto examination =
+      session.shard().empty() ? ExamineCluster(session) : ExamineShard(session);
+  if (!examination.ok()) return Session::Fail(examination.status());
+  const cluster::v1::Diagnosis& result = *examination;
+  std::cout << (session.json() ? ToJson(result) + "\n" : FormatDiagnosis(result));
+  const auto tolerated = is_strict ? diagnosis::Severity::kHealthy : diagnosis::Severity::kWarning;
+  return diagnosis::ParseSeverity(result.verdict()) <= tolerated ? kOk : kUnhealthy;
+}
+
+using WriteTrace = cluster::v1::TraceWriteResponse;
+
+std::string FormatTraceTime(int64_t time_us) {
+  return absl::StrFormat("%.3f ms", static_cast<double>(time_us) / 1000);
+}
+
+std::string DescribeStep(const WriteTrace::Step& step, const WriteTrace& trace) {
+  if (!step.error().empty()) return step.error();
+  if (step.name() == "forwarded") return absl::StrCat("to the leader, ", trace.leader());
+  if (step.name() == "proposed") return absl::StrCat("in slot ", trace.slot());
+  if (step.name() == "chosen") return "a majority has voted";
+  if (!step.has_duration_us()) return "";
+  return absl::StrCat(step.name() == "synced" ? "log sync" : "apply", " took ",
+                      FormatTraceTime(step.duration_us()));
+}
+
+void PrintWriteTrace(const WriteTrace& trace) {
+  std::vector<Row> rows;
+  for (const WriteTrace::Step& step : trace.steps()) {
+    const std::string time =
+        absl::StrCat(step.estimated() ? "~" : "", FormatTraceTime(step.time_us()));
+    rows.push_back(
+        {step.has_time_us() ? time : "-", step.name(), step.member(), DescribeStep(step, trace)});
+  }
+  std::cout << FormatTable({"TIME", "STEP", "MEMBER", "DETAILS"}, rows);
+  if (std::ranges::any_of(trace.steps(), &WriteTrace::Step::estimated)) {
+    std::cout << "~ Measured on the leader, and aligned by using the network round-trip time.\n";
+  }
+  if (trace.error().empty())
+    std::cout << "The write took " << FormatTraceTime(trace.duration_us()) << ".\n";
+}
+
+ExitCode TraceWrite(const Session& session, absl::Duration wait) {
+  using cluster::v1::Cluster;
+  cluster::v1::TraceWriteRequest request;
+  request.set_wait_ms(
+      static_cast<uint32_t>(std::clamp<int64_t>(absl::ToInt64Milliseconds(wait), 0, UINT32_MAX)));
+  const auto trace = Call<Cluster>(session, session.Connect(), &Cluster::Stub::TraceWrite, request);
+  if (absl::IsUnimplemented(trace.status())) {
+    return Session::Fail(absl::FailedPreconditionError(
+        "the node that served the request cannot trace writes; upgrade it first"));
+  }
+  const ExitCode code = PrintResponse(session, trace, PrintWriteTrace);
+  if (code != kOk || trace->error().empty()) return code;
+  return Session::Fail(absl::UnavailableError(absl::StrCat(
+      "the write failed after ", FormatTraceTime(trace->duration_us()), ": ", trace->error())));
+}
+
+void AddTraceCommand(CLI::App& paxos, Action& action) {
+  auto* command = paxos.add_subcommand(
+      "trace", "Performs one write that changes no key, and prints the timing of each step");
+  auto wait = std::make_shared<absl::Duration>(absl::Seconds(2));
+  AddDurationFlag(*command, "--wait", *wait,
+                  "Time to wait for late votes, up to 10s or half of --command-timeout");
+  SetAction(command, action, [wait](const Session& session) { return TraceWrite(session, *wait); });
+}
+
+}  // namespace
+
+void AddNodeCommands(CLI::App& app, Action& action) {
+  auto* paxos = app.add_subcommand("paxos", "Inspects the consensus state")->require_subcommand(1);
+  paxos->add_subcommand("status", "Prints the role, ballot and log position of each endpoint")
+      ->callback([&action] { action = PaxosStatus; });
+  AddTraceCommand(*paxos, action);
+  auto* doctor = app.add_subcommand("doctor", "Checks all members for problems and suggests fixes");
+  const auto is_strict = std::make_shared<bool>(false);
+  doctor->add_flag("--strict", *is_strict, "Exit with code 5 for warnings too");
+  SetAction(doctor, action,
+            [is_strict](const Session& session) { return Doctor(session, *is_strict); });
+}
+
+}  // namespace synod::ctl

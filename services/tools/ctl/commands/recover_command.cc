@@ -1,0 +1,271 @@
+// The `recover` command, which works on data directories and does not connect to a server.
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <filesystem>
+#include <iostream>
+#include <limits>
+#include <memory>
+#include <string>
+#include <system_error>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/escaping.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "common/base/status_macros.h"
+#include "common/process/directory_lock.h"
+#include "common/process/private_files.h"
+#include "services/node/recovery/new_cluster.h"
+#include "services/storage/env.h"
+#include "services/tools/ctl/commands/atomic_file_writer.h"
+#include "services/tools/ctl/commands/commands.h"
+#include "services/tools/ctl/output/json.h"
+#include "services/tools/ctl/output/progress_meter.h"
+
+namespace synod::ctl {
+namespace {
+
+struct RecoverArguments {
+  std::vector<std::string> source_dirs;
+  std::vector<std::string> lost_shards;
+  std::string snapshot;
+  recovery::NewMember member;
+  bool skip_damaged_values = false;
+  bool dry_run = false;
+};
+
+// Returns an error if `output` is `source_dir` or is inside it.
+absl::Status CheckOutsideSource(const std::string& output, const std::string& source_dir) {
+  namespace fs = std::filesystem;
+  std::error_code error;  // An inaccessible path is reported when it is used.
+  const fs::path source = fs::canonical(source_dir, error);
+  if (error) return absl::OkStatus();
+  const fs::path target = fs::weakly_canonical(fs::absolute(output, error), error);
+  if (std::ranges::mismatch(source, target).in1 != source.end()) return absl::OkStatus();
+  return absl::InvalidArgumentError(
+      absl::StrCat(output, " is inside ", source_dir, ", which is never modified; choose another ",
+                   "path, or use synod-node --force-new-cluster to recover in place"));
+}
+
+Json RecoveryReportToJson(const recovery::Report& report) {
+  Json skipped_keys = Json::array();
+  for (const std::string& key : report.skipped.keys) {
+    skipped_keys.push_back(absl::Base64Escape(key));
+  }
+  Json skipped_ranges = Json::array();
+  for (const auto& [lower, upper] : report.skipped.ranges) {
+    skipped_ranges.push_back(
+        Json{{"from", absl::Base64Escape(lower)}, {"to", absl::Base64Escape(upper)}});
+  }
+  return {{"cluster_id", report.cluster.value()},
+          {"member_id", report.self.id.value()},
+          {"name", report.self.name},
+          {"chosen_slot", report.chosen.slot.value()},
+          {"chosen_revision", report.chosen.revision},
+          {"last_slot", report.last.slot.value()},
+          {"last_revision", report.last.revision},
+          {"accepted_commands", report.accepted_commands},
+          {"skipped_membership_changes", report.skipped_membership_changes},
+          {"dropped_slots", report.dropped_slots},
+          {"skipped_keys", skipped_keys},
+          {"skipped_ranges", skipped_ranges},
+          {"auth_enabled", report.auth_enabled},
+          {"warnings", recovery::FormatWarnings(report)}};
+}
+
+absl::StatusOr<std::unique_ptr<recovery::Survivor>> OpenSurvivorAndPrintReport(
+    const RecoverArguments& arguments, const std::string& work_parent_dir, ResultPrinter& result) {
+  std::vector<std::unique_ptr<recovery::Survivor>> members;
+  for (const std::string& dir : arguments.source_dirs) {
+    ASSIGN_OR_RETURN(
+        auto member, WithProgress("Reading " + dir, [&] {
+          return recovery::Survivor::Open({.data_dir = dir,
+                                           .work_parent_dir = work_parent_dir,
+                                           .skip_damaged_values = arguments.skip_damaged_values});
+        }));
+    const recovery::Report& report = member->report();
+    result.Add(Json::object(), absl::StrJoin(recovery::FormatSummary(report), "\n") + "\n");
+    if (!report.shard.empty()) {
+      result.Append("shards", {{"shard", report.shard}, {"member", RecoveryReportToJson(report)}},
+                    "");
+    }
+    members.push_back(std::move(member));
+  }
+  std::unique_ptr<recovery::Survivor> survivor;
+  if (members.size() == 1 && members[0]->report().shard.empty() && arguments.lost_shards.empty()) {
+    survivor = std::move(members[0]);
+  } else {
+    ASSIGN_OR_RETURN(survivor, WithProgress("Merging the shards", [&] {
+                       return recovery::Survivor::MergeShards(std::move(members),
+                                                              arguments.lost_shards);
+                     }));
+  }
+  const recovery::Report& report = survivor->report();
+  result.Add(RecoveryReportToJson(report), "");
+  for (const std::string& warning : recovery::FormatWarnings(report)) {
+    std::cerr << "Warning: " << warning << "\n";
+  }
+  return survivor;
+}
+
+absl::Status FinishDryRun(const std::string& target, ResultPrinter& result) {
+  result.Add({{"verified_target", target}}, "Dry run: " + target + " can be written\n");
+  return absl::OkStatus();
+}
+
+absl::Status RecoverToSnapshot(const RecoverArguments& arguments, ResultPrinter& result) {
+  const std::string& path = arguments.snapshot;
+  for (const std::string& source : arguments.source_dirs) {
+    RETURN_IF_ERROR(CheckOutsideSource(path, source));
+    RETURN_IF_ERROR(CheckOutsideSource(path, source + "/log"));  // May be a link.
+  }
+  AtomicFileWriter file(path);
+  RETURN_IF_ERROR(file.Create());
+  ASSIGN_OR_RETURN(const auto survivor,
+                   OpenSurvivorAndPrintReport(arguments, file.directory(), result));
+  absl::Status status = WithProgress("Writing " + path, [&] {
+    return survivor->WriteSnapshot([&file](absl::string_view chunk) { return file.Write(chunk); });
+  });
+  if (status.ok() && arguments.dry_run) return FinishDryRun(path, result);
+  if (status.ok()) status = file.Finish();
+  if (status.ok()) result.Add({{"snapshot", path}}, "Snapshot saved at " + path + "\n");
+  return status;
+}
+
+absl::Status RecoverToDataDir(const RecoverArguments& arguments, ResultPrinter& result) {
+  storage::Env* const env = storage::Env::Posix();
+  recovery::NewMember member = arguments.member;
+  const std::string& dir = member.data_dir;
+  for (const std::string& source : arguments.source_dirs)
+    RETURN_IF_ERROR(CheckOutsideSource(dir, source));
+  std::unique_ptr<recovery::WorkDirectory> trial_dir;
+  if (arguments.dry_run) {
+    ASSIGN_OR_RETURN(trial_dir, recovery::CreateTrialDataDir(dir));
+    member.data_dir = trial_dir->path();
+  }
+  RETURN_IF_ERROR(env->CreateDirs(dir));
+  ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(dir));
+  RETURN_IF_ERROR(recovery::CheckDataDirEmpty(dir));
+
+  ASSIGN_OR_RETURN(auto survivor, OpenSurvivorAndPrintReport(arguments, dir, result));
+  const recovery::Report report = survivor->report();
+  if (member.name.empty()) member.name = report.self.name;
+  if (member.peer_urls.empty()) {
+    member.peer_urls = absl::StrJoin(report.self.peer_urls, ",");
+  }
+  if (member.name.empty() || member.peer_urls.empty()) {
+    return absl::InvalidArgumentError(
+        "the data directory does not record this member's name and peer URLs; set --name and "
+        "--initial-advertise-peer-urls");
+  }
+  ASSIGN_OR_RETURN(const auto uuid, WithProgress("Writing " + dir, [&] {
+                     return recovery::CreateNewCluster(std::move(survivor), member);
+                   }));
+  if (arguments.dry_run) return FinishDryRun(arguments.member.data_dir, result);
+  const int64_t revision = report.revision + member.bump_revision;
+  const Json new_cluster = {{"uuid", uuid.ToString()},
+                            {"revision", revision},
+                            {"name", member.name},
+                            {"data_dir", dir},
+                            {"peer_urls", member.peer_urls}};
+  result.Add({{"new_cluster", new_cluster}},
+             absl::StrCat("Created cluster ", uuid.ToString(), " at revision ", revision,
+                          ". Start its only member with:\n  synod-node --name=", member.name,
+                          " --data-dir=", dir, " --initial-advertise-peer-urls=", member.peer_urls,
+                          " ...\n"));
+  return absl::OkStatus();
+}
+
+absl::Status PrintRecoveryReport(const RecoverArguments& arguments, ResultPrinter& result) {
+  std::error_code error;
+  const std::string temp_dir = std::filesystem::temp_directory_path(error);
+  if (error) return absl::ErrnoToStatus(error.value(), "cannot use $TMPDIR");
+  RETURN_IF_ERROR(OpenSurvivorAndPrintReport(arguments, temp_dir, result).status());
+  std::cerr << "Warning: add --data-dir or --snapshot to also check free space and permissions\n";
+  return absl::OkStatus();
+}
+
+ExitCode RunRecover(const Session& session, const RecoverArguments& arguments) {
+  ResultPrinter result(session.json());
+  SetPrivateUmask();
+  std::vector<DirectoryLock> locks;
+  absl::Status status;
+  for (const std::string& source : arguments.source_dirs) {
+    absl::StatusOr<DirectoryLock> lock = DirectoryLock::Acquire(source, "log");
+    status.Update(lock.status());
+    if (lock.ok()) locks.push_back(*std::move(lock));
+  }
+  if (absl::IsFailedPrecondition(status)) {
+    status = absl::FailedPreconditionError(
+        absl::StrCat(status.message(), "; specify the data directory of a stopped node"));
+  } else if (status.ok() && !arguments.snapshot.empty()) {
+    status = RecoverToSnapshot(arguments, result);
+  } else if (status.ok() && !arguments.member.data_dir.empty()) {
+    status = RecoverToDataDir(arguments, result);
+  } else if (status.ok()) {
+    status = PrintRecoveryReport(arguments, result);
+  }
+  if (status.ok()) return kOk;
+  Session::Fail(status);
+  return kError;  // The other exit codes describe connections and servers.
+}
+
+}  // namespace
+
+void AddRecoverCommand(CLI::App& app, Action& action) {
+  const auto arguments = std::make_shared<RecoverArguments>();
+  recovery::NewMember& member = arguments->member;
+  const auto check_path = [](const std::string& value) -> std::string {
+    if (value == "-") return "cannot write to stdout; specify a path";
+    return value.empty() ? "must not be empty" : "";
+  };
+  auto* command = app.add_subcommand(
+      "recover", "Recovers the data of a stopped member after the cluster has lost its quorum");
+  command
+      ->add_option("source", arguments->source_dirs,
+                   "The member's data directory, or one for each shard (not modified)")
+      ->type_name("DIR")
+      ->required();
+  command
+      ->add_option("--lost-shard", arguments->lost_shards,
+                   "Recover without the keys that only this shard has (repeatable)")
+      ->type_name("NAME")
+      ->allow_extra_args(false);
+  auto* snapshot =
+      command->add_option("--snapshot", arguments->snapshot, "Write the data to this snapshot file")
+          ->type_name("FILE")
+          ->check(check_path);
+  auto* data_dir = command
+                       ->add_option("--data-dir", member.data_dir,
+                                    "Create a one-member cluster in this empty directory")
+                       ->type_name("DIR")
+                       ->check(check_path)
+                       ->excludes(snapshot);
+  auto* dry_run = command->add_flag("--dry-run", arguments->dry_run,
+                                    "Verify the data and the target, but keep no result");
+  command->add_flag("--skip-damaged-values", arguments->skip_damaged_values,
+                    "Omit and list damaged keys, and the log slots that depend on them");
+  command->add_option("--name", member.name, "Name of the new member (default: unchanged)")
+      ->type_name("NAME")
+      ->needs(data_dir);
+  command
+      ->add_option("--initial-advertise-peer-urls", member.peer_urls,
+                   "Peer URLs of the new member (default: unchanged)")
+      ->type_name("URLS")
+      ->needs(data_dir);
+  command
+      ->add_option("--bump-revision", member.bump_revision, "Amount to add to the latest revision")
+      ->capture_default_str()
+      ->check(CLI::Range(int64_t{1}, std::numeric_limits<int64_t>::max()))
+      ->needs(data_dir);
+  command->callback([=, &action] {
+    const bool has_mode = snapshot->count() + data_dir->count() + dry_run->count() > 0;
+    action = [arguments, has_mode](const Session& session) {
+      if (has_mode) return RunRecover(session, *arguments);
+      return Session::FailUsage("recover requires --snapshot=FILE, --data-dir=DIR or --dry-run");
+    };
+  });
+}
+
+}  // namespace synod::ctl

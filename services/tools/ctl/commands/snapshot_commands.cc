@@ -1,0 +1,661 @@
+// The `snapshot` and `migrate` commands. Backups use etcd's snapshot format. Only `snapshot save`
+// connects to a server.
+#include <unistd.h>
+
+#include <CLI/CLI.hpp>
+#include <cerrno>
+#include <csignal>
+#include <cstring>
+#include <functional>
+#include <iostream>
+#include <limits>
+#include <memory>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/time/clock.h"
+#include "common/base/sha256.h"
+#include "common/base/status_macros.h"
+#include "common/base/time_text.h"
+#include "common/etcd/metadata.h"
+#include "common/grpc/outcome.h"
+#include "common/net/initial_cluster.h"
+#include "common/process/private_files.h"
+#include "etcd/maintenance.grpc.pb.h"
+#include "services/node/recovery/restore.h"
+#include "services/store/etcd_snapshot/backup_file.h"
+#include "services/tools/archive/envelope.h"
+#include "services/tools/archive/snapshot_file.h"
+#include "services/tools/ctl/cli/archive_flags.h"
+#include "services/tools/ctl/cli/flag_types.h"
+#include "services/tools/ctl/client/resolve_time.h"
+#include "services/tools/ctl/client/survey.h"
+#include "services/tools/ctl/client/unary_call.h"
+#include "services/tools/ctl/commands/atomic_file_writer.h"
+#include "services/tools/ctl/commands/backup_directory.h"
+#include "services/tools/ctl/commands/commands.h"
+#include "services/tools/ctl/output/json.h"
+#include "services/tools/ctl/output/progress_meter.h"
+#include "services/tools/ctl/output/table.h"
+#include "services/tools/migration/data_limits.h"
+#include "services/tools/migration/etcd_source.h"
+#include "synod/cluster/v1/cluster.grpc.pb.h"
+
+namespace synod::ctl {
+namespace {
+
+using etcdserverpb::Maintenance;
+using recovery::RestoreOptions;
+
+using Channel = std::shared_ptr<grpc::Channel>;
+
+constexpr char kStdoutPath[] = "-";
+
+struct SaveArguments {
+  std::string file;
+  std::string dir;
+  int keep = 0;          // Zero keeps all backups.
+  int64_t revision = 0;  // Zero selects the current revision.
+  std::optional<absl::Time> time;
+  bool force = false;
+  bool skip_damaged_values = false;
+  std::vector<archive::Recipient> recipients;
+};
+
+enum class Consistency { kLinearizable, kAllowStale };
+
+// The destination of a download.
+struct SnapshotSink {
+  std::function<absl::Status()> restart;  // Called before each attempt to discard earlier data.
+  std::function<absl::Status(absl::string_view)> write;
+};
+
+struct Download {
+  std::string version;  // The storage version reported by the server. May be empty.
+  Consistency consistency = Consistency::kLinearizable;
+  int64_t revision = 0;
+  Channel channel;                 // The endpoint that served the snapshot.
+  std::string skipped_keys;        // Text for the user. Empty if the snapshot is complete.
+  std::string path = kStdoutPath;  // Where the snapshot was saved.
+};
+
+// Connects to a follower if there is one, to keep the backup load off the leader.
+absl::StatusOr<Channel> ConnectToFollower(const Session& session) {
+  if (session.endpoints().size() > 1) {
+    if (auto channel = session.ConnectToMemberWithRole(Session::Role::kFollower)) return channel;
+  }
+  return session.Connect();
+}
+
+// Returns an empty string if the finished call has no such trailer.
+std::string FindTrailer(const grpc::ClientContext& context, const char* key) {
+  const auto& trailers = context.GetServerTrailingMetadata();
+  const auto trailer = trailers.find(key);
+  if (trailer == trailers.end()) return "";
+  return {trailer->second.data(), trailer->second.size()};
+}
+
+// Converts the error of a Snapshot call. The code is Unavailable if the member, or another shard,
+// has no quorum.
+absl::Status ToSnapshotError(const grpc::Status& status, const grpc::ClientContext& context) {
+  const auto outcome = rpc::ParseOutcome(FindTrailer(context, rpc::kOutcomeKey));
+  if (outcome &&
+      (outcome->reason == rpc::Reason::kIsolated || outcome->reason == rpc::Reason::kUnhealthy)) {
+    return absl::UnavailableError(status.error_message());
+  }
+  return ToAbslStatus(status);
+}
+
+// Downloads the snapshot into `sink`, discarding any earlier attempt, and verifies its checksum.
+absl::StatusOr<Download> DownloadSnapshot(const Session& session, const SaveArguments& arguments,
+                                          const Channel& channel, Consistency consistency,
+                                          const SnapshotSink& sink) {
+  absl::Status status = sink.restart();
+  if (!status.ok()) return status;
+  grpc::ClientContext context;  // No deadline, as in etcdctl.
+  session.AddToken(context);
+  if (consistency == Consistency::kAllowStale) context.AddMetadata(etcd::kAllowStaleKey, "true");
+  if (arguments.skip_damaged_values) context.AddMetadata(etcd::kSkipDamagedValuesKey, "true");
+  if (arguments.revision > 0)
+    context.AddMetadata(etcd::kBackupRevisionKey, absl::StrCat(arguments.revision));
+  const auto stub = Maintenance::NewStub(channel);
+  const auto stream = stub->Snapshot(&context, {});
+  etcdserverpb::SnapshotResponse response;
+  Sha256 hash;
+  ProgressMeter progress("Downloading the snapshot");
+  std::string last_chunk;  // The last chunk is the SHA-256 hash of all preceding chunks.
+  while (status.ok() && stream->Read(&response)) {
+    if (arguments.revision > 0 && response.header().revision() != arguments.revision) {
+      status = absl::FailedPreconditionError(
+          "this server cannot save an earlier revision; that requires Synod 1.1.0 or later");
+      break;
+    }
+    hash.Add(last_chunk);
+    last_chunk = std::move(*response.mutable_blob());
+    progress.Add(last_chunk.size(), response.remaining_bytes());
+    status = sink.write(last_chunk);
+  }
+  if (!status.ok()) context.TryCancel();
+  const grpc::Status stream_status = stream->Finish();
+  if (!status.ok()) return status;
+  if (!stream_status.ok()) return ToSnapshotError(stream_status, context);
+  if (last_chunk != hash.Finish()) {
+    return absl::DataLossError("snapshot SHA-256 checksum mismatch; retry the download");
+  }
+  return Download{response.version(), consistency, response.header().revision(), channel,
+                  FindTrailer(context, etcd::kSkippedKeysKey)};
+}
+
+// Repeats the download after the two effects of a member's failure that a balancer cannot hide: the
+// stream ends midway, or the token expires before the call reaches another member.
+absl::StatusOr<Download> DownloadWithRetries(const Session& session, const SaveArguments& arguments,
+                                             const Channel& channel, const SnapshotSink& sink) {
+  constexpr int kMaxDownloadAttempts = 4;
+  for (int attempt = 1;; ++attempt) {
+    bool has_data = false;
+    const auto write = [&](absl::string_view bytes) {
+      has_data = true;
+      return sink.write(bytes);
+    };
+    auto download = DownloadSnapshot(session, arguments, channel, Consistency::kLinearizable,
+                                     {sink.restart, write});
+    if (attempt == kMaxDownloadAttempts) return download;
+    if (absl::IsUnauthenticated(download.status()) && session.has_user()) {
+      RETURN_IF_ERROR(session.Authenticate(channel));
+    } else if (!absl::IsUnavailable(download.status()) || !has_data || !sink.restart().ok()) {
+      return download;
+    }
+  }
+}
+
+// Downloads a linearizable snapshot. If no member can provide one and --force is set, downloads the
+// local data of one member instead.
+absl::StatusOr<Download> DownloadBestSnapshot(const Session& session,
+                                              const SaveArguments& arguments,
+                                              const SnapshotSink& sink) {
+  if (arguments.skip_damaged_values) {
+    // Only a failure makes a balancer try the other members, which may be intact.
+    SaveArguments strict = arguments;
+    strict.skip_damaged_values = false;
+    auto complete = DownloadBestSnapshot(session, strict, sink);
+    if (!absl::IsDataLoss(complete.status())) return complete;
+  }
+  ASSIGN_OR_RETURN(const Channel channel, ConnectToFollower(session));
+  auto download = DownloadWithRetries(session, arguments, channel, sink);
+  if (absl::IsUnavailable(download.status()) && session.endpoints().size() > 1) {
+    // The follower may be cut off from a working cluster.
+    if (const Channel leader = session.ConnectToMemberWithRole(Session::Role::kLeader)) {
+      download = DownloadSnapshot(session, arguments, leader, Consistency::kLinearizable, sink);
+    }
+  }
+  if (!absl::IsUnavailable(download.status()) || !arguments.force) return download;
+  return DownloadSnapshot(session, arguments, channel, Consistency::kAllowStale, sink);
+}
+
+// Like DownloadBestSnapshot(), but `sink` receives an envelope if there are recipients. The
+// envelope stays incomplete if the download fails.
+absl::StatusOr<Download> DownloadAndEncrypt(const Session& session, const SaveArguments& arguments,
+                                            const SnapshotSink& sink) {
+  if (arguments.recipients.empty()) return DownloadBestSnapshot(session, arguments, sink);
+  std::optional<archive::EnvelopeWriter> writer;
+  const auto restart = [&] {
+    writer.emplace(archive::kSnapshotEnvelopeName, arguments.recipients, sink.write);
+    return sink.restart();
+  };
+  const auto write = [&](absl::string_view bytes) { return writer->Write(bytes); };
+  ASSIGN_OR_RETURN(Download download, DownloadBestSnapshot(session, arguments, {restart, write}));
+  RETURN_IF_ERROR(writer->Finish());
+  return download;
+}
+
+// Reads the file back and parses every record. Only the checksums of an encrypted file are
+// verified.
+absl::Status VerifyBackup(const std::string& path, bool is_encrypted) {
+  ProgressMeter progress("Verifying the snapshot");
+  const auto on_read = [&](uint64_t bytes) { progress.Add(bytes); };
+  absl::Status status;
+  if (is_encrypted) {
+    status = archive::VerifyEncryptedSnapshot(path, on_read);
+  } else {
+    const auto file = etcd_snapshot::OpenBackup(path, etcd_snapshot::HashCheck::kRequired, on_read);
+    status = file.ok() ? etcd_snapshot::GetBackupStatus(*file).status() : file.status();
+  }
+  return {status.code(), absl::StrCat("cannot verify ", path, ": ", status.message())};
+}
+
+// Adds the remedy to an error that prevented a backup.
+absl::Status ExplainSaveError(const absl::Status& status) {
+  if (!absl::IsUnavailable(status)) return status;
+  return absl::UnavailableError(
+      absl::StrCat(status.message(), "; no backup was saved. If the quorum is permanently lost, ",
+                   "stop a surviving node and run `synodctl recover`"));
+}
+
+absl::StatusOr<Download> SaveToFile(const Session& session, const SaveArguments& arguments,
+                                    const std::string& path) {
+  AtomicFileWriter file(path);
+  const SnapshotSink sink = {.restart = [&] { return file.Create(); },
+                             .write = [&](absl::string_view bytes) { return file.Write(bytes); }};
+  auto download = DownloadAndEncrypt(session, arguments, sink);
+  if (!download.ok()) return ExplainSaveError(download.status());
+  const bool is_scheduled = !arguments.dir.empty();
+  const bool is_stale = download->consistency == Consistency::kAllowStale;
+  download->path = is_scheduled && is_stale ? BackupDirectory::StalePath(path) : path;
+  if (is_scheduled) RETURN_IF_ERROR(VerifyBackup(file.temp_path(), !arguments.recipients.empty()));
+  RETURN_IF_ERROR(file.FinishAs(download->path));
+  return download;
+}
+
+absl::StatusOr<Download> SaveToStdout(const Session& session, const SaveArguments& arguments) {
+  std::signal(SIGPIPE, SIG_IGN);  // Report a closed pipe as an error.
+  bool has_written = false;
+  const auto restart = [&] {
+    return has_written ? absl::UnavailableError("the download was interrupted") : absl::OkStatus();
+  };
+  const auto write = [&](absl::string_view bytes) {
+    has_written = true;
+    if (std::cout << bytes << std::flush) return absl::OkStatus();
+    return absl::UnknownError(absl::StrCat("cannot write to stdout: ", std::strerror(errno)));
+  };
+  auto download = DownloadAndEncrypt(session, arguments, {restart, write});
+  if (download.ok()) return download;
+  const absl::Status& error = download.status();
+  if (!has_written) return ExplainSaveError(error);
+  return absl::Status(error.code(), absl::StrCat(error.message(), "; discard the output"));
+}
+
+// Records a saved backup in the cluster, whose members export it as metrics. A failure is only a
+// warning, because the backup itself is complete. etcd and Synod 0.1.0 do not have the method.
+void RecordBackup(const Session& session, const Download& download) {
+  using cluster::v1::Cluster;
+  cluster::v1::RecordBackupRequest request;
+  request.set_revision(download.revision);
+  const absl::Status status =
+      Call<Cluster>(session, download.channel, &Cluster::Stub::RecordBackup, request).status();
+  if (status.ok() || absl::IsUnimplemented(status)) return;
+  std::cerr
+      << "Warning: the backup is complete, but the cluster's backup metrics were not updated: "
+      << status.message() << "\n";
+}
+
+absl::Status SaveAndRecord(const Session& session, const SaveArguments& arguments,
+                           const std::string& path, ResultPrinter& result) {
+  const bool to_stdout = path == kStdoutPath;
+  ASSIGN_OR_RETURN(const Download download, to_stdout ? SaveToStdout(session, arguments)
+                                                      : SaveToFile(session, arguments, path));
+  const bool is_stale = download.consistency == Consistency::kAllowStale;
+  if (is_stale) {
+    std::cerr << "Warning: this backup was taken without a quorum and may lack acknowledged "
+                 "writes\n";
+  }
+  const bool is_incomplete = !download.skipped_keys.empty();
+  if (is_incomplete) {
+    std::cerr << "Warning: skipped damaged keys: " << download.skipped_keys << "\n";
+    result.Add({{"incomplete", true}}, "");
+  }
+  result.Add(
+      {{"path", download.path}, {"revision", download.revision}, {"stale", is_stale}},
+      to_stdout ? "Snapshot written to stdout\n" : "Snapshot saved at " + download.path + "\n");
+  if (!download.version.empty()) {
+    result.Add({{"version", download.version}}, "Server version " + download.version + "\n");
+  }
+  if (!is_stale && !is_incomplete && arguments.revision == 0) RecordBackup(session, download);
+  return absl::OkStatus();
+}
+
+// Returns nil if the server is etcd.
+absl::StatusOr<ClusterUuid> FetchClusterUuid(const Session& session) {
+  const auto view = FetchView(session, ConnectToFollower(session));
+  if (absl::IsUnimplemented(view.status())) return ClusterUuid();
+  if (!view.ok()) return ExplainSaveError(view.status());
+  return ClusterUuid::Parse(view->cluster_uuid()).value_or(ClusterUuid());
+}
+
+absl::Status SaveToDirectory(const Session& session, const SaveArguments& arguments,
+                             ResultPrinter& result) {
+  ASSIGN_OR_RETURN(const auto directory, BackupDirectory::Open(arguments.dir));
+  ASSIGN_OR_RETURN(const ClusterUuid uuid, FetchClusterUuid(session));
+  const auto prune = [&](const std::string& new_backup) {
+    if (arguments.keep == 0) return absl::OkStatus();
+    ASSIGN_OR_RETURN(const auto deleted,
+                     directory.Prune(uuid, static_cast<size_t>(arguments.keep), new_backup));
+    for (const std::string& file : deleted) {
+      result.Append("deleted", file, "Deleted " + file + "\n");
+    }
+    return absl::OkStatus();
+  };
+  // Remove any surplus first, so that lowering --keep makes room on a full disk.
+  RETURN_IF_ERROR(prune(/*new_backup=*/""));
+  const std::string path = directory.PathFor(absl::Now(), uuid);
+  RETURN_IF_ERROR(SaveAndRecord(session, arguments, path, result));
+  return prune(path);
+}
+
+ExitCode SaveSnapshot(const Session& session, SaveArguments arguments) {
+  if (arguments.file.empty() == arguments.dir.empty()) {
+    return Session::FailUsage("snapshot save requires either a file or --dir");
+  }
+  const bool to_stdout = arguments.file == kStdoutPath;
+  if (to_stdout && isatty(STDOUT_FILENO) != 0) {
+    return Session::FailUsage(
+        "cannot write a snapshot to a terminal; redirect stdout or specify a file");
+  }
+  ResultPrinter result(session.json(), to_stdout ? std::cerr : std::cout);
+  if (arguments.time) {
+    const auto resolved = ResolveTime(session, /*prefix=*/"", *arguments.time);
+    if (!resolved.ok()) return Session::Fail(resolved.status());
+    arguments.revision = resolved->revision;
+    const std::string time = FormatTimeText(resolved->time);
+    result.Add({{"time", time}},
+               absl::StrCat("Revision ", arguments.revision, " as of ", time, "\n"));
+    WarnIfTimeIsUncertain(*resolved, *arguments.time, "--revision", result);
+  }
+  const absl::Status status = arguments.dir.empty()
+                                  ? SaveAndRecord(session, arguments, arguments.file, result)
+                                  : SaveToDirectory(session, arguments, result);
+  return status.ok() ? kOk : Session::Fail(status);
+}
+
+struct SnapshotArguments {
+  std::string file;
+  std::vector<archive::Identity> identities;
+  bool skip_hash_check = false;
+  bool if_empty = false;
+  RestoreOptions restore = {.bump_revision = recovery::kDefaultRevisionBump};
+};
+
+struct MigrateArguments {
+  migration::EtcdSourceOptions source;
+  migration::DataLimits limits;
+  RestoreOptions restore = {.name = kDefaultMemberName,
+                            .bump_revision = recovery::kDefaultRevisionBump};
+  bool dry_run = false;
+  bool ignore_limits = false;
+};
+
+// A synod-node flag that `snapshot restore` and `migrate` also accept.
+struct NodeFlag {
+  const char* name;
+  const char* type;
+  std::string RestoreOptions::* value;
+};
+constexpr NodeFlag kNodeFlags[] = {
+    {"--name", "NAME", &RestoreOptions::name},
+    {"--data-dir", "DIR", &RestoreOptions::data_dir},
+    {"--initial-cluster", "NAME=URL,...", &RestoreOptions::initial_cluster},
+    {"--initial-cluster-token", "TOKEN", &RestoreOptions::initial_cluster_token},
+    {"--initial-advertise-peer-urls", "URLS", &RestoreOptions::initial_advertise_peer_urls},
+};
+
+ExitCode FailWithFileError(const SnapshotArguments& arguments, const absl::Status& status) {
+  return Session::Fail({status.code(), absl::StrCat(arguments.file, ": ", status.message())});
+}
+
+ExitCode PrintSnapshotStatus(const Session& session, const SnapshotArguments& arguments) {
+  ProgressMeter progress("Reading " + arguments.file);
+  const auto file = archive::OpenSnapshotFile(arguments.file, arguments.identities,
+                                              etcd_snapshot::HashCheck::kIfPresent,
+                                              [&](uint64_t bytes) { progress.Add(bytes); });
+  const auto info = file.ok() ? etcd_snapshot::GetBackupStatus(*file) : file.status();
+  progress.Stop();
+  if (!info.ok()) return FailWithFileError(arguments, info.status());
+  const Row row = {absl::StrCat(absl::Hex(info->hash)), absl::StrCat(info->revision),
+                   absl::StrCat(info->key_count), FormatBytes(info->size_bytes), info->version};
+  if (session.json()) {
+    PrintJson({{"hash", info->hash},
+               {"revision", info->revision},
+               {"totalKey", info->key_count},
+               {"totalSize", info->size_bytes},
+               {"version", info->version}});
+  } else if (session.output_format() == "table") {
+    std::cout << FormatTable({"HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"}, {row});
+  } else {
+    std::cout << absl::StrJoin(row, ", ") << "\n";
+  }
+  return kOk;
+}
+
+// Formats the nonempty fields of `options` as synod-node command-line flags.
+std::string FormatNodeFlags(const RestoreOptions& options) {
+  std::vector<std::string> flags;
+  for (const NodeFlag& flag : kNodeFlags) {
+    const std::string& value = options.*flag.value;
+    if (!value.empty()) flags.push_back(absl::StrCat(flag.name, "=", value));
+  }
+  return absl::StrJoin(flags, " ");
+}
+
+// Alarms are not imported, so this warning is the only sign that the data may be wrong.
+void WarnOfCorruptAlarms(const etcd_snapshot::BoltFile& database) {
+  const absl::StatusOr<std::vector<NodeId>> members = migration::CorruptMembers(database);
+  if (!members.ok()) {
+    std::cerr << "Warning: cannot read the alarms: " << members.status().message() << "\n";
+    return;
+  }
+  for (const NodeId member : *members) {
+    std::cerr << "Warning: etcd had a CORRUPT alarm"
+              << (member ? " for member " + HexId(member) : "")
+              << "; make sure that this data comes from an intact member\n";
+  }
+}
+
+ExitCode RestoreSnapshot(const Session& session, const SnapshotArguments& arguments) {
+  if (arguments.restore.bump_revision < 0) {
+    return Session::FailInput(absl::InvalidArgumentError("--bump-revision must be at least 0"));
+  }
+  if (arguments.if_empty) {
+    const std::string& data_dir = arguments.restore.data_dir;
+    const absl::StatusOr<bool> holds_member = recovery::HoldsMember(data_dir);
+    if (!holds_member.ok()) return Session::Fail(holds_member.status());
+    if (*holds_member) {
+      ResultPrinter(session.json())
+          .Add({{"skipped", true}}, data_dir + " already holds a member; nothing was restored\n");
+      return kOk;
+    }
+  }
+  if (arguments.restore.bump_revision == 0) {
+    std::cerr << "Warning: with --bump-revision=0, clients cannot detect the restore; restart "
+                 "those that watch or cache keys\n";
+  }
+  ProgressMeter progress("Reading " + arguments.file);
+  const auto check = arguments.skip_hash_check ? etcd_snapshot::HashCheck::kSkipped
+                                               : etcd_snapshot::HashCheck::kRequired;
+  const auto file = archive::OpenSnapshotFile(arguments.file, arguments.identities, check,
+                                              [&](uint64_t bytes) { progress.Add(bytes); });
+  SetPrivateUmask();
+  const auto dir = file.ok() ? recovery::RestoreDataDir(*file, arguments.restore) : file.status();
+  progress.Stop();
+  if (!file.ok()) return FailWithFileError(arguments, file.status());
+  if (!dir.ok()) return Session::Fail(dir.status());
+  WarnOfCorruptAlarms(*file);
+  const std::string node_flags = FormatNodeFlags(arguments.restore);
+  ResultPrinter(session.json())
+      .Add({{"data_dir", *dir}, {"node_flags", node_flags}},
+           absl::StrCat("Restored into ", *dir, "\nRestore all other members from the same file, ",
+                        "then start each member with:\n  synod-node ", node_flags, " ...\n"));
+  return kOk;
+}
+
+// Prints the data that exceeds a limit. Returns an error if the migration must not proceed.
+absl::Status ReportLimits(const etcd_snapshot::BoltFile& database,
+                          const MigrateArguments& arguments, ResultPrinter& result) {
+  ASSIGN_OR_RETURN(const auto report, WithProgress("Checking limits", [&] {
+                     return migration::CheckDataLimits(database, arguments.limits);
+                   }));
+  result.Add({{"keys", report.key_count},
+              {"estimated_bytes", report.estimated_bytes},
+              {"violations", Json::array()}},
+             absl::StrCat("Keys: ", report.key_count, " (about ",
+                          FormatBytes(report.estimated_bytes), ")\n"));
+  for (const std::string& violation : report.violations) {
+    result.Append("violations", violation, "Exceeds a limit: " + violation + "\n");
+  }
+  if (report.violations.empty() || (report.can_import && arguments.ignore_limits)) {
+    return absl::OkStatus();
+  }
+  return absl::FailedPreconditionError(
+      absl::StrCat("the data exceeds Synod's limits, so nothing was written; change it in etcd",
+                   report.can_import ? ", or add --ignore-limits to migrate it as it is" : ""));
+}
+
+ExitCode Migrate(const Session& session, MigrateArguments arguments) {
+  ResultPrinter result(session.json());
+  RestoreOptions& restore = arguments.restore;
+  const auto members =
+      ParseInitialCluster({.name = restore.name,
+                           .initial_cluster = restore.initial_cluster,
+                           .initial_advertise_peer_urls = restore.initial_advertise_peer_urls});
+  if (!members.ok()) return Session::FailInput(members.status());
+  const bool has_target = !restore.data_dir.empty() || !restore.initial_cluster.empty();
+  if (restore.data_dir.empty()) restore.data_dir = DefaultDataDir(restore.name);
+  // A dry run can check the data before the new cluster has been planned.
+  if (!arguments.dry_run || !restore.initial_cluster.empty()) {
+    arguments.source.new_member_count = members->size();
+  }
+  arguments.limits.data_dir = restore.data_dir;
+
+  const auto database = WithProgress("Reading " + arguments.source.path,
+                                     [&] { return migration::OpenEtcdSource(arguments.source); });
+  if (!database.ok()) return Session::Fail(database.status());
+  WarnOfCorruptAlarms(*database);
+  if (auto status = ReportLimits(*database, arguments, result); !status.ok()) {
+    return Session::Fail(status);
+  }
+  const absl::StatusOr<uint64_t> fingerprint =
+      WithProgress("Computing the fingerprint", [&] { return migration::Fingerprint(*database); });
+  if (!fingerprint.ok()) return Session::Fail(fingerprint.status());
+  const std::string hex = absl::StrCat(absl::Hex(*fingerprint, absl::kZeroPad16));
+  result.Add({{"fingerprint", hex}},
+             "Fingerprint: " + hex + " (must be the same on all members)\n");
+  if (arguments.dry_run) {
+    if (!has_target) return kOk;
+    const absl::Status status = recovery::CreateTrialDataDir(restore.data_dir).status();
+    return status.ok() ? kOk : Session::Fail(status);
+  }
+
+  restore.fingerprint = *fingerprint;
+  SetPrivateUmask();
+  const auto dir = WithProgress("Writing " + restore.data_dir,
+                                [&] { return recovery::RestoreDataDir(*database, restore); });
+  if (!dir.ok()) return Session::Fail(dir.status());
+  result.Add({{"data_dir", *dir}}, "Migrated. Start synod-node with --data-dir=" + *dir + "\n");
+  return kOk;
+}
+
+void AddNodeFlags(CLI::App& command, RestoreOptions& options) {
+  for (const NodeFlag& flag : kNodeFlags) {
+    command
+        .add_option(flag.name, options.*flag.value,
+                    absl::StrCat("Value of the restored member's ", flag.name, " flag"))
+        ->type_name(flag.type);
+  }
+}
+
+void AddMigrateCommand(CLI::App& app, Action& action) {
+  const auto arguments = std::make_shared<MigrateArguments>();
+  auto* migrate = app.add_subcommand(
+      "migrate", "Checks etcd's data against Synod's limits and copies it into a data directory");
+  SetAction(migrate, action,
+            [arguments](const Session& session) { return Migrate(session, *arguments); });
+  migrate
+      ->add_option("source", arguments->source.path,
+                   "Data directory of a stopped etcd member, or an etcd snapshot file")
+      ->type_name("PATH")
+      ->required();
+  migrate->add_option("--wal-dir", arguments->source.wal_dir, "Value of etcd's --wal-dir flag")
+      ->type_name("DIR");
+  AddNodeFlags(*migrate, arguments->restore);
+  AddSizeFlag(*migrate, "--max-request-bytes", arguments->limits.max_request_bytes,
+              "Value of the restored member's --max-request-bytes flag");
+  AddSizeFlag(*migrate, "--quota-backend-bytes", arguments->limits.quota_backend_bytes,
+              "Value of the restored member's --quota-backend-bytes flag");
+  migrate->add_flag(
+      "--allow-fewer-members", arguments->source.allow_fewer_members,
+      "Migrate a snapshot even if --initial-cluster lists fewer members than etcd had");
+  migrate->add_flag("--dry-run", arguments->dry_run, "Run the checks, but write nothing");
+  migrate->add_flag("--ignore-limits", arguments->ignore_limits,
+                    "Migrate even if data exceeds a limit");
+}
+
+void AddSnapshotSaveCommand(CLI::App& snapshot, Action& action) {
+  const auto arguments = std::make_shared<SaveArguments>();
+  auto* command = snapshot.add_subcommand("save", "Saves a snapshot to a file or to stdout");
+  command->footer("--command-timeout does not apply to the download.");
+  command->add_option("file", arguments->file, "Snapshot file, or - for stdout")->type_name("FILE");
+  auto* dir = command
+                  ->add_option("--dir", arguments->dir,
+                               "Instead of a file: save and verify a timestamped snapshot here")
+                  ->type_name("DIR");
+  command
+      ->add_option("--keep", arguments->keep,
+                   "Number of snapshots to keep in --dir; older ones are deleted (default: all)")
+      ->check(CLI::Range(1, 1'000'000))
+      ->needs(dir);
+  auto* force = command->add_flag(
+      "--force", arguments->force,
+      "Without a quorum, save a member's local data, which may lack recent writes");
+  // In --dir, an old revision would displace a newer backup.
+  auto* revision =
+      command
+          ->add_option("--revision", arguments->revision,
+                       "Save the keys as of this uncompacted revision")
+          ->check(CLI::Range(int64_t{1}, std::numeric_limits<int64_t>::max()).description(""))
+          ->excludes(dir, force);
+  AddTimeFlag(*command, "--time", arguments->time, "Save the keys as of this time")
+      ->excludes(dir, force, revision);
+  AddRecipientFlag(*command, arguments->recipients);
+  // In --dir, incomplete backups would displace the ones that still contain the lost values.
+  command
+      ->add_flag("--skip-damaged-values", arguments->skip_damaged_values,
+                 "Omit and list the keys and key ranges that are damaged and cannot be repaired")
+      ->excludes(dir);
+  SetAction(command, action,
+            [arguments](const Session& session) { return SaveSnapshot(session, *arguments); });
+}
+
+}  // namespace
+
+void AddSnapshotCommands(CLI::App& app, Action& action) {
+  AddMigrateCommand(app, action);
+  auto* snapshot = app.add_subcommand("snapshot", "Saves and restores snapshots in etcd's format")
+                       ->require_subcommand(1);
+  const auto arguments = std::make_shared<SnapshotArguments>();
+  const auto add_command = [&](const char* name, const char* description, auto command) {
+    auto* subcommand = snapshot->add_subcommand(name, description);
+    SetAction(subcommand, action, [arguments, command](const Session& session) {
+      return command(session, *arguments);
+    });
+    subcommand->add_option("file", arguments->file, "Snapshot file")->type_name("FILE")->required();
+    AddIdentityFlag(*subcommand, arguments->identities);
+    return subcommand;
+  };
+  AddSnapshotSaveCommand(*snapshot, action);
+  add_command("status", "Verifies an etcd or Synod snapshot file and prints its status",
+              PrintSnapshotStatus);
+  auto* restore = add_command(
+      "restore",
+      "Restores an etcd or Synod snapshot into the data directory of a new cluster member",
+      RestoreSnapshot);
+  AddNodeFlags(*restore, arguments->restore);
+  restore
+      ->add_flag("--if-empty", arguments->if_empty,
+                 "Succeed without restoring if the data directory holds a member")
+      ->needs("--data-dir");
+  restore->add_flag(
+      "--skip-hash-check", arguments->skip_hash_check,
+      "Skip the integrity hash check (required for a file copied from a data directory)");
+  restore
+      ->add_option("--bump-revision", arguments->restore.bump_revision,
+                   "Amount to add to the latest revision after the restore")
+      ->capture_default_str();
+  restore->add_flag("--mark-compacted")
+      ->description(
+          "Ignored; accepted for etcdutl compatibility (the restored revision is always marked "
+          "compacted)");
+}
+
+}  // namespace synod::ctl

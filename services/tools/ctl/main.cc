@@ -1,0 +1,14 @@
+#include <malloc.h>
+
+#include "common/grpc/library_logging.h"
+#include "common/process/deadlock_detection.h"
+#include "services/tools/ctl/program.h"
+
+int main(int argc, char** argv) {
+  // Backups pass large buffers between threads. With several arenas, glibc would keep the peak
+  // usage of each thread resident.
+  mallopt(M_ARENA_MAX, 1);
+  synod::DisableDeadlockDetection();
+  synod::DisableGrpcLogging();
+  return synod::ctl::Run(argc, argv);
+}

@@ -1,0 +1,72 @@
+#include "services/tools/ctl/output/progress_meter.h"
+
+#include <unistd.h>
+
+#include <iostream>
+
+#include "absl/strings/str_cat.h"
+#include "common/base/clock.h"
+#include "services/tools/ctl/output/table.h"
+#include "services/tools/ctl/output/terminal.h"
+
+namespace synod::ctl {
+
+ProgressMeter::ProgressMeter(std::string label) : label_(std::move(label)) {
+  if (IsInteractiveTerminal(STDERR_FILENO)) thread_ = std::thread([this] { Run(); });
+}
+
+void ProgressMeter::Add(uint64_t bytes, uint64_t remaining_bytes) {
+  done_bytes_ += bytes;
+  if (remaining_bytes > 0) total_bytes_ = done_bytes_ + remaining_bytes;
+}
+
+void ProgressMeter::SetLabel(std::string label) {
+  absl::MutexLock lock(&mutex_);
+  label_ = std::move(label);
+}
+
+void ProgressMeter::Note(absl::string_view text) {
+  if (std::exchange(last_note_, std::string(text)) == text) return;
+  absl::MutexLock lock(&mutex_);
+  std::cerr << (thread_.joinable() ? kEraseLine : "") << ToSingleLine(text) << "\n";
+}
+
+void ProgressMeter::Stop() {
+  if (!thread_.joinable()) return;
+  stopped_.Notify();
+  thread_.join();
+}
+
+void ProgressMeter::Run() const {
+  constexpr absl::Duration kInitialDelay = absl::Milliseconds(500);  // Quick operations are silent.
+  constexpr absl::Duration kRedrawInterval = absl::Milliseconds(200);
+  const SystemClock clock;
+  const MonotonicTime start = clock.Monotonic();
+  if (stopped_.WaitForNotificationWithTimeout(kInitialDelay)) return;
+  do {
+    absl::MutexLock lock(&mutex_);
+    const std::string line =
+        FormatProgress(label_, done_bytes_, total_bytes_, clock.Monotonic() - start);
+    // A line that wraps could not be redrawn.
+    std::cerr << kEraseLine +
+                     ToSingleLine(line).substr(0, GetTerminalSize(STDERR_FILENO).columns - 1);
+  } while (!stopped_.WaitForNotificationWithTimeout(kRedrawInterval));
+  std::cerr << kEraseLine;
+}
+
+std::string FormatProgress(absl::string_view label, uint64_t done_bytes, uint64_t total_bytes,
+                           absl::Duration elapsed) {
+  std::string line = absl::StrCat(label, ": ");
+  if (done_bytes > 0 && elapsed > absl::ZeroDuration()) {
+    line += FormatBytes(done_bytes);
+    if (total_bytes >= done_bytes) {
+      absl::StrAppend(&line, " of ", FormatBytes(total_bytes), " (", 100 * done_bytes / total_bytes,
+                      "%)");
+    }
+    const double rate = static_cast<double>(done_bytes) / absl::ToDoubleSeconds(elapsed);
+    absl::StrAppend(&line, ", ", FormatBytes(static_cast<uint64_t>(rate)), "/s, ");
+  }
+  return line + absl::FormatDuration(absl::Ceil(elapsed, absl::Seconds(1)));
+}
+
+}  // namespace synod::ctl

@@ -1,0 +1,224 @@
+#include "services/tools/ctl/program.h"
+
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <iostream>
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "common/base/version.h"
+#include "common/etcd/etcd_version.h"
+#include "services/tools/ctl/cli/flag_types.h"
+#include "services/tools/ctl/cli/help.h"
+#include "services/tools/ctl/cli/parse_error.h"
+#include "services/tools/ctl/client/shard_lookup.h"
+#include "services/tools/ctl/commands/commands.h"
+#include "services/tools/ctl/output/json.h"
+
+namespace synod::ctl {
+namespace {
+
+// All other commands select the shard by key or apply to the whole cluster.
+constexpr absl::string_view kPerShardCommands[] = {"alarm",       "cluster-version", "defrag",
+                                                   "doctor",      "endpoint",        "member",
+                                                   "move-leader", "paxos",           "top"};
+
+void AddGlobalFlags(CLI::App& app, GlobalFlags& flags) {
+  app.add_option("--endpoints", flags.endpoints,
+                 "Comma-separated gRPC endpoints (host:port) of nodes or the balancer")
+      ->type_name("ADDRESSES")
+      ->multi_option_policy(CLI::MultiOptionPolicy::Join)
+      ->delimiter(',')
+      ->envname("SYNODCTL_ENDPOINTS")
+      ->capture_default_str();
+  app.add_option("--admin", flags.admin,
+                 "Comma-separated gRPC admin listeners of the balancers, each as host:port or as "
+                 "dns:///name:port for all addresses of a name")
+      ->type_name("ADDRESSES")
+      ->envname("SYNODCTL_ADMIN")
+      ->capture_default_str();
+  app.add_option("--shard", flags.shard,
+                 "Shard for the commands " + absl::StrJoin(kPerShardCommands, ", "))
+      ->type_name("NAME");
+  app.add_option("--cacert", flags.tls.trusted_ca,
+                 "CA bundle (PEM) used to verify server certificates")
+      ->type_name("FILE")
+      ->envname("SYNODCTL_CACERT");
+  app.add_option("--cert", flags.tls.certificate, "TLS client certificate file (PEM)")
+      ->type_name("FILE")
+      ->envname("SYNODCTL_CERT");
+  app.add_option("--key", flags.tls.key, "TLS client key file (PEM)")
+      ->type_name("FILE")
+      ->envname("SYNODCTL_KEY");
+  app.add_option("--user", flags.user,
+                 "NAME[:PASSWORD] for authentication (prompts if the password is omitted)")
+      ->type_name("NAME")
+      ->envname("SYNODCTL_USER");
+  app.add_option("--password", flags.password,
+                 "Password for authentication (if set, --user is not split at ':')")
+      ->type_name("PASSWORD")
+      ->envname("SYNODCTL_PASSWORD");
+  app.add_option("--password-file", flags.password_file,
+                 "File that contains the value of --password")
+      ->type_name("FILE")
+      ->envname("SYNODCTL_PASSWORD_FILE");
+  AddDurationFlag(app, "--dial-timeout", flags.dial_timeout,
+                  "Timeout for establishing a connection")
+      ->envname("SYNODCTL_DIAL_TIMEOUT");
+  AddDurationFlag(app, "--command-timeout", flags.command_timeout,
+                  "Timeout for each request (excluding the dial timeout)")
+      ->envname("SYNODCTL_COMMAND_TIMEOUT");
+  app.add_option("-w,--write-out", flags.output, "Output format")
+      ->envname("SYNODCTL_WRITE_OUT")
+      ->check(CLI::IsMember({"simple", "json", "table"}))
+      ->capture_default_str();
+}
+
+ExitCode PrintVersion(const Session& session) {
+  const std::string api_version = absl::StrCat(kEtcdMajor, ".", kEtcdMinor);
+  ResultPrinter(session.json())
+      .Add({{"release", BuildRelease()}, {"commit", BuildCommit()}, {"api_version", api_version}},
+           absl::StrCat("synodctl version: ", BuildDescription(), "\nAPI version: ", api_version,
+                        "\n"));
+  return kOk;
+}
+
+// Adds the help command. `help member add` is equivalent to `member add --help`.
+void AddHelpCommand(CLI::App& app, Action& action) {
+  const auto words = std::make_shared<std::vector<std::string>>();
+  auto* help = app.add_subcommand("help", "Prints help for a command");
+  help->add_option("command", *words, "Command name, such as 'member add'");
+  SetAction(help, action, [&app, words](const Session& session) {
+    const CLI::App* current = &app;
+    for (const std::string& word : *words) {
+      const auto found = current->get_subcommands(
+          [&word](const CLI::App* command) { return command->get_name() == word; });
+      if (found.empty()) {
+        return Session::FailInput(
+            absl::InvalidArgumentError(DescribeUnknownCommand(*current, word)));
+      }
+      current = found.front();
+    }
+    ResultPrinter(session.json()).Add(HelpToJson(*current), FormatHelp(*current));
+    return kOk;
+  });
+}
+
+// The lock and watch commands take a child command to run after "--". For those two commands, this
+// function removes "--" and the child command from `words` and returns the child command. The child
+// command must be hidden from CLI11, which would parse an argument such as "[a,b]" as a list.
+std::vector<std::string> ExtractChildCommand(const CLI::App& app,
+                                             absl::Span<const char* const>& words) {
+  const auto separator = std::find(words.begin(), words.end(), absl::string_view("--"));
+  const auto synodctl_words = words.first(static_cast<size_t>(separator - words.begin()));
+  const CLI::App* command = FindCommand(app, synodctl_words.subspan(1));
+  if (separator == words.end() || command == nullptr ||
+      (command->get_name() != "lock" && command->get_name() != "watch")) {
+    return {};
+  }
+  return {separator + 1, std::exchange(words, synodctl_words).end()};
+}
+
+void WarnAboutSkippedEndpoints(const Session& given, const Session& selected) {
+  std::vector<std::string> skipped = given.endpoints();
+  for (const std::string& endpoint : selected.endpoints()) std::erase(skipped, endpoint);
+  // If none of the endpoints is used, they have served to look up the shard.
+  if (skipped.empty() || skipped.size() == given.endpoints().size()) return;
+  std::cerr << "Warning: skipping the endpoints that do not respond for shard " << selected.shard()
+            << ": " << absl::StrJoin(skipped, ", ") << "\n";
+}
+
+ExitCode RunOnShard(const Session& session, const std::string& shard, const CLI::App& app,
+                    const Action& action) {
+  const std::string command = app.get_subcommands().front()->get_name();
+  if (std::ranges::count(kPerShardCommands, absl::string_view(command)) == 0) {
+    return Session::FailUsage(absl::StrCat("--shard does not apply to ", command, ", only to ",
+                                           absl::StrJoin(kPerShardCommands, ", ")));
+  }
+  const absl::StatusOr<Session> selected = SelectShard(session, shard);
+  if (selected.ok()) {
+    WarnAboutSkippedEndpoints(session, *selected);
+    return action(*selected);
+  }
+  if (!absl::IsNotFound(selected.status())) return Session::Fail(selected.status());
+  const CLI::Option* const ignore = ParsedCommand(app).get_option_no_throw("--ignore-missing");
+  if (ignore == nullptr || !ignore->as<bool>()) return Session::FailInput(selected.status());
+  ResultPrinter(session.json())
+      .Add(Json::object(), "Shard " + shard + " is not part of the cluster\n");
+  return kOk;
+}
+
+}  // namespace
+
+ExitCode Run(int argc, const char* const* argv) {
+  CLI::App app("A command-line client for Synod", "synodctl");
+  GlobalFlags flags;
+  Action action;
+  // There is no configuration file, in which the argument "key" would conflict with --key.
+  app.option_defaults()->configurable(false);
+  AddGlobalFlags(app, flags);
+  app.fallthrough();  // Allow global flags after the subcommand, as etcdctl does.
+  app.require_subcommand(1);
+  app.set_version_flag("--version", "synodctl " + BuildDescription(), "Print the version and exit");
+  app.add_subcommand("version", "Prints the version of synodctl")->callback([&action] {
+    action = PrintVersion;
+  });
+  AddKvCommands(app, action);
+  AddHistoryCommand(app, action);
+  AddLeaseCommands(app, action);
+  std::vector<std::string> child_command;
+  AddWatchCommand(app, child_command, action);
+  AddLockCommands(app, child_command, action);
+  AddClusterCommands(app, action);
+  AddMaintenanceCommands(app, action);
+  AddSnapshotCommands(app, action);
+  AddBackupCommands(app, action);
+  AddUndoCommand(app, action);
+  AddRecoverCommand(app, action);
+  AddAuthCommands(app, action);
+  AddUserCommands(app, action);
+  AddRoleCommands(app, action);
+  AddShardCommands(app, action);
+  AddBalancerCommands(app, action);
+  AddNodeCommands(app, action);
+  AddClusterVersionCommand(app, action);
+  AddDuCommand(app, action);
+  AddTopCommand(app, action);
+  AddHelpCommand(app, action);
+  AddCompletionCommand(app, action);
+  RejectUrlsAsPaths(app);
+  absl::Span<const char* const> words(argv, static_cast<size_t>(argc));
+  if (words.size() > 2 && words[1] == absl::string_view("__complete")) {
+    PrintCompletions(app, words.subspan(2));
+    return kOk;
+  }
+  if (words.size() <= 1) {
+    std::cout << FormatHelp(app);
+    return kOk;
+  }
+  child_command = ExtractChildCommand(app, words);
+  try {
+    app.parse(static_cast<int>(words.size()), words.data());
+  } catch (const CLI::CallForHelp&) {
+    std::cout << FormatHelp(ParsedCommand(app));
+    return kOk;
+  } catch (const CLI::CallForVersion& version) {
+    std::cout << version.what() << "\n";
+    return kOk;
+  } catch (const CLI::ParseError& error) {
+    return Session::FailUsage(DescribeParseError(app, error));
+  }
+  // The one request of du may have to scan the whole store.
+  if (app.got_subcommand("du") && app.count("--command-timeout") == 0)
+    flags.command_timeout = absl::Minutes(10);
+  const absl::StatusOr<Session> session = Session::Make(flags);
+  if (!session.ok()) return Session::FailUsage(session.status().message());
+  if (app.count("--shard") == 0) return action(*session);
+  return RunOnShard(*session, flags.shard, app, action);
+}
+
+}  // namespace synod::ctl

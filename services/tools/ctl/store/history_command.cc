@@ -1,0 +1,105 @@
+// Implements `synodctl history`.
+#include <CLI/CLI.hpp>
+#include <iostream>
+#include <memory>
+#include <string>
+
+#include "absl/strings/escaping.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
+#include "common/base/time_text.h"
+#include "services/tools/ctl/client/store_call.h"
+#include "services/tools/ctl/commands/commands.h"
+#include "services/tools/ctl/output/table.h"
+
+namespace synod::ctl {
+namespace {
+
+constexpr uint32_t kHistoryPreviewBytes = 48;
+constexpr char kHistoryRowFormat[] = "%8s  %-29s  %8s  %s\n";
+
+struct HistoryFlags {
+  std::string key;
+  int64_t revision = 0;
+  uint32_t limit = 20;
+};
+
+std::string FormatHistoryRow(const store::v1::HistoryResponse::Version& version) {
+  const mvccpb::KeyValue& pair = version.kv();
+  const std::string revision = absl::StrCat(pair.mod_revision());
+  std::string time = version.is_recent() ? "just now" : "-";
+  if (version.time_ms() != 0) time = FormatTimeText(absl::FromUnixMillis(version.time_ms()));
+  if (pair.version() == 0)
+    return absl::StrFormat(kHistoryRowFormat, revision, time, "-", "(deleted)");
+  std::string value = absl::StrCat("\"", absl::CHexEscape(pair.value()), "\"");
+  if (std::ssize(pair.value()) < version.value_bytes()) value += "...";
+  if (pair.lease() != 0) absl::StrAppendFormat(&value, " (lease %016x)", pair.lease());
+  return absl::StrFormat(kHistoryRowFormat, revision, time,
+                         FormatBytes(static_cast<uint64_t>(version.value_bytes())), value);
+}
+
+void PrintHistoryFooter(const store::v1::HistoryResponse& last_page, uint64_t count) {
+  std::cout
+      << (count == 0
+              ? "The key has no versions.\n"
+              : "Each write precedes its time. To select a version, use undo --to-revision.\n");
+  if (last_page.next_revision() != 0) {
+    std::cout << "For older versions, add --rev=" << last_page.next_revision() << ".\n";
+  } else if (last_page.compact_revision() > 0) {
+    std::cout << "The history before revision " << last_page.compact_revision()
+              << " has been compacted.\n";
+  }
+}
+
+// Prints each page as it arrives, because a key can have millions of versions.
+ExitCode RunHistory(const Session& session, const HistoryFlags& flags) {
+  const auto channel = session.Connect();
+  store::v1::HistoryRequest request;
+  request.set_key(flags.key);
+  request.set_revision(flags.revision);
+  request.set_limit(flags.limit);
+  if (!session.json()) request.set_max_value_bytes(kHistoryPreviewBytes);
+  const auto fetch = [&] {
+    return CallStore(session, channel, &store::v1::Store::Stub::History, request);
+  };
+  absl::StatusOr<store::v1::HistoryResponse> page = fetch();
+  if (!page.ok()) return Session::Fail(page.status());
+  if (session.json()) {
+    std::cout << R"({"compact_revision":)" << page->compact_revision() << R"(,"versions":[)";
+  } else if (!page->versions().empty()) {
+    std::cout << absl::StrFormat(kHistoryRowFormat, "REVISION", "APPROXIMATE TIME", "SIZE",
+                                 "VALUE");
+  }
+  uint64_t count = 0;
+  for (; page.ok(); page = fetch()) {
+    for (const auto& version : page->versions()) {
+      if (session.json() && count > 0) std::cout << ",";
+      std::cout << (session.json() ? ToJson(version) : FormatHistoryRow(version));
+      ++count;
+    }
+    request.set_revision(page->next_revision());
+    if (page->next_revision() == 0 || (flags.limit != 0 && count >= flags.limit) || !std::cout)
+      break;
+    if (flags.limit != 0) request.set_limit(static_cast<uint32_t>(flags.limit - count));
+  }
+  if (session.json()) std::cout << R"(],"next_revision":)" << request.revision() << "}\n";
+  if (!page.ok()) return Session::Fail(page.status());
+  if (!session.json()) PrintHistoryFooter(*page, count);
+  return kOk;
+}
+
+}  // namespace
+
+void AddHistoryCommand(CLI::App& app, Action& action) {
+  const auto flags = std::make_shared<HistoryFlags>();
+  CLI::App* command = app.add_subcommand("history", "List the versions of a key with their times");
+  command->add_option("key", flags->key, "The key, which may have been deleted")->required();
+  command->add_option("--rev", flags->revision,
+                      "Newest revision to list (default: latest revision)");
+  command->add_option("--limit", flags->limit, "Maximum number of versions, or 0 for all")
+      ->capture_default_str();
+  SetAction(command, action,
+            [flags](const Session& session) { return RunHistory(session, *flags); });
+}
+
+}  // namespace synod::ctl

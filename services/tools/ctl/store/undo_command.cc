@@ -1,0 +1,390 @@
+// `undo` saves the difference between a prefix and its earlier state as a plan, and then prints and
+// applies that file. See docs/operating/undo.md.
+#include <CLI/CLI.hpp>
+#include <cstdio>
+#include <filesystem>
+#include <iostream>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
+#include "common/base/local_path.h"
+#include "common/base/random.h"
+#include "common/base/status_macros.h"
+#include "common/base/time_text.h"
+#include "common/etcd/shard_map.h"
+#include "services/tools/archive/restore.h"
+#include "services/tools/archive/snapshot_file.h"
+#include "services/tools/ctl/cli/archive_flags.h"
+#include "services/tools/ctl/cli/flag_types.h"
+#include "services/tools/ctl/client/resolve_time.h"
+#include "services/tools/ctl/commands/atomic_file_writer.h"
+#include "services/tools/ctl/commands/commands.h"
+#include "services/tools/ctl/output/progress_meter.h"
+#include "services/tools/ctl/output/terminal.h"
+#include "services/tools/ctl/store/undo_client.h"
+#include "services/tools/ctl/store/undo_report.h"
+#include "services/tools/undo/apply.h"
+#include "services/tools/undo/planner.h"
+
+namespace synod::ctl {
+namespace {
+
+constexpr char kUndoFromBackupAdvice[] = "; use --from to take the keys from a backup";
+
+kv::Span UndoSpan(const std::string& prefix, bool is_exact) {
+  return {prefix, is_exact ? prefix + '\0' : etcd::PrefixEnd(prefix)};
+}
+
+struct UndoArguments {
+  std::optional<std::string> prefix;
+  bool exact = false;
+  archive::RestoreOptions target;  // Its revision and time apply to all sources.
+  std::string from;
+  archive::S3Options s3;
+  bool only_deleted = false;
+  std::string save_plan;
+  std::string plan;
+  bool list = false;
+  bool apply = false;
+  undo::ApplyOptions apply_options;
+
+  kv::Span keys() const { return UndoSpan(*prefix, exact); }
+
+  bool IsFromSnapshot() const {
+    std::error_code ignored;
+    return !from.empty() && CheckLocalPath(from).ok() &&
+           !std::filesystem::is_directory(from, ignored);
+  }
+
+  // Returns a usage error that the parser cannot detect, or an empty string.
+  std::optional<std::string> FindProblem() const {
+    if (!plan.empty()) return std::nullopt;
+    if (!prefix) return "a prefix or --plan is required";
+    if (exact && prefix->empty()) return "--exact requires a key that is not empty";
+    if (IsFromSnapshot() && target.time)
+      return absl::StrCat("--to-time requires an archive, but ", from, " is not a directory");
+    if (!IsFromSnapshot() && !target.time && target.revision == 0)
+      return "--to-revision or --to-time is required, unless --from is a snapshot file";
+    if (std::error_code ignored; std::filesystem::exists(save_plan, ignored))
+      return save_plan + " already exists; use it with --plan, or choose another file";
+    return std::nullopt;
+  }
+};
+
+absl::Status AddUndoAdvice(const absl::Status& status, absl::string_view advice) {
+  return {status.code(), absl::StrCat(status.message(), advice)};
+}
+
+absl::Status ExplainIncompleteUndo(const absl::Status& error) {
+  const bool is_full = error.message() == "etcdserver: mvcc: database space exceeded";
+  return AddUndoAdvice(
+      error,
+      absl::StrCat(
+          "; the undo is incomplete: ",
+          is_full
+              ? "free up space or raise --quota-backend-bytes, run 'synodctl alarm disarm', and "
+              : "",
+          "apply the same plan again"));
+}
+
+class UndoCommand {
+ public:
+  UndoCommand(const Session* session, const UndoArguments* arguments)
+      : session_(*session),
+        arguments_(*arguments),
+        client_(session),
+        report_(session->json(), arguments->list),
+        path_(arguments->plan.empty() ? arguments->save_plan : arguments->plan) {
+    if (path_.empty()) path_ = absl::StrFormat("undo-%08x.plan", RandomNumber() >> 32);
+  }
+
+  absl::StatusOr<ExitCode> Run() {
+    if (arguments_.plan.empty()) RETURN_IF_ERROR(SavePlan());
+    auto plan = WithProgress("Verifying the plan", [this] { return undo::PlanFile::Open(path_); });
+    if (!plan.ok()) return Session::FailInput(plan.status());
+    RETURN_IF_ERROR(report_.PrintPlan(*plan, arguments_.apply_options));
+    if (!origin_warning_.empty()) {
+      report_.printer().Add({{"warning", origin_warning_}}, "");
+      std::cerr << "Warning: " << ToSingleLine(origin_warning_) << "\n";
+    }
+    if (resolved_time_) {
+      const absl::Time requested = *arguments_.target.time;
+      WarnIfTimeIsUncertain(*resolved_time_, requested, "--to-revision", report_.printer());
+      if (arguments_.apply && IsTimeTooUncertain(*resolved_time_, requested)) {
+        PrintApplyCommand("Nothing was changed. To apply this plan");
+        return Session::FailInput(
+            absl::InvalidArgumentError("the time is too uncertain; use --to-revision, or review "
+                                       "the plan and apply it with --plan"));
+      }
+    }
+    if (report_.planned_keys() == 0) {
+      report_.printer().Add(Json::object(), "Nothing to undo\n");
+      RemoveUnnamedPlan();
+      return kOk;
+    }
+    if (arguments_.apply && origin_warning_.empty()) return ApplyPlan(*plan);
+    PrintApplyCommand("Nothing was changed. To apply this plan");
+    if (!arguments_.apply) return kOk;
+    return Session::FailInput(absl::InvalidArgumentError(
+        "the backup may be from another cluster; review the plan, and apply it with --plan"));
+  }
+
+ private:
+  absl::StatusOr<cluster::v1::View> Connect() {
+    auto view = client_.Connect();
+    if (!absl::IsUnimplemented(view.status())) return view;
+    return AddUndoAdvice(view.status(), "; undo requires a Synod cluster");
+  }
+
+  absl::Status SavePlan() {
+    const std::string& prefix = *arguments_.prefix;
+    ASSIGN_OR_RETURN(const cluster::v1::View view, Connect());
+    // This also checks the user's permission before a backup is downloaded.
+    ASSIGN_OR_RETURN(const int64_t start_revision, client_.CurrentRevision(arguments_.keys()));
+    AtomicFileWriter file(path_);
+    if (const absl::Status status = file.Create(); !status.ok())
+      return AddUndoAdvice(status, "; choose a location with --save-plan");
+
+    ProgressMeter progress("Comparing");
+    undo::PlanWriter writer([&](absl::string_view bytes) {
+      progress.Add(bytes.size());
+      return file.Write(bytes);
+    });
+    UndoClient::Scan current(&client_, arguments_.keys(), /*revision=*/0);
+    using enum undo::Planner::Scope;
+    undo::Planner planner(
+        arguments_.only_deleted ? kDeletedKeys : kAllKeys, [&] { return current.Next(); }, &client_,
+        &writer);
+    ASSIGN_OR_RETURN(const archive::RestorePoint target,
+                     arguments_.from.empty() ? ReadHistory(start_revision, planner)
+                                             : ReadBackup(file.directory(), planner));
+    RETURN_IF_ERROR(planner.Finish());
+    ASSIGN_OR_RETURN(const int64_t revision, client_.CurrentRevision(arguments_.keys()));
+    RETURN_IF_ERROR(
+        writer.Finish({view.cluster_uuid(), prefix, target.revision, revision, arguments_.exact}));
+    RETURN_IF_ERROR(file.Finish());
+    progress.Stop();
+
+    for (const std::string& problem : target.problems) progress.Note("Warning: " + problem);
+    if (target.time) {
+      const std::string time = FormatTimeText(*target.time);
+      report_.printer().Add({{"target_time", time}}, "Using the state of " + time + "\n");
+      if (arguments_.target.time)
+        resolved_time_ = ResolvedTime{target.revision, *target.time, target.uncertain_revision};
+    }
+    if (!target.cluster_uuid.empty() && target.cluster_uuid != view.cluster_uuid()) {
+      origin_warning_ = absl::StrCat("the backup is from cluster ", target.cluster_uuid,
+                                     ", but this is cluster ", view.cluster_uuid());
+    } else if (arguments_.IsFromSnapshot() &&
+               (target.revision > revision || planner.Contradicts(target.revision))) {
+      origin_warning_ = "the snapshot does not match the history of this cluster";
+    }
+    return absl::OkStatus();
+  }
+
+  absl::StatusOr<ResolvedTime> ResolveTargetTime() {
+    const absl::Time time = *arguments_.target.time;
+    ASSIGN_OR_RETURN(const ResolvedTime resolved, ResolveTime(session_, *arguments_.prefix, time));
+    if (!arguments_.exact || resolved.uncertain_revision == 0) return resolved;
+    // The uncertain writes may belong to other keys that start with this key.
+    ASSIGN_OR_RETURN(const int64_t last_change,
+                     client_.FindLastChange(*arguments_.prefix, resolved.uncertain_revision));
+    if (last_change <= resolved.revision) return ResolvedTime{resolved.revision, time};
+    return ResolvedTime{resolved.revision, resolved.time, last_change};
+  }
+
+  // This method and the next pass the target's keys to `planner`.
+  absl::StatusOr<archive::RestorePoint> ReadHistory(int64_t current_revision,
+                                                    undo::Planner& planner) {
+    archive::RestorePoint target;
+    target.revision = arguments_.target.revision;
+    if (target.revision > current_revision) {
+      return absl::OutOfRangeError(absl::StrCat(
+          "--to-revision=", target.revision, " exceeds the current revision, ", current_revision));
+    }
+    if (arguments_.target.time) {
+      const auto resolved = ResolveTargetTime();
+      if (absl::IsOutOfRange(resolved.status()))
+        return AddUndoAdvice(resolved.status(), kUndoFromBackupAdvice);
+      RETURN_IF_ERROR(resolved.status());
+      target.revision = resolved->revision;
+      target.time = resolved->time;
+      target.uncertain_revision = resolved->uncertain_revision;
+    }
+    for (UndoClient::Scan scan(&client_, arguments_.keys(), target.revision);;) {
+      const absl::StatusOr<const mvccpb::KeyValue*> pair = scan.Next();
+      if (absl::IsOutOfRange(pair.status())) {
+        return absl::OutOfRangeError(absl::StrCat("revision ", target.revision,
+                                                  " has been compacted", kUndoFromBackupAdvice));
+      }
+      RETURN_IF_ERROR(pair.status());
+      if (*pair == nullptr) return target;
+      RETURN_IF_ERROR(planner.AddTarget(**pair));
+    }
+  }
+
+  absl::StatusOr<archive::RestorePoint> ReadBackup(const std::string& temp_dir,
+                                                   undo::Planner& planner) const {
+    const std::string& from = arguments_.from;
+    archive::RestoreOptions options = arguments_.target;
+    options.temp_dir = temp_dir;
+    const kv::Span span = arguments_.keys();
+    mvccpb::KeyValue pair;
+    const auto visit = [&](const kv::KeyValueView& view) {
+      pair.set_key(view.key.data(), view.key.size());
+      pair.set_value(view.value.data(), view.value.size());
+      pair.set_lease(view.lease);
+      return planner.AddTarget(pair);
+    };
+    if (!arguments_.IsFromSnapshot()) {
+      ASSIGN_OR_RETURN(const auto store, archive::OpenObjectStore(from, arguments_.s3));
+      return archive::ReadKeys(*store, options, span, visit);
+    }
+    const auto snapshot = archive::OpenSnapshotFile(
+        from, options.identities, etcd_snapshot::HashCheck::kIfPresent, [](uint64_t) {});
+    if (!snapshot.ok())
+      return absl::InvalidArgumentError(absl::StrCat(from, ": ", snapshot.status().message()));
+    archive::RestorePoint target;
+    ASSIGN_OR_RETURN(target.revision,
+                     archive::ReadSnapshotKeys(*snapshot, options.revision, temp_dir, span, visit));
+    return target;
+  }
+
+  absl::StatusOr<ExitCode> ApplyPlan(undo::PlanFile& plan) {
+    const undo::PlanInfo info = plan.info();
+    PrintApplyCommand("Applying. If interrupted");
+    ASSIGN_OR_RETURN(const cluster::v1::View view, Connect());
+    if (view.cluster_uuid() != info.cluster_uuid) {
+      return Session::FailInput(absl::InvalidArgumentError(
+          absl::StrCat("the plan is for cluster ", info.cluster_uuid, ", but this is cluster ",
+                       view.cluster_uuid(), "; check --endpoints, or make a new plan")));
+    }
+    undo::ApplyOptions options = arguments_.apply_options;
+    for (const shardpb::Range& range : view.shard_map().ranges())
+      options.boundaries.insert({range.prefix(), etcd::PrefixEnd(range.prefix())});
+    ASSIGN_OR_RETURN(const int64_t start_revision,
+                     client_.CurrentRevision(UndoSpan(info.prefix, info.is_exact)));
+    // A plan that this command has just made is too recent to justify a call per key.
+    options.check_history = !arguments_.plan.empty() && start_revision > info.revision;
+
+    ProgressMeter progress("Applying");
+    if (arguments_.list) progress.Stop();
+    uint64_t remaining_bytes = report_.planned_bytes();
+    const absl::Status status =
+        undo::Apply(plan, options, client_, [&](const undo::Change& change, undo::Outcome outcome) {
+          progress.Add(change.bytes(), remaining_bytes -= change.bytes());
+          report_.AddOutcome(change, outcome);
+        });
+    progress.Stop();
+    report_.PrintOutcomes();
+    PrintRevertCommand(info, start_revision);
+    if (!status.ok()) return ExplainIncompleteUndo(status);
+    if (report_.skipped_keys() > 0) return kKeysSkipped;
+    RemoveUnnamedPlan();
+    return kOk;
+  }
+
+  void PrintApplyCommand(absl::string_view introduction) {
+    const undo::ApplyOptions& options = arguments_.apply_options;
+    std::string command = "synodctl undo --plan=" + QuoteForShell(path_);
+    if (options.include_leased) command += " --include-leased";
+    if (options.drop_ended_leases) command += " --drop-ended-leases";
+    if (options.max_txn_keys > 0)
+      absl::StrAppend(&command, " --max-txn-keys=", options.max_txn_keys);
+    report_.printer().Add({{"plan", path_}},
+                          absl::StrCat(introduction, ", run: ", command, " --apply\n"));
+  }
+
+  void PrintRevertCommand(const undo::PlanInfo& info, int64_t start_revision) {
+    std::string text = absl::StrCat(
+        "To undo this undo, run: synodctl undo --to-revision=", start_revision,
+        arguments_.apply_options.include_leased ? " --include-leased" : "",
+        info.is_exact ? " --exact" : "", absl::StartsWith(info.prefix, "-") ? " -- " : " ",
+        QuoteForShell(info.prefix), "\n");
+    if (!arguments_.plan.empty() && info.revision < start_revision) {
+      absl::StrAppend(&text,
+                      "That keeps the writes of any earlier run. The plan was made at revision ",
+                      info.revision, "\n");
+    }
+    report_.printer().Add({{"revert_revision", start_revision}, {"plan_revision", info.revision}},
+                          text);
+  }
+
+  void RemoveUnnamedPlan() {
+    const bool is_removed =
+        arguments_.plan.empty() && arguments_.save_plan.empty() && std::remove(path_.c_str()) == 0;
+    report_.printer().Add({{"plan", is_removed ? Json() : Json(path_)}}, "");
+  }
+
+  const Session& session_;
+  const UndoArguments& arguments_;
+  UndoClient client_;
+  UndoReport report_;
+  std::optional<ResolvedTime> resolved_time_;  // Set for --to-time.
+  std::string path_;                           // The plan file.
+  std::string origin_warning_;  // Set if the backup appears to be from another cluster.
+};
+
+// Adds the arguments that determine the contents of a new plan.
+void AddUndoPlanningFlags(CLI::App& command, UndoArguments& arguments) {
+  command.add_option_function<std::string>(
+      "prefix", [&arguments](const std::string& prefix) { arguments.prefix = prefix; },
+      "Prefix of the keys (\"\" for all keys)");
+  command.add_flag("--exact", arguments.exact,
+                   "Select only this key, not all keys that start with it");
+  auto* revision =
+      command.add_option("--to-revision", arguments.target.revision, "Revision to return to")
+          ->check(CLI::Range(int64_t{1}, INT64_MAX).description(""));
+  AddTimeFlag(command, "--to-time", arguments.target.time, "Time to return to")->excludes(revision);
+  auto* from =
+      command.add_option("--from", arguments.from,
+                         "Take the keys from a snapshot file or an archive (a directory or "
+                         "s3://BUCKET/PREFIX) instead of the history");
+  from->type_name("BACKUP");
+  command
+      .add_option("--cluster-uuid", arguments.target.cluster_uuid,
+                  "Cluster to read if the archive holds several")
+      ->type_name("UUID")
+      ->needs(from);
+  command.add_flag("--only-deleted", arguments.only_deleted,
+                   "Restore deleted keys, and leave all existing keys alone");
+  command
+      .add_option("--save-plan", arguments.save_plan,
+                  "File for the plan (default: a new file in the current directory)")
+      ->type_name("FILE");
+}
+
+}  // namespace
+
+void AddUndoCommand(CLI::App& app, Action& action) {
+  const auto arguments = std::make_shared<UndoArguments>();
+  auto* command = app.add_subcommand("undo", "Returns the keys with a prefix to an earlier state");
+  AddUndoPlanningFlags(*command, *arguments);
+  command->add_option("--plan", arguments->plan, "Use a saved plan instead of making a new one")
+      ->type_name("FILE")
+      ->excludes("prefix", "--exact", "--to-revision", "--to-time", "--from", "--only-deleted",
+                 "--save-plan");
+  command->add_flag("--list", arguments->list, "List all keys instead of a sample");
+  command->add_flag("--apply", arguments->apply, "Write the changes instead of only printing them");
+  command->add_flag("--include-leased", arguments->apply_options.include_leased,
+                    "Also change keys with a live lease, which can break locks and elections");
+  command->add_flag("--drop-ended-leases", arguments->apply_options.drop_ended_leases,
+                    "If a key's lease has ended, write the key without a lease");
+  command
+      ->add_option("--max-txn-keys", arguments->apply_options.max_txn_keys,
+                   "Keys per transaction (default: 127, or 1 for Kubernetes' keys in /registry/)")
+      ->check(CLI::Range(1, 1024));
+  AddIdentityFlag(*command, arguments->target.identities);
+  AddS3Flags(*command, arguments->s3);
+  SetAction(command, action, [arguments](const Session& session) {
+    if (const auto problem = arguments->FindProblem()) return Session::FailUsage(*problem);
+    const absl::StatusOr<ExitCode> code = UndoCommand(&session, arguments.get()).Run();
+    return code.ok() ? *code : Session::Fail(code.status());
+  });
+}
+
+}  // namespace synod::ctl

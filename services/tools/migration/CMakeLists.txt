@@ -1,0 +1,6 @@
+# The checks that `synodctl migrate` runs on etcd's data before it imports the data.
+synod_library(migration PROFILE light
+  SOURCES data_limits.cc etcd_source.cc
+  DEPS synod::etcd_snapshot
+  PRIVATE_DEPS synod::protos synod::storage absl::flat_hash_map nlohmann_json::nlohmann_json
+    PkgConfig::xxhash)

@@ -1,5 +1,0 @@
-synod_test(backup_test
-  SOURCES
-    backup_test.cc bolt_file_test.cc sorted_records_test.cc ../kv/support/random_requests.cc ../kv/support/text.cc
-  DEPS synod::backup synod::memory_engine synod::protos synod::test_support
-  SLOW BoltFileTest.SurvivesEveryFlippedByte)

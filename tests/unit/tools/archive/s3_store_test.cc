@@ -1,0 +1,177 @@
+// Tests the S3 client with scripted responses. tests/e2e/store/s3_test.cc uses a real server.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <future>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "services/tools/archive/s3_config.h"
+#include "tests/support/process/scoped_environment.h"
+#include "tests/support/process/tcp_ports.h"
+#include "tests/support/process/temp_dir.h"
+
+namespace synod::archive {
+namespace {
+
+using ::testing::AllOf;
+using ::testing::HasSubstr;
+using ::testing::Not;
+
+class S3StoreTest : public ::testing::Test {
+ protected:
+  void SetUp() override {
+    for (const char* name : {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_PROFILE",
+                             "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"}) {
+      environment_.Set(name, "");
+    }
+    environment_.Set("no_proxy", "*");
+    environment_.Set("AWS_REGION", "eu-west-1");
+    environment_.Set("AWS_SHARED_CREDENTIALS_FILE", directory_ / "credentials");
+    SetCredentials("[default]\naws_access_key_id = first\naws_secret_access_key = hunter2\n");
+    const sockaddr_in address = testing::LoopbackAddress(port_);
+    const int on = 1;
+    setsockopt(listener_, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
+    ASSERT_EQ(bind(listener_, reinterpret_cast<const sockaddr*>(&address), sizeof address), 0);
+    ASSERT_EQ(listen(listener_, 16), 0);
+    Open(absl::InfiniteDuration());
+  }
+  void TearDown() override { close(listener_); }
+
+  void SetCredentials(const std::string& text) {
+    testing::WriteFile(directory_ / "credentials", text);
+  }
+
+  void Open(absl::Duration stall_timeout) {
+    const S3Options options = {.endpoint = "http://" + testing::Loopback(port_),
+                               .stall_timeout = stall_timeout};
+    store_ = OpenObjectStore("s3://bucket/p", options).value();
+  }
+
+  std::future<absl::Status> StartGet() {
+    return std::async(std::launch::async, [this] { return store_->Get("a").status(); });
+  }
+
+  std::future<absl::Status> StartList() {
+    return std::async(std::launch::async, [this] {
+      return store_->List("", [](const ObjectInfo&) { return absl::OkStatus(); });
+    });
+  }
+
+  // Serves one request and returns its header.
+  std::string Respond(int status, const std::string& body, size_t missing_bytes = 0) {
+    const int connection = accept(listener_, nullptr, nullptr);
+    std::string request;
+    char c = 0;
+    while (!absl::EndsWith(request, "\r\n\r\n") && read(connection, &c, 1) == 1) request += c;
+    const std::string response =
+        absl::StrCat("HTTP/1.1 ", status,
+                     " X\r\nConnection: close\r\nContent-Length: ", body.size() + missing_bytes,
+                     "\r\n\r\n", body);
+    send(connection, response.data(), response.size(), MSG_NOSIGNAL);
+    close(connection);
+    return request;
+  }
+
+  std::string ErrorOf(std::future<absl::Status> call, int status, const std::string& body) {
+    Respond(status, body);
+    return call.get().ToString();
+  }
+
+  const testing::TempDir directory_;
+  testing::ScopedEnvironment environment_;
+  const int port_ = testing::FreePorts(1).front();
+  const int listener_ = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  std::unique_ptr<ObjectStore> store_;
+};
+
+TEST_F(S3StoreTest, ChoosesAddressingStyle) {
+  EXPECT_EQ(ResolveS3Config("s3://a", {})->bucket_url, "https://a.s3.eu-west-1.amazonaws.com");
+  EXPECT_EQ(ResolveS3Config("s3://a.b", {})->bucket_url, "https://s3.eu-west-1.amazonaws.com/a.b");
+  environment_.Set("AWS_ENDPOINT_URL", "http://host:1/");
+  EXPECT_EQ(ResolveS3Config("s3://a", {})->bucket_url, "http://host:1/a");
+  EXPECT_EQ(ResolveS3Config("s3://a", {.virtual_host = true})->bucket_url, "http://a.host:1");
+}
+
+TEST_F(S3StoreTest, RejectsMalformedSettingsWithoutRepeatingSecrets) {
+  SetCredentials("[default]\nhunter2\n");
+  for (const absl::Status& status :
+       {LoadS3Credentials().status(), ResolveS3Config("s3://id:hunter2@a", {}).status(),
+        ResolveS3Config("s3://a/../b", {}).status(),
+        ResolveS3Config("s3://a", {.endpoint = "https://id:hunter2@host"}).status(),
+        ResolveS3Config("s3://a", {.endpoint = "host:1"}).status()}) {
+    EXPECT_THAT(status.ToString(), AllOf(Not("OK"), Not(HasSubstr("hunter2"))));
+  }
+}
+
+TEST_F(S3StoreTest, RereadsCredentialsAndSignsSessionToken) {
+  auto get = StartGet();
+  EXPECT_THAT(Respond(200, ""), AllOf(HasSubstr("Credential=first/"), HasSubstr("/eu-west-1/s3/")));
+  EXPECT_TRUE(get.get().ok());
+  SetCredentials(
+      "[default]\naws_access_key_id=second\naws_secret_access_key=s\naws_session_token=t=");
+  get = StartGet();
+  EXPECT_THAT(Respond(200, ""),
+              AllOf(HasSubstr("Credential=second/"), HasSubstr(";x-amz-security-token,"),
+                    HasSubstr("x-amz-security-token: t=\r\n")));
+}
+
+TEST_F(S3StoreTest, RetriesOverloadAndIncompleteResponse) {
+  auto get = std::async(std::launch::async, [this] { return store_->Get("a"); });
+  Respond(503, "<Error><Code>SlowDown</Code></Error>");
+  Respond(200, "te", /*missing_bytes=*/2);
+  Respond(200, "text");
+  EXPECT_EQ(get.get().value(), "text");
+}
+
+TEST_F(S3StoreTest, ExplainsPermanentErrors) {
+  EXPECT_THAT(ErrorOf(StartGet(), 301, ""), HasSubstr("--s3-region"));
+  EXPECT_THAT(ErrorOf(StartGet(), 404, "<html>"), HasSubstr("FAILED_PRECONDITION"));
+  EXPECT_EQ(
+      ErrorOf(StartGet(), 400,
+              "<Error><Code>ExpiredToken</Code><Message>\x1b[m</Message>"
+              "<Token-0>hunter2</Token-0></Error>"),
+      "PERMISSION_DENIED: cannot read s3://bucket/p/a: HTTP 400 ExpiredToken (\\x1b[m); check "
+      "the S3 credentials and their permissions");
+}
+
+TEST_F(S3StoreTest, ContinuesAfterEmptyPageButNeverAcceptsIncompleteListing) {
+  const std::string start = "<ListBucketResult><IsTruncated>true</IsTruncated>";
+  const std::string page =
+      start + "<NextContinuationToken>a+/=</NextContinuationToken></ListBucketResult>";
+  auto list = StartList();
+  Respond(200, page);
+  EXPECT_THAT(Respond(200, page),
+              HasSubstr("?continuation-token=a%2B%2F%3D&list-type=2&prefix=p%2F "));
+  EXPECT_TRUE(absl::IsFailedPrecondition(list.get()));
+  for (const std::string& body : {std::string(), start, start + "</ListBucketResult>"}) {
+    EXPECT_THAT(ErrorOf(StartList(), 200, body), HasSubstr("not a valid ListObjectsV2 result"));
+  }
+}
+
+TEST_F(S3StoreTest, BoundsResponses) {
+  EXPECT_THAT(ErrorOf(StartList(), 200, std::string(9 << 20, ' ')), HasSubstr("response exceeds"));
+}
+
+TEST_F(S3StoreTest, ReplacesStalledConnection) {
+  Open(absl::Milliseconds(500));
+  auto get = StartGet();
+  const int stalled = accept(listener_, nullptr, nullptr);
+  close(accept(listener_, nullptr, nullptr));  // Returns only if the client starts a new attempt.
+  store_->Cancel();
+  close(stalled);
+}
+
+TEST_F(S3StoreTest, CancelInterruptsTransfer) {
+  auto get = StartGet();
+  const int stalled = accept(listener_, nullptr, nullptr);
+  store_->Cancel();
+  EXPECT_TRUE(absl::IsCancelled(get.get()));
+  EXPECT_TRUE(absl::IsCancelled(store_->Delete("a")));
+  close(stalled);
+}
+
+}  // namespace
+}  // namespace synod::archive
