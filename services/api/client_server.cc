@@ -17,8 +17,7 @@
 #include "common/grpc/service.h"
 #include "common/http/server/server.h"
 #include "common/limits/resource_limits.h"
-#include "services/api/core/environment.h"
-#include "services/api/core/error_table.h"
+#include "services/api/call/environment.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/api/etcd/shard_services.h"
 #include "services/api/locks/lock_services.h"
@@ -30,6 +29,7 @@
 #include "services/api/store/load_service.h"
 #include "services/api/store/store_service.h"
 #include "services/api/watch/watch_service.h"
+#include "services/api/wire/error_table.h"
 
 namespace synod::api {
 namespace {

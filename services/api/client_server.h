@@ -9,7 +9,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
-#include "services/api/core/server_options.h"
+#include "services/api/call/server_options.h"
 #include "services/replication/cluster/interface/backend.h"
 
 namespace synod::api {

@@ -7,9 +7,9 @@
 
 #include "absl/synchronization/mutex.h"
 #include "services/api/auth/shared_logins.h"
-#include "services/api/core/error_table.h"
 #include "services/api/locks/candidates.h"
 #include "services/api/shard/lease_keys.h"
+#include "services/api/wire/error_table.h"
 #include "services/replication/cluster/interface/sharding.h"
 #include "services/store/kv/shard/placement.h"
 

@@ -8,7 +8,7 @@
 
 #include <memory>
 
-#include "services/api/core/environment.h"
+#include "services/api/call/environment.h"
 
 namespace synod::api {
 

@@ -18,7 +18,7 @@
 #include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
 #include "common/metrics/instruments.h"
-#include "services/api/core/call_observer.h"
+#include "services/api/telemetry/call_observer.h"
 #include "services/replication/cluster/interface/backend.h"
 #include "services/replication/group/runtime/metrics.h"
 #include "services/replication/peers/peer_transport.h"

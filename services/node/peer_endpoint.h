@@ -17,7 +17,7 @@
 #include "common/base/clock.h"
 #include "common/log/logger.h"
 #include "common/tls/tls_context.h"
-#include "services/api/core/load_sketch.h"
+#include "services/api/telemetry/load_sketch.h"
 #include "services/node/config/options.h"
 #include "services/replication/cluster/local_member.h"
 #include "services/replication/group/pipeline/snapshot_store.h"

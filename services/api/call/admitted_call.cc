@@ -15,8 +15,8 @@
 #include "services/api/call/call_audit.h"
 #include "services/api/call/call_load.h"
 #include "services/api/call/shard_waits.h"
-#include "services/api/core/error_table.h"
-#include "services/api/core/placement_error.h"
+#include "services/api/wire/error_table.h"
+#include "services/api/wire/placement_error.h"
 
 namespace synod::api {
 namespace {

@@ -25,7 +25,7 @@
 #include "etcd/header.pb.h"
 #include "services/api/auth/credentials.h"
 #include "services/api/call/authorizer.h"
-#include "services/api/core/environment.h"
+#include "services/api/call/environment.h"
 #include "services/replication/group/requests/outcome.h"
 #include "services/store/kv/auth/auth_store.h"
 

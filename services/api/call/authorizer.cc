@@ -5,7 +5,7 @@
 
 #include "common/base/status_macros.h"
 #include "common/etcd/metadata.h"
-#include "services/api/core/error_table.h"
+#include "services/api/wire/error_table.h"
 
 namespace synod::api {
 

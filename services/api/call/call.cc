@@ -12,7 +12,7 @@
 #include "services/api/call/call_audit.h"
 #include "services/api/call/call_load.h"
 #include "services/api/call/shard_waits.h"
-#include "services/api/core/error_table.h"
+#include "services/api/wire/error_table.h"
 
 namespace synod::api {
 namespace {

@@ -37,10 +37,10 @@
 #include "common/limits/memory_budget.h"
 #include "services/api/call/admitted_call.h"
 #include "services/api/call/call_deadline.h"
+#include "services/api/call/environment.h"
 #include "services/api/call/piecewise_response.h"
 #include "services/api/call/scheduled_read.h"
 #include "services/api/call/write_submitter.h"
-#include "services/api/core/environment.h"
 #include "services/store/kv/auth/access.h"
 #include "services/store/kv/model/types.h"
 

@@ -15,7 +15,7 @@
 #include "etcd/cluster.pb.h"
 #include "etcd/kv.pb.h"
 #include "etcd/maintenance.pb.h"
-#include "services/api/core/error_table.h"
+#include "services/api/wire/error_table.h"
 #include "synod/cluster/v1/cluster.pb.h"
 #include "synod/sharding/v1/admin.pb.h"
 

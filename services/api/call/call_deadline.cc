@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "common/grpc/outcome.h"
-#include "services/api/core/error_table.h"
+#include "services/api/wire/error_table.h"
 
 namespace synod::api {
 namespace {

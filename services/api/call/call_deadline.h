@@ -8,7 +8,7 @@
 #include "absl/status/status.h"
 #include "absl/time/time.h"
 #include "common/base/monotonic_time.h"
-#include "services/api/core/environment.h"
+#include "services/api/call/environment.h"
 #include "services/replication/group/requests/outcome.h"
 
 namespace synod::api {

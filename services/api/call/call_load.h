@@ -5,7 +5,7 @@
 #define SYNOD_SERVICES_API_CALL_CALL_LOAD_H_
 
 #include "services/api/call/admitted_call.h"
-#include "services/api/core/load_sketch.h"
+#include "services/api/telemetry/load_sketch.h"
 
 namespace synod::api {
 

@@ -9,7 +9,7 @@
 #include "common/etcd/metadata.h"
 #include "common/grpc/outcome.h"
 #include "services/api/call/shard_waits.h"
-#include "services/api/core/error_table.h"
+#include "services/api/wire/error_table.h"
 
 namespace synod::api {
 namespace {

@@ -1,7 +1,7 @@
 // Runs the reads of one RPC. Waits until the view of the store is recent enough, switches to the
 // thread for the kind of read, and authorizes the client. A read starts as a "small" read with
 // tight limits on its duration and response size, so that it cannot delay other clients. A read
-// that exceeds those limits is restarted as a "large" read (see core/large_reads.h).
+// that exceeds those limits is restarted as a "large" read (see scheduling/large_reads.h).
 // A read that finds a damaged value on the event loop is restarted on a thread pool.
 //
 // Thread safety: used by one thread at a time.
@@ -26,7 +26,7 @@ enum class ReadKind : uint8_t {
   kPoint,       // A cheap read, such as a single-key lookup. Runs on the event loop.
   kShortRange,  // Tries the event loop if that has time to spare, and continues as kRange.
   kRange,       // Runs on a thread pool, which bounds the number of concurrent reads.
-  kLarge,       // A kPoint or kRange read that was restarted. See core/large_reads.h.
+  kLarge,       // A kPoint or kRange read that was restarted. See scheduling/large_reads.h.
   kFullScan,    // Reads the entire store. Only one runs at a time.
 };
 

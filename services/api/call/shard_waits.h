@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "services/api/call/admitted_call.h"
-#include "services/api/core/placement_error.h"
+#include "services/api/wire/placement_error.h"
 #include "services/replication/cluster/interface/sharding.h"
 
 namespace synod::api {

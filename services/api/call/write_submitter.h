@@ -1,5 +1,5 @@
 // Submits the writes of one RPC. For each write, it checks alarms and permissions against the local
-// state, waits for the write scheduler (core/write_scheduler.h), and proposes the command.
+// state, waits for the write scheduler (scheduling/write_scheduler.h), and proposes the command.
 // RunFrom() shows these stages in order.
 //
 // The command carries the caller's principal. The state machine checks permissions when it applies
@@ -21,7 +21,7 @@
 #include "services/api/call/admitted_call.h"
 #include "services/api/call/call_deadline.h"
 #include "services/api/call/scheduled_read.h"
-#include "services/api/core/phases.h"
+#include "services/api/telemetry/phases.h"
 #include "services/replication/group/requests/outcome.h"
 #include "services/store/kv/command/command.h"
 #include "services/store/kv/model/types.h"

@@ -10,9 +10,9 @@
 #include "etcd/auth.pb.h"
 #include "services/api/auth/passwords.h"
 #include "services/api/call/call.h"
-#include "services/api/core/error_table.h"
-#include "services/api/core/placement_error.h"
 #include "services/api/etcd/etcd_services.h"
+#include "services/api/wire/error_table.h"
+#include "services/api/wire/placement_error.h"
 
 namespace synod::api {
 namespace {

@@ -12,8 +12,8 @@
 #include "common/net/url.h"
 #include "etcd/cluster.pb.h"
 #include "services/api/call/call.h"
-#include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
+#include "services/api/wire/error_table.h"
 
 namespace synod::api {
 namespace {

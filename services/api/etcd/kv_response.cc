@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "common/grpc/message_reader.h"
-#include "services/api/core/etcd_codec.h"
+#include "services/api/wire/etcd_codec.h"
 
 namespace synod::api {
 namespace {

@@ -12,12 +12,12 @@
 #include "services/api/call/call.h"
 #include "services/api/call/call_audit.h"
 #include "services/api/call/shard_waits.h"
-#include "services/api/core/error_table.h"
-#include "services/api/core/etcd_codec.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/api/etcd/kv_response.h"
 #include "services/api/shard/gatherer.h"
 #include "services/api/shard/read_placement.h"
+#include "services/api/wire/error_table.h"
+#include "services/api/wire/etcd_codec.h"
 #include "services/store/kv/command/validate.h"
 
 namespace synod::api {

@@ -16,9 +16,9 @@
 #include "services/api/call/call.h"
 #include "services/api/call/call_load.h"
 #include "services/api/call/shard_waits.h"
-#include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/api/shard/lease_keys.h"
+#include "services/api/wire/error_table.h"
 
 namespace synod::api {
 namespace {

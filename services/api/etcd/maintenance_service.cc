@@ -22,9 +22,9 @@
 #include "services/api/call/call.h"
 #include "services/api/call/call_audit.h"
 #include "services/api/call/call_load.h"
-#include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/api/shard/sharded_backup.h"
+#include "services/api/wire/error_table.h"
 #include "services/store/etcd_snapshot/backup_stream.h"
 #include "services/store/kv/shard/placement.h"
 

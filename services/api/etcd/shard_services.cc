@@ -10,7 +10,7 @@
 #include "common/limits/request_size.h"
 #include "services/api/call/call.h"
 #include "services/api/call/call_audit.h"
-#include "services/api/core/error_table.h"
+#include "services/api/wire/error_table.h"
 #include "services/replication/cluster/interface/sharding.h"
 
 namespace synod::api {

@@ -5,9 +5,9 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "services/api/core/error_table.h"
-#include "services/api/core/etcd_codec.h"
 #include "services/api/shard/shard_scan.h"
+#include "services/api/wire/error_table.h"
+#include "services/api/wire/etcd_codec.h"
 #include "services/store/kv/read/range.h"
 
 namespace synod::api {

@@ -6,7 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
 #include "services/api/call/shard_waits.h"
-#include "services/api/core/error_table.h"
+#include "services/api/wire/error_table.h"
 #include "services/store/kv/shard_reads.h"
 
 namespace synod::api {

@@ -3,8 +3,8 @@
 #include <string>
 
 #include "common/base/status_macros.h"
-#include "services/api/core/placement_error.h"
 #include "services/api/shard/gatherer.h"
+#include "services/api/wire/placement_error.h"
 
 namespace synod::api {
 

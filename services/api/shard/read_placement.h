@@ -17,7 +17,7 @@ struct PlacedRead {
   bool must_gather = false;       // See gatherer.h.
 };
 
-// These functions return an error from core/placement_error.h unless this shard serves the read.
+// These functions return an error from wire/placement_error.h unless this shard serves the read.
 // `replayed_revision` is as in AdmittedCall. Precondition: view.shard_state() is not null.
 absl::StatusOr<PlacedRead> PlaceRead(const kv::ReadView& view, const kv::RangeRequest& range,
                                      kv::Revision replayed_revision);

@@ -4,8 +4,8 @@
 #include <string>
 
 #include "common/base/status_macros.h"
-#include "services/api/core/error_table.h"
-#include "services/api/core/etcd_codec.h"
+#include "services/api/wire/error_table.h"
+#include "services/api/wire/etcd_codec.h"
 #include "services/store/kv/read/descending.h"
 #include "services/store/kv/read/range.h"
 #include "services/store/kv/shard/import_key.h"

@@ -4,7 +4,7 @@
 #include <utility>
 #include <vector>
 
-#include "services/api/core/error_table.h"
+#include "services/api/wire/error_table.h"
 
 namespace synod::api {
 namespace {

@@ -9,7 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/grpc/outcome.h"
 #include "common/net/backoff.h"
-#include "services/api/core/error_table.h"
+#include "services/api/wire/error_table.h"
 
 namespace synod::api {
 namespace {

@@ -6,7 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "common/base/status_macros.h"
-#include "services/api/core/error_table.h"
+#include "services/api/wire/error_table.h"
 #include "services/store/kv/shard/import_key.h"
 
 namespace synod::api {

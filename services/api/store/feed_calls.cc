@@ -10,8 +10,8 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
 #include "common/base/status_macros.h"
-#include "services/api/core/error_table.h"
 #include "services/api/store/store_call.h"
+#include "services/api/wire/error_table.h"
 #include "services/store/kv/change_feed.h"
 #include "services/store/kv/mvcc/time_index.h"
 

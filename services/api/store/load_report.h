@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "absl/container/node_hash_map.h"
-#include "services/api/core/load_sketch.h"
+#include "services/api/telemetry/load_sketch.h"
 #include "synod/store/v1/store.pb.h"
 
 namespace synod::api {

@@ -10,8 +10,8 @@
 #include "absl/strings/str_cat.h"
 #include "common/etcd/shard_map.h"
 #include "services/api/call/shard_waits.h"
-#include "services/api/core/error_table.h"
 #include "services/api/store/load_report.h"
+#include "services/api/wire/error_table.h"
 #include "services/store/kv/shard/placement.h"
 
 namespace synod::api {

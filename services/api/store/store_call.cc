@@ -6,7 +6,7 @@
 
 #include "common/base/random.h"
 #include "services/api/call/shard_waits.h"
-#include "services/api/core/error_table.h"
+#include "services/api/wire/error_table.h"
 
 namespace synod::api {
 namespace {

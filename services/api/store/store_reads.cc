@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <atomic>
 
-#include "services/api/core/error_table.h"
-#include "services/api/core/placement_error.h"
+#include "services/api/wire/error_table.h"
+#include "services/api/wire/placement_error.h"
 
 namespace synod::api {
 namespace {

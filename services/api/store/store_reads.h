@@ -19,7 +19,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "common/limits/fair_pool.h"
-#include "services/api/core/environment.h"
+#include "services/api/call/environment.h"
 #include "services/replication/cluster/interface/sharding.h"
 
 namespace synod::api {

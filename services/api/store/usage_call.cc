@@ -9,8 +9,8 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "services/api/core/error_table.h"
 #include "services/api/store/store_call.h"
+#include "services/api/wire/error_table.h"
 #include "services/store/kv/read/usage.h"
 
 namespace synod::api {

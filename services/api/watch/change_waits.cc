@@ -5,7 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/grpc/slow_clients.h"
-#include "services/api/core/error_table.h"
+#include "services/api/wire/error_table.h"
 
 namespace synod::api {
 

@@ -5,7 +5,7 @@
 
 #include "common/grpc/message_reader.h"
 #include "services/api/call/piecewise_response.h"
-#include "services/api/core/etcd_codec.h"
+#include "services/api/wire/etcd_codec.h"
 
 namespace synod::api {
 namespace {

@@ -8,8 +8,8 @@
 #include "absl/strings/str_cat.h"
 #include "services/api/call/call_load.h"
 #include "services/api/call/piecewise_response.h"
-#include "services/api/core/error_table.h"
-#include "services/api/core/etcd_codec.h"
+#include "services/api/wire/error_table.h"
+#include "services/api/wire/etcd_codec.h"
 #include "services/store/kv/shard/placement.h"
 
 namespace synod::api {

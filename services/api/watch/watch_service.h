@@ -38,7 +38,7 @@
 #include "common/base/work_pool.h"
 #include "common/limits/memory_budget.h"
 #include "etcd/watch.pb.h"
-#include "services/api/core/environment.h"
+#include "services/api/call/environment.h"
 #include "services/api/watch/change_waits.h"
 #include "services/api/watch/watch_stream.h"
 #include "services/store/watch/hub.h"

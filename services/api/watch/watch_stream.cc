@@ -16,8 +16,8 @@
 #include "common/log/logger.h"
 #include "services/api/call/call_load.h"
 #include "services/api/call/piecewise_response.h"
-#include "services/api/core/error_table.h"
-#include "services/api/core/placement_error.h"
+#include "services/api/wire/error_table.h"
+#include "services/api/wire/placement_error.h"
 
 namespace synod::api {
 namespace {

@@ -27,7 +27,7 @@
 #include "common/limits/memory_budget.h"
 #include "etcd/watch.pb.h"
 #include "services/api/call/admitted_call.h"
-#include "services/api/core/environment.h"
+#include "services/api/call/environment.h"
 #include "services/api/watch/large_revision.h"
 #include "services/store/watch/watcher.h"
 

@@ -20,7 +20,7 @@
 #include "common/tls/tls_files.h"
 #include "services/api/auth/passwords.h"
 #include "services/api/auth/tokens.h"
-#include "services/api/core/server_options.h"
+#include "services/api/call/server_options.h"
 #include "services/store/kv/command/command.h"
 
 namespace synod::node {

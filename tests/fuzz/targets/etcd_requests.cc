@@ -4,7 +4,7 @@
 
 #include "common/base/check.h"
 #include "etcd/kv.pb.h"
-#include "services/api/core/etcd_codec.h"
+#include "services/api/wire/etcd_codec.h"
 #include "services/store/kv/command/command.h"
 #include "services/store/kv/command/validate.h"
 #include "tests/fuzz/target.h"

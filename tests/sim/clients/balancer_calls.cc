@@ -11,7 +11,7 @@
 #include "common/etcd/methods.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/grpc/outcome.h"
-#include "services/api/core/error_table.h"
+#include "services/api/wire/error_table.h"
 #include "tests/sim/clients/balancer.h"
 #include "tests/sim/world/format.h"
 

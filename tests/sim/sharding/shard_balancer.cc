@@ -10,7 +10,7 @@
 #include "common/grpc/grpc_headers.h"
 #include "common/grpc/message_reader.h"
 #include "etcd/kv.pb.h"
-#include "services/api/core/placement_error.h"
+#include "services/api/wire/placement_error.h"
 
 namespace synod::sim {
 namespace {

@@ -9,7 +9,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "etcd/watch.pb.h"
-#include "services/api/core/etcd_codec.h"
+#include "services/api/wire/etcd_codec.h"
 #include "tests/unit/api/support/test_node.h"
 
 namespace synod::api {

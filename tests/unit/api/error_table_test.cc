@@ -1,4 +1,4 @@
-#include "services/api/core/error_table.h"
+#include "services/api/wire/error_table.h"
 
 #include <gtest/gtest.h>
 

@@ -1,5 +1,5 @@
 // Checks that the hand-written encoder produces the same bytes as protobuf.
-#include "services/api/core/etcd_codec.h"
+#include "services/api/wire/etcd_codec.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "services/api/core/large_reads.h"
+#include "services/api/scheduling/large_reads.h"
 
 #include <gtest/gtest.h>
 

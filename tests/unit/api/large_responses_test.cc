@@ -11,8 +11,8 @@
 #include "common/grpc/message_reader.h"
 #include "etcd/kv.grpc.pb.h"
 #include "etcd/watch.grpc.pb.h"
-#include "services/api/core/etcd_codec.h"
 #include "services/api/etcd/kv_response.h"
+#include "services/api/wire/etcd_codec.h"
 #include "tests/unit/api/support/served_kv.h"
 
 namespace synod::api {

@@ -5,8 +5,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "services/api/core/phases.h"
-#include "services/api/core/write_trace.h"
+#include "services/api/telemetry/phases.h"
+#include "services/api/telemetry/write_trace.h"
 #include "tests/support/time_points.h"
 
 namespace synod::api {

@@ -3,7 +3,7 @@
 
 #include <vector>
 
-#include "services/api/core/write_scheduler.h"
+#include "services/api/scheduling/write_scheduler.h"
 
 namespace synod::api {
 namespace {

@@ -62,7 +62,7 @@ struct JoinMember {
 
 using MemberChange = std::variant<AddMember, RemoveMember, UpdateMember, PromoteMember, JoinMember>;
 
-// The reason why a membership change was rejected. services/api/core/error_table.h maps each value
+// The reason why a membership change was rejected. services/api/wire/error_table.h maps each value
 // to an etcd error. The numeric values are part of the peer protocol.
 enum class MemberRejection : uint8_t {
   kNone = 0,

@@ -10,7 +10,7 @@
 
 namespace synod::group {
 
-// Failures that originate in the group rather than in the state machine. See api/core/error_table.h
+// Failures that originate in the group rather than in the state machine. See api/wire/error_table.h
 // for the corresponding etcd errors. The numeric values are part of the peer protocol.
 enum class Failure : uint8_t {
   kNone = 0,

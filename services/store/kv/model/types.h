@@ -240,7 +240,7 @@ struct LeaseRevokeRequest {
   int64_t grant_id = 0;
   // Must be set to revoke a lease with more than `max_small_lease_keys` keys (cluster_version.h).
   // If this flag is set, the proposer treats the command as expensive to apply
-  // (api/core/write_scheduler.h).
+  // (api/scheduling/write_scheduler.h).
   bool allow_large = false;
 };
 
@@ -479,7 +479,7 @@ using Response =
                  OpenSessionResponse, RaiseClusterVersionResponse, RecordBackupResponse,
                  ExtendLoginResponse, ShardResponse, MarkTimeResponse>;
 
-// Reasons why the state machine rejects a request. api/core/error_table.h maps each to etcd's
+// Reasons why the state machine rejects a request. api/wire/error_table.h maps each to etcd's
 // status code and message. The numeric values are persisted in deduplication sessions, so
 // renumbering them changes the storage format.
 enum class Error : uint8_t {

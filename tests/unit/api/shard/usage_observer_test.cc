@@ -1,4 +1,4 @@
-#include "services/api/core/usage_observer.h"
+#include "services/api/telemetry/usage_observer.h"
 
 #include <gmock/gmock.h>
 

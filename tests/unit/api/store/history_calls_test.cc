@@ -6,7 +6,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "gmock/gmock.h"
-#include "services/api/core/error_table.h"
+#include "services/api/wire/error_table.h"
 #include "tests/unit/store/kv/support/store.h"
 
 namespace synod::api {

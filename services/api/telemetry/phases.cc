@@ -1,4 +1,4 @@
-#include "services/api/core/phases.h"
+#include "services/api/telemetry/phases.h"
 
 #include <algorithm>
 

@@ -1,4 +1,4 @@
-#include "services/api/core/read_gate.h"
+#include "services/api/scheduling/read_gate.h"
 
 #include <algorithm>
 #include <iterator>

@@ -2,8 +2,8 @@
 // phases.
 //
 // Thread safety: SplitIntoPhases() is thread-safe.
-#ifndef SYNOD_SERVICES_API_CORE_PHASES_H_
-#define SYNOD_SERVICES_API_CORE_PHASES_H_
+#ifndef SYNOD_SERVICES_API_TELEMETRY_PHASES_H_
+#define SYNOD_SERVICES_API_TELEMETRY_PHASES_H_
 
 #include <cstdint>
 #include <optional>
@@ -48,4 +48,4 @@ Breakdown SplitIntoPhases(const RequestProgress& request, const group::Timeline&
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_CORE_PHASES_H_
+#endif  // SYNOD_SERVICES_API_TELEMETRY_PHASES_H_

@@ -1,8 +1,8 @@
 // Flow control and fairness for the writes that a member proposes. The log is applied in order, so
 // a write waits for everything that was proposed before it. The applier's time therefore has to be
 // divided before proposing. Scheduling is local to a member and never changes a result.
-#ifndef SYNOD_SERVICES_API_CORE_WRITE_SCHEDULER_H_
-#define SYNOD_SERVICES_API_CORE_WRITE_SCHEDULER_H_
+#ifndef SYNOD_SERVICES_API_SCHEDULING_WRITE_SCHEDULER_H_
+#define SYNOD_SERVICES_API_SCHEDULING_WRITE_SCHEDULER_H_
 
 #include <cstddef>
 #include <cstdint>
@@ -146,4 +146,4 @@ class WriteScheduler {
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_CORE_WRITE_SCHEDULER_H_
+#endif  // SYNOD_SERVICES_API_SCHEDULING_WRITE_SCHEDULER_H_

@@ -1,4 +1,4 @@
-#include "services/api/core/load_sketch.h"
+#include "services/api/telemetry/load_sketch.h"
 
 #include <algorithm>
 #include <functional>

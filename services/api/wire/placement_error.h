@@ -2,8 +2,8 @@
 // neither the node nor its cluster, so they affect neither its error rate nor a balancer's choice.
 //
 // Thread safety: pure functions.
-#ifndef SYNOD_SERVICES_API_CORE_PLACEMENT_ERROR_H_
-#define SYNOD_SERVICES_API_CORE_PLACEMENT_ERROR_H_
+#ifndef SYNOD_SERVICES_API_WIRE_PLACEMENT_ERROR_H_
+#define SYNOD_SERVICES_API_WIRE_PLACEMENT_ERROR_H_
 
 #include <optional>
 
@@ -38,4 +38,4 @@ absl::Status OtherShardError(const absl::Status& cause, ChangeState change = Cha
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_CORE_PLACEMENT_ERROR_H_
+#endif  // SYNOD_SERVICES_API_WIRE_PLACEMENT_ERROR_H_

@@ -3,8 +3,8 @@
 // that would stay in this shard, or if no balancer would route it to the destination.
 //
 // Thread safety: thread-safe.
-#ifndef SYNOD_SERVICES_API_CORE_USAGE_OBSERVER_H_
-#define SYNOD_SERVICES_API_CORE_USAGE_OBSERVER_H_
+#ifndef SYNOD_SERVICES_API_TELEMETRY_USAGE_OBSERVER_H_
+#define SYNOD_SERVICES_API_TELEMETRY_USAGE_OBSERVER_H_
 
 #include <atomic>
 #include <cstdint>
@@ -114,4 +114,4 @@ class UsageObserver {
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_CORE_USAGE_OBSERVER_H_
+#endif  // SYNOD_SERVICES_API_TELEMETRY_USAGE_OBSERVER_H_

@@ -2,8 +2,8 @@
 // are separate from those of other reads, which a dead shard must not affect.
 //
 // Thread safety: thread-safe.
-#ifndef SYNOD_SERVICES_API_CORE_GATHER_BUDGETS_H_
-#define SYNOD_SERVICES_API_CORE_GATHER_BUDGETS_H_
+#ifndef SYNOD_SERVICES_API_CALL_GATHER_BUDGETS_H_
+#define SYNOD_SERVICES_API_CALL_GATHER_BUDGETS_H_
 
 #include <cstddef>
 #include <map>
@@ -12,7 +12,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "common/limits/memory_budget.h"
-#include "services/api/core/server_options.h"
+#include "services/api/call/server_options.h"
 
 namespace synod::api {
 
@@ -40,4 +40,4 @@ class GatherBudgets {
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_CORE_GATHER_BUDGETS_H_
+#endif  // SYNOD_SERVICES_API_CALL_GATHER_BUDGETS_H_

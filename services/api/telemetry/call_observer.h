@@ -1,6 +1,6 @@
 // Observer of client calls. The node implements it to collect metrics and to measure its load.
-#ifndef SYNOD_SERVICES_API_CORE_CALL_OBSERVER_H_
-#define SYNOD_SERVICES_API_CORE_CALL_OBSERVER_H_
+#ifndef SYNOD_SERVICES_API_TELEMETRY_CALL_OBSERVER_H_
+#define SYNOD_SERVICES_API_TELEMETRY_CALL_OBSERVER_H_
 
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
@@ -43,4 +43,4 @@ class CallObserver {
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_CORE_CALL_OBSERVER_H_
+#endif  // SYNOD_SERVICES_API_TELEMETRY_CALL_OBSERVER_H_

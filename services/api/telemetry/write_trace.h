@@ -4,15 +4,15 @@
 // be synchronized.
 //
 // Thread safety: CollectWriteTrace() is thread-safe.
-#ifndef SYNOD_SERVICES_API_CORE_WRITE_TRACE_H_
-#define SYNOD_SERVICES_API_CORE_WRITE_TRACE_H_
+#ifndef SYNOD_SERVICES_API_TELEMETRY_WRITE_TRACE_H_
+#define SYNOD_SERVICES_API_TELEMETRY_WRITE_TRACE_H_
 
 #include <functional>
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "common/base/monotonic_time.h"
-#include "services/api/core/phases.h"
+#include "services/api/telemetry/phases.h"
 #include "services/replication/cluster/interface/node_status.h"
 #include "services/replication/group/requests/timeline.h"
 #include "synod/cluster/v1/cluster.pb.h"
@@ -41,4 +41,4 @@ cluster::v1::TraceWriteResponse CollectWriteTrace(const RequestProgress& request
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_CORE_WRITE_TRACE_H_
+#endif  // SYNOD_SERVICES_API_TELEMETRY_WRITE_TRACE_H_

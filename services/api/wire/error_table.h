@@ -3,8 +3,8 @@
 //
 // Source: etcd's api/v3rpc/rpctypes/error.go.
 // Thread safety: all functions are stateless.
-#ifndef SYNOD_SERVICES_API_CORE_ERROR_TABLE_H_
-#define SYNOD_SERVICES_API_CORE_ERROR_TABLE_H_
+#ifndef SYNOD_SERVICES_API_WIRE_ERROR_TABLE_H_
+#define SYNOD_SERVICES_API_WIRE_ERROR_TABLE_H_
 
 #include <cstddef>
 
@@ -72,4 +72,4 @@ absl::Status UnwritableError(absl::string_view key);
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_CORE_ERROR_TABLE_H_
+#endif  // SYNOD_SERVICES_API_WIRE_ERROR_TABLE_H_

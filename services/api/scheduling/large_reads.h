@@ -6,8 +6,8 @@
 // does not delay the others.
 //
 // Thread safety: all methods may be called from any thread.
-#ifndef SYNOD_SERVICES_API_CORE_LARGE_READS_H_
-#define SYNOD_SERVICES_API_CORE_LARGE_READS_H_
+#ifndef SYNOD_SERVICES_API_SCHEDULING_LARGE_READS_H_
+#define SYNOD_SERVICES_API_SCHEDULING_LARGE_READS_H_
 
 #include <array>
 #include <cstddef>
@@ -72,4 +72,4 @@ class LargeReadScheduler {
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_CORE_LARGE_READS_H_
+#endif  // SYNOD_SERVICES_API_SCHEDULING_LARGE_READS_H_

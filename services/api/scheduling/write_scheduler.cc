@@ -1,4 +1,4 @@
-#include "services/api/core/write_scheduler.h"
+#include "services/api/scheduling/write_scheduler.h"
 
 #include <algorithm>
 #include <memory>

@@ -1,4 +1,4 @@
-#include "services/api/core/slow_request_log.h"
+#include "services/api/telemetry/slow_request_log.h"
 
 #include <algorithm>
 #include <string>

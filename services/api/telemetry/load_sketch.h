@@ -7,8 +7,8 @@
 // Names have no influence on the selection, so random keys cannot displace other clients.
 //
 // Thread safety: thread-safe. Traffic that is not sampled takes no lock.
-#ifndef SYNOD_SERVICES_API_CORE_LOAD_SKETCH_H_
-#define SYNOD_SERVICES_API_CORE_LOAD_SKETCH_H_
+#ifndef SYNOD_SERVICES_API_TELEMETRY_LOAD_SKETCH_H_
+#define SYNOD_SERVICES_API_TELEMETRY_LOAD_SKETCH_H_
 
 #include <atomic>
 #include <cstdint>
@@ -104,4 +104,4 @@ class LoadSketch {
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_CORE_LOAD_SKETCH_H_
+#endif  // SYNOD_SERVICES_API_TELEMETRY_LOAD_SKETCH_H_

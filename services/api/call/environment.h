@@ -2,8 +2,8 @@
 //
 // Thread safety: a CallEnvironment may be used from any thread. LoopEnvironment's `read_gate` and
 // `revocation_monitor` may be used only on their event loop.
-#ifndef SYNOD_SERVICES_API_CORE_ENVIRONMENT_H_
-#define SYNOD_SERVICES_API_CORE_ENVIRONMENT_H_
+#ifndef SYNOD_SERVICES_API_CALL_ENVIRONMENT_H_
+#define SYNOD_SERVICES_API_CALL_ENVIRONMENT_H_
 
 #include <atomic>
 #include <memory>
@@ -17,13 +17,13 @@
 #include "services/api/auth/credentials.h"
 #include "services/api/auth/logins.h"
 #include "services/api/auth/tokens.h"
-#include "services/api/core/gather_budgets.h"
-#include "services/api/core/large_reads.h"
-#include "services/api/core/read_gate.h"
-#include "services/api/core/server_options.h"
-#include "services/api/core/slow_request_log.h"
-#include "services/api/core/usage_observer.h"
-#include "services/api/core/write_scheduler.h"
+#include "services/api/call/gather_budgets.h"
+#include "services/api/call/server_options.h"
+#include "services/api/scheduling/large_reads.h"
+#include "services/api/scheduling/read_gate.h"
+#include "services/api/scheduling/write_scheduler.h"
+#include "services/api/telemetry/slow_request_log.h"
+#include "services/api/telemetry/usage_observer.h"
 #include "services/replication/cluster/interface/backend.h"
 #include "services/store/kv/model/types.h"
 
@@ -95,4 +95,4 @@ struct LoopEnvironment {
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_CORE_ENVIRONMENT_H_
+#endif  // SYNOD_SERVICES_API_CALL_ENVIRONMENT_H_

@@ -2,8 +2,8 @@
 // never receives a request message, so it cannot reveal a value or a password.
 //
 // Thread safety: safe for concurrent use.
-#ifndef SYNOD_SERVICES_API_CORE_SLOW_REQUEST_LOG_H_
-#define SYNOD_SERVICES_API_CORE_SLOW_REQUEST_LOG_H_
+#ifndef SYNOD_SERVICES_API_TELEMETRY_SLOW_REQUEST_LOG_H_
+#define SYNOD_SERVICES_API_TELEMETRY_SLOW_REQUEST_LOG_H_
 
 #include <cstddef>
 #include <optional>
@@ -15,7 +15,7 @@
 #include "common/http/trace_context.h"
 #include "common/log/logger.h"
 #include "common/log/repeat_limiter.h"
-#include "services/api/core/phases.h"
+#include "services/api/telemetry/phases.h"
 #include "services/replication/group/requests/timeline.h"
 
 namespace synod::api {
@@ -60,4 +60,4 @@ class SlowRequestLog {
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_CORE_SLOW_REQUEST_LOG_H_
+#endif  // SYNOD_SERVICES_API_TELEMETRY_SLOW_REQUEST_LOG_H_

@@ -1,8 +1,8 @@
 // Configuration of the server on a node's client port (see api/client_server.h).
 //
 // Thread safety: this is a plain value type. The server never modifies its copy.
-#ifndef SYNOD_SERVICES_API_CORE_SERVER_OPTIONS_H_
-#define SYNOD_SERVICES_API_CORE_SERVER_OPTIONS_H_
+#ifndef SYNOD_SERVICES_API_CALL_SERVER_OPTIONS_H_
+#define SYNOD_SERVICES_API_CALL_SERVER_OPTIONS_H_
 
 #include <algorithm>
 #include <cstddef>
@@ -22,9 +22,9 @@
 #include "common/tls/tls_context.h"
 #include "services/api/auth/passwords.h"
 #include "services/api/auth/tokens.h"
-#include "services/api/core/call_observer.h"
-#include "services/api/core/load_sketch.h"
-#include "services/api/core/write_trace.h"
+#include "services/api/telemetry/call_observer.h"
+#include "services/api/telemetry/load_sketch.h"
+#include "services/api/telemetry/write_trace.h"
 #include "synod/cluster/v1/cluster.pb.h"
 #include "synod/store/v1/store.pb.h"
 
@@ -164,4 +164,4 @@ struct ClientServerOptions {
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_CORE_SERVER_OPTIONS_H_
+#endif  // SYNOD_SERVICES_API_CALL_SERVER_OPTIONS_H_

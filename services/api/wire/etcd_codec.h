@@ -5,8 +5,8 @@
 // below).
 //
 // Thread safety: all functions are stateless.
-#ifndef SYNOD_SERVICES_API_CORE_ETCD_CODEC_H_
-#define SYNOD_SERVICES_API_CORE_ETCD_CODEC_H_
+#ifndef SYNOD_SERVICES_API_WIRE_ETCD_CODEC_H_
+#define SYNOD_SERVICES_API_WIRE_ETCD_CODEC_H_
 
 #include <string>
 
@@ -51,4 +51,4 @@ void ToProto(kv::TxnResponse in, kv::Revision revision, etcdserverpb::TxnRespons
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_CORE_ETCD_CODEC_H_
+#endif  // SYNOD_SERVICES_API_WIRE_ETCD_CODEC_H_

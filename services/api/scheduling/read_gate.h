@@ -1,6 +1,6 @@
 // Gates that hold calls back until a linearizable read shows that the local state is up to date.
-#ifndef SYNOD_SERVICES_API_CORE_READ_GATE_H_
-#define SYNOD_SERVICES_API_CORE_READ_GATE_H_
+#ifndef SYNOD_SERVICES_API_SCHEDULING_READ_GATE_H_
+#define SYNOD_SERVICES_API_SCHEDULING_READ_GATE_H_
 
 #include <atomic>
 #include <cstdint>
@@ -105,4 +105,4 @@ absl::Status StillStartingError();
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_CORE_READ_GATE_H_
+#endif  // SYNOD_SERVICES_API_SCHEDULING_READ_GATE_H_

@@ -1,4 +1,4 @@
-#include "services/api/core/etcd_codec.h"
+#include "services/api/wire/etcd_codec.h"
 
 #include <google/protobuf/io/coded_stream.h>
 
@@ -7,7 +7,7 @@
 #include <variant>
 
 #include "etcd/watch.pb.h"
-#include "services/api/core/error_table.h"
+#include "services/api/wire/error_table.h"
 #include "services/store/kv/command/validate.h"
 
 namespace synod::api {

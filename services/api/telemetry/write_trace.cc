@@ -1,4 +1,4 @@
-#include "services/api/core/write_trace.h"
+#include "services/api/telemetry/write_trace.h"
 
 #include <algorithm>
 #include <optional>

@@ -1,4 +1,4 @@
-#include "services/api/core/placement_error.h"
+#include "services/api/wire/placement_error.h"
 
 #include <string>
 #include <utility>
@@ -8,7 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/outcome.h"
-#include "services/api/core/error_table.h"
+#include "services/api/wire/error_table.h"
 
 namespace synod::api {
 namespace {

@@ -1,4 +1,4 @@
-#include "services/api/core/environment.h"
+#include "services/api/call/environment.h"
 
 #include <algorithm>
 #include <cstddef>
