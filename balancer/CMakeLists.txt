@@ -38,7 +38,7 @@ synod_library(control
     control/from_proto.cc control/registry_watcher.cc control/shard_controls.cc control/timeline.cc
     admin/admin_actions.cc admin/admin_server.cc admin/console_controls.cc admin/console_data.cc
     admin/metrics.cc admin/state.cc admin/status_handlers.cc admin/traffic_history.cc
-    options.cc pool_options.cc pool_set.cc route_options.cc
+    config/options.cc config/pool_options.cc config/route_options.cc pool_set.cc
   DEPS synod::balancer synod::grpc_credentials synod::stubs
   PRIVATE_DEPS
     synod::console gRPC::grpc++_reflection gRPC::grpcpp_channelz nlohmann_json::nlohmann_json)

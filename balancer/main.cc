@@ -25,7 +25,7 @@
 #include "balancer/admin/console_controls.h"
 #include "balancer/admin/status_handlers.h"
 #include "balancer/admin/traffic_history.h"
-#include "balancer/options.h"
+#include "balancer/config/options.h"
 #include "balancer/pool_set.h"
 #include "balancer/proxy/proxy.h"
 #include "common/base/clock.h"

@@ -3,7 +3,7 @@
 #include <set>
 #include <utility>
 
-#include "balancer/route_options.h"
+#include "balancer/config/route_options.h"
 #include "common/base/status_macros.h"
 #include "common/diagnosis/diagnose.h"
 #include "common/grpc/credentials.h"

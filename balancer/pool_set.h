@@ -12,7 +12,7 @@
 
 #include "absl/synchronization/mutex.h"
 #include "balancer/admin/state.h"
-#include "balancer/options.h"
+#include "balancer/config/options.h"
 #include "common/tls/certificates.h"
 
 namespace synod::balancer {

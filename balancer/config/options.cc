@@ -1,12 +1,12 @@
-#include "balancer/options.h"
+#include "balancer/config/options.h"
 
 #include <algorithm>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "balancer/config/route_options.h"
 #include "balancer/proxy/flow_window.h"
-#include "balancer/route_options.h"
 #include "common/base/status_macros.h"
 #include "common/limits/resource_limits.h"
 #include "common/log/log_outputs.h"

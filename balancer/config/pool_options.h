@@ -2,8 +2,8 @@
 // in --pools.
 //
 // Not thread-safe.
-#ifndef SYNOD_BALANCER_POOL_OPTIONS_H_
-#define SYNOD_BALANCER_POOL_OPTIONS_H_
+#ifndef SYNOD_BALANCER_CONFIG_POOL_OPTIONS_H_
+#define SYNOD_BALANCER_CONFIG_POOL_OPTIONS_H_
 
 #include <string>
 #include <vector>
@@ -73,4 +73,4 @@ void AssignOrRecordError(absl::string_view flag, absl::StatusOr<T> parsed, T& ta
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_POOL_OPTIONS_H_
+#endif  // SYNOD_BALANCER_CONFIG_POOL_OPTIONS_H_

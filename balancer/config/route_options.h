@@ -1,15 +1,15 @@
 // Parses the value of --routes. docs/pools.md describes the format.
 //
 // Thread safety: the functions are pure.
-#ifndef SYNOD_BALANCER_ROUTE_OPTIONS_H_
-#define SYNOD_BALANCER_ROUTE_OPTIONS_H_
+#ifndef SYNOD_BALANCER_CONFIG_ROUTE_OPTIONS_H_
+#define SYNOD_BALANCER_CONFIG_ROUTE_OPTIONS_H_
 
 #include <string>
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "balancer/config/pool_options.h"
 #include "balancer/policies/route_table.h"
-#include "balancer/pool_options.h"
 
 namespace synod::balancer {
 
@@ -24,4 +24,4 @@ const PoolOptions* FindDataPool(const RouteTable& routes, const std::vector<Pool
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_ROUTE_OPTIONS_H_
+#endif  // SYNOD_BALANCER_CONFIG_ROUTE_OPTIONS_H_

@@ -1,4 +1,4 @@
-#include "balancer/pool_options.h"
+#include "balancer/config/pool_options.h"
 
 #include <algorithm>
 #include <nlohmann/json.hpp>

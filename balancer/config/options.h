@@ -1,6 +1,6 @@
 // Command-line flags of synod-balancer and the validated options derived from them.
-#ifndef SYNOD_BALANCER_OPTIONS_H_
-#define SYNOD_BALANCER_OPTIONS_H_
+#ifndef SYNOD_BALANCER_CONFIG_OPTIONS_H_
+#define SYNOD_BALANCER_CONFIG_OPTIONS_H_
 
 #include <cstdint>
 #include <set>
@@ -10,7 +10,7 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "balancer/admin/console_data.h"
-#include "balancer/pool_options.h"
+#include "balancer/config/pool_options.h"
 #include "balancer/proxy/proxy.h"
 #include "common/config/flags.h"
 #include "common/log/logger.h"
@@ -47,4 +47,4 @@ absl::StatusOr<Options> ParseOptions(int argc, const char* const* argv);
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_OPTIONS_H_
+#endif  // SYNOD_BALANCER_CONFIG_OPTIONS_H_

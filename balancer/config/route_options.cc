@@ -1,4 +1,4 @@
-#include "balancer/route_options.h"
+#include "balancer/config/route_options.h"
 
 #include <algorithm>
 #include <cmath>
