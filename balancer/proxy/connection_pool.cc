@@ -8,9 +8,9 @@
 #include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
 #include "balancer/proxy/flow_window.h"
+#include "common/base/backoff.h"
 #include "common/etcd/metadata.h"
 #include "common/limits/descriptor_budget.h"
-#include "common/net/backoff.h"
 #include "common/net/dialer.h"
 #include "common/net/socket.h"
 

@@ -118,8 +118,8 @@ class Node {
   std::optional<cluster::AlarmCleaner> alarm_cleaner_;
   std::optional<ShardMonitor> shard_monitor_;
   std::optional<HealthMonitor> health_;
-  std::unique_ptr<group::Worker> health_worker_;
-  std::unique_ptr<group::Worker> maintenance_worker_;
+  std::unique_ptr<Worker> health_worker_;
+  std::unique_ptr<Worker> maintenance_worker_;
 };
 
 }  // namespace synod::node

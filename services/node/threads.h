@@ -1,4 +1,4 @@
-// Implementations of group::Worker for production use. A worker runs either on a dedicated thread
+// Implementations of Worker for production use. A worker runs either on a dedicated thread
 // or on an event loop.
 #ifndef SYNOD_SERVICES_NODE_THREADS_H_
 #define SYNOD_SERVICES_NODE_THREADS_H_
@@ -19,7 +19,7 @@ class ThreadWorkerFactory final : public group::WorkerFactory {
   // loop must keep running until all workers have stopped.
   explicit ThreadWorkerFactory(EventLoop* peer_loop) : peer_loop_(peer_loop) {}
 
-  std::unique_ptr<group::Worker> New(group::WorkerKind kind) override;
+  std::unique_ptr<Worker> New(group::WorkerKind kind) override;
 
  private:
   EventLoop* const peer_loop_ = nullptr;

@@ -21,7 +21,7 @@ class ManualWorkers final : public group::WorkerFactory {
   // If not null, `clock` must outlive this object. Without a clock, time never advances.
   explicit ManualWorkers(const Clock* clock = nullptr) : clock_(clock) {}
 
-  std::unique_ptr<group::Worker> New(group::WorkerKind kind) override {
+  std::unique_ptr<synod::Worker> New(group::WorkerKind kind) override {
     auto worker = std::make_unique<Worker>(kind, *this);
     workers_.push_back(worker.get());
     return worker;
@@ -39,12 +39,12 @@ class ManualWorkers final : public group::WorkerFactory {
   void Release(group::WorkerKind kind) { paused_kinds_.erase(kind); }
 
  private:
-  class Worker final : public group::Worker {
+  class Worker final : public synod::Worker {
    public:
     Worker(group::WorkerKind kind, ManualWorkers& owner) : kind_(kind), owner_(owner) {}
     ~Worker() override { std::erase(owner_.workers_, this); }
 
-    void Start(group::RunOnceFn run_once) override {
+    void Start(RunOnceFn run_once) override {
       run_once_ = std::move(run_once);
       Wake();
     }
@@ -65,7 +65,7 @@ class ManualWorkers final : public group::WorkerFactory {
    private:
     const group::WorkerKind kind_;
     ManualWorkers& owner_;
-    group::RunOnceFn run_once_;
+    RunOnceFn run_once_;
     MonotonicTime due_time_ = MonotonicTime::InfiniteFuture();
   };
 

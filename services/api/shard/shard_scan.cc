@@ -7,8 +7,8 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/backoff.h"
 #include "common/grpc/outcome.h"
-#include "common/net/backoff.h"
 #include "services/api/wire/error_table.h"
 
 namespace synod::api {

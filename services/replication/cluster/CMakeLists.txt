@@ -24,7 +24,7 @@ synod_library(cluster
     membership/identity.cc membership/member_attributes.cc
     shard/conflicts.cc shard/coordinator.cc shard/local_shard.cc shard/map_rules.cc
     shard/range_copy.cc shard/shard_admin.cc shard/shard_caller.cc shard/shard_leases.cc
-    shard/shard_member.cc shard/shard_server.cc shard/shard_syncer.cc shard/task_queue.cc
+    shard/shard_member.cc shard/shard_server.cc shard/shard_syncer.cc
     snapshot/snapshot_receiver.cc snapshot/state_recovery.cc
     status/leader_call.cc status/status_cache.cc
   DEPS synod::group)

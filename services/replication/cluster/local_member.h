@@ -201,7 +201,7 @@ class LocalMember final : public Backend, private group::Host {
   Hook apply_hook_;  // Holds the callback passed to SetApplyCallback().
   std::atomic<bool> awaits_new_state_{false};
   Repairer repairer_;
-  std::unique_ptr<group::Worker> repair_worker_;
+  std::unique_ptr<Worker> repair_worker_;
   group::Group group_;
   SnapshotReceiver snapshot_receiver_;
   MemberChanges member_changes_;

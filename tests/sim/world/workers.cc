@@ -5,12 +5,12 @@
 
 namespace synod::sim {
 
-class Workers::Worker final : public group::Worker {
+class Workers::Worker final : public synod::Worker {
  public:
   Worker(Workers& workers, group::WorkerKind worker_kind)
       : workers_(workers), worker_kind_(worker_kind) {}
 
-  void Start(group::RunOnceFn callback) override {
+  void Start(RunOnceFn callback) override {
     callback_ = std::move(callback);
     Schedule(absl::ZeroDuration());
   }
@@ -70,7 +70,7 @@ class Workers::Worker final : public group::Worker {
 
   Workers& workers_;
   const group::WorkerKind worker_kind_;
-  group::RunOnceFn callback_;
+  RunOnceFn callback_;
   MonotonicTime next_run_time_ =
       MonotonicTime::InfiniteFuture();  // Start time of the next iteration.
   // Due time of the scheduled event that fires last, even if its iteration has been replaced.
@@ -81,7 +81,7 @@ class Workers::Worker final : public group::Worker {
   MonotonicTime busy_until_ = MonotonicTime::InfinitePast();
 };
 
-std::unique_ptr<group::Worker> Workers::New(group::WorkerKind worker_kind) {
+std::unique_ptr<synod::Worker> Workers::New(group::WorkerKind worker_kind) {
   return std::make_unique<Worker>(*this, worker_kind);
 }
 

@@ -32,7 +32,7 @@ class Workers final : public group::WorkerFactory {
   Workers(EventLoop& loop, Process& process, Hooks hooks)
       : loop_(loop), process_(process), hooks_(std::move(hooks)) {}
 
-  std::unique_ptr<group::Worker> New(group::WorkerKind worker_kind) override;
+  std::unique_ptr<synod::Worker> New(group::WorkerKind worker_kind) override;
 
  private:
   class Worker;

@@ -157,11 +157,11 @@ class ReceiverHarness {
  private:
   // Unlike ManualWorkers, this worker can run one iteration at a time and can be woken from the
   // transport's thread.
-  class SteppedWorker final : public group::Worker {
+  class SteppedWorker final : public Worker {
    public:
     explicit SteppedWorker(const Clock* clock) : clock_(clock) {}
 
-    void Start(group::RunOnceFn run_once) override {
+    void Start(RunOnceFn run_once) override {
       run_once_ = std::move(run_once);
       Wake();
     }
@@ -177,7 +177,7 @@ class ReceiverHarness {
 
    private:
     const Clock* const clock_;
-    group::RunOnceFn run_once_;
+    RunOnceFn run_once_;
     std::atomic<bool> woken_{false};
     MonotonicTime due_time_ = MonotonicTime::InfiniteFuture();
   };

@@ -27,7 +27,7 @@ class ThreadsTest : public ::testing::TestWithParam<bool> {
     loop_thread_.join();
   }
 
-  std::unique_ptr<group::Worker> NewWorker() {
+  std::unique_ptr<Worker> NewWorker() {
     return (GetParam() ? ThreadWorkerFactory(&loop_) : ThreadWorkerFactory())
         .New(group::WorkerKind::kDriver);
   }

@@ -42,7 +42,7 @@ class Defragmenter {
   group::Group* const group_;
   absl::Mutex mutex_;
   std::deque<Request> requests_ ABSL_GUARDED_BY(mutex_);  // The requests that have not started.
-  const std::unique_ptr<group::Worker> worker_;
+  const std::unique_ptr<Worker> worker_;
 };
 
 }  // namespace synod::cluster

@@ -10,11 +10,11 @@
 #include <string>
 #include <vector>
 
+#include "common/base/task_queue.h"
 #include "common/log/logger.h"
 #include "services/replication/cluster/interface/backend.h"
 #include "services/replication/cluster/interface/sharding.h"
 #include "services/replication/cluster/shard/shard_options.h"
-#include "services/replication/cluster/shard/task_queue.h"
 #include "services/store/kv/shard/placement.h"
 
 namespace synod::cluster {

@@ -113,7 +113,7 @@ absl::Status SnapshotFetcher::OnEnd(const SnapshotEnd& end) {
   return download_->Finish();
 }
 
-SnapshotReceiver::SnapshotReceiver(const Deps& deps, std::unique_ptr<group::Worker> worker,
+SnapshotReceiver::SnapshotReceiver(const Deps& deps, std::unique_ptr<Worker> worker,
                                    Callbacks callbacks)
     : deps_(deps), callbacks_(std::move(callbacks)), worker_(std::move(worker)) {}
 

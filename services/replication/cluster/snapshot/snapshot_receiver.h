@@ -135,7 +135,7 @@ class SnapshotReceiver {
     group::FatalHandler fatal;
   };
 
-  SnapshotReceiver(const Deps& deps, std::unique_ptr<group::Worker> worker, Callbacks callbacks);
+  SnapshotReceiver(const Deps& deps, std::unique_ptr<Worker> worker, Callbacks callbacks);
 
   void Start();
   // Stops the worker. The current fetch is abandoned as if the process had crashed.
@@ -181,7 +181,7 @@ class SnapshotReceiver {
   };
   std::map<NodeId, Backoff> backoffs_;  // By sender.
 
-  const std::unique_ptr<group::Worker> worker_;
+  const std::unique_ptr<Worker> worker_;
 };
 
 }  // namespace synod::cluster

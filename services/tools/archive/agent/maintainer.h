@@ -14,7 +14,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "common/net/backoff.h"
+#include "common/base/backoff.h"
 #include "services/tools/archive/agent/environment.h"
 #include "services/tools/archive/agent/journal.h"
 #include "services/tools/archive/archive_reader.h"

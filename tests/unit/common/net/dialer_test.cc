@@ -13,10 +13,10 @@
 #include <utility>
 #include <vector>
 
+#include "common/base/backoff.h"
 #include "common/base/clock.h"
 #include "common/base/steady_wait.h"
 #include "common/base/work_pool.h"
-#include "common/net/backoff.h"
 
 namespace synod {
 namespace {

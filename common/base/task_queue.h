@@ -1,8 +1,8 @@
 // Runs functions on a worker, one at a time and in the order of their due times.
 //
 // Thread safety: thread-safe, except that Start() and Stop() must not be called concurrently.
-#ifndef SYNOD_SERVICES_REPLICATION_CLUSTER_SHARD_TASK_QUEUE_H_
-#define SYNOD_SERVICES_REPLICATION_CLUSTER_SHARD_TASK_QUEUE_H_
+#ifndef SYNOD_COMMON_BASE_TASK_QUEUE_H_
+#define SYNOD_COMMON_BASE_TASK_QUEUE_H_
 
 #include <functional>
 #include <map>
@@ -11,16 +11,16 @@
 
 #include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
-#include "services/replication/group/runtime/worker.h"
+#include "common/base/worker.h"
 
-namespace synod::cluster {
+namespace synod {
 
 class TaskQueue {
  public:
   using TaskId = std::pair<MonotonicTime, uint64_t>;
 
   // `clock` must outlive the queue.
-  TaskQueue(const Clock* clock, std::unique_ptr<group::Worker> worker)
+  TaskQueue(const Clock* clock, std::unique_ptr<Worker> worker)
       : clock_(clock), worker_(std::move(worker)) {}
 
   void Start() {
@@ -56,9 +56,9 @@ class TaskQueue {
   absl::Mutex mutex_;
   Tasks tasks_ ABSL_GUARDED_BY(mutex_);
   uint64_t task_count_ ABSL_GUARDED_BY(mutex_) = 0;
-  const std::unique_ptr<group::Worker> worker_;
+  const std::unique_ptr<Worker> worker_;
 };
 
-}  // namespace synod::cluster
+}  // namespace synod
 
-#endif  // SYNOD_SERVICES_REPLICATION_CLUSTER_SHARD_TASK_QUEUE_H_
+#endif  // SYNOD_COMMON_BASE_TASK_QUEUE_H_

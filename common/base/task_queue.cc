@@ -1,6 +1,6 @@
-#include "services/replication/cluster/shard/task_queue.h"
+#include "common/base/task_queue.h"
 
-namespace synod::cluster {
+namespace synod {
 
 void TaskQueue::Stop() {
   worker_->Stop();
@@ -36,4 +36,4 @@ absl::Duration TaskQueue::RunOnce() {
   return absl::ZeroDuration();
 }
 
-}  // namespace synod::cluster
+}  // namespace synod

@@ -1,8 +1,8 @@
-// Exponential backoff between connection attempts.
+// Exponential backoff between the attempts of an operation.
 //
 // Thread safety: none.
-#ifndef SYNOD_COMMON_NET_BACKOFF_H_
-#define SYNOD_COMMON_NET_BACKOFF_H_
+#ifndef SYNOD_COMMON_BASE_BACKOFF_H_
+#define SYNOD_COMMON_BASE_BACKOFF_H_
 
 #include <algorithm>
 
@@ -21,14 +21,19 @@ class Backoff {
 
   // Doubles the delay, up to `max_delay`. If the delay was zero, it becomes `min_delay`.
   void Increase() { delay_ = std::clamp(2 * delay_, min_delay_, max_delay_); }
+  // Increases the delay after a failed attempt, and returns it.
+  absl::Duration Next() {
+    Increase();
+    return delay_;
+  }
   void Reset() { delay_ = absl::ZeroDuration(); }
 
  private:
-  const absl::Duration min_delay_;
-  const absl::Duration max_delay_;
+  absl::Duration min_delay_;
+  absl::Duration max_delay_;
   absl::Duration delay_;
 };
 
 }  // namespace synod
 
-#endif  // SYNOD_COMMON_NET_BACKOFF_H_
+#endif  // SYNOD_COMMON_BASE_BACKOFF_H_
