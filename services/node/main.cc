@@ -164,6 +164,7 @@ api::ClientServerOptions MakeClientServerOptions(const NodeOptions& options) {
   client_options.max_request_bytes = options.max_request_bytes;
   client_options.slow_request_threshold = options.slow_request_threshold;
   client_options.max_txn_ops = options.max_txn_ops;
+  client_options.max_compared_keys = options.max_compared_keys;
   client_options.watch_progress_interval = options.watch_progress_notify_interval;
   // As in etcd: 5 s for disk and network latency, plus two election timeouts.
   client_options.request_timeout = absl::Seconds(5) + 2 * options.election_timeout;

@@ -25,6 +25,7 @@
 #include "services/api/telemetry/call_observer.h"
 #include "services/api/telemetry/load_sketch.h"
 #include "services/api/telemetry/write_trace.h"
+#include "services/store/kv/model/cluster_version.h"
 #include "synod/cluster/v1/cluster.pb.h"
 #include "synod/store/v1/store.pb.h"
 
@@ -74,6 +75,8 @@ struct ClientServerOptions {
   absl::Duration ping_timeout = absl::Seconds(20);
   size_t max_request_bytes = 1'572'864;
   int max_txn_ops = 128;
+  // The largest allowance of a transaction (kv::CommandHeader). Must fit in 32 bits.
+  int64_t max_compared_keys = kv::kNewestRules.max_compared_keys;
   BufferMemory memory;
   ProtocolLimits protocol;
   int64_t min_lease_ttl_seconds = 2;  // Shorter TTLs are rounded up.

@@ -32,11 +32,6 @@ constexpr size_t kMaxRequestIdBytes = 80;
 // A slower preparation moves to the threads for large reads, so that it delays no small ones.
 constexpr absl::Duration kMaxSmallPreparationTime = absl::Milliseconds(100);
 
-// Hints may also use what their request leaves of --max-request-bytes.
-constexpr size_t kMaxCompareHintsBytes = 2 << 20;
-// If concurrent writes keep changing the compared keys, the allowance doubles up to this often.
-constexpr int kMaxAllowanceDoublings = 3;
-
 // A larger lease, of about 3,000 keys, is revoked by an unbounded write.
 constexpr size_t kMaxCountedLeaseBytes = 512 << 10;
 constexpr absl::Duration kMaxLeaseCountTime = absl::Milliseconds(20);
@@ -245,14 +240,13 @@ bool WriteSubmitter::EstimateCost() {
   // The write queue treats all connections of an authenticated user as a single client.
   write_.client =
       header_.principal.user.empty() ? call_.client() : ClientId{call_.client().principal};
-  header_.compare_hints.reset();
+  if (write_.compared_dead_keys > call_.options().max_compared_keys) {
+    FailWithTooManyComparedKeys();
+    return false;
+  }
   header_.allowance = 0;
   const auto* revocation = std::get_if<kv::LeaseRevokeRequest>(&*request_);
-  const bool needs_read = write_.is_unbounded ? std::holds_alternative<kv::TxnRequest>(*request_)
-                                              : revocation != nullptr;
-  if (!needs_read || !kv::RulesOf(call_.backend().View()->cluster_version()).honors_allowance)
-    return true;
-  if (revocation == nullptr) return Prepare(&WriteSubmitter::PrecomputeCompares, ReadKind::kRange);
+  if (revocation == nullptr || write_.is_unbounded) return true;
   // The count is only an optimization, so the write continues if the pool is full.
   return !call_.environment().range_read_pool.Post(call_.client(), [this, lease = revocation->id] {
     CountLeaseKeys(lease);
@@ -268,22 +262,6 @@ void WriteSubmitter::CountLeaseKeys(int64_t lease) {
   write_.operations += std::ssize(keys) / kRevokedKeysPerOperation;
   header_.allowance =
       static_cast<uint32_t>(std::ssize(keys) + kv::kNewestRules.max_small_lease_keys);
-}
-
-absl::Status WriteSubmitter::PrecomputeCompares(const kv::ReadView& view, kv::ReadLimits limits) {
-  limits.max_response_bytes =
-      std::max(call_.options().max_request_bytes, write_.bytes + kMaxCompareHintsBytes) -
-      write_.bytes;
-  auto [error, hints] =
-      view.PrecomputeCompares(std::get<kv::TxnRequest>(*request_), header_.compare_hints, limits);
-  if (error == kv::Error::kResponseTooLarge) {
-    call_.RecordLimit(Limit::kTxnKeys);
-    return absl::ResourceExhaustedError(absl::StrCat(
-        "synod: the keys that fail the comparisons exceed ", limits.max_response_bytes >> 20,
-        " MiB; use fewer nested transactions or raise --max-request-bytes"));
-  }
-  if (error == kv::Error::kNone) header_.compare_hints = std::move(hints);
-  return ToStatus(error);
 }
 
 bool WriteSubmitter::Prepare(Preparation preparation, ReadKind kind) {
@@ -346,9 +324,10 @@ void WriteSubmitter::Propose() {
   if (header_.is_deduplicated() && header_.principal.user.empty()) {
     command.header.client_hash = static_cast<uint8_t>(absl::HashOf(call_.client().groups().back()));
   }
-  if (std::holds_alternative<kv::TxnRequest>(command.request))
-    command.header.allowance = write_.allowance
-                               << std::min(stale_hints_count_, kMaxAllowanceDoublings);
+  if (std::holds_alternative<kv::TxnRequest>(command.request)) {
+    const auto limit = static_cast<uint32_t>(call_.options().max_compared_keys);
+    command.header.allowance = write_.is_unbounded ? limit : std::min(write_.allowance, limit);
+  }
   // The audit log needs the result of a range delete even if the client does not wait for it.
   const bool is_audited = HasRangeDelete(command.request);
   const MonotonicTime deadline =
@@ -364,25 +343,28 @@ void WriteSubmitter::FailWith(group::Failure failure) {
   owner_.Fail(deadline_.FailureToStatus(failure));
 }
 
+// No session records this rejection, so the error is not marked as stored.
+void WriteSubmitter::FailWithTooManyComparedKeys() {
+  call_.RecordLimit(Limit::kTxnKeys);
+  owner_.Fail(ToStatus(kv::Error::kAllowanceExceeded));
+}
+
 void WriteSubmitter::OnOutcome(group::ProposeOutcome outcome) {
   call_.environment().write_scheduler.Finish(write_, outcome);
   progress_ = {outcome.sequence, outcome.failure};
   const kv::Error error = outcome.result.error;
-  if (error == kv::Error::kAllowanceExceeded) {
-    stale_hints_count_ += header_.compare_hints.has_value();
+  if (error == kv::Error::kAllowanceExceeded && !write_.is_unbounded) {
     // The estimate was too low. The transaction had no effect, so it can take another turn.
     request_ = std::move(*outcome.result.unexecuted_request);
     write_.is_unbounded = true;
-    stage_ = Stage::kEstimateCost;
-    Prepare(&WriteSubmitter::PrecomputeCompares, ReadKind::kRange);
-    return;
+    return RunFrom(Stage::kAwaitTurn);
   }
   // The request ID and the session apply only to this write, but the RPC may propose more writes.
   header_.request_id.clear();
   const bool is_in_session = ExchangeSession(std::nullopt).has_value();
   if (outcome.failure != group::Failure::kNone) return FailWith(outcome.failure);
   if (HasTakenEffect(error)) owner_.OnExecuted(outcome.result);
-  if (error == kv::Error::kTooManyKeys) call_.RecordLimit(Limit::kTxnKeys);
+  if (error == kv::Error::kAllowanceExceeded) return FailWithTooManyComparedKeys();
   if (error == kv::Error::kResponseTooLarge) call_.RecordLimit(Limit::kResponseSize);
   if (error == kv::Error::kResponseDropped) call_.RecordLimit(Limit::kResponseDropped);
   if (error == kv::Error::kAuthStoreTooLarge) call_.RecordLimit(Limit::kAuthSize);

@@ -133,11 +133,10 @@ class WriteSubmitter {
   absl::Status ProbeAndCheckValues(const kv::ReadView& view, kv::ReadLimits limits);
   // See kv::CheckValues().
   absl::Status CheckValues(const kv::ReadView& view, kv::ReadLimits limits);
-  // Evaluates a transaction's comparisons as a read, so that they do not block other writes.
-  absl::Status PrecomputeCompares(const kv::ReadView& view, kv::ReadLimits limits);
 
   void OnOutcome(group::ProposeOutcome outcome);
   void FailWith(group::Failure failure);
+  void FailWithTooManyComparedKeys();
 
   const AdmittedCall& call_;
   const CallDeadline& deadline_;
@@ -145,7 +144,6 @@ class WriteSubmitter {
   std::optional<kv::Request> request_;  // Moved into the command by Propose().
   kv::CommandHeader header_;
   Stage stage_ = Stage::kAdmit;
-  int stale_hints_count_ = 0;  // Attempts that exceeded their allowance despite hints.
   bool has_proposed_ = false;
   WriteQueue::Write write_;  // Describes the latest write.
   std::optional<WriteProgress> progress_;

@@ -47,11 +47,13 @@ struct RequestSize {
   }
   void operator()(const kv::TxnRequest& txn) {
     Add(0);
+    const int64_t other_dead_keys = dead_keys;
     for (const kv::Compare& compare : txn.compare) {
       AddRange(compare, /*is_read=*/true);
       bytes += compare.value.size();
       if (!compare.range_end.empty()) operations += kRangeCompareOperations;
     }
+    compared_dead_keys += dead_keys - other_dead_keys;
     for (const kv::Operation& operation : txn.success) std::visit(*this, operation);
     for (const kv::Operation& operation : txn.failure) std::visit(*this, operation);
   }
@@ -73,6 +75,7 @@ struct RequestSize {
   int64_t operations = 0;
   size_t bytes = 0;
   int64_t dead_keys = 0;
+  int64_t compared_dead_keys = 0;  // Included in `dead_keys`.
 };
 
 }  // namespace
@@ -202,8 +205,8 @@ WriteQueue::Write WriteScheduler::Describe(const kv::Request& request) const {
           .bytes = size.bytes,
           // Every auth change rewrites all users and roles.
           .is_unbounded = std::holds_alternative<kv::AuthRequest>(request) ||
-                          (revocation != nullptr && revocation->allow_large) ||
-                          has_unbounded_reads};
+                          (revocation != nullptr && revocation->allow_large) || has_unbounded_reads,
+          .compared_dead_keys = size.compared_dead_keys};
 }
 
 bool WriteScheduler::TryStart(WriteQueue::Write& write) {

@@ -46,6 +46,8 @@ class WriteQueue {
     int64_t operations = 1;
     size_t bytes = 0;
     bool is_unbounded = false;  // The work can be any multiple of the request's size.
+    // The deleted keys that comparisons step over, which the allowance does not cover.
+    int64_t compared_dead_keys = 0;
     // The remaining fields are set when the write starts.
     absl::Duration reserved_time{};
     uint32_t allowance = 0;  // See kv::CommandHeader.

@@ -123,9 +123,8 @@ absl::Status ToStatus(kv::Error error) {
     case kv::Error::kAllowanceExceeded:
     case kv::Error::kTooManyKeys:
       return {kResourceExhausted,
-              absl::StrCat(
-                  "synod: write would scan more than ", kv::kNewestRules.max_keys_per_command,
-                  " keys or 128 MiB of values; use a smaller range or a read-only transaction")};
+              "synod: the transaction compares more keys than --max-compared-keys allows; use "
+              "smaller ranges, compact deleted keys, or raise that limit"};
     case kv::Error::kResponseDropped:
       return {kUnknown,
               "synod: write was applied, but its response was dropped because response memory is "

@@ -293,6 +293,8 @@ void DefineServingFlags(Flags& flags, NodeOptions& options) {
             "calls and any number of streams and lock waiters");
   flags.Add("max-read-duration", &options.max_read_duration,
             "Maximum time for which one read may occupy a thread; 0 means no limit");
+  flags.Add("max-compared-keys", &options.max_compared_keys,
+            "Maximum number of keys that a writing transaction compares; other writes wait for it");
   flags.Add("max-revoked-keys", &options.command_limits.max_revoked_keys,
             "Maximum number of a lease's keys that are deleted in one revision");
   flags.Add("max-alarms", &options.command_limits.max_alarms, "Maximum number of active alarms");
@@ -412,10 +414,12 @@ absl::Status CheckProtocolLimits(const api::ProtocolLimits& limits) {
   return absl::OkStatus();
 }
 
-absl::Status CheckCommandLimits(const kv::CommandLimits& limits) {
+absl::Status CheckCommandLimits(const NodeOptions& options) {
+  const kv::CommandLimits& limits = options.command_limits;
   constexpr int64_t kMin = 1 << 10;
   constexpr int64_t kMax = 1 << 30;
   for (const auto& [flag, limit] : {std::pair("max-auth-bytes", limits.max_auth_bytes),
+                                    std::pair("max-compared-keys", options.max_compared_keys),
                                     std::pair("max-revoked-keys", limits.max_revoked_keys),
                                     std::pair("max-logins", limits.max_extended_logins),
                                     std::pair("max-alarms", limits.max_alarms)}) {
@@ -434,7 +438,7 @@ absl::Status ParseListenerFlags(const RawOptions& raw, NodeOptions& options) {
   if (options.buffer_memory_bytes < 256 << 20)
     return FlagError("buffer-memory-bytes", "must be at least 256MiB");
   RETURN_IF_ERROR(CheckProtocolLimits(options.protocol));
-  RETURN_IF_ERROR(CheckCommandLimits(options.command_limits));
+  RETURN_IF_ERROR(CheckCommandLimits(options));
   // For these flags, zero means no limit.
   for (absl::Duration* limit :
        {&options.keepalive_interval, &options.keepalive_timeout, &options.max_read_duration}) {

@@ -83,6 +83,7 @@ struct NodeOptions {
                                    .max_revoked_keys = kv::kNewestRules.max_keys_per_command,
                                    .max_extended_logins = kv::kNewestRules.max_extended_logins,
                                    .max_alarms = kv::kNewestRules.max_alarms};
+  int64_t max_compared_keys = kv::kNewestRules.max_compared_keys;
   // A client that has been silent for `keepalive_interval` must respond to a ping within
   // `keepalive_timeout`. The flags' value of zero is stored as an infinite duration.
   absl::Duration keepalive_interval = absl::Hours(2);

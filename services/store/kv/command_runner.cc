@@ -124,7 +124,6 @@ absl::StatusOr<Result> CommandRunner::FinishMutation(const Mutation& mutation,
       inline_budget_ ? rules_.max_inline_result_bytes - inline_budget_->remaining_response_bytes()
                      : rules_.max_result_bytes - budget.remaining_response_bytes();
   state_.revision = mutation.revision();
-  if (state_.put_cost > 0) state_.put_cost += mutation.put_cost();
   Result result = MakeResult(*std::move(response));
   if (!writes_.lost_key().empty()) {
     result.error = Error::kResponseUnreadable;
@@ -154,13 +153,9 @@ absl::StatusOr<Result> CommandRunner::Handle(const TxnRequest& request) {
   RequestBudget budget = has_allowance() ? NewBudget() : NewBudget(rules_.max_keys_per_command);
   RequestBudget allowance(rules_, /*max_response_bytes=*/0, header_->allowance);
   CompareEvaluator evaluator(writes_, has_allowance() ? allowance : budget);
-  if (has_allowance() && header_->compare_hints) {
-    RETURN_IF_ERROR(evaluator.UseHints(*header_->compare_hints, bounds()));
-    budget.for_reads().ChargeKeys(rules_.max_inline_result_keys);
-  }
   if (header_->value_checks && rules_.honors_allowance) {
     const ValueDependencies dependencies = FindValueDependencies(request);
-    evaluator.UseValueChecks(*header_->value_checks, dependencies, bounds());
+    evaluator.UseValueChecks(*header_->value_checks, request, bounds());
     if (!dependencies.sorts.empty()) budget.DeferReads();
   }
   ASSIGN_OR_RETURN(const TxnPath path, ChooseBranches(request, evaluator));
@@ -251,7 +246,6 @@ absl::StatusOr<Result> CommandRunner::Handle(const RaiseClusterVersionRequest& r
   }
   if (request.version > state_.cluster_version) {
     state_.cluster_version = request.version;
-    if (RulesOf(request.version).honors_allowance) ++state_.put_cost;
     writes_.PutMeta(kFormatKey, EncodeFormat(request.version));
   }
   return MakeResult(RaiseClusterVersionResponse{state_.cluster_version});

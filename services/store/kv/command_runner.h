@@ -67,9 +67,7 @@ class CommandRunner {
   // deduplication table (dedup/table.h).
   absl::StatusOr<Result> ExecuteDeduplicated(const Command& command);
 
-  RevisionBounds bounds() const {
-    return {state_.revision, state_.compact_revision, state_.put_cost};
-  }
+  RevisionBounds bounds() const { return {state_.revision, state_.compact_revision}; }
   bool has_allowance() const { return rules_.honors_allowance && header_->allowance > 0; }
   size_t AllowanceOr(size_t limit) const { return has_allowance() ? header_->allowance : limit; }
   RequestBudget NewBudget(int64_t max_keys = RequestBudget::kUnlimitedKeys);

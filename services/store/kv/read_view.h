@@ -113,12 +113,6 @@ class ReadView {
     return Txn(request, {[] { return false; }});
   }
 
-  // Evaluates the comparisons of `request` for CommandHeader::compare_hints. A `previous` result
-  // makes this faster. The limit on bytes applies to the hints.
-  virtual ReadResult<CompareHints> PrecomputeCompares(const TxnRequest& request,
-                                                      const std::optional<CompareHints>& previous,
-                                                      ReadLimits limits) const = 0;
-
   // Computes a hash that covers the keys at `revision` and every change from the compaction
   // revision up to `revision`. A `revision` <= 0 means the newest revision. Replicas with the same
   // compaction revision return the same hash for the same `revision`, regardless of what they have

@@ -218,20 +218,6 @@ class SnapshotView final : public ReadView {
         RunReadOnlyTxn(versions, pinned ? *pinned : request, *path, bounds(), budget), budget);
   }
 
-  ReadResult<CompareHints> PrecomputeCompares(const TxnRequest& request,
-                                              const std::optional<CompareHints>& previous,
-                                              ReadLimits limits) const override {
-    if (!is_readable_) return {Error::kUnreadable, {}};
-    const CancellableVersions versions(versions_, limits);
-    RequestBudget budget(limits.max_response_bytes);
-    CompareHints hints{.revision = state_.revision, .put_cost = state_.put_cost};
-    CompareEvaluator evaluator(versions, budget);
-    evaluator.RecordFailures(&hints.failures);
-    absl::Status status = previous ? evaluator.UseHints(*previous, bounds()) : absl::OkStatus();
-    if (status.ok()) status = ChooseBranches(request, evaluator).status();
-    return {status.ok() ? budget.error() : ToReadError(status), std::move(hints)};
-  }
-
   ReadResult<HashResponse> Hash(Revision revision, ReadLimits limits) const override {
     if (!is_readable_) return {Error::kUnreadable, {}};
     if (revision <= 0) revision = state_.revision;
@@ -388,9 +374,7 @@ class SnapshotView final : public ReadView {
     return is_readable_ ? CheckRevision(request, bounds()) : Error::kUnreadable;
   }
 
-  RevisionBounds bounds() const {
-    return {state_.revision, state_.compact_revision, state_.put_cost};
-  }
+  RevisionBounds bounds() const { return {state_.revision, state_.compact_revision}; }
 
   template <class T>
   ReadResult<T> ToReadResult(absl::StatusOr<T> response, const RequestBudget& budget) const {

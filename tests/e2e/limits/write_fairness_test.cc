@@ -1,6 +1,8 @@
 // Tests that one client's expensive writes or large leases cannot significantly delay Put requests
 // from other clients. Each latency limit is relative to a baseline measured in the same run, so the
 // tests also pass on slow machines.
+#include <gmock/gmock.h>
+
 #include <algorithm>
 #include <atomic>
 #include <functional>
@@ -158,6 +160,42 @@ TEST(WriteFairnessTest, ExpensiveTransactionsDoNotStarveOtherClients) {
   stop = true;
   std::cout << "one scan: " << scan_duration << ", median put: " << median_put_latency << std::endl;
   EXPECT_LT(median_put_latency, 4 * scan_duration);
+}
+
+TEST(WriteFairnessTest, FloodBeyondComparedKeysLimitFailsNoOtherCall) {
+  Cluster cluster({.nodes = 1});
+  Client scan_client(cluster.endpoint(1));
+  Client other_client(cluster.endpoint(1));
+  ASSERT_NO_FATAL_FAILURE(CreateLeasesWithKeys(scan_client, 1));
+  const auto compare_keys = [&](int keys) {
+    pb::TxnRequest txn;
+    for (int i = 0; i < keys / kKeysPerLease; ++i) {
+      pb::Compare& compare = *txn.add_compare();
+      compare.set_key("k/");
+      compare.set_range_end("k0");
+      compare.set_version(1);
+    }
+    txn.add_success()->mutable_request_put()->set_key("scanned");
+    return scan_client.Call(&pb::KV::Stub::Txn, txn, {kTimeout}).error_message();
+  };
+  EXPECT_EQ(compare_keys(2'000'000), "");
+  EXPECT_THAT(compare_keys(6'000'000), ::testing::HasSubstr("--max-compared-keys"));
+
+  ASSERT_TRUE(other_client.LeaseGrant(2, 5, kTimeout).ok());
+  std::atomic<int> running_count{32};
+  std::vector<std::jthread> threads;
+  for (int i = running_count; i > 0; --i) {
+    threads.emplace_back([&] {
+      compare_keys(6'000'000);  // Most of these calls expire in the queue.
+      --running_count;
+    });
+  }
+  while (running_count > 0 && !HasFailure()) {
+    Put(other_client, "other", /*lease=*/2);
+    int64_t ttl = 0;
+    EXPECT_TRUE(other_client.LeaseKeepAlive(2, kTimeout, &ttl).ok());
+    EXPECT_EQ(ttl, 5);
+  }
 }
 
 }  // namespace

@@ -39,9 +39,8 @@ std::vector<std::string> Seeds() {
       kv::EncodeCommand(kv::RaiseClusterVersionRequest{kv::kNewestClusterVersion}),
       kv::EncodeCommand(kv::ExtendLoginRequest{"u", 2, 3, 1}, {.allowance = 9}),
       kv::EncodeCommand(kv::ShardRequest{"command"}, {.lease_grants = {{7, 1}}}),
-      kv::EncodeCommand(
-          kv::TxnRequest{.compare = {{.key = "a", .range_end = "z"}}},
-          {.allowance = 9, .compare_hints = {{1, {{0, "k"}}}}, .value_checks = {{1, {{0, "k"}}}}}),
+      kv::EncodeCommand(kv::TxnRequest{.compare = {{.key = "a", .range_end = "z"}}},
+                        {.allowance = 9, .value_checks = {{1, {{0, "k"}}}}}),
       kv::EncodeCommand(kv::MarkTimeRequest{{1, 20, 1, 10}, {3}}, {.ballot_round = 1}),
       kv::EncodeCommand(kv::RecordBackupRequest{{.unix_time_ms = 1, .revision = 2}}),
   };

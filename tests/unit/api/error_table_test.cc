@@ -91,9 +91,9 @@ TEST(ErrorTableTest, SynodErrorsSuggestRemedy) {
   EXPECT_EQ(ToStatus(kv::Error::kResponseDropped).message(),
             "synod: write was applied, but its response was dropped because response memory is "
             "exhausted; read the keys to see its effect");
-  EXPECT_EQ(ToStatus(kv::Error::kTooManyKeys).message(),
-            "synod: write would scan more than 1048576 keys or 128 MiB of values; use a smaller "
-            "range or a read-only transaction");
+  EXPECT_EQ(ToStatus(kv::Error::kAllowanceExceeded).message(),
+            "synod: the transaction compares more keys than --max-compared-keys allows; use "
+            "smaller ranges, compact deleted keys, or raise that limit");
 }
 
 }  // namespace

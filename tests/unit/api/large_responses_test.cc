@@ -135,19 +135,6 @@ TEST_F(LargeResponsesTest, ServesLargeResultOfWriteAndOfItsRetry) {
   EXPECT_THAT(send(), ::testing::StartsWith("2 synod: write was applied"));
 }
 
-TEST_F(LargeResponsesTest, TxnThatExceedsCompareAllowanceIsAppliedOnce) {
-  const pb::TxnRequest txn = TxnThatComparesValues(10);
-  const Slot start = harness.node.View()->applied();
-  for (int attempt = 0; attempt < 2; ++attempt) {
-    Context context;
-    context.AddMetadata("synod-request-id", "1/a");
-    pb::TxnResponse response;
-    ASSERT_EQ(Text(kv->Txn(&context, txn, &response)), "OK");
-    EXPECT_EQ(response.header().revision(), 15);
-  }
-  EXPECT_EQ(harness.node.View()->applied() - start, 3u);
-}
-
 TEST_F(LargeResponsesTest, LargeComparisonDoesNotBlockOtherWrites) {
   const pb::TxnRequest txn = TxnThatComparesValues(1);
   harness.node.HoldRanges(true);

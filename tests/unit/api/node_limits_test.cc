@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/strings/str_cat.h"
 #include "etcd/auth.pb.h"
 #include "etcd/cluster.pb.h"
 #include "etcd/election.pb.h"
@@ -58,6 +59,57 @@ TEST_F(NodeLimitsTest, CountsRejectedGrowthOfUsersAndRoles) {
   request.set_name(std::string(1 << 20, 'b'));
   EXPECT_THAT(Invoke(Method::kRoleAdd, request), StartsWith("8 synod: users and roles"));
   EXPECT_EQ(Hits(Limit::kAuthSize), 1u);
+}
+
+class ComparedKeysLimitTest : public NodeLimitsTest {
+ protected:
+  ComparedKeysLimitTest() {
+    for (int i = 0; i < 5000; ++i) node_.Apply(kv::PutRequest{.key = absl::StrCat("k", i)});
+    options_.max_compared_keys = 100'000;
+    Serve();
+  }
+
+  // Compares all keys `count` times and then puts a key, always with the same request ID. Returns
+  // the number of proposals and the status.
+  std::string CompareAndPut(int count) {
+    etcdserverpb::TxnRequest txn;
+    for (int i = 0; i < count; ++i) {
+      etcdserverpb::Compare& compare = *txn.add_compare();
+      compare.set_key("k");
+      compare.set_range_end("l");
+      compare.set_version(1);
+    }
+    txn.add_success()->mutable_request_put()->set_key("a");
+    const Slot start = node_.View()->applied();
+    RawClient client = Connect();
+    const std::string status = client.AwaitStatus(
+        client.Start(Method::kTxn, GrpcFrame(txn), /*end=*/true, {{"synod-request-id", "1/a"}}));
+    return absl::StrCat(node_.View()->applied() - start, " proposed: ", status);
+  }
+};
+
+TEST_F(ComparedKeysLimitTest, ProposesLargeTxnTwiceAndAppliesItOnce) {
+  const kv::Revision revision = node_.View()->revision();
+  EXPECT_EQ(CompareAndPut(19), "2 proposed: OK");
+  EXPECT_EQ(CompareAndPut(19), "1 proposed: OK");
+  EXPECT_EQ(node_.View()->revision(), revision + 1);
+  EXPECT_EQ(Hits(Limit::kTxnKeys), 0u);
+}
+
+TEST_F(ComparedKeysLimitTest, TxnBeyondLimitHasNoEffect) {
+  const kv::Revision revision = node_.View()->revision();
+  EXPECT_THAT(CompareAndPut(20), StartsWith("2 proposed: 8 synod: the transaction compares more"));
+  EXPECT_EQ(node_.View()->revision(), revision);
+  EXPECT_EQ(Hits(Limit::kTxnKeys), 1u);
+  EXPECT_EQ(CompareAndPut(1), "1 proposed: OK") << "the request ID is still unused";
+}
+
+TEST_F(ComparedKeysLimitTest, ProposerLimitsDeletedKeys) {
+  for (int i = 0; i < 5000; ++i) {
+    if (i % 100 != 0) node_.Apply(kv::DeleteRangeRequest{.key = absl::StrCat("k", i)});
+  }
+  EXPECT_THAT(CompareAndPut(100), StartsWith("0 proposed: 8 synod: the transaction compares more"));
+  EXPECT_EQ(Hits(Limit::kTxnKeys), 1u);
 }
 
 TEST_F(NodeLimitsTest, CountsIgnoredAlarm) {

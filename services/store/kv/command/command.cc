@@ -23,10 +23,9 @@ constexpr uint8_t kPrincipalTag = kHeaderTagBit | 3;
 constexpr uint8_t kMemberTag = kHeaderTagBit | 4;
 constexpr uint8_t kSessionTag = kHeaderTagBit | 5;
 constexpr uint8_t kClientHashTag = kHeaderTagBit | 6;
-constexpr uint8_t kCompareAllowanceTag = kHeaderTagBit | 7;
-constexpr uint8_t kCompareHintsTag = kHeaderTagBit | 8;
-constexpr uint8_t kValueChecksTag = kHeaderTagBit | 9;
-constexpr uint8_t kLeaseGrantsTag = kHeaderTagBit | 10;
+constexpr uint8_t kAllowanceTag = kHeaderTagBit | 7;
+constexpr uint8_t kValueChecksTag = kHeaderTagBit | 8;
+constexpr uint8_t kLeaseGrantsTag = kHeaderTagBit | 9;
 
 constexpr size_t kTypicalCommandBytes = 255;
 
@@ -72,17 +71,7 @@ class Encoder final : public FieldWriter<RequestKinds> {
     if (header.allowance != 0) {
       std::string allowance;
       AppendFixed(allowance, header.allowance);
-      WriteField(kCompareAllowanceTag, allowance);
-    }
-    if (header.compare_hints) {
-      std::string hints;
-      AppendFixed(hints, static_cast<uint64_t>(header.compare_hints->revision));
-      AppendFixed(hints, static_cast<uint64_t>(header.compare_hints->put_cost));
-      for (const CompareHints::Failure& failure : header.compare_hints->failures) {
-        AppendFixed(hints, failure.index);
-        AppendBytes(hints, failure.key);
-      }
-      WriteField(kCompareHintsTag, hints);
+      WriteField(kAllowanceTag, allowance);
     }
     if (header.value_checks) {
       std::string checks;
@@ -158,26 +147,14 @@ class Decoder final : public FieldReader<RequestKinds> {
         header.client_hash = field.ReadFixed<uint8_t>();
         Expect(field.done() && header.client_hash != 0);
       }
-      if (tag == kCompareAllowanceTag) {
+      if (tag == kAllowanceTag) {
         header.allowance = field.ReadFixed<uint32_t>();
         Expect(field.done() && header.allowance != 0);
       }
-      if (tag == kCompareHintsTag) ReadHints(field, header.compare_hints.emplace());
       if (tag == kValueChecksTag) ReadValueChecks(field, header.value_checks.emplace());
       if (tag == kLeaseGrantsTag) ReadLeaseGrants(field, header.lease_grants);
       last_tag = tag;
     }
-  }
-
-  void ReadHints(ByteReader field, CompareHints& hints) {
-    hints.revision = static_cast<Revision>(field.ReadFixed<uint64_t>());
-    hints.put_cost = static_cast<int64_t>(field.ReadFixed<uint64_t>());
-    while (field.ok() && !field.done()) {
-      const auto index = field.ReadFixed<uint32_t>();
-      Expect(hints.failures.empty() || hints.failures.back().index < index);
-      hints.failures.push_back({index, std::string(field.ReadBytes())});
-    }
-    Expect(field.ok() && hints.revision > 0 && hints.put_cost >= 0);
   }
 
   void ReadValueChecks(ByteReader field, ValueChecks& checks) {

@@ -71,10 +71,6 @@ struct CommandHeader {
   //   - For other requests, see CommandLimits.
   uint32_t allowance = 0;
 
-  // Reduces the cost of a transaction's comparisons, and makes it defer all of its ranges. Ignored
-  // unless the allowance applies.
-  std::optional<CompareHints> compare_hints{};
-
   // Set if a transaction compares or sorts values. One that sorts them then defers all of its
   // ranges. Ignored before cluster version 4.
   std::optional<ValueChecks> value_checks{};

@@ -58,6 +58,7 @@ struct OperationCosts {
   int64_t key_delete = 4;              // each key that a range delete removes, up to the next field
   int64_t max_charged_deletes = 1024;  // further keys are deleted in bulk (mvcc/buckets.h)
   size_t value_bytes_per_key = 128;    // this many bytes take about as long to read as one key
+  size_t key_bytes_per_key = 512;      // likewise for the name of a compared key
   int64_t min_value_read = 0;          // reading a value of more than `value_bytes_per_key` bytes
 };
 
@@ -74,6 +75,7 @@ struct ClusterVersionRules {
   // A command that examines this many keys blocks other writes for about a second. The limit does
   // not apply to a transaction with a compare allowance.
   int64_t max_keys_per_command = 1 << 20;
+  int64_t max_compared_keys = 1 << 21;
   OperationCosts costs{};
   // If nonzero, a command reads at most this much for its response. It defers the remaining reads
   // (DeferredRead in types.h), so `max_result_bytes` does not apply.

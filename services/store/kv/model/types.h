@@ -122,22 +122,6 @@ struct Compare {
   std::string value{};  // operand for kValue
 };
 
-// The results that the comparisons of a transaction had at `revision` (read/compares.h).
-struct CompareHints {
-  struct Failure {
-    uint32_t index = 0;  // counts the comparisons in the order of their evaluation
-    std::string key{};   // the first key that failed; empty if the range had no keys
-
-    friend bool operator==(const Failure&, const Failure&) = default;
-  };
-
-  Revision revision = 0;
-  std::vector<Failure> failures{};  // sorted by index; all other evaluated comparisons held
-  int64_t put_cost = 0;             // State::put_cost (mvcc/format.h) at `revision`
-
-  friend bool operator==(const CompareHints&, const CompareHints&) = default;
-};
-
 // The outcomes that the value comparisons of a transaction had at `revision`, for each key and in
 // all branches. Replicas use them instead of reading the values, which may be lost by then.
 struct ValueChecks {

@@ -337,10 +337,6 @@ std::string EncodeState(const State& state) {
   AppendNumber(out, state.revision);
   AppendNumber(out, state.compact_revision);
   AppendNumber(out, state.last_empty_revision);
-  if (state.put_cost > 0) {
-    AppendNumber(out, 0);  // Reserved.
-    AppendNumber(out, state.put_cost);
-  }
   return out;
 }
 
@@ -351,9 +347,6 @@ bool DecodeState(absl::string_view bytes, State* state) {
   state->revision = ReadNumber(reader);
   state->compact_revision = ReadNumber(reader);
   state->last_empty_revision = ReadNumber(reader);
-  // Release 1.1.0 sets the reserved field in a state that lacks a part of its history.
-  if (!reader.done() && ReadNumber(reader) != 0) return false;
-  state->put_cost = reader.done() ? 0 : ReadNumber(reader);
   return reader.done();
 }
 

@@ -211,9 +211,6 @@ struct State {
   Revision revision = 1;
   Revision compact_revision = -1;    // -1 before the first compaction
   Revision last_empty_revision = 0;  // newest revision that changed no key
-  // The total cost (see OperationCosts) of reading the keys of all puts. Counting starts at 1 with
-  // cluster version 4. CompareEvaluator charges differences, so that it needs no history.
-  int64_t put_cost = 0;
   // Not encoded in the state record, because the format record determines it.
   ClusterVersion cluster_version = kInitialClusterVersion;
 };

@@ -82,7 +82,6 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
   RETURN_IF_ERROR(Write(request.key, found ? &current : nullptr, new_version));
   if (empty_keys_.Contains(request.key)) empty_keys_ = {};
   ++put_count_;
-  put_cost_ += 1 + static_cast<int64_t>(request.key.size() / budget.costs().value_bytes_per_key);
   ++change_count_;
   return response;
 }

@@ -51,7 +51,6 @@ class Mutation {
 
   // Return the number of keys that Put() and DeleteRange() have changed so far.
   uint32_t put_count() const { return put_count_; }
-  int64_t put_cost() const { return put_cost_; }  // See State in format.h.
   uint32_t delete_count() const { return delete_count_; }
 
  private:
@@ -77,7 +76,6 @@ class Mutation {
   const RevisionBounds bounds_;
   KeySet empty_keys_;  // ranges that this command has deleted
   uint32_t put_count_ = 0;
-  int64_t put_cost_ = 0;
   uint32_t delete_count_ = 0;
   uint32_t change_count_ = 0;  // a range delete counts as one change, however many keys it removes
 };

@@ -144,7 +144,6 @@ class EngineVersions final : public Versions {
 struct RevisionBounds {
   Revision revision = 1;           // newest revision
   Revision compact_revision = -1;  // oldest readable revision
-  int64_t put_cost = 0;            // see State in format.h
 };
 
 // The point in the history at which a read takes place. The read sees all changes before this

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <iterator>
-#include <utility>
 #include <variant>
 
 #include "common/base/status_macros.h"
@@ -81,127 +80,52 @@ bool HoldsForValue(const Compare& compare, absl::string_view value) {
   return CompareHolds(compare.result, value, absl::string_view(compare.value));
 }
 
-void CompareEvaluator::UseValueChecks(const ValueChecks& checks,
-                                      const ValueDependencies& dependencies,
+void CompareEvaluator::UseValueChecks(const ValueChecks& checks, const TxnRequest& txn,
                                       RevisionBounds bounds) {
   if (checks.revision > bounds.revision || HasAcquiredKeysSince(versions_, checks.revision)) return;
   checks_ = &checks;
   compact_revision_ = bounds.compact_revision;
+  const ValueDependencies dependencies = FindValueDependencies(txn);
   uint32_t index = 0;
   for (const Compare* compare : dependencies.compares) check_indexes_[compare] = index++;
 }
 
-// The charges decide whether the command exceeds its allowance. They must not depend on the
-// history, because replicas record deletes in different ways.
-absl::Status CompareEvaluator::UseHints(const CompareHints& hints, RevisionBounds bounds) {
-  const int64_t cost = bounds.put_cost - hints.put_cost;
-  // The limit bounds the memory of `written_keys_`.
-  const auto max_cost =
-      static_cast<int64_t>(budget_.rules().max_result_bytes / budget_.costs().value_bytes_per_key);
-  if (hints.revision < bounds.compact_revision || hints.revision > bounds.revision || cost < 0 ||
-      cost > max_cost || HasAcquiredKeysSince(versions_, hints.revision) ||
-      !budget_.ChargeKeys(cost))
-    return absl::OkStatus();
-  hints_ = &hints;
-  return versions_.WalkHistory(ReadBoundAfter(hints.revision), kNewest,
-                               [&](Position, absl::string_view key, const HistoryRecord& record) {
-                                 if (record.kind == HistoryRecord::Kind::kPut)
-                                   written_keys_.emplace(key);
-                                 return true;
-                               });
-}
-
 absl::StatusOr<bool> CompareEvaluator::Evaluate(const Compare& compare) {
-  const uint32_t index = index_++;
-  const CompareHints::Failure* old_failure = nullptr;
-  if (hints_ != nullptr) {
-    const auto found =
-        std::ranges::lower_bound(hints_->failures, index, {}, &CompareHints::Failure::index);
-    if (found != hints_->failures.end() && found->index == index) old_failure = &*found;
-  }
-  const bool scans_range = hints_ == nullptr && !compare.range_end.empty();
-  if (!budget_.ChargeKeys(scans_range ? budget_.costs().range : 0)) return false;
-  ASSIGN_OR_RETURN(
-      const Scan scan,
-      ScanKeys(compare, old_failure != nullptr ? old_failure->key : absl::string_view()));
-  // A missing key has no value, so comparing its value always fails. Its version, revisions, and
-  // lease are treated as zero.
-  const bool holds =
-      scan.has_keys ? !scan.failed_key.has_value()
-                    : compare.target != CompareTarget::kValue && CompareHolds(compare, Version());
-  if (holds != (old_failure == nullptr)) hints_ = nullptr;
-  if (!holds && failures_ != nullptr) {
-    failures_->push_back({index, scan.failed_key.value_or("")});
-    budget_.ChargeResponse(failures_->back().key, /*value_bytes=*/0);
-  }
+  if (!budget_.ChargeKeys(compare.range_end.empty() ? 0 : budget_.costs().range)) return false;
+  // This result stands if there are no keys. A missing key has no value, so comparing its value
+  // always fails. Its version, revisions, and lease are treated as zero.
+  absl::StatusOr<bool> holds =
+      compare.target != CompareTarget::kValue && CompareHolds(compare, Version());
+  ValueReader values(versions_);
+  RETURN_IF_ERROR(WalkLiveKeys(versions_, {compare.key, compare.range_end},
+                               {.read_bound = read_bound_},
+                               [&](absl::string_view key, const Version& version) {
+                                 holds = HoldsForKey(compare, key, version, values);
+                                 return holds.value_or(false);
+                               }));
   return holds;
 }
 
-absl::StatusOr<CompareEvaluator::Scan> CompareEvaluator::ScanKeys(
-    const Compare& compare, absl::string_view old_failed_key) {
-  Scan scan;
-  absl::Status status;
-  ValueReader values(versions_);
-  // The earlier evaluation stopped at `old_failed_key`.
-  const auto was_scanned = [&](absl::string_view key) {
-    return hints_ != nullptr && (old_failed_key.empty() || key <= old_failed_key);
-  };
-  const auto holds_for = [&](absl::string_view key, Version version) {
-    if (was_scanned(key) && version.mod_revision() <= hints_->revision)
-      return key != old_failed_key;
-    if (compare.target != CompareTarget::kValue)
-      return budget_.ChargeKeys(1) && CompareHolds(compare, version);
-    const absl::StatusOr<bool> holds = CompareValue(compare, key, version, values);
-    status = holds.status();
-    return holds.value_or(false);
-  };
-  const auto walk = [&](KeyRange range) -> absl::Status {
-    RETURN_IF_ERROR(WalkLiveKeys(versions_, range, {.read_bound = read_bound_},
-                                 [&](absl::string_view key, const Version& version) {
-                                   scan.has_keys = true;
-                                   if (!holds_for(key, version)) scan.failed_key.emplace(key);
-                                   return !scan.failed_key;
-                                 }));
-    return status;
-  };
+absl::StatusOr<bool> CompareEvaluator::HoldsForKey(const Compare& compare, absl::string_view key,
+                                                   Version version, ValueReader& values) {
+  if (!budget_.ChargeKeys(1 + static_cast<int64_t>(key.size() / budget_.costs().key_bytes_per_key)))
+    return false;
+  if (compare.target != CompareTarget::kValue) return CompareHolds(compare, version);
 
-  const KeyRange range{compare.key, compare.range_end};
-  if (hints_ == nullptr || compare.range_end.empty()) {
-    RETURN_IF_ERROR(walk(range));
-    return scan;
-  }
-  for (auto key = written_keys_.lower_bound(compare.key);
-       key != written_keys_.end() && Contains(range, *key) && was_scanned(*key);) {
-    const bool had_keys = std::exchange(scan.has_keys, false);
-    RETURN_IF_ERROR(walk({*key, {}}));
-    if (scan.failed_key) return scan;
-    // A deleted key is not charged, so it must be read only once.
-    key = scan.has_keys ? std::next(key) : written_keys_.erase(key);
-    scan.has_keys |= had_keys;
-  }
-  if (!old_failed_key.empty()) RETURN_IF_ERROR(walk({old_failed_key, compare.range_end}));
-  if (scan.has_keys) return scan;
-  ASSIGN_OR_RETURN(scan.has_keys, HasLiveKey(SpanOf(range)));
-  return scan;
-}
-
-absl::StatusOr<bool> CompareEvaluator::CompareValue(const Compare& compare, absl::string_view key,
-                                                    Version version, ValueReader& values) {
-  using Outcome = ValueChecks::Outcome;
-  const Outcome outcome = HasCheckedValue(key, version, values)
-                              ? RecordedOutcome(*checks_, check_indexes_.at(&compare), key)
-                              : Outcome::kUnknown;
+  using enum ValueChecks::Outcome;
+  const ValueChecks::Outcome outcome =
+      checks_ != nullptr ? RecordedOutcome(*checks_, check_indexes_.at(&compare), key) : kUnknown;
+  if (outcome != kUnknown && version.mod_revision() <= checks_->revision) return outcome == kHolds;
+  // The charge comes first, because damage differs between replicas.
   ASSIGN_OR_RETURN(const size_t value_bytes, values.SizeOf(key, &version));
   if (!budget_.ChargeRead(value_bytes)) return false;
-  if (outcome != Outcome::kUnknown) return outcome == Outcome::kHolds;
+  if (outcome != kUnknown && HasDamagedCheckedValue(key, version, values)) return outcome == kHolds;
   RETURN_IF_ERROR(values.Fetch(key, &version));
   return CompareHolds(compare, version);
 }
 
-bool CompareEvaluator::HasCheckedValue(absl::string_view key, Version version,
-                                       ValueReader& values) const {
-  if (checks_ == nullptr) return false;
-  if (version.mod_revision() <= checks_->revision) return true;
+bool CompareEvaluator::HasDamagedCheckedValue(absl::string_view key, Version version,
+                                              ValueReader& values) const {
   // A put with `ignore_value` keeps the address. Only a damaged value is worth the search.
   if (version.value_address.empty() || checks_->revision < compact_revision_ ||
       values.FetchLocal(key, &version).ok()) {
@@ -214,17 +138,6 @@ bool CompareEvaluator::HasCheckedValue(absl::string_view key, Version version,
                      return is_same = checked.value_address == version.value_address;
                    });
   return status.ok() && is_same;
-}
-
-absl::StatusOr<bool> CompareEvaluator::HasLiveKey(Span span) {
-  std::optional<std::string> first_key;
-  RETURN_IF_ERROR(
-      WalkLiveKeysExcept(versions_, span, empty_keys_, [&](absl::string_view key, const Version&) {
-        first_key.emplace(key);
-        return false;
-      }));
-  empty_keys_.Add(Span{std::move(span.lower), first_key.value_or(span.upper)});
-  return first_key.has_value();
 }
 
 }  // namespace synod::kv

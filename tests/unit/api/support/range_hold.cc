@@ -63,13 +63,6 @@ class RangeHold::BlockingView final : public kv::ReadView {
     return view_->TxnAt(revision, request, limits);
   }
 
-  kv::ReadResult<kv::CompareHints> PrecomputeCompares(
-      const kv::TxnRequest& request, const std::optional<kv::CompareHints>& previous,
-      kv::ReadLimits limits) const override {
-    if (!hold_.BlockWhileHeld(limits.is_cancelled)) return {kv::Error::kCancelled, {}};
-    return view_->PrecomputeCompares(request, previous, limits);
-  }
-
   kv::ReadResult<kv::HashResponse> Hash(kv::Revision revision,
                                         kv::ReadLimits limits) const override {
     if (!hold_.BlockWhileHeld(limits.is_cancelled)) return {kv::Error::kCancelled, {}};

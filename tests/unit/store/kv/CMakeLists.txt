@@ -15,7 +15,7 @@ synod_test(kv_test
     synod::fault_env synod::kv synod::memory_engine synod::reference_model synod::rocksdb_engine
     synod::test_support Threads::Threads
   SLOW
-    *.RandomHistories* CompareHintsTest.* KeyBudgetTest.* KeyHistoryTest.MatchesModel
+    *.RandomHistories* KeyBudgetTest.* KeyHistoryTest.MatchesModel
     LargeRangesTest.* Seeds/ReferenceModelTest.*)
 
 synod_test(kv_concurrent_test

@@ -1,4 +1,4 @@
-// Tests for the allowance and the hints of a transaction's comparisons.
+// Tests for the allowance and the value checks of a transaction's comparisons.
 #include <gtest/gtest.h>
 
 #include <optional>
@@ -12,17 +12,8 @@
 namespace synod::kv {
 namespace {
 
-class CompareHintsTest : public ::testing::Test {
+class ComparesTest : public ::testing::Test {
  protected:
-  CompareHintsTest() { store_.Apply(RaiseClusterVersionRequest{kNewestClusterVersion}); }
-
-  static CompareHints Precompute(Store& store, const TxnRequest& txn,
-                                 const std::optional<CompareHints>& previous = {}) {
-    auto hints = store.machine().View()->PrecomputeCompares(txn, previous, {[] { return false; }});
-    EXPECT_EQ(hints.error, Error::kNone);
-    return hints.response;
-  }
-
   // Returns the results of the comparisons as a string of digits.
   static std::string BranchesOf(const TxnResponse& txn) {
     std::string text = txn.succeeded ? "1" : "0";
@@ -30,11 +21,9 @@ class CompareHintsTest : public ::testing::Test {
     return text;
   }
   static std::string Run(Store& store, const TxnRequest& txn, uint32_t allowance,
-                         std::optional<CompareHints> hints,
                          std::optional<ValueChecks> checks = {}) {
-    const Result result = store.Apply(txn, {.allowance = allowance,
-                                            .compare_hints = std::move(hints),
-                                            .value_checks = std::move(checks)});
+    const Result result =
+        store.Apply(txn, {.allowance = allowance, .value_checks = std::move(checks)});
     if (result.error == Error::kAllowanceExceeded) return "exceeded";
     return BranchesOf(std::get<TxnResponse>(result.response));
   }
@@ -73,72 +62,62 @@ class CompareHintsTest : public ::testing::Test {
   }
 
   Random random_{1};
-  Store store_{{}, kInitialClusterVersion};
+  Store store_;
 };
 
-TEST_F(CompareHintsTest, CommandExaminesOnlyChangedKeys) {
-  for (int i = 1000; i < 3000; ++i) store_.Put(absl::StrCat(i), "v");
+TEST_F(ComparesTest, ChargesOnlyForValuesThatWereNotChecked) {
+  const std::string value(12'800, 'v');  // Reading it costs 101 keys.
+  for (int i = 10; i < 20; ++i) store_.Put(absl::StrCat(i), value);
   const TxnRequest txn{
-      .compare = {{.target = CompareTarget::kValue, .key = "1", .range_end = "3", .value = "v"}}};
-  EXPECT_EQ(Run(store_, txn, 1000, std::nullopt), "exceeded");
-  CompareHints hints = Precompute(store_, txn);
-  store_.Put("1500", "v");
-  EXPECT_EQ(Run(store_, txn, 10, hints), "1");
-  store_.Put("2000", "other");
-  EXPECT_EQ(Run(store_, txn, 10, hints), "0");
-
-  hints = Precompute(store_, txn, hints);
-  EXPECT_EQ(Run(store_, txn, 1, hints), "0");
-  store_.Delete("2000");
-  EXPECT_EQ(Run(store_, txn, 10, hints), "exceeded") << "the later keys were never compared";
-  EXPECT_EQ(Run(store_, txn, 10, Precompute(store_, txn, hints)), "1");
+      .compare = {{.target = CompareTarget::kValue, .key = "1", .range_end = "2", .value = value}}};
+  const auto expect_cost = [&](uint32_t cost, const std::optional<ValueChecks>& checks) {
+    EXPECT_EQ(Run(store_, txn, cost - 1, checks), "exceeded") << cost;
+    EXPECT_EQ(Run(store_, txn, cost, checks), "1") << cost;
+  };
+  constexpr uint32_t kScanCost = 128 + 10;
+  expect_cost(kScanCost + 10 * 101, std::nullopt);
+  const ValueChecks checks = Check(txn);
+  expect_cost(kScanCost, checks);
+  store_.Apply(PutRequest{.key = "15", .ignore_value = true});
+  expect_cost(kScanCost + 101, checks);
 }
 
-TEST_F(CompareHintsTest, HintsChangeNoResultOnAnyReplica) {
-  Store replica({.max_bucket_keys = 4, .large_value_threshold = 1}, kInitialClusterVersion);
-  replica.Apply(RaiseClusterVersionRequest{kNewestClusterVersion});
+TEST_F(ComparesTest, ChargesForLongKeys) {
+  const std::string key(1024, 'k');
+  store_.Put(key, "");
+  const TxnRequest txn{.compare = {{.key = key, .number = 1}}};
+  EXPECT_EQ(Run(store_, txn, 2), "exceeded");
+  EXPECT_EQ(Run(store_, txn, 3), "1");
+}
+
+TEST_F(ComparesTest, RandomHistoriesGiveSameResultsAndChargesOnAllReplicas) {
+  Store replica({.max_bucket_keys = 4, .large_value_threshold = 1, .small_value_threshold = 0});
   for (int round = 0; round < 5000; ++round) {
     const TxnRequest txn = RandomTxn(2, store_.revision());
-    const CompareHints hints = Precompute(store_, txn);
+    const ValueChecks checks = Check(txn);
     for (uint64_t i = random_.Below(6); i > 0; --i) {
       const Request write = RandomWrite(store_.revision());
       store_.Apply(write);
       replica.Apply(write);
     }
     replica.SweepAll();
-    ASSERT_EQ(Run(replica, txn, 1 << 20, hints), Run(store_, txn, 0, std::nullopt)) << round;
-    ASSERT_EQ(Precompute(replica, txn, hints), Precompute(store_, txn)) << round;
-    const auto allowance = static_cast<uint32_t>(1 + random_.Below(20));
-    ASSERT_EQ(Run(replica, txn, allowance, hints), Run(store_, txn, allowance, hints)) << round;
+    ASSERT_EQ(Run(replica, txn, 0, checks), Run(store_, txn, 0)) << round;
+    const auto allowance = static_cast<uint32_t>(128 * random_.Below(4) + random_.Between(1, 20));
+    ASSERT_EQ(Run(replica, txn, allowance, checks), Run(store_, txn, allowance, checks)) << round;
   }
 }
 
-TEST_F(CompareHintsTest, ValueChecksChangeNoResultAndNoCharge) {
-  for (int round = 0; round < 3000; ++round) {
-    const TxnRequest txn = RandomTxn(2, store_.revision());
-    const ValueChecks checks = Check(txn);
-    std::optional<CompareHints> hints;
-    for (uint64_t i = random_.Below(6); i > 0; --i) {
-      store_.Apply(RandomWrite(store_.revision()));
-      if (random_.Chance(0.2)) hints = Precompute(store_, txn);
-    }
-    for (const uint32_t allowance : {1u << 20, static_cast<uint32_t>(random_.Below(300))})
-      ASSERT_EQ(Run(store_, txn, allowance, hints, checks), Run(store_, txn, allowance, hints))
-          << round;
-  }
-}
-
-TEST_F(CompareHintsTest, ValueChecksOfAlternatingOutcomesAreBounded) {
+TEST_F(ComparesTest, ValueChecksOfAlternatingOutcomesAreBounded) {
   for (int i = 100; i < 200; ++i) store_.Put(absl::StrCat(i), i % 2 == 0 ? "other" : "v");
   const TxnRequest txn{
       .compare = {{.target = CompareTarget::kValue, .key = "1", .range_end = "2", .value = "v"}}};
   const ValueChecks checks = Check(txn);
   EXPECT_LT(checks.runs.size(), 20u);
   for (int i = 100; i < 200; i += 2) {
-    ASSERT_EQ(Run(store_, txn, 0, std::nullopt, checks), "0");
+    ASSERT_EQ(Run(store_, txn, 0, checks), "0");
     store_.Delete(absl::StrCat(i));
   }
-  EXPECT_EQ(Run(store_, txn, 0, std::nullopt, checks), "1");
+  EXPECT_EQ(Run(store_, txn, 0, checks), "1");
 }
 
 }  // namespace

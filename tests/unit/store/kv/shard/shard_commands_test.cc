@@ -260,18 +260,14 @@ TEST_F(ShardCommandsTest, IgnoresComparisonsEvaluatedBeforeHandOver) {
   SetPhase(range, shardpb::Range::FROZEN);
   Put(root_, "a");
   SyncAll();  // The destination is above the final revision, but has no keys yet.
-  const TxnRequest is_absent{.compare = {{.key = "b"}}};
-  const auto hints = s1_.View()->PrecomputeCompares(is_absent, {}, {NeverCancel}).response;
   const TxnRequest has_value{
       .compare = {{.target = CompareTarget::kValue, .key = "b", .value = "x"}}};
   const auto checks =
       CheckValues(*s1_.View(), FindValueDependencies(has_value), {NeverCancel}).response;
   CatchUp(range);
   HandOver(range);
-  for (const Result& result : {s1_.Apply(is_absent, {.allowance = 999, .compare_hints = hints}),
-                               s1_.Apply(has_value, {.value_checks = checks})}) {
-    EXPECT_FALSE(std::get<TxnResponse>(result.response).succeeded);
-  }
+  const Result result = s1_.Apply(has_value, {.value_checks = checks});
+  EXPECT_FALSE(std::get<TxnResponse>(result.response).succeeded);
 }
 
 TEST_F(ShardCommandsTest, ImportedVersionCanRepairPeerButHasNoHistory) {
