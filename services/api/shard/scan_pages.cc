@@ -61,7 +61,7 @@ absl::Status ScanPairs(const kv::Versions& versions, const ScanRequest& request,
   kv::ValueReader values(versions);
   const auto add = [&](absl::string_view key, kv::Version version) -> absl::Status {
     if (options.keys_only()) kv::DropValue(version);
-    ASSIGN_OR_RETURN(const size_t value_bytes, values.SizeOf(key, &version));
+    const size_t value_bytes = version.value_size();
     if (request.mode() == ScanRequest::PAIRS) {
       RETURN_IF_ERROR(values.Fetch(key, &version));
       AppendKeyValue(etcdserverpb::RangeResponse::kKvsFieldNumber, kv::ViewOf(key, version),

@@ -51,7 +51,7 @@ absl::Status FillHistoryPage(const kv::Versions& versions, const storepb::Histor
   size_t read_bytes = 0;
   const auto add = [&](kv::Version version) -> absl::StatusOr<bool> {
     if (version.mod_revision() <= page.next_revision()) return false;
-    ASSIGN_OR_RETURN(const size_t size, values.SizeOf(request.key(), &version));
+    const size_t size = version.value_size();
     const size_t sent_size =
         request.max_value_bytes() == 0 ? size : std::min<size_t>(size, request.max_value_bytes());
     page_bytes += sent_size;

@@ -30,8 +30,8 @@ namespace synod::storage {
 
 // A column is a separate keyspace, like a RocksDB column family. Its keys are ordered bytewise. See
 // services/store/kv/mvcc/format.h for the contents of each column.
-enum class Column { kMeta, kCurrent, kHistory, kValues };
-inline constexpr int kNumColumns = 4;
+enum class Column { kMeta, kCurrent, kHistory };
+inline constexpr int kNumColumns = 3;
 
 class EngineBatch {
  public:

@@ -128,8 +128,7 @@ std::vector<rocksdb::ColumnFamilyDescriptor> ColumnDescriptors(
       ColumnOptions(options, table_without_filter, memtable_factory);
   return {{rocksdb::kDefaultColumnFamilyName, common_options},
           {"current", current_column_options},
-          {"history", history_column_options},
-          {"values", common_options}};
+          {"history", history_column_options}};
 }
 
 }  // namespace synod::storage

@@ -6,13 +6,11 @@
 #include <variant>
 
 #include "absl/strings/str_cat.h"
-#include "common/base/bytes.h"
 #include "common/base/status_macros.h"
 #include "services/store/kv/auth/access.h"
 #include "services/store/kv/auth/logins.h"
 #include "services/store/kv/lease/leases.h"
 #include "services/store/kv/mvcc/time_index.h"
-#include "services/store/kv/read/state_hash.h"
 #include "services/store/kv/shard/command_placement.h"
 #include "services/store/kv/txn.h"
 
@@ -239,11 +237,6 @@ absl::StatusOr<Result> CommandRunner::Handle(const LeaseCheckpointRequest& reque
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const RaiseClusterVersionRequest& request) {
-  if (state_.cluster_version < kDigestClusterVersion && request.version >= kDigestClusterVersion) {
-    std::string revision;
-    AppendFixed(revision, static_cast<uint64_t>(state_.revision));
-    writes_.PutMeta(kDigestRevisionKey, std::move(revision));
-  }
   if (request.version > state_.cluster_version) {
     state_.cluster_version = request.version;
     writes_.PutMeta(kFormatKey, EncodeFormat(request.version));

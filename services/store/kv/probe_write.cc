@@ -15,13 +15,13 @@ class WriteProbe {
       : versions_(versions), bounds_(bounds), key_(*key) {}
 
   absl::Status operator()(const PutRequest& put) const {
-    RETURN_IF_ERROR(Read({put.key, {}}, put.prev_kv));
+    RETURN_IF_ERROR(Read({put.key, {}}));
     return put.lease == 0 ? absl::OkStatus() : ReadLease(versions_, put.lease).status();
   }
 
   absl::Status operator()(const DeleteRangeRequest& request) const {
     const KeyRange range{request.key, request.range_end};
-    RETURN_IF_ERROR(Read(range, request.prev_kv));
+    RETURN_IF_ERROR(Read(range));
     const Span span = SpanOf(range);
     // Unlike a lookup, the scan of a delete also reads the tables that have older versions.
     if (range.range_end.empty()) return Scan(span);
@@ -33,14 +33,13 @@ class WriteProbe {
   absl::Status operator()(const RangeRequest& range) const {
     const bool is_historical = range.revision > 0 && range.revision < bounds_.revision &&
                                range.revision >= bounds_.compact_revision;
-    return Read({range.key, range.range_end}, /*needs_values=*/true,
+    return Read({range.key, range.range_end},
                 is_historical ? ReadBoundAfter(range.revision) : kNewest);
   }
 
   absl::Status operator()(const TxnRequest& txn) const {
     for (const Compare& compare : txn.compare) {
-      RETURN_IF_ERROR(
-          Read({compare.key, compare.range_end}, compare.target == CompareTarget::kValue));
+      RETURN_IF_ERROR(Read({compare.key, compare.range_end}));
     }
     for (const auto* branch : {&txn.success, &txn.failure}) {
       for (const Operation& operation : *branch) RETURN_IF_ERROR(std::visit(*this, operation));
@@ -55,7 +54,7 @@ class WriteProbe {
   absl::Status operator()(const LeaseRevokeRequest& revocation) const {
     absl::Status read_status;
     RETURN_IF_ERROR(WalkLeaseKeys(versions_, revocation.id, [&](absl::string_view key) {
-      read_status = Read({key, {}}, /*needs_values=*/false);
+      read_status = Read({key, {}});
       return read_status.ok();
     }));
     return read_status;
@@ -65,7 +64,7 @@ class WriteProbe {
     shardpb::Command command;
     if (!command.ParseFromString(request.command)) return absl::OkStatus();
     for (const shardpb::Import::Key& imported : command.import_page().keys())
-      RETURN_IF_ERROR(Read({imported.key(), {}}, /*needs_values=*/false));
+      RETURN_IF_ERROR(Read({imported.key(), {}}));
     if (command.has_purge()) {
       key_ = command.purge().prefix();
       const Span span = Intersect(SpanOfPrefix(key_), {"", command.purge().end_key()});
@@ -74,7 +73,7 @@ class WriteProbe {
     if (!command.has_end_lease()) return absl::OkStatus();
     absl::Status read_status;
     const auto read = [&](absl::string_view key) {
-      read_status = Read({key, {}}, /*needs_values=*/false);
+      read_status = Read({key, {}});
       return read_status.ok();
     };
     const shardpb::Grant& grant = command.end_lease().grant();
@@ -90,18 +89,10 @@ class WriteProbe {
   }
 
  private:
-  absl::Status Read(KeyRange range, bool needs_values, ReadBound read_bound = kNewest) const {
+  absl::Status Read(KeyRange range, ReadBound read_bound = kNewest) const {
     key_ = std::string(range.key);
-    absl::Status value_status;
-    std::string value;
-    RETURN_IF_ERROR(WalkLiveKeys(versions_, range, {.read_bound = read_bound},
-                                 [&](absl::string_view key, const Version& version) {
-                                   if (needs_values && version.value_position != Position())
-                                     value_status =
-                                         versions_.GetValue(version.value_position, key, &value);
-                                   return value_status.ok();
-                                 }));
-    return value_status;
+    return WalkLiveKeys(versions_, range, {.read_bound = read_bound},
+                        [](absl::string_view, const Version&) { return true; });
   }
 
   absl::Status Scan(const Span& span) const {

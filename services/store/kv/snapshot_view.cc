@@ -60,12 +60,6 @@ class CancellableVersions final : public Versions {
     return versions_.GetHistory(position, key, bytes);
   }
 
-  absl::Status GetValue(Position position, absl::string_view key,
-                        std::string* value) const override {
-    if (is_cancelled_()) return absl::CancelledError("read canceled");
-    return versions_.GetValue(position, key, value);
-  }
-
   absl::StatusOr<std::string> ReadValues(storage::ValueExtent extent) const override {
     if (is_cancelled_()) return absl::CancelledError("read canceled");
     return versions_.ReadValues(extent);

@@ -195,8 +195,7 @@ class MvccStateMachine final : public StateMachine {
 
   void ReclaimPurgedSpace() {
     sweeper_->RequestCollection();
-    for (const Column column : {Column::kMeta, Column::kCurrent, Column::kValues})
-      engine_.OnColumnShrunk(column);
+    for (const Column column : {Column::kMeta, Column::kCurrent}) engine_.OnColumnShrunk(column);
   }
 
   std::unique_ptr<Sweeper> NewSweeper() const {
@@ -205,11 +204,9 @@ class MvccStateMachine final : public StateMachine {
                                          options_.quota_bytes});
   }
 
-  // A new cluster version changes the layout from the next batch on, when its format is durable.
   WriteSet NewWriteSet() {
     return WriteSet(engine_, stored_versions_, buckets_,
-                    {.uses_value_log = RulesOf(state_.cluster_version).uses_value_log,
-                     .large_value_threshold = options_.large_value_threshold,
+                    {.small_delete_bytes = options_.small_delete_bytes,
                      .small_value_threshold = options_.small_value_threshold});
   }
 

@@ -51,11 +51,11 @@ class StateMachine {
     // These options affect only performance.
     size_t cache_bytes = 16 << 20;   // capacity of the cache of recently written versions
     uint32_t max_bucket_keys = 512;  // maximum number of keys per bucket (mvcc/buckets.h)
-    // Before cluster version 3, a value that exceeds this size in bytes is stored in a separate
-    // record, so that it is never copied to the history.
-    size_t large_value_threshold = 4096;
-    // Since cluster version 3, all values are stored in the value log. The newest version of a key
-    // also holds a copy of a value of up to this many bytes, which saves a read.
+    // A delete that copies at most this much to the history always removes its keys individually,
+    // because bulk deletes would split the buckets into too many parts.
+    size_t small_delete_bytes = 32 << 10;
+    // All values are stored in the value log. The newest version of a key also holds a copy of a
+    // value of up to this many bytes, which saves a read.
     size_t small_value_threshold = 128;
     uint64_t value_file_bytes = 32 << 20;  // size at which a file of the value log is sealed
     // Returns how much disk space garbage collection may currently use for copies of values.

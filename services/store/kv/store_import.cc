@@ -28,7 +28,7 @@ absl::Status StoreImporter::Put(const KeyValue& kv, uint32_t sub) {  // `sub` is
                   .lease = kv.lease,
                   .grant_id = kv.lease != 0 ? kImportedGrantId : 0,
                   .value = kv.value};
-  writes().StoreValue(kv.key, version);
+  writes().StoreValue(version);
   writes().PutNewest(kv.key, nullptr, {version, {}});
   return MaybeWriteBatch(kv.key.size() + kv.value.size());
 }
@@ -54,8 +54,7 @@ absl::Status StoreImporter::SetAuthStore(const AuthStore& auth) {
 }
 
 WriteSet& StoreImporter::writes() {
-  const WriteSet::Layout layout{.uses_value_log = RulesOf(kInitialClusterVersion).uses_value_log,
-                                .large_value_threshold = options_.large_value_threshold,
+  const WriteSet::Layout layout{.small_delete_bytes = options_.small_delete_bytes,
                                 .small_value_threshold = options_.small_value_threshold};
   if (!writes_) writes_.emplace(engine_, stored_versions_, buckets_, layout);
   return *writes_;

@@ -1,6 +1,7 @@
 // Builds a store in an empty engine, for example when restoring a backup. The importer adds the
 // leases, the users and roles, and the newest version of each key. Keys retain their create and mod
 // revisions. Older versions are discarded, so the store starts as if it had just been compacted.
+// Their values remain in the value log until the store collects garbage after it is opened.
 // Like an empty store, it starts at kInitialClusterVersion, so members that are restored by
 // different releases agree on the version.
 //

@@ -107,8 +107,7 @@ class DamagedFilesTest : public ::testing::Test {
         .allow_sync_delays = true,
         .relay_peers = true});
     client_.emplace(cluster_->endpoint());
-    // A defragmentation moves restored values to the value log and flushes it. It misses some
-    // keys if the cluster version is raised while it runs.
+    // A defragmentation flushes the state, so that the tests find its files.
     for (const int node : cluster_->members()) {
       EXPECT_TRUE(testing::Await(kTimeout, [&] {
         if (!Client(cluster_->endpoint(node)).Defragment(kTimeout).ok()) return false;

@@ -44,7 +44,6 @@ class LostValuesTest : public ::testing::Test {
       return client.Put("probe", Value('p'), kTimeout).ok() &&
              client.Put("filler", std::string(1 << 20, 'f'), kTimeout).ok();
     };
-    // The value log is used once the cluster version has been raised.
     EXPECT_TRUE(testing::Await(
         kTimeout, [&] { return put_and_drain_buffer() && Damage(1, Value('p'), {0, 0}); }));
     for (const char name : {'a', 'b'}) EXPECT_TRUE(client.Put(kKey, Value(name), kTimeout).ok());

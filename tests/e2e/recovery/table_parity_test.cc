@@ -57,7 +57,7 @@ class TableParityTest : public ::testing::Test {
     EXPECT_FALSE(fs::exists(cluster_->data_dir(node) + "/state.damaged-1"));
   }
 
-  const std::string value_ = std::string(2000, 'v');
+  const std::string value_ = std::string(128, 'v');  // Small enough to be copied to the tables.
   std::optional<Cluster> cluster_;
 };
 

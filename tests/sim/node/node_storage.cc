@@ -108,7 +108,7 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenState(const std::
   if (!options_.has_production_sizes) {
     options.cache_bytes = 4096;
     options.max_bucket_keys = 4;
-    options.large_value_threshold = 8;
+    options.small_delete_bytes = 64;
     options.small_value_threshold = 4;
     options.value_file_bytes = 256;
   }

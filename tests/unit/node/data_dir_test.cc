@@ -36,7 +36,8 @@ constexpr NodeId kOwnNodeId(1);
 void Fill(group::State& state) {
   for (Slot slot(1); slot <= Slot(10); ++slot) {
     kv::PutRequest put;
-    put.key = absl::StrCat("key", slot.value());
+    // Long keys make the tables large enough for CorruptTables().
+    put.key = absl::StrCat("key", slot.value(), std::string(1000, 'k'));
     put.value = std::string(5000, static_cast<char>('a' + slot.value()));
     const std::string command = kv::EncodeCommand(put);
     ASSERT_TRUE(state.machine->Apply({{kv::SlotCommands{slot, {command}}}}).ok());

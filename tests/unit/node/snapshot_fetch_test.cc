@@ -221,7 +221,8 @@ TEST_F(SnapshotFetchTest, DoesNotSwapDirectoriesWhileOldStateHasReader) {
   EXPECT_TRUE(std::filesystem::exists(initial_dir_ + "/CURRENT"));
 
   kv::RangeRequest range;
-  range.key = "key1";
+  range.key = "key2";
+  range.range_end = "key3";
   const auto old_result = reader->Range(range);
   EXPECT_EQ(old_result.error, kv::Error::kNone);
   EXPECT_TRUE(old_result.response.kvs.empty());

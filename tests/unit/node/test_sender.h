@@ -30,7 +30,8 @@ inline void FillSenderState(group::State& state, size_t value_bytes) {
   const std::string members = paxos::ConfigurationHistory(kMembers).Encode();
   for (Slot slot = state.machine->applied().next(); slot <= kSnapshotSlot; ++slot) {
     kv::PutRequest put;
-    put.key = absl::StrCat("key", slot.value());
+    // Long keys make the tables large enough for CorruptTables().
+    put.key = absl::StrCat("key", slot.value(), std::string(1000, 'k'));
     put.value = std::string(value_bytes, 'v');
     const std::string command = kv::EncodeCommand(put);
     ASSERT_TRUE(state.machine->Apply({{kv::SlotCommands{slot, {command}, members}}}).ok());

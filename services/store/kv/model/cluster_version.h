@@ -66,7 +66,6 @@ struct ClusterVersionRules {
   // Number of the stored format of the state (mvcc/format.h). Every version has its own number, so
   // a release never opens the state of a version that it does not support.
   uint32_t state_format = 6;
-  bool uses_value_log = false;  // Whether new values go to the engine's value log.
 
   // Size of a command's response, including a fixed overhead per key-value pair. The overhead
   // dominates the memory use when keys and values are small.
@@ -112,7 +111,6 @@ inline constexpr ClusterVersionRules kVersion2Rules = [] {
 inline constexpr ClusterVersionRules kVersion3Rules = [] {
   ClusterVersionRules rules = kVersion2Rules;
   rules.state_format = 8;
-  rules.uses_value_log = true;
   rules.costs.min_value_read = 16;
   return rules;
 }();

@@ -430,7 +430,7 @@ struct LeaseGrantId {
 
 // Version of the store's hash algorithm. Increment it whenever state_hash.cc changes. Hashes with
 // different versions are not comparable.
-inline constexpr uint32_t kHashVersion = 2;
+inline constexpr uint32_t kHashVersion = 3;
 
 // The lost values that a hash leaves out. Hashes are comparable only if they omit the same values.
 struct OmittedValues {

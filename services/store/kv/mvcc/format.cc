@@ -3,6 +3,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/byte_buffer.h"
 #include "common/base/bytes.h"
+#include "common/base/check.h"
 #include "common/etcd/shard_map.h"
 
 namespace synod::kv {
@@ -31,131 +32,79 @@ Position ReadPosition(ByteReader& reader) {
 }
 
 constexpr absl::string_view kBucketPrefix = "kv.bucket.";  // See format.h for the record types.
-constexpr absl::string_view kReplacedPrefix = "kv.replaced.";
 constexpr absl::string_view kLeasePrefix = "kv.lease.";
 constexpr absl::string_view kLeaseIndexPrefix = "kv.attached.";
 constexpr size_t kPositionBytes = 12;
 constexpr uint32_t kHasGrantIdBit = uint32_t{1} << 31;  // in the key count of a Deletion
 
-// NewestRecord and HistoryRecord have two encodings. All cluster versions can read the fixed-width
-// encoding. The compact encoding uses varints and is chosen only for contents that require cluster
-// version 3.
-
 constexpr size_t kTypicalRecordBytes = 80;  // excluding values, keys and the skip path
 
-// These bits mark the compact encoding. The fixed-width encoding never sets them.
-constexpr uint64_t kCompactRevisionBit = uint64_t{1} << 63;  // in a NewestRecord
-constexpr uint8_t kCompactKindBit = 0x80;                    // in a HistoryRecord
-constexpr uint8_t kHasWrittenKindBit = 0x40;
-
-// In both encodings, AppendContent() appends all fields of a version except its position.
-struct FixedWidthEncoding {
-  static void Append(ByteBuffer& out, Position position) { AppendPosition(out, position); }
-  static Position Read(ByteReader& reader) { return ReadPosition(reader); }
-
-  static void AppendContent(ByteBuffer& out, const Version& version) {
-    AppendNumber(out, version.create_revision);
-    AppendNumber(out, version.version);
-    AppendNumber(out, version.lease);
-    if (version.lease != 0) AppendNumber(out, version.grant_id);
-    AppendBytes(out, version.value);
-    const bool is_out_of_line = version.value_position != Position();
-    AppendFixed(out, static_cast<uint8_t>(is_out_of_line));
-    if (is_out_of_line) AppendPosition(out, version.value_position);
+// Every write stores a NewestRecord and a HistoryRecord, so these two use varints.
+void AppendVarints(ByteBuffer& out, auto... numbers) {
+  for (uint64_t number : {static_cast<uint64_t>(numbers)...}) {
+    for (; number >= 0x80; number >>= 7) AppendFixed(out, static_cast<uint8_t>(number | 0x80));
+    AppendFixed(out, static_cast<uint8_t>(number));
   }
-
-  static void ReadContent(ByteReader& reader, Version* version) {
-    version->create_revision = ReadNumber(reader);
-    version->version = ReadNumber(reader);
-    version->lease = ReadNumber(reader);
-    version->grant_id = version->lease != 0 ? ReadNumber(reader) : 0;
-    version->value = reader.ReadBytes();
-    version->value_position = reader.ReadFixed<uint8_t>() != 0 ? ReadPosition(reader) : Position();
-  }
-};
-
-struct CompactEncoding {
-  // The optional fields of a version, in order.
-  static constexpr uint8_t kHasLease = 1;
-  static constexpr uint8_t kHasValue = 2;
-  static constexpr uint8_t kHasValueAddress = 4;
-  static constexpr uint8_t kHasValuePosition = 8;
-
-  static void AppendVarints(ByteBuffer& out, auto... numbers) {
-    for (uint64_t number : {static_cast<uint64_t>(numbers)...}) {
-      for (; number >= 0x80; number >>= 7) AppendFixed(out, static_cast<uint8_t>(number | 0x80));
-      AppendFixed(out, static_cast<uint8_t>(number));
-    }
-  }
-
-  template <class... T>
-  static void ReadVarints(ByteReader& reader, T&... numbers) {
-    const auto read = [&reader] {
-      uint64_t number = 0;
-      for (int shift = 0; shift < 64; shift += 7) {
-        const auto byte = reader.ReadFixed<uint8_t>();
-        number |= uint64_t{byte & 0x7fu} << shift;
-        if (byte < 0x80) break;
-      }
-      return number;
-    };
-    ((numbers = static_cast<T>(read())), ...);
-  }
-
-  static void Append(ByteBuffer& out, Position position) {
-    AppendVarints(out, position.revision, position.sub);
-  }
-
-  static Position Read(ByteReader& reader) {
-    Position position;
-    ReadVarints(reader, position.revision, position.sub);
-    return position;
-  }
-
-  static void AppendContent(ByteBuffer& out, const Version& version) {
-    const storage::ValueExtent& address = version.value_address;
-    const int fields = (version.lease != 0 ? kHasLease : 0) |
-                       (!version.value.empty() ? kHasValue : 0) |
-                       (!address.empty() ? kHasValueAddress : 0) |
-                       (version.value_position != Position() ? kHasValuePosition : 0);
-    AppendVarints(out, fields, version.create_revision, version.version);
-    if (fields & kHasLease) AppendVarints(out, version.lease, version.grant_id);
-    if (fields & kHasValue) AppendBytes(out, version.value);
-    if (fields & kHasValueAddress) AppendVarints(out, address.file, address.offset, address.size);
-    if (fields & kHasValuePosition) Append(out, version.value_position);
-  }
-
-  static void ReadContent(ByteReader& reader, Version* version) {
-    storage::ValueExtent& address = version->value_address;
-    int fields = 0;
-    ReadVarints(reader, fields, version->create_revision, version->version);
-    if (fields & kHasLease) ReadVarints(reader, version->lease, version->grant_id);
-    if (fields & kHasValue) version->value = reader.ReadBytes();
-    if (fields & kHasValueAddress) ReadVarints(reader, address.file, address.offset, address.size);
-    if (fields & kHasValuePosition) version->value_position = Read(reader);
-  }
-};
-
-// Appends the fields of a kPut or kDelete record that refer to older versions.
-template <class Encoding>
-void AppendPredecessors(ByteBuffer& out, const HistoryRecord& record) {
-  Encoding::Append(out, record.skip_pointer);
-  if (!record.replaced) return;
-  Encoding::Append(out, record.replaced->version.position);
-  Encoding::Append(out, record.replaced->bulk_deleted_at);
-  Encoding::AppendContent(out, record.replaced->version);
 }
 
-template <class Encoding>
+template <class... T>
+void ReadVarints(ByteReader& reader, T&... numbers) {
+  const auto read = [&reader] {
+    uint64_t number = 0;
+    for (int shift = 0; shift < 64; shift += 7) {
+      const auto byte = reader.ReadFixed<uint8_t>();
+      number |= uint64_t{byte & 0x7fu} << shift;
+      if (byte < 0x80) break;
+    }
+    return number;
+  };
+  ((numbers = static_cast<T>(read())), ...);
+}
+
+// The optional fields of a version, in order.
+constexpr uint8_t kHasLease = 1;
+constexpr uint8_t kHasValue = 2;
+constexpr uint8_t kHasValueAddress = 4;
+
+// The content of a version consists of all fields except its position.
+void AppendContent(ByteBuffer& out, const Version& version) {
+  const storage::ValueExtent& address = version.value_address;
+  const int fields = (version.lease != 0 ? kHasLease : 0) |
+                     (!version.value.empty() ? kHasValue : 0) |
+                     (!address.empty() ? kHasValueAddress : 0);
+  AppendVarints(out, fields, version.create_revision, version.version);
+  if (fields & kHasLease) AppendVarints(out, version.lease, version.grant_id);
+  if (fields & kHasValue) AppendBytes(out, version.value);
+  if (fields & kHasValueAddress) AppendVarints(out, address.file, address.offset, address.size);
+}
+
+bool ReadContent(ByteReader& reader, Version* version) {
+  storage::ValueExtent& address = version->value_address;
+  const auto fields = reader.ReadFixed<uint8_t>();
+  ReadVarints(reader, version->create_revision, version->version);
+  if (fields & kHasLease) ReadVarints(reader, version->lease, version->grant_id);
+  if (fields & kHasValue) version->value = reader.ReadBytes();
+  if (fields & kHasValueAddress) ReadVarints(reader, address.file, address.offset, address.size);
+  return reader.ok() && fields <= (kHasLease | kHasValue | kHasValueAddress);
+}
+
+// Appends the fields of a kPut or kDelete record that refer to older versions.
+void AppendPredecessors(ByteBuffer& out, const HistoryRecord& record) {
+  AppendVarints(out, record.skip_pointer.revision, record.skip_pointer.sub);
+  if (!record.replaced) return;
+  const auto& [version, deleted_at] = *record.replaced;
+  AppendVarints(out, version.position.revision, version.position.sub);
+  AppendVarints(out, deleted_at.revision, deleted_at.sub);
+  AppendContent(out, version);
+}
+
 bool ReadPredecessors(ByteReader& reader, HistoryRecord* record) {
-  record->skip_pointer = Encoding::Read(reader);
-  if (reader.ok() && !reader.done()) {
-    VersionLifetime& replaced = record->replaced.emplace();
-    replaced.version.position = Encoding::Read(reader);
-    replaced.bulk_deleted_at = Encoding::Read(reader);
-    Encoding::ReadContent(reader, &replaced.version);
-  }
-  return reader.done();
+  ReadVarints(reader, record->skip_pointer.revision, record->skip_pointer.sub);
+  if (reader.done()) return true;
+  auto& [version, deleted_at] = record->replaced.emplace();
+  ReadVarints(reader, version.position.revision, version.position.sub);
+  ReadVarints(reader, deleted_at.revision, deleted_at.sub);
+  return ReadContent(reader, &version) && reader.done();
 }
 
 }  // namespace
@@ -192,14 +141,6 @@ bool DecodeHistoryKey(absl::string_view bytes, Position* position, absl::string_
   position->sub = ReadBigEndian<uint32_t>(bytes.substr(8));
   *key = bytes.substr(kPositionBytes);
   return true;
-}
-
-std::string ReplacedValueKey(Position replaced_at, absl::string_view value_key) {
-  return absl::StrCat(kReplacedPrefix, HistoryKey(replaced_at, value_key));
-}
-
-absl::string_view ValueKeyOf(absl::string_view replaced_value_key) {
-  return replaced_value_key.substr(kReplacedPrefix.size() + kPositionBytes);
 }
 
 std::string EncodeBucket(uint32_t total_keys, uint32_t live_keys, const Deletions* deletions) {
@@ -379,60 +320,42 @@ bool DecodeFormat(absl::string_view bytes, uint32_t* format) {
 std::string EncodeNewest(const NewestRecord& newest) {
   const Version& version = newest.version;
   ByteBuffer out(kTypicalRecordBytes + version.value.size() + newest.skip_path.size());
-  if (version.value_address.empty()) {
-    AppendPosition(out, version.position);
-    FixedWidthEncoding::AppendContent(out, version);
-  } else {
-    AppendFixed(out, static_cast<uint64_t>(version.position.revision) | kCompactRevisionBit);
-    CompactEncoding::AppendVarints(out, version.position.sub);
-    CompactEncoding::AppendContent(out, version);
-  }
+  AppendNumber(out, version.position.revision);
+  AppendVarints(out, version.position.sub);
+  AppendContent(out, version);
   out.append(newest.skip_path.data(), newest.skip_path.size());
   return out.Release();
 }
 
 bool DecodeNewest(absl::string_view bytes, NewestRecord* newest) {
   ByteReader reader(bytes);
-  const auto revision = reader.ReadFixed<uint64_t>();
   Version& version = newest->version;
-  version = {.position = {static_cast<Revision>(revision & ~kCompactRevisionBit)}};
-  if (revision & kCompactRevisionBit) {
-    CompactEncoding::ReadVarints(reader, version.position.sub);
-    CompactEncoding::ReadContent(reader, &version);
-  } else {
-    version.position.sub = reader.ReadFixed<uint32_t>();
-    FixedWidthEncoding::ReadContent(reader, &version);
-  }
+  version = {.position = {ReadNumber(reader)}};
+  ReadVarints(reader, version.position.sub);
+  if (!ReadContent(reader, &version)) return false;
   newest->skip_path = reader.remaining();
-  return reader.ok();
+  return true;
 }
 
 std::string EncodeHistory(const HistoryRecord& record) {
-  ByteBuffer out(kTypicalRecordBytes + record.upper.size() +
-                 (record.replaced ? record.replaced->version.value.size() : 0));
-  const bool is_compact =
-      record.written || (record.replaced && !record.replaced->version.value_address.empty());
-  const int bits = (is_compact ? kCompactKindBit : 0) | (record.written ? kHasWrittenKindBit : 0);
-  AppendFixed(out, static_cast<uint8_t>(static_cast<int>(record.kind) | bits));
+  SYNOD_CHECK(record.written.has_value() == (record.kind == HistoryRecord::Kind::kPut));
+  ByteBuffer out(kTypicalRecordBytes + record.upper.size());
+  AppendFixed(out, static_cast<uint8_t>(record.kind));
   if (record.kind == HistoryRecord::Kind::kDeleteRange) {
     out.append(record.upper.data(), record.upper.size());
   } else if (record.kind == HistoryRecord::Kind::kDeleteKeys) {
     AppendBytes(out, record.upper);
     out.append(record.keys.data(), record.keys.size());
-  } else if (is_compact) {
-    if (record.written) CompactEncoding::AppendContent(out, *record.written);
-    AppendPredecessors<CompactEncoding>(out, record);
   } else {
-    AppendPredecessors<FixedWidthEncoding>(out, record);
+    if (record.written) AppendContent(out, *record.written);
+    AppendPredecessors(out, record);
   }
   return out.Release();
 }
 
 bool DecodeHistory(absl::string_view bytes, HistoryRecord* record) {
   ByteReader reader(bytes);
-  const auto first_byte = reader.ReadFixed<uint8_t>();
-  *record = {.kind = static_cast<HistoryRecord::Kind>(first_byte &
-                                                      ~(kCompactKindBit | kHasWrittenKindBit))};
+  *record = {.kind = static_cast<HistoryRecord::Kind>(reader.ReadFixed<uint8_t>())};
   switch (record->kind) {
     case HistoryRecord::Kind::kDeleteRange:
       record->upper = reader.remaining();
@@ -442,12 +365,9 @@ bool DecodeHistory(absl::string_view bytes, HistoryRecord* record) {
       record->keys = reader.remaining();
       return reader.ok();
     case HistoryRecord::Kind::kPut:
+      return ReadContent(reader, &record->written.emplace()) && ReadPredecessors(reader, record);
     case HistoryRecord::Kind::kDelete:
-      if (first_byte & kHasWrittenKindBit) {
-        CompactEncoding::ReadContent(reader, &record->written.emplace());
-      }
-      return first_byte & kCompactKindBit ? ReadPredecessors<CompactEncoding>(reader, record)
-                                          : ReadPredecessors<FixedWidthEncoding>(reader, record);
+      return ReadPredecessors(reader, record);
   }
   return false;
 }

@@ -7,14 +7,11 @@
 //   kHistory  position, key            -> the kind of change, and the new and the replaced version
 //             position, key            -> for a bulk delete: the upper bound of the range
 //             position, key            -> for a bulk lease revocation: a page of the deleted keys
-//   kValues   position, key            -> a large value, keyed by the position of its put
 //   kMeta     "kv.format", "kv.state"  -> format number, which implies the cluster version;
 //                                         applied slot, revision, compaction revision
 //             "kv.alarms"              -> the alarms; absent until one is raised
 //             "kv.rights"              -> auth users and roles (auth_store.h); absent until set
 //             "kv.bucket." key         -> the bucket that starts at this key (buckets.h)
-//             "kv.replaced." position of the replacement, position of the old value, key
-//                                      -> empty; marks a large value that has been replaced
 //             "kv.lease." id           -> a lease
 //             "kv.attached." id, grant ID, key
 //                                      -> position of the key's newest version, which is
@@ -22,14 +19,12 @@
 //             "kv.lease_state"         -> the leader's ballot, last grant ID, lease clock
 //             "kv.dedup." ...          -> the deduplication table (dedup/records.h)
 //             "kv.configurations"      -> cluster membership (StateMachine::configurations)
-//             "kv.last_backup"         -> time and revision of the last backup (cluster version 2)
-//             "kv.logins." user        -> extended logins (auth/logins.h; cluster version 4)
-//             "kv.shard"               -> sharding state (shard/shard_record.h; cluster version 5)
-//             "kv.time." revision      -> a time mark (time_index.h; cluster version 6)
+//             "kv.last_backup"         -> time and revision of the last backup
+//             "kv.logins." user        -> extended logins (auth/logins.h)
+//             "kv.shard"               -> sharding state (shard/shard_record.h)
+//             "kv.time." revision      -> a time mark (time_index.h)
 //
-// Since cluster version 3, values are stored in the engine's value log, and versions hold their
-// addresses. Earlier cluster versions stored a value inline, or in kValues if it was large. Those
-// records are converted gradually (value_collector.h), so a store may contain both kinds.
+// Values are stored in the engine's value log, and versions hold their addresses.
 //
 // Numbers in values are little-endian (common/base/bytes.h). Positions in keys are big-endian, so
 // that bytewise order matches numeric order. Decoders never read out of bounds and return false for
@@ -77,14 +72,16 @@ struct Version {
   int64_t version = 0;  // zero for a tombstone, which has no lease and no value
   int64_t lease = 0;
   int64_t grant_id = 0;  // distinguishes grants that reuse the same lease ID
-  // If the value is stored out of line, this field is either empty or a copy of the value. See
-  // ValueReader (versions.h).
+  // Empty unless the value is small or a ValueReader (versions.h) has fetched it.
   absl::string_view value{};
-  storage::ValueExtent value_address{};  // location in the value log, or empty
-  Position value_position{};             // location in kValues, or Position()
+  storage::ValueExtent value_address{};  // location in the value log; empty for an empty value
 
   bool is_live() const { return version != 0; }
   Revision mod_revision() const { return position.revision; }
+  // Returns the size of the value, even if it has not been fetched.
+  size_t value_size() const {
+    return value_address.empty() ? value.size() : value_address.size - storage::kValueHeaderBytes;
+  }
 };
 
 KeyValueView ViewOf(absl::string_view key, const Version& version);
@@ -119,30 +116,24 @@ struct HistoryRecord {
   Kind kind = Kind::kPut;
   Position skip_pointer{};                    // see SkipPath::skip_pointer()
   std::optional<VersionLifetime> replaced{};  // unset if there is no readable older version
-  // The new version of a kPut, without its position. Unset before cluster version 3.
+  // The new version, without its position. Set if and only if `kind` is kPut.
   std::optional<Version> written{};
   absl::string_view upper{};  // kDeleteRange and kDeleteKeys; exclusive, empty if unbounded
   absl::string_view keys{};   // kDeleteKeys only: sorted keys, encoded with AppendBytes()
 };
 // A history record is stored under a key that consists of the position and the user key, so the
-// record does not repeat them. Keys in the kValues column have the same form.
+// record does not repeat them.
 std::string EncodeHistory(const HistoryRecord& record);
 bool DecodeHistory(absl::string_view bytes, HistoryRecord* record);
 std::string HistoryKey(Position position, absl::string_view key = {});
 bool DecodeHistoryKey(absl::string_view bytes, Position* position, absl::string_view* key);
-
-// Returns the key of a marker, which records that a large value was replaced at `replaced_at`. The
-// value can be garbage-collected once compaction has reached that position.
-std::string ReplacedValueKey(Position replaced_at, absl::string_view value_key = {});
-// Extracts the kValues key from a result of ReplacedValueKey().
-absl::string_view ValueKeyOf(absl::string_view replaced_value_key);
 
 // A bulk delete, as recorded in one of the buckets that it affected.
 struct Deletion {
   Position position;
   uint32_t key_count = 0;  // number of keys whose newest version was removed by this deletion
   int64_t lease = 0;       // if nonzero, only keys attached to this lease were deleted
-  int64_t grant_id = 0;    // if nonzero, only those of this grant; requires cluster version 5
+  int64_t grant_id = 0;    // if nonzero, only those of this grant
 };
 using Deletions = std::vector<Deletion>;  // sorted by position
 

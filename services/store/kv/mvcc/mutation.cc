@@ -34,8 +34,7 @@ absl::StatusOr<std::optional<KeyValue>> Mutation::ReadPair(absl::string_view key
                                                            ValueReader& values,
                                                            RequestBudget& budget) {
   if (budget.is_deferring()) return std::nullopt;
-  ASSIGN_OR_RETURN(const size_t value_bytes, values.SizeOf(key, &version));
-  if (!budget.for_reads().ChargeResponse(key, value_bytes)) return std::nullopt;
+  if (!budget.for_reads().ChargeResponse(key, version.value_size())) return std::nullopt;
   RETURN_IF_ERROR(values.Fetch(key, &version));
   return ToKeyValue(key, version);
 }
@@ -74,11 +73,10 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
   if (request.ignore_value) {
     new_version.value = old_version.value;
     new_version.value_address = old_version.value_address;
-    new_version.value_position = old_version.value_position;
   } else {
     new_version.value = request.value;
   }
-  writes_.StoreValue(request.key, new_version);
+  writes_.StoreValue(new_version);
   RETURN_IF_ERROR(Write(request.key, found ? &current : nullptr, new_version));
   if (empty_keys_.Contains(request.key)) empty_keys_ = {};
   ++put_count_;
@@ -183,9 +181,7 @@ absl::Status Mutation::Write(absl::string_view key, const NewestRecord* current,
                              const Version& new_version) {
   HistoryRecord record{.kind = new_version.is_live() ? HistoryRecord::Kind::kPut
                                                      : HistoryRecord::Kind::kDelete};
-  if (new_version.is_live() && writes_.uses_value_log()) {
-    record.written = WithoutCopyOfValue(new_version);
-  }
+  if (new_version.is_live()) record.written = WithoutCopyOfValue(new_version);
   SkipPath path;  // Speeds up searches of the key's history (see skip_path.h).
   if (current != nullptr) {
     const Deletions* deletions = writes_.buckets().DeletionsAt(key);

@@ -10,8 +10,7 @@
 namespace synod::kv {
 namespace {
 
-// One Sweep() call examines at most this many keys and at most this many replaced values. The limit
-// is needed because writes are blocked during the call.
+// One Sweep() call examines at most this many keys, because writes are blocked during the call.
 constexpr int kSweepBatchSize = 1024;
 
 constexpr absl::string_view kFirstKey("\0", 1);
@@ -19,13 +18,9 @@ constexpr absl::string_view kFirstKey("\0", 1);
 }  // namespace
 
 absl::StatusOr<bool> Sweeper::Sweep(RevisionBounds bounds, WriteSet& writes) {
-  absl::Status status = SweepKeys(bounds.compact_revision, writes);
-  if (status.ok()) status = SweepLargeValues(bounds.compact_revision, writes);
-  // Once the cluster version permits it, another pass converts the existing keys.
-  if (std::exchange(uses_value_log_, writes.uses_value_log()) != writes.uses_value_log())
-    collected_revision_ = -1;
+  RETURN_IF_ERROR(SweepKeys(bounds.compact_revision, writes));
   // The collector starts after the keys have been swept, because dead keys can refer to values.
-  if (!key_pass_.in_progress && !large_value_pass_.in_progress && !value_collector_.in_progress() &&
+  if (!key_pass_.in_progress && !value_collector_.in_progress() &&
       (defragment_revision_ || is_collection_requested_ ||
        collected_revision_ < key_pass_.compact_revision)) {
     is_collection_requested_ = false;
@@ -42,11 +37,9 @@ absl::StatusOr<bool> Sweeper::Sweep(RevisionBounds bounds, WriteSet& writes) {
     value_collector_.FinishEarly();
   }
   value_collector_.Resume();
-  if (status.ok() && value_collector_.in_progress()) status = value_collector_.Step(bounds, writes);
-  if (!status.ok()) return status;
-  return key_pass_.in_progress || large_value_pass_.in_progress || value_collector_.in_progress() ||
-         defragment_revision_ || is_collection_requested_ ||
-         collected_revision_ < bounds.compact_revision;
+  if (value_collector_.in_progress()) RETURN_IF_ERROR(value_collector_.Step(bounds, writes));
+  return key_pass_.in_progress || value_collector_.in_progress() || defragment_revision_ ||
+         is_collection_requested_ || collected_revision_ < bounds.compact_revision;
 }
 
 void Sweeper::CancelDefragmentation() {
@@ -59,14 +52,9 @@ bool Sweeper::is_defragmenting() const {
                                   value_collector_.mode() == ValueCollector::Mode::kDefragment);
 }
 
-bool Sweeper::MaybeStartPass(Revision compact_revision, absl::string_view first_key, Pass& pass) {
-  if (!pass.in_progress && compact_revision > pass.compact_revision)
-    pass = {compact_revision, true, std::string(first_key)};
-  return pass.in_progress;
-}
-
 absl::Status Sweeper::SweepKeys(Revision compact_revision, WriteSet& writes) {
-  if (!MaybeStartPass(compact_revision, kFirstKey, key_pass_)) return absl::OkStatus();
+  if (!key_pass_.in_progress && compact_revision > key_pass_.compact_revision)
+    key_pass_ = {compact_revision, true, std::string(kFirstKey)};
   for (int remaining_records = kSweepBatchSize; key_pass_.in_progress && remaining_records > 0;) {
     ASSIGN_OR_RETURN(key_pass_.in_progress,
                      SweepBucket(compact_revision, writes, remaining_records));
@@ -110,23 +98,6 @@ absl::StatusOr<bool> Sweeper::SweepBucket(Revision compact_revision, WriteSet& w
   if (!decode_status.ok()) return decode_status;
   for (const DeadKey& entry : dead_keys) writes.EraseNewest(entry.key, entry.version);
   return !key_pass_.next_key.empty();
-}
-
-absl::Status Sweeper::SweepLargeValues(Revision compact_revision, WriteSet& writes) {
-  // Resume where the previous pass ended. This avoids scanning the storage engine's tombstones for
-  // records that were already erased.
-  const std::string first_key = std::max(large_value_pass_.next_key, ReplacedValueKey(Position()));
-  if (!MaybeStartPass(compact_revision, first_key, large_value_pass_)) return absl::OkStatus();
-  const std::string end = ReplacedValueKey(ReadBoundAfter(compact_revision));
-  const auto it = engine_.NewIterator(storage::Column::kMeta, first_key, end);
-  it->SeekToFirst();
-  for (int remaining_records = kSweepBatchSize; it->Valid() && remaining_records > 0;
-       it->Next(), --remaining_records) {
-    writes.EraseReplacedValue(std::string(it->key()));
-  }
-  large_value_pass_.in_progress = it->Valid();
-  large_value_pass_.next_key = it->Valid() ? std::string(it->key()) : end;
-  return it->status();
 }
 
 }  // namespace synod::kv

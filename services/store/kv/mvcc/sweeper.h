@@ -27,7 +27,7 @@ class Sweeper {
  public:
   // See ValueCollector for the parameters.
   Sweeper(storage::Engine& engine, ValueCollector::Options options)
-      : engine_(engine), value_collector_(engine, std::move(options)) {}
+      : value_collector_(engine, std::move(options)) {}
 
   // Erases the next batch of garbage by adding changes to `writes`, which must be empty and must be
   // committed before the next call. Returns false if no work is left for this compaction revision.
@@ -50,7 +50,6 @@ class Sweeper {
   // is complete.
   absl::StatusOr<bool> SweepBucket(Revision compact_revision, WriteSet& writes,
                                    int& remaining_records);
-  absl::Status SweepLargeValues(Revision compact_revision, WriteSet& writes);  // in kValues
 
   // The progress of one full scan for garbage. A new pass starts after the compaction revision
   // advances.
@@ -59,15 +58,10 @@ class Sweeper {
     bool in_progress = false;
     std::string next_key;  // next key to examine
   };
-  // Starts a new pass if one is needed. Returns true if a pass is in progress.
-  static bool MaybeStartPass(Revision compact_revision, absl::string_view first_key, Pass& pass);
 
-  storage::Engine& engine_;
   Pass key_pass_;
-  Pass large_value_pass_;
   ValueCollector value_collector_;
   Revision collected_revision_ = -1;  // the compaction that started the collector's latest pass
-  bool uses_value_log_ = false;
   bool is_collection_requested_ = false;
   std::optional<Revision> defragment_revision_;  // the compaction that a pending request must cover
 };

@@ -44,12 +44,6 @@ void ValueCollector::Start(Mode mode) {
     files_[file.file] = {.size = file.size, .was_sealed = file.file != tail};
   }
   scan_ = Scan();
-  // The old copies stay until the engine rewrites its files, and they may be compressed.
-  max_converted_bytes_ = options_.spare_disk_bytes() / 2;
-  if (const uint64_t quota = options_.quota_bytes; quota > 0) {
-    const uint64_t room = quota - std::min(quota, engine_.SizeBytes());
-    max_converted_bytes_ = std::min(max_converted_bytes_, room / 2);
-  }
 }
 
 void ValueCollector::Resume() {
@@ -85,9 +79,9 @@ absl::StatusOr<bool> ValueCollector::ScanNewest(WriteSet& writes) {
         }
         scan_->step_budget -= kRecordCostBytes + static_cast<int64_t>(key.size() + bytes.size());
         NewestRecord newest;
-        const absl::StatusOr<bool> has_changed = DecodeNewest(bytes, &newest)
-                                                     ? VisitNewest(key, newest.version, writes)
-                                                     : CorruptRecordError("version record", key);
+        const absl::StatusOr<bool> has_changed =
+            DecodeNewest(bytes, &newest) ? Visit(key, newest.version, Reference::kCurrent, writes)
+                                         : CorruptRecordError("version record", key);
         if (!has_changed.ok()) is_done = has_changed.status();
         if (has_changed.value_or(false)) updated_records.emplace_back(key, EncodeNewest(newest));
         return is_done.ok();
@@ -120,21 +114,6 @@ absl::StatusOr<bool> ValueCollector::ScanHistory(WriteSet& writes) {
     if (has_changed) writes.AppendHistory(position, key, record);
   }
   if (!it->status().ok()) return it->status();
-  return true;
-}
-
-absl::StatusOr<bool> ValueCollector::VisitNewest(absl::string_view key, Version& version,
-                                                 WriteSet& writes) {
-  if (scan_->is_evacuation || !writes.HasOldLayout(version) ||
-      version.mod_revision() > compact_revision_ || converted_bytes_ >= max_converted_bytes_) {
-    return Visit(key, version, Reference::kCurrent, writes);
-  }
-  ValueReader values(writes, ValueUse::kRead);
-  if (!values.Fetch(key, &version).ok()) return false;  // An unreadable value affects only its key.
-  writes.MoveToValueLog(key, version);
-  converted_bytes_ += version.value_address.size;
-  scan_->step_budget -= version.value_address.size;
-  RETURN_IF_ERROR(Visit(key, version, Reference::kCurrent, writes).status());
   return true;
 }
 
@@ -208,10 +187,6 @@ absl::StatusOr<bool> ValueCollector::Visit(absl::string_view key, Version& versi
 }
 
 void ValueCollector::FinishScan(WriteSet& writes) {
-  if (std::exchange(converted_bytes_, 0) > options_.file_bytes / kMinGarbageDivisor) {
-    engine_.OnColumnShrunk(storage::Column::kCurrent);
-    engine_.OnColumnShrunk(storage::Column::kValues);
-  }
   for (auto& [number, file] : files_) {
     file.is_evacuating &= !file.is_unreadable;
     if (scan_->is_evacuation) continue;

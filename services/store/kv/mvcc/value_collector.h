@@ -10,9 +10,6 @@
 // or to a new history record. The scan includes all history that was written while it was in
 // kCurrent.
 //
-// The first scan also *converts* the keys of a restored store or of an early cluster version. It
-// moves their values to the value log, in key order.
-//
 // The collector stores nothing, so writes do no bookkeeping for it, and a restart repeats the pass.
 //
 // Not thread-safe. See versions.h for the errors that Step() can return.
@@ -110,8 +107,6 @@ class ValueCollector {
   // Counts the reference in `version` or moves its value. Returns true if `version` has changed.
   absl::StatusOr<bool> Visit(absl::string_view key, Version& version, Reference reference,
                              WriteSet& writes);
-  // Likewise for the newest version of `key`, which it first converts if possible.
-  absl::StatusOr<bool> VisitNewest(absl::string_view key, Version& version, WriteSet& writes);
   // Likewise for the versions in a history record of `key`.
   absl::StatusOr<bool> VisitHistory(Position position, absl::string_view key, HistoryRecord& record,
                                     WriteSet& writes);
@@ -134,8 +129,6 @@ class ValueCollector {
   bool should_finish_ = false;
   bool is_waiting_for_space_ = false;
   uint64_t reclaimed_bytes_ = 0;  // garbage that the current pass has deleted
-  uint64_t converted_bytes_ = 0;  // values converted since the last complete scan
-  uint64_t max_converted_bytes_ = 0;
   uint64_t garbage_bytes_ = 0;
 };
 

@@ -35,8 +35,7 @@ absl::Status ScanFirstChanges(const Versions& versions, FirstChanges& changes) {
         end = {position.revision, position.sub + 1};
         if (record.kind == HistoryRecord::Kind::kPut ||
             record.kind == HistoryRecord::Kind::kDelete) {
-          records.emplace_back(key,
-                               EncodeHistory({.kind = record.kind, .replaced = record.replaced}));
+          records.emplace_back(key, EncodeHistory(record));
         }
         return true;
       });
@@ -184,14 +183,6 @@ absl::Status EngineVersions::GetHistory(Position position, absl::string_view key
       absl::StrCat("history record missing at key ", absl::CHexEscape(history_key)));
 }
 
-absl::Status EngineVersions::GetValue(Position position, absl::string_view key,
-                                      std::string* value) const {
-  const std::string value_key = HistoryKey(position, key);
-  ASSIGN_OR_RETURN(const bool found, reader_.Get(Column::kValues, value_key, value));
-  if (found) return absl::OkStatus();
-  return absl::DataLossError(absl::StrCat("value missing at key ", absl::CHexEscape(value_key)));
-}
-
 absl::StatusOr<std::string> EngineVersions::ReadValues(storage::ValueExtent extent) const {
   return reader_.ReadValues(extent);
 }
@@ -221,21 +212,7 @@ std::array<Span, 2> EdgesOf(const Span& span, const Buckets::CoveredRange& cover
   return {Span{span.lower, lower}, upper.empty() ? empty_span : Span{upper, span.upper}};
 }
 
-absl::StatusOr<size_t> ValueReader::SizeOf(absl::string_view key, Version* version) {
-  if (!version->value_address.empty())
-    return size_t{version->value_address.size - storage::kValueHeaderBytes};
-  RETURN_IF_ERROR(Fetch(key, version));
-  version->value_position = Position();
-  return version->value.size();
-}
-
-absl::Status ValueReader::FetchLocal(absl::string_view key, Version* version) {
-  if (version->value_position != Position()) {
-    buffered_ = {};
-    const absl::Status status = versions_.GetValue(version->value_position, key, &buffer_);
-    version->value = buffer_;
-    return status;
-  }
+absl::Status ValueReader::FetchLocal(Version* version) {
   const storage::ValueExtent address = version->value_address;
   if (address.empty() || !version->value.empty()) return absl::OkStatus();
   if (address.file != buffered_.file || address.offset < buffered_.offset ||
@@ -251,7 +228,7 @@ absl::Status ValueReader::FetchLocal(absl::string_view key, Version* version) {
 
 absl::Status ValueReader::Repair(absl::string_view key, Version* version,
                                  const absl::Status& cause) {
-  if (!absl::IsDataLoss(cause) || version->value_address.empty()) return cause;
+  if (!absl::IsDataLoss(cause)) return cause;
   const DamagedValue damaged{
       {std::string(key), version->position}, version->value_address, cause, use_};
   buffered_ = {};

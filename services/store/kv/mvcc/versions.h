@@ -51,10 +51,6 @@ class Versions {
   virtual absl::Status GetHistory(Position position, absl::string_view key,
                                   std::string* bytes) const = 0;
 
-  // Reads the value that was written to kValues for `key` at `position`. The value must exist.
-  virtual absl::Status GetValue(Position position, absl::string_view key,
-                                std::string* value) const = 0;
-
   // Reads from the value log. See storage::EngineReader::ReadValues().
   virtual absl::StatusOr<std::string> ReadValues(storage::ValueExtent extent) const = 0;
 
@@ -111,8 +107,6 @@ class EngineVersions final : public Versions {
                           BytesVisitor visit) const override;
   absl::Status GetHistory(Position position, absl::string_view key,
                           std::string* bytes) const override;
-  absl::Status GetValue(Position position, absl::string_view key,
-                        std::string* value) const override;
   absl::StatusOr<std::string> ReadValues(storage::ValueExtent extent) const override;
   absl::Status WalkHistory(Position from, Position to, HistoryVisitor visit) const override;
   absl::StatusOr<bool> GetMeta(absl::string_view key, std::string* bytes) const override;
@@ -165,16 +159,12 @@ class ValueReader {
   // Sets `version->value` if necessary. The value is valid until the next call. Repairs a
   // damaged value in the value log, or returns LostValueError().
   absl::Status Fetch(absl::string_view key, Version* version) {
-    absl::Status status = FetchLocal(key, version);
+    absl::Status status = FetchLocal(version);
     if (!status.ok()) status = Repair(key, version, status);
     return status;
   }
   // Like Fetch(), but returns DataLoss instead of repairing the value.
-  absl::Status FetchLocal(absl::string_view key, Version* version);
-
-  // Returns the size of the value. Fetches it only if the version does not record the size, and
-  // then turns `version` into one with an inline value.
-  absl::StatusOr<size_t> SizeOf(absl::string_view key, Version* version);
+  absl::Status FetchLocal(Version* version);
 
  private:
   absl::Status Repair(absl::string_view key, Version* version, const absl::Status& cause);

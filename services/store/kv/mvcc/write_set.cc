@@ -64,13 +64,9 @@ using storage::Column;
 namespace {
 
 // When a key is deleted individually, rather than by BulkDelete(), its version is copied to the
-// history. This is the limit on the bytes copied in one batch, as a multiple of the large-value
-// threshold.
-constexpr size_t kBatchCopyLimitFactor = 1024;
-// Maximum size of a small delete, as a multiple of the large-value threshold. A small delete always
-// removes its keys individually. The alternative, BulkDelete(), splits buckets (buckets.h) and
-// would create too many of them.
-constexpr size_t kSmallDeleteFactor = 8;
+// history. This is the limit on the bytes copied in one batch, as a multiple of
+// Layout::small_delete_bytes.
+constexpr size_t kBatchCopyLimitFactor = 128;
 
 // Approximate size of one kDeleteKeys record in the history.
 constexpr size_t kDeletedKeysPageBytes = 16 << 10;
@@ -118,26 +114,13 @@ absl::Status WriteSet::WalkMeta(absl::string_view lower, absl::string_view upper
       visit);
 }
 
-const WriteSet::Record* WriteSet::Find(const Records& records, const std::string& key) {
-  const auto found = std::lower_bound(
-      records.begin(), records.end(), key,
-      [](const Record& record, const std::string& target) { return record.key < target; });
-  return found == records.end() || found->key != key ? nullptr : &*found;
-}
-
 absl::Status WriteSet::GetHistory(Position position, absl::string_view key,
                                   std::string* bytes) const {
-  const Record* pending = Find(history_, HistoryKey(position, key));
-  if (pending == nullptr) return stored_.GetHistory(position, key, bytes);
+  const std::string history_key = HistoryKey(position, key);
+  const auto pending = std::ranges::lower_bound(history_, history_key, {}, &Record::key);
+  if (pending == history_.end() || pending->key != history_key)
+    return stored_.GetHistory(position, key, bytes);
   *bytes = pending->bytes;
-  return absl::OkStatus();
-}
-
-absl::Status WriteSet::GetValue(Position position, absl::string_view key,
-                                std::string* value) const {
-  const Record* pending = Find(values_, HistoryKey(position, key));
-  if (pending == nullptr) return stored_.GetValue(position, key, value);
-  *value = pending->bytes;
   return absl::OkStatus();
 }
 
@@ -185,8 +168,7 @@ absl::Status WriteSet::SplitBucketsAround(const Span& span) {
 
 void WriteSet::Begin() {
   lost_key_.clear();
-  sizes_at_begin_ = {history_.size(), value_records_.size(), values_.size(),
-                     replaced_values_.size()};
+  sizes_at_begin_ = {history_.size(), value_records_.size()};
   newest_.Begin();
   meta_.Begin();
   buckets_.Begin();
@@ -197,28 +179,13 @@ void WriteSet::Undo() {
   meta_.Undo();
   history_.resize(sizes_at_begin_.history);
   value_records_.resize(sizes_at_begin_.value_records);
-  values_.resize(sizes_at_begin_.values);
-  replaced_values_.resize(sizes_at_begin_.replaced_values);
   buckets_.Undo();
 }
 
-void WriteSet::StoreValue(absl::string_view key, Version& version) {
+void WriteSet::StoreValue(Version& version) {
   if (version.value.empty() || !version.value_address.empty()) return;
-  if (layout_.uses_value_log) {
-    version.value_address = AppendValue(version.value);
-    if (version.value.size() > layout_.small_value_threshold) version.value = {};
-  } else if (version.value.size() > layout_.large_value_threshold) {
-    buffered_bytes_ += version.value.size();
-    values_.push_back({HistoryKey(version.position, key), std::string(version.value)});
-    version.value_position = version.position;
-    version.value = {};
-  }
-}
-
-void WriteSet::MoveToValueLog(absl::string_view key, Version& version) {
-  const Position old_position = std::exchange(version.value_position, {});
-  if (old_position != Position()) erased_values_.push_back(HistoryKey(old_position, key));
-  version.value_address = AppendValue(std::exchange(version.value, {}));
+  version.value_address = AppendValue(version.value);
+  if (version.value.size() > layout_.small_value_threshold) version.value = {};
 }
 
 storage::ValueExtent WriteSet::AppendValue(absl::string_view value) {
@@ -231,11 +198,6 @@ void WriteSet::PutNewest(absl::string_view key, const Version* old_version,
   buckets_.Update(key, old_version, &newest.version);
   buffered_bytes_ += key.size() + newest.version.value.size();
   const Version& version = newest.version;
-  if (old_version != nullptr && old_version->value_position != Position() &&
-      old_version->value_position != version.value_position) {
-    replaced_values_.push_back(
-        ReplacedValueKey(version.position, HistoryKey(old_version->value_position, key)));
-  }
   if (old_version != nullptr && old_version->lease != 0 &&
       (old_version->lease != version.lease || old_version->grant_id != version.grant_id)) {
     EraseMeta(LeaseIndexKey(old_version->lease, old_version->grant_id, key));
@@ -250,16 +212,9 @@ void WriteSet::PutNewest(absl::string_view key, const Version* old_version,
 void WriteSet::EraseNewest(absl::string_view key, const Version& old_version) {
   buckets_.Update(key, &old_version, nullptr);
   buffered_bytes_ += key.size();
-  if (old_version.value_position != Position())
-    erased_values_.push_back(HistoryKey(old_version.value_position, key));
   if (old_version.lease != 0)
     EraseMeta(LeaseIndexKey(old_version.lease, old_version.grant_id, key));
   newest_.Set(key, std::nullopt);
-}
-
-void WriteSet::EraseReplacedValue(std::string replaced_value_key) {
-  erased_values_.emplace_back(ValueKeyOf(replaced_value_key));
-  erased_replaced_values_.push_back(std::move(replaced_value_key));
 }
 
 void WriteSet::DeleteCoveredRange(const Buckets::CoveredRange& covered, Position position) {
@@ -269,8 +224,8 @@ void WriteSet::DeleteCoveredRange(const Buckets::CoveredRange& covered, Position
 }
 
 bool WriteSet::CanDeleteIndividually(size_t bytes) const {
-  return bytes <= kSmallDeleteFactor * layout_.large_value_threshold ||
-         buffered_bytes_ + bytes <= kBatchCopyLimitFactor * layout_.large_value_threshold;
+  return bytes <= layout_.small_delete_bytes ||
+         buffered_bytes_ + bytes <= kBatchCopyLimitFactor * layout_.small_delete_bytes;
 }
 
 absl::Status WriteSet::BulkDelete(absl::string_view lower, absl::string_view upper,
@@ -321,10 +276,6 @@ absl::StatusOr<std::unique_ptr<storage::EngineBatch>> WriteSet::MakeBatch(
   batch->Put(Column::kMeta, kStateKey, EncodeState(state));
   AddToBatch(*batch, Column::kMeta, meta_);
   for (const Record& record : history_) batch->Put(Column::kHistory, record.key, record.bytes);
-  for (const Record& record : values_) batch->Put(Column::kValues, record.key, record.bytes);
-  for (const std::string& key : replaced_values_) batch->Put(Column::kMeta, key, "");
-  for (const std::string& key : erased_replaced_values_) batch->Delete(Column::kMeta, key);
-  for (const std::string& key : erased_values_) batch->Delete(Column::kValues, key);
   batch->AppendValues(value_records_);
   for (const uint64_t file : deleted_value_files_) batch->DeleteValueFile(file);
   AddToBatch(*batch, Column::kCurrent, newest_);

@@ -62,10 +62,9 @@ class PendingRecords {
 
 class WriteSet final : public Versions {
  public:
-  // Determines where new values are stored. See StateMachine::Options for the sizes.
+  // See StateMachine::Options.
   struct Layout {
-    bool uses_value_log = false;
-    size_t large_value_threshold = 0;
+    size_t small_delete_bytes = 0;
     size_t small_value_threshold = 0;
   };
 
@@ -80,8 +79,6 @@ class WriteSet final : public Versions {
                           BytesVisitor visit) const override;
   absl::Status GetHistory(Position position, absl::string_view key,
                           std::string* bytes) const override;
-  absl::Status GetValue(Position position, absl::string_view key,
-                        std::string* value) const override;
   absl::StatusOr<std::string> ReadValues(storage::ValueExtent extent) const override;
   absl::Status WalkHistory(Position from, Position to, HistoryVisitor visit) const override;
   absl::StatusOr<bool> GetMeta(absl::string_view key, std::string* bytes) const override;
@@ -105,14 +102,12 @@ class WriteSet final : public Versions {
   void Begin();
   void Undo();
 
-  bool uses_value_log() const { return layout_.uses_value_log; }
-
   // Allocates room for values with a total size of `bytes`, so that they are copied only once.
   void ReserveValueBytes(size_t bytes) { value_records_.reserve(bytes); }
 
-  // Stores the value of a new version out of line if the layout requires it, and updates `version`
-  // to refer to it. Does nothing if `version` already refers to a stored value.
-  void StoreValue(absl::string_view key, Version& version);
+  // Appends the value of a new version to the value log, and updates `version` to refer to it.
+  // Does nothing if `version` already refers to a stored value.
+  void StoreValue(Version& version);
 
   // These methods let garbage collection move a value. AppendValue() adds a value to the value log.
   // RewriteNewest() replaces a record with one that differs only in the address of its value.
@@ -120,9 +115,6 @@ class WriteSet final : public Versions {
   void RewriteNewest(absl::string_view key, std::string bytes) {
     newest_.Set(key, std::move(bytes));
   }
-  // Moves the value of `version` from kCurrent or kValues to the value log, and updates `version`.
-  // Precondition: the value has been fetched, and no readable history refers to it.
-  void MoveToValueLog(absl::string_view key, Version& version);
   void DeleteValueFile(uint64_t file) { deleted_value_files_.push_back(file); }
 
   // `old_version` is the version being replaced or erased, or null if there is none. Both methods
@@ -154,28 +146,13 @@ class WriteSet final : public Versions {
   void PutMeta(absl::string_view key, std::string bytes) { meta_.Set(key, std::move(bytes)); }
   void EraseMeta(absl::string_view key) { meta_.Set(key, std::nullopt); }
 
-  // Erases a large value that is no longer readable, along with its garbage collection (GC) marker.
-  // The argument is the marker's key (see ReplacedValueKey() in format.h).
-  void EraseReplacedValue(std::string replaced_value_key);
-
-  // Returns true if a value of `version` that is too large for kCurrent is not in the value log,
-  // although the layout would store it there.
-  bool HasOldLayout(const Version& version) const {
-    return layout_.uses_value_log && version.value_address.empty() &&
-           (version.value_position != Position() ||
-            version.value.size() > layout_.small_value_threshold);
-  }
-
   // Returns the approximate number of bytes buffered.
   size_t bytes() const { return buffered_bytes_; }
 
   bool has_history() const { return !history_.empty(); }
 
   // Returns true if no key, history record or value has been written or erased.
-  bool empty() const {
-    return newest_.empty() && history_.empty() && erased_replaced_values_.empty() &&
-           deleted_value_files_.empty();
-  }
+  bool empty() const { return newest_.empty() && history_.empty() && deleted_value_files_.empty(); }
 
   // Returns a batch that writes `state` and all buffered changes. Also splits buckets that have
   // more than `max_bucket_keys` keys. The batch must not outlive this object.
@@ -190,9 +167,7 @@ class WriteSet final : public Versions {
     std::string key;
     std::string bytes;
   };
-  using Records = std::vector<Record>;  // sorted by key
 
-  static const Record* Find(const Records& records, const std::string& key);
   absl::Status SplitBucketsAround(const Span& span);
 
   storage::Engine& engine_;
@@ -205,21 +180,13 @@ class WriteSet final : public Versions {
   mutable std::string lost_key_;
   PendingRecords newest_;  // records for the kCurrent column
   PendingRecords meta_;
-  Records history_;
-  std::string value_records_;  // to be appended to the value log
+  std::vector<Record> history_;  // sorted by key
+  std::string value_records_;    // to be appended to the value log
   std::vector<uint64_t> deleted_value_files_;
-
-  // Changes to the large values in kValues.
-  Records values_;
-  std::vector<std::string> replaced_values_;         // keys of GC markers to write
-  std::vector<std::string> erased_replaced_values_;  // keys of GC markers to erase
-  std::vector<std::string> erased_values_;           // keys to erase from kValues
 
   struct Sizes {
     size_t history = 0;
     size_t value_records = 0;
-    size_t values = 0;
-    size_t replaced_values = 0;
   };
   Sizes sizes_at_begin_;  // at the start of the current command
 };

@@ -122,7 +122,7 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
   // is reported only if it was the last change to the key in that revision.
   bool ReadPut(Position position, absl::string_view key, const HistoryRecord& record,
                Change& change) {
-    if (record.written && position.revision != compact_revision_) {
+    if (position.revision != compact_revision_) {
       Version version = *record.written;
       version.position = position;
       const absl::Status status = FetchNewValue(key, version);
@@ -138,7 +138,7 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
 
   // A value in compacted history may have been garbage-collected, which is not damage.
   absl::Status FetchNewValue(absl::string_view key, Version& version) {
-    return version.mod_revision() < compact_revision_ ? new_values_.FetchLocal(key, &version)
+    return version.mod_revision() < compact_revision_ ? new_values_.FetchLocal(&version)
                                                       : new_values_.Fetch(key, &version);
   }
 

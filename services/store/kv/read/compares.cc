@@ -117,8 +117,7 @@ absl::StatusOr<bool> CompareEvaluator::HoldsForKey(const Compare& compare, absl:
       checks_ != nullptr ? RecordedOutcome(*checks_, check_indexes_.at(&compare), key) : kUnknown;
   if (outcome != kUnknown && version.mod_revision() <= checks_->revision) return outcome == kHolds;
   // The charge comes first, because damage differs between replicas.
-  ASSIGN_OR_RETURN(const size_t value_bytes, values.SizeOf(key, &version));
-  if (!budget_.ChargeRead(value_bytes)) return false;
+  if (!budget_.ChargeRead(version.value_size())) return false;
   if (outcome != kUnknown && HasDamagedCheckedValue(key, version, values)) return outcome == kHolds;
   RETURN_IF_ERROR(values.Fetch(key, &version));
   return CompareHolds(compare, version);
@@ -128,7 +127,7 @@ bool CompareEvaluator::HasDamagedCheckedValue(absl::string_view key, Version ver
                                               ValueReader& values) const {
   // A put with `ignore_value` keeps the address. Only a damaged value is worth the search.
   if (version.value_address.empty() || checks_->revision < compact_revision_ ||
-      values.FetchLocal(key, &version).ok()) {
+      values.FetchLocal(&version).ok()) {
     return false;
   }
   bool is_same = false;

@@ -123,12 +123,12 @@ class RangeCollector {
     }
     const bool is_truncated =
         charge_ == Charge::kSortBuffer && version.value.size() > kValuePrefixBytes &&
-        (!version.value_address.empty() || version.value_position != Position()) &&
+        !version.value_address.empty() &&
         initial_budget_bytes_ - budget_.remaining_response_bytes() > kMaxWholeValueBytes;
     if (is_truncated) version.value = version.value.substr(0, kValuePrefixBytes);
     size_t value_bytes = version.value.size();
     if (charge_ == Charge::kWholeResponse) {
-      ASSIGN_OR_RETURN(value_bytes, values_.SizeOf(key, &version));
+      value_bytes = version.value_size();
       if (!budget_.ChargeRead(value_bytes)) return absl::OkStatus();
     }
     ++match_count_;
@@ -209,7 +209,7 @@ class RangeCollector {
 };
 
 void AppendToIndex(absl::string_view key, Version version, std::string& index) {
-  if (!version.value_address.empty() || version.value_position != Position()) version.value = {};
+  if (!version.value_address.empty()) version.value = {};
   AppendBytes(index, key);
   AppendBytes(index, EncodeNewest({version, {}}));
 }
@@ -255,7 +255,6 @@ bool PassesFilters(const RangeRequest& request, const Version& version) {
 void DropValue(Version& version) {
   version.value = {};
   version.value_address = {};
-  version.value_position = {};
 }
 
 Error CheckRevision(const RangeRequest& request, RevisionBounds bounds) {
@@ -306,7 +305,7 @@ absl::StatusOr<RangeResponse> BeginRange(const Versions& versions, Revision curr
     }
     if (cursor.remaining_pairs++ == 0) cursor.next_key = std::string(key);
     if (!IsInKeyOrder(cursor.request)) AppendToIndex(key, version, cursor.sorted_index);
-    ASSIGN_OR_RETURN(const size_t value_bytes, values.SizeOf(key, &version));
+    const size_t value_bytes = version.value_size();
     version.value = {};
     sinks.size(ViewOf(key, version), value_bytes);
     return absl::OkStatus();

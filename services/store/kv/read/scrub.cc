@@ -70,7 +70,7 @@ class ScrubStep {
       return;
     stored.version.value = {};  // Watches do not use the inline copy of a small value.
     bytes_ += stored.version.value_address.size;
-    if (values_.FetchLocal(key, &stored.version).ok()) return;
+    if (values_.FetchLocal(&stored.version).ok()) return;
     record_count_ += kRecordsPerRepair;
     if (absl::Status status = values_.Fetch(key, &stored.version); !IsLostValue(status))
       status_ = std::move(status);
@@ -103,7 +103,7 @@ absl::StatusOr<std::string> ReadVersion(const Versions& versions, RevisionBounds
         if (version.position != id.position) return false;
         ValueReader reader(versions, ValueUse::kRead);
         const absl::Status status =
-            repair ? reader.Fetch(key, &version) : reader.FetchLocal(key, &version);
+            repair ? reader.Fetch(key, &version) : reader.FetchLocal(&version);
         value = status.ok() ? absl::StatusOr<std::string>(std::string(version.value)) : status;
         return false;
       }));

@@ -2,14 +2,12 @@
 
 #include <xxhash.h>
 
-#include <limits>
 #include <memory>
 #include <optional>
 #include <string>
-#include <tuple>
+#include <utility>
 
 #include "absl/container/flat_hash_map.h"
-#include "common/base/bytes.h"
 #include "common/base/status_macros.h"
 #include "services/store/kv/mvcc/format.h"
 
@@ -18,8 +16,7 @@ namespace {
 
 class Hasher {
  public:
-  Hasher(const Versions& versions, Revision digest_revision, OmittedValues* omitted)
-      : values_(versions), digest_revision_(digest_revision), omitted_(omitted) {
+  Hasher(const Versions& versions, OmittedValues* omitted) : values_(versions), omitted_(omitted) {
     XXH3_64bits_reset(state_.get());
   }
 
@@ -34,23 +31,22 @@ class Hasher {
     Add(version.create_revision);
     Add(version.version);
     Add(version.lease);
-    const bool may_use_digest = version.mod_revision() > digest_revision_;
-    const ValueLocation location{version.value_address.file, version.value_address.offset,
-                                 version.value_position.revision, version.value_position.sub};
-    if (const auto cached = digests_.find(location); may_use_digest && cached != digests_.end()) {
+    const bool uses_digest = version.value_size() >= kMinDigestedBytes;
+    const ValueLocation location{version.value_address.file, version.value_address.offset};
+    if (const auto cached = digests_.find(location); uses_digest && cached != digests_.end()) {
       Add(cached->second);
       return absl::OkStatus();
     }
     if (absl::Status status = values_.Fetch(key, &version); !status.ok())
       return IsLostValue(status) && Omit(key, version.position) ? absl::OkStatus() : status;
-    if (!may_use_digest || version.value.size() < kMinDigestedBytes) {
+    if (!uses_digest) {
       Add(version.value);
       return absl::OkStatus();
     }
     const auto digest =
         static_cast<int64_t>(XXH3_64bits(version.value.data(), version.value.size()));
     if (digests_.size() == kMaxCachedDigests) digests_.clear();
-    if (location != ValueLocation()) digests_.emplace(location, digest);
+    digests_.emplace(location, digest);
     Add(digest);
     return absl::OkStatus();
   }
@@ -66,17 +62,18 @@ class Hasher {
   }
 
   static constexpr uint32_t kMaxOmittedValues = 1000;
+  // A value of this size contributes its digest, which is cached. Puts with `ignore_value` could
+  // otherwise make the hash read one value any number of times.
   static constexpr size_t kMinDigestedBytes = 16 << 10;
   static constexpr size_t kMaxCachedDigests = 100'000;
 
-  using ValueLocation = std::tuple<uint64_t, uint32_t, Revision, uint32_t>;  // zero if inline
+  using ValueLocation = std::pair<uint64_t, uint32_t>;  // file and offset in the value log
 
   struct StateDeleter {
     void operator()(XXH3_state_t* state) const { XXH3_freeState(state); }
   };
   const std::unique_ptr<XXH3_state_t, StateDeleter> state_{XXH3_createState()};
   ValueReader values_;
-  const Revision digest_revision_;
   OmittedValues* const omitted_;
   absl::flat_hash_map<ValueLocation, int64_t> digests_;
 };
@@ -177,12 +174,7 @@ absl::Status HashHistory(const Versions& versions, HashedRange range, Hasher& ha
 
 absl::StatusOr<uint32_t> HashStore(const Versions& versions, HashedRange range,
                                    OmittedValues* omitted) {
-  std::string bytes;
-  ASSIGN_OR_RETURN(const bool uses_digests, versions.GetMeta(kDigestRevisionKey, &bytes));
-  Hasher hasher(versions,
-                uses_digests ? static_cast<Revision>(ByteReader(bytes).ReadFixed<uint64_t>())
-                             : std::numeric_limits<Revision>::max(),
-                omitted);
+  Hasher hasher(versions, omitted);
   hasher.Add(range.revision);
   hasher.Add(range.compact_revision);
   RETURN_IF_ERROR(HashLiveKeys(versions, range.revision, hasher));

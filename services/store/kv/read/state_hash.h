@@ -10,12 +10,6 @@
 
 namespace synod::kv {
 
-// The record under this key holds the revision (i64) at which the cluster reached version 4. A
-// large value of a later revision contributes its digest, so a value that many versions share is
-// read only once. Earlier revisions keep their hashes, so members agree while the version changes.
-inline constexpr char kDigestRevisionKey[] = "kv.digest_revision";
-inline constexpr ClusterVersion kDigestClusterVersion = 4;
-
 // The hash covers everything that is readable at a revision in [compact_revision, revision].
 struct HashedRange {
   Revision compact_revision = -1;

@@ -89,10 +89,9 @@ class OldVersionMeter {
   }
 
   // Returns the size of a version that ceased to be visible at `end`, or 0 if that is compacted.
-  absl::StatusOr<int64_t> SizeOf(absl::string_view key, Version version, Position end) {
+  int64_t SizeOf(absl::string_view key, const Version& version, Position end) const {
     if (!version.is_live() || end < start_) return 0;
-    ASSIGN_OR_RETURN(const size_t value_bytes, values_.SizeOf(key, &version));
-    return static_cast<int64_t>(key.size() + value_bytes);
+    return static_cast<int64_t>(key.size() + version.value_size());
   }
 
  private:
@@ -133,8 +132,8 @@ class OldVersionMeter {
     scanned_child_.reset();
   }
 
-  absl::StatusOr<int64_t> SizeOfReplaced(absl::string_view key, const VersionLifetime& replaced,
-                                         Position position) {
+  int64_t SizeOfReplaced(absl::string_view key, const VersionLifetime& replaced,
+                         Position position) {
     const bool was_live = replaced.bulk_deleted_at == Position();
     return SizeOf(key, replaced.version, was_live ? position : replaced.bulk_deleted_at);
   }
@@ -153,8 +152,7 @@ class OldVersionMeter {
       if (!DecodeHistory(buffer_, &record))
         return CorruptRecordError("history record", HistoryKey(position, key));
       if (!record.replaced) break;
-      ASSIGN_OR_RETURN(const int64_t bytes, SizeOfReplaced(key, *record.replaced, position));
-      total += bytes;
+      total += SizeOfReplaced(key, *record.replaced, position);
       position = record.replaced->version.position;
     }
     return total;
@@ -201,9 +199,9 @@ class OldVersionMeter {
     scanned_ = keys;
     scanned_bytes_.Reset(max_children);
     uint64_t fingerprint = 0;
-    absl::StatusOr<int64_t> bytes = 0;
+    int64_t bytes = 0;
     const auto add_previous_record = [&] {
-      if (bytes.value_or(0) > 0) scanned_bytes_.Add(fingerprint, *bytes);
+      if (bytes > 0) scanned_bytes_.Add(fingerprint, bytes);
     };
     RETURN_IF_ERROR(versions_.WalkHistory(
         start_, kNewest,
@@ -213,17 +211,16 @@ class OldVersionMeter {
           add_previous_record();
           bytes = SizeOfReplaced(key, *record.replaced, position);
           fingerprint = PrefetchEntryOf(ChildOf(key, query_.prefix_bytes, query_.delimiter).name);
-          return bytes.ok() && !scanned_bytes_.has_overflowed();
+          return !scanned_bytes_.has_overflowed();
         }));
     add_previous_record();
-    return bytes.status();
+    return absl::OkStatus();
   }
 
   const Versions& versions_;
   const UsageQuery& query_;
   const absl::FunctionRef<bool()> is_cancelled_;
   const Position start_;  // The first position that is not compacted.
-  ValueReader values_{versions_};
   std::string buffer_;
   int64_t lookup_count_ = 0;
   std::optional<int64_t> record_count_;  // An estimate for the whole history.
@@ -243,7 +240,7 @@ absl::Status AddKeyUsage(absl::string_view key, absl::string_view bytes, const D
   const Position end =
       VersionLifetime{version, FindDeletionPosition(deletions, version)}.dead_since();
   const bool is_live = end == Position();
-  ASSIGN_OR_RETURN(const int64_t size, meter.SizeOf(key, version, is_live ? kNewest : end));
+  const int64_t size = meter.SizeOf(key, version, is_live ? kNewest : end);
   if (!is_live) {
     child.history_bytes += size;
   } else if (is_owned) {

@@ -1,7 +1,7 @@
 // Measures the keys below a prefix, grouped into children as `du` groups files into directories.
 //
-// The sizes come from the records of the versions. Only large values that still have the layout
-// from before cluster version 3 are read. All replicas compute the same sizes.
+// The sizes come from the records of the versions, so no value is read. All replicas compute the
+// same sizes.
 //
 // Thread safety: all functions are stateless.
 #ifndef SYNOD_SERVICES_STORE_KV_READ_USAGE_H_

@@ -107,18 +107,12 @@ class PageExporter {
     const auto add_delete = [&](absl::string_view deleted_key) {
       return !is_in_span(deleted_key) || Add(deleted_key, {.position = position});
     };
-    const auto add_put = [&](absl::string_view, Version version) {
-      version.position = position;
-      return Add(key, version);
-    };
     switch (record.kind) {
       case HistoryRecord::Kind::kPut:
-        if (!is_in_span(key)) break;
-        if (record.written) {
-          add_put(key, *record.written);
-        } else {
-          const ReadBound after_put{position.revision, position.sub + 1};
-          status_.Update(WalkLiveKeys(versions_, {key, {}}, {.read_bound = after_put}, add_put));
+        if (is_in_span(key)) {
+          Version version = *record.written;
+          version.position = position;
+          Add(key, version);
         }
         break;
       case HistoryRecord::Kind::kDelete:
@@ -156,12 +150,10 @@ class PageExporter {
   // Replaces any earlier change of `key`. Returns false if the walk must end.
   bool Add(absl::string_view key, Version version) {
     if (!HasRoomFor(key)) return false;
-    const absl::StatusOr<size_t> value_bytes = values_.SizeOf(key, &version);
-    status_.Update(value_bytes.status());
-    if (!status_.ok()) return false;
     Entry& entry = entries_[std::string(key)];
     bytes_ -= entry.bytes;
-    entry = {version, std::string(version.value), kEntryOverheadBytes + key.size() + *value_bytes};
+    entry = {version, std::string(version.value),
+             kEntryOverheadBytes + key.size() + version.value_size()};
     entry.version.value = entry.inline_value;
     bytes_ += entry.bytes;
     return true;

@@ -21,9 +21,7 @@ absl::Status ImportKey(WriteSet& writes, const shardpb::Import::Key& imported) {
   Version version = FromImportKey(imported);
   if (!version.is_live()) return absl::OkStatus();
 
-  // The batch that raises the cluster version can still have the layout with kValues, which
-  // requires ascending positions. The value then stays inline until garbage collection converts it.
-  if (writes.uses_value_log()) writes.StoreValue(key, version);
+  writes.StoreValue(version);
   writes.PutNewest(key, nullptr, {version, {}});
   return absl::OkStatus();
 }

@@ -103,7 +103,7 @@ class HubModelTest : public ::testing::TestWithParam<uint64_t> {
   kv::ReferenceModel model_;
   kv::Store store_{{.cache_bytes = 700,
                     .max_bucket_keys = 2,
-                    .large_value_threshold = 1,
+                    .small_delete_bytes = 8,
                     .small_value_threshold = 1,
                     .value_file_bytes = 64}};
   // The hub reads changes in pages. These small limits make the pages end at arbitrary points. Some

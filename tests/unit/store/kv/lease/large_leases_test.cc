@@ -183,7 +183,7 @@ TEST_F(LargeLeasesTest, RevokesInBatchesWhenLeaseExceedsLimits) {
   const std::atomic<Revision> dropped_revision{-1};
   Buckets buckets = *Buckets::Load(store_.engine());
   const EngineVersions stored_versions(store_.engine(), buckets, dropped_revision, {});
-  WriteSet writes(store_.engine(), stored_versions, buckets, {.large_value_threshold = 4096});
+  WriteSet writes(store_.engine(), stored_versions, buckets, {.small_delete_bytes = 32768});
   Revision revision = store_.revision();
   const auto revoke = [&](const ClusterVersionRules& rules) {
     Mutation mutation(writes, {.revision = revision++});
@@ -210,7 +210,7 @@ TEST_F(LargeLeasesTest, RevokesInBatchesWhenLeaseExceedsLimits) {
 // `per_key_store` uses the defaults and writes a tombstone for each key. The two stores must return
 // the same results.
 TEST(BulkRevocationTest, MatchesPerKeyRevocation) {
-  Store bulk_store({.max_bucket_keys = 8, .large_value_threshold = 0});
+  Store bulk_store({.max_bucket_keys = 8, .small_delete_bytes = 0});
   Store per_key_store;
   Random random(1);
   const auto random_key = [&] { return NumberedKey(static_cast<int>(random.Below(100))); };

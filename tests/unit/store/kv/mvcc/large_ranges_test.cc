@@ -258,7 +258,7 @@ TEST(KeyBudgetTest, ReplicasRejectAtSameThreshold) {
   constexpr int kInitialKeyCount = 3000;
   Store replicas[] = {
       Store({.max_bucket_keys = 64}, 3),
-      Store({.cache_bytes = 0, .max_bucket_keys = 1000, .large_value_threshold = 0}, 3)};
+      Store({.cache_bytes = 0, .max_bucket_keys = 1000, .small_delete_bytes = 0}, 3)};
   const auto apply = [&](const Request& request) {
     const Result first = replicas[0].Apply(request);
     const Result second = replicas[1].Apply(request);

@@ -74,45 +74,6 @@ TEST_F(ValueCollectorTest, OverwritesAndDeletesDoNotCopyValues) {
   EXPECT_EQ(store_.Get("a", 3).at(0).value, Value(1));
 }
 
-TEST_F(ValueCollectorTest, RejectedCommandStoresNoValue) {
-  store_.SetClusterVersion(3);  // Later versions defer large reads instead of failing.
-  TxnRequest txn{.success = {PutRequest{.key = "a", .value = std::string(1'000'000, 'x')}}};
-  txn.success.insert(txn.success.end(), 20, RangeRequest{.key = "a"});
-  ASSERT_EQ(store_.Apply(txn).error, Error::kResponseTooLarge);
-  EXPECT_EQ(StoredRecords(), 0u);
-}
-
-TEST_F(ValueCollectorTest, OlderClusterVersionsDoNotUseValueLog) {
-  Store store({}, 2);
-  store.Put("a", Value(1));
-  EXPECT_EQ(LogBytes(store), 0u);
-  store.Apply(RaiseClusterVersionRequest{3});
-  store.Put("a", Value(2));
-  EXPECT_EQ(LogBytes(store), kRecordBytes);
-  EXPECT_EQ(store.Get("a", 2).at(0).value, Value(1));
-}
-
-TEST_F(ValueCollectorTest, MovesOldValuesToValueLogIfQuotaHasRoom) {
-  for (const uint64_t quota_bytes : {0u, 10'000u}) {
-    Store store({.quota_bytes = quota_bytes}, kInitialClusterVersion);
-    const std::string large(5 * kRecordBytes - storage::kValueHeaderBytes, 'x');
-    store.Put("small", "v");
-    store.Put("inline", Value(1));
-    store.Put("large", large);
-    store.Compact(store.Put("shared", large).revision);
-    store.Apply(PutRequest{.key = "shared", .ignore_value = true});
-    store.SweepAll();
-    EXPECT_EQ(LogBytes(store), 0u);
-    const uint32_t hash = store.machine().Hash().value();
-
-    store.Apply(RaiseClusterVersionRequest{3});
-    store.SweepAll();
-    EXPECT_EQ(LogBytes(store), quota_bytes == 0 ? 6 * kRecordBytes : 0);
-    EXPECT_EQ(store.CountRecords(storage::Column::kValues), quota_bytes == 0 ? 1u : 2u);
-    EXPECT_EQ(store.machine().Hash().value(), hash);
-  }
-}
-
 TEST_F(ValueCollectorTest, ReclaimsFilesWithFewLiveKeys) {
   FillFiles(50, 1);
   const auto old_view = store_.machine().View();
@@ -187,27 +148,25 @@ TEST_F(ValueCollectorTest, OnlyDefragmentationRewritesMostlyLiveFiles) {
 }
 
 TEST_F(ValueCollectorTest, DefragmentationLeavesNoCompactedValue) {
-  for (const ClusterVersion version : {kInitialClusterVersion, kNewestClusterVersion}) {
-    Store store({.max_bucket_keys = 3}, version);
-    for (int i = 0; i < 10; ++i) store.Put(absl::StrCat("bulk", i), "secret");
-    const Revision revision = store.Put("a", "secret").revision + 2;
-    store.Delete("bulk", "bull");
-    store.Delete("a");
-    for (int i = 0; i < 100; ++i) store.Put(absl::StrCat("bulk", i % 10), Value(i));
-    store.Apply(PutRequest{.key = "bulk1", .ignore_value = true});
-    ASSERT_EQ(store.Compact(revision), Error::kNone);
-    const uint32_t hash = store.machine().Hash().value();
-    store.machine().SetDefragmenting(true);
-    store.SweepAll();
-    ASSERT_TRUE(store.engine().Flush().ok() && store.machine().DurableAppliedSlot().ok());
+  Store store({.max_bucket_keys = 3});
+  for (int i = 0; i < 10; ++i) store.Put(absl::StrCat("bulk", i), "secret");
+  const Revision revision = store.Put("a", "secret").revision + 2;
+  store.Delete("bulk", "bull");
+  store.Delete("a");
+  for (int i = 0; i < 100; ++i) store.Put(absl::StrCat("bulk", i % 10), Value(i));
+  store.Apply(PutRequest{.key = "bulk1", .ignore_value = true});
+  ASSERT_EQ(store.Compact(revision), Error::kNone);
+  const uint32_t hash = store.machine().Hash().value();
+  store.machine().SetDefragmenting(true);
+  store.SweepAll();
+  ASSERT_TRUE(store.engine().Flush().ok() && store.machine().DurableAppliedSlot().ok());
 
-    EXPECT_EQ(store.machine().Hash().value(), hash);
-    EXPECT_EQ(LogBytes(store), RulesOf(version).uses_value_log ? 100 * kRecordBytes : 0);
-    for (int column = 0; column < storage::kNumColumns; ++column) {
-      const auto it = store.engine().NewIterator(static_cast<storage::Column>(column), "", "");
-      for (it->SeekToFirst(); it->Valid(); it->Next()) {
-        EXPECT_FALSE(absl::StrContains(it->value(), "secret")) << "column " << column;
-      }
+  EXPECT_EQ(store.machine().Hash().value(), hash);
+  EXPECT_EQ(LogBytes(store), 100 * kRecordBytes);
+  for (int column = 0; column < storage::kNumColumns; ++column) {
+    const auto it = store.engine().NewIterator(static_cast<storage::Column>(column), "", "");
+    for (it->SeekToFirst(); it->Valid(); it->Next()) {
+      EXPECT_FALSE(absl::StrContains(it->value(), "secret")) << "column " << column;
     }
   }
 }
@@ -373,7 +332,6 @@ TEST(ValueCollectorEngineTest, SkipsFileIfDescriptorsAreExhausted) {
     const std::string command = EncodeCommand(request);
     ASSERT_TRUE(machine->Apply({{SlotCommands{machine->applied().next(), {command}}}}).ok());
   };
-  apply(RaiseClusterVersionRequest{3});
   for (int i = 0; i < 4; ++i) apply(PutRequest{.key = "a", .value = Value(i)});
   apply(CompactRequest{.revision = machine->View()->revision()});
   ASSERT_TRUE(engine->Flush().ok());

@@ -91,7 +91,7 @@ TEST_F(ComparesTest, ChargesForLongKeys) {
 }
 
 TEST_F(ComparesTest, RandomHistoriesGiveSameResultsAndChargesOnAllReplicas) {
-  Store replica({.max_bucket_keys = 4, .large_value_threshold = 1, .small_value_threshold = 0});
+  Store replica({.max_bucket_keys = 4, .small_delete_bytes = 8, .small_value_threshold = 0});
   for (int round = 0; round < 5000; ++round) {
     const TxnRequest txn = RandomTxn(2, store_.revision());
     const ValueChecks checks = Check(txn);

@@ -204,13 +204,10 @@ TEST(HashTest, SurvivesConcurrentCompaction) {
 
 TEST(HashTest, ReadsSharedValueOnceAndMatchesCopiesOfIt) {
   const std::string value(100'000, 'v');
-  Store shared({}, 3);
-  Store copied({}, 3);
+  Store shared;
+  Store copied;
   for (Store* store : {&shared, &copied}) {
     store->Put("a", value);
-    const uint32_t old_hash = *store->machine().Hash();
-    store->Apply(RaiseClusterVersionRequest{4});
-    EXPECT_EQ(*store->machine().Hash(), old_hash);
     store->Put("filler", std::string(1 << 20, 'f'));
     store->Put("b", value);
   }

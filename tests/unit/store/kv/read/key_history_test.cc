@@ -59,7 +59,7 @@ TEST(KeyHistoryTest, MatchesModel) {
     RandomRequests requests{Random(seed)};
     Store store({.cache_bytes = 4096,
                  .max_bucket_keys = 2 + seed % 7,
-                 .large_value_threshold = seed % 4,
+                 .small_delete_bytes = seed % 4 * 8,
                  .small_value_threshold = seed % 4},
                 seed % 3 == 0 ? kInitialClusterVersion : kNewestClusterVersion);
     KeyHistoryModel model;

@@ -221,10 +221,6 @@ class CountingVersions final : public Versions {
     ++history_reads_;
     return base_.GetHistory(position, key, bytes);
   }
-  absl::Status GetValue(Position position, absl::string_view key,
-                        std::string* value) const override {
-    return base_.GetValue(position, key, value);
-  }
   absl::StatusOr<std::string> ReadValues(storage::ValueExtent extent) const override {
     return base_.ReadValues(extent);
   }

@@ -104,7 +104,7 @@ class UsageModelTest : public ::testing::TestWithParam<uint64_t> {
   // With a threshold of 0, keys are deleted in bulk.
   Store store_{{.cache_bytes = 4096,
                 .max_bucket_keys = 6,
-                .large_value_threshold = GetParam() % 3 * 100,
+                .small_delete_bytes = GetParam() % 3 * 800,
                 .value_file_bytes = 4096},
                kInitialClusterVersion};
   std::vector<ModelVersion> model_;
@@ -159,7 +159,7 @@ TEST(UsageTest, DoesNotReadHistoryOfKeysThatWereWrittenOnce) {
 
 TEST(UsageTest, CountsVersionsFromBeforeABulkDeleteOfRecreatedKeys) {
   for (const bool compacts : {false, true}) {
-    Store store({.max_bucket_keys = 6, .large_value_threshold = 0});
+    Store store({.max_bucket_keys = 6, .small_delete_bytes = 0});
     const auto put_keys = [&] {
       for (int i = 10; i < 60; ++i) store.Put(absl::StrCat("a/", i), "");
     };

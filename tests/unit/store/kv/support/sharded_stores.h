@@ -56,7 +56,7 @@ struct ReplicatedStore {
   std::array<std::unique_ptr<Store>, 2> replicas{
       std::make_unique<Store>(StateMachine::Options{.cache_bytes = 4096,
                                                     .max_bucket_keys = 6,
-                                                    .large_value_threshold = 0,
+                                                    .small_delete_bytes = 0,
                                                     .small_value_threshold = 0,
                                                     .value_file_bytes = 4096}),
       std::make_unique<Store>(StateMachine::Options{.cache_bytes = 4096})};
