@@ -365,7 +365,6 @@ void WriteSubmitter::OnOutcome(group::ProposeOutcome outcome) {
   if (outcome.failure != group::Failure::kNone) return FailWith(outcome.failure);
   if (HasTakenEffect(error)) owner_.OnExecuted(outcome.result);
   if (error == kv::Error::kAllowanceExceeded) return FailWithTooManyComparedKeys();
-  if (error == kv::Error::kResponseTooLarge) call_.RecordLimit(Limit::kResponseSize);
   if (error == kv::Error::kResponseDropped) call_.RecordLimit(Limit::kResponseDropped);
   if (error == kv::Error::kAuthStoreTooLarge) call_.RecordLimit(Limit::kAuthSize);
   if (error != kv::Error::kNone) return owner_.Fail(WriteError(outcome.result, is_in_session));

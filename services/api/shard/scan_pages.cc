@@ -130,9 +130,7 @@ kv::Error ScanSpan(const kv::ReadView& view, const ScanRequest& request,
       return ScanPairs(versions, request, span, is_newest ? kv::kNewest : bound, response);
     }
     // Unlike a count at kNewest, this one is cached for the later pages of a list.
-    kv::RequestBudget budget(limits.max_response_bytes);
-    ASSIGN_OR_RETURN(const int64_t count,
-                     kv::CountLiveKeys(versions, KeysOfScan(span), bound, budget));
+    ASSIGN_OR_RETURN(const int64_t count, kv::CountLiveKeys(versions, KeysOfScan(span), bound));
     result.set_key_count(count);
     return absl::OkStatus();
   });

@@ -119,7 +119,8 @@ absl::Status ToStatus(kv::Error error) {
     case kv::Error::kCancelled:
       return {kCancelled, "etcdserver: request canceled"};
     case kv::Error::kResponseTooLarge:
-      return ResponseTooLargeError(kv::kNewestRules.max_result_bytes);
+      return {kResourceExhausted,
+              "synod: response is too large; request a smaller range or set a limit"};
     case kv::Error::kAllowanceExceeded:
     case kv::Error::kTooManyKeys:
       return {kResourceExhausted,

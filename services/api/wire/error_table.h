@@ -14,9 +14,8 @@
 
 namespace synod::api {
 
-// These functions return OK for kNone. The message for kResponseTooLarge mentions the size limit
-// for write responses. For reads, which have a different limit, use ResponseTooLargeError()
-// instead.
+// These functions return OK for kNone. For kResponseTooLarge, prefer ResponseTooLargeError(), which
+// names the limit.
 absl::Status ToStatus(kv::Error error);
 absl::Status ToStatus(cluster::MemberRejection rejection);
 absl::Status ToStatus(group::Failure failure);

@@ -12,7 +12,6 @@
 #include "services/store/kv/lease/leases.h"
 #include "services/store/kv/mvcc/time_index.h"
 #include "services/store/kv/shard/command_placement.h"
-#include "services/store/kv/txn.h"
 
 namespace synod::kv {
 namespace {
@@ -62,7 +61,6 @@ absl::StatusOr<Result> CommandRunner::Execute(const Command& command) {
   if (MinClusterVersion(command.request) > cluster_version_) {
     return Reject(Error::kClusterVersionTooLow);
   }
-  writes_.Begin();  // Marks the point to which Undo() rolls back.
   header_ = &command.header;
   return std::visit([this](const auto& request) { return Handle(request); }, command.request);
 }
@@ -75,23 +73,19 @@ absl::StatusOr<Result> CommandRunner::ExecuteDeduplicated(const Command& command
     return std::move((*retry)->result);
   }
   absl::StatusOr<Result> result = Execute(command);
+  // A transaction that exceeds its allowance is proposed again under the same ID.
   if (!result.ok() || result->error == Error::kAllowanceExceeded) return result;
   RETURN_IF_ERROR(dedup_table_.Record(command, *result));
   return result;
 }
 
-RequestBudget CommandRunner::NewBudget(int64_t max_keys) {
-  RequestBudget budget(rules_, rules_.max_result_bytes, max_keys);
-  if (rules_.max_inline_result_bytes > 0) {
-    budget.DeferReadsBeyond(&inline_budget_.emplace(rules_, rules_.max_inline_result_bytes,
-                                                    rules_.max_inline_result_keys));
-  }
-  return budget;
+RequestBudget CommandRunner::NewResponseBudget() const {
+  return RequestBudget(rules_, rules_.max_inline_result_bytes, rules_.max_inline_result_keys);
 }
 
 ClusterVersionRules CommandRunner::RevocationRules() const {
   ClusterVersionRules rules = rules_;
-  if (has_allowance()) {
+  if (header_->allowance > 0) {
     const size_t bytes_per_key =
         rules.max_revoked_key_bytes / static_cast<size_t>(rules.max_keys_per_command);
     rules.max_revoked_key_bytes =
@@ -114,20 +108,14 @@ absl::StatusOr<Result> CommandRunner::FinishMutation(const Mutation& mutation,
                                                      absl::StatusOr<T> response,
                                                      const RequestBudget& budget) {
   if (!response.ok()) return response.status();
-  if (budget.error() != Error::kNone) {
-    writes_.Undo();
-    return Reject(budget.error());
-  }
-  response_bytes_ =
-      inline_budget_ ? rules_.max_inline_result_bytes - inline_budget_->remaining_response_bytes()
-                     : rules_.max_result_bytes - budget.remaining_response_bytes();
+  response_bytes_ = rules_.max_inline_result_bytes - budget.remaining_response_bytes();
   state_.revision = mutation.revision();
   Result result = MakeResult(*std::move(response));
-  if (!writes_.lost_key().empty()) {
+  if (writes_.has_lost_key()) {
     result.error = Error::kResponseUnreadable;
-    result.lost_key = writes_.lost_key();
+    result.lost_key = writes_.TakeLostKey();
   }
-  result.has_deferred_reads = budget.is_deferring();
+  result.has_deferred_reads = budget.is_exceeded();
   result.put_count = mutation.put_count();
   result.delete_count = mutation.delete_count();
   return result;
@@ -137,32 +125,36 @@ absl::StatusOr<Result> CommandRunner::Handle(const PutRequest& request) {
   ASSIGN_OR_RETURN(const Error error, CheckPut(writes_, request));
   if (error != Error::kNone) return Reject(error);
   Mutation mutation(writes_, bounds());
-  RequestBudget budget = NewBudget();
+  RequestBudget budget = NewResponseBudget();
   return FinishMutation(mutation, mutation.Put(request, budget), budget);
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const DeleteRangeRequest& request) {
   Mutation mutation(writes_, bounds());
-  RequestBudget budget = NewBudget();
+  RequestBudget budget = NewResponseBudget();
   return FinishMutation(mutation, mutation.DeleteRange(request, budget), budget);
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const TxnRequest& request) {
-  RequestBudget budget = has_allowance() ? NewBudget() : NewBudget(rules_.max_keys_per_command);
-  RequestBudget allowance(rules_, /*max_response_bytes=*/0, header_->allowance);
-  CompareEvaluator evaluator(writes_, has_allowance() ? allowance : budget);
-  if (header_->value_checks && rules_.honors_allowance) {
-    const ValueDependencies dependencies = FindValueDependencies(request);
-    evaluator.UseValueChecks(*header_->value_checks, request, bounds());
-    if (!dependencies.sorts.empty()) budget.DeferReads();
-  }
-  ASSIGN_OR_RETURN(const TxnPath path, ChooseBranches(request, evaluator));
-  if (allowance.error() != Error::kNone) return Reject(Error::kAllowanceExceeded);
-  if (budget.error() != Error::kNone) return Reject(budget.error());
-  ASSIGN_OR_RETURN(const Error error, CheckTxn(writes_, request, path, bounds()));
+  ASSIGN_OR_RETURN(const std::optional<TxnPath> path, CompareWithinAllowance(request));
+  if (!path) return Reject(Error::kAllowanceExceeded);
+
+  ASSIGN_OR_RETURN(const Error error, CheckTxn(writes_, request, *path, bounds()));
   if (error != Error::kNone) return Reject(error);
+
   Mutation mutation(writes_, bounds());
-  return FinishMutation(mutation, RunTxn(mutation, request, path, budget), budget);
+  RequestBudget budget = NewResponseBudget();
+  return FinishMutation(mutation, RunTxn(mutation, request, *path, budget), budget);
+}
+
+absl::StatusOr<std::optional<TxnPath>> CommandRunner::CompareWithinAllowance(
+    const TxnRequest& request) const {
+  RequestBudget allowance(rules_, /*max_response_bytes=*/0, AllowanceOr(rules_.max_compared_keys));
+  CompareEvaluator evaluator(writes_, allowance);
+  if (header_->value_checks) evaluator.UseValueChecks(*header_->value_checks, request, bounds());
+  ASSIGN_OR_RETURN(TxnPath path, ChooseBranches(request, evaluator));
+  if (allowance.is_exceeded()) return std::nullopt;
+  return path;
 }
 
 // `request.physical` is ignored here because it affects only the timing of the response. Compaction

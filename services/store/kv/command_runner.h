@@ -22,6 +22,7 @@
 #include "services/store/kv/mvcc/versions.h"
 #include "services/store/kv/mvcc/write_set.h"
 #include "services/store/kv/shard/shard_commands.h"
+#include "services/store/kv/txn.h"
 
 namespace synod::kv {
 
@@ -68,9 +69,15 @@ class CommandRunner {
   absl::StatusOr<Result> ExecuteDeduplicated(const Command& command);
 
   RevisionBounds bounds() const { return {state_.revision, state_.compact_revision}; }
-  bool has_allowance() const { return rules_.honors_allowance && header_->allowance > 0; }
-  size_t AllowanceOr(size_t limit) const { return has_allowance() ? header_->allowance : limit; }
-  RequestBudget NewBudget(int64_t max_keys = RequestBudget::kUnlimitedKeys);
+  // Returns the limit that the proposer has chosen, or `default_limit` if it has chosen none.
+  template <class T>
+  T AllowanceOr(T default_limit) const {
+    return header_->allowance > 0 ? header_->allowance : default_limit;
+  }
+  // Returns the budget beyond which the reads for a response are deferred.
+  RequestBudget NewResponseBudget() const;
+  // Returns the branches to run, or nullopt if the comparisons exceed the allowance.
+  absl::StatusOr<std::optional<TxnPath>> CompareWithinAllowance(const TxnRequest& request) const;
   ClusterVersionRules RevocationRules() const;  // Applies the allowance to the limits.
   ShardCommands shard_commands() {
     return ShardCommands({writes_, state_, shard_, auth_, dedup_table_});
@@ -108,7 +115,6 @@ class CommandRunner {
   DedupTable dedup_table_;
   const CommandHeader* header_ = nullptr;  // header of the command that is being executed
   size_t response_bytes_ = 0;
-  std::optional<RequestBudget> inline_budget_;  // part of the last result of NewBudget()
 };
 
 }  // namespace synod::kv

@@ -196,9 +196,7 @@ class SnapshotView final : public ReadView {
     if (revision < state_.compact_revision) return {Error::kCompacted, {}};
     if (revision > state_.revision) return {Error::kFutureRevision, {}};
     const CancellableVersions versions(versions_, limits);
-    RequestBudget inline_budget(limits.max_response_bytes);
-    RequestBudget budget(/*max_response_bytes=*/0);
-    budget.DeferReadsBeyond(&inline_budget);
+    RequestBudget budget(limits.max_response_bytes);
     CompareEvaluator evaluator(versions, budget);
     if (revision < state_.revision) evaluator.set_read_bound(ReadBoundAfter(revision));
     const absl::StatusOr<TxnPath> path = ChooseBranches(request, evaluator);
@@ -208,8 +206,10 @@ class SnapshotView final : public ReadView {
     if (*error != Error::kNone) return {*error, {}};
     std::optional<TxnRequest> pinned;
     if (revision < state_.revision) SetDefaultRevision(revision, pinned.emplace(request));
-    return ToReadResult(
-        RunReadOnlyTxn(versions, pinned ? *pinned : request, *path, bounds(), budget), budget);
+    absl::StatusOr<TxnResponse> response =
+        RunReadOnlyTxn(versions, pinned ? *pinned : request, *path, bounds(), budget);
+    if (!response.ok()) return {ToReadError(response.status()), {}};
+    return {Error::kNone, *std::move(response)};
   }
 
   ReadResult<HashResponse> Hash(Revision revision, ReadLimits limits) const override {

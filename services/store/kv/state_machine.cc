@@ -127,14 +127,13 @@ class MvccStateMachine final : public StateMachine {
       if (--sweeps_to_skip_ > 0) return false;
     }
     WriteSet writes = NewWriteSet();
-    writes.Begin();
     const absl::StatusOr<bool> has_more =
         sweeper_->Sweep({state_.revision, state_.compact_revision}, writes);
     // No command needs the damaged records yet, so the state remains usable until its repair.
     if (DamageHandler* handler = stored_versions_.damage_handler();
         handler != nullptr && absl::IsDataLoss(has_more.status())) {
       handler->OnReadError(has_more.status());
-      writes.Undo();
+      buckets_ = *frozen_buckets_;  // The discarded writes have updated the buckets in place.
       sweeper_ = NewSweeper();
       sweeps_to_skip_ = kSweepsSkippedAfterDamage;
       return false;

@@ -61,7 +61,6 @@ WriteSet& StoreImporter::writes() {
 }
 
 absl::Status StoreImporter::EraseIfPresent(absl::string_view key) {
-  writes().Begin();
   std::string bytes;
   ASSIGN_OR_RETURN(const bool found, writes().GetNewest(key, &bytes));
   if (!found) return absl::OkStatus();

@@ -86,6 +86,14 @@ class TxnChecker {
   std::vector<KeyRange> deleted_ranges_;
 };
 
+// Returns true for the ranges that a command never reads, however small they are. The work of
+// reading the history differs between replicas, so it cannot be charged to a budget. A sort by
+// value would stop the applier if one of the values is lost.
+bool MustDefer(const RangeRequest& request, Revision current_revision) {
+  return (request.revision > 0 && request.revision < current_revision) ||
+         request.sort_target == SortTarget::kValue;
+}
+
 // Runs a transaction, including nested transactions. `mutation` is null for a read-only
 // transaction.
 class TxnRunner {
@@ -103,7 +111,6 @@ class TxnRunner {
     TxnResponse response{.succeeded = branch_cursor_.succeeded(), .responses = {}};
     response.responses.reserve(operations.size());
     for (const Operation& operation : operations) {
-      if (budget_.error() != Error::kNone) break;
       absl::StatusOr<OperationResponse> result = std::visit(*this, operation);
       if (!result.ok()) return result.status();
       response.responses.push_back(*std::move(result));
@@ -114,14 +121,11 @@ class TxnRunner {
   absl::StatusOr<OperationResponse> operator()(const TxnRequest& request) { return Run(request); }
 
   absl::StatusOr<OperationResponse> operator()(const RangeRequest& request) {
-    // Only the member that responds reads the history, so that this work delays no other write.
-    if (mutation_ != nullptr && request.revision > 0 && request.revision < revision_)
-      budget_.DeferReads();
-    if (!budget_.is_deferring()) {
+    if (mutation_ != nullptr && MustDefer(request, mutation_->revision())) budget_.Exhaust();
+    if (!budget_.is_exceeded()) {
       const Revision revision = mutation_ != nullptr ? mutation_->revision() : revision_;
-      ASSIGN_OR_RETURN(RangeResponse response,
-                       ExecuteRange(versions_, request, revision, budget_.for_reads()));
-      if (!budget_.is_deferring()) return response;
+      ASSIGN_OR_RETURN(RangeResponse response, ExecuteRange(versions_, request, revision, budget_));
+      if (!budget_.is_exceeded()) return response;
     }
     if (mutation_ != nullptr) return RangeResponse{.deferred = mutation_->Defer(request)};
     auto read = std::make_shared<RangeRequest>(request);

@@ -1,7 +1,7 @@
 // Executes transactions in the same three steps as etcd (etcdserver/txn/txn.go):
 //   1. Choose the branch of each (nested) transaction, based on the state before any writes.
 //   2. Check the chosen operations. A failed check has no side effects.
-//   3. Run the operations. This fails only on an engine error or if the RequestBudget is exceeded.
+//   3. Run the operations. This fails only on an engine error, so nothing is ever rolled back.
 //
 // Thread safety: all functions are stateless. See mvcc/versions.h for status codes and
 // model/request_budget.h for RequestBudget.
@@ -34,8 +34,8 @@ absl::StatusOr<TxnPath> ChooseBranches(const TxnRequest& request, CompareEvaluat
 absl::StatusOr<Error> CheckTxn(const Versions& versions, const TxnRequest& request,
                                const TxnPath& path, RevisionBounds bounds);
 
-// Runs the chosen operations. If `budget` is exceeded, execution stops early and the response is
-// invalid.
+// Runs the chosen operations. Once `budget` is exceeded, the remaining reads are returned as
+// DeferredRead (model/types.h). All writes take effect regardless.
 absl::StatusOr<TxnResponse> RunTxn(Mutation& mutation, const TxnRequest& request,
                                    const TxnPath& path, RequestBudget& budget);
 

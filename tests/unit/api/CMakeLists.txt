@@ -20,7 +20,7 @@ synod_test(abandoned_reads_test SOURCES abandoned_reads_test.cc
 synod_test(kv_service_test SOURCES kv_service_test.cc DEPS synod::api_test_node)
 synod_test(lease_service_test SOURCES lease_service_test.cc DEPS synod::api_test_node)
 synod_test(large_responses_test SOURCES large_reads_test.cc large_responses_test.cc
-  DEPS synod::api_test_node)
+  DEPS synod::api_test_node synod::reference_model)
 synod_test(client_server_test SOURCES client_server_test.cc
   DEPS synod::api_test_node synod::test_stubs)
 synod_test(maintenance_service_test SOURCES maintenance_service_test.cc

@@ -13,6 +13,7 @@
 #include "etcd/watch.grpc.pb.h"
 #include "services/api/etcd/kv_response.h"
 #include "services/api/wire/etcd_codec.h"
+#include "tests/support/model/reference_model.h"
 #include "tests/unit/api/support/served_kv.h"
 
 namespace synod::api {
@@ -73,21 +74,6 @@ TEST_F(LargeResponsesTest, RejectsTxnWithOversizedResponse) {
     pb::TxnResponse response;
     EXPECT_EQ(Text(kv->Txn(&context, txn, &response)), kTooLargeError);
   }
-}
-
-class LargeResponsesBeforeUpgradeTest : public LargeResponsesTest {
- protected:
-  LargeResponsesBeforeUpgradeTest() : LargeResponsesTest(/*version=*/3) {}
-};
-
-TEST_F(LargeResponsesBeforeUpgradeTest, RejectsWriteWithOversizedResponse) {
-  pb::TxnRequest txn;
-  *txn.add_success()->mutable_request_range() = LargeRangeRequest();
-  txn.add_failure()->mutable_request_put()->set_key("a");  // Turns the txn into a write.
-  Context context;
-  pb::TxnResponse response;
-  EXPECT_EQ(Text(kv->Txn(&context, txn, &response)),
-            "8 synod: response would exceed 16 MiB; request a smaller range or set a limit");
 }
 
 TEST_F(LargeResponsesTest, ServesConcurrentLargeReads) {
@@ -205,7 +191,7 @@ TEST_F(LargeResponsesTest, WatchReceivesLargeRevisionInOrder) {
   }
 }
 
-// Compares deferred reads with those of cluster version 3, which reads everything in the command.
+// Compares deferred reads with those of the reference model, which reads everything at once.
 class DeferredReadsTest : public ::testing::TestWithParam<uint64_t> {
  protected:
   std::string Key() { return absl::StrCat("k", 10 + random_.Below(60)); }
@@ -255,45 +241,45 @@ class DeferredReadsTest : public ::testing::TestWithParam<uint64_t> {
     reads.push_back(response.deferred);
   }
 
-  void PutOnBothNodes() {
+  void PutOnNodeAndModel() {
     const kv::PutRequest put = RandomPut();
-    old_node_.Apply(put);
-    new_node_.Apply(put);
+    model_.Apply(put);
+    node_.Apply(put);
   }
 
   Random random_{GetParam()};
-  TestNode old_node_{/*version=*/3};
-  TestNode new_node_;
+  kv::ReferenceModel model_;
+  TestNode node_;
 };
 
 TEST_P(DeferredReadsTest, MatchInlineReads) {
-  for (int i = 0; i < 100; ++i) PutOnBothNodes();  // These values are not in the value log.
+  for (int i = 0; i < 100; ++i) PutOnNodeAndModel();
   for (int round = 0; round < 25; ++round) {
-    const kv::Revision newest = old_node_.View()->revision();
+    const kv::Revision newest = model_.revision();
     const std::string key = Key();
     const kv::DeleteRangeRequest deletion{key, key.substr(0, 2) + "z", random_.Chance(0.8)};
     const kv::TxnRequest txn{
         .success = {RandomPut(), RandomRange(newest),
                     kv::TxnRequest{.success = {deletion, RandomRange(newest)}}}};
-    const kv::Result expected = Apply(old_node_, txn);
+    const kv::Result expected = model_.Apply(txn);
     ASSERT_EQ(expected.error, kv::Error::kNone);
-    const kv::Result actual = Apply(new_node_, txn);
-    for (uint64_t i = random_.Below(12); i > 0; --i) PutOnBothNodes();
+    const kv::Result actual = Apply(node_, txn);
+    for (uint64_t i = random_.Below(12); i > 0; --i) PutOnNodeAndModel();
 
     std::vector<kv::DeferredRead> reads;
     CollectReads(std::get<kv::TxnResponse>(actual.response), reads);
-    const auto view = new_node_.View();
+    const auto view = node_.View();
     KvResponse response;
     ASSERT_EQ(response.Plan(Convert(actual), {*view, {[] { return false; }}, reads}),
               kv::Error::kNone);
     std::string bytes;
     for (bool is_pinned = true; response.remaining_bytes() > 0;) {
       EXPECT_LT(response.memory_bytes(), 5u << 20);
-      const auto piece = response.NextPiece(is_pinned ? *view : *new_node_.View(), is_pinned);
+      const auto piece = response.NextPiece(is_pinned ? *view : *node_.View(), is_pinned);
       ASSERT_EQ(piece.error, kv::Error::kNone);
       bytes += piece.response;
       is_pinned = is_pinned && random_.Chance(0.8);
-      PutOnBothNodes();
+      PutOnNodeAndModel();
     }
     pb::TxnResponse message;
     ASSERT_TRUE(message.ParseFromString(bytes.substr(kGrpcPrefixBytes)));

@@ -71,8 +71,7 @@ struct CommandHeader {
   //   - For other requests, see CommandLimits.
   uint32_t allowance = 0;
 
-  // Set if a transaction compares or sorts values. One that sorts them then defers all of its
-  // ranges. Ignored before cluster version 4.
+  // Set if a transaction compares or sorts values (check_values.h).
   std::optional<ValueChecks> value_checks{};
 
   // The root's grant IDs for the leases that the request's puts name. Used only by other shards,

@@ -1,5 +1,7 @@
-// Tracks how many more bytes a request may return and how many more keys it may examine. A request
-// that exceeds a limit is aborted before it can exhaust memory or block later writes.
+// Tracks how many more bytes a request may return and how many more keys it may examine, so that it
+// can neither exhaust memory nor block later writes. A budget that is exceeded stays exceeded.
+//
+// The budget of a command affects its result, so all replicas must charge the same amounts to it.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_STORE_KV_MODEL_REQUEST_BUDGET_H_
@@ -17,42 +19,19 @@ namespace synod::kv {
 
 class RequestBudget {
  public:
-  static constexpr int64_t kUnlimitedKeys = std::numeric_limits<int64_t>::max();
-
   // Creates the budget of a local read, which may examine any number of keys.
   explicit RequestBudget(size_t max_response_bytes)
-      : RequestBudget(kNewestRules, max_response_bytes, kUnlimitedKeys) {}
+      : RequestBudget(kNewestRules, max_response_bytes, std::numeric_limits<int64_t>::max()) {}
 
   // Creates the budget of a command. `rules` must outlive the budget.
   RequestBudget(const ClusterVersionRules& rules, size_t max_response_bytes, int64_t max_keys)
-      : rules_(rules),
-        remaining_response_bytes_(max_response_bytes),
-        remaining_keys_(max_keys),
-        has_key_limit_(max_keys != kUnlimitedKeys) {}
+      : rules_(rules), remaining_response_bytes_(max_response_bytes), remaining_keys_(max_keys) {}
 
-  // Charges the reads for the response to `inline_budget`, which must outlive this object. Once
-  // that budget is exceeded, the request continues and defers its reads (DeferredRead in types.h).
-  void DeferReadsBeyond(RequestBudget* inline_budget) { inline_budget_ = inline_budget; }
-  // Defers all further reads, if DeferReadsBeyond() has been called.
-  void DeferReads() {
-    if (inline_budget_ != nullptr) inline_budget_->SetError(Error::kTooManyKeys);
-  }
-  // Returns the budget that the reads for the response are charged to.
-  RequestBudget& for_reads() { return inline_budget_ != nullptr ? *inline_budget_ : *this; }
-  bool is_deferring() const {
-    return inline_budget_ != nullptr && inline_budget_->error() != Error::kNone;
-  }
-
-  const ClusterVersionRules& rules() const { return rules_; }
   // Returns the amounts to pass to ChargeKeys().
   const OperationCosts& costs() const { return rules_.costs; }
 
-  // Returns true if the number of keys is limited. If so, the limit affects the result of the
-  // request, so all replicas must pass the same amounts to ChargeKeys().
-  bool has_key_limit() const { return has_key_limit_; }
-
   // Deducts the given number of examined keys from the budget. Returns false if the budget is
-  // exceeded, in which case the request must be aborted.
+  // exceeded.
   bool ChargeKeys(int64_t keys) {
     if (keys > remaining_keys_) SetError(Error::kTooManyKeys);
     remaining_keys_ -= keys;
@@ -70,7 +49,7 @@ class RequestBudget {
   }
 
   // Charges the budget for adding a key-value pair to the response. Returns false if the budget is
-  // exceeded, in which case the request must be aborted.
+  // exceeded.
   bool ChargeResponse(absl::string_view key, size_t value_bytes) {
     if (!FitsInResponse(key, value_bytes)) SetError(Error::kResponseTooLarge);
     if (error_ == Error::kNone) remaining_response_bytes_ -= CostOf(key, value_bytes);
@@ -82,6 +61,10 @@ class RequestBudget {
     remaining_response_bytes_ += CostOf(key, value_bytes);
   }
 
+  // Makes all further charges fail.
+  void Exhaust() { SetError(Error::kTooManyKeys); }
+
+  bool is_exceeded() const { return error_ != Error::kNone; }
   // Returns the error for the first limit that was exceeded, or kNone.
   Error error() const { return error_; }
   size_t remaining_response_bytes() const { return remaining_response_bytes_; }
@@ -97,9 +80,7 @@ class RequestBudget {
   const ClusterVersionRules& rules_;
   size_t remaining_response_bytes_;
   int64_t remaining_keys_;
-  const bool has_key_limit_;
   Error error_ = Error::kNone;
-  RequestBudget* inline_budget_ = nullptr;
 };
 
 }  // namespace synod::kv

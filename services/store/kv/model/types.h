@@ -485,8 +485,8 @@ enum class Error : uint8_t {
   kNoSpace,           // a NOSPACE alarm is active (alarms.h)
   kCorrupt,           // a CORRUPT alarm is active
   kCancelled,         // reads only: the caller canceled the read (IsCancelled, read_view.h)
-  kResponseTooLarge,  // the response exceeds `max_result_bytes` or the limit in ReadLimits
-  kTooManyKeys,       // the write would examine more than `max_keys_per_command` keys
+  kResponseTooLarge,  // the response of a read exceeds the limit in ReadLimits
+  kTooManyKeys,       // a RequestBudget has no keys left; never the result of a command
   kResponseDropped,   // the write was applied, but its response was discarded
 
   // Deduplication; see dedup/lookup.h.

@@ -208,7 +208,6 @@ std::shared_ptr<const Buckets> Buckets::Freeze() {
   for (const std::shared_ptr<Chunk>& chunk : chunks_) {
     if (!chunk->is_frozen) chunk->is_frozen = true;
   }
-  undo_log_.clear();
   return std::make_shared<const Buckets>(*this);
 }
 
@@ -251,7 +250,6 @@ void Buckets::Update(absl::string_view key, const Version* old_version,
   if (old_version != nullptr) --bucket.total_keys;
   if (new_version != nullptr) ++bucket.total_keys;
   if (is_live) ++bucket.live_keys;
-  undo_log_.push_back({At(location)});
   Set(location, std::move(bucket));
 }
 
@@ -261,8 +259,6 @@ absl::Status Buckets::SplitAt(const Versions& versions, absl::string_view key) {
   std::vector<Bucket> parts;
   RETURN_IF_ERROR(Split(versions, {.split_key = key}, At(location), UpperBoundOf(location), parts));
   const Bucket empty_bucket{.lower = parts.back().lower};
-  undo_log_.push_back({At(location)});
-  undo_log_.push_back({empty_bucket, /*is_new=*/true});
   std::vector<Bucket>& buckets = MutableChunk(location.chunk).buckets;
   buckets.insert(buckets.begin() + static_cast<ptrdiff_t>(location.bucket) + 1, empty_bucket);
   Set(location, std::move(parts.front()));
@@ -295,24 +291,11 @@ void Buckets::AddDeletion(Location location, const Deletion& deletion) {
   deletions.push_back(deletion);
   bucket.deletions = std::make_shared<const Deletions>(std::move(deletions));
   bucket.live_keys -= deletion.key_count;
-  undo_log_.push_back({At(location)});
   Set(location, std::move(bucket));
-}
-
-void Buckets::Undo() {
-  for (auto record = undo_log_.rbegin(); record != undo_log_.rend(); ++record) {
-    const Location location = Locate(*record->bucket.lower);
-    Set(location, record->bucket);
-    if (!record->is_new) continue;
-    std::vector<Bucket>& buckets = MutableChunk(location.chunk).buckets;
-    buckets.erase(buckets.begin() + static_cast<ptrdiff_t>(location.bucket));
-  }
-  undo_log_.clear();
 }
 
 absl::Status Buckets::Write(const Versions& versions, uint32_t max_keys,
                             storage::EngineBatch& batch) {
-  undo_log_.clear();
   has_changes_ = false;
   // Iterate backward, so that splitting a chunk does not shift the unvisited chunks.
   for (size_t chunk = chunks_.size(); chunk-- > 0;) {

@@ -103,10 +103,6 @@ class Buckets {
   // every grant of the lease.
   void DeleteLeaseKeys(LeaseGrantId grant, absl::Span<const std::string> keys, Position position);
 
-  // Undo() reverts all changes made since the last Begin().
-  void Begin() { undo_log_.clear(); }
-  void Undo();
-
   bool has_changes() const { return has_changes_; }
 
   // Splits buckets that have more than `max_keys` keys and merges small buckets. Then adds every
@@ -151,10 +147,6 @@ class Buckets {
     uint32_t keys_per_part = std::numeric_limits<uint32_t>::max();
     absl::string_view split_key{};
   };
-  struct UndoRecord {
-    Bucket bucket;
-    bool is_new = false;  // the bucket was just created, so Undo() removes it
-  };
 
   static std::shared_ptr<Chunk> MakeChunk(std::vector<Bucket> buckets);
 
@@ -178,7 +170,6 @@ class Buckets {
   Chunks chunks_;  // never empty
   Totals totals_;
   bool has_changes_ = false;
-  std::vector<UndoRecord> undo_log_;  // oldest change first
 };
 
 }  // namespace synod::kv

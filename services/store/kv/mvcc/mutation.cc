@@ -33,8 +33,7 @@ DeferredRead Mutation::Defer(RangeRequest request) const {
 absl::StatusOr<std::optional<KeyValue>> Mutation::ReadPair(absl::string_view key, Version version,
                                                            ValueReader& values,
                                                            RequestBudget& budget) {
-  if (budget.is_deferring()) return std::nullopt;
-  if (!budget.for_reads().ChargeResponse(key, version.value_size())) return std::nullopt;
+  if (!budget.ChargeResponse(key, version.value_size())) return std::nullopt;
   RETURN_IF_ERROR(values.Fetch(key, &version));
   return ToKeyValue(key, version);
 }
@@ -54,8 +53,7 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
   if (request.prev_kv && key_exists) {
     ValueReader values(writes_, ValueUse::kResponse);
     ASSIGN_OR_RETURN(response.prev_kv, ReadPair(request.key, old_version, values, budget));
-    if (budget.error() != Error::kNone) return response;
-    if (budget.is_deferring()) response.deferred = Defer({.key = request.key});
+    if (budget.is_exceeded()) response.deferred = Defer({.key = request.key});
   }
   Version new_version;
   new_version.position = next_position();
@@ -113,13 +111,12 @@ absl::StatusOr<DeleteRangeResponse> Mutation::DeleteRange(const DeleteRangeReque
                         ? WalkLiveKeys(writes_, range, {}, add_previous)
                         : WalkLiveKeysExcept(writes_, SpanOf(range), empty_keys_, add_previous));
     RETURN_IF_ERROR(pair.status());
-    if (budget.error() != Error::kNone) return response;
-    if (budget.is_deferring())
+    if (budget.is_exceeded())
       response = {.deferred = Defer({.key = request.key, .range_end = request.range_end})};
   }
 
   const Span span = SpanOf(range);
-  if (span.empty() || !budget.ChargeKeys(budget.costs().range)) return response;
+  if (span.empty()) return response;
   const Buckets::CoveredRange covered = writes_.buckets().FindCoveredRange(span.lower, span.upper);
   const auto [left_edge, right_edge] = EdgesOf(span, covered);
   ASSIGN_OR_RETURN(const int64_t left_deleted_count, DeleteRangeEdge(left_edge, next_position()));
@@ -129,10 +126,6 @@ absl::StatusOr<DeleteRangeResponse> Mutation::DeleteRange(const DeleteRangeReque
   response.deleted = left_deleted_count + covered.live_keys + right_deleted_count;
   if (response.deleted > 0) ++change_count_;
   delete_count_ += static_cast<uint32_t>(response.deleted);
-  // All replicas must charge the same amount to the budget. Their bucket boundaries may differ, so
-  // estimate the number of individual deletes instead of counting them.
-  const OperationCosts& costs = budget.costs();
-  budget.ChargeKeys(costs.key_delete * std::min(response.deleted, costs.max_charged_deletes));
   return response;
 }
 

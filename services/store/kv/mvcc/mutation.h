@@ -23,9 +23,8 @@ class Mutation {
   // `bounds` holds the revision and the compaction revision of the store before the command.
   Mutation(WriteSet& writes, RevisionBounds bounds) : writes_(writes), bounds_(bounds) {}
 
-  // Put() may be called only after CheckPut() (txn.h) has succeeded. If `budget`
-  // (model/request_budget.h) is exceeded, the response is invalid and the caller must undo the
-  // command's writes.
+  // Put() may be called only after CheckPut() (txn.h) has succeeded. Previous pairs that exceed
+  // `budget` are returned as a DeferredRead.
   absl::StatusOr<PutResponse> Put(const PutRequest& request, RequestBudget& budget);
   absl::StatusOr<DeleteRangeResponse> DeleteRange(const DeleteRangeRequest& request,
                                                   RequestBudget& budget);
@@ -54,7 +53,7 @@ class Mutation {
   uint32_t delete_count() const { return delete_count_; }
 
  private:
-  // Reads a pair for the response. Returns nullopt if that exceeds RequestBudget::for_reads().
+  // Reads a pair for the response. Returns nullopt if that exceeds `budget`.
   static absl::StatusOr<std::optional<KeyValue>> ReadPair(absl::string_view key, Version version,
                                                           ValueReader& values,
                                                           RequestBudget& budget);

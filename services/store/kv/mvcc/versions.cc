@@ -58,13 +58,6 @@ class LiveKeyVisitor {
     if (!DecodeNewest(bytes, &newest)) return Fail(CorruptRecordError("version record", key));
     VersionLifetime visible{newest.version, FindDeletionPosition(deletions, newest.version)};
     const ReadBound read_bound = options_.read_bound;
-    // Charge the same amount whether the key was deleted individually or in bulk. Replicas may
-    // delete the same key in different ways, because their bucket boundaries may differ.
-    const bool changed_after_read_bound =
-        std::max(visible.version.position, visible.dead_since()) >= read_bound;
-    stopped_ = changed_after_read_bound && options_.budget != nullptr &&
-               !options_.budget->ChargeKeys(options_.budget->costs().historical_read);
-    if (stopped_) return false;
     const bool is_known_live = options_.keys_suffice && visible.version.is_live() &&
                                visible.version.create_revision < read_bound.revision;
     if (visible.version.position >= read_bound && !is_known_live) {
@@ -352,7 +345,7 @@ absl::StatusOr<int64_t> CountByWalking(const Versions& versions, const Span& spa
   RETURN_IF_ERROR(
       WalkLiveKeysInSpan(versions, span, options, [&](absl::string_view, const Version&) {
         ++count;
-        return options.budget == nullptr || options.budget->ChargeKeys(1);
+        return true;
       }));
   return count;
 }
@@ -440,15 +433,10 @@ absl::StatusOr<int64_t> CountHistorical(const Versions& versions, const Span& sp
 }  // namespace
 
 absl::StatusOr<int64_t> CountLiveKeys(const Versions& versions, KeyRange range,
-                                      ReadBound read_bound, RequestBudget& budget) {
+                                      ReadBound read_bound) {
   const Span span = SpanOf(range);
   if (span.empty()) return 0;
   if (read_bound == kNewest) return CountNewest(versions, span);
-  // All replicas must charge the same amount to the budget. The fast paths below cannot guarantee
-  // that, because their cost depends on this replica's buckets, history and cache.
-  if (budget.has_key_limit()) {
-    return CountByWalking(versions, span, {.read_bound = read_bound, .budget = &budget});
-  }
   HistoryCache* const cache = versions.history_cache();
   if (cache == nullptr) return CountHistorical(versions, span, read_bound);
   const std::optional<HistoryCache::Count> cached = cache->FindCount(read_bound, span);

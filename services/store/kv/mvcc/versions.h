@@ -21,7 +21,6 @@
 #include "absl/strings/string_view.h"
 #include "services/storage/engine/engine.h"
 #include "services/store/kv/model/key_range.h"
-#include "services/store/kv/model/request_budget.h"
 #include "services/store/kv/mvcc/buckets.h"
 #include "services/store/kv/mvcc/damage.h"
 #include "services/store/kv/mvcc/format.h"
@@ -152,7 +151,6 @@ constexpr ReadBound ReadBoundAfter(Revision revision) {
 // value log, as those of a watch do, the reader fetches many of them at once. Not thread-safe.
 class ValueReader {
  public:
-  // The reader must not be used across WriteSet::Undo().
   explicit ValueReader(const Versions& versions, ValueUse use = ValueUse::kDecision)
       : versions_(versions), use_(use) {}
 
@@ -195,10 +193,9 @@ absl::StatusOr<bool> FindOlderVersion(const Versions& versions, absl::string_vie
 
 // Options for WalkLiveKeys() and WalkLiveKeysInSpan().
 struct ReadOptions {
-  ReadBound read_bound = kNewest;   // must not be below the compaction revision
-  bool fetch_values = false;        // also read values that are stored out of line
-  RequestBudget* budget = nullptr;  // limits history reads; the walk ends when exhausted
-  bool keys_suffice = false;        // the visitor ignores the version, so it may get a newer one
+  ReadBound read_bound = kNewest;  // must not be below the compaction revision
+  bool fetch_values = false;       // also read values that are stored out of line
+  bool keys_suffice = false;       // the visitor ignores the version, so it may get a newer one
 };
 
 // Calls `visit` in key order for every key in `range` that was live at `options.read_bound`. Stops
@@ -212,7 +209,7 @@ absl::Status WalkLiveKeys(const Versions& versions, KeyRange range, const ReadOp
 // proportional to the number of later changes or the number of keys, whichever is smaller.
 // For the later pages of a list, only the keys since the previous page count (history_cache.h).
 absl::StatusOr<int64_t> CountLiveKeys(const Versions& versions, KeyRange range,
-                                      ReadBound read_bound, RequestBudget& budget);
+                                      ReadBound read_bound);
 
 absl::Status WalkLiveKeysInSpan(const Versions& versions, const Span& span,
                                 const ReadOptions& options, VersionVisitor visit);

@@ -13,10 +13,7 @@ const PendingRecords::Bytes* PendingRecords::Find(absl::string_view key) const {
 }
 
 void PendingRecords::Set(absl::string_view key, Bytes bytes) {
-  const auto [pending, inserted] = records_.try_emplace(key);
-  UndoRecord& undo_record = undo_log_.emplace_back(UndoRecord{std::string(key), {}});
-  if (!inserted) undo_record.old_value = std::move(pending->second);
-  pending->second = std::move(bytes);
+  records_.try_emplace(key).first->second = std::move(bytes);
 }
 
 absl::Status PendingRecords::Walk(
@@ -46,17 +43,6 @@ absl::Status PendingRecords::Walk(
   });
   if (status.ok() && !stopped) visit_pending(nullptr, nullptr);
   return status;
-}
-
-void PendingRecords::Undo() {
-  for (auto it = undo_log_.rbegin(); it != undo_log_.rend(); ++it) {
-    if (it->old_value) {
-      records_[it->key] = std::move(*it->old_value);
-    } else {
-      records_.erase(it->key);
-    }
-  }
-  undo_log_.clear();
 }
 
 using storage::Column;
@@ -164,22 +150,6 @@ void WriteSet::set_lease_grants(std::vector<LeaseGrantId> grants) {
 absl::Status WriteSet::SplitBucketsAround(const Span& span) {
   if (!span.lower.empty()) RETURN_IF_ERROR(buckets_.SplitAt(*this, span.lower));
   return span.upper.empty() ? absl::OkStatus() : buckets_.SplitAt(*this, span.upper);
-}
-
-void WriteSet::Begin() {
-  lost_key_.clear();
-  sizes_at_begin_ = {history_.size(), value_records_.size()};
-  newest_.Begin();
-  meta_.Begin();
-  buckets_.Begin();
-}
-
-void WriteSet::Undo() {
-  newest_.Undo();
-  meta_.Undo();
-  history_.resize(sizes_at_begin_.history);
-  value_records_.resize(sizes_at_begin_.value_records);
-  buckets_.Undo();
 }
 
 void WriteSet::StoreValue(Version& version) {

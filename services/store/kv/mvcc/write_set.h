@@ -43,21 +43,11 @@ class PendingRecords {
                     absl::FunctionRef<absl::Status(Versions::BytesVisitor)> walk_stored,
                     Versions::BytesVisitor visit) const;
 
-  // Undo() reverts all calls to Set() since the last Begin().
-  void Begin() { undo_log_.clear(); }
-  void Undo();
-
   bool empty() const { return records_.empty(); }
   const Map& records() const { return records_; }
 
  private:
-  struct UndoRecord {
-    std::string key;
-    std::optional<Bytes> old_value;  // nullopt if the key had no pending change
-  };
-
   Map records_;
-  std::vector<UndoRecord> undo_log_;
 };
 
 class WriteSet final : public Versions {
@@ -94,13 +84,10 @@ class WriteSet final : public Versions {
 
   // If a value that only the response needs is lost, returns zeros of the same size, so that the
   // command is charged and deduplicated as on the other replicas. The caller must then discard the
-  // response, and lost_key() returns its key until the next Begin().
+  // response, and call TakeLostKey() before the next command.
   absl::StatusOr<std::string> RepairValue(const DamagedValue& value, bool) const override;
-  const std::string& lost_key() const { return lost_key_; }
-
-  // Begin() marks the start of a command. Undo() reverts the changes of that command.
-  void Begin();
-  void Undo();
+  bool has_lost_key() const { return !lost_key_.empty(); }
+  std::string TakeLostKey() { return std::exchange(lost_key_, {}); }
 
   // Allocates room for values with a total size of `bytes`, so that they are copied only once.
   void ReserveValueBytes(size_t bytes) { value_records_.reserve(bytes); }
@@ -183,12 +170,6 @@ class WriteSet final : public Versions {
   std::vector<Record> history_;  // sorted by key
   std::string value_records_;    // to be appended to the value log
   std::vector<uint64_t> deleted_value_files_;
-
-  struct Sizes {
-    size_t history = 0;
-    size_t value_records = 0;
-  };
-  Sizes sizes_at_begin_;  // at the start of the current command
 };
 
 }  // namespace synod::kv

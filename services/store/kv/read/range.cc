@@ -98,14 +98,13 @@ class RangeCollector {
       status = Add(key, version);
       return status.ok() && budget_.error() == Error::kNone;
     };
-    RETURN_IF_ERROR(
-        WalkLiveKeys(versions_, range, {.read_bound = read_bound, .budget = &budget_}, collect));
+    RETURN_IF_ERROR(WalkLiveKeys(versions_, range, {.read_bound = read_bound}, collect));
     RETURN_IF_ERROR(status);
     if (budget_.error() != Error::kNone) return response;
     RETURN_IF_ERROR(EmitSortedEntries());
     response.more = match_count_ >= fetch_limit_;
     if (visited_all_keys || request_.skip_count) return response;
-    ASSIGN_OR_RETURN(response.count, CountLiveKeys(versions_, range, read_bound, budget_));
+    ASSIGN_OR_RETURN(response.count, CountLiveKeys(versions_, range, read_bound));
     return response;
   }
 

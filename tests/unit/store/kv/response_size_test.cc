@@ -16,7 +16,6 @@ namespace {
 
 using ::testing::ElementsAre;
 using ::testing::Gt;
-using ::testing::IsEmpty;
 
 constexpr int kKeyCount = 20;
 constexpr size_t kValueBytes = 100'000;
@@ -75,53 +74,6 @@ TEST(ResponseSizeTest, SortedRangeCountsOnlyReturnedKeysTowardLimit) {
   ASSERT_EQ(result.response.kvs.size(), 2u);
   EXPECT_EQ(result.response.kvs[0].key, "big/29");
   EXPECT_EQ(result.response.kvs[1].key, "big/28");
-}
-
-// For a write transaction, the response size is checked when the transaction is applied.
-TEST(ResponseSizeTest, WriteWithOversizedResponseHasNoEffectInVersion3) {
-  Store store({}, 3);
-  Fill(store);
-  const Revision revision_before = store.revision();
-  const uint32_t hash = *store.machine().Hash();
-  TxnRequest txn{.success = {PutRequest{.key = "a", .value = "txn"}, PutRequest{.key = "new"},
-                             DeleteRangeRequest{.key = "big/10"}}};
-  txn.success.insert(txn.success.end(), 125, kBigRange);
-  const std::string first_put = EncodeCommand(PutRequest{.key = "a", .value = "first"});
-  const std::string rejected_txn = EncodeCommand(txn);
-  const std::string last_put =
-      EncodeCommand(PutRequest{.key = "a", .value = "last", .prev_kv = true});
-  const auto results = store.ApplyEncoded({rejected_txn, first_put, rejected_txn, last_put});
-  EXPECT_EQ(results[0].error, Error::kResponseTooLarge);
-  EXPECT_EQ(results[0].revision, revision_before);
-  EXPECT_EQ(results[2].error, Error::kResponseTooLarge);
-  EXPECT_EQ(results[2].revision, revision_before + 1);
-  EXPECT_EQ(std::get<PutResponse>(results[3].response).prev_kv->value, "first");
-  EXPECT_THAT(store.Get("new"), IsEmpty());
-  EXPECT_EQ(store.Range(kBigRange).count, kKeyCount);
-
-  Store reference_store;
-  Fill(reference_store);
-  EXPECT_EQ(*reference_store.machine().Hash(), hash);
-  reference_store.ApplyEncoded({first_put, last_put});
-  EXPECT_EQ(*reference_store.machine().Hash(), *store.machine().Hash());
-}
-
-TEST(ResponseSizeTest, DeleteWithOversizedPrevKvsHasNoEffectInVersion3) {
-  Store store({}, 3);
-  for (int i = 0; i < 10; ++i) Fill(store);
-  TxnRequest fill;
-  for (int i = 0; i < 200; ++i) {
-    fill.success.emplace_back(
-        PutRequest{.key = absl::StrCat("big/x", i), .value = std::string(kValueBytes, 'x')});
-  }
-  store.Apply(fill);
-  const auto delete_all = [&](bool prev_kv) {
-    return store.Apply(DeleteRangeRequest{
-        .key = kBigRange.key, .range_end = kBigRange.range_end, .prev_kv = prev_kv});
-  };
-  EXPECT_EQ(delete_all(true).error, Error::kResponseTooLarge);
-  EXPECT_EQ(store.Range(kBigRange).count, 200 + kKeyCount);
-  EXPECT_EQ(std::get<DeleteRangeResponse>(delete_all(false).response).deleted, 200 + kKeyCount);
 }
 
 TEST(ResponseSizeTest, DropsResponseIfSizeCallbackReturnsFalse) {

@@ -180,23 +180,19 @@ TEST_F(TxnTest, NestedTxnsChooseBranchesIndependently) {
             "[a=y@4/c2/v2/l0] count 1}} at 5");
 }
 
-TEST_F(TxnTest, ReadsHistoricalRevisions) {
-  store_.SetClusterVersion(3);
-  RangeRequest old_read = Get("a");
-  old_read.revision = 2;
-  RangeRequest latest_read = Get("a");
-  latest_read.revision = 4;
-  EXPECT_EQ(Run(Then({Put("a", "z"), old_read, latest_read, Get("a")})),
-            "then {put prev none; range [a=x@2/c2/v1/l0] count 1; range [a=y@4/c2/v2/l0] count 1; "
-            "range [a=z@5/c2/v3/l0] count 1} at 5");
-}
-
-TEST_F(TxnTest, DefersHistoricalReadsFromVersion4) {
-  const Result result =
-      store_.Apply(Then({Put("a", "z"), RangeRequest{.key = "a", .revision = 2}}));
-  ASSERT_TRUE(result.has_deferred_reads);
-  const auto& range = std::get<RangeResponse>(std::get<TxnResponse>(result.response).responses[1]);
-  EXPECT_EQ(store_.Range(*range.deferred).kvs.at(0).value, "x");
+TEST_F(TxnTest, DefersReadsOfHistoryAndSortsByValue) {
+  const auto read_after_put = [&](const RangeRequest& request) -> std::string {
+    const Result result = store_.Apply(Then({Put("a", "z"), request}));
+    const auto& range =
+        std::get<RangeResponse>(std::get<TxnResponse>(result.response).responses[1]);
+    EXPECT_EQ(result.has_deferred_reads, range.deferred != nullptr);
+    if (range.deferred == nullptr) return range.kvs.at(0).value;
+    return "deferred " + store_.Range(*range.deferred).kvs.at(0).value;
+  };
+  EXPECT_EQ(read_after_put({.key = "a", .revision = store_.revision()}), "deferred y");
+  EXPECT_EQ(read_after_put({.key = "a", .revision = 2}), "deferred x");
+  EXPECT_EQ(read_after_put({.key = "a", .sort_target = SortTarget::kValue}), "deferred z");
+  EXPECT_EQ(read_after_put({.key = "a"}), "z");
 }
 
 TEST_F(TxnTest, RejectedOperationAbortsWholeTxn) {

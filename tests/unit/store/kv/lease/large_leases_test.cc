@@ -189,10 +189,8 @@ TEST_F(LargeLeasesTest, RevokesInBatchesWhenLeaseExceedsLimits) {
     Mutation mutation(writes, {.revision = revision++});
     return **RevokeLease(writes, mutation, {.id = 1, .allow_large = true}, rules);
   };
-  RequestBudget budget(kNewestRules.max_result_bytes);
-  const auto count_live_keys = [&] {
-    return *CountLiveKeys(writes, {"k/", "k0"}, kNewest, budget);
-  };
+  RequestBudget budget(/*max_response_bytes=*/0);
+  const auto count_live_keys = [&] { return *CountLiveKeys(writes, {"k/", "k0"}, kNewest); };
 
   EXPECT_TRUE(revoke({.max_keys_per_command = 1111}).more);
   EXPECT_EQ(count_live_keys(), 2 * kKeysPerLease - 1111);

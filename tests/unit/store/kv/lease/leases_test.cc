@@ -128,19 +128,6 @@ TEST_F(LeasesTest, KeyIsAttachedOnlyToLeaseOfItsLatestPut) {
   EXPECT_EQ(store_.Get("moved")[0].lease, 8);
 }
 
-TEST_F(LeasesTest, RolledBackTxnAttachesNoKeys) {
-  store_.SetClusterVersion(3);  // Later versions defer large reads instead of failing.
-  Grant(7);
-  const std::string large_value(kNewestRules.max_result_bytes / 2, 'v');
-  for (const char* key : {"x", "y"}) store_.Put(key, large_value);
-  TxnRequest txn;
-  txn.success = {PutRequest{.key = "a", .lease = 7}, RangeRequest{.key = "x"},
-                 RangeRequest{.key = "y"}};
-  EXPECT_EQ(store_.Apply(txn).error, Error::kResponseTooLarge);
-  EXPECT_THAT(KeysOfLease(7), IsEmpty());
-  EXPECT_EQ(CountIndexRecords(7), 0u);
-}
-
 // A delete of a large range (a bulk delete) does not visit individual keys, so it leaves stale
 // entries in the lease index. A new lease with the same ID must not inherit these entries.
 TEST_F(LeasesTest, BulkDeletedKeysAreDetached) {

@@ -137,58 +137,28 @@ TEST_F(LargeRangesTest, TxnSeesOwnBulkDelete) {
   EXPECT_EQ(store_.Range(*std::get<RangeResponse>(responses[3]).deferred).count, kLargeRangeKeys);
 }
 
-TEST_F(LargeRangesTest, RejectedTxnRollsBackBulkDelete) {
-  store_.SetClusterVersion(3);  // Later versions defer large reads instead of failing.
-  const uint32_t hash = *store_.machine().Hash();
-  TxnRequest txn{.success = {DeleteRangeRequest{.key = "k/", .range_end = "k0"},
-                             PutRequest{.key = "a", .value = std::string(1'000'000, 'x')}}};
-  txn.success.insert(txn.success.end(), 20, RangeRequest{.key = "a"});
-  EXPECT_EQ(store_.Apply(txn).error, Error::kResponseTooLarge);
-  EXPECT_EQ(*store_.machine().Hash(), hash);
-  EXPECT_EQ(store_.Delete("k/", "k0").deleted, kLargeRangeKeys);
-}
-
 TEST_F(LargeRangesTest, KeyLimitIncludesValuesReadByFailedCompares) {
-  store_.Put("large", std::string(1'400'000, 'x'));
+  store_.Put("large", std::string(2'800'000, 'x'));
   const TxnRequest failing_txn{.compare = {{.target = CompareTarget::kValue, .key = "large"}}};
   TxnRequest txn{.success = {PutRequest{.key = "a"}}};
   txn.success.insert(txn.success.end(), 120, failing_txn);
-  EXPECT_EQ(store_.Apply(txn).error, Error::kTooManyKeys);
+  EXPECT_EQ(store_.Apply(txn).error, Error::kAllowanceExceeded);
 }
 
 // Without a limit on scanned keys, a 130-byte command could block all writes for minutes. The stall
 // would occur on every replica, and again whenever the log is replayed.
 TEST_F(LargeRangesTest, LimitsKeysScannedPerCommand) {
-  store_.SetClusterVersion(3);  // Later versions defer large reads instead of failing.
   const RangeRequest range_without_matches{
       .key = "k/", .range_end = "k0", .min_mod_revision = 1'000'000};
+  EXPECT_TRUE(store_.Apply(TxnRequest{.success = {range_without_matches}}).has_deferred_reads);
   const Compare passing_compare{.result = CompareResult::kGreater, .key = "k/", .range_end = "k0"};
-  TxnRequest filtered_txn{
-      .success = {PutRequest{.key = "a"}, range_without_matches, range_without_matches}};
-  EXPECT_EQ(store_.Apply(filtered_txn).error, Error::kNone);
+  TxnRequest txn{.compare = {100, passing_compare}, .success = {PutRequest{.key = "a"}}};
+  EXPECT_EQ(store_.Apply(txn).error, Error::kNone);
   const Revision revision_before = store_.revision();
-  filtered_txn.success.insert(filtered_txn.success.end(), 100, range_without_matches);
-  EXPECT_EQ(store_.Apply(filtered_txn).error, Error::kTooManyKeys);
-  TxnRequest compare_txn{.compare = {passing_compare, passing_compare},
-                         .success = {PutRequest{.key = "a"}}};
-  EXPECT_EQ(store_.Apply(compare_txn).error, Error::kNone);
-  compare_txn.compare.insert(compare_txn.compare.end(), 100, passing_compare);
-  EXPECT_EQ(store_.Apply(compare_txn).error, Error::kTooManyKeys);
-  // The range is empty at the requested revision, but each current key must still be looked up.
-  store_.Delete("k/", "k0");
-  Fill("new");
-  const RangeRequest historical_range{
-      .key = "k/", .range_end = "k0", .revision = store_.revision() - 1};
-  RangeRequest count = historical_range;
-  count.count_only = true;
-  for (const RangeRequest& range : {historical_range, count}) {
-    TxnRequest txn{.success = {PutRequest{.key = "a"}}};
-    txn.success.insert(txn.success.end(), 20, range);
-    EXPECT_EQ(store_.Apply(txn).error, Error::kTooManyKeys);
-  }
-  EXPECT_EQ(store_.revision(), revision_before + 3);
-  EXPECT_EQ(store_.machine().View()->Txn({.success = {100, range_without_matches}}).error,
-            Error::kNone)
+  txn.compare.resize(110, passing_compare);
+  EXPECT_EQ(store_.Apply(txn).error, Error::kAllowanceExceeded);
+  EXPECT_EQ(store_.revision(), revision_before);
+  EXPECT_EQ(store_.machine().View()->Txn({.compare = txn.compare}).error, Error::kNone)
       << "read-only transactions have no key limit";
 }
 
@@ -221,12 +191,12 @@ TEST_F(LargeRangesTest, BulkDeleteSurvivesRestart) {
 }
 
 // Runs a transaction with many range deletes, each smaller than a bucket. The transaction must not
-// copy all deleted values into the history.
-TEST(ManyDeletesTest, CopiesFewValuesAndCanBeRolledBack) {
+// copy all deleted versions into the history.
+TEST(ManyDeletesTest, SwitchesToBulkDeletes) {
   constexpr int kRangeCount = 120;
   constexpr int kKeysPerRange = 50;
   const std::string value(4000, 'v');
-  Store store({}, kInitialClusterVersion);  // Stores these values inline.
+  Store store({.small_delete_bytes = 128});  // A batch copies at most 16 KiB.
   for (int i = 0; i < kRangeCount * kKeysPerRange; ++i) store.Put(KeyOf(i), value);
   const Revision revision_before = store.revision();
   TxnRequest deletes;
@@ -234,17 +204,10 @@ TEST(ManyDeletesTest, CopiesFewValuesAndCanBeRolledBack) {
     deletes.success.emplace_back(
         DeleteRangeRequest{.key = KeyOf(i + 1), .range_end = KeyOf(i + kKeysPerRange)});
   }
-  RangeRequest all{.key = "k/", .range_end = "k0"};
-  TxnRequest rejected_txn = deletes;
-  all.revision = revision_before;
-  rejected_txn.success.emplace_back(all);
-  ASSERT_EQ(store.Apply(rejected_txn).error, Error::kResponseTooLarge);
-  EXPECT_EQ(store.Range({.key = "k/", .range_end = "k0", .limit = 1}).count,
-            kRangeCount * kKeysPerRange);
-
+  RangeRequest all{.key = "k/", .range_end = "k0", .revision = revision_before};
   ASSERT_EQ(store.Apply(deletes).error, Error::kNone);
   const size_t records = store.CountRecords(Column::kHistory) - kRangeCount * kKeysPerRange;
-  EXPECT_LT(records * value.size(), 5u << 20);
+  EXPECT_LT(records, 1300u);
   ASSERT_TRUE(store.engine().Flush().ok());
   store.Reopen();
   EXPECT_EQ(std::ssize(store.Range(all).kvs), kRangeCount * kKeysPerRange);
@@ -252,13 +215,12 @@ TEST(ManyDeletesTest, CopiesFewValuesAndCanBeRolledBack) {
   EXPECT_EQ(std::ssize(store.Range(all).kvs), kRangeCount);
 }
 
-// A command is rejected if it scans too many keys. The count of scanned keys must not depend on a
-// replica's storage layout, or one replica could reject a command that another replica accepts.
-TEST(KeyBudgetTest, ReplicasRejectAtSameThreshold) {
+// A read is deferred if it scans too many keys. The count of scanned keys must not depend on a
+// replica's storage layout, or replicas would store different responses for retries.
+TEST(KeyBudgetTest, ReplicasDeferAtSameThreshold) {
   constexpr int kInitialKeyCount = 3000;
-  Store replicas[] = {
-      Store({.max_bucket_keys = 64}, 3),
-      Store({.cache_bytes = 0, .max_bucket_keys = 1000, .small_delete_bytes = 0}, 3)};
+  Store replicas[] = {Store({.max_bucket_keys = 64}),
+                      Store({.cache_bytes = 0, .max_bucket_keys = 1000, .small_delete_bytes = 0})};
   const auto apply = [&](const Request& request) {
     const Result first = replicas[0].Apply(request);
     const Result second = replicas[1].Apply(request);
@@ -289,22 +251,6 @@ TEST(KeyBudgetTest, ReplicasRejectAtSameThreshold) {
   historical_range.revision = old_revision;
   RangeRequest historical_count = historical_range;
   historical_count.count_only = true;
-  for (const RangeRequest& range_request : {filtered_range, historical_range, historical_count}) {
-    size_t max_accepted_ranges = 0;
-    size_t min_rejected_ranges = 0;
-    while (min_rejected_ranges != max_accepted_ranges + 1) {
-      const size_t range_count = min_rejected_ranges == 0
-                                     ? 2 * max_accepted_ranges + 1
-                                     : (max_accepted_ranges + min_rejected_ranges) / 2;
-      TxnRequest txn{.success = {PutRequest{.key = "a"}}};
-      txn.success.insert(txn.success.end(), range_count, range_request);
-      const Error error = apply(txn).error;
-      ASSERT_TRUE(error == Error::kNone || error == Error::kTooManyKeys);
-      (error == Error::kNone ? max_accepted_ranges : min_rejected_ranges) = range_count;
-    }
-  }
-  // Since version 4, the same counts decide which reads are deferred.
-  for (Store& replica : replicas) replica.SetClusterVersion(4);
   for (RangeRequest range : {filtered_range, historical_range, historical_count}) {
     for (int end = 1; end < kInitialKeyCount; end += 7) {
       range.range_end = KeyOf(end);
