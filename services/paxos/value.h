@@ -4,9 +4,8 @@
 // commands are decoded only when they are applied. Copies share the underlying bytes.
 //
 // The encoding starts with a kind byte. For kCommands, the commands come next, each encoded as
-//   origin u64, sequence u64, length u32 (little-endian), payload
+//   origin u64, sequence u64, length u32 (little-endian), payload, checksum u32
 // For kConfiguration, exactly one such command follows, and its payload is a ConfigurationChange.
-// If the upper four bits of the kind byte are set, each payload is followed by a checksum u32.
 //
 // Values are immutable after construction.
 #ifndef SYNOD_SERVICES_PAXOS_VALUE_H_
@@ -39,25 +38,26 @@ enum class CommandKind : uint8_t {
   kConfiguration = 1,  // The payload is a ConfigurationChange. Never batched.
 };
 
-// A command as submitted by its origin.
-struct Command {
-  CommandId id;
-  std::string payload;
-  CommandKind kind = CommandKind::kRequest;
-  uint32_t checksum = 0;  // Computed by the origin. 0 if the command has none.
-};
-
 // Computes Command::checksum in two steps, so that the payload can be hashed before an ID exists.
 class CommandChecksum {
  public:
   CommandChecksum(CommandKind kind, absl::string_view payload);
-  uint32_t WithId(CommandId id) const;  // Never returns 0.
+  uint32_t WithId(CommandId id) const;
 
  private:
   uint64_t hash_;
 };
 
-// Returns false if `command` has a checksum and does not match it.
+// A command as submitted by its origin.
+struct Command {
+  CommandId id;
+  std::string payload;
+  CommandKind kind = CommandKind::kRequest;
+  // Only the origin computes the checksum, so it also exposes damage in another member's memory.
+  uint32_t checksum = CommandChecksum(kind, payload).WithId(id);
+};
+
+// Returns false if `command` does not match its checksum.
 bool IsIntact(const Command& command);
 
 // Returns the in-memory size of `command` in bytes. Includes the fixed overhead, which dominates
@@ -80,14 +80,14 @@ class Value {
   Value();
 
   // Precondition: `commands` is either a non-empty list of requests or a single configuration
-  // change. If any command has a checksum, the others are given one too.
+  // change.
   static Value FromCommands(const std::vector<Command>& commands);
 
   // Parses the output of bytes(). Returns InvalidArgument if the encoding is truncated or
   // malformed.
   static absl::StatusOr<Value> Parse(std::string bytes);
 
-  // Returns false if the output of bytes() has checksums and does not match them.
+  // Returns false if the output of bytes() does not match its checksums.
   static bool IsIntact(absl::string_view bytes);
 
   Kind kind() const;

@@ -150,7 +150,6 @@ void LocalMember::Start() {
   });
   snapshot_receiver_.Start();
   defragmenter_.Start();
-  MaybeEnableChecksums();
   if (shard_member_) shard_member_->Start();
   group_.Start();
 }
@@ -306,13 +305,7 @@ void LocalMember::OnResults(absl::Span<const kv::Result> results) {
 }
 
 void LocalMember::OnApplied() {
-  MaybeEnableChecksums();
   apply_hook_.Call();
-}
-
-void LocalMember::MaybeEnableChecksums() {
-  if (!group_.has_checksums() && kv::RulesOf(View()->cluster_version()).checksums_commands)
-    group_.EnableChecksums();
 }
 
 void LocalMember::OnConfigurationChanged(const paxos::ConfigurationHistory& configurations) {

@@ -186,7 +186,6 @@ class LocalMember final : public Backend, private group::Host {
                       const absl::Status& error) override;
 
   MemberChanges::Callbacks MakeMemberChangeCallbacks();
-  void MaybeEnableChecksums();
   void PublishMembers(const paxos::ConfigurationHistory& configurations);
   void ConnectToMembers(const paxos::ConfigurationHistory& configurations);
   void RebuildState(std::shared_ptr<group::State> state, absl::Status cause);

@@ -81,15 +81,13 @@ std::optional<paxos::CommandId> Group::Propose(paxos::CommandKind kind, std::str
     done({Failure::kStopped, {}});
     return std::nullopt;
   }
-  std::optional<paxos::CommandChecksum> checksum;
-  if (has_checksums()) checksum.emplace(kind, payload);
+  const paxos::CommandChecksum checksum(kind, payload);
   if (kind == paxos::CommandKind::kRequest && !is_decodable_(payload)) {
     done({Failure::kNone, {.error = kv::Error::kUndecodable, .response = {}}});
     return std::nullopt;
   }
   const auto post = [&](paxos::CommandId command) {
-    return inbox_.PostCommand(
-        {command, std::move(payload), kind, checksum ? checksum->WithId(command) : 0});
+    return inbox_.PostCommand({command, std::move(payload), kind, checksum.WithId(command)});
   };
   const auto id = pending_.Add(deadline, done, post, std::move(late_handler));
   if (!id) done({Failure::kOverloaded, {}});

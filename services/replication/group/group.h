@@ -94,10 +94,6 @@ class Group final {
       paxos::CommandKind kind, std::string payload, MonotonicTime deadline, ProposeCallback done,
       std::unique_ptr<LateResultHandler> late_handler = nullptr);
 
-  // Makes Propose() add a checksum to each command. Precondition: all members support checksums.
-  void EnableChecksums() { has_checksums_.store(true); }
-  bool has_checksums() const { return has_checksums_.load(); }
-
   // Runs `done` once the local state reflects all writes that had been acknowledged, by any member,
   // when this method was called. Returns the read round (see Timeline), or 0 if the read is
   // rejected.
@@ -143,7 +139,6 @@ class Group final {
   const Deps deps_;
   bool (*const is_decodable_)(absl::string_view request);
   std::atomic<bool> rejecting_requests_{false};
-  std::atomic<bool> has_checksums_{false};
   Timeline timeline_;
   LogWriter log_writer_;
   PendingTable pending_;  // Must outlive `completions_`, whose callbacks access it.

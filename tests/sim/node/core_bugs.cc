@@ -24,8 +24,7 @@ void DropRecords(std::vector<paxos::Record>& records) {
 void ObservedCore::StripBallotFromRevocation(paxos::Command& command) {
   const auto decoded = kv::DecodeCommand(command.payload);
   if (decoded.ok() && std::holds_alternative<kv::LeaseRevokeRequest>(decoded->request)) {
-    command.payload = kv::EncodeCommand(decoded->request);
-    command.checksum = 0;
+    command = {command.id, kv::EncodeCommand(decoded->request)};
   }
 }
 
@@ -34,8 +33,7 @@ void ObservedCore::StripGrantIdFromRevocation(paxos::Command& command) {
   auto* revoke = decoded.ok() ? std::get_if<kv::LeaseRevokeRequest>(&decoded->request) : nullptr;
   if (revoke == nullptr) return;
   revoke->grant_id = 0;
-  command.payload = kv::EncodeCommand(decoded->request, decoded->header);
-  command.checksum = 0;
+  command = {command.id, kv::EncodeCommand(decoded->request, decoded->header)};
 }
 
 void ObservedCore::SkipMovedPhase(paxos::Command& command) {
@@ -48,8 +46,7 @@ void ObservedCore::SkipMovedPhase(paxos::Command& command) {
     if (range.phase() == shardpb::Range::MOVED) range.set_phase(shardpb::Range::PURGING);
   }
   request->command = step.SerializeAsString();
-  command.payload = kv::EncodeCommand(decoded->request, decoded->header);
-  command.checksum = 0;
+  command = {command.id, kv::EncodeCommand(decoded->request, decoded->header)};
 }
 
 void ObservedCore::InjectReadyBugs(paxos::Ready& ready) {

@@ -38,7 +38,7 @@ TEST(ValueTest, RejectsTruncatedInput) {
   for (size_t size = 1; size < bytes.size(); ++size) {
     const auto parsed = Value::Parse(bytes.substr(0, size));
     // Truncating at a command boundary yields a valid, shorter value.
-    if (size == 1 + 20 + 3) continue;  // Value type, command header and "abc".
+    if (size == 1 + 20 + 3 + 4) continue;  // Value type, command header, "abc" and checksum.
     EXPECT_FALSE(parsed.ok()) << size;
   }
 }

@@ -36,21 +36,21 @@ constexpr absl::string_view kDescriptorHex =
     "1100000000000000"                  // Slot.
     "05000000000000000200000000000000"  // Ballot.
     "1000000000000000"                  // Chosen-through hint.
-    "6010000018000000"                  // Offset and length of the value.
-    "2d50da4348d8800b";                 // Checksum of the value.
+    "601000001c000000"                  // Offset and length of the value.
+    "4f0a3d5c0c8186c8";                 // Checksum of the value.
 
 // The same record descriptor as in kDescriptorHex, but for Paxos group 2.
 constexpr absl::string_view kOtherGroupDescriptorHex =
     "0100000000000000020000000000000011000000000000000500000000000000"
-    "020000000000000010000000000000006010000018000000aeb56775d341f25d";
+    "02000000000000001000000000000000601000001c00000045d72a7f84afc18a";
 
 // Returns an unpadded batch that contains one record.
 std::string BatchHex(absl::string_view checksum, absl::string_view descriptor) {
   return absl::StrCat(checksum,
                       "53594e4201000000"   // Magic and number of records.
                       "0400000000000000"   // Sequence number.
-                      "7800000000000000",  // Batch length and a zero field.
-                      descriptor, "010200000000000000090000000000000003000000616263");
+                      "7c00000000000000",  // Batch length and a zero field.
+                      descriptor, "010200000000000000090000000000000003000000616263ca204e03");
 }
 
 std::string IdentifierHex(absl::string_view descriptor, absl::string_view checksum) {
@@ -80,7 +80,7 @@ std::optional<BatchHeader> DecodeFirstBatch(absl::string_view hex) {
 }
 
 TEST(RecordFormatTest, BatchEncodingIsStable) {
-  const std::string hex = BatchHex("5e4bd5adb31cd5de", kDescriptorHex);
+  const std::string hex = BatchHex("b39ab9e70ac68b41", kDescriptorHex);
   const std::string padding(2 * kSectorBytes - hex.size(), '0');
   const EncodedBatch batch = EncodeSampleBatch();
   EXPECT_EQ(absl::BytesToHexString(batch.bytes), hex + padding);
@@ -90,7 +90,7 @@ TEST(RecordFormatTest, BatchEncodingIsStable) {
 }
 
 TEST(RecordFormatTest, IdentifierEncodingIsStable) {
-  const std::string hex = IdentifierHex(kDescriptorHex, "53c44a00639f915e");
+  const std::string hex = IdentifierHex(kDescriptorHex, "65c4e6ae51d19d75");
   const RecordIdentifier identifier{kSampleSequence, kSegmentHeaderBytes,
                                     EncodeSampleBatch().header.records.front()};
   EXPECT_EQ(absl::BytesToHexString(EncodeIdentifier(kSampleSegment, kSampleOrdinal, identifier)),
@@ -100,9 +100,9 @@ TEST(RecordFormatTest, IdentifierEncodingIsStable) {
 
 // The checksums in this test are valid, so decoding fails only because of the group number.
 TEST(RecordFormatTest, TreatsOtherGroupNumberAsCorrupt) {
-  EXPECT_FALSE(DecodeFirstBatch(BatchHex("bff97ea588372704", kOtherGroupDescriptorHex)));
+  EXPECT_FALSE(DecodeFirstBatch(BatchHex("020cd2bf193d35a8", kOtherGroupDescriptorHex)));
   const std::string identifier =
-      FromHex(IdentifierHex(kOtherGroupDescriptorHex, "b6c965640e163055"));
+      FromHex(IdentifierHex(kOtherGroupDescriptorHex, "53b7a9c9054bbe17"));
   EXPECT_FALSE(DecodeIdentifier(kSampleSegment, kSampleOrdinal, identifier));
 }
 

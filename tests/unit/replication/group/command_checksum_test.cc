@@ -14,9 +14,7 @@ class CommandChecksumTest : public ::testing::Test {
   static constexpr paxos::Ballot kPeerBallot{1, kPeer};
 
   static paxos::Command Intact(paxos::CommandKind kind = paxos::CommandKind::kRequest) {
-    paxos::Command command{{kPeer, 1}, "balance=1000", kind};
-    command.checksum = paxos::CommandChecksum(kind, command.payload).WithId(command.id);
-    return command;
+    return {{kPeer, 1}, "balance=1000", kind};
   }
   static paxos::Command Damaged() {
     paxos::Command command = Intact();
@@ -51,9 +49,8 @@ class CommandChecksumTest : public ::testing::Test {
 };
 
 TEST_F(CommandChecksumTest, DetectsEveryFlippedBit) {
-  for (const paxos::Value& value :
-       {paxos::Value::FromCommands({Intact(), {{kPeer, 2}, "no checksum"}}),
-        Batch(Intact(paxos::CommandKind::kConfiguration))}) {
+  for (const paxos::Value& value : {paxos::Value::FromCommands({Intact(), {{kPeer, 2}, "second"}}),
+                                    Batch(Intact(paxos::CommandKind::kConfiguration))}) {
     ASSERT_TRUE(paxos::Value::IsIntact(value.bytes()));
     ASSERT_TRUE(paxos::Value::Parse(std::string(value.bytes())).ok());
     for (size_t bit = 0; bit < 8 * value.bytes().size(); ++bit) {
@@ -64,17 +61,13 @@ TEST_F(CommandChecksumTest, DetectsEveryFlippedBit) {
   }
 }
 
-TEST_F(CommandChecksumTest, OriginAddsChecksumOnceEnabled) {
+TEST_F(CommandChecksumTest, OriginAddsChecksum) {
   Deliver(paxos::Heartbeat{kPeerBallot, Slot(), 0, Slot()});
-  for (const bool is_enabled : {false, true}) {
-    if (is_enabled) group_->EnableChecksums();
-    group_->Propose(paxos::CommandKind::kRequest, "a", MonotonicTime::InfiniteFuture(),
-                    [](const ProposeOutcome&) {});
-    group_.Run();
-    const paxos::Command command = group_.TakeSent<paxos::Forward>().at(0).commands.at(0);
-    EXPECT_EQ(command.checksum != 0, is_enabled);
-    EXPECT_TRUE(paxos::IsIntact(command));
-  }
+  group_->Propose(paxos::CommandKind::kRequest, "a", MonotonicTime::InfiniteFuture(),
+                  [](const ProposeOutcome&) {});
+  group_.Run();
+  const paxos::Command command = group_.TakeSent<paxos::Forward>().at(0).commands.at(0);
+  EXPECT_TRUE(paxos::IsIntact(command));
 }
 
 TEST_F(CommandChecksumTest, LeaderProposesOnlyIntactCommands) {
