@@ -207,8 +207,7 @@ void HealthMonitor::SampleStorage(
                        .compact_revision = state->compact_revision()};
   const ClusterUuid uuid = deps_.member->Status().cluster_uuid;
   const kv::ReadResult<kv::BackupRecord> backup = state->LastBackup();
-  if (is_root && uuid && backup.error == kv::Error::kNone &&
-      state->cluster_version() > kv::kInitialClusterVersion) {
+  if (is_root && uuid && backup.error == kv::Error::kNone) {
     sample.has_backup = backup.response.unix_time_ms != 0;
     sample.backup_time = sample.has_backup ? absl::FromUnixMillis(backup.response.unix_time_ms)
                                            : uuid.generated_at();

@@ -106,15 +106,6 @@ start_cluster() { # start_cluster SIDE COUNT: replaces the side's cluster with a
     addresses[$side]+=${addresses[$side]:+,}$address
   done
   await "${addresses[$side]}"
-  [ "$side" != etcd ] || return 0
-  # A new cluster writes the oldest format until it has raised its cluster version.
-  for address in ${addresses[$side]//,/ }; do retry 30 0.1 has_newest_version "$address"; done
-}
-
-has_newest_version() { # has_newest_version ADDRESS
-  http_request "$1/metrics" | awk '{ value[$1] = $2 }
-    END { version = value["synod_cluster_version"]
-      exit !version || version != value["synod_cluster_version_max_supported"] }'
 }
 
 await() { # await ADDRESSES: waits until the cluster at ADDRESSES accepts writes.

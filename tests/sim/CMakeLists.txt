@@ -32,7 +32,8 @@ foreach(library synod_sim_cluster synod_sim)
   target_compile_options(${library} PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
 endforeach()
 
-synod_binary(synod-sim SOURCES main.cc DEPS synod::allocator synod::commit synod::sim synod::common)
+synod_binary(synod-sim SOURCES main.cc
+  DEPS synod::allocator synod::commit synod::next_version synod::sim synod::common)
 
 # Enumerates combinations of storage corruption on three nodes (docs/testing.md).
 synod_library(corruption_matrix
@@ -57,7 +58,7 @@ synod_sim_test(sim_corruption_matrix_injected synod-corruption-matrix --forget -
 
 synod_test(sim_test
   SOURCES checks/checks_test.cc checks/linearizer_test.cc schedule_test.cc sim_test.cc
-  DEPS synod::sim LABELS sim SLOW ShrinkTest.*)
+  DEPS synod::next_version synod::sim LABELS sim SLOW ShrinkTest.*)
 
 # Verifies that a sweep reports a violation with exit code 1, which no crash or usage error has.
 synod_command_test(sim_canary BUILD synod-sim LABELS sim

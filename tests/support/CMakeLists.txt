@@ -24,4 +24,9 @@ synod_library(reference_model
 # GCC 12 wrongly reports the inactive alternative of a moved std::variant as uninitialized.
 target_compile_options(synod_reference_model PRIVATE
   $<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
+# Adds a cluster version to a program that links this library directly. Object files precede all
+# archives, so the linker then omits the table in synod::kv.
+add_library(synod_next_version OBJECT next_version_table.cc)
+synod_apply_profile(synod_next_version optimized)
+add_library(synod::next_version ALIAS synod_next_version)
 add_subdirectory(http2)

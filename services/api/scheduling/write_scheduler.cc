@@ -197,15 +197,13 @@ WriteScheduler::~WriteScheduler() {
 WriteQueue::Write WriteScheduler::Describe(const kv::Request& request) const {
   RequestSize size{*backend_};
   std::visit(size, request);
-  const bool has_unbounded_reads =
-      size.dead_keys > kMaxBoundedDeadKeys ||
-      (size.view != nullptr && !kv::RulesOf(size.view->cluster_version()).honors_allowance);
   const auto* revocation = std::get_if<kv::LeaseRevokeRequest>(&request);
   return {.operations = size.operations + size.dead_keys / kDeadKeysPerOperation,
           .bytes = size.bytes,
           // Every auth change rewrites all users and roles.
           .is_unbounded = std::holds_alternative<kv::AuthRequest>(request) ||
-                          (revocation != nullptr && revocation->allow_large) || has_unbounded_reads,
+                          (revocation != nullptr && revocation->allow_large) ||
+                          size.dead_keys > kMaxBoundedDeadKeys,
           .compared_dead_keys = size.compared_dead_keys};
 }
 

@@ -283,11 +283,6 @@ ShardResult ReadShardRevisionAt(const shardpb::Request& request, const kv::ReadV
                                 kv::ReadLimits limits) {
   const shardpb::RevisionAtRequest& part = request.revision_at();
   if (ShardMapOf(view).version() != part.map_version()) return StaleMapError();
-  if (view.cluster_version() < kv::kTimeIndexClusterVersion) {
-    return absl::FailedPreconditionError(absl::StrCat(
-        "synod: times are recorded from cluster version ", kv::kTimeIndexClusterVersion,
-        " on; specify a revision instead, and see `synodctl cluster-version`"));
-  }
   std::vector<kv::TimeMark> marks;
   const kv::Error error = view.ReadVersions(limits, [&](const kv::Versions& versions) {
     auto result = kv::ListTimeMarks(versions);

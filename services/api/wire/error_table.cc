@@ -72,9 +72,7 @@ absl::Status AuthErrorToStatus(kv::Error error) {
       return {kInvalidArgument, "etcdserver: revision of auth store is old"};
     case kv::Error::kAuthStoreTooLarge:
       return {kResourceExhausted,
-              absl::StrCat("synod: users and roles would exceed --max-auth-bytes (",
-                           kv::kVersion3Rules.max_auth_bytes >> 20,
-                           " MiB before cluster version 4); delete unused users or roles")};
+              "synod: users and roles would exceed --max-auth-bytes; delete unused users or roles"};
     default:
       return {kDataLoss, "etcdserver: corrupt cluster"};
   }
@@ -157,10 +155,6 @@ absl::Status ToStatus(kv::Error error) {
     case kv::Error::kWrongShard:
       return {kFailedPrecondition,
               "synod: this shard does not serve the request; connect through synod-balancer"};
-    case kv::Error::kClusterVersionTooLow:
-      return {kFailedPrecondition,
-              "synod: the request requires a higher cluster version; upgrade all members and run "
-              "'synodctl cluster-version finalize'"};
     default:
       return AuthErrorToStatus(error);
   }

@@ -79,10 +79,11 @@ struct NodeOptions {
   absl::Duration scrub_interval = absl::Hours(24);
   absl::Duration max_read_duration = absl::Minutes(1);
   api::ProtocolLimits protocol;
-  kv::CommandLimits command_limits{.max_auth_bytes = kv::kNewestRules.max_auth_bytes,
-                                   .max_revoked_keys = kv::kNewestRules.max_keys_per_command,
-                                   .max_extended_logins = kv::kNewestRules.max_extended_logins,
-                                   .max_alarms = kv::kNewestRules.max_alarms};
+  kv::CommandLimits command_limits{
+      .max_auth_bytes = static_cast<int64_t>(kv::kNewestRules.max_auth_bytes),
+      .max_revoked_keys = kv::kNewestRules.max_revoked_keys,
+      .max_extended_logins = static_cast<int64_t>(kv::kNewestRules.max_extended_logins),
+      .max_alarms = static_cast<int64_t>(kv::kNewestRules.max_alarms)};
   int64_t max_compared_keys = kv::kNewestRules.max_compared_keys;
   // A client that has been silent for `keepalive_interval` must respond to a ping within
   // `keepalive_timeout`. The flags' value of zero is stored as an infinite duration.

@@ -46,9 +46,8 @@ class OutcomeRecorder {
 
 }  // namespace
 
-ReadResult<std::optional<ValueChecks>> CheckValues(const ReadView& view,
-                                                   const ValueDependencies& dependencies,
-                                                   ReadLimits limits) {
+ReadResult<ValueChecks> CheckValues(const ReadView& view, const ValueDependencies& dependencies,
+                                    ReadLimits limits) {
   const auto read = [&](const RangeRequest& range, KeyValueSink sink) {
     return limits.is_cancelled() ? Error::kCancelled : view.Range(range, limits, sink).error;
   };
@@ -69,7 +68,6 @@ ReadResult<std::optional<ValueChecks>> CheckValues(const ReadView& view,
                              [](const KeyValueView&) {});
     if (error == Error::kUnreadable || error == Error::kCancelled) return {error, {}};
   }
-  if (!RulesOf(view.cluster_version()).honors_allowance) return {};
   return {Error::kNone, std::move(checks)};
 }
 

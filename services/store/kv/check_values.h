@@ -5,18 +5,15 @@
 #ifndef SYNOD_SERVICES_STORE_KV_CHECK_VALUES_H_
 #define SYNOD_SERVICES_STORE_KV_CHECK_VALUES_H_
 
-#include <optional>
-
 #include "services/store/kv/read/compares.h"
 #include "services/store/kv/read_view.h"
 
 namespace synod::kv {
 
-// Returns CommandHeader::value_checks, which is unset before cluster version 4. Fails with
-// kCancelled, or with kUnreadable if a value is lost. The transaction must then not be proposed.
-ReadResult<std::optional<ValueChecks>> CheckValues(const ReadView& view,
-                                                   const ValueDependencies& dependencies,
-                                                   ReadLimits limits);
+// Returns CommandHeader::value_checks. Fails with kCancelled, or with kUnreadable if a value is
+// lost. The transaction must then not be proposed.
+ReadResult<ValueChecks> CheckValues(const ReadView& view, const ValueDependencies& dependencies,
+                                    ReadLimits limits);
 
 }  // namespace synod::kv
 

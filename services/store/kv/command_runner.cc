@@ -58,9 +58,6 @@ absl::StatusOr<Result> CommandRunner::Execute(const Command& command) {
   }
   const Error error = CheckAlarms(alarms_.active(), command.request);
   if (error != Error::kNone) return Reject(error);
-  if (MinClusterVersion(command.request) > cluster_version_) {
-    return Reject(Error::kClusterVersionTooLow);
-  }
   header_ = &command.header;
   return std::visit([this](const auto& request) { return Handle(request); }, command.request);
 }
@@ -87,10 +84,10 @@ ClusterVersionRules CommandRunner::RevocationRules() const {
   ClusterVersionRules rules = rules_;
   if (header_->allowance > 0) {
     const size_t bytes_per_key =
-        rules.max_revoked_key_bytes / static_cast<size_t>(rules.max_keys_per_command);
+        rules.max_revoked_key_bytes / static_cast<size_t>(rules.max_revoked_keys);
     rules.max_revoked_key_bytes =
         std::max(rules.max_revoked_key_bytes, bytes_per_key * header_->allowance);
-    rules.max_keys_per_command = rules.max_small_lease_keys = header_->allowance;
+    rules.max_revoked_keys = rules.max_small_lease_keys = header_->allowance;
   }
   return rules;
 }
@@ -181,12 +178,11 @@ absl::StatusOr<Result> CommandRunner::Handle(const AuthRequest& request) {
   std::string bytes = updated_auth->Encode();
   if (const size_t max_bytes = AllowanceOr(rules_.max_auth_bytes); bytes.size() > max_bytes) {
     const size_t old_bytes = auth_->Encode().size();
-    // A restored store starts at the initial cluster version and may exceed its limit. Raising the
-    // version can require a login, which requires a token key.
+    // The store may already exceed the limit, for example after a restore. It must then still be
+    // possible to log in, which requires a token key, and to delete users and roles.
     const bool enables_login =
         std::holds_alternative<InitTokenKey>(request.change) && old_bytes > max_bytes;
-    const bool is_harmless = rules_.honors_allowance && bytes.size() <= old_bytes;
-    if (!enables_login && !is_harmless) return Reject(Error::kAuthStoreTooLarge);
+    if (!enables_login && bytes.size() > old_bytes) return Reject(Error::kAuthStoreTooLarge);
   }
   writes_.PutMeta(kAuthKey, std::move(bytes));
   auth_ = updated_auth;

@@ -40,8 +40,7 @@ class CommandRunner {
   };
 
   explicit CommandRunner(const Deps& deps)
-      : cluster_version_(deps.state.cluster_version),
-        rules_(RulesOf(cluster_version_)),
+      : rules_(RulesOf(deps.state.cluster_version)),
         writes_(deps.writes),
         state_(deps.state),
         alarms_(deps.alarms),
@@ -105,8 +104,7 @@ class CommandRunner {
   absl::StatusOr<Result> Handle(const ShardRequest& request);
   absl::StatusOr<Result> Handle(const MarkTimeRequest& request);
 
-  const ClusterVersion cluster_version_;  // at the start of the slot; governs all of its commands
-  const ClusterVersionRules& rules_;
+  const ClusterVersionRules& rules_;  // as of the start of the slot, for all of its commands
   WriteSet& writes_;
   State& state_;
   Alarms& alarms_;

@@ -59,7 +59,6 @@ class MvccStateMachine final : public StateMachine {
         buckets_(std::move(buckets)),
         cache_(std::make_shared<VersionCache>(options.cache_bytes)),
         state_(state),
-        cluster_version_(state.cluster_version),
         alarms_(std::move(metadata.alarms)),
         active_alarms_(alarms_.active()),
         auth_(std::make_shared<const AuthStore>(std::move(metadata.auth))),
@@ -103,9 +102,7 @@ class MvccStateMachine final : public StateMachine {
         header.principal.user.empty()) {
       return Error::kUserEmpty;
     }
-    return MinClusterVersion(request) > cluster_version_.load(std::memory_order_relaxed)
-               ? Error::kClusterVersionTooLow
-               : Error::kNone;
+    return Error::kNone;
   }
 
   absl::StatusOr<Slot> DurableAppliedSlot() override {
@@ -253,6 +250,7 @@ class MvccStateMachine final : public StateMachine {
     if (!configurations.empty()) writes.PutMeta(kConfigurationsKey, std::string(configurations));
     auth_ = std::move(auth);
     const int64_t previous_purges = CompletedPurges();
+    const ClusterVersion previous_version = state_.cluster_version;
     shard_ = std::move(shard);
     RETURN_IF_ERROR(Write(writes, state));
     if (CompletedPurges() > previous_purges) ReclaimPurgedSpace();
@@ -260,9 +258,7 @@ class MvccStateMachine final : public StateMachine {
     active_alarms_.store(alarms_.active(), std::memory_order_relaxed);
     auth_enabled_.store(auth_->enabled(), std::memory_order_relaxed);
     if (!configurations.empty()) configurations_ = std::string(configurations);
-    if (cluster_version_.exchange(state.cluster_version) == state.cluster_version) {
-      return absl::OkStatus();
-    }
+    if (state.cluster_version == previous_version) return absl::OkStatus();
     // Make the new format number durable now, so that an older release rejects the data directory
     // at startup even after a crash.
     return engine_.Flush();
@@ -355,7 +351,6 @@ class MvccStateMachine final : public StateMachine {
   std::deque<RetainedView> retained_views_;  // the oldest first
   DedupCache dedup_cache_;
   State state_;
-  std::atomic<ClusterVersion> cluster_version_;  // mirrors state_.cluster_version
   Alarms alarms_;
   std::atomic<ActiveAlarms> active_alarms_;  // mirrors alarms_.active()
   std::shared_ptr<const AuthStore> auth_;

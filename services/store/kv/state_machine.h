@@ -110,10 +110,8 @@ class StateMachine {
 
   virtual std::shared_ptr<const ReadView> View() const = 0;
 
-  // Returns an error if an active alarm blocks `request`, if credentials are missing (kUserEmpty),
-  // or if the cluster version does not permit the request. Otherwise returns kNone. This check is
-  // cheap, and lets the caller reject such writes before they are added to the log. A request that
-  // fails with kClusterVersionTooLow must not be proposed, because it would stop older members.
+  // Returns an error if an active alarm blocks `request` or if credentials are missing
+  // (kUserEmpty). This cheap check lets the caller reject such writes before they enter the log.
   // Alarms do not block a request that this shard does not serve, so that it can be redirected.
   virtual Error Precheck(const Request& request, const CommandHeader& header) const = 0;
 

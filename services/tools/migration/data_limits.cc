@@ -22,9 +22,6 @@ namespace {
 constexpr uint64_t kStoredKeyOverheadBytes = 100;  // See docs/storage.md.
 constexpr size_t kMaxPrintedKeyBytes = 80;
 
-// An imported store starts at the initial cluster version.
-constexpr kv::ClusterVersionRules kImportRules = kv::RulesOf(kv::kInitialClusterVersion);
-
 struct LiveKey {
   uint32_t key_bytes = 0;
   uint32_t value_bytes = 0;
@@ -87,13 +84,13 @@ void CheckLeases(const LiveKeys& keys, LimitReport& report) {
     totals.key_bytes += key.key_bytes;
   }
   for (const auto& [id, totals] : leases) {
-    if (totals.keys <= kImportRules.max_keys_per_command &&
-        totals.key_bytes <= kImportRules.max_revoked_key_bytes)
+    if (totals.keys <= kv::kNewestRules.max_revoked_keys &&
+        totals.key_bytes <= kv::kNewestRules.max_revoked_key_bytes)
       continue;
     report.violations.push_back(absl::StrCat(
         "lease ", absl::Hex(id, absl::kZeroPad16), ": ", totals.keys, " keys (limit ",
-        kImportRules.max_keys_per_command, ") with ", totals.key_bytes, " bytes of names (limit ",
-        kImportRules.max_revoked_key_bytes, "); its keys will not be deleted atomically"));
+        kv::kNewestRules.max_revoked_keys, ") with ", totals.key_bytes, " bytes of names (limit ",
+        kv::kNewestRules.max_revoked_key_bytes, "); its keys will not be deleted atomically"));
   }
 }
 

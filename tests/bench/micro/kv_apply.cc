@@ -24,7 +24,6 @@
 #include "services/storage/engine/rocksdb_engine.h"
 #include "services/store/kv/command/command.h"
 #include "services/store/kv/state_machine.h"
-#include "tests/support/cluster_version.h"
 
 namespace synod::kv {
 namespace {
@@ -60,8 +59,8 @@ class Bench {
 
   void Reopen(size_t cache_bytes) {
     machine_.reset();
-    machine_ =
-        testing::OpenStateMachine(engine_.get(), {.cache_bytes = cache_bytes, .clock = &clock_});
+    machine_ = kv::StateMachine::Open(engine_.get(), {.cache_bytes = cache_bytes, .clock = &clock_})
+                   .value();
   }
 
   // Applies `count` puts to the keys chosen by `next_key` and prints the mean cost.

@@ -9,7 +9,6 @@
 #include "absl/strings/str_cat.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
-#include "services/store/kv/model/cluster_version.h"
 #include "tests/e2e/support/cluster.h"
 #include "tests/e2e/support/write_load.h"
 #include "tests/support/await.h"
@@ -194,12 +193,6 @@ TEST(DisasterRecoveryTest, RecoverKeepsAuthEnableAsLastWrite) {
   cluster.StartNode(1);
   EXPECT_THAT(AwaitRead(as_root, "last").kvs(), SizeIs(1));
   ExpectPasswordRequired(as_root);
-
-  // Like any new cluster, it moves to the newest cluster version without the usual delay.
-  EXPECT_TRUE(testing::Await(kTimeout, [&] {
-    return absl::StrContains(Synodctl(cluster, 1, {"--user=root:secret", "cluster-version"}).output,
-                             absl::StrCat("Cluster version: ", kv::kNewestClusterVersion));
-  }));
 
   cluster.RestoreFrom(dir / "a.db");
   EXPECT_THAT(AwaitRead(as_root, "last").kvs(), SizeIs(1));

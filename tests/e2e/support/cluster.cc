@@ -14,7 +14,6 @@
 #include "common/base/check.h"
 #include "gtest/gtest.h"
 #include "nlohmann/json.hpp"
-#include "services/store/kv/model/cluster_version.h"
 #include "tests/support/await.h"
 #include "tests/support/process/http_get.h"
 #include "tests/support/process/tcp_ports.h"
@@ -51,16 +50,6 @@ void SaveLogsOnFailure(const std::string& source_dir, const std::string& subdire
   std::cerr << "logs saved in " << target_dir.string() << "\n";
 }
 
-// A new cluster starts at version 1. The raise changes the format of records and flushes the state,
-// so a test that races with it cannot predict the contents of the tables.
-bool AwaitNewestVersion(const Cluster& cluster) {
-  const std::string field = absl::StrCat(" cluster_version=", kv::kNewestClusterVersion);
-  return testing::Await(kStartTimeout, [&] {
-    return std::ranges::all_of(
-        cluster.members(), [&](int node) { return absl::StrContains(cluster.LogOf(node), field); });
-  });
-}
-
 }  // namespace
 
 std::string Program(const std::string& name) {
@@ -81,9 +70,10 @@ Cluster::Cluster(ClusterOptions options)
   StartBalancer();
   EXPECT_TRUE(AwaitServing(kStartTimeout)) << "the cluster did not start serving";
   EXPECT_TRUE(AwaitAllReady(kStartTimeout)) << "the balancer did not discover all nodes";
-  const bool is_this_build = ServerProgram("synod-node") == SYNOD_BIN_DIR "/synod-node";
-  if (is_this_build && std::ranges::count(options_.node_flags, "--auto-finalize-delay=0") == 0) {
-    EXPECT_TRUE(AwaitNewestVersion(*this)) << "the cluster version was not raised";
+  for (const int node : members()) {
+    const std::string path = data_dir(node) + "/log/cluster-uuid";
+    EXPECT_TRUE(testing::Await(kStartTimeout, [&] { return std::filesystem::exists(path); }))
+        << "node " << node << " did not learn the cluster UUID";
   }
   if (options_.security.auth) EnableAuth();
 }

@@ -45,8 +45,8 @@ struct ClusterOptions {
 
 class Cluster {
  public:
-  // Starts all processes, and waits until a linearizable read through the balancer succeeds and the
-  // cluster version is final. Fails the test if either takes more than 30 seconds.
+  // Starts all processes, and waits until a linearizable read through the balancer succeeds and all
+  // members know the cluster UUID. Fails the test if either takes more than 30 seconds.
   explicit Cluster(ClusterOptions options);
   // Starts a cluster that can become the shard `name` of `root` (see sharded_cluster.h), and does
   // not wait for it. It uses the certificates, the root user and the balancer of `root`.

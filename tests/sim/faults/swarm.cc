@@ -217,8 +217,6 @@ void AddRepairFaults(uint64_t seed, RunOptions& options) {
   options.node.scrub_interval = absl::Seconds(OneOf<int>(random, std::array{2, 5, 20}));
   // The corruption check reads every value, which leaves little for the scrubber to find.
   if (random.Chance(0.7)) options.node.corruption_check_interval = absl::ZeroDuration();
-  // The initial cluster version has no value log.
-  if (!options.node.finalize_delay) options.node.finalize_delay = absl::Milliseconds(1);
   options.client.compares_values = random.Chance(0.5);
   ScheduleOptions faults;
   faults.length = options.fault_phase_duration;
@@ -302,9 +300,7 @@ bool ShouldUseProductionSizes(uint64_t seed) {
 std::optional<absl::Duration> DrawFinalizeDelay(uint64_t seed) {
   constexpr uint64_t kSalt = 0x468cc2;
   Random random(seed ^ kSalt);
-  if (!random.Chance(0.85)) return std::nullopt;
-  // Most runs use the newest storage layout throughout. The others change it under load.
-  if (random.Chance(0.6)) return absl::Milliseconds(1);
+  if (random.Chance(0.5)) return std::nullopt;
   return DrawBetween(random, absl::Milliseconds(500), absl::Seconds(10));
 }
 

@@ -124,7 +124,7 @@ Error ReferenceModel::Execute(const Request& request, const CommandHeader& heade
     return Error::kNone;
   }
   if (std::holds_alternative<RaiseClusterVersionRequest>(request)) {
-    response = RaiseClusterVersionResponse();  // The modeled requests are the same in all versions.
+    response = RaiseClusterVersionResponse();  // Only version 1 is modeled.
     return Error::kNone;
   }
   if (std::holds_alternative<MarkTimeRequest>(request)) {

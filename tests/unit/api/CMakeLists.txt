@@ -8,7 +8,8 @@ synod_test(auth_service_test SOURCES auth_service_test.cc
 synod_test(admission_test
   SOURCES fair_limits_test.cc hostile_requests_test.cc method_access_test.cc revocation_test.cc
     audit_test.cc continuation_test.cc node_limits_test.cc operator_service_test.cc
-  DEPS synod::api_test_node synod::common synod::test_http2 synod::test_support ZLIB::ZLIB)
+  DEPS synod::api_test_node synod::common synod::test_http2 synod::test_support ZLIB::ZLIB
+    synod::next_version)
 synod_test(tokens_test SOURCES tokens_test.cc
   DEPS synod::api_test_node synod::test_support OpenSSL::Crypto)
 synod_test(request_id_test SOURCES request_id_test.cc DEPS synod::api_test_node)

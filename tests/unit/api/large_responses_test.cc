@@ -26,8 +26,7 @@ constexpr char kTooLargeError[] =
 
 class LargeResponsesTest : public ::testing::Test {
  protected:
-  explicit LargeResponsesTest(kv::ClusterVersion version = kv::kNewestClusterVersion)
-      : harness({}, version) {
+  LargeResponsesTest() {
     grpc::ChannelArguments arguments;
     arguments.SetMaxReceiveMessageSize(-1);
     channel =

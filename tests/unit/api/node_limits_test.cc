@@ -23,10 +23,7 @@ using ::testing::StartsWith;
 
 class NodeLimitsTest : public AuthFixture {
  protected:
-  explicit NodeLimitsTest(kv::ClusterVersion version = kv::kNewestClusterVersion)
-      : AuthFixture(version) {
-    options_.logger = &logger_;
-  }
+  NodeLimitsTest() { options_.logger = &logger_; }
   ~NodeLimitsTest() override { server_.reset(); }
 
   uint64_t Hits(Limit limit) const { return logger_.limit_counts()[static_cast<size_t>(limit)]; }
@@ -236,12 +233,7 @@ TEST_F(NodeLimitsTest, PendingWatchRequestsScaleWithBufferMemory) {
   node_.Stall(false);
 }
 
-class NodeLimitsBeforeUpgradeTest : public NodeLimitsTest {
- protected:
-  NodeLimitsBeforeUpgradeTest() : NodeLimitsTest(/*version=*/3) {}
-};
-
-TEST_F(NodeLimitsBeforeUpgradeTest, ServesDeeplyNestedTxnFromClusterVersion4) {
+TEST_F(NodeLimitsTest, ServesDeeplyNestedTxn) {
   Serve();
   const auto invoke_with_depth = [&](int depth) {
     etcdserverpb::TxnRequest request;
@@ -250,11 +242,6 @@ TEST_F(NodeLimitsBeforeUpgradeTest, ServesDeeplyNestedTxnFromClusterVersion4) {
     txn->add_success()->mutable_request_put()->set_key("k");
     return Invoke(Method::kTxn, request);
   };
-  EXPECT_EQ(invoke_with_depth(8), "OK");
-  const Slot applied = node_.View()->applied();
-  EXPECT_THAT(invoke_with_depth(9), StartsWith("9 synod: the request requires a higher"));
-  EXPECT_EQ(node_.View()->applied(), applied) << "an older member could not decode the command";
-  node_.Apply(kv::RaiseClusterVersionRequest{kv::kNewestClusterVersion});
   EXPECT_EQ(invoke_with_depth(32), "OK");
   EXPECT_EQ(invoke_with_depth(33), "3 etcdserver: too many operations in txn request");
   EXPECT_EQ(Hits(Limit::kRequestSize), 1u);

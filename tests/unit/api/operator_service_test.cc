@@ -12,7 +12,7 @@ namespace {
 
 class OperatorServiceTest : public AuthFixture {
  protected:
-  OperatorServiceTest() : AuthFixture(kv::kInitialClusterVersion) {
+  OperatorServiceTest() {
     SetLearnerVersions(kv::kSupportedClusterVersions);
     ServeWithAuth();
   }
@@ -40,7 +40,7 @@ TEST_F(OperatorServiceTest, RequiresRootRole) {
   EXPECT_EQ(RecordBackup(1, "u"), kPermissionDeniedError);
 }
 
-// Older members would stop if they found either command in the log.
+// Older members would stop if they found the command in the log.
 TEST_F(OperatorServiceTest, ProposesNothingUntilAllMembersAreUpgraded) {
   const Slot applied = node_.View()->applied();
   const std::string prefix = absl::StrCat("9 synod: cannot raise the cluster version to ",
@@ -49,7 +49,6 @@ TEST_F(OperatorServiceTest, ProposesNothingUntilAllMembersAreUpgraded) {
   EXPECT_EQ(FinalizeUpgrade(), prefix + "supports at most version 1; upgrade it first");
   SetLearnerVersions({});
   EXPECT_EQ(FinalizeUpgrade(), prefix + "is unreachable; start it or remove it from the cluster");
-  EXPECT_THAT(RecordBackup(1), ::testing::HasSubstr("requires a higher cluster version"));
   EXPECT_EQ(node_.View()->applied(), applied);
 }
 
@@ -61,7 +60,6 @@ TEST_F(OperatorServiceTest, FinalizingAgainSucceedsEvenWithUnreachableMember) {
 }
 
 TEST_F(OperatorServiceTest, RecordsBackupOfExistingRevision) {
-  ASSERT_EQ(FinalizeUpgrade(), "OK");
   EXPECT_EQ(RecordBackup(-1), "3 synod: invalid backup revision -1; must be positive");
   EXPECT_THAT(RecordBackup(2), ::testing::HasSubstr("future revision"));
   EXPECT_EQ(node_.View()->LastBackup().response, kv::BackupRecord());

@@ -92,9 +92,7 @@ TEST_F(TokensTest, TokenIsInvalidAfterPasswordChangeOrUserDeletion) {
 
 class LoginsTest : public TokensTest {
  protected:
-  explicit LoginsTest(kv::ClusterVersion version = kv::kNewestClusterVersion) : node_(version) {
-    node_.Apply(kv::AuthRequest{kv::AddUser{"u"}});
-  }
+  LoginsTest() { node_.Apply(kv::AuthRequest{kv::AddUser{"u"}}); }
 
   // Uses `token` on a member that has not seen it before, and waits for any extension.
   bool Use(const TokenProvider& provider, const std::string& token) {
@@ -125,20 +123,6 @@ TEST_F(LoginsTest, SimpleTokenExpiresOnlyWhenUnused) {
   EXPECT_TRUE(Use(*provider, token));
   clock_.Advance(absl::Seconds(375));
   EXPECT_FALSE(Use(*provider, token));
-}
-
-class LoginsBeforeUpgradeTest : public LoginsTest {
- protected:
-  LoginsBeforeUpgradeTest() : LoginsTest(/*version=*/3) {}
-};
-
-TEST_F(LoginsBeforeUpgradeTest, ProposesNoExtension) {
-  const auto provider = MakeProvider("simple");
-  const std::string token = provider->Sign("u", auth_store_);
-  const Slot start = node_.View()->applied();
-  clock_.Advance(absl::Minutes(4));
-  EXPECT_TRUE(Use(*provider, token));
-  EXPECT_EQ(node_.View()->applied(), start);
 }
 
 TEST_F(LoginsTest, UnreadableExtensionIsAnErrorOnceTokenDependsOnIt) {

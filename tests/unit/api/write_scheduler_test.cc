@@ -27,15 +27,13 @@ TEST(WriteSchedulerTest, TimedOutWriteStaysInFlightUntilApplierCatchesUp) {
   scheduler.Finish(write, {});
 }
 
-TEST(WriteSchedulerTest, RunsIndependentLocksConcurrentlyOnceReadsAreBounded) {
-  TestNode node(kv::kInitialClusterVersion);
+TEST(WriteSchedulerTest, RunsIndependentLocksConcurrently) {
+  TestNode node;
   WriteScheduler scheduler(&node, /*max_waiters=*/100);
   const kv::RangeRequest owner{.key = "l/", .range_end = "l0", .limit = 1};
   const kv::TxnRequest lock{.compare = {{.key = "l/1"}},
                             .success = {kv::PutRequest{.key = "l/1"}, owner},
                             .failure = {kv::RangeRequest{.key = "l/1"}, owner}};
-  EXPECT_TRUE(scheduler.Describe(lock).is_unbounded);
-  node.Apply(kv::RaiseClusterVersionRequest{kv::kNewestClusterVersion});
   WriteQueue::Write write = scheduler.Describe(lock);
   for (int i = 0; i < 250; ++i) ASSERT_TRUE(scheduler.TryStart(write));
   for (int i = 0; i < 250; ++i) scheduler.Finish(write, {});

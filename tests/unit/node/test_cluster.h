@@ -187,14 +187,13 @@ class ClusterTest : public ::testing::Test {
     nodes_[i] = *std::move(node);
   }
 
-  // Starts all nodes and waits until each one serves linearizable reads at the newest version.
+  // Starts all nodes and waits until each one serves linearizable reads and knows the cluster UUID.
   void StartAll() {
     for (size_t i = 0; i < nodes_.size(); ++i) ASSERT_NO_FATAL_FAILURE(Start(i));
     for (size_t i = 0; i < nodes_.size(); ++i) AwaitServing(i);
     for (size_t i = 0; i < nodes_.size(); ++i) {
-      EXPECT_TRUE(testing::Await(kLongTimeout, [&] {
-        return backend(i).View()->cluster_version() == kv::kNewestClusterVersion;
-      }));
+      EXPECT_TRUE(testing::Await(
+          kLongTimeout, [&] { return static_cast<bool>(backend(i).Status().cluster_uuid); }));
     }
   }
 

@@ -58,8 +58,6 @@ absl::Status LocalShard::ToStatus(kv::Error error) {
     case kv::Error::kNoSpace:
     case kv::Error::kCorrupt:
       return absl::AbortedError("synod: the shard has an active alarm");
-    case kv::Error::kClusterVersionTooLow:
-      return absl::UnavailableError("synod: the cluster version does not support sharding");
     default:
       return absl::UnavailableError("synod: the member cannot read its state");
   }

@@ -18,13 +18,6 @@ constexpr absl::Duration kStopCheckLifetime = absl::Seconds(10);
 // Exceeds the number of writes that a shard can have made since the root last reached it.
 constexpr kv::Revision kDiscardRevisionBump = 1'000'000'000;
 
-absl::Status VersionTooLowError(absl::string_view name, kv::ClusterVersion version) {
-  return absl::FailedPreconditionError(
-      absl::StrCat("synod: sharding requires cluster version ", kv::kShardingClusterVersion,
-                   ", but ", name, " has version ", version,
-                   "; upgrade its members and run 'synodctl cluster-version finalize'"));
-}
-
 absl::Status CheckShardUrls(const shardpb::Shard& shard, const shardpb::Shard& root) {
   const bool needs_tls = std::ranges::any_of(
       etcd::UrlsOf(root), [](const std::string& url) { return url.starts_with("https:"); });
@@ -97,24 +90,20 @@ void ShardAdmin::AddShard(const shardpb::AddShardRequest& request, MonotonicTime
 }
 
 void ShardAdmin::Identify(shardpb::Shard shard, MonotonicTime deadline, MapCallback done) {
-  // A new cluster raises its version and chooses its UUID shortly after it has formed.
-  const auto retry_or_fail = [=, this](const absl::Status& error) {
-    if (local_.Now() + kShardProbeTimeout >= deadline) return done(error);
+  // A new cluster chooses its UUID shortly after it has formed.
+  if (!local_.backend.Status().cluster_uuid) {
+    if (local_.Now() + kShardProbeTimeout >= deadline)
+      return done(absl::UnavailableError("synod: the cluster has not formed yet"));
     local_.tasks.RunAfter(kShardRetryDelay, [=, this] { Identify(shard, deadline, done); });
-  };
-  const kv::ClusterVersion version = local_.View().store->cluster_version();
-  if (version < kv::kShardingClusterVersion || !local_.backend.Status().cluster_uuid)
-    return retry_or_fail(VersionTooLowError("this cluster", version));
+    return;
+  }
   auto on_response = [=, this](const absl::StatusOr<shardpb::Response>& response) mutable {
     if (absl::IsUnavailable(response.status())) return done(response.status());
     if (!response.ok() || !ClusterUuid::Parse(response->identity().uuid())) {
       return done(absl::FailedPreconditionError(
           "synod: the endpoints must be the client URLs of nodes that support "
-          "sharding, not those of a balancer, etcd or an older release"));
+          "sharding, not those of a balancer or etcd"));
     }
-    if (response->identity().cluster_version() < kv::kShardingClusterVersion)
-      return retry_or_fail(
-          VersionTooLowError("the new shard", response->identity().cluster_version()));
     shard.set_uuid(response->identity().uuid());
     shardpb::ShardMap map = CurrentMap();
     if (etcd::FindShard(map, shard.name()) != nullptr) return Register(shard, deadline, done);

@@ -154,7 +154,6 @@ absl::StatusOr<shardpb::Response> ShardServer::Identify(bool lists_urls) const {
   shardpb::Response response;
   shardpb::Identity& identity = *response.mutable_identity();
   identity.set_uuid(node.cluster_uuid.ToString());
-  identity.set_cluster_version(local_.View().store->cluster_version());
   if (!lists_urls) return response;
   for (const std::string& url : ShardUrlsOf(node.members)) identity.add_client_urls(url);
   return response;

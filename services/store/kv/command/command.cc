@@ -180,19 +180,6 @@ class Decoder final : public FieldReader<RequestKinds> {
   uint8_t PeekByte() const { return ByteReader(reader_.remaining()).ReadFixed<uint8_t>(); }
 };
 
-constexpr int kMaxTxnDepthBeforeVersion4 = 8;
-
-int NestingDepth(const TxnRequest& txn) {
-  int depth = 0;
-  for (const auto* branch : {&txn.success, &txn.failure}) {
-    for (const Operation& operation : *branch) {
-      if (const auto* nested = std::get_if<TxnRequest>(&operation))
-        depth = std::max(depth, NestingDepth(*nested));
-    }
-  }
-  return depth + 1;
-}
-
 }  // namespace
 
 uint32_t CommandLimits::AllowanceFor(const Request& request, uint32_t scheduled) const {
@@ -236,18 +223,6 @@ bool MayDiscardHistory(absl::string_view bytes) {
       return tag == RequestKinds::Of<CompactRequest>() || tag == RequestKinds::Of<ShardRequest>();
   }
   return false;
-}
-
-// RaiseClusterVersionRequest is the only request that is proposed before the version that added it.
-// Its proposer checks that all members support the new version.
-ClusterVersion MinClusterVersion(const Request& request) {
-  if (std::holds_alternative<RecordBackupRequest>(request)) return 2;
-  if (std::holds_alternative<ExtendLoginRequest>(request)) return 4;
-  if (std::holds_alternative<ShardRequest>(request)) return kShardingClusterVersion;
-  if (std::holds_alternative<MarkTimeRequest>(request)) return kTimeIndexClusterVersion;
-  const auto* txn = std::get_if<TxnRequest>(&request);
-  if (txn != nullptr && NestingDepth(*txn) > kMaxTxnDepthBeforeVersion4) return 4;
-  return kInitialClusterVersion;
 }
 
 }  // namespace synod::kv

@@ -7,8 +7,8 @@
 //   1. A new header field that has no effect below a new cluster version. Older releases skip it.
 //   2. A new request type, which is required for any other change, such as a field that must
 //      never be ignored (like the principal). Existing request types keep their encoding. The new
-//      type belongs to a new cluster version (model/cluster_version.h), and MinClusterVersion()
-//      keeps it out of the log until all members can decode it.
+//      type belongs to a new cluster version (model/cluster_version.h), and must not be proposed
+//      below that version, because a member that cannot decode a command stops.
 #ifndef SYNOD_SERVICES_STORE_KV_COMMAND_COMMAND_H_
 #define SYNOD_SERVICES_STORE_KV_COMMAND_COMMAND_H_
 
@@ -63,8 +63,7 @@ struct CommandHeader {
   uint8_t client_hash = 0;
 
   // If nonzero, the proposer's limit for this command, which replaces the one in
-  // ClusterVersionRules. Members with different flags therefore compute the same result. Ignored
-  // before cluster version 4.
+  // ClusterVersionRules. Members with different flags therefore compute the same result.
   //   - A transaction whose comparisons cost more keys fails with kAllowanceExceeded. It then has
   //     no effect, not even on deduplication, so it can be proposed again.
   //   - A lease revocation deletes at most this many keys.
@@ -117,9 +116,6 @@ bool IsDecodable(absl::string_view bytes);
 // Returns whether the encoded command may make past revisions unreadable, without decoding it.
 // That applies to a CompactRequest, and to a ShardRequest, which may compact or purge.
 bool MayDiscardHistory(absl::string_view bytes);
-
-// Returns the lowest cluster version at which `request` may be proposed.
-ClusterVersion MinClusterVersion(const Request& request);
 
 // Part of the encoding, so raising it requires a new cluster version. Protobuf and JSON parsers
 // stop at 100 levels, and a transaction takes three levels in JSON.

@@ -39,14 +39,10 @@ enum class Kind : uint8_t {
   kInitTokenKey = 22,  // Sets the key that signs auth tokens.
   // Top-level requests, continued.
   kOpenSession = 23,  // Opens a session for exactly-once writes (dedup/table.h).
-  // Added with cluster version 2.
   kRaiseClusterVersion = 24,
   kRecordBackup = 25,
-  // Added with cluster version 4.
   kExtendLogin = 26,
-  // Added with cluster version 5.
   kShard = 27,
-  // Added with cluster version 6.
   kMarkTime = 28,
 };
 

@@ -129,8 +129,8 @@ absl::StatusOr<bool> IsEndedGrant(const Versions& versions, LeaseGrantId grant) 
 absl::Status DeleteGrantKeys(Mutation& mutation, LeaseGrantId grant,
                              const ClusterVersionRules& rules) {
   const LeaseRecord lease{.id = grant.lease, .grant_id = grant.grant_id};
-  ASSIGN_OR_RETURN(const RevokedKeys batch, SelectRevokedKeys(mutation.versions(), lease,
-                                                              rules.max_keys_per_command, rules));
+  ASSIGN_OR_RETURN(const RevokedKeys batch,
+                   SelectRevokedKeys(mutation.versions(), lease, rules.max_revoked_keys, rules));
   return mutation.DeleteLeaseKeys(grant, batch.keys, batch.next_key);
 }
 
@@ -209,7 +209,7 @@ absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes,
   }
   LeaseRecord& lease = *found;
   const int64_t max_keys =
-      request.allow_large ? rules.max_keys_per_command : rules.max_small_lease_keys;
+      request.allow_large ? rules.max_revoked_keys : rules.max_small_lease_keys;
 
   ASSIGN_OR_RETURN(RevokedKeys batch, SelectRevokedKeys(writes, lease, max_keys, rules));
   LeaseRevokeResponse response{

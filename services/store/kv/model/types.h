@@ -345,7 +345,6 @@ struct AuthResponse {
 };
 
 // Postpones the expiry of a simple token that is in use (auth/logins.h). Times are Unix seconds.
-// Requires cluster version 4.
 struct ExtendLoginRequest {
   std::string user{};
   int64_t signed_expiry = 0;  // the expiry in the token, which identifies the login
@@ -384,14 +383,14 @@ struct BackupRecord {
   friend bool operator==(const BackupRecord&, const BackupRecord&) = default;
 };
 
-// Replaces the record of the last backup. Requires cluster version 2.
+// Replaces the record of the last backup.
 struct RecordBackupRequest {
   BackupRecord backup{};
 };
 
 struct RecordBackupResponse {};
 
-// A step of the sharding protocol (shard/). Requires cluster version 5.
+// A step of the sharding protocol (shard/).
 struct ShardRequest {
   std::string command{};  // a serialized synod.sharding.v1.Command
 };
@@ -412,7 +411,7 @@ struct TimeMark {
   friend bool operator==(const TimeMark&, const TimeMark&) = default;
 };
 
-// Adds a mark to the time index and erases others. Requires cluster version 6.
+// Adds a mark to the time index and erases others.
 struct MarkTimeRequest {
   TimeMark mark{};
   std::vector<Revision> erased_revisions{};
@@ -511,9 +510,8 @@ enum class Error : uint8_t {
   kAuthOldRevision,    // the user was recreated or the password changed after authentication
   kAuthStoreTooLarge,  // users and roles would exceed `max_auth_bytes`
 
-  kClusterVersionTooLow,  // the request type requires a higher cluster version
-  kAllowanceExceeded,     // see CommandHeader::allowance; never stored
-  kUnreadable,            // reads only: this replica's data is damaged
+  kAllowanceExceeded,   // see CommandHeader::allowance; never stored
+  kUnreadable,          // reads only: this replica's data is damaged
   kResponseUnreadable,  // the write was applied, but a value in its response is lost; never stored
   kWrongShard,          // this shard does not serve the request now (shard/placement.h)
 };

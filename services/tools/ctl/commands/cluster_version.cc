@@ -16,14 +16,8 @@
 namespace synod::ctl {
 namespace {
 
-absl::Status NodeNotUpgradedError() {
-  return absl::FailedPreconditionError(
-      "the node that served the request supports only cluster version 1; upgrade it first");
-}
-
 absl::StatusOr<cluster::v1::View> FetchViewWithVersions(const Session& session) {
   ASSIGN_OR_RETURN(auto view, FetchView(session, session.Connect()));
-  if (view.cluster_version() == 0) return NodeNotUpgradedError();
   RETURN_IF_ERROR(CheckUnrestricted(view));
   return view;
 }
@@ -55,7 +49,6 @@ ExitCode FinalizeUpgrade(const Session& session) {
   using cluster::v1::Cluster;
   const auto response = Call<Cluster>(session, session.Connect(), &Cluster::Stub::FinalizeUpgrade,
                                       cluster::v1::FinalizeUpgradeRequest());
-  if (absl::IsUnimplemented(response.status())) return Session::Fail(NodeNotUpgradedError());
   return PrintResponse(session, response, [](const cluster::v1::FinalizeUpgradeResponse& result) {
     std::cout << "Cluster version: " << result.cluster_version() << "\n";
   });

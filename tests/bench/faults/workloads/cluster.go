@@ -200,11 +200,6 @@ func (c *cluster) startMembers() {
 	}
 	for _, m := range c.members {
 		c.awaitHealthy(m.metricsURL)
-		// A new Synod cluster writes the oldest format until it has raised its version.
-		await("the newest cluster version", func() {
-			version := m.metric("synod_cluster_version")
-			require(version == m.metric("synod_cluster_version_max_supported"), "at %v", version)
-		})
 	}
 }
 

@@ -125,8 +125,6 @@ TEST_F(HistoryCallsTest, ExplainsUnavailableTimes) {
   EXPECT_THAT(
       RevisionAt(150),
       ::testing::EndsWith("compacted; the oldest available time is 1970-01-01T00:00:00.200Z"));
-  store_.SetClusterVersion(kv::kTimeIndexClusterVersion - 1);
-  EXPECT_THAT(RevisionAt(200), ::testing::HasSubstr("synodctl cluster-version"));
 }
 
 }  // namespace

@@ -27,7 +27,7 @@ inline constexpr char kInvalidTokenError[] = "16 etcdserver: invalid auth token"
 
 class AuthFixture : public ::testing::Test {
  protected:
-  explicit AuthFixture(kv::ClusterVersion version = kv::kNewestClusterVersion) : node_(version) {
+  AuthFixture() {
     options_.listen = {"127.0.0.1:0"};
     options_.backups.dir = directory_.path();
     options_.password_cost = kMinPasswordCost;

@@ -20,9 +20,7 @@ namespace synod::api {
 
 class NodeWithServer {
  public:
-  explicit NodeWithServer(ClientServerOptions options = {},
-                          kv::ClusterVersion version = kv::kNewestClusterVersion)
-      : node(version) {
+  explicit NodeWithServer(ClientServerOptions options = {}) {
     options.listen = {"127.0.0.1:0"};
     auto start_result = ClientServer::Start(std::move(options), &node);
     EXPECT_TRUE(start_result.ok()) << start_result.status();

@@ -4,7 +4,7 @@
 
 #include "common/base/check.h"
 #include "services/store/kv/command/command.h"
-#include "tests/support/cluster_version.h"
+#include "services/store/kv/state_machine.h"
 #include "tests/support/memory_engine.h"
 
 namespace synod::api {
@@ -12,9 +12,9 @@ namespace synod::api {
 // Header for internal commands, which skip permission checks.
 const kv::CommandHeader kInternalHeader{.member = NodeId(0xa2)};
 
-TestNode::TestNode(kv::ClusterVersion version)
+TestNode::TestNode()
     : engine_(storage::OpenMemoryEngine(std::make_shared<storage::MemoryDisk>()).value()),
-      machine_(testing::OpenStateMachine(engine_.get(), {.clock = &clock_}, version)) {
+      machine_(kv::StateMachine::Open(engine_.get(), {.clock = &clock_}).value()) {
   {
     absl::MutexLock lock(&mutex_);
     status_.cluster = ClusterId(0xc1);

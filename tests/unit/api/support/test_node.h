@@ -24,7 +24,7 @@ namespace synod::api {
 class TestNode final : public cluster::Backend {
  public:
   // Only tests of upgrades should pass an older version.
-  explicit TestNode(kv::ClusterVersion version = kv::kNewestClusterVersion);
+  TestNode();
 
   // These methods make asynchronous requests fail or stall (see request_queue.h).
   void FailWith(group::Failure failure) { requests_.FailWith(failure); }

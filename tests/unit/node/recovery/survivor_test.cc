@@ -143,15 +143,14 @@ TEST_F(SurvivorTest, CombinesStateWithChosenAndAcceptedValues) {
 TEST_F(SurvivorTest, GuessesComparisonWithoutOutcomeOnlyOnRequest) {
   const std::string value(500, 'v');
   const std::string commands[] = {
-      kv::EncodeCommand(kv::RaiseClusterVersionRequest{kv::kNewestClusterVersion}),
       kv::EncodeCommand(kv::PutRequest{.key = "a", .value = value}),
       kv::EncodeCommand(kv::TxnRequest{
           .compare = {{.target = kv::CompareTarget::kValue, .key = "a", .value = value}}})};
   auto state = datadir::RocksdbStateStore(env_, dir_.path()).Open(dir_ / "state").value();
-  for (uint64_t slot = 1; slot <= 3; ++slot) {
+  for (uint64_t slot = 1; slot <= 2; ++slot) {
     const std::string& command = commands[slot - 1];
     Vote(slot, kOldBallot, paxos::Value::FromCommands({{{kSelf, slot}, command}}), slot - 1);
-    if (slot == 3) break;
+    if (slot == 2) break;
     const kv::SlotCommands chosen{Slot(slot), {command}};
     ASSERT_TRUE(state->machine->Apply({{chosen}}).ok());
   }

@@ -5,6 +5,6 @@ synod_test(cluster_test
     lease_expiry_queue_test.cc lessor_test.cc member_changes_test.cc membership_rules_test.cc
     map_rules_test.cc repairer_test.cc shard_caller_test.cc upgrade_finalizer_test.cc
     time_marker_test.cc
-  DEPS synod::api_test_node synod::cluster synod::memory_engine synod::scenarios
+  DEPS synod::api_test_node synod::cluster synod::memory_engine synod::scenarios synod::next_version
        synod::fault_env synod::rocksdb_engine synod::test_support synod::watch
   LOAD light)

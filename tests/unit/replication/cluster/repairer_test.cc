@@ -27,7 +27,6 @@ class RepairerTest : public ::testing::Test {
  protected:
   RepairerTest() {
     machine().SetDamageHandler(&repairer_);
-    Apply(kv::RaiseClusterVersionRequest{kv::kNewestClusterVersion});
     for (const char* key : {"a", "b"}) Apply(kv::PutRequest{.key = key, .value = ValueOf(key)});
     repairer_.RunOnce();
   }

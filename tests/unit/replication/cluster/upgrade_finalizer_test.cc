@@ -7,8 +7,8 @@
 namespace synod::cluster {
 namespace {
 
-constexpr kv::ClusterVersionRange kUpgraded = kv::kSupportedClusterVersions;
-constexpr kv::ClusterVersionRange kOutdated{1, kv::kNewestClusterVersion - 1};
+const kv::ClusterVersionRange kUpgraded = kv::kSupportedClusterVersions;
+const kv::ClusterVersionRange kOutdated{1, kv::kNewestClusterVersion - 1};
 constexpr kv::ClusterVersionRange kUnreachable{};
 
 class FinalizationTimerTest : public ::testing::Test {

@@ -5,7 +5,7 @@
 #include <memory>
 
 #include "services/replication/group/pipeline/applied_state.h"
-#include "tests/support/cluster_version.h"
+#include "services/store/kv/state_machine.h"
 #include "tests/support/memory_engine.h"
 
 namespace synod::group {
@@ -13,7 +13,7 @@ namespace synod::group {
 inline std::shared_ptr<State> EmptyState() {
   auto state = std::make_shared<State>();
   state->engine = storage::OpenMemoryEngine(std::make_shared<storage::MemoryDisk>()).value();
-  state->machine = testing::OpenStateMachine(state->engine.get());
+  state->machine = kv::StateMachine::Open(state->engine.get()).value();
   return state;
 }
 

@@ -13,7 +13,7 @@ synod_test(kv_test
     support/random_requests.cc support/text.cc
   DEPS
     synod::fault_env synod::kv synod::memory_engine synod::reference_model synod::rocksdb_engine
-    synod::test_support Threads::Threads
+    synod::next_version synod::test_support Threads::Threads
   SLOW
     *.RandomHistories* KeyBudgetTest.* KeyHistoryTest.MatchesModel
     LargeRangesTest.* Seeds/ReferenceModelTest.*)

@@ -1,3 +1,4 @@
+// Version 2 in these tests is that of tests/support/next_version_table.cc.
 #include "services/store/kv/model/cluster_version.h"
 
 #include <gmock/gmock.h>
@@ -19,17 +20,11 @@ ClusterVersion RaiseClusterVersion(Store& store, ClusterVersion version) {
 
 // Changing any of these values would change the results of replaying an existing log.
 TEST(ClusterVersionTest, RulesOfReleasedVersionsDoNotChange) {
-  for (const ClusterVersion version : {1u, 2u, 3u, 4u}) {
-    const ClusterVersionRules& rules = RulesOf(version);
-    EXPECT_THAT(
-        rules,
-        ::testing::FieldsAre(
-            5 + version, version >= 3, 16u << 20, 128u, 1 << 20,
-            ::testing::FieldsAre(128, 8, 4, 1024, 128u, version >= 3 ? 16 : 0),
-            version >= 4 ? 64u << 10 : 0, version >= 4 ? 320 : 0, version >= 4, version >= 4, 64,
-            64u << 20, (version >= 4 ? 16u : 4u) << 20, 4096u, 1024u,
-            ::testing::FieldsAre(1 << 19, 1 << 13, 256, 1024, 96u, 2u << 20, 64 << 20, 256)));
-  }
+  using ::testing::FieldsAre;
+  EXPECT_THAT(RulesOf(1),
+              FieldsAre(12u, 64u << 10, 320, 128u, FieldsAre(128, 128u, 512u, 16), 1 << 21, 1 << 20,
+                        64u << 20, 64, 16u << 20, 4096u, 1024u,
+                        FieldsAre(1 << 19, 1 << 13, 256, 1024, 96u, 2u << 20, 64 << 20, 256)));
 }
 
 TEST(ClusterVersionTest, EveryVersionHasItsOwnStateFormat) {
@@ -39,7 +34,7 @@ TEST(ClusterVersionTest, EveryVersionHasItsOwnStateFormat) {
 }
 
 TEST(ClusterVersionTest, RaiseIsDurableAndKeepsRevision) {
-  Store store({}, kInitialClusterVersion);
+  Store store;
   const auto old_view = store.machine().View();
   EXPECT_EQ(RaiseClusterVersion(store, 2), 2u);
   EXPECT_EQ(old_view->cluster_version(), 1u);
@@ -50,7 +45,7 @@ TEST(ClusterVersionTest, RaiseIsDurableAndKeepsRevision) {
 }
 
 TEST(ClusterVersionTest, VersionNeverDecreases) {
-  Store store({}, kInitialClusterVersion);
+  Store store;
   RaiseClusterVersion(store, 2);
   for (const ClusterVersion version : {0u, 1u, 2u}) {
     EXPECT_EQ(RaiseClusterVersion(store, version), 2u);
@@ -58,7 +53,7 @@ TEST(ClusterVersionTest, VersionNeverDecreases) {
 }
 
 TEST(ClusterVersionTest, StopsBeforeSlotThatRaisesToUnsupportedVersion) {
-  Store store({}, kInitialClusterVersion);
+  Store store;
   const std::string put = EncodeCommand(PutRequest{.key = "a"});
   const std::string raise = EncodeCommand(RaiseClusterVersionRequest{kNewestClusterVersion + 1});
   const SlotCommands slot{Slot(1), {put, raise}};
@@ -69,7 +64,7 @@ TEST(ClusterVersionTest, StopsBeforeSlotThatRaisesToUnsupportedVersion) {
 }
 
 TEST(ClusterVersionTest, OpenRejectsStateOfUnsupportedVersion) {
-  Store store({}, kInitialClusterVersion);
+  Store store;
   std::string format = EncodeFormat(kNewestClusterVersion);
   ++format[0];
   const auto batch = store.engine().NewBatch();
@@ -81,19 +76,18 @@ TEST(ClusterVersionTest, OpenRejectsStateOfUnsupportedVersion) {
 }
 
 TEST(ClusterVersionTest, NewVersionGovernsTheSlotsAfterTheRaise) {
-  Store store({}, kInitialClusterVersion);
-  const RecordBackupRequest request{{.unix_time_ms = 1000, .revision = 1}};
-  EXPECT_EQ(store.machine().Precheck(request, {}), Error::kClusterVersionTooLow);
+  Store store;
   const std::string raise = EncodeCommand(RaiseClusterVersionRequest{2});
-  const std::string record = EncodeCommand(request);
-  EXPECT_EQ(store.ApplyEncoded({raise, record})[1].error, Error::kClusterVersionTooLow);
-  EXPECT_EQ(store.machine().Precheck(request, {}), Error::kNone);
-  EXPECT_EQ(store.Apply(request).error, Error::kNone);
+  const std::string txn =
+      EncodeCommand(TxnRequest{.compare = {{.key = "a", .range_end = "b"}}}, {.allowance = 100});
+  const SlotCommands slots[] = {{Slot(1), {raise, txn}}, {Slot(2), {txn}}};
+  const std::vector<Result> results = store.machine().Apply(slots).value();
+  EXPECT_EQ(results[1].error, Error::kAllowanceExceeded);
+  EXPECT_EQ(results[2].error, Error::kNone);
 }
 
 TEST(BackupRecordTest, KeepsLatestReportOfExistingRevision) {
-  Store store({}, kInitialClusterVersion);
-  RaiseClusterVersion(store, 2);
+  Store store;
   store.Put("a", "1");
   EXPECT_EQ(store.machine().View()->LastBackup().response, BackupRecord());
   store.Apply(RecordBackupRequest{{.unix_time_ms = 9000, .revision = 1}});

@@ -32,8 +32,7 @@ struct Log {
 // A replica that applies the log at its own pace.
 class Replica {
  public:
-  Replica(const StateMachine::Options& options, ClusterVersion version, Random random)
-      : store_(options, version), random_(random) {}
+  Replica(const StateMachine::Options& options, Random random) : store_(options), random_(random) {}
 
   // Applies the remaining slots in batches of random size. A batch may start with slots that have
   // already been applied.
@@ -73,8 +72,6 @@ class Replica {
     }
     if (random_.Chance(0.05)) store_.Reopen();
   }
-
-  void Upgrade() { store_.SetClusterVersion(kNewestClusterVersion); }
 
   StateMachine& machine() { return store_.machine(); }
 
@@ -159,29 +156,25 @@ class ReferenceModelTest : public ::testing::TestWithParam<uint64_t> {
 };
 
 TEST_P(ReferenceModelTest, ResultsAndReadsMatchModel) {
-  // These requests have the same results at every cluster version, so the replicas may differ.
   Replica replicas[] = {
       Replica({.cache_bytes = 0,
                .max_bucket_keys = 1,
                .small_delete_bytes = 0,
                .small_value_threshold = 0,
                .value_file_bytes = 64},
-              kNewestClusterVersion, random_.Fork()),
+              random_.Fork()),
       Replica({.cache_bytes = 700,
                .max_bucket_keys = 4,
                .small_delete_bytes = 8,
                .small_value_threshold = 1,
                .value_file_bytes = 200},
-              kInitialClusterVersion, random_.Fork()),
-      Replica({.cache_bytes = 1 << 20},
-              GetParam() % 2 == 0 ? kInitialClusterVersion : kNewestClusterVersion, random_.Fork()),
+              random_.Fork()),
+      Replica({.cache_bytes = 1 << 20}, random_.Fork()),
   };
-  const auto upgrade_step = static_cast<int>(random_.Below(120));
   std::shared_ptr<const ReadView> old_view = replicas[0].machine().View();
   ReferenceModel old_model = model_;
   for (int step = 0; step < 120; ++step) {
     for (uint64_t i = random_.Below(4); i > 0; --i) ASSERT_NO_FATAL_FAILURE(AppendRandomSlot());
-    if (step == upgrade_step) replicas[1].Upgrade();
     for (Replica& replica : replicas) {
       ASSERT_NO_FATAL_FAILURE(replica.RunRandomMaintenance());
       ASSERT_NO_FATAL_FAILURE(replica.CatchUp(log_)) << "step " << step;

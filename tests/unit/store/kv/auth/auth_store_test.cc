@@ -177,20 +177,13 @@ TEST_F(AuthStoreTest, SurvivesRestart) {
 }
 
 TEST_F(AuthStoreTest, LimitsEncodedSize) {
-  store.SetClusterVersion(kInitialClusterVersion);
-  const std::string name(1 << 20, 'n');
+  const std::string name(4 << 20, 'n');
   for (const char* suffix : {"a", "b", "c"})
     EXPECT_EQ(ChangeAuth(AddRole{name + suffix}), Error::kNone);
   EXPECT_EQ(ChangeAuth(AddRole{name}), Error::kAuthStoreTooLarge);
   EXPECT_EQ(auth().roles().size(), 3u);
   EXPECT_EQ(ChangeAuth(DeleteRole{name + "a"}), Error::kNone);
   EXPECT_EQ(ChangeAuth(AddRole{name}), Error::kNone);
-}
-
-TEST_F(AuthStoreTest, ClusterVersion4RaisesSizeLimit) {
-  store.SetClusterVersion(4);
-  EXPECT_EQ(ChangeAuth(AddRole{std::string(15 << 20, 'a')}), Error::kNone);
-  EXPECT_EQ(ChangeAuth(AddRole{std::string(1 << 20, 'b')}), Error::kAuthStoreTooLarge);
 }
 
 TEST_F(AuthStoreTest, ProposerLimitsOnlyGrowth) {
@@ -200,18 +193,15 @@ TEST_F(AuthStoreTest, ProposerLimitsOnlyGrowth) {
                {.allowance = CommandLimits{.max_auth_bytes = max_bytes}.AllowanceFor(request)})
         .error;
   };
-  store.SetClusterVersion(3);
-  EXPECT_EQ(apply({AddRole{std::string(2000, 'a')}}, 1024), Error::kNone) << "ignored";
-  store.SetClusterVersion(4);
+  EXPECT_EQ(apply({AddRole{std::string(2000, 'a')}}, 4096), Error::kNone);
   EXPECT_EQ(apply({AddRole{std::string(17 << 20, 'b')}}, 32 << 20), Error::kNone);
   EXPECT_EQ(apply({AddRole{"c"}}, 1024), Error::kAuthStoreTooLarge);
   EXPECT_EQ(apply({DeleteRole{std::string(2000, 'a')}}, 1024), Error::kNone);
 }
 
-TEST_F(AuthStoreTest, RestoredStoreAboveInitialLimitAcceptsTokenKey) {
-  store.SetClusterVersion(kInitialClusterVersion);
+TEST_F(AuthStoreTest, RestoredStoreAboveLimitAcceptsTokenKey) {
   AuthStore restored;
-  restored.Apply(AddRole{std::string(5 << 20, 'a')});
+  restored.Apply(AddRole{std::string(17 << 20, 'a')});
   const auto batch = store.engine().NewBatch();
   batch->Put(storage::Column::kMeta, kAuthKey, restored.Encode());
   ASSERT_TRUE(store.engine().Write(*batch).ok() && store.engine().Flush().ok());

@@ -250,7 +250,7 @@ uint64_t HashOfEvictionWorkload(int slots_per_restart) {
 
 // Members that run different releases must evict the same entries.
 TEST(EvictionOrderTest, MatchesFirstReleaseRegardlessOfRestarts) {
-  constexpr uint64_t kHashInFirstRelease = 14761552139091260208u;  // Computed by 1.0.0.
+  constexpr uint64_t kHashInFirstRelease = 14761552139091260208u;
   for (const int slots_per_restart : {1, 37, 2000}) {
     EXPECT_EQ(HashOfEvictionWorkload(slots_per_restart), kHashInFirstRelease) << slots_per_restart;
   }

@@ -192,7 +192,7 @@ TEST_F(LargeLeasesTest, RevokesInBatchesWhenLeaseExceedsLimits) {
   RequestBudget budget(/*max_response_bytes=*/0);
   const auto count_live_keys = [&] { return *CountLiveKeys(writes, {"k/", "k0"}, kNewest); };
 
-  EXPECT_TRUE(revoke({.max_keys_per_command = 1111}).more);
+  EXPECT_TRUE(revoke({.max_revoked_keys = 1111}).more);
   EXPECT_EQ(count_live_keys(), 2 * kKeysPerLease - 1111);
   EXPECT_EQ(revoke({.max_revoked_key_bytes = 10 * NumberedKey(0).size()}).keys, 10);
   // Between two batches, attach a key that sorts before the lease's remaining keys. The next batch

@@ -38,7 +38,7 @@ size_t BytesInColumns(Store& store) {
 // If values were copied, a 20-byte command could make every replica copy a megabyte, and copy it
 // again whenever the log is replayed.
 TEST(LargeValuesTest, LaterWritesToKeyDoNotCopyItsValue) {
-  Store store({}, kInitialClusterVersion);
+  Store store;
   for (int i = 0; i < 10; ++i) store.Put(absl::StrCat("big/", i), LargeValue('x'));  // revision 11
   for (int i = 0; i < 20; ++i) {
     ASSERT_EQ(store.Apply(PutRequest{.key = "big/0", .ignore_value = true}).error, Error::kNone);
@@ -56,7 +56,7 @@ TEST(LargeValuesTest, LaterWritesToKeyDoNotCopyItsValue) {
 }
 
 TEST(LargeValuesTest, ReadsTreatLargeValuesLikeSmallValues) {
-  Store store({}, kInitialClusterVersion);
+  Store store;
   store.Put("a", LargeValue('a'));
   store.Put("b", LargeValue('b'));
   EXPECT_EQ(store

@@ -19,9 +19,7 @@ std::vector<TimeMark> MarksAtTimes(const std::vector<int64_t>& times) {
 
 TEST(TimeIndexTest, RejectsInvalidMarks) {
   const MarkTimeRequest request{{1, 10}};
-  Store store({}, kTimeIndexClusterVersion - 1);
-  EXPECT_EQ(store.Apply(request, {.ballot_round = 1}).error, Error::kClusterVersionTooLow);
-  store.SetClusterVersion(kTimeIndexClusterVersion);
+  Store store;
   EXPECT_EQ(store.Apply(request).error, Error::kPermissionDenied);
   EXPECT_EQ(store.Apply(MarkTimeRequest{{2, 10}}, {.ballot_round = 1}).error,
             Error::kFutureRevision);

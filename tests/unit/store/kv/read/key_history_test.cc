@@ -60,8 +60,7 @@ TEST(KeyHistoryTest, MatchesModel) {
     Store store({.cache_bytes = 4096,
                  .max_bucket_keys = 2 + seed % 7,
                  .small_delete_bytes = seed % 4 * 8,
-                 .small_value_threshold = seed % 4},
-                seed % 3 == 0 ? kInitialClusterVersion : kNewestClusterVersion);
+                 .small_value_threshold = seed % 4});
     KeyHistoryModel model;
     for (int step = 0; step < 200; ++step) {
       const Request request = requests.Command(store.revision());

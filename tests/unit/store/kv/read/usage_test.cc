@@ -105,14 +105,12 @@ class UsageModelTest : public ::testing::TestWithParam<uint64_t> {
   Store store_{{.cache_bytes = 4096,
                 .max_bucket_keys = 6,
                 .small_delete_bytes = GetParam() % 3 * 800,
-                .value_file_bytes = 4096},
-               kInitialClusterVersion};
+                .value_file_bytes = 4096}};
   std::vector<ModelVersion> model_;
 };
 
-TEST_P(UsageModelTest, MatchesModelBeforeAndAfterUpgrade) {
+TEST_P(UsageModelTest, MatchesModel) {
   for (int step = 0; step < 600 && !HasFailure(); ++step) {
-    if (step == 200) store_.SetClusterVersion(kNewestClusterVersion);
     ChangeRandomly();
     CheckRandomQuery();
   }

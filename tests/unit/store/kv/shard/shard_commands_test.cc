@@ -32,9 +32,8 @@ class ShardCommandsTest : public ShardedStoresTest {
   }
 };
 
-TEST_F(ShardCommandsTest, RequiresClusterVersionAndInternalHeader) {
+TEST_F(ShardCommandsTest, RequiresInternalHeader) {
   const ShardRequest join{JoinCommand("s3").SerializeAsString()};
-  EXPECT_EQ(Store({}, 4).Apply(join, {.member = NodeId(1)}).error, Error::kClusterVersionTooLow);
   EXPECT_EQ(Store().Apply(join).error, Error::kPermissionDenied);
   EXPECT_EQ(Text(s1_.Apply(ShardRequest{"\xff"}, {.member = NodeId(1)})), "not accepted at 1");
 }

@@ -14,25 +14,15 @@
 #include "services/store/kv/command/command.h"
 #include "services/store/kv/mvcc/format.h"
 #include "services/store/kv/state_machine.h"
-#include "tests/support/cluster_version.h"
 #include "tests/support/memory_engine.h"
 
 namespace synod::kv {
 
 class Store {
  public:
-  explicit Store(const StateMachine::Options& options = {},
-                 ClusterVersion version = kNewestClusterVersion)
-      : options_(options) {
+  explicit Store(const StateMachine::Options& options = {}) : options_(options) {
     Reopen();
-    SetClusterVersion(version);
-  }
-
-  // Changes the cluster version without using a slot. Flushes and reopens the store.
-  void SetClusterVersion(ClusterVersion version) {
-    testing::StoreClusterVersion(*engine_, version);
     SYNOD_CHECK(engine_->Flush().ok());
-    Reopen();
   }
 
   // Simulates a restart, which loses all unflushed writes.
