@@ -91,9 +91,7 @@ void CheckVersions(const Roster& roster, std::vector<Finding>& findings) {
   for (const RosterEntry& member : roster.members) {
     const View* const view = member.view();
     if (view == nullptr) continue;
-    const std::string build = view->release().empty()
-                                  ? "an earlier release"
-                                  : absl::StrCat(view->release(), " (", view->commit(), ")");
+    const std::string build = absl::StrCat(view->release(), " (", view->commit(), ")");
     names_by_build[build].push_back(member.name);
   }
   if (names_by_build.size() < 2) return;

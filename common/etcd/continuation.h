@@ -21,8 +21,8 @@ inline constexpr char kContinuationKey[] = "synod-continuation";
 // Holds a voucher, which proves that the sender knows a user's password. On an Authenticate call,
 // any value requests a voucher, and the response headers return it under the same key.
 inline constexpr char kVoucherKey[] = "synod-voucher";
-// The value of kForwardedKey if the balancer itself has set kContinuationKey. A balancer of release
-// 1.0.0 forwards the client's kContinuationKey, but always adds kForwardedKey with another value.
+// The value of kForwardedKey if the balancer itself has set kContinuationKey. A node requires this
+// value, so that a trusted proxy that passes on a client's kContinuationKey does not vouch for it.
 inline constexpr char kForwardedContinuation[] = "continuation";
 
 struct Continuation {

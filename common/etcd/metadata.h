@@ -54,7 +54,7 @@ inline constexpr char kClusterKey[] = "synod-cluster";
 inline constexpr char kAllowStaleKey[] = "synod-allow-stale";
 // Set on a Snapshot call to omit the keys whose values are damaged and cannot be repaired.
 inline constexpr char kSkipDamagedValuesKey[] = "synod-skip-damaged-values";
-// Set on a Snapshot call to select an earlier revision of the keys. Older servers ignore it, so the
+// Set on a Snapshot call to select an earlier revision of the keys. etcd ignores it, so the
 // caller must check the revision in the response header.
 inline constexpr char kBackupRevisionKey[] = "synod-backup-revision";
 // If this is "true" on a Txn call that only compares the mod_revision of a key and puts that key,

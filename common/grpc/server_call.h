@@ -71,7 +71,6 @@ struct GrpcServerLimits {
 ClientId IdentifyClient(const HeaderList& headers, const ServerConnection* connection);
 
 // Returns the HOST in a synod-client value if it is an IP address, and otherwise an empty string.
-// Balancers of earlier releases send a hash instead of the address.
 std::string ProxiedAddress(absl::string_view client);
 
 // Arguments for constructing a GrpcCall.

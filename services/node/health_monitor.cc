@@ -104,14 +104,12 @@ void PeerProber::OnResponse(NodeId id, const absl::StatusOr<paxos::v1::Response>
   if (entry == peers_.end() || !entry->second.send_time) return;
   Peer& peer = entry->second;
   const absl::Duration round_trip = clock_->Monotonic() - *std::exchange(peer.send_time, {});
-  // An earlier release rejects the request, which still measures the round trip.
-  if (!response.ok() && !absl::IsUnimplemented(response.status())) {
+  if (!response.ok()) {
     peer.sample = {};
     return;
   }
-  peer.sample = {.round_trip = round_trip, .runs_other_build = true};
+  peer.sample = {.round_trip = round_trip};
   peer.round_trip_seconds->Observe(absl::ToDoubleSeconds(round_trip));
-  if (!response.ok()) return;
   const paxos::v1::ProbeResponse& probe = response->probe();
   peer.sample.chosen = Slot(probe.chosen_slot());
   peer.sample.state_stall = absl::Milliseconds(static_cast<double>(probe.stall_ms()));

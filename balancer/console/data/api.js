@@ -44,7 +44,6 @@ export async function call(path, request = {}, { signal, shard, timeoutSeconds =
   if (code === UNAUTHENTICATED || LOGIN_ERRORS.includes(message)) {
     document.dispatchEvent(new Event("login-expired"));
   }
-  if (message === "Not Found") throw new Error("the nodes must run release 1.1 or later");
   throw new Error(message);
 }
 

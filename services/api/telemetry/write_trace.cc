@@ -50,10 +50,7 @@ class WriteTraceCollector {
     if (const absl::StatusOr<group::SlotTimes> times = AwaitVotes(leader); times.ok()) {
       AddLeaderSteps(*times);
     } else {
-      AddStep("proposed", leader, std::nullopt)
-          .set_error(absl::IsUnimplemented(times.status())
-                         ? "the leader runs an older release, which records no timing"
-                         : std::string(times.status().message()));
+      AddStep("proposed", leader, std::nullopt).set_error(std::string(times.status().message()));
     }
     if (leader != self_ && slot.chosen) AddStep("learned", self_, slot.chosen);
     if (slot.applied) {

@@ -621,13 +621,10 @@ absl::Status ParseShardTlsFlags(const TlsFiles& flags, NodeOptions& options) {
     RETURN_IF_ERROR(TlsContext::Check(SuppliedTlsFiles(files, options)));
   }
   if (flags.certificate.empty()) return absl::OkStatus();
-  // Earlier releases ignored this flag, so an unusable file must not prevent an upgrade.
-  if (const auto status = TlsContext::Check({flags.certificate, flags.key, ""}); !status.ok()) {
-    options.warnings.push_back(absl::StrCat("ignoring --client-cert-file: ", status.message()));
-  } else {
-    files.certificate = flags.certificate;
-    files.key = flags.key;
-  }
+  if (const auto status = TlsContext::Check({flags.certificate, flags.key, ""}); !status.ok())
+    return FlagError("client-cert-file", status.message());
+  files.certificate = flags.certificate;
+  files.key = flags.key;
   return absl::OkStatus();
 }
 

@@ -1,7 +1,5 @@
 #include "services/replication/peers/hello.h"
 
-#include <algorithm>
-
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
 #include "services/replication/peers/codec/peer_codec.h"
@@ -19,11 +17,6 @@ absl::Status HelloRejectedError(const PeerTransportOptions& options, const Reaso
   return absl::FailedPreconditionError(absl::StrCat("node ",
                                                     NameOrId(options.metadata.name, options.self),
                                                     " rejected the connection: ", reason...));
-}
-
-// Releases that support only the initial cluster version do not announce it.
-kv::ClusterVersion AnnouncedVersion(uint32_t field) {
-  return std::max(field, kv::kInitialClusterVersion);
 }
 
 absl::Status CheckHelloIdentity(const PeerTransportOptions& options,
@@ -73,13 +66,13 @@ absl::Status CheckProtocolVersion(const PeerTransportOptions& options, uint32_t 
   return absl::FailedPreconditionError(
       absl::StrCat("peer protocol mismatch: node ", NameOrId(options.metadata.name, options.self),
                    " uses version ", kPeerProtocolVersion, " and its peer uses version ", version,
-                   "; upgrade the older member"));
+                   "; different major releases, such as Synod 1.x and 2.0, cannot share a cluster "
+                   "(see docs/operating/upgrade.md)"));
 }
 
 absl::Status CheckClusterVersion(const PeerTransportOptions& options,
-                                 uint32_t announced_max_version) {
+                                 kv::ClusterVersion max_version) {
   const kv::ClusterVersion version = options.cluster_version();
-  const kv::ClusterVersion max_version = AnnouncedVersion(announced_max_version);
   if (max_version >= version) return absl::OkStatus();
   return HelloRejectedError(options, "the cluster version is ", version,
                             ", but the other node runs a release that supports at most version ",
@@ -89,8 +82,7 @@ absl::Status CheckClusterVersion(const PeerTransportOptions& options,
 cluster::PeerMetadata MetadataOf(const paxos::v1::Hello& hello) {
   return {hello.name(),
           {hello.client_urls().begin(), hello.client_urls().end()},
-          {AnnouncedVersion(hello.min_cluster_version()),
-           AnnouncedVersion(hello.max_cluster_version())}};
+          {hello.min_cluster_version(), hello.max_cluster_version()}};
 }
 
 absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::Hello& hello) {

@@ -27,10 +27,10 @@ paxos::v1::Hello MakeHello(const PeerTransportOptions& options, NodeId to);
 // message includes both versions.
 absl::Status CheckProtocolVersion(const PeerTransportOptions& options, uint32_t version);
 
-// Returns FailedPrecondition if this node's cluster version is above `announced_max_version`, which
+// Returns FailedPrecondition if this node's cluster version is above `max_version`, which
 // is the max_cluster_version field of a hello or a join request.
 absl::Status CheckClusterVersion(const PeerTransportOptions& options,
-                                 uint32_t announced_max_version);
+                                 kv::ClusterVersion max_version);
 
 // Returns the metadata that the sender of `hello` has announced.
 cluster::PeerMetadata MetadataOf(const paxos::v1::Hello& hello);

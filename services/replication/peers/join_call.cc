@@ -74,7 +74,7 @@ class JoinCall final : private GrpcClientCall, private ClientConnection::Observe
   }
 
   void OnMessage(absl::string_view bytes) override {
-    if (!ChecksumVerifier().Verify(bytes)) return Stop(DamagedMessageError());
+    if (!IsIntactMessage(bytes)) return Stop(DamagedMessageError());
     has_response_ = response_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
   }
   void OnDone(const absl::Status& status) override { Stop(status); }

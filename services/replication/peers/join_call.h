@@ -28,8 +28,7 @@ absl::StatusOr<cluster::JoinResult> RequestJoin(const Url& url, TlsContext* tls,
                                                 absl::Duration timeout);
 
 // Asks the node at `url` to describe itself and its cluster. The arguments and errors are those of
-// RequestJoin(), except that NotFound is never returned. A release that does not support discovery
-// returns Unimplemented.
+// RequestJoin(), except that NotFound is never returned.
 absl::StatusOr<cluster::DiscoveryResult> RequestDiscovery(const Url& url, TlsContext* tls,
                                                           const std::vector<std::string>& peer_urls,
                                                           absl::Duration timeout);

@@ -192,7 +192,6 @@ absl::StatusOr<kv::HashResponse> FetchHash(Callee callee, kv::Revision revision,
   paxos::v1::Request request = RequestWithTimeout(timeout);
   request.mutable_hash_store()->set_revision(revision);
   request.mutable_hash_store()->set_hash_version(kv::kHashVersion);
-  request.mutable_hash_store()->set_may_omit_values(true);
   ASSIGN_OR_RETURN(const auto response,
                    PendingCall(callee, std::move(request))
                        .Wait(paxos::v1::Response::kHashStore, timeout, is_cancelled));

@@ -53,14 +53,12 @@ absl::StatusOr<cluster::ValueCopy> FetchValue(Callee callee, const kv::VersionId
                                               absl::Duration timeout, kv::IsCancelled is_cancelled);
 
 // Returns the callee's timing of a recent slot, without the apply times. Only the differences
-// between the times are meaningful. Returns Unimplemented if the callee runs a release that records
-// no timing.
+// between the times are meaningful.
 absl::StatusOr<group::SlotTimes> FetchSlotTimes(Callee callee, Slot slot, absl::Duration timeout,
                                                 kv::IsCancelled is_cancelled);
 
 // Fetches the load of the callee's clients, without blocking. `done` runs exactly once, on the
-// transport's event loop, and the transport must exist until then. The error is Unimplemented if
-// the callee runs a release that records no load.
+// transport's event loop, and the transport must exist until then.
 void FetchLoad(Callee callee, const store::v1::LoadRequest& query, absl::Duration timeout,
                std::function<void(absl::StatusOr<store::v1::LoadResponse>)> done);
 

@@ -49,15 +49,14 @@ void PeerConnection::SendHello() {
 }
 
 absl::Status PeerConnection::VerifyChecksum(Channel channel, absl::string_view bytes) {
-  return verifier_.Verify(bytes, received_frames_[channel]++) ? absl::OkStatus()
-                                                              : DamagedMessageError();
+  return IsIntactMessage(bytes, received_frames_[channel]++) ? absl::OkStatus()
+                                                             : DamagedMessageError();
 }
 
 void PeerConnection::ScheduleStreamCheck() {
   stream_check_timer_ = deps_.loop->AddTimer(kStreamCheckInterval, [this] {
     if (state_ == State::kClosed) return;
     ScheduleStreamCheck();
-    if (!verifier_.is_required()) return;  // Releases without checksums send no keepalives either.
     if (absl::Status status = CheckStreams(); !status.ok()) return Close(status);
     if (UnsentBytes(kExchange) == 0) SendFrame(kExchange, UnsealedFrame(paxos::v1::Envelope()));
   });
@@ -68,7 +67,7 @@ void PeerConnection::ScheduleStreamCheck() {
 absl::Status PeerConnection::CheckStreams() {
   uint64_t received_bytes = received_frame_bytes_;
   for (const Channel channel : {kExchange, kSnapshots}) {
-    if (!verifier_.VerifyStart(PartialFrame(channel))) return DamagedMessageError();
+    if (!HasIntactStart(PartialFrame(channel))) return DamagedMessageError();
     received_bytes += PartialFrame(channel).size();
   }
   const bool has_new_data = std::exchange(bytes_at_last_check_, received_bytes) != received_bytes;

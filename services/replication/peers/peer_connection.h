@@ -176,7 +176,6 @@ class PeerConnection : public EventLoop::Handler {
   const NodeId peer_;
   Observer* const observer_;
   State state_ = State::kHandshake;
-  ChecksumVerifier verifier_;
   std::array<uint32_t, 2> sent_frames_{};      // Per channel.
   std::array<uint32_t, 2> received_frames_{};  // Per channel.
   uint64_t received_frame_bytes_ = 0;          // Complete frames on both streams.

@@ -67,9 +67,7 @@ absl::Status AutoJoinStatus(const cluster::MemberOutcome& outcome) {
         "recover` if their data is lost");
   }
   if (outcome.failure != group::Failure::kNone) {
-    return absl::UnavailableError(
-        "the leader has not completed the request; it may have failed, or it may run an older "
-        "release that does not support automatic joins");
+    return absl::UnavailableError("the leader has not completed the request; it may have failed");
   }
   if (outcome.rejection == cluster::MemberRejection::kNone) return absl::OkStatus();
   if (!outcome.detail.empty()) return absl::UnavailableError(outcome.detail);
@@ -103,16 +101,14 @@ class PreHandshakeCall : public GrpcCall {
 
  private:
   void OnMessage(absl::string_view bytes) final {
-    is_request_damaged_ = !ChecksumVerifier().Verify(bytes);
-    is_request_valid_ = request_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
+    request_status_ = VerifyFirstMessage(bytes);
+    if (!request_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size())))
+      request_status_.Update(absl::InvalidArgumentError("the request cannot be parsed"));
   }
   void OnCancel() final { Reply(absl::CancelledError()); }
 
   void OnHalfClose() final {
-    if (is_request_damaged_) return Reply(DamagedMessageError());
-    if (!is_request_valid_) {
-      return Reply(absl::InvalidArgumentError("the request cannot be parsed"));
-    }
+    if (!request_status_.ok()) return Reply(request_status_);
     absl::Status status = CheckProtocolVersion(options_, request_.protocol_version());
     status.Update(CheckClusterVersion(options_, request_.max_cluster_version()));
     status.ok() ? Serve(request_) : Reply(status);
@@ -120,8 +116,7 @@ class PreHandshakeCall : public GrpcCall {
 
   const PeerTransportOptions& options_;
   Request request_;
-  bool is_request_valid_ = false;
-  bool is_request_damaged_ = false;
+  absl::Status request_status_ = absl::InvalidArgumentError("the request is missing");
   bool replied_ = false;
 };
 
@@ -193,8 +188,7 @@ class AutoJoinServerCall final : public PreHandshakeCall<paxos::v1::AutoJoinRequ
       return Reject(absl::PermissionDeniedError(
           "the member has lost its cluster token; restart it with --initial-cluster-token"));
     }
-    // The releases that send no token cannot join from cluster version 4 on.
-    if (request.has_cluster_token() && request.cluster_token() != options().cluster_token) {
+    if (request.cluster_token() != options().cluster_token) {
       return Reject(
           absl::PermissionDeniedError("the member has a different --initial-cluster-token; correct "
                                       "the token or --initial-cluster"));
@@ -316,7 +310,7 @@ class AcceptedStream final : public GrpcCall {
   }
 
   absl::Status OnHello(absl::string_view bytes) {
-    if (!ChecksumVerifier().Verify(bytes)) return DamagedMessageError();
+    RETURN_IF_ERROR(VerifyFirstMessage(bytes));
     paxos::v1::Envelope envelope;
     if (!envelope.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
       return absl::InvalidArgumentError("the hello cannot be parsed");
@@ -331,7 +325,7 @@ class AcceptedStream final : public GrpcCall {
     }
     auto new_connection =
         std::make_unique<AcceptedConnection>(server_, http_connection_, NodeId(hello.from()), link);
-    // The hello is intact. This call records whether the peer sends checksums.
+    // The hello is intact. This call counts it, because later checksums include their index.
     new_connection->VerifyChecksum(channel_, bytes).IgnoreError();
     Attach(new_connection.get());
     new_connection->AttachExchange(this, hello);

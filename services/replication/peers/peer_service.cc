@@ -149,9 +149,6 @@ PeerService::Result PeerService::HashStore(const IncomingCall& call) const {
   }
   ASSIGN_OR_RETURN(const auto hash,
                    options_.hash_store(request.revision(), [&] { return call.canceled.load(); }));
-  // An earlier release would take the hash for evidence of divergence.
-  if (hash.omitted.count > 0 && !request.may_omit_values())
-    return absl::DataLossError("a value is lost");
   paxos::v1::Response response;
   paxos::v1::HashStoreResponse& out = *response.mutable_hash_store();
   out.set_hash(hash.hash);

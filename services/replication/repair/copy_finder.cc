@@ -75,19 +75,14 @@ ValueCopy CopyFinder::FetchFromAnyPeer(const kv::DamagedValue& value) {
       fetch_timeout_ + absl::Seconds(value.address.size / kMinFetchBytesPerSecond);
   const NodeStatus status = deps_.status();
   ValueCopy result;
-  bool has_old_peer = false;
   for (const Member& member : status.members) {
     if (member.id == status.self) continue;
     absl::StatusOr<ValueCopy> copy = Fetch(member.id, value.id, timeout);
-    has_old_peer |= absl::IsUnimplemented(copy.status());
     if (!copy.ok()) continue;
     if (copy->value && copy->value->size() + storage::kValueHeaderBytes == value.address.size)
       return *std::move(copy);
     if (!copy->is_state_damaged) result.applied = std::max(result.applied, copy->applied);
   }
-  // An earlier release can send only a whole state.
-  if (has_old_peer) result.applied = std::max(result.applied, status.chosen);
-  has_old_peer_ = has_old_peer;
   return result;
 }
 

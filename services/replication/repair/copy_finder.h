@@ -48,8 +48,6 @@ class CopyFinder {
   // Reads, and thereby repairs, the lost values whose backoff has ended.
   void RetryLostValues();
   size_t lost_count() const;
-  // Returns true if a peer that can send only a whole state may have a copy of a lost value.
-  bool needs_snapshot() const { return has_old_peer_ && lost_count() > 0; }
 
   // Polled on behalf of a peer that is about to discard its state. Returns true until all lost
   // values have been retried, because that peer may have been unreachable before.
@@ -71,8 +69,7 @@ class CopyFinder {
   const absl::Duration fetch_timeout_;
   const Deps deps_;
 
-  absl::Mutex fetch_mutex_;                // Shared by the fetches in progress.
-  std::atomic<bool> has_old_peer_{false};  // As of the last search that failed.
+  absl::Mutex fetch_mutex_;  // Shared by the fetches in progress.
   std::atomic<bool> is_stopped_{false};
 
   mutable absl::Mutex mutex_;  // Never held during I/O.

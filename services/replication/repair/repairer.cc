@@ -194,7 +194,7 @@ void Repairer::Verify(const group::State& state) {
   verified_until_ = next_verification_time_;
   // Only a pass without repairs shows that the damage is gone.
   if (has_rewritten_value_ && !totals_.is_disk_failing) next_verification_time_ = now;
-  if (!has_rewritten_value_ && !has_state_failed_ && !NeedsSnapshotForValues() &&
+  if (!has_rewritten_value_ && !has_state_failed_ &&
       !std::exchange(state_damage_, absl::OkStatus()).ok())
     deps_.logger->Info("the state is no longer damaged");
 }
@@ -227,9 +227,6 @@ void Repairer::MaybeRebuild(const std::shared_ptr<group::State>& state) {
     if (member.id == status.self) continue;
     other_voters += !member.non_voting;
     absl::StatusOr<ValueCopy> peer = copies_.Probe(member.id);
-    // An earlier release cannot verify itself. The quarantined state remains a source of repairs.
-    if (absl::IsUnimplemented(peer.status()))
-      peer = ValueCopy{.value = {}, .applied = slot, .is_verified = true};
     if (!peer.ok() || peer->applied < slot) continue;
     is_next &= !peer->is_state_damaged || member.id > status.self;
     if (member.non_voting) continue;
@@ -309,9 +306,6 @@ absl::Duration Repairer::RunOnce() {
     while (!incidents_.empty() && now - incidents_.front().start_time > kIncidentRetention)
       incidents_.pop_front();
   }
-  if (NeedsSnapshotForValues())
-    MarkStateDamaged(
-        absl::DataLossError("a value is damaged, and release 1.0.0 cannot send single values"));
   if (!report().is_state_damaged) {
     rebuild_slot_ = Slot();
     absl::MutexLock lock(&mutex_);

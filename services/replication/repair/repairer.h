@@ -124,10 +124,6 @@ class Repairer final : public kv::DamageHandler {
 
   void RecordRepair(const kv::DamagedValue& value, const absl::Status& rewrite_status);
   void CountRepairs(uint64_t count) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  // A snapshot is tried only once, because it may lack the values too.
-  bool NeedsSnapshotForValues() const {
-    return options_.recent_rebuilds == 0 && copies_.needs_snapshot();
-  }
   void MarkStateDamaged(const absl::Status& cause);
   // Records how long a repair took. Returns true if a rebuild would be faster than such repairs.
   bool IsWidespread(absl::Duration delay);

@@ -166,7 +166,7 @@ TEST_P(ExpiredTokensTest, ClientCannotForgeContinuation) {
   }
 
   if (!GetParam()) return;
-  // A balancer of release 1.0.0 forwards the forged metadata and appends a field.
+  // A proxy that knows no continuations forwards the forged metadata and appends a field.
   Endpoint endpoint = cluster_.endpoint(1);
   for (std::string* file : {&endpoint.credentials.cert_file, &endpoint.credentials.key_file})
     file->replace(file->rfind("client"), std::string("client").size(), "balancer");

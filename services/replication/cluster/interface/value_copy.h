@@ -20,8 +20,7 @@ struct ValueCopy {
   bool is_verified = false;       // The peer has just read its whole state without an error.
 };
 
-// Blocks for up to `timeout`. An empty key requests a verification instead of a value. Returns
-// Unimplemented if the peer runs an earlier release. Thread-safe.
+// Blocks for up to `timeout`. An empty key requests a verification instead of a value. Thread-safe.
 using ValueFetcher = std::function<absl::StatusOr<ValueCopy>(NodeId peer, const kv::VersionId& id,
                                                              absl::Duration timeout)>;
 

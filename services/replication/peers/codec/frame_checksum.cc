@@ -23,6 +23,10 @@ uint64_t ReadField(absl::string_view message) {
   return field;
 }
 
+bool HasMatchingField(absl::string_view message, uint32_t index) {
+  return message.size() >= kFieldBytes && ReadField(message) == ComputeField(message, index);
+}
+
 }  // namespace
 
 std::string UnsealedFrame(const google::protobuf::MessageLite& message) {
@@ -40,19 +44,24 @@ std::string SealFrame(std::string frame, uint32_t index) {
   return frame;
 }
 
-bool ChecksumVerifier::Verify(absl::string_view message, uint32_t index) {
-  const bool has_tag = absl::StartsWith(message, kTag);
-  const bool matches =
-      message.size() >= kFieldBytes && ReadField(message) == ComputeField(message, index);
-  // A matching checksum without the tag means that the tag is damaged.
-  is_required_ = is_required_ || has_tag || matches;
-  return !is_required_ || (has_tag && matches);
+bool IsIntactMessage(absl::string_view message, uint32_t index) {
+  return absl::StartsWith(message, kTag) && HasMatchingField(message, index);
 }
 
-bool ChecksumVerifier::VerifyStart(absl::string_view partial_frame) const {
-  return !is_required_ || partial_frame.size() < kFrameHeaderBytes ||
+bool HasIntactStart(absl::string_view partial_frame) {
+  return partial_frame.size() < kFrameHeaderBytes ||
          ReadBigEndian<uint32_t>(partial_frame.substr(1)) ==
              static_cast<uint32_t>(ReadField(partial_frame.substr(kGrpcPrefixBytes)));
+}
+
+absl::Status VerifyFirstMessage(absl::string_view message) {
+  if (IsIntactMessage(message)) return absl::OkStatus();
+  // A flipped bit changes either the tag or the checksum, but not both.
+  if (absl::StartsWith(message, kTag) || HasMatchingField(message, /*index=*/0))
+    return DamagedMessageError();
+  return absl::FailedPreconditionError(
+      "peer protocol mismatch: the caller sends no checksums; Synod 1.x cannot share a cluster "
+      "with later releases (see docs/operating/upgrade.md)");
 }
 
 }  // namespace synod::peers

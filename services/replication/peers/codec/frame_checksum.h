@@ -1,11 +1,11 @@
 // Protects the gRPC messages between members against damage in transit.
 //
-// Each message begins with the fixed64 protobuf field 80, which releases without checksums ignore.
+// Each message begins with the fixed64 protobuf field 80.
 // The field holds two little-endian 32-bit numbers: the length of the whole message, and the XXH3
 // hash of the remaining fields plus the message's index in its stream. The length exposes a damaged
 // gRPC prefix before the message is complete. The index exposes a lost message.
 //
-// Thread safety: the functions are pure. ChecksumVerifier is not thread-safe.
+// Thread safety: the functions are pure.
 #ifndef SYNOD_SERVICES_REPLICATION_PEERS_CODEC_FRAME_CHECKSUM_H_
 #define SYNOD_SERVICES_REPLICATION_PEERS_CODEC_FRAME_CHECKSUM_H_
 
@@ -33,21 +33,15 @@ inline absl::Status DamagedMessageError() {
   return absl::UnavailableError("checksum mismatch in a peer message; check the network hardware");
 }
 
-// Verifies the messages of one connection. A peer that has sent one checksum must always send one.
-class ChecksumVerifier {
- public:
-  // Returns false if `message`, which follows `index` others on its stream, is damaged.
-  bool Verify(absl::string_view message, uint32_t index = 0);
+// Returns whether `message`, which follows `index` others on its stream, matches its checksum.
+bool IsIntactMessage(absl::string_view message, uint32_t index = 0);
 
-  // Returns false if the start of an incomplete frame, including its gRPC prefix, is damaged.
-  bool VerifyStart(absl::string_view partial_frame) const;
+// Returns false if the start of an incomplete frame, including its gRPC prefix, is damaged.
+bool HasIntactStart(absl::string_view partial_frame);
 
-  // Returns whether the peer has sent a checksum.
-  bool is_required() const { return is_required_; }
-
- private:
-  bool is_required_ = false;
-};
+// Verifies the first message of a caller whose protocol version is not known yet. Returns
+// DamagedMessageError(), or FailedPrecondition if the caller sends no checksums at all.
+absl::Status VerifyFirstMessage(absl::string_view message);
 
 }  // namespace synod::peers
 

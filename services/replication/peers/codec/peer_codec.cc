@@ -154,10 +154,8 @@ class Encoder {
                                                                body.sequences.end());
   }
   void operator()(const paxos::CatchUpNotice& body) {
-    auto* out = out_.mutable_learn_request();
-    out->set_first_slot(kSlotAndRoundLimit - 1);
-    out->mutable_notice()->set_first_needed(body.first_needed.value());
-    out->mutable_notice()->set_pauses_accepts(body.pauses_accepts);
+    out_.mutable_catch_up_notice()->set_first_needed(body.first_needed.value());
+    out_.mutable_catch_up_notice()->set_pauses_accepts(body.pauses_accepts);
   }
   void operator()(const paxos::LearnRequest& body) {
     out_.mutable_learn_request()->set_first_slot(body.first_slot.value());
@@ -445,13 +443,11 @@ paxos::MessageBody Decoder::DecodeBody(wire::Message& in) {
     case wire::Message::kCommandsRejected:
       return paxos::CommandsRejected{
           {in.commands_rejected().sequences().begin(), in.commands_rejected().sequences().end()}};
+    case wire::Message::kCatchUpNotice:
+      return paxos::CatchUpNotice{
+          DecodeOptionalSlot(in.catch_up_notice().first_needed(), "catch_up_notice.first_needed"),
+          in.catch_up_notice().pauses_accepts()};
     case wire::Message::kLearnRequest:
-      if (in.learn_request().has_notice()) {
-        const auto& body = in.learn_request().notice();
-        return paxos::CatchUpNotice{
-            DecodeOptionalSlot(body.first_needed(), "learn_request.notice.first_needed"),
-            body.pauses_accepts()};
-      }
       return paxos::LearnRequest{
           DecodeOptionalSlot(in.learn_request().first_slot(), "learn_request.first_slot"),
           in.learn_request().window_bytes()};

@@ -22,7 +22,7 @@ namespace synod::peers {
 // Peers with a different version are rejected, so changing it would rule out a rolling upgrade.
 // Extend the protocol with fields and calls that older releases ignore or reject, and use anything
 // else only from a new cluster version on (kv/model/cluster_version.h).
-inline constexpr uint32_t kPeerProtocolVersion = 9;
+inline constexpr uint32_t kPeerProtocolVersion = 10;
 
 // The only valid value of Message.group, which identifies the Paxos group. Peers reject a message
 // with any other group number.

@@ -33,8 +33,7 @@ class BaseWriter {
     };
     ASSIGN_OR_RETURN(const std::string cluster, environment_.source.Snapshot(add));
     if (cluster != next_.cluster.ToString()) {
-      return absl::UnavailableError(
-          "the snapshot came from another cluster or from a member that runs Synod 1.0");
+      return absl::UnavailableError("the snapshot came from another cluster");
     }
     if (last_chunk_ != hash_.Finish())
       return absl::DataLossError("snapshot SHA-256 checksum mismatch");

@@ -1,4 +1,4 @@
-// Calls the Store service, which etcd and release 1.0.0 do not have.
+// Calls the Store service, which etcd does not have.
 //
 // Thread safety: thread-safe.
 #ifndef SYNOD_SERVICES_TOOLS_CTL_CLIENT_STORE_CALL_H_
@@ -15,7 +15,7 @@ namespace synod::ctl {
 inline absl::Status ExplainStoreError(const absl::Status& status) {
   if (!absl::IsUnimplemented(status)) return status;
   return absl::UnimplementedError(
-      "the server does not support this request; it requires Synod 1.1.0 or later on all nodes");
+      "the server does not support this request; check that --endpoints names a Synod cluster");
 }
 
 // Like Call(), but applies ExplainStoreError().

@@ -73,9 +73,7 @@ void PrintPool(const State& state) {
 }
 
 void PrintState(const State& state, bool with_diagnosis) {
-  // A balancer of an earlier release has no pools.
-  const bool is_named =
-      state.other_pools_size() > 0 || (!state.pool().empty() && state.pool() != "default");
+  const bool is_named = state.other_pools_size() > 0 || state.pool() != "default";
   for (int i = 0; i <= state.other_pools_size(); ++i) {
     const State& pool = i == 0 ? state : state.other_pools(i - 1);
     if (is_named) std::cout << (i == 0 ? "" : "\n") << "pool " << pool.pool() << "\n";

@@ -48,7 +48,7 @@ std::vector<std::string> FormatFrame(const LoadSample& sample, const FrameOption
       absl::FormatTime("%H:%M:%S", sample.time, absl::LocalTimeZone()), " - average of the last ",
       absl::FormatDuration(absl::Milliseconds(load.window_ms())));
   if (!load.missing().empty()) {
-    absl::StrAppend(&heading, "; not included (unreachable or not upgraded): ",
+    absl::StrAppend(&heading, "; not included (unreachable): ",
                     absl::CHexEscape(absl::StrJoin(load.missing(), ", ")));
   }
   std::vector<std::string> lines = WrapWords(heading, options.width);

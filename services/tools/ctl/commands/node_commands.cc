@@ -226,10 +226,6 @@ ExitCode TraceWrite(const Session& session, absl::Duration wait) {
   request.set_wait_ms(
       static_cast<uint32_t>(std::clamp<int64_t>(absl::ToInt64Milliseconds(wait), 0, UINT32_MAX)));
   const auto trace = Call<Cluster>(session, session.Connect(), &Cluster::Stub::TraceWrite, request);
-  if (absl::IsUnimplemented(trace.status())) {
-    return Session::Fail(absl::FailedPreconditionError(
-        "the node that served the request cannot trace writes; upgrade it first"));
-  }
   const ExitCode code = PrintResponse(session, trace, PrintWriteTrace);
   if (code != kOk || trace->error().empty()) return code;
   return Session::Fail(absl::UnavailableError(absl::StrCat(

@@ -59,8 +59,7 @@ struct ShardArguments {
 
 absl::Status ExplainShardError(const absl::Status& status) {
   if (!absl::IsUnimplemented(status)) return status;
-  return absl::UnimplementedError(
-      "the endpoint does not support shards; check --endpoints, and upgrade all nodes first");
+  return absl::UnimplementedError("the endpoint does not support shards; check --endpoints");
 }
 
 // A connection to the Shards service that survives failures, and shows what it is waiting for.

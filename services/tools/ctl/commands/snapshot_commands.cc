@@ -131,7 +131,7 @@ absl::StatusOr<Download> DownloadSnapshot(const Session& session, const SaveArgu
   while (status.ok() && stream->Read(&response)) {
     if (arguments.revision > 0 && response.header().revision() != arguments.revision) {
       status = absl::FailedPreconditionError(
-          "this server cannot save an earlier revision; that requires Synod 1.1.0 or later");
+          "this server cannot save an earlier revision; that requires Synod");
       break;
     }
     hash.Add(last_chunk);
@@ -269,7 +269,7 @@ absl::StatusOr<Download> SaveToStdout(const Session& session, const SaveArgument
 }
 
 // Records a saved backup in the cluster, whose members export it as metrics. A failure is only a
-// warning, because the backup itself is complete. etcd and Synod 0.1.0 do not have the method.
+// warning, because the backup itself is complete. etcd does not have the method.
 void RecordBackup(const Session& session, const Download& download) {
   using cluster::v1::Cluster;
   cluster::v1::RecordBackupRequest request;

@@ -88,7 +88,7 @@ absl::StatusOr<int64_t> UndoClient::FindLastChange(const std::string& key, int64
   request.set_limit(1);
   request.set_max_value_bytes(1);  // 0 would select the whole value.
   const auto page = CallWithRetries<Store>(&Store::Stub::History, request);
-  // Release 1.0.0 lacks the call, and the previous owner of a moved key may have compacted it.
+  // etcd lacks the call, and the previous owner of a moved key may have compacted it.
   const bool lacks_history =
       absl::IsUnimplemented(page.status()) || absl::IsOutOfRange(page.status());
   if (lacks_history && max_revision == 0) return 0;

@@ -48,7 +48,7 @@ class ResponseReplayTest : public ScriptedProxyTest {
 };
 
 TEST_F(ResponseReplayTest, SkipsBackendsThatCannotReproduceResponse) {
-  NextCall().Succeed(prefix_ + "from release 1.0.0");
+  NextCall().Succeed(prefix_ + "from a fresh start");
   Replay(prefix_.substr(1) + "different");
   Replay(prefix_ + "rest");
   EXPECT_EQ(AwaitStatus(id_), "0");

@@ -93,14 +93,13 @@ class RepairerTest : public ::testing::Test {
     ++fetch_count_;
     clock_.Advance(round_trip_);
     if (!peers_.contains(peer.value())) return absl::UnavailableError("down");
-    if (peers_[peer.value()] == kOldRelease) return absl::UnimplementedError("unknown");
     const auto value = peer_store_.machine().View()->ReadVersion(id, /*repair=*/false);
     return ValueCopy{value.ok() ? std::optional(*value) : std::nullopt,
                      peer_store_.machine().applied(), peers_[peer.value()] == kDamaged,
                      peers_[peer.value()] == kIntact};
   }
 
-  enum PeerState { kIntact, kUnverified, kDamaged, kOldRelease };
+  enum PeerState { kIntact, kUnverified, kDamaged };
   std::map<uint64_t, PeerState> peers_{{1, kIntact}, {3, kIntact}};  // The reachable ones.
   std::function<void()> on_wait_;
   std::vector<uint64_t> members_{1, 2, 3};
@@ -124,14 +123,6 @@ class RepairerTest : public ::testing::Test {
        },
        nullptr, nullptr, [this] { return readers_; }}};
 };
-
-TEST_F(RepairerTest, RebuildsFromPeersThatCannotSendValues) {
-  peers_ = {{1, kOldRelease}, {3, kOldRelease}};
-  Damage(ValueOf("a"));
-  EXPECT_EQ(Get("a"), kv::Error::kUnreadable);
-  RunFor(absl::Seconds(5));
-  EXPECT_EQ(rebuild_count_, 1);
-}
 
 TEST_F(RepairerTest, ReadRepairsValueInPlace) {
   Damage(ValueOf("a"));

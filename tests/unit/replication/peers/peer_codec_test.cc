@@ -102,15 +102,6 @@ TEST(PeerCodecTest, EveryMessageTypeRoundTrips) {
       << "AllMessageTypes() is missing a message type";
 }
 
-TEST(PeerCodecTest, EarlierReleaseReadsCatchUpNoticeAsRequestForUnchosenSlot) {
-  paxos::v1::Message encoded;
-  EncodeMessage(MakeMessage(paxos::CatchUpNotice{Slot(7), true}), encoded);
-  encoded.mutable_learn_request()->clear_notice();
-  const auto decoded = Parse(encoded.SerializeAsString());
-  ASSERT_TRUE(decoded.ok()) << decoded.status();
-  EXPECT_GT(std::get<paxos::LearnRequest>(decoded->body).first_slot, Slot(uint64_t{1} << 61));
-}
-
 TEST(PeerCodecTest, AppendEnvelopeIsEquivalentToEncodeMessage) {
   std::vector<Message> messages;
   for (const MessageBody& body : AllMessageTypes()) messages.push_back(MakeMessage(body));

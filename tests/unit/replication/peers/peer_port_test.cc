@@ -28,7 +28,14 @@ class PeerPortTest : public ::testing::Test {
     envelope.mutable_hello()->set_from(kCaller.value());
     envelope.mutable_hello()->set_to(2);
     envelope.mutable_hello()->set_protocol_version(kPeerProtocolVersion);
+    envelope.mutable_hello()->set_min_cluster_version(1);
+    envelope.mutable_hello()->set_max_cluster_version(1);
     return envelope;
+  }
+
+  // Returns the frame for a message that follows `index` others on its stream.
+  static std::string Frame(const google::protobuf::MessageLite& message, uint64_t index = 0) {
+    return SealFrame(UnsealedFrame(message), static_cast<uint32_t>(index));
   }
 
   static paxos::v1::Envelope AddMemberRequest(uint64_t id) {
@@ -51,7 +58,7 @@ class PeerPortTest : public ::testing::Test {
   // Completes the handshake and returns the ID of the Exchange stream, which carries the Paxos
   // messages.
   int32_t Handshake() {
-    const int32_t exchange_stream = Open(kExchangePath, GrpcFrame(Hello()));
+    const int32_t exchange_stream = Open(kExchangePath, Frame(Hello()));
     EXPECT_TRUE(RunUntil([&] { return !raw_client_->stream(exchange_stream).data.empty(); }));
     snapshot_stream_ = Open(kSnapshotsPath, "");
     EXPECT_TRUE(test::SyncWithServer(*raw_client_));
@@ -103,7 +110,7 @@ TEST_F(PeerPortTest, ClosesOnlyConnectionsWithIncompleteHandshake) {
 TEST_F(PeerPortTest, HelloAloneDoesNotReplaceOpenConnection) {
   PeerNode member(kCaller.value());
   ASSERT_TRUE(ConnectOneWay(member, node_));
-  const int32_t exchange_stream = Open(kExchangePath, GrpcFrame(Hello()));
+  const int32_t exchange_stream = Open(kExchangePath, Frame(Hello()));
   ASSERT_TRUE(RunUntil([&] { return !raw_client_->stream(exchange_stream).data.empty(); }));
   node_.transport().Send({Heartbeat(node_.id(), kCaller, 1)});
   EXPECT_TRUE(member.AwaitReceived(1));
@@ -113,34 +120,45 @@ TEST_F(PeerPortTest, RejectsRequestsBeforeHandshake) {
   node_.BecomeLeader();
   paxos::v1::Envelope request = AddMemberRequest(1);
   request.mutable_request()->set_timeout_ms(1000);
-  EXPECT_FALSE(AwaitStatus(Open(kExchangePath, GrpcFrame(request))).ok());
-  EXPECT_FALSE(AwaitStatus(Open(kSnapshotsPath, GrpcFrame(request))).ok());
-  EXPECT_FALSE(AwaitStatus(Open(kExchangePath, GrpcFrame(Hello()) + GrpcFrame(request))).ok());
+  EXPECT_FALSE(AwaitStatus(Open(kExchangePath, Frame(request))).ok());
+  EXPECT_FALSE(AwaitStatus(Open(kSnapshotsPath, Frame(request))).ok());
+  EXPECT_FALSE(AwaitStatus(Open(kExchangePath, Frame(Hello()) + Frame(request, 1))).ok());
   EXPECT_EQ(node_.change_timeout(), absl::ZeroDuration());
 }
 
 TEST_F(PeerPortTest, RejectsProtocolVersionMismatch) {
   const absl::Status expected = absl::FailedPreconditionError(
       absl::StrCat("peer protocol mismatch: node n2 uses version ", kPeerProtocolVersion,
-                   " and its peer uses version 3; upgrade the older member"));
+                   " and its peer uses version 9; different major releases, such as Synod 1.x and "
+                   "2.0, cannot share a cluster (see docs/operating/upgrade.md)"));
   paxos::v1::Envelope hello = Hello();
-  hello.mutable_hello()->set_protocol_version(3);
-  EXPECT_EQ(AwaitStatus(Open(kExchangePath, GrpcFrame(hello))), expected);
+  hello.mutable_hello()->set_protocol_version(9);
+  EXPECT_EQ(AwaitStatus(Open(kExchangePath, Frame(hello))), expected);
   paxos::v1::JoinRequest join;
-  join.set_protocol_version(3);
+  join.set_protocol_version(9);
+  EXPECT_EQ(AwaitStatus(Open(kJoinPath, Frame(join), /*end=*/true)), expected);
+}
+
+TEST_F(PeerPortTest, RejectsPeerWithoutChecksums) {
+  const absl::Status expected = absl::FailedPreconditionError(
+      "peer protocol mismatch: the caller sends no checksums; Synod 1.x cannot share a cluster "
+      "with later releases (see docs/operating/upgrade.md)");
+  EXPECT_EQ(AwaitStatus(Open(kExchangePath, GrpcFrame(Hello()))), expected);
+  paxos::v1::JoinRequest join;
+  join.set_protocol_version(9);
   EXPECT_EQ(AwaitStatus(Open(kJoinPath, GrpcFrame(join), /*end=*/true)), expected);
 }
 
-// A release that supports only cluster version 1 does not announce any version.
 TEST_F(PeerPortTest, RejectsPeerThatDoesNotSupportClusterVersion) {
   cluster_version_ = 2;
   const absl::Status expected = absl::FailedPreconditionError(
       "node n2 rejected the connection: the cluster version is 2, but the other node runs a "
       "release that supports at most version 1; upgrade that node");
-  EXPECT_EQ(AwaitStatus(Open(kExchangePath, GrpcFrame(Hello()))), expected);
+  EXPECT_EQ(AwaitStatus(Open(kExchangePath, Frame(Hello()))), expected);
   paxos::v1::JoinRequest join;
   join.set_protocol_version(kPeerProtocolVersion);
-  EXPECT_EQ(AwaitStatus(Open(kJoinPath, GrpcFrame(join), /*end=*/true)), expected);
+  join.set_max_cluster_version(1);
+  EXPECT_EQ(AwaitStatus(Open(kJoinPath, Frame(join), /*end=*/true)), expected);
 
   cluster_version_ = 1;
   Handshake();
@@ -152,7 +170,7 @@ TEST_F(PeerPortTest, DiscardsEntireEnvelopeIfOneMessageIsInvalid) {
   paxos::v1::Envelope invalid_envelope;
   EncodeMessage(Heartbeat(kCaller, node_.id(), 1), *invalid_envelope.add_messages());
   invalid_envelope.add_messages()->set_group(1);  // Invalid because it has no body.
-  raw_client_->Send(exchange_stream, GrpcFrame(invalid_envelope), /*end=*/false);
+  raw_client_->Send(exchange_stream, Frame(invalid_envelope, 1), /*end=*/false);
   EXPECT_TRUE(absl::IsInvalidArgument(AwaitStatus(exchange_stream)));
   EXPECT_TRUE(node_.received().empty());
 }
@@ -168,7 +186,7 @@ TEST_F(PeerPortTest, HeartbeatOvertakesQueuedSnapshotData) {
   envelope.mutable_request()->mutable_open_snapshot();
   for (uint64_t id = 1; id <= 1 + kChunkCount; ++id) {
     envelope.mutable_request()->set_id(id);
-    raw_client_->Send(snapshot_stream_, GrpcFrame(envelope), /*end=*/false);
+    raw_client_->Send(snapshot_stream_, Frame(envelope, id - 1), /*end=*/false);
     envelope.mutable_request()->mutable_read_snapshot();
   }
   raw_client_->Step(/*timeout_ms=*/0);
@@ -194,7 +212,7 @@ TEST_F(PeerPortTest, LimitsConcurrentCallsPerPeer) {
   node_.HoldChanges();
   const int32_t exchange_stream = Handshake();
   for (uint64_t id = 1; id <= 100; ++id) {
-    raw_client_->Send(exchange_stream, GrpcFrame(AddMemberRequest(id)), /*end=*/false);
+    raw_client_->Send(exchange_stream, Frame(AddMemberRequest(id), id), /*end=*/false);
   }
   EXPECT_TRUE(RunUntil([&] {
     return raw_client_->stream(exchange_stream).data.find("too many calls in progress") !=
@@ -207,7 +225,7 @@ TEST_F(PeerPortTest, CapsCallTimeout) {
   const int32_t exchange_stream = Handshake();
   paxos::v1::Envelope request = AddMemberRequest(1);
   request.mutable_request()->set_timeout_ms(~uint64_t{0});
-  raw_client_->Send(exchange_stream, GrpcFrame(request), /*end=*/false);
+  raw_client_->Send(exchange_stream, Frame(request, 1), /*end=*/false);
   ASSERT_TRUE(test::SyncWithServer(*raw_client_));
   EXPECT_EQ(node_.change_timeout(), absl::Minutes(5));
 }
@@ -219,13 +237,11 @@ TEST(FrameChecksumTest, DetectsEveryFlippedBitAndLostMessage) {
   for (size_t bit = 0; bit < 8 * message.size(); ++bit) {
     std::string damaged = message;
     damaged[bit / 8] = static_cast<char>(damaged[bit / 8] ^ (1 << bit % 8));
-    EXPECT_FALSE(ChecksumVerifier().Verify(damaged)) << bit;
+    EXPECT_EQ(VerifyFirstMessage(damaged), DamagedMessageError()) << bit;
   }
-  ChecksumVerifier verifier;
-  EXPECT_TRUE(verifier.Verify(envelope.SerializeAsString()));
-  EXPECT_TRUE(verifier.Verify(message));
-  EXPECT_FALSE(verifier.Verify(message, /*index=*/1));
-  EXPECT_FALSE(verifier.Verify(envelope.SerializeAsString()));
+  EXPECT_TRUE(IsIntactMessage(message));
+  EXPECT_FALSE(IsIntactMessage(message, /*index=*/1));
+  EXPECT_FALSE(IsIntactMessage(envelope.SerializeAsString()));
 }
 
 TEST_F(PeerPortTest, RejectsDamagedHelloAndJoinRequest) {
