@@ -33,6 +33,7 @@
 #include "services/node/bootstrap.h"
 #include "services/node/config/options.h"
 #include "services/node/datadir/cluster_files.h"
+#include "services/node/datadir/data_dir.h"
 #include "services/node/etcd_data_dir.h"
 #include "services/node/http_endpoints.h"
 #include "services/node/node.h"
@@ -350,6 +351,9 @@ absl::Status StopNode(const Process& process, std::unique_ptr<Node> node) {
 int Run(const NodeOptions& options, StopSignals& signals) {
   signals.SetGracePeriod(absl::ZeroDuration());
   if (auto status = CheckNotEtcdDataDir(options); !status.ok()) return Fail(status.message());
+  // Precedes every write to the data directory, so that the release that wrote it can still use it.
+  if (auto status = datadir::CheckLogFormat(options.data_dir, options.wal_dir); !status.ok())
+    return Fail(status.message());
   // Check before the data directory is created, so that a port conflict leaves no files behind.
   if (auto status = CheckCanListenOnAll(options.listen); !status.ok())
     return Fail(status.message());

@@ -474,7 +474,9 @@ absl::Status ParseClusterFlags(const RawOptions& raw, NodeOptions& options) {
   flags.initial_cluster = {};
   const auto self = ParseInitialCluster(flags);
   if (!seeds.ok() || !self.ok()) return members.status();
-  if (!storage::ReadIdentity(storage::Env::Posix(), options.data_dir + "/log").ok()) {
+  // An identity in an unsupported format is reported at startup, and is not an error in the flags.
+  const auto identity = storage::ReadIdentity(storage::Env::Posix(), options.data_dir + "/log");
+  if (!identity.ok() && !absl::IsFailedPrecondition(identity.status())) {
     if (!options.auto_join.enabled ||
         std::ranges::count(*seeds, options.name, &ClusterMember::name) != 0) {
       return members.status();

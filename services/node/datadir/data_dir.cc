@@ -85,6 +85,17 @@ absl::Status CheckLogNotLost(storage::Env* env, const std::string& data_dir) {
   return absl::OkStatus();
 }
 
+absl::Status CheckLogFormat(const std::string& data_dir, const std::string& wal_dir) {
+  // An interrupted recovery may have moved the log aside without installing the new one.
+  const std::string recovered_log = absl::StrCat(data_dir, "/", kCommittedRecoveryDir, "/log");
+  for (const std::string& log_dir : {data_dir + "/log", recovered_log, wal_dir}) {
+    if (log_dir.empty()) continue;
+    absl::Status status = storage::ReadIdentity(storage::Env::Posix(), log_dir).status();
+    if (absl::IsFailedPrecondition(status)) return status;
+  }
+  return absl::OkStatus();
+}
+
 absl::StatusOr<std::unique_ptr<DataDir>> DataDir::Open(Options options) {
   const std::string path = options.path;
   if (auto create_status = options.env->CreateDirs(path); !create_status.ok()) {

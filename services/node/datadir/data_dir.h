@@ -37,6 +37,10 @@ namespace synod::datadir {
 // Returns DataLoss, with recovery instructions, if the directory has a state but no log.
 absl::Status CheckLogNotLost(storage::Env* env, const std::string& data_dir);
 
+// Returns FailedPrecondition if either directory holds a log in a format that this release cannot
+// open. Modifies nothing, and leaves all other problems to DataDir::Open(). `wal_dir` may be empty.
+absl::Status CheckLogFormat(const std::string& data_dir, const std::string& wal_dir);
+
 class DataDir {
  public:
   struct Options {

@@ -26,6 +26,18 @@ constexpr absl::string_view kIdentityCopyFileName = "identity-copy";
 // line. The last line of the file holds the checksum of all preceding lines.
 constexpr absl::string_view kHeaderPrefix = "synod acceptor log\nformat ";
 
+constexpr uint32_t kLastFormatOfRelease1 = 6;
+
+absl::Status WrittenByRelease1Error(const std::string& path) {
+  return absl::FailedPreconditionError(absl::StrCat(
+      path,
+      ": written by Synod 1.x, whose data directories this release cannot open; nothing was "
+      "changed. Use the 1.x programs to run 'synodctl snapshot save FILE' (or, without a quorum, "
+      "'synodctl recover DIR --snapshot FILE'), and then use this release to run 'synodctl "
+      "snapshot restore FILE' with a new --data-dir for each member; see "
+      "docs/operating/upgrade.md"));
+}
+
 std::string ChecksumLine(absl::string_view text) {
   return absl::StrFormat("checksum %016x\n", XXH3_64bits(text.data(), text.size()));
 }
@@ -53,6 +65,7 @@ absl::StatusOr<LogIdentity> ReadIdentityFile(Env* env, const std::string& path) 
   uint32_t format = 0;
   if (is_intact && absl::ConsumePrefix(&rest, kHeaderPrefix) &&
       absl::SimpleAtoi(rest.substr(0, rest.find('\n')), &format)) {
+    if (format <= kLastFormatOfRelease1) return WrittenByRelease1Error(path);
     RETURN_IF_ERROR(CheckFormat(path, format, kLogFormatVersion));
   }
   uint64_t cluster = 0;
@@ -86,7 +99,7 @@ absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir) {
   if (absl::IsNotFound(identity.status()) && !HasManifestAndSegment(env, dir)) return identity;
   // A copy from another log is harmless, because the manifest's checksums depend on the identity.
   auto copy = ReadIdentityFile(env, absl::StrCat(dir, "/", kIdentityCopyFileName));
-  return copy.ok() ? copy : identity;
+  return copy.ok() || absl::IsFailedPrecondition(copy.status()) ? copy : identity;
 }
 
 absl::StatusOr<bool> RepairIdentity(Env* env, const std::string& dir, const LogIdentity& identity) {

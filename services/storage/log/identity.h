@@ -16,7 +16,7 @@ namespace synod::storage {
 // Format version of the directory. It covers the set of files, their layout and the encoding of the
 // stored commands. The version is checked before any file is modified. Increment it whenever an
 // older release would misread the data.
-inline constexpr uint32_t kLogFormatVersion = 6;
+inline constexpr uint32_t kLogFormatVersion = 7;
 
 // The manifest and every record descriptor (see docs/storage.md) have a field for a Paxos group
 // number. Synod runs a single Paxos group, so this is the only valid number.

@@ -73,10 +73,8 @@ absl::Status StateDirectories::LoadControlFile() {
       RETURN_IF_ERROR(RepairControlFile(bytes.substr(bytes.size() / 2)));
     } else if (!Decode(*body, active_index_, incoming_)) {
       return ControlFileError("damaged");
-    } else if (const std::string intact = Encode(active_index_, incoming_); bytes != intact) {
-      // The second copy is damaged, unless the file is from release 1.0.0, which writes only one.
-      was_repaired_ =
-          WriteControlFile(active_index_, incoming_).ok() && 2 * bytes.size() != intact.size();
+    } else if (bytes != Encode(active_index_, incoming_)) {  // The second copy is damaged.
+      was_repaired_ = WriteControlFile(active_index_, incoming_).ok();
     }
   }
   // Clean up after an interrupted installation. A failure here is harmless: the leftover files only

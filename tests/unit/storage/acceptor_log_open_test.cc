@@ -34,7 +34,7 @@ TEST_F(AcceptorLogOpenTest, RejectsDirectoryOfAnotherNodeWithoutModifyingIt) {
   other_node_options = Options();
   other_node_options.node = NodeId(8);
   EXPECT_EQ(OpenStatus(other_node_options).code(), absl::StatusCode::kFailedPrecondition);
-  ReplaceFormatLine(env_.Contents(IdentityPath("log")), "format 7");
+  ReplaceFormatLine(env_.Contents(IdentityPath("log")), "format 8");
   EXPECT_EQ(OpenStatus(Options()).code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_EQ(env_.operation_count(), 0);
 }
@@ -128,11 +128,10 @@ TEST_F(AcceptorLogOpenTest, ErrorForUnsupportedFormatIncludesFileName) {
     return [format_line](std::string& text) { ReplaceFormatLine(text, format_line); };
   };
   EXPECT_EQ(open_error(IdentityPath("log"), with_format("format 10")),
-            "log/identity: unsupported format version 10 (expected 6); use the newer release "
+            "log/identity: unsupported format version 10 (expected 7); use the newer release "
             "that wrote it");
-  EXPECT_EQ(open_error(IdentityPath("log"), with_format("format 2")),
-            "log/identity: unsupported format version 2 (expected 6); use the older release "
-            "that wrote it");
+  EXPECT_THAT(open_error(IdentityPath("log"), with_format("format 6")),
+              HasSubstr("log/identity: written by Synod 1.x"));
   EXPECT_EQ(open_error(ManifestPath("log", 'b'),
                        [](std::string& file) { BumpFormatVersion(file, {0xc1, 7, 1}); }),
             "log/manifest-b: unsupported format version 4 (expected 3); use the newer release "
@@ -147,7 +146,7 @@ TEST_F(AcceptorLogOpenTest, CorruptFormatVersionIsDataLoss) {
   Open();
   log_.reset();
   std::string& identity = env_.Contents(IdentityPath("log"));
-  identity[identity.find("format 6") + 7] ^= 4;
+  identity[identity.find("format 7") + 7] ^= 4;
   EXPECT_TRUE(absl::IsDataLoss(OpenStatus(Options())));
 }
 

@@ -29,7 +29,7 @@ inline void BumpFormatVersion(std::string& file, const std::vector<uint64_t>& lo
 // Replaces the format line of a log's identity file with `format`, such as "format 10", and updates
 // the checksum.
 inline void ReplaceFormatLine(std::string& identity, absl::string_view format) {
-  identity.replace(identity.find("format 6"), 8, format.data(), format.size());
+  identity.replace(identity.find("format 7"), 8, format.data(), format.size());
   identity.resize(identity.rfind("checksum "));
   absl::StrAppendFormat(&identity, "checksum %016x\n",
                         XXH3_64bits(identity.data(), identity.size()));
