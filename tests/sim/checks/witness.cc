@@ -38,10 +38,10 @@ bool IsRejectedAsTooOld(const WriteOperation& write) {
          write.reply.result.error == kv::Error::kRequestIdTooOld;
 }
 
-// The history does not record sessions, because a balancer chooses one for each attempt.
-std::optional<kv::SessionWrite> SessionOf(absl::string_view payload) {
+// The history does not record sessions and allowances, because each attempt has its own.
+kv::CommandHeader HeaderOf(absl::string_view payload) {
   const auto command = kv::DecodeCommand(payload);
-  return command.ok() ? command->header.session : std::nullopt;
+  return command.ok() ? command->header : kv::CommandHeader();
 }
 
 class WitnessChecker {
@@ -95,7 +95,7 @@ class WitnessChecker {
         position += 2;
         const auto found = writes_.find(command.id);
         if (found != writes_.end()) {
-          ReplayWrite(*found->second, SessionOf(command.payload), position);
+          ReplayWrite(*found->second, HeaderOf(command.payload), position);
         } else if (!ReplayInternalCommand(command.payload, position)) {
           violation_ = "W1: the log holds a command that no client sent";
           return;
@@ -129,15 +129,15 @@ class WitnessChecker {
     return result;
   }
 
-  void ReplayWrite(const Operation& operation, const std::optional<kv::SessionWrite>& session,
-                   Position position) {
+  void ReplayWrite(const Operation& operation, kv::CommandHeader header, Position position) {
     const auto& write = std::get<WriteOperation>(operation.body);
-    const kv::Result result =
-        Apply(write.request, {.request_id = write.request_id, .session = session}, position);
+    header.request_id = write.request_id;
+    const kv::Result result = Apply(write.request, header, position);
+    if (result.error == kv::Error::kAllowanceExceeded) return;
     if (result.is_duplicate || result.error == kv::Error::kSessionNotFound) return;
     if (result.error == kv::Error::kRequestIdTooOld) {
       // In a session, only abandoned attempts are too old, so no client may see this error.
-      if (!session) too_old_writes_.insert(&operation);
+      if (!header.session) too_old_writes_.insert(&operation);
       return;
     }
     first_position_by_revision_.emplace(result.revision, position + 1);

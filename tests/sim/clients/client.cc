@@ -212,6 +212,8 @@ kv::TxnRequest Client::RandomTxn() {
     compare.target = kv::CompareTarget::kValue;
     compare.number = 0;
     compare.value = NextValue();
+  } else if (random_.Chance(0.3)) {
+    compare.range_end.push_back('l');  // Exceeds a small allowance.
   }
   txn.compare.push_back(compare);
   kv::PutRequest put;

@@ -16,16 +16,17 @@ void Deliver(Node& node, History& history, size_t operation_index, ReplyCallback
     node.Read(read->request, read->min_revision, std::move(done));
     return;
   }
-  const auto& unsent_write = std::get<WriteOperation>(history[operation_index].body);
-  const paxos::CommandId command = node.Write(
-      {unsent_write.request, {.request_id = unsent_write.request_id, .session = session}},
-      std::move(done));
-  auto& write = std::get<WriteOperation>(history[operation_index].body);
-  if (!write.command.origin) {  // No earlier attempt was assigned a command ID.
-    write.command = command;
-  } else if (command.origin) {
-    write.retries.push_back(command);
-  }
+  const auto record_attempt = [&history, operation_index](paxos::CommandId command) {
+    auto& write = std::get<WriteOperation>(history[operation_index].body);
+    if (!write.command.origin) {  // No earlier attempt was assigned a command ID.
+      write.command = command;
+    } else if (command.origin) {
+      write.retries.push_back(command);
+    }
+  };
+  const auto& write = std::get<WriteOperation>(history[operation_index].body);
+  node.Submit({write.request, {.request_id = write.request_id, .session = session}}, record_attempt,
+              std::move(done));
 }
 
 }  // namespace synod::sim

@@ -174,6 +174,10 @@ class Node final : private cluster::PeerClient {
   // Proposes a write. `done` runs exactly once, unless the process dies first. Returns the command
   // ID, or an empty ID if the write is rejected immediately.
   paxos::CommandId Write(kv::Command command, WriteCallback done);
+  // Like Write(), for a client's request. A transaction gets an allowance that is often too small,
+  // and is then proposed once more. `on_proposed` receives what Write() returns for each attempt.
+  void Submit(kv::Command command, std::function<void(paxos::CommandId)> on_proposed,
+              WriteCallback done);
   // Serves a read from a state whose revision is at least `min_revision`. This corresponds to the
   // synod-min-revision header (api/call/call.h).
   void Read(const kv::RangeRequest& request, kv::Revision min_revision, ReadCallback done);
@@ -372,6 +376,7 @@ class Node final : private cluster::PeerClient {
   Random peer_down_random_;
   Random repair_random_;
   Random watch_random_{id().value()};
+  Random allowance_random_{id().value()};
   absl::Duration request_timeout_;
   double disk_slowdown_ = 1;
   MonotonicTime disk_busy_until_;

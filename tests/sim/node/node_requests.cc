@@ -79,6 +79,31 @@ paxos::CommandId Node::Write(kv::Command command, WriteCallback done) {
   return *command_id;
 }
 
+// Mirrors api::WriteSubmitter.
+void Node::Submit(kv::Command command, std::function<void(paxos::CommandId)> on_proposed,
+                  WriteCallback done) {
+  if (!std::holds_alternative<kv::TxnRequest>(command.request))
+    return on_proposed(Write(std::move(command), std::move(done)));
+  command.header.allowance = static_cast<uint32_t>(kv::kNewestRules.max_compared_keys);
+  auto retry_if_exceeded = [this, header = command.header, on_proposed, done](WriteReply reply) {
+    if (reply.result.error != kv::Error::kAllowanceExceeded) return done(std::move(reply));
+    world_.coverage.Hit(header.session ? CoveragePoint::kAllowanceExceededInSession
+                        : header.request_id.empty()
+                            ? CoveragePoint::kAllowanceExceeded
+                            : CoveragePoint::kAllowanceExceededWithRequestId);
+    // The write waits for another turn, so other attempts with the same ID can overtake it.
+    After(absl::Milliseconds(allowance_random_.Below(20)),
+          [=, this, request = reply.result.unexecuted_request] {
+            on_proposed(Write({*request, header}, done));
+          });
+  };
+  // These allowances are below the cost of a range in every cluster version, so the model can
+  // predict the outcome without knowing the version.
+  if (allowance_random_.Chance(0.5))
+    command.header.allowance = static_cast<uint32_t>(allowance_random_.Between(1, 2));
+  on_proposed(Write(std::move(command), std::move(retry_if_exceeded)));
+}
+
 void Node::Read(const kv::RangeRequest& request, kv::Revision min_revision, ReadCallback done) {
   if (!HasJoined()) {
     done({Outcome::kRejected, {}, 0});

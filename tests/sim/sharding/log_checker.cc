@@ -146,10 +146,10 @@ void LogChecker::CheckWrite(Replica& replica, const std::shared_ptr<KeyOperation
     coverage_.Hit(ShardPoint::kRetryAtPreviousOwner);
   if (result.error == kRequestIdTooOld && !header.session)
     coverage_.Hit(ShardPoint::kOldRequestIdRejected);
-  // The model knows nothing of deduplication and alarms. CheckEvents() verifies that these
-  // commands had no effect.
+  // The model knows nothing of deduplication, alarms and allowances. CheckEvents() verifies that
+  // these commands had no effect.
   if (result.is_duplicate || result.error == kRequestIdTooOld || result.error == kFutureRevision ||
-      result.error == kNoSpace)
+      result.error == kNoSpace || result.error == kAllowanceExceeded)
     return;
 
   if (!is_served)

@@ -80,9 +80,11 @@ void ProposeWrite(const SharedNodeCall& call, std::vector<kv::LeaseGrantId> gran
                                     : api::WriteError(reply.result, is_in_session);
     call->respond(status, std::move(reply));
   };
-  const paxos::CommandId id = call->node.Write({*call->operation->write, std::move(header)}, done);
-  if (call->operation->keys.any())
-    call->world.checker.OnProposed(call->shard.name, id, call->operation);
+  const auto record_attempt = [call](paxos::CommandId id) {
+    if (call->operation->keys.any())
+      call->world.checker.OnProposed(call->shard.name, id, call->operation);
+  };
+  call->node.Submit({*call->operation->write, std::move(header)}, record_attempt, done);
 }
 
 void ServeAdmittedCall(const SharedNodeCall& call) {

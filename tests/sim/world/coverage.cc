@@ -125,6 +125,9 @@ constexpr std::array<const char*, kNumCoveragePoints> kNames = {
     "member removed after the voters were verified",
     "removal rejected because a voter was not verified",
     "no voter has an intact state",
+    "transaction exceeded its allowance",
+    "transaction with a request ID exceeded its allowance",
+    "transaction in a session exceeded its allowance",
     "cluster version raised",
 };
 

@@ -159,6 +159,9 @@ enum class CoveragePoint {
   kUnverifiedRemovalRejected,
   kNoIntactVoter,
 
+  kAllowanceExceeded,
+  kAllowanceExceededWithRequestId,
+  kAllowanceExceededInSession,
   kClusterVersionRaised,
 };
 inline constexpr size_t kNumCoveragePoints =

@@ -107,4 +107,25 @@ bool QueryCompare(const KeySpace& keys, const Compare& compare, Revision revisio
                      [&](const KeyValue* kv) { return SatisfiesCompare(*kv, compare); });
 }
 
+int64_t QueryCompareCost(const KeySpace& keys, const TxnRequest& txn, Revision revision,
+                         Revision checked_revision) {
+  int64_t cost = 0;
+  const bool succeeded = std::ranges::all_of(txn.compare, [&](const Compare& compare) {
+    if (!compare.range_end.empty()) cost += 128;
+    for (const KeyValue* kv : keys.Select(compare.key, compare.range_end, revision)) {
+      cost += 1 + std::ssize(kv->key) / 512;
+      const int64_t bytes = std::ssize(kv->value);
+      if (compare.target == CompareTarget::kValue && kv->mod_revision > checked_revision)
+        cost += std::max<int64_t>(1 + bytes / 128, bytes > 128 ? 16 : 0);
+      if (!SatisfiesCompare(*kv, compare)) break;
+    }
+    return QueryCompare(keys, compare, revision);
+  });
+  for (const Operation& operation : succeeded ? txn.success : txn.failure) {
+    if (const auto* nested = std::get_if<TxnRequest>(&operation))
+      cost += QueryCompareCost(keys, *nested, revision, checked_revision);
+  }
+  return cost;
+}
+
 }  // namespace synod::kv

@@ -42,6 +42,7 @@ Result ReferenceModel::Apply(const Request& request, const CommandHeader& header
   if (result.error == Error::kNone) result.error = Execute(request, header, result.response);
   if (keys_.num_changes() != num_changes_before) ++revision_;
   result.revision = revision_;
+  if (result.error == Error::kAllowanceExceeded) return result;
   if (header.session) {
     sessions_.Record(*header.session, result);
   } else if (!header.request_id.empty() && result.error == Error::kNone) {
@@ -103,6 +104,11 @@ Error ReferenceModel::Execute(const Request& request, const CommandHeader& heade
     return DeleteRange(*delete_range, response.emplace<DeleteRangeResponse>());
   }
   if (const auto* txn = std::get_if<TxnRequest>(&request)) {
+    const Revision checked_revision = header.value_checks ? header.value_checks->revision : 0;
+    if (header.allowance > 0 &&
+        QueryCompareCost(keys_, *txn, revision_, checked_revision) > header.allowance) {
+      return Error::kAllowanceExceeded;
+    }
     return Txn(*txn, response.emplace<TxnResponse>());
   }
   if (const auto* compact = std::get_if<CompactRequest>(&request)) {
