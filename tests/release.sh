@@ -19,7 +19,8 @@
 #   moves         random moves between shards under faults, also for SYNOD_E2E_SECONDS
 #   backup        continuous backup to S3 under faults, also for SYNOD_E2E_SECONDS, and a restore
 #   joins         joins under load over slow and distant links, with up to 490 MB of data
-#   upgrade       a rolling upgrade from 1.0.0 and a rollback, under load
+#   upgrade       a rolling upgrade and a rollback under load, also from the commit
+#                 SYNOD_PREVIOUS_RELEASE if it is set, and the files of earlier releases
 #   integrations  the tests labeled "release": packages, the archive, slow third-party clients,
 #                 and moves between shards under a kube-apiserver
 #   kubernetes    the operator's guide on a real Kubernetes, and a control plane on Synod
@@ -33,7 +34,6 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 steps=(asan tsan fuzz tidy h2spec etcd seeds damage robustness moves backup joins upgrade
   integrations kubernetes debian13 conda arm64)
-release_1_0_0=5c0be81e
 logs=build/release-checks
 export CI=true # Makes tests/run.sh fail if a test is skipped.
 
@@ -46,11 +46,15 @@ step_asan() { tests/release/sanitize.sh asan; }
 step_tsan() { tests/release/sanitize.sh tsan; }
 step_fuzz() { tests/fuzz.sh --seconds "${SYNOD_FUZZ_SECONDS:-60}"; }
 step_tidy() { tests/lint/tidy.sh; }
-step_upgrade() { tests/upgrade/run.sh "$release_1_0_0"; }
 step_integrations() { tests/run.sh -L '^release$'; }
 step_debian13() { tests/release/other_system.sh debian13; }
 step_arm64() { tests/release/arm64.sh; }
 step_conda() { tests/release/other_system.sh conda; }
+
+step_upgrade() {
+  tests/run.sh -R '^upgrade_'
+  [ -z "${SYNOD_PREVIOUS_RELEASE:-}" ] || tests/upgrade/run.sh "$SYNOD_PREVIOUS_RELEASE"
+}
 
 step_h2spec() {
   build programs

@@ -8,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include "services/store/kv/model/cluster_version.h"
 #include "tests/e2e/support/cluster.h"
 #include "tests/support/await.h"
 #include "tests/support/process/http_get.h"
@@ -15,6 +16,12 @@
 namespace synod::e2e {
 
 inline constexpr absl::Duration kUpgradeTimeout = absl::Seconds(60);
+
+// The programs and the cluster version of an imaginary next release (CMakeLists.txt).
+inline constexpr char kNextReleaseBinDir[] = SYNOD_BIN_DIR "/../next-release";
+inline kv::ClusterVersion NextClusterVersion() {
+  return kv::kNewestClusterVersion + 1;
+}
 
 // Returns the value of a metric without labels, or 0 if the node does not export it.
 inline double MetricOf(const Cluster& cluster, int node, const std::string& name) {

@@ -2,7 +2,8 @@
 """Creates and checks the data directories in tests/upgrade/data, one per cluster version.
 
     data_directory.py create --programs=DIR   adds the newest version that the programs support
-    data_directory.py check --programs=DIR    checks that the programs read every version
+    data_directory.py check --programs=DIR --next-programs=DIR
+        checks that the programs read every version, and that the next release can upgrade it
 
 Each version has an archive with the directory of a one-member cluster that was killed, and a JSON
 file with the contents that the release that wrote the directory served from it. Neither file may
@@ -23,11 +24,11 @@ import time
 import urllib.error
 import urllib.request
 
-_DATA = pathlib.Path(__file__).resolve().parent / "data"
-_TIMEOUT_SECONDS = 60
-_PASSWORDS = {"root": "root-password", "alice": "alice-password"}
-_LEASE_TTL_SECONDS = 1_000_000
-_ALL_KEYS = {"key": "AA==", "range_end": "AA=="}
+DATA = pathlib.Path(__file__).resolve().parent / "data"
+TIMEOUT_SECONDS = 60
+PASSWORDS = {"root": "root-password", "alice": "alice-password"}
+LEASE_TTL_SECONDS = 1_000_000
+ALL_KEYS = {"key": "AA==", "range_end": "AA=="}
 _HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
@@ -35,17 +36,17 @@ class CheckError(Exception):
     pass
 
 
-def _free_port():
+def free_port():
     with socket.create_server(("127.0.0.1", 0)) as listener:
         return listener.getsockname()[1]
 
 
-def _encode(text):
+def encode(text):
     return base64.b64encode(text.encode()).decode()
 
 
-def _await(description, condition):
-    deadline = time.monotonic() + _TIMEOUT_SECONDS
+def wait_for(description, condition):
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while not condition():
         if time.monotonic() > deadline:
             raise CheckError(f"timed out waiting for {description}")
@@ -73,7 +74,7 @@ class Server:
 
     def stop(self):
         self._process.terminate()
-        self._process.wait(_TIMEOUT_SECONDS)
+        self._process.wait(TIMEOUT_SECONDS)
 
     def await_health(self):
         def is_healthy():
@@ -82,7 +83,7 @@ class Server:
             with contextlib.suppress(OSError):
                 return self._fetch("/health")
             return False
-        _await("the server to become healthy", is_healthy)
+        wait_for("the server to become healthy", is_healthy)
 
     def metric(self, name):
         """Returns the value of a metric, or None if the server does not export it."""
@@ -90,7 +91,7 @@ class Server:
         return float(match[1]) if match else None
 
     def cluster_version(self):
-        return int(self.metric("synod_cluster_version") or 1)
+        return int(self.metric("synod_cluster_version"))
 
     def try_call(self, path, request, user="root", request_id=None):
         """Calls the JSON gateway. Returns the response, or {"error": message}."""
@@ -112,28 +113,28 @@ class Server:
         return response
 
     def put(self, key, value, **fields):
-        return self.call("kv/put", {"key": _encode(key), "value": _encode(value), **fields})
+        return self.call("kv/put", {"key": encode(key), "value": encode(value), **fields})
 
     def _token(self, user):
         if user not in self._tokens:
-            credentials = {"name": user, "password": _PASSWORDS[user]}
+            credentials = {"name": user, "password": PASSWORDS[user]}
             self._tokens[user] = self.call("auth/authenticate", credentials, user=None)["token"]
         return self._tokens[user]
 
     def _fetch(self, path, body=None, headers=None):
         request = urllib.request.Request(f"http://{self.address}{path}", body, headers or {})
-        with _HTTP.open(request, timeout=_TIMEOUT_SECONDS) as response:
+        with _HTTP.open(request, timeout=TIMEOUT_SECONDS) as response:
             return response.read().decode()
 
 
 @contextlib.contextmanager
-def _run_node(programs, directory, *flags):
-    port = _free_port()
+def run_node(programs, directory, *flags):
+    port = free_port()
     # The advertised peer URL determines the member ID, so it is fixed. Nothing connects to it.
     with Server([programs / "synod-node", "--name=n1", f"--data-dir={directory}",
                  "--initial-advertise-peer-urls=http://127.0.0.1:2380",
                  "--initial-cluster=n1=http://127.0.0.1:2380",
-                 f"--listen-peer-urls=http://127.0.0.1:{_free_port()}",
+                 f"--listen-peer-urls=http://127.0.0.1:{free_port()}",
                  f"--listen-client-urls=http://127.0.0.1:{port}",
                  f"--advertise-client-urls=http://127.0.0.1:{port}", "--bcrypt-cost=4",
                  "--heartbeat-interval=20", "--election-timeout=200", *flags], port) as node:
@@ -143,31 +144,31 @@ def _run_node(programs, directory, *flags):
 
 @contextlib.contextmanager
 def _run_balancer(programs, node):
-    port = _free_port()
+    port = free_port()
     with Server([programs / "synod-balancer", f"--listen=127.0.0.1:{port}",
-                 f"--backends={node.address}", f"--backend-user=root:{_PASSWORDS['root']}",
-                 f"--admin-listen=127.0.0.1:{_free_port()}",
-                 f"--admin-grpc-listen=127.0.0.1:{_free_port()}"], port) as balancer:
+                 f"--backends={node.address}", f"--backend-user=root:{PASSWORDS['root']}",
+                 f"--admin-listen=127.0.0.1:{free_port()}",
+                 f"--admin-grpc-listen=127.0.0.1:{free_port()}"], port) as balancer:
         balancer.await_health()
         yield balancer
 
 
 def _request_id(node, name):
     """Returns a constant ID whose revision follows the last move of a range, if there was one."""
-    keys = node.call("kv/range", {"key": _encode("shard/owner")}).get("kvs")
+    keys = node.call("kv/range", {"key": encode("shard/owner")}).get("kvs")
     return f"{keys[0]['mod_revision'] if keys else 1}/{name}"
 
 
 def _deduplicated_put(node, prefix):
     """Overwrites a key on the first call. Later calls return the stored response of the first."""
-    request = {"key": _encode(prefix + "once"), "value": _encode("new"), "prev_kv": True}
+    request = {"key": encode(prefix + "once"), "value": encode("new"), "prev_kv": True}
     return node.call("kv/put", request, request_id=_request_id(node, prefix))
 
 
 def _deferred_txn(node):
     """Like _deduplicated_put(), but the stored response refers to the history."""
-    read = {"request_range": {"key": _encode("log/h"), "range_end": _encode("log/i")}}
-    return node.call("kv/txn", {"success": [{"request_put": {"key": _encode("log/deferred")}},
+    read = {"request_range": {"key": encode("log/h"), "range_end": encode("log/i")}}
+    return node.call("kv/txn", {"success": [{"request_put": {"key": encode("log/deferred")}},
                                             *[read] * 9]},
                      request_id=_request_id(node, "deferred"))
 
@@ -175,54 +176,54 @@ def _deferred_txn(node):
 def _write_data(programs, node, prefix, lease):
     """Writes every kind of record under `prefix`. Uses the lease IDs `lease` and `lease + 1`."""
     for lease_id in (lease, lease + 1):
-        node.call("lease/grant", {"ID": lease_id, "TTL": _LEASE_TTL_SECONDS})
+        node.call("lease/grant", {"ID": lease_id, "TTL": LEASE_TTL_SECONDS})
         node.put(f"{prefix}leased/{lease_id}", "value", lease=lease_id)
     node.put(prefix + "history", "compacted")
     revision = node.put(prefix + "history", "oldest")["header"]["revision"]
     node.call("kv/compaction", {"revision": revision})
     node.put(prefix + "history", "newest")
     node.call("lease/revoke", {"ID": lease + 1})
-    node.put(prefix + "large", "x" * 4200)  # Stored in a separate record.
-    puts = [{"request_put": {"key": _encode(f"{prefix}range/{i}")}} for i in range(5)]
-    node.call("kv/txn", {"compare": [{"key": _encode(prefix + "missing")}], "success": puts})
-    node.call("kv/deleterange", {"key": _encode(prefix + "range/1"),
-                                 "range_end": _encode(prefix + "range/4")})
+    node.put(prefix + "large", "x" * 4200)  # Stored only in the value log.
+    puts = [{"request_put": {"key": encode(f"{prefix}range/{i}")}} for i in range(5)]
+    node.call("kv/txn", {"compare": [{"key": encode(prefix + "missing")}], "success": puts})
+    node.call("kv/deleterange", {"key": encode(prefix + "range/1"),
+                                 "range_end": encode(prefix + "range/4")})
     node.put(prefix + "once", "old " * 30)  # Makes the deduplicated response a large one.
     _deduplicated_put(node, prefix)
-    permission = {"permType": "READ", "key": _encode(prefix + "history")}
+    permission = {"permType": "READ", "key": encode(prefix + "history")}
     node.call("auth/role/grant", {"name": "reader", "perm": permission})
     with _run_balancer(programs, node) as balancer:  # Opens a session.
         balancer.put(prefix + "session", "value")
     node.put(prefix + "dated", "value")
-    _await("a time mark", lambda: "time_ms" in _history(node, prefix + "dated")[0])
+    wait_for("a time mark", lambda: "time_ms" in _history(node, prefix + "dated")[0])
 
 
 def _history(node, key):
-    return node.call("store/history", {"key": _encode(key)})["versions"]
+    return node.call("store/history", {"key": encode(key)})["versions"]
 
 
-def _enable_auth(node):
+def enable_auth(node):
     node.call("auth/role/add", {"name": "reader"}, user=None)
     for user, role in (("root", "root"), ("alice", "reader")):
-        node.call("auth/user/add", {"name": user, "password": _PASSWORDS[user]}, user=None)
+        node.call("auth/user/add", {"name": user, "password": PASSWORDS[user]}, user=None)
         node.call("auth/user/grant", {"user": user, "role": role}, user=None)
     node.call("auth/enable", {}, user=None)
 
 
 def _save_backup(programs, node, path):
     subprocess.run([programs / "synodctl", f"--endpoints={node.address}",
-                    f"--user=root:{_PASSWORDS['root']}", "snapshot", "save", path],
-                   check=True, stdout=subprocess.DEVNULL, timeout=_TIMEOUT_SECONDS)
+                    f"--user=root:{PASSWORDS['root']}", "snapshot", "save", path],
+                   check=True, stdout=subprocess.DEVNULL, timeout=TIMEOUT_SECONDS)
 
 
 def _add_and_remove_shard(programs, node, work):
     """Moves a range out and back. The node is left with imported keys and a shard map."""
     def run(*arguments):
         subprocess.run([programs / "synodctl", f"--endpoints={node.address}",
-                        f"--user=root:{_PASSWORDS['root']}", "shard", *arguments],
-                       check=True, stdout=subprocess.DEVNULL, timeout=_TIMEOUT_SECONDS)
+                        f"--user=root:{PASSWORDS['root']}", "shard", *arguments],
+                       check=True, stdout=subprocess.DEVNULL, timeout=TIMEOUT_SECONDS)
     node.put("shard/moved", "value")
-    with _run_node(programs, work / "shard") as shard:
+    with run_node(programs, work / "shard") as shard:
         run("add", "s1", f"--shard-endpoints=http://{shard.address}")
         for destination in ("s1", "root"):
             run("move", "shard/moved", f"--to={destination}", "--force")
@@ -233,28 +234,26 @@ def _add_and_remove_shard(programs, node, work):
 
 def _read_contents(node):
     """Returns everything that clients can observe, except for what depends on time."""
-    has_deferred_txn = "kvs" in node.call("kv/range", {"key": _encode("log/deferred")})
-    has_times = "kvs" in node.call("kv/range", {"key": _encode("log/dated")})
     store_hash = node.call("maintenance/hashkv", {})
     compacted = int(store_hash["compact_revision"])
     leases = node.call("lease/leases", {})["leases"]
     lease_states = [node.call("lease/timetolive", {**lease, "keys": True}) for lease in leases]
     return {
-        **({"deferred": _deferred_txn(node)["responses"][-1]} if has_deferred_txn else {}),
-        **{key: _history(node, key) for key in ("state/dated", "log/dated") if has_times},
+        "deferred": _deferred_txn(node)["responses"][-1],
+        **{key: _history(node, key) for key in ("state/dated", "log/dated")},
         "retries": [_deduplicated_put(node, prefix) for prefix in ("state/", "log/")],
-        "keys": node.call("kv/range", _ALL_KEYS),
-        "oldest keys": node.call("kv/range", {**_ALL_KEYS, "revision": compacted,
+        "keys": node.call("kv/range", ALL_KEYS),
+        "oldest keys": node.call("kv/range", {**ALL_KEYS, "revision": compacted,
                                               "keys_only": True}),
-        "compacted keys": node.try_call("kv/range", {**_ALL_KEYS, "revision": compacted - 1}),
+        "compacted keys": node.try_call("kv/range", {**ALL_KEYS, "revision": compacted - 1}),
         "hash": store_hash,
         "leases": [{name: state[name] for name in ("ID", "grantedTTL", "keys")}
                    for state in lease_states],
         "users": node.call("auth/user/list", {}),
         "role": node.call("auth/role/get", {"role": "reader"}),
-        "permitted": node.call("kv/range", {"key": _encode("log/history")}, user="alice"),
-        "denied": node.try_call("kv/range", _ALL_KEYS, user="alice"),
-        "anonymous": node.try_call("kv/range", _ALL_KEYS, user=None),
+        "permitted": node.call("kv/range", {"key": encode("log/history")}, user="alice"),
+        "denied": node.try_call("kv/range", ALL_KEYS, user="alice"),
+        "anonymous": node.try_call("kv/range", ALL_KEYS, user=None),
         "last backup": [node.metric("synod_backup_last_success_" + name) or 0
                         for name in ("revision", "timestamp_seconds")],
     }
@@ -265,34 +264,34 @@ def _format_contents(node):
 
 
 def _newest_version(node):
-    return int(node.metric("synod_cluster_version_max_supported") or 1)
+    return int(node.metric("synod_cluster_version_max_supported"))
 
 
 def _await_newest_version(node):
-    _await("the newest cluster version", lambda: node.cluster_version() == _newest_version(node))
+    wait_for("the newest cluster version", lambda: node.cluster_version() == _newest_version(node))
 
 
 def create(programs, work):
     directory = work / "n1"
     # The first half of the data is flushed to the state by a clean shutdown.
-    with _run_node(programs, directory) as node:
+    with run_node(programs, directory) as node:
         version = _newest_version(node)
-        archive = _DATA / f"version-{version}.tar.xz"
+        archive = DATA / f"version-{version}.tar.xz"
         if archive.exists():
             raise CheckError(f"{archive} exists; a released format must not change")
         _await_newest_version(node)
-        _enable_auth(node)
+        enable_auth(node)
         _add_and_remove_shard(programs, node, work)
         _write_data(programs, node, "state/", lease=10)
         _save_backup(programs, node, work / "backup.db")
         node.stop()
-    with _run_node(programs, directory, "--auth-token-ttl=2") as node:
+    with run_node(programs, directory, "--auth-token-ttl=2") as node:
         for _ in range(40):  # Extends the login.
             node.call("auth/user/list", {})
             time.sleep(0.1)
         node.stop()
     # The second half exists only in the log.
-    with _run_node(programs, directory) as node:
+    with run_node(programs, directory) as node:
         _write_data(programs, node, "log/", lease=20)
         _deferred_txn(node)
         _save_backup(programs, node, work / "backup.db")
@@ -303,8 +302,8 @@ def create(programs, work):
         subprocess.run(["fallocate", "--dig-holes", path], check=True)
     subprocess.run(["tar", "--create", "--xz", "--sparse", "--numeric-owner", "--owner=0",
                     "--group=0", f"--file={archive}", f"--directory={work}", "n1"], check=True)
-    with _run_node(programs, directory) as node:
-        (_DATA / f"version-{version}.json").write_text(_format_contents(node))
+    with run_node(programs, directory) as node:
+        (DATA / f"version-{version}.json").write_text(_format_contents(node))
     print(f"created {archive}")
 
 
@@ -317,30 +316,31 @@ def _expect_contents(node, version, expected):
         raise CheckError("the contents have changed:\n" + "".join(difference))
 
 
-def _check_version(programs, work, version):
-    """Checks one archive before and after an upgrade. Returns the newest cluster version."""
-    archive = _DATA / f"version-{version}.tar.xz"
+def _check_version(programs, next_programs, work, version):
+    """Checks one archive before and after an upgrade. Returns the newest version of `programs`."""
+    archive = DATA / f"version-{version}.tar.xz"
     if not archive.exists():
         raise CheckError(f"{archive} is missing; add it with '{sys.argv[0]} create'")
     work.mkdir()
     subprocess.run(["tar", "--extract", "--no-same-owner", f"--file={archive}",
                     f"--directory={work}"], check=True)
-    expected = (_DATA / f"version-{version}.json").read_text()
-    with _run_node(programs, work / "n1") as node:
+    expected = (DATA / f"version-{version}.json").read_text()
+    with run_node(programs, work / "n1") as node:
         _expect_contents(node, version, expected)
-    with _run_node(programs, work / "n1", "--auto-finalize-delay=1ms") as node:
-        _await_newest_version(node)
         newest = _newest_version(node)
-    with _run_node(programs, work / "n1") as node:
-        _expect_contents(node, newest, expected)
-    print(f"version {version}: same contents when opened, and after the upgrade to {newest}")
+    with run_node(next_programs, work / "n1", "--auto-finalize-delay=1ms") as node:
+        _await_newest_version(node)
+        upgraded = node.cluster_version()
+    with run_node(next_programs, work / "n1") as node:
+        _expect_contents(node, upgraded, expected)
+    print(f"version {version}: same contents when opened, and after the upgrade to {upgraded}")
     return newest
 
 
-def check(programs, work):
-    newest = _check_version(programs, work / "1", 1)
+def check(programs, next_programs, work):
+    newest = _check_version(programs, next_programs, work / "1", 1)
     for version in range(2, newest + 1):
-        _check_version(programs, work / str(version), version)
+        _check_version(programs, next_programs, work / str(version), version)
 
 
 def main():
@@ -349,11 +349,16 @@ def main():
     parser.add_argument("action", choices=("create", "check"))
     parser.add_argument("--programs", type=pathlib.Path, required=True,
                         help="directory with synod-node, synod-balancer and synodctl")
+    parser.add_argument("--next-programs", type=pathlib.Path,
+                        help="directory with a synod-node that adds a cluster version")
     arguments = parser.parse_args()
-    action = create if arguments.action == "create" else check
     with tempfile.TemporaryDirectory() as work:
         try:
-            action(arguments.programs, pathlib.Path(work))
+            if arguments.action == "create":
+                create(arguments.programs, pathlib.Path(work))
+            else:
+                check(arguments.programs, arguments.next_programs or arguments.programs,
+                      pathlib.Path(work))
         except CheckError as error:
             sys.exit(f"data_directory.py: {error}")
 

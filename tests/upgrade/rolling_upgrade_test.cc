@@ -1,9 +1,8 @@
-// Runs this build in one cluster with an earlier release, whose programs are in the directory
-// $SYNOD_OLD_BIN_DIR. run.sh builds that release and runs these tests.
+// Runs two releases in one cluster. By default, they are this build and an imaginary next release.
+// If $SYNOD_OLD_BIN_DIR is set (see run.sh), they are the release in that directory and this build.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include <algorithm>
 #include <csignal>
 #include <cstdlib>
 #include <iostream>
@@ -33,22 +32,24 @@ class RollingUpgradeTest : public ::testing::Test {
   enum class Release { kOld, kNew };
 
   void SetUp() override {
-    const char* const directory = std::getenv("SYNOD_OLD_BIN_DIR");
-    ASSERT_NE(directory, nullptr) << "run this test with tests/upgrade/run.sh";
-    old_bin_dir_ = directory;
+    if (const char* const directory = std::getenv("SYNOD_OLD_BIN_DIR")) {
+      old_bin_dir_ = directory;
+      new_version_ = kv::kNewestClusterVersion;
+    } else {
+      new_bin_dir_ = kNextReleaseBinDir;
+      new_version_ = NextClusterVersion();
+    }
     cluster_.emplace(ClusterOptions{.balancer_flags = {"--socket-reuse-port"},
                                     .security = kTlsAndAuth,
                                     .bin_dir = old_bin_dir_});
-    // A release that supports only version 1 exports neither metric.
-    const double max_version = MetricOf(*cluster_, 1, "synod_cluster_version_max_supported");
-    ASSERT_TRUE(AwaitMetric(*cluster_, "synod_cluster_version", max_version));
-    old_version_ = std::max(max_version, 1.0);
+    old_version_ = MetricOf(*cluster_, 1, "synod_cluster_version_max_supported");
+    ASSERT_TRUE(AwaitMetric(*cluster_, "synod_cluster_version", old_version_));
   }
 
-  bool HasNewVersion() const { return old_version_ < kv::kNewestClusterVersion; }
+  bool HasNewVersion() const { return old_version_ < new_version_; }
 
   void Select(Release release) {
-    cluster_->set_bin_dir(release == Release::kOld ? old_bin_dir_ : "");
+    cluster_->set_bin_dir(release == Release::kOld ? old_bin_dir_ : new_bin_dir_);
   }
 
   void Start(int node, Release release) {
@@ -152,8 +153,11 @@ class RollingUpgradeTest : public ::testing::Test {
               << load.AcknowledgedCount() << " writes\n";
   }
 
+  // An empty directory selects this build.
   std::string old_bin_dir_;
+  std::string new_bin_dir_;
   double old_version_ = 0;
+  double new_version_ = 0;
   std::optional<Cluster> cluster_;
   std::optional<WriteLoad> balancer_load_;  // The writes of the last RollBalancer() call.
 };
@@ -173,7 +177,7 @@ TEST_F(RollingUpgradeTest, UpgradesRollsBackAndFinalizesUnderLoad) {
   RunUnderLoad("upgrade finalized", [&](CheckedLoad&) {
     const testing::ProcessResult result = Finalize(0);
     EXPECT_EQ(result.exit_code, 0) << result.error;
-    EXPECT_TRUE(AwaitMetric(*cluster_, "synod_cluster_version", kv::kNewestClusterVersion));
+    EXPECT_TRUE(AwaitMetric(*cluster_, "synod_cluster_version", new_version_));
   });
   etcdserverpb::RangeResponse latest;
   Client client(cluster_->endpoint());
@@ -210,28 +214,6 @@ TEST_F(RollingUpgradeTest, FinalizesOnlyWhenAllMembersAreUpgradedAndReachable) {
 
   ASSERT_NO_FATAL_FAILURE(Restart(added, Release::kNew));
   EXPECT_TRUE(testing::Await(kUpgradeTimeout, [&] { return Finalize(0).exit_code == 0; }));
-}
-
-TEST_F(RollingUpgradeTest, AddsShardOnlyAfterFinalization) {
-  if (old_version_ >= kv::kShardingClusterVersion) GTEST_SKIP() << "both releases support shards";
-  const Cluster shard({.nodes = 1, .security = kTlsAndAuth}, *cluster_, "s1");
-  ASSERT_TRUE(AwaitMetric(shard, "synod_cluster_version", kv::kNewestClusterVersion));
-  const auto add_shard = [&] {
-    return RunSynodctl(*cluster_, 0,
-                       {"shard", "add", "s1", "--shard-endpoints=" + shard.client_url(1)});
-  };
-  EXPECT_THAT(add_shard().error, HasSubstr("upgrade all nodes first"));
-  ASSERT_NO_FATAL_FAILURE(RollBalancer(Release::kNew));  // The old nodes store the keys that move.
-  for (const int node : {1, 2, 3}) ASSERT_NO_FATAL_FAILURE(Restart(node, Release::kNew));
-  EXPECT_THAT(add_shard().error, HasSubstr("cluster-version finalize"));
-
-  ASSERT_TRUE(testing::Await(kUpgradeTimeout, [&] { return Finalize(0).exit_code == 0; }));
-  const testing::ProcessResult added = add_shard();
-  ASSERT_EQ(added.exit_code, 0) << added.error;
-  const testing::ProcessResult moved =
-      RunSynodctl(*cluster_, 0, {"shard", "move", "written", "--to=s1", "--observe=0"});
-  ASSERT_EQ(moved.exit_code, 0) << moved.error;
-  EXPECT_THAT(balancer_load_->Verify(cluster_->endpoint()), IsEmpty());
 }
 
 TEST_F(RollingUpgradeTest, OldReleaseCannotReturnAfterFinalization) {
@@ -272,7 +254,7 @@ TEST_F(RollingUpgradeTest, MemberRolledBackDuringFinalizationIsRejectedUntilUpgr
   EXPECT_TRUE(Client(cluster_->endpoint()).Put("key", "value", kUpgradeTimeout).ok());
 
   ASSERT_NO_FATAL_FAILURE(Restart(3, Release::kNew));
-  EXPECT_TRUE(AwaitMetric(*cluster_, "synod_cluster_version", kv::kNewestClusterVersion));
+  EXPECT_TRUE(AwaitMetric(*cluster_, "synod_cluster_version", new_version_));
   ExpectEqualHashes();
 }
 
