@@ -7,6 +7,7 @@
 namespace synod::kv {
 namespace {
 
+// Run-length encodes the outcomes, so that the command stays small however many keys it compares.
 class OutcomeRecorder {
  public:
   explicit OutcomeRecorder(ValueChecks* checks) : runs_(checks->runs) {}
@@ -61,6 +62,8 @@ ReadResult<ValueChecks> CheckValues(const ReadView& view, const ValueDependencie
         });
     if (error != Error::kNone) return {error, {}};
   }
+  // A sort is deferred, so it needs no outcomes. Reading its values now lets the call fail before
+  // the write takes effect.
   for (const RangeRequest* sort : dependencies.sorts) {
     // A future revision may exist by the time the command is applied.
     const Revision revision = std::min(sort->revision, view.revision());

@@ -1,5 +1,8 @@
-// Reads the values on which a transaction depends before it is proposed. See "Repair" in
-// docs/ARCHITECTURE.md.
+// Reads the values on which a transaction depends before it is proposed.
+//
+// A command must never guess a lost value, so a comparison that needs one stops the applier until
+// a peer supplies a copy or a new state. The proposer therefore evaluates the value comparisons and
+// puts their outcomes into the command. Replicas read only the values that were written since.
 //
 // Thread safety: stateless.
 #ifndef SYNOD_SERVICES_STORE_KV_CHECK_VALUES_H_

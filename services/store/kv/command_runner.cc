@@ -6,6 +6,7 @@
 #include <variant>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/check.h"
 #include "common/base/status_macros.h"
 #include "services/store/kv/auth/access.h"
 #include "services/store/kv/auth/logins.h"
@@ -80,6 +81,7 @@ RequestBudget CommandRunner::NewResponseBudget() const {
   return RequestBudget(rules_, rules_.max_inline_result_bytes, rules_.max_inline_result_keys);
 }
 
+// The limit on bytes grows with the allowance, so that one flag raises both limits.
 ClusterVersionRules CommandRunner::RevocationRules() const {
   ClusterVersionRules rules = rules_;
   if (header_->allowance > 0) {
@@ -226,6 +228,7 @@ absl::StatusOr<Result> CommandRunner::Handle(const LeaseCheckpointRequest& reque
 
 absl::StatusOr<Result> CommandRunner::Handle(const RaiseClusterVersionRequest& request) {
   if (request.version > state_.cluster_version) {
+    SYNOD_CHECK(request.version <= kNewestClusterVersion) << "the decoder accepted this version";
     state_.cluster_version = request.version;
     writes_.PutMeta(kFormatKey, EncodeFormat(request.version));
   }
@@ -250,7 +253,7 @@ absl::StatusOr<Result> CommandRunner::Handle(const ShardRequest& request) {
   if (!header_->is_internal()) return Reject(Error::kPermissionDenied);
   shardpb::Command command;
   if (!command.ParseFromString(request.command)) return MakeResult(ShardResponse());
-  if (command.has_import_page()) {
+  if (command.has_import_page()) {  // An import needs space, like a put.
     const Error error = CheckAlarms(alarms_.active(), PutRequest());
     if (error != Error::kNone) return Reject(error);
   }

@@ -189,6 +189,7 @@ class MvccStateMachine final : public StateMachine {
     return shard_ == nullptr ? 0 : shard_->state().completed_purges();
   }
 
+  // A purge erases keys without a compaction, so nothing else would free their space.
   void ReclaimPurgedSpace() {
     sweeper_->RequestCollection();
     for (const Column column : {Column::kMeta, Column::kCurrent}) engine_.OnColumnShrunk(column);
@@ -268,6 +269,7 @@ class MvccStateMachine final : public StateMachine {
   // either the old or the new state, so the buckets (see mvcc/buckets.h) of both states must be
   // available.
   absl::Status Write(WriteSet& writes, State state) {
+    SYNOD_CHECK(state.applied >= state_.applied && state.cluster_version >= state_.cluster_version);
     if (state.compact_revision != state_.compact_revision) RetainView();
     ++state.batch_number;
     const bool buckets_changed = buckets_.has_changes();
@@ -300,6 +302,7 @@ class MvccStateMachine final : public StateMachine {
     return absl::OkStatus();
   }
 
+  // Keeps the last view before a compaction. See Options::compaction_grace.
   void RetainView() {
     if (options_.clock == nullptr) return;
     if (retained_views_.size() == kMaxRetainedViews) retained_views_.pop_front();
@@ -311,6 +314,7 @@ class MvccStateMachine final : public StateMachine {
     return Now() + (is_defragmenting() ? std::min(grace, kMaxDefragmentationGrace) : grace);
   }
 
+  // Returns a token that keeps DropHistory() from deleting the history from `compact_revision` on.
   std::shared_ptr<const Revision> PinHistory(Revision compact_revision) {
     std::weak_ptr<const Revision>& entry = history_pins_[compact_revision];
     std::shared_ptr<const Revision> pin = entry.lock();

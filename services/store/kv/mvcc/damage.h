@@ -1,5 +1,5 @@
-// The interface through which the store reports damaged data and obtains good copies of values. See
-// "Repair" in docs/ARCHITECTURE.md.
+// The interface through which the store reports damaged data and obtains good copies of values. It
+// is implemented in services/replication/repair/repairer.h.
 #ifndef SYNOD_SERVICES_STORE_KV_MVCC_DAMAGE_H_
 #define SYNOD_SERVICES_STORE_KV_MVCC_DAMAGE_H_
 
@@ -24,8 +24,8 @@ struct VersionId {
 // Determines what happens if a value is damaged and no good copy is available.
 enum class ValueUse : uint8_t {
   kRead,      // The read fails.
-  kResponse,  // Likewise, except that a command is applied and loses only its response.
-  kDecision,  // Likewise, except that a command waits, because the value affects the state.
+  kResponse,  // A read fails. A command is applied and loses only its response.
+  kDecision,  // A read fails. A command waits, because the value affects the state.
 };
 
 struct DamagedValue {

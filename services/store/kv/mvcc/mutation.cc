@@ -76,6 +76,7 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
   }
   writes_.StoreValue(new_version);
   RETURN_IF_ERROR(Write(request.key, found ? &current : nullptr, new_version));
+  // A KeySet cannot remove one key, and forgetting all ranges only costs time.
   if (empty_keys_.Contains(request.key)) empty_keys_ = {};
   ++put_count_;
   ++change_count_;

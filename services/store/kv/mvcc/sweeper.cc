@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <vector>
 
+#include "common/base/check.h"
 #include "common/base/status_macros.h"
 #include "services/store/kv/mvcc/buckets.h"
 #include "services/store/kv/mvcc/versions.h"
@@ -18,6 +19,7 @@ constexpr absl::string_view kFirstKey("\0", 1);
 }  // namespace
 
 absl::StatusOr<bool> Sweeper::Sweep(RevisionBounds bounds, WriteSet& writes) {
+  SYNOD_CHECK(writes.empty());
   RETURN_IF_ERROR(SweepKeys(bounds.compact_revision, writes));
   // The collector starts after the keys have been swept, because dead keys can refer to values.
   if (!key_pass_.in_progress && !value_collector_.in_progress() &&

@@ -100,8 +100,10 @@ absl::StatusOr<bool> WasRolledBack(const Versions& versions, HistoryMark known) 
   const bool has_mark = next[0].revision == known.revision;
   if (has_mark && next[0].time_ms <= known.time_ms) return false;
   ASSIGN_OR_RETURN(const auto marks, ListTimeMarks(versions));
+  // Marks are erased only from a full index, so a small index never had this mark.
   if (!has_mark && marks.size() < kMaxTimeMarks / 2) return true;
-  // The mark may have been erased or repeated. Only another history was at a lower revision later.
+  // The mark may have been erased or repeated, which proves nothing. An observation of a lower
+  // revision at a later time can come only from another history.
   return std::ranges::any_of(marks, [&](const TimeMark& mark) {
     return (mark.revision < known.revision && mark.time_ms > known.time_ms) ||
            (mark.start_revision < known.revision && mark.start_time_ms > known.time_ms);

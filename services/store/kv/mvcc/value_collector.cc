@@ -2,6 +2,7 @@
 
 #include <vector>
 
+#include "common/base/check.h"
 #include "common/base/status_macros.h"
 
 namespace synod::kv {
@@ -52,6 +53,7 @@ void ValueCollector::Resume() {
 }
 
 absl::Status ValueCollector::Step(RevisionBounds bounds, WriteSet& writes) {
+  SYNOD_CHECK(in_progress() && !writes.has_history());
   compact_revision_ = bounds.compact_revision;
   scan_->step_budget = static_cast<int64_t>(options_.file_bytes / kStepsPerFile) + 1;
   if (!scan_->last_revision) {

@@ -1,4 +1,6 @@
 // A hash of all data that clients can still read from a replica.
+//
+// Thread safety: stateless.
 #ifndef SYNOD_SERVICES_STORE_KV_READ_STATE_HASH_H_
 #define SYNOD_SERVICES_STORE_KV_READ_STATE_HASH_H_
 
