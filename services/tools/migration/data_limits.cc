@@ -33,6 +33,7 @@ struct LiveKeys {
   using Hash = std::pair<uint64_t, uint64_t>;
   absl::flat_hash_map<Hash, LiveKey> all;
   absl::flat_hash_map<Hash, std::string> violations;
+  uint64_t replaced_value_bytes = 0;
 };
 
 // Returns an empty string if the key is within the limits.
@@ -59,7 +60,8 @@ absl::StatusOr<LiveKeys> FindLiveKeys(const etcd_snapshot::BoltFile& database,
   RETURN_IF_ERROR(etcd_snapshot::WalkVersions(database, [&](const kv::KeyValueView& change) {
     const XXH128_hash_t digest = XXH3_128bits(change.key.data(), change.key.size());
     const LiveKeys::Hash hash(digest.high64, digest.low64);
-    keys.all.erase(hash);
+    if (const auto replaced = keys.all.extract(hash))
+      keys.replaced_value_bytes += replaced.mapped().value_bytes;
     keys.violations.erase(hash);
     if (change.version == 0) return absl::OkStatus();
     keys.all[hash] = {static_cast<uint32_t>(change.key.size()),
@@ -107,9 +109,8 @@ void CheckAuthStore(const etcd_snapshot::BoltFile& database, LimitReport& report
   }
 }
 
-void CheckTotalSize(const DataLimits& limits, const storage::VolumeSpace& volume,
+void CheckTotalSize(const DataLimits& limits, const storage::VolumeSpace& volume, uint64_t bytes,
                     LimitReport& report) {
-  const uint64_t bytes = report.estimated_bytes;
   if (limits.quota_backend_bytes > 0 && std::cmp_greater(bytes, limits.quota_backend_bytes)) {
     report.violations.push_back(
         absl::StrCat("database: about ", bytes, " bytes (--quota-backend-bytes is ",
@@ -139,7 +140,8 @@ absl::StatusOr<LimitReport> CheckDataLimits(const etcd_snapshot::BoltFile& datab
   std::sort(report.violations.begin(), report.violations.end());
   CheckLeases(keys, report);
   CheckAuthStore(database, report);
-  CheckTotalSize(limits, volume, report);
+  // The import also writes the values that were replaced later, and the member collects them.
+  CheckTotalSize(limits, volume, report.estimated_bytes + keys.replaced_value_bytes, report);
   return report;
 }
 
