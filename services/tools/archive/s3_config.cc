@@ -37,15 +37,6 @@ bool IsAlphanumericOr(absl::string_view punctuation, absl::string_view text) {
   });
 }
 
-// The relocatable archive contains Debian's libcurl, whose default is missing on other systems.
-std::string FindSystemCaBundle() {
-  for (const char* path : {"/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt",
-                           "/etc/ssl/ca-bundle.pem", "/etc/ssl/cert.pem"}) {
-    if (access(path, R_OK) == 0) return path;
-  }
-  return "";
-}
-
 absl::StatusOr<std::string> MakeBucketUrl(const std::string& bucket, const std::string& region,
                                           const S3Options& options) {
   std::string endpoint = FirstNonempty({options.endpoint, EnvironmentValue("AWS_ENDPOINT_URL_S3"),
@@ -89,6 +80,16 @@ absl::StatusOr<S3Credentials> ReadCredentialsFile(const std::string& path,
 
 }  // namespace
 
+// The relocatable archive contains Debian's libcurl, whose default is missing on other systems.
+std::string FindSystemCaBundle() {
+  if (std::string path = EnvironmentValue("SSL_CERT_FILE"); !path.empty()) return path;
+  for (const char* path : {"/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt",
+                           "/etc/ssl/ca-bundle.pem", "/etc/ssl/cert.pem"}) {
+    if (access(path, R_OK) == 0) return path;
+  }
+  return "";
+}
+
 absl::StatusOr<S3Config> ResolveS3Config(absl::string_view location, const S3Options& options) {
   const auto [bucket, prefix] = std::pair<absl::string_view, absl::string_view>(
       absl::StrSplit(absl::StripPrefix(location, kS3Scheme), absl::MaxSplits('/', 1)));
@@ -111,8 +112,8 @@ absl::StatusOr<S3Config> ResolveS3Config(absl::string_view location, const S3Opt
     return absl::InvalidArgumentError("the S3 region must be a name such as us-east-1");
   }
   ASSIGN_OR_RETURN(config.bucket_url, MakeBucketUrl(config.bucket, config.region, options));
-  config.ca_file = FirstNonempty({options.ca_file, EnvironmentValue("AWS_CA_BUNDLE"),
-                                  EnvironmentValue("SSL_CERT_FILE"), FindSystemCaBundle()});
+  config.ca_file =
+      FirstNonempty({options.ca_file, EnvironmentValue("AWS_CA_BUNDLE"), FindSystemCaBundle()});
   config.stall_timeout = options.stall_timeout;
   return config;
 }

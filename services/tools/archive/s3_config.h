@@ -25,6 +25,9 @@ struct S3Config {
   absl::Duration stall_timeout;
 };
 
+// Returns SSL_CERT_FILE, or else the path of the system's CA bundle, or else an empty string.
+std::string FindSystemCaBundle();
+
 // `location` is s3://BUCKET[/PREFIX]. Returns InvalidArgument if any input is malformed.
 absl::StatusOr<S3Config> ResolveS3Config(absl::string_view location, const S3Options& options);
 

@@ -1,6 +1,5 @@
 #include "services/tools/archive/s3_store.h"
 
-#include <curl/curl.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <openssl/evp.h>
@@ -22,9 +21,9 @@
 #include "absl/strings/str_split.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/clock.h"
-#include "common/base/check.h"
 #include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
+#include "services/tools/archive/curl_transfer.h"
 
 namespace synod::archive {
 namespace {
@@ -70,8 +69,7 @@ std::string PayloadDigest(const EVP_MD* algorithm, absl::string_view payload) {
   return {digest, digest + size};
 }
 
-absl::Status CurlError(CURLcode code, const char* details) {
-  const std::string text = absl::CHexEscape(*details != '\0' ? details : curl_easy_strerror(code));
+absl::Status CurlError(CURLcode code, const std::string& text) {
   switch (code) {
     case CURLE_PEER_FAILED_VERIFICATION:
     case CURLE_SSL_CACERT_BADFILE:
@@ -166,73 +164,41 @@ std::map<std::string, std::string> SignedHeaders(const S3Request& request,
   return headers;
 }
 
-// One attempt of a request. It configures a libcurl handle, and resets the handle when destroyed.
+// One attempt of a request.
 class S3Transfer {
  public:
-  S3Transfer(CURL* curl, const S3Config& config, const S3Request& request, const Event& cancelled)
-      : curl_(curl), config_(config), request_(request), cancelled_(cancelled) {}
-  ~S3Transfer() {
-    curl_easy_reset(curl_);  // Keeps the connection.
-    curl_slist_free_all(headers_);
-  }
-  S3Transfer(const S3Transfer&) = delete;
-  S3Transfer& operator=(const S3Transfer&) = delete;
+  S3Transfer(const S3Config& config, const S3Request& request, const Event& cancelled)
+      : config_(config), request_(request), cancelled_(cancelled) {}
 
   // Returns the body of a successful response.
-  absl::StatusOr<std::string> Run() {
+  absl::StatusOr<std::string> Run(CURL* curl) {
     if (cancelled_.HasBeenNotified()) return absl::CancelledError("canceled");
     ASSIGN_OR_RETURN(const S3Credentials credentials, LoadS3Credentials());
-    SetTransportOptions();
-    SetRequestOptions(credentials);
-    RETURN_IF_ERROR(error_);
+    CurlTransfer transfer(curl, request_.url, config_.ca_file, request_.max_response_bytes);
+    SetOptions(credentials, transfer);
     last_progress_ = std::chrono::steady_clock::now();
-    const CURLcode code = curl_easy_perform(curl_);
-    long status = 0;
-    curl_easy_getinfo(curl_, CURLINFO_RESPONSE_CODE, &status);
+    ASSIGN_OR_RETURN(CurlTransfer::Result result, transfer.Run());
     RETURN_IF_ERROR(error_);
-    if (code != CURLE_OK) return CurlError(code, error_text_);
-    if (status / 100 != 2) return S3ResponseError(status, response_);
-    return std::move(response_);
+    if (result.code != CURLE_OK) return CurlError(result.code, result.error);
+    if (result.http_status / 100 != 2) return S3ResponseError(result.http_status, result.body);
+    return std::move(result.body);
   }
 
  private:
-  void Set(CURLoption option, auto value) {
-    if (const CURLcode code = curl_easy_setopt(curl_, option, value); code != CURLE_OK) {
-      error_ = absl::InternalError(absl::StrCat("libcurl rejects option ", static_cast<int>(option),
-                                                ": ", curl_easy_strerror(code)));
-    }
-  }
-
-  void SetTransportOptions() {
-    Set(CURLOPT_NOSIGNAL, 1L);
-    Set(CURLOPT_ERRORBUFFER, error_text_);
-    Set(CURLOPT_HTTP_VERSION, long{CURL_HTTP_VERSION_1_1});
-    Set(CURLOPT_SSLVERSION, long{CURL_SSLVERSION_TLSv1_2});
-    if (!config_.ca_file.empty()) {
-      Set(CURLOPT_CAINFO, config_.ca_file.c_str());
-      Set(CURLOPT_CAPATH, nullptr);
-    }
-    Set(CURLOPT_SOCKOPTFUNCTION, OnSocket);
-    Set(CURLOPT_READFUNCTION, OnSend);
-    Set(CURLOPT_WRITEFUNCTION, OnReceive);
-    Set(CURLOPT_XFERINFOFUNCTION, OnProgress);
-    Set(CURLOPT_NOPROGRESS, 0L);
-    for (const auto data : {CURLOPT_READDATA, CURLOPT_WRITEDATA, CURLOPT_XFERINFODATA})
-      Set(data, this);
-  }
-
-  void SetRequestOptions(const S3Credentials& credentials) {
-    Set(CURLOPT_URL, request_.url.c_str());
-    Set(CURLOPT_CUSTOMREQUEST, request_.method.c_str());
-    Set(CURLOPT_USERAGENT, "synodctl");
+  void SetOptions(const S3Credentials& credentials, CurlTransfer& transfer) {
+    transfer.Set(CURLOPT_SOCKOPTFUNCTION, OnSocket);
+    transfer.Set(CURLOPT_READFUNCTION, OnSend);
+    transfer.Set(CURLOPT_READDATA, this);
+    transfer.Set(CURLOPT_XFERINFOFUNCTION, OnProgress);
+    transfer.Set(CURLOPT_XFERINFODATA, this);
+    transfer.Set(CURLOPT_NOPROGRESS, 0L);
+    transfer.Set(CURLOPT_CUSTOMREQUEST, request_.method.c_str());
     if (request_.method == "PUT") {
-      Set(CURLOPT_UPLOAD, 1L);
-      Set(CURLOPT_INFILESIZE_LARGE, static_cast<curl_off_t>(request_.body.size()));
+      transfer.Set(CURLOPT_UPLOAD, 1L);
+      transfer.Set(CURLOPT_INFILESIZE_LARGE, static_cast<curl_off_t>(request_.body.size()));
     }
-    for (const auto& [name, value] : SignedHeaders(request_, config_.region, credentials)) {
-      headers_ = curl_slist_append(headers_, absl::StrCat(name, ": ", value).c_str());
-    }
-    Set(CURLOPT_HTTPHEADER, headers_);
+    for (const auto& [name, value] : SignedHeaders(request_, config_.region, credentials))
+      transfer.Append(CURLOPT_HTTPHEADER, absl::StrCat(name, ": ", value));
   }
 
   // Limits the unsent data in the kernel. Otherwise, an upload over a slow link would seem stalled
@@ -248,17 +214,6 @@ class S3Transfer {
     const size_t bytes = self.request_.body.copy(buffer, size * count, self.sent_bytes_);
     self.sent_bytes_ += bytes;
     return bytes;
-  }
-
-  static size_t OnReceive(char* buffer, size_t size, size_t count, void* data) {
-    auto& self = *static_cast<S3Transfer*>(data);
-    const size_t limit = self.request_.max_response_bytes;
-    if (self.response_.size() + size * count > limit) {
-      self.error_ = absl::DataLossError(absl::StrCat("the response exceeds ", limit, " bytes"));
-      return 0;
-    }
-    self.response_.append(buffer, size * count);
-    return size * count;
   }
 
   // libcurl calls this function about once per second, or more often, also while it connects.
@@ -278,25 +233,18 @@ class S3Transfer {
     return self.error_.ok() ? 0 : 1;
   }
 
-  CURL* const curl_;
   const S3Config& config_;
   const S3Request& request_;
   const Event& cancelled_;
-  curl_slist* headers_ = nullptr;
   size_t sent_bytes_ = 0;
   curl_off_t transferred_bytes_ = 0;
   std::chrono::steady_clock::time_point last_progress_;
-  std::string response_;
-  absl::Status error_;  // The reason why this class stopped the transfer.
-  char error_text_[CURL_ERROR_SIZE] = {};
+  absl::Status error_;  // The reason why OnProgress() stopped the transfer.
 };
 
 class S3Store final : public ObjectStore {
  public:
   explicit S3Store(S3Config config) : config_(std::move(config)) {}
-  ~S3Store() override {
-    for (CURL* curl : idle_handles_) curl_easy_cleanup(curl);
-  }
 
   absl::Status Put(const std::string& name, absl::string_view contents) override {
     RETURN_IF_ERROR(ValidateObject(name, contents.size()));
@@ -379,23 +327,22 @@ class S3Store final : public ObjectStore {
 
   // All requests are idempotent, so every transient failure can be retried.
   absl::StatusOr<std::string> Send(const S3Request& request) {
-    CURL* const curl = TakeHandle();
-    SYNOD_CHECK(curl != nullptr);
+    CurlHandle curl = TakeHandle();
     absl::StatusOr<std::string> response;
     for (int attempt = 1;; ++attempt) {
-      response = S3Transfer(curl, config_, request, cancelled_).Run();
+      response = S3Transfer(config_, request, cancelled_).Run(curl.get());
       if (!absl::IsUnavailable(response.status()) || attempt == kMaxS3Attempts) break;
       cancelled_.WaitWithTimeout(kFirstS3RetryDelay * (1 << (attempt - 1)));
     }
     absl::MutexLock lock(&mutex_);
-    idle_handles_.push_back(curl);
+    idle_handles_.push_back(std::move(curl));
     return response;
   }
 
-  CURL* TakeHandle() {
+  CurlHandle TakeHandle() {
     absl::MutexLock lock(&mutex_);
-    if (idle_handles_.empty()) return curl_easy_init();
-    CURL* const curl = idle_handles_.back();
+    if (idle_handles_.empty()) return NewCurlHandle();
+    CurlHandle curl = std::move(idle_handles_.back());
     idle_handles_.pop_back();
     return curl;
   }
@@ -403,13 +350,12 @@ class S3Store final : public ObjectStore {
   const S3Config config_;
   Event cancelled_;
   absl::Mutex mutex_;
-  std::vector<CURL*> idle_handles_ ABSL_GUARDED_BY(mutex_);  // Each keeps a connection open.
+  std::vector<CurlHandle> idle_handles_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace
 
 std::unique_ptr<ObjectStore> NewS3Store(S3Config config) {
-  SYNOD_CHECK(curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK);  // Thread-safe since 7.84.
   return std::make_unique<S3Store>(std::move(config));
 }
 
