@@ -35,7 +35,7 @@ build_packages=(
   "libnghttp2-dev              HTTP/2 framing"
   "zlib1g-dev                  decompresses gRPC messages"
   "libxxhash-dev               checksums of log records"
-  "libcurl4-openssl-dev|libcurl4-gnutls-dev sends synodctl's S3 requests"
+  "libcurl4-openssl-dev|libcurl4-gnutls-dev sends synodctl's HTTP and S3 requests"
   "libsodium-dev               encrypts backups"
   "libzstd-dev                 compresses backups"
   "nlohmann-json3-dev          configuration files and JSON output"

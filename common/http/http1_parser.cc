@@ -2,9 +2,7 @@
 
 #include <boost/beast/http/basic_parser.hpp>
 #include <boost/beast/http/error.hpp>
-#include <boost/beast/http/parser.hpp>
 #include <boost/beast/http/status.hpp>
-#include <boost/beast/http/string_body.hpp>
 #include <boost/version.hpp>
 #include <cstdint>
 #include <utility>
@@ -120,17 +118,6 @@ absl::StatusOr<Http1Parser::Step> Http1Parser::Parse(absl::string_view input) {
 
 const Http1RequestHead& Http1Parser::head() const {
   return impl_->head();
-}
-
-absl::StatusOr<Http1Response> ParseHttp1Response(absl::string_view input) {
-  http::response_parser<http::string_body> parser;
-  error_code error;
-  do {
-    input.remove_prefix(parser.put(boost::asio::const_buffer(input.data(), input.size()), error));
-  } while (!error && !parser.is_done() && !input.empty());
-  if (!error && !parser.is_done()) parser.put_eof(error);
-  if (error) return absl::InvalidArgumentError("invalid HTTP response: " + error.message());
-  return Http1Response{static_cast<int>(parser.get().result_int()), std::move(parser.get().body())};
 }
 
 absl::string_view HttpReasonPhrase(int status) {

@@ -1,4 +1,4 @@
-// Parsers for HTTP/1.1 requests and responses (RFC 9112), based on Boost.Beast.
+// A parser for HTTP/1.1 requests (RFC 9112), based on Boost.Beast.
 //
 // Http1Parser rejects a request whose body length is ambiguous, because a proxy in front of the
 // server could disagree with the server about where the request ends (request smuggling; RFC 9112,
@@ -54,15 +54,6 @@ class Http1Parser {
   class Impl;
   const std::unique_ptr<Impl> impl_;
 };
-
-struct Http1Response {
-  int status = 0;
-  std::string body;
-};
-
-// Parses everything that a server sent before it closed the connection. Returns InvalidArgument if
-// the response is malformed or truncated.
-absl::StatusOr<Http1Response> ParseHttp1Response(absl::string_view input);
 
 // Returns the reason phrase of a status code, such as "Not Found" for 404.
 absl::string_view HttpReasonPhrase(int status);

@@ -1,4 +1,7 @@
-// A minimal blocking HTTP client. Unlike the gRPC library, it reports why a TLS handshake failed.
+// HTTP requests to the client port of a node or a balancer. Unlike the gRPC library, these
+// functions report why a connection or a TLS handshake failed. They never use a proxy.
+//
+// The functions are thread-safe and block.
 #ifndef SYNOD_SERVICES_TOOLS_CTL_CLIENT_HTTP_GET_H_
 #define SYNOD_SERVICES_TOOLS_CTL_CLIENT_HTTP_GET_H_
 
@@ -12,9 +15,9 @@
 namespace synod::ctl {
 
 // Sends a GET request and returns the response body. `endpoint` is host:port, or https://host:port
-// to connect with the TLS files in `tls`. Returns Unavailable if the HTTP status is not 200, the
-// response exceeds 64 KiB, or `timeout` expires. As a side effect, the process ignores SIGPIPE from
-// then on.
+// to connect with the TLS files in `tls`. Returns Unavailable if the request fails, the HTTP status
+// is not 200 or `timeout` expires, and DataLoss if the body exceeds 64 KiB. As a side effect, the
+// process ignores SIGPIPE from then on.
 absl::StatusOr<std::string> HttpGet(absl::string_view endpoint, absl::string_view path,
                                     const TlsFiles& tls, absl::Duration timeout);
 

@@ -111,24 +111,5 @@ TEST(Http1ParserTest, RejectsOversizedHeadOrChunkExtensionOrTrailers) {
               ::testing::AnyOf("RESOURCE_EXHAUSTED", "INVALID_ARGUMENT"));
 }
 
-TEST(Http1ResponseTest, DecodesEveryBodyFraming) {
-  for (const char* rest : {"\r\nabc", "Content-Length: 3\r\n\r\nabcd",
-                           "Transfer-Encoding: chunked\r\n\r\n1\r\na\r\n2\r\nbc\r\n0\r\n\r\n"}) {
-    const auto response = ParseHttp1Response(absl::StrCat("HTTP/1.1 503 Not 200\r\n", rest));
-    ASSERT_TRUE(response.ok()) << rest;
-    EXPECT_EQ(response->status, 503);
-    EXPECT_EQ(response->body, "abc");
-  }
-}
-
-TEST(Http1ResponseTest, RejectsMalformedAndTruncatedResponses) {
-  for (const char* input : {"", "SSH 200\r\n\r\n", "HTTP/1.1 200 OK\r\n",
-                            "HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nab",
-                            "HTTP/1.1 200 OK\r\nContent-Length: 999999999999999\r\n\r\nab",
-                            "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n"}) {
-    EXPECT_FALSE(ParseHttp1Response(input).ok()) << input;
-  }
-}
-
 }  // namespace
 }  // namespace synod
