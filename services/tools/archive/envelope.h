@@ -1,7 +1,8 @@
-// The envelope compresses, checksums and optionally encrypts an archived object or a snapshot.
-// docs/storage.md describes the format. An envelope records the name of its object, so a renamed
-// object is detected. Encryption does not identify the writer: anyone who knows a recipient can
-// write an envelope for it. Unencrypted envelopes can be read with or without identities.
+// The envelope compresses, checksums and optionally encrypts an archived object, a snapshot or the
+// plan of an undo. docs/storage.md describes the format. An envelope records the name of its
+// object, so a renamed object is detected. Encryption does not identify the writer: anyone who
+// knows a recipient can write an envelope for it. Unencrypted envelopes can be read with or without
+// identities.
 //
 // Error messages do not include the object's name, so the caller should add it. Reads fail with:
 //   DataLoss          The envelope is truncated, damaged or renamed. The message says which.

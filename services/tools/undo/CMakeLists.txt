@@ -1,5 +1,5 @@
 # Plans and applies `synodctl undo`. Independent of gRPC, and optimized, unlike synod::ctl.
 synod_library(undo PROFILE light
   SOURCES apply.cc plan_file.cc planner.cc
-  DEPS synod::common synod::protos absl::flat_hash_map absl::function_ref
-  PRIVATE_DEPS PkgConfig::xxhash)
+  DEPS synod::archive synod::common synod::protos absl::flat_hash_map absl::function_ref
+  PRIVATE_DEPS synod::etcd_snapshot)

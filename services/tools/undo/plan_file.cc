@@ -1,31 +1,41 @@
 #include "services/tools/undo/plan_file.h"
 
-#include <xxhash.h>
-
-#include <cerrno>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
-#include "common/base/format.h"
 #include "common/base/status_macros.h"
+#include "services/store/etcd_snapshot/backup_file.h"
 
 namespace synod::undo {
 namespace {
 
-constexpr absl::string_view kPlanMagic = "synod-undo-plan\n";
-constexpr uint32_t kPlanFormat = 2;
+// The name includes the format version, so the envelope rejects a plan with other records.
+constexpr char kPlanEnvelopeName[] = "undo-plan-3";
 constexpr uint8_t kInfoRecord = 0xff;  // The other payloads start with a Change::Kind.
-constexpr size_t kPlanBufferBytes = 1 << 20;
 
 int64_t ReadInt64(ByteReader& reader) {
   return static_cast<int64_t>(reader.ReadFixed<uint64_t>());
 }
 
+// Returns the payload of the record at `offset`, and advances `offset` to the next record.
+absl::StatusOr<std::string> ReadPayload(const archive::EnvelopeContents& contents,
+                                        uint64_t& offset) {
+  ASSIGN_OR_RETURN(const std::string prefix, contents.read(offset, sizeof(uint32_t)));
+  const auto length = ByteReader(prefix).ReadFixed<uint32_t>();
+  offset += sizeof(uint32_t) + length;
+  return contents.read(offset - length, length);
+}
+
+absl::Status InvalidPlanError(const std::string& path, absl::string_view reason) {
+  return absl::InvalidArgumentError(absl::StrCat(
+      path, " is not a plan of 'synodctl undo', or is damaged (", reason, "); make a new plan"));
+}
+
 }  // namespace
 
-PlanWriter::PlanWriter(Sink sink) : sink_(std::move(sink)), buffer_(kPlanMagic) {
-  AppendFixed(buffer_, kPlanFormat);
-}
+PlanWriter::PlanWriter(archive::EnvelopeWriter::Sink sink)
+    : envelope_(kPlanEnvelopeName, /*recipients=*/{}, std::move(sink)) {}
 
 absl::Status PlanWriter::Add(const Change& change) {
   std::string payload;
@@ -36,8 +46,7 @@ absl::Status PlanWriter::Add(const Change& change) {
   AppendFixed(payload, static_cast<uint64_t>(change.lease));
   AppendFixed(payload, static_cast<uint8_t>(change.lease_ended));
   AppendFixed(payload, static_cast<uint8_t>(change.current_has_lease));
-  AddRecord(payload);
-  return buffer_.size() < kPlanBufferBytes ? absl::OkStatus() : sink_(std::exchange(buffer_, {}));
+  return AddRecord(payload);
 }
 
 absl::Status PlanWriter::Finish(const PlanInfo& info) {
@@ -48,46 +57,33 @@ absl::Status PlanWriter::Finish(const PlanInfo& info) {
   AppendFixed(payload, static_cast<uint64_t>(info.target_revision));
   AppendFixed(payload, static_cast<uint64_t>(info.revision));
   AppendFixed(payload, static_cast<uint8_t>(info.is_exact));
-  AddRecord(payload);
-  return sink_(buffer_);
+  RETURN_IF_ERROR(AddRecord(payload));
+  return envelope_.Finish();
 }
 
-void PlanWriter::AddRecord(const std::string& payload) {
-  checksum_ = XXH3_64bits_withSeed(payload.data(), payload.size(), checksum_);
-  AppendFixed(buffer_, checksum_);
-  AppendBytes(buffer_, payload);
+absl::Status PlanWriter::AddRecord(const std::string& payload) {
+  std::string record;
+  AppendBytes(record, payload);
+  return envelope_.Write(record);
 }
 
 absl::StatusOr<PlanFile> PlanFile::Open(const std::string& path) {
-  PlanFile plan(path);
-  if (!plan.file_.is_open()) return absl::ErrnoToStatus(errno, "cannot open " + path);
-  RETURN_IF_ERROR(plan.Walk([](const Change&) { return absl::OkStatus(); }));
+  const auto file = etcd_snapshot::OpenBackupBytes(path, /*on_read=*/[](uint64_t) {});
+  if (!file.ok())
+    return absl::Status(file.status().code(), absl::StrCat(path, ": ", file.status().message()));
+  const auto contents = archive::OpenEnvelope(kPlanEnvelopeName, file->read, /*identities=*/{});
+  if (!contents.ok()) return InvalidPlanError(path, contents.status().message());
+  PlanFile plan(path, *contents);
+  RETURN_IF_ERROR(plan.Walk([](const Change&) { return absl::OkStatus(); }));  // Sets `info_`.
   return plan;
 }
 
-template <class T>
-absl::StatusOr<T> PlanFile::ReadFixed() {
-  const absl::StatusOr<std::string> bytes = Read(sizeof(T));
-  if (!bytes.ok()) return bytes.status();
-  return ByteReader(*bytes).ReadFixed<T>();
-}
-
 absl::Status PlanFile::Walk(absl::FunctionRef<absl::Status(Change)> visit) {
-  unread_bytes_ = file_.seekg(0, std::ios::end).tellg();
-  file_.seekg(0);
-  if (Read(kPlanMagic.size()).value_or("") != kPlanMagic)
-    return absl::InvalidArgumentError(path_ + " is not a plan of 'synodctl undo'");
-  ASSIGN_OR_RETURN(const auto format, ReadFixed<uint32_t>());
-  RETURN_IF_ERROR(CheckFormat(path_, format, kPlanFormat));
-
-  for (uint64_t checksum = 0;;) {
-    ASSIGN_OR_RETURN(const auto stored_checksum, ReadFixed<uint64_t>());
-    ASSIGN_OR_RETURN(const auto payload_bytes, ReadFixed<uint32_t>());
-    ASSIGN_OR_RETURN(const std::string payload, Read(payload_bytes));
-    checksum = XXH3_64bits_withSeed(payload.data(), payload.size(), checksum);
-    if (checksum != stored_checksum) return DamageError();
-
-    ByteReader reader(payload);
+  const absl::Status malformed = InvalidPlanError(path_, "malformed record");
+  for (uint64_t offset = 0;;) {
+    const absl::StatusOr<std::string> payload = ReadPayload(contents_, offset);
+    if (!payload.ok()) return InvalidPlanError(path_, payload.status().message());
+    ByteReader reader(*payload);
     const auto type = reader.ReadFixed<uint8_t>();
     if (type == kInfoRecord) {
       info_ = {.cluster_uuid = std::string(reader.ReadBytes()),
@@ -95,7 +91,7 @@ absl::Status PlanFile::Walk(absl::FunctionRef<absl::Status(Change)> visit) {
                .target_revision = ReadInt64(reader),
                .revision = ReadInt64(reader),
                .is_exact = reader.ReadFixed<uint8_t>() != 0};
-      return reader.done() && unread_bytes_ == 0 ? absl::OkStatus() : DamageError();
+      return reader.done() && offset == contents_.bytes ? absl::OkStatus() : malformed;
     }
     Change change = {.kind = static_cast<Change::Kind>(type),
                      .key = std::string(reader.ReadBytes()),
@@ -104,22 +100,9 @@ absl::Status PlanFile::Walk(absl::FunctionRef<absl::Status(Change)> visit) {
                      .lease = ReadInt64(reader),
                      .lease_ended = reader.ReadFixed<uint8_t>() != 0,
                      .current_has_lease = reader.ReadFixed<uint8_t>() != 0};
-    if (!reader.done() || change.kind > Change::Kind::kDelete) return DamageError();
+    if (!reader.done() || change.kind > Change::Kind::kDelete) return malformed;
     RETURN_IF_ERROR(visit(std::move(change)));
   }
-}
-
-absl::StatusOr<std::string> PlanFile::Read(size_t bytes) {
-  const auto count = static_cast<std::streamsize>(bytes);
-  if (count > unread_bytes_) return DamageError();
-  unread_bytes_ -= count;
-  std::string data(bytes, '\0');
-  if (!file_.read(data.data(), count)) return DamageError();
-  return data;
-}
-
-absl::Status PlanFile::DamageError() const {
-  return absl::InvalidArgumentError(path_ + " is damaged or truncated; create the plan again");
 }
 
 }  // namespace synod::undo

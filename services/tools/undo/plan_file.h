@@ -1,9 +1,9 @@
 // The file that holds the plan of an undo. A plan contains the values to restore, so it depends
 // neither on the store's history nor on a backup.
 //
-// A magic string and a format version are followed by one record per Change, in key order, and by a
-// record with the PlanInfo. A record consists of a checksum and a length-prefixed payload. Each
-// checksum is seeded with the previous one, so a missing or reordered record is detected too.
+// The file is an unencrypted envelope (archive/envelope.h), which compresses it and detects damage.
+// The envelope contains one length-prefixed record per Change, in key order. A record with the
+// PlanInfo comes last, because its revision is known only after the comparison.
 //
 // The classes are not thread-safe.
 #ifndef SYNOD_SERVICES_TOOLS_UNDO_PLAN_FILE_H_
@@ -11,14 +11,13 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <fstream>
-#include <functional>
 #include <string>
+#include <utility>
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "absl/strings/string_view.h"
+#include "services/tools/archive/envelope.h"
 
 namespace synod::undo {
 
@@ -57,46 +56,37 @@ struct PlanInfo {
 
 class PlanWriter {
  public:
-  // Appends to the file. The writer's methods return its errors.
-  using Sink = std::function<absl::Status(absl::string_view bytes)>;
+  // `sink` appends to the file. The writer's methods return its errors.
+  explicit PlanWriter(archive::EnvelopeWriter::Sink sink);
 
-  explicit PlanWriter(Sink sink);
-
+  // Precondition: the key follows all keys that were added before.
   absl::Status Add(const Change& change);
   // Writes the rest of the file. Must be the last call.
   absl::Status Finish(const PlanInfo& info);
 
  private:
-  void AddRecord(const std::string& payload);
+  absl::Status AddRecord(const std::string& payload);
 
-  const Sink sink_;
-  std::string buffer_;
-  uint64_t checksum_ = 0;
+  archive::EnvelopeWriter envelope_;
 };
 
 class PlanFile {
  public:
   // Opens a plan and verifies all of it. Returns InvalidArgument if the file is damaged or is not a
-  // plan, and FailedPrecondition for another format version. Error messages include the path.
+  // plan in the format of this release. Error messages include the path.
   static absl::StatusOr<PlanFile> Open(const std::string& path);
 
-  const std::string& path() const { return path_; }
   const PlanInfo& info() const { return info_; }
 
   // Visits the changes in key order, and stops at the first error. Holds one change in memory.
   absl::Status Walk(absl::FunctionRef<absl::Status(Change)> visit);
 
  private:
-  explicit PlanFile(const std::string& path) : path_(path), file_(path, std::ios::binary) {}
-
-  absl::StatusOr<std::string> Read(size_t bytes);
-  template <class T>
-  absl::StatusOr<T> ReadFixed();
-  absl::Status DamageError() const;
+  PlanFile(std::string path, archive::EnvelopeContents contents)
+      : path_(std::move(path)), contents_(std::move(contents)) {}
 
   std::string path_;
-  std::ifstream file_;
-  std::streamoff unread_bytes_ = 0;
+  archive::EnvelopeContents contents_;
   PlanInfo info_;
 };
 
