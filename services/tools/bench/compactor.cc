@@ -8,19 +8,15 @@
 namespace synod::bench {
 
 Compactor::Compactor(const BlockingClient* client, absl::Duration interval) : client_(*client) {
-  thread_ = std::thread([this, interval] {
-    do {
-      const absl::Status status = RunOnce();
-      if (!status.ok()) ++result_.failures[std::string(status.message())];
-    } while (!stop_.WaitWithTimeout(interval));
+  worker_.Start([this, interval] {
+    const absl::Status status = RunOnce();
+    if (!status.ok()) ++result_.failures[std::string(status.message())];
+    return interval;
   });
 }
 
 Compactor::Result Compactor::Stop() {
-  if (thread_.joinable()) {
-    stop_.Notify();
-    thread_.join();
-  }
+  worker_.Stop();
   return result_;
 }
 

@@ -8,11 +8,10 @@
 #include <cstdint>
 #include <map>
 #include <string>
-#include <thread>
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
-#include "common/base/steady_wait.h"
+#include "common/base/thread_worker.h"
 #include "services/tools/bench/client.h"
 
 namespace synod::bench {
@@ -26,7 +25,6 @@ class Compactor {
 
   // `client` must outlive the compactor.
   Compactor(const BlockingClient* client, absl::Duration interval);
-  ~Compactor() { Stop(); }
 
   // Waits for the call in progress, if any, and stops the thread.
   Result Stop();
@@ -38,8 +36,7 @@ class Compactor {
   int64_t next_revision_ = 0;  // Revision of the next compaction.
   int64_t compacted_revision_ = 0;
   Result result_;
-  Event stop_;
-  std::thread thread_;
+  ThreadWorker worker_;
 };
 
 }  // namespace synod::bench

@@ -1,11 +1,12 @@
 #include "services/tools/archive/agent/agent.h"
 
 #include <algorithm>
-#include <thread>
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
 #include "common/base/status_macros.h"
+#include "common/base/thread_worker.h"
 #include "common/metrics/instruments.h"
 #include "common/metrics/metrics_endpoint.h"
 
@@ -34,19 +35,23 @@ Agent::Agent(const AgentEnvironment* environment)
       maintainer_(environment, &journal_) {}
 
 absl::Status Agent::Run(absl::FunctionRef<bool(absl::Duration)> wait_for_stop) {
-  std::thread uploader([&] { Repeat(upload_, [&] { return journal_.Upload(/*flush=*/false); }); });
-  std::thread maintainer([&] { Repeat(base_, [&] { return maintainer_.Step(); }); });
+  ThreadWorker uploader;
+  ThreadWorker maintainer;
+  uploader.Start(
+      [&] { return RunStep(upload_, [&] { return journal_.Upload(/*flush=*/false); }); });
+  maintainer.Start([&] { return RunStep(base_, [&] { return maintainer_.Step(); }); });
   Tail(wait_for_stop);
   LogProgress("stopping");
   if (fatal_error().ok() && progress().cluster) ReadRemainingChanges();
-  stopping_.Notify();
-  uploader.join();
+  is_stopping_ = true;
+  uploader.Stop();  // Only one thread at a time may upload.
   absl::Status status = fatal_error();
   status.Update(Flush());
   LogProgress("stopped uploading");
+  // A base can take minutes, so it is canceled. That disables the store and must follow the flush.
   environment_.source.CancelSnapshots();
   environment_.store.Cancel();
-  maintainer.join();
+  maintainer.Stop();
   return status;
 }
 
@@ -80,22 +85,20 @@ void Agent::ReadRemainingChanges() {
     } else if (*state == Tailer::State::kCaughtUp) {
       return;
     } else if (*state == Tailer::State::kBufferFull) {
-      stopping_.WaitWithTimeout(poll_interval_);
+      absl::SleepFor(poll_interval_);
     }
   }
   environment_.logger.Warn("stopping without the newest changes");
 }
 
-void Agent::Repeat(Operation& operation, absl::FunctionRef<absl::StatusOr<bool>()> step) {
-  for (absl::Duration delay; !stopping_.WaitWithTimeout(delay);) {
-    const absl::StatusOr<bool> has_worked = step();
-    if (has_worked.ok() && !*has_worked) {
-      delay = poll_interval_;
-    } else if (!stopping_.HasBeenNotified()) {
-      NoteResult(operation, has_worked.status());
-      delay = has_worked.ok() ? absl::ZeroDuration() : kDelayAfterFailure;
-    }
-  }
+absl::Duration Agent::RunStep(Operation& operation,
+                              absl::FunctionRef<absl::StatusOr<bool>()> step) {
+  if (is_stopping_) return absl::InfiniteDuration();
+  const absl::StatusOr<bool> has_worked = step();
+  // Stopping cancels the work in progress, which must not be reported as a failure.
+  if (is_stopping_ || (has_worked.ok() && !*has_worked)) return poll_interval_;
+  NoteResult(operation, has_worked.status());
+  return has_worked.ok() ? absl::ZeroDuration() : kDelayAfterFailure;
 }
 
 absl::Status Agent::Flush() {

@@ -15,7 +15,6 @@
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/synchronization/mutex.h"
-#include "common/base/steady_wait.h"
 #include "common/http/server/endpoints.h"
 #include "services/tools/archive/agent/environment.h"
 #include "services/tools/archive/agent/journal.h"
@@ -50,8 +49,9 @@ class Agent {
 
   void Tail(absl::FunctionRef<bool(absl::Duration)> wait_for_stop);
   void ReadRemainingChanges();
-  // Calls `step` until the agent stops. `step` returns whether it has done any work.
-  void Repeat(Operation& operation, absl::FunctionRef<absl::StatusOr<bool>()> step);
+  // Calls `step`, which returns whether it has done any work. Returns the delay until the next
+  // call.
+  absl::Duration RunStep(Operation& operation, absl::FunctionRef<absl::StatusOr<bool>()> step);
   absl::Status Flush();
   void LogProgress(const char* message) const;
   void NoteResult(Operation& operation, const absl::Status& status);
@@ -68,7 +68,7 @@ class Agent {
   Operation read_{"read"};
   Operation upload_{"upload"};
   Operation base_{"base"};
-  Event stopping_;
+  std::atomic<bool> is_stopping_ = false;
   mutable absl::Mutex mutex_;
   absl::Status fatal_error_ ABSL_GUARDED_BY(mutex_);
 };

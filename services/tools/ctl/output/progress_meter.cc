@@ -5,14 +5,13 @@
 #include <iostream>
 
 #include "absl/strings/str_cat.h"
-#include "common/base/clock.h"
 #include "services/tools/ctl/output/table.h"
 #include "services/tools/ctl/output/terminal.h"
 
 namespace synod::ctl {
 
 ProgressMeter::ProgressMeter(std::string label) : label_(std::move(label)) {
-  if (IsInteractiveTerminal(STDERR_FILENO)) thread_ = std::thread([this] { Run(); });
+  if (IsInteractiveTerminal(STDERR_FILENO)) worker_.Start([this] { return Draw(); });
 }
 
 void ProgressMeter::Add(uint64_t bytes, uint64_t remaining_bytes) {
@@ -28,30 +27,26 @@ void ProgressMeter::SetLabel(std::string label) {
 void ProgressMeter::Note(absl::string_view text) {
   if (std::exchange(last_note_, std::string(text)) == text) return;
   absl::MutexLock lock(&mutex_);
-  std::cerr << (thread_.joinable() ? kEraseLine : "") << ToSingleLine(text) << "\n";
+  std::cerr << (is_drawn_ ? kEraseLine : "") << ToSingleLine(text) << "\n";
 }
 
 void ProgressMeter::Stop() {
-  if (!thread_.joinable()) return;
-  stopped_.Notify();
-  thread_.join();
+  worker_.Stop();
+  absl::MutexLock lock(&mutex_);
+  if (std::exchange(is_drawn_, false)) std::cerr << kEraseLine;
 }
 
-void ProgressMeter::Run() const {
+absl::Duration ProgressMeter::Draw() {
   constexpr absl::Duration kInitialDelay = absl::Milliseconds(500);  // Quick operations are silent.
   constexpr absl::Duration kRedrawInterval = absl::Milliseconds(200);
-  const SystemClock clock;
-  const MonotonicTime start = clock.Monotonic();
-  if (stopped_.WaitForNotificationWithTimeout(kInitialDelay)) return;
-  do {
-    absl::MutexLock lock(&mutex_);
-    const std::string line =
-        FormatProgress(label_, done_bytes_, total_bytes_, clock.Monotonic() - start);
-    // A line that wraps could not be redrawn.
-    std::cerr << kEraseLine +
-                     ToSingleLine(line).substr(0, GetTerminalSize(STDERR_FILENO).columns - 1);
-  } while (!stopped_.WaitForNotificationWithTimeout(kRedrawInterval));
-  std::cerr << kEraseLine;
+  const absl::Duration elapsed = SystemClock().Monotonic() - start_;
+  if (elapsed < kInitialDelay) return kInitialDelay - elapsed;
+  absl::MutexLock lock(&mutex_);
+  const std::string line = ToSingleLine(FormatProgress(label_, done_bytes_, total_bytes_, elapsed));
+  // A line that wraps could not be redrawn.
+  std::cerr << kEraseLine + line.substr(0, GetTerminalSize(STDERR_FILENO).columns - 1);
+  is_drawn_ = true;
+  return kRedrawInterval;
 }
 
 std::string FormatProgress(absl::string_view label, uint64_t done_bytes, uint64_t total_bytes,

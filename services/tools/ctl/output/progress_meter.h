@@ -9,14 +9,14 @@
 #include <atomic>
 #include <cstdint>
 #include <string>
-#include <thread>
 #include <utility>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
-#include "absl/synchronization/notification.h"
 #include "absl/time/time.h"
+#include "common/base/clock.h"
+#include "common/base/thread_worker.h"
 
 namespace synod::ctl {
 
@@ -34,21 +34,23 @@ class ProgressMeter {
   void Stop();
 
  private:
-  void Run() const;
+  // Returns the delay until the next call.
+  absl::Duration Draw();
 
-  mutable absl::Mutex mutex_;  // Also serializes the output.
+  const MonotonicTime start_ = SystemClock().Monotonic();
+  absl::Mutex mutex_;  // Also serializes the output.
   std::string label_ ABSL_GUARDED_BY(mutex_);
+  bool is_drawn_ ABSL_GUARDED_BY(mutex_) = false;
   std::string last_note_;
   std::atomic<uint64_t> done_bytes_ = 0;
   std::atomic<uint64_t> total_bytes_ = 0;
-  absl::Notification stopped_;
-  std::thread thread_;
+  ThreadWorker worker_;
 };
 
 // Shows `label` and the elapsed time while `operation` runs. Returns the operation's result.
 template <class Operation>
 auto WithProgress(std::string label, Operation operation) {
-  const ProgressMeter progress(std::move(label));
+  ProgressMeter progress(std::move(label));
   return operation();
 }
 
