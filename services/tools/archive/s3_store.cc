@@ -21,6 +21,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/clock.h"
+#include "common/base/backoff.h"
 #include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
 #include "services/tools/archive/curl_transfer.h"
@@ -29,7 +30,6 @@ namespace synod::archive {
 namespace {
 
 constexpr int kMaxS3Attempts = 4;
-constexpr absl::Duration kFirstS3RetryDelay = absl::Milliseconds(200);  // Doubles for each retry.
 constexpr size_t kMaxXmlBytes = 8 << 20;  // A page lists up to 1,000 keys of up to 1,024 bytes.
 constexpr size_t kMaxErrorBodyBytes = 16 << 10;
 constexpr size_t kMaxErrorTextBytes = 300;
@@ -329,10 +329,11 @@ class S3Store final : public ObjectStore {
   absl::StatusOr<std::string> Send(const S3Request& request) {
     CurlHandle curl = TakeHandle();
     absl::StatusOr<std::string> response;
+    Backoff backoff(absl::Milliseconds(200), absl::Seconds(1));
     for (int attempt = 1;; ++attempt) {
       response = S3Transfer(config_, request, cancelled_).Run(curl.get());
       if (!absl::IsUnavailable(response.status()) || attempt == kMaxS3Attempts) break;
-      cancelled_.WaitWithTimeout(kFirstS3RetryDelay * (1 << (attempt - 1)));
+      cancelled_.WaitWithTimeout(backoff.Next());
     }
     absl::MutexLock lock(&mutex_);
     idle_handles_.push_back(std::move(curl));
