@@ -109,7 +109,7 @@ void Catalog::Add(const Object& object, uint64_t stored_bytes) {
   if (is_new) series.newest = object;
   RaiseNewest(series, object);
   if (object.kind == Object::Kind::kHead) {
-    series.has_head = true;
+    series.head = Series::HeadState::kPresent;
   } else {
     series.objects.push_back(object);
   }
@@ -118,7 +118,7 @@ void Catalog::Add(const Object& object, uint64_t stored_bytes) {
 absl::Status Catalog::ReadHeads(ObjectStore& store) {
   std::vector<Object> heads;
   for (const auto& [id, series] : series_) {
-    if (series.has_head) heads.push_back(series.newest.Head());
+    if (series.has_head()) heads.push_back(series.newest.Head());
   }
   const auto read = [&](const Object& head) { return ReadObject(store, head, /*identities=*/{}); };
   return TransferEach(heads, read, [&](const Object& head, const Transferred& text) {
@@ -129,7 +129,7 @@ absl::Status Catalog::ReadHeads(ObjectStore& store) {
       series.history_mark = contents->history_mark;
       history_mark_ = std::max(history_mark_, contents->history_mark);
     } else {
-      series.has_damaged_head = true;
+      series.head = Series::HeadState::kDamaged;
       series.problems.push_back(text.ok() ? head.Name() + " is malformed"
                                           : std::string(text.status().message()));
     }
@@ -147,11 +147,12 @@ absl::Status Catalog::ListAgain(ObjectStore& store) {
     if (known != previous.end() && object.index <= known->second.newest.index) Add(object, bytes);
   }));
   for (auto& [id, series] : series_) {
-    if (!series.has_head) continue;  // The series may have expired since the head was read.
-    series.newest = previous.at(id).newest;
-    series.has_damaged_head = previous.at(id).has_damaged_head;
-    series.history_mark = previous.at(id).history_mark;
-    series.problems = previous.at(id).problems;
+    if (!series.has_head()) continue;  // The series may have expired since the head was read.
+    const Series& known = previous.at(id);
+    series.newest = known.newest;
+    if (known.has_head()) series.head = known.head;
+    series.history_mark = known.history_mark;
+    series.problems = known.problems;
   }
   CountIntactObjects();
   return absl::OkStatus();
@@ -198,7 +199,7 @@ std::vector<std::string> Catalog::Problems() const {
   std::vector<std::string> problems;
   if (has_diverged_) problems.emplace_back(DivergedError().message());
   for (const auto& [id, series] : series_) {
-    const bool is_expired = !series.has_head && oldest_base && Precedes(series, *oldest_base);
+    const bool is_expired = !series.has_head() && oldest_base && Precedes(series, *oldest_base);
     if (!is_expired)
       problems.insert(problems.end(), series.problems.begin(), series.problems.end());
   }
@@ -276,7 +277,7 @@ bool Catalog::HasUnknownEnd() const {
   bool is_unknown = false;
   Mark doubtful_end;
   for (const auto& [id, series] : series_) {
-    if (series.has_damaged_head && !series.is_base()) {
+    if (series.head == Series::HeadState::kDamaged && !series.is_base()) {
       is_unknown = true;
       doubtful_end = std::max(doubtful_end, series.written_end());
     } else if (series.is_run() && series.written_end() >= doubtful_end) {
@@ -351,7 +352,7 @@ std::vector<std::vector<Object>> Catalog::Expired(const Cutoffs& cutoffs) const 
     }
     if (!is_expired) continue;
     expired.push_back(series.objects);
-    if (series.has_head) expired.back().push_back(series.newest.Head());
+    if (series.has_head()) expired.back().push_back(series.newest.Head());
   }
   return expired;
 }

@@ -23,9 +23,10 @@ namespace synod::archive {
 
 // A base or a run.
 struct Series {
+  enum class HeadState : uint8_t { kAbsent, kPresent, kDamaged };
+
   std::vector<Object> objects;  // The listed objects except the head, ordered by index.
-  bool has_head = false;
-  bool has_damaged_head = false;
+  HeadState head = HeadState::kAbsent;
   Mark history_mark;  // That of the head.
   // The newest object that is known to have been written. It is the head itself if that is all that
   // remains and is unreadable.
@@ -33,6 +34,7 @@ struct Series {
   size_t intact_count = 0;  // The number of objects before the first missing or damaged one.
   std::vector<std::string> problems;
 
+  bool has_head() const { return head != HeadState::kAbsent; }
   bool is_run() const { return newest.kind == Object::Kind::kSegment; }
   // False for a base that is unfinished.
   bool is_base() const { return newest.kind == Object::Kind::kManifest; }
