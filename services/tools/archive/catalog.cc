@@ -199,6 +199,7 @@ std::vector<std::string> Catalog::Problems() const {
   std::vector<std::string> problems;
   if (has_diverged_) problems.emplace_back(DivergedError().message());
   for (const auto& [id, series] : series_) {
+    // Retention deletes the head first, so such a series remains from an interrupted deletion.
     const bool is_expired = !series.has_head() && oldest_base && Precedes(series, *oldest_base);
     if (!is_expired)
       problems.insert(problems.end(), series.problems.begin(), series.problems.end());
@@ -216,6 +217,8 @@ std::vector<absl::Span<const Object>> Catalog::Usable(bool (Series::*has_type)()
   return result;
 }
 
+// Only a base can open a window. A run extends the window if it starts no later than the window
+// ends. Bases and runs are both ordered by their first revisions, so one pass suffices.
 std::vector<Window> Catalog::Windows() const {
   const auto runs = Usable(&Series::is_run);
   auto run = runs.begin();
@@ -315,6 +318,7 @@ std::optional<Plan> Catalog::PlanFor(kv::Revision revision,
   if (plan.base.empty()) return std::nullopt;
   kv::Revision reached = plan.base.back().to_revision;
   if (last_run.empty()) return reached == revision ? std::optional(plan) : std::nullopt;
+  // Other runs must supply the changes between the base and the start of the last run.
   const kv::Revision goal = last_run.front().from_revision;
   for (auto run : Usable(&Series::is_run)) {
     if (reached >= goal || run.front().from_revision > reached) break;

@@ -27,9 +27,9 @@ struct Series {
 
   std::vector<Object> objects;  // The listed objects except the head, ordered by index.
   HeadState head = HeadState::kAbsent;
-  Mark history_mark;  // That of the head.
-  // The newest object that is known to have been written. It is the head itself if that is all that
-  // remains and is unreadable.
+  Mark history_mark;  // The history mark in the head.
+  // The newest object that is known to have been written, even if it is missing now. If only an
+  // unreadable head remains of the series, this field is that head.
   Object newest;
   size_t intact_count = 0;  // The number of objects before the first missing or damaged one.
   std::vector<std::string> problems;
@@ -38,6 +38,7 @@ struct Series {
   bool is_run() const { return newest.kind == Object::Kind::kSegment; }
   // False for a base that is unfinished.
   bool is_base() const { return newest.kind == Object::Kind::kManifest; }
+  // Returns whether an object through `newest` is missing or damaged.
   bool is_broken() const {
     return (is_run() || is_base()) && static_cast<int64_t>(intact_count) <= newest.index;
   }
@@ -97,7 +98,7 @@ class Catalog {
   // Describes any divergence, and the missing and damaged objects that a base could use.
   std::vector<std::string> Problems() const;
 
-  // Both are in ascending order.
+  // Return the restorable ranges and the unrestorable ranges, each in ascending order.
   std::vector<Window> Windows() const;
   std::vector<Gap> Gaps() const;
   // Returns text such as "revisions 5-90 (TIME to TIME)" or "nothing".

@@ -44,7 +44,7 @@ struct Object {
   int64_t last_ms = 0;
   int64_t bytes = 0;  // The size before compression.
 
-  // Returns nothing unless Name() can return `name`.
+  // Reverses Name(). Returns nothing for any other name, so that foreign files are ignored.
   static std::optional<Object> Parse(absl::string_view name);
   std::string Name() const;
   // Like Name(), but with a wildcard for the fields after `index`.

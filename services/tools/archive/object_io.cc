@@ -21,7 +21,8 @@ constexpr size_t kMaxProbedHeads = 8;
 constexpr size_t kMaxBatchObjects = 1024;
 constexpr int64_t kMaxBatchBytes = 16 << 20;
 
-// Tries the newest heads, because heads are small.
+// Returns whether the store can serve an object other than `object`. Tries the newest heads,
+// because heads are small.
 bool CanReadOtherObject(ObjectStore& store, const Object& object) {
   std::set<std::string, std::greater<>> heads;
   const absl::Status listed = store.List(object.Head().Directory(), [&](const ObjectInfo& head) {
@@ -33,6 +34,8 @@ bool CanReadOtherObject(ObjectStore& store, const Object& object) {
          std::ranges::any_of(heads, [&](const std::string& name) { return store.Get(name).ok(); });
 }
 
+// A bad sector and an outage cause the same errors. The object counts as damaged only if other
+// objects are readable, so that a restore bypasses a bad sector but reports an outage.
 absl::StatusOr<std::string> GetEnvelope(ObjectStore& store, const Object& object) {
   const std::string name = object.Name();
   for (int attempt = 1;; ++attempt) {

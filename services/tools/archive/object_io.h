@@ -17,9 +17,13 @@
 
 namespace synod::archive {
 
+// Durably stores `contents` in an envelope, which is encrypted unless `recipients` is empty.
+// Returns the errors of ObjectStore::Put().
 absl::Status WriteObject(ObjectStore& store, const Object& object, absl::string_view contents,
                          absl::Span<const Recipient> recipients);
 
+// Replaces the head of a series. Heads are not encrypted, because the agent must read them and has
+// no secret key.
 absl::Status WriteHead(ObjectStore& store, const HeadContents& head);
 
 // Returns the contents of an object, and fills `info` unless it is null. Returns DataLoss if the

@@ -32,6 +32,7 @@ class VersionMerger {
     // The escaped and terminated key has the order of the key, regardless of what follows it.
     std::string sort_key = absl::StrReplaceAll(pair.key, {{kZero, kEscapedZero}});
     sort_key.append(2, '\0');
+    // The numbers are inverted so that the newest version of a key sorts first.
     AppendBigEndian(sort_key, ~static_cast<uint64_t>(pair.mod_revision));
     AppendBigEndian(sort_key, ~count_++);
     pair.key = "";
@@ -106,6 +107,7 @@ class LeaseMerger {
       ByteReader value(reader.value());
       const auto ttl = static_cast<int64_t>(value.ReadFixed<uint64_t>());
       const auto source = static_cast<Source>(value.ReadFixed<uint8_t>());
+      // The first record of an ID is the newest one from the most authoritative source.
       const bool is_current = std::exchange(previous_id, id) != id && source == Source::kSample;
       if (ttl != 0 && (required_.erase(id) != 0 || is_current))
         RETURN_IF_ERROR(builder.AddLease({id, ttl}));
@@ -125,6 +127,7 @@ struct ResolvedTarget {
   std::optional<absl::Time> time = {};
 };
 
+// Returns nothing if the archive cannot restore the target.
 std::optional<ResolvedTarget> ResolveRevision(const Catalog& catalog, kv::Revision revision) {
   std::optional<Plan> plan = catalog.PlanFor(revision);
   if (!plan) return std::nullopt;
@@ -170,6 +173,8 @@ bool MayHaveLostMark(const Catalog& catalog, int64_t found_ms, int64_t time_ms) 
   return may_have_lost && found_ms < time_ms;
 }
 
+// Selects the last mark up to `time`, or a base up to `time` if it has a higher revision. Returns
+// nothing if a gap or damage may conceal a later state.
 absl::StatusOr<std::optional<ResolvedTarget>> ResolveTime(const Catalog& catalog,
                                                           ArchiveReader& reader, absl::Time time) {
   const int64_t time_ms = absl::ToUnixMillis(time);
@@ -378,6 +383,7 @@ class Exporter {
   absl::Status Run(ArchiveReader& reader, const ResolvedTarget& target) {
     ASSIGN_OR_RETURN(const etcd_snapshot::BoltFile base, reader.OpenBase(target.plan.base));
     ASSIGN_OR_RETURN(auth_, etcd_snapshot::ReadAuthStore(base));
+    // The runs are read before the keys of the base, because they fill `may_have_changed_`.
     RETURN_IF_ERROR(ReplayRuns(reader, target, [&](const Record& record, bool is_last_run) {
       return AddRecord(record, is_last_run ? Source::kSample : Source::kEarlierRun);
     }));

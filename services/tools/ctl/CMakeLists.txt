@@ -3,7 +3,8 @@
 #   program.h   parses the command line and runs one command
 #   cli/        help, examples, flag types and usage errors
 #   commands/   the flags and the implementation of each command
-#   backup/     the `backup` commands, and the flags for keys and object storage
+#   backup/     the `backup` commands
+#   store/      the commands `du`, `history` and `undo`
 #   client/     connections, authentication and retries
 #   output/     JSON, tables and progress
 synod_library(ctl PROFILE unoptimized

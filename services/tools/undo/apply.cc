@@ -111,6 +111,8 @@ class BatchRunner {
   }
 
  private:
+  // Finds the keys that were written after the plan was made. The guard of an absent key cannot
+  // detect that the key was created and deleted again.
   absl::Status CheckHistory(absl::Span<Task> tasks) {
     for (Task& task : tasks) {
       if (task.change.kind != Change::Kind::kRestore || !ShouldWrite(task)) continue;
@@ -121,6 +123,8 @@ class BatchRunner {
     return absl::OkStatus();
   }
 
+  // Sends transactions until every task has an outcome. A task normally needs one step, which is
+  // its guarded write. If the guard fails, a second step checks the state of the key.
   absl::Status RunSteps(absl::Span<Task> tasks) {
     while (!tasks.empty()) {
       size_t bytes = 0;
@@ -129,6 +133,7 @@ class BatchRunner {
 
       const absl::Status status = Send(tasks);
       if (absl::IsNotFound(status)) {
+        // One ended lease fails the whole transaction, and the error does not identify the lease.
         ASSIGN_OR_RETURN(const bool found_any, MarkEndedLeases(tasks));
         if (!found_any) return status;
       } else if (!status.ok()) {
@@ -161,6 +166,7 @@ class BatchRunner {
     return absl::IsFailedPrecondition(error) || absl::IsPermissionDenied(error);
   }
 
+  // Skips the key if `error` is specific to it, and otherwise returns `error`.
   static absl::Status SkipOrFail(Task& task, const absl::Status& error) {
     if (IsTooLarge(error)) task.outcome = Outcome::kTooLarge;
     if (absl::IsPermissionDenied(error) && task.change.lease != 0 && !task.change.lease_ended)
@@ -188,12 +194,14 @@ class BatchRunner {
     return absl::OkStatus();
   }
 
-  // Avoids nesting, so that it works with the lowest limits and the largest values.
+  // Sends the transaction without nesting it, because nesting counts toward the limits on
+  // operations and bytes.
   absl::Status SendAlone(Task& task) {
     ASSIGN_OR_RETURN(const pb::TxnResponse response, store_.Txn(NextStepOf(task)));
     return Advance(task, response);
   }
 
+  // Updates `task` with the response to NextStepOf(task).
   absl::Status Advance(Task& task, const pb::TxnResponse& response) {
     if (ShouldWrite(task)) {
       task.guard_failed = !response.succeeded();

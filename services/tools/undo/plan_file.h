@@ -32,9 +32,9 @@ struct Change {
   Kind kind = Kind::kRestore;
   std::string key;
   int64_t expected_revision = 0;  // The key's mod_revision when it was compared. 0 for kRestore.
-  std::string value = {};
+  std::string value = {};         // The value and the lease at the target. Unused for kDelete.
   int64_t lease = 0;
-  bool lease_ended = false;
+  bool lease_ended = false;        // `lease` has expired or has been revoked.
   bool current_has_lease = false;  // The version at `expected_revision` is attached to a lease.
 
   // Returns whether the change affects a key that a running client owns through a lease. Such a key

@@ -61,6 +61,8 @@ absl::Status Planner::Compare(const mvccpb::KeyValue* target, const mvccpb::KeyV
 
 absl::Status Planner::Flush() {
   if (lease_ended_.size() > kMaxCachedLeases) lease_ended_.clear();
+  // All entries are inserted before the lookups start, because an insertion would invalidate the
+  // references through which the threads store their results.
   std::vector<int64_t> unknown_leases;
   for (const PendingChange& pending : pending_) {
     const int64_t lease = pending.change.lease;

@@ -124,6 +124,8 @@ void Agent::NoteResult(Operation& operation, const absl::Status& status) {
     return;
   }
   ++operation.failures;
+  // A wrong flag should fail at startup, where the operator sees it. After the first upload, the
+  // same errors may be temporary, and exiting would discard the buffered changes.
   if (absl::IsAlreadyExists(status) ||
       (progress().uploaded_bytes == 0 && IndicatesMisconfiguration(status))) {
     absl::MutexLock lock(&mutex_);

@@ -2,6 +2,10 @@
 // have a thread, so that neither a base nor a failing bucket stops the reading of changes. Those
 // three classes make all decisions. This class adds the threads, the retries and the monitoring.
 //
+// The agent runs outside the cluster and polls for logical changes. The members keep no state for
+// it, so a slow or stopped agent never delays a compaction. If a compaction overtakes the agent,
+// the archive has a gap until the next base. docs/archive-format.md defines the terms.
+//
 // Run() must be called at most once. The HTTP handlers are thread-safe.
 #ifndef SYNOD_SERVICES_TOOLS_ARCHIVE_AGENT_AGENT_H_
 #define SYNOD_SERVICES_TOOLS_ARCHIVE_AGENT_AGENT_H_
@@ -29,9 +33,10 @@ class Agent {
   explicit Agent(const AgentEnvironment* environment);
 
   // Archives the cluster until `wait_for_stop`, which blocks for at most the given time, returns
-  // true. Then uploads the remaining changes, and returns an error if that is impossible. Returns
-  // early if an error before the first upload indicates a misconfiguration, or if the cluster's
-  // history contradicts the archive. Retries after all other errors.
+  // true. Then reads the remaining changes for a few seconds, and returns an error if it cannot
+  // upload the changes that it has read. Returns early if an error before the first upload
+  // indicates a misconfiguration, or if the cluster's history contradicts the archive. Retries
+  // after all other errors.
   absl::Status Run(absl::FunctionRef<bool(absl::Duration)> wait_for_stop);
 
   Progress progress() const { return journal_.progress(); }
@@ -54,8 +59,10 @@ class Agent {
   absl::Duration RunStep(Operation& operation, absl::FunctionRef<absl::StatusOr<bool>()> step);
   absl::Status Flush();
   void LogProgress(const char* message) const;
+  // Counts a failure, and either logs it or records it as the fatal error that ends Run().
   void NoteResult(Operation& operation, const absl::Status& status);
   absl::Status fatal_error() const;
+  // Returns the age of the newest restorable state, or the agent's uptime if there is none.
   absl::Duration Lag() const;
   HttpResponse Metrics() const;
 

@@ -52,7 +52,7 @@ inline store::v1::ChangesRequest RollbackProbe(Mark history_mark) {
 }
 
 struct AgentOptions {
-  std::vector<Recipient> recipients = {};
+  std::vector<Recipient> recipients = {};  // If empty, the objects are not encrypted.
   absl::Duration retention = absl::Hours(7 * 24);
   absl::Duration base_interval = absl::Hours(24);
   absl::Duration upload_interval = absl::Seconds(5);
@@ -67,6 +67,8 @@ struct AgentOptions {
   absl::Duration max_idle_interval() const { return 60 * upload_interval; }
 };
 
+// The dependencies that the parts of the agent share. The referenced objects must outlive the
+// agent.
 struct AgentEnvironment {
   AgentOptions options;
   Source& source;

@@ -54,6 +54,8 @@ void Journal::Append(Batch batch) {
   object.to_revision = next_segment_.from_revision = batch.to_revision;
   if (object.first_ms == 0) object.first_ms = batch.first_ms;
   object.last_ms = std::max(object.last_ms, batch.last_ms);
+  // If only time marks await their upload, the archive already has the current state. Without this
+  // step, an idle cluster would appear to lag.
   if (std::ranges::none_of(segments_, &Segment::has_changes))
     AdvanceTo({object.to_revision, object.last_ms});
 }
@@ -96,6 +98,7 @@ const Journal::Segment* Journal::CloseDueSegment(bool flush) {
 
 bool Journal::NeedsHead(const Object& oldest) const {
   absl::MutexLock lock(&mutex_);
+  // A head after every segment would double the requests that a backlog needs.
   const bool has_successor = segments_.size() > 1 && segments_[1].object.series == oldest.series &&
                              segments_[1].has_changes;
   return !has_successor || oldest.index == 0 || environment_.clock.Monotonic() >= next_head_;
@@ -107,6 +110,7 @@ absl::StatusOr<bool> Journal::Upload(bool flush) {
   const AgentOptions& options = environment_.options;
   const Object& object = segment->object;
   RETURN_IF_ERROR(WriteObject(environment_.store, object, segment->records, options.recipients));
+  // The head follows the segment, because a head that names an absent object indicates damage.
   if (NeedsHead(object)) {
     RETURN_IF_ERROR(WriteHead(environment_.store, {object, segment->history_mark}));
     next_head_ = environment_.clock.Monotonic() + options.upload_interval;

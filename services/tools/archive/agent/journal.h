@@ -29,7 +29,7 @@ struct Progress {
   std::optional<Object> last_segment;  // The last uploaded segment of the current run.
   bool has_base = false;               // Whether a base makes the chain restorable.
   Mark restorable;                     // The last value of `uploaded` with a base.
-  Mark history_mark;                   // That of the last batch.
+  Mark history_mark;                   // The history mark of the last batch.
   size_t buffered_bytes = 0;
   int64_t uploaded_bytes = 0;
 };
@@ -40,7 +40,7 @@ class Journal {
   struct Batch {
     std::string records;
     kv::Revision to_revision = 0;
-    int64_t first_ms = 0;  // See Object.
+    int64_t first_ms = 0;  // The times of the first and last mark, or 0 without marks.
     int64_t last_ms = 0;
     bool has_changes = false;  // False if only the time has advanced.
     Mark history_mark;         // See ChangesResponse.
@@ -51,14 +51,16 @@ class Journal {
 
   Progress progress() const;
 
-  // For the tailer. BeginChain() must be followed by BeginRun() before the next Append().
+  // The tailer calls these methods. `revision` is the last whole revision before the chain or run.
+  // BeginChain() must be followed by BeginRun() before the next Append().
   void BeginChain(ClusterUuid cluster, kv::Revision revision);
   void BeginRun(kv::Revision revision);
   void Append(Batch batch);
   bool needs_new_run() const;
 
-  // For the maintainer. SetHasBase() has no effect if `chain` has ended.
+  // Makes the tailer begin a run with its next page.
   void RequestNewRun();
+  // Records whether a base makes `chain` restorable. Has no effect if `chain` has ended.
   void SetHasBase(int64_t chain, bool has_base);
 
   // Uploads the oldest segment if it is due, or if `flush` is set. Returns false if there is no

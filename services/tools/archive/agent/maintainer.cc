@@ -67,6 +67,8 @@ absl::StatusOr<bool> Maintainer::Step() {
     backoff_.Reset();
     next_check_ = clock.Monotonic() + std::min(kArchiveCheckInterval, options.base_interval);
   } else {
+    // A new base is checked at once. It counts toward the backoff like a failure, so that a store
+    // that keeps losing objects does not cause one snapshot after another.
     next_check_ = earliest_check_ = clock.Monotonic() + backoff_.delay();
     backoff_.Increase();
   }
@@ -97,8 +99,8 @@ absl::StatusOr<bool> Maintainer::Check(const Progress& progress) {
     last_base_ms_ = plan->base.back().last_ms;
     RETURN_IF_ERROR(Scrub(catalog, *plan));
   }
-  ApplyRetention(catalog);  // Deleting first makes room for the base on a full disk.
-  plan = PlanIfIntact(catalog, progress);
+  ApplyRetention(catalog);                 // Deleting first makes room for the base on a full disk.
+  plan = PlanIfIntact(catalog, progress);  // The steps above may have found damage.
   journal_.SetHasBase(progress.chain, plan.has_value());
   std::optional<absl::string_view> reason = catalog.Windows().empty() ? "no base" : "broken chain";
   if (plan) {

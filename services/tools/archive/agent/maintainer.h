@@ -39,7 +39,8 @@ class Maintainer {
  private:
   // Returns whether one of `sentinels_` has disappeared. Limits its own rate.
   bool ProbeForLoss();
-  // Returns whether it took a base.
+  // Verifies the archive, applies the retention, and takes a base if one is needed. Returns whether
+  // it took a base.
   absl::StatusOr<bool> Check(const Progress& progress);
   // Closes the archive and fails if the agent of a copy of the cluster has written to it.
   absl::Status CheckForCopies(const Catalog& catalog);
@@ -53,8 +54,11 @@ class Maintainer {
   absl::StatusOr<bool> Verify(Catalog& catalog, absl::Span<const Object> objects);
   // Returns the reason for a new base in an intact archive, if there is one.
   absl::StatusOr<std::optional<absl::string_view>> FindBaseReason(const Plan& plan);
+  // Calls DeleteExpired(). A failure is only logged and counted, because it must not prevent a
+  // base.
   void ApplyRetention(Catalog& catalog);
   absl::Status DeleteExpired(Catalog& catalog);
+  // Records the archived revision in the cluster, whose members export it as a metric.
   void ReportProgress();
 
   const AgentEnvironment& environment_;
@@ -62,7 +66,7 @@ class Maintainer {
 
   Progress checked_;  // The progress before the last check.
   MonotonicTime next_check_;
-  MonotonicTime earliest_check_;
+  MonotonicTime earliest_check_;  // Enforces `backoff_` even if a check is due.
   Backoff backoff_{absl::Seconds(1), absl::Minutes(1)};
   MonotonicTime next_report_;
   MonotonicTime next_probe_;
@@ -71,7 +75,8 @@ class Maintainer {
 
   std::optional<SeriesId> known_base_;  // The base for which the journal has begun a run.
   bool has_checked_recipients_ = false;
-  std::map<SeriesId, int64_t> next_to_scrub_;  // The index in each series.
+  std::map<SeriesId, int64_t> next_to_scrub_;  // The first unverified index in each series.
+  // A listing does not reveal damaged contents, so these objects are marked in each new catalog.
   std::vector<ArchiveReader::Damage> damage_;
 
   std::atomic<int64_t> last_base_ms_ = 0;

@@ -28,8 +28,9 @@ absl::Status RolledBackError() {
       "location");
 }
 
-// Judges by the newest series whose last object is readable. Fails if the archive has a base, but
-// no such series.
+// Fails if the archive is encrypted, so that a forgotten --recipient cannot expose the data.
+// Examines the newest series whose last object is readable. Also fails if the archive has a base,
+// but no such series.
 absl::Status CheckUnencrypted(ObjectStore& store, const Catalog& catalog) {
   absl::Status first_error;
   for (auto entry = catalog.series().rbegin(); entry != catalog.series().rend(); ++entry) {
@@ -169,7 +170,8 @@ void Tailer::BeginChain(ClusterUuid cluster, kv::Revision revision) {
 absl::StatusOr<Tailer::LeaseSample> Tailer::SampleLeases() const {
   const uint64_t start = needs_full_sample_ ? 0 : lease_cursor_;
   LeaseSample sample = {start, start};
-  // Unlike the pages of a backlog, a sample waits for a quorum.
+  // Unlike the pages of a backlog, a sample waits for a quorum. Samples are therefore less frequent
+  // in the middle of a large revision.
   const absl::Duration pause = absl::Seconds(request_.from().continuation().empty() ? 0 : 1);
   if (!needs_full_sample_ && environment_.clock.Monotonic() < next_lease_sample_ + pause)
     return sample;

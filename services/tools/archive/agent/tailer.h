@@ -38,9 +38,11 @@ class Tailer {
   uint64_t gap_count() const { return gap_count_; }
 
  private:
+  // Maps lease IDs to TTLs in seconds. The IDs are unsigned, because ListLeases uses that order.
   using LeaseTtls = absl::btree_map<uint64_t, int64_t>;
 
-  // The leases with IDs in (after, through].
+  // Granting a lease creates no revision, so the tailer compares samples of the lease list instead.
+  // A sample holds the leases with IDs in (after, through].
   struct LeaseSample {
     uint64_t after = 0;
     uint64_t through = 0;
@@ -61,11 +63,13 @@ class Tailer {
   // `page` was requested at `call_ms`, and arrived at `now_ms`.
   void AppendPage(const store::v1::ChangesResponse& page, const LeaseSample& sample,
                   bool begins_run, int64_t call_ms, int64_t now_ms);
+  // Appends the changes of `page`, with the earliest time at which each may have happened.
   void AppendChanges(const store::v1::ChangesResponse& page, int64_t now_ms,
                      std::string& records) const;
   // Updates `leases_`, and appends the differences to `records`.
   void MergeLeases(const store::v1::ChangesResponse& page, const LeaseSample& sample,
                    std::string& records);
+  // Appends the marks that let a restore translate a time into a revision.
   void AppendMarks(const store::v1::ChangesResponse& page, int64_t now_ms, Journal::Batch& batch);
 
   const AgentEnvironment& environment_;
@@ -80,7 +84,7 @@ class Tailer {
   int64_t caught_up_ms_ = 0;  // The journal has all writes before this time.
 
   bool needs_full_sample_ = true;
-  uint64_t lease_cursor_ = 0;
+  uint64_t lease_cursor_ = 0;  // The next sample starts after this ID.
   MonotonicTime next_lease_sample_;
   std::atomic<uint64_t> gap_count_ = 0;
 };

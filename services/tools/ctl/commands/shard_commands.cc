@@ -165,7 +165,8 @@ shardpb::MoveRequest BuildMoveRequest(const ShardArguments& arguments) {
   return request;
 }
 
-// The root notices such a balancer only if a client uses the range during the observation.
+// Fails if an endpoint is a balancer that cannot read the shard map. The root detects such a
+// balancer only if a client uses the range during the observation.
 absl::Status CheckBalancerCredentials(const Session& session) {
   const auto balancers = BalancersWithoutCredentials(session, session.endpoints());
   if (balancers.empty()) return absl::OkStatus();
@@ -175,7 +176,8 @@ absl::Status CheckBalancerCredentials(const Session& session) {
                    "balancer a valid --backend-user or a client certificate, or use --force"));
 }
 
-// Reveals a mistyped prefix. Fails only if there is no connection.
+// Prints the number of keys, so that the user notices a mistyped prefix. Fails only if there is no
+// connection.
 absl::Status PrintKeyCount(const Session& session, const std::string& prefix) {
   using etcdserverpb::KV;
   ASSIGN_OR_RETURN(const auto channel, session.Connect());

@@ -18,7 +18,8 @@
 namespace synod::ctl {
 namespace {
 
-// Skipping a level costs another scan.
+// Without a prefix, the command descends through the levels that have only one child, such as "/".
+// Each level costs another scan, so the descent is limited.
 constexpr int kMaxSkippedDuLevels = 3;
 constexpr int64_t kMaxRescannedKeys = 250'000;
 

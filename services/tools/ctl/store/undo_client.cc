@@ -150,6 +150,8 @@ absl::Status UndoClient::Scan::ReadChunk(const std::shared_ptr<grpc::Channel>& c
   }
   const absl::Status status = ToAbslStatus(std::exchange(stream_, nullptr)->Finish());
   if (status.ok()) return absl::UnavailableError("the list of keys ended early");
+  // A compaction has overtaken the stream. A scan of the current keys can resume at a later
+  // revision.
   if (absl::IsOutOfRange(status) && request_.revision() == 0)
     return absl::UnavailableError(status.message());
   return status;

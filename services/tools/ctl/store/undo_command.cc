@@ -60,7 +60,7 @@ struct UndoArguments {
            !std::filesystem::is_directory(from, ignored);
   }
 
-  // Returns a usage error that the parser cannot detect, or an empty string.
+  // Returns a usage error that the parser cannot detect, if there is one.
   std::optional<std::string> FindProblem() const {
     if (!plan.empty()) return std::nullopt;
     if (!prefix) return "a prefix or --plan is required";
@@ -314,6 +314,7 @@ class UndoCommand {
                           text);
   }
 
+  // Removes a plan that is no longer needed, unless the user chose its path.
   void RemoveUnnamedPlan() {
     const bool is_removed =
         arguments_.plan.empty() && arguments_.save_plan.empty() && std::remove(path_.c_str()) == 0;

@@ -27,6 +27,7 @@ class UndoReport {
 
   // Prints what applying `plan` with `options` would do. Returns the errors of PlanFile::Walk().
   absl::Status PrintPlan(undo::PlanFile& plan, const undo::ApplyOptions& options);
+  // Counts the outcome of a change for the summary that PrintOutcomes() prints.
   void AddOutcome(const undo::Change& change, undo::Outcome outcome);
   void PrintOutcomes();
 
