@@ -10,6 +10,7 @@
 #include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
 #include "services/tools/archive/keys.h"
+#include "services/tools/ctl/client/http_get.h"
 #include "services/tools/ctl/client/member_lookup.h"
 #include "services/tools/ctl/commands/atomic_file_writer.h"
 #include "services/tools/ctl/output/json.h"
@@ -137,6 +138,14 @@ TEST(CommandLineTest, RefusedConnectionDoesNotSuggestTls) {
               "Error: cannot connect to " + endpoint +
                   " (connection refused); check --endpoints and that the server is running\n");
   }
+}
+
+TEST(ProbeConnectionTest, ConnectsToTargetInsteadOfServerName) {
+  const TlsFiles tls{};
+  EXPECT_EQ(ProbeConnection("127.0.0.1:1", &tls, "name.invalid", absl::Minutes(1)),
+            absl::UnavailableError("connection refused"));
+  EXPECT_EQ(ProbeConnection("unix:/missing/socket", &tls, "name.invalid", absl::Minutes(1)),
+            absl::UnavailableError("no such file or directory"));
 }
 
 TEST(MemberLookupTest, PrefersMemberIdThenNameThenOtherId) {
