@@ -294,6 +294,18 @@ TEST_F(UndoCommandTest, UndoOfUndoKeepsWritesBetweenPlanAndRun) {
   EXPECT_THAT(result, HasSubstr("The plan was made at revision 4\n"));
 }
 
+TEST_F(UndoCommandTest, PrintsNoRevertCommandIfNothingWasWritten) {
+  Start({.shards = 0, .cluster = {.nodes = 1}});
+  for (const char* key : {"/1", "/2"}) Put(key, "old");
+  Ctl({"del", "/", "--prefix"});
+  Ctl({"undo", "/", "--to-revision=3", "--save-plan=plan"});
+  Put("/1", "old");
+  Put("/2", "new");
+  const std::string result = Ctl({"undo", "--plan=plan", "--apply"}, 5);
+  EXPECT_THAT(result, HasSubstr("0 applied, 1 already applied, 1 skipped"));
+  EXPECT_THAT(result, ::testing::Not(HasSubstr("To undo this undo")));
+}
+
 TEST_F(UndoCommandTest, ExactSelectsOneKey) {
   Start();
   for (const char* key : {"/k1", "/k10"}) Put(key, "old");
