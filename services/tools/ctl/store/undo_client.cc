@@ -16,10 +16,14 @@ namespace {
 
 constexpr std::chrono::minutes kMinUndoTimeout{1};
 
-bool MaySucceedLater(const absl::Status& status) {
+bool MayHaveTakenEffect(const absl::Status& status) {
   return absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status) ||
          absl::IsAborted(status) || absl::IsCancelled(status) || absl::IsUnknown(status) ||
-         absl::IsInternal(status) || IsStaleToken(status) ||
+         absl::IsInternal(status);
+}
+
+bool MaySucceedLater(const absl::Status& status) {
+  return MayHaveTakenEffect(status) || IsStaleToken(status) ||
          status.message() == "etcdserver: too many requests";
 }
 
@@ -53,7 +57,9 @@ absl::StatusOr<Response> UndoClient::CallWithRetries(UnaryMethod<Service, Reques
   Response response;
   RETURN_IF_ERROR(Retry([&](const std::shared_ptr<grpc::Channel>& channel) {
     typename Service::Stub stub(channel);
-    return ToAbslStatus((stub.*method)(NewContext().get(), request, &response));
+    absl::Status status = ToAbslStatus((stub.*method)(NewContext().get(), request, &response));
+    if (MayHaveTakenEffect(status)) had_unknown_outcome_ = true;
+    return status;
   }));
   return response;
 }

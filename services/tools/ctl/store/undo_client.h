@@ -6,6 +6,7 @@
 
 #include <grpcpp/grpcpp.h>
 
+#include <atomic>
 #include <chrono>
 #include <cstdint>
 #include <memory>
@@ -38,6 +39,9 @@ class UndoClient final : public undo::LiveStore {
   absl::StatusOr<etcdserverpb::TxnResponse> Txn(const etcdserverpb::TxnRequest& request) override;
   absl::StatusOr<bool> HasLeaseEnded(int64_t lease) override;
   absl::StatusOr<int64_t> FindLastChange(const std::string& key, int64_t max_revision) override;
+
+  // Returns whether a unary call has failed in a way that leaves its effect unknown.
+  bool had_unknown_outcome() const { return had_unknown_outcome_; }
 
   // Streams a span of keys in key order, and resumes after the last key if the stream
   // fails. Not thread-safe.
@@ -74,6 +78,7 @@ class UndoClient final : public undo::LiveStore {
 
   const Session& session_;
   FailoverChannel channel_;
+  std::atomic<bool> had_unknown_outcome_ = false;
 };
 
 }  // namespace synod::ctl

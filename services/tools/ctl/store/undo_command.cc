@@ -310,6 +310,9 @@ class UndoCommand {
                       "That keeps the writes of any earlier run. The plan was made at revision ",
                       info.revision, "\n");
     }
+    // If this run wrote nothing, the command would only revert the writes of other clients. A write
+    // whose response was lost is not counted as applied.
+    if (report_.applied_keys() == 0 && !client_.had_unknown_outcome()) text.clear();
     report_.printer().Add({{"revert_revision", start_revision}, {"plan_revision", info.revision}},
                           text);
   }

@@ -33,6 +33,7 @@ class UndoReport {
 
   int64_t planned_keys() const { return planned_keys_; }
   uint64_t planned_bytes() const { return planned_bytes_; }
+  int64_t applied_keys() { return CountOf(undo::Outcome::kApplied); }
   int64_t skipped_keys() const { return skipped_keys_; }
   ResultPrinter& printer() { return printer_; }
 
