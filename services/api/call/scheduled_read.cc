@@ -28,70 +28,98 @@ absl::Status ScheduledRead::ParseMetadata() {
       absl::StrCat("synod: invalid synod-min-revision '", text, "'; must be a decimal integer"));
 }
 
-void ScheduledRead::AwaitView(bool linearizable, ReadKind kind, NextStep next_step) {
-  kind_ = kind;
-  next_step_ = next_step;
-  if (!linearizable &&
+// A get passes all stages on the event loop, and waits only in the first one.
+void ScheduledRead::RunFrom(Stage first) {
+  if (first <= Stage::kAwaitRecentState && !AwaitRecentState()) return;
+  if (first <= Stage::kChooseThread && !ChooseThread()) return;
+  if (!StartTimeLimit()) return;
+  // The remaining stages share one view, so that the checks apply to the data that is read.
+  const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
+  if (min_revision_ != 0 && !CheckMinRevision(*view)) return;
+  if (!CheckAccess(*view)) return;
+  view_ = &view;
+  if (next_step_ == NextStep::kRead) return owner_.Read(*view);
+  has_authorized_ = true;
+  owner_.OnAuthorized();
+}
+
+void ScheduledRead::ResumeAfterWait(group::Failure failure) {
+  if (failure != group::Failure::kNone) return FailWith(failure);
+  RunFrom(Stage::kChooseThread);
+}
+
+bool ScheduledRead::AwaitRecentState() {
+  if (!is_linearizable_ &&
       (min_revision_ == 0 || call_.backend().View()->revision() >= min_revision_)) {
-    return Dispatch();
+    return true;
   }
   awaited_linearizable_read_ = true;
   call_.read_gate().Await(call_.client(), deadline_.value(), [this](group::Failure failure) {
     round_ = call_.read_gate().completing_round();
-    if (failure != group::Failure::kNone) return FailWith(failure);
-    Dispatch();
+    ResumeAfterWait(failure);
   });
+  return false;
 }
 
-void ScheduledRead::Dispatch() {
-  if (kind_ == ReadKind::kPoint) return RunWithLatestView();
-  if (kind_ == ReadKind::kShortRange) return RunShortRange();
+bool ScheduledRead::ChooseThread() {
+  if (kind_ == ReadKind::kPoint) return true;
+  if (kind_ == ReadKind::kShortRange) {
+    RunShortRange();
+  } else {
+    PostToPool();
+  }
+  return false;
+}
+
+void ScheduledRead::PostToPool() {
   CallEnvironment& env = call_.environment();
   FairPool& pool = kind_ == ReadKind::kFullScan ? env.full_scan_pool : env.range_read_pool;
   if (kind_ == ReadKind::kLarge && !env.large_reads.HasCapacity(call_.client()))
     call_.RecordLimit(Limit::kUnreadResponses);
-  const auto run = [this] { RunWithLatestView(); };
+  const auto run = [this] { RunFrom(Stage::kExecute); };
   const bool posted = kind_ == ReadKind::kLarge ? env.large_reads.Post(call_.client(), run)
                                                 : pool.Post(call_.client(), run);
   if (!posted) FailWith(group::Failure::kOverloaded);
 }
 
+// The pause after each read leaves at least half of the event loop's time to other work.
 void ScheduledRead::RunShortRange() {
   const LoopEnvironment& loop = call_.loop_environment();
   const absl::Duration limit = call_.options().max_short_read_duration;
   const MonotonicTime start = call_.backend().Now();
   if (limit == absl::ZeroDuration() || start < loop.next_range_read_time) {
     kind_ = ReadKind::kRange;
-    return Dispatch();
+    return PostToPool();
   }
-  RunWithLatestView();  // May destroy this object.
+  RunFrom(Stage::kExecute);  // May destroy this object.
   const MonotonicTime end = loop.server.backend->Now();
   loop.next_range_read_time = end + (end - start) * (end - start > limit ? kOverrunPauseFactor : 1);
 }
 
-void ScheduledRead::RunWithLatestView() {
+bool ScheduledRead::StartTimeLimit() {
   start_time_ = call_.backend().Now();
-  if (IsAbandoned()) {
-    // If a large read times out in the queue, the node is busy rather than unhealthy, so report
-    // overload instead of a timeout.
-    if (kind_ == ReadKind::kLarge) return FailWith(group::Failure::kOverloaded);
-    return FailOrRestart(kv::Error::kCancelled);
+  if (!IsAbandonedAt(start_time_)) {
+    if (!first_start_time_) first_start_time_ = start_time_;
+    return true;
   }
-  if (!first_start_time_) first_start_time_ = start_time_;
-  const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
-  if (view->revision() < min_revision_) {
-    if (RestartAfterAlignment()) return;
-    const absl::Status revision_error = absl::UnavailableError(
-        absl::StrCat("synod: synod-min-revision ", min_revision_,
-                     " is ahead of this member's revision ", view->revision()));
-    return owner_.Fail(
-        rpc::WithOutcome(revision_error, rpc::Reason::kRejected, rpc::Execution::kNotExecuted));
+  // If a large read times out in the queue, the node is busy rather than unhealthy, so report
+  // overload instead of a timeout.
+  if (kind_ == ReadKind::kLarge) {
+    FailWith(group::Failure::kOverloaded);
+  } else {
+    FailOrRestart(kv::Error::kCancelled);
   }
-  if (!CheckAccess(*view)) return;
-  view_ = &view;
-  if (next_step_ == NextStep::kRead) return owner_.Read(*view);
-  has_authorized_ = true;
-  owner_.OnAuthorized();
+  return false;
+}
+
+bool ScheduledRead::CheckMinRevision(const kv::ReadView& view) {
+  if (view.revision() >= min_revision_) return true;
+  if (RestartAfterAlignment()) return false;
+  const absl::Status error =
+      absl::UnavailableError(absl::StrCat("synod: synod-min-revision ", min_revision_,
+                                          " is ahead of this member's revision ", view.revision()));
+  owner_.Fail(rpc::WithOutcome(error, rpc::Reason::kRejected, rpc::Execution::kNotExecuted));
+  return false;
 }
 
 bool ScheduledRead::CheckAccess(const kv::ReadView& view) {
@@ -114,17 +142,14 @@ void ScheduledRead::ReauthorizeAfterLinearizableRead(const absl::Status& denial)
   call_.read_gate().Await(call_.client(), deadline_.value(),
                           [this, denial](group::Failure failure) {
                             if (IsQuorumUnavailable(failure)) return owner_.Fail(denial);
-                            if (failure != group::Failure::kNone) return FailWith(failure);
-                            Dispatch();
+                            ResumeAfterWait(failure);
                           });
 }
 
 bool ScheduledRead::RestartAfterAlignment() {
   if (!call_.is_sharded() || std::exchange(awaited_alignment_, true)) return false;
-  AwaitAlignment(call_, deadline_.value(), [this](group::Failure failure) {
-    if (failure != group::Failure::kNone) return FailWith(failure);
-    Dispatch();
-  });
+  AwaitAlignment(call_, deadline_.value(),
+                 [this](group::Failure failure) { ResumeAfterWait(failure); });
   return true;
 }
 
@@ -136,7 +161,7 @@ void ScheduledRead::FailOrRestart(kv::Error error) {
   if (is_small() && (is_too_large || was_stopped) && !IsAbandoned()) {
     const bool needs_only_thread = kind_ == ReadKind::kShortRange || (is_on_loop() && was_stopped);
     kind_ = needs_only_thread ? ReadKind::kRange : ReadKind::kLarge;
-    return Dispatch();
+    return RunFrom(Stage::kChooseThread);
   }
   if (was_stopped && call_.backend().Now() >= time_limit()) call_.RecordLimit(Limit::kReadDuration);
   if (was_stopped && !call_.cancelled()) return FailWith(group::Failure::kTimeout);
@@ -160,18 +185,19 @@ MonotonicTime ScheduledRead::time_limit() const {
   return start_time_ + call_.options().max_read_duration;
 }
 
-bool ScheduledRead::IsAbandoned() const {
+bool ScheduledRead::IsAbandonedAt(MonotonicTime now) const {
   const MonotonicTime read_deadline = std::min(deadline_.client_deadline(), time_limit());
-  return call_.cancelled() || call_.backend().Now() >= read_deadline;
+  return call_.cancelled() || now >= read_deadline;
 }
 
 bool ScheduledRead::CancellationCheck::operator()() const {
-  if (read.IsAbandoned()) return true;
+  const MonotonicTime now = read.call_.backend().Now();
+  if (read.IsAbandonedAt(now)) return true;
   const ClientServerOptions& options = read.call_.options();
   const absl::Duration max_duration = read.kind_ == ReadKind::kShortRange
                                           ? options.max_short_read_duration
                                           : options.max_small_read_duration;
-  return read.is_small() && read.call_.backend().Now() - read.start_time_ > max_duration;
+  return read.is_small() && now - read.start_time_ > max_duration;
 }
 
 }  // namespace synod::api

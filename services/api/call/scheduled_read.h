@@ -1,8 +1,13 @@
 // Runs the reads of one RPC. Waits until the view of the store is recent enough, switches to the
-// thread for the kind of read, and authorizes the client. A read starts as a "small" read with
-// tight limits on its duration and response size, so that it cannot delay other clients. A read
-// that exceeds those limits is restarted as a "large" read (see scheduling/large_reads.h).
-// A read that finds a damaged value on the event loop is restarted on a thread pool.
+// thread for the kind of read, and authorizes the client. RunFrom() shows these stages in order.
+//
+// A read starts as a "small" read with tight limits on its duration and response size, so that it
+// cannot delay other clients. Every rare case is handled by starting the read again on a new view
+// (see FailOrRestart()):
+//   - A read that exceeds those limits restarts as a "large" read (scheduling/large_reads.h).
+//   - Repair: fetching a damaged value from a peer blocks, so limits() forbids it on the event
+//     loop. The store then cancels the read, which restarts on a thread pool.
+//   - Sharding: a read of a future revision restarts once, in RestartAfterAlignment().
 //
 // Thread safety: used by one thread at a time.
 #ifndef SYNOD_SERVICES_API_CALL_SCHEDULED_READ_H_
@@ -55,12 +60,12 @@ class ScheduledRead {
   // `linearizable` is true, or if the view is older than the client's synod-min-revision, first
   // waits until the view reflects all acknowledged writes. Must be called on the event loop.
   void Start(bool linearizable, ReadKind kind = ReadKind::kPoint) {
-    AwaitView(linearizable, kind, NextStep::kRead);
+    Run(linearizable, kind, NextStep::kRead);
   }
   // Like Start(), but runs OnAuthorized(). Pass true if the call makes a change and the state
   // machine does not check the permissions again.
   void Authorize(bool linearizable) {
-    AwaitView(linearizable, ReadKind::kPoint, NextStep::kOnAuthorized);
+    Run(linearizable, ReadKind::kPoint, NextStep::kOnAuthorized);
   }
   // Fails the call with `error`, or restarts a read that merely exceeded the limits for small
   // reads.
@@ -75,7 +80,7 @@ class ScheduledRead {
   kv::ReadLimits limits() const;
   // Returns whether the client has disconnected or the read's deadline has expired. As in etcd, the
   // server's request timeout does not apply to a read that has already started.
-  bool IsAbandoned() const;
+  bool IsAbandoned() const { return IsAbandonedAt(call_.backend().Now()); }
 
   // Returns the view that was passed to Read(). May be called only during Read().
   std::shared_ptr<const kv::ReadView> view() const { return *view_; }
@@ -88,6 +93,8 @@ class ScheduledRead {
   std::optional<MonotonicTime> first_start_time() const { return first_start_time_; }
 
  private:
+  // The stages at which a read can start or resume.
+  enum class Stage : uint8_t { kAwaitRecentState, kChooseThread, kExecute };
   enum class NextStep : uint8_t { kRead, kOnAuthorized };
 
   // Returns true if the read is abandoned, or is a small read that has exceeded its time limit.
@@ -97,15 +104,32 @@ class ScheduledRead {
   };
 
   bool is_on_loop() const { return kind_ == ReadKind::kPoint || kind_ == ReadKind::kShortRange; }
-  void AwaitView(bool linearizable, ReadKind kind, NextStep next_step);
-  void Dispatch();
+
+  void Run(bool linearizable, ReadKind kind, NextStep next_step) {
+    is_linearizable_ = linearizable;
+    kind_ = kind;
+    next_step_ = next_step;
+    RunFrom(Stage::kAwaitRecentState);
+  }
+  void RunFrom(Stage first);
+  void ResumeAfterWait(group::Failure failure);
+
+  // The stages, which CheckAccess() follows. Each returns true if the next one may run at once.
+  // Otherwise, it has failed the call or continued the read by itself. The caller must then no
+  // longer access this object, which another thread may be using or may have destroyed.
+  bool AwaitRecentState();
+  bool ChooseThread();
+  bool StartTimeLimit();
+  bool CheckMinRevision(const kv::ReadView& view);
+
+  void PostToPool();
   void RunShortRange();
-  void RunWithLatestView();
   // A revision in this shard's future may have come from another shard. Restarts the read after
   // aligning the shards. Returns false if there are no shards, or if the call has already done so.
   bool RestartAfterAlignment();
-  // If no quorum is available, the call fails with `denial`.
+  // The local permissions may be stale. If no quorum is available, the call fails with `denial`.
   void ReauthorizeAfterLinearizableRead(const absl::Status& denial);
+  bool IsAbandonedAt(MonotonicTime now) const;
   MonotonicTime time_limit() const;  // See ClientServerOptions::max_read_duration.
   void FailWith(group::Failure failure);
 
@@ -116,8 +140,10 @@ class ScheduledRead {
   const std::shared_ptr<const kv::ReadView>* view_ = nullptr;
   ReadKind kind_ = ReadKind::kNone;
   NextStep next_step_ = NextStep::kRead;
+  bool is_linearizable_ = false;
   bool has_authorized_ = false;
   mutable std::string lost_key_;  // See kv::ReadLimits.
+  // A call repeats a failed check after each of these waits only once, so that it cannot loop.
   bool awaited_linearizable_read_ = false;
   bool awaited_alignment_ = false;
   kv::Revision min_revision_ = 0;
