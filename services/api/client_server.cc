@@ -1,16 +1,13 @@
 #include "services/api/client_server.h"
 
 #include <algorithm>
+#include <atomic>
 #include <functional>
-#include <optional>
-#include <thread>
 #include <utility>
 
-#include "absl/base/thread_annotations.h"
-#include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
 #include "common/base/status_macros.h"
-#include "common/base/steady_wait.h"
+#include "common/base/thread_worker.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/methods.h"
 #include "common/grpc/gateway/json_gateway.h"
@@ -33,68 +30,6 @@
 
 namespace synod::api {
 namespace {
-
-// Runs a callback on a dedicated thread, both periodically and whenever the node's status changes.
-// The server uses it to update the health service and the WatchView streams, which send this node's
-// view of the cluster to balancers.
-class StatusFeed {
- public:
-  // `changed` is true if the membership, leader or role may have changed since the last poll.
-  // Returns the maximum delay until the next poll.
-  using PollCallback = std::function<absl::Duration(bool changed)>;
-
-  // The first poll starts immediately. `backend` must outlive the feed. If it is null, the feed
-  // only polls periodically.
-  StatusFeed(cluster::Backend* backend, PollCallback poll);
-  StatusFeed(const StatusFeed&) = delete;
-  StatusFeed& operator=(const StatusFeed&) = delete;
-
-  // Waits for any poll in progress to finish.
-  ~StatusFeed();
-
- private:
-  void Run();
-
-  cluster::Backend* const backend_;
-  const PollCallback poll_;
-  absl::Mutex mutex_;
-  SteadyCondVar wake_;
-  bool changed_ ABSL_GUARDED_BY(mutex_) = false;
-  bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
-  std::thread thread_;
-};
-
-StatusFeed::StatusFeed(cluster::Backend* backend, PollCallback poll)
-    : backend_(backend), poll_(std::move(poll)) {
-  if (backend_ != nullptr) {
-    backend_->SetStatusChangeCallback([this] {
-      absl::MutexLock lock(&mutex_);
-      changed_ = true;
-      wake_.Signal();
-    });
-  }
-  thread_ = std::thread([this] { Run(); });
-}
-
-StatusFeed::~StatusFeed() {
-  if (backend_ != nullptr) backend_->SetStatusChangeCallback(nullptr);
-  {
-    absl::MutexLock lock(&mutex_);
-    stopping_ = true;
-    wake_.Signal();
-  }
-  thread_.join();
-}
-
-void StatusFeed::Run() {
-  for (bool changed = false;;) {
-    const absl::Duration poll_delay = poll_(changed);
-    absl::MutexLock lock(&mutex_);
-    if (!changed_ && !stopping_) wake_.WaitWithTimeout(&mutex_, poll_delay);
-    if (stopping_) return;
-    changed = std::exchange(changed_, false);
-  }
-}
 
 // A request that exceeds the size limit by at most this many bytes fails with etcd's "request is
 // too large" error. As in etcd, larger requests fail with RESOURCE_EXHAUSTED without being read.
@@ -254,35 +189,12 @@ class GrpcClientServer final : public ClientServer {
                                                       &shard_services_, &store_reads_,
                                                       &load_service_, watch_services_.Assign());
                                                 }));
-    status_feed_.emplace(environment_.backend, [this](bool changed) {
-      const cluster::NodeStatus status = environment_.backend->Status();
-      const ClientServerOptions& server_options = environment_.options;
-      const MonotonicTime now = environment_.backend->Now();
-      if (status.leader) last_leader_seen_time_ = now;
-      const bool is_responsive =
-          status.quorum_contact_age <= server_options.quorum_contact_timeout &&
-          status.stall_duration <= server_options.stall_timeout;
-      environment_.startup_gate.Probe(*environment_.backend, server_options.request_timeout);
-      const bool is_ready = ready();
-      health_service_.SetServing(is_ready && is_responsive && !status.damage.is_draining &&
-                                 now - last_leader_seen_time_ <= server_options.leaderless_timeout);
-      watch_services_.Poll(is_responsive &&
-                           now - last_leader_seen_time_ <= server_options.quorum_contact_timeout);
-      scan_service_.ExpirePins();
-      if (CallObserver* observer = server_options.observer) {
-        observer->OnWatcherCount(watch_services_.watcher_count());
-      }
-      return std::min(is_ready ? kHealthPollInterval : kStartupPollInterval,
-                      view_service_.Publish(changed));
+    environment_.backend->SetStatusChangeCallback([this] {
+      has_status_changed_ = true;
+      status_worker_.Wake();
     });
-    // Publishing a view reads the store, so a stuck read can block the feed above.
-    stall_feed_.emplace(nullptr, [this](bool) {
-      if (environment_.backend->Status().stall_duration > environment_.options.stall_timeout) {
-        health_service_.SetServing(false);
-        watch_services_.Poll(/*connected=*/false);
-      }
-      return kStallPollInterval;
-    });
+    status_worker_.Start([this] { return PublishStatus(); });
+    stall_worker_.Start([this] { return DetectStall(); });
     return absl::OkStatus();
   }
 
@@ -295,21 +207,43 @@ class GrpcClientServer final : public ClientServer {
     view_service_.Shutdown();
     watch_services_.Shutdown();
     server_->Drain(grace_period);
-    status_feed_.reset();
-    stall_feed_.reset();
+    environment_.backend->SetStatusChangeCallback(nullptr);
+    status_worker_.Stop();
+    stall_worker_.Stop();
   }
 
  private:
-  CallEnvironment environment_;
-  const NodeClock clock_;
-  HealthService health_service_;
-  ViewService view_service_;  // Streams this node's view of the cluster to balancers and tools.
-  WatchServicePool watch_services_;
-  ShardHandlers shard_handlers_{&environment_};
-  ScanService scan_service_{&environment_};
-  StoreReads store_reads_{&environment_, StoreServiceReaders()};
-  LoadService load_service_{&environment_, &store_reads_};
-  ShardServices shard_services_{&environment_};
+  // Passes the node's status to the health service, the watch threads and the WatchView streams.
+  absl::Duration PublishStatus() {
+    const cluster::NodeStatus status = environment_.backend->Status();
+    const ClientServerOptions& server_options = environment_.options;
+    const MonotonicTime now = environment_.backend->Now();
+    if (status.leader) last_leader_seen_time_ = now;
+    const bool is_responsive = status.quorum_contact_age <= server_options.quorum_contact_timeout &&
+                               status.stall_duration <= server_options.stall_timeout;
+    environment_.startup_gate.Probe(*environment_.backend, server_options.request_timeout);
+    const bool is_ready = ready();
+    health_service_.SetServing(is_ready && is_responsive && !status.damage.is_draining &&
+                               now - last_leader_seen_time_ <= server_options.leaderless_timeout);
+    watch_services_.Poll(is_responsive &&
+                         now - last_leader_seen_time_ <= server_options.quorum_contact_timeout);
+    scan_service_.ExpirePins();
+    if (CallObserver* observer = server_options.observer) {
+      observer->OnWatcherCount(watch_services_.watcher_count());
+    }
+    return std::min(is_ready ? kHealthPollInterval : kStartupPollInterval,
+                    view_service_.Publish(/*send_to_all=*/has_status_changed_.exchange(false)));
+  }
+
+  // Has a worker of its own, because PublishStatus() reads the store and can block on a hung disk.
+  absl::Duration DetectStall() {
+    if (environment_.backend->Status().stall_duration > environment_.options.stall_timeout) {
+      health_service_.SetServing(false);
+      watch_services_.Poll(/*connected=*/false);
+    }
+    return kStallPollInterval;
+  }
+
   GrpcServerLimits MakeGrpcLimits(MemoryBudget* responses) {
     return {.max_message_bytes = environment_.options.max_request_bytes + kGrpcOverheadBytes,
             .max_decoding_overhead =
@@ -323,6 +257,16 @@ class GrpcClientServer final : public ClientServer {
                 static_cast<size_t>(environment_.options.protocol.max_compression_ratio)};
   }
 
+  CallEnvironment environment_;
+  const NodeClock clock_;
+  HealthService health_service_;
+  ViewService view_service_;  // Streams this node's view of the cluster to balancers and tools.
+  WatchServicePool watch_services_;
+  ShardHandlers shard_handlers_{&environment_};
+  ScanService scan_service_{&environment_};
+  StoreReads store_reads_{&environment_, StoreServiceReaders()};
+  LoadService load_service_{&environment_, &store_reads_};
+  ShardServices shard_services_{&environment_};
   UploadThrottle upload_throttle_{&environment_.request_budget,
                                   environment_.options.memory.requests(), kStreamWindowBytes};
   const GrpcServerLimits grpc_limits_ = MakeGrpcLimits(&environment_.response_budget);
@@ -330,10 +274,11 @@ class GrpcClientServer final : public ClientServer {
   const GrpcServerLimits json_limits_ = MakeGrpcLimits(&json_response_budget_);
   JsonGateway gateway_{&json_limits_, environment_.options.allowed_origins};
   std::unique_ptr<HttpServer> server_;
-  MonotonicTime last_leader_seen_time_ =
-      MonotonicTime::InfinitePast();  // Accessed only by the callback of `status_feed_`.
-  std::optional<StatusFeed> status_feed_;
-  std::optional<StatusFeed> stall_feed_;
+  // Accessed only by `status_worker_`.
+  MonotonicTime last_leader_seen_time_ = MonotonicTime::InfinitePast();
+  std::atomic<bool> has_status_changed_{false};  // The members, leader or role may have changed.
+  ThreadWorker status_worker_;
+  ThreadWorker stall_worker_;
 };
 
 }  // namespace

@@ -182,16 +182,12 @@ std::vector<WriteQueue::Waiter> WriteQueue::Poll(MonotonicTime now) {
 }
 
 WriteScheduler::WriteScheduler(cluster::Backend* backend, size_t max_waiters)
-    : backend_(backend), queue_(max_waiters), thread_([this] { Run(); }) {}
+    : backend_(backend), queue_(max_waiters) {
+  worker_.Start([this] { return RunOnce(); });
+}
 
 WriteScheduler::~WriteScheduler() {
   lifetime_.End();
-  {
-    absl::MutexLock lock(&mutex_);
-    stopping_ = true;
-    queue_changed_.Signal();
-  }
-  thread_.join();
 }
 
 WriteQueue::Write WriteScheduler::Describe(const kv::Request& request) const {
@@ -214,7 +210,7 @@ bool WriteScheduler::TryStart(WriteQueue::Write& write) {
 
 bool WriteScheduler::Add(WriteQueue::Waiter waiter) {
   absl::MutexLock lock(&mutex_);
-  queue_changed_.Signal();
+  worker_.Wake();
   return queue_.Add(std::move(waiter), backend_->Now());
 }
 
@@ -241,31 +237,24 @@ void WriteScheduler::Finish(const WriteQueue::Write& write, const group::Propose
 void WriteScheduler::Release(const WriteQueue::Write& write, const kv::Result& result) {
   absl::MutexLock lock(&mutex_);
   queue_.Finish(write, result, backend_->Now());
-  if (queue_.has_waiters()) queue_changed_.Signal();
+  if (queue_.has_waiters()) worker_.Wake();
 }
 
-void WriteScheduler::Run() {
-  MonotonicTime next_poll_time = MonotonicTime::InfinitePast();
-  for (;;) {
-    std::vector<WriteQueue::Waiter> expired;
-    std::vector<WriteQueue::Waiter> ready;
-    {
-      absl::MutexLock lock(&mutex_);
-      if (stopping_) return;
-      const MonotonicTime now = backend_->Now();
-      if (now >= next_poll_time) {
-        expired = queue_.Poll(now);
-        next_poll_time = now + kWritePollInterval;
-      }
-      ready = queue_.TakeReady(now);
-      if (expired.empty() && ready.empty()) {
-        queue_changed_.WaitWithTimeout(
-            &mutex_, queue_.has_waiters() ? kWritePollInterval : kIdleAccountLifetime);
-      }
-    }
-    for (const WriteQueue::Waiter& waiter : expired) waiter.done(std::nullopt);
-    for (const WriteQueue::Waiter& waiter : ready) waiter.done(waiter.write);
+absl::Duration WriteScheduler::RunOnce() {
+  absl::ReleasableMutexLock lock(&mutex_);
+  const MonotonicTime now = backend_->Now();
+  std::vector<WriteQueue::Waiter> expired;
+  if (now >= next_poll_time_) {
+    expired = queue_.Poll(now);
+    next_poll_time_ = now + kWritePollInterval;
   }
+  const std::vector<WriteQueue::Waiter> ready = queue_.TakeReady(now);
+  if (expired.empty() && ready.empty())
+    return queue_.has_waiters() ? kWritePollInterval : kIdleAccountLifetime;
+  lock.Release();
+  for (const WriteQueue::Waiter& waiter : expired) waiter.done(std::nullopt);
+  for (const WriteQueue::Waiter& waiter : ready) waiter.done(waiter.write);
+  return absl::ZeroDuration();
 }
 
 }  // namespace synod::api

@@ -9,7 +9,6 @@
 #include <functional>
 #include <list>
 #include <optional>
-#include <thread>
 #include <utility>
 #include <vector>
 
@@ -18,7 +17,7 @@
 #include "absl/time/time.h"
 #include "common/base/lifetime_guard.h"
 #include "common/base/monotonic_time.h"
-#include "common/base/steady_wait.h"
+#include "common/base/thread_worker.h"
 #include "common/limits/client_id.h"
 #include "common/limits/fair_queue.h"
 #include "common/limits/fair_share.h"
@@ -135,15 +134,14 @@ class WriteScheduler {
 
  private:
   void Release(const WriteQueue::Write& write, const kv::Result& result);
-  void Run();
+  absl::Duration RunOnce();
 
   cluster::Backend* const backend_;
   LifetimeGuard lifetime_;
   absl::Mutex mutex_;
-  SteadyCondVar queue_changed_;
   WriteQueue queue_ ABSL_GUARDED_BY(mutex_);
-  bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
-  std::thread thread_;
+  MonotonicTime next_poll_time_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfinitePast();
+  ThreadWorker worker_;
 };
 
 }  // namespace synod::api
