@@ -4,6 +4,7 @@
 #include <variant>
 
 #include "absl/strings/numbers.h"
+#include "common/base/backoff.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/outcome.h"
 #include "services/store/kv/dedup/request_id.h"
@@ -32,7 +33,35 @@ struct ShardDependencyCollector {
   ShardDependencies& found;
 };
 
+void PollResource(const AdmittedCall& call, MonotonicTime deadline, Backoff backoff,
+                  std::function<bool()> try_acquire, std::function<void(bool)> done) {
+  backoff.Increase();
+  call.loop().AddTimer(backoff.delay(), [&call, deadline, backoff, try_acquire, done] {
+    if (call.cancelled() || call.backend().Now() >= deadline) return done(false);
+    if (try_acquire()) return done(true);
+    PollResource(call, deadline, backoff, try_acquire, done);
+  });
+}
+
 }  // namespace
+
+const shardpb::ShardMap& ShardMapOf(const kv::ReadView& view) {
+  return view.shard_state() ? view.shard_state()->map() : shardpb::ShardMap::default_instance();
+}
+
+void SetClient(const ClientId& client, shardpb::Request& request) {
+  request.mutable_client()->set_principal(client.principal);
+  request.mutable_client()->set_connection(client.groups().back());
+}
+
+void AwaitResource(const AdmittedCall& call, MonotonicTime deadline,
+                   std::function<bool()> try_acquire, std::function<void(bool)> done, Limit limit) {
+  if (call.cancelled()) return done(false);
+  if (try_acquire()) return done(true);
+  call.RecordLimit(limit);
+  PollResource(call, deadline, Backoff(absl::Milliseconds(2), absl::Milliseconds(100)),
+               std::move(try_acquire), std::move(done));
+}
 
 absl::Status ShardWaitError(const AdmittedCall& call, const absl::Status& cause,
                             ChangeState change) {

@@ -1,7 +1,7 @@
 // The steps in which a call waits for other shards. None of them occupies a thread.
 //
-// Thread safety: the functions may be called from any thread. Each `done` callback runs exactly
-// once, on the call's event loop.
+// Thread safety: unless noted, the functions may be called from any thread. Each `done` callback
+// runs exactly once, on the call's event loop.
 #ifndef SYNOD_SERVICES_API_CALL_SHARD_WAITS_H_
 #define SYNOD_SERVICES_API_CALL_SHARD_WAITS_H_
 
@@ -22,6 +22,19 @@ auto OnLoopOf(const AdmittedCall& call, Done done) {
     loop.Post([done, result = std::move(result)]() mutable { done(std::move(result)); });
   };
 }
+
+// Returns the shard map of `view`, which is empty if there has never been a shard.
+const shardpb::ShardMap& ShardMapOf(const kv::ReadView& view);
+
+// Lets the shard that serves `request` schedule it fairly among the clients of the root.
+void SetClient(const ClientId& client, shardpb::Request& request);
+
+// Polls `try_acquire` until it succeeds, and then runs `done` with true. Runs `done` with false if
+// the call is canceled or `deadline` passes first. Records `limit` if it has to wait. Must be
+// called on the event loop.
+void AwaitResource(const AdmittedCall& call, MonotonicTime deadline,
+                   std::function<bool()> try_acquire, std::function<void(bool)> done,
+                   Limit limit = Limit::kSpanningReads);
 
 // Like OtherShardError(), but lets a balancer try another member if this one is the likely cause.
 absl::Status ShardWaitError(const AdmittedCall& call, const absl::Status& cause,

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "services/api/call/shard_waits.h"
 #include "services/api/shard/shard_scan.h"
 #include "services/api/wire/error_table.h"
 #include "services/api/wire/etcd_codec.h"

@@ -7,8 +7,8 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "common/base/backoff.h"
 #include "common/grpc/outcome.h"
+#include "services/api/call/shard_waits.h"
 #include "services/api/wire/error_table.h"
 
 namespace synod::api {
@@ -18,16 +18,6 @@ using shardpb::ScanRequest;
 using shardpb::ScanResponse;
 
 constexpr absl::Duration kScanRetryDelay = absl::Milliseconds(10);
-
-void PollResource(const AdmittedCall& call, MonotonicTime deadline, Backoff backoff,
-                  std::function<bool()> try_acquire, std::function<void(bool)> done) {
-  backoff.Increase();
-  call.loop().AddTimer(backoff.delay(), [&call, deadline, backoff, try_acquire, done] {
-    if (call.cancelled() || call.backend().Now() >= deadline) return done(false);
-    if (try_acquire()) return done(true);
-    PollResource(call, deadline, backoff, try_acquire, done);
-  });
-}
 
 void AddScanSpan(const ShardScan::Segment& segment, shardpb::Request& request) {
   ScanRequest::Span& span = *request.mutable_scan()->add_spans();
@@ -42,24 +32,6 @@ absl::Status AsClusterFault(const absl::Status& status) {
 }
 
 }  // namespace
-
-const shardpb::ShardMap& ShardMapOf(const kv::ReadView& view) {
-  return view.shard_state() ? view.shard_state()->map() : shardpb::ShardMap::default_instance();
-}
-
-void SetClient(const ClientId& client, shardpb::Request& request) {
-  request.mutable_client()->set_principal(client.principal);
-  request.mutable_client()->set_connection(client.groups().back());
-}
-
-void AwaitResource(const AdmittedCall& call, MonotonicTime deadline,
-                   std::function<bool()> try_acquire, std::function<void(bool)> done, Limit limit) {
-  if (call.cancelled()) return done(false);
-  if (try_acquire()) return done(true);
-  call.RecordLimit(limit);
-  PollResource(call, deadline, Backoff(absl::Milliseconds(2), absl::Milliseconds(100)),
-               std::move(try_acquire), std::move(done));
-}
 
 ShardScan::ShardScan(const AdmittedCall* call, Options options)
     : call_(*call), options_(std::move(options)) {}
@@ -149,13 +121,11 @@ void ShardScan::Route() {
 void ShardScan::Align(std::function<void(kv::Revision)> done) {
   std::set<std::string> shards;
   for (const Segment& segment : segments_) shards.insert(segment.shard);
-  sharding().Align({shards.begin(), shards.end()}, deadline_,
-                   [this, done](absl::StatusOr<kv::Revision> revision) {
-                     call_.loop().Post([this, done, revision] {
-                       if (!revision.ok()) return Fail(AsClusterFault(revision.status()));
-                       done(*revision);
-                     });
-                   });
+  const auto on_aligned = [this, done](const absl::StatusOr<kv::Revision>& revision) {
+    if (!revision.ok()) return Fail(AsClusterFault(revision.status()));
+    done(*revision);
+  };
+  sharding().Align({shards.begin(), shards.end()}, deadline_, OnLoopOf(call_, on_aligned));
 }
 
 void ShardScan::AddToRequests(const Segment& segment, Mode mode, bool pin, Requests& requests) {

@@ -26,18 +26,6 @@
 
 namespace synod::api {
 
-// Returns the shard map of `view`, which is empty if there has never been a shard.
-const shardpb::ShardMap& ShardMapOf(const kv::ReadView& view);
-
-// Lets the shard that serves `request` schedule it fairly among the clients of the root.
-void SetClient(const ClientId& client, shardpb::Request& request);
-
-// Polls `try_acquire`, and then runs `done` with true. Runs `done` with false if the call is
-// canceled or `deadline` passes first. Records `limit` if it has to wait.
-void AwaitResource(const AdmittedCall& call, MonotonicTime deadline,
-                   std::function<bool()> try_acquire, std::function<void(bool)> done,
-                   Limit limit = Limit::kSpanningReads);
-
 class ShardScan {
  public:
   using Mode = shardpb::ScanRequest::Mode;

@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "common/base/random.h"
-#include "services/api/call/shard_waits.h"
 #include "services/api/wire/error_table.h"
 
 namespace synod::api {

@@ -17,7 +17,7 @@
 #include <vector>
 
 #include "services/api/call/call.h"
-#include "services/api/shard/shard_scan.h"
+#include "services/api/call/shard_waits.h"
 #include "services/api/store/store_reads.h"
 #include "synod/store/v1/store.pb.h"
 
