@@ -5,7 +5,6 @@
 #include <string>
 #include <utility>
 
-#include "absl/synchronization/mutex.h"
 #include "services/api/auth/shared_logins.h"
 #include "services/api/locks/candidates.h"
 #include "services/api/shard/lease_keys.h"
@@ -18,35 +17,24 @@ namespace {
 
 using ShardCallers = cluster::Sharding::Callers;
 
+// Every LeaseRevoke call can cause a read, so the queue is as long as that for range reads.
+constexpr size_t kMaxQueuedLeaseKeyReads = 16'384;
+
 constexpr std::pair<shardpb::Request::KindCase, ShardCallers> kEtcdShardRequests[] = {
     {shardpb::Request::kExtendLogin, ShardCallers::kAnyShard},
     {shardpb::Request::kFindLogin, ShardCallers::kAnyShard},
-    {shardpb::Request::kLeaseKeys, ShardCallers::kRoot},
     {shardpb::Request::kGrantLease, ShardCallers::kAnyShard},
     {shardpb::Request::kWithdraw, ShardCallers::kAnyShard},
+    {shardpb::Request::kObserve, ShardCallers::kRoot},
 };
 
 }  // namespace
 
-// A linearizable read can complete after the server and its thread pools have been destroyed.
-struct ShardHandlers::ReadPool {
-  explicit ReadPool(FairPool* server_pool) : pool(server_pool) {}
-
-  group::Failure Post(std::function<void()> read) {
-    absl::MutexLock lock(&mutex);
-    if (pool == nullptr) return group::Failure::kStopped;
-    return pool->Post(ClientId(), std::move(read)) ? group::Failure::kNone
-                                                   : group::Failure::kOverloaded;
-  }
-
-  absl::Mutex mutex;
-  FairPool* pool ABSL_GUARDED_BY(mutex);
-};
-
 ShardHandlers::ShardHandlers(CallEnvironment* environment)
     : environment_(*environment),
       backend_(*environment->backend),
-      read_pool_(std::make_shared<ReadPool>(&environment->range_read_pool)) {
+      lease_key_reads_(environment, {{shardpb::Request::kLeaseKeys, ReadLeaseKeyPage}},
+                       environment->options.memory.Scale(kMaxQueuedLeaseKeyReads)) {
   if (backend_.sharding() == nullptr) return;
   for (const auto& [kind, callers] : kEtcdShardRequests)
     backend_.sharding()->SetHandler(kind, callers, std::bind_front(&ShardHandlers::Serve, this));
@@ -56,11 +44,10 @@ ShardHandlers::~ShardHandlers() {
   if (backend_.sharding() == nullptr) return;
   for (const auto& [kind, callers] : kEtcdShardRequests)
     backend_.sharding()->SetHandler(kind, callers, nullptr);
-  absl::MutexLock lock(&read_pool_->mutex);
-  read_pool_->pool = nullptr;
 }
 
 void ShardHandlers::Serve(const shardpb::Request& request, MonotonicTime deadline, Callback done) {
+  if (request.has_observe()) return Observe(request.observe(), std::move(done));
   // A member that is still catching up would report that valid logins have expired.
   if (!environment_.startup_gate.is_open()) return done(StillStartingError());
   SharedLogins& logins = environment_.logins.shared();
@@ -68,24 +55,16 @@ void ShardHandlers::Serve(const shardpb::Request& request, MonotonicTime deadlin
     return logins.ServeExtension(request.extend_login(), deadline, std::move(done));
   if (request.has_find_login())
     return logins.ServeLookup(request.find_login(), deadline, std::move(done));
-  if (request.has_lease_keys())
-    return ReadLeaseKeys(request.lease_keys(), deadline, std::move(done));
   if (request.has_grant_lease())
     return GrantLease(request.grant_lease(), deadline, std::move(done));
   Withdraw(request, deadline, std::move(done));
 }
 
-void ShardHandlers::ReadLeaseKeys(const shardpb::LeaseKeysRequest& request, MonotonicTime deadline,
-                                  Callback done) {
-  const auto read = [&backend = backend_, request, deadline, done] {
-    const std::shared_ptr<const kv::ReadView> view = backend.View();
-    if (view->shard_state() == nullptr) return done(StillStartingError());
-    done(ReadLeaseKeyPage(*view, request, [&] { return backend.Now() >= deadline; }));
-  };
-  backend_.AwaitReadable(deadline, [pool = read_pool_, read, done](group::Failure failure) {
-    if (failure == group::Failure::kNone) failure = pool->Post(read);
-    if (failure != group::Failure::kNone) done(ToStatus(failure));
-  });
+void ShardHandlers::Observe(const shardpb::ObserveRequest& request, Callback done) {
+  const std::shared_ptr<const kv::ReadView> view = backend_.View();
+  if (view->shard_state() == nullptr)
+    return done(absl::UnavailableError("synod: this member has no shard map yet"));
+  environment_.usage_observer.Observe(request, *view->shard_state(), std::move(done));
 }
 
 void ShardHandlers::GrantLease(const shardpb::GrantLeaseRequest& request, MonotonicTime deadline,

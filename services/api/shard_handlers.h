@@ -1,14 +1,13 @@
-// Serves the requests that the etcd calls of other shards make
-// (protos/synod/sharding/v1/shard.proto). They concern logins, the keys of leases, and locks. The
-// sender has authorized its client.
+// Serves the requests that other shards make on behalf of their clients
+// (protos/synod/sharding/v1/shard.proto). They concern logins, the keys of leases, locks, and the
+// clients that a move would break. The sender has authorized its client.
 //
 // Thread safety: the handlers run on any thread.
 #ifndef SYNOD_SERVICES_API_SHARD_HANDLERS_H_
 #define SYNOD_SERVICES_API_SHARD_HANDLERS_H_
 
-#include <memory>
-
 #include "services/api/call/environment.h"
+#include "services/api/store/store_reads.h"
 
 namespace synod::api {
 
@@ -21,19 +20,17 @@ class ShardHandlers {
   ~ShardHandlers();
 
  private:
-  struct ReadPool;
   using Callback = cluster::ShardCallback<shardpb::Response>;
 
   void Serve(const shardpb::Request& request, MonotonicTime deadline, Callback done);
-  void ReadLeaseKeys(const shardpb::LeaseKeysRequest& request, MonotonicTime deadline,
-                     Callback done);
+  void Observe(const shardpb::ObserveRequest& request, Callback done);
   void GrantLease(const shardpb::GrantLeaseRequest& request, MonotonicTime deadline, Callback done);
   void Withdraw(const shardpb::Request& request, MonotonicTime deadline, Callback done);
   void Propose(kv::Request request, MonotonicTime deadline, Callback done);
 
   CallEnvironment& environment_;
   cluster::Backend& backend_;
-  const std::shared_ptr<ReadPool> read_pool_;
+  StoreReads lease_key_reads_;
 };
 
 }  // namespace synod::api

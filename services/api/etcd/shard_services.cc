@@ -143,21 +143,7 @@ ShardServices::ShardServices(CallEnvironment* environment)
       limits_{.max_message_bytes = kMaxShardMessageBytes,
               .request_budget = &request_budget_,
               .out_of_memory_error = absl::UnavailableError("synod: too many calls from shards"),
-              .shutdown_error = ToStatus(group::Failure::kStopped)} {
-  if (sharding_ == nullptr) return;
-  const auto observe = [this](const shardpb::Request& request, MonotonicTime, auto done) {
-    const auto view = environment_.backend->View();
-    if (view->shard_state() == nullptr)
-      return done(absl::UnavailableError("synod: this member has no shard map yet"));
-    environment_.usage_observer.Observe(request.observe(), *view->shard_state(), std::move(done));
-  };
-  sharding_->SetHandler(shardpb::Request::kObserve, Sharding::Callers::kRoot, observe);
-}
-
-ShardServices::~ShardServices() {
-  if (sharding_ != nullptr)
-    sharding_->SetHandler(shardpb::Request::kObserve, Sharding::Callers::kRoot, nullptr);
-}
+              .shutdown_error = ToStatus(group::Failure::kStopped)} {}
 
 void ShardServices::Register(const CallRegistry& calls) {
   using enum Method;

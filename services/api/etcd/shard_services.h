@@ -17,9 +17,6 @@ class ShardServices {
  public:
   // `environment` must outlive this object, and this object must outlive the calls.
   explicit ShardServices(CallEnvironment* environment);
-  ShardServices(const ShardServices&) = delete;
-  ShardServices& operator=(const ShardServices&) = delete;
-  ~ShardServices();
 
   void Register(const CallRegistry& calls);
 

@@ -122,9 +122,11 @@ kv::ReadResult<std::vector<std::string>> LeaseKeyWalk::SortedKeys(size_t max_byt
   return {.response = std::move(keys)};
 }
 
-absl::StatusOr<shardpb::Response> ReadLeaseKeyPage(const kv::ReadView& view,
-                                                   const shardpb::LeaseKeysRequest& request,
-                                                   kv::IsCancelled is_cancelled) {
+absl::StatusOr<shardpb::Response> ReadLeaseKeyPage(const shardpb::Request& request,
+                                                   const kv::ReadView& view,
+                                                   kv::ReadLimits limits) {
+  if (view.shard_state() == nullptr) return StillStartingError();
+  const shardpb::LeaseKeysRequest& query = request.lease_keys();
   shardpb::Response response;
   shardpb::LeaseKeysResponse& page = *response.mutable_lease_keys();
   page.set_map_version(view.shard_state()->map().version());
@@ -138,9 +140,9 @@ absl::StatusOr<shardpb::Response> ReadLeaseKeyPage(const kv::ReadView& view,
     page.add_keys(std::string(key));
     return true;
   };
-  RETURN_IF_ERROR(ToStatus(
-      kv::WalkGrantKeys(view, {request.grant().lease(), request.grant().grant_id()},
-                        {request.first_key(), ""}, kv::FrozenKeys::kInclude, is_cancelled, add)));
+  RETURN_IF_ERROR(ToStatus(kv::WalkGrantKeys(
+      view, {query.grant().lease(), query.grant().grant_id()}, {query.first_key(), ""},
+      kv::FrozenKeys::kInclude, limits.is_cancelled, add)));
   return response;
 }
 

@@ -56,10 +56,9 @@ class LeaseKeyWalk {
   MemoryShare memory_;
 };
 
-// Serves one page of a walk. Precondition: view.shard_state() is not null.
-absl::StatusOr<shardpb::Response> ReadLeaseKeyPage(const kv::ReadView& view,
-                                                   const shardpb::LeaseKeysRequest& request,
-                                                   kv::IsCancelled is_cancelled);
+// The StoreReader (api/store/store_reads.h) that serves one page of a walk.
+absl::StatusOr<shardpb::Response> ReadLeaseKeyPage(const shardpb::Request& request,
+                                                   const kv::ReadView& view, kv::ReadLimits limits);
 
 }  // namespace synod::api
 

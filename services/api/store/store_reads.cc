@@ -10,7 +10,6 @@ namespace synod::api {
 namespace {
 
 constexpr size_t kMaxStoreRequestsInFlight = 16;
-constexpr size_t kMaxQueuedStoreReads = 1024;
 constexpr absl::Duration kMaxShortStoreReadDuration = absl::Milliseconds(50);
 
 }  // namespace
@@ -24,14 +23,18 @@ struct StoreReads::Task {
   std::atomic<bool> is_cancelled_by_root = false;
 };
 
-StoreReads::StoreReads(const CallEnvironment* environment, Readers readers)
-    : environment_(*environment), backend_(*environment->backend), readers_(std::move(readers)) {
+StoreReads::StoreReads(const CallEnvironment* environment, Readers readers, size_t max_queued_reads)
+    : environment_(*environment),
+      backend_(*environment->backend),
+      readers_(std::move(readers)),
+      max_queued_reads_(max_queued_reads) {
   if (backend_.sharding() == nullptr) return;
   const auto serve = [this](const shardpb::Request& request, MonotonicTime deadline, auto done) {
     Serve(request, deadline, [] { return false; }, std::move(done));
   };
   for (const auto& [kind, reader] : readers_)
     backend_.sharding()->SetHandler(kind, cluster::Sharding::Callers::kRoot, serve);
+  if (!readers_.contains(Kind::kUsage)) return;
   const auto cancel = [this](const shardpb::Request& request, MonotonicTime, auto done) {
     done(CancelUsage(request.cancel_usage().read_id()));
   };
@@ -42,7 +45,8 @@ StoreReads::~StoreReads() {
   if (cluster::Sharding* const sharding = backend_.sharding()) {
     for (const auto& [kind, reader] : readers_)
       sharding->SetHandler(kind, cluster::Sharding::Callers::kRoot, nullptr);
-    sharding->SetHandler(Kind::kCancelUsage, cluster::Sharding::Callers::kRoot, nullptr);
+    if (readers_.contains(Kind::kUsage))
+      sharding->SetHandler(Kind::kCancelUsage, cluster::Sharding::Callers::kRoot, nullptr);
   }
   absl::MutexLock lock(&mutex_);
   mutex_.Await(absl::Condition(+[](std::set<Task*>* tasks) { return tasks->empty(); }, &tasks_));
@@ -80,7 +84,7 @@ void StoreReads::Schedule(std::shared_ptr<Task> task) {
   {
     absl::MutexLock lock(&mutex_);
     auto& pool = task->is_long ? long_read_pool_ : pools_[task->request.kind_case()];
-    if (!pool) pool.emplace(/*threads=*/1, kMaxQueuedStoreReads);
+    if (!pool) pool.emplace(/*threads=*/1, max_queued_reads_);
     const ClientId client{task->request.client().principal(), task->request.client().connection()};
     if (pool->Post(client, [this, task] { Run(task); })) return;
   }

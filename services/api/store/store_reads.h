@@ -1,5 +1,6 @@
 // Executes one shard's part of a call to the Store service, on a linearizable view. A request comes
-// from a StoreCall, either in this process or, over ShardPeer, in a member of the root.
+// from a StoreCall, either in this process or, over ShardPeer, in a member of the root. Sharding
+// has a second instance, which reads the keys of leases for the root.
 //
 // The reads have their own threads, so that they do not delay etcd's calls. Clients take turns. A
 // long read of usage is restarted on a separate thread, where it delays only other long reads.
@@ -42,7 +43,7 @@ class StoreReads {
   using Readers = std::map<Kind, StoreReader>;
 
   // Installs `readers` as handlers of ShardPeer. `environment` must outlive this object.
-  StoreReads(const CallEnvironment* environment, Readers readers);
+  StoreReads(const CallEnvironment* environment, Readers readers, size_t max_queued_reads = 1024);
   // Removes the handlers and waits for the reads in progress.
   ~StoreReads();
 
@@ -65,6 +66,7 @@ class StoreReads {
   const CallEnvironment& environment_;
   cluster::Backend& backend_;
   const Readers readers_;
+  const size_t max_queued_reads_;  // Per kind of request.
   absl::Mutex mutex_;
   std::set<Task*> tasks_ ABSL_GUARDED_BY(mutex_);  // The unfinished ones.
   std::map<std::pair<std::string, Kind>, MemoryBudget> in_flight_ ABSL_GUARDED_BY(mutex_);
