@@ -10,7 +10,7 @@ synod_library(api
     etcd/kv_service.cc etcd/lease_service.cc etcd/maintenance_service.cc etcd/shard_services.cc
     locks/candidates.cc locks/lock_services.cc
     scheduling/large_reads.cc scheduling/read_gate.cc scheduling/write_scheduler.cc
-    shard/gatherer.cc shard/lease_keys.cc shard/read_placement.cc shard/scan_pages.cc
+    shard/attachment.cc shard/gatherer.cc shard/lease_keys.cc shard/read_placement.cc shard/scan_pages.cc
     shard/scan_service.cc shard/shard_scan.cc shard/sharded_backup.cc
     status/health_service.cc status/view_service.cc
     store/feed_calls.cc store/history_calls.cc store/load_report.cc store/load_service.cc

@@ -15,12 +15,10 @@
 #include "common/http/server/server.h"
 #include "common/limits/resource_limits.h"
 #include "services/api/call/environment.h"
+#include "services/api/call/sharded_calls.h"
 #include "services/api/etcd/etcd_services.h"
-#include "services/api/etcd/shard_services.h"
 #include "services/api/locks/lock_services.h"
 #include "services/api/reflection_service.h"
-#include "services/api/shard/scan_service.h"
-#include "services/api/shard_handlers.h"
 #include "services/api/status/health_service.h"
 #include "services/api/status/view_service.h"
 #include "services/api/store/load_service.h"
@@ -97,12 +95,12 @@ void CountCalls(CallObserver& observer, GrpcMethods& methods) {
 class LoopService final : public HttpService {
  public:
   LoopService(EventLoop* loop, CallEnvironment& call_environment, const GrpcServerLimits* limits,
-              JsonGateway* gateway, HealthService* health, ViewService* view, ShardServices* shards,
+              JsonGateway* gateway, HealthService* health, ViewService* view, ShardedCalls* shards,
               StoreReads* store_reads, LoadService* load, WatchService* watch)
       : read_gate_(call_environment.backend, loop,
                    call_environment.options.memory.Scale(ReadGate::kMaxChargedReads)),
         revocation_monitor_(call_environment.backend, loop),
-        environment_{call_environment, *loop, read_gate_, revocation_monitor_},
+        environment_{call_environment, *loop, read_gate_, revocation_monitor_, *shards},
         grpc_service_(&methods_, limits),
         gateway_(*gateway) {
     const CallRegistry calls{environment_, methods_};
@@ -167,14 +165,16 @@ class NodeClock final : public Clock {
 
 class GrpcClientServer final : public ClientServer {
  public:
-  GrpcClientServer(ClientServerOptions options, cluster::Backend* backend)
+  GrpcClientServer(ClientServerOptions options, cluster::Backend* backend,
+                   ShardedCallsFactory new_sharded_calls)
       : environment_(std::move(options), backend),
         clock_(backend),
         health_service_({"etcdserverpb.KV", "etcdserverpb.Watch", "etcdserverpb.Lease",
                          "etcdserverpb.Cluster", "etcdserverpb.Maintenance", "etcdserverpb.Auth",
                          "v3lockpb.Lock", "v3electionpb.Election"}),
         view_service_(&environment_),
-        watch_services_(&environment_) {}
+        watch_services_(&environment_),
+        sharded_calls_(new_sharded_calls(&environment_)) {}
 
   ~GrpcClientServer() override {
     if (server_ != nullptr) Shutdown(absl::ZeroDuration());
@@ -186,7 +186,7 @@ class GrpcClientServer final : public ClientServer {
                                                   return std::make_unique<LoopService>(
                                                       loop, environment_, &grpc_limits_, &gateway_,
                                                       &health_service_, &view_service_,
-                                                      &shard_services_, &store_reads_,
+                                                      sharded_calls_.get(), &store_reads_,
                                                       &load_service_, watch_services_.Assign());
                                                 }));
     environment_.backend->SetStatusChangeCallback([this] {
@@ -227,7 +227,7 @@ class GrpcClientServer final : public ClientServer {
                                now - last_leader_seen_time_ <= server_options.leaderless_timeout);
     watch_services_.Poll(is_responsive &&
                          now - last_leader_seen_time_ <= server_options.quorum_contact_timeout);
-    scan_service_.ExpirePins();
+    sharded_calls_->Poll();
     if (CallObserver* observer = server_options.observer) {
       observer->OnWatcherCount(watch_services_.watcher_count());
     }
@@ -262,11 +262,9 @@ class GrpcClientServer final : public ClientServer {
   HealthService health_service_;
   ViewService view_service_;  // Streams this node's view of the cluster to balancers and tools.
   WatchServicePool watch_services_;
-  ShardHandlers shard_handlers_{&environment_};
-  ScanService scan_service_{&environment_};
+  const std::unique_ptr<ShardedCalls> sharded_calls_;
   StoreReads store_reads_{&environment_, StoreServiceReaders()};
   LoadService load_service_{&environment_, &store_reads_};
-  ShardServices shard_services_{&environment_};
   UploadThrottle upload_throttle_{&environment_.request_budget,
                                   environment_.options.memory.requests(), kStreamWindowBytes};
   const GrpcServerLimits grpc_limits_ = MakeGrpcLimits(&environment_.response_budget);
@@ -283,9 +281,9 @@ class GrpcClientServer final : public ClientServer {
 
 }  // namespace
 
-absl::StatusOr<std::unique_ptr<ClientServer>> ClientServer::Start(ClientServerOptions options,
-                                                                  cluster::Backend* backend) {
-  auto server = std::make_unique<GrpcClientServer>(std::move(options), backend);
+absl::StatusOr<std::unique_ptr<ClientServer>> ClientServer::Start(
+    ClientServerOptions options, cluster::Backend* backend, ShardedCallsFactory new_sharded_calls) {
+  auto server = std::make_unique<GrpcClientServer>(std::move(options), backend, new_sharded_calls);
   RETURN_IF_ERROR(server->Start());
   return server;
 }

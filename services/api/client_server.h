@@ -14,12 +14,19 @@
 
 namespace synod::api {
 
+struct CallEnvironment;
+class ShardedCalls;
+
+// Creates a server's ShardedCalls (call/sharded_calls.h). `environment` outlives the result.
+using ShardedCallsFactory = std::unique_ptr<ShardedCalls> (*)(CallEnvironment* environment);
+
 class ClientServer {
  public:
   // Starts the server. Returns FailedPrecondition if an address is already in use. `backend` must
   // outlive the server.
   static absl::StatusOr<std::unique_ptr<ClientServer>> Start(ClientServerOptions options,
-                                                             cluster::Backend* backend);
+                                                             cluster::Backend* backend,
+                                                             ShardedCallsFactory new_sharded_calls);
   virtual ~ClientServer() = default;
 
   virtual std::vector<uint16_t> ports() const = 0;

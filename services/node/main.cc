@@ -29,6 +29,7 @@
 #include "common/process/stop_signals.h"
 #include "common/tls/certificates.h"
 #include "services/api/client_server.h"
+#include "services/api/shard/attachment.h"
 #include "services/node/auto_tls.h"
 #include "services/node/bootstrap.h"
 #include "services/node/config/options.h"
@@ -323,8 +324,9 @@ absl::Status Serve(const Process& process, Node& node) {
   client_options.fetch_load = [&node](NodeId member, const auto&... arguments) {
     peers::FetchLoad({node.peer_endpoint().transport(), member}, arguments...);
   };
-  ASSIGN_OR_RETURN(auto client_server,
-                   api::ClientServer::Start(std::move(client_options), &node.backend()));
+  ASSIGN_OR_RETURN(
+      auto client_server,
+      api::ClientServer::Start(std::move(client_options), &node.backend(), api::NewShardedCalls));
   ASSIGN_OR_RETURN(auto metrics_server, StartMetricsServer(process, NodeEndpoints(&node)));
 
   process.log.Info("serving").With("name", options.name);

@@ -14,6 +14,7 @@
 #include "common/base/check.h"
 #include "common/etcd/methods.h"
 #include "common/grpc/message_reader.h"
+#include "services/api/shard/attachment.h"
 #include "tests/fuzz/request_generator.h"
 
 namespace synod::fuzz {
@@ -113,7 +114,7 @@ ApiClient::ApiClient() {
   options.listen = {"127.0.0.1:0"};
   options.password_cost = api::kMinPasswordCost;
   options.backups.dir = std::filesystem::temp_directory_path();
-  auto server = api::ClientServer::Start(std::move(options), &node_);
+  auto server = api::ClientServer::Start(std::move(options), &node_, api::NewShardedCalls);
   SYNOD_CHECK(server.ok()) << server.status();
   server_ = *std::move(server);
   connection_ = test::RawPeer::Connect(server_->ports().front());

@@ -143,15 +143,9 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
   const CallEnvironment& server = loop_environment_.server;
   if (!server.startup_gate.is_open()) return AdmitWhileStarting(read_result);
   const std::shared_ptr<const kv::ReadView> view = server.backend->View();
-  if (const shardpb::ShardState* const state = view->shard_state()) {
-    is_sharded_ = kv::IsSharded(state);
-    if (!kv::IsRoot(state)) root_cluster_id_ = state->map().cluster_id();
-    if (!is_in_root() && IsRootOnly(method_)) return Reject(RootOnlyError(*state));
-  } else if (view->revision() == 1 && IsRoutedByNewerMap(*this)) {
-    // This member has yet to learn that its empty cluster has become a shard.
-    if (!read_result.has_value()) return RetryAfterLinearizableRead(server.options.request_timeout);
-    if (*read_result != group::Failure::kNone) return Reject(ToStatus(*read_result));
-  }
+  // A cluster is empty when it becomes a shard, and this member may not have learned of that yet.
+  const bool may_be_sharded = view->shard_state() != nullptr || view->revision() == 1;
+  if (may_be_sharded && !AdmitToShard(*view, read_result)) return;
   if (IsPublic(method_)) return Accept(/*anonymous=*/true);
   if (method_ == Method::kWatch && IsBehindClient(*view)) {
     if (!read_result.has_value()) return RetryAfterLinearizableRead(server.options.request_timeout);
@@ -183,6 +177,31 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
   // caller without valid credentials could make this member appear unhealthy.
   Reject(rpc::WithOutcome(ToStatus(*read_result), rpc::Reason::kDeadline,
                           rpc::Execution::kNotExecuted));
+}
+
+bool AdmittedCall::AdmitToShard(const kv::ReadView& view,
+                                std::optional<group::Failure> read_result) {
+  if (const shardpb::ShardState* const state = view.shard_state()) {
+    is_sharded_ = kv::IsSharded(state);
+    if (!kv::IsRoot(state)) root_cluster_id_ = state->map().cluster_id();
+    if (is_in_root() || !IsRootOnly(method_)) return true;
+    Reject(RootOnlyError(*state));
+    return false;
+  }
+  if (!IsRoutedByNewerMap() || read_result == group::Failure::kNone) return true;
+  if (read_result.has_value()) {
+    Reject(ToStatus(*read_result));
+  } else {
+    RetryAfterLinearizableRead(options().request_timeout);
+  }
+  return false;
+}
+
+bool AdmittedCall::IsRoutedByNewerMap() const {
+  const absl::string_view text = Metadata(etcd::kMapVersionKey);
+  int64_t version = 0;
+  if (text.empty() || !absl::SimpleAtoi(text, &version)) return false;
+  return version > ShardMapOf(*backend().View()).version();
 }
 
 std::optional<etcd::Continuation> AdmittedCall::TrustedContinuation(

@@ -49,6 +49,7 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   // Returns the ReadGate (see read_gate.h) of the call's event loop.
   ReadGate& read_gate() const { return loop_environment_.read_gate; }
   const LoopEnvironment& loop_environment() const { return loop_environment_; }
+  ShardedCalls& sharded_calls() const { return loop_environment_.sharded_calls; }
   const Authorizer& authorizer() const { return authorizer_; }
   // Describes this call to the UsageObserver. The result is valid for the lifetime of the call.
   UsageObserver::Caller usage_caller() const;
@@ -59,6 +60,9 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   // These two methods describe this member's cluster as of the call's admission.
   bool is_sharded() const { return is_sharded_; }
   bool is_in_root() const { return !root_cluster_id_.has_value(); }  // Also true without shards.
+  // Returns whether a balancer routed the call by a later shard map than this member has applied.
+  // Even a serializable read must then catch up first. Always false without shards.
+  bool IsRoutedByNewerMap() const;
   // Reports an authorized request or key range to the UsageObserver.
   template <class Keys>
   void RecordUsage(const Keys& keys) const {
@@ -93,6 +97,9 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   // Admits or rejects the call, or schedules another attempt. `read_result` is nullopt on the first
   // attempt. On a retry, it is the result of the linearizable read that the call waited for.
   void TryAdmit(std::optional<group::Failure> read_result);
+  // Records the member's place among the shards. Returns false if the call has been rejected or is
+  // waiting for another attempt.
+  bool AdmitToShard(const kv::ReadView& view, std::optional<group::Failure> read_result);
   // Returns the call's continuation if it comes from a trusted balancer.
   std::optional<etcd::Continuation> TrustedContinuation(const kv::AuthStore& auth_store) const;
   // Returns true if `view` is older than the client's synod-min-revision. A Watch stream is not

@@ -12,6 +12,7 @@
 #include "services/api/call/call_audit.h"
 #include "services/api/call/call_load.h"
 #include "services/api/call/shard_waits.h"
+#include "services/api/call/sharded_calls.h"
 #include "services/api/wire/error_table.h"
 
 namespace synod::api {
@@ -107,6 +108,11 @@ void Call::AwaitShardSync(std::function<void()> then) {
     then();
   };
   backend().sharding()->Sync(deadline_.value(), OnLoopOf(*this, std::move(done)));
+}
+
+bool Call::PrepareShardedWrite(const kv::Request& request, kv::CommandHeader& header,
+                               std::function<void()> resume) {
+  return sharded_calls().PrepareWrite(*this, request, header, std::move(resume));
 }
 
 // While the root is down, the waiting requests must not use up the memory and the upload turns of

@@ -81,6 +81,12 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
   void Fail(const absl::Status& status) override { SendResponse(status, std::string()); }
   void FailWith(group::Failure failure);
 
+  // Marks the current read as finished, for a response that is produced outside of Read().
+  void FinishRead() { reader_.Finish(); }
+  // Must be called on the event loop before a write waits for the root shard. Returns the deadline
+  // of the wait.
+  MonotonicTime BeginRootWait();
+
  protected:
   // Runs once the request and its metadata are parsed. Must eventually invoke Complete() or Fail().
   virtual void Begin() = 0;
@@ -107,7 +113,6 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
   // Runs `then` once all shards have the change that this call has committed in the root, or
   // immediately if there are no shards. Fails the call if a shard does not respond.
   void AwaitShardSync(std::function<void()> then);
-  MonotonicTime BeginRootWait() final;
 
   // Returns the progress of the call as if the call finished now.
   RequestProgress Progress();
@@ -146,6 +151,8 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
   const MemoryBudget* UnreadMessagesBudget() const final {
     return response_memory_.charged_budget();
   }
+  bool PrepareShardedWrite(const kv::Request& request, kv::CommandHeader& header,
+                           std::function<void()> resume) final;
 
   bool has_begun() const { return state_ >= State::kRunning; }
   absl::Status ParseMetadata();

@@ -17,7 +17,6 @@
 #include "services/api/auth/credentials.h"
 #include "services/api/auth/logins.h"
 #include "services/api/auth/tokens.h"
-#include "services/api/call/gather_budgets.h"
 #include "services/api/call/server_options.h"
 #include "services/api/scheduling/large_reads.h"
 #include "services/api/scheduling/read_gate.h"
@@ -28,6 +27,8 @@
 #include "services/store/kv/model/types.h"
 
 namespace synod::api {
+
+class ShardedCalls;
 
 // State shared by all calls of a server. Must outlive the calls.
 struct CallEnvironment {
@@ -66,11 +67,8 @@ struct CallEnvironment {
   MemoryBudget backup_budget;  // Counts backups in progress rather than bytes.
   // The part of `request_budget` that may wait for `password_pool`, which anyone can keep busy.
   MemoryBudget password_budget;
-  GatherBudgets gather_budgets{options.memory};
   // The part of `request_budget` that may wait long for the root shard.
   MemoryBudget root_wait_budget{options.memory.requests() / 8};
-  // For the keys of leases that are collected from several shards. One call may use half of it.
-  MemoryBudget lease_key_budget{options.memory.one_read()};
   LargeReadScheduler large_reads;
   FairPool range_read_pool;
   FairPool full_scan_pool;  // Runs reads that scan the entire store.
@@ -89,6 +87,7 @@ struct LoopEnvironment {
   EventLoop& loop;
   ReadGate& read_gate;
   RevocationMonitor& revocation_monitor;
+  ShardedCalls& sharded_calls;
   // The loop runs no range reads before this time (see ReadKind::kShortRange).
   mutable MonotonicTime next_range_read_time{};
 };

@@ -1,4 +1,4 @@
-// The resources of the reads that the root gathers from several shards (shard/gatherer.h). They
+// The resources of the reads that the root gathers from several shards (gatherer.h). They
 // are separate from those of other reads, which a dead shard must not affect.
 //
 // Thread safety: thread-safe.
@@ -18,10 +18,14 @@ namespace synod::api {
 
 class GatherBudgets {
  public:
-  explicit GatherBudgets(const BufferMemory& memory) : pieces_(memory.Grow(kMaxPieces)) {}
+  explicit GatherBudgets(const BufferMemory& memory)
+      : pieces_(memory.Grow(kMaxPieces)), lease_keys_(memory.one_read()) {}
 
   // Counts the pieces of responses that are being fetched.
   MemoryBudget& pieces() { return pieces_; }
+
+  // Counts the bytes of the collected keys of leases. One call may use half of the budget.
+  MemoryBudget& lease_keys() { return lease_keys_; }
 
   // Counts the calls in flight to `shard`, which share the connection for pages of reads.
   MemoryBudget& calls(const std::string& shard) {
@@ -34,6 +38,7 @@ class GatherBudgets {
   static constexpr size_t kMaxCallsPerShard = 32;
 
   MemoryBudget pieces_;
+  MemoryBudget lease_keys_;
   absl::Mutex mutex_;
   std::map<std::string, MemoryBudget> calls_ ABSL_GUARDED_BY(mutex_);
 };

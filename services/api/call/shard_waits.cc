@@ -1,37 +1,15 @@
 #include "services/api/call/shard_waits.h"
 
 #include <algorithm>
-#include <variant>
 
-#include "absl/strings/numbers.h"
 #include "common/base/backoff.h"
-#include "common/etcd/metadata.h"
 #include "common/grpc/outcome.h"
-#include "services/store/kv/dedup/request_id.h"
 
 namespace synod::api {
 namespace {
 
 // An unreachable shard makes an alignment fail, but the other shards have been aligned by then.
 constexpr absl::Duration kMaxAlignmentWait = absl::Seconds(1);
-
-struct ShardDependencyCollector {
-  void operator()(const kv::PutRequest& put) {
-    if (put.lease != 0) found.leases.push_back(put.lease);
-  }
-  void operator()(const kv::RangeRequest& range) {
-    found.revision = std::max(found.revision, range.revision);
-  }
-  void operator()(const kv::TxnRequest& txn) {
-    for (const auto* branch : {&txn.success, &txn.failure}) {
-      for (const kv::Operation& operation : *branch) std::visit(*this, operation);
-    }
-  }
-  template <class Other>
-  void operator()(const Other&) {}
-
-  ShardDependencies& found;
-};
 
 void PollResource(const AdmittedCall& call, MonotonicTime deadline, Backoff backoff,
                   std::function<bool()> try_acquire, std::function<void(bool)> done) {
@@ -74,14 +52,6 @@ absl::Status ShardWaitError(const AdmittedCall& call, const absl::Status& cause,
   return error;
 }
 
-bool IsRoutedByNewerMap(const AdmittedCall& call) {
-  const absl::string_view text = call.Metadata(etcd::kMapVersionKey);
-  int64_t version = 0;
-  if (text.empty() || !absl::SimpleAtoi(text, &version)) return false;
-  const std::shared_ptr<const kv::ReadView> view = call.backend().View();
-  return version > (view->shard_state() != nullptr ? view->shard_state()->map().version() : 0);
-}
-
 void AwaitAlignment(const AdmittedCall& call, MonotonicTime deadline,
                     std::function<void(group::Failure)> done) {
   const MonotonicTime now = call.backend().Now();
@@ -90,15 +60,6 @@ void AwaitAlignment(const AdmittedCall& call, MonotonicTime deadline,
   };
   call.backend().sharding()->Align({}, now + std::min(kMaxAlignmentWait, (deadline - now) / 2),
                                    OnLoopOf(call, std::move(read)));
-}
-
-ShardDependencies FindShardDependencies(const kv::Request& request, absl::string_view request_id) {
-  ShardDependencies found;
-  if (const auto id = kv::ParseRequestId(request_id)) found.revision = id->revision;
-  std::visit(ShardDependencyCollector{found}, request);
-  std::ranges::sort(found.leases);
-  found.leases.erase(std::unique(found.leases.begin(), found.leases.end()), found.leases.end());
-  return found;
 }
 
 }  // namespace synod::api

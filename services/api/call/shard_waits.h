@@ -7,7 +7,6 @@
 
 #include <functional>
 #include <utility>
-#include <vector>
 
 #include "services/api/call/admitted_call.h"
 #include "services/api/wire/placement_error.h"
@@ -40,20 +39,10 @@ void AwaitResource(const AdmittedCall& call, MonotonicTime deadline,
 absl::Status ShardWaitError(const AdmittedCall& call, const absl::Status& cause,
                             ChangeState change);
 
-// Returns whether the call was routed by a later shard map than this member has applied.
-bool IsRoutedByNewerMap(const AdmittedCall& call);
-
 // Raises this member's revision to the highest of any reachable shard. `done` receives a failure
 // only if this shard cannot serve a linearizable read.
 void AwaitAlignment(const AdmittedCall& call, MonotonicTime deadline,
                     std::function<void(group::Failure)> done);
-
-// What a write may need from other shards.
-struct ShardDependencies {
-  std::vector<int64_t> leases;  // The leases of its puts, sorted and without duplicates.
-  kv::Revision revision = 0;    // The highest revision of its ranges and its request ID.
-};
-ShardDependencies FindShardDependencies(const kv::Request& request, absl::string_view request_id);
 
 }  // namespace synod::api
 

@@ -14,9 +14,7 @@
 #include "common/base/status_macros.h"
 #include "common/etcd/metadata.h"
 #include "services/api/call/call_audit.h"
-#include "services/api/call/shard_waits.h"
 #include "services/api/wire/error_table.h"
-#include "services/api/wire/placement_error.h"
 #include "services/store/kv/auth/access.h"
 #include "services/store/kv/check_values.h"
 #include "services/store/kv/command/validate.h"
@@ -158,41 +156,7 @@ bool WriteSubmitter::CheckKeySize() {
 }
 
 bool WriteSubmitter::ConsultShards() {
-  if (!header_.member) call_.RecordUsage(*request_);
-  ShardDependencies needs = FindShardDependencies(*request_, header_.request_id);
-  if (call_.is_in_root()) needs.leases.clear();
-  const auto is_behind = [this, revision = needs.revision] {
-    return revision > 0 && call_.backend().View()->revision() < revision;
-  };
-  if (needs.leases.empty() && !is_behind()) return true;
-  const auto proceed = [this, leases = std::move(needs.leases)](group::Failure failure) {
-    if (failure != group::Failure::kNone) return FailWith(failure);
-    FetchLeaseGrants(leases);
-  };
-  const auto align_if_behind = [this, is_behind, proceed](group::Failure failure) {
-    if (failure != group::Failure::kNone || !is_behind()) return proceed(failure);
-    AwaitAlignment(call_, deadline_.value(), proceed);
-  };
-  // This member may merely lag behind its own shard, which is cheaper to rule out than to align.
-  call_.loop().Post([this, is_behind, align_if_behind] {
-    if (!is_behind()) return align_if_behind(group::Failure::kNone);
-    call_.read_gate().Await(call_.client(), deadline_.value(), align_if_behind);
-  });
-  return false;
-}
-
-void WriteSubmitter::FetchLeaseGrants(std::vector<int64_t> leases) {
-  if (leases.empty()) return Resume();
-  const MonotonicTime deadline = owner_.BeginRootWait();
-  auto done = [this, deadline](absl::StatusOr<std::vector<kv::LeaseGrantId>> grants) {
-    if (!grants.ok() && deadline < deadline_.value()) call_.RecordLimit(Limit::kRequestMemory);
-    if (!grants.ok())
-      return owner_.Fail(ShardWaitError(call_, grants.status(), ChangeState::kNotCommitted));
-    header_.lease_grants = *std::move(grants);
-    Resume();
-  };
-  call_.backend().sharding()->CheckLeases(std::move(leases), deadline,
-                                          OnLoopOf(call_, std::move(done)));
+  return owner_.PrepareShardedWrite(*request_, header_, [this] { Resume(); });
 }
 
 // A chosen command that needs unreadable data stops the applier, so such a write must fail here.

@@ -12,10 +12,10 @@
 #define SYNOD_SERVICES_API_CALL_WRITE_SUBMITTER_H_
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <utility>
-#include <vector>
 
 #include "absl/status/status.h"
 #include "services/api/call/admitted_call.h"
@@ -43,9 +43,9 @@ class WriteSubmitter {
     virtual void OnExecuted(const kv::Result& /*result*/) {}
     // Called before a write with a range delete is proposed. The handler may outlive the RPC.
     virtual std::unique_ptr<group::LateResultHandler> MakeLateResultHandler() { return nullptr; }
-    // Called on the event loop before a write waits for the root shard. Returns the wait's
-    // deadline.
-    virtual MonotonicTime BeginRootWait() = 0;
+    // Called only in a cluster with shards. See ShardedCalls::PrepareWrite().
+    virtual bool PrepareShardedWrite(const kv::Request& request, kv::CommandHeader& header,
+                                     std::function<void()> resume) = 0;
   };
 
   // The arguments must outlive this object.
@@ -119,8 +119,6 @@ class WriteSubmitter {
   // If an earlier attempt of the write was applied, responds with the stored result. Otherwise,
   // fails with the alarm's error. Must be called after a linearizable read.
   void HandleRetryDuringNoSpaceAlarm();
-  // Obtains the grants of `leases` from the root shard, and then resumes.
-  void FetchLeaseGrants(std::vector<int64_t> leases);
   // Gives a revocation an allowance for the keys that its lease has now, so that it usually needs
   // no unbounded follow-up write.
   void CountLeaseKeys(int64_t lease);

@@ -1,3 +1,9 @@
+// Implements etcd's KV service. Begin() validates a request and hands it to one of two pipelines:
+//
+//   put   WriteCall::Begin(), WriteSubmitter::RunFrom(), the replicated log, WriteCall::OnApplied()
+//   get   RangeCall::Begin(), ScheduledRead::RunFrom(), RangeCall::Read()
+//
+// In a cluster without shards, shard_state() is null and sharded_calls() is never used.
 #include <algorithm>
 #include <limits>
 #include <memory>
@@ -12,10 +18,9 @@
 #include "services/api/call/call.h"
 #include "services/api/call/call_audit.h"
 #include "services/api/call/shard_waits.h"
+#include "services/api/call/sharded_calls.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/api/etcd/kv_response.h"
-#include "services/api/shard/gatherer.h"
-#include "services/api/shard/read_placement.h"
 #include "services/api/wire/error_table.h"
 #include "services/api/wire/etcd_codec.h"
 #include "services/store/kv/command/validate.h"
@@ -80,46 +85,10 @@ std::vector<kv::DeferredRead> DeferredReadsOf(const Response& response) {
   return reads;
 }
 
-// Base class of Range and RangeStream. Sharding attaches here, and does nothing without shards.
-class RangeReadCall : public Call {
+template <class Request, class Response>
+class KvCall : public UnaryCall<Request, Response> {
  public:
-  using Call::Call;
-
- protected:
-  // Returns true if `view`, which has a shard state, can serve `request`, and lowers `revision` to
-  // what the response may report. Otherwise, fails the call or gathers the keys from their shards.
-  bool PlaceInShard(const kv::ReadView& view, const pb::RangeRequest& request,
-                    kv::Revision& revision) {
-    kv::RangeRequest range = FromProto(request);
-    RecordUsage(range);
-    const absl::StatusOr<PlacedRead> placed = PlaceRead(view, range, replayed_revision());
-    if (!placed.ok()) {
-      Fail(placed.status());
-      return false;
-    }
-    if (placed->must_gather) {
-      reader().Finish();
-      PostToLoop([this, range = std::move(range)] {
-        gatherer_ = Gatherer::New(this, range);
-        gatherer_->Start();
-      });
-      return false;
-    }
-    revision = std::min(revision, placed->max_revision);
-    return true;
-  }
-
-  bool is_gathering() const { return gatherer_ != nullptr; }
-  void OnChunkSent() override { gatherer_->OnChunkSent(); }
-
- private:
-  std::unique_ptr<Gatherer> gatherer_;
-};
-
-template <class Request, class Response, class Base = Call>
-class KvCall : public UnaryCall<Request, Response, Base> {
- public:
-  using UnaryCall<Request, Response, Base>::UnaryCall;
+  using UnaryCall<Request, Response>::UnaryCall;
 
  protected:
   // Like writer().Submit(), but rejects requests that are too large. As in etcd, the limit applies
@@ -161,7 +130,7 @@ class KvCall : public UnaryCall<Request, Response, Base> {
   }
 };
 
-class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse, RangeReadCall> {
+class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
  public:
   using KvCall::KvCall;
 
@@ -170,7 +139,7 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse, Range
     if (const kv::Error error = kv::Validate(range_); error != kv::Error::kNone) {
       return Fail(ToStatus(error));
     }
-    reader().Start(!range_.serializable || IsRoutedByNewerMap(*this),
+    reader().Start(!range_.serializable || IsRoutedByNewerMap(),
                    kv::IsPointRead(range_) ? ReadKind::kPoint : ReadKind::kShortRange);
   }
 
@@ -179,7 +148,9 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse, Range
 
   void Read(const kv::ReadView& view) override {
     kv::Revision revision = ReadRevision(view);
-    if (view.shard_state() != nullptr && !PlaceInShard(view, request_, revision)) return;
+    if (view.shard_state() != nullptr &&
+        !sharded_calls().PlaceRange(*this, view, request_, revision, gatherer_))
+      return;
     if (range_.revision <= 0 && revision < view.revision()) range_.revision = revision;
     if (kv::IsPointRead(range_)) return ReadOneKey(view, revision);
     auto read = std::make_shared<kv::RangeRequest>(range_);
@@ -201,16 +172,17 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse, Range
     Reply(revision);
   }
   kv::RequiredAccess RequiredAccess() const override { return kv::RequiredAccessFor(range_); }
+  void OnChunkSent() override { gatherer_->OnChunkSent(); }
 
   kv::RangeRequest range_;
+  std::unique_ptr<ShardedCalls::Task> gatherer_;  // Null unless the range spans shards.
 };
 
 // Streams a range in chunks. Each chunk is read only after the previous one has been sent, so
 // memory use is bounded by the chunk size. All chunks are read at the same revision. The call fails
 // if that revision is compacted in the meantime. See rangeStream in etcd's
 // server/etcdserver/v3_server.go.
-class RangeStreamCall final
-    : public UnaryCall<pb::RangeRequest, pb::RangeStreamResponse, RangeReadCall> {
+class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStreamResponse> {
  public:
   using UnaryCall::UnaryCall;
 
@@ -232,7 +204,7 @@ class RangeStreamCall final
     range_.sort_target = kv::SortTarget::kKey;
     if (range_.limit > 0) remaining_keys_ = range_.limit;
     range_.limit = std::min(kInitialChunkKeys, remaining_keys_);
-    reader().Start(!range_.serializable || IsRoutedByNewerMap(*this), ReadKind::kRange);
+    reader().Start(!range_.serializable || IsRoutedByNewerMap(), ReadKind::kRange);
   }
 
  private:
@@ -252,7 +224,8 @@ class RangeStreamCall final
   void Read(const kv::ReadView& view) override {
     kv::Revision revision = ReadRevision(view);
     const bool is_first_chunk = !range_.skip_count;
-    if (is_first_chunk && view.shard_state() != nullptr && !PlaceInShard(view, request_, revision))
+    if (is_first_chunk && view.shard_state() != nullptr &&
+        !sharded_calls().PlaceRange(*this, view, request_, revision, gatherer_))
       return;
     if (range_.revision <= 0 && revision < view.revision()) range_.revision = revision;
     auto chunk = view.Range(range_, ChunkLimits());
@@ -307,7 +280,7 @@ class RangeStreamCall final
   }
 
   void OnChunkSent() override {
-    if (is_gathering()) return RangeReadCall::OnChunkSent();
+    if (gatherer_ != nullptr) return gatherer_->OnChunkSent();
     reader().Start(/*linearizable=*/false, ReadKind::kRange);
   }
 
@@ -315,6 +288,8 @@ class RangeStreamCall final
   int64_t remaining_keys_ = std::numeric_limits<int64_t>::max();
   pb::ResponseHeader header_;    // As of the time when the first chunk was read.
   int64_t total_key_count_ = 0;  // Number of keys in the entire range.
+
+  std::unique_ptr<ShardedCalls::Task> gatherer_;  // Null unless the range spans shards.
 };
 
 // Base class of the writes that can return key-value pairs. If the command deferred their reads,
@@ -422,7 +397,7 @@ class TxnCall final : public MutationCall<pb::TxnRequest, pb::TxnResponse> {
       return Fail(status);
     }
     if (!kv::IsReadOnly(txn_)) return ProposeWithSizeCheck(std::move(txn_));
-    reader().Start(!kv::IsSerializable(txn_) || IsRoutedByNewerMap(*this),
+    reader().Start(!kv::IsSerializable(txn_) || IsRoutedByNewerMap(),
                    kv::IsPointRead(txn_) ? ReadKind::kPoint : ReadKind::kRange);
   }
 
@@ -432,12 +407,8 @@ class TxnCall final : public MutationCall<pb::TxnRequest, pb::TxnResponse> {
     kv::ReadLimits limits = reader().limits();
     limits.max_response_bytes = kMinChargedResponseBytes;
     kv::Revision revision = ReadRevision(view);
-    if (view.shard_state() != nullptr) {
-      RecordUsage(txn_);
-      const absl::StatusOr<PlacedRead> placed = PlaceRead(view, txn_, replayed_revision());
-      if (!placed.ok()) return Fail(placed.status());
-      revision = std::min(revision, placed->max_revision);
-    }
+    if (view.shard_state() != nullptr && !sharded_calls().PlaceTxn(*this, view, txn_, revision))
+      return;
     auto [error, result] = view.TxnAt(revision, txn_, limits);
     if (error != kv::Error::kNone) return reader().FailOrRestart(error);
     const std::vector<kv::DeferredRead> reads = DeferredReadsOf(result);

@@ -16,8 +16,8 @@
 #include "services/api/call/call.h"
 #include "services/api/call/call_load.h"
 #include "services/api/call/shard_waits.h"
+#include "services/api/call/sharded_calls.h"
 #include "services/api/etcd/etcd_services.h"
-#include "services/api/shard/lease_keys.h"
 #include "services/api/wire/error_table.h"
 
 namespace synod::api {
@@ -72,13 +72,14 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
             .Authorize(kv::RequiredAccessFor(kv::AdminAction()), view, [] { return false; })
             .ok();
     if (!lease || may_write_all_keys) return PostToLoop([this] { Propose(); });
-    walk_.emplace(this, &deadline(), kv::LeaseGrantId{lease->id, lease->grant_id},
-                  LeaseKeyWalk::Purpose::kRevoke);
-    walk_->Start([this](const absl::Status& status) {
+    const auto done = [this](const absl::Status& status) {
       if (!status.ok()) return Fail(status);
       ResetDeadline();
       Propose();
-    });
+    };
+    walk_ = sharded_calls().NewLeaseKeyWalk(*this, {lease->id, lease->grant_id}, /*keys=*/nullptr,
+                                            done);
+    walk_->Start();
   }
   kv::RequiredAccess RequiredAccess() const override {
     return {.level = kv::RequiredAccess::Level::kAuthenticated};
@@ -114,7 +115,7 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
   }
 
   bool is_partly_revoked_ = false;
-  std::optional<LeaseKeyWalk> walk_;
+  std::unique_ptr<ShardedCalls::Task> walk_;
 };
 
 class LeaseTimeToLiveCall final
@@ -137,9 +138,9 @@ class LeaseTimeToLiveCall final
     if (!lease.response.has_value()) return ReplyLeaseNotFound(view.revision());
     response_.set_grantedttl(lease.response->ttl);
     if (request_.keys()) {
-      const bool has_walked = walk_ && walk_->grant_id() == lease.response->grant_id;
+      const bool has_walked = walked_grant_id_ == lease.response->grant_id;
       if (!has_walked && kv::IsSharded(view.shard_state())) return WalkShards(*lease.response);
-      auto keys = has_walked ? walk_->SortedKeys(reader().limits().max_response_bytes)
+      auto keys = has_walked ? SortedWalkedKeys(reader().limits().max_response_bytes)
                              : view.KeysOfLease(request_.id(), reader().limits());
       if (keys.error != kv::Error::kNone) return reader().FailOrRestart(keys.error);
       for (std::string& key : keys.response) response_.add_keys(std::move(key));
@@ -170,16 +171,27 @@ class LeaseTimeToLiveCall final
 
   // Collects the keys of `lease` from all shards, and then repeats the read.
   void WalkShards(const kv::Lease& lease) {
-    walk_.emplace(this, &deadline(), kv::LeaseGrantId{lease.id, lease.grant_id},
-                  LeaseKeyWalk::Purpose::kList);
-    walk_->Start([this](const absl::Status& status) {
+    const auto done = [this](const absl::Status& status) {
       if (!status.ok()) return Fail(status);
       ResetDeadline();
       reader().Start(/*linearizable=*/false, ReadKind::kRange);
-    });
+    };
+    walked_grant_id_ = lease.grant_id;
+    walk_ = sharded_calls().NewLeaseKeyWalk(*this, {lease.id, lease.grant_id}, &walked_, done);
+    walk_->Start();
   }
 
-  std::optional<LeaseKeyWalk> walk_;
+  // Copies the keys, because Read() may run again.
+  kv::ReadResult<std::vector<std::string>> SortedWalkedKeys(size_t max_bytes) const {
+    if (walked_.bytes > max_bytes) return {kv::Error::kResponseTooLarge, {}};
+    std::vector<std::string> keys = walked_.keys;
+    std::ranges::sort(keys);
+    return {.response = std::move(keys)};
+  }
+
+  std::optional<int64_t> walked_grant_id_;
+  ShardedCalls::LeaseKeys walked_;
+  std::unique_ptr<ShardedCalls::Task> walk_;
 };
 
 // Unlike in etcd, the listing is linearizable, so it includes every lease that has been granted.

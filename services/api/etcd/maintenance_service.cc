@@ -22,8 +22,8 @@
 #include "services/api/call/call.h"
 #include "services/api/call/call_audit.h"
 #include "services/api/call/call_load.h"
+#include "services/api/call/sharded_calls.h"
 #include "services/api/etcd/etcd_services.h"
-#include "services/api/shard/sharded_backup.h"
 #include "services/api/wire/error_table.h"
 #include "services/store/etcd_snapshot/backup_stream.h"
 #include "services/store/kv/shard/placement.h"
@@ -390,9 +390,11 @@ class SnapshotCall final : public AdmittedCall {
           absl::StrCat("synod: shard ", state.name(), " cannot be backed up alone; the root's ",
                        "backup contains all shards, so use a balancer or a member of the root")));
     }
-    const auto done = [this](ShardedBackup::Result stream) { StartSending(std::move(stream)); };
-    sharded_backup_.emplace(
-        this, ShardedBackup::Options{damaged_values_, allows_stale(), exact_revision_, done});
+    const auto done = [this](ShardedCalls::BackupResult stream) {
+      StartSending(std::move(stream));
+    };
+    sharded_backup_ =
+        sharded_calls().NewBackup(*this, {damaged_values_, allows_stale(), exact_revision_, done});
     PostToLoop([this] { sharded_backup_->Start(); });
   }
 
@@ -467,7 +469,7 @@ class SnapshotCall final : public AdmittedCall {
 
   // Accessed only by the active worker.
   MemoryShare backup_permit_{&environment().backup_budget, client()};  // One unit per backup.
-  std::optional<ShardedBackup> sharded_backup_;
+  std::unique_ptr<ShardedCalls::Task> sharded_backup_;
   etcd_snapshot::DamagedValues damaged_values_ = etcd_snapshot::DamagedValues::kFail;
   std::optional<kv::Revision> exact_revision_;  // See BackupStream::Create().
   std::unique_ptr<etcd_snapshot::BackupStream> stream_;

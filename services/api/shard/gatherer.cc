@@ -29,16 +29,17 @@ shardpb::ScanRequest::Options ToScanOptions(const kv::RangeRequest& range) {
 }
 
 // The methods appear in the order in which they run.
-class ScanningGatherer final : public Gatherer {
+class Gatherer final : public ShardedCalls::Task {
  public:
-  ScanningGatherer(Call* call, kv::RangeRequest range)
+  Gatherer(Call* call, GatherBudgets* budgets, kv::RangeRequest range)
       : call_(*call),
         range_(std::move(range)),
-        scan_(call, {.keys = kv::SpanOf({range_.key, range_.range_end}),
-                     .pairs = ToScanOptions(range_),
-                     .client_deadline = call->deadline().client_deadline(),
-                     .on_error = [this](const absl::Status& status) { OnError(status); }}),
-        piece_permit_(&call->environment().gather_budgets.pieces(), call->client()) {}
+        scan_(call, budgets,
+              {.keys = kv::SpanOf({range_.key, range_.range_end}),
+               .pairs = ToScanOptions(range_),
+               .client_deadline = call->deadline().client_deadline(),
+               .on_error = [this](const absl::Status& status) { OnError(status); }}),
+        piece_permit_(&budgets->pieces(), call->client()) {}
 
   void Start() override { OpenScan(/*pin=*/false); }
   void OnChunkSent() override { StartPiece(); }
@@ -227,8 +228,9 @@ class ScanningGatherer final : public Gatherer {
 
 }  // namespace
 
-std::unique_ptr<Gatherer> Gatherer::New(Call* call, kv::RangeRequest range) {
-  return std::make_unique<ScanningGatherer>(call, std::move(range));
+std::unique_ptr<ShardedCalls::Task> NewGatherer(Call* call, GatherBudgets* budgets,
+                                                kv::RangeRequest range) {
+  return std::make_unique<Gatherer>(call, budgets, std::move(range));
 }
 
 }  // namespace synod::api

@@ -7,35 +7,23 @@
 //
 // The bytes of a response do not depend on the shard map, so a balancer can replay the response.
 //
-// Thread safety: all methods must be called on the call's event loop.
+// Thread safety: the task must be used only on the call's event loop.
 #ifndef SYNOD_SERVICES_API_SHARD_GATHERER_H_
 #define SYNOD_SERVICES_API_SHARD_GATHERER_H_
 
 #include <memory>
 
-#include "services/api/call/call.h"
+#include "services/api/call/gather_budgets.h"
+#include "services/api/call/sharded_calls.h"
 #include "services/store/kv/model/types.h"
 
 namespace synod::api {
 
-// Returns whether `range` may span shards.
-inline bool CanGather(const kv::RangeRequest& range) {
-  return range.sort_target == kv::SortTarget::kKey;
-}
-
-class Gatherer {
- public:
-  // `call` must outlive the result and must not have sent anything. `range` is the client's
-  // unmodified request. Precondition: CanGather(range).
-  static std::unique_ptr<Gatherer> New(Call* call, kv::RangeRequest range);
-
-  virtual ~Gatherer() = default;
-
-  // Sends the whole response and ends the call, which may destroy this object.
-  virtual void Start() = 0;
-  // Must be called from Call::OnChunkSent().
-  virtual void OnChunkSent() = 0;
-};
+// Returns a task that sends the whole response and ends the call. The pointers must outlive the
+// task, and `call` must not have sent anything. `range` is the client's unmodified request, which
+// must be sorted by key.
+std::unique_ptr<ShardedCalls::Task> NewGatherer(Call* call, GatherBudgets* budgets,
+                                                kv::RangeRequest range);
 
 }  // namespace synod::api
 

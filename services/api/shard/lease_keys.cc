@@ -21,30 +21,24 @@ size_t LeaseKeyBytes(absl::string_view key) {
 
 }  // namespace
 
-LeaseKeyWalk::LeaseKeyWalk(const AdmittedCall* call, const CallDeadline* deadline,
-                           kv::LeaseGrantId grant, Purpose purpose)
+LeaseKeyWalk::LeaseKeyWalk(const Call* call, MemoryBudget* budget, kv::LeaseGrantId grant,
+                           ShardedCalls::LeaseKeys* result, std::function<void(absl::Status)> done)
     : call_(*call),
-      deadline_(*deadline),
       grant_(grant),
-      purpose_(purpose),
-      memory_(&call->environment().lease_key_budget, call->client()) {}
+      result_(result),
+      done_(std::move(done)),
+      memory_(budget, call->client()) {}
 
-void LeaseKeyWalk::Start(std::function<void(absl::Status)> done) {
-  done_ = std::move(done);
-  StartOver();
-}
-
-void LeaseKeyWalk::StartOver() {
+void LeaseKeyWalk::Start() {
   const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
-  const shardpb::ShardMap& map = view->shard_state()->map();
+  const shardpb::ShardMap& map = ShardMapOf(*view);
   map_version_ = map.version();
   remaining_shards_ = {etcd::kRootShard};
   for (const shardpb::Range& range : map.ranges()) {
     if (std::ranges::count(remaining_shards_, range.owner()) == 0)
       remaining_shards_.push_back(range.owner());
   }
-  keys_.clear();
-  key_bytes_ = 0;
+  if (result_ != nullptr) *result_ = {};
   RequestPage("");
 }
 
@@ -55,7 +49,7 @@ void LeaseKeyWalk::RequestPage(const std::string& first_key) {
   page.mutable_grant()->set_grant_id(grant_.grant_id);
   page.set_first_key(first_key);
   // As for a local read, the server's request timeout does not limit a walk that makes progress.
-  const MonotonicTime deadline = std::min(deadline_.client_deadline(),
+  const MonotonicTime deadline = std::min(call_.deadline().client_deadline(),
                                           call_.backend().Now() + call_.options().request_timeout);
   call_.backend().sharding()->Call(
       remaining_shards_.back(), std::move(request), deadline,
@@ -68,12 +62,12 @@ void LeaseKeyWalk::OnPage(const absl::StatusOr<shardpb::Response>& response) {
   if (!response.ok()) return FailBecauseOfShard(response.status());
   const shardpb::LeaseKeysResponse& page = response->lease_keys();
   if (page.map_version() != map_version_) {
-    if (call_.backend().Now() + kLeaseWalkRestartDelay >= deadline_.value()) {
+    if (call_.backend().Now() + kLeaseWalkRestartDelay >= call_.deadline().value()) {
       return FailBecauseOfShard(absl::UnavailableError(
           absl::StrCat("synod: shard ", remaining_shards_.back(), " has version ",
                        page.map_version(), " of the shard map instead of version ", map_version_)));
     }
-    call_.loop().AddTimer(kLeaseWalkRestartDelay, [this] { StartOver(); });
+    call_.loop().AddTimer(kLeaseWalkRestartDelay, [this] { Start(); });
     return;
   }
   if (const absl::Status status = AddKeys(page); !status.ok()) return Finish(status);
@@ -83,43 +77,32 @@ void LeaseKeyWalk::OnPage(const absl::StatusOr<shardpb::Response>& response) {
 }
 
 absl::Status LeaseKeyWalk::AddKeys(const shardpb::LeaseKeysResponse& page) {
-  const auto type =
-      purpose_ == Purpose::kList ? kv::PermissionType::kRead : kv::PermissionType::kWrite;
+  const auto type = is_revocation() ? kv::PermissionType::kWrite : kv::PermissionType::kRead;
   kv::RequiredAccess access{.level = kv::RequiredAccess::Level::kAuthenticated};
-  for (const std::string& key : page.keys()) {
-    access.keys.push_back({type, kv::SpanOf({key, {}})});
-    key_bytes_ += LeaseKeyBytes(key);
-  }
+  for (const std::string& key : page.keys()) access.keys.push_back({type, kv::SpanOf({key, {}})});
   RETURN_IF_ERROR(
       call_.authorizer().Authorize(access, *call_.backend().View(), [] { return false; }));
-  if (purpose_ == Purpose::kRevoke) return absl::OkStatus();
-  if (const size_t max_bytes = call_.options().memory.one_read() / 2; key_bytes_ > max_bytes) {
+  if (is_revocation()) return absl::OkStatus();
+  for (const std::string& key : page.keys()) result_->bytes += LeaseKeyBytes(key);
+  if (const size_t max_bytes = call_.options().memory.one_read() / 2; result_->bytes > max_bytes) {
     call_.RecordLimit(Limit::kResponseSize);
     return ResponseTooLargeError(max_bytes);
   }
-  if (!memory_.Resize(key_bytes_)) {
+  if (!memory_.Resize(result_->bytes)) {
     call_.RecordLimit(Limit::kWorkQueue);
     return ToStatus(group::Failure::kOverloaded);
   }
-  keys_.insert(keys_.end(), page.keys().begin(), page.keys().end());
+  result_->keys.insert(result_->keys.end(), page.keys().begin(), page.keys().end());
   return absl::OkStatus();
 }
 
 void LeaseKeyWalk::FailBecauseOfShard(const absl::Status& cause) {
-  Finish(ShardWaitError(
-      call_, cause,
-      purpose_ == Purpose::kRevoke ? ChangeState::kNotCommitted : ChangeState::kNone));
+  Finish(ShardWaitError(call_, cause,
+                        is_revocation() ? ChangeState::kNotCommitted : ChangeState::kNone));
 }
 
 void LeaseKeyWalk::Finish(const absl::Status& status) {
   std::exchange(done_, nullptr)(status);
-}
-
-kv::ReadResult<std::vector<std::string>> LeaseKeyWalk::SortedKeys(size_t max_bytes) const {
-  if (key_bytes_ > max_bytes) return {kv::Error::kResponseTooLarge, {}};
-  std::vector<std::string> keys = keys_;
-  std::ranges::sort(keys);
-  return {.response = std::move(keys)};
 }
 
 absl::StatusOr<shardpb::Response> ReadLeaseKeyPage(const shardpb::Request& request,

@@ -11,48 +11,34 @@
 #include <vector>
 
 #include "common/limits/memory_budget.h"
-#include "services/api/call/admitted_call.h"
-#include "services/api/call/call_deadline.h"
+#include "services/api/call/sharded_calls.h"
 #include "synod/sharding/v1/shard.pb.h"
 
 namespace synod::api {
 
-class LeaseKeyWalk {
+class LeaseKeyWalk final : public ShardedCalls::Task {
  public:
-  enum class Purpose : uint8_t {
-    kList,    // Requires read permission, and keeps the keys.
-    kRevoke,  // Requires write permission.
-  };
+  // See ShardedCalls::NewLeaseKeyWalk(). The keys in `result` are charged to `budget` for the
+  // lifetime of this object, which the pointers must outlive.
+  LeaseKeyWalk(const Call* call, MemoryBudget* budget, kv::LeaseGrantId grant,
+               ShardedCalls::LeaseKeys* result, std::function<void(absl::Status)> done);
 
-  // The pointers must outlive this object.
-  LeaseKeyWalk(const AdmittedCall* call, const CallDeadline* deadline, kv::LeaseGrantId grant,
-               Purpose purpose);
-
-  // Must be called once, in the root, after a linearizable read. `done` runs on the event loop, and
-  // receives OK or the error for the client. It may destroy this object.
-  void Start(std::function<void(absl::Status)> done);
-
-  int64_t grant_id() const { return grant_.grant_id; }
-  // Returns the keys in ascending order, like kv::ReadView::KeysOfLease().
-  kv::ReadResult<std::vector<std::string>> SortedKeys(size_t max_bytes) const;
+  void Start() override;
 
  private:
-  void StartOver();
+  bool is_revocation() const { return result_ == nullptr; }
   void RequestPage(const std::string& first_key);
   void OnPage(const absl::StatusOr<shardpb::Response>& response);
   absl::Status AddKeys(const shardpb::LeaseKeysResponse& page);
   void FailBecauseOfShard(const absl::Status& cause);
   void Finish(const absl::Status& status);
 
-  const AdmittedCall& call_;
-  const CallDeadline& deadline_;
+  const Call& call_;
   const kv::LeaseGrantId grant_;
-  const Purpose purpose_;
+  ShardedCalls::LeaseKeys* const result_;
   std::function<void(absl::Status)> done_;
   int64_t map_version_ = 0;
   std::vector<std::string> remaining_shards_;  // The last one is being read.
-  std::vector<std::string> keys_;
-  size_t key_bytes_ = 0;
   MemoryShare memory_;
 };
 

@@ -3,7 +3,6 @@
 #include <string>
 
 #include "common/base/status_macros.h"
-#include "services/api/shard/gatherer.h"
 #include "services/api/wire/placement_error.h"
 
 namespace synod::api {
@@ -19,7 +18,8 @@ absl::StatusOr<PlacedRead> PlaceRead(const kv::ReadView& view, const kv::RangeRe
                                       revision >= view.compact_revision();
   const bool spans_shards =
       placement.kind == kv::Placement::Kind::kSpansShards || crosses_final_revision;
-  if (!spans_shards || !CanGather(range)) return PlacementError(placement);
+  // Any order other than that of the keys would make the root hold all pairs in memory.
+  if (!spans_shards || range.sort_target != kv::SortTarget::kKey) return PlacementError(placement);
   if (!kv::IsRoot(&state)) return RootOnlyError(state);
   return PlacedRead{.must_gather = true};
 }

@@ -33,8 +33,8 @@ absl::Status AsClusterFault(const absl::Status& status) {
 
 }  // namespace
 
-ShardScan::ShardScan(const AdmittedCall* call, Options options)
-    : call_(*call), options_(std::move(options)) {}
+ShardScan::ShardScan(const AdmittedCall* call, GatherBudgets* budgets, Options options)
+    : call_(*call), budgets_(*budgets), options_(std::move(options)) {}
 
 void ShardScan::Open(kv::Revision revision, Mode mode, bool pin, Done done) {
   ReleasePins();
@@ -203,8 +203,7 @@ void ShardScan::ReadPage(shardpb::Request request, std::function<void(ScanRespon
 
 void ShardScan::Send(const std::string& shard, shardpb::Request request,
                      std::function<void(Result)> done) {
-  const auto permit = std::make_shared<MemoryShare>(
-      &call_.environment().gather_budgets.calls(shard), call_.client());
+  const auto permit = std::make_shared<MemoryShare>(&budgets_.calls(shard), call_.client());
   const auto on_response = [this, permit, done, span_count = request.scan().spans_size()](
                                absl::StatusOr<shardpb::Response> response) {
     permit->Resize(0);

@@ -19,8 +19,8 @@
 #include <set>
 #include <string>
 
-#include "common/limits/memory_budget.h"
 #include "services/api/call/admitted_call.h"
+#include "services/api/call/gather_budgets.h"
 #include "services/replication/cluster/interface/sharding.h"
 #include "services/store/kv/model/key_range.h"
 
@@ -52,8 +52,8 @@ class ShardScan {
   };
   using Position = std::deque<Segment>;  // The keys that have not been read, in the scan's order.
 
-  // `call` must outlive this object.
-  ShardScan(const AdmittedCall* call, Options options);
+  // The pointers must outlive this object.
+  ShardScan(const AdmittedCall* call, GatherBudgets* budgets, Options options);
   ShardScan(const ShardScan&) = delete;
   ShardScan& operator=(const ShardScan&) = delete;
   ~ShardScan() { ReleasePins(); }
@@ -99,6 +99,7 @@ class ShardScan {
   void Fail(const absl::Status& status) const;
 
   const AdmittedCall& call_;
+  GatherBudgets& budgets_;
   const Options options_;
   uint64_t id_ = 0;  // Identifies the pinned views. Zero if there are none.
   kv::Revision revision_ = 0;

@@ -20,11 +20,12 @@ constexpr int kMaxBackupAttempts = 3;
 
 }  // namespace
 
-ShardedBackup::ShardedBackup(const AdmittedCall* call, Options options)
+ShardedBackup::ShardedBackup(const AdmittedCall* call, GatherBudgets* budgets, Options options)
     : call_(*call),
       options_(std::move(options)),
-      scan_(call, {.keys = {std::string(1, '\0'), ""},
-                   .on_error = [this](const absl::Status& status) { OnError(status); }}) {}
+      scan_(call, budgets,
+            {.keys = {std::string(1, '\0'), ""},
+             .on_error = [this](const absl::Status& status) { OnError(status); }}) {}
 
 void ShardedBackup::Start() {
   RenewPinsLater();
@@ -108,9 +109,9 @@ void ShardedBackup::Finish(const absl::Status& status) {
   scan_.ReleasePins();
   // Even after an error, because deleting the temporary file may be slow.
   PostToWorker([this, status, done = options_.done] {
-    Result result = status.ok() ? builder_->Finish(scan_.revision(), options_.damaged_values,
-                                                   [this] { return call_.cancelled(); })
-                                : Result(status);
+    auto result = status.ok() ? builder_->Finish(scan_.revision(), options_.damaged_values,
+                                                 [this] { return call_.cancelled(); })
+                              : ShardedCalls::BackupResult(status);
     builder_.reset();
     root_view_.reset();
     done(std::move(result));

@@ -12,29 +12,20 @@
 #include <memory>
 #include <optional>
 
-#include "services/api/call/admitted_call.h"
+#include "services/api/call/sharded_calls.h"
 #include "services/api/shard/shard_scan.h"
 #include "services/store/etcd_snapshot/backup_stream.h"
 
 namespace synod::api {
 
-class ShardedBackup {
+class ShardedBackup final : public ShardedCalls::Task {
  public:
-  // The error is Unavailable if a shard cannot be read.
-  using Result = absl::StatusOr<std::unique_ptr<etcd_snapshot::BackupStream>>;
+  using Options = ShardedCalls::BackupOptions;
 
-  struct Options {
-    etcd_snapshot::DamagedValues damaged_values = etcd_snapshot::DamagedValues::kFail;
-    // Copies each shard at the newest revision of one of its members, which needs no quorum.
-    bool allow_stale = false;
-    std::optional<kv::Revision> exact_revision;  // As in BackupStream::Create().
-    std::function<void(Result)> done;            // Runs once, on any thread.
-  };
+  // The pointers must outlive this object.
+  ShardedBackup(const AdmittedCall* call, GatherBudgets* budgets, Options options);
 
-  // `call` must outlive this object, which must not be destroyed between Start() and `done`.
-  ShardedBackup(const AdmittedCall* call, Options options);
-
-  void Start();
+  void Start() override;
 
  private:
   void Open();

@@ -15,6 +15,7 @@
 #include "etcd/lease.grpc.pb.h"
 #include "etcd/watch.grpc.pb.h"
 #include "services/api/auth/passwords.h"
+#include "services/api/shard/attachment.h"
 #include "tests/support/process/process.h"
 #include "tests/support/process/temp_dir.h"
 #include "tests/unit/api/support/auth_fixture.h"
@@ -320,7 +321,8 @@ TEST(AuthServiceTest, CertificateIdentifiesUserUnlessCallIsForwarded) {
   options.tls = *TlsContext::Load(TlsContext::Side::kServer, certificates["node"], &clock, &log);
   options.cert_common_name_auth = true;
   AuthEnabledNode member;
-  const auto server = *ClientServer::Start(std::move(options), &member.harness.node);
+  const auto server =
+      *ClientServer::Start(std::move(options), &member.harness.node, api::NewShardedCalls);
   const auto put = [&](const std::string& metadata) {
     const auto channel = grpc::CreateChannel(absl::StrCat("127.0.0.1:", server->ports().at(0)),
                                              ChannelCredentials(certificates["root"]));

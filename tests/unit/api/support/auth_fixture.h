@@ -15,6 +15,7 @@
 #include "common/base/clock.h"
 #include "services/api/auth/passwords.h"
 #include "services/api/client_server.h"
+#include "services/api/shard/attachment.h"
 #include "tests/support/process/temp_dir.h"
 #include "tests/unit/api/support/raw_client.h"
 #include "tests/unit/api/support/test_node.h"
@@ -40,7 +41,7 @@ class AuthFixture : public ::testing::Test {
     ApplyAuthChange(kv::GrantRole{"u", "all"});
   }
 
-  void StartServer() { server_ = *ClientServer::Start(options_, &node_); }
+  void StartServer() { server_ = *ClientServer::Start(options_, &node_, api::NewShardedCalls); }
   // Starts the server and waits until it is ready, that is, until it has completed a linearizable
   // read.
   void Serve() {

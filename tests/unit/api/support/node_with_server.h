@@ -14,6 +14,7 @@
 #include "grpcpp/client_context.h"
 #include "grpcpp/create_channel.h"
 #include "services/api/client_server.h"
+#include "services/api/shard/attachment.h"
 #include "tests/unit/api/support/test_node.h"
 
 namespace synod::api {
@@ -22,7 +23,7 @@ class NodeWithServer {
  public:
   explicit NodeWithServer(ClientServerOptions options = {}) {
     options.listen = {"127.0.0.1:0"};
-    auto start_result = ClientServer::Start(std::move(options), &node);
+    auto start_result = ClientServer::Start(std::move(options), &node, api::NewShardedCalls);
     EXPECT_TRUE(start_result.ok()) << start_result.status();
     server = *std::move(start_result);
     // The server performs a linearizable read at startup. Wait for that read to complete before the

@@ -1,0 +1,91 @@
+// The points at which sharding attaches to the etcd calls. services/sharding/calls implements this
+// interface, and the node passes the implementation to ClientServer::Start().
+//
+// In a cluster that has never had shards, the server calls only Register() and Poll(), so a reader
+// who is not interested in sharding can skip every other use of this interface. The calls that
+// merely wait for other shards use shard_waits.h instead.
+//
+// Thread safety: thread-safe. A method that takes a call must run on the thread that is handling
+// the call. The call must outlive the tasks that are created for it.
+#ifndef SYNOD_SERVICES_API_CALL_SHARDED_CALLS_H_
+#define SYNOD_SERVICES_API_CALL_SHARDED_CALLS_H_
+
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "etcd/kv.pb.h"
+#include "services/api/call/call.h"
+#include "services/store/etcd_snapshot/backup_stream.h"
+
+namespace synod::api {
+
+class ShardedCalls {
+ public:
+  // Work that one call does across shards. The call owns the task, and must not destroy a started
+  // task until the task has ended the call or has run its `done` callback.
+  class Task {
+   public:
+    virtual ~Task() = default;
+    virtual void Start() = 0;
+    // A task that sends the response must be notified of Call::OnChunkSent().
+    virtual void OnChunkSent() {}
+  };
+
+  struct LeaseKeys {
+    std::vector<std::string> keys;  // In no particular order.
+    size_t bytes = 0;               // The memory that `keys` uses.
+  };
+
+  // The error is Unavailable if a shard cannot be read.
+  using BackupResult = absl::StatusOr<std::unique_ptr<etcd_snapshot::BackupStream>>;
+  struct BackupOptions {
+    etcd_snapshot::DamagedValues damaged_values = etcd_snapshot::DamagedValues::kFail;
+    // Copies each shard at the newest revision of one of its members, which needs no quorum.
+    bool allow_stale = false;
+    std::optional<kv::Revision> exact_revision;  // As in BackupStream::Create().
+    std::function<void(BackupResult)> done;      // Runs once, on any thread.
+  };
+
+  // Stops serving other shards, and waits for their reads in progress.
+  virtual ~ShardedCalls() = default;
+
+  // Registers the Shards and ShardPeer services for one event loop.
+  virtual void Register(const CallRegistry& calls) = 0;
+  // Releases what other shards have stopped using. Must be called several times per second.
+  virtual void Poll() = 0;
+
+  // Returns true if `request` needs nothing from other shards. Otherwise, waits for the revisions
+  // that it names and adds the grants of its leases to `header`. It then either runs `resume` on
+  // the event loop or fails the call. The caller must not access the call after a false result.
+  virtual bool PrepareWrite(Call& call, const kv::Request& request, kv::CommandHeader& header,
+                            std::function<void()> resume) = 0;
+
+  // These two methods must be called from Call::Read(), with a view that has a shard state. They
+  // return true if `view` can serve the request, and lower `revision` to the highest one that the
+  // response may report. Otherwise, they end the call, which the caller must no longer access. The
+  // root serves a range that spans shards with a task, which it stores in `gatherer` and starts.
+  virtual bool PlaceRange(Call& call, const kv::ReadView& view,
+                          const etcdserverpb::RangeRequest& request, kv::Revision& revision,
+                          std::unique_ptr<Task>& gatherer) = 0;
+  virtual bool PlaceTxn(Call& call, const kv::ReadView& view, const kv::TxnRequest& txn,
+                        kv::Revision& revision) = 0;
+
+  // Returns a task that checks that the client may read the keys of `grant` in all shards, and
+  // stores them in `keys`. If `keys` is null, the task checks that the client may delete them
+  // instead. It must be started in the root, after a linearizable read. `done` runs on the event
+  // loop, and receives OK or the error for the client.
+  virtual std::unique_ptr<Task> NewLeaseKeyWalk(const Call& call, kv::LeaseGrantId grant,
+                                                LeaseKeys* keys,
+                                                std::function<void(absl::Status)> done) = 0;
+
+  // Returns a task that copies the keys of all shards into one backup. It must be started in the
+  // root, on the event loop.
+  virtual std::unique_ptr<Task> NewBackup(const AdmittedCall& call, BackupOptions options) = 0;
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_CALL_SHARDED_CALLS_H_
