@@ -28,7 +28,7 @@ constexpr int kJitterDivisor = 10;
 // Checkpoints are sent at this interval while the store changes, and also after each compaction.
 constexpr absl::Duration kCheckpointInterval = absl::Seconds(5);
 
-watch::WatchRequest FromProto(const pb::WatchCreateRequest& in, bool is_resumed) {
+watch::WatchRequest ToWatchRequest(const pb::WatchCreateRequest& in, bool is_resumed) {
   watch::WatchRequest out{.id = in.watch_id(),
                           .key = in.key(),
                           .range_end = in.range_end(),
@@ -187,7 +187,7 @@ bool WatchService::TryHandleRequest(WatchStream& stream, const WatchStream::Requ
                                     bool caught_up) {
   const pb::WatchRequest& message = request.message;
   if (message.has_create_request()) {
-    return TryCreateWatcher(stream, FromProto(message.create_request(), request.is_resumed),
+    return TryCreateWatcher(stream, ToWatchRequest(message.create_request(), request.is_resumed),
                             caught_up);
   }
   if (message.has_cancel_request()) {
