@@ -1,17 +1,15 @@
 # The client API: etcd's services, the cluster view, health checking and reflection.
 synod_library(api
   SOURCES
-    client_server.cc reflection_service.cc shard_handlers.cc
+    client_server.cc reflection_service.cc
     auth/credentials.cc auth/logins.cc auth/passwords.cc auth/shared_logins.cc auth/tokens.cc
     call/admitted_call.cc call/authorizer.cc call/call.cc call/call_audit.cc call/call_deadline.cc
     call/call_load.cc call/environment.cc call/scheduled_read.cc call/shard_waits.cc
     call/write_submitter.cc
     etcd/auth_service.cc etcd/cluster_service.cc etcd/extension_service.cc etcd/kv_response.cc
-    etcd/kv_service.cc etcd/lease_service.cc etcd/maintenance_service.cc etcd/shard_services.cc
+    etcd/kv_service.cc etcd/lease_service.cc etcd/maintenance_service.cc
     locks/candidates.cc locks/lock_services.cc
     scheduling/large_reads.cc scheduling/read_gate.cc scheduling/write_scheduler.cc
-    shard/attachment.cc shard/gatherer.cc shard/lease_keys.cc shard/read_placement.cc shard/scan_pages.cc
-    shard/scan_service.cc shard/shard_scan.cc shard/sharded_backup.cc
     status/health_service.cc status/view_service.cc
     store/feed_calls.cc store/history_calls.cc store/load_report.cc store/load_service.cc
     store/store_call.cc store/store_reads.cc store/store_service.cc store/usage_call.cc
@@ -19,8 +17,8 @@ synod_library(api
     telemetry/usage_observer.cc telemetry/write_trace.cc
     watch/change_waits.cc watch/large_revision.cc watch/watch_service.cc watch/watch_stream.cc
     wire/error_table.cc wire/etcd_codec.cc wire/placement_error.cc
-  DEPS synod::common synod::group synod::kv synod::protos synod::watch
+  DEPS synod::common synod::etcd_snapshot synod::group synod::kv synod::protos synod::watch
     absl::synchronization absl::time
-  PRIVATE_DEPS synod::etcd_snapshot synod::peer_codec
+  PRIVATE_DEPS synod::peer_codec
     nlohmann_json::nlohmann_json OpenSSL::Crypto crypt)
 synod_raise_inlining_limit(synod_api)

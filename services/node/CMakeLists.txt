@@ -18,4 +18,4 @@ synod_library(node
     OpenSSL::SSL)
 
 synod_binary(synod-node SOURCES main.cc
-  DEPS synod::allocator synod::commit synod::node synod::common)
+  DEPS synod::allocator synod::commit synod::node synod::common synod::sharding_calls)

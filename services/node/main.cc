@@ -29,7 +29,6 @@
 #include "common/process/stop_signals.h"
 #include "common/tls/certificates.h"
 #include "services/api/client_server.h"
-#include "services/api/shard/attachment.h"
 #include "services/node/auto_tls.h"
 #include "services/node/bootstrap.h"
 #include "services/node/config/options.h"
@@ -40,6 +39,7 @@
 #include "services/node/node.h"
 #include "services/node/peer_endpoint.h"
 #include "services/replication/peers/peer_calls.h"
+#include "services/sharding/calls/attachment.h"
 
 namespace synod::node {
 namespace {

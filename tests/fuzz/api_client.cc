@@ -14,7 +14,7 @@
 #include "common/base/check.h"
 #include "common/etcd/methods.h"
 #include "common/grpc/message_reader.h"
-#include "services/api/shard/attachment.h"
+#include "services/sharding/calls/attachment.h"
 #include "tests/fuzz/request_generator.h"
 
 namespace synod::fuzz {

@@ -4,9 +4,9 @@
 #include <utility>
 
 #include "common/etcd/metadata.h"
-#include "services/api/shard/read_placement.h"
 #include "services/api/wire/error_table.h"
 #include "services/api/wire/placement_error.h"
+#include "services/sharding/calls/read_placement.h"
 #include "tests/sim/world/format.h"
 
 namespace synod::sim {

@@ -1,6 +1,7 @@
 synod_test_library(api_test_node
   SOURCES support/range_hold.cc support/request_queue.cc support/test_node.cc
-  DEPS synod::api synod::kv synod::memory_engine synod::stubs absl::synchronization)
+  DEPS synod::api synod::kv synod::memory_engine synod::sharding_calls synod::stubs
+    absl::synchronization)
 synod_test(error_table_test SOURCES error_table_test.cc DEPS synod::api)
 synod_test(etcd_codec_test SOURCES etcd_codec_test.cc DEPS synod::api)
 synod_test(auth_service_test SOURCES auth_service_test.cc
@@ -43,10 +44,7 @@ synod_test(change_waits_test SOURCES change_waits_test.cc DEPS synod::api_test_n
 synod_test(write_queue_test SOURCES read_gate_test.cc write_queue_test.cc write_scheduler_test.cc
   DEPS synod::api_test_node)
 synod_test(usage_observer_test SOURCES shard/usage_observer_test.cc DEPS synod::api)
-synod_test(scan_pages_test SOURCES shard/scan_pages_test.cc DEPS synod::api synod::memory_engine)
 synod_test(history_calls_test SOURCES store/history_calls_test.cc
   DEPS synod::api synod::memory_engine)
-synod_test(moving_range_test SOURCES moving_range_test.cc
-  DEPS synod::api_test_node synod::test_support)
 synod_test(load_service_test SOURCES store/load_report_test.cc store/load_service_test.cc
   DEPS synod::api_test_node synod::common synod::test_http2 synod::test_support)

@@ -15,7 +15,7 @@
 #include "etcd/lease.grpc.pb.h"
 #include "etcd/watch.grpc.pb.h"
 #include "services/api/auth/passwords.h"
-#include "services/api/shard/attachment.h"
+#include "services/sharding/calls/attachment.h"
 #include "tests/support/process/process.h"
 #include "tests/support/process/temp_dir.h"
 #include "tests/unit/api/support/auth_fixture.h"

@@ -15,7 +15,7 @@
 #include "grpc/health/v1/health.grpc.pb.h"
 #include "grpc/reflection/v1/reflection.grpc.pb.h"
 #include "grpc/reflection/v1alpha/reflection.grpc.pb.h"
-#include "services/api/shard/attachment.h"
+#include "services/sharding/calls/attachment.h"
 #include "synod/cluster/v1/cluster.grpc.pb.h"
 #include "tests/unit/api/support/node_with_server.h"
 

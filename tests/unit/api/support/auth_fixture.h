@@ -15,7 +15,7 @@
 #include "common/base/clock.h"
 #include "services/api/auth/passwords.h"
 #include "services/api/client_server.h"
-#include "services/api/shard/attachment.h"
+#include "services/sharding/calls/attachment.h"
 #include "tests/support/process/temp_dir.h"
 #include "tests/unit/api/support/raw_client.h"
 #include "tests/unit/api/support/test_node.h"

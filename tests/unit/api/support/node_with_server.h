@@ -14,7 +14,7 @@
 #include "grpcpp/client_context.h"
 #include "grpcpp/create_channel.h"
 #include "services/api/client_server.h"
-#include "services/api/shard/attachment.h"
+#include "services/sharding/calls/attachment.h"
 #include "tests/unit/api/support/test_node.h"
 
 namespace synod::api {

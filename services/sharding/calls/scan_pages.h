@@ -1,8 +1,8 @@
 // Executes a ScanRequest (protos/synod/sharding/v1/shard.proto) on the views of one member.
 //
 // Thread safety: stateless. Blocks on disk I/O.
-#ifndef SYNOD_SERVICES_API_SHARD_SCAN_PAGES_H_
-#define SYNOD_SERVICES_API_SHARD_SCAN_PAGES_H_
+#ifndef SYNOD_SERVICES_SHARDING_CALLS_SCAN_PAGES_H_
+#define SYNOD_SERVICES_SHARDING_CALLS_SCAN_PAGES_H_
 
 #include <memory>
 #include <vector>
@@ -25,4 +25,4 @@ absl::StatusOr<shardpb::ScanResponse> ExecuteScan(const shardpb::ScanRequest& re
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_SHARD_SCAN_PAGES_H_
+#endif  // SYNOD_SERVICES_SHARDING_CALLS_SCAN_PAGES_H_

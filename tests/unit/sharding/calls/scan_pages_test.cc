@@ -1,4 +1,4 @@
-#include "services/api/shard/scan_pages.h"
+#include "services/sharding/calls/scan_pages.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "services/api/shard/attachment.h"
+#include "services/sharding/calls/attachment.h"
 
 #include <algorithm>
 #include <utility>
@@ -7,14 +7,14 @@
 
 #include "services/api/call/shard_waits.h"
 #include "services/api/call/sharded_calls.h"
-#include "services/api/etcd/shard_services.h"
-#include "services/api/shard/gatherer.h"
-#include "services/api/shard/lease_keys.h"
-#include "services/api/shard/read_placement.h"
-#include "services/api/shard/scan_service.h"
-#include "services/api/shard/sharded_backup.h"
-#include "services/api/shard_handlers.h"
 #include "services/api/wire/etcd_codec.h"
+#include "services/sharding/calls/gatherer.h"
+#include "services/sharding/calls/lease_keys.h"
+#include "services/sharding/calls/read_placement.h"
+#include "services/sharding/calls/scan_service.h"
+#include "services/sharding/calls/shard_handlers.h"
+#include "services/sharding/calls/shard_services.h"
+#include "services/sharding/calls/sharded_backup.h"
 #include "services/store/kv/dedup/request_id.h"
 
 namespace synod::api {

@@ -1,4 +1,4 @@
-#include "services/api/shard/gatherer.h"
+#include "services/sharding/calls/gatherer.h"
 
 #include <algorithm>
 #include <string>
@@ -6,9 +6,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/api/call/shard_waits.h"
-#include "services/api/shard/shard_scan.h"
 #include "services/api/wire/error_table.h"
 #include "services/api/wire/etcd_codec.h"
+#include "services/sharding/calls/shard_scan.h"
 #include "services/store/kv/read/range.h"
 
 namespace synod::api {

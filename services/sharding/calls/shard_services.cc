@@ -1,4 +1,4 @@
-#include "services/api/etcd/shard_services.h"
+#include "services/sharding/calls/shard_services.h"
 
 #include <algorithm>
 #include <memory>

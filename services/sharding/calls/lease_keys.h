@@ -3,8 +3,8 @@
 // repeats a key. The walk starts over if the map changes.
 //
 // Thread safety: used by one thread at a time.
-#ifndef SYNOD_SERVICES_API_SHARD_LEASE_KEYS_H_
-#define SYNOD_SERVICES_API_SHARD_LEASE_KEYS_H_
+#ifndef SYNOD_SERVICES_SHARDING_CALLS_LEASE_KEYS_H_
+#define SYNOD_SERVICES_SHARDING_CALLS_LEASE_KEYS_H_
 
 #include <functional>
 #include <string>
@@ -48,4 +48,4 @@ absl::StatusOr<shardpb::Response> ReadLeaseKeyPage(const shardpb::Request& reque
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_SHARD_LEASE_KEYS_H_
+#endif  // SYNOD_SERVICES_SHARDING_CALLS_LEASE_KEYS_H_

@@ -4,8 +4,8 @@
 // nothing, and the secret grants nothing in other services.
 //
 // Thread safety: thread-safe.
-#ifndef SYNOD_SERVICES_API_ETCD_SHARD_SERVICES_H_
-#define SYNOD_SERVICES_API_ETCD_SHARD_SERVICES_H_
+#ifndef SYNOD_SERVICES_SHARDING_CALLS_SHARD_SERVICES_H_
+#define SYNOD_SERVICES_SHARDING_CALLS_SHARD_SERVICES_H_
 
 #include "common/grpc/server_call.h"
 #include "common/limits/memory_budget.h"
@@ -30,4 +30,4 @@ class ShardServices {
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_ETCD_SHARD_SERVICES_H_
+#endif  // SYNOD_SERVICES_SHARDING_CALLS_SHARD_SERVICES_H_

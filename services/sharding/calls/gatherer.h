@@ -8,13 +8,13 @@
 // The bytes of a response do not depend on the shard map, so a balancer can replay the response.
 //
 // Thread safety: the task must be used only on the call's event loop.
-#ifndef SYNOD_SERVICES_API_SHARD_GATHERER_H_
-#define SYNOD_SERVICES_API_SHARD_GATHERER_H_
+#ifndef SYNOD_SERVICES_SHARDING_CALLS_GATHERER_H_
+#define SYNOD_SERVICES_SHARDING_CALLS_GATHERER_H_
 
 #include <memory>
 
-#include "services/api/call/gather_budgets.h"
 #include "services/api/call/sharded_calls.h"
+#include "services/sharding/calls/gather_budgets.h"
 #include "services/store/kv/model/types.h"
 
 namespace synod::api {
@@ -27,4 +27,4 @@ std::unique_ptr<ShardedCalls::Task> NewGatherer(Call* call, GatherBudgets* budge
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_SHARD_GATHERER_H_
+#endif  // SYNOD_SERVICES_SHARDING_CALLS_GATHERER_H_

@@ -1,4 +1,4 @@
-#include "services/api/shard/read_placement.h"
+#include "services/sharding/calls/read_placement.h"
 
 #include <string>
 

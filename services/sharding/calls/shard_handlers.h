@@ -3,8 +3,8 @@
 // clients that a move would break. The sender has authorized its client.
 //
 // Thread safety: the handlers run on any thread.
-#ifndef SYNOD_SERVICES_API_SHARD_HANDLERS_H_
-#define SYNOD_SERVICES_API_SHARD_HANDLERS_H_
+#ifndef SYNOD_SERVICES_SHARDING_CALLS_SHARD_HANDLERS_H_
+#define SYNOD_SERVICES_SHARDING_CALLS_SHARD_HANDLERS_H_
 
 #include "services/api/call/environment.h"
 #include "services/api/store/store_reads.h"
@@ -35,4 +35,4 @@ class ShardHandlers {
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_SHARD_HANDLERS_H_
+#endif  // SYNOD_SERVICES_SHARDING_CALLS_SHARD_HANDLERS_H_

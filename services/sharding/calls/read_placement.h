@@ -4,8 +4,8 @@
 // use a fixed revision, and a previous owner keeps the keys of that revision until it is compacted.
 //
 // Thread safety: pure functions.
-#ifndef SYNOD_SERVICES_API_SHARD_READ_PLACEMENT_H_
-#define SYNOD_SERVICES_API_SHARD_READ_PLACEMENT_H_
+#ifndef SYNOD_SERVICES_SHARDING_CALLS_READ_PLACEMENT_H_
+#define SYNOD_SERVICES_SHARDING_CALLS_READ_PLACEMENT_H_
 
 #include "absl/status/statusor.h"
 #include "services/store/kv/read_view.h"
@@ -26,4 +26,4 @@ absl::StatusOr<PlacedRead> PlaceRead(const kv::ReadView& view, const kv::TxnRequ
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_SHARD_READ_PLACEMENT_H_
+#endif  // SYNOD_SERVICES_SHARDING_CALLS_READ_PLACEMENT_H_

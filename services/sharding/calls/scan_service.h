@@ -5,8 +5,8 @@
 // which start with the first request, so that they do not delay the shard's other reads.
 //
 // Thread safety: thread-safe.
-#ifndef SYNOD_SERVICES_API_SHARD_SCAN_SERVICE_H_
-#define SYNOD_SERVICES_API_SHARD_SCAN_SERVICE_H_
+#ifndef SYNOD_SERVICES_SHARDING_CALLS_SCAN_SERVICE_H_
+#define SYNOD_SERVICES_SHARDING_CALLS_SCAN_SERVICE_H_
 
 #include <cstdint>
 #include <map>
@@ -17,8 +17,8 @@
 #include "absl/synchronization/mutex.h"
 #include "common/limits/fair_pool.h"
 #include "services/api/call/environment.h"
-#include "services/api/shard/scan_pages.h"
 #include "services/replication/cluster/interface/sharding.h"
+#include "services/sharding/calls/scan_pages.h"
 
 namespace synod::api {
 
@@ -61,4 +61,4 @@ class ScanService {
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_SHARD_SCAN_SERVICE_H_
+#endif  // SYNOD_SERVICES_SHARDING_CALLS_SCAN_SERVICE_H_

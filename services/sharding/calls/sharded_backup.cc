@@ -1,4 +1,4 @@
-#include "services/api/shard/sharded_backup.h"
+#include "services/sharding/calls/sharded_backup.h"
 
 #include <string>
 #include <utility>

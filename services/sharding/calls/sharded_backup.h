@@ -5,15 +5,15 @@
 // also been compacted does the copy start again, at a newer revision.
 //
 // Thread safety: runs on the call's event loop, but writes to disk on the thread for full scans.
-#ifndef SYNOD_SERVICES_API_SHARD_SHARDED_BACKUP_H_
-#define SYNOD_SERVICES_API_SHARD_SHARDED_BACKUP_H_
+#ifndef SYNOD_SERVICES_SHARDING_CALLS_SHARDED_BACKUP_H_
+#define SYNOD_SERVICES_SHARDING_CALLS_SHARDED_BACKUP_H_
 
 #include <functional>
 #include <memory>
 #include <optional>
 
 #include "services/api/call/sharded_calls.h"
-#include "services/api/shard/shard_scan.h"
+#include "services/sharding/calls/shard_scan.h"
 #include "services/store/etcd_snapshot/backup_stream.h"
 
 namespace synod::api {
@@ -49,4 +49,4 @@ class ShardedBackup final : public ShardedCalls::Task {
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_SHARD_SHARDED_BACKUP_H_
+#endif  // SYNOD_SERVICES_SHARDING_CALLS_SHARDED_BACKUP_H_

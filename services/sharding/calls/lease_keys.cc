@@ -1,4 +1,4 @@
-#include "services/api/shard/lease_keys.h"
+#include "services/sharding/calls/lease_keys.h"
 
 #include <algorithm>
 #include <utility>

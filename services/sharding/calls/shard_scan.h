@@ -9,8 +9,8 @@
 // or Options::on_error. Both may destroy the scan, which must not be destroyed earlier.
 //
 // Thread safety: all methods and callbacks run on the call's event loop.
-#ifndef SYNOD_SERVICES_API_SHARD_SHARD_SCAN_H_
-#define SYNOD_SERVICES_API_SHARD_SHARD_SCAN_H_
+#ifndef SYNOD_SERVICES_SHARDING_CALLS_SHARD_SCAN_H_
+#define SYNOD_SERVICES_SHARDING_CALLS_SHARD_SCAN_H_
 
 #include <cstdint>
 #include <deque>
@@ -20,8 +20,8 @@
 #include <string>
 
 #include "services/api/call/admitted_call.h"
-#include "services/api/call/gather_budgets.h"
 #include "services/replication/cluster/interface/sharding.h"
+#include "services/sharding/calls/gather_budgets.h"
 #include "services/store/kv/model/key_range.h"
 
 namespace synod::api {
@@ -111,4 +111,4 @@ class ShardScan {
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_SHARD_SHARD_SCAN_H_
+#endif  // SYNOD_SERVICES_SHARDING_CALLS_SHARD_SCAN_H_

@@ -1,4 +1,4 @@
-#include "services/api/shard/scan_service.h"
+#include "services/sharding/calls/scan_service.h"
 
 #include <algorithm>
 #include <utility>

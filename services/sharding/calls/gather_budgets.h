@@ -2,8 +2,8 @@
 // are separate from those of other reads, which a dead shard must not affect.
 //
 // Thread safety: thread-safe.
-#ifndef SYNOD_SERVICES_API_CALL_GATHER_BUDGETS_H_
-#define SYNOD_SERVICES_API_CALL_GATHER_BUDGETS_H_
+#ifndef SYNOD_SERVICES_SHARDING_CALLS_GATHER_BUDGETS_H_
+#define SYNOD_SERVICES_SHARDING_CALLS_GATHER_BUDGETS_H_
 
 #include <cstddef>
 #include <map>
@@ -45,4 +45,4 @@ class GatherBudgets {
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_CALL_GATHER_BUDGETS_H_
+#endif  // SYNOD_SERVICES_SHARDING_CALLS_GATHER_BUDGETS_H_

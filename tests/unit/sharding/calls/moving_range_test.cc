@@ -15,9 +15,9 @@
 #include "etcd/election.grpc.pb.h"
 #include "etcd/lease.grpc.pb.h"
 #include "etcd/lock.grpc.pb.h"
-#include "services/api/shard_handlers.h"
 #include "services/api/store/store_reads.h"
 #include "services/replication/cluster/interface/sharding.h"
+#include "services/sharding/calls/shard_handlers.h"
 #include "synod/store/v1/store.grpc.pb.h"
 #include "tests/unit/api/support/candidates_fixture.h"
 

@@ -1,4 +1,4 @@
-#include "services/api/shard_handlers.h"
+#include "services/sharding/calls/shard_handlers.h"
 
 #include <algorithm>
 #include <functional>
@@ -7,9 +7,9 @@
 
 #include "services/api/auth/shared_logins.h"
 #include "services/api/locks/candidates.h"
-#include "services/api/shard/lease_keys.h"
 #include "services/api/wire/error_table.h"
 #include "services/replication/cluster/interface/sharding.h"
+#include "services/sharding/calls/lease_keys.h"
 #include "services/store/kv/shard/placement.h"
 
 namespace synod::api {

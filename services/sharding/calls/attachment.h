@@ -1,8 +1,8 @@
 // Attaches sharding to a node's client API. This is the entry point of the directory.
 //
 // Thread safety: see api/call/sharded_calls.h.
-#ifndef SYNOD_SERVICES_API_SHARD_ATTACHMENT_H_
-#define SYNOD_SERVICES_API_SHARD_ATTACHMENT_H_
+#ifndef SYNOD_SERVICES_SHARDING_CALLS_ATTACHMENT_H_
+#define SYNOD_SERVICES_SHARDING_CALLS_ATTACHMENT_H_
 
 #include <memory>
 
@@ -15,4 +15,4 @@ std::unique_ptr<ShardedCalls> NewShardedCalls(CallEnvironment* environment);
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_SHARD_ATTACHMENT_H_
+#endif  // SYNOD_SERVICES_SHARDING_CALLS_ATTACHMENT_H_

@@ -1,4 +1,4 @@
-#include "services/api/shard/shard_scan.h"
+#include "services/sharding/calls/shard_scan.h"
 
 #include <algorithm>
 #include <memory>
