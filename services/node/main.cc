@@ -324,9 +324,9 @@ absl::Status Serve(const Process& process, Node& node) {
   client_options.fetch_load = [&node](NodeId member, const auto&... arguments) {
     peers::FetchLoad({node.peer_endpoint().transport(), member}, arguments...);
   };
-  ASSIGN_OR_RETURN(
-      auto client_server,
-      api::ClientServer::Start(std::move(client_options), &node.backend(), api::NewShardedCalls));
+  ASSIGN_OR_RETURN(auto client_server,
+                   api::ClientServer::Start(std::move(client_options), &node.backend(),
+                                            sharding::NewShardedCalls));
   ASSIGN_OR_RETURN(auto metrics_server, StartMetricsServer(process, NodeEndpoints(&node)));
 
   process.log.Info("serving").With("name", options.name);

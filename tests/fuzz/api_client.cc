@@ -114,7 +114,7 @@ ApiClient::ApiClient() {
   options.listen = {"127.0.0.1:0"};
   options.password_cost = api::kMinPasswordCost;
   options.backups.dir = std::filesystem::temp_directory_path();
-  auto server = api::ClientServer::Start(std::move(options), &node_, api::NewShardedCalls);
+  auto server = api::ClientServer::Start(std::move(options), &node_, sharding::NewShardedCalls);
   SYNOD_CHECK(server.ok()) << server.status();
   server_ = *std::move(server);
   connection_ = test::RawPeer::Connect(server_->ports().front());

@@ -17,7 +17,7 @@
 #include "services/sharding/calls/sharded_backup.h"
 #include "services/store/kv/dedup/request_id.h"
 
-namespace synod::api {
+namespace synod::sharding {
 namespace {
 
 // What a write may need from other shards.
@@ -55,7 +55,7 @@ ShardDependencies FindShardDependencies(const kv::Request& request, absl::string
 
 // Only the root stores leases, and the state machine cannot call another shard. The command
 // therefore carries the grants of the leases that it uses.
-void FetchLeaseGrants(Call& call, std::vector<int64_t> leases, kv::CommandHeader& header,
+void FetchLeaseGrants(api::Call& call, std::vector<int64_t> leases, kv::CommandHeader& header,
                       const std::function<void()>& resume) {
   if (leases.empty()) return resume();
   const MonotonicTime deadline = call.BeginRootWait();
@@ -63,17 +63,18 @@ void FetchLeaseGrants(Call& call, std::vector<int64_t> leases, kv::CommandHeader
                deadline](absl::StatusOr<std::vector<kv::LeaseGrantId>> grants) {
     if (!grants.ok()) {
       if (deadline < call.deadline().value()) call.RecordLimit(Limit::kRequestMemory);
-      return call.Fail(ShardWaitError(call, grants.status(), ChangeState::kNotCommitted));
+      return call.Fail(api::ShardWaitError(call, grants.status(), api::ChangeState::kNotCommitted));
     }
     header.lease_grants = *std::move(grants);
     resume();
   };
   call.backend().sharding()->CheckLeases(std::move(leases), deadline,
-                                         OnLoopOf(call, std::move(done)));
+                                         api::OnLoopOf(call, std::move(done)));
 }
 
 // Lowers `revision` to what `placed` allows, or fails the call and returns false.
-bool ApplyPlacement(Call& call, const absl::StatusOr<PlacedRead>& placed, kv::Revision& revision) {
+bool ApplyPlacement(api::Call& call, const absl::StatusOr<PlacedRead>& placed,
+                    kv::Revision& revision) {
   if (!placed.ok()) {
     call.Fail(placed.status());
     return false;
@@ -82,18 +83,18 @@ bool ApplyPlacement(Call& call, const absl::StatusOr<PlacedRead>& placed, kv::Re
   return true;
 }
 
-class Attachment final : public ShardedCalls {
+class Attachment final : public api::ShardedCalls {
  public:
-  explicit Attachment(CallEnvironment* environment)
+  explicit Attachment(api::CallEnvironment* environment)
       : budgets_(environment->options.memory),
         handlers_(environment),
         scan_service_(environment),
         services_(environment) {}
 
-  void Register(const CallRegistry& calls) override { services_.Register(calls); }
+  void Register(const api::CallRegistry& calls) override { services_.Register(calls); }
   void Poll() override { scan_service_.ExpirePins(); }
 
-  bool PrepareWrite(Call& call, const kv::Request& request, kv::CommandHeader& header,
+  bool PrepareWrite(api::Call& call, const kv::Request& request, kv::CommandHeader& header,
                     std::function<void()> resume) override {
     if (!header.member) call.RecordUsage(request);
     ShardDependencies needs = FindShardDependencies(request, header.request_id);
@@ -109,7 +110,7 @@ class Attachment final : public ShardedCalls {
     };
     const auto align_if_behind = [&call, is_behind, proceed](group::Failure failure) {
       if (failure != group::Failure::kNone || !is_behind()) return proceed(failure);
-      AwaitAlignment(call, call.deadline().value(), proceed);
+      api::AwaitAlignment(call, call.deadline().value(), proceed);
     };
     // This member may merely lag behind its own shard, which is cheaper to rule out than to align.
     call.loop().Post([&call, is_behind, align_if_behind] {
@@ -119,9 +120,10 @@ class Attachment final : public ShardedCalls {
     return false;
   }
 
-  bool PlaceRange(Call& call, const kv::ReadView& view, const etcdserverpb::RangeRequest& request,
-                  kv::Revision& revision, std::unique_ptr<Task>& gatherer) override {
-    kv::RangeRequest range = FromProto(request);
+  bool PlaceRange(api::Call& call, const kv::ReadView& view,
+                  const etcdserverpb::RangeRequest& request, kv::Revision& revision,
+                  std::unique_ptr<Task>& gatherer) override {
+    kv::RangeRequest range = api::FromProto(request);
     call.RecordUsage(range);
     const absl::StatusOr<PlacedRead> placed = PlaceRead(view, range, call.replayed_revision());
     if (!placed.ok() || !placed->must_gather) return ApplyPlacement(call, placed, revision);
@@ -133,19 +135,20 @@ class Attachment final : public ShardedCalls {
     return false;
   }
 
-  bool PlaceTxn(Call& call, const kv::ReadView& view, const kv::TxnRequest& txn,
+  bool PlaceTxn(api::Call& call, const kv::ReadView& view, const kv::TxnRequest& txn,
                 kv::Revision& revision) override {
     call.RecordUsage(txn);
     return ApplyPlacement(call, PlaceRead(view, txn, call.replayed_revision()), revision);
   }
 
-  std::unique_ptr<Task> NewLeaseKeyWalk(const Call& call, kv::LeaseGrantId grant, LeaseKeys* keys,
+  std::unique_ptr<Task> NewLeaseKeyWalk(const api::Call& call, kv::LeaseGrantId grant,
+                                        LeaseKeys* keys,
                                         std::function<void(absl::Status)> done) override {
     return std::make_unique<LeaseKeyWalk>(&call, &budgets_.lease_keys(), grant, keys,
                                           std::move(done));
   }
 
-  std::unique_ptr<Task> NewBackup(const AdmittedCall& call, BackupOptions options) override {
+  std::unique_ptr<Task> NewBackup(const api::AdmittedCall& call, BackupOptions options) override {
     return std::make_unique<ShardedBackup>(&call, &budgets_, std::move(options));
   }
 
@@ -158,8 +161,8 @@ class Attachment final : public ShardedCalls {
 
 }  // namespace
 
-std::unique_ptr<ShardedCalls> NewShardedCalls(CallEnvironment* environment) {
+std::unique_ptr<api::ShardedCalls> NewShardedCalls(api::CallEnvironment* environment) {
   return std::make_unique<Attachment>(environment);
 }
 
-}  // namespace synod::api
+}  // namespace synod::sharding

@@ -8,11 +8,11 @@
 
 #include "services/api/client_server.h"
 
-namespace synod::api {
+namespace synod::sharding {
 
 // The ShardedCallsFactory of a node. The result starts serving other shards at once.
-std::unique_ptr<ShardedCalls> NewShardedCalls(CallEnvironment* environment);
+std::unique_ptr<api::ShardedCalls> NewShardedCalls(api::CallEnvironment* environment);
 
-}  // namespace synod::api
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_CALLS_ATTACHMENT_H_

@@ -14,11 +14,11 @@
 #include "common/limits/memory_budget.h"
 #include "services/api/call/server_options.h"
 
-namespace synod::api {
+namespace synod::sharding {
 
 class GatherBudgets {
  public:
-  explicit GatherBudgets(const BufferMemory& memory)
+  explicit GatherBudgets(const api::BufferMemory& memory)
       : pieces_(memory.Grow(kMaxPieces)), lease_keys_(memory.one_read()) {}
 
   // Counts the pieces of responses that are being fetched.
@@ -43,6 +43,6 @@ class GatherBudgets {
   std::map<std::string, MemoryBudget> calls_ ABSL_GUARDED_BY(mutex_);
 };
 
-}  // namespace synod::api
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_CALLS_GATHER_BUDGETS_H_

@@ -11,7 +11,7 @@
 #include "services/sharding/calls/shard_scan.h"
 #include "services/store/kv/read/range.h"
 
-namespace synod::api {
+namespace synod::sharding {
 namespace {
 
 // A piece ends with the first pair that brings it to this size.
@@ -29,9 +29,9 @@ shardpb::ScanRequest::Options ToScanOptions(const kv::RangeRequest& range) {
 }
 
 // The methods appear in the order in which they run.
-class Gatherer final : public ShardedCalls::Task {
+class Gatherer final : public api::ShardedCalls::Task {
  public:
-  Gatherer(Call* call, GatherBudgets* budgets, kv::RangeRequest range)
+  Gatherer(api::Call* call, GatherBudgets* budgets, kv::RangeRequest range)
       : call_(*call),
         range_(std::move(range)),
         scan_(call, budgets,
@@ -73,7 +73,7 @@ class Gatherer final : public ShardedCalls::Task {
     Await(try_acquire, [this] { FillPiece(); });
   }
 
-  bool is_stream() const { return call_.method() == Method::kRangeStream; }
+  bool is_stream() const { return call_.method() == etcd::Method::kRangeStream; }
   bool has_all_pairs() const { return remaining_pairs_ <= 0 || scan_.at_end(); }
 
   kv::Revision requested_revision() const {
@@ -88,12 +88,12 @@ class Gatherer final : public ShardedCalls::Task {
   }
 
   void Await(std::function<bool()> try_acquire, std::function<void()> next) {
-    AwaitResource(call_, call_.deadline().client_deadline(), std::move(try_acquire),
-                  [this, next](bool is_acquired) {
-                    if (is_acquired) return next();
-                    Fail(call_.cancelled() ? ToStatus(kv::Error::kCancelled)
-                                           : ToStatus(group::Failure::kOverloaded));
-                  });
+    api::AwaitResource(call_, call_.deadline().client_deadline(), std::move(try_acquire),
+                       [this, next](bool is_acquired) {
+                         if (is_acquired) return next();
+                         Fail(call_.cancelled() ? api::ToStatus(kv::Error::kCancelled)
+                                                : api::ToStatus(group::Failure::kOverloaded));
+                       });
   }
 
   void FillPiece() {
@@ -150,7 +150,7 @@ class Gatherer final : public ShardedCalls::Task {
     const size_t bytes = head_.ByteSizeLong() + unsent_pair_bytes_ + summary_.ByteSizeLong();
     if (bytes > kMaxGrpcMessageBytes) {
       call_.RecordLimit(Limit::kResponseSize);
-      return Fail(ResponseTooLargeError(kMaxGrpcMessageBytes + 1));
+      return Fail(api::ResponseTooLargeError(kMaxGrpcMessageBytes + 1));
     }
     scan_.Seek(std::move(second_piece_));
     std::string prefix;
@@ -161,7 +161,7 @@ class Gatherer final : public ShardedCalls::Task {
   void SendPartOfMessage(const std::string& prefix) {
     // Both passes read the same revision, so they can differ only if a store is damaged.
     if (has_all_pairs() ? piece_.size() != unsent_pair_bytes_ : piece_.size() >= unsent_pair_bytes_)
-      return Fail(UnreadableError(""));
+      return Fail(api::UnreadableError(""));
     unsent_pair_bytes_ -= piece_.size();
     piece_ = absl::StrCat(prefix, piece_, has_all_pairs() ? summary_.SerializeAsString() : "");
     SendPiece();
@@ -170,7 +170,7 @@ class Gatherer final : public ShardedCalls::Task {
   void SendStreamMessage() {
     if (has_all_pairs())
       piece_ = absl::StrCat(head_.SerializeAsString(), piece_, summary_.SerializeAsString());
-    const std::string field = MessageFieldPrefix(
+    const std::string field = api::MessageFieldPrefix(
         etcdserverpb::RangeStreamResponse::kRangeResponseFieldNumber, piece_.size());
     std::string prefix;
     AddGrpcPrefix(field.size() + piece_.size(), prefix);
@@ -181,7 +181,8 @@ class Gatherer final : public ShardedCalls::Task {
   void SendPiece() {
     const auto send = [this] {
       piece_permit_.Resize(0);
-      if (!std::exchange(has_sent_, true) && (is_stream() || piece_.size() >= kMinReplayableBytes))
+      if (!std::exchange(has_sent_, true) &&
+          (is_stream() || piece_.size() >= api::kMinReplayableBytes))
         call_.AnnounceOrigin(head_.header());
       call_.set_mid_message(!is_stream() && !has_all_pairs());
       if (!has_all_pairs()) return call_.SendChunk(std::exchange(piece_, {}));
@@ -210,7 +211,7 @@ class Gatherer final : public ShardedCalls::Task {
     piece_permit_.Resize(0);
   }
 
-  Call& call_;
+  api::Call& call_;
   const kv::RangeRequest range_;
   ShardScan scan_;
   // The fields that precede and follow the pairs.
@@ -228,9 +229,9 @@ class Gatherer final : public ShardedCalls::Task {
 
 }  // namespace
 
-std::unique_ptr<ShardedCalls::Task> NewGatherer(Call* call, GatherBudgets* budgets,
-                                                kv::RangeRequest range) {
+std::unique_ptr<api::ShardedCalls::Task> NewGatherer(api::Call* call, GatherBudgets* budgets,
+                                                     kv::RangeRequest range) {
   return std::make_unique<Gatherer>(call, budgets, std::move(range));
 }
 
-}  // namespace synod::api
+}  // namespace synod::sharding

@@ -17,14 +17,14 @@
 #include "services/sharding/calls/gather_budgets.h"
 #include "services/store/kv/model/types.h"
 
-namespace synod::api {
+namespace synod::sharding {
 
 // Returns a task that sends the whole response and ends the call. The pointers must outlive the
 // task, and `call` must not have sent anything. `range` is the client's unmodified request, which
 // must be sorted by key.
-std::unique_ptr<ShardedCalls::Task> NewGatherer(Call* call, GatherBudgets* budgets,
-                                                kv::RangeRequest range);
+std::unique_ptr<api::ShardedCalls::Task> NewGatherer(api::Call* call, GatherBudgets* budgets,
+                                                     kv::RangeRequest range);
 
-}  // namespace synod::api
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_CALLS_GATHERER_H_

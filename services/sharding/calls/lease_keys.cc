@@ -9,7 +9,7 @@
 #include "services/api/wire/error_table.h"
 #include "services/store/kv/shard_reads.h"
 
-namespace synod::api {
+namespace synod::sharding {
 namespace {
 
 constexpr size_t kLeaseKeyPageBytes = 128 << 10;
@@ -21,8 +21,9 @@ size_t LeaseKeyBytes(absl::string_view key) {
 
 }  // namespace
 
-LeaseKeyWalk::LeaseKeyWalk(const Call* call, MemoryBudget* budget, kv::LeaseGrantId grant,
-                           ShardedCalls::LeaseKeys* result, std::function<void(absl::Status)> done)
+LeaseKeyWalk::LeaseKeyWalk(const api::Call* call, MemoryBudget* budget, kv::LeaseGrantId grant,
+                           api::ShardedCalls::LeaseKeys* result,
+                           std::function<void(absl::Status)> done)
     : call_(*call),
       grant_(grant),
       result_(result),
@@ -31,7 +32,7 @@ LeaseKeyWalk::LeaseKeyWalk(const Call* call, MemoryBudget* budget, kv::LeaseGran
 
 void LeaseKeyWalk::Start() {
   const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
-  const shardpb::ShardMap& map = ShardMapOf(*view);
+  const shardpb::ShardMap& map = api::ShardMapOf(*view);
   map_version_ = map.version();
   remaining_shards_ = {etcd::kRootShard};
   for (const shardpb::Range& range : map.ranges()) {
@@ -53,12 +54,12 @@ void LeaseKeyWalk::RequestPage(const std::string& first_key) {
                                           call_.backend().Now() + call_.options().request_timeout);
   call_.backend().sharding()->Call(
       remaining_shards_.back(), std::move(request), deadline,
-      OnLoopOf(call_,
-               [this](const absl::StatusOr<shardpb::Response>& response) { OnPage(response); }));
+      api::OnLoopOf(
+          call_, [this](const absl::StatusOr<shardpb::Response>& response) { OnPage(response); }));
 }
 
 void LeaseKeyWalk::OnPage(const absl::StatusOr<shardpb::Response>& response) {
-  if (call_.cancelled()) return Finish(ToStatus(kv::Error::kCancelled));
+  if (call_.cancelled()) return Finish(api::ToStatus(kv::Error::kCancelled));
   if (!response.ok()) return FailBecauseOfShard(response.status());
   const shardpb::LeaseKeysResponse& page = response->lease_keys();
   if (page.map_version() != map_version_) {
@@ -86,19 +87,19 @@ absl::Status LeaseKeyWalk::AddKeys(const shardpb::LeaseKeysResponse& page) {
   for (const std::string& key : page.keys()) result_->bytes += LeaseKeyBytes(key);
   if (const size_t max_bytes = call_.options().memory.one_read() / 2; result_->bytes > max_bytes) {
     call_.RecordLimit(Limit::kResponseSize);
-    return ResponseTooLargeError(max_bytes);
+    return api::ResponseTooLargeError(max_bytes);
   }
   if (!memory_.Resize(result_->bytes)) {
     call_.RecordLimit(Limit::kWorkQueue);
-    return ToStatus(group::Failure::kOverloaded);
+    return api::ToStatus(group::Failure::kOverloaded);
   }
   result_->keys.insert(result_->keys.end(), page.keys().begin(), page.keys().end());
   return absl::OkStatus();
 }
 
 void LeaseKeyWalk::FailBecauseOfShard(const absl::Status& cause) {
-  Finish(ShardWaitError(call_, cause,
-                        is_revocation() ? ChangeState::kNotCommitted : ChangeState::kNone));
+  Finish(api::ShardWaitError(
+      call_, cause, is_revocation() ? api::ChangeState::kNotCommitted : api::ChangeState::kNone));
 }
 
 void LeaseKeyWalk::Finish(const absl::Status& status) {
@@ -108,7 +109,7 @@ void LeaseKeyWalk::Finish(const absl::Status& status) {
 absl::StatusOr<shardpb::Response> ReadLeaseKeyPage(const shardpb::Request& request,
                                                    const kv::ReadView& view,
                                                    kv::ReadLimits limits) {
-  if (view.shard_state() == nullptr) return StillStartingError();
+  if (view.shard_state() == nullptr) return api::StillStartingError();
   const shardpb::LeaseKeysRequest& query = request.lease_keys();
   shardpb::Response response;
   shardpb::LeaseKeysResponse& page = *response.mutable_lease_keys();
@@ -123,10 +124,10 @@ absl::StatusOr<shardpb::Response> ReadLeaseKeyPage(const shardpb::Request& reque
     page.add_keys(std::string(key));
     return true;
   };
-  RETURN_IF_ERROR(ToStatus(kv::WalkGrantKeys(
+  RETURN_IF_ERROR(api::ToStatus(kv::WalkGrantKeys(
       view, {query.grant().lease(), query.grant().grant_id()}, {query.first_key(), ""},
       kv::FrozenKeys::kInclude, limits.is_cancelled, add)));
   return response;
 }
 
-}  // namespace synod::api
+}  // namespace synod::sharding

@@ -14,14 +14,14 @@
 #include "services/api/call/sharded_calls.h"
 #include "synod/sharding/v1/shard.pb.h"
 
-namespace synod::api {
+namespace synod::sharding {
 
-class LeaseKeyWalk final : public ShardedCalls::Task {
+class LeaseKeyWalk final : public api::ShardedCalls::Task {
  public:
   // See ShardedCalls::NewLeaseKeyWalk(). The keys in `result` are charged to `budget` for the
   // lifetime of this object, which the pointers must outlive.
-  LeaseKeyWalk(const Call* call, MemoryBudget* budget, kv::LeaseGrantId grant,
-               ShardedCalls::LeaseKeys* result, std::function<void(absl::Status)> done);
+  LeaseKeyWalk(const api::Call* call, MemoryBudget* budget, kv::LeaseGrantId grant,
+               api::ShardedCalls::LeaseKeys* result, std::function<void(absl::Status)> done);
 
   void Start() override;
 
@@ -33,9 +33,9 @@ class LeaseKeyWalk final : public ShardedCalls::Task {
   void FailBecauseOfShard(const absl::Status& cause);
   void Finish(const absl::Status& status);
 
-  const Call& call_;
+  const api::Call& call_;
   const kv::LeaseGrantId grant_;
-  ShardedCalls::LeaseKeys* const result_;
+  api::ShardedCalls::LeaseKeys* const result_;
   std::function<void(absl::Status)> done_;
   int64_t map_version_ = 0;
   std::vector<std::string> remaining_shards_;  // The last one is being read.
@@ -46,6 +46,6 @@ class LeaseKeyWalk final : public ShardedCalls::Task {
 absl::StatusOr<shardpb::Response> ReadLeaseKeyPage(const shardpb::Request& request,
                                                    const kv::ReadView& view, kv::ReadLimits limits);
 
-}  // namespace synod::api
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_CALLS_LEASE_KEYS_H_

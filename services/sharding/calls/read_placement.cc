@@ -5,7 +5,7 @@
 #include "common/base/status_macros.h"
 #include "services/api/wire/placement_error.h"
 
-namespace synod::api {
+namespace synod::sharding {
 
 absl::StatusOr<PlacedRead> PlaceRead(const kv::ReadView& view, const kv::RangeRequest& range,
                                      kv::Revision replayed_revision) {
@@ -19,8 +19,9 @@ absl::StatusOr<PlacedRead> PlaceRead(const kv::ReadView& view, const kv::RangeRe
   const bool spans_shards =
       placement.kind == kv::Placement::Kind::kSpansShards || crosses_final_revision;
   // Any order other than that of the keys would make the root hold all pairs in memory.
-  if (!spans_shards || range.sort_target != kv::SortTarget::kKey) return PlacementError(placement);
-  if (!kv::IsRoot(&state)) return RootOnlyError(state);
+  if (!spans_shards || range.sort_target != kv::SortTarget::kKey)
+    return api::PlacementError(placement);
+  if (!kv::IsRoot(&state)) return api::RootOnlyError(state);
   return PlacedRead{.must_gather = true};
 }
 
@@ -29,16 +30,17 @@ absl::StatusOr<PlacedRead> PlaceRead(const kv::ReadView& view, const kv::TxnRequ
   const shardpb::ShardState& state = *view.shard_state();
   if (replayed_revision == 0) {
     const kv::Placement placement = kv::Locate(state, txn);
-    RETURN_IF_ERROR(PlacementError(placement));
+    RETURN_IF_ERROR(api::PlacementError(placement));
     return PlacedRead{placement.max_revision};
   }
   // Only the shard that sent the first part of the response can reproduce it.
   const kv::RequiredAccess access = kv::RequiredAccessFor(txn);
   for (const auto& [type, span] : access.keys) {
     const std::string range_end = span.upper.empty() ? std::string(1, '\0') : span.upper;
-    RETURN_IF_ERROR(PlacementError(kv::Locate(state, {span.lower, range_end}, replayed_revision)));
+    RETURN_IF_ERROR(
+        api::PlacementError(kv::Locate(state, {span.lower, range_end}, replayed_revision)));
   }
   return PlacedRead{replayed_revision};
 }
 
-}  // namespace synod::api
+}  // namespace synod::sharding

@@ -10,7 +10,7 @@
 #include "absl/status/statusor.h"
 #include "services/store/kv/read_view.h"
 
-namespace synod::api {
+namespace synod::sharding {
 
 struct PlacedRead {
   kv::Revision max_revision = 0;  // The highest revision that the response may report.
@@ -24,6 +24,6 @@ absl::StatusOr<PlacedRead> PlaceRead(const kv::ReadView& view, const kv::RangeRe
 absl::StatusOr<PlacedRead> PlaceRead(const kv::ReadView& view, const kv::TxnRequest& txn,
                                      kv::Revision replayed_revision);
 
-}  // namespace synod::api
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_CALLS_READ_PLACEMENT_H_

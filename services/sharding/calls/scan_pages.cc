@@ -11,7 +11,7 @@
 #include "services/store/kv/shard/import_key.h"
 #include "services/store/kv/shard/placement.h"
 
-namespace synod::api {
+namespace synod::sharding {
 namespace {
 
 using shardpb::ScanRequest;
@@ -64,13 +64,13 @@ absl::Status ScanPairs(const kv::Versions& versions, const ScanRequest& request,
     const size_t value_bytes = version.value_size();
     if (request.mode() == ScanRequest::PAIRS) {
       RETURN_IF_ERROR(values.Fetch(key, &version));
-      AppendKeyValue(etcdserverpb::RangeResponse::kKvsFieldNumber, kv::ViewOf(key, version),
-                     *page.mutable_pairs());
+      api::AppendKeyValue(etcdserverpb::RangeResponse::kKvsFieldNumber, kv::ViewOf(key, version),
+                          *page.mutable_pairs());
     }
     version.value = {};
     page.set_pair_count(page.pair_count() + 1);
     page.set_pair_bytes(page.pair_bytes() +
-                        EncodedKeyValueSize(kv::ViewOf(key, version), value_bytes));
+                        api::EncodedKeyValueSize(kv::ViewOf(key, version), value_bytes));
     return absl::OkStatus();
   };
   absl::Status status;
@@ -168,11 +168,11 @@ absl::StatusOr<ScanResponse> ExecuteScan(const ScanRequest& request,
       case kv::Error::kCancelled:
         return absl::DeadlineExceededError("synod: the read of a shard timed out");
       default:
-        return lost_key.empty() ? absl::UnavailableError(UnreadableError("").message())
-                                : UnreadableError(lost_key);
+        return lost_key.empty() ? absl::UnavailableError(api::UnreadableError("").message())
+                                : api::UnreadableError(lost_key);
     }
   }
   return response;
 }
 
-}  // namespace synod::api
+}  // namespace synod::sharding

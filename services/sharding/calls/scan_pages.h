@@ -12,7 +12,7 @@
 #include "services/store/kv/read_view.h"
 #include "synod/sharding/v1/shard.pb.h"
 
-namespace synod::api {
+namespace synod::sharding {
 
 using ScanViews = std::vector<std::shared_ptr<const kv::ReadView>>;
 
@@ -23,6 +23,6 @@ absl::StatusOr<shardpb::ScanResponse> ExecuteScan(const shardpb::ScanRequest& re
                                                   const std::shared_ptr<const kv::ReadView>& latest,
                                                   ScanViews& pinned, kv::IsCancelled is_expired);
 
-}  // namespace synod::api
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_CALLS_SCAN_PAGES_H_

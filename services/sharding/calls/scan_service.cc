@@ -6,7 +6,7 @@
 
 #include "services/api/wire/error_table.h"
 
-namespace synod::api {
+namespace synod::sharding {
 namespace {
 
 constexpr absl::Duration kScanPinTime = absl::Seconds(30);
@@ -20,7 +20,7 @@ bool ScansNewestRevision(const shardpb::ScanRequest& request) {
 
 }  // namespace
 
-ScanService::ScanService(const CallEnvironment* environment)
+ScanService::ScanService(const api::CallEnvironment* environment)
     : environment_(*environment), backend_(*environment->backend) {
   if (backend_.sharding() == nullptr) return;
   backend_.sharding()->SetHandler(
@@ -65,7 +65,7 @@ void ScanService::CatchUp(std::shared_ptr<Task> task) {
   backend_.AwaitReadable(deadline, [this, task](group::Failure failure) {
     if (failure == group::Failure::kNone || ScansNewestRevision(task->request))
       return Schedule(task);
-    Finish(*task, absl::UnavailableError(ToStatus(failure).message()));
+    Finish(*task, absl::UnavailableError(api::ToStatus(failure).message()));
   });
 }
 
@@ -75,7 +75,7 @@ void ScanService::Schedule(std::shared_ptr<Task> task) {
     const ClientId client{task->client.principal(), task->client.connection()};
     if (pool_->Post(client, [this, task] { Run(task); })) return;
   }
-  Finish(*task, absl::UnavailableError(ToStatus(group::Failure::kOverloaded).message()));
+  Finish(*task, absl::UnavailableError(api::ToStatus(group::Failure::kOverloaded).message()));
 }
 
 void ScanService::Run(std::shared_ptr<Task> task) {
@@ -95,8 +95,8 @@ void ScanService::Run(std::shared_ptr<Task> task) {
     return environment_.stopping || backend_.Now() >= task->deadline;
   });
   if (!result.ok()) {
-    return Finish(*task,
-                  environment_.stopping ? ToStatus(group::Failure::kStopped) : result.status());
+    return Finish(
+        *task, environment_.stopping ? api::ToStatus(group::Failure::kStopped) : result.status());
   }
   if (request.pin() && !views.empty()) {
     absl::MutexLock lock(&mutex_);
@@ -116,4 +116,4 @@ void ScanService::Finish(const Task& task, absl::StatusOr<shardpb::Response> res
   --task_count_;
 }
 
-}  // namespace synod::api
+}  // namespace synod::sharding

@@ -20,12 +20,12 @@
 #include "services/replication/cluster/interface/sharding.h"
 #include "services/sharding/calls/scan_pages.h"
 
-namespace synod::api {
+namespace synod::sharding {
 
 class ScanService {
  public:
   // Installs the handler. `environment` must outlive this object.
-  explicit ScanService(const CallEnvironment* environment);
+  explicit ScanService(const api::CallEnvironment* environment);
   // Removes the handler and waits for the requests in progress.
   ~ScanService();
 
@@ -51,7 +51,7 @@ class ScanService {
   void Run(std::shared_ptr<Task> task);
   void Finish(const Task& task, absl::StatusOr<shardpb::Response> response);
 
-  const CallEnvironment& environment_;
+  const api::CallEnvironment& environment_;
   cluster::Backend& backend_;
   absl::Mutex mutex_;
   int task_count_ ABSL_GUARDED_BY(mutex_) = 0;
@@ -59,6 +59,6 @@ class ScanService {
   std::optional<FairPool> pool_ ABSL_GUARDED_BY(mutex_);
 };
 
-}  // namespace synod::api
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_CALLS_SCAN_SERVICE_H_

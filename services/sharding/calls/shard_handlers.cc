@@ -12,7 +12,7 @@
 #include "services/sharding/calls/lease_keys.h"
 #include "services/store/kv/shard/placement.h"
 
-namespace synod::api {
+namespace synod::sharding {
 namespace {
 
 using ShardCallers = cluster::Sharding::Callers;
@@ -30,7 +30,7 @@ constexpr std::pair<shardpb::Request::KindCase, ShardCallers> kEtcdShardRequests
 
 }  // namespace
 
-ShardHandlers::ShardHandlers(CallEnvironment* environment)
+ShardHandlers::ShardHandlers(api::CallEnvironment* environment)
     : environment_(*environment),
       backend_(*environment->backend),
       lease_key_reads_(environment, {{shardpb::Request::kLeaseKeys, ReadLeaseKeyPage}},
@@ -49,8 +49,8 @@ ShardHandlers::~ShardHandlers() {
 void ShardHandlers::Serve(const shardpb::Request& request, MonotonicTime deadline, Callback done) {
   if (request.has_observe()) return Observe(request.observe(), std::move(done));
   // A member that is still catching up would report that valid logins have expired.
-  if (!environment_.startup_gate.is_open()) return done(StillStartingError());
-  SharedLogins& logins = environment_.logins.shared();
+  if (!environment_.startup_gate.is_open()) return done(api::StillStartingError());
+  api::SharedLogins& logins = environment_.logins.shared();
   if (request.has_extend_login())
     return logins.ServeExtension(request.extend_login(), deadline, std::move(done));
   if (request.has_find_login())
@@ -78,7 +78,7 @@ void ShardHandlers::GrantLease(const shardpb::GrantLeaseRequest& request, Monoto
 void ShardHandlers::Withdraw(const shardpb::Request& request, MonotonicTime deadline,
                              Callback done) {
   const std::string& key = request.withdraw().key();
-  if (key.empty()) return done(ToStatus(kv::Error::kEmptyKey));
+  if (key.empty()) return done(api::ToStatus(kv::Error::kEmptyKey));
   const std::shared_ptr<const kv::ReadView> view = backend_.View();
   if (const shardpb::ShardState* state = view->shard_state();
       state != nullptr && kv::IsRoot(state)) {
@@ -86,25 +86,25 @@ void ShardHandlers::Withdraw(const shardpb::Request& request, MonotonicTime dead
     if (owner != state->name())
       return backend_.sharding()->Call(owner, request, deadline, std::move(done));
   }
-  Propose(TxnToWithdraw({.key = key,
-                         .create_revision = request.withdraw().create_revision(),
-                         .mod_revision = request.withdraw().mod_revision()}),
+  Propose(api::TxnToWithdraw({.key = key,
+                              .create_revision = request.withdraw().create_revision(),
+                              .mod_revision = request.withdraw().mod_revision()}),
           deadline, std::move(done));
 }
 
 void ShardHandlers::Propose(kv::Request request, MonotonicTime deadline, Callback done) {
   kv::Command command{std::move(request), {.member = environment_.self}};
   const kv::Error rejection = backend_.CheckAdmission(command.request, command.header);
-  if (rejection != kv::Error::kNone) return done(ToStatus(rejection));
+  if (rejection != kv::Error::kNone) return done(api::ToStatus(rejection));
   backend_.Propose(std::move(command), deadline,
                    [done = std::move(done)](const group::ProposeOutcome& outcome) {
                      if (outcome.failure != group::Failure::kNone)
-                       return done(ToStatus(outcome.failure));
+                       return done(api::ToStatus(outcome.failure));
                      const kv::Error error = outcome.result.error;
                      if (error != kv::Error::kNone && error != kv::Error::kLeaseExists)
-                       return done(ToStatus(error));
+                       return done(api::ToStatus(error));
                      done(shardpb::Response());
                    });
 }
 
-}  // namespace synod::api
+}  // namespace synod::sharding

@@ -9,12 +9,12 @@
 #include "services/api/call/environment.h"
 #include "services/api/store/store_reads.h"
 
-namespace synod::api {
+namespace synod::sharding {
 
 class ShardHandlers {
  public:
   // Installs the handlers for the lifetime of this object. `environment` must outlive it.
-  explicit ShardHandlers(CallEnvironment* environment);
+  explicit ShardHandlers(api::CallEnvironment* environment);
   ShardHandlers(const ShardHandlers&) = delete;
   ShardHandlers& operator=(const ShardHandlers&) = delete;
   ~ShardHandlers();
@@ -28,11 +28,11 @@ class ShardHandlers {
   void Withdraw(const shardpb::Request& request, MonotonicTime deadline, Callback done);
   void Propose(kv::Request request, MonotonicTime deadline, Callback done);
 
-  CallEnvironment& environment_;
+  api::CallEnvironment& environment_;
   cluster::Backend& backend_;
-  StoreReads lease_key_reads_;
+  api::StoreReads lease_key_reads_;
 };
 
-}  // namespace synod::api
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_CALLS_SHARD_HANDLERS_H_

@@ -11,7 +11,7 @@
 #include "services/api/call/shard_waits.h"
 #include "services/api/wire/error_table.h"
 
-namespace synod::api {
+namespace synod::sharding {
 namespace {
 
 using shardpb::ScanRequest;
@@ -33,7 +33,7 @@ absl::Status AsClusterFault(const absl::Status& status) {
 
 }  // namespace
 
-ShardScan::ShardScan(const AdmittedCall* call, GatherBudgets* budgets, Options options)
+ShardScan::ShardScan(const api::AdmittedCall* call, GatherBudgets* budgets, Options options)
     : call_(*call), budgets_(*budgets), options_(std::move(options)) {}
 
 void ShardScan::Open(kv::Revision revision, Mode mode, bool pin, Done done) {
@@ -95,14 +95,14 @@ shardpb::Request ShardScan::NewRequest(Mode mode) const {
   ScanRequest& scan = *request.mutable_scan();
   scan.set_mode(mode);
   scan.set_scan_id(id_);
-  SetClient(call_.client(), request);
+  api::SetClient(call_.client(), request);
   return request;
 }
 
 void ShardScan::Route() {
   const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
   // A member that is rebuilding its state may have no map for a while.
-  const shardpb::ShardMap& map = ShardMapOf(*view);
+  const shardpb::ShardMap& map = api::ShardMapOf(*view);
   for (Segment& segment : std::exchange(segments_, {})) {
     if (segment.is_checked) {
       segments_.push_back(std::move(segment));
@@ -125,7 +125,7 @@ void ShardScan::Align(std::function<void(kv::Revision)> done) {
     if (!revision.ok()) return Fail(AsClusterFault(revision.status()));
     done(*revision);
   };
-  sharding().Align({shards.begin(), shards.end()}, deadline_, OnLoopOf(call_, on_aligned));
+  sharding().Align({shards.begin(), shards.end()}, deadline_, api::OnLoopOf(call_, on_aligned));
 }
 
 void ShardScan::AddToRequests(const Segment& segment, Mode mode, bool pin, Requests& requests) {
@@ -215,7 +215,7 @@ void ShardScan::Send(const std::string& shard, shardpb::Request request,
     }
     call_.loop().Post([done, result = std::move(result)]() mutable { done(std::move(result)); });
   };
-  AwaitResource(
+  api::AwaitResource(
       call_, deadline_, [permit] { return permit->Resize(1); },
       [this, shard, on_response, request = std::move(request)](bool is_permitted) {
         if (is_permitted) return sharding().Call(shard, request, deadline_, on_response);
@@ -226,7 +226,7 @@ void ShardScan::Send(const std::string& shard, shardpb::Request request,
 
 void ShardScan::OnRejected(const std::string& shard, ScanResponse::Rejection rejection,
                            Done retry) {
-  if (rejection == ScanResponse::COMPACTED) return Fail(ToStatus(kv::Error::kCompacted));
+  if (rejection == ScanResponse::COMPACTED) return Fail(api::ToStatus(kv::Error::kCompacted));
   if (call_.backend().Now() + 2 * kScanRetryDelay >= deadline_) {
     return Fail(AsClusterFault(
         absl::UnavailableError(absl::StrCat("synod: timed out waiting for a range of shard ", shard,
@@ -241,14 +241,14 @@ void ShardScan::OnRejected(const std::string& shard, ScanResponse::Rejection rej
     return;
   }
   Align([this, route_and_retry](kv::Revision aligned) {
-    if (aligned < revision_) return Fail(ToStatus(kv::Error::kFutureRevision));
+    if (aligned < revision_) return Fail(api::ToStatus(kv::Error::kFutureRevision));
     route_and_retry();
   });
 }
 
 void ShardScan::Fail(const absl::Status& status) const {
   const auto on_error = options_.on_error;  // The callback may destroy `options_`.
-  on_error(call_.cancelled() ? ToStatus(kv::Error::kCancelled) : status);
+  on_error(call_.cancelled() ? api::ToStatus(kv::Error::kCancelled) : status);
 }
 
-}  // namespace synod::api
+}  // namespace synod::sharding

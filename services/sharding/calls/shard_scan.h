@@ -24,7 +24,7 @@
 #include "services/sharding/calls/gather_budgets.h"
 #include "services/store/kv/model/key_range.h"
 
-namespace synod::api {
+namespace synod::sharding {
 
 class ShardScan {
  public:
@@ -53,7 +53,7 @@ class ShardScan {
   using Position = std::deque<Segment>;  // The keys that have not been read, in the scan's order.
 
   // The pointers must outlive this object.
-  ShardScan(const AdmittedCall* call, GatherBudgets* budgets, Options options);
+  ShardScan(const api::AdmittedCall* call, GatherBudgets* budgets, Options options);
   ShardScan(const ShardScan&) = delete;
   ShardScan& operator=(const ShardScan&) = delete;
   ~ShardScan() { ReleasePins(); }
@@ -98,7 +98,7 @@ class ShardScan {
   void OnRejected(const std::string& shard, shardpb::ScanResponse::Rejection rejection, Done retry);
   void Fail(const absl::Status& status) const;
 
-  const AdmittedCall& call_;
+  const api::AdmittedCall& call_;
   GatherBudgets& budgets_;
   const Options options_;
   uint64_t id_ = 0;  // Identifies the pinned views. Zero if there are none.
@@ -109,6 +109,6 @@ class ShardScan {
   MonotonicTime deadline_;  // Applies to the current operation.
 };
 
-}  // namespace synod::api
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_CALLS_SHARD_SCAN_H_

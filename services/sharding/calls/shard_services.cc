@@ -13,7 +13,7 @@
 #include "services/api/wire/error_table.h"
 #include "services/replication/cluster/interface/sharding.h"
 
-namespace synod::api {
+namespace synod::sharding {
 namespace {
 
 using cluster::Sharding;
@@ -26,9 +26,9 @@ absl::Status ShardingDisabledError() {
 }
 
 template <class Request, class Response, auto kOperation>
-class ShardAdminCall final : public UnaryCall<Request, Response> {
+class ShardAdminCall final : public api::UnaryCall<Request, Response> {
  public:
-  using UnaryCall<Request, Response>::UnaryCall;
+  using api::UnaryCall<Request, Response>::UnaryCall;
 
  private:
   void Begin() override { this->reader().Authorize(/*linearizable=*/true); }
@@ -57,7 +57,7 @@ using MapChangeCall = ShardAdminCall<Request, shardpb::ShardMap, kOperation>;
 class ShardPeerCall final : public GrpcCall {
  public:
   // `is_authenticated` only selects the limits. Sharding::Serve() decides what the caller may do.
-  ShardPeerCall(const GrpcCallArgs& args, CallEnvironment* environment,
+  ShardPeerCall(const GrpcCallArgs& args, api::CallEnvironment* environment,
                 cluster::ShardCredentials credentials, bool is_authenticated)
       : GrpcCall(args),
         environment_(*environment),
@@ -82,7 +82,7 @@ class ShardPeerCall final : public GrpcCall {
     SetMaxMessageBytes(kMaxAnonymousShardRequestBytes);
     if (anonymous_reservation_.Resize(1)) return;
     RecordLimit(Limit::kStreams);
-    AbortWithStatus(ToStatus(group::Failure::kOverloaded));
+    AbortWithStatus(api::ToStatus(group::Failure::kOverloaded));
   }
 
   void OnMessage(absl::string_view bytes) override {
@@ -116,7 +116,7 @@ class ShardPeerCall final : public GrpcCall {
     Logger* const logger = environment_.options.logger;
     if (logger != nullptr && (is_join_ || absl::IsUnauthenticated(result.status()))) {
       logger->Audit({.action = is_join_ ? "ShardJoin" : "ShardCall",
-                     .outcome = CallAuditOutcome(result.status(), /*started=*/is_join_),
+                     .outcome = api::CallAuditOutcome(result.status(), /*started=*/is_join_),
                      .is_authentication = !result.ok(),
                      .client = connection().host(),
                      .error = std::string(result.status().message())});
@@ -124,10 +124,10 @@ class ShardPeerCall final : public GrpcCall {
     Finish(result.status(), {}, result.ok() ? GrpcFrame(*result) : std::string());
   }
 
-  CallEnvironment& environment_;
+  api::CallEnvironment& environment_;
   const cluster::ShardCredentials credentials_;
   const bool is_authenticated_;
-  CallDeadline deadline_;
+  api::CallDeadline deadline_;
   MemoryShare anonymous_reservation_;
   shardpb::Request request_;
   State state_ = State::kAwaitingRequest;
@@ -136,17 +136,17 @@ class ShardPeerCall final : public GrpcCall {
 
 }  // namespace
 
-ShardServices::ShardServices(CallEnvironment* environment)
+ShardServices::ShardServices(api::CallEnvironment* environment)
     : environment_(*environment),
       sharding_(environment->backend->sharding()),
       request_budget_(2 * kMaxShardMessageBytes),
       limits_{.max_message_bytes = kMaxShardMessageBytes,
               .request_budget = &request_budget_,
               .out_of_memory_error = absl::UnavailableError("synod: too many calls from shards"),
-              .shutdown_error = ToStatus(group::Failure::kStopped)} {}
+              .shutdown_error = api::ToStatus(group::Failure::kStopped)} {}
 
-void ShardServices::Register(const CallRegistry& calls) {
-  using enum Method;
+void ShardServices::Register(const api::CallRegistry& calls) {
+  using enum etcd::Method;
   calls.Add<MapChangeCall<shardpb::AddShardRequest, &Sharding::AddShard>>(kAddShard);
   calls.Add<MapChangeCall<shardpb::RemoveShardRequest, &Sharding::RemoveShard>>(kRemoveShard);
   calls.Add<MapChangeCall<shardpb::MoveRequest, &Sharding::StartMove>>(kStartMove);
@@ -166,4 +166,4 @@ void ShardServices::Register(const CallRegistry& calls) {
   };
 }
 
-}  // namespace synod::api
+}  // namespace synod::sharding

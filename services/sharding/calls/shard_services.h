@@ -11,23 +11,23 @@
 #include "common/limits/memory_budget.h"
 #include "services/api/call/admitted_call.h"
 
-namespace synod::api {
+namespace synod::sharding {
 
 class ShardServices {
  public:
   // `environment` must outlive this object, and this object must outlive the calls.
-  explicit ShardServices(CallEnvironment* environment);
+  explicit ShardServices(api::CallEnvironment* environment);
 
-  void Register(const CallRegistry& calls);
+  void Register(const api::CallRegistry& calls);
 
  private:
-  CallEnvironment& environment_;
+  api::CallEnvironment& environment_;
   cluster::Sharding* const sharding_;  // May be null.
   // Authenticated shards have their own limits, so that clients cannot starve them.
   MemoryBudget request_budget_;
   const GrpcServerLimits limits_;
 };
 
-}  // namespace synod::api
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_CALLS_SHARD_SERVICES_H_

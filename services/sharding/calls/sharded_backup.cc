@@ -9,7 +9,7 @@
 #include "services/api/wire/error_table.h"
 #include "services/store/kv/shard/import_key.h"
 
-namespace synod::api {
+namespace synod::sharding {
 namespace {
 
 constexpr size_t kBackupPageBytes = 1 << 20;
@@ -20,7 +20,7 @@ constexpr int kMaxBackupAttempts = 3;
 
 }  // namespace
 
-ShardedBackup::ShardedBackup(const AdmittedCall* call, GatherBudgets* budgets, Options options)
+ShardedBackup::ShardedBackup(const api::AdmittedCall* call, GatherBudgets* budgets, Options options)
     : call_(*call),
       options_(std::move(options)),
       scan_(call, budgets,
@@ -44,7 +44,7 @@ void ShardedBackup::RenewPinsLater() {
 void ShardedBackup::Open() {
   const auto on_readable = [this](group::Failure failure) {
     if (failure != group::Failure::kNone && !options_.allow_stale)
-      return OnError(ToStatus(failure));
+      return OnError(api::ToStatus(failure));
     ++attempts_;
     PostToWorker([this] {
       const auto& [dir, reserve_bytes] = call_.options().backups;
@@ -111,7 +111,7 @@ void ShardedBackup::Finish(const absl::Status& status) {
   PostToWorker([this, status, done = options_.done] {
     auto result = status.ok() ? builder_->Finish(scan_.revision(), options_.damaged_values,
                                                  [this] { return call_.cancelled(); })
-                              : ShardedCalls::BackupResult(status);
+                              : api::ShardedCalls::BackupResult(status);
     builder_.reset();
     root_view_.reset();
     done(std::move(result));
@@ -124,4 +124,4 @@ void ShardedBackup::PostToWorker(std::function<void()> work) {
   call_.loop().AddTimer(kBackupQueueRetryInterval, [this, work] { PostToWorker(work); });
 }
 
-}  // namespace synod::api
+}  // namespace synod::sharding

@@ -16,14 +16,14 @@
 #include "services/sharding/calls/shard_scan.h"
 #include "services/store/etcd_snapshot/backup_stream.h"
 
-namespace synod::api {
+namespace synod::sharding {
 
-class ShardedBackup final : public ShardedCalls::Task {
+class ShardedBackup final : public api::ShardedCalls::Task {
  public:
-  using Options = ShardedCalls::BackupOptions;
+  using Options = api::ShardedCalls::BackupOptions;
 
   // The pointers must outlive this object.
-  ShardedBackup(const AdmittedCall* call, GatherBudgets* budgets, Options options);
+  ShardedBackup(const api::AdmittedCall* call, GatherBudgets* budgets, Options options);
 
   void Start() override;
 
@@ -38,7 +38,7 @@ class ShardedBackup final : public ShardedCalls::Task {
   // Runs `work` on the thread for full scans, as soon as its queue has room.
   void PostToWorker(std::function<void()> work);
 
-  const AdmittedCall& call_;
+  const api::AdmittedCall& call_;
   const Options options_;
   ShardScan scan_;
   int attempts_ = 0;  // The number of times that copying has started.
@@ -47,6 +47,6 @@ class ShardedBackup final : public ShardedCalls::Task {
   std::optional<etcd_snapshot::BackupBuilder> builder_;
 };
 
-}  // namespace synod::api
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_CALLS_SHARDED_BACKUP_H_

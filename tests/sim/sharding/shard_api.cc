@@ -35,7 +35,7 @@ void ServeRead(const NodeCall& call) {
   const bool skips_ownership = call.world.IsInjected(Bug::kReadWithoutOwnership) &&
                                request.revision == 0 && !MaySpanShards(call.operation->keys);
   if (view->shard_state() != nullptr && !skips_ownership) {
-    const auto placed = api::PlaceRead(*view, request, /*replayed_revision=*/0);
+    const auto placed = sharding::PlaceRead(*view, request, /*replayed_revision=*/0);
     if (!placed.ok())
       return fail(placed.status(), absl::IsOutOfRange(placed.status()) ? kv::Error::kCompacted
                                                                        : kv::Error::kWrongShard);

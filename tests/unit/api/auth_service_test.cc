@@ -322,7 +322,7 @@ TEST(AuthServiceTest, CertificateIdentifiesUserUnlessCallIsForwarded) {
   options.cert_common_name_auth = true;
   AuthEnabledNode member;
   const auto server =
-      *ClientServer::Start(std::move(options), &member.harness.node, api::NewShardedCalls);
+      *ClientServer::Start(std::move(options), &member.harness.node, sharding::NewShardedCalls);
   const auto put = [&](const std::string& metadata) {
     const auto channel = grpc::CreateChannel(absl::StrCat("127.0.0.1:", server->ports().at(0)),
                                              ChannelCredentials(certificates["root"]));

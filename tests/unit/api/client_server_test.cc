@@ -369,7 +369,7 @@ TEST(ClientServerTest, PortInUseErrorIncludesAddress) {
   ClientServerOptions options;
   options.listen = {"127.0.0.1:0", harness.address()};
   TestNode node;
-  const auto second_server = ClientServer::Start(options, &node, api::NewShardedCalls);
+  const auto second_server = ClientServer::Start(options, &node, sharding::NewShardedCalls);
   ASSERT_EQ(second_server.status().code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_TRUE(absl::StrContains(second_server.status().message(), harness.address()))
       << second_server.status();
@@ -377,17 +377,17 @@ TEST(ClientServerTest, PortInUseErrorIncludesAddress) {
       << second_server.status();
 
   options.listen = {"no.such.host.invalid:1"};
-  EXPECT_EQ(ClientServer::Start(options, &node, api::NewShardedCalls).status().code(),
+  EXPECT_EQ(ClientServer::Start(options, &node, sharding::NewShardedCalls).status().code(),
             absl::StatusCode::kInvalidArgument);
   options.listen = {};
-  EXPECT_FALSE(ClientServer::Start(options, &node, api::NewShardedCalls).ok());
+  EXPECT_FALSE(ClientServer::Start(options, &node, sharding::NewShardedCalls).ok());
 }
 
 TEST(ClientServerTest, ServesOnEveryAddress) {
   TestNode node;
   ClientServerOptions options;
   options.listen = {"127.0.0.1:0", "127.0.0.1:0"};
-  auto server = ClientServer::Start(options, &node, api::NewShardedCalls);
+  auto server = ClientServer::Start(options, &node, sharding::NewShardedCalls);
   ASSERT_TRUE(server.ok()) << server.status();
   ASSERT_EQ((*server)->ports().size(), 2u);
   for (const uint16_t port : (*server)->ports()) {

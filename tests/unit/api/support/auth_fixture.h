@@ -41,7 +41,9 @@ class AuthFixture : public ::testing::Test {
     ApplyAuthChange(kv::GrantRole{"u", "all"});
   }
 
-  void StartServer() { server_ = *ClientServer::Start(options_, &node_, api::NewShardedCalls); }
+  void StartServer() {
+    server_ = *ClientServer::Start(options_, &node_, sharding::NewShardedCalls);
+  }
   // Starts the server and waits until it is ready, that is, until it has completed a linearizable
   // read.
   void Serve() {

@@ -23,7 +23,7 @@ class NodeWithServer {
  public:
   explicit NodeWithServer(ClientServerOptions options = {}) {
     options.listen = {"127.0.0.1:0"};
-    auto start_result = ClientServer::Start(std::move(options), &node, api::NewShardedCalls);
+    auto start_result = ClientServer::Start(std::move(options), &node, sharding::NewShardedCalls);
     EXPECT_TRUE(start_result.ok()) << start_result.status();
     server = *std::move(start_result);
     // The server performs a linearizable read at startup. Wait for that read to complete before the

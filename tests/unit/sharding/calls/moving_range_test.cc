@@ -21,7 +21,7 @@
 #include "synod/store/v1/store.grpc.pb.h"
 #include "tests/unit/api/support/candidates_fixture.h"
 
-namespace synod::api {
+namespace synod::sharding {
 namespace {
 
 using ::testing::ElementsAre;
@@ -99,10 +99,10 @@ class ScriptedSharding final : public cluster::Sharding {
   std::map<shardpb::Request::KindCase, Handler> handlers_;
 };
 
-class MovingRangeTest : public CandidatesTest {
+class MovingRangeTest : public api::CandidatesTest {
  protected:
   using Metadata = std::map<std::string, std::string>;
-  using PendingLock = AsyncCall<v3lockpb::LockResponse>;
+  using PendingLock = api::AsyncCall<v3lockpb::LockResponse>;
 
   MovingRangeTest() {
     harness.node.set_sharding(&sharding);
@@ -138,8 +138,8 @@ class MovingRangeTest : public CandidatesTest {
   }
 
   // Runs `call`, and sets `redirect` and `outcome` to its trailers.
-  std::string Send(const Metadata& metadata, absl::FunctionRef<grpc::Status(Context*)> call) {
-    Context context;
+  std::string Send(const Metadata& metadata, absl::FunctionRef<grpc::Status(api::Context*)> call) {
+    api::Context context;
     for (const auto& [key, value] : metadata) context.AddMetadata(key, value);
     const grpc::Status status = call(&context);
     Metadata trailers;
@@ -147,21 +147,22 @@ class MovingRangeTest : public CandidatesTest {
       trailers[std::string(key.data(), key.size())].assign(value.data(), value.size());
     redirect = trailers[etcd::kRedirectKey];
     outcome = trailers[rpc::kOutcomeKey];
-    return Text(status);
+    return api::Text(status);
   }
   std::string Put(const std::string& key, const Metadata& metadata = {}) {
     etcdserverpb::PutRequest request;
     request.set_key(key);
     etcdserverpb::PutResponse response;
     return Send(metadata,
-                [&](Context* context) { return store->Put(context, request, &response); });
+                [&](api::Context* context) { return store->Put(context, request, &response); });
   }
   std::string Get(const std::string& key, int64_t revision = 0, const Metadata& metadata = {}) {
     etcdserverpb::RangeRequest request;
     request.set_key(key);
     request.set_revision(revision);
     request.set_serializable(true);
-    return Send(metadata, [&](Context* context) { return store->Range(context, request, &got); });
+    return Send(metadata,
+                [&](api::Context* context) { return store->Range(context, request, &got); });
   }
   // Returns a call that waits with the key "l/2" behind the holder "l/1".
   std::unique_ptr<PendingLock> StartWaiter() {
@@ -186,7 +187,7 @@ class MovingRangeTest : public CandidatesTest {
   }
 
   ScriptedSharding sharding;
-  CallEnvironment environment{ClientServerOptions(), &harness.node};
+  api::CallEnvironment environment{api::ClientServerOptions(), &harness.node};
   std::optional<ShardHandlers> handlers;
   std::unique_ptr<etcdserverpb::KV::Stub> store = etcdserverpb::KV::NewStub(harness.channel);
   shardpb::ShardMap map;
@@ -214,13 +215,14 @@ TEST_F(MovingRangeTest, CanceledUsageCallStopsScanOfNewOwner) {
   sharding.alignment = frozen_revision;
   static std::atomic<int> started_scans;  // A StoreReader cannot capture.
   started_scans = 0;
-  const StoreReader scan = [](const shardpb::Request&, const kv::ReadView&, kv::ReadLimits limits) {
+  const api::StoreReader scan = [](const shardpb::Request&, const kv::ReadView&,
+                                   kv::ReadLimits limits) {
     ++started_scans;
     EXPECT_TRUE(testing::Await(absl::Seconds(20), [&] { return limits.is_cancelled(); }));
-    return ShardResult(absl::CancelledError());
+    return api::ShardResult(absl::CancelledError());
   };
-  StoreReads new_owner(&environment, {{shardpb::Request::kUsage, scan}});
-  AsyncCall<store::v1::UsageResponse> call([this](auto* context, auto* response) {
+  api::StoreReads new_owner(&environment, {{shardpb::Request::kUsage, scan}});
+  api::AsyncCall<store::v1::UsageResponse> call([this](auto* context, auto* response) {
     return store::v1::Store::NewStub(harness.channel)->Usage(context, {}, response);
   });
   // The second scan runs on the thread for long reads.
@@ -283,13 +285,13 @@ TEST_F(MovingRangeTest, ListsLeaseKeysAgainIfMapChanges) {
     response.mutable_lease_keys()->add_keys("m/a");
     return response;
   };
-  Context context;
+  api::Context context;
   etcdserverpb::LeaseTimeToLiveRequest request;
   request.set_id(1);
   request.set_keys(true);
   etcdserverpb::LeaseTimeToLiveResponse response;
-  ASSERT_EQ(Text(etcdserverpb::Lease::NewStub(harness.channel)
-                     ->LeaseTimeToLive(&context, request, &response)),
+  ASSERT_EQ(api::Text(etcdserverpb::Lease::NewStub(harness.channel)
+                          ->LeaseTimeToLive(&context, request, &response)),
             "OK");
   EXPECT_THAT(response.keys(), ElementsAre("a", "l/a", "m/a"));
 }
@@ -340,7 +342,7 @@ TEST_F(MovingRangeTest, PreviousOwnerResumesObserveThroughFinalRevision) {
   Enter(shardpb::Range::MOVED);
   std::vector<std::string> values;
   const std::string status =
-      Send({{etcd::kResumeRevisionKey, absl::StrCat(first)}}, [&](Context* context) {
+      Send({{etcd::kResumeRevisionKey, absl::StrCat(first)}}, [&](api::Context* context) {
         v3electionpb::LeaderRequest request;
         request.set_name("l");
         v3electionpb::Election::Stub election(harness.channel);
@@ -357,7 +359,7 @@ TEST_F(MovingRangeTest, PreviousOwnerResumesObserveThroughFinalRevision) {
 // The root was restored from a backup, so its first login has just created the signing key.
 TEST(ShardTokenKeyTest, FetchesMissingKeyBeforeRejectingToken) {
   ScriptedSharding sharding;
-  NodeWithServer shard;
+  api::NodeWithServer shard;
   shard.node.set_sharding(&sharding);
   shardpb::Command command;
   command.mutable_join()->set_name("s1");
@@ -375,17 +377,19 @@ TEST(ShardTokenKeyTest, FetchesMissingKeyBeforeRejectingToken) {
   users.Apply(kv::GrantRole{"root", "root"});
   users.Apply(kv::EnableAuth());
   sync();
-  users.Apply(kv::InitTokenKey{NewTokenKey()});
+  users.Apply(kv::InitTokenKey{api::NewTokenKey()});
   sharding.on_align = sync;
 
   const SystemClock clock;
-  Context context;
-  context.AddMetadata(etcd::kTokenKey,
-                      TokenProvider(nullptr, kDefaultTokenTtl, &clock).Sign("root", users));
+  api::Context context;
+  context.AddMetadata(
+      etcd::kTokenKey,
+      api::TokenProvider(nullptr, api::kDefaultTokenTtl, &clock).Sign("root", users));
   etcdserverpb::TxnResponse response;
-  EXPECT_EQ(Text(etcdserverpb::KV::NewStub(shard.channel)->Txn(&context, {}, &response)), "OK");
+  EXPECT_EQ(api::Text(etcdserverpb::KV::NewStub(shard.channel)->Txn(&context, {}, &response)),
+            "OK");
   EXPECT_EQ(sharding.alignment_count, 1);
 }
 
 }  // namespace
-}  // namespace synod::api
+}  // namespace synod::sharding

@@ -9,7 +9,7 @@
 #include "etcd/kv.pb.h"
 #include "tests/unit/store/kv/support/store.h"
 
-namespace synod::api {
+namespace synod::sharding {
 namespace {
 
 using shardpb::ScanRequest;
@@ -112,4 +112,4 @@ TEST_F(ScanPagesTest, ServesFrozenRangeOnlyThroughItsFrozenRevision) {
 }
 
 }  // namespace
-}  // namespace synod::api
+}  // namespace synod::sharding
