@@ -1,4 +1,18 @@
 # The client API: etcd's services, the cluster view, health checking and reflection.
+# client_server.h assembles the services. A put or a get starts in etcd/kv_service.cc.
+#
+# The services:
+#   etcd/         KV, Lease, Cluster, Maintenance and Auth, and Synod's extensions of them
+#   locks/        Lock and Election
+#   watch/        Watch, and the threads that deliver events
+#   store/        Store, which reports usage, history, changes and load
+#   status/       health checks, and the stream of the cluster view for balancers
+# What they are built on:
+#   call/         the life cycle of a call: admission, the stages of reads and writes, the response
+#   auth/         passwords, tokens and their expiry
+#   scheduling/   the queues in which reads and writes wait for a quorum or for their turn
+#   telemetry/    load samples, slow requests and traces
+#   wire/         conversions to etcd's messages and errors
 synod_library(api
   SOURCES
     client_server.cc reflection_service.cc

@@ -3,6 +3,9 @@
 // Hashing takes about 50 ms at cost 10, so callers should use dedicated threads. The time doubles
 // with each increment of the cost.
 //
+// The hashes are replicated through the log. That reveals nothing more to someone who can read a
+// member's data directory, which holds all stored data.
+//
 // Thread safety: all functions are stateless.
 #ifndef SYNOD_SERVICES_API_AUTH_PASSWORDS_H_
 #define SYNOD_SERVICES_API_AUTH_PASSWORDS_H_

@@ -44,7 +44,8 @@ bool RequiresUser(Method method) {
   return !IsPublic(method) && method != Method::kWatch;
 }
 
-// The other shards have a copy of the users, so they serve the public methods themselves.
+// Returns whether only the root shard serves `method`. The other shards have a copy of the users,
+// so they serve the public methods themselves.
 bool IsRootOnly(Method method) {
   const absl::string_view path = etcd::GetMethodInfo(method).path;
   return method == Method::kCompact || etcd::IsStoreMethod(method) ||
@@ -68,7 +69,8 @@ bool IsReplayable(Method method) {
          method == Method::kDeleteRange || method == Method::kTxn;
 }
 
-// Returns whether the balancer that sent `headers` has removed its client's continuation.
+// Returns whether the continuation in `headers` comes from a balancer rather than from its client.
+// That holds only if every balancer on the path declares that it removes its clients' values.
 bool HasOwnContinuation(const HeaderList& headers) {
   for (size_t i = 0; i < headers.size(); ++i) {
     if (headers.name(i) == etcd::kForwardedKey && headers.value(i) != etcd::kForwardedContinuation)

@@ -7,6 +7,10 @@
 // Authentication can fail merely because the local auth store is stale. Before rejecting a call,
 // the member therefore performs a linearizable read and tries again.
 //
+// If a member fails in the middle of a large response, a balancer repeats the call on another
+// member and names the origin of the first response (common/etcd/response_origin.h). Such a
+// "replay" must produce the same bytes, because the client has already received some of them.
+//
 // Thread safety: same as GrpcCall. After admission, any thread may use the const methods.
 #ifndef SYNOD_SERVICES_API_CALL_ADMITTED_CALL_H_
 #define SYNOD_SERVICES_API_CALL_ADMITTED_CALL_H_

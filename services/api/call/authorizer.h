@@ -6,6 +6,8 @@
 //     write before proposing it, but only to keep denied writes out of the log (write_submitter.h).
 //   - Any other operation, such as a membership change or a lease renewal, is authorized after a
 //     linearizable read (see ScheduledRead::Authorize()).
+//   - Serializable reads, Status and forced backups rely on the local state, so that they remain
+//     available without a quorum.
 //
 // Thread safety: the const methods may be called from any thread once the call has been admitted.
 #ifndef SYNOD_SERVICES_API_CALL_AUTHORIZER_H_

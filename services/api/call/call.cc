@@ -20,6 +20,7 @@ namespace {
 
 constexpr absl::Duration kPieceRetryInterval = absl::Milliseconds(20);  // If the pool is full.
 
+// Limit on a write's wait for the root shard if CallEnvironment::root_wait_budget is exhausted.
 constexpr absl::Duration kMaxRootWaitOverBudget = absl::Milliseconds(500);
 
 bool IsObserved(const ClientServerOptions& options, Method method) {
@@ -128,6 +129,7 @@ MonotonicTime Call::BeginRootWait() {
 
 bool Call::ReserveResponseMemory(size_t bytes) {
   if (bytes < kMinChargedResponseBytes) return true;
+  // A small read must not block. It restarts as a large read, which waits for the client.
   if (reader_.is_small() && !environment().large_reads.HasCapacity(client())) return false;
   if (reader_.kind() != ReadKind::kLarge) return response_memory_.Resize(bytes);
   return response_memory_.Await(bytes, [this] { return reader_.IsAbandoned(); });
@@ -153,6 +155,7 @@ void Call::FailWith(group::Failure failure) {
 void Call::PinView(std::shared_ptr<const kv::ReadView> view) {
   if (unpin_timer_) return;
   pinned_view_ = view;
+  // The timer does nothing but own the view until it fires.
   unpin_timer_ = loop().AddTimer(options().max_view_pin_time(), [view = std::move(view)] {});
 }
 

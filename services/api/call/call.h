@@ -46,7 +46,8 @@
 
 namespace synod::api {
 
-// A balancer holds a smaller response until it is complete, even in the form of JSON.
+// A response of at least this size announces its origin, so that a balancer can continue it on
+// another member. A balancer buffers a smaller response completely, even after conversion to JSON.
 inline constexpr size_t kMinReplayableBytes = 8 << 10;
 
 class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSubmitter::Owner {

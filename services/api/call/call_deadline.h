@@ -1,5 +1,6 @@
 // Computes the deadline of a call from the client's deadline and the server's request timeout. All
-// times are on the backend's clock.
+// times are on the backend's clock. A call times out shortly before the client's deadline, so that
+// the client receives the cause instead of a bare DEADLINE_EXCEEDED.
 //
 // Thread safety: used by one thread at a time.
 #ifndef SYNOD_SERVICES_API_CALL_CALL_DEADLINE_H_

@@ -104,8 +104,8 @@ struct ClientServerOptions {
   absl::Duration watch_progress_interval = absl::Minutes(10);
 
   // `dir` is the scratch directory in which the records of a backup are sorted (see
-  // backup/sorted_records.h). If it is empty, backups are disabled. `reserve_bytes` is the amount
-  // of disk space that a backup must leave free.
+  // etcd_snapshot/sorted_records.h). If it is empty, backups are disabled. `reserve_bytes` is the
+  // amount of disk space that a backup must leave free.
   struct {
     std::string dir;
     uint64_t reserve_bytes = 0;

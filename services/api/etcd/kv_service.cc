@@ -120,7 +120,8 @@ class KvCall : public UnaryCall<Request, Response> {
   absl::string_view LoggedKey() const final { return FirstKey(this->request_); }
 
  private:
-  // The limit on the gRPC message bounds the bytes that do not count.
+  // Returns the size that counts toward --max-request-bytes. The guard of a guarded put is exempt
+  // (see etcd::kGuardedPutKey). The limit on the gRPC message still bounds its size.
   size_t CountedBytes() const {
     if constexpr (std::is_same_v<Request, pb::TxnRequest>) {
       if (this->Metadata(etcd::kGuardedPutKey) == "true" && IsGuardedPut(this->request_))
@@ -151,6 +152,7 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
     if (view.shard_state() != nullptr &&
         !sharded_calls().PlaceRange(*this, view, request_, revision, gatherer_))
       return;
+    // The revision is older than the view only in a replay, or if the keys are leaving this shard.
     if (range_.revision <= 0 && revision < view.revision()) range_.revision = revision;
     if (kv::IsPointRead(range_)) return ReadOneKey(view, revision);
     auto read = std::make_shared<kv::RangeRequest>(range_);
@@ -436,6 +438,7 @@ class CompactCall final : public KvCall<pb::CompactionRequest, pb::CompactionRes
   using KvCall::KvCall;
 
   void Begin() override {
+    // Preparing the shards makes them do work, so the client must be authorized first.
     if (is_sharded()) return reader().Authorize(/*linearizable=*/false);
     Propose();
   }

@@ -57,6 +57,7 @@ class LargeReadScheduler {
     FairPool worker{1, std::numeric_limits<size_t>::max()};  // `queue_slots_` limits its queue.
   };
 
+  // Returns the lane that `principal` is already using, or else the one with fewer reads.
   Lane& LaneOf(uint64_t principal) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Schedules the client's next read, unless the client already has a read scheduled or has reached
   // its memory limit. Removes the client if it has no reads left.

@@ -25,8 +25,10 @@ constexpr int kAllowanceGrowthFactor = 4;
 constexpr int64_t kDeadKeysPerOperation = 64;
 constexpr int64_t kMaxBoundedDeadKeys = 100'000;
 
+// Under contention, a write extends its client's pause by this multiple of its time in the applier.
 constexpr int kPauseFactor = 3;
 constexpr absl::Duration kMaxBurstCredit = absl::Milliseconds(48);  // The pause for one window.
+// Contention is assumed to last this long after the last write of a competing client.
 constexpr absl::Duration kContentionMemory = absl::Seconds(1);
 // A process or disk stall can make one write look very slow, which must not lock its client out.
 constexpr absl::Duration kMaxClientPause = absl::Seconds(3);

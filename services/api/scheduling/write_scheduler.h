@@ -34,6 +34,9 @@ namespace synod::api {
 //   4. While others are writing too, a client is paused so that it uses at most a third of the
 //      time. Otherwise a slightly slower member would fall behind, and so would its reads.
 //
+// Without authentication, a client can evade the pause by opening more connections, but it gains no
+// advantage over other hosts.
+//
 // Thread safety: not thread-safe. WriteScheduler does the locking and supplies the current time.
 class WriteQueue {
  public:
@@ -87,7 +90,8 @@ class WriteQueue {
     // Exponentially decaying sums over the applied writes.
     double recent_nanoseconds = 0;
     double recent_operations = 0;
-    // Trails the last use slightly, which permits a burst.
+    // Each write under contention advances this time. It may be slightly in the past, so that a
+    // client that has been idle can send a burst before it is paused.
     MonotonicTime paused_until = MonotonicTime::InfinitePast();
     bool is_scheduled = false;  // The account is in `run_queue_`.
   };

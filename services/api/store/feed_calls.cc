@@ -19,7 +19,8 @@ namespace synod::api {
 namespace {
 
 constexpr size_t kMaxChangePageBytes = 8 << 20;
-// The shards divide a page into at most this many parts, because one of them may have all changes.
+// Each shard may fill an equal part of a page. The number of parts is limited, because pages would
+// otherwise be tiny when one of many shards has all the changes.
 constexpr int kMaxChangePageParts = 4;
 constexpr uint32_t kDefaultLeasesPerPage = 1000;
 constexpr uint32_t kMaxLeasesPerPage = 10'000;

@@ -131,6 +131,7 @@ absl::Status TimeTooOldError(int64_t time_ms, absl::Span<const kv::TimeMark> mar
   return absl::OutOfRangeError(message);
 }
 
+// Reads one page of a key's versions from the shard that owned the key at the requested revision.
 class HistoryCall final
     : public UnaryCall<storepb::HistoryRequest, storepb::HistoryResponse, StoreCall> {
  public:
@@ -180,6 +181,8 @@ class HistoryCall final
   storepb::HistoryResponse::Version& oldest() { return *response_.mutable_versions()->rbegin(); }
 };
 
+// Converts a time to a revision. The first round finds the highest revision that any shard had
+// reached by then. Later rounds lower it until it excludes every later write to the prefix.
 class RevisionAtCall final
     : public UnaryCall<storepb::RevisionAtRequest, storepb::RevisionAtResponse, StoreCall> {
  public:

@@ -108,7 +108,7 @@ void StoreReads::Run(std::shared_ptr<Task> task) {
     ShardResult result = reader(task->request, *backend_.View(), {must_stop});
     if (result.ok() || !was_stopped) return Finish(*task, std::move(result));
   }
-  // The root would retry the other errors on another member.
+  // This case comes first, because the root would retry the errors below on another member.
   if (task->is_cancelled_by_root)
     return Finish(*task, absl::AbortedError("synod: the read of the store was canceled"));
   if (environment_.stopping) return Finish(*task, ToStatus(group::Failure::kStopped));

@@ -41,6 +41,7 @@ class Gatherer final : public api::ShardedCalls::Task {
                .on_error = [this](const absl::Status& status) { OnError(status); }}),
         piece_permit_(&budgets->pieces(), call->client()) {}
 
+  // Most responses fit in one piece, so views are pinned only once a read turns out to need them.
   void Start() override { OpenScan(/*pin=*/false); }
   void OnChunkSent() override { StartPiece(); }
 
@@ -65,10 +66,12 @@ class Gatherer final : public api::ShardedCalls::Task {
           call_.authorizer().Authorize(call_.RequiredAccess(), *view, [] { return false; });
       if (!status.ok()) return Fail(status);
     }
+    // A client with many unread responses may not start another one. A response that has begun must
+    // continue, because the client may be waiting for it before it reads the others.
     const auto try_acquire = [this] {
-      const bool is_reading =
+      const bool may_fetch =
           has_sent_ || call_.environment().large_reads.HasCapacity(call_.client());
-      return is_reading && piece_permit_.Resize(1);
+      return may_fetch && piece_permit_.Resize(1);
     };
     Await(try_acquire, [this] { FillPiece(); });
   }
@@ -81,6 +84,7 @@ class Gatherer final : public api::ShardedCalls::Task {
     return call_.replayed_revision() > 0 ? call_.replayed_revision() : ShardScan::kAligned;
   }
 
+  // As in etcd, a read of a past revision reports the current revision in its header.
   kv::Revision HeaderRevision() const {
     if (range_.revision <= 0) return scan_.revision();
     if (call_.replayed_revision() > 0) return call_.replayed_revision();
@@ -115,6 +119,7 @@ class Gatherer final : public api::ShardedCalls::Task {
       Measure(remaining_pairs_);
     };
     if (has_all_pairs()) return measure();
+    // A message cannot start again once its length is sent, so it must outlast a compaction.
     scan_.Pin(measure);
   }
 

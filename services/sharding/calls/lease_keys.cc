@@ -62,6 +62,7 @@ void LeaseKeyWalk::OnPage(const absl::StatusOr<shardpb::Response>& response) {
   if (call_.cancelled()) return Finish(api::ToStatus(kv::Error::kCancelled));
   if (!response.ok()) return FailBecauseOfShard(response.status());
   const shardpb::LeaseKeysResponse& page = response->lease_keys();
+  // Either side may be the one that is behind, so pause until the new map has reached both.
   if (page.map_version() != map_version_) {
     if (call_.backend().Now() + kLeaseWalkRestartDelay >= call_.deadline().value()) {
       return FailBecauseOfShard(absl::UnavailableError(

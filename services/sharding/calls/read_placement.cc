@@ -13,6 +13,8 @@ absl::StatusOr<PlacedRead> PlaceRead(const kv::ReadView& view, const kv::RangeRe
   const kv::Revision revision = range.revision > 0 ? range.revision : replayed_revision;
   const kv::Placement placement = kv::Locate(state, {range.key, range.range_end}, revision);
   if (placement.is_local()) return PlacedRead{placement.max_revision};
+  // This shard may lack the revision only because some of the keys moved here later. Their previous
+  // owner can then still serve them.
   const bool crosses_final_revision = placement.kind == kv::Placement::Kind::kCompacted &&
                                       !range.range_end.empty() &&
                                       revision >= view.compact_revision();

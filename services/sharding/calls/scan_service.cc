@@ -9,6 +9,7 @@
 namespace synod::sharding {
 namespace {
 
+// A pin must expire, because the root may fail without releasing it. Long scans renew their pins.
 constexpr absl::Duration kScanPinTime = absl::Seconds(30);
 constexpr absl::Duration kMaxScanCatchUpTime = absl::Milliseconds(500);
 constexpr size_t kMaxQueuedScans = 4096;
@@ -61,8 +62,10 @@ void ScanService::Start(std::shared_ptr<Task> task) {
 void ScanService::CatchUp(std::shared_ptr<Task> task) {
   task->has_caught_up = true;
   const MonotonicTime now = backend_.Now();
+  // The short wait leaves the root time to try another member.
   const MonotonicTime deadline = now + std::min(kMaxScanCatchUpTime, (task->deadline - now) / 2);
   backend_.AwaitReadable(deadline, [this, task](group::Failure failure) {
+    // A scan of the newest revision accepts stale data, so that a backup works without a quorum.
     if (failure == group::Failure::kNone || ScansNewestRevision(task->request))
       return Schedule(task);
     Finish(*task, absl::UnavailableError(api::ToStatus(failure).message()));

@@ -46,6 +46,7 @@ class ScanService {
   };
 
   void Start(std::shared_ptr<Task> task);
+  // Schedules `task` after a linearizable read. Happens at most once per task.
   void CatchUp(std::shared_ptr<Task> task);
   void Schedule(std::shared_ptr<Task> task);
   void Run(std::shared_ptr<Task> task);

@@ -80,6 +80,7 @@ void ShardHandlers::Withdraw(const shardpb::Request& request, MonotonicTime dead
   const std::string& key = request.withdraw().key();
   if (key.empty()) return done(api::ToStatus(kv::Error::kEmptyKey));
   const std::shared_ptr<const kv::ReadView> view = backend_.View();
+  // Other shards can call only the root, so the root forwards the request to the key's owner.
   if (const shardpb::ShardState* state = view->shard_state();
       state != nullptr && kv::IsRoot(state)) {
     const std::string owner(etcd::ShardFor(etcd::FindRange(state->map(), key)));
@@ -101,6 +102,7 @@ void ShardHandlers::Propose(kv::Request request, MonotonicTime deadline, Callbac
                      if (outcome.failure != group::Failure::kNone)
                        return done(api::ToStatus(outcome.failure));
                      const kv::Error error = outcome.result.error;
+                     // An earlier attempt may have granted the lease.
                      if (error != kv::Error::kNone && error != kv::Error::kLeaseExists)
                        return done(api::ToStatus(error));
                      done(shardpb::Response());

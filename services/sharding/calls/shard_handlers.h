@@ -26,6 +26,7 @@ class ShardHandlers {
   void Observe(const shardpb::ObserveRequest& request, Callback done);
   void GrantLease(const shardpb::GrantLeaseRequest& request, MonotonicTime deadline, Callback done);
   void Withdraw(const shardpb::Request& request, MonotonicTime deadline, Callback done);
+  // Proposes `request` on behalf of this member, which exempts it from permission checks.
   void Propose(kv::Request request, MonotonicTime deadline, Callback done);
 
   api::CallEnvironment& environment_;

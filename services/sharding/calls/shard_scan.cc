@@ -45,6 +45,7 @@ void ShardScan::Open(kv::Revision revision, Mode mode, bool pin, Done done) {
     segments_ = {{options_.keys, "", at}};
     Route();
   };
+  // Align() needs this first routing, so that it involves only the shards that own the keys.
   route_at(std::max<kv::Revision>(revision, 0));
   if (revision != kAligned) return CheckSegments(mode, pin, std::move(done));
   Align([=, this](kv::Revision aligned) {
@@ -130,6 +131,7 @@ void ShardScan::Align(std::function<void(kv::Revision)> done) {
 
 void ShardScan::AddToRequests(const Segment& segment, Mode mode, bool pin, Requests& requests) {
   if (pin && id_ == 0) {
+    // The ID is random because all members of the root pin views without coordination.
     std::random_device random;
     id_ = std::uniform_int_distribution<uint64_t>(1)(random);
   }
@@ -161,6 +163,7 @@ void ShardScan::OnSegmentsChecked(const std::map<std::string, Result>& results, 
   for (const auto& [shard, result] : results) {
     if (!result.ok()) return Fail(result.status());
   }
+  // The rejections are numbered in ascending order of precedence.
   const auto& [rejecting_shard, worst] = *std::ranges::max_element(
       results, {}, [](const auto& entry) { return entry.second->rejection(); });
   std::map<std::string, int> next_span;
@@ -227,6 +230,7 @@ void ShardScan::Send(const std::string& shard, shardpb::Request request,
 void ShardScan::OnRejected(const std::string& shard, ScanResponse::Rejection rejection,
                            Done retry) {
   if (rejection == ScanResponse::COMPACTED) return Fail(api::ToStatus(kv::Error::kCompacted));
+  // Stop before the deadline, so that the error names the move instead of a timeout.
   if (call_.backend().Now() + 2 * kScanRetryDelay >= deadline_) {
     return Fail(AsClusterFault(
         absl::UnavailableError(absl::StrCat("synod: timed out waiting for a range of shard ", shard,

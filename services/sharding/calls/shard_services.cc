@@ -25,6 +25,7 @@ absl::Status ShardingDisabledError() {
   return absl::UnimplementedError("synod: this member does not support sharding");
 }
 
+// Checks that the client is an administrator, and runs `kOperation`, a method of cluster::Sharding.
 template <class Request, class Response, auto kOperation>
 class ShardAdminCall final : public api::UnaryCall<Request, Response> {
  public:
@@ -54,6 +55,7 @@ class ShardAdminCall final : public api::UnaryCall<Request, Response> {
 template <class Request, auto kOperation>
 using MapChangeCall = ShardAdminCall<Request, shardpb::ShardMap, kOperation>;
 
+// A call from another shard. It is not an AdmittedCall, because the caller is not a user.
 class ShardPeerCall final : public GrpcCall {
  public:
   // `is_authenticated` only selects the limits. Sharding::Serve() decides what the caller may do.

@@ -13,6 +13,7 @@ namespace synod::sharding {
 namespace {
 
 constexpr size_t kBackupPageBytes = 1 << 20;
+// Several renewals fit in the lifetime of a pin (see scan_service.cc), so losing one is harmless.
 constexpr absl::Duration kPinRenewalInterval = absl::Seconds(5);
 constexpr absl::Duration kBackupQueueRetryInterval = absl::Milliseconds(100);
 constexpr absl::Duration kStaleLeaseReadTimeout = absl::Seconds(2);
