@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/check.h"
 #include "services/api/call/shard_waits.h"
 #include "services/api/wire/error_table.h"
 #include "services/api/wire/etcd_codec.h"
@@ -47,6 +48,7 @@ class Gatherer final : public api::ShardedCalls::Task {
 
  private:
   void OpenScan(bool pin) {
+    SYNOD_CHECK(!has_sent_) << "a response must not mix two revisions";
     scan_.Open(requested_revision(), shardpb::ScanRequest::COUNT, pin, [this] {
       call_.FillHeader(HeaderRevision(), head_.mutable_header());
       const int64_t count = scan_.key_count();
@@ -101,6 +103,7 @@ class Gatherer final : public api::ShardedCalls::Task {
   }
 
   void FillPiece() {
+    SYNOD_CHECK(piece_permit_.charged_bytes() == 1) << "the piece is not covered by a budget";
     if (has_all_pairs() || piece_.size() >= kGatheredPieceBytes) return OnPieceFilled();
     scan_.Next(shardpb::ScanRequest::PAIRS, remaining_pairs_, kGatheredPieceBytes - piece_.size(),
                [this](const shardpb::ScanResponse& page) {
@@ -236,6 +239,7 @@ class Gatherer final : public api::ShardedCalls::Task {
 
 std::unique_ptr<api::ShardedCalls::Task> NewGatherer(api::Call* call, GatherBudgets* budgets,
                                                      kv::RangeRequest range) {
+  SYNOD_CHECK(range.sort_target == kv::SortTarget::kKey);
   return std::make_unique<Gatherer>(call, budgets, std::move(range));
 }
 

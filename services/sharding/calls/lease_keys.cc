@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/check.h"
 #include "common/base/status_macros.h"
 #include "services/api/call/shard_waits.h"
 #include "services/api/wire/error_table.h"
@@ -104,6 +105,7 @@ void LeaseKeyWalk::FailBecauseOfShard(const absl::Status& cause) {
 }
 
 void LeaseKeyWalk::Finish(const absl::Status& status) {
+  SYNOD_CHECK(done_ != nullptr) << "the walk has already finished";
   std::exchange(done_, nullptr)(status);
 }
 

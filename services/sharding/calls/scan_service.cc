@@ -4,6 +4,7 @@
 #include <utility>
 #include <vector>
 
+#include "common/base/check.h"
 #include "services/api/wire/error_table.h"
 
 namespace synod::sharding {
@@ -60,6 +61,7 @@ void ScanService::Start(std::shared_ptr<Task> task) {
 }
 
 void ScanService::CatchUp(std::shared_ptr<Task> task) {
+  SYNOD_CHECK(!task->has_caught_up);
   task->has_caught_up = true;
   const MonotonicTime now = backend_.Now();
   // The short wait leaves the root time to try another member.
@@ -116,6 +118,7 @@ void ScanService::Run(std::shared_ptr<Task> task) {
 void ScanService::Finish(const Task& task, absl::StatusOr<shardpb::Response> response) {
   task.done(std::move(response));
   absl::MutexLock lock(&mutex_);
+  SYNOD_CHECK(task_count_ > 0);
   --task_count_;
 }
 

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/check.h"
 #include "common/grpc/outcome.h"
 #include "services/api/call/shard_waits.h"
 #include "services/api/wire/error_table.h"
@@ -62,6 +63,7 @@ void ShardScan::Pin(Done done) {
 
 void ShardScan::Next(Mode mode, int64_t limit, size_t max_bytes,
                      std::function<void(ScanResponse)> done) {
+  SYNOD_CHECK(!at_end());
   deadline_ = NewDeadline();
   shardpb::Request request = NewRequest(mode);
   *request.mutable_scan()->mutable_options() = options_.pairs;
