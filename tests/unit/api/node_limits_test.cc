@@ -168,6 +168,28 @@ TEST_F(NodeLimitsTest, StopsReadAfterConfiguredDuration) {
   EXPECT_EQ(Hits(Limit::kReadDuration), 1u);
 }
 
+TEST_F(NodeLimitsTest, DoesNotCountWriteThatIsCanceledWhileItsValuesAreChecked) {
+  options_.request_timeout = absl::Hours(1);
+  Serve();
+  node_.HoldRanges(true);
+  etcdserverpb::TxnRequest txn;
+  etcdserverpb::Compare& compare = *txn.add_compare();
+  compare.set_key("a");
+  compare.set_range_end("z");
+  compare.set_target(etcdserverpb::Compare::VALUE);
+  compare.set_value("v");
+  txn.add_success()->mutable_request_put()->set_key("a");
+  const Slot applied = node_.View()->applied();
+  {
+    RawClient client = Connect();
+    client.Start(Method::kTxn, GrpcFrame(txn));
+    ASSERT_TRUE(client.Await([&] { return node_.ranges_started() > 0; }));
+  }
+  server_->Shutdown(absl::Seconds(20));  // Waits for the canceled call to end.
+  EXPECT_EQ(Hits(Limit::kWriteQueue), 0u);
+  EXPECT_EQ(node_.View()->applied(), applied);
+}
+
 TEST_F(NodeLimitsTest, AcceptsHeadersUpToConfiguredSize) {
   options_.protocol.max_header_bytes = 64 << 10;
   Serve();
