@@ -259,6 +259,8 @@ bool WriteSubmitter::PrepareOnThisThread(Preparation preparation, ReadKind kind)
   if (status.ok()) return true;
   if (!absl::IsCancelled(status)) {
     owner_.Fail(status);
+  } else if (call_.cancelled() && !header_.member) {
+    owner_.Fail(ToStatus(kv::Error::kCancelled));
   } else if (kind == ReadKind::kLarge) {
     FailWith(group::Failure::kOverloaded);
   } else {
