@@ -19,6 +19,7 @@
 #include "services/node/force_new_cluster.h"
 #include "services/replication/cluster/maintenance/corruption_checker.h"
 #include "services/replication/cluster/membership/member_attributes.h"
+#include "services/replication/cluster/shard/shard_member.h"
 #include "services/storage/read_watch.h"
 
 namespace synod::node {
@@ -411,8 +412,7 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
       options,
       cluster::LocalMember::Deps{&*threads_, data_dir_->log(), data_dir_->state(),
                                  data_dir_->state_storage(), &membership_, &status_cache_,
-                                 peer_endpoint_->client(), &metrics_.group, logger_, clock_,
-                                 &shard_transport_},
+                                 peer_endpoint_->client(), &metrics_.group, logger_, clock_},
       cluster::LocalMember::Callbacks{
           std::move(fatal), [this] { return MeasureLoad(); }, RandomNumber,
           std::bind_front(&PeerEndpoint::FetchValue, peer_endpoint_.get()),
@@ -429,6 +429,10 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
           [this] { RecordClusterFiles(); }},
       paxos::Replica::New(std::move(replica_options), std::move(recovered)),
       std::move(group_state));
+  member_->AttachSharding(std::make_unique<cluster::ShardMember>(
+      cluster::ShardOptions(), status.self,
+      cluster::LocalShard::Deps{member_.get(), &*threads_, logger_, clock_}, &shard_transport_,
+      [this] { status_cache_.NotifyChange(); }));
   RecordClusterFiles();
   // Attach the member to the peer endpoint first. If the member started earlier, the first messages
   // from its peers could be dropped.

@@ -4,7 +4,7 @@
 #include <string>
 
 #include "absl/strings/str_cat.h"
-#include "services/replication/cluster/shard/shard_member.h"
+#include "services/replication/cluster/interface/sharding_layer.h"
 #include "services/replication/cluster/status/leader_call.h"
 #include "services/store/kv/command/command.h"
 
@@ -108,12 +108,6 @@ LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks cal
         UpgradeFinalizer::Options{*options.finalize_delay, options.election_timeout / 10},
         UpgradeFinalizer::Deps{&group_, deps.status_cache, &deps.membership->identity()});
   }
-  if (deps.shards != nullptr) {
-    shard_member_ =
-        std::make_unique<ShardMember>(options.sharding, options.group.self,
-                                      LocalShard::Deps{this, deps.workers, deps.logger, deps.clock},
-                                      deps.shards, [this] { deps_.status_cache->NotifyChange(); });
-  }
   if (!recovered.configurations.empty()) PublishMembers(recovered.configurations);
 }
 
@@ -138,6 +132,10 @@ MemberChanges::Callbacks LocalMember::MakeMemberChangeCallbacks() {
   };
 }
 
+void LocalMember::AttachSharding(std::unique_ptr<ShardingLayer> layer) {
+  sharding_ = std::move(layer);
+}
+
 void LocalMember::Start() {
   // Connect before any log entries are applied. Otherwise, ConnectToMembers() could replace a newer
   // member list with a stale one.
@@ -150,7 +148,7 @@ void LocalMember::Start() {
   });
   snapshot_receiver_.Start();
   defragmenter_.Start();
-  if (shard_member_) shard_member_->Start();
+  if (sharding_) sharding_->Start();
   group_.Start();
 }
 
@@ -158,14 +156,14 @@ void LocalMember::RejectClients() {
   deps_.membership->IgnoreRemoval();
   snapshot_receiver_.Cancel();
   group_.RejectRequests();
-  if (shard_member_) shard_member_->RejectCalls();
+  if (sharding_) sharding_->RejectCalls();
 }
 
 void LocalMember::Stop() {
   RejectClients();
   repairer_.Stop();
   repair_worker_->Stop();
-  if (shard_member_) shard_member_->Stop();
+  if (sharding_) sharding_->Stop();
   defragmenter_.Stop();
   snapshot_receiver_.Stop();
   group_.Stop();
@@ -218,7 +216,7 @@ void LocalMember::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
 }
 
 Sharding* LocalMember::sharding() {
-  return shard_member_.get();
+  return sharding_.get();
 }
 
 NodeStatus LocalMember::Status() const {
@@ -292,7 +290,7 @@ void LocalMember::Send(std::vector<paxos::Message> messages) {
 
 void LocalMember::OnStatus(const paxos::ReplicaStatus& status, MonotonicTime last_contact) {
   deps_.status_cache->Publish(status, last_contact);
-  if (shard_member_) shard_member_->OnLeadership(status.leader_serving);
+  if (sharding_) sharding_->OnLeadership(status.leader_serving);
 }
 
 void LocalMember::OnProgress(std::vector<paxos::MemberProgress> progress) {
@@ -301,7 +299,7 @@ void LocalMember::OnProgress(std::vector<paxos::MemberProgress> progress) {
 
 void LocalMember::OnResults(absl::Span<const kv::Result> results) {
   lessor_.OnApplied(results);
-  if (shard_member_) shard_member_->OnResults(results);
+  if (sharding_) sharding_->OnResults(results);
 }
 
 void LocalMember::OnApplied() {
@@ -345,7 +343,7 @@ void LocalMember::OnFetchDone(const paxos::SnapshotFetch& request,
     deps_.logger->Warn(warning);
   }
   group_.OnFetchDone({*result, deps_.membership->members().Get()});
-  if (shard_member_) shard_member_->Wake();
+  if (sharding_) sharding_->OnStateReplaced();
 }
 
 void LocalMember::RebuildState(std::shared_ptr<group::State> state, absl::Status cause) {

@@ -31,7 +31,6 @@
 #include "services/replication/cluster/maintenance/upgrade_finalizer.h"
 #include "services/replication/cluster/membership/member_changes.h"
 #include "services/replication/cluster/membership/membership_tracker.h"
-#include "services/replication/cluster/shard/shard_options.h"
 #include "services/replication/cluster/snapshot/snapshot_receiver.h"
 #include "services/replication/cluster/snapshot/state_store.h"
 #include "services/replication/cluster/status/status_cache.h"
@@ -40,8 +39,7 @@
 
 namespace synod::cluster {
 
-class ShardClient;
-class ShardMember;
+class ShardingLayer;
 
 class LocalMember final : public Backend, private group::Host {
  public:
@@ -59,7 +57,6 @@ class LocalMember final : public Backend, private group::Host {
     std::optional<absl::Duration> finalize_delay = {};
     kv::CommandLimits command_limits = {};
     int max_pending_member_changes = MemberChanges::Options().max_changes_in_flight;
-    ShardOptions sharding = {};
     absl::Duration time_mark_interval = absl::Seconds(1);  // Zero disables the time index.
   };
 
@@ -75,7 +72,6 @@ class LocalMember final : public Backend, private group::Host {
     group::GroupMetrics* metrics;
     Logger* logger;
     const Clock* clock;
-    ShardClient* shards = nullptr;  // Null disables sharding.
   };
 
   // The callbacks may run on any thread.
@@ -99,6 +95,10 @@ class LocalMember final : public Backend, private group::Host {
               std::unique_ptr<paxos::Replica> core, group::Group::Recovered recovered);
 
   ~LocalMember() override;
+
+  // Makes `layer` the result of sharding(). The member starts and stops the layer, and sends it
+  // events. Precondition: no other thread is using the member, and Start() has not been called.
+  void AttachSharding(std::unique_ptr<ShardingLayer> layer);
 
   // Starts the workers and connects to the other members.
   void Start();
@@ -210,7 +210,7 @@ class LocalMember final : public Backend, private group::Host {
   std::optional<Compactor> compactor_;
   std::optional<TimeMarker> time_marker_;
   std::optional<UpgradeFinalizer> upgrade_finalizer_;
-  std::unique_ptr<ShardMember> shard_member_;
+  std::unique_ptr<ShardingLayer> sharding_;  // Null unless AttachSharding() was called.
 };
 
 }  // namespace synod::cluster

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/strings/match.h"
+#include "services/replication/cluster/shard/shard_member.h"
 #include "tests/scenarios/cluster/format.h"
 #include "tests/sim/checks/serialize_result.h"
 #include "tests/sim/world/format.h"
@@ -192,8 +193,7 @@ void Node::CreateLocalMember(paxos::RecoveredState recovered) {
       .corruption_check_interval = options_.corruption_check_interval,
       .scrub_interval =
           IsInjected(Bug::kNeverScrub) ? absl::ZeroDuration() : options_.scrub_interval,
-      .finalize_delay = options_.finalize_delay,
-      .sharding = options_.sharding};
+      .finalize_delay = options_.finalize_delay};
   options.group.applier.self = id();
   options.group.applier.window = options_.replica.window;
   group::Group::Recovered group_state{recovered.votes_discarded_through, recovered.configurations};
@@ -206,11 +206,11 @@ void Node::CreateLocalMember(paxos::RecoveredState recovered) {
   if (options_.new_shard_client) volatile_state.shard_client = options_.new_shard_client(id());
   volatile_state.member = std::make_unique<cluster::LocalMember>(
       options,
-      cluster::LocalMember::Deps{
-          volatile_state.workers.get(), volatile_state.storage.log.get(),
-          volatile_state.storage.state.get(), storage_.StateStorageOf(volatile_state.storage),
-          volatile_state.membership.get(), volatile_state.status_cache.get(), this,
-          &telemetry.metrics, &telemetry.logger, &clock_, volatile_state.shard_client.get()},
+      cluster::LocalMember::Deps{volatile_state.workers.get(), volatile_state.storage.log.get(),
+                                 volatile_state.storage.state.get(),
+                                 storage_.StateStorageOf(volatile_state.storage),
+                                 volatile_state.membership.get(), volatile_state.status_cache.get(),
+                                 this, &telemetry.metrics, &telemetry.logger, &clock_},
       cluster::LocalMember::Callbacks{.fatal = std::bind_front(&Node::OnFatalError, this),
                                       .measure_load = [] { return cluster::LoadReport(); },
                                       .random_member_id = [this] { return NextUnusedMemberId(); },
@@ -218,6 +218,13 @@ void Node::CreateLocalMember(paxos::RecoveredState recovered) {
                                       .oldest_read = [this] { return InjectedStall(); },
                                       .wait = [this](absl::Duration) { return WaitForCopy(); }},
       std::move(core), std::move(group_state));
+  if (volatile_state.shard_client == nullptr) return;
+  volatile_state.member->AttachSharding(std::make_unique<cluster::ShardMember>(
+      options_.sharding, id(),
+      cluster::LocalShard::Deps{volatile_state.member.get(), volatile_state.workers.get(),
+                                &telemetry.logger, &clock_},
+      volatile_state.shard_client.get(),
+      [cache = volatile_state.status_cache.get()] { cache->NotifyChange(); }));
 }
 
 // The simulator identifies nodes by small numbers, so a new member gets the lowest ID that no

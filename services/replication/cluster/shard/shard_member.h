@@ -11,6 +11,7 @@
 #include <memory>
 #include <optional>
 
+#include "services/replication/cluster/interface/sharding_layer.h"
 #include "services/replication/cluster/shard/coordinator.h"
 #include "services/replication/cluster/shard/shard_admin.h"
 #include "services/replication/cluster/shard/shard_leases.h"
@@ -18,21 +19,19 @@
 
 namespace synod::cluster {
 
-class ShardMember final : public Sharding {
+class ShardMember final : public ShardingLayer {
  public:
   // `client` must outlive this object. `on_map_change` must not block.
   ShardMember(const ShardOptions& options, NodeId self, const LocalShard::Deps& deps,
               ShardClient* client, std::function<void()> on_map_change);
 
-  void Start();
-  // Fails all pending and future calls with Unavailable.
-  void RejectCalls();
-  void Stop();
-
-  // The events of the replication group. Call Wake() after a snapshot has replaced the state.
-  void OnLeadership(bool is_leader);
-  void OnResults(absl::Span<const kv::Result> results);
-  void Wake();
+  // ShardingLayer implementation.
+  void Start() override;
+  void RejectCalls() override;
+  void Stop() override;
+  void OnLeadership(bool is_leader) override;
+  void OnResults(absl::Span<const kv::Result> results) override;
+  void OnStateReplaced() override { Wake(); }
 
   // Sharding implementation.
   bool Authenticate(const ShardCredentials& credentials) const override;
@@ -80,6 +79,7 @@ class ShardMember final : public Sharding {
   Callers CallersOf(const shardpb::Request& request);
   void Dispatch(const shardpb::Request& request, MonotonicTime deadline,
                 ShardCallback<shardpb::Response> done);
+  void Wake();
   void Advance();
 
   LocalShard local_;
