@@ -10,9 +10,10 @@ synod_library(node
     config/etcd_flags.cc
     config/options.cc
     condition_tracker.cc health_monitor.cc size_history.cc stall_handover.cc
-    shard/shard_link.cc shard/shard_monitor.cc shard/shard_transport.cc
+    shard_monitor.cc
   DEPS
     synod::api synod::cluster synod::common synod::peers synod::storage
+    synod::sharding_protocol synod::sharding_transport
     synod::datadir absl::synchronization prometheus-cpp::core
   PRIVATE_DEPS synod::recovery synod::rocksdb_engine
     OpenSSL::SSL)

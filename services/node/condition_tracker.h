@@ -21,7 +21,7 @@
 #include "common/base/monotonic_time.h"
 #include "common/log/limits.h"
 #include "common/tls/certificates.h"
-#include "services/node/shard/shard_sample.h"
+#include "services/node/shard_sample.h"
 #include "services/replication/cluster/interface/node_status.h"
 #include "synod/cluster/v1/cluster.pb.h"
 

@@ -19,7 +19,7 @@
 #include "services/node/force_new_cluster.h"
 #include "services/replication/cluster/maintenance/corruption_checker.h"
 #include "services/replication/cluster/membership/member_attributes.h"
-#include "services/replication/cluster/shard/shard_member.h"
+#include "services/sharding/protocol/shard_member.h"
 #include "services/storage/read_watch.h"
 
 namespace synod::node {

@@ -22,12 +22,12 @@
 #include "services/node/load_meter.h"
 #include "services/node/metrics.h"
 #include "services/node/peer_endpoint.h"
-#include "services/node/shard/shard_monitor.h"
-#include "services/node/shard/shard_transport.h"
+#include "services/node/shard_monitor.h"
 #include "services/node/threads.h"
 #include "services/replication/cluster/local_member.h"
 #include "services/replication/cluster/maintenance/alarm_cleaner.h"
 #include "services/replication/cluster/maintenance/disk_space_monitor.h"
+#include "services/sharding/transport/shard_transport.h"
 #include "services/storage/disk_budget.h"
 
 namespace synod::node {

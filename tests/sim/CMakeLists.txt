@@ -16,7 +16,7 @@ synod_library(sim_cluster
     world/process.cc world/shard_coverage.cc world/trace.cc world/workers.cc world/world.cc
   DEPS synod::common synod::balancer synod::memory_engine synod::kv synod::paxos synod::cluster
     synod::api synod::fault_env synod::reference_model synod::storage synod::watch
-    synod::node absl::any_invocable absl::synchronization
+    synod::node synod::sharding_protocol absl::any_invocable absl::synchronization
   PRIVATE_DEPS PkgConfig::xxhash synod::peer_codec synod::protos
     synod::scenario_format)
 synod_library(sim

@@ -6,7 +6,6 @@
 #   lease/           lease renewal and expiry
 #   maintenance/     auto-compaction, defragmentation, the corruption check, the NOSPACE alarm
 #                    and the finalization of upgrades
-#   shard/           the calls between shards, and the coordinator of moves
 #   snapshot/        snapshot download and installation, and recovery at startup
 #   status/          the cached node status, and forwarding of requests to the leader
 #   interface/       the types and interfaces that the API and the peer transport use
@@ -22,9 +21,6 @@ synod_library(cluster
     ../repair/copy_finder.cc ../repair/repairer.cc ../repair/scrubber.cc
     membership/membership_rules.cc membership/membership_tracker.cc membership/voter_verifier.cc
     membership/identity.cc membership/member_attributes.cc
-    shard/conflicts.cc shard/coordinator.cc shard/local_shard.cc shard/map_rules.cc
-    shard/range_copy.cc shard/shard_admin.cc shard/shard_caller.cc shard/shard_leases.cc
-    shard/shard_member.cc shard/shard_server.cc shard/shard_syncer.cc
     snapshot/snapshot_receiver.cc snapshot/state_recovery.cc
     status/leader_call.cc status/status_cache.cc
   DEPS synod::group)

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "absl/strings/match.h"
-#include "services/replication/cluster/shard/shard_member.h"
+#include "services/sharding/protocol/shard_member.h"
 #include "tests/scenarios/cluster/format.h"
 #include "tests/sim/checks/serialize_result.h"
 #include "tests/sim/world/format.h"

@@ -14,8 +14,8 @@
 #include "absl/time/time.h"
 #include "common/base/ids.h"
 #include "services/paxos/replica.h"
-#include "services/replication/cluster/shard/shard_options.h"
 #include "services/replication/group/pipeline/applier.h"
+#include "services/sharding/protocol/shard_options.h"
 #include "services/store/kv/state_machine.h"
 #include "tests/sim/node/bug.h"
 

@@ -28,5 +28,3 @@ synod_test(node_leases_test SOURCES leases_test.cc
 synod_test(node_restore_test SOURCES restore_test.cc
   DEPS synod::etcd_snapshot synod::recovery synod::memory_engine synod::node synod::stubs synod::test_support
   LABELS integration LOAD light FAST *.RestoredClusterServes*)
-synod_test(shard_transport_test SOURCES shard_transport_test.cc
-  DEPS synod::node synod::test_support LOAD light)

@@ -1,0 +1,86 @@
+// Combines concurrent requests to a shard into one call at a time. A slow or dead shard therefore
+// costs the same, however many requests wait for it. A request is served only by a call that starts
+// after it, so linearizable reads can be batched.
+//
+// Not thread-safe. Runs on LocalShard::tasks.
+#ifndef SYNOD_SERVICES_SHARDING_PROTOCOL_CALL_BATCHER_H_
+#define SYNOD_SERVICES_SHARDING_PROTOCOL_CALL_BATCHER_H_
+
+#include <functional>
+#include <map>
+#include <string>
+#include <vector>
+
+#include "services/sharding/protocol/shard_caller.h"
+
+namespace synod::cluster {
+
+// The timeout of one call. The requests have their own deadlines.
+inline constexpr absl::Duration kBatchCallTimeout = absl::Seconds(5);
+
+template <class Input, class Output>
+class CallBatcher {
+ public:
+  using Call = std::function<void(std::vector<Input>, ShardCallback<Output>)>;
+  using Callback = std::function<void(const absl::StatusOr<Output>&)>;
+
+  // The batcher must remain alive until the tasks of `local` have stopped.
+  CallBatcher(LocalShard* local, std::string shard, Call call)
+      : local_(*local), shard_(std::move(shard)), call_(std::move(call)) {}
+
+  // Repeats a call that fails with Unavailable until `deadline`.
+  void Add(Input input, MonotonicTime deadline, Callback done) {
+    const uint64_t id = ++last_id_;
+    const TaskQueue::TaskId timer = local_.tasks.RunAt(deadline, [this, id] {
+      requests_.extract(id).mapped().done(last_error_.ok() ? ShardUnavailableError(shard_)
+                                                           : last_error_);
+    });
+    requests_.emplace(id, Request{std::move(input), timer, std::move(done)});
+    if (!std::exchange(is_busy_, true)) local_.tasks.Post([this] { StartCall(); });
+  }
+
+ private:
+  static constexpr size_t kMaxBatchSize = 512;
+
+  struct Request {
+    Input input;
+    TaskQueue::TaskId timer;
+    Callback done;
+  };
+
+  void StartCall() {
+    std::vector<Input> inputs;
+    uint64_t last_id = 0;
+    for (const auto& [id, request] : requests_) {
+      inputs.push_back(request.input);
+      last_id = id;
+      if (inputs.size() == kMaxBatchSize) break;
+    }
+    is_busy_ = !inputs.empty();
+    if (is_busy_) call_(std::move(inputs), std::bind_front(&CallBatcher::OnResult, this, last_id));
+  }
+
+  void OnResult(uint64_t last_id, const absl::StatusOr<Output>& result) {
+    last_error_ = result.status();
+    if (absl::IsUnavailable(last_error_))
+      return local_.tasks.RunAfter(kShardRetryDelay, [this] { StartCall(); });
+    while (!requests_.empty() && requests_.begin()->first <= last_id) {
+      const Request request = std::move(requests_.extract(requests_.begin()).mapped());
+      local_.tasks.Cancel(request.timer);
+      request.done(result);
+    }
+    local_.tasks.Post([this] { StartCall(); });
+  }
+
+  LocalShard& local_;
+  const std::string shard_;
+  const Call call_;
+  std::map<uint64_t, Request> requests_;
+  uint64_t last_id_ = 0;
+  bool is_busy_ = false;
+  absl::Status last_error_;
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_CALL_BATCHER_H_

@@ -1,0 +1,25 @@
+// Finds the clients that a move would break.
+//
+// Not thread-safe. Runs on LocalShard::tasks.
+#ifndef SYNOD_SERVICES_SHARDING_PROTOCOL_CONFLICTS_H_
+#define SYNOD_SERVICES_SHARDING_PROTOCOL_CONFLICTS_H_
+
+#include <functional>
+#include <string>
+
+#include "services/sharding/protocol/shard_caller.h"
+
+namespace synod::cluster {
+
+// Sends `request` to every member in `status`, which is the status of `source`, and combines their
+// responses. Fails with Unavailable if none of them responds.
+void CollectConflicts(ShardCaller& caller, const shardpb::Shard& source,
+                      const shardpb::Status& status, const shardpb::ObserveRequest& request,
+                      MonotonicTime deadline, ShardCallback<shardpb::CheckMoveResponse> done);
+
+// Returns the reason for aborting a move, in ASCII.
+std::string DescribeConflict(const shardpb::Conflict& conflict);
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_CONFLICTS_H_

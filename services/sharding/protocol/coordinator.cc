@@ -1,0 +1,237 @@
+#include "services/sharding/protocol/coordinator.h"
+
+#include <algorithm>
+#include <set>
+
+#include "absl/strings/str_cat.h"
+#include "services/sharding/protocol/conflicts.h"
+
+namespace synod::cluster {
+namespace {
+
+constexpr absl::Duration kObservationLifetime = absl::Seconds(10);  // See ObserveRequest.
+
+}  // namespace
+
+using shardpb::Range;
+using shardpb::ShardMap;
+
+void Coordinator::Advance(const ShardView& view) {
+  const ShardMap& map = view.map();
+  kv::Revision revision = view.store->revision();
+  for (const shardpb::Shard& shard : map.shards())
+    revision = std::max(revision, deps_.syncer->StatusOf(shard).revision());
+  for (const shardpb::Shard& shard : map.shards()) MaybeSync(map, shard, revision);
+  AdvanceMove(map);
+  for (const Range& range : map.ranges()) AdvancePurge(map, range);
+}
+
+void Coordinator::MaybeSync(const ShardMap& map, const shardpb::Shard& shard,
+                            kv::Revision revision) {
+  ShardWork& work = work_[shard.uuid()];
+  const MonotonicTime now = local_.Now();
+  if (work.is_syncing || (now < work.next_sync_time && work.sent_map_version == map.version()))
+    return;
+  work.is_syncing = true;
+  work.sent_map_version = map.version();
+  work.next_sync_time = now + local_.options.sync_interval;
+  local_.tasks.RunAt(work.next_sync_time, deps_.wake);
+  auto on_synced = [this, self = shared_from_this(), &work,
+                    name = shard.name()](const absl::StatusOr<shardpb::Status>& status) {
+    using enum ShardWork::Contact;
+    const auto previous = std::exchange(work.contact, status.ok() ? kUp : kDown);
+    if (status.ok() && previous == kDown)
+      local_.logger.Info("shard is reachable again").With("shard", name);
+    if (absl::IsUnavailable(status.status()) && previous != kDown) {
+      local_.logger.Warn("shard is unreachable")
+          .AsTransition()
+          .With("shard", name)
+          .With("error", status.status().message());
+    }
+    if (status.ok()) MaybeUpdateUrls(local_.View().map(), name);
+    work.is_syncing = false;
+    deps_.wake();
+  };
+  deps_.syncer->Sync(shard.name(), revision, now + kBatchCallTimeout, std::move(on_synced));
+}
+
+void Coordinator::MaybeUpdateUrls(const ShardMap& map, const std::string& name) {
+  const shardpb::Shard* shard = etcd::FindShard(map, name);
+  if (shard == nullptr) return;
+  const std::set<std::string> old_urls(shard->client_urls().begin(), shard->client_urls().end());
+  std::set<std::string> urls;
+  for (const shardpb::Status::Member& member : deps_.syncer->StatusOf(*shard).members()) {
+    urls.insert(member.client_urls().begin(), member.client_urls().end());
+    // The responding member may not know the URLs of a member that is down.
+    if (member.client_urls().empty()) urls.insert(old_urls.begin(), old_urls.end());
+  }
+  if (urls.empty() || urls == old_urls) return;
+  Change(map, [&](ShardMap& next) {
+    for (shardpb::Shard& entry : *next.mutable_shards()) {
+      if (entry.name() == name) entry.mutable_client_urls()->Assign(urls.begin(), urls.end());
+    }
+  });
+}
+
+const shardpb::Status* Coordinator::StatusInPhase(const ShardMap& map, const std::string& name,
+                                                  const Range& range) {
+  const shardpb::Shard& shard = *etcd::FindShard(map, name);
+  const shardpb::Status& status = deps_.syncer->StatusOf(shard);
+  const bool is_current = work_[shard.uuid()].contact == ShardWork::Contact::kUp &&
+                          status.map_version() >= range.phase_version();
+  return is_current ? &status : nullptr;
+}
+
+void Coordinator::AdvanceMove(const ShardMap& map) {
+  const Range* range = etcd::FindMovingRange(map);
+  if (range == nullptr) {
+    copy_.reset();
+    if (map.move().state() != shardpb::Move::RUNNING) return;
+    const Range* previous = etcd::FindRange(map, map.move().prefix());
+    if (previous == nullptr || previous->phase() == Range::STABLE) Change(map, StartCopy);
+    return;
+  }
+  // Kubernetes fails consistent reads after three seconds, so only a forced move freezes for
+  // longer.
+  const int doublings = std::min(map.move().failures(), map.move().force() ? kMaxMoveRetries : 1);
+  const absl::Duration max_freeze = local_.options.max_freeze * (1 << doublings);
+  if (std::exchange(phase_version_, range->phase_version()) != range->phase_version()) {
+    phase_start_ = local_.Now();
+    local_.tasks.RunAfter(max_freeze, deps_.wake);
+  }
+  AdvanceCopy(map, *range);
+  if (range->phase() == Range::FROZEN && local_.Now() >= phase_start_ + max_freeze) {
+    Fail(map, MoveRecovery::kThaw,
+         absl::StrCat("the hand-over took more than ", absl::FormatDuration(max_freeze),
+                      map.move().force() ? "" : "; on a slow link, use --force"));
+  }
+}
+
+void Coordinator::AdvanceCopy(const ShardMap& map, const Range& range) {
+  const shardpb::Status* source = StatusInPhase(map, range.owner(), range);
+  const shardpb::Status* destination = StatusInPhase(map, range.other(), range);
+  if (source == nullptr || destination == nullptr) return;
+  if (destination->alarms_size() > 0)
+    return Fail(map, MoveRecovery::kAbort,
+                absl::StrCat("shard ", range.other(), " has a ", destination->alarms(0),
+                             " alarm; fix its cause and run 'synodctl alarm disarm'"));
+  if (std::count(source->alarms().begin(), source->alarms().end(), "CORRUPT") > 0)
+    return Fail(map, MoveRecovery::kAbort,
+                absl::StrCat("shard ", range.owner(), " has a CORRUPT alarm"));
+  MaybeObserve(map, *source);
+  if (!observation_.conflict.empty()) return Fail(map, MoveRecovery::kAbort, observation_.conflict);
+
+  if (copy_ == nullptr || copy_->id() != range.copy_id())
+    copy_ = std::make_shared<RangeCopy>(deps_, map, range);
+  const RangeCopy::Progress progress = copy_->Advance();
+  if (progress == RangeCopy::Progress::kCompacted) {
+    Fail(map, MoveRecovery::kRestart, "a compaction removed changes that had not been copied yet");
+  } else if (progress == RangeCopy::Progress::kNoRoom) {
+    Fail(map, MoveRecovery::kAbort,
+         absl::StrCat("the range does not fit into shard ", range.other(),
+                      "; raise its --quota-backend-bytes"));
+  } else if (progress == RangeCopy::Progress::kCaughtUp && range.phase() == Range::COPYING) {
+    // The writers that a failed hand-over has delayed get their turn before the next freeze.
+    const bool has_backoff_elapsed =
+        map.move().failures() == 0 || local_.Now() >= phase_start_ + local_.options.max_freeze;
+    if (observation_.is_complete && has_backoff_elapsed) Change(map, FreezeRange);
+  } else if (progress == RangeCopy::Progress::kComplete && range.phase() == Range::FROZEN) {
+    if (source->moving_keys() != destination->moving_keys()) {
+      return Fail(map, MoveRecovery::kAbort,
+                  absl::StrCat("the copy has ", destination->moving_keys(), " keys instead of ",
+                               source->moving_keys()));
+    }
+    Change(map, std::bind_front(HandOverRange, source->frozen_revision()));
+  }
+}
+
+void Coordinator::MaybeObserve(const ShardMap& map, const shardpb::Status& source) {
+  const shardpb::Move& move = map.move();
+  const MonotonicTime start = local_.Now();
+  if (observation_.move_id != move.id() || start >= observation_.expiry)
+    observation_ = {.move_id = move.id(), .is_complete = move.force()};
+  if (move.force() || start < observation_.next_poll_time) return;
+  observation_.next_poll_time = MonotonicTime::InfiniteFuture();
+  shardpb::ObserveRequest request;
+  request.set_id(move.id());
+  request.set_prefix(move.prefix());
+  request.set_destination(move.destination());
+  CollectConflicts(*deps_.caller, *etcd::FindShard(map, move.source()), source, request,
+                   start + kShardProbeTimeout,
+                   std::bind_front(&Coordinator::OnObserved, shared_from_this(), move, start));
+}
+
+void Coordinator::OnObserved(const shardpb::Move& move, MonotonicTime start,
+                             const absl::StatusOr<shardpb::CheckMoveResponse>& result) {
+  if (observation_.move_id != move.id()) return;
+  observation_.next_poll_time = local_.Now() + local_.options.sync_interval;
+  if (!result.ok()) {
+    local_.logger.Warn("failed to observe the clients of a range; will retry")
+        .With("error", result.status().message());
+    return;
+  }
+  for (const std::string& member : result->unobserved_members())
+    local_.logger.Warn("a move cannot observe the clients of a member").With("member", member);
+  if (result->conflicts_size() > 0) observation_.conflict = DescribeConflict(result->conflicts(0));
+  observation_.expiry = start + kObservationLifetime;
+  // The first poll only starts the observation.
+  observation_.is_complete = observation_.end_time && start >= *observation_.end_time;
+  if (!observation_.end_time)
+    observation_.end_time = local_.Now() + absl::Milliseconds(move.observe_ms());
+  deps_.wake();
+}
+
+void Coordinator::Fail(const ShardMap& map, MoveRecovery recovery, const std::string& error) {
+  Change(map, [&](ShardMap& next) { FailMove(recovery, error, next); });
+}
+
+void Coordinator::AdvancePurge(const ShardMap& map, const Range& range) {
+  if (range.phase() == Range::MOVED) {
+    const auto has_compacted = [&](const std::string& name) {
+      const shardpb::Status* status = StatusInPhase(map, name, range);
+      return status != nullptr && status->compact_revision() > range.final_revision();
+    };
+    if (has_compacted(range.owner()) && has_compacted(range.other()))
+      Change(map, std::bind_front(StartPurge, range.prefix()));
+  } else if (range.phase() == Range::PURGING || range.phase() == Range::DISCARDING) {
+    const bool is_owner_done = range.phase() == Range::PURGING || Purge(map, range.owner(), range);
+    if (is_owner_done && (range.other().empty() || Purge(map, range.other(), range)))
+      Change(map, std::bind_front(FinishPurge, range.prefix()));
+  }
+}
+
+bool Coordinator::Purge(const ShardMap& map, const std::string& name, const Range& range) {
+  ShardWork& work = work_[etcd::FindShard(map, name)->uuid()];
+  if (work.purged[range.prefix()] == range.phase_version()) return true;
+  if (work.is_purging || StatusInPhase(map, name, range) == nullptr) return false;
+  work.is_purging = true;
+  shardpb::Request request;
+  request.mutable_purge()->set_prefix(range.prefix());
+  request.mutable_purge()->set_phase_version(range.phase_version());
+  auto on_response = [this, self = shared_from_this(), &work,
+                      range](const absl::StatusOr<shardpb::Response>& response) {
+    work.is_purging = false;
+    if (!response.ok()) return;
+    if (response->purge().is_complete()) work.purged[range.prefix()] = range.phase_version();
+    deps_.wake();
+  };
+  deps_.caller->Call(name, std::move(request), local_.Now() + kBatchCallTimeout,
+                     std::move(on_response));
+  return false;
+}
+
+void Coordinator::Change(const ShardMap& map, absl::FunctionRef<void(ShardMap&)> edit) {
+  if (std::exchange(is_changing_map_, true)) return;
+  shardpb::Command command;
+  ShardMap& next = *command.mutable_change_map()->mutable_map() = map;
+  next.set_version(map.version() + 1);
+  edit(next);
+  auto on_committed = [this, self = shared_from_this()](const absl::StatusOr<bool>& is_accepted) {
+    is_changing_map_ = false;
+    local_.tasks.RunAfter(is_accepted.value_or(false) ? absl::ZeroDuration() : kShardRetryDelay,
+                          deps_.wake);
+  };
+  local_.Commit(command, local_.Now() + kBatchCallTimeout, std::move(on_committed));
+}
+
+}  // namespace synod::cluster

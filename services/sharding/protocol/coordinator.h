@@ -1,0 +1,89 @@
+// Runs on the root's leader. Keeps the shards in sync, and takes ranges through their phases (see
+// docs/sharding-protocol.md).
+//
+// Each step is derived from the map and from the shards' responses, and is committed only if the
+// map is still the same. A new leader therefore needs no other state, and a deposed one does no
+// harm.
+//
+// Not thread-safe. Runs on LocalShard::tasks.
+#ifndef SYNOD_SERVICES_SHARDING_PROTOCOL_COORDINATOR_H_
+#define SYNOD_SERVICES_SHARDING_PROTOCOL_COORDINATOR_H_
+
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "absl/functional/function_ref.h"
+#include "services/sharding/protocol/map_rules.h"
+#include "services/sharding/protocol/range_copy.h"
+
+namespace synod::cluster {
+
+class Coordinator : public std::enable_shared_from_this<Coordinator> {
+ public:
+  using Deps = RangeCopy::Deps;
+
+  // Must be owned by a shared_ptr. A coordinator serves one period of leadership.
+  explicit Coordinator(Deps deps) : deps_(std::move(deps)), local_(*deps_.local) {}
+
+  // Starts the steps that are due. Call it after each change of the map, and when `wake` asks for
+  // it.
+  void Advance(const ShardView& view);
+
+ private:
+  struct ShardWork {
+    enum class Contact : uint8_t { kNone, kUp, kDown };
+
+    Contact contact = Contact::kNone;
+    bool is_syncing = false;
+    int64_t sent_map_version = 0;
+    MonotonicTime next_sync_time;
+    bool is_purging = false;
+    // The phase version of the last purge that the shard has completed, by prefix.
+    std::map<std::string, int64_t> purged;
+  };
+  // The search for clients that the running move would break.
+  struct Observation {
+    int64_t move_id = 0;
+    MonotonicTime next_poll_time = {};
+    std::optional<MonotonicTime> end_time = {};  // Set once the source's members are observing.
+    MonotonicTime expiry = MonotonicTime::InfiniteFuture();  // They stop then, unless polled.
+    bool is_complete = false;
+    std::string conflict = {};
+  };
+
+  void MaybeSync(const shardpb::ShardMap& map, const shardpb::Shard& shard, kv::Revision revision);
+  void MaybeUpdateUrls(const shardpb::ShardMap& map, const std::string& name);
+  // Returns null unless the shard has responded to this coordinator and knows the phase of `range`.
+  const shardpb::Status* StatusInPhase(const shardpb::ShardMap& map, const std::string& name,
+                                       const shardpb::Range& range);
+
+  void AdvanceMove(const shardpb::ShardMap& map);
+  void AdvanceCopy(const shardpb::ShardMap& map, const shardpb::Range& range);
+  void MaybeObserve(const shardpb::ShardMap& map, const shardpb::Status& source);
+  void OnObserved(const shardpb::Move& move, MonotonicTime start,
+                  const absl::StatusOr<shardpb::CheckMoveResponse>& result);
+  void Fail(const shardpb::ShardMap& map, MoveRecovery recovery, const std::string& error);
+
+  void AdvancePurge(const shardpb::ShardMap& map, const shardpb::Range& range);
+  // Returns true if the shard has erased its copy of `range`. Otherwise continues to erase it.
+  bool Purge(const shardpb::ShardMap& map, const std::string& name, const shardpb::Range& range);
+
+  // Proposes the successor of `map`, unless another change is pending.
+  void Change(const shardpb::ShardMap& map, absl::FunctionRef<void(shardpb::ShardMap&)> edit);
+
+  const Deps deps_;
+  LocalShard& local_;
+  std::map<std::string, ShardWork> work_;  // Keyed by UUID. Entries are never erased.
+  bool is_changing_map_ = false;
+  std::shared_ptr<RangeCopy> copy_;
+  Observation observation_;
+  // The moving range's phase, and when this coordinator first saw it.
+  int64_t phase_version_ = 0;
+  MonotonicTime phase_start_;
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_COORDINATOR_H_

@@ -1,0 +1,55 @@
+// The changes of the shard map. Each function edits a map whose version has already been
+// incremented. A function that finds its change already made leaves the map as it is. Errors are
+// meant for operators, and protos/synod/sharding/v1/admin.proto lists their codes.
+//
+// Thread safety: pure functions.
+#ifndef SYNOD_SERVICES_SHARDING_PROTOCOL_MAP_RULES_H_
+#define SYNOD_SERVICES_SHARDING_PROTOCOL_MAP_RULES_H_
+
+#include <string>
+
+#include "absl/status/status.h"
+#include "common/etcd/shard_map.h"
+#include "services/store/kv/model/types.h"
+#include "synod/sharding/v1/admin.pb.h"
+
+namespace synod::cluster {
+
+inline constexpr int kMaxMoveRetries = 3;
+
+std::string QuotePrefix(absl::string_view prefix);
+absl::Status UnknownShardError(absl::string_view name);
+
+// The operator's requests.
+
+absl::Status CheckShardName(absl::string_view name);
+absl::Status AddShardToMap(const shardpb::Shard& shard, shardpb::ShardMap& map);
+// With `discard_data`, the caller must first have bumped the revision if the shard owns a range.
+absl::Status RemoveShardFromMap(const shardpb::RemoveShardRequest& request,
+                                kv::Revision compact_revision, shardpb::ShardMap& map);
+absl::Status RequestMove(const shardpb::MoveRequest& request, kv::Revision compact_revision,
+                         shardpb::ShardMap& map);
+absl::Status RequestAbort(absl::string_view prefix, shardpb::ShardMap& map);
+
+// The steps of the running move.
+
+void StartCopy(shardpb::ShardMap& map);
+void FreezeRange(shardpb::ShardMap& map);
+void HandOverRange(kv::Revision final_revision, shardpb::ShardMap& map);
+
+enum class MoveRecovery : uint8_t {
+  kThaw,     // Unfreezes the range and continues the copy.
+  kRestart,  // Purges the copy and starts another.
+  kAbort,
+};
+// Aborts the move regardless of `recovery` once it has been retried kMaxMoveRetries times.
+void FailMove(MoveRecovery recovery, const std::string& error, shardpb::ShardMap& map);
+
+// The steps after a move. Precondition: the map has the range.
+
+void StartPurge(absl::string_view prefix, shardpb::ShardMap& map);
+void FinishPurge(absl::string_view prefix, shardpb::ShardMap& map);
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_MAP_RULES_H_

@@ -1,0 +1,142 @@
+#include "services/sharding/protocol/shard_caller.h"
+
+#include <openssl/crypto.h>
+
+#include <algorithm>
+#include <set>
+
+#include "absl/strings/escaping.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
+#include "common/base/sha256.h"
+#include "services/sharding/protocol/map_rules.h"
+
+namespace synod::cluster {
+namespace {
+
+constexpr absl::Duration kHedgeDelay = absl::Milliseconds(500);
+constexpr size_t kMaxHedgedRequestBytes = 64 << 10;
+constexpr absl::Duration kMaxAttemptPause = absl::Milliseconds(250);
+// The deadline of a Store read allows for a long scan, so it is no bound on waiting for a shard.
+constexpr int kMaxStoreReadPasses = 10;
+
+// A member that lags behind may not know the caller's credentials yet.
+bool MaySucceedOnAnotherMember(const absl::Status& status) {
+  return absl::IsUnavailable(status) || absl::IsUnauthenticated(status) ||
+         absl::IsDeadlineExceeded(status) || absl::IsResourceExhausted(status) ||
+         absl::IsCancelled(status);
+}
+
+// Further copies of a large message would only make a slow link slower, and those of a long scan
+// would occupy every member.
+bool MayHedge(const shardpb::Request& request) {
+  return !request.has_export_page() && !request.has_scan() && !request.has_lease_keys() &&
+         !request.has_usage() && !request.has_change_page() &&
+         request.ByteSizeLong() <= kMaxHedgedRequestBytes;
+}
+
+}  // namespace
+
+std::string DeriveShardSecret(absl::string_view root_secret, absl::string_view uuid) {
+  Sha256 hash;
+  hash.Add(uuid);
+  hash.Add(root_secret);
+  return absl::BytesToHexString(hash.Finish());
+}
+
+bool SecretsMatch(absl::string_view a, absl::string_view b) {
+  return !a.empty() && a.size() == b.size() && CRYPTO_memcmp(a.data(), b.data(), a.size()) == 0;
+}
+
+absl::Status ShardUnavailableError(absl::string_view shard, absl::string_view reason) {
+  return absl::UnavailableError(absl::StrCat("synod: shard ", shard, " is unavailable (",
+                                             absl::StripPrefix(reason, "synod: "), ")"));
+}
+
+struct ShardCaller::PendingCall {
+  std::string name;
+  std::vector<std::string> urls;
+  ShardTarget target;
+  shardpb::Request request;
+  MonotonicTime deadline;
+  ShardCallback<shardpb::Response> done;
+  absl::Duration hedge_delay;
+  size_t attempt_count = 0;
+  std::set<std::string> awaited_urls;
+  TaskQueue::TaskId timer;
+  absl::Status error;
+};
+
+void ShardCaller::Call(const std::string& name, shardpb::Request request, MonotonicTime deadline,
+                       ShardCallback<shardpb::Response> done) {
+  const ShardView view = local_.View();
+  if (view.is_root() ? name == etcd::kRootShard : name == view.state().name())
+    return serve_locally_(request, deadline, local_.tasks.Bind(std::move(done)));
+  const shardpb::Shard* shard = etcd::FindShard(view.map(), name);
+  if (shard == nullptr) return done(UnknownShardError(name));
+  CallCluster(*shard, std::move(request), deadline, std::move(done));
+}
+
+void ShardCaller::CallCluster(const shardpb::Shard& shard, shardpb::Request request,
+                              MonotonicTime deadline, ShardCallback<shardpb::Response> done) {
+  const auto call = std::make_shared<PendingCall>();
+  call->urls = etcd::UrlsOf(shard);
+  if (call->urls.empty())
+    return done(ShardUnavailableError(shard.name(), "it advertises no client URL"));
+  std::ranges::rotate(call->urls, std::ranges::find(call->urls, preferred_urls_[shard.name()]));
+  call->name = shard.name();
+  call->target.uuid = shard.uuid();
+  if (!request.has_identify() && !request.has_join()) {
+    const ShardView view = local_.View();
+    const std::string& secret = view.state().secret();
+    call->target.credentials = {view.state().name(),
+                                view.is_root() ? DeriveShardSecret(secret, shard.uuid()) : secret};
+  }
+  call->hedge_delay = MayHedge(request) ? kHedgeDelay : absl::InfiniteDuration();
+  call->request = std::move(request);
+  call->deadline = deadline;
+  call->done = std::move(done);
+  call->error = ShardUnavailableError(shard.name());
+  StartAttempt(call);
+}
+
+void ShardCaller::StartAttempt(const std::shared_ptr<PendingCall>& call) {
+  if (local_.Now() >= call->deadline) return Finish(*call, call->error);
+  const size_t attempt = call->attempt_count++;
+  const std::string url = call->target.url = call->urls[attempt % call->urls.size()];
+  if (!call->awaited_urls.insert(url).second) return ScheduleAttempt(call, kMaxAttemptPause);
+  ScheduleAttempt(call, call->hedge_delay);
+  ShardCallback<shardpb::Response> on_response =
+      [this, weak_call = std::weak_ptr(call), url,
+       attempt](absl::StatusOr<shardpb::Response> response) {
+        const std::shared_ptr<PendingCall> pending = weak_call.lock();
+        if (pending == nullptr) return;
+        if (response.ok() && attempt > 0) Prefer(pending->name, url);
+        if (!MaySucceedOnAnotherMember(response.status()))
+          return Finish(*pending, std::move(response));
+        if (!absl::IsDeadlineExceeded(response.status()))
+          pending->error = ShardUnavailableError(pending->name, response.status().message());
+        pending->awaited_urls.erase(url);
+        const auto completed_passes =
+            static_cast<int64_t>(pending->attempt_count / pending->urls.size());
+        if (IsStoreRead(pending->request) && completed_passes >= kMaxStoreReadPasses)
+          return Finish(*pending, pending->error);
+        ScheduleAttempt(pending, std::min(completed_passes * kShardRetryDelay, kMaxAttemptPause));
+      };
+  client_.Call(call->target, call->request, call->deadline,
+               local_.tasks.Bind(std::move(on_response)));
+}
+
+// The timer owns the call.
+void ShardCaller::ScheduleAttempt(const std::shared_ptr<PendingCall>& call, absl::Duration delay) {
+  local_.tasks.Cancel(call->timer);
+  call->timer = local_.tasks.RunAt(std::min(local_.Now() + delay, call->deadline),
+                                   [this, call] { StartAttempt(call); });
+}
+
+void ShardCaller::Finish(PendingCall& call, absl::StatusOr<shardpb::Response> result) {
+  local_.tasks.Cancel(call.timer);
+  call.done(std::move(result));
+}
+
+}  // namespace synod::cluster

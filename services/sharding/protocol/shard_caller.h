@@ -1,0 +1,59 @@
+// Calls a shard through any of its members. All calls are idempotent, so the caller tries the next
+// member as soon as one fails, and hedges a small call that takes long.
+//
+// Not thread-safe. Runs on LocalShard::tasks.
+#ifndef SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_CALLER_H_
+#define SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_CALLER_H_
+
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "services/sharding/protocol/local_shard.h"
+
+namespace synod::cluster {
+
+// Returns the secret that the root shares with the cluster `uuid`. A shard cannot derive the secret
+// that belongs to another shard.
+std::string DeriveShardSecret(absl::string_view root_secret, absl::string_view uuid);
+// Compares in constant time. An empty secret matches nothing.
+bool SecretsMatch(absl::string_view a, absl::string_view b);
+
+absl::Status ShardUnavailableError(absl::string_view shard,
+                                   absl::string_view reason = "no response in time");
+
+class ShardCaller {
+ public:
+  // `serve_locally` handles the calls to this member's own shard. The pointers must outlive the
+  // caller.
+  ShardCaller(LocalShard* local, ShardClient* client, Sharding::Handler serve_locally)
+      : local_(*local), client_(*client), serve_locally_(std::move(serve_locally)) {}
+
+  // Fails with NotFound if the map has no such shard, with ShardUnavailableError() at `deadline`,
+  // or with an error that another attempt would not fix.
+  void Call(const std::string& name, shardpb::Request request, MonotonicTime deadline,
+            ShardCallback<shardpb::Response> done);
+  // Likewise for a cluster that need not be in the map. Always uses the network.
+  void CallCluster(const shardpb::Shard& shard, shardpb::Request request, MonotonicTime deadline,
+                   ShardCallback<shardpb::Response> done);
+
+  // Makes later calls to the shard start at `url`.
+  void Prefer(const std::string& name, const std::string& url) { preferred_urls_[name] = url; }
+
+ private:
+  struct PendingCall;
+
+  void StartAttempt(const std::shared_ptr<PendingCall>& call);
+  void ScheduleAttempt(const std::shared_ptr<PendingCall>& call, absl::Duration delay);
+  void Finish(PendingCall& call, absl::StatusOr<shardpb::Response> result);
+
+  LocalShard& local_;
+  ShardClient& client_;
+  const Sharding::Handler serve_locally_;
+  std::map<std::string, std::string> preferred_urls_;  // Keyed by shard name.
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_CALLER_H_

@@ -1,0 +1,60 @@
+// Connects the leases in the root with their keys in all shards. A lease's end is sent to the
+// shards at once. Such a call can be lost, skips frozen keys, and can overtake a put, so the root's
+// leader also audits the shards for keys whose grant has ended (invariant 8 in
+// docs/sharding-protocol.md).
+//
+// Not thread-safe. Runs on LocalShard::tasks.
+#ifndef SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_LEASES_H_
+#define SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_LEASES_H_
+
+#include <map>
+#include <string>
+#include <vector>
+
+#include "services/sharding/protocol/shard_syncer.h"
+
+namespace synod::cluster {
+
+class ShardLeases {
+ public:
+  // The arguments must outlive this object.
+  ShardLeases(LocalShard* local, ShardCaller* caller, ShardSyncer* syncer);
+
+  // See Sharding::CheckLeases() and Sharding::EndLease().
+  void Check(const std::vector<int64_t>& leases, MonotonicTime deadline,
+             ShardCallback<std::vector<kv::LeaseGrantId>> done);
+  void End(kv::LeaseGrantId grant, MonotonicTime deadline, StatusCallback done);
+
+  // Starts the audits that are due. Call it periodically, and after each change of the map.
+  void Audit(const shardpb::ShardMap& map);
+
+ private:
+  using GrantIds = std::map<int64_t, int64_t>;  // Keyed by lease ID.
+
+  struct AuditState {
+    MonotonicTime next_time;  // Infinite while a pass is running.
+    int64_t map_version = 0;  // The map with which the last pass started. 0 if the pass failed.
+  };
+  struct AuditPass {
+    std::string shard;
+    bool is_urgent;  // The map has changed since the last pass.
+    shardpb::ListGrantsRequest request = {};
+  };
+
+  void SendCheck(const std::vector<std::vector<int64_t>>& requests, ShardCallback<GrantIds> done);
+  void SendEnd(const std::string& shard, const std::vector<kv::LeaseGrantId>& grants,
+               ShardCallback<shardpb::EndLeasesResponse> done);
+  void AuditNextPage(AuditPass pass, StatusCallback done);
+
+  LocalShard& local_;
+  ShardCaller& caller_;
+  ShardSyncer& syncer_;
+  CallBatcher<std::vector<int64_t>, GrantIds> checks_;
+  // Both maps are keyed by shard name.
+  std::map<std::string, CallBatcher<kv::LeaseGrantId, shardpb::EndLeasesResponse>> endings_;
+  std::map<std::string, AuditState> audits_;
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_LEASES_H_

@@ -1,0 +1,302 @@
+#include "services/sharding/protocol/shard_member.h"
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_cat.h"
+
+namespace synod::cluster {
+namespace {
+
+absl::Status MemberStoppingError() {
+  return absl::UnavailableError("synod: the member is stopping");
+}
+
+void LogMapChanges(const shardpb::ShardMap& before, const shardpb::ShardMap& after,
+                   Logger& logger) {
+  for (const shardpb::Shard& shard : after.shards()) {
+    if (etcd::FindShard(before, shard.name()) == nullptr)
+      logger.Info("shard added").With("shard", shard.name());
+  }
+  for (const shardpb::Shard& shard : before.shards()) {
+    if (etcd::FindShard(after, shard.name()) == nullptr)
+      logger.Info("shard removed").With("shard", shard.name());
+  }
+  for (const shardpb::Range& range : before.ranges()) {
+    if (etcd::FindRange(after, range.prefix()) == nullptr)
+      logger.Info("range merged into the root").With("prefix", range.prefix());
+  }
+  for (const shardpb::Range& range : after.ranges()) {
+    if (range.phase_version() <= before.version()) continue;
+    logger.Info("range changed phase")
+        .With("prefix", range.prefix())
+        .With("phase", absl::AsciiStrToLower(shardpb::Range::Phase_Name(range.phase())))
+        .With("owner", range.owner())
+        .With("other", range.other())
+        .With("map_version", after.version());
+  }
+  const shardpb::Move& move = after.move();
+  if (move.failures() > (move.id() == before.move().id() ? before.move().failures() : 0)) {
+    logger.Warn(move.state() == shardpb::Move::ABORTED ? "move aborted" : "move failed; will retry")
+        .AsTransition()
+        .With("prefix", move.prefix())
+        .With("error", move.error());
+  }
+}
+
+}  // namespace
+
+ShardMember::ShardMember(const ShardOptions& options, NodeId self, const LocalShard::Deps& deps,
+                         ShardClient* client, std::function<void()> on_map_change)
+    : local_(options, self, deps),
+      on_map_change_(std::move(on_map_change)),
+      caller_(&local_, client, std::bind_front(&ShardMember::Dispatch, this)) {}
+
+void ShardMember::Start() {
+  local_.tasks.Start();
+  local_.disk_tasks.Start();
+  Wake();
+}
+
+void ShardMember::RejectCalls() {
+  absl::ReleasableMutexLock lock(&mutex_);
+  is_rejecting_ = true;
+  const auto calls = std::exchange(pending_calls_, {});
+  lock.Release();
+  for (const auto& [id, done] : calls) done(MemberStoppingError());
+}
+
+void ShardMember::Stop() {
+  RejectCalls();
+  local_.disk_tasks.Stop();
+  local_.tasks.Stop();
+}
+
+void ShardMember::OnLeadership(bool is_leader) {
+  if (is_leader_.exchange(is_leader) != is_leader) Wake();
+}
+
+void ShardMember::OnResults(absl::Span<const kv::Result> results) {
+  for (const kv::Result& result : results) {
+    if (std::holds_alternative<kv::ShardResponse>(result.response)) Wake();
+    const auto* revocation = std::get_if<kv::LeaseRevokeResponse>(&result.response);
+    if (revocation == nullptr || revocation->more || !is_coordinating_) continue;
+    local_.tasks.Post([this, grant = kv::LeaseGrantId{revocation->id, revocation->grant_id}] {
+      leases_.End(grant, local_.Now() + kBatchCallTimeout, [](const absl::Status&) {});
+    });
+  }
+}
+
+void ShardMember::Wake() {
+  if (!is_awake_.exchange(true)) local_.tasks.Post([this] { Advance(); });
+}
+
+void ShardMember::Advance() {
+  is_awake_ = false;
+  const ShardView view = local_.View();
+  const shardpb::ShardMap& map = view.map();
+  if (map.version() > logged_map_.version()) {
+    on_map_change_();
+    if (logged_map_.version() > 0) LogMapChanges(logged_map_, map, local_.logger);
+    logged_map_ = map;
+  }
+  const bool is_root_leader = is_leader_ && view.is_root() && map.version() > 0;
+  is_coordinating_ = is_root_leader && etcd::HasShards(map);
+  std::optional<shardpb::Report> report;
+  if (is_coordinating_) {
+    if (coordinator_ == nullptr)
+      coordinator_ = std::make_shared<Coordinator>(
+          Coordinator::Deps{&local_, &caller_, &syncer_, [this] { Wake(); }});
+    coordinator_->Advance(view);
+    report = syncer_.MakeReport(map);
+  } else {
+    coordinator_.reset();
+  }
+  if (is_root_leader) {
+    leases_.Audit(map);
+    local_.tasks.Cancel(timer_);
+    timer_ = local_.tasks.RunAt(local_.Now() + local_.options.audit_interval, [this] { Wake(); });
+  }
+  absl::MutexLock lock(&mutex_);
+  report_.swap(report);
+}
+
+std::optional<shardpb::Report> ShardMember::report() const {
+  absl::MutexLock lock(&mutex_);
+  return report_;
+}
+
+template <class Done, class Operation>
+void ShardMember::Run(Done done, Operation operation) {
+  absl::ReleasableMutexLock lock(&mutex_);
+  if (is_rejecting_) {
+    lock.Release();
+    return done(MemberStoppingError());
+  }
+  // Only `pending_calls_` owns the callback, so that its captures do not outlive the call.
+  const uint64_t id = ++last_call_id_;
+  auto owner = std::make_shared<Done>(std::move(done));
+  Done complete = [this, id, callback = owner.get()](auto result) {
+    absl::ReleasableMutexLock inner_lock(&mutex_);
+    const auto call = pending_calls_.extract(id);
+    inner_lock.Release();
+    if (call) (*callback)(std::move(result));
+  };
+  pending_calls_[id] = [owner = std::move(owner)](absl::Status error) {
+    (*owner)(std::move(error));
+  };
+  lock.Release();
+  local_.tasks.Post([operation = std::move(operation), complete = std::move(complete)]() mutable {
+    operation(std::move(complete));
+  });
+}
+
+template <class Done, class Operation>
+void ShardMember::RunInRoot(MonotonicTime deadline, Done done, Operation operation) {
+  Run(std::move(done), [=, this](Done complete) {
+    local_.Read(deadline, OrFail(complete, [=](const ShardView& view) {
+                  if (view.is_root()) return operation(complete);
+                  complete(absl::FailedPreconditionError(
+                      absl::StrCat("synod: this member belongs to shard ", view.state().name(),
+                                   "; send the request to the root or to a balancer")));
+                }));
+  });
+}
+
+bool ShardMember::Authenticate(const ShardCredentials& credentials) const {
+  const ShardView view = local_.View();
+  const std::string& secret = view.state().secret();
+  if (!view.is_root())
+    return credentials.caller == etcd::kRootShard && SecretsMatch(credentials.secret, secret);
+  const shardpb::Shard* caller = etcd::FindShard(view.map(), credentials.caller);
+  return caller != nullptr &&
+         SecretsMatch(credentials.secret, DeriveShardSecret(secret, caller->uuid()));
+}
+
+Sharding::Callers ShardMember::CallersOf(const shardpb::Request& request) {
+  if (request.has_identify() || request.has_join()) return Callers::kAnyone;
+  if (request.has_check_leases() || request.has_align()) return Callers::kAnyShard;
+  absl::MutexLock lock(&handlers_mutex_);
+  const auto found = handlers_.find(request.kind_case());
+  return found != handlers_.end() ? found->second.callers : Callers::kRoot;
+}
+
+void ShardMember::Serve(const ShardCredentials& credentials, shardpb::Request request,
+                        MonotonicTime deadline, ShardCallback<shardpb::Response> done) {
+  const Callers callers = CallersOf(request);
+  const bool is_allowed = callers == Callers::kAnyone ||
+                          (Authenticate(credentials) && (callers == Callers::kAnyShard ||
+                                                         credentials.caller == etcd::kRootShard));
+  if (!is_allowed)
+    return done(absl::UnauthenticatedError("synod: the call requires the credentials of a shard"));
+  Run(std::move(done), std::bind_front(&ShardMember::Dispatch, this, std::move(request), deadline));
+}
+
+void ShardMember::SetHandler(shardpb::Request::KindCase kind, Callers callers, Handler handler) {
+  absl::MutexLock lock(&handlers_mutex_);
+  handlers_.erase(kind);
+  if (handler) handlers_[kind] = {callers, std::move(handler)};
+}
+
+void ShardMember::Dispatch(const shardpb::Request& request, MonotonicTime deadline,
+                           ShardCallback<shardpb::Response> done) {
+  if (request.has_align()) {
+    const auto& shards = request.align().shards();
+    return Align({shards.begin(), shards.end()}, deadline,
+                 OrFail(done, [done](kv::Revision revision) {
+                   shardpb::Response response;
+                   response.mutable_align()->set_revision(revision);
+                   done(response);
+                 }));
+  }
+  {
+    absl::MutexLock lock(&handlers_mutex_);
+    if (const auto found = handlers_.find(request.kind_case()); found != handlers_.end())
+      return found->second.handler(request, deadline, std::move(done));
+  }
+  server_.Serve(request, deadline, std::move(done));
+}
+
+void ShardMember::Call(std::string shard, shardpb::Request request, MonotonicTime deadline,
+                       ShardCallback<shardpb::Response> done) {
+  Run(std::move(done), std::bind_front(&ShardCaller::Call, &caller_, std::move(shard),
+                                       std::move(request), deadline));
+}
+
+void ShardMember::CheckLeases(std::vector<int64_t> leases, MonotonicTime deadline,
+                              ShardCallback<std::vector<kv::LeaseGrantId>> done) {
+  Run(std::move(done), std::bind_front(&ShardLeases::Check, &leases_, std::move(leases), deadline));
+}
+
+void ShardMember::Align(std::vector<std::string> shards, MonotonicTime deadline,
+                        ShardCallback<kv::Revision> done) {
+  if (local_.View().is_root())
+    return RunInRoot(deadline, std::move(done),
+                     std::bind_front(&ShardSyncer::Align, &syncer_, std::move(shards), deadline));
+  shardpb::Request request;
+  request.mutable_align()->mutable_shards()->Assign(shards.begin(), shards.end());
+  Run(std::move(done), [=, this](ShardCallback<kv::Revision> complete) {
+    caller_.Call(etcd::kRootShard, request, deadline,
+                 OrFail(complete, [=, this](const shardpb::Response& response) {
+                   // Another member of this shard may have received the Sync.
+                   local_.Read(deadline, OrFail(complete, [=](const ShardView&) {
+                                 complete(response.align().revision());
+                               }));
+                 }));
+  });
+}
+
+void ShardMember::Sync(MonotonicTime deadline, StatusCallback done) {
+  RunInRoot(deadline, std::move(done), [this, deadline](StatusCallback complete) {
+    syncer_.SyncAll(
+        {}, /*revision=*/0, deadline,
+        [complete](const absl::StatusOr<kv::Revision>& result) { complete(result.status()); });
+  });
+}
+
+void ShardMember::PrepareCompaction(kv::Revision revision, MonotonicTime deadline,
+                                    StatusCallback done) {
+  RunInRoot(deadline, std::move(done),
+            std::bind_front(&ShardSyncer::PrepareCompaction, &syncer_, revision, deadline));
+}
+
+void ShardMember::EndLease(kv::LeaseGrantId grant, MonotonicTime deadline, StatusCallback done) {
+  RunInRoot(deadline, std::move(done),
+            std::bind_front(&ShardLeases::End, &leases_, grant, deadline));
+}
+
+void ShardMember::AddShard(shardpb::AddShardRequest request, MonotonicTime deadline,
+                           ShardCallback<shardpb::ShardMap> done) {
+  RunInRoot(deadline, std::move(done),
+            std::bind_front(&ShardAdmin::AddShard, &admin_, std::move(request), deadline));
+}
+
+void ShardMember::RemoveShard(shardpb::RemoveShardRequest request, MonotonicTime deadline,
+                              ShardCallback<shardpb::ShardMap> done) {
+  RunInRoot(deadline, std::move(done),
+            std::bind_front(&ShardAdmin::RemoveShard, &admin_, std::move(request), deadline));
+}
+
+void ShardMember::StartMove(shardpb::MoveRequest request, MonotonicTime deadline,
+                            ShardCallback<shardpb::ShardMap> done) {
+  RunInRoot(deadline, std::move(done),
+            std::bind_front(&ShardAdmin::StartMove, &admin_, std::move(request), deadline));
+}
+
+void ShardMember::CheckMove(shardpb::CheckMoveRequest request, MonotonicTime deadline,
+                            ShardCallback<shardpb::CheckMoveResponse> done) {
+  RunInRoot(deadline, std::move(done),
+            std::bind_front(&ShardAdmin::CheckMove, &admin_, std::move(request), deadline));
+}
+
+void ShardMember::AbortMove(shardpb::AbortMoveRequest request, MonotonicTime deadline,
+                            ShardCallback<shardpb::ShardMap> done) {
+  RunInRoot(deadline, std::move(done),
+            std::bind_front(&ShardAdmin::AbortMove, &admin_, std::move(request), deadline));
+}
+
+void ShardMember::ListShards(shardpb::ListShardsRequest request, MonotonicTime deadline,
+                             ShardCallback<shardpb::ListShardsResponse> done) {
+  RunInRoot(deadline, std::move(done),
+            std::bind_front(&ShardAdmin::ListShards, &admin_, std::move(request), deadline));
+}
+
+}  // namespace synod::cluster

@@ -1,0 +1,113 @@
+// A member's part in a sharded cluster. Owns the other classes of this directory, checks the
+// credentials of calls, and passes all work to one task queue. Does nothing while the cluster has
+// never been sharded.
+//
+// Thread safety: all methods except Start() and Stop() are thread-safe.
+#ifndef SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_MEMBER_H_
+#define SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_MEMBER_H_
+
+#include <atomic>
+#include <map>
+#include <memory>
+#include <optional>
+
+#include "services/replication/cluster/interface/sharding_layer.h"
+#include "services/sharding/protocol/coordinator.h"
+#include "services/sharding/protocol/shard_admin.h"
+#include "services/sharding/protocol/shard_leases.h"
+#include "services/sharding/protocol/shard_server.h"
+
+namespace synod::cluster {
+
+class ShardMember final : public ShardingLayer {
+ public:
+  // `client` must outlive this object. `on_map_change` must not block.
+  ShardMember(const ShardOptions& options, NodeId self, const LocalShard::Deps& deps,
+              ShardClient* client, std::function<void()> on_map_change);
+
+  // ShardingLayer implementation.
+  void Start() override;
+  void RejectCalls() override;
+  void Stop() override;
+  void OnLeadership(bool is_leader) override;
+  void OnResults(absl::Span<const kv::Result> results) override;
+  void OnStateReplaced() override { Wake(); }
+
+  // Sharding implementation.
+  bool Authenticate(const ShardCredentials& credentials) const override;
+  void Serve(const ShardCredentials& credentials, shardpb::Request request, MonotonicTime deadline,
+             ShardCallback<shardpb::Response> done) override;
+  void SetHandler(shardpb::Request::KindCase kind, Callers callers, Handler handler) override;
+  void Call(std::string shard, shardpb::Request request, MonotonicTime deadline,
+            ShardCallback<shardpb::Response> done) override;
+  void CheckLeases(std::vector<int64_t> leases, MonotonicTime deadline,
+                   ShardCallback<std::vector<kv::LeaseGrantId>> done) override;
+  void Align(std::vector<std::string> shards, MonotonicTime deadline,
+             ShardCallback<kv::Revision> done) override;
+  void Sync(MonotonicTime deadline, StatusCallback done) override;
+  void PrepareCompaction(kv::Revision revision, MonotonicTime deadline,
+                         StatusCallback done) override;
+  void EndLease(kv::LeaseGrantId grant, MonotonicTime deadline, StatusCallback done) override;
+  void AddShard(shardpb::AddShardRequest request, MonotonicTime deadline,
+                ShardCallback<shardpb::ShardMap> done) override;
+  void RemoveShard(shardpb::RemoveShardRequest request, MonotonicTime deadline,
+                   ShardCallback<shardpb::ShardMap> done) override;
+  void StartMove(shardpb::MoveRequest request, MonotonicTime deadline,
+                 ShardCallback<shardpb::ShardMap> done) override;
+  void CheckMove(shardpb::CheckMoveRequest request, MonotonicTime deadline,
+                 ShardCallback<shardpb::CheckMoveResponse> done) override;
+  void AbortMove(shardpb::AbortMoveRequest request, MonotonicTime deadline,
+                 ShardCallback<shardpb::ShardMap> done) override;
+  void ListShards(shardpb::ListShardsRequest request, MonotonicTime deadline,
+                  ShardCallback<shardpb::ListShardsResponse> done) override;
+  std::optional<shardpb::Report> report() const override;
+
+ private:
+  struct Registration {
+    Callers callers;
+    Handler handler;
+  };
+
+  // Calls `operation` on the task queue with a callback that completes `done`. RejectCalls()
+  // completes `done` otherwise.
+  template <class Done, class Operation>
+  void Run(Done done, Operation operation);
+  // Likewise, but only in the root and after a linearizable read.
+  template <class Done, class Operation>
+  void RunInRoot(MonotonicTime deadline, Done done, Operation operation);
+
+  Callers CallersOf(const shardpb::Request& request);
+  void Dispatch(const shardpb::Request& request, MonotonicTime deadline,
+                ShardCallback<shardpb::Response> done);
+  void Wake();
+  void Advance();
+
+  LocalShard local_;
+  const std::function<void()> on_map_change_;
+  std::atomic<bool> is_leader_{false};
+  std::atomic<bool> is_coordinating_{false};
+  std::atomic<bool> is_awake_{false};  // Advance() is scheduled.
+
+  mutable absl::Mutex mutex_;
+  bool is_rejecting_ ABSL_GUARDED_BY(mutex_) = false;
+  uint64_t last_call_id_ ABSL_GUARDED_BY(mutex_) = 0;
+  std::map<uint64_t, StatusCallback> pending_calls_ ABSL_GUARDED_BY(mutex_);
+  std::optional<shardpb::Report> report_ ABSL_GUARDED_BY(mutex_);
+
+  absl::Mutex handlers_mutex_;  // Held while a handler runs.
+  std::map<shardpb::Request::KindCase, Registration> handlers_ ABSL_GUARDED_BY(handlers_mutex_);
+
+  // The remaining fields belong to the task queue.
+  ShardCaller caller_;
+  ShardServer server_{&local_, &caller_};
+  ShardSyncer syncer_{&local_, &caller_};
+  ShardLeases leases_{&local_, &caller_, &syncer_};
+  ShardAdmin admin_{&local_, &caller_, &syncer_};
+  std::shared_ptr<Coordinator> coordinator_;
+  shardpb::ShardMap logged_map_;
+  TaskQueue::TaskId timer_;
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_MEMBER_H_

@@ -1,0 +1,277 @@
+#include "services/sharding/protocol/shard_server.h"
+
+#include <algorithm>
+
+#include "absl/strings/str_cat.h"
+#include "common/net/url.h"
+#include "services/store/kv/shard_reads.h"
+
+namespace synod::cluster {
+namespace {
+
+constexpr absl::Duration kDbSizeLifetime = absl::Seconds(1);
+
+// A NOSPACE alarm would also stop the puts of the shard's own ranges.
+constexpr uint64_t kMaxImportQuotaPercent = 90;
+
+absl::Status CheckRoomFor(const shardpb::Import& page, const Backend& backend) {
+  const uint64_t quota = backend.Status().db_size_quota_bytes;
+  if (quota == 0 || page.keys().empty() ||
+      backend.Size().in_use_bytes + page.ByteSizeLong() <= quota / 100 * kMaxImportQuotaPercent)
+    return absl::OkStatus();
+  return absl::OutOfRangeError("synod: the shard is too close to its quota");
+}
+
+bool WouldChange(const ShardView& view, const shardpb::Sync& sync) {
+  return sync.map().version() > view.map().version() ||
+         sync.auth_version() > view.state().auth_version() ||
+         sync.revision() > view.store->revision() ||
+         sync.compact_revision() > std::max<kv::Revision>(view.store->compact_revision(), 0);
+}
+
+absl::Status NotEmptyError() {
+  return absl::FailedPreconditionError(
+      "synod: only a new cluster can become a shard, and this one has had keys, leases, users or "
+      "another role as a shard; start it with empty data directories");
+}
+
+absl::StatusOr<shardpb::Response> FindGrantIds(const kv::ReadView& view,
+                                               const shardpb::CheckLeasesRequest& request) {
+  shardpb::Response response;
+  for (const int64_t id : request.leases()) {
+    const auto [error, lease] = view.FindLease(id);
+    if (error != kv::Error::kNone) return LocalShard::ToStatus(error);
+    response.mutable_check_leases()->add_grant_ids(lease ? lease->grant_id : 0);
+  }
+  return response;
+}
+
+// The commands that remain to be committed, and the response if there are none.
+struct EndLeasesPlan {
+  std::vector<shardpb::Command> commands;
+  shardpb::Response response;
+};
+
+kv::ReadResult<EndLeasesPlan> PlanEndLeases(const shardpb::EndLeasesRequest& request,
+                                            const kv::ReadView& view) {
+  kv::ReadResult<EndLeasesPlan> plan;
+  shardpb::EndLeasesResponse& response = *plan.response.response.mutable_end_leases();
+  response.set_is_complete(true);
+  response.set_map_version(view.shard_state()->map().version());
+  for (const shardpb::Grant& grant : request.grants()) {
+    const auto has_keys = [&](kv::FrozenKeys frozen_keys) {
+      bool found = false;
+      plan.error = kv::WalkGrantKeys(
+          view, {grant.lease(), grant.grant_id()}, {}, frozen_keys, [] { return false; },
+          [&](absl::string_view) {
+            found = true;
+            return false;
+          });
+      return found;
+    };
+    if (has_keys(kv::FrozenKeys::kInclude)) {
+      response.set_is_complete(false);
+      if (has_keys(kv::FrozenKeys::kSkip))
+        *plan.response.commands.emplace_back().mutable_end_lease()->mutable_grant() = grant;
+    }
+    if (plan.error != kv::Error::kNone) break;
+  }
+  return plan;
+}
+
+}  // namespace
+
+std::vector<std::string> ShardUrlsOf(absl::Span<const Member> members) {
+  const auto is_secure = [](const std::string& url) { return url.starts_with("https:"); };
+  std::vector<std::string> urls;
+  for (const Member& member : members) {
+    const bool has_tls = std::ranges::any_of(member.client_urls, is_secure);
+    for (const std::string& url : member.client_urls) {
+      if (!HasUnixScheme(url) && is_secure(url) == has_tls) urls.push_back(url);
+    }
+  }
+  return urls;
+}
+
+void ShardServer::Serve(const shardpb::Request& request, MonotonicTime deadline, Done done) {
+  if (request.has_identify()) return done(Identify(/*lists_urls=*/false));
+  if (request.has_join()) return Join(request.join(), deadline, std::move(done));
+  shardpb::Command command;
+  if (request.has_import_page()) {
+    if (const absl::Status status = CheckRoomFor(request.import_page(), local_.backend);
+        !status.ok())
+      return done(status);
+    *command.mutable_import_page() = request.import_page();
+  } else if (request.has_sync() && WouldChange(local_.View(), request.sync())) {
+    *command.mutable_sync() = request.sync();
+  } else {
+    return local_.Read(deadline, OrFail(done, [=, this](const ShardView& view) {
+                         ServeAfterRead(view, request, deadline, done);
+                       }));
+  }
+  CommitAndReport(command, deadline, std::move(done));
+}
+
+void ShardServer::ServeAfterRead(const ShardView& view, const shardpb::Request& request,
+                                 MonotonicTime deadline, Done done) {
+  switch (request.kind_case()) {
+    case shardpb::Request::kSync:
+      return done(ReportStatus());
+    case shardpb::Request::kCheckLeases:
+      return done(FindGrantIds(*view.store, request.check_leases()));
+    case shardpb::Request::kPurge:
+      return Purge(request.purge(), deadline, std::move(done));
+    case shardpb::Request::kEndLeases:
+      return EndLeases(request.end_leases(), deadline, std::move(done));
+    case shardpb::Request::kExportPage:
+      return local_.ReadFromDisk<shardpb::Response>(
+          [request](const kv::ReadView& store) {
+            auto [error, page] =
+                kv::ExportPage(store, request.export_page(), request.export_page().max_bytes());
+            kv::ReadResult<shardpb::Response> result{error, {}};
+            *result.response.mutable_export_page() = std::move(page);
+            return result;
+          },
+          std::move(done));
+    case shardpb::Request::kListGrants:
+      return local_.ReadFromDisk<shardpb::Response>(
+          [this, request](const kv::ReadView& store) {
+            auto [error, page] =
+                kv::ListGrants(store, request.list_grants(), local_.options.audit_grants);
+            kv::ReadResult<shardpb::Response> result{error, {}};
+            *result.response.mutable_list_grants() = std::move(page);
+            return result;
+          },
+          std::move(done));
+    default:  // The member is starting, is stopping, or runs an older release.
+      done(absl::UnavailableError("synod: the member does not serve this request"));
+  }
+}
+
+absl::StatusOr<shardpb::Response> ShardServer::Identify(bool lists_urls) const {
+  const NodeStatus node = local_.backend.Status();
+  if (!node.cluster_uuid) return absl::UnavailableError("synod: the cluster has not formed yet");
+  shardpb::Response response;
+  shardpb::Identity& identity = *response.mutable_identity();
+  identity.set_uuid(node.cluster_uuid.ToString());
+  if (!lists_urls) return response;
+  for (const std::string& url : ShardUrlsOf(node.members)) identity.add_client_urls(url);
+  return response;
+}
+
+void ShardServer::Join(const shardpb::Join& join, MonotonicTime deadline, Done done) {
+  // Anyone can send this request, so a cluster that is in use must not do any work for it.
+  const ShardView view = local_.View();
+  const bool may_join = view.store->shard_state() == nullptr
+                            ? view.store->revision() == 1 && !view.store->auth().enabled()
+                            : !view.is_root() && SecretsMatch(join.secret(), view.state().secret());
+  if (!may_join) return done(NotEmptyError());
+  const shardpb::Shard* root = etcd::FindShard(join.map(), etcd::kRootShard);
+  if (root == nullptr) return done(absl::InvalidArgumentError("synod: the shard map has no root"));
+
+  shardpb::Request probe;
+  probe.mutable_identify();
+  const MonotonicTime probe_deadline = local_.Now() + (deadline - local_.Now()) / 2;
+  auto on_response = [=, this](const absl::StatusOr<shardpb::Response>& response) {
+    if (!response.ok()) {
+      return done(absl::FailedPreconditionError(
+          absl::StrCat(response.status().message(),
+                       " to the new shard; check the root's --advertise-client-urls and the "
+                       "shard's TLS flags")));
+    }
+    shardpb::Command command;
+    *command.mutable_join() = join;
+    local_.Commit(command, deadline, OrFail(done, [this, done](bool is_accepted) {
+                    done(is_accepted ? Identify(/*lists_urls=*/true) : NotEmptyError());
+                  }));
+  };
+  caller_.CallCluster(*root, probe, probe_deadline, std::move(on_response));
+}
+
+void ShardServer::CommitAndReport(const shardpb::Command& command, MonotonicTime deadline,
+                                  Done done) {
+  // The status of a rejected Import shows the coordinator where to continue.
+  const auto report = [this, done, is_sync = command.has_sync()](bool is_accepted) {
+    if (is_accepted || !is_sync) return done(ReportStatus());
+    done(absl::FailedPreconditionError(
+        "synod: a shard cannot install the root's map or users; upgrade the shard"));
+  };
+  local_.Commit(command, deadline, OrFail(done, report));
+}
+
+absl::StatusOr<shardpb::Response> ShardServer::ReportStatus() {
+  const ShardView view = local_.View();
+  shardpb::Response response;
+  shardpb::Status& status = *response.mutable_status();
+  status.set_applied_slot(view.store->applied().value());
+  status.set_revision(view.store->revision());
+  status.set_compact_revision(view.store->compact_revision());
+  status.set_map_version(view.map().version());
+  status.set_auth_version(view.state().auth_version());
+  status.set_frozen_revision(view.state().frozen_revision());
+  *status.mutable_copy() = view.state().copy();
+  if (const shardpb::Range* range = etcd::FindMovingRange(view.map())) {
+    const std::string end = etcd::PrefixEnd(range->prefix());
+    const auto [error, keys] =
+        view.store->Range({.key = range->prefix(),
+                           .range_end = end.empty() ? std::string(1, '\0') : end,
+                           .count_only = true});
+    if (error != kv::Error::kNone) return LocalShard::ToStatus(error);
+    status.set_moving_keys(keys.count);
+  }
+  const std::vector<kv::Alarm> alarms = view.store->Alarms(kv::AlarmType::kNone).response.alarms;
+  if (std::ranges::count(alarms, kv::AlarmType::kNoSpace, &kv::Alarm::type) > 0)
+    status.add_alarms("NOSPACE");
+  if (std::ranges::count(alarms, kv::AlarmType::kCorrupt, &kv::Alarm::type) > 0)
+    status.add_alarms("CORRUPT");
+
+  const NodeStatus node = local_.backend.Status();
+  for (const Member& member : node.members) {
+    shardpb::Status::Member& entry = *status.add_members();
+    entry.set_name(member.name);
+    for (const std::string& url : ShardUrlsOf({&member, 1})) entry.add_client_urls(url);
+    if (member.id == node.leader) status.set_leader(member.name);
+  }
+  if (local_.Now() >= db_size_expiry_) {
+    db_size_bytes_ = local_.backend.Size().bytes;
+    db_size_expiry_ = local_.Now() + kDbSizeLifetime;
+  }
+  status.set_db_size_bytes(db_size_bytes_);
+  return response;
+}
+
+void ShardServer::Purge(const shardpb::PurgeRequest& request, MonotonicTime deadline, Done done) {
+  local_.ReadFromDisk<std::optional<shardpb::Purge>>(
+      [this, request](const kv::ReadView& view) {
+        return kv::PlanPurge(view, request, local_.options.purge_keys);
+      },
+      OrFail(done, [=, this](const std::optional<shardpb::Purge>& purge) {
+        shardpb::Response response;
+        response.mutable_purge()->set_is_complete(!purge);
+        if (!purge) return done(response);
+        shardpb::Command command;
+        *command.mutable_purge() = *purge;
+        local_.Commit(command, deadline, OrFail(done, [=](bool) { done(response); }));
+      }));
+}
+
+void ShardServer::EndLeases(const shardpb::EndLeasesRequest& request, MonotonicTime deadline,
+                            Done done) {
+  local_.ReadFromDisk<EndLeasesPlan>(
+      std::bind_front(PlanEndLeases, request), OrFail(done, [=, this](const EndLeasesPlan& plan) {
+        if (plan.commands.empty() || local_.Now() >= deadline) return done(plan.response);
+        RunAll<bool>(
+            plan.commands.size(),
+            [&](size_t i, ShardCallback<bool> committed) {
+              local_.Commit(plan.commands[i], deadline, std::move(committed));
+            },
+            [=, this](const std::vector<absl::StatusOr<bool>>& results) {
+              for (const absl::StatusOr<bool>& result : results) {
+                if (!result.ok()) return done(result.status());
+              }
+              EndLeases(request, deadline, done);
+            });
+      }));
+}
+
+}  // namespace synod::cluster

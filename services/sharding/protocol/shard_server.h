@@ -1,0 +1,47 @@
+// Serves the calls of protos/synod/sharding/v1/shard.proto that concern only this shard. Every
+// response reflects a linearizable read or a committed command.
+//
+// Not thread-safe. Runs on LocalShard::tasks.
+#ifndef SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_SERVER_H_
+#define SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_SERVER_H_
+
+#include <string>
+#include <vector>
+
+#include "services/sharding/protocol/shard_caller.h"
+
+namespace synod::cluster {
+
+// Returns the URLs at which other shards can reach `members`. These are only the https URLs of a
+// member that has any.
+std::vector<std::string> ShardUrlsOf(absl::Span<const Member> members);
+
+class ShardServer {
+ public:
+  using Done = ShardCallback<shardpb::Response>;
+
+  // The arguments must outlive the server.
+  ShardServer(LocalShard* local, ShardCaller* caller) : local_(*local), caller_(*caller) {}
+
+  // Precondition: the caller may make the request.
+  void Serve(const shardpb::Request& request, MonotonicTime deadline, Done done);
+
+ private:
+  void ServeAfterRead(const ShardView& view, const shardpb::Request& request,
+                      MonotonicTime deadline, Done done);
+  absl::StatusOr<shardpb::Response> Identify(bool lists_urls) const;
+  void Join(const shardpb::Join& join, MonotonicTime deadline, Done done);
+  void CommitAndReport(const shardpb::Command& command, MonotonicTime deadline, Done done);
+  absl::StatusOr<shardpb::Response> ReportStatus();
+  void Purge(const shardpb::PurgeRequest& request, MonotonicTime deadline, Done done);
+  void EndLeases(const shardpb::EndLeasesRequest& request, MonotonicTime deadline, Done done);
+
+  LocalShard& local_;
+  ShardCaller& caller_;
+  uint64_t db_size_bytes_ = 0;
+  MonotonicTime db_size_expiry_;
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_SERVER_H_

@@ -1,0 +1,175 @@
+#include "services/sharding/protocol/shard_syncer.h"
+
+#include <algorithm>
+
+#include "absl/strings/escaping.h"
+#include "common/base/utf8.h"
+#include "services/sharding/protocol/map_rules.h"
+
+namespace synod::cluster {
+namespace {
+
+constexpr size_t kMinShardBytesPerSecond = 64 << 10;  // The slowest supported link.
+
+}  // namespace
+
+void ShardSyncer::Sync(const std::string& name, kv::Revision revision, MonotonicTime deadline,
+                       ShardCallback<shardpb::Status> done) {
+  auto& batcher =
+      batchers_.try_emplace(name, &local_, name, std::bind_front(&ShardSyncer::Send, this, name))
+          .first->second;
+  auto on_result = [this, name, start = local_.Now(),
+                    done = std::move(done)](const absl::StatusOr<shardpb::Status>& status) {
+    const ShardView view = local_.View();
+    const shardpb::Shard* shard = etcd::FindShard(view.map(), name);
+    // A client's short deadline says nothing about the shard.
+    if (!status.ok() && shard != nullptr && local_.Now() - start >= kShardProbeTimeout / 2) {
+      Contact& contact = contacts_[shard->uuid()];
+      if (contact.error.empty()) contact.error_start = start;
+      contact.error = std::string(status.status().message());
+    }
+    done(status);
+  };
+  batcher.Add(revision, deadline, std::move(on_result));
+}
+
+void ShardSyncer::Send(const std::string& name, const std::vector<kv::Revision>& revisions,
+                       ShardCallback<shardpb::Status> done) {
+  const ShardView view = local_.View();
+  const shardpb::Shard* shard = etcd::FindShard(view.map(), name);
+  if (shard == nullptr) return done(UnknownShardError(name));
+  shardpb::Request request;
+  shardpb::Sync& sync = *request.mutable_sync();
+  sync.set_revision(std::max(std::ranges::max(revisions), view.store->compact_revision()));
+  const int64_t auth_version = view.state().auth_version();
+  if (const shardpb::Status& known = StatusOf(*shard); name != etcd::kRootShard) {
+    sync.set_compact_revision(view.store->compact_revision());
+    if (known.map_version() < view.map().version()) *sync.mutable_map() = view.map();
+    // The users can be large, so the first call only asks whether the shard needs them.
+    if (known.applied_slot() > 0 && known.auth_version() < auth_version) {
+      sync.set_auth_version(auth_version);
+      sync.set_auth_store(view.store->auth().Encode());
+    }
+  }
+  // A short timeout lets the next call use new URLs, and reports the cause of a failure early.
+  const absl::Duration timeout =
+      kBatchCallTimeout + absl::Seconds(request.ByteSizeLong() / kMinShardBytesPerSecond);
+  auto on_response = [=, this, target = *shard](const shardpb::Response& response) {
+    OnStatus(target, response.status());
+    if (response.status().auth_version() < auth_version) return Send(name, revisions, done);
+    done(response.status());
+  };
+  caller_.Call(name, std::move(request), local_.Now() + timeout,
+               OrFail(done, std::move(on_response)));
+}
+
+void ShardSyncer::OnStatus(const shardpb::Shard& shard, const shardpb::Status& status) {
+  Contact& contact = contacts_[shard.uuid()];
+  contact.error.clear();
+  if (status.applied_slot() < contact.status.applied_slot()) return;
+  for (const shardpb::Status::Member& member : status.members()) {
+    const bool is_new_leader =
+        member.name() == status.leader() && status.leader() != contact.status.leader();
+    if (is_new_leader && member.client_urls_size() > 0)
+      caller_.Prefer(shard.name(), member.client_urls(0));
+  }
+  contact.status = status;
+}
+
+void ShardSyncer::SyncAll(std::vector<std::string> names, kv::Revision revision,
+                          MonotonicTime deadline, ShardCallback<kv::Revision> done) {
+  if (const ShardView view = local_.View(); names.empty()) {
+    for (const shardpb::Shard& shard : view.map().shards()) names.push_back(shard.name());
+  }
+  RunAll<shardpb::Status>(
+      names.size(),
+      [&](size_t i, ShardCallback<shardpb::Status> synced) {
+        Sync(names[i], revision, deadline, std::move(synced));
+      },
+      [this, revision, done](const std::vector<absl::StatusOr<shardpb::Status>>& results) {
+        kv::Revision highest = revision;
+        for (const absl::StatusOr<shardpb::Status>& result : results) {
+          if (!result.ok() && !absl::IsNotFound(result.status())) return done(result.status());
+          // The root has passed all writes of a shard that was removed in the meantime.
+          highest =
+              std::max(highest, result.ok() ? result->revision() : local_.View().store->revision());
+        }
+        done(highest);
+      });
+}
+
+void ShardSyncer::Align(const std::vector<std::string>& names, MonotonicTime deadline,
+                        ShardCallback<kv::Revision> done) {
+  auto on_synced = [=, this](kv::Revision revision) {
+    const ShardView view = local_.View();
+    std::vector<std::string> lagging;
+    for (const shardpb::Shard& shard : view.map().shards()) {
+      const bool is_lagging =
+          shard.name() == etcd::kRootShard
+              ? view.store->revision() < revision
+              : (names.empty() || std::ranges::count(names, shard.name()) > 0) &&
+                    StatusOf(shard).revision() < revision;
+      if (is_lagging) lagging.push_back(shard.name());
+    }
+    if (lagging.empty()) return done(revision);
+    SyncAll(lagging, revision, deadline, OrFail(done, [=](kv::Revision) { done(revision); }));
+  };
+  SyncAll(names, local_.View().store->revision(), deadline, OrFail(done, std::move(on_synced)));
+}
+
+void ShardSyncer::PrepareCompaction(kv::Revision revision, MonotonicTime deadline,
+                                    StatusCallback done) {
+  const MonotonicTime halfway = local_.Now() + (deadline - local_.Now()) / 2;
+  if (revision <= local_.View().store->revision())
+    return AwaitCopy(revision, halfway, std::move(done));
+  Align({}, halfway, [=, this](const absl::StatusOr<kv::Revision>& aligned) {
+    // The coordinator may have raised the revision even though one shard is unavailable.
+    if (revision > local_.View().store->revision()) return done(aligned.status());
+    AwaitCopy(revision, halfway, done);
+  });
+}
+
+// Compacting the cursor's revision would restart the copy.
+void ShardSyncer::AwaitCopy(kv::Revision revision, MonotonicTime deadline, StatusCallback done) {
+  const ShardView view = local_.View();
+  const shardpb::Range* range = etcd::FindMovingRange(view.map());
+  if (range == nullptr || local_.Now() >= deadline) return done(absl::OkStatus());
+  auto on_synced = [=, this](const absl::StatusOr<shardpb::Status>& status) {
+    if (!status.ok() || status->copy().cursor().revision() >= revision)
+      return done(absl::OkStatus());
+    local_.tasks.RunAfter(kShardRetryDelay, [=, this] { AwaitCopy(revision, deadline, done); });
+  };
+  Sync(range->other(), /*revision=*/0, deadline, std::move(on_synced));
+}
+
+shardpb::Report ShardSyncer::MakeReport(const shardpb::ShardMap& map) {
+  shardpb::Report report;
+  report.set_compact_revision(std::max<kv::Revision>(local_.View().store->compact_revision(), 0));
+  for (const shardpb::Shard& shard : map.shards()) {
+    const auto& [status, error, error_start] = contacts_[shard.uuid()];
+    shardpb::Report::ShardState& entry = *report.add_shards();
+    entry.set_name(shard.name());
+    entry.set_error(IsUtf8(error) ? error : absl::CHexEscape(error));
+    if (!error.empty())
+      entry.set_unreachable_ms(absl::ToInt64Milliseconds(local_.Now() - error_start));
+    entry.set_revision(status.revision());
+    entry.set_map_version(status.map_version());
+    *entry.mutable_alarms() = status.alarms();
+    entry.set_db_size_bytes(status.db_size_bytes());
+    entry.set_leader(status.leader());
+    entry.set_member_count(static_cast<uint32_t>(status.members_size()));
+  }
+  const shardpb::Range* range = etcd::FindMovingRange(map);
+  if (range == nullptr) return report;
+  const shardpb::Status& source = StatusOf(*etcd::FindShard(map, range->owner()));
+  const shardpb::Status& destination = StatusOf(*etcd::FindShard(map, range->other()));
+  if (std::min(source.map_version(), destination.map_version()) < range->copy_id()) return report;
+  report.set_total_keys(source.moving_keys());
+  report.set_copied_keys(destination.moving_keys());
+  report.set_copied_bytes(destination.copy().imported_bytes());
+  if (const kv::Revision copied = destination.copy().cursor().revision(); copied > 0)
+    report.set_lag_revisions(std::max<int64_t>(source.revision() - copied, 0));
+  return report;
+}
+
+}  // namespace synod::cluster

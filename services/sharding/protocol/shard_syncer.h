@@ -1,0 +1,62 @@
+// Sends the root's map, users, roles and revisions to the shards, and remembers their responses.
+// Any member of the root may do so, because a shard ignores what is older than its own state.
+//
+// Not thread-safe. Runs on LocalShard::tasks.
+#ifndef SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_SYNCER_H_
+#define SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_SYNCER_H_
+
+#include <map>
+#include <string>
+#include <vector>
+
+#include "services/sharding/protocol/call_batcher.h"
+
+namespace synod::cluster {
+
+class ShardSyncer {
+ public:
+  // The arguments must outlive the syncer.
+  ShardSyncer(LocalShard* local, ShardCaller* caller) : local_(*local), caller_(*caller) {}
+
+  // Returns the shard's status once it has this member's state and has reached `revision`.
+  void Sync(const std::string& name, kv::Revision revision, MonotonicTime deadline,
+            ShardCallback<shardpb::Status> done);
+  // Syncs `names`, or all shards if it is empty, and returns the highest of `revision` and their
+  // revisions. Skips shards that have been removed.
+  void SyncAll(std::vector<std::string> names, kv::Revision revision, MonotonicTime deadline,
+               ShardCallback<kv::Revision> done);
+
+  // See Sharding. Precondition: a linearizable read has just completed.
+  void Align(const std::vector<std::string>& names, MonotonicTime deadline,
+             ShardCallback<kv::Revision> done);
+  void PrepareCompaction(kv::Revision revision, MonotonicTime deadline, StatusCallback done);
+
+  // Returns the newest status that `shard` has sent to this member, or an empty status.
+  const shardpb::Status& StatusOf(const shardpb::Shard& shard) {
+    return contacts_[shard.uuid()].status;
+  }
+  // Records the response to an Import.
+  void OnStatus(const shardpb::Shard& shard, const shardpb::Status& status);
+
+  shardpb::Report MakeReport(const shardpb::ShardMap& map);
+
+ private:
+  struct Contact {
+    shardpb::Status status;
+    std::string error;
+    MonotonicTime error_start;
+  };
+
+  void Send(const std::string& name, const std::vector<kv::Revision>& revisions,
+            ShardCallback<shardpb::Status> done);
+  void AwaitCopy(kv::Revision revision, MonotonicTime deadline, StatusCallback done);
+
+  LocalShard& local_;
+  ShardCaller& caller_;
+  std::map<std::string, Contact> contacts_;  // Keyed by UUID, because a name can be reused.
+  std::map<std::string, CallBatcher<kv::Revision, shardpb::Status>> batchers_;  // Keyed by name.
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_SYNCER_H_

@@ -1,0 +1,3 @@
+add_subdirectory(protocol)
+add_subdirectory(transport)
+add_subdirectory(calls)

@@ -1,0 +1,131 @@
+#include "services/sharding/protocol/shard_caller.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <deque>
+
+#include "services/sharding/protocol/call_batcher.h"
+#include "tests/support/manual_clock.h"
+#include "tests/support/manual_workers.h"
+#include "tests/support/null_telemetry.h"
+#include "tests/unit/api/support/test_node.h"
+
+namespace synod::cluster {
+namespace {
+
+class ShardCallerTest : public ::testing::Test, private ShardClient {
+ protected:
+  struct Attempt {
+    std::string url;
+    ShardCallback<shardpb::Response> respond;
+  };
+
+  ShardCallerTest() { local_.tasks.Start(); }
+
+  void StartCall(const shardpb::Request& request = {}) {
+    shardpb::Shard shard;
+    shard.set_name("s1");
+    shard.add_client_urls("a");
+    shard.add_client_urls("b");
+    caller_.CallCluster(shard, request, local_.Now() + absl::Seconds(5),
+                        [this](const auto& response) { results_.push_back(response.status()); });
+  }
+  void RunFor(absl::Duration duration = absl::Milliseconds(10)) {
+    for (const MonotonicTime end = local_.Now() + duration; local_.Now() < end; workers_.Run())
+      clock_.Advance(absl::Milliseconds(10));
+  }
+
+  testing::ManualClock clock_;
+  testing::ManualWorkers workers_{&clock_};
+  testing::NullTelemetry telemetry_;
+  api::TestNode node_;
+  LocalShard local_{{}, NodeId(1), {&node_, &workers_, &telemetry_.logger, &clock_}};
+  ShardCaller caller_{&local_, this, nullptr};
+  std::deque<Attempt> attempts_;
+  std::vector<absl::Status> results_;
+
+ private:
+  void Call(const ShardTarget& target, const shardpb::Request&, MonotonicTime,
+            ShardCallback<shardpb::Response> done) override {
+    attempts_.push_back({target.url, std::move(done)});
+  }
+};
+
+TEST_F(ShardCallerTest, HedgesAroundASilentMemberAndThenAvoidsIt) {
+  StartCall();
+  RunFor(absl::Seconds(3));
+  ASSERT_EQ(attempts_.size(), 2);
+  attempts_[1].respond(shardpb::Response());
+  attempts_[0].respond(shardpb::Response());
+  RunFor();
+  EXPECT_THAT(results_, ::testing::ElementsAre(absl::OkStatus()));
+  StartCall();
+  EXPECT_EQ(attempts_.back().url, "b");
+}
+
+TEST_F(ShardCallerTest, RequestsAPageFromOneMemberAtATime) {
+  shardpb::Request request;
+  request.mutable_export_page();
+  StartCall(request);
+  RunFor(absl::Seconds(3));
+  ASSERT_EQ(attempts_.size(), 1);
+  attempts_[0].respond(absl::UnavailableError("connection lost"));
+  RunFor();
+  EXPECT_EQ(attempts_.back().url, "b");
+}
+
+TEST_F(ShardCallerTest, HedgesHistoryButNotUsageOrChanges) {
+  shardpb::Request request;
+  request.mutable_client();
+  const auto count_attempts = [&] {
+    attempts_.clear();
+    StartCall(request);
+    RunFor(absl::Seconds(1));
+    return attempts_.size();
+  };
+  request.mutable_usage();
+  EXPECT_EQ(count_attempts(), 1);
+  request.mutable_change_page();
+  EXPECT_EQ(count_attempts(), 1);
+  request.mutable_history();
+  EXPECT_EQ(count_attempts(), 2);
+}
+
+TEST_F(ShardCallerTest, NamesTheShardAndTheCauseAtTheDeadline) {
+  StartCall();
+  attempts_[0].respond(absl::UnauthenticatedError("synod: wrong secret"));
+  RunFor(absl::Seconds(5));
+  EXPECT_THAT(results_, ::testing::ElementsAre(absl::UnavailableError(
+                            "synod: shard s1 is unavailable (wrong secret)")));
+}
+
+TEST_F(ShardCallerTest, BatchServesOnlyEarlierRequestsAndOutlivesTheirDeadlines) {
+  std::vector<int> batch;
+  ShardCallback<int> respond;
+  CallBatcher<int, int> batcher(&local_, "s1",
+                                [&](std::vector<int> inputs, ShardCallback<int> done) {
+                                  batch = std::move(inputs);
+                                  respond = std::move(done);
+                                });
+  std::vector<int> outputs;
+  const auto add = [&](int input, int timeout_seconds) {
+    batcher.Add(input, local_.Now() + absl::Seconds(timeout_seconds),
+                [&](const absl::StatusOr<int>& output) { outputs.push_back(output.value_or(-1)); });
+  };
+  add(1, 1);
+  add(2, 10);
+  RunFor(absl::Seconds(2));
+  EXPECT_THAT(batch, ::testing::ElementsAre(1, 2));
+  add(3, 10);
+  respond(7);
+  RunFor();
+  EXPECT_THAT(outputs, ::testing::ElementsAre(-1, 7));
+  respond(absl::UnavailableError("down"));
+  add(4, 10);
+  RunFor(absl::Seconds(1));
+  EXPECT_THAT(batch, ::testing::ElementsAre(3, 4));
+}
+
+}  // namespace
+}  // namespace synod::cluster
