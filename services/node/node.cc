@@ -272,8 +272,8 @@ cluster::MembershipTracker::Callbacks MakeStopCallbacks(const std::string& data_
   return {callbacks.on_removed, on_wiped, on_duplicate_cluster};
 }
 
-ShardTransport::Options MakeShardTransportOptions(const NodeOptions& options, Logger* logger,
-                                                  const Clock* clock) {
+sharding::ShardTransport::Options MakeShardTransportOptions(const NodeOptions& options,
+                                                            Logger* logger, const Clock* clock) {
   const auto load_tls = [files = options.shard_tls, verifies = options.verify_shards, logger,
                          clock]() -> absl::StatusOr<std::shared_ptr<TlsContext>> {
     ASSIGN_OR_RETURN(auto tls, TlsContext::Load(TlsContext::Side::kClient, files, clock, logger));
@@ -429,9 +429,9 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
           [this] { RecordClusterFiles(); }},
       paxos::Replica::New(std::move(replica_options), std::move(recovered)),
       std::move(group_state));
-  member_->AttachSharding(std::make_unique<cluster::ShardMember>(
-      cluster::ShardOptions(), status.self,
-      cluster::LocalShard::Deps{member_.get(), &*threads_, logger_, clock_}, &shard_transport_,
+  member_->AttachSharding(std::make_unique<sharding::ShardMember>(
+      sharding::ShardOptions(), status.self,
+      sharding::LocalShard::Deps{member_.get(), &*threads_, logger_, clock_}, &shard_transport_,
       [this] { status_cache_.NotifyChange(); }));
   RecordClusterFiles();
   // Attach the member to the peer endpoint first. If the member started earlier, the first messages

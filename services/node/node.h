@@ -111,7 +111,7 @@ class Node {
   cluster::StatusCache status_cache_;
   cluster::MembershipTracker membership_;
   std::unique_ptr<PeerEndpoint> peer_endpoint_;
-  ShardTransport shard_transport_;
+  sharding::ShardTransport shard_transport_;
   std::optional<ThreadWorkerFactory> threads_;
   std::unique_ptr<cluster::LocalMember> member_;  // Null only if Start() fails.
   std::optional<cluster::DiskSpaceMonitor> disk_space_monitor_;

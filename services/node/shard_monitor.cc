@@ -64,7 +64,8 @@ void AppendCoordinatorMetrics(const shardpb::Report& report, const shardpb::Move
             "Number of revisions by which the copy is behind its source", report.lag_revisions());
 }
 
-void AppendTransportMetrics(const ShardTransport::Totals& totals, MetricFamilies& families) {
+void AppendTransportMetrics(const sharding::ShardTransport::Totals& totals,
+                            MetricFamilies& families) {
   families.push_back(
       CounterFamily("synod_shard_calls_total", "Total number of calls to other shards"));
   for (const auto& [key, count] : totals.calls) {

@@ -21,7 +21,7 @@ namespace synod::node {
 class ShardMonitor {
  public:
   // Both arguments must outlive the monitor.
-  ShardMonitor(cluster::Backend* backend, const ShardTransport* transport)
+  ShardMonitor(cluster::Backend* backend, const sharding::ShardTransport* transport)
       : backend_(*backend), transport_(*transport) {}
 
   // Returns the latest measurements. On the leader of a shard other than the root, also sends a
@@ -39,7 +39,7 @@ class ShardMonitor {
   void ResetProbes();
 
   cluster::Backend& backend_;
-  const ShardTransport& transport_;
+  const sharding::ShardTransport& transport_;
   absl::Mutex mutex_;
   int64_t freeze_version_ ABSL_GUARDED_BY(mutex_) = 0;
   MonotonicTime freeze_time_ ABSL_GUARDED_BY(mutex_);

@@ -13,7 +13,7 @@
 
 #include "services/sharding/protocol/shard_caller.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 
 // The timeout of one call. The requests have their own deadlines.
 inline constexpr absl::Duration kBatchCallTimeout = absl::Seconds(5);
@@ -81,6 +81,6 @@ class CallBatcher {
   absl::Status last_error_;
 };
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_CALL_BATCHER_H_

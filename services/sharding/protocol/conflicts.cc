@@ -6,7 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/sharding/protocol/map_rules.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 namespace {
 
 void MergeConflict(const shardpb::Conflict& conflict, shardpb::CheckMoveResponse& result) {
@@ -64,4 +64,4 @@ std::string DescribeConflict(const shardpb::Conflict& conflict) {
                       "; list all such clients with --dry-run, or use --force");
 }
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding

@@ -9,7 +9,7 @@
 
 #include "services/sharding/protocol/shard_caller.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 
 // Sends `request` to every member in `status`, which is the status of `source`, and combines their
 // responses. Fails with Unavailable if none of them responds.
@@ -20,6 +20,6 @@ void CollectConflicts(ShardCaller& caller, const shardpb::Shard& source,
 // Returns the reason for aborting a move, in ASCII.
 std::string DescribeConflict(const shardpb::Conflict& conflict);
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_CONFLICTS_H_

@@ -6,7 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/sharding/protocol/conflicts.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 namespace {
 
 constexpr absl::Duration kObservationLifetime = absl::Seconds(10);  // See ObserveRequest.
@@ -234,4 +234,4 @@ void Coordinator::Change(const ShardMap& map, absl::FunctionRef<void(ShardMap&)>
   local_.Commit(command, local_.Now() + kBatchCallTimeout, std::move(on_committed));
 }
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding

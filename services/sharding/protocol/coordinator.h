@@ -18,7 +18,7 @@
 #include "services/sharding/protocol/map_rules.h"
 #include "services/sharding/protocol/range_copy.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 
 class Coordinator : public std::enable_shared_from_this<Coordinator> {
  public:
@@ -84,6 +84,6 @@ class Coordinator : public std::enable_shared_from_this<Coordinator> {
   MonotonicTime phase_start_;
 };
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_COORDINATOR_H_

@@ -1,6 +1,6 @@
 #include "services/sharding/protocol/local_shard.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 namespace {
 
 absl::Status ConsensusError(group::Failure failure) {
@@ -63,4 +63,4 @@ absl::Status LocalShard::ToStatus(kv::Error error) {
   }
 }
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding

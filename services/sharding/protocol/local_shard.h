@@ -18,9 +18,10 @@
 #include "services/sharding/protocol/shard_options.h"
 #include "services/store/kv/shard/placement.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 
-using StatusCallback = Sharding::StatusCallback;
+using cluster::ShardCallback;
+using StatusCallback = cluster::Sharding::StatusCallback;
 
 // The pause before a failed or premature step is repeated.
 inline constexpr absl::Duration kShardRetryDelay = absl::Milliseconds(50);
@@ -45,7 +46,7 @@ class LocalShard {
  public:
   // All dependencies must outlive this object.
   struct Deps {
-    Backend* backend;
+    cluster::Backend* backend;
     group::WorkerFactory* workers;
     Logger* logger;
     const Clock* clock;
@@ -75,7 +76,7 @@ class LocalShard {
   static absl::Status ToStatus(kv::Error error);
 
   const ShardOptions options;
-  Backend& backend;
+  cluster::Backend& backend;
   Logger& logger;
   TaskQueue tasks;
   TaskQueue disk_tasks;
@@ -114,6 +115,6 @@ void RunAll(size_t count, absl::FunctionRef<void(size_t index, ShardCallback<T>)
   }
 }
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_LOCAL_SHARD_H_

@@ -9,7 +9,7 @@
 #include "common/base/check.h"
 #include "common/base/status_macros.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 namespace {
 
 using shardpb::Move;
@@ -280,4 +280,4 @@ void FinishPurge(absl::string_view prefix, ShardMap& map) {
   }
 }
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding

@@ -13,7 +13,7 @@
 #include "services/store/kv/model/types.h"
 #include "synod/sharding/v1/admin.pb.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 
 inline constexpr int kMaxMoveRetries = 3;
 
@@ -50,6 +50,6 @@ void FailMove(MoveRecovery recovery, const std::string& error, shardpb::ShardMap
 void StartPurge(absl::string_view prefix, shardpb::ShardMap& map);
 void FinishPurge(absl::string_view prefix, shardpb::ShardMap& map);
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_MAP_RULES_H_

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-namespace synod::cluster {
+namespace synod::sharding {
 namespace {
 
 // Pages grow up to this factor while they cannot hold all changes, so that the copy overtakes the
@@ -111,4 +111,4 @@ void RangeCopy::Pause() {
   deps_.local->tasks.RunAt(pause_end_, deps_.wake);
 }
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding

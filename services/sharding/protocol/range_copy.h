@@ -10,7 +10,7 @@
 
 #include "services/sharding/protocol/shard_syncer.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 
 class RangeCopy : public std::enable_shared_from_this<RangeCopy> {
  public:
@@ -60,6 +60,6 @@ class RangeCopy : public std::enable_shared_from_this<RangeCopy> {
   std::optional<shardpb::Cursor> import_end_;  // Set while a page is being imported.
 };
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_RANGE_COPY_H_

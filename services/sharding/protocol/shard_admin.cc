@@ -9,7 +9,7 @@
 #include "services/sharding/protocol/map_rules.h"
 #include "services/sharding/protocol/shard_server.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 namespace {
 
 constexpr size_t kRootSecretBytes = 32;
@@ -44,7 +44,7 @@ shardpb::ShardMap ShardAdmin::CurrentMap() const {
   shardpb::ShardMap map = local_.View().map();
   if (etcd::HasShards(map)) return map;
   // Without shards, the coordinator does not keep the root's URLs current.
-  const NodeStatus node = local_.backend.Status();
+  const cluster::NodeStatus node = local_.backend.Status();
   map.set_cluster_id(node.cluster.value());
   map.clear_shards();
   shardpb::Shard& root = *map.add_shards();
@@ -297,4 +297,4 @@ void ShardAdmin::ListShards(const shardpb::ListShardsRequest&, MonotonicTime dea
       respond);
 }
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding

@@ -10,7 +10,7 @@
 
 #include "services/sharding/protocol/shard_syncer.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 
 class ShardAdmin {
  public:
@@ -64,6 +64,6 @@ class ShardAdmin {
   std::map<std::string, StopCheck> stop_checks_;  // Keyed by UUID.
 };
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_ADMIN_H_

@@ -11,7 +11,7 @@
 #include "common/base/sha256.h"
 #include "services/sharding/protocol/map_rules.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 namespace {
 
 constexpr absl::Duration kHedgeDelay = absl::Milliseconds(500);
@@ -56,7 +56,7 @@ absl::Status ShardUnavailableError(absl::string_view shard, absl::string_view re
 struct ShardCaller::PendingCall {
   std::string name;
   std::vector<std::string> urls;
-  ShardTarget target;
+  cluster::ShardTarget target;
   shardpb::Request request;
   MonotonicTime deadline;
   ShardCallback<shardpb::Response> done;
@@ -119,7 +119,7 @@ void ShardCaller::StartAttempt(const std::shared_ptr<PendingCall>& call) {
         pending->awaited_urls.erase(url);
         const auto completed_passes =
             static_cast<int64_t>(pending->attempt_count / pending->urls.size());
-        if (IsStoreRead(pending->request) && completed_passes >= kMaxStoreReadPasses)
+        if (cluster::IsStoreRead(pending->request) && completed_passes >= kMaxStoreReadPasses)
           return Finish(*pending, pending->error);
         ScheduleAttempt(pending, std::min(completed_passes * kShardRetryDelay, kMaxAttemptPause));
       };
@@ -139,4 +139,4 @@ void ShardCaller::Finish(PendingCall& call, absl::StatusOr<shardpb::Response> re
   call.done(std::move(result));
 }
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding

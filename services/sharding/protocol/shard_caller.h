@@ -12,7 +12,7 @@
 
 #include "services/sharding/protocol/local_shard.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 
 // Returns the secret that the root shares with the cluster `uuid`. A shard cannot derive the secret
 // that belongs to another shard.
@@ -27,7 +27,8 @@ class ShardCaller {
  public:
   // `serve_locally` handles the calls to this member's own shard. The pointers must outlive the
   // caller.
-  ShardCaller(LocalShard* local, ShardClient* client, Sharding::Handler serve_locally)
+  ShardCaller(LocalShard* local, cluster::ShardClient* client,
+              cluster::Sharding::Handler serve_locally)
       : local_(*local), client_(*client), serve_locally_(std::move(serve_locally)) {}
 
   // Fails with NotFound if the map has no such shard, with ShardUnavailableError() at `deadline`,
@@ -49,11 +50,11 @@ class ShardCaller {
   void Finish(PendingCall& call, absl::StatusOr<shardpb::Response> result);
 
   LocalShard& local_;
-  ShardClient& client_;
-  const Sharding::Handler serve_locally_;
+  cluster::ShardClient& client_;
+  const cluster::Sharding::Handler serve_locally_;
   std::map<std::string, std::string> preferred_urls_;  // Keyed by shard name.
 };
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_CALLER_H_

@@ -5,7 +5,7 @@
 
 #include "services/store/kv/shard_reads.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 namespace {
 
 constexpr int kAuditPagesPerInterval = 4;
@@ -149,4 +149,4 @@ void ShardLeases::AuditNextPage(AuditPass pass, StatusCallback done) {
                OrFail(done, std::move(on_response)));
 }
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding

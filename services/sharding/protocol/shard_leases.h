@@ -13,7 +13,7 @@
 
 #include "services/sharding/protocol/shard_syncer.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 
 class ShardLeases {
  public:
@@ -55,6 +55,6 @@ class ShardLeases {
   std::map<std::string, AuditState> audits_;
 };
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_LEASES_H_

@@ -3,7 +3,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 namespace {
 
 absl::Status MemberStoppingError() {
@@ -45,7 +45,7 @@ void LogMapChanges(const shardpb::ShardMap& before, const shardpb::ShardMap& aft
 }  // namespace
 
 ShardMember::ShardMember(const ShardOptions& options, NodeId self, const LocalShard::Deps& deps,
-                         ShardClient* client, std::function<void()> on_map_change)
+                         cluster::ShardClient* client, std::function<void()> on_map_change)
     : local_(options, self, deps),
       on_map_change_(std::move(on_map_change)),
       caller_(&local_, client, std::bind_front(&ShardMember::Dispatch, this)) {}
@@ -161,7 +161,7 @@ void ShardMember::RunInRoot(MonotonicTime deadline, Done done, Operation operati
   });
 }
 
-bool ShardMember::Authenticate(const ShardCredentials& credentials) const {
+bool ShardMember::Authenticate(const cluster::ShardCredentials& credentials) const {
   const ShardView view = local_.View();
   const std::string& secret = view.state().secret();
   if (!view.is_root())
@@ -171,7 +171,7 @@ bool ShardMember::Authenticate(const ShardCredentials& credentials) const {
          SecretsMatch(credentials.secret, DeriveShardSecret(secret, caller->uuid()));
 }
 
-Sharding::Callers ShardMember::CallersOf(const shardpb::Request& request) {
+cluster::Sharding::Callers ShardMember::CallersOf(const shardpb::Request& request) {
   if (request.has_identify() || request.has_join()) return Callers::kAnyone;
   if (request.has_check_leases() || request.has_align()) return Callers::kAnyShard;
   absl::MutexLock lock(&handlers_mutex_);
@@ -179,7 +179,7 @@ Sharding::Callers ShardMember::CallersOf(const shardpb::Request& request) {
   return found != handlers_.end() ? found->second.callers : Callers::kRoot;
 }
 
-void ShardMember::Serve(const ShardCredentials& credentials, shardpb::Request request,
+void ShardMember::Serve(const cluster::ShardCredentials& credentials, shardpb::Request request,
                         MonotonicTime deadline, ShardCallback<shardpb::Response> done) {
   const Callers callers = CallersOf(request);
   const bool is_allowed = callers == Callers::kAnyone ||
@@ -299,4 +299,4 @@ void ShardMember::ListShards(shardpb::ListShardsRequest request, MonotonicTime d
             std::bind_front(&ShardAdmin::ListShards, &admin_, std::move(request), deadline));
 }
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding

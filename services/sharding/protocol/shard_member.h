@@ -17,13 +17,13 @@
 #include "services/sharding/protocol/shard_leases.h"
 #include "services/sharding/protocol/shard_server.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 
-class ShardMember final : public ShardingLayer {
+class ShardMember final : public cluster::ShardingLayer {
  public:
   // `client` must outlive this object. `on_map_change` must not block.
   ShardMember(const ShardOptions& options, NodeId self, const LocalShard::Deps& deps,
-              ShardClient* client, std::function<void()> on_map_change);
+              cluster::ShardClient* client, std::function<void()> on_map_change);
 
   // ShardingLayer implementation.
   void Start() override;
@@ -34,9 +34,9 @@ class ShardMember final : public ShardingLayer {
   void OnStateReplaced() override { Wake(); }
 
   // Sharding implementation.
-  bool Authenticate(const ShardCredentials& credentials) const override;
-  void Serve(const ShardCredentials& credentials, shardpb::Request request, MonotonicTime deadline,
-             ShardCallback<shardpb::Response> done) override;
+  bool Authenticate(const cluster::ShardCredentials& credentials) const override;
+  void Serve(const cluster::ShardCredentials& credentials, shardpb::Request request,
+             MonotonicTime deadline, ShardCallback<shardpb::Response> done) override;
   void SetHandler(shardpb::Request::KindCase kind, Callers callers, Handler handler) override;
   void Call(std::string shard, shardpb::Request request, MonotonicTime deadline,
             ShardCallback<shardpb::Response> done) override;
@@ -108,6 +108,6 @@ class ShardMember final : public ShardingLayer {
   TaskQueue::TaskId timer_;
 };
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_MEMBER_H_

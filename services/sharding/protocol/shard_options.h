@@ -8,7 +8,7 @@
 #include "absl/time/time.h"
 #include "common/base/random.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 
 struct ShardOptions {
   absl::Duration sync_interval = absl::Milliseconds(250);
@@ -23,6 +23,6 @@ struct ShardOptions {
   std::function<uint64_t()> random = RandomNumber;  // Generates the secret.
 };
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_OPTIONS_H_

@@ -6,7 +6,7 @@
 #include "common/net/url.h"
 #include "services/store/kv/shard_reads.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 namespace {
 
 constexpr absl::Duration kDbSizeLifetime = absl::Seconds(1);
@@ -14,7 +14,7 @@ constexpr absl::Duration kDbSizeLifetime = absl::Seconds(1);
 // A NOSPACE alarm would also stop the puts of the shard's own ranges.
 constexpr uint64_t kMaxImportQuotaPercent = 90;
 
-absl::Status CheckRoomFor(const shardpb::Import& page, const Backend& backend) {
+absl::Status CheckRoomFor(const shardpb::Import& page, const cluster::Backend& backend) {
   const uint64_t quota = backend.Status().db_size_quota_bytes;
   if (quota == 0 || page.keys().empty() ||
       backend.Size().in_use_bytes + page.ByteSizeLong() <= quota / 100 * kMaxImportQuotaPercent)
@@ -81,10 +81,10 @@ kv::ReadResult<EndLeasesPlan> PlanEndLeases(const shardpb::EndLeasesRequest& req
 
 }  // namespace
 
-std::vector<std::string> ShardUrlsOf(absl::Span<const Member> members) {
+std::vector<std::string> ShardUrlsOf(absl::Span<const cluster::Member> members) {
   const auto is_secure = [](const std::string& url) { return url.starts_with("https:"); };
   std::vector<std::string> urls;
-  for (const Member& member : members) {
+  for (const cluster::Member& member : members) {
     const bool has_tls = std::ranges::any_of(member.client_urls, is_secure);
     for (const std::string& url : member.client_urls) {
       if (!HasUnixScheme(url) && is_secure(url) == has_tls) urls.push_back(url);
@@ -149,7 +149,7 @@ void ShardServer::ServeAfterRead(const ShardView& view, const shardpb::Request& 
 }
 
 absl::StatusOr<shardpb::Response> ShardServer::Identify(bool lists_urls) const {
-  const NodeStatus node = local_.backend.Status();
+  const cluster::NodeStatus node = local_.backend.Status();
   if (!node.cluster_uuid) return absl::UnavailableError("synod: the cluster has not formed yet");
   shardpb::Response response;
   shardpb::Identity& identity = *response.mutable_identity();
@@ -225,8 +225,8 @@ absl::StatusOr<shardpb::Response> ShardServer::ReportStatus() {
   if (std::ranges::count(alarms, kv::AlarmType::kCorrupt, &kv::Alarm::type) > 0)
     status.add_alarms("CORRUPT");
 
-  const NodeStatus node = local_.backend.Status();
-  for (const Member& member : node.members) {
+  const cluster::NodeStatus node = local_.backend.Status();
+  for (const cluster::Member& member : node.members) {
     shardpb::Status::Member& entry = *status.add_members();
     entry.set_name(member.name);
     for (const std::string& url : ShardUrlsOf({&member, 1})) entry.add_client_urls(url);
@@ -274,4 +274,4 @@ void ShardServer::EndLeases(const shardpb::EndLeasesRequest& request, MonotonicT
       }));
 }
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding

@@ -10,11 +10,11 @@
 
 #include "services/sharding/protocol/shard_caller.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 
 // Returns the URLs at which other shards can reach `members`. These are only the https URLs of a
 // member that has any.
-std::vector<std::string> ShardUrlsOf(absl::Span<const Member> members);
+std::vector<std::string> ShardUrlsOf(absl::Span<const cluster::Member> members);
 
 class ShardServer {
  public:
@@ -42,6 +42,6 @@ class ShardServer {
   MonotonicTime db_size_expiry_;
 };
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_SERVER_H_

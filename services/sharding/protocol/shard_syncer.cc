@@ -6,7 +6,7 @@
 #include "common/base/utf8.h"
 #include "services/sharding/protocol/map_rules.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 namespace {
 
 constexpr size_t kMinShardBytesPerSecond = 64 << 10;  // The slowest supported link.
@@ -172,4 +172,4 @@ shardpb::Report ShardSyncer::MakeReport(const shardpb::ShardMap& map) {
   return report;
 }
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding

@@ -11,7 +11,7 @@
 
 #include "services/sharding/protocol/call_batcher.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 
 class ShardSyncer {
  public:
@@ -57,6 +57,6 @@ class ShardSyncer {
   std::map<std::string, CallBatcher<kv::Revision, shardpb::Status>> batchers_;  // Keyed by name.
 };
 
-}  // namespace synod::cluster
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_SYNCER_H_

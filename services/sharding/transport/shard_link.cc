@@ -11,7 +11,7 @@
 #include "common/grpc/client_call.h"
 #include "common/limits/request_size.h"
 
-namespace synod::node {
+namespace synod::sharding {
 namespace {
 
 // The windows let several pages arrive in one round trip. Requests are sent one after another, so
@@ -173,4 +173,4 @@ void ShardLink::Finish(uint64_t id, absl::StatusOr<shardpb::Response> result) {
   call->request().done(std::move(result));
 }
 
-}  // namespace synod::node
+}  // namespace synod::sharding

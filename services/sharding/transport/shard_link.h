@@ -17,7 +17,7 @@
 #include "common/net/url.h"
 #include "services/replication/cluster/interface/shard_client.h"
 
-namespace synod::node {
+namespace synod::sharding {
 
 class ShardLink final : public EventLoop::Handler, private ClientConnection::Observer {
  public:
@@ -67,6 +67,6 @@ class ShardLink final : public EventLoop::Handler, private ClientConnection::Obs
   MonotonicTime last_start_time_;
 };
 
-}  // namespace synod::node
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_TRANSPORT_SHARD_LINK_H_

@@ -4,7 +4,7 @@
 #include "common/base/status_macros.h"
 #include "common/grpc/message_reader.h"
 
-namespace synod::node {
+namespace synod::sharding {
 namespace {
 
 constexpr size_t kMaxControlRequestBytes = 64 << 10;
@@ -105,4 +105,4 @@ void ShardTransport::CloseLink(std::unique_ptr<ShardLink> link, absl::string_vie
   loop_->DeleteLater(std::move(link));
 }
 
-}  // namespace synod::node
+}  // namespace synod::sharding

@@ -21,7 +21,7 @@
 #include "services/replication/cluster/interface/shard_client.h"
 #include "services/sharding/transport/shard_link.h"
 
-namespace synod::node {
+namespace synod::sharding {
 
 class ShardTransport final : public cluster::ShardClient {
  public:
@@ -76,6 +76,6 @@ class ShardTransport final : public cluster::ShardClient {
   Totals totals_ ABSL_GUARDED_BY(mutex_);
 };
 
-}  // namespace synod::node
+}  // namespace synod::sharding
 
 #endif  // SYNOD_SERVICES_SHARDING_TRANSPORT_SHARD_TRANSPORT_H_

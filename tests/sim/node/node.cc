@@ -219,10 +219,10 @@ void Node::CreateLocalMember(paxos::RecoveredState recovered) {
                                       .wait = [this](absl::Duration) { return WaitForCopy(); }},
       std::move(core), std::move(group_state));
   if (volatile_state.shard_client == nullptr) return;
-  volatile_state.member->AttachSharding(std::make_unique<cluster::ShardMember>(
+  volatile_state.member->AttachSharding(std::make_unique<sharding::ShardMember>(
       options_.sharding, id(),
-      cluster::LocalShard::Deps{volatile_state.member.get(), volatile_state.workers.get(),
-                                &telemetry.logger, &clock_},
+      sharding::LocalShard::Deps{volatile_state.member.get(), volatile_state.workers.get(),
+                                 &telemetry.logger, &clock_},
       volatile_state.shard_client.get(),
       [cache = volatile_state.status_cache.get()] { cache->NotifyChange(); }));
 }

@@ -68,7 +68,7 @@ struct NodeOptions {
 
   // The remaining fields are set only in sharded runs.
   std::string shard;
-  cluster::ShardOptions sharding;
+  sharding::ShardOptions sharding;
   std::function<std::shared_ptr<cluster::ShardClient>(NodeId)> new_shard_client;  // Per start.
 };
 

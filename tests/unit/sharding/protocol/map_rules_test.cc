@@ -5,7 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 namespace {
 
 class MapRulesTest : public ::testing::Test {
@@ -155,4 +155,4 @@ TEST_F(MapRulesTest, DiscardingTheSourceOfAMovePurgesItsDestination) {
 }
 
 }  // namespace
-}  // namespace synod::cluster
+}  // namespace synod::sharding

@@ -11,10 +11,10 @@
 #include "tests/support/null_telemetry.h"
 #include "tests/unit/api/support/test_node.h"
 
-namespace synod::cluster {
+namespace synod::sharding {
 namespace {
 
-class ShardCallerTest : public ::testing::Test, private ShardClient {
+class ShardCallerTest : public ::testing::Test, private cluster::ShardClient {
  protected:
   struct Attempt {
     std::string url;
@@ -46,7 +46,7 @@ class ShardCallerTest : public ::testing::Test, private ShardClient {
   std::vector<absl::Status> results_;
 
  private:
-  void Call(const ShardTarget& target, const shardpb::Request&, MonotonicTime,
+  void Call(const cluster::ShardTarget& target, const shardpb::Request&, MonotonicTime,
             ShardCallback<shardpb::Response> done) override {
     attempts_.push_back({target.url, std::move(done)});
   }
@@ -128,4 +128,4 @@ TEST_F(ShardCallerTest, BatchServesOnlyEarlierRequestsAndOutlivesTheirDeadlines)
 }
 
 }  // namespace
-}  // namespace synod::cluster
+}  // namespace synod::sharding

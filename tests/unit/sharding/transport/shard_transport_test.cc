@@ -12,7 +12,7 @@
 #include "tests/support/await.h"
 #include "tests/support/process/tcp_ports.h"
 
-namespace synod::node {
+namespace synod::sharding {
 namespace {
 
 // Echoes an imported page. Never responds to an export.
@@ -138,4 +138,4 @@ TEST_F(ShardTransportTest, StopRunsAllCallbacks) {
 }
 
 }  // namespace
-}  // namespace synod::node
+}  // namespace synod::sharding
