@@ -154,7 +154,7 @@ void CallMetrics::OnCallFinished(api::Method method, const absl::Status& status,
   }
 }
 
-cluster::Readers CallMetrics::readers() const {
+repair::Readers CallMetrics::readers() const {
   using api::Method;
   const auto is_running = [this](Method method) {
     const GrpcMethodStats& stats = stats_[static_cast<size_t>(method)];

@@ -50,7 +50,7 @@ class CallMetrics final : public api::CallObserver {
     return write_errors_total_.load(std::memory_order_relaxed);
   }
   uint32_t in_flight() const;
-  cluster::Readers readers() const;
+  repair::Readers readers() const;
 
  private:
   // Both are indexed by method.

@@ -82,9 +82,9 @@ class LocalMember final : public Backend, private group::Host {
     ValueFetcher fetch_value;
     // Returns the age of the oldest disk read in progress.
     std::function<absl::Duration()> oldest_read;
-    std::function<bool(absl::Duration)> wait;                     // See Repairer::Deps.
-    std::function<Readers()> readers = [] { return Readers(); };  // Likewise.
-    Repairer::FileRepair repair_files = [] { return 0; };
+    std::function<bool(absl::Duration)> wait;  // See Repairer::Deps.
+    std::function<repair::Readers()> readers = [] { return repair::Readers(); };  // Likewise.
+    repair::Repairer::FileRepair repair_files = [] { return 0; };
     // Runs on each new configuration, after the membership tracker has it and before its slot
     // counts as applied.
     std::function<void()> on_configuration_changed = [] {};
@@ -199,7 +199,7 @@ class LocalMember final : public Backend, private group::Host {
   const Callbacks callbacks_;
   Hook apply_hook_;  // Holds the callback passed to SetApplyCallback().
   std::atomic<bool> awaits_new_state_{false};
-  Repairer repairer_;
+  repair::Repairer repairer_;
   std::unique_ptr<Worker> repair_worker_;
   group::Group group_;
   SnapshotReceiver snapshot_receiver_;

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <vector>
 
-namespace synod::cluster {
+namespace synod::repair {
 namespace {
 
 constexpr absl::Duration kCopyPollInterval = absl::Milliseconds(500);
@@ -138,4 +138,4 @@ bool CopyFinder::MayNeedPeer() {
   return now - first_request_time_ < kLostValueGracePeriod;
 }
 
-}  // namespace synod::cluster
+}  // namespace synod::repair

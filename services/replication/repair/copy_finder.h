@@ -18,7 +18,11 @@
 #include "services/replication/cluster/interface/value_copy.h"
 #include "services/replication/group/pipeline/applied_state.h"
 
-namespace synod::cluster {
+namespace synod::repair {
+
+using cluster::Member;
+using cluster::NodeStatus;
+using cluster::ValueCopy;
 
 class CopyFinder {
  public:
@@ -26,7 +30,7 @@ class CopyFinder {
   struct Deps {
     const group::AppliedState* state;
     std::function<NodeStatus()> status;
-    ValueFetcher fetch_value;
+    cluster::ValueFetcher fetch_value;
     Logger* logger;
     const Clock* clock;
     std::function<bool(absl::Duration)> wait;
@@ -80,6 +84,6 @@ class CopyFinder {
   MonotonicTime last_request_time_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfinitePast();
 };
 
-}  // namespace synod::cluster
+}  // namespace synod::repair
 
 #endif  // SYNOD_SERVICES_REPLICATION_REPAIR_COPY_FINDER_H_

@@ -13,7 +13,7 @@
 #include "absl/time/time.h"
 #include "common/base/monotonic_time.h"
 
-namespace synod::cluster {
+namespace synod::repair {
 
 // The calls that an exit would interrupt.
 struct Readers {
@@ -52,6 +52,6 @@ class Drain {
   uint64_t backup_bytes_ = 0;
 };
 
-}  // namespace synod::cluster
+}  // namespace synod::repair
 
 #endif  // SYNOD_SERVICES_REPLICATION_REPAIR_DRAIN_H_

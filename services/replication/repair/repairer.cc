@@ -6,7 +6,7 @@
 #include "common/base/status_macros.h"
 #include "services/storage/media.h"
 
-namespace synod::cluster {
+namespace synod::repair {
 namespace {
 
 constexpr absl::Duration kRepairPollInterval = absl::Milliseconds(500);
@@ -56,9 +56,9 @@ Repairer::Repairer(const Options& options, Deps deps)
   if (options.startup_repairs > 0) CountRepairs(options.startup_repairs);
 }
 
-DamageReport Repairer::report() const {
+cluster::DamageReport Repairer::report() const {
   absl::MutexLock lock(&mutex_);
-  DamageReport report = totals_;
+  cluster::DamageReport report = totals_;
   report.lost_values = copies_.lost_count();
   report.is_state_damaged = !state_damage_.ok();
   report.is_draining &= report.is_state_damaged;
@@ -93,7 +93,7 @@ void Repairer::RepairLog() {
   }
   if (!log_status_.needs_repair) return;
   // While the state is damaged too, a rebuild or a recovery may need the whole log.
-  const DamageReport damage = report();
+  const cluster::DamageReport damage = report();
   const bool is_state_intact = !damage.is_state_damaged && damage.lost_values == 0;
   deps_.repair_log(is_state_intact ? log_status_.damaged_through : Slot());
 }
@@ -324,4 +324,4 @@ absl::Duration Repairer::RunOnce() {
                     kRepairPollInterval);
 }
 
-}  // namespace synod::cluster
+}  // namespace synod::repair

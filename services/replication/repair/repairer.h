@@ -31,7 +31,7 @@
 #include "services/replication/repair/scrubber.h"
 #include "services/store/kv/mvcc/damage.h"
 
-namespace synod::cluster {
+namespace synod::repair {
 
 class Repairer final : public kv::DamageHandler {
  public:
@@ -49,7 +49,7 @@ class Repairer final : public kv::DamageHandler {
   struct Deps {
     const group::AppliedState* state;
     std::function<NodeStatus()> status;  // Must supply `self`, `members` and `chosen`.
-    ValueFetcher fetch_value;
+    cluster::ValueFetcher fetch_value;
     // Makes the member discard its state. Called at most once.
     std::function<void(std::shared_ptr<group::State> state, absl::Status cause)> rebuild;
     Logger* logger;
@@ -69,7 +69,7 @@ class Repairer final : public kv::DamageHandler {
   // Waits for the fetches in progress, and makes later ones fail.
   void Stop() { copies_.Stop(); }
 
-  DamageReport report() const;
+  cluster::DamageReport report() const;
 
   // Reports that nothing more can be applied to the state. The rebuild then waits only for clients.
   void OnStateFailed(const absl::Status& cause);
@@ -165,9 +165,9 @@ class Repairer final : public kv::DamageHandler {
   absl::Status state_damage_ ABSL_GUARDED_BY(mutex_);
   Burst burst_ ABSL_GUARDED_BY(mutex_);
   MonotonicTime verified_until_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfinitePast();
-  DamageReport totals_ ABSL_GUARDED_BY(mutex_);  // report() adds the derived fields.
+  cluster::DamageReport totals_ ABSL_GUARDED_BY(mutex_);  // report() adds the derived fields.
 };
 
-}  // namespace synod::cluster
+}  // namespace synod::repair
 
 #endif  // SYNOD_SERVICES_REPLICATION_REPAIR_REPAIRER_H_

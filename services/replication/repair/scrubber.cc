@@ -4,7 +4,7 @@
 
 #include "services/storage/media.h"
 
-namespace synod::cluster {
+namespace synod::repair {
 namespace {
 
 // The scrubber is busy for about 1.5% of the time, which limits its use of both CPU and disk.
@@ -99,4 +99,4 @@ Scrubber::Progress Scrubber::Step(const group::State& state, const storage::Acce
   return progress;
 }
 
-}  // namespace synod::cluster
+}  // namespace synod::repair

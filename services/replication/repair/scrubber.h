@@ -18,7 +18,7 @@
 #include "services/storage/log/acceptor_log.h"
 #include "services/store/kv/read/scrub.h"
 
-namespace synod::cluster {
+namespace synod::repair {
 
 // One pass, without pacing.
 class ScrubPass {
@@ -73,6 +73,6 @@ class Scrubber {
   std::optional<ScrubPass> pass_;
 };
 
-}  // namespace synod::cluster
+}  // namespace synod::repair
 
 #endif  // SYNOD_SERVICES_REPLICATION_REPAIR_SCRUBBER_H_

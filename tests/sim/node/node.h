@@ -332,7 +332,7 @@ class Node final : private cluster::PeerClient {
   bool CanCall(const Node& peer, absl::Duration timeout);
   absl::StatusOr<cluster::ValueCopy> FetchValue(NodeId peer_id, const kv::VersionId& version,
                                                 absl::Duration timeout);
-  bool WaitForCopy();  // See cluster::Repairer::Deps::wait.
+  bool WaitForCopy();  // See repair::Repairer::Deps::wait.
   void ExitAndRestart();
   absl::Duration InjectedStall() const;  // Returns how long StallApply() has been in effect.
   void SampleHealth();

@@ -19,7 +19,7 @@
 #include "tests/unit/store/kv/support/store.h"
 #include "tests/unit/store/watch/recording_stream.h"
 
-namespace synod::cluster {
+namespace synod::repair {
 namespace {
 
 // Member 2 has its state on disk. Members 1 and 3 share an intact store.
@@ -413,4 +413,4 @@ TEST_F(WidespreadDamageTest, RebuildsOneOfTwoMembers) {
 }
 
 }  // namespace
-}  // namespace synod::cluster
+}  // namespace synod::repair
