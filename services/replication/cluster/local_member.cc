@@ -141,11 +141,7 @@ void LocalMember::Start() {
   // member list with a stale one.
   ConnectToMembers(deps_.membership->members().Get());
   deps_.state->Get()->machine->SetDamageHandler(&repairer_);
-  repair_worker_->Start([this] {
-    const absl::Duration pause = repairer_.RunOnce();
-    awaits_new_state_ = deps_.state->quarantined() != nullptr;
-    return pause;
-  });
+  repair_worker_->Start([this] { return repairer_.RunOnce(); });
   snapshot_receiver_.Start();
   defragmenter_.Start();
   if (sharding_) sharding_->Start();
@@ -226,7 +222,7 @@ NodeStatus LocalMember::Status() const {
   status.stall_duration = std::max(group_.stalled_for(), callbacks_.oldest_read());
   status.load = callbacks_.measure_load();
   status.damage = repairer_.report();
-  status.damage.is_state_damaged |= awaits_new_state_;
+  status.damage.is_state_damaged |= repairer_.awaits_new_state();
   return status;
 }
 
@@ -264,22 +260,7 @@ void LocalMember::HandleForwardedQueries(std::vector<LeaseQuery> queries, absl::
 }
 
 ValueCopy LocalMember::CopyValue(const kv::VersionId& id) {
-  ValueCopy copy{std::nullopt, group_.applier().applied(), repairer_.report().is_state_damaged};
-  const bool has_diverged = HasDiverged();
-  copy.is_state_damaged |= has_diverged;
-  copy.is_verified = id.key.empty() && repairer_.RequestVerification();
-  if (id.key.empty() || has_diverged) return copy;
-  absl::StatusOr<std::string> value = View()->ReadVersion(id, /*repair=*/false);
-  if (!value.ok() && deps_.state->quarantined() != nullptr)
-    value = deps_.state->NewestView()->ReadVersion(id, /*repair=*/false);
-  if (value.ok()) copy.value = *std::move(value);
-  return copy;
-}
-
-bool LocalMember::HasDiverged() const {
-  return std::ranges::count(
-             deps_.state->NewestView()->Alarms(kv::AlarmType::kCorrupt).response.alarms,
-             deps_.status_cache->Read(Now()).self, &kv::Alarm::member) > 0;
+  return repairer_.CopyValue(id, group_.applier().applied());
 }
 
 // --- group events ------------------------------------------------------------------------------
@@ -346,16 +327,7 @@ void LocalMember::OnFetchDone(const paxos::SnapshotFetch& request,
   if (sharding_) sharding_->OnStateReplaced();
 }
 
-void LocalMember::RebuildState(std::shared_ptr<group::State> state, absl::Status cause) {
-  const auto exit = [this, state = std::move(state), cause = std::move(cause)] {
-    MarkCorrupt(*state, cause);
-    callbacks_.fatal("verifying the state",
-                     absl::DataLossError(
-                         absl::StrCat(cause.message(), "; restart the node to rebuild the state")));
-  };
-  if (repairer_.has_state_failed()) return exit();
-  Resign(MonotonicTime::InfiniteFuture(), exit);
-}
+// --- damage ------------------------------------------------------------------------------------
 
 void LocalMember::OnLogFailure(absl::string_view operation, const absl::Status& error) {
   callbacks_.fatal(operation, error);
@@ -373,7 +345,17 @@ void LocalMember::OnStateFailure(const group::State& state, absl::string_view op
   Resign(MonotonicTime::InfiniteFuture(), [this] { RejectClients(); });
 }
 
-// Makes the next startup rebuild the state instead of failing on the same block again.
+void LocalMember::RebuildState(std::shared_ptr<group::State> state, absl::Status cause) {
+  const auto exit = [this, state = std::move(state), cause = std::move(cause)] {
+    MarkCorrupt(*state, cause);
+    callbacks_.fatal("verifying the state",
+                     absl::DataLossError(
+                         absl::StrCat(cause.message(), "; restart the node to rebuild the state")));
+  };
+  if (repairer_.has_state_failed()) return exit();  // OnStateFailure() has already resigned.
+  Resign(MonotonicTime::InfiniteFuture(), exit);
+}
+
 void LocalMember::MarkCorrupt(const group::State& state, const absl::Status& cause) {
   const absl::Status status = deps_.state_storage.store->MarkCorrupt(state.dir, cause.message());
   if (!status.ok())

@@ -5,6 +5,9 @@
 // Threads, the clock, the disk and the network are injected, so that synod-node and the simulator
 // can run the same code.
 //
+// Two rarely active components attach to the member, and neither is on the path of a read or write
+// of intact data. repair/repairer.h and interface/sharding_layer.h list their points of attachment.
+//
 // Thread safety: all methods except Start() and Stop() are thread-safe.
 #ifndef SYNOD_SERVICES_REPLICATION_CLUSTER_LOCAL_MEMBER_H_
 #define SYNOD_SERVICES_REPLICATION_CLUSTER_LOCAL_MEMBER_H_
@@ -188,9 +191,9 @@ class LocalMember final : public Backend, private group::Host {
   MemberChanges::Callbacks MakeMemberChangeCallbacks();
   void PublishMembers(const paxos::ConfigurationHistory& configurations);
   void ConnectToMembers(const paxos::ConfigurationHistory& configurations);
+  // Transfers leadership, and then stops the process so that it restarts with an empty state.
   void RebuildState(std::shared_ptr<group::State> state, absl::Status cause);
-  // Returns true if this member has diverged. It must then not pass its data on.
-  bool HasDiverged() const;
+  // Makes the next startup rebuild the state instead of failing on the same block again.
   void MarkCorrupt(const group::State& state, const absl::Status& cause);
   void OnFetchDone(const paxos::SnapshotFetch& request, const absl::StatusOr<Slot>& result);
 
@@ -198,7 +201,6 @@ class LocalMember final : public Backend, private group::Host {
   const Deps deps_;
   const Callbacks callbacks_;
   Hook apply_hook_;  // Holds the callback passed to SetApplyCallback().
-  std::atomic<bool> awaits_new_state_{false};
   repair::Repairer repairer_;
   std::unique_ptr<Worker> repair_worker_;
   group::Group group_;

@@ -39,15 +39,18 @@ absl::StatusOr<std::string> CopyFinder::Await(const kv::DamagedValue& value) {
   return kv::LostValueError(value);
 }
 
+absl::StatusOr<std::string> CopyFinder::ReadLocalCopy(const kv::VersionId& id) const {
+  absl::StatusOr<std::string> value = deps_.state->View()->ReadVersion(id, /*repair=*/false);
+  if (value.ok() || deps_.state->quarantined() == nullptr) return value;
+  absl::StatusOr<std::string> kept = deps_.state->NewestView()->ReadVersion(id, /*repair=*/false);
+  return kept.ok() ? kept : value;
+}
+
 std::optional<std::string> CopyFinder::Find(const kv::DamagedValue& value) {
   // The error may be transient, a small value has a second copy, and `value` may belong to an
   // incoming snapshot.
-  absl::StatusOr<std::string> local = deps_.state->View()->ReadVersion(value.id, /*repair=*/false);
+  absl::StatusOr<std::string> local = ReadLocalCopy(value.id);
   if (local.ok()) return *std::move(local);
-  if (deps_.state->quarantined() != nullptr) {
-    auto kept = deps_.state->NewestView()->ReadVersion(value.id, /*repair=*/false);
-    if (kept.ok()) return *std::move(kept);
-  }
   absl::Duration backoff = kMinRepairBackoff;
   {
     absl::MutexLock lock(&mutex_);

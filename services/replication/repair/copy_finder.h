@@ -42,6 +42,10 @@ class CopyFinder {
   // Waits for the fetches in progress, and makes later ones fail.
   void Stop();
 
+  // Reads a version without repairing it, from the state or else from the quarantined state. If
+  // both fail, returns the first error. NotFound therefore means that the state has no such
+  // version.
+  absl::StatusOr<std::string> ReadLocalCopy(const kv::VersionId& id) const;
   // Returns a good copy, or records the value as lost. Peers are asked again only after a backoff.
   std::optional<std::string> Find(const kv::DamagedValue& value);
   // Waits for a good copy. Returns DataLoss once only a new state can help.

@@ -124,6 +124,20 @@ absl::StatusOr<std::string> Repairer::SnapshotHandler::RepairValue(
   return *std::move(copy);
 }
 
+ValueCopy Repairer::CopyValue(const kv::VersionId& id, Slot applied) {
+  // The values of a member with a CORRUPT alarm may be wrong even though their checksums match.
+  const bool has_diverged =
+      std::ranges::count(deps_.state->NewestView()->Alarms(kv::AlarmType::kCorrupt).response.alarms,
+                         deps_.status().self, &kv::Alarm::member) > 0;
+  ValueCopy copy{std::nullopt, applied, has_diverged || report().is_state_damaged};
+  if (id.key.empty()) {
+    copy.is_verified = RequestVerification();
+  } else if (!has_diverged) {
+    if (auto value = copies_.ReadLocalCopy(id); value.ok()) copy.value = *std::move(value);
+  }
+  return copy;
+}
+
 bool Repairer::IsWidespread(absl::Duration delay) {
   const MonotonicTime now = deps_.clock->Monotonic();
   absl::MutexLock lock(&mutex_);
@@ -319,6 +333,7 @@ absl::Duration Repairer::RunOnce() {
   CountCorrections(*state);
   if (!small_files_status_.ok() && now >= small_files_retry_time_) ScrubSmallFiles();
   if (deps_.log != nullptr) RepairLog();
+  awaits_new_state_ = deps_.state->quarantined() != nullptr;
   if (verification_) return absl::ZeroDuration();
   return std::clamp(scrubber_->next_step_time() - deps_.clock->Monotonic(), absl::ZeroDuration(),
                     kRepairPollInterval);

@@ -8,6 +8,21 @@
 //   - A damaged segment of the log is deleted once the state has made its slots durable.
 //   - The files that identify the member and its cluster are rewritten.
 //
+// A reader waits for a repair as it would for a slow disk, so lists, watches, backups and commands
+// need no retry logic, and all members can have different damage at once. Tables differ between
+// members, so the engine corrects them from local parity instead. If no member is intact, each
+// keeps its files and logs the command that saves the readable keys.
+//
+// Repair attaches to the member at these points:
+//
+//   kv::DamageHandler   A read or a command has found damage.
+//   snapshot_handler()  The verification of an incoming snapshot has found a damaged value.
+//   SuspectPeer()       A peer has sent a snapshot that is too damaged to install.
+//   OnStateFailed()     The applier has stopped (group::Host::OnStateFailure()).
+//   CopyValue()         A peer needs a value, or is about to discard its own state.
+//   Deps::repair_log    The repairer asks the group to rewrite or discard a part of the log.
+//   Deps::rebuild       The repairer asks the member to restart without its state.
+//
 // Thread safety: RunOnce() must be called from one thread. The other methods are thread-safe.
 #ifndef SYNOD_SERVICES_REPLICATION_REPAIR_REPAIRER_H_
 #define SYNOD_SERVICES_REPLICATION_REPAIR_REPAIRER_H_
@@ -75,11 +90,18 @@ class Repairer final : public kv::DamageHandler {
   void OnStateFailed(const absl::Status& cause);
   bool has_state_failed() const { return has_state_failed_; }
 
+  // Serves the ValueFetcher of a peer. `applied` is this member's applied slot. Blocks on disk I/O,
+  // but never on another member, so two damaged members cannot wait for each other.
+  ValueCopy CopyValue(const kv::VersionId& id, Slot applied);
+
   // Returns true if the state has just passed a verification. Otherwise, schedules one. The caller
   // is about to discard its state, so lost values delay the result until they have been retried.
   bool RequestVerification();
   // Asks `peer` to do the same. Blocks for up to the fetch timeout.
   void SuspectPeer(NodeId peer) { copies_.Probe(peer).IgnoreError(); }
+
+  // Returns true after a restart for a rebuild, until the new state has overtaken the old one.
+  bool awaits_new_state() const { return awaits_new_state_; }
 
   // See Backend::may_be_damaged().
   bool may_be_damaged() const { return may_be_damaged_; }
@@ -155,6 +177,7 @@ class Repairer final : public kv::DamageHandler {
   Drain drain_;
   Slot rebuild_slot_;  // The peers must have applied it by the next poll.
 
+  std::atomic<bool> awaits_new_state_{false};
   std::atomic<bool> has_state_failed_{false};
   std::atomic<bool> may_be_damaged_{false};  // Modified only under `mutex_`.
   std::atomic<bool> needs_verification_{false};
