@@ -118,7 +118,8 @@ std::vector<paxos::ChosenValue> Applier::TakeBatch() {
 
 void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
   const MonotonicTime start = deps_.clock->Monotonic();
-  kv::StateMachine& machine = *deps_.state->Get()->machine;
+  const State& state = *deps_.state->Get();  // It is replaced only under `mutex_`.
+  kv::StateMachine& machine = *state.machine;
   const Slot last_applied = machine.applied();
   std::vector<kv::SlotCommands> batch;
   std::vector<paxos::CommandId> command_ids;  // One per command in `batch`.
@@ -151,12 +152,7 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
     reserved_bytes[i] = result_bytes;
     return true;
   });
-  if (!command_results.ok()) {
-    failed_ = true;
-    deps_.host->OnStateFailure(*deps_.state->Get(), "applying chosen commands",
-                               command_results.status());
-    return;
-  }
+  if (!command_results.ok()) return Fail("applying chosen commands", command_results.status());
   SYNOD_CHECK(command_results->size() == command_ids.size())
       << command_results->size() << " results for " << command_ids.size() << " commands";
   deps_.host->OnResults(*command_results);
@@ -175,7 +171,7 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
     next_durable_check_time_ = start;
   }
   bytes_since_flush_ += bytes;
-  deps_.state->Get()->engine->OnLogApplied(bytes);
+  state.engine->OnLogApplied(bytes);
   if (!configurations.empty()) deps_.host->OnConfigurationChanged(configurations_);
   deps_.timeline->OnApplied(slots.front().slot, slots.back().slot, start, deps_.clock->Monotonic());
   Publish(machine.applied(), std::move(results));
@@ -317,23 +313,21 @@ void Applier::SweepUntil(MonotonicTime now) {
 }
 
 bool Applier::Sweep() {
-  const std::shared_ptr<State> state = deps_.state->Get();
-  const absl::StatusOr<bool> has_more = state->machine->Sweep();
-  if (has_more.ok()) return *has_more;
+  const absl::StatusOr<bool> has_more = deps_.state->Get()->machine->Sweep();
+  if (!has_more.ok()) Fail("deleting obsolete records", has_more.status());
+  return has_more.value_or(false);
+}
+
+void Applier::Fail(absl::string_view operation, const absl::Status& error) {
   failed_ = true;
-  deps_.host->OnStateFailure(*state, "deleting obsolete records", has_more.status());
-  return false;
+  deps_.host->OnStateFailure(*deps_.state->Get(), operation, error);
 }
 
 void Applier::CheckDurableSlot(MonotonicTime now) {
   next_durable_check_time_ = now + options_.durable_check_interval;
   const std::shared_ptr<State> state = deps_.state->Get();
   const auto durable_slot = state->machine->DurableAppliedSlot();
-  if (!durable_slot.ok()) {
-    failed_ = true;
-    deps_.host->OnStateFailure(*state, "reading the durable state", durable_slot.status());
-    return;
-  }
+  if (!durable_slot.ok()) return Fail("reading the durable state", durable_slot.status());
   const Slot flush_through(flush_through_.exchange(0));
   // The driver does not know which slot was durable at startup.
   if (*durable_slot != durable_slot_ || flush_through) {

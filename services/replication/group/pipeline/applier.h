@@ -5,7 +5,8 @@
 //
 // The applier regularly flushes the engine so that the log can be truncated. Flushes run on a
 // separate worker (see ../group.h for the pipeline). If the engine fails, the applier calls
-// Host::OnStateFailure() and applies no further slots.
+// Host::OnStateFailure() and applies no further slots. The applier repairs nothing itself. If a
+// command needs a damaged value, the state machine blocks in its kv::DamageHandler.
 //
 // Thread safety: all public methods are thread-safe.
 #ifndef SYNOD_SERVICES_REPLICATION_GROUP_PIPELINE_APPLIER_H_
@@ -121,6 +122,9 @@ class Applier {
   bool Sweep() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Runs the steps that are due at `now`.
   void SweepUntil(MonotonicTime now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // Stops applying permanently, and leaves the recovery to the host.
+  void Fail(absl::string_view operation, const absl::Status& error)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   absl::Status DefragmentOnce(std::atomic<bool>* cancel);
   absl::Duration Flush();
 
