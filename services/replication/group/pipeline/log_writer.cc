@@ -70,9 +70,9 @@ std::optional<uint64_t> LogWriter::size_bytes_if_stable() const {
 }
 
 absl::Duration LogWriter::RunOnce() {
-  if (failed_) return absl::InfiniteDuration();
+  if (phase_ == Phase::kFailed) return absl::InfiniteDuration();
   for (const auto& done : std::exchange(truncation_callbacks_, {})) done();
-  if (synced_) ReleasePendingItems();
+  if (phase_ == Phase::kSynced) ReleasePendingItems();
 
   const size_t first_index = pending_items_.size();
   Append(pending_items_, mailbox_.Take());
@@ -88,7 +88,7 @@ absl::Duration LogWriter::RunOnce() {
   const absl::Duration until_retry = next_retry_time_ - deps_.clock->Monotonic();
   // While the disk is full, new items must not trigger an early retry.
   const absl::Duration wait =
-      disk_full_ && until_retry > absl::ZeroDuration() ? until_retry : Persist();
+      phase_ == Phase::kDiskFull && until_retry > absl::ZeroDuration() ? until_retry : Persist();
   size_bytes_.store(deps_.log->SizeBytes(), std::memory_order_relaxed);
   return truncation_callbacks_.empty() ? wait : absl::ZeroDuration();
 }
@@ -109,10 +109,10 @@ absl::Status LogWriter::RunPendingTruncations(size_t first_index) {
 
 absl::Duration LogWriter::Persist() {
   const MonotonicTime start = deps_.clock->Monotonic();
-  const bool was_full = disk_full_;
+  const bool was_full = phase_ == Phase::kDiskFull;
   if (was_full) {
     if (auto status = deps_.log->Sync(); !status.ok()) return HandleSyncError(status);
-    disk_full_ = false;
+    phase_ = Phase::kWriting;
     deps_.logger->Info("disk space available; resuming acceptor log writes");
   }
   size_t records = 0;
@@ -130,7 +130,7 @@ absl::Duration LogWriter::Persist() {
         absl::ToDoubleSeconds(deps_.clock->Monotonic() - start));
     deps_.metrics->log_batch_records.Observe(static_cast<double>(records));
   }
-  synced_ = true;
+  phase_ = Phase::kSynced;
   return absl::ZeroDuration();
 }
 
@@ -145,13 +145,13 @@ absl::Status LogWriter::AppendPendingRecords() {
 
 absl::Duration LogWriter::HandleSyncError(const absl::Status& status) {
   if (!absl::IsResourceExhausted(status)) return Fail("syncing the acceptor log", status);
-  if (!disk_full_) {
+  if (phase_ != Phase::kDiskFull) {
     deps_.logger
         ->Error("disk full; this member cannot vote or acknowledge writes until space is freed")
         .AsTransition()
         .With("error", status.message());
   }
-  disk_full_ = true;
+  phase_ = Phase::kDiskFull;
   next_retry_time_ = deps_.clock->Monotonic() + disk_full_retry_interval_;
   return disk_full_retry_interval_;
 }
@@ -161,7 +161,7 @@ absl::Duration LogWriter::HandleSyncError(const absl::Status& status) {
 void LogWriter::ReleasePendingItems() {
   std::vector<Item> items = std::exchange(pending_items_, {});
   appended_count_ = 0;
-  synced_ = false;
+  phase_ = Phase::kWriting;
   stall_meter_.End();
   size_t cost = 0;
   DeferredWork work;
@@ -178,7 +178,7 @@ void LogWriter::ReleasePendingItems() {
 }
 
 absl::Duration LogWriter::Fail(absl::string_view operation, const absl::Status& error) {
-  failed_ = true;
+  phase_ = Phase::kFailed;
   callbacks_.fatal(operation, error);
   return absl::InfiniteDuration();
 }

@@ -89,6 +89,12 @@ class LogWriter {
   absl::Duration stalled_for() const { return stall_meter_.Elapsed(); }
 
  private:
+  enum class Phase : uint8_t {
+    kWriting,
+    kSynced,    // All pending items are durable. The next iteration releases them.
+    kDiskFull,  // The last sync must be repeated at `next_retry_time_`.
+    kFailed,    // The writer has called `fatal` and does nothing more.
+  };
   struct Truncation {
     Slot slot;                   // Unset if the item is not a truncation.
     std::function<void()> done;  // Set if the truncation must be durable.
@@ -120,12 +126,10 @@ class LogWriter {
   Mailbox<Item> mailbox_;
 
   // The following fields are accessed only by the worker.
+  Phase phase_ = Phase::kWriting;
   std::vector<Item> pending_items_;  // Dequeued items whose work has not been released.
   size_t appended_count_ = 0;        // Number of pending items already appended to the log.
-  bool synced_ = false;              // All pending items are durable and can be released.
   std::vector<std::function<void()>> truncation_callbacks_;  // Run in the next iteration.
-  bool disk_full_ = false;
-  bool failed_ = false;
   MonotonicTime next_retry_time_;
 
   StallMeter stall_meter_;
