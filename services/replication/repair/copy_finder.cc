@@ -51,12 +51,12 @@ std::optional<std::string> CopyFinder::Find(const kv::DamagedValue& value) {
   // incoming snapshot.
   absl::StatusOr<std::string> local = ReadLocalCopy(value.id);
   if (local.ok()) return *std::move(local);
-  absl::Duration backoff = kMinRepairBackoff;
+  Backoff backoff(kMinRepairBackoff, kMaxRepairBackoff);
   {
     absl::MutexLock lock(&mutex_);
     if (const auto lost = lost_values_.find(value.id); lost != lost_values_.end()) {
       if (deps_.clock->Monotonic() < lost->second.retry_time) return std::nullopt;
-      backoff = std::min(2 * lost->second.backoff, kMaxRepairBackoff);
+      backoff = lost->second.backoff;
     }
   }
   std::optional<std::string> copy = FetchFromAnyPeer(value).value;
@@ -69,7 +69,8 @@ std::optional<std::string> CopyFinder::Find(const kv::DamagedValue& value) {
         .With("error", value.cause.message());
     if (lost_values_.size() == kMaxLostValues) return std::nullopt;
   }
-  lost_values_[value.id] = {backoff, deps_.clock->Monotonic() + backoff};
+  const MonotonicTime retry_time = deps_.clock->Monotonic() + backoff.Next();
+  lost_values_.insert_or_assign(value.id, LostValue{backoff, retry_time});
   return std::nullopt;
 }
 

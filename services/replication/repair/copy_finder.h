@@ -12,6 +12,7 @@
 #include <utility>
 
 #include "absl/synchronization/mutex.h"
+#include "common/base/backoff.h"
 #include "common/base/clock.h"
 #include "common/log/logger.h"
 #include "services/replication/cluster/interface/node_status.h"
@@ -66,7 +67,7 @@ class CopyFinder {
 
  private:
   struct LostValue {
-    absl::Duration backoff;
+    Backoff backoff;
     MonotonicTime retry_time;
   };
 

@@ -14,8 +14,6 @@ namespace {
 // Maximum number of attempts to download a snapshot from one member. After that, the fetch fails
 // and the replica tries another member.
 constexpr int kMaxDownloadAttempts = 5;
-constexpr absl::Duration kMinDownloadBackoff = absl::Seconds(1);
-constexpr absl::Duration kMaxDownloadBackoff = absl::Minutes(1);
 
 // Maximum time to wait for reads of the old state to finish.
 constexpr absl::Duration kReaderDrainTimeout = absl::Seconds(60);
@@ -182,9 +180,8 @@ absl::Duration SnapshotReceiver::Download() {
     SetResult(absl::CancelledError("the node is shutting down"));
     return absl::ZeroDuration();
   }
-  const MonotonicTime backoff_end = backoffs_[fetch_.from].end;
-  if (const MonotonicTime now = deps_.clock->Monotonic(); now < backoff_end)
-    return backoff_end - now;
+  const MonotonicTime retry_time = retries_[fetch_.from].time;
+  if (const MonotonicTime now = deps_.clock->Monotonic(); now < retry_time) return retry_time - now;
   // The download would reuse the directory of the old state, whose engine accesses files by path.
   if (!old_state_.expired()) {
     SetResult(absl::FailedPreconditionError(
@@ -270,11 +267,11 @@ void SnapshotReceiver::RejectSnapshot(const absl::Status& error) {
 }
 
 void SnapshotReceiver::SetResult(absl::StatusOr<Slot> result) {
-  if (result.ok()) backoffs_.clear();
+  if (result.ok()) retries_.clear();
   if (absl::IsDataLoss(result.status())) {
-    auto& [delay, end] = backoffs_[fetch_.from];
-    end = deps_.clock->Monotonic() + delay;
-    delay = std::clamp(2 * delay, kMinDownloadBackoff, kMaxDownloadBackoff);
+    Retry& retry = retries_[fetch_.from];
+    retry.time = deps_.clock->Monotonic() + retry.backoff.delay();  // The first retry is immediate.
+    retry.backoff.Increase();
   }
   result_ = std::move(result);
   fetcher_.reset();

@@ -21,6 +21,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "common/base/backoff.h"
 #include "common/base/clock.h"
 #include "common/base/ids.h"
 #include "common/log/logger.h"
@@ -175,11 +176,12 @@ class SnapshotReceiver {
   std::weak_ptr<group::State> old_state_;
   MonotonicTime drain_deadline_;  // When to stop waiting for the readers of `old_state_`.
   absl::StatusOr<Slot> result_;
-  struct Backoff {
-    absl::Duration delay;  // Grows with each consecutive snapshot that is damaged.
-    MonotonicTime end = MonotonicTime::InfinitePast();
+  // Delays the downloads from a sender whose consecutive snapshots have been damaged.
+  struct Retry {
+    Backoff backoff{absl::Seconds(1), absl::Minutes(1)};
+    MonotonicTime time = MonotonicTime::InfinitePast();
   };
-  std::map<NodeId, Backoff> backoffs_;  // By sender.
+  std::map<NodeId, Retry> retries_;  // By sender.
 
   const std::unique_ptr<Worker> worker_;
 };

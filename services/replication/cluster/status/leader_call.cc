@@ -15,8 +15,7 @@ void LeaderCall::Attempt() {
 void LeaderCall::RetryLater(group::Failure failure) {
   const absl::Duration remaining = deadline_ - deps_.clock->Monotonic();
   if (remaining <= absl::ZeroDuration()) return Fail(failure);
-  const absl::Duration delay = std::min(retry_delay_, remaining);
-  retry_delay_ = std::min(2 * retry_delay_, max_retry_delay_);
+  const absl::Duration delay = std::min(backoff_.Next(), remaining);
   if (!deps_.leader_tasks->RunAfter(delay, [call = shared_from_this()] { call->Attempt(); })) {
     Fail(group::Failure::kStopped);
   }

@@ -9,6 +9,7 @@
 #include <memory>
 
 #include "absl/time/time.h"
+#include "common/base/backoff.h"
 #include "common/base/clock.h"
 #include "common/base/ids.h"
 #include "services/replication/cluster/status/status_cache.h"
@@ -30,9 +31,9 @@ class LeaderCall : public std::enable_shared_from_this<LeaderCall> {
   };
 
   // The delay between attempts starts at kMinRetryDelay and doubles until it reaches
-  // `max_retry_delay`.
+  // `max_retry_delay`, which must not be less.
   LeaderCall(const Deps& deps, MonotonicTime deadline, absl::Duration max_retry_delay)
-      : deps_(deps), deadline_(deadline), max_retry_delay_(max_retry_delay) {}
+      : deps_(deps), deadline_(deadline), backoff_(kMinRetryDelay, max_retry_delay) {}
   virtual ~LeaderCall() = default;
 
   // Invokes RunAsLeader() or ForwardTo(). If no leader is known, invokes RetryLater(kNoLeader).
@@ -63,8 +64,7 @@ class LeaderCall : public std::enable_shared_from_this<LeaderCall> {
  private:
   const Deps deps_;
   const MonotonicTime deadline_;
-  const absl::Duration max_retry_delay_;
-  absl::Duration retry_delay_ = kMinRetryDelay;
+  Backoff backoff_;
 };
 
 }  // namespace synod::cluster
