@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "common/base/check.h"
+
 namespace synod::sharding {
 namespace {
 
@@ -30,17 +32,21 @@ RangeCopy::Progress RangeCopy::Advance() {
   };
   if (is_final(cursor)) return Progress::kComplete;
 
-  if (next_page_ && !import_end_) {
-    if (IsSameCursor(next_page_->from(), cursor)) Import();
-    next_page_.reset();
-  }
-  // A copy that has caught up polls the source, except that writers are waiting during a freeze.
-  const bool is_paused = deps_.local->Now() < pause_end_;
-  const bool is_due =
-      was_caught_up_ ? frozen_revision > 0 || (!is_paused && !import_end_) : !is_paused;
-  const shardpb::Cursor& from = import_end_ ? *import_end_ : cursor;
-  if (is_due && !is_exporting_ && !next_page_ && !is_final(from)) Export(from);
+  if (export_state_ == ExportState::kPageReady && import_state_ == ImportState::kIdle)
+    PassPage(cursor);
+  // The next export assumes that the running import will succeed.
+  const shardpb::Cursor& from = import_state_ == ImportState::kRunning ? import_end_ : cursor;
+  if (IsExportDue(/*is_frozen=*/frozen_revision > 0) && !is_final(from)) Export(from);
   return std::exchange(pending_progress_, Progress::kCopying);
+}
+
+bool RangeCopy::IsExportDue(bool is_frozen) const {
+  if (export_state_ != ExportState::kIdle) return false;
+  const bool has_pause_ended = deps_.local->Now() >= pause_end_;
+  if (pace_ == Pace::kStreaming) return has_pause_ended;
+  // Writers are waiting during a freeze, so the last changes must be fetched immediately. Any other
+  // poll waits for the import, because only then can it show that the copy has caught up.
+  return is_frozen || (has_pause_ended && import_state_ == ImportState::kIdle);
 }
 
 void RangeCopy::Export(const shardpb::Cursor& from) {
@@ -49,64 +55,78 @@ void RangeCopy::Export(const shardpb::Cursor& from) {
   request.mutable_export_page()->set_max_bytes(static_cast<uint32_t>(page_bytes_));
   *request.mutable_export_page()->mutable_from() = from;
   source_revision_ = deps_.syncer->StatusOf(source_).revision();
-  is_exporting_ = true;
+  export_state_ = ExportState::kRunning;
   pause_end_ = {};
   const MonotonicTime deadline = deps_.local->Now() + timeout_;
-  auto on_response = [this, deadline,
-                      self = shared_from_this()](absl::StatusOr<shardpb::Response> response) {
-    is_exporting_ = false;
-    if (!response.ok()) return OnError(response.status(), deadline);
-    OnExported(std::move(*response->mutable_export_page()));
-    deps_.wake();
-  };
-  deps_.caller->Call(source_.name(), std::move(request), deadline, std::move(on_response));
+  deps_.caller->Call(source_.name(), std::move(request), deadline,
+                     std::bind_front(&RangeCopy::OnExported, shared_from_this(), deadline));
 }
 
-void RangeCopy::OnExported(shardpb::ExportResponse response) {
-  was_caught_up_ = response.is_caught_up();
-  if (response.is_compacted()) {
+void RangeCopy::OnExported(MonotonicTime deadline, absl::StatusOr<shardpb::Response> response) {
+  SYNOD_CHECK(export_state_ == ExportState::kRunning);
+  export_state_ = ExportState::kIdle;
+  if (!response.ok()) return OnError(response.status(), deadline);
+  shardpb::ExportResponse& result = *response->mutable_export_page();
+  shardpb::Import& page = *result.mutable_page();
+  pace_ = result.is_caught_up() ? Pace::kPolling : Pace::kStreaming;
+  if (result.is_compacted()) {
     pending_progress_ = Progress::kCompacted;
-    return Pause();
-  }
-  shardpb::Import& page = *response.mutable_page();
-  if (was_caught_up_) {
-    if (!import_end_ && pending_progress_ == Progress::kCopying)
+    PauseExports();
+  } else if (result.is_caught_up()) {
+    // During an import, the destination lacks two pages. An unreported failure takes precedence.
+    if (import_state_ == ImportState::kIdle && pending_progress_ == Progress::kCopying)
       pending_progress_ = Progress::kCaughtUp;
-    Pause();
+    PauseExports();
   } else if (page.to().revision() < source_revision_) {
     page_bytes_ = std::min(2 * page_bytes_, kMaxPageGrowth * deps_.local->options.page_bytes);
   }
-  if (!IsSameCursor(page.from(), page.to())) next_page_ = std::move(page);
+  if (!result.is_compacted() && !IsSameCursor(page.from(), page.to())) {
+    exported_page_ = std::move(page);
+    export_state_ = ExportState::kPageReady;
+  }
+  deps_.wake();
 }
 
-void RangeCopy::Import() {
-  import_end_ = next_page_->to();
+void RangeCopy::PassPage(const shardpb::Cursor& cursor) {
+  export_state_ = ExportState::kIdle;
+  shardpb::Import page = std::move(exported_page_);
+  // The cursors differ if the previous import failed, or if another coordinator has imported a
+  // page.
+  if (IsSameCursor(page.from(), cursor)) Import(std::move(page));
+}
+
+void RangeCopy::Import(shardpb::Import page) {
+  import_state_ = ImportState::kRunning;
+  import_end_ = page.to();
   shardpb::Request request;
-  *request.mutable_import_page() = *std::move(next_page_);
+  *request.mutable_import_page() = std::move(page);
   const MonotonicTime deadline = deps_.local->Now() + timeout_;
-  auto on_response = [this, deadline, self = shared_from_this()](
-                         const absl::StatusOr<shardpb::Response>& response) {
-    import_end_.reset();
-    if (!response.ok()) return OnError(response.status(), deadline);
-    deps_.syncer->OnStatus(destination_, response->status());
-    deps_.wake();
-  };
-  deps_.caller->Call(destination_.name(), std::move(request), deadline, std::move(on_response));
+  deps_.caller->Call(destination_.name(), std::move(request), deadline,
+                     std::bind_front(&RangeCopy::OnImported, shared_from_this(), deadline));
+}
+
+void RangeCopy::OnImported(MonotonicTime deadline,
+                           const absl::StatusOr<shardpb::Response>& response) {
+  SYNOD_CHECK(import_state_ == ImportState::kRunning);
+  import_state_ = ImportState::kIdle;
+  if (!response.ok()) return OnError(response.status(), deadline);
+  deps_.syncer->OnStatus(destination_, response->status());
+  deps_.wake();
 }
 
 void RangeCopy::OnError(const absl::Status& error, MonotonicTime deadline) {
   if (deps_.local->Now() >= deadline) timeout_ = std::min(2 * timeout_, kBulkCallTimeout);
   if (absl::IsOutOfRange(error)) {
     pending_progress_ = Progress::kNoRoom;
-  } else if (!absl::IsAborted(error)) {
+  } else if (!absl::IsAborted(error)) {  // The coordinator handles new maps and alarms itself.
     deps_.local->logger.Warn("failed to copy a page of a range; will retry")
         .With("error", error.message());
   }
-  was_caught_up_ = false;
-  Pause();
+  pace_ = Pace::kStreaming;  // This makes the pause apply even during a freeze.
+  PauseExports();
 }
 
-void RangeCopy::Pause() {
+void RangeCopy::PauseExports() {
   pause_end_ = deps_.local->Now() + kShardRetryDelay;
   deps_.local->tasks.RunAt(pause_end_, deps_.wake);
 }
