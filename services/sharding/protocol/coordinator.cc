@@ -123,25 +123,33 @@ void Coordinator::AdvanceCopy(const ShardMap& map, const Range& range) {
 
   if (copy_ == nullptr || copy_->id() != range.copy_id())
     copy_ = std::make_shared<RangeCopy>(deps_, map, range);
-  const RangeCopy::Progress progress = copy_->Advance();
-  if (progress == RangeCopy::Progress::kCompacted) {
-    Fail(map, MoveRecovery::kRestart, "a compaction removed changes that had not been copied yet");
-  } else if (progress == RangeCopy::Progress::kNoRoom) {
-    Fail(map, MoveRecovery::kAbort,
-         absl::StrCat("the range does not fit into shard ", range.other(),
-                      "; raise its --quota-backend-bytes"));
-  } else if (progress == RangeCopy::Progress::kCaughtUp && range.phase() == Range::COPYING) {
-    // The writers that a failed hand-over has delayed get their turn before the next freeze.
-    const bool has_backoff_elapsed =
-        map.move().failures() == 0 || local_.Now() >= phase_start_ + local_.options.max_freeze;
-    if (observation_.is_complete && has_backoff_elapsed) Change(map, FreezeRange);
-  } else if (progress == RangeCopy::Progress::kComplete && range.phase() == Range::FROZEN) {
-    if (source->moving_keys() != destination->moving_keys()) {
+  switch (copy_->Advance()) {
+    case RangeCopy::Progress::kCopying:
+      return;
+    case RangeCopy::Progress::kCaughtUp:
+      if (range.phase() != Range::COPYING || !observation_.is_complete) return;
+      // The writes that a failed hand-over has delayed need time to complete before the next
+      // freeze.
+      if (map.move().failures() > 0 && local_.Now() < phase_start_ + local_.options.max_freeze)
+        return;
+      return Change(map, FreezeRange);
+    case RangeCopy::Progress::kComplete:
+      // The shards' statuses may be newer than `map`.
+      if (range.phase() != Range::FROZEN) return;
+      // The hand-over cannot be undone, so the copy is checked independently of its cursor.
+      if (source->moving_keys() != destination->moving_keys()) {
+        return Fail(map, MoveRecovery::kAbort,
+                    absl::StrCat("the copy has ", destination->moving_keys(), " keys instead of ",
+                                 source->moving_keys()));
+      }
+      return Change(map, std::bind_front(HandOverRange, source->frozen_revision()));
+    case RangeCopy::Progress::kCompacted:
+      return Fail(map, MoveRecovery::kRestart,
+                  "a compaction removed changes that had not been copied yet");
+    case RangeCopy::Progress::kNoRoom:
       return Fail(map, MoveRecovery::kAbort,
-                  absl::StrCat("the copy has ", destination->moving_keys(), " keys instead of ",
-                               source->moving_keys()));
-    }
-    Change(map, std::bind_front(HandOverRange, source->frozen_revision()));
+                  absl::StrCat("the range does not fit into shard ", range.other(),
+                               "; raise its --quota-backend-bytes"));
   }
 }
 
