@@ -155,6 +155,7 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
   if (!command_results.ok()) return Fail("applying chosen commands", command_results.status());
   SYNOD_CHECK(command_results->size() == command_ids.size())
       << command_results->size() << " results for " << command_ids.size() << " commands";
+  SYNOD_CHECK(machine.applied() >= slots.back().slot) << "slot " << slots.back().slot.value();
   deps_.host->OnResults(*command_results);
   CountChanges(*command_results, *deps_.metrics);
   for (size_t i = 0; i < command_ids.size(); ++i) {
@@ -319,6 +320,7 @@ bool Applier::Sweep() {
 }
 
 void Applier::Fail(absl::string_view operation, const absl::Status& error) {
+  SYNOD_CHECK(!failed_) << operation << " continued after a failure";
   failed_ = true;
   deps_.host->OnStateFailure(*deps_.state->Get(), operation, error);
 }

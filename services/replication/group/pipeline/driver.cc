@@ -6,6 +6,7 @@
 #include <variant>
 
 #include "absl/container/inlined_vector.h"
+#include "common/base/check.h"
 
 namespace synod::group {
 namespace {
@@ -228,6 +229,9 @@ void Driver::TruncateLog(const paxos::ReplicaStatus& status, MonotonicTime now) 
   if (truncation_slot <= truncated_through_) return;
   truncation_slot = log_retention_.AdvanceToward(truncation_slot, deps_.log->size_bytes(), now);
   if (truncation_slot > truncated_through_) {
+    // Until the state has made a slot durable, the log has the only local copy that survives a
+    // crash.
+    SYNOD_CHECK(truncation_slot <= durable_applied_slot_) << "slot " << truncation_slot.value();
     truncated_through_ = truncation_slot;
     deps_.log->TruncateThrough(truncation_slot);
   }
@@ -275,6 +279,7 @@ void Driver::ProposeWaitingCommands() {
     paxos::Command command = std::move(waiting_commands_.front());
     waiting_commands_.pop_front();
     waiting_bytes_ -= SizeOf(command);
+    SYNOD_CHECK(!waiting_commands_.empty() || waiting_bytes_ == 0) << waiting_bytes_;
     Propose(std::move(command));
   }
 }

@@ -5,6 +5,7 @@
 #include <utility>
 #include <variant>
 
+#include "common/base/check.h"
 #include "common/base/status_macros.h"
 
 namespace synod::group {
@@ -159,6 +160,8 @@ absl::Duration LogWriter::HandleSyncError(const absl::Status& status) {
 // Passes the deferred work of all pending items to `on_durable` in a single call. This is the work
 // that had to wait until the log was synced, such as sending replies.
 void LogWriter::ReleasePendingItems() {
+  SYNOD_CHECK(phase_ != Phase::kDiskFull && appended_count_ == pending_items_.size())
+      << "work would be released before its records are durable";
   std::vector<Item> items = std::exchange(pending_items_, {});
   appended_count_ = 0;
   phase_ = Phase::kWriting;

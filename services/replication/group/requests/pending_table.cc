@@ -4,6 +4,8 @@
 #include <limits>
 #include <utility>
 
+#include "common/base/check.h"
+
 namespace synod::group {
 namespace {
 
@@ -65,6 +67,7 @@ void PendingTable::Resolve(std::vector<AppliedCommand> applied) {
       } else if (auto overdue = overdue_.extract(entry.sequence)) {
         LateResultHandler& handler = *overdue.mapped().late_handler;
         overdue_bytes_ -= handler.bytes;
+        SYNOD_CHECK(!overdue_.empty() || overdue_bytes_ == 0) << overdue_bytes_;
         completions.push_back(MakeCompletion(std::move(handler.done), std::move(entry)));
       } else {
         reserved_bytes_.fetch_sub(entry.reserved_bytes);

@@ -4,6 +4,8 @@
 #include <iterator>
 #include <utility>
 
+#include "common/base/check.h"
+
 namespace synod::group {
 namespace {
 
@@ -106,6 +108,7 @@ void ReadBatcher::FailAll(Failure failure) {
     CompleteUnconfirmed(failure, completions);
     for (auto& [slot, batch] : awaiting_apply_) Complete(batch, failure, completions);
     awaiting_apply_.clear();
+    SYNOD_CHECK(size_ == 0) << size_ << " reads would never complete";
   }
   Run(std::move(completions));
 }
