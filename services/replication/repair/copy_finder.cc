@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <vector>
 
+#include "common/base/check.h"
+
 namespace synod::repair {
 namespace {
 
@@ -71,6 +73,7 @@ std::optional<std::string> CopyFinder::Find(const kv::DamagedValue& value) {
   }
   const MonotonicTime retry_time = deps_.clock->Monotonic() + backoff.Next();
   lost_values_.insert_or_assign(value.id, LostValue{backoff, retry_time});
+  SYNOD_CHECK(lost_values_.size() <= kMaxLostValues);
   return std::nullopt;
 }
 

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "common/base/check.h"
 #include "common/base/status_macros.h"
 #include "services/storage/media.h"
 
@@ -214,6 +215,7 @@ void Repairer::Verify(const group::State& state) {
 }
 
 void Repairer::MarkStateDamaged(const absl::Status& cause) {
+  SYNOD_CHECK(!cause.ok());
   absl::MutexLock lock(&mutex_);
   if (!state_damage_.ok()) return;
   state_damage_ = cause;
@@ -269,6 +271,8 @@ void Repairer::MaybeRebuild(const std::shared_ptr<group::State>& state) {
                                               now >= min_rebuild_time_;
   if (!is_due) return;
   next_rebuild_poll_time_ = MonotonicTime::InfiniteFuture();
+  // Only this thread clears the damage, so the state cannot have become intact during the probes.
+  SYNOD_CHECK(!cause.ok()) << "an intact state would be discarded";
   deps_.rebuild(state, cause);
 }
 
@@ -317,6 +321,8 @@ absl::Duration Repairer::RunOnce() {
       corrected_pages_ = 0;
     }
     if (state_damage_.ok() && !needs_verification_ && !verification_) may_be_damaged_ = false;
+    // The flag makes the member check that it can apply a write before it proposes that write.
+    SYNOD_CHECK(state_damage_.ok() || may_be_damaged_);
     while (!incidents_.empty() && now - incidents_.front().start_time > kIncidentRetention)
       incidents_.pop_front();
   }

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "common/base/check.h"
 #include "services/storage/media.h"
 
 namespace synod::repair {
@@ -41,6 +42,7 @@ uint32_t VerifyRecords(const storage::Engine& engine, storage::ValueExtent exten
 
 absl::StatusOr<uint64_t> ScrubPass::Step(const group::State& state,
                                          const storage::AcceptorLog* log) {
+  SYNOD_CHECK(!is_done());
   log_cursor_.is_done |= log == nullptr;
   absl::StatusOr<uint64_t> bytes = 0;
   if (!remaining_tables_.empty()) {
@@ -71,6 +73,7 @@ uint64_t ScrubPass::ScanValueFile(const storage::Engine& engine) {
     cursor_ = {};
     return 0;
   }
+  SYNOD_CHECK(bytes <= extent.size);  // VerifyRecords() rejects a record that exceeds the extent.
   extent.offset += bytes;
   extent.size -= bytes;
   if (bytes == 0 || extent.empty()) remaining_values_.pop_back();
