@@ -11,6 +11,7 @@
 #include <string>
 #include <vector>
 
+#include "common/base/check.h"
 #include "services/sharding/protocol/shard_caller.h"
 
 namespace synod::sharding {
@@ -49,6 +50,7 @@ class CallBatcher {
   };
 
   void StartCall() {
+    SYNOD_CHECK(is_busy_);
     std::vector<Input> inputs;
     uint64_t last_id = 0;
     for (const auto& [id, request] : requests_) {

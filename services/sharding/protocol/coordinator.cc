@@ -4,6 +4,7 @@
 #include <set>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/check.h"
 #include "services/sharding/protocol/conflicts.h"
 
 namespace synod::sharding {
@@ -91,6 +92,8 @@ void Coordinator::AdvanceMove(const ShardMap& map) {
     if (previous == nullptr || previous->phase() == Range::STABLE) Change(map, StartCopy);
     return;
   }
+  SYNOD_CHECK(map.move().state() == shardpb::Move::RUNNING &&
+              map.move().prefix() == range->prefix());
   // Kubernetes fails consistent reads after three seconds, so only a forced move freezes for
   // longer.
   const int doublings = std::min(map.move().failures(), map.move().force() ? kMaxMoveRetries : 1);
@@ -235,6 +238,7 @@ void Coordinator::Change(const ShardMap& map, absl::FunctionRef<void(ShardMap&)>
   next.set_version(map.version() + 1);
   edit(next);
   auto on_committed = [this, self = shared_from_this()](const absl::StatusOr<bool>& is_accepted) {
+    SYNOD_CHECK(is_changing_map_);
     is_changing_map_ = false;
     local_.tasks.RunAfter(is_accepted.value_or(false) ? absl::ZeroDuration() : kShardRetryDelay,
                           deps_.wake);

@@ -10,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include "common/base/check.h"
 #include "common/base/task_queue.h"
 #include "common/log/logger.h"
 #include "services/replication/cluster/interface/backend.h"
@@ -109,6 +110,7 @@ void RunAll(size_t count, absl::FunctionRef<void(size_t index, ShardCallback<T>)
       Results{std::vector<absl::StatusOr<T>>(count), count, std::move(done)});
   for (size_t i = 0; i < count; ++i) {
     start(i, [results, i](absl::StatusOr<T> result) {
+      SYNOD_CHECK(results->missing_count > 0) << "an operation has completed twice";
       results->values[i] = std::move(result);
       if (--results->missing_count == 0) results->callback(std::move(results->values));
     });

@@ -221,6 +221,7 @@ absl::Status RequestAbort(absl::string_view prefix, ShardMap& map) {
 
 void StartCopy(ShardMap& map) {
   const Move& move = map.move();
+  SYNOD_CHECK(move.state() == Move::RUNNING && etcd::FindMovingRange(map) == nullptr);
   if (etcd::FindRange(map, move.prefix()) == nullptr) {
     auto& ranges = *map.mutable_ranges();
     Range& added = *ranges.Add();
@@ -246,6 +247,7 @@ void FreezeRange(ShardMap& map) {
 void HandOverRange(kv::Revision final_revision, ShardMap& map) {
   Range& range = *RangeAt(map.move().prefix(), map);
   SYNOD_CHECK(range.phase() == Range::FROZEN);
+  SYNOD_CHECK(range.owner() == map.move().source() && range.other() == map.move().destination());
   range.mutable_owner()->swap(*range.mutable_other());
   range.set_final_revision(final_revision);
   SetPhase(Range::MOVED, map, range);
@@ -254,6 +256,7 @@ void HandOverRange(kv::Revision final_revision, ShardMap& map) {
 
 void FailMove(MoveRecovery recovery, const std::string& error, ShardMap& map) {
   Move& move = *map.mutable_move();
+  SYNOD_CHECK(move.state() == Move::RUNNING && move.failures() <= kMaxMoveRetries);
   if (move.failures() == kMaxMoveRetries) recovery = MoveRecovery::kAbort;
   move.set_failures(move.failures() + 1);
   move.set_error(error);
@@ -271,6 +274,7 @@ void StartPurge(absl::string_view prefix, ShardMap& map) {
 
 void FinishPurge(absl::string_view prefix, ShardMap& map) {
   const auto range = RangeAt(prefix, map);
+  SYNOD_CHECK(&*range != etcd::FindMovingRange(map)) << QuotePrefix(prefix);
   if (range->owner() == etcd::kRootShard) {
     map.set_final_revision(std::max(map.final_revision(), range->final_revision()));
     map.mutable_ranges()->erase(range);

@@ -2,6 +2,10 @@
 // incremented. A function that finds its change already made leaves the map as it is. Errors are
 // meant for operators, and protos/synod/sharding/v1/admin.proto lists their codes.
 //
+// Invariants, which hold because only these functions change the ranges and the move in the root:
+//   1. At most one range is copying or frozen. It is the range of the running move.
+//   2. Every shard that a range or the running move names is in the map.
+//
 // Thread safety: pure functions.
 #ifndef SYNOD_SERVICES_SHARDING_PROTOCOL_MAP_RULES_H_
 #define SYNOD_SERVICES_SHARDING_PROTOCOL_MAP_RULES_H_
