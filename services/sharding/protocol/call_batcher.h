@@ -29,7 +29,8 @@ class CallBatcher {
   CallBatcher(LocalShard* local, std::string shard, Call call)
       : local_(*local), shard_(std::move(shard)), call_(std::move(call)) {}
 
-  // Repeats a call that fails with Unavailable until `deadline`.
+  // Adds `input` to the next call, and passes that call's result to `done`. A call that fails with
+  // Unavailable is repeated. If there is no result by `deadline`, `done` receives Unavailable.
   void Add(Input input, MonotonicTime deadline, Callback done) {
     const uint64_t id = ++last_id_;
     const TaskQueue::TaskId timer = local_.tasks.RunAt(deadline, [this, id] {
@@ -37,6 +38,7 @@ class CallBatcher {
                                                            : last_error_);
     });
     requests_.emplace(id, Request{std::move(input), timer, std::move(done)});
+    // Posting the call lets the requests of the tasks that are already queued join it.
     if (!std::exchange(is_busy_, true)) local_.tasks.Post([this] { StartCall(); });
   }
 
@@ -62,6 +64,7 @@ class CallBatcher {
     if (is_busy_) call_(std::move(inputs), std::bind_front(&CallBatcher::OnResult, this, last_id));
   }
 
+  // Completes the requests through `last_id`. The others were not a part of the call.
   void OnResult(uint64_t last_id, const absl::StatusOr<Output>& result) {
     last_error_ = result.status();
     if (absl::IsUnavailable(last_error_))
@@ -77,9 +80,9 @@ class CallBatcher {
   LocalShard& local_;
   const std::string shard_;
   const Call call_;
-  std::map<uint64_t, Request> requests_;
+  std::map<uint64_t, Request> requests_;  // Keyed by ID, and thus in the order of arrival.
   uint64_t last_id_ = 0;
-  bool is_busy_ = false;
+  bool is_busy_ = false;  // A call is running or scheduled.
   absl::Status last_error_;
 };
 

@@ -1,4 +1,5 @@
-// Finds the clients that a move would break.
+// Finds the clients that a move would break: those whose calls span the boundary of the range, and
+// those that cannot follow a redirect. Each member knows only its own clients, so all are asked.
 //
 // Not thread-safe. Runs on LocalShard::tasks.
 #ifndef SYNOD_SERVICES_SHARDING_PROTOCOL_CONFLICTS_H_

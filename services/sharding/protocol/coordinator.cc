@@ -19,6 +19,8 @@ using shardpb::ShardMap;
 
 void Coordinator::Advance(const ShardView& view) {
   const ShardMap& map = view.map();
+  // All shards follow the highest revision, because Kubernetes compacts all of them at one
+  // revision.
   kv::Revision revision = view.store->revision();
   for (const shardpb::Shard& shard : map.shards())
     revision = std::max(revision, deps_.syncer->StatusOf(shard).revision());
@@ -88,6 +90,7 @@ void Coordinator::AdvanceMove(const ShardMap& map) {
   if (range == nullptr) {
     copy_.reset();
     if (map.move().state() != shardpb::Move::RUNNING) return;
+    // A restarted move must wait until its previous copy has been purged.
     const Range* previous = etcd::FindRange(map, map.move().prefix());
     if (previous == nullptr || previous->phase() == Range::STABLE) Change(map, StartCopy);
     return;
@@ -102,6 +105,7 @@ void Coordinator::AdvanceMove(const ShardMap& map) {
     phase_start_ = local_.Now();
     local_.tasks.RunAfter(max_freeze, deps_.wake);
   }
+  // This comes first so that a hand-over that is ready takes precedence over the timeout.
   AdvanceCopy(map, *range);
   if (range->phase() == Range::FROZEN && local_.Now() >= phase_start_ + max_freeze) {
     Fail(map, MoveRecovery::kThaw,
@@ -118,6 +122,7 @@ void Coordinator::AdvanceCopy(const ShardMap& map, const Range& range) {
     return Fail(map, MoveRecovery::kAbort,
                 absl::StrCat("shard ", range.other(), " has a ", destination->alarms(0),
                              " alarm; fix its cause and run 'synodctl alarm disarm'"));
+  // A NOSPACE alarm of the source is no obstacle, because the move is a way to free space.
   if (std::count(source->alarms().begin(), source->alarms().end(), "CORRUPT") > 0)
     return Fail(map, MoveRecovery::kAbort,
                 absl::StrCat("shard ", range.owner(), " has a CORRUPT alarm"));
@@ -198,6 +203,8 @@ void Coordinator::Fail(const ShardMap& map, MoveRecovery recovery, const std::st
 
 void Coordinator::AdvancePurge(const ShardMap& map, const Range& range) {
   if (range.phase() == Range::MOVED) {
+    // The previous owner serves the history through the final revision, and the new owner redirects
+    // readers to it. The copy is needed until both report that history as compacted.
     const auto has_compacted = [&](const std::string& name) {
       const shardpb::Status* status = StatusInPhase(map, name, range);
       return status != nullptr && status->compact_revision() > range.final_revision();
@@ -205,6 +212,7 @@ void Coordinator::AdvancePurge(const ShardMap& map, const Range& range) {
     if (has_compacted(range.owner()) && has_compacted(range.other()))
       Change(map, std::bind_front(StartPurge, range.prefix()));
   } else if (range.phase() == Range::PURGING || range.phase() == Range::DISCARDING) {
+    // Only a discarded range is erased in its owner too.
     const bool is_owner_done = range.phase() == Range::PURGING || Purge(map, range.owner(), range);
     if (is_owner_done && (range.other().empty() || Purge(map, range.other(), range)))
       Change(map, std::bind_front(FinishPurge, range.prefix()));
@@ -222,6 +230,7 @@ bool Coordinator::Purge(const ShardMap& map, const std::string& name, const Rang
   auto on_response = [this, self = shared_from_this(), &work,
                       range](const absl::StatusOr<shardpb::Response>& response) {
     work.is_purging = false;
+    // The next sync wakes the coordinator, which paces the retries.
     if (!response.ok()) return;
     if (response->purge().is_complete()) work.purged[range.prefix()] = range.phase_version();
     deps_.wake();

@@ -32,6 +32,7 @@ class Coordinator : public std::enable_shared_from_this<Coordinator> {
   void Advance(const ShardView& view);
 
  private:
+  // The coordinator's calls to one shard. At most one sync and one purge are in flight.
   struct ShardWork {
     enum class Contact : uint8_t { kNone, kUp, kDown };
 
@@ -46,14 +47,19 @@ class Coordinator : public std::enable_shared_from_this<Coordinator> {
   // The search for clients that the running move would break.
   struct Observation {
     int64_t move_id = 0;
+    // Infinite while a poll is in flight.
     MonotonicTime next_poll_time = {};
     std::optional<MonotonicTime> end_time = {};  // Set once the source's members are observing.
-    MonotonicTime expiry = MonotonicTime::InfiniteFuture();  // They stop then, unless polled.
-    bool is_complete = false;
-    std::string conflict = {};
+    // The members stop observing at this time unless they are polled. The observation must then
+    // start over, because it has a gap.
+    MonotonicTime expiry = MonotonicTime::InfiniteFuture();
+    bool is_complete = false;   // The range may be frozen.
+    std::string conflict = {};  // If not empty, the reason for aborting the move.
   };
 
+  // Syncs `shard` to `revision` if the interval has passed or the map has changed.
   void MaybeSync(const shardpb::ShardMap& map, const shardpb::Shard& shard, kv::Revision revision);
+  // Copies changes of a shard's membership into the map, from which balancers learn them.
   void MaybeUpdateUrls(const shardpb::ShardMap& map, const std::string& name);
   // Returns null unless the shard has responded to this coordinator and knows the phase of `range`.
   const shardpb::Status* StatusInPhase(const shardpb::ShardMap& map, const std::string& name,
@@ -70,12 +76,14 @@ class Coordinator : public std::enable_shared_from_this<Coordinator> {
   // Returns true if the shard has erased its copy of `range`. Otherwise continues to erase it.
   bool Purge(const shardpb::ShardMap& map, const std::string& name, const shardpb::Range& range);
 
-  // Proposes the successor of `map`, unless another change is pending.
+  // Proposes the successor of `map`, unless another change is pending. Dropping a change is safe,
+  // because a later Advance() derives it again if it is still needed.
   void Change(const shardpb::ShardMap& map, absl::FunctionRef<void(shardpb::ShardMap&)> edit);
 
   const Deps deps_;
   LocalShard& local_;
-  std::map<std::string, ShardWork> work_;  // Keyed by UUID. Entries are never erased.
+  // Keyed by UUID. Entries are never erased, because callbacks refer to them.
+  std::map<std::string, ShardWork> work_;
   bool is_changing_map_ = false;
   std::shared_ptr<RangeCopy> copy_;
   Observation observation_;

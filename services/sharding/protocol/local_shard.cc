@@ -40,6 +40,7 @@ void LocalShard::Commit(const shardpb::Command& command, MonotonicTime deadline,
   done = tasks.Bind(std::move(done));
   kv::Command proposal{kv::ShardRequest{command.SerializeAsString()}, {.member = self_}};
   kv::Error error = backend.CheckAdmission(proposal.request, proposal.header);
+  // A command that needs a damaged record would stop the applier, so it must not enter the log.
   if (error == kv::Error::kNone && backend.may_be_damaged())
     error = backend.View()->ProbeWrite(proposal.request, [] { return false; }).error;
   if (error != kv::Error::kNone) return done(ToStatus(error));

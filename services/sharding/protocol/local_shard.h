@@ -73,13 +73,15 @@ class LocalShard {
     });
   }
 
-  // Returns Aborted if every member would fail in the same way, and otherwise Unavailable.
+  // Converts an error of the store. Returns Aborted if every member would fail in the same way.
+  // Otherwise returns Unavailable, which makes the calling shard try another member.
   static absl::Status ToStatus(kv::Error error);
 
   const ShardOptions options;
   cluster::Backend& backend;
   Logger& logger;
   TaskQueue tasks;
+  // Runs ReadFromDisk(), so that reading a page delays no sync and no lease check.
   TaskQueue disk_tasks;
 
  private:

@@ -46,6 +46,7 @@ absl::Status CheckHistoryCompacted(const Range& range, kv::Revision compact_revi
                        range.final_revision() + 1, "'");
 }
 
+// The code is Aborted because a purge ends without an operator, so the caller can simply retry.
 absl::Status PurgePendingError(const Range& range) {
   return absl::AbortedError(absl::StrCat("synod: shard ",
                                          range.other().empty() ? range.owner() : range.other(),
@@ -90,12 +91,17 @@ absl::Status CheckShardIsUnused(const std::string& name, kv::Revision compact_re
     }
     if (range.other() != name) continue;
     RETURN_IF_ERROR(CheckHistoryCompacted(range, compact_revision));
+    // Keep searching, because an error that needs an operator is more useful than this transient
+    // one.
     result = PurgePendingError(range);
   }
   return result;
 }
 
+// Returns the ranges of a lost shard to the root. Their older copies in other shards are erased, so
+// that outdated keys do not reappear.
 absl::Status DiscardRanges(const std::string& name, kv::Revision compact_revision, ShardMap& map) {
+  // The loop runs backward because FinishPurge() may erase the range.
   for (int i = map.ranges_size() - 1; i >= 0; --i) {
     Range& range = *map.mutable_ranges(i);
     if (range.owner() != name && range.other() != name) continue;
@@ -227,7 +233,9 @@ void StartCopy(ShardMap& map) {
     Range& added = *ranges.Add();
     added.set_prefix(move.prefix());
     added.set_owner(etcd::kRootShard);
+    // The keys may have belonged to a range that has returned to the root. See FinishPurge().
     added.set_final_revision(map.final_revision());
+    // Lookups need the ranges sorted by prefix.
     for (int i = ranges.size() - 1; i > 0 && ranges[i - 1].prefix() > move.prefix(); --i)
       ranges.SwapElements(i - 1, i);
   }
@@ -276,6 +284,7 @@ void FinishPurge(absl::string_view prefix, ShardMap& map) {
   const auto range = RangeAt(prefix, map);
   SYNOD_CHECK(&*range != etcd::FindMovingRange(map)) << QuotePrefix(prefix);
   if (range->owner() == etcd::kRootShard) {
+    // The root must keep rejecting the request IDs that the previous owner may have executed.
     map.set_final_revision(std::max(map.final_revision(), range->final_revision()));
     map.mutable_ranges()->erase(range);
   } else {

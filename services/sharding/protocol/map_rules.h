@@ -21,24 +21,32 @@ namespace synod::sharding {
 
 inline constexpr int kMaxMoveRetries = 3;
 
+// Returns `prefix`, which may be binary, as quoted ASCII for an error message.
 std::string QuotePrefix(absl::string_view prefix);
 absl::Status UnknownShardError(absl::string_view name);
 
 // The operator's requests.
 
 absl::Status CheckShardName(absl::string_view name);
+// Adds `shard`, or updates its endpoints if the map has a shard with the same name and UUID.
 absl::Status AddShardToMap(const shardpb::Shard& shard, shardpb::ShardMap& map);
 // With `discard_data`, the caller must first have bumped the revision if the shard owns a range.
 absl::Status RemoveShardFromMap(const shardpb::RemoveShardRequest& request,
                                 kv::Revision compact_revision, shardpb::ShardMap& map);
+// Records a running move. The coordinator then starts it with StartCopy().
 absl::Status RequestMove(const shardpb::MoveRequest& request, kv::Revision compact_revision,
                          shardpb::ShardMap& map);
+// Aborts the move of `prefix`, unless the range has already been handed over.
 absl::Status RequestAbort(absl::string_view prefix, shardpb::ShardMap& map);
 
 // The steps of the running move.
 
+// Changes the range from STABLE to COPYING. A range of the root is first added to the map.
 void StartCopy(shardpb::ShardMap& map);
+// Changes the range from COPYING to FROZEN.
 void FreezeRange(shardpb::ShardMap& map);
+// Changes the range from FROZEN to MOVED and makes the destination its owner, which completes the
+// move. `final_revision` is the revision at which the source applied the freeze.
 void HandOverRange(kv::Revision final_revision, shardpb::ShardMap& map);
 
 enum class MoveRecovery : uint8_t {
@@ -46,12 +54,15 @@ enum class MoveRecovery : uint8_t {
   kRestart,  // Purges the copy and starts another.
   kAbort,
 };
-// Aborts the move regardless of `recovery` once it has been retried kMaxMoveRetries times.
+// Records a failed attempt. Aborts the move regardless of `recovery` once it has been retried
+// kMaxMoveRetries times.
 void FailMove(MoveRecovery recovery, const std::string& error, shardpb::ShardMap& map);
 
 // The steps after a move. Precondition: the map has the range.
 
+// Changes the range from MOVED to PURGING.
 void StartPurge(absl::string_view prefix, shardpb::ShardMap& map);
+// Makes the range STABLE, or removes it from the map if the root owns it.
 void FinishPurge(absl::string_view prefix, shardpb::ShardMap& map);
 
 }  // namespace synod::sharding

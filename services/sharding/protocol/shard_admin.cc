@@ -18,6 +18,7 @@ constexpr absl::Duration kStopCheckLifetime = absl::Seconds(10);
 // Exceeds the number of writes that a shard can have made since the root last reached it.
 constexpr kv::Revision kDiscardRevisionBump = 1'000'000'000;
 
+// Calls to a shard carry its secret and the users, so they must be as secure as the root's clients.
 absl::Status CheckShardUrls(const shardpb::Shard& shard, const shardpb::Shard& root) {
   const bool needs_tls = std::ranges::any_of(
       etcd::UrlsOf(root), [](const std::string& url) { return url.starts_with("https:"); });
@@ -65,6 +66,7 @@ void ShardAdmin::UpdateMap(Edit edit, MonotonicTime deadline, MapCallback done) 
   next.set_version(current.version() + 1);
   const std::string unedited = next.SerializeAsString();
   if (const absl::Status status = edit(next); !status.ok()) return done(status);
+  // A repeated request succeeds without a new version.
   if (next.SerializeAsString() == unedited) return done(current);
   auto on_committed = [=, this](bool is_accepted) {
     if (is_accepted) return done(next);
@@ -106,6 +108,7 @@ void ShardAdmin::Identify(shardpb::Shard shard, MonotonicTime deadline, MapCallb
     }
     shard.set_uuid(response->identity().uuid());
     shardpb::ShardMap map = CurrentMap();
+    // A known shard only gets new endpoints. For any other, check the rules before it joins.
     if (etcd::FindShard(map, shard.name()) != nullptr) return Register(shard, deadline, done);
     if (const absl::Status status = AddShardToMap(shard, map); !status.ok()) return done(status);
     Join(shard, deadline, done);
@@ -115,6 +118,8 @@ void ShardAdmin::Identify(shardpb::Shard shard, MonotonicTime deadline, MapCallb
 
 void ShardAdmin::Join(shardpb::Shard shard, MonotonicTime deadline, MapCallback done) {
   shardpb::ShardMap map = CurrentMap();
+  // The first map makes this cluster a root. If another member commits one first, its secret is
+  // used.
   if (map.version() == 0) {
     shardpb::Command command;
     map.set_version(1);
@@ -140,7 +145,7 @@ void ShardAdmin::Join(shardpb::Shard shard, MonotonicTime deadline, MapCallback 
   caller_.CallCluster(shard, std::move(request), deadline, OrFail(done, std::move(on_response)));
 }
 
-// Balancers depend on the advertised URLs.
+// The previous steps used the operator's endpoints, but balancers depend on the advertised URLs.
 void ShardAdmin::VerifyUrls(const shardpb::Shard& shard, MonotonicTime deadline, MapCallback done) {
   shardpb::Shard advertised = shard;
   advertised.clear_endpoints();
@@ -172,7 +177,9 @@ void ShardAdmin::RemoveShard(const shardpb::RemoveShardRequest& request, Monoton
   if (shard == nullptr || request.name() == etcd::kRootShard)
     return UpdateMap(remove, deadline, done);
   const auto on_removed = [=, this, removed = *shard](const shardpb::ShardMap& map) {
-    // Makes a discarded shard stop serving if it does return soon. Any other shard owns nothing.
+    // A discarded shard that returns soon stops serving when it receives this map. The result is
+    // ignored, because such a shard is expected to be down, and any other removed shard owns
+    // nothing.
     shardpb::Request last_sync;
     *last_sync.mutable_sync()->mutable_map() = map;
     caller_.CallCluster(removed, std::move(last_sync), local_.Now() + kBulkCallTimeout,
@@ -235,6 +242,7 @@ void ShardAdmin::CheckMove(const shardpb::CheckMoveRequest& request, MonotonicTi
                            ShardCallback<shardpb::CheckMoveResponse> done) {
   const shardpb::MoveRequest& move = request.move();
   shardpb::ShardMap map = CurrentMap();
+  // The edit only validates the request, and is not committed.
   if (const absl::Status status = RequestMove(move, compact_revision(), map); !status.ok())
     return done(status);
   const shardpb::Shard source =
@@ -279,6 +287,7 @@ void ShardAdmin::ListShards(const shardpb::ListShardsRequest&, MonotonicTime dea
     }
     done(std::move(response));
   };
+  // The syncer needs a stored map, so a cluster without one asks itself for its status directly.
   if (map.version() == 0) {
     shardpb::Request request;
     request.mutable_sync();

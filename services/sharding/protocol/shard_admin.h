@@ -20,7 +20,8 @@ class ShardAdmin {
   ShardAdmin(LocalShard* local, ShardCaller* caller, ShardSyncer* syncer)
       : local_(*local), caller_(*caller), syncer_(*syncer) {}
 
-  // Precondition of all methods: a linearizable read has just completed.
+  // admin.proto describes these requests and their errors. Precondition of all methods: a
+  // linearizable read has just completed.
   void AddShard(const shardpb::AddShardRequest& request, MonotonicTime deadline, MapCallback done);
   void RemoveShard(const shardpb::RemoveShardRequest& request, MonotonicTime deadline,
                    MapCallback done);
@@ -34,6 +35,7 @@ class ShardAdmin {
 
  private:
   using Edit = std::function<absl::Status(shardpb::ShardMap&)>;
+  // The state of ConfirmStopped(). While the probe runs, `result` is Aborted and never expires.
   struct StopCheck {
     absl::Status result;
     MonotonicTime expiry;
@@ -47,15 +49,18 @@ class ShardAdmin {
   // Commits the result of `edit`, and starts over if another change came first.
   void UpdateMap(Edit edit, MonotonicTime deadline, MapCallback done);
 
-  // The steps of AddShard(), in order.
+  // The steps of AddShard(), in order. The shard enters the map only in the last step, and every
+  // step can be repeated, so the operator can retry after any failure.
   void Identify(shardpb::Shard shard, MonotonicTime deadline, MapCallback done);
   void Join(shardpb::Shard shard, MonotonicTime deadline, MapCallback done);
   void VerifyUrls(const shardpb::Shard& shard, MonotonicTime deadline, MapCallback done);
   void Register(const shardpb::Shard& shard, MonotonicTime deadline, MapCallback done);
 
-  // Probes a shard for longer than one request lasts, and returns Aborted meanwhile.
+  // Returns OK if no probe of `shard` has succeeded for `stop_check_time`. That is longer than a
+  // request lasts, so the probe runs in the background, and Aborted asks the caller to retry.
   absl::Status ConfirmStopped(const shardpb::Shard& shard);
-  // Makes clients forget what they have read from the ranges of a lost shard.
+  // Compacts beyond every revision that a lost shard has served. This cancels the watches on its
+  // ranges, so that clients reload their caches.
   void InvalidateRanges(const std::string& name, MonotonicTime deadline, ShardCallback<bool> done);
 
   LocalShard& local_;

@@ -62,9 +62,9 @@ struct ShardCaller::PendingCall {
   ShardCallback<shardpb::Response> done;
   absl::Duration hedge_delay;
   size_t attempt_count = 0;
-  std::set<std::string> awaited_urls;
-  TaskQueue::TaskId timer;
-  absl::Status error;
+  std::set<std::string> awaited_urls;  // The members with an attempt in flight.
+  TaskQueue::TaskId timer;             // Starts the next attempt.
+  absl::Status error;                  // The result if no attempt succeeds.
 };
 
 void ShardCaller::Call(const std::string& name, shardpb::Request request, MonotonicTime deadline,
@@ -86,6 +86,7 @@ void ShardCaller::CallCluster(const shardpb::Shard& shard, shardpb::Request requ
   std::ranges::rotate(call->urls, std::ranges::find(call->urls, preferred_urls_[shard.name()]));
   call->name = shard.name();
   call->target.uuid = shard.uuid();
+  // These two calls go to clusters that are not shards yet and could not verify credentials.
   if (!request.has_identify() && !request.has_join()) {
     const ShardView view = local_.View();
     const std::string& secret = view.state().secret();
@@ -104,6 +105,7 @@ void ShardCaller::StartAttempt(const std::shared_ptr<PendingCall>& call) {
   if (local_.Now() >= call->deadline) return Finish(*call, call->error);
   const size_t attempt = call->attempt_count++;
   const std::string url = call->target.url = call->urls[attempt % call->urls.size()];
+  // A member that is still working on the call would gain nothing from a second copy.
   if (!call->awaited_urls.insert(url).second) return ScheduleAttempt(call, kMaxAttemptPause);
   ScheduleAttempt(call, call->hedge_delay);
   ShardCallback<shardpb::Response> on_response =
@@ -114,6 +116,7 @@ void ShardCaller::StartAttempt(const std::shared_ptr<PendingCall>& call) {
         if (response.ok() && attempt > 0) Prefer(pending->name, url);
         if (!MaySucceedOnAnotherMember(response.status()))
           return Finish(*pending, std::move(response));
+        // A timeout must not replace an earlier error, which says more about the cause.
         if (!absl::IsDeadlineExceeded(response.status()))
           pending->error = ShardUnavailableError(pending->name, response.status().message());
         pending->awaited_urls.erase(url);
@@ -121,13 +124,15 @@ void ShardCaller::StartAttempt(const std::shared_ptr<PendingCall>& call) {
             static_cast<int64_t>(pending->attempt_count / pending->urls.size());
         if (cluster::IsStoreRead(pending->request) && completed_passes >= kMaxStoreReadPasses)
           return Finish(*pending, pending->error);
+        // The first pass has no pauses, so that a dead member adds little latency.
         ScheduleAttempt(pending, std::min(completed_passes * kShardRetryDelay, kMaxAttemptPause));
       };
   client_.Call(call->target, call->request, call->deadline,
                local_.tasks.Bind(std::move(on_response)));
 }
 
-// The timer owns the call.
+// Only the timer owns the call. Finish() cancels the timer, which destroys the call, so that the
+// responses to the other attempts are ignored.
 void ShardCaller::ScheduleAttempt(const std::shared_ptr<PendingCall>& call, absl::Duration delay) {
   local_.tasks.Cancel(call->timer);
   call->timer = local_.tasks.RunAt(std::min(local_.Now() + delay, call->deadline),

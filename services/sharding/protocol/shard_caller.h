@@ -20,6 +20,7 @@ std::string DeriveShardSecret(absl::string_view root_secret, absl::string_view u
 // Compares in constant time. An empty secret matches nothing.
 bool SecretsMatch(absl::string_view a, absl::string_view b);
 
+// Returns an Unavailable error for clients that names the shard.
 absl::Status ShardUnavailableError(absl::string_view shard,
                                    absl::string_view reason = "no response in time");
 
@@ -31,8 +32,9 @@ class ShardCaller {
               cluster::Sharding::Handler serve_locally)
       : local_(*local), client_(*client), serve_locally_(std::move(serve_locally)) {}
 
-  // Fails with NotFound if the map has no such shard, with ShardUnavailableError() at `deadline`,
-  // or with an error that another attempt would not fix.
+  // Calls the shard `name` with this shard's credentials. Fails with NotFound if the map has no
+  // such shard, with ShardUnavailableError() at `deadline`, or with an error that another attempt
+  // would not fix. `done` may run before this method returns.
   void Call(const std::string& name, shardpb::Request request, MonotonicTime deadline,
             ShardCallback<shardpb::Response> done);
   // Likewise for a cluster that need not be in the map. Always uses the network.

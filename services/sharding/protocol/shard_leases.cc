@@ -8,6 +8,7 @@
 namespace synod::sharding {
 namespace {
 
+// Routine audits rarely find anything, so they are paced to cost little however many leases exist.
 constexpr int kAuditPagesPerInterval = 4;
 
 std::vector<std::string> OwnersIn(const shardpb::ShardMap& map) {
@@ -16,6 +17,7 @@ std::vector<std::string> OwnersIn(const shardpb::ShardMap& map) {
   return {owners.begin(), owners.end()};
 }
 
+// `view` may be stale, because a grant that it has not issued yet does not count as ended.
 kv::ReadResult<std::vector<kv::LeaseGrantId>> FindEndedGrants(
     const shardpb::ListGrantsResponse& page, const kv::ReadView& view) {
   std::vector<kv::LeaseGrantId> ended;
@@ -84,6 +86,8 @@ void ShardLeases::End(kv::LeaseGrantId grant, MonotonicTime deadline, StatusCall
           is_complete &= result.ok() && result->is_complete() && result->map_version() == version;
         }
         if (is_complete) return done(absl::OkStatus());
+        // Fail early, because a timeout during the next attempt would blame a shard instead of the
+        // move.
         if (local_.Now() + 2 * kShardRetryDelay >= deadline)
           return done(absl::UnavailableError("synod: a range with keys of the lease is moving"));
         local_.tasks.RunAfter(kShardRetryDelay, [=, this] { End(grant, deadline, done); });
@@ -109,6 +113,8 @@ void ShardLeases::Audit(const shardpb::ShardMap& map) {
   for (const shardpb::Shard& shard : map.shards()) {
     AuditState& audit = audits_[shard.name()];
     if (audit.next_time == MonotonicTime::InfiniteFuture()) continue;
+    // A move carries along the keys of leases that ended during the freeze, so its end starts an
+    // unpaced audit.
     const bool is_urgent = audit.map_version != map.version() && !is_moving;
     // After the last shard has been removed, one complete pass over the root suffices.
     if (!is_urgent && (local_.Now() < audit.next_time || !etcd::HasShards(map))) continue;

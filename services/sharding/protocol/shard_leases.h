@@ -44,6 +44,8 @@ class ShardLeases {
   void SendCheck(const std::vector<std::vector<int64_t>>& requests, ShardCallback<GrantIds> done);
   void SendEnd(const std::string& shard, const std::vector<kv::LeaseGrantId>& grants,
                ShardCallback<shardpb::EndLeasesResponse> done);
+  // Lists a page of the shard's grants, ends those that the root no longer has, and continues with
+  // the next page. Runs `done` at the end of the pass.
   void AuditNextPage(AuditPass pass, StatusCallback done);
 
   LocalShard& local_;

@@ -79,6 +79,8 @@ void ShardMember::OnResults(absl::Span<const kv::Result> results) {
     if (std::holds_alternative<kv::ShardResponse>(result.response)) Wake();
     const auto* revocation = std::get_if<kv::LeaseRevokeResponse>(&result.response);
     if (revocation == nullptr || revocation->more || !is_coordinating_) continue;
+    // No client waits for an expiry, so the leader ends the lease in the shards. A failure can be
+    // ignored, because the audit will find the keys.
     local_.tasks.Post([this, grant = kv::LeaseGrantId{revocation->id, revocation->grant_id}] {
       leases_.End(grant, local_.Now() + kBatchCallTimeout, [](const absl::Status&) {});
     });
@@ -90,11 +92,13 @@ void ShardMember::Wake() {
 }
 
 void ShardMember::Advance() {
+  // The flag is cleared before the view is read, so that a later change schedules another run.
   is_awake_ = false;
   const ShardView view = local_.View();
   const shardpb::ShardMap& map = view.map();
   if (map.version() > logged_map_.version()) {
     on_map_change_();
+    // The first map after a restart contains only old changes.
     if (logged_map_.version() > 0) LogMapChanges(logged_map_, map, local_.logger);
     logged_map_ = map;
   }
@@ -110,6 +114,7 @@ void ShardMember::Advance() {
   } else {
     coordinator_.reset();
   }
+  // The audit outlasts the last shard, whose ranges may have returned with keys of ended leases.
   if (is_root_leader) {
     leases_.Audit(map);
     local_.tasks.Cancel(timer_);
@@ -166,12 +171,14 @@ bool ShardMember::Authenticate(const cluster::ShardCredentials& credentials) con
   const std::string& secret = view.state().secret();
   if (!view.is_root())
     return credentials.caller == etcd::kRootShard && SecretsMatch(credentials.secret, secret);
+  // A removed shard is not in the map, so its secret is rejected without a change of the root's.
   const shardpb::Shard* caller = etcd::FindShard(view.map(), credentials.caller);
   return caller != nullptr &&
          SecretsMatch(credentials.secret, DeriveShardSecret(secret, caller->uuid()));
 }
 
 cluster::Sharding::Callers ShardMember::CallersOf(const shardpb::Request& request) {
+  // A cluster has no secret until it has joined. ShardServer::Join() does its own checks.
   if (request.has_identify() || request.has_join()) return Callers::kAnyone;
   if (request.has_check_leases() || request.has_align()) return Callers::kAnyShard;
   absl::MutexLock lock(&handlers_mutex_);
@@ -231,6 +238,7 @@ void ShardMember::Align(std::vector<std::string> shards, MonotonicTime deadline,
   if (local_.View().is_root())
     return RunInRoot(deadline, std::move(done),
                      std::bind_front(&ShardSyncer::Align, &syncer_, std::move(shards), deadline));
+  // Only the root can call the other shards, so it aligns them on behalf of this member.
   shardpb::Request request;
   request.mutable_align()->mutable_shards()->Assign(shards.begin(), shards.end());
   Run(std::move(done), [=, this](ShardCallback<kv::Revision> complete) {

@@ -2,6 +2,16 @@
 // credentials of calls, and passes all work to one task queue. Does nothing while the cluster has
 // never been sharded.
 //
+// Each class uses only classes that are listed below it:
+//
+//   ShardAdmin   records the operator's requests in the map, on any member of the root
+//   Coordinator  carries out moves and purges, on the root's leader
+//   ShardLeases  checks leases in the root, and deletes the keys of ended leases in all shards
+//   ShardSyncer  sends the root's state to the shards, and collects their statuses
+//   ShardServer  serves the calls that the classes above send to this shard
+//   ShardCaller  finds a member of another shard that responds
+//   LocalShard   reads and writes this member's own cluster
+//
 // Thread safety: all methods except Start() and Stop() are thread-safe.
 #ifndef SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_MEMBER_H_
 #define SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_MEMBER_H_
@@ -21,7 +31,8 @@ namespace synod::sharding {
 
 class ShardMember final : public cluster::ShardingLayer {
  public:
-  // `client` must outlive this object. `on_map_change` must not block.
+  // `client` must outlive this object. `on_map_change` runs after this member has applied a newer
+  // map, so that balancers can be notified. It must not block.
   ShardMember(const ShardOptions& options, NodeId self, const LocalShard::Deps& deps,
               cluster::ShardClient* client, std::function<void()> on_map_change);
 
@@ -76,10 +87,14 @@ class ShardMember final : public cluster::ShardingLayer {
   template <class Done, class Operation>
   void RunInRoot(MonotonicTime deadline, Done done, Operation operation);
 
+  // Returns who may send `request`. A kind of request is restricted to the root by default.
   Callers CallersOf(const shardpb::Request& request);
+  // Serves a request that is authorized or that comes from this member itself.
   void Dispatch(const shardpb::Request& request, MonotonicTime deadline,
                 ShardCallback<shardpb::Response> done);
+  // Schedules Advance(). Concurrent calls are merged. Thread-safe.
   void Wake();
+  // Reacts to the current map and leadership by starting, advancing or dropping the coordinator.
   void Advance();
 
   LocalShard local_;
@@ -91,10 +106,12 @@ class ShardMember final : public cluster::ShardingLayer {
   mutable absl::Mutex mutex_;
   bool is_rejecting_ ABSL_GUARDED_BY(mutex_) = false;
   uint64_t last_call_id_ ABSL_GUARDED_BY(mutex_) = 0;
+  // The callbacks that fail the calls in progress, keyed by call ID.
   std::map<uint64_t, StatusCallback> pending_calls_ ABSL_GUARDED_BY(mutex_);
   std::optional<shardpb::Report> report_ ABSL_GUARDED_BY(mutex_);
 
-  absl::Mutex handlers_mutex_;  // Held while a handler runs.
+  // Held while a handler runs, so that SetHandler() waits for the handler that it replaces.
+  absl::Mutex handlers_mutex_;
   std::map<shardpb::Request::KindCase, Registration> handlers_ ABSL_GUARDED_BY(handlers_mutex_);
 
   // The remaining fields belong to the task queue.
@@ -103,6 +120,7 @@ class ShardMember final : public cluster::ShardingLayer {
   ShardSyncer syncer_{&local_, &caller_};
   ShardLeases leases_{&local_, &caller_, &syncer_};
   ShardAdmin admin_{&local_, &caller_, &syncer_};
+  // Null unless this member leads a root that has shards. Calls in flight share the ownership.
   std::shared_ptr<Coordinator> coordinator_;
   shardpb::ShardMap logged_map_;
   TaskQueue::TaskId timer_;

@@ -11,16 +11,18 @@
 namespace synod::sharding {
 
 struct ShardOptions {
+  // The time between two syncs of a shard. It determines how far an idle shard's revision lags.
   absl::Duration sync_interval = absl::Milliseconds(250);
-  absl::Duration audit_interval =
-      absl::Seconds(1);                          // The pause after a pass over a shard's grants.
-  absl::Duration max_freeze = absl::Seconds(1);  // For the first attempt of a move.
+  // The pause after an audit of a shard's grants.
+  absl::Duration audit_interval = absl::Seconds(1);
+  // How long the first attempt of a hand-over may block the range.
+  absl::Duration max_freeze = absl::Seconds(1);
   // How long a shard must be silent before its data may be discarded.
   absl::Duration stop_check_time = absl::Seconds(10);
-  size_t page_bytes = 1 << 20;                      // Per Import command.
-  int purge_keys = 2048;                            // Per Purge command.
-  int audit_grants = 512;                           // Per page of an audit.
-  std::function<uint64_t()> random = RandomNumber;  // Generates the secret.
+  size_t page_bytes = 1 << 20;                      // The initial size of an Import command.
+  int purge_keys = 2048;                            // The number of keys per Purge command.
+  int audit_grants = 512;                           // The number of grants per page of an audit.
+  std::function<uint64_t()> random = RandomNumber;  // Generates the root's secret.
 };
 
 }  // namespace synod::sharding

@@ -22,6 +22,8 @@ absl::Status CheckRoomFor(const shardpb::Import& page, const cluster::Backend& b
   return absl::OutOfRangeError("synod: the shard is too close to its quota");
 }
 
+// Most syncs change nothing, and must not grow the log of an idle shard. A stale view is safe,
+// because all of these values only increase.
 bool WouldChange(const ShardView& view, const shardpb::Sync& sync) {
   return sync.map().version() > view.map().version() ||
          sync.auth_version() > view.state().auth_version() ||
@@ -69,6 +71,7 @@ kv::ReadResult<EndLeasesPlan> PlanEndLeases(const shardpb::EndLeasesRequest& req
           });
       return found;
     };
+    // Frozen keys must not change. They need no command, but make the root repeat the call.
     if (has_keys(kv::FrozenKeys::kInclude)) {
       response.set_is_complete(false);
       if (has_keys(kv::FrozenKeys::kSkip))
@@ -169,6 +172,8 @@ void ShardServer::Join(const shardpb::Join& join, MonotonicTime deadline, Done d
   const shardpb::Shard* root = etcd::FindShard(join.map(), etcd::kRootShard);
   if (root == nullptr) return done(absl::InvalidArgumentError("synod: the shard map has no root"));
 
+  // A shard that cannot reach the root could not serve puts with leases. Test the connection first,
+  // because joining cannot be undone.
   shardpb::Request probe;
   probe.mutable_identify();
   const MonotonicTime probe_deadline = local_.Now() + (deadline - local_.Now()) / 2;

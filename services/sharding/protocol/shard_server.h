@@ -1,5 +1,5 @@
-// Serves the calls of protos/synod/sharding/v1/shard.proto that concern only this shard. Every
-// response reflects a linearizable read or a committed command.
+// Serves the calls of protos/synod/sharding/v1/shard.proto that concern only this shard. Except
+// for Identify, every response reflects a linearizable read or a committed command.
 //
 // Not thread-safe. Runs on LocalShard::tasks.
 #ifndef SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_SERVER_H_
@@ -23,7 +23,8 @@ class ShardServer {
   // The arguments must outlive the server.
   ShardServer(LocalShard* local, ShardCaller* caller) : local_(*local), caller_(*caller) {}
 
-  // Precondition: the caller may make the request.
+  // Executes `request`. Fails with Unavailable if another member might succeed, and with OutOfRange
+  // if an imported page does not fit. Precondition: the caller may make the request.
   void Serve(const shardpb::Request& request, MonotonicTime deadline, Done done);
 
  private:
@@ -33,11 +34,14 @@ class ShardServer {
   void Join(const shardpb::Join& join, MonotonicTime deadline, Done done);
   void CommitAndReport(const shardpb::Command& command, MonotonicTime deadline, Done done);
   absl::StatusOr<shardpb::Response> ReportStatus();
+  // Erases one bounded part of a copy. The coordinator repeats the call until nothing is left.
   void Purge(const shardpb::PurgeRequest& request, MonotonicTime deadline, Done done);
+  // Deletes the grants' keys, repeating the commands until only frozen keys remain.
   void EndLeases(const shardpb::EndLeasesRequest& request, MonotonicTime deadline, Done done);
 
   LocalShard& local_;
   ShardCaller& caller_;
+  // The size is cached, because Backend::Size() is too expensive for every sync.
   uint64_t db_size_bytes_ = 0;
   MonotonicTime db_size_expiry_;
 };

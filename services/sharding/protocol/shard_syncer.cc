@@ -40,6 +40,7 @@ void ShardSyncer::Send(const std::string& name, const std::vector<kv::Revision>&
   if (shard == nullptr) return done(UnknownShardError(name));
   shardpb::Request request;
   shardpb::Sync& sync = *request.mutable_sync();
+  // A shard cannot compact a revision that it has not reached.
   sync.set_revision(std::max(std::ranges::max(revisions), view.store->compact_revision()));
   const int64_t auth_version = view.state().auth_version();
   if (const shardpb::Status& known = StatusOf(*shard); name != etcd::kRootShard) {
@@ -66,7 +67,10 @@ void ShardSyncer::Send(const std::string& name, const std::vector<kv::Revision>&
 void ShardSyncer::OnStatus(const shardpb::Shard& shard, const shardpb::Status& status) {
   Contact& contact = contacts_[shard.uuid()];
   contact.error.clear();
+  // Responses come from different members and can arrive out of order.
   if (status.applied_slot() < contact.status.applied_slot()) return;
+  // Calling the leader saves the shard from forwarding each page. The preference changes only with
+  // the leader, so that it does not keep overriding the choice of a member that is reachable.
   for (const shardpb::Status::Member& member : status.members()) {
     const bool is_new_leader =
         member.name() == status.leader() && status.leader() != contact.status.leader();
@@ -98,6 +102,9 @@ void ShardSyncer::SyncAll(std::vector<std::string> names, kv::Revision revision,
       });
 }
 
+// The first round of syncs finds the highest revision, and the second raises the lagging shards to
+// it. Later writes are ignored, because a busy shard would otherwise keep the alignment from
+// ending.
 void ShardSyncer::Align(const std::vector<std::string>& names, MonotonicTime deadline,
                         ShardCallback<kv::Revision> done) {
   auto on_synced = [=, this](kv::Revision revision) {
@@ -119,6 +126,7 @@ void ShardSyncer::Align(const std::vector<std::string>& names, MonotonicTime dea
 
 void ShardSyncer::PrepareCompaction(kv::Revision revision, MonotonicTime deadline,
                                     StatusCallback done) {
+  // The compaction itself needs the other half of the time.
   const MonotonicTime halfway = local_.Now() + (deadline - local_.Now()) / 2;
   if (revision <= local_.View().store->revision())
     return AwaitCopy(revision, halfway, std::move(done));
@@ -129,7 +137,6 @@ void ShardSyncer::PrepareCompaction(kv::Revision revision, MonotonicTime deadlin
   });
 }
 
-// Compacting the cursor's revision would restart the copy.
 void ShardSyncer::AwaitCopy(kv::Revision revision, MonotonicTime deadline, StatusCallback done) {
   const ShardView view = local_.View();
   const shardpb::Range* range = etcd::FindMovingRange(view.map());
@@ -149,6 +156,7 @@ shardpb::Report ShardSyncer::MakeReport(const shardpb::ShardMap& map) {
     const auto& [status, error, error_start] = contacts_[shard.uuid()];
     shardpb::Report::ShardState& entry = *report.add_shards();
     entry.set_name(shard.name());
+    // A protobuf string must be valid UTF-8.
     entry.set_error(IsUtf8(error) ? error : absl::CHexEscape(error));
     if (!error.empty())
       entry.set_unreachable_ms(absl::ToInt64Milliseconds(local_.Now() - error_start));
@@ -163,6 +171,7 @@ shardpb::Report ShardSyncer::MakeReport(const shardpb::ShardMap& map) {
   if (range == nullptr) return report;
   const shardpb::Status& source = StatusOf(*etcd::FindShard(map, range->owner()));
   const shardpb::Status& destination = StatusOf(*etcd::FindShard(map, range->other()));
+  // Older statuses would describe a previous copy.
   if (std::min(source.map_version(), destination.map_version()) < range->copy_id()) return report;
   report.set_total_keys(source.moving_keys());
   report.set_copied_keys(destination.moving_keys());

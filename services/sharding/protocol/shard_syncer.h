@@ -35,20 +35,25 @@ class ShardSyncer {
   const shardpb::Status& StatusOf(const shardpb::Shard& shard) {
     return contacts_[shard.uuid()].status;
   }
-  // Records the response to an Import.
+  // Records a status from any response of `shard`, unless a newer status is already known.
   void OnStatus(const shardpb::Shard& shard, const shardpb::Status& status);
 
+  // Summarizes the recorded statuses and errors of the shards in `map`. Makes no calls.
   shardpb::Report MakeReport(const shardpb::ShardMap& map);
 
  private:
   struct Contact {
     shardpb::Status status;
-    std::string error;
+    std::string error;  // Empty unless the syncs since `error_start` have failed.
     MonotonicTime error_start;
   };
 
+  // Makes one call on behalf of a batch of Sync() requests.
   void Send(const std::string& name, const std::vector<kv::Revision>& revisions,
             ShardCallback<shardpb::Status> done);
+  // Waits until the running copy has reached `revision`, because compacting the cursor's revision
+  // would restart the copy. Always succeeds by `deadline`, since a move must not prevent
+  // compactions.
   void AwaitCopy(kv::Revision revision, MonotonicTime deadline, StatusCallback done);
 
   LocalShard& local_;
