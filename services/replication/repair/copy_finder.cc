@@ -35,7 +35,8 @@ absl::StatusOr<std::string> CopyFinder::Await(const kv::DamagedValue& value) {
       return local;
     ValueCopy copy = FetchFromAnyPeer(value);
     if (copy.value) return *std::move(copy.value);
-    // A peer has applied the command and no longer has the value.
+    // An intact peer has applied the command and no longer has the value, so waiting is futile.
+    // That peer can supply a state in which the command is already applied.
     if (copy.applied && copy.applied >= chosen) return value.cause;
   }
   return kv::LostValueError(value);
@@ -62,6 +63,7 @@ std::optional<std::string> CopyFinder::Find(const kv::DamagedValue& value) {
     }
   }
   std::optional<std::string> copy = FetchFromAnyPeer(value).value;
+  // A version that the current state does not contain cannot be retried, so it is not tracked.
   if (copy || absl::IsNotFound(local.status())) return copy;
   absl::MutexLock lock(&mutex_);
   if (!lost_values_.contains(value.id)) {
@@ -121,6 +123,8 @@ void CopyFinder::RetryLostValues() {
     }
   }
   for (const kv::VersionId& id : due) {
+    // The read calls Find() through the damage handler, so `mutex_` must not be held. NotFound
+    // means that a compaction has removed the version.
     const absl::Status status = deps_.state->View()->ReadVersion(id, /*repair=*/true).status();
     absl::MutexLock lock(&mutex_);
     if (status.ok() || absl::IsNotFound(status)) lost_values_.erase(id);

@@ -49,7 +49,8 @@ class CopyFinder {
   absl::StatusOr<std::string> ReadLocalCopy(const kv::VersionId& id) const;
   // Returns a good copy, or records the value as lost. Peers are asked again only after a backoff.
   std::optional<std::string> Find(const kv::DamagedValue& value);
-  // Waits for a good copy. Returns DataLoss once only a new state can help.
+  // Waits for a good copy on behalf of the applier, which cannot skip its command. Returns DataLoss
+  // once only a new state can help.
   absl::StatusOr<std::string> Await(const kv::DamagedValue& value);
   // Records that a value is no longer lost.
   void OnFound(const kv::VersionId& id);

@@ -26,6 +26,7 @@ constexpr absl::Duration kWidespreadDelay = absl::Seconds(3);
 constexpr absl::Duration kRebuildBackoffUnit = absl::Seconds(2);
 constexpr absl::Duration kMaxRebuildBackoff = absl::Minutes(1);
 
+// One bad block can damage many records, so a disk counts as failing only after separate incidents.
 constexpr absl::Duration kIncidentGap = absl::Minutes(10);
 constexpr absl::Duration kIncidentRetention = absl::Hours(24);
 constexpr size_t kIncidentsOfFailingDisk = 3;
@@ -87,7 +88,8 @@ void Repairer::RepairLog() {
   }
   {
     absl::MutexLock lock(&mutex_);
-    // The log writer gets one round to dismiss a suspicion.
+    // Damage is reported only if it persists for two polls, because the log writer may find the
+    // records intact when it rereads them. A full disk is not damage.
     totals_.has_damaged_files =
         (log_status_.needs_repair && previous.needs_repair) ||
         (!small_files_status_.ok() && !absl::IsResourceExhausted(small_files_status_));
@@ -168,7 +170,8 @@ void Repairer::RecordRepair(const kv::DamagedValue& value, const absl::Status& r
 
 void Repairer::OnReadError(const absl::Status& error) {
   deps_.logger->Error("a read found corrupt or unreadable data").With("error", error.message());
-  // A transient error, or one that a request can provoke, must not cost the state.
+  // The error may be transient or provoked by a request, so only a verification may conclude that
+  // the state must be discarded.
   absl::MutexLock lock(&mutex_);
   may_be_damaged_ = true;
   needs_verification_ = true;
@@ -232,9 +235,11 @@ void Repairer::MaybeRebuild(const std::shared_ptr<group::State>& state) {
   const NodeStatus status = deps_.status();
   const Slot slot = rebuild_slot_ ? rebuild_slot_ : status.chosen;
   rebuild_slot_ = status.chosen;
+  // Clients can move to any intact voter, but only a verified voter is a source for the new state.
   bool has_intact_peer = false;
   bool has_source = false;
-  bool is_next = true;  // Damaged members take turns.
+  // Damaged members rebuild in the order of their IDs, so that only one of them is down at a time.
+  bool is_next = true;
   int voters = 0;
   int other_voters = 0;
   int other_live_voters = 0;
@@ -265,7 +270,8 @@ void Repairer::MaybeRebuild(const std::shared_ptr<group::State>& state) {
   const bool is_drained = drain_.IsComplete(deps_.readers(), now);
   // With two voters, waiting would never avoid the outage.
   const bool can_restart = other_live_voters >= std::min(voters / 2 + 1, other_voters);
-  // A member whose state has failed must hurry if the cluster needs it.
+  // A failed state applies nothing, so waiting for a source gains nothing. Such a member waits only
+  // for its clients, and not even for them if the other voters lack a quorum.
   const bool is_due = has_state_failed_ ? is_drained || other_live_voters <= voters / 2
                                         : is_drained && has_source && is_next && can_restart &&
                                               now >= min_rebuild_time_;

@@ -56,7 +56,9 @@ class Repairer final : public kv::DamageHandler {
   struct Options {
     absl::Duration scrub_interval;  // See Scrubber.
     absl::Duration fetch_timeout;  // How long a reader waits for one peer, apart from the transfer.
-    int recent_rebuilds = 0;  // By earlier processes. Each one delays the next rebuild further.
+    // The number of recent rebuilds by earlier processes. Each one delays the next rebuild further,
+    // so that a failing disk does not cause a tight loop of restarts.
+    int recent_rebuilds = 0;
     uint64_t startup_repairs = 0;  // Files that were repaired before the member started.
   };
 
@@ -84,6 +86,7 @@ class Repairer final : public kv::DamageHandler {
   // Waits for the fetches in progress, and makes later ones fail.
   void Stop() { copies_.Stop(); }
 
+  // Returns the current damage and the totals since startup. Does no I/O.
   cluster::DamageReport report() const;
 
   // Reports that nothing more can be applied to the state. The rebuild then waits only for clients.
@@ -154,8 +157,11 @@ class Repairer final : public kv::DamageHandler {
   void RepairLog();
   void ScrubSmallFiles();
   void Scrub(const group::State& state);
+  // Advances the verification, or starts one if it has been requested or the state is damaged.
   void Verify(const group::State& state);
+  // Counts the pages that the engine has corrected from parity as repairs.
   void CountCorrections(const group::State& state);
+  // Probes the peers, and calls `rebuild` once the damaged state can safely be discarded.
   void MaybeRebuild(const std::shared_ptr<group::State>& state);
 
   const Options options_;
@@ -175,7 +181,9 @@ class Repairer final : public kv::DamageHandler {
   MonotonicTime next_verification_time_ = MonotonicTime::InfinitePast();
   MonotonicTime next_rebuild_poll_time_ = MonotonicTime::InfinitePast();
   Drain drain_;
-  Slot rebuild_slot_;  // The peers must have applied it by the next poll.
+  // The chosen slot at the previous poll. A peer that has applied it counts as live. The current
+  // slot would be too strict, because a peer under load always lags slightly.
+  Slot rebuild_slot_;
 
   std::atomic<bool> awaits_new_state_{false};
   std::atomic<bool> has_state_failed_{false};

@@ -11,7 +11,7 @@ namespace {
 // The scrubber is busy for about 1.5% of the time, which limits its use of both CPU and disk.
 constexpr int kScrubPauseFactor = 64;
 constexpr absl::Duration kMaxScrubPause = absl::Seconds(30);
-// Also applies after a pass that has failed.
+// The maximum delay of the first pass, and of the pass after a failed one.
 constexpr absl::Duration kFirstPassDelay = absl::Minutes(1);
 
 constexpr uint32_t kValueScanBytes = 2 << 20;
@@ -29,6 +29,8 @@ uint32_t VerifyRecords(const storage::Engine& engine, storage::ValueExtent exten
     const storage::ValueExtent record{extent.file, extent.offset + offset,
                                       static_cast<uint32_t>(size)};
     if (offset + size > bytes.size()) {
+      // The next step starts with this record. A first record is larger than a step and is read
+      // whole.
       if (offset > 0) break;
       bytes = read(record.size);
     }
@@ -66,7 +68,8 @@ absl::StatusOr<uint64_t> ScrubPass::Step(const group::State& state,
 uint64_t ScrubPass::ScanValueFile(const storage::Engine& engine) {
   storage::ValueExtent& extent = remaining_values_.back();
   const uint32_t bytes = VerifyRecords(engine, extent);
-  // Garbage collection may have deleted the file.
+  // A failure is damage unless garbage collection has deleted the file. A repair needs the value's
+  // key and revision, so the pass switches to the slower scan of the keys, which covers all files.
   if (bytes == 0 && extent.size > 0 &&
       std::ranges::count(engine.ListValueFiles(), extent.file, &storage::ValueExtent::file) > 0) {
     remaining_values_.clear();
@@ -90,6 +93,7 @@ Scrubber::Scrubber(absl::Duration interval, const Clock* clock)
 Scrubber::Progress Scrubber::Step(const group::State& state, const storage::AcceptorLog* log) {
   const MonotonicTime start = clock_.Monotonic();
   if (!pass_) pass_.emplace(state);
+  // The page cache would hide damage on the disk.
   const storage::UncachedReads uncached;
   const absl::StatusOr<uint64_t> bytes = pass_->Step(state, log);
   const Progress progress{bytes.value_or(0), bytes.status(), pass_->has_passed()};

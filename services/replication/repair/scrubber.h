@@ -20,7 +20,7 @@
 
 namespace synod::repair {
 
-// One pass, without pacing.
+// One pass over the files that exist at its start. The caller paces the steps.
 class ScrubPass {
  public:
   explicit ScrubPass(const group::State& state)
@@ -49,6 +49,7 @@ class ScrubPass {
   bool has_failed_ = false;
 };
 
+// Repeats ScrubPass, with pauses in proportion to the time that the steps take.
 class Scrubber {
  public:
   struct Progress {
@@ -63,7 +64,7 @@ class Scrubber {
   MonotonicTime next_step_time() const { return next_step_time_; }
   bool is_in_pass() const { return pass_.has_value(); }
 
-  // See ScrubPass::Step().
+  // Runs ScrubPass::Step(), and starts a pass if none is running. Call it at next_step_time().
   Progress Step(const group::State& state, const storage::AcceptorLog* log);
 
  private:

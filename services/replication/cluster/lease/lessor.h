@@ -21,6 +21,9 @@
 //   3. Every proposal includes the lease's grant ID (kv::Lease::grant_id), because the lease can
 //      be revoked and its ID reused while the proposal is in flight.
 //
+// A leader change extends a lease only by the duration of the election, plus one election timeout,
+// plus the time since the replicated clock last advanced.
+//
 // Thread safety: all methods are thread-safe.
 #ifndef SYNOD_SERVICES_REPLICATION_CLUSTER_LEASE_LESSOR_H_
 #define SYNOD_SERVICES_REPLICATION_CLUSTER_LEASE_LESSOR_H_

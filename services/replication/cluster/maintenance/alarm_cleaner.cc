@@ -11,6 +11,7 @@ void AlarmCleaner::Poll(const paxos::ConfigurationHistory& history) {
   if (history.empty()) return;
   for (const NodeId member : history.Members()) known_members_.insert(member);
   const paxos::Configuration& current = *history.latest().configuration;
+  // The current members are all known, so equal sizes mean that none has been removed.
   if (known_members_.size() == current.members().size()) return;
   const NodeStatus status = backend_->Status();
   if (!status.is_leader) return;

@@ -8,6 +8,8 @@
 // The monitor never disarms the alarm. As in etcd, the operator does so after freeing space. An
 // alarm that is disarmed too early is raised again by the next poll.
 //
+// This is not a leader task, because only a member itself can measure its disk.
+//
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_REPLICATION_CLUSTER_MAINTENANCE_DISK_SPACE_MONITOR_H_
 #define SYNOD_SERVICES_REPLICATION_CLUSTER_MAINTENANCE_DISK_SPACE_MONITOR_H_

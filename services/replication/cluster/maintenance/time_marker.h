@@ -48,12 +48,18 @@ class TimeMarker {
 
   const absl::Duration interval_;
   const Clock& clock_;
-  std::optional<Observation> start_;             // Precedes the writes that the next mark covers.
-  kv::Revision marked_revision_ = 0;             // Known to be in the index.
-  std::optional<MonotonicTime> next_mark_time_;  // Lags behind the clock by the unused burst.
+  // The last observation before the writes that the next mark covers.
+  std::optional<Observation> start_;
+  // The latest revision that is known to have a mark.
+  kv::Revision marked_revision_ = 0;
+  // The earliest time of the next mark. Each mark advances it by one interval. After a quiet
+  // period, it is far enough in the past to allow kMaxBurst marks without a pause.
+  std::optional<MonotonicTime> next_mark_time_;
   size_t mark_count_ = 0;
   paxos::Ballot ballot_;
-  Slot inherited_slot_;  // Covers the commands of the leaders before `ballot_`.
+  // The chosen slot when this member was first seen leading at `ballot_`. It is at or after the
+  // marks of all earlier leaders.
+  Slot inherited_slot_;
 };
 
 }  // namespace synod::cluster

@@ -90,6 +90,8 @@ void VoterVerifier::FetchNextHash(const std::shared_ptr<Round>& round) {
             .With("member", voter)
             .With("key", hash->omitted.first_key);
       }
+      // Hashes that omit different values cannot be compared, so only the most complete ones are
+      // kept.
       if (round->voters_by_hash.empty() || hash->omitted < round->lost) {
         round->lost = hash->omitted;
         round->voters_by_hash.clear();
@@ -131,6 +133,7 @@ void VoterVerifier::FetchNextOmissions(const std::shared_ptr<Round>& round,
 std::set<NodeId> VoterVerifier::CompareHashes(const Round& round) const {
   std::set<NodeId> verified;
   for (const auto& [hash, voters] : round.voters_by_hash) {
+    // A minority suffices if every other voter that was asked is known to be damaged.
     if ((round.voters_by_hash.size() == 1 && !round.has_unknown_copy) ||
         2 * voters.size() > round.voter_count) {
       verified = voters;

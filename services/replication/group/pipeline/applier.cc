@@ -167,6 +167,7 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
     results.completed.push_back({command_ids[i].sequence, std::move(result), reserved_bytes[i]});
   }
   mailbox_.MarkDone(bytes);
+  // Check the durable slot whenever the applied bytes cross a multiple of this interval.
   const size_t check_interval_bytes = options_.flush_threshold_bytes / kDurableChecksPerFlush + 1;
   if (bytes_since_flush_ % check_interval_bytes + bytes >= check_interval_bytes) {
     next_durable_check_time_ = start;

@@ -8,6 +8,9 @@
 // Host::OnStateFailure() and applies no further slots. The applier repairs nothing itself. If a
 // command needs a damaged value, the state machine blocks in its kv::DamageHandler.
 //
+// Every member computes all results itself, so a result is never sent between members. The member
+// that received a request completes it, even if the leader proposed the command.
+//
 // Thread safety: all public methods are thread-safe.
 #ifndef SYNOD_SERVICES_REPLICATION_GROUP_PIPELINE_APPLIER_H_
 #define SYNOD_SERVICES_REPLICATION_GROUP_PIPELINE_APPLIER_H_

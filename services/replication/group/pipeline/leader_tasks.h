@@ -6,6 +6,8 @@
 // pass the ballot to IsLeaderAt() and stop if the result is false. Tasks must use callbacks instead
 // of blocking. After a leader change, the tasks run on the new leader.
 //
+// The effect of a task's command never depends on the clock of the member that applies it.
+//
 // Thread safety: thread-safe, except that Start() and Stop() must not be called concurrently.
 #ifndef SYNOD_SERVICES_REPLICATION_GROUP_PIPELINE_LEADER_TASKS_H_
 #define SYNOD_SERVICES_REPLICATION_GROUP_PIPELINE_LEADER_TASKS_H_

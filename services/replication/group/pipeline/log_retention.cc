@@ -29,6 +29,7 @@ Slot LogRetention::AdvanceToward(Slot slot, uint64_t log_bytes, MonotonicTime no
   for (auto& [member, hold] : holds_) {
     if (hold.first_needed > slot) continue;
     hold.lacks_space = log_bytes > room_bytes_ || hold.lacks_space;
+    // A hold is overridden if the log exceeds either of the limits in the header.
     if (log_bytes <= room_bytes_ && log_bytes / 2 <= max_log_bytes_ + database_bytes_) {
       slot = Slot(hold.first_needed.value() - 1);
     }
