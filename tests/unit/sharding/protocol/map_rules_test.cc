@@ -106,6 +106,12 @@ TEST_F(MapRulesTest, RejectsInvalidMoves) {
   EXPECT_TRUE(absl::IsAborted(Request("c", "s2")));
 }
 
+TEST_F(MapRulesTest, AllowsOnlyInnerDashesInShardNames) {
+  EXPECT_EQ(CheckShardName("s-1"), absl::OkStatus());
+  EXPECT_TRUE(absl::IsInvalidArgument(CheckShardName("-s1")));
+  EXPECT_TRUE(absl::IsInvalidArgument(CheckShardName("s1-")));
+}
+
 TEST_F(MapRulesTest, EnforcesTheLimits) {
   for (int i = 0; i < etcd::kMaxShardRanges; ++i) Move(absl::StrCat(1000 + i), "s1");
   EXPECT_TRUE(absl::IsFailedPrecondition(Request("a", "s1")));

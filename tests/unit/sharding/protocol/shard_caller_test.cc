@@ -127,5 +127,23 @@ TEST_F(ShardCallerTest, BatchServesOnlyEarlierRequestsAndOutlivesTheirDeadlines)
   EXPECT_THAT(batch, ::testing::ElementsAre(3, 4));
 }
 
+// An alignment skips a shard after NotFound, so it must not get that error from a silent shard that
+// has been added under the name of a removed one.
+TEST_F(ShardCallerTest, BatchTimeoutDoesNotRepeatAnEarlierRejection) {
+  ShardCallback<int> respond;
+  CallBatcher<int, int> batcher(
+      &local_, "s1", [&](std::vector<int>, ShardCallback<int> done) { respond = std::move(done); });
+  const auto record = [&](const absl::StatusOr<int>& output) {
+    results_.push_back(output.status());
+  };
+  batcher.Add(1, local_.Now() + absl::Seconds(1), record);
+  RunFor();
+  respond(absl::NotFoundError("no such shard"));
+  batcher.Add(2, local_.Now() + absl::Seconds(1), record);
+  RunFor(absl::Seconds(2));
+  EXPECT_THAT(results_, ::testing::ElementsAre(absl::NotFoundError("no such shard"),
+                                               ShardUnavailableError("s1")));
+}
+
 }  // namespace
 }  // namespace synod::sharding
