@@ -34,8 +34,9 @@ class CallBatcher {
   void Add(Input input, MonotonicTime deadline, Callback done) {
     const uint64_t id = ++last_id_;
     const TaskQueue::TaskId timer = local_.tasks.RunAt(deadline, [this, id] {
-      requests_.extract(id).mapped().done(last_error_.ok() ? ShardUnavailableError(shard_)
-                                                           : last_error_);
+      // Any other error has completed the requests that it concerned.
+      requests_.extract(id).mapped().done(
+          absl::IsUnavailable(last_error_) ? last_error_ : ShardUnavailableError(shard_));
     });
     requests_.emplace(id, Request{std::move(input), timer, std::move(done)});
     // Posting the call lets the requests of the tasks that are already queued join it.
