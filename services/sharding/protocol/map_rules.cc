@@ -137,7 +137,8 @@ absl::Status CheckShardName(absl::string_view name) {
     return absl::ascii_islower(c) || absl::ascii_isdigit(c) || c == '-';
   };
   if (name.empty() || name.size() > kMaxShardNameBytes || name.front() == '-' ||
-      name == etcd::kRootShard || !std::all_of(name.begin(), name.end(), is_allowed)) {
+      name.back() == '-' || name == etcd::kRootShard ||
+      !std::all_of(name.begin(), name.end(), is_allowed)) {
     return absl::InvalidArgumentError(
         absl::StrCat("synod: a shard name consists of up to ", kMaxShardNameBytes,
                      " lowercase letters, digits and inner dashes, and must not be 'root'"));
