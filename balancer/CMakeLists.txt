@@ -8,6 +8,7 @@ file(GLOB policy_sources CONFIGURE_DEPENDS policies/*.cc)
 #   view/           the immutable routing view and the statistics of each backend
 #   policies/       balancing policies and routing
 #   failover/       retries, sessions for exactly-once writes, and the resumption of streams
+#   sharding/       routes calls and watchers to the shards of a cluster
 #   proxy/          forwards HTTP/2 frames between clients and backends
 #   control/core/   turns health reports and statistics into the next view
 synod_library(balancer
@@ -16,8 +17,8 @@ synod_library(balancer
     ${policy_sources}
     failover/call_result.cc failover/call_state_machine.cc failover/delivered_prefix.cc
     failover/message_splitter.cc failover/resumable_stream.cc failover/resumers.cc
-    failover/session_pool.cc failover/shard_key.cc failover/shard_route.cc
-    failover/watch_multiplexer.cc failover/watch_resumer.cc
+    failover/session_pool.cc failover/watch_resumer.cc
+    sharding/shard_key.cc sharding/shard_route.cc sharding/watch_multiplexer.cc
     proxy/access_log.cc proxy/backend_call.cc proxy/call.cc proxy/call_metadata.cc
     proxy/connection_pool.cc proxy/flow_window.cc proxy/forwarded_call.cc proxy/internal_call.cc
     proxy/local_calls.cc proxy/proxy.cc proxy/repeatable_call.cc proxy/resumable_call.cc

@@ -14,8 +14,8 @@
 #include <optional>
 #include <string>
 
-#include "balancer/failover/watch_multiplexer.h"
 #include "balancer/proxy/resumable_call.h"
+#include "balancer/sharding/watch_multiplexer.h"
 
 namespace synod::balancer {
 

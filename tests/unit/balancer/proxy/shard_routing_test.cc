@@ -6,7 +6,7 @@
 #include <string>
 
 #include "absl/strings/escaping.h"
-#include "balancer/failover/shard_key.h"
+#include "balancer/sharding/shard_key.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/queue_entry.h"
 #include "common/grpc/grpc_headers.h"

@@ -1,5 +1,5 @@
 // Messages are written in the protobuf text format. Shard s1 owns the range "b".
-#include "balancer/failover/watch_multiplexer.h"
+#include "balancer/sharding/watch_multiplexer.h"
 
 #include <algorithm>
 #include <deque>

@@ -4,8 +4,8 @@
 // worst redirected.
 //
 // Thread safety: pure functions.
-#ifndef SYNOD_BALANCER_FAILOVER_SHARD_KEY_H_
-#define SYNOD_BALANCER_FAILOVER_SHARD_KEY_H_
+#ifndef SYNOD_BALANCER_SHARDING_SHARD_KEY_H_
+#define SYNOD_BALANCER_SHARDING_SHARD_KEY_H_
 
 #include <cstddef>
 #include <cstdint>
@@ -42,4 +42,4 @@ absl::string_view ShardOf(const shardpb::ShardMap& map, const ShardKey& key);
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_FAILOVER_SHARD_KEY_H_
+#endif  // SYNOD_BALANCER_SHARDING_SHARD_KEY_H_

@@ -12,8 +12,8 @@
 // The class makes no callbacks. After each input, the owner must act on all outputs.
 //
 // Deterministic and not thread-safe. The proxy and the simulator both run this code.
-#ifndef SYNOD_BALANCER_FAILOVER_WATCH_MULTIPLEXER_H_
-#define SYNOD_BALANCER_FAILOVER_WATCH_MULTIPLEXER_H_
+#ifndef SYNOD_BALANCER_SHARDING_WATCH_MULTIPLEXER_H_
+#define SYNOD_BALANCER_SHARDING_WATCH_MULTIPLEXER_H_
 
 #include <cstddef>
 #include <cstdint>
@@ -205,4 +205,4 @@ class WatchMultiplexer {
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_FAILOVER_WATCH_MULTIPLEXER_H_
+#endif  // SYNOD_BALANCER_SHARDING_WATCH_MULTIPLEXER_H_

@@ -3,8 +3,8 @@
 // whether a write may leave its shard.
 //
 // Deterministic and not thread-safe. The proxy and the simulator both run this code.
-#ifndef SYNOD_BALANCER_FAILOVER_SHARD_ROUTE_H_
-#define SYNOD_BALANCER_FAILOVER_SHARD_ROUTE_H_
+#ifndef SYNOD_BALANCER_SHARDING_SHARD_ROUTE_H_
+#define SYNOD_BALANCER_SHARDING_SHARD_ROUTE_H_
 
 #include <cstdint>
 #include <optional>
@@ -12,7 +12,7 @@
 
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
-#include "balancer/failover/shard_key.h"
+#include "balancer/sharding/shard_key.h"
 #include "common/base/monotonic_time.h"
 #include "common/etcd/shard_map.h"
 
@@ -59,4 +59,4 @@ class ShardRoute {
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_FAILOVER_SHARD_ROUTE_H_
+#endif  // SYNOD_BALANCER_SHARDING_SHARD_ROUTE_H_

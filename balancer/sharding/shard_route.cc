@@ -1,4 +1,4 @@
-#include "balancer/failover/shard_route.h"
+#include "balancer/sharding/shard_route.h"
 
 #include <algorithm>
 

@@ -1,4 +1,4 @@
-#include "balancer/failover/watch_multiplexer.h"
+#include "balancer/sharding/watch_multiplexer.h"
 
 #include <algorithm>
 #include <list>

@@ -1,4 +1,4 @@
-#include "balancer/failover/shard_key.h"
+#include "balancer/sharding/shard_key.h"
 
 #include <algorithm>
 #include <vector>
