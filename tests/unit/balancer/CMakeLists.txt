@@ -1,9 +1,7 @@
-synod_test(balancer_view_test
-  SOURCES backend_stats_test.cc completed_calls_test.cc
-  DEPS synod::balancer)
-synod_test(balancer_policies_test
-  SOURCES convergence_test.cc policy_test.cc retry_test.cc retry_waiting_test.cc router_test.cc
-  DEPS synod::balancer synod::queueing)
+add_subdirectory(view)
+add_subdirectory(policies)
+add_subdirectory(failover)
+add_subdirectory(sharding)
 add_subdirectory(proxy)
 add_subdirectory(control)
 

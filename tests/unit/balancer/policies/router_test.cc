@@ -8,7 +8,7 @@
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "tests/support/time_points.h"
-#include "tests/unit/balancer/backends.h"
+#include "tests/unit/balancer/policies/backends.h"
 
 namespace synod::balancer {
 namespace {

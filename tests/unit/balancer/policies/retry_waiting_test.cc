@@ -6,7 +6,7 @@
 #include "balancer/policies/retry.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
-#include "tests/unit/balancer/backends.h"
+#include "tests/unit/balancer/policies/backends.h"
 
 namespace synod::balancer {
 namespace {

@@ -1,6 +1,6 @@
 // Helpers that create backends for the policy and routing tests.
-#ifndef SYNOD_TESTS_UNIT_BALANCER_BACKENDS_H_
-#define SYNOD_TESTS_UNIT_BALANCER_BACKENDS_H_
+#ifndef SYNOD_TESTS_UNIT_BALANCER_POLICIES_BACKENDS_H_
+#define SYNOD_TESTS_UNIT_BALANCER_POLICIES_BACKENDS_H_
 
 #include <memory>
 #include <string>
@@ -31,4 +31,4 @@ inline std::vector<const Backend*> Pointers(const std::vector<Backend>& backends
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_TESTS_UNIT_BALANCER_BACKENDS_H_
+#endif  // SYNOD_TESTS_UNIT_BALANCER_POLICIES_BACKENDS_H_

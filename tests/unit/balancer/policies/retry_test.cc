@@ -3,7 +3,7 @@
 #include <memory>
 
 #include "gtest/gtest.h"
-#include "tests/unit/balancer/backends.h"
+#include "tests/unit/balancer/policies/backends.h"
 
 namespace synod::balancer {
 namespace {

@@ -9,7 +9,7 @@
 #include "absl/strings/str_join.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
-#include "tests/unit/balancer/backends.h"
+#include "tests/unit/balancer/policies/backends.h"
 
 namespace synod::balancer {
 namespace {
