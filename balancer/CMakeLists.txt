@@ -18,7 +18,8 @@ synod_library(balancer
     failover/call_result.cc failover/call_state_machine.cc failover/delivered_prefix.cc
     failover/message_splitter.cc failover/resumable_stream.cc failover/resumers.cc
     failover/session_pool.cc failover/watch_resumer.cc
-    sharding/shard_key.cc sharding/shard_route.cc sharding/watch_multiplexer.cc
+    sharding/shard_key.cc sharding/shard_route.cc sharding/shard_router.cc
+    sharding/watch_multiplexer.cc
     proxy/access_log.cc proxy/backend_call.cc proxy/call.cc proxy/call_metadata.cc
     proxy/connection_pool.cc proxy/flow_window.cc proxy/forwarded_call.cc proxy/internal_call.cc
     proxy/local_calls.cc proxy/proxy.cc proxy/repeatable_call.cc proxy/resumable_call.cc

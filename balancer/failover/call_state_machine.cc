@@ -3,11 +3,10 @@
 #include <algorithm>
 #include <utility>
 
-#include "absl/strings/escaping.h"
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "balancer/failover/call_result.h"
 #include "balancer/failover/resumable_stream.h"
+#include "common/base/check.h"
 #include "common/etcd/continuation.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/grpc_headers.h"
@@ -37,9 +36,6 @@ constexpr absl::Duration kMaxWaitIfLeaderRequired = absl::Seconds(3);
 
 // A call has stalled only if it has taken this many times as long as usual.
 constexpr double kStallLatencyFactor = 20;
-
-// After this time, a call without a request goes to the root, whose limits on slow clients apply.
-constexpr absl::Duration kMaxKeyWait = absl::Seconds(2);
 
 // Calls that diagnose the cluster or save its data must not wait for the cluster to recover.
 bool WaitsForRecovery(const etcd::MethodInfo& info) {
@@ -72,38 +68,12 @@ bool IsSingleKeyRead(const etcd::MethodInfo* method, const OutgoingBody& body) {
          request.range_end().empty();
 }
 
-// Like HeaderList::Get(), but also accepts the prefix that the JSON gateway removes.
+}  // namespace
+
 absl::string_view FindClientMetadata(const HeaderList& headers, absl::string_view name) {
   const absl::string_view value = headers.Get(name);
   if (value.data() != nullptr || !etcd::IsGatewayPath(headers.Get(":path"))) return value;
   return headers.Get(absl::StrCat("grpc-metadata-", name));
-}
-
-// Returns the first shard for a call that any shard can serve or redirect.
-absl::string_view EntryShard(const CallContext& root) {
-  if (HasQuorum(*root.view)) return etcd::kRootShard;
-  for (const auto& [name, shard] : root.shards) {
-    if (HasQuorum(*shard->view)) return name;
-  }
-  return etcd::kRootShard;
-}
-
-// Returns the number before the first slash, or 0 if there is none.
-int64_t LeadingRevision(absl::string_view text) {
-  int64_t revision = 0;
-  return absl::SimpleAtoi(text.substr(0, text.find('/')), &revision) ? revision : 0;
-}
-
-}  // namespace
-
-absl::string_view CallContext::shard_name() const {
-  return root == this ? absl::string_view(etcd::kRootShard) : view->shard;
-}
-
-CallContext* CallContext::FindShard(absl::string_view name) const {
-  if (name == etcd::kRootShard) return root;
-  const auto found = root->shards.find(name);
-  return found == root->shards.end() ? nullptr : found->second;
 }
 
 bool HasRequestId(const HeaderList& headers) {
@@ -137,9 +107,6 @@ void CallStateMachine::Init(HeaderList headers, const RetryRules& rules) {
 void CallStateMachine::ContinueFrom(const CallStateMachine& original) {
   client_start_time_ = original.client_start_time_;
   was_admitted_ = original.was_admitted_;
-  if (original.shard_route_ == nullptr) return;
-  shard_route_ = std::make_unique<ShardRoute>(*original.shard_route_);
-  shard_route_->ResetLimits();
 }
 
 // The client's timer started slightly before ours, so the last 10% of the timeout count as expired.
@@ -161,7 +128,10 @@ void CallStateMachine::Start() {
     // The new cluster knows nothing of the earlier attempts, so it would execute the call again.
     return Fail({.reason = last_failure_});
   }
-  if (shard_route_ != nullptr && !EnterShard()) return;
+  if (shard_selector_ != nullptr && !IsBoundToShard()) {
+    if (!shard_selector_->SelectShard()) return;
+    if (std::exchange(needs_slot_, false)) return StartInSession();
+  }
   StartAttempt(
       retry_state_.Pick(context_->router, headers_.Get(":path"), Now(), hash_key(), method_id_));
 }
@@ -170,17 +140,16 @@ void CallStateMachine::StartAttempt(Route route) {
   route_ = std::move(route);
   response_ = Response::kNone;
   has_connected_ = false;
-  was_sent_elsewhere_ = false;
   if (stall_ == Stall::kMovePending) stall_ = Stall::kHandled;
   if (route_.backend == nullptr) {
-    if (retry_state_.CanWait(Now())) return Wait();
+    if (retry_state_.CanWait(Now())) return Wait(State::kWaiting, retry_state_.NextWait(Now()));
     return FailAfterRetries(last_failure_);
   }
   // A node may restart as a member of another cluster before the control plane notices. This header
   // lets such a node reject the request.
   const std::string& uuid = route_.view->cluster_uuid;
   if (!uuid.empty()) headers_.SetOrAdd(etcd::kClusterKey, uuid);
-  if (context_->shard_map() != nullptr) AddShardHeaders();
+  if (context_->shard_map() != nullptr) GetOrCreateShardSelector().AddHeaders(headers_);
   if (slot_) {
     // Every attempt of a Lock or Campaign call must be executed, because its node has to wait.
     if (attempt_count_ > 0 && method_->retry_policy == etcd::RetryPolicy::kWithSession)
@@ -376,7 +345,7 @@ bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result)
   std::optional<rpc::Outcome> outcome = FindOutcome(response);
   const auto redirect = etcd::ParseShardRedirect(response.Get(etcd::kRedirectKey));
   if (redirect && outcome && method_ != nullptr) {
-    FollowRedirect(*redirect, *outcome);
+    OnRedirect(*redirect, *outcome);
     return true;
   }
   if (slot_ && outcome && outcome->reason == rpc::Reason::kNoSession) {
@@ -451,7 +420,7 @@ void CallStateMachine::Proceed(Verdict verdict, const FailedAttempt& attempt, st
   last_failure_ = std::move(reason);
   owner_->PrepareRetry();
   if (verdict == Verdict::kRetry) return Start();
-  Wait();
+  Wait(State::kWaiting, retry_state_.NextWait(Now()));
 }
 
 void CallStateMachine::ResetLimitsIfStreamWasHealthy() {
@@ -487,9 +456,9 @@ void CallStateMachine::Fail(const CallFailure& failure) {
 
 // --- Waiting and moving --------------------------------------------------------------------------
 
-void CallStateMachine::Wait() {
-  state_ = State::kWaiting;
-  SetTimer(retry_state_.NextWait(Now()));
+void CallStateMachine::Wait(State state, absl::Duration delay) {
+  state_ = state;
+  SetTimer(delay);
 }
 
 void CallStateMachine::OnViewChanged() {
@@ -512,12 +481,8 @@ void CallStateMachine::ScheduleRebalance(const std::shared_ptr<const View>& befo
 void CallStateMachine::OnTimer() {
   has_timer_ = false;
   if (state_ >= State::kConnecting) return MoveOrRebalance();
-  if (state_ == State::kAwaitingKey) return RouteByKey();
-  if (state_ == State::kAwaitingShard) {
-    if (Now() >= retry_state_.last_useful_time()) return WaitForShard();  // Fails the call.
-    retry_state_.ResetLimits(Now());
-    return Start();
-  }
+  if (state_ == State::kAwaitingKey || state_ == State::kAwaitingShard)
+    return shard_selector_->OnWaitEnded();
   if (state_ != State::kAwaitingSession && retry_state_.CanWait(Now())) return Start();
   OnLimit(Limit::kRetryWait);
   FailAfterRetries(state_ == State::kAwaitingSession ? "timed out waiting for a session"
@@ -532,8 +497,10 @@ bool CallStateMachine::DetectStall(absl::Duration silence) {
   if (!is_unary || stall_ != Stall::kNone || response_ != Response::kNone) return false;
   // These waits are not the backend's fault.
   if (method_ != nullptr &&
-      (view.ConfirmedLeader() == nullptr || !HasQuorum(view) || MayAwaitOtherShard() ||
-       method_->method == etcd::Method::kAuthenticate || method_->method == etcd::Method::kCompact))
+      (view.ConfirmedLeader() == nullptr || !HasQuorum(view) || IsClusterWide(method_->method) ||
+       method_->method == etcd::Method::kAuthenticate ||
+       method_->method == etcd::Method::kCompact ||
+       (context_->shard_map() != nullptr && GetOrCreateShardSelector().MayAwaitOtherShard())))
     return false;
   BackendStats& stats = *route_.backend->stats;
   const MethodClassStats& class_stats = stats.ForClass(route_.load_class);
@@ -603,95 +570,37 @@ absl::string_view CallStateMachine::hash_key() const {
   return name.empty() ? absl::string_view() : headers_.Get(name);
 }
 
-// --- Shards --------------------------------------------------------------------------------------
+// --- Exactly-once writes across shards -----------------------------------------------------------
 
-void CallStateMachine::StartInShard() {
-  if (IsRoutedByName(method_->method)) {
-    const absl::string_view name = FindClientMetadata(headers_, etcd::kShardKey);
-    if (!name.empty()) return RouteByName(name);
-  }
-  if (context_->shard_map() == nullptr) {
-    // The call may last until there is a map. It follows redirects, so it must not prevent a move.
-    if (method_->kind == etcd::MethodKind::kStream && IsRoutedByKey(method_->method) &&
-        !context_->view->lacks_credentials)
-      headers_.Add(etcd::kMapVersionKey, "0");
-    return StartInSession();
-  }
-  // Only a JSON Watch gets here. The node redirects it to the shard of its first watcher.
-  if (method_->method == etcd::Method::kWatch) return RouteByName(EntryShard(*context_));
-  if (method_->method == etcd::Method::kAuthenticate) return RouteByName(EntryShard(*context_));
-  if (!IsRoutedByKey(method_->method)) return RouteByName(etcd::kRootShard);
-  if (etcd::IsGatewayPath(headers_.Get(":path"))) return RouteByName(EntryShard(*context_));
-  if (body.ended() || CanScanShardKey(body.unsent_bytes())) return RouteByKey();
-  state_ = State::kAwaitingKey;
-  SetTimer(kMaxKeyWait);
+ShardSelector& CallStateMachine::GetOrCreateShardSelector() {
+  if (shard_selector_ == nullptr) shard_selector_ = MakeShardSelector();
+  return *shard_selector_;
 }
 
-void CallStateMachine::RouteByName(absl::string_view name) {
-  if (context_->FindShard(name) == nullptr) {
-    // synodctl recognizes such a balancer by the code, even before the first shard is announced.
-    if (context_->view->lacks_credentials) {
-      return Fail({absl::StatusCode::kFailedPrecondition,
-                   "no valid credentials to read the shard map", "see --backend-user"});
-    }
-    std::string reason = absl::StrCat("unknown shard \"", absl::CHexEscape(name),
-                                      "\"; valid shards: ", etcd::kRootShard);
-    for (const auto& [known, context] : context_->shards) absl::StrAppend(&reason, ", ", known);
-    return Fail({absl::StatusCode::kNotFound, std::move(reason), "see `synodctl shard list`"});
-  }
-  shard_route_ = std::make_unique<ShardRoute>(name);
-  needs_slot_ = true;
-  Start();
-}
-
-void CallStateMachine::RouteByKey() {
+void CallStateMachine::StartInSelectedShard() {
   state_ = State::kIdle;
-  std::optional<ShardKey> key = ScanShardKey(method_->method, body.unsent_bytes());
-  if (!key) return RouteByName(EntryShard(*context_));
-  // Only the previous owner can have the result of a request whose ID is older than the move.
-  if (is_write()) key->revision = LeadingRevision(headers_.Get(etcd::kRequestIdKey));
-  shard_route_ = std::make_unique<ShardRoute>(std::move(key));
   needs_slot_ = true;
   Start();
 }
 
-bool CallStateMachine::EnterShard() {
-  if (IsBoundToShard()) return true;
-  const absl::string_view name =
-      shard_route_->Target(context_->shard_map(), context_->shard_name());
-  CallContext* target = context_->FindShard(name);
-  // The shard is new or has been removed. In either case, the root knows where the call belongs.
-  if (target == nullptr && !IsRoutedByName(method_->method)) target = context_->root;
-  if (target == nullptr || target->view->is_starting) {
-    last_failure_ = absl::StrCat("not connected to shard ", name);
-    WaitForShard();
-    return false;
-  }
-  if (target != context_) {
-    DropSessionSlot();
-    OnLeaveContext(*target);
-    context_ = target;
-    route_ = Route();
-    route_.view = context_->view;
-    retry_state_.ResetLimits(Now());
-    shard_route_->OnShardChanged();
-    owner_->OnShardChanged();
-  }
-  if (attempt_count_ == 0 && !HasRoomToWait() && IsQuorumMissing()) {
-    FailForLackOfRoom();
-    return false;
-  }
-  if (!std::exchange(needs_slot_, false)) return true;
-  StartInSession();
-  return false;
-}
-
-// Repeating a Lock or Campaign call is harmless, because its key moves with the range. A rejection
-// is not stored under a request ID, but the new owner rejects the IDs that predate the move.
+// A Lock or Campaign call is never bound, because its key moves with the range and repeating it is
+// harmless. A write with the client's request ID is released by a redirect that names a shard. No
+// rejection is stored under such an ID, but the new owner rejects the IDs that predate the move.
 bool CallStateMachine::IsBoundToShard() const {
   return retry_state_.maybe_executed() && is_write() &&
          method_->retry_policy != etcd::RetryPolicy::kWithSession &&
-         (slot_ || !was_sent_elsewhere_);
+         (slot_ || response_ != Response::kRedirected);
+}
+
+void CallStateMachine::EnterShard(CallContext& shard) {
+  SYNOD_CHECK(!IsBoundToShard());
+  DropSessionSlot();
+  OnLeaveContext(shard);
+  context_ = &shard;
+  route_ = Route();
+  route_.view = context_->view;  // Start() must not mistake the shard for a replaced cluster.
+  retry_state_.ResetLimits(Now());
+  owner_->OnShardChanged();
 }
 
 void CallStateMachine::DropSessionSlot() {
@@ -701,73 +610,28 @@ void CallStateMachine::DropSessionSlot() {
   headers_.RemoveIf([](absl::string_view name) { return name == etcd::kSessionKey; });
 }
 
-void CallStateMachine::AddShardHeaders() {
-  headers_.SetOrAdd(etcd::kMapVersionKey, absl::AlphaNum(context_->shard_map()->version()).Piece());
-  const int64_t revision = shard_route_ == nullptr ? 0 : shard_route_->resume_revision();
-  if (revision > 0 && revision > LeadingRevision(headers_.Get(etcd::kResumeRevisionKey)))
-    headers_.SetOrAdd(etcd::kResumeRevisionKey, absl::StrCat(revision), /*never_index=*/true);
-}
-
-void CallStateMachine::FollowRedirect(const etcd::ShardRedirect& redirect,
-                                      const rpc::Outcome& outcome) {
+void CallStateMachine::OnRedirect(const etcd::ShardRedirect& redirect,
+                                  const rpc::Outcome& outcome) {
   ++context_->counters.redirects_total;
-  const bool has_begun = std::exchange(response_, Response::kRedirected) != Response::kNone;
+  const bool has_begun = response_ != Response::kNone;
+  response_ = redirect.shard.empty() ? Response::kFrozen : Response::kRedirected;
   Cancel(CallResult::kCancelled, NGHTTP2_NO_ERROR);
-  if (shard_route_ == nullptr) shard_route_ = std::make_unique<ShardRoute>();
+  GetOrCreateShardSelector().RecordRedirect(redirect);
+
   const bool is_stream = method_->kind == etcd::MethodKind::kStream;
-  if (is_stream && Now() - attempt_start_time_ >= ShardRoute::kMinWaitLimit)
-    shard_route_->ResetLimits();
-  shard_route_->OnRedirect(redirect);
-  was_sent_elsewhere_ = !redirect.shard.empty();
   if (outcome.execution == rpc::Execution::kUnknown || (is_stream && has_begun)) {
     retry_state_.OnMoved(route_, /*is_sent=*/true);
   } else if (slot_ && outcome.is_stored && !is_stream) {
+    // Every attempt with this sequence number gets the same rejection, even one that is still in
+    // transit. The write is therefore free to leave, and it needs a new number even if it stays.
     retry_state_.OnAllAttemptsRejected();
     DropSessionSlot();
   }
-
-  last_failure_ = was_sent_elsewhere_ ? absl::StrCat("the key belongs to shard ", redirect.shard)
-                                      : "the key's range is frozen while it moves to another shard";
   const bool is_repeatable =
       !is_write() || is_stream || retry_state_.rules().idempotent || !retry_state_.maybe_executed();
   if (!is_repeatable || !owner_->CanRetry()) return Fail({.reason = last_failure_});
-  const CallContext* const target =
-      context_->FindShard(shard_route_->Target(context_->shard_map(), context_->shard_name()));
-  const std::string& map_error = context_->root->view->shard_map_error;
-  if (!map_error.empty() && (target == nullptr || context_->shard_map() == nullptr))
-    return Fail({.reason = absl::StrCat(last_failure_, ", but ", map_error)});
-
   owner_->PrepareRetry();
-  if (target == nullptr || target == context_ || IsBoundToShard() || shard_route_->is_looping())
-    return WaitForShard();
-  Start();
-}
-
-void CallStateMachine::WaitForShard() {
-  // Without the root, a range stays frozen.
-  if (!HasRoomToWait() && !HasQuorum(*context_->root->view)) return FailForLackOfRoom();
-  const absl::Duration remaining = retry_state_.last_useful_time() - Now();
-  const auto delay = shard_route_->NextWait(Now(), retry_state_.rules().max_wait);
-  if (!delay || remaining <= absl::ZeroDuration()) {
-    OnLimit(Limit::kRetryWait);
-    return Fail({.reason = last_failure_});
-  }
-  state_ = State::kAwaitingShard;
-  SetTimer(std::min(*delay, remaining));
-}
-
-void CallStateMachine::FailForLackOfRoom() {
-  OnLimit(Limit::kShardBacklog);
-  Fail({.reason = "too many calls are waiting for a shard that has no quorum"});
-}
-
-bool CallStateMachine::MayAwaitOtherShard() const {
-  if (IsClusterWide(method_->method)) return true;
-  if (context_ != context_->root) return context_->root->view->ConfirmedLeader() == nullptr;
-  if (is_write() && IsRoutedByKey(method_->method)) return false;
-  return std::ranges::any_of(context_->shards, [](const auto& entry) {
-    return entry.second->view->ConfirmedLeader() == nullptr;
-  });
+  shard_selector_->FollowRedirect();
 }
 
 }  // namespace synod::balancer

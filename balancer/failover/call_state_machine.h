@@ -10,8 +10,9 @@
 // write's result or with UNAVAILABLE. Any other error would tell the client that nothing happened,
 // and the client would repeat the write. For example, etcd's clients do so if a token has expired.
 //
-// In a sharded cluster, a call also moves between the pools of the shards (shard_route.h). A write
-// that may have been executed keeps its shard and its sequence number until that shard's log has
+// In a sharded cluster, a ShardSelector decides where each attempt goes. The state machine decides
+// only whether a write may leave its shard. Each shard deduplicates its own writes, so a write that
+// may have been executed keeps its shard and its sequence number until that shard's log has
 // returned a result or a rejection.
 //
 // Deterministic and not thread-safe. A subclass provides the clock, the timer and the streams, so
@@ -26,6 +27,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <utility>
 
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
@@ -33,10 +35,10 @@
 #include "balancer/failover/session_pool.h"
 #include "balancer/policies/retry.h"
 #include "balancer/policies/router.h"
-#include "balancer/sharding/shard_route.h"
 #include "balancer/view/backend_stats.h"
 #include "common/base/monotonic_time.h"
 #include "common/etcd/methods.h"
+#include "common/etcd/shard_map.h"
 #include "common/grpc/outcome.h"
 #include "common/http/http2_stream.h"
 #include "common/log/limits.h"
@@ -66,18 +68,18 @@ struct CallContext {
 
   // Returns null if the cluster is not known to have shards.
   const shardpb::ShardMap* shard_map() const { return root->view->shard_map.get(); }
-  absl::string_view shard_name() const;
-  // Returns the context of any shard of the same cluster, including the root, or null.
-  CallContext* FindShard(absl::string_view name) const;
 
   std::shared_ptr<const View> view;
   Router router;
   RetryBudget retry_budget;
   CallCounters<std::atomic<uint64_t>>& counters;
+  // In a sharded cluster, each shard is a pool. See sharding/shard_router.h.
   CallContext* root = this;
   std::map<std::string, CallContext*, std::less<>> shards;  // Set in the root, which is omitted.
 };
 
+// Like HeaderList::Get(), but also accepts the prefix that the JSON gateway removes.
+absl::string_view FindClientMetadata(const HeaderList& headers, absl::string_view name);
 // Returns true if the client has assigned its own ID to a write.
 bool HasRequestId(const HeaderList& headers);
 // Returns true if the client wants the call to fail while the cluster has no leader.
@@ -101,6 +103,28 @@ struct CallFailure {
   // Call::Fail(): the code with which to reset the backend stream, if not CANCEL.
   std::optional<uint32_t> reset_code = {};
   int http_status = 0;  // For clients that do not use gRPC. If 0, it is derived from `code`.
+};
+
+// The points at which sharding attaches to one call (see sharding/shard_router.h). The state
+// machine owns its selector, so a method that starts or fails the call may delete the selector.
+class ShardSelector {
+ public:
+  virtual ~ShardSelector() = default;
+
+  // Called before an attempt unless IsBoundToShard(). May call EnterShard(). Returns false if it
+  // has failed the call or made it wait.
+  virtual bool SelectShard() = 0;
+  // Adds the request metadata that each attempt needs once there is a shard map.
+  virtual void AddHeaders(HeaderList& headers) const = 0;
+  // Called when an attempt ends with a redirect. Must set the call's last_failure().
+  virtual void RecordRedirect(const etcd::ShardRedirect& redirect) = 0;
+  // Called after RecordRedirect() if the call is safe to repeat. Must start the call, fail it, or
+  // make it wait.
+  virtual void FollowRedirect() = 0;
+  // Called at the end of AwaitKey() or AwaitShard(), with the same obligation.
+  virtual void OnWaitEnded() = 0;
+  // Returns true if the backend may be silent because it needs another shard that has no leader.
+  virtual bool MayAwaitOtherShard() const = 0;
 };
 
 class CallStateMachine : protected Http2Stream {
@@ -159,18 +183,13 @@ class CallStateMachine : protected Http2Stream {
   void StartInSession();
   // Ends that wait. Without a slot, the write is not retried once it may have been executed.
   void OnSessionSlot(std::optional<SessionPool::Slot> slot);
-  // Like StartInSession(), but first chooses the shard, which may have to wait for the start of
-  // request_body(). Preconditions: the method is known, and the call is in the root's context.
-  void StartInShard();
-  // Keeps a call whose response has begun in its shard until that shard redirects it.
-  void StayInShard() {
-    if (shard_route_ != nullptr) shard_route_->Stay();
-  }
   // Frees the slot. No attempt may follow.
   void ReleaseSessionSlot() { slot_.reset(); }
   // Ends the current attempt or wait without notifying the owner. `reset_code` is sent to the
   // backend. CANCEL tells a node that the client is gone, and NO_ERROR that it may try again.
   void Cancel(CallResult result, uint32_t reset_code = NGHTTP2_CANCEL);
+  // Ends the call without another attempt, and calls OnBackendDone().
+  void Fail(const CallFailure& failure);
 
   // Abandons the current response and tries another backend. If none is left, the call fails with
   // `reset_code`. May call OnBackendDone() before returning.
@@ -191,13 +210,13 @@ class CallStateMachine : protected Http2Stream {
   void EnableRebalancing() { is_rebalanced_ = true; }
 
   // Makes this call, which cleans up after `original`, outlive its token as `original` does.
-  // It is routed to the same shard.
   void ContinueFrom(const CallStateMachine& original);
 
   // Makes even the first attempt outlive the client's token, as if a node had admitted the call.
   void MarkAsContinuation() { was_admitted_ = true; }
 
   CallContext& context() const { return *context_; }
+  const etcd::MethodInfo* method() const { return method_; }
   RetryState& retry_state() { return retry_state_; }
   const RetryState& retry_state() const { return retry_state_; }
   const Route& route() const { return route_; }  // Route of the latest attempt.
@@ -210,6 +229,34 @@ class CallStateMachine : protected Http2Stream {
   bool is_write() const;
   // Returns true if the client's timeout has probably expired.
   bool IsPastDeadline() const;
+  // Returns true if the call is of a kind that waits for a quorum, and its pool has none.
+  bool IsQuorumMissing() const;
+
+  virtual MonotonicTime Now() const = 0;
+  // Reports that a limit has affected the call.
+  virtual void OnLimit(Limit) {}
+
+  // The remaining public methods are for sharding/shard_router.h.
+
+  // The selector is created on demand, so that calls to an unsharded cluster do not pay for it.
+  ShardSelector& GetOrCreateShardSelector();
+  ShardSelector* shard_selector() const { return shard_selector_.get(); }  // May be null.
+  // Like StartInSession(), but selects the shard first, because a session belongs to one shard.
+  void StartInSelectedShard();
+  // Returns true if an attempt in another shard could execute the write a second time.
+  bool IsBoundToShard() const;
+  // Makes `shard` the call's context. May be called only from ShardSelector::SelectShard().
+  void EnterShard(CallContext& shard);
+  // These methods call ShardSelector::OnWaitEnded() after `delay`, unless the call is started or
+  // canceled first. A new view ends AwaitShard() early.
+  void AwaitKey(absl::Duration delay) { Wait(State::kAwaitingKey, delay); }
+  void AwaitShard(absl::Duration delay) { Wait(State::kAwaitingShard, delay); }
+  bool is_awaiting_key() const { return state_ == State::kAwaitingKey; }
+  // Returns false if waiting for an unavailable shard would take resources from the other shards.
+  virtual bool HasRoomToWait() const { return true; }
+  // The reason that the client receives if no further attempt can be made.
+  const std::string& last_failure() const { return last_failure_; }
+  void set_last_failure(std::string reason) { last_failure_ = std::move(reason); }
 
  protected:
   enum class State : uint8_t {
@@ -222,7 +269,6 @@ class CallStateMachine : protected Http2Stream {
     kOpen
   };
 
-  virtual MonotonicTime Now() const = 0;
   // Calls OnTimer() after `delay`, unless StopTimer() is called first. At most one timer runs.
   virtual void StartTimer(absl::Duration delay) = 0;
   virtual void StopTimer() = 0;
@@ -236,17 +282,11 @@ class CallStateMachine : protected Http2Stream {
   // of the attempt may be delivered.
   virtual void ReleaseStream(State state, uint32_t reset_code) = 0;
 
-  virtual void OnLimit(Limit) {}
+  // Called at most once, when the call first meets a shard map or a redirect.
+  virtual std::unique_ptr<ShardSelector> MakeShardSelector() = 0;
   // Called before context() changes to `next`.
   virtual void OnLeaveContext(CallContext& /*next*/) {}
-  // Returns false if waiting for an unavailable shard would take resources from the other shards.
-  virtual bool HasRoomToWait() const { return true; }
 
-  // Must be called after request_body() has grown or ended. May call OnBackendDone().
-  void ContinueKeyScan() {
-    if (state_ == State::kAwaitingKey && (body.ended() || CanScanShardKey(body.unsent_bytes())))
-      RouteByKey();
-  }
   void OnTimer();
   void OnConnected();
   // `unreachable` is false if the backend is only at capacity.
@@ -270,14 +310,22 @@ class CallStateMachine : protected Http2Stream {
   bool is_lease_renewal() const {
     return method_ != nullptr && method_->method == etcd::Method::kLeaseKeepAlive;
   }
-  bool was_redirected() const { return response_ == Response::kRedirected; }
-  // Ends the call without another attempt.
-  void Fail(const CallFailure& failure);
+  bool was_redirected() const {
+    return response_ == Response::kRedirected || response_ == Response::kFrozen;
+  }
 
   Owner* owner_;
 
  private:
-  enum class Response : uint8_t { kNone, kStarted, kStartedWithError, kRedirected, kComplete };
+  // kRedirected is a redirect that names a shard. kFrozen is one that tells the call to wait.
+  enum class Response : uint8_t {
+    kNone,
+    kStarted,
+    kStartedWithError,
+    kRedirected,
+    kFrozen,
+    kComplete
+  };
 
   enum class Stall : uint8_t { kNone, kMovePending, kHandled };
 
@@ -292,27 +340,17 @@ class CallStateMachine : protected Http2Stream {
   RetryState::Verdict Decide(FailedAttempt attempt);
   void Proceed(RetryState::Verdict verdict, const FailedAttempt& attempt, std::string reason);
   void ResetLimitsIfStreamWasHealthy();
-  void Wait();
+  void Wait(State state, absl::Duration delay);
   void MoveOrRebalance();
   void SetTimer(absl::Duration delay);
   void CancelTimer();
-  bool IsQuorumMissing() const;
   void FailAfterRetries(const std::string& reason);
   absl::string_view hash_key() const;
 
-  void RouteByName(absl::string_view name);
-  void RouteByKey();
-  // Moves the call to the shard of its next attempt. Returns false if the caller must not start the
-  // attempt, because the call is waiting, has failed, or has been started in a new session slot.
-  bool EnterShard();
-  bool IsBoundToShard() const;
+  // Records what a redirect proves about the attempts so far, and continues the call if that is
+  // safe.
+  void OnRedirect(const etcd::ShardRedirect& redirect, const rpc::Outcome& outcome);
   void DropSessionSlot();
-  void AddShardHeaders();
-  void FollowRedirect(const etcd::ShardRedirect& redirect, const rpc::Outcome& outcome);
-  void WaitForShard();
-  void FailForLackOfRoom();
-  // Returns true if the backend may be waiting for another shard that has no leader.
-  bool MayAwaitOtherShard() const;
 
   CallContext* context_;
   const etcd::MethodInfo* const method_;
@@ -323,8 +361,8 @@ class CallStateMachine : protected Http2Stream {
   HeaderList headers_;
   RetryState retry_state_;
   std::optional<SessionPool::Slot> slot_;
-  std::unique_ptr<ShardRoute> shard_route_;  // Null until the call needs one.
-  bool needs_slot_ = false;                  // The call must request a slot in its next shard.
+  std::unique_ptr<ShardSelector> shard_selector_;  // Null until the call needs one.
+  bool needs_slot_ = false;  // The call must request a slot in its next shard.
   uint64_t attempt_count_ = 0;
   std::string last_failure_;
   State state_ = State::kIdle;
@@ -339,7 +377,6 @@ class CallStateMachine : protected Http2Stream {
   ActiveCall stats_;
   bool has_connected_ = false;
   bool has_advanced_ = false;
-  bool was_sent_elsewhere_ = false;  // The attempt ended with a redirect that names a shard.
   MonotonicTime attempt_start_time_;
   Response response_ = Response::kNone;
 };

@@ -90,7 +90,7 @@ void BackendCall::ReleaseStream(State state, uint32_t reset_code) {
 void BackendCall::OnRequestBodyChanged() {
   StartLatencyTimer();
   if (is_open()) connection_->session().Resume(this);
-  ContinueKeyScan();
+  if (is_awaiting_key()) ContinueKeyScan(*this);
 }
 
 void BackendCall::Preempt() {

@@ -10,6 +10,7 @@
 #include "balancer/failover/call_state_machine.h"
 #include "balancer/proxy/connection_pool.h"
 #include "balancer/proxy/worker.h"
+#include "balancer/sharding/shard_router.h"
 #include "common/base/monotonic_time.h"
 
 namespace synod::balancer {
@@ -63,6 +64,7 @@ class BackendCall final : public CallStateMachine, private ConnectionPool::Waite
   }
   bool SendRequest() override { return connection_->Submit(request_headers(), this); }
   void ReleaseStream(State state, uint32_t reset_code) override;
+  std::unique_ptr<ShardSelector> MakeShardSelector() override { return MakeShardRouter(this); }
   void OnLeaveContext(CallContext& next) override;
   bool HasRoomToWait() const override;
   void OnData(absl::string_view bytes) override;

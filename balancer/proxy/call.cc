@@ -305,7 +305,7 @@ void Call::Fail(CallFailure failure) {
   }
   if (pool_.shard_map() != nullptr && failure.code == absl::StatusCode::kUnavailable &&
       !is_draining_ && uses_one_shard())
-    failure.reason = absl::StrCat("shard ", backend_->pool().shard_name(), ": ", failure.reason);
+    failure.reason = absl::StrCat("shard ", ShardName(backend_->pool()), ": ", failure.reason);
   RecordCompletion(failure.code);
   HeaderList headers;
   if (!response_started()) {

@@ -4,6 +4,8 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
+#include "balancer/sharding/shard_key.h"
+#include "balancer/sharding/shard_router.h"
 #include "common/base/bytes.h"
 #include "common/base/random.h"
 #include "common/etcd/metadata.h"
@@ -53,7 +55,7 @@ void ForwardedCall::Begin() {
     backend_->request_headers().Add(etcd::kLockLeaseKey, absl::StrCat(RandomNumber() >> 1 | 1),
                                     /*never_index=*/true);
   }
-  backend_->StartInShard();
+  StartInShard(*backend_);
 }
 
 void ForwardedCall::RequireRevision() {
@@ -194,7 +196,7 @@ void ForwardedCall::OnResponseData(absl::string_view bytes) {
     if (!origin_.empty()) {
       delivered_ = std::make_unique<DeliveredPrefix>();
       delivered_->Add(response_body().unsent_bytes());
-      backend_->StayInShard();
+      StayInShard(*backend_);
       backend_->OnResponseAdvanced();
     }
     Commit(held_headers_, /*end_stream=*/false);

@@ -21,8 +21,11 @@ class InternalCall final : private BackendCall::Owner {
   InternalCall(PoolContext* pool, HeaderList headers, std::string message, absl::Duration max_wait,
                Callback on_done);
 
-  // See CallStateMachine::ContinueFrom(). Must precede Start().
-  void ContinueFrom(const CallStateMachine& original) { call_.ContinueFrom(original); }
+  // See CallStateMachine::ContinueFrom() and InheritShardRoute(). Must precede Start().
+  void ContinueFrom(const CallStateMachine& original) {
+    call_.ContinueFrom(original);
+    InheritShardRoute(call_, original);
+  }
 
   // Calls `on_done` once unless the call is canceled, possibly before returning.
   void Start() { call_.Start(); }

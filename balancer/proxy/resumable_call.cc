@@ -6,6 +6,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "balancer/sharding/shard_router.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/grpc_headers.h"
 
@@ -28,7 +29,7 @@ bool ResumableCall::IsRejectedResumption(std::optional<absl::StatusCode> code) {
 void ResumableCall::Begin() {
   MakeResumable(*backend_);
   PrepareRetry();
-  backend_->StartInShard();
+  StartInShard(*backend_);
 }
 
 void ResumableCall::OnRequestData(absl::string_view bytes) {
@@ -65,7 +66,7 @@ void ResumableCall::PrepareRetry() {
 }
 
 void ResumableCall::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
-  backend_->StayInShard();  // Only this shard can tell at which revision to continue elsewhere.
+  StayInShard(*backend_);  // Only this shard can tell at which revision to continue elsewhere.
   if (!response_started()) return StartResponse(headers, end_stream);
   if (!end_stream) return;
   // The client already has response headers, so a trailers-only response must become trailers.

@@ -17,6 +17,7 @@
 #include "balancer/proxy/flow_window.h"
 #include "balancer/proxy/proxy.h"
 #include "balancer/proxy/session_broker.h"
+#include "balancer/sharding/shard_router.h"
 #include "common/grpc/server_call.h"
 #include "common/http/server/server_connection.h"
 
@@ -39,10 +40,10 @@ struct PoolContext : CallContext {
   // loses its connections and backends.
   void SetView(const View& new_view, const BackendTls& tls);
 
-  // See CallContext::FindShard(). Every shard in shard_map() has a context. The pointer is valid
+  // See FindShardContext(). Every shard in shard_map() has a context. The pointer is valid
   // until control returns to the event loop, and for as long as the context has a BackendCall.
   PoolContext* FindShard(absl::string_view name) const {
-    return static_cast<PoolContext*>(CallContext::FindShard(name));
+    return static_cast<PoolContext*>(FindShardContext(*this, name));
   }
 
   // Must be called periodically. Finds stalled calls, and frees unused connections and shards.

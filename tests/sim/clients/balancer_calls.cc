@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "balancer/control/backend_monitor.h"
 #include "balancer/failover/call_result.h"
+#include "balancer/sharding/shard_router.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/methods.h"
 #include "common/grpc/grpc_headers.h"
@@ -127,6 +128,10 @@ class Balancer::Call final : private balancer::CallStateMachine::Owner,
   }
 
   void ReleaseStream(State, uint32_t) override { ++stream_id_; }
+
+  std::unique_ptr<balancer::ShardSelector> MakeShardSelector() override {
+    return balancer::MakeShardRouter(this);
+  }
 
   // Every response consists of one block of headers. Its message is passed in `reply_`.
   void OnData(absl::string_view) override {}

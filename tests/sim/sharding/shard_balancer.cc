@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "balancer/failover/call_result.h"
 #include "balancer/policies/policy.h"
+#include "balancer/sharding/shard_router.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/grpc/message_reader.h"
@@ -84,7 +85,7 @@ class ShardBalancer::Call final : private balancer::CallStateMachine::Owner,
         done_(std::move(done)) {}
 
   uint64_t id() const { return id_; }
-  Pool& pool() const { return host_.PoolOf(context().shard_name()); }
+  Pool& pool() const { return host_.PoolOf(balancer::ShardName(context())); }
 
   void CloseStreamIfBroken() {
     if (is_open() && (!node_->running() || node_->boot_id() != node_boot_id_))
@@ -147,6 +148,10 @@ class ShardBalancer::Call final : private balancer::CallStateMachine::Owner,
   }
 
   void ReleaseStream(State, uint32_t) override { ++stream_id_; }
+
+  std::unique_ptr<balancer::ShardSelector> MakeShardSelector() override {
+    return balancer::MakeShardRouter(this);
+  }
 
   // Every response consists of one block of headers. Its message is passed in `reply_`.
   void OnData(absl::string_view) override {}
@@ -320,7 +325,8 @@ std::shared_ptr<ShardBalancer::Call> ShardBalancer::NewCall(Pool& pool,
 
 void ShardBalancer::StartCall(std::shared_ptr<KeyOperation> operation, absl::Duration timeout,
                               ReplyCallback done) {
-  NewCall(PoolOf(etcd::kRootShard), std::move(operation), timeout, std::move(done))->StartInShard();
+  balancer::StartInShard(
+      *NewCall(PoolOf(etcd::kRootShard), std::move(operation), timeout, std::move(done)));
 }
 
 // Takes the place of the proxy's SessionBroker. No secret is proposed twice (see LogChecker).

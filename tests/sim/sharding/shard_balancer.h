@@ -1,7 +1,7 @@
-// The balancer of a sharded run. The production call state machine routes each call, follows its
-// redirects, and decides when a write may leave its shard or session. Each shard has a production
-// router and session pool. Unlike clients/balancer.h, this class reads the views directly from the
-// nodes.
+// The balancer of a sharded run. The production shard router routes each call and follows its
+// redirects, and the production call state machine decides when a write may leave its shard or
+// session. Each shard has a production router and session pool. Unlike clients/balancer.h, this
+// class reads the views directly from the nodes.
 //
 // Not thread-safe. Owned by a single run.
 #ifndef SYNOD_TESTS_SIM_SHARDING_SHARD_BALANCER_H_

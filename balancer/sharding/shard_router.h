@@ -1,0 +1,45 @@
+// Routes calls to the shards of a cluster. A call starts in the root's context. The router finds
+// the call's key (shard_key.h), chooses the shard of each attempt (shard_route.h), follows
+// redirects, and waits while a range is frozen. gRPC Watch streams use watch_multiplexer.h instead.
+//
+// A routing mistake costs only a redirect. Nodes decide which keys they serve, and
+// CallStateMachine decides whether a write may leave its shard.
+//
+// Deterministic and not thread-safe. The proxy and the simulator both run this code.
+#ifndef SYNOD_BALANCER_SHARDING_SHARD_ROUTER_H_
+#define SYNOD_BALANCER_SHARDING_SHARD_ROUTER_H_
+
+#include <memory>
+
+#include "absl/strings/string_view.h"
+#include "balancer/failover/call_state_machine.h"
+
+namespace synod::balancer {
+
+// Returns the name of the shard that `context` serves. An unsharded cluster is its own root.
+absl::string_view ShardName(const CallContext& context);
+// Returns the context of the named shard in the same cluster as `context`, or null if there is
+// none.
+CallContext* FindShardContext(const CallContext& context, absl::string_view name);
+
+// Implements CallStateMachine::MakeShardSelector(). The functions below require that their calls
+// use this implementation.
+std::unique_ptr<ShardSelector> MakeShardRouter(CallStateMachine* call);
+
+// Starts a client's call in the shard that serves it, which may require waiting for the start of
+// the request. Without shards, this amounts to call.StartInSession(). May end the call before
+// returning. Preconditions: the method is known, and the call is in the root's context.
+void StartInShard(CallStateMachine& call);
+
+// Must be called if the request grows or ends while call.is_awaiting_key(). May end the call.
+void ContinueKeyScan(CallStateMachine& call);
+
+// Keeps a call whose response has begun in its shard until that shard redirects it.
+void StayInShard(CallStateMachine& call);
+
+// Routes `call`, which has not started yet, by the key and the redirects of `original`.
+void InheritShardRoute(CallStateMachine& call, const CallStateMachine& original);
+
+}  // namespace synod::balancer
+
+#endif  // SYNOD_BALANCER_SHARDING_SHARD_ROUTER_H_
