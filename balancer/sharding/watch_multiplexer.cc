@@ -22,10 +22,6 @@ constexpr size_t kMaxWatchRequestOverhead = 1024 * kFieldOverheadBytes;
 // Limits how far the multiplexer reads ahead to find requests that need not wait.
 constexpr size_t kMaxQueuedWatchRequestBytes = 64 << 10;
 
-constexpr size_t kMaxPrefetches = 128;
-constexpr size_t kMaxPrefetchedBytes = 256 << 10;
-constexpr int64_t kDiscardedPrefetch = kAllWatchers;  // No watcher has this ID.
-
 constexpr absl::Duration kMinWatcherRetryDelay = absl::Milliseconds(5);
 constexpr absl::Duration kMaxWatcherRetryDelay = absl::Milliseconds(250);
 // A shard that does not accept a watcher for this long counts as unavailable.
@@ -77,8 +73,7 @@ class WatchMultiplexer::ShardResumer final : public Resumer {
 };
 
 struct WatchMultiplexer::ShardStream {
-  // kObsolete: the backend stream has completed a replay, which was its only purpose, or is in the
-  // middle of a large response that the client must not receive.
+  // kObsolete: the backend stream has completed a replay, which was its only purpose.
   enum class State : uint8_t { kClosed, kOpen, kObsolete };
 
   ShardStream(WatchMultiplexer* owner, std::string name)
@@ -100,7 +95,6 @@ struct WatchMultiplexer::ShardStream {
   struct Attempt {
     std::string requests{};  // Not yet taken by the owner.
     bool needs_progress = false;
-    bool has_prefetched = false;
     std::list<int64_t> unconfirmed{};  // The watchers that await a confirmation, in request order.
     std::string blocked_responses{};
   };
@@ -165,7 +159,6 @@ void WatchMultiplexer::Proceed() {
   for (const int64_t id : std::exchange(progress_due_, {}))
     Respond(id, watchers_.at(id).request.start_revision() - 1, {});
   while (!creation_ && !requests_.empty() && TryHandleRequest(requests_.front())) PopRequest();
-  SendPrefetches();
   BypassBlockedShard();
 }
 
@@ -214,7 +207,6 @@ bool WatchMultiplexer::TryHandleRequest(const etcdserverpb::WatchRequest& reques
 
 bool WatchMultiplexer::TryCreate(const etcdserverpb::WatchCreateRequest& request) {
   const int64_t id = IdFor(request);
-  if (!prefetches_.empty() && prefetches_.front().watcher.id() != id) DiscardPrefetches();
   if (const auto found = watchers_.find(id); found != watchers_.end()) {
     if (found->second.is_canceling) return false;
     RejectCreation("mvcc: duplicate watch ID provided on the WatchStream");
@@ -222,7 +214,7 @@ bool WatchMultiplexer::TryCreate(const etcdserverpb::WatchCreateRequest& request
     RejectCreation("synod-balancer: the watch ID -1 is reserved for progress notifications");
   } else {
     creation_ = Creation{.id = id, .has_automatic_id = request.watch_id() == 0};
-    prefetches_.empty() ? AddWatcher(request, id) : CommitPrefetch();
+    AddWatcher(request, id);
   }
   return true;
 }
@@ -299,80 +291,6 @@ bool WatchMultiplexer::has_queued_progress_request() const {
 
 bool WatchMultiplexer::accepts_requests() const {
   return request_bytes_ < kMaxQueuedWatchRequestBytes;
-}
-
-// --- Prefetching ---------------------------------------------------------------------------------
-
-void WatchMultiplexer::SendPrefetches() {
-  if (prefetches_.empty()) next_prefetch_id_ = next_watch_id_;
-  const auto is_used = [this](int64_t id) {
-    return id == kAllWatchers || watchers_.contains(id) || FindPrefetch(id) != nullptr;
-  };
-  while (prefetches_.size() < std::min(prefetch_window_, requests_.size())) {
-    const etcdserverpb::WatchRequest& request = requests_[prefetches_.size()];
-    const int64_t id = request.create_request().watch_id();
-    if (!request.has_create_request() || (id != 0 && is_used(id)) ||
-        MemoryUsageOf(request.create_request()) > kMaxQueuedWatchRequestBytes)
-      return;
-    Watcher watcher{.request = request.create_request(), .progress_requests = progress_requests_};
-    ChooseShard(watcher);
-    const auto found = streams_.find(watcher.shard);
-    if (found == streams_.end()) return;
-    ShardStream& stream = *found->second;
-    if (stream.state != ShardStream::State::kOpen || stream.responses.is_replaying()) return;
-    if (id == 0) {
-      while (is_used(next_prefetch_id_)) ++next_prefetch_id_;
-      watcher.request.set_watch_id(next_prefetch_id_);
-    }
-    watcher.stream = &stream;
-    stream.attempt.has_prefetched = true;
-    stream.attempt.unconfirmed.push_back(watcher.id());
-    stream.attempt.requests += CreateFrame(watcher.request, /*is_restored=*/false);
-    watcher_bytes_ += MemoryUsageOf(watcher.request);
-    prefetches_.push_back({.watcher = std::move(watcher)});
-  }
-}
-
-WatchMultiplexer::Prefetch* WatchMultiplexer::FindPrefetch(int64_t id) {
-  for (Prefetch& prefetch : prefetches_) {
-    if (prefetch.watcher.id() == id) return &prefetch;
-  }
-  return nullptr;
-}
-
-void WatchMultiplexer::HoldResponse(Prefetch& prefetch, absl::string_view message) {
-  prefetched_bytes_ += message.size();
-  if (prefetched_bytes_ > kMaxPrefetchedBytes) return DiscardPrefetches();
-  prefetch.responses.emplace_back(message);
-}
-
-void WatchMultiplexer::CommitPrefetch() {
-  Prefetch prefetch = std::move(prefetches_.front());
-  prefetches_.pop_front();
-  const int64_t id = prefetch.watcher.id();
-  ShardStream& stream = *prefetch.watcher.stream;
-  watchers_[id] = std::move(prefetch.watcher);
-  stream.watchers.insert(id);
-  // The responses are handled as if they arrived now.
-  if (!prefetch.responses.empty()) stream.attempt.unconfirmed.push_front(id);
-  for (const std::string& message : prefetch.responses) {
-    prefetched_bytes_ -= message.size();
-    if (OnResponse(stream, message, /*is_complete=*/true) != MessageAction::kForward) continue;
-    AddGrpcPrefix(message.size(), responses_);
-    responses_ += message;
-  }
-}
-
-// A node handles requests in order, so the IDs can be used again at once.
-void WatchMultiplexer::DiscardPrefetches() {
-  for (const Prefetch& prefetch : std::exchange(prefetches_, {})) {
-    const Watcher& watcher = prefetch.watcher;
-    std::ranges::replace(watcher.stream->attempt.unconfirmed, watcher.id(), kDiscardedPrefetch);
-    watcher.stream->attempt.requests += CancelFrame(watcher.id());
-    watcher_bytes_ -= MemoryUsageOf(watcher.request);
-  }
-  prefetch_window_ = 0;
-  prefetched_bytes_ = 0;
 }
 
 // --- Watchers ------------------------------------------------------------------------------------
@@ -509,12 +427,6 @@ void WatchMultiplexer::OnUnavailable(const std::set<int64_t>& ids, const CallFai
 
 // --- Backend streams -----------------------------------------------------------------------------
 
-void WatchMultiplexer::ResetAttempt(ShardStream& stream) {
-  const auto is_lost = [&](const Prefetch& prefetch) { return prefetch.watcher.stream == &stream; };
-  if (std::ranges::any_of(prefetches_, is_lost)) DiscardPrefetches();
-  stream.attempt = {};
-}
-
 bool WatchMultiplexer::has_stream_change(bool opens) const {
   return std::ranges::any_of(streams_, [opens](const auto& entry) {
     return entry.second->needs_change() && entry.second->watchers.empty() != opens;
@@ -527,7 +439,7 @@ std::optional<WatchMultiplexer::StreamChange> WatchMultiplexer::TakeStreamChange
     const bool opens = !stream->watchers.empty();
     if (!stream->needs_change() || (!opens && !closes_idle_streams)) continue;
     stream->state = opens ? ShardStream::State::kOpen : ShardStream::State::kClosed;
-    ResetAttempt(*stream);
+    stream->attempt = {};
     return StreamChange{shard, opens};
   }
   return std::nullopt;
@@ -536,7 +448,7 @@ std::optional<WatchMultiplexer::StreamChange> WatchMultiplexer::TakeStreamChange
 std::string WatchMultiplexer::Restart(const std::string& shard, HeaderList& headers) {
   ShardStream& stream = *streams_.at(shard);
   stream.state = ShardStream::State::kOpen;
-  ResetAttempt(stream);
+  stream.attempt = {};
   stream.responses.Restart(headers);
   for (const int64_t id : stream.watchers) watchers_.at(id).is_active = false;
 
@@ -578,7 +490,7 @@ std::string WatchMultiplexer::TakeRequests(const std::string& shard) {
 void WatchMultiplexer::OnShardFailed(const std::string& shard, const CallFailure& failure) {
   ShardStream& stream = *streams_.at(shard);
   stream.state = ShardStream::State::kClosed;
-  ResetAttempt(stream);
+  stream.attempt = {};
   stream.failure = failure;
   stream.failure->reason = absl::StrCat("shard ", shard, ": ", failure.reason);
   if (&stream == mid_response_stream_) failure_ = stream.failure;
@@ -613,15 +525,7 @@ void WatchMultiplexer::ReleaseResponse() {
     max_bytes = stream->held_bytes();
     mid_response_stream_ = stream.get();
   }
-  if (mid_response_stream_ == nullptr) return;
-  ShardStream& stream = *mid_response_stream_;
-  const size_t previous_size = responses_.size();
-  stream.responses.ReleaseResponse(responses_);
-  if (stream.state != ShardStream::State::kObsolete) return;
-  // The response turned out to belong to a prefetch.
-  responses_.resize(previous_size);
-  stream.responses = ResumableStream(std::make_unique<ShardResumer>(this, &stream));
-  mid_response_stream_ = nullptr;
+  if (mid_response_stream_ != nullptr) mid_response_stream_->responses.ReleaseResponse(responses_);
 }
 
 MessageAction WatchMultiplexer::OnResponse(ShardStream& stream, absl::string_view message,
@@ -632,20 +536,13 @@ MessageAction WatchMultiplexer::OnResponse(ShardStream& stream, absl::string_vie
     return FailToResume(stream, "a response is malformed");
   const int64_t revision = HeaderRevision(response_);
   stream.max_revision = std::max(stream.max_revision, revision);
-  if (response_.created()) return OnCreated(stream, message);
+  if (response_.created()) return OnCreated(stream);
   if (response_.watch_id() == kAllWatchers) return OnProgress(stream);
 
   const auto found = watchers_.find(response_.watch_id());
   if (found == watchers_.end() || found->second.stream != &stream || !found->second.is_active) {
     // A node may cancel a watcher twice if the watcher's large revision fails.
-    if (has_events && !stream.attempt.has_prefetched)
-      return FailToResume(stream, "a watcher is unknown");
-    // Until a prefetch is confirmed, responses with its ID belong to a discarded one.
-    Prefetch* const prefetch = FindPrefetch(response_.watch_id());
-    if (prefetch != nullptr && prefetch->watcher.stream == &stream && !prefetch->responses.empty())
-      is_complete && !response_.fragment() ? HoldResponse(*prefetch, message) : DiscardPrefetches();
-    if (!is_complete) stream.state = ShardStream::State::kObsolete;
-    return MessageAction::kDrop;
+    return has_events ? FailToResume(stream, "a watcher is unknown") : MessageAction::kDrop;
   }
   Watcher& watcher = found->second;
   if (response_.canceled()) return OnCanceled(watcher);
@@ -656,14 +553,13 @@ MessageAction WatchMultiplexer::OnResponse(ShardStream& stream, absl::string_vie
   return MessageAction::kForward;
 }
 
-MessageAction WatchMultiplexer::OnCreated(ShardStream& stream, absl::string_view message) {
-  if (stream.attempt.unconfirmed.empty()) return FailToResume(stream, "a watcher is unknown");
-  const int64_t id = stream.attempt.unconfirmed.front();
-  stream.attempt.unconfirmed.pop_front();
-  if (!watchers_.contains(id)) {
-    if (Prefetch* const prefetch = FindPrefetch(id)) HoldResponse(*prefetch, message);
-    return MessageAction::kDrop;
-  }
+MessageAction WatchMultiplexer::OnCreated(ShardStream& stream) {
+  // A rejection has no watch ID, so responses are matched with requests by their order.
+  std::list<int64_t>& unconfirmed = stream.attempt.unconfirmed;
+  if (unconfirmed.empty() || !watchers_.contains(unconfirmed.front()))
+    return FailToResume(stream, "a watcher is unknown");
+  const int64_t id = unconfirmed.front();
+  unconfirmed.pop_front();
   Watcher& watcher = watchers_.at(id);
   if (response_.canceled()) return OnCanceled(watcher);
   watcher.is_active = true;
@@ -673,7 +569,6 @@ MessageAction WatchMultiplexer::OnCreated(ShardStream& stream, absl::string_view
   if (watcher.request.start_revision() == 0) watcher.AdvanceTo(HeaderRevision(response_) + 1);
   if (creation_->has_automatic_id) next_watch_id_ = id + 1;
   creation_.reset();
-  prefetch_window_ = std::min(prefetch_window_ + 1, kMaxPrefetches);
   return MessageAction::kForward;
 }
 
@@ -705,10 +600,10 @@ MessageAction WatchMultiplexer::OnCanceled(Watcher& watcher) {
 // The Go client applies a notification for the stream to every watcher, even backward.
 MessageAction WatchMultiplexer::OnProgress(ShardStream& stream) {
   const bool is_checkpoint = response_.fragment();
-  const bool covers_all = stream.watchers.size() == watchers_.size() && prefetches_.empty() &&
+  const bool covers_all = stream.watchers.size() == watchers_.size() &&
                           !stream.responses.is_replaying() && !has_queued_progress_request() &&
                           std::ranges::all_of(stream.attempt.unconfirmed, [this](int64_t id) {
-                            return !watchers_.contains(id) || is_new(watchers_.at(id));
+                            return creation_ && creation_->id == id;
                           });
   for (const int64_t id : stream.watchers) {
     Watcher& watcher = watchers_.at(id);
@@ -745,8 +640,7 @@ size_t WatchMultiplexer::held_response_bytes() const {
 }
 
 size_t WatchMultiplexer::buffered_bytes() const {
-  size_t bytes =
-      request_bytes_ + watcher_bytes_ + prefetched_bytes_ + request_reader_.buffered_bytes();
+  size_t bytes = request_bytes_ + watcher_bytes_ + request_reader_.buffered_bytes();
   for (const auto& [shard, stream] : streams_) {
     bytes += stream->responses.held_response_bytes() + stream->attempt.requests.size() +
              stream->attempt.blocked_responses.size();

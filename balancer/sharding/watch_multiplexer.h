@@ -6,7 +6,7 @@
 // Invariants:
 //   - A watcher exists on at most one backend stream, and continues exactly where it left off.
 //   - Creations take effect one at a time, so confirmations are in request order and no shard's
-//     events wait for another shard's confirmation. Prefetching only saves their round trips.
+//     events wait for another shard's confirmation.
 //   - While the client has a part of a response, it receives nothing but the rest of that response.
 //
 // The class makes no callbacks. After each input, the owner must act on all outputs.
@@ -24,7 +24,6 @@
 #include <set>
 #include <string>
 #include <utility>
-#include <vector>
 
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
@@ -118,12 +117,6 @@ class WatchMultiplexer {
     int64_t id;
     bool has_automatic_id;
   };
-  // A queued creation that was sent before its turn, with a predicted ID. The client has not
-  // seen it, so it can be discarded at any time.
-  struct Prefetch {
-    Watcher watcher;
-    std::vector<std::string> responses{};  // The first one confirms or rejects the watcher.
-  };
 
   // Does the work that had to wait for the client or for the end of a response.
   void Proceed();
@@ -139,13 +132,6 @@ class WatchMultiplexer {
   // Returns true if `request`, which follows the examined requests, needs no further handling.
   bool TryBypass(const etcdserverpb::WatchRequest& request, const ShardStream* blocked);
   bool has_queued_progress_request() const;
-
-  void SendPrefetches();
-  Prefetch* FindPrefetch(int64_t id);
-  void HoldResponse(Prefetch& prefetch, absl::string_view message);
-  void CommitPrefetch();     // Turns the first prefetch into a watcher and handles its responses.
-  void DiscardPrefetches();  // Their requests stay in the queue.
-  void ResetAttempt(ShardStream& stream);
 
   void AddWatcher(etcdserverpb::WatchCreateRequest request, int64_t id);
   void ChooseShard(Watcher& watcher) const;
@@ -164,7 +150,7 @@ class WatchMultiplexer {
   void Read(ShardStream& stream, absl::string_view bytes);
   // These methods handle the message whose envelope is in `response_`.
   MessageAction OnResponse(ShardStream& stream, absl::string_view message, bool is_complete);
-  MessageAction OnCreated(ShardStream& stream, absl::string_view message);
+  MessageAction OnCreated(ShardStream& stream);
   MessageAction OnCanceled(Watcher& watcher);
   MessageAction OnProgress(ShardStream& stream);
   MessageAction FailToResume(const ShardStream& stream, absl::string_view reason);
@@ -184,12 +170,6 @@ class WatchMultiplexer {
   std::set<int64_t> waiting_;       // The watchers that are on no backend stream.
   std::set<int64_t> progress_due_;  // The watchers that need a notification of their own.
   std::optional<Creation> creation_;
-  // One for each of the first `requests_`. Their IDs are distinct and not in `watchers_`.
-  std::deque<Prefetch> prefetches_;
-  // Grows with each confirmation and is reset by a discard, which limits the wasted work.
-  size_t prefetch_window_ = 0;
-  size_t prefetched_bytes_ = 0;  // The size of the responses in `prefetches_`.
-  int64_t next_prefetch_id_ = 0;
   std::map<std::string, std::unique_ptr<ShardStream>> streams_;
   ShardStream* mid_response_stream_ = nullptr;  // See mid_response_shard().
   size_t request_bytes_ = 0;                    // The size of `requests_`.

@@ -205,13 +205,12 @@ TEST_F(WatchMultiplexerTest, ProgressBypassesCreationInAnotherShardWithoutCoveri
   Send(Create("key: 'b'") + Create("key: 'c'"));
   for (int i = 0; i < 1000; ++i) Send(progress_request_);
   EXPECT_TRUE(multiplexer_->accepts_requests());
-  EXPECT_EQ(RequestsTo("root"), Create("key: 'c' watch_id: 2") + progress_request_);
-  EXPECT_EQ(Receive("root", Created(2, 10) + Response(-1, 11)), Response(0, 11));
+  EXPECT_EQ(RequestsTo("root"), progress_request_);
+  EXPECT_EQ(Receive("root", Response(-1, 11)), Response(0, 11));
 
   multiplexer_->OnShardFailed("s1", {});
   multiplexer_->TakeResponses();
-  EXPECT_EQ(RequestsTo("root"),
-            Request("cancel_request { watch_id: 2 }") + Create("key: 'c' watch_id: 1"));
+  EXPECT_EQ(RequestsTo("root"), Create("key: 'c' watch_id: 1"));
   EXPECT_EQ(Receive("root", Response(-1, 12)), Response(0, 12));
   Receive("root", Created(1, 12));
   EXPECT_EQ(RequestsTo("root"), progress_request_);
@@ -279,51 +278,6 @@ TEST_F(WatchMultiplexerTest, AdoptsStreamThatWasOpenedWithoutShards) {
   EXPECT_EQ(RequestsTo("s1"), Restore("key: 'b' start_revision: 16"));
   EXPECT_EQ(RequestsTo("root"),
             Restore("key: 'a' watch_id: 1 start_revision: 11") + Create("key: 'c' watch_id: 2"));
-}
-
-class WatchPrefetchTest : public WatchMultiplexerTest {
- protected:
-  // Leaves watcher 3 confirmed by the root, behind watcher 2, which s1 has not confirmed.
-  void SetUp() override {
-    WatchBothShards();
-    Send(Create("key: 'b'") + Create("key: 'c'"));
-    EXPECT_EQ(RequestsTo("root"), create_);
-    EXPECT_EQ(Receive("root", Created(3, 10)), "");
-  }
-
-  const std::string create_ = Create("key: 'c' watch_id: 3");
-  const std::string cancel_ = Request("cancel_request { watch_id: 3 }");
-};
-
-TEST_F(WatchPrefetchTest, HoldsOnlyResponsesOfPrefetchedWatcher) {
-  EXPECT_EQ(Receive("root", Events(3, 11) + Events(0, 11)), Events(0, 11));
-  EXPECT_EQ(Receive("s1", Created(2, 20)), Created(2, 20) + Created(3, 10) + Events(3, 11));
-}
-
-TEST_F(WatchPrefetchTest, StartsOverIfResponsesExceedLimit) {
-  for (int revision = 11; revision < 21; ++revision) {
-    EXPECT_EQ(Receive("root", Events(3, revision, 100'000)), "");
-    EXPECT_LT(multiplexer_->buffered_bytes(), 300'000);
-  }
-  EXPECT_EQ(Receive("s1", Created(2, 20)), Created(2, 20));
-  EXPECT_EQ(RequestsTo("root"), cancel_ + create_);
-  EXPECT_EQ(Receive("root", Events(3, 21) + Response(3, 21, "canceled: true") + Created(3, 21)),
-            Created(3, 21));
-}
-
-TEST_F(WatchPrefetchTest, StartsOverIfResponseIsFragmented) {
-  EXPECT_EQ(Receive("root", Events(3, 11, 1, /*is_fragment=*/true)), "");
-  EXPECT_EQ(Receive("s1", Created(2, 20)), Created(2, 20));
-  EXPECT_EQ(RequestsTo("root"), cancel_ + create_);
-  EXPECT_EQ(Receive("root", Events(3, 11) + Events(0, 11)), Events(0, 11));
-}
-
-TEST_F(WatchPrefetchTest, ReopensStreamInsteadOfReleasingResponse) {
-  Receive("root", Events(3, 11, 50'000).substr(0, 30'000));
-  multiplexer_->ReleaseResponse();
-  EXPECT_EQ(Receive("s1", Created(2, 20)), Created(2, 20));
-  EXPECT_EQ(RequestsTo("root"), Restore("key: 'a' start_revision: 11") + create_);
-  EXPECT_EQ(Receive("root", Created(0, 11) + Created(3, 11)), Created(3, 11));
 }
 
 // Runs the multiplexer between two model nodes and a client that checks every response. Every
@@ -519,9 +473,9 @@ class WatchPipelineTest : public WatchMultiplexerTest {
   int64_t etcd_next_id_ = 0;
 };
 
-TEST_F(WatchPipelineTest, CreatesAndMovesManyWatchersInFewRoundTrips) {
+TEST_F(WatchPipelineTest, CreatesOneWatcherPerRoundTripAndMovesAllAtOnce) {
   for (int i = 0; i < 1000; ++i) Watch(i % 2 == 0 ? "a" : "b");
-  ExpectCompleteAfter(16);
+  ExpectCompleteAfter(1000);
   MoveRange();
   ExpectCompleteAfter(2);
   EXPECT_EQ(nodes_.at("root").watchers.size(), 1000);
