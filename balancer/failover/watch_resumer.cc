@@ -12,7 +12,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "balancer/failover/resumers.h"
-#include "balancer/failover/watch_envelope.h"
+#include "balancer/failover/watch_state.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/response_origin.h"
 #include "common/etcd/watch_redirect.h"

@@ -6,7 +6,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
-#include "balancer/failover/watch_envelope.h"
+#include "balancer/failover/watch_state.h"
 #include "common/base/check.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/watch_redirect.h"

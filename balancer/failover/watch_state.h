@@ -1,8 +1,8 @@
 // Reads a WatchResponse without parsing its events.
 //
 // Thread safety: all functions are stateless.
-#ifndef SYNOD_BALANCER_FAILOVER_WATCH_ENVELOPE_H_
-#define SYNOD_BALANCER_FAILOVER_WATCH_ENVELOPE_H_
+#ifndef SYNOD_BALANCER_FAILOVER_WATCH_STATE_H_
+#define SYNOD_BALANCER_FAILOVER_WATCH_STATE_H_
 
 #include <algorithm>
 #include <cstdint>
@@ -55,4 +55,4 @@ struct PartialWatchResponse {
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_FAILOVER_WATCH_ENVELOPE_H_
+#endif  // SYNOD_BALANCER_FAILOVER_WATCH_STATE_H_
