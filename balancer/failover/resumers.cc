@@ -12,6 +12,11 @@
 namespace synod::balancer {
 namespace {
 
+void AppendFrame(absl::string_view message, std::string& frames) {
+  AddGrpcPrefix(message.size(), frames);
+  frames.append(message.data(), message.size());
+}
+
 // Relies on nodes responding to renewals in order.
 class KeepAliveResumer final : public Resumer {
  public:
@@ -37,6 +42,9 @@ class KeepAliveResumer final : public Resumer {
   size_t state_bytes() const override { return state_bytes_; }
 
  private:
+  // Approximate memory use of a recorded request, in addition to its encoding.
+  static constexpr size_t kBytesPerRequest = 96;
+
   void Clear() override {
     pending_requests_.clear();
     state_bytes_ = 0;
@@ -89,11 +97,6 @@ class ObserveResumer final : public Resumer {
 };
 
 }  // namespace
-
-void Resumer::AppendFrame(absl::string_view message, std::string& frames) {
-  AddGrpcPrefix(message.size(), frames);
-  frames.append(message.data(), message.size());
-}
 
 std::unique_ptr<Resumer> MakeKeepAliveResumer() {
   return std::make_unique<KeepAliveResumer>();

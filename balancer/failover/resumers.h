@@ -51,10 +51,7 @@ class Resumer {
   bool is_redirected() const { return is_redirected_; }
 
  protected:
-  // Approximate memory use of a recorded request, in addition to its encoding.
-  static constexpr size_t kBytesPerRequest = 96;
-
-  static void AppendFrame(absl::string_view message, std::string& frames);
+  // Frees the recorded state.
   virtual void Clear() = 0;
 
   std::string error_;

@@ -6,7 +6,6 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
-#include "balancer/failover/watch_state.h"
 #include "common/base/check.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/watch_redirect.h"
@@ -29,19 +28,6 @@ constexpr absl::Duration kMaxWatcherWaitTime = absl::Seconds(10);
 
 // Every response without events is smaller, so the multiplexer can still drop it.
 constexpr size_t kMinReleasedResponseBytes = 16 << 10;
-
-size_t MemoryUsageOf(const etcdserverpb::WatchCreateRequest& request) {
-  constexpr size_t kOverheadBytes = 384;
-  return kOverheadBytes + request.key().size() + request.range_end().size() +
-         sizeof(int) * static_cast<size_t>(request.filters_size());
-}
-
-std::string CreateFrame(const etcdserverpb::WatchCreateRequest& create, bool is_restored) {
-  etcdserverpb::WatchRequest request;
-  *request.mutable_create_request() = create;
-  if (is_restored) etcd::MarkAsRestored(request);
-  return GrpcFrame(request);
-}
 
 std::string CancelFrame(int64_t id) {
   etcdserverpb::WatchRequest request;
@@ -101,10 +87,6 @@ struct WatchMultiplexer::ShardStream {
   Attempt attempt;
 };
 
-void WatchMultiplexer::Watcher::AdvanceTo(int64_t next_revision) {
-  request.set_start_revision(std::max(request.start_revision(), next_revision));
-}
-
 WatchMultiplexer::WatchMultiplexer(const HeaderList& headers,
                                    std::shared_ptr<const shardpb::ShardMap> map)
     : requires_leader_(RequiresLeader(headers)),
@@ -157,7 +139,7 @@ void WatchMultiplexer::Proceed() {
   }
   if (is_backlogged_ || failure_) return;
   for (const int64_t id : std::exchange(progress_due_, {}))
-    Respond(id, watchers_.at(id).request.start_revision() - 1, {});
+    Respond(id, watchers_.at(id).next_revision() - 1, {});
   while (!creation_ && !requests_.empty() && TryHandleRequest(requests_.front())) PopRequest();
   BypassBlockedShard();
 }
@@ -298,9 +280,11 @@ bool WatchMultiplexer::accepts_requests() const {
 void WatchMultiplexer::AddWatcher(etcdserverpb::WatchCreateRequest request, int64_t id) {
   request.set_watch_id(id);
   watcher_bytes_ += MemoryUsageOf(request);
-  watchers_[id] = {.request = std::move(request), .progress_requests = progress_requests_};
+  Watcher& watcher = watchers_[id];
+  watcher.request = std::move(request);
+  watcher.progress_requests = progress_requests_;
   waiting_.insert(id);
-  Dispatch(watchers_[id]);
+  Dispatch(watcher);
 }
 
 bool WatchMultiplexer::is_known(const std::string& shard) const {
@@ -310,8 +294,8 @@ bool WatchMultiplexer::is_known(const std::string& shard) const {
 void WatchMultiplexer::ChooseShard(Watcher& watcher) const {
   if (map_ != nullptr && map_->version() > watcher.map_version) {
     watcher.map_version = map_->version();
-    watcher.shard = std::string(etcd::ShardFor(etcd::FindRange(*map_, watcher.request.key()),
-                                               watcher.request.start_revision()));
+    watcher.shard = std::string(
+        etcd::ShardFor(etcd::FindRange(*map_, watcher.request.key()), watcher.next_revision()));
   }
 }
 
@@ -356,7 +340,7 @@ void WatchMultiplexer::End(Watcher& watcher, absl::string_view reason) {
     etcdserverpb::WatchResponse response;
     response.set_canceled(true);
     response.set_cancel_reason(std::string(reason));
-    Respond(watcher.id(), watcher.request.start_revision() - 1, std::move(response));
+    Respond(watcher.id(), watcher.next_revision() - 1, std::move(response));
   }
   Erase(watcher);
 }
@@ -453,37 +437,26 @@ std::string WatchMultiplexer::Restart(const std::string& shard, HeaderList& head
   for (const int64_t id : stream.watchers) watchers_.at(id).is_active = false;
 
   headers.RemoveIf([](absl::string_view name) {
-    return name == kOriginKey || name == "grpc-encoding" || name == "grpc-accept-encoding" ||
-           name == "content-length";
+    return name == "grpc-encoding" || name == "grpc-accept-encoding" || name == "content-length";
   });
-  headers.SetOrAdd(etcd::kWatchRedirectsKey, etcd::kMultiplexedWatch);
   // Any confirmed watcher proves that the token was valid, and may later move to this shard.
-  headers.SetOrAdd(etcd::kResumeWatchKey,
-                   absl::StrCat(watchers_.size() - (creation_ ? 1 : 0), "/0"));
-  if (stream.max_revision != 0)
-    headers.SetOrAdd(etcd::kMinRevisionKey, absl::StrCat(stream.max_revision),
-                     /*never_index=*/true);
+  SetResumeHeaders(etcd::kMultiplexedWatch, watchers_.size() - (creation_ ? 1 : 0), /*next_id=*/0,
+                   stream.max_revision, headers);
 
   if (!stream.responses.is_replaying()) {
     for (const int64_t id : stream.watchers) Send(watchers_.at(id));
     return TakeRequests(shard);
   }
   const PartialWatchResponse& partial = *stream.partial;
-  headers.Add(kOriginKey, etcd::FormatResponseOrigin(partial.origin), /*never_index=*/true);
-  etcdserverpb::WatchCreateRequest request = watchers_.at(partial.watch_id).request;
-  request.set_start_revision(partial.start_revision);
   stream.attempt.unconfirmed.push_back(partial.watch_id);
-  return CreateFrame(request, /*is_restored=*/true);
+  return CreateFrame(partial.Replay(watchers_.at(partial.watch_id), headers), /*is_restored=*/true);
 }
 
 std::string WatchMultiplexer::TakeRequests(const std::string& shard) {
   ShardStream& stream = *streams_.at(shard);
   if (stream.responses.is_replaying()) return {};
-  if (std::exchange(stream.attempt.needs_progress, false)) {
-    etcdserverpb::WatchRequest request;
-    request.mutable_progress_request();
-    stream.attempt.requests += GrpcFrame(request);
-  }
+  if (std::exchange(stream.attempt.needs_progress, false))
+    stream.attempt.requests += ProgressFrame();
   return std::exchange(stream.attempt.requests, {});
 }
 
@@ -547,7 +520,7 @@ MessageAction WatchMultiplexer::OnResponse(ShardStream& stream, absl::string_vie
   Watcher& watcher = found->second;
   if (response_.canceled()) return OnCanceled(watcher);
   if (!is_complete || response_.fragment())
-    stream.partial.emplace(response_, watcher.request.start_revision());
+    stream.partial.emplace(response_, watcher.next_revision());
   if (response_.fragment()) return MessageAction::kHold;
   watcher.AdvanceTo(revision + 1);
   return MessageAction::kForward;
@@ -566,7 +539,7 @@ MessageAction WatchMultiplexer::OnCreated(ShardStream& stream) {
   watcher.map_version = 0;
   watcher.wait_time = absl::ZeroDuration();
   if (!is_new(watcher)) return MessageAction::kDrop;
-  if (watcher.request.start_revision() == 0) watcher.AdvanceTo(HeaderRevision(response_) + 1);
+  if (watcher.next_revision() == 0) watcher.AdvanceTo(HeaderRevision(response_) + 1);
   if (creation_->has_automatic_id) next_watch_id_ = id + 1;
   creation_.reset();
   return MessageAction::kForward;

@@ -29,6 +29,7 @@
 #include "absl/time/time.h"
 #include "balancer/failover/call_state_machine.h"
 #include "balancer/failover/resumable_stream.h"
+#include "balancer/failover/watch_state.h"
 #include "common/etcd/shard_map.h"
 #include "common/grpc/message_reader.h"
 #include "common/http/header_list.h"
@@ -97,10 +98,7 @@ class WatchMultiplexer {
   struct ShardStream;
   class ShardResumer;
 
-  struct Watcher {
-    // `start_revision` is the next revision that the client needs, or 0 for a new watcher that
-    // starts at the current revision.
-    etcdserverpb::WatchCreateRequest request{};
+  struct Watcher : WatcherRecord {
     std::string shard = etcd::kRootShard;
     int64_t map_version = 0;        // The map that chose `shard`, until the shard has accepted.
     ShardStream* stream = nullptr;  // Null while the watcher is in `waiting_`.
@@ -108,9 +106,6 @@ class WatchMultiplexer {
     bool is_canceling = false;
     uint64_t progress_requests = 0;  // The value of `progress_requests_` at the last notification.
     absl::Duration wait_time{};
-
-    int64_t id() const { return request.watch_id(); }
-    void AdvanceTo(int64_t next_revision);
   };
   // The watcher whose creation the client awaits.
   struct Creation {
