@@ -275,8 +275,7 @@ void ConnectionPool::ConnectionGroup::OnOpenFailed(absl::string_view reason) {
   last_error_ = std::string(reason);
   // Try the other addresses that the name resolves to before backing off.
   if (dialer_.RecordFailure() && !waiters_.empty()) return dialer_.Dial();
-  backoff_.Increase();
-  next_connect_time_ = shared_.loop->now() + backoff_.delay();
+  next_connect_time_ = shared_.loop->now() + backoff_.Next();
   if (ConnectingCount() == 0)
     FailWaiters(/*unreachable=*/LiveConnectionCount() == 0,
                 LiveConnectionCount() == 0 ? last_error_ : StreamsExhaustedMessage());

@@ -8,10 +8,6 @@ namespace {
 // A call may have to visit the root, the previous owner and the owner.
 constexpr int kMaxImmediateRedirects = 3;
 
-// Most freezes are short, but each attempt of a write costs the shard a log entry.
-constexpr absl::Duration kMinShardBackoff = absl::Milliseconds(10);
-constexpr absl::Duration kMaxShardBackoff = absl::Milliseconds(500);
-
 }  // namespace
 
 absl::string_view ShardRoute::Target(const shardpb::ShardMap* map,
@@ -36,13 +32,12 @@ bool ShardRoute::is_looping() const {
 std::optional<absl::Duration> ShardRoute::NextWait(MonotonicTime now, absl::Duration max_wait) {
   if (!wait_start_time_) wait_start_time_ = now;
   if (now - *wait_start_time_ >= std::max(max_wait, kMinWaitLimit)) return std::nullopt;
-  backoff_ = std::clamp(backoff_ * 1.5, kMinShardBackoff, kMaxShardBackoff);
-  return backoff_;
+  return backoff_.Next();
 }
 
 void ShardRoute::ResetLimits() {
   redirect_count_ = 0;
-  backoff_ = absl::ZeroDuration();
+  backoff_.Reset();
   wait_start_time_.reset();
 }
 

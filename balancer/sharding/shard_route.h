@@ -13,6 +13,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "balancer/sharding/shard_key.h"
+#include "common/base/backoff.h"
 #include "common/base/monotonic_time.h"
 #include "common/etcd/shard_map.h"
 
@@ -41,7 +42,7 @@ class ShardRoute {
   std::optional<absl::Duration> NextWait(MonotonicTime now, absl::Duration max_wait);
   void ResetLimits();
   // Restarts the backoff, because a new owner learns of the move only shortly after the balancer.
-  void OnShardChanged() { backoff_ = absl::ZeroDuration(); }
+  void OnShardChanged() { backoff_.Reset(); }
 
   // Returns the highest ShardRedirect::revision, or 0.
   int64_t resume_revision() const { return redirect_.revision; }
@@ -53,7 +54,8 @@ class ShardRoute {
   std::optional<ShardKey> key_;
   etcd::ShardRedirect redirect_;
   int redirect_count_ = 0;
-  absl::Duration backoff_;
+  // Most freezes are short, but each attempt of a write costs the shard a log entry.
+  Backoff backoff_{absl::Milliseconds(10), absl::Milliseconds(500)};
   std::optional<MonotonicTime> wait_start_time_;
 };
 
