@@ -195,6 +195,7 @@ bool WatchMultiplexer::TryCreate(const etcdserverpb::WatchCreateRequest& request
   } else if (id == kAllWatchers) {
     RejectCreation("synod-balancer: the watch ID -1 is reserved for progress notifications");
   } else {
+    SYNOD_CHECK(!creation_);
     creation_ = Creation{.id = id, .has_automatic_id = request.watch_id() == 0};
     AddWatcher(request, id);
   }
@@ -278,6 +279,7 @@ bool WatchMultiplexer::accepts_requests() const {
 // --- Watchers ------------------------------------------------------------------------------------
 
 void WatchMultiplexer::AddWatcher(etcdserverpb::WatchCreateRequest request, int64_t id) {
+  SYNOD_CHECK(!watchers_.contains(id));
   request.set_watch_id(id);
   watcher_bytes_ += MemoryUsageOf(request);
   Watcher& watcher = watchers_[id];
@@ -300,6 +302,7 @@ void WatchMultiplexer::ChooseShard(Watcher& watcher) const {
 }
 
 void WatchMultiplexer::Dispatch(Watcher& watcher) {
+  SYNOD_CHECK(watcher.stream == nullptr);
   ChooseShard(watcher);
   if (!is_known(watcher.shard)) return;
   std::unique_ptr<ShardStream>& stream = streams_[watcher.shard];
@@ -319,6 +322,7 @@ void WatchMultiplexer::Send(Watcher& watcher) {
 }
 
 void WatchMultiplexer::Detach(Watcher& watcher) {
+  SYNOD_CHECK(watcher.stream != nullptr);
   std::exchange(watcher.stream, nullptr)->watchers.erase(watcher.id());
   watcher.is_active = false;
   waiting_.insert(watcher.id());
