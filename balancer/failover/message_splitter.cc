@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "common/base/bytes.h"
 #include "common/grpc/message_reader.h"
 
 namespace synod::balancer {
@@ -11,10 +12,7 @@ namespace {
 // returns the size of the prefix.
 size_t FrameSize(absl::string_view bytes) {
   if (bytes.size() < kGrpcPrefixBytes) return kGrpcPrefixBytes;
-  size_t length = 0;
-  for (size_t i = 1; i < kGrpcPrefixBytes; ++i)
-    length = length << 8 | static_cast<uint8_t>(bytes[i]);
-  return kGrpcPrefixBytes + length;
+  return kGrpcPrefixBytes + ReadBigEndian<uint32_t>(bytes.substr(1));
 }
 
 absl::string_view TakePrefix(absl::string_view& bytes, size_t max_size) {
