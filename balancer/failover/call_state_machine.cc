@@ -376,6 +376,7 @@ bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result)
                                  "; previous attempt: ", last_failure_)});
     return true;
   }
+  // The node described one attempt, but the client needs the outcome of the whole call.
   if (outcome && (outcome->is_stored || retry_state_.maybe_executed())) {
     if (!std::exchange(outcome->is_stored, false)) outcome->execution = rpc::Execution::kUnknown;
     response.Set(rpc::kOutcomeKey, rpc::FormatOutcome(*outcome));

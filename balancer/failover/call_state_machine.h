@@ -203,9 +203,11 @@ class CallStateMachine : protected Http2Stream {
   OutgoingBody& request_body() { return body; }
   const OutgoingBody& request_body() const { return body; }
 
-  // These methods only schedule work. `before` is the view before a backend became ready. The call
-  // is routed again after `delay`, and it moves if the policy picks such a backend.
+  // Must be called after the context's view has changed. Only schedules work, so the caller may be
+  // iterating over the calls.
   void OnViewChanged();
+  // Routes the call again after `delay`, and moves it if the policy picks a backend that was not
+  // ready in the view `before`. Does nothing unless EnableRebalancing() has been called.
   void ScheduleRebalance(const std::shared_ptr<const View>& before, absl::Duration delay);
   void EnableRebalancing() { is_rebalanced_ = true; }
 
@@ -260,13 +262,13 @@ class CallStateMachine : protected Http2Stream {
 
  protected:
   enum class State : uint8_t {
-    kIdle,
-    kAwaitingKey,
-    kAwaitingShard,
-    kAwaitingSession,
-    kWaiting,
-    kConnecting,
-    kOpen
+    kIdle,             // Before, between or after the attempts.
+    kAwaitingKey,      // See AwaitKey().
+    kAwaitingShard,    // See AwaitShard().
+    kAwaitingSession,  // Until OnSessionSlot().
+    kWaiting,          // For a usable backend or the end of a backoff.
+    kConnecting,       // An attempt waits for a stream. Only this and later states have an attempt.
+    kOpen,             // An attempt has a stream.
   };
 
   // Calls OnTimer() after `delay`, unless StopTimer() is called first. At most one timer runs.
@@ -330,13 +332,16 @@ class CallStateMachine : protected Http2Stream {
   enum class Stall : uint8_t { kNone, kMovePending, kHandled };
 
   void StartAttempt(Route route);
+  // Tells the node when the client presented its token, which may have expired since then.
   void VouchForContinuation();
+  // Repeats the write in another session, unless it may have been executed in the evicted one.
   void RenewSession();
   // Handles the headers or trailers that carry the status. Returns true if the attempt failed and
   // the owner must not see the response.
   bool InterceptFailure(HeaderList& response, CallResult result);
   // Returns true if the error in `response` remains true if an earlier attempt was executed.
   bool CoversEarlierAttempts(const HeaderList& response, const rpc::Outcome& outcome) const;
+  // Decide() records a failed attempt, and Proceed() carries out the verdict.
   RetryState::Verdict Decide(FailedAttempt attempt);
   void Proceed(RetryState::Verdict verdict, const FailedAttempt& attempt, std::string reason);
   void ResetLimitsIfStreamWasHealthy();
@@ -368,7 +373,7 @@ class CallStateMachine : protected Http2Stream {
   State state_ = State::kIdle;
   Stall stall_ = Stall::kNone;
   bool has_timer_ = false;
-  bool is_rebalanced_ = false;
+  bool is_rebalanced_ = false;                         // See EnableRebalancing().
   bool was_admitted_ = false;                          // See etcd::Continuation.
   std::shared_ptr<const View> view_before_rebalance_;  // Set while a rebalance is scheduled.
 
@@ -376,7 +381,7 @@ class CallStateMachine : protected Http2Stream {
   Route route_;
   ActiveCall stats_;
   bool has_connected_ = false;
-  bool has_advanced_ = false;
+  bool has_advanced_ = false;  // See OnResponseAdvanced().
   MonotonicTime attempt_start_time_;
   Response response_ = Response::kNone;
 };

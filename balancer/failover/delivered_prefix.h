@@ -23,6 +23,7 @@ class DeliveredPrefix {
   // Records forwarded bytes. Precondition: !is_skipping().
   void Add(absl::string_view bytes);
 
+  // Must be called before each replay, which starts at the first byte of the response.
   void BeginReplay();
   // Removes from the next `bytes` of the replay what the client already has. Returns false if the
   // replay differs, in which case it must be abandoned.

@@ -45,6 +45,7 @@ void ResumableStream::OnRequestEnd(std::string& to_node) {
 
 absl::Status ResumableStream::SkipReplayed(absl::string_view& bytes) {
   std::string unexpected;
+  // The splitter gets one byte at a time, so that it does not consume the start of the replay.
   for (; confirmation_ && !bytes.empty(); bytes.remove_prefix(1)) {
     confirmation_->Add(bytes.substr(0, 1), absl::bind_front(&ResumableStream::OnResponse, this),
                        unexpected);

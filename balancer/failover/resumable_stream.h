@@ -71,8 +71,8 @@ class ResumableStream {
   MessageSplitter requests_;
   MessageSplitter responses_;
   bool is_replaying_ = false;
-  std::optional<MessageSplitter>
-      confirmation_;  // Set until the message before a replay is complete.
+  // Collects the watcher's confirmation, which precedes a replay. Unset once it is complete.
+  std::optional<MessageSplitter> confirmation_;
 };
 
 }  // namespace synod::balancer

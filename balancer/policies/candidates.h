@@ -48,7 +48,7 @@ size_t ChooseCheapest(absl::Span<const Backend* const> candidates, Random& rando
 
 // Stores a load balancing policy's per-backend state. The state is keyed by address, so it is
 // preserved when a new View (balancer/view/view.h) replaces the list of backends.
-
+//
 // Not thread-safe.
 template <class T>
 class BackendStateMap {
@@ -81,7 +81,7 @@ class BackendStateMap {
 
 // Computes the weight of each candidate backend for the balancing policies. A backend whose weight
 // is unknown gets the mean of the known weights.
-
+//
 // A backend with weight 0 receives no calls. However, if all known weights are 0, every backend is
 // given weight 1.
 class EffectiveWeights {

@@ -1,6 +1,9 @@
 // Decides whether to retry a call after a failed attempt, and tracks whether any attempt may have
 // been executed. The proxy and the simulator both run this code.
 //
+// The decision never depends on the text of an error. It uses the table of methods that nodes and
+// balancers share (common/etcd/methods.h) and the outcome of the attempt (common/grpc/outcome.h).
+//
 // Deterministic and not thread-safe. Each worker thread owns one RetryBudget, and one RetryState
 // for each of its calls.
 #ifndef SYNOD_BALANCER_POLICIES_RETRY_H_
@@ -142,6 +145,7 @@ class RetryState {
   // replaced. Draining and ejection move only streams. `is_sent` is true if the backend may have
   // received the request.
   bool ShouldMove(const Route& route, const View& view, bool is_sent) const;
+  // Records that the attempt on `route` was abandoned without a result.
   void OnMoved(const Route& route, bool is_sent);
 
   // Resets the limits on attempts and on waiting. A stream may outlive any number of backends, so
@@ -155,6 +159,7 @@ class RetryState {
   // Records that the write's session has stored a rejection, so no attempt was or will be executed.
   void OnAllAttemptsRejected() { maybe_executed_ = false; }
 
+  // Returns the latest time at which an error still reaches the client before its deadline.
   MonotonicTime last_useful_time() const { return last_useful_time_; }
   const RetryRules& rules() const { return rules_; }
   void set_idempotent(bool idempotent) { rules_.idempotent = idempotent; }

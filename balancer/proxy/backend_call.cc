@@ -33,6 +33,7 @@ void BackendCall::OnLeaveContext(CallContext& next) {
   calls.push_back(this);
 }
 
+// Half of the memory and half of the client's streams are kept for the shards that are available.
 bool BackendCall::HasRoomToWait() const {
   const ProxyOptions& options = worker_.options;
   return client_ == nullptr ||

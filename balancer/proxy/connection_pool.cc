@@ -200,6 +200,7 @@ void ConnectionPool::ConnectionGroup::OnTimeout(const ClientConnection& connecti
                                                 ? Limit::kBackendPingTimeout
                                                 : Limit::kBackendConnectTimeout)
       .With("backend", name_);
+  // A new connection shows whether the backend is paused or only this connection is dead.
   if (generic_ && connection.stream_count() > 0 && ConnectingCount() == 0 && CanOpenConnection())
     OpenConnection();
 }

@@ -119,6 +119,7 @@ void FlowWindow::Update(const Progress& progress, MonotonicTime now,
   const bool is_shortage = window < desired && free < capacity / 4;
   if (is_shortage && !std::exchange(has_reported_shortage_, true))
     client_.connection().RecordLimit(Limit::kWindowMemory);
+  // Credit that the sender already has cannot be revoked, so it stays reserved.
   Reserve(std::min(reserved_bytes_, ReservationFor(std::max(window, set_window(window)))));
 }
 

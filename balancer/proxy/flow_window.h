@@ -31,6 +31,7 @@ namespace synod::balancer {
 inline constexpr size_t kInitialWindowBytes = 64 << 10;
 inline constexpr size_t kMinWindowBytes = 16 << 10;
 
+// The memory that the windows of one worker may reserve, divided fairly among its clients.
 class WindowBudget {
  public:
   explicit WindowBudget(const ProxyOptions& options);

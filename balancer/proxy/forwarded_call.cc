@@ -66,6 +66,7 @@ void ForwardedCall::RequireRevision() {
   }
 }
 
+// Each shard has its own revision, so the new shard might never reach the previous shard's minimum.
 void ForwardedCall::OnShardChanged() {
   if (delivered_ != nullptr) return;  // A replay needs the revision of its origin.
   HeaderList& headers = backend_->request_headers();

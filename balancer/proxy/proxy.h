@@ -99,8 +99,8 @@ struct ProxyOptions {
   absl::Duration backend_ping_interval = absl::InfiniteDuration();
   absl::Duration backend_ping_timeout = absl::Milliseconds(1500);
   absl::Duration backend_unresponsive_timeout = absl::ZeroDuration();
-  absl::Duration backend_stall_timeout =
-      absl::InfiniteDuration();  // See BackendCall::CheckStall().
+  // See BackendCall::CheckStall().
+  absl::Duration backend_stall_timeout = absl::InfiniteDuration();
   // Ping timeout for a connection that other evidence suggests is dead.
   absl::Duration suspect_ping_timeout = absl::Milliseconds(500);
   // Time allowed for a client to send the HTTP/2 preface and its first request headers.

@@ -93,8 +93,8 @@ void RepeatableCall::Attempt::OnResponseHeaders(HeaderList&& headers, bool end_s
 }
 
 void RepeatableCall::Attempt::OnBackendDone(const CallFailure* failure) {
-  if (!is_running)
-    return;  // Otherwise `failure` is set, because a response ends the attempt first.
+  if (!is_running) return;
+  // `failure` is not null, because response headers would have ended the attempt first.
   const absl::StatusCode code =
       failure->reset_code ? StatusCodeOfReset(*failure->reset_code) : failure->code;
   const HeaderList reset;
@@ -134,6 +134,7 @@ std::optional<absl::Duration> RepeatableCall::NextDelay(const HeaderList* respon
     return std::nullopt;
   }
 
+  // gRFC A6 prescribes the jitter of 20%, and that an invalid pushback ends the retries.
   absl::Duration delay =
       std::min(backoff_, policy_.max_backoff) * (0.8 + 0.4 * worker_.random.NextDouble());
   backoff_ *= policy_.backoff_multiplier;

@@ -84,6 +84,7 @@ void ResumableCall::OnResponseData(absl::string_view bytes) {
   response_body().Append(std::move(to_client));
   if (!status.ok()) return FailToResume(status.message());
   if (stream_.is_replaying() && stream_.can_resume()) {
+    // The replay is complete. Its stream has only one watcher, so another stream restores them all.
     OnResponseBodyChanged();
     backend_->Cancel(CallResult::kCancelled, NGHTTP2_NO_ERROR);
     backend_->retry_state().ResetLimits(worker_.loop.now());

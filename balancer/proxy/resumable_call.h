@@ -46,6 +46,7 @@ class ResumableCall : public Call {
   void OnResponseData(absl::string_view bytes) override;
   void OnResponseEnd(HeaderList&& trailers) override;
 
+  // Called if the current node cannot continue the stream. Ends the call with UNAVAILABLE.
   virtual void FailToResume(absl::string_view reason);
 
   ResumableStream stream_;

@@ -1,5 +1,7 @@
 // Tracks how the streams to one backend are divided among clients. When all streams are in use,
-// this class selects a call to preempt. Clients are not limited while streams are available.
+// this class selects a call to preempt. Clients are not limited while streams are available. A
+// fixed quota would be either too small for the watches of a Kubernetes API server or too large to
+// prevent one client from taking every stream.
 //
 // The requester is the new call that needs a stream. The victim is normally a call from the client
 // host with the most streams. That host must have at least twice as many streams as the requester's

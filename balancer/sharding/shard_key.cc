@@ -90,6 +90,7 @@ ShardKey ScanRequestMessage(etcd::Method method, absl::string_view message) {
   const absl::string_view field = ScanBytesField(message, kShardKeyField);
   if (method == kProclaim || method == kResign)
     return {std::string(ScanBytesField(field, v3electionpb::LeaderKey::kKeyFieldNumber))};
+  // The keys of a lock or an election are under its name followed by a slash.
   if (method == kLock || method == kCampaign || method == kLeader || method == kObserve)
     return {std::string(field) + "/"};
   return {std::string(field)};

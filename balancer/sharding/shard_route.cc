@@ -20,6 +20,7 @@ void ShardRoute::OnRedirect(const etcd::ShardRedirect& redirect) {
   if (redirect.map_version > redirect_.map_version) ResetLimits();
   ++redirect_count_;
   redirect_.revision = std::max(redirect_.revision, redirect.revision);
+  // A node whose map is stale would send the call back to the previous owner.
   if (redirect.map_version < redirect_.map_version) return;
   redirect_.map_version = redirect.map_version;
   redirect_.shard = redirect.shard;

@@ -40,6 +40,7 @@ class ShardRoute {
   // Returns the delay before the next attempt, or nullopt if the call has waited for both
   // `max_wait` and kMinWaitLimit.
   std::optional<absl::Duration> NextWait(MonotonicTime now, absl::Duration max_wait);
+  // Restarts the count of redirects, the backoff and the time limit of NextWait().
   void ResetLimits();
   // Restarts the backoff, because a new owner learns of the move only shortly after the balancer.
   void OnShardChanged() { backoff_.Reset(); }

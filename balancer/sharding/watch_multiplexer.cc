@@ -128,6 +128,7 @@ void WatchMultiplexer::SetBacklogged(bool is_backlogged) {
 }
 
 void WatchMultiplexer::Proceed() {
+  // Any output would corrupt the response that the client has only in part.
   if (mid_response_stream_ != nullptr) return;
   for (const auto& [shard, stream] : streams_) {
     if (!stream->attempt.blocked_responses.empty())
@@ -163,6 +164,7 @@ void WatchMultiplexer::QueueRequests(absl::string_view bytes) {
       status = absl::InvalidArgumentError("a request is malformed or has too many fields");
       return;
     }
+    // A client must not mark its watcher as restored, which would exempt it from token expiry.
     request.DiscardUnknownFields();
     request_bytes_ += MemoryUsageOf(request.create_request());
     requests_.push_back(std::move(request));
@@ -202,6 +204,7 @@ bool WatchMultiplexer::TryCreate(const etcdserverpb::WatchCreateRequest& request
   return true;
 }
 
+// etcd handles requests in order, so it would already have freed the ID of a canceling watcher.
 int64_t WatchMultiplexer::IdFor(const etcdserverpb::WatchCreateRequest& request) const {
   if (request.watch_id() != 0) return request.watch_id();
   int64_t id = next_watch_id_;
@@ -318,6 +321,7 @@ void WatchMultiplexer::Send(Watcher& watcher) {
   attempt.unconfirmed.push_back(watcher.id());
   attempt.requests += CreateFrame(watcher.request, /*is_restored=*/!is_new(watcher));
   if (watcher.is_canceling) attempt.requests += CancelFrame(watcher.id());
+  // The watcher may have missed a progress request while it was between two nodes.
   if (watcher.progress_requests < progress_requests_) attempt.needs_progress = true;
 }
 
@@ -440,6 +444,8 @@ std::string WatchMultiplexer::Restart(const std::string& shard, HeaderList& head
   stream.responses.Restart(headers);
   for (const int64_t id : stream.watchers) watchers_.at(id).is_active = false;
 
+  // These headers describe the client's bytes, but the multiplexer writes its own requests and must
+  // be able to read the responses.
   headers.RemoveIf([](absl::string_view name) {
     return name == "grpc-encoding" || name == "grpc-accept-encoding" || name == "content-length";
   });
@@ -458,6 +464,7 @@ std::string WatchMultiplexer::Restart(const std::string& shard, HeaderList& head
 
 std::string WatchMultiplexer::TakeRequests(const std::string& shard) {
   ShardStream& stream = *streams_.at(shard);
+  // The stream that follows the replay receives the requests when Restart() restores the watchers.
   if (stream.responses.is_replaying()) return {};
   if (std::exchange(stream.attempt.needs_progress, false))
     stream.attempt.requests += ProgressFrame();
@@ -567,6 +574,7 @@ MessageAction WatchMultiplexer::OnCanceled(Watcher& watcher) {
   if (watcher.is_canceling) {
     End(watcher, /*reason=*/"");
   } else if (!redirect->shard.empty() && redirect->map_version >= watcher.map_version) {
+    // A node with an older map would send the watcher back, so its redirect only causes a wait.
     watcher.shard = redirect->shard;
     watcher.map_version = redirect->map_version;
     Dispatch(watcher);
@@ -574,7 +582,8 @@ MessageAction WatchMultiplexer::OnCanceled(Watcher& watcher) {
   return MessageAction::kDrop;
 }
 
-// The Go client applies a notification for the stream to every watcher, even backward.
+// The Go client applies a notification for the stream to every watcher, even backward. Unless the
+// notification is true for all of them, each watcher that it covers gets one of its own instead.
 MessageAction WatchMultiplexer::OnProgress(ShardStream& stream) {
   const bool is_checkpoint = response_.fragment();
   const bool covers_all = stream.watchers.size() == watchers_.size() &&

@@ -76,8 +76,11 @@ class WatchMultiplexer {
     std::string shard;
     bool opens = false;
   };
+  // Returns the next change, if any. A stream without watchers stays open unless
+  // `closes_idle_streams` is true.
   std::optional<StreamChange> TakeStreamChange(bool closes_idle_streams = true);
   bool has_stream_change(bool opens) const;
+  // These methods return the bytes to send to a shard and to the client, with gRPC framing.
   std::string TakeRequests(const std::string& shard);
   std::string TakeResponses() { return std::exchange(responses_, {}); }
   // If a watcher waits for its shard, returns the delay after which to call OnRetryTimer().
@@ -85,6 +88,7 @@ class WatchMultiplexer {
   // If set, the owner must end the client's stream after the remaining responses.
   const std::optional<CallFailure>& failure() const { return failure_; }
 
+  // Returns false while the queue of requests is full.
   bool accepts_requests() const;
   // Returns the shard of the response that the client has only in part, or an empty string.
   absl::string_view mid_response_shard() const;
@@ -100,12 +104,12 @@ class WatchMultiplexer {
 
   struct Watcher : WatcherRecord {
     std::string shard = etcd::kRootShard;
-    int64_t map_version = 0;        // The map that chose `shard`, until the shard has accepted.
-    ShardStream* stream = nullptr;  // Null while the watcher is in `waiting_`.
-    bool is_active = false;         // The current node has confirmed the watcher.
-    bool is_canceling = false;
+    int64_t map_version = 0;         // The map that chose `shard`, until the shard has accepted.
+    ShardStream* stream = nullptr;   // Null while the watcher is in `waiting_`.
+    bool is_active = false;          // The current node has confirmed the watcher.
+    bool is_canceling = false;       // The client awaits the response to its cancel request.
     uint64_t progress_requests = 0;  // The value of `progress_requests_` at the last notification.
-    absl::Duration wait_time{};
+    absl::Duration wait_time{};      // Time spent in `waiting_` since the last confirmation.
   };
   // The watcher whose creation the client awaits.
   struct Creation {
@@ -129,6 +133,7 @@ class WatchMultiplexer {
   bool has_queued_progress_request() const;
 
   void AddWatcher(etcdserverpb::WatchCreateRequest request, int64_t id);
+  // Consults the map only if it is newer than the map or redirect that chose the current shard.
   void ChooseShard(Watcher& watcher) const;
   // Chooses the shard of a waiting watcher, and sends the watcher there if the shard is known.
   void Dispatch(Watcher& watcher);
