@@ -7,6 +7,7 @@
 
 #include "absl/cleanup/cleanup.h"
 #include "absl/synchronization/notification.h"
+#include "common/etcd/metadata.h"
 #include "common/grpc/message_reader.h"
 #include "etcd/kv.pb.h"
 #include "tests/unit/balancer/proxy/proxy_fixture.h"
@@ -162,6 +163,24 @@ TEST_F(PartialFailuresTest, NewCallWaitsForOnlyBackendWhileItIsPaused) {
   a_.is_paused = false;
   NextCall().Succeed("");
   EXPECT_EQ(AwaitStatus(3), "0");
+}
+
+// Just after an election, the balancer may know of only one healthy member.
+TEST_F(PartialFailuresTest, ReportsErrorOfDamagedMemberWhileViewLacksQuorum) {
+  Start({.max_wait = 10 * kStep});
+  const auto view = proxy_->MakeView({a_.listener.address(), b_.listener.address()}, kClusterMode);
+  view->cluster_uuid = "uuid";
+  view->backends[1].state = BackendState::kUnhealthy;
+  view->backends[1].is_last_resort = true;
+  (*proxy_)->SetView(view);
+  Settle();
+  const int32_t id = client_->Request(GrpcRequest(kWritePath, {{etcd::kRequestIdKey, "1/a"}}), "x");
+  for (size_t attempt = 0; attempt <= view->backends.size(); ++attempt) {
+    NextCall().Fail("15", {{"grpc-message", "damaged"},
+                           {rpc::kOutcomeKey, "not-executed;reason=internal;fault=node"}});
+  }
+  EXPECT_EQ(AwaitStatus(id), "15");
+  EXPECT_EQ(client_->stream(id).Header("grpc-message"), "damaged");
 }
 
 }  // namespace
