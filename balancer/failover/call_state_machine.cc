@@ -359,7 +359,9 @@ bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result)
     attempt->request_buffered =
         retry_state_.CanWait(now) || now - start_time_ < retry_state_.rules().timeout / 2;
     const Verdict verdict = Decide(*attempt);
-    if (verdict != Verdict::kFail || (IsQuorumMissing() && owner_->CanRetry())) {
+    // A missing quorum explains most errors better than the node can, but not an internal one.
+    const bool is_internal = attempt->remedy == FailedAttempt::Remedy::kOtherBackend;
+    if (verdict != Verdict::kFail || (!is_internal && IsQuorumMissing() && owner_->CanRetry())) {
       std::string reason =
           absl::StrCat("backend ", route_.backend->NameAndAddress(),
                        " responded: ", PercentDecode(response.Get("grpc-message")));
