@@ -72,13 +72,14 @@ std::string ExplainShare(const View& view, const Backend& backend, const ProxyCo
   if (!view.zone.empty() && backend.zone != view.zone) reasons.push_back("in another zone");
   if (backend.slow_start_time) reasons.push_back("in slow start");
   const Score& score = backend.score;
-  if (view.policy == "performance") {
+  const PolicyNeeds needs = NeedsOfPolicy(view.policy);
+  if (needs.costs) {
     reasons.push_back(score.relative_latency == 1
                           ? "typical latency"
                           : absl::StrFormat("%.2fx typical latency", score.relative_latency));
-  } else if (backend.weight && (view.policy == "weighted" || view.policy == "least_request")) {
+  } else if (backend.weight && needs.weights) {
     reasons.push_back(view.static_weights.empty() ? "weight from reported load" : "static weight");
-  } else if (view.policy == "weighted") {
+  } else if (needs.load_weights) {
     reasons.push_back("no weight, and no load report with a rate and a utilization");
   }
   for (size_t id = 0; id < kMethodIdCount; ++id) {

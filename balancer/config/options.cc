@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "balancer/config/route_options.h"
+#include "balancer/policies/policy.h"
 #include "balancer/proxy/flow_window.h"
 #include "common/base/status_macros.h"
 #include "common/limits/resource_limits.h"
@@ -387,7 +388,7 @@ std::vector<std::string> FindWarnings(const Options& options) {
       warnings.emplace_back(WithPoolName(control.pool, absl::InvalidArgumentError(text)).message());
     };
     const std::string& policy = control.settings.policy;
-    if (!control.settings.weights.empty() && policy != "weighted" && policy != "least_request") {
+    if (!control.settings.weights.empty() && !NeedsOfPolicy(policy).weights) {
       warn(absl::StrCat("--weights has no effect under the ", policy,
                         " policy; only weighted and least_request use weights"));
     }

@@ -9,6 +9,8 @@ namespace {
 
 class LeastRequestPolicy final : public Policy {
  public:
+  PolicyNeeds needs() const override { return {.weights = true, .method_avoidance = true}; }
+
   size_t Pick(absl::Span<const Backend* const> candidates, const PickContext& context) override {
     const EffectiveWeights weights(candidates);
     const int64_t first_weight = weights.Get(*candidates[0]);

@@ -23,6 +23,8 @@ constexpr size_t kMinCallsPerProbe = 20;
 
 class PerformancePolicy final : public Policy {
  public:
+  PolicyNeeds needs() const override { return {.costs = true, .method_avoidance = true}; }
+
   size_t Pick(absl::Span<const Backend* const> candidates, const PickContext& context) override {
     const MethodClass method_class = context.method_class;
     Rotation& rotation = rotations_[static_cast<size_t>(method_class)];

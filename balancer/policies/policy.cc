@@ -40,6 +40,11 @@ absl::StatusOr<std::unique_ptr<Policy>> MakePolicy(absl::string_view name) {
       "unknown policy '", name, "'; valid policies: ", absl::StrJoin(PolicyNames(), ", ")));
 }
 
+PolicyNeeds NeedsOfPolicy(absl::string_view name) {
+  const auto policy = MakePolicy(name);
+  return policy.ok() ? (*policy)->needs() : PolicyNeeds();
+}
+
 std::vector<std::string> PolicyNames() {
   std::vector<std::string> names;
   for (const PolicyFactory& entry : kPolicies) names.emplace_back(entry.name);

@@ -30,7 +30,19 @@ struct PickContext {
   MethodClass method_class = MethodClass::kRead;
   MonotonicTime now;
   Random* random = nullptr;
-  absl::string_view hash_key = {};  // Empty if the call has no key. See Policy::UsesHashKey().
+  absl::string_view hash_key = {};  // Empty if the call has no key. See PolicyNeeds::hash_key.
+};
+
+// The inputs that a policy depends on. Other code consults these fields instead of the policy's
+// name, so that a new policy requires no change outside this directory.
+struct PolicyNeeds {
+  bool hash_key = false;      // The proxy must look up PickContext::hash_key.
+  bool weights = false;       // The policy reads Backend::weight.
+  bool load_weights = false;  // Without static weights, Backend::weight follows the reported load.
+  bool costs = false;         // The policy reads MethodClassStats::cost.
+  // The control plane must set Backend::avoided_methods. A policy that prefers fast backends needs
+  // this, because it also prefers a backend that fails quickly.
+  bool method_avoidance = false;
 };
 
 class Policy {
@@ -40,14 +52,15 @@ class Policy {
   // Returns an index into `candidates`, which must be non-empty and belong to a single View.
   virtual size_t Pick(absl::Span<const Backend* const> candidates, const PickContext& context) = 0;
 
-  // Returns true if the policy reads PickContext::hash_key. Otherwise, the proxy does not look up
-  // the key.
-  virtual bool UsesHashKey() const { return false; }
+  virtual PolicyNeeds needs() const { return {}; }
 };
 
 // Creates the named policy. If `name` is unknown, returns an InvalidArgument error that lists the
 // valid names.
 absl::StatusOr<std::unique_ptr<Policy>> MakePolicy(absl::string_view name);
+
+// Returns the needs of the named policy, or no needs if `name` is unknown.
+PolicyNeeds NeedsOfPolicy(absl::string_view name);
 
 // Returns the policy names in the order used by the documentation.
 std::vector<std::string> PolicyNames();

@@ -30,7 +30,7 @@ class RingHashPolicy final : public Policy {
     return best_index;
   }
 
-  bool UsesHashKey() const override { return true; }
+  PolicyNeeds needs() const override { return {.hash_key = true}; }
 
  private:
   const std::unique_ptr<Policy> rotation_ = *MakePolicy("round_robin");

@@ -16,6 +16,8 @@ namespace {
 
 class WeightedPolicy final : public Policy {
  public:
+  PolicyNeeds needs() const override { return {.weights = true, .load_weights = true}; }
+
   size_t Pick(absl::Span<const Backend* const> candidates, const PickContext& context) override {
     States& states = states_[static_cast<size_t>(context.method_class)];
     states.Prune(candidates);

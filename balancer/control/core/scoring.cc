@@ -5,6 +5,8 @@
 #include <limits>
 #include <utility>
 
+#include "balancer/policies/policy.h"
+
 namespace synod::balancer {
 namespace {
 
@@ -191,8 +193,7 @@ void Scorer::OnBackendRecovered() {
 // the other backends settles both cases, and does not affect other methods.
 void Scorer::FindAvoidedMethods(const View& view) {
   for (Record& record : records_) record.avoided_methods.reset();
-  if (records_.size() < 2 || (view.policy != "performance" && view.policy != "least_request"))
-    return;
+  if (records_.size() < 2 || !NeedsOfPolicy(view.policy).method_avoidance) return;
   std::array<double, kMethodIdCount> rate_sums;
   rate_sums.fill(kPriorFailureRate * static_cast<double>(records_.size()));
   for (const Record& record : records_) {

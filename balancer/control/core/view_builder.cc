@@ -19,9 +19,7 @@ class ViewBuilder {
     const Settings& settings = inputs_.desired.settings;
     view.pool = inputs_.desired.pool;
     view.policy = settings.policy;
-    if (const auto policy = MakePolicy(settings.policy); policy.ok() && (*policy)->UsesHashKey()) {
-      view.hash_metadata_key = settings.hash_metadata_key;
-    }
+    if (needs_.hash_key) view.hash_metadata_key = settings.hash_metadata_key;
     view.static_weights = settings.weights;
     view.write_routing = settings.write_routing;
     view.zone = settings.zone;
@@ -121,7 +119,7 @@ class ViewBuilder {
   }
 
   // If some backends have a static weight, the others get weight 1. Otherwise, setting a single
-  // weight would have no effect. Load-based weights are used only with the weighted policy, because
+  // weight would have no effect. Load-based weights are used only if the policy needs them, because
   // they would add noise to the least_request policy.
   std::optional<uint32_t> WeightOf(const Backend& backend) const {
     const WeightMap& weights = inputs_.desired.settings.weights;
@@ -129,7 +127,7 @@ class ViewBuilder {
       if (const auto found = weights.find(key); found != weights.end()) return found->second;
     }
     if (!weights.empty()) return 1;
-    if (inputs_.desired.settings.policy != "weighted") return std::nullopt;
+    if (!needs_.load_weights) return std::nullopt;
     const auto found = inputs_.load_weights.find(backend.address);
     if (found == inputs_.load_weights.end()) return std::nullopt;
     return found->second;
@@ -263,6 +261,7 @@ class ViewBuilder {
   }
 
   const ViewInputs& inputs_;
+  const PolicyNeeds needs_ = NeedsOfPolicy(inputs_.desired.settings.policy);
   const ObservedBackend unobserved_backend_;
   size_t num_voters_without_address_ = 0;
 };
