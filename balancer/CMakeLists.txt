@@ -28,6 +28,8 @@ synod_library(balancer
     control/core/replica_tracker.cc control/core/scoring.cc control/core/settings.cc
     control/core/shard_tracker.cc control/core/silence_detector.cc control/core/view_builder.cc
     control/core/view_updater.cc
+    control/core/estimators/error_rate.cc control/core/estimators/latency.cc
+    control/core/estimators/long_lived_methods.cc control/core/estimators/method_avoidance.cc
   DEPS synod::common
   PRIVATE_DEPS PkgConfig::xxhash)
 synod_raise_inlining_limit(synod_balancer)
