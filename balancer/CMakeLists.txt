@@ -13,7 +13,7 @@ file(GLOB policy_sources CONFIGURE_DEPENDS policies/*.cc)
 #   control/core/   turns health reports and statistics into the next view
 synod_library(balancer
   SOURCES
-    view/backend_stats.cc view/completed_calls.cc view/latency_histogram.cc view/view.cc
+    view/backend_stats.cc view/completed_calls.cc view/view.cc
     ${policy_sources}
     failover/call_result.cc failover/call_state_machine.cc failover/delivered_prefix.cc
     failover/message_splitter.cc failover/resumable_stream.cc failover/resumers.cc

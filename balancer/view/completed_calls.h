@@ -23,9 +23,9 @@
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
-#include "balancer/view/latency_histogram.h"
 #include "balancer/view/sharded_counter.h"
 #include "common/etcd/methods.h"
+#include "common/metrics/log_linear_histogram.h"
 
 namespace synod::balancer {
 
@@ -66,6 +66,11 @@ class GenericMethods {
   mutable absl::Mutex mutex_;
   std::vector<std::string> paths_ ABSL_GUARDED_BY(mutex_);
 };
+
+// Covers 1 us to about a minute. A quantile of 8 us or more is accurate to within 12.5%. With this
+// unit, 1 ms times any power of two is a bucket boundary, as in a node's histograms.
+using LatencyHistogram =
+    LogLinearHistogram</*BucketsPerDoubling=*/8, /*Doublings=*/24, /*UnitsPerSecond=*/1'024'000>;
 
 inline constexpr size_t kStatusCodeCount =
     static_cast<size_t>(absl::StatusCode::kUnauthenticated) + 1;

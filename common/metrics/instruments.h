@@ -57,7 +57,8 @@ prometheus::MetricFamily GaugeFamily(const char* name, const char* help);
 void AddSample(prometheus::MetricFamily& family, MetricLabels labels, double value);
 
 // A latency histogram for the request path. Unlike prometheus::Histogram, it takes no lock and does
-// not search for the bucket. The upper bounds double from 125 us to 8.192 s.
+// not search for the bucket. The upper bounds double from 125 us to 8.192 s. They are inclusive, as
+// Prometheus requires. To compute quantiles within the process, use log_linear_histogram.h.
 //
 // Thread safety: thread-safe.
 class AtomicHistogram {

@@ -1,7 +1,7 @@
 # synod-bench, a load generator for any server of the etcd API.
 synod_library(bench
   SOURCES
-    client.cc compactor.cc resource_usage.cc histogram.cc load.cc plot.cc
+    client.cc compactor.cc resource_usage.cc load.cc plot.cc
     report.cc revision_table.cc watchers.cc worker.cc workload.cc
   DEPS
     synod::common absl::status absl::statusor absl::strings
