@@ -1,4 +1,4 @@
 # A node's connections to the members of other shards.
 synod_library(sharding_transport
-  SOURCES shard_link.cc shard_transport.cc
+  SOURCES shard_transport.cc
   DEPS synod::common synod::protos absl::synchronization)

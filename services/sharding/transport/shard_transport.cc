@@ -1,14 +1,54 @@
 #include "services/sharding/transport/shard_transport.h"
 
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
+#include "common/base/utf8.h"
+#include "common/etcd/metadata.h"
+#include "common/etcd/methods.h"
 #include "common/grpc/message_reader.h"
+#include "common/limits/request_size.h"
+#include "common/net/url.h"
 
 namespace synod::sharding {
 namespace {
 
 constexpr size_t kMaxControlRequestBytes = 64 << 10;
 constexpr char kTransportStopped[] = "this member is stopping";
+
+// The windows let several pages arrive in one round trip. Requests are sent one after another, so
+// that on a slow link the oldest ones meet their deadlines.
+constexpr ClientConnectionOptions kShardConnectionOptions = {
+    .session = {.stream_window = 4 << 20,
+                .connection_window = 16 << 20,
+                .interleave_streams = false},
+    .connect_timeout = absl::Seconds(5),
+    .ping_interval = absl::Seconds(1),
+    .ping_timeout = absl::Seconds(3)};
+
+HeaderList MetadataFor(const cluster::ShardTarget& target) {
+  HeaderList metadata;
+  if (!target.uuid.empty()) metadata.Add(etcd::kClusterKey, target.uuid);
+  if (!target.credentials.caller.empty()) {
+    metadata.Add(etcd::kShardCallerKey, target.credentials.caller);
+    metadata.Add(etcd::kShardSecretKey, target.credentials.secret, /*never_index=*/true);
+  }
+  return metadata;
+}
+
+// Adds `url` to the errors that concern the member rather than the request.
+absl::StatusOr<shardpb::Response> ParseShardResponse(const std::string& url,
+                                                     absl::StatusOr<std::string> bytes) {
+  shardpb::Response response;
+  if (bytes.ok() && response.ParseFromString(*bytes)) return response;
+  const absl::Status error =
+      bytes.ok() ? absl::UnavailableError("the response cannot be parsed") : bytes.status();
+  std::string message(error.message());
+  if (absl::IsUnavailable(error) || absl::IsDeadlineExceeded(error))
+    message = absl::StrCat(url, ": ", message);
+  // The message may end up in a protobuf string.
+  return absl::Status(error.code(), IsUtf8(message) ? message : absl::CHexEscape(message));
+}
 
 }  // namespace
 
@@ -22,9 +62,11 @@ void ShardTransport::Call(const cluster::ShardTarget& target, const shardpb::Req
                           MonotonicTime deadline, cluster::ShardCallback<shardpb::Response> done) {
   std::string frame = GrpcFrame(request);
   const Lane lane = LaneOf(request, frame.size());
-  auto count_and_finish = [this, kind = request.kind_case(), sent_bytes = frame.size(),
-                           done = std::move(done)](absl::StatusOr<shardpb::Response> response) {
-    const size_t received_bytes = response.ok() ? kGrpcPrefixBytes + response->ByteSizeLong() : 0;
+  auto count_and_finish = [this, url = target.url, kind = request.kind_case(),
+                           sent_bytes = frame.size(),
+                           done = std::move(done)](absl::StatusOr<std::string> bytes) {
+    const size_t received_bytes = bytes.ok() ? kGrpcPrefixBytes + bytes->size() : 0;
+    absl::StatusOr<shardpb::Response> response = ParseShardResponse(url, std::move(bytes));
     {
       absl::MutexLock lock(&mutex_);
       ++totals_.calls[{kind, response.status().code()}];
@@ -33,7 +75,9 @@ void ShardTransport::Call(const cluster::ShardTarget& target, const shardpb::Req
     }
     done(std::move(response));
   };
-  ShardLink::Request call{target, std::move(frame), deadline, std::move(count_and_finish)};
+  GrpcChannel::Request call{etcd::GetMethodInfo(etcd::Method::kShardPeerCall).path,
+                            MetadataFor(target), std::move(frame), deadline,
+                            std::move(count_and_finish)};
 
   absl::ReleasableMutexLock lock(&mutex_);
   if (is_stopped_) {
@@ -45,11 +89,11 @@ void ShardTransport::Call(const cluster::ShardTarget& target, const shardpb::Req
     loop_->Post([this] { CloseIdleLinks(); });
     thread_ = std::thread([this] { loop_->Run(); });
   }
-  loop_->Post([this, lane, call = std::move(call)]() mutable {
-    const absl::StatusOr<ShardLink*> link = FindOrAddLink(call.target.url, lane);
+  loop_->Post([this, url = target.url, lane, call = std::move(call)]() mutable {
+    const absl::StatusOr<GrpcChannel*> link = FindOrAddLink(url, lane);
     if (link.ok()) return (*link)->Start(std::move(call));
     // The member may have another URL that works.
-    call.done(absl::UnavailableError(absl::StrCat(call.target.url, ": ", link.status().message())));
+    call.done(absl::UnavailableError(link.status().message()));
   });
 }
 
@@ -74,7 +118,7 @@ ShardTransport::Totals ShardTransport::totals() const {
   return totals_;
 }
 
-absl::StatusOr<ShardLink*> ShardTransport::FindOrAddLink(const std::string& url_text, Lane lane) {
+absl::StatusOr<GrpcChannel*> ShardTransport::FindOrAddLink(const std::string& url_text, Lane lane) {
   if (const auto entry = links_.find({url_text, lane}); entry != links_.end())
     return entry->second.get();
   ASSIGN_OR_RETURN(const Url url, ParseUrl(url_text));
@@ -86,8 +130,12 @@ absl::StatusOr<ShardLink*> ShardTransport::FindOrAddLink(const std::string& url_
   if (uses_tls && tls_ == nullptr) {
     ASSIGN_OR_RETURN(tls_, options_.load_tls());
   }
-  std::unique_ptr<ShardLink>& link = links_[{url_text, lane}];
-  link = std::make_unique<ShardLink>(&*loop_, url, uses_tls ? tls_.get() : nullptr);
+  std::unique_ptr<GrpcChannel>& link = links_[{url_text, lane}];
+  const DialerOptions dialer{.host_port = url.address.ToString(),
+                             .tls = uses_tls ? tls_.get() : nullptr,
+                             .tls_server_name = url.address.host};
+  link = std::make_unique<GrpcChannel>(
+      &*loop_, GrpcChannelOptions{dialer, kShardConnectionOptions, kMaxShardMessageBytes});
   return link.get();
 }
 
@@ -100,7 +148,7 @@ void ShardTransport::CloseIdleLinks() {
   loop_->AddTimer(options_.idle_timeout / 2, [this] { CloseIdleLinks(); });
 }
 
-void ShardTransport::CloseLink(std::unique_ptr<ShardLink> link, absl::string_view reason) {
+void ShardTransport::CloseLink(std::unique_ptr<GrpcChannel> link, absl::string_view reason) {
   link->Close(reason);
   loop_->DeleteLater(std::move(link));
 }

@@ -18,8 +18,8 @@
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
+#include "common/grpc/client_channel.h"
 #include "services/replication/cluster/interface/shard_client.h"
-#include "services/sharding/transport/shard_link.h"
 
 namespace synod::sharding {
 
@@ -58,9 +58,9 @@ class ShardTransport final : public cluster::ShardClient {
   static Lane LaneOf(const shardpb::Request& request, size_t bytes);
 
   // These methods run on the loop.
-  absl::StatusOr<ShardLink*> FindOrAddLink(const std::string& url_text, Lane lane);
+  absl::StatusOr<GrpcChannel*> FindOrAddLink(const std::string& url_text, Lane lane);
   void CloseIdleLinks();
-  void CloseLink(std::unique_ptr<ShardLink> link, absl::string_view reason);
+  void CloseLink(std::unique_ptr<GrpcChannel> link, absl::string_view reason);
 
   const Options options_;
   const Clock* const clock_;
@@ -68,7 +68,7 @@ class ShardTransport final : public cluster::ShardClient {
 
   // Used only on the loop.
   std::shared_ptr<TlsContext> tls_;
-  std::map<std::pair<std::string, Lane>, std::unique_ptr<ShardLink>> links_;
+  std::map<std::pair<std::string, Lane>, std::unique_ptr<GrpcChannel>> links_;
 
   mutable absl::Mutex mutex_;
   std::thread thread_ ABSL_GUARDED_BY(mutex_);
