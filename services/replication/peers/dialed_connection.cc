@@ -18,7 +18,10 @@ class DialedConnection final : public PeerConnection, private ClientConnection::
   ~DialedConnection() override { deps().loop->CancelTimer(handshake_timer_); }
 
   void Start(DialedTransport dialed) {
-    http_connection_ = StartPeerPortConnection(deps().loop, std::move(dialed.transport), this);
+    ClientConnection::Observer* const http_observer = this;
+    http_connection_ = std::make_unique<ClientConnection>(
+        deps().loop, std::move(dialed.transport), PeerPortConnectionOptions(), http_observer);
+    http_connection_->Start();
     authority_ = dialed.url.address.ToString();
     handshake_timer_ = deps().loop->AddTimer(kHandshakeTimeout, [this] {
       if (!in_handshake()) return;
@@ -121,18 +124,14 @@ DialerOptions PeerPortDialerOptions(const Url& url, TlsContext* tls) {
   return options;
 }
 
-std::unique_ptr<ClientConnection> StartPeerPortConnection(EventLoop* loop,
-                                                          std::unique_ptr<Transport> transport,
-                                                          ClientConnection::Observer* observer) {
+ClientConnectionOptions PeerPortConnectionOptions() {
   ClientConnectionOptions options;
   options.session.stream_window = kStreamWindowBytes;
   options.session.connection_window = kConnectionWindowBytes;
   options.session.interleave_streams = false;  // Paxos messages precede snapshot data.
   options.ping_interval = kPingInterval;
   options.ping_timeout = kPingInterval;
-  auto http = std::make_unique<ClientConnection>(loop, std::move(transport), options, observer);
-  http->Start();
-  return http;
+  return options;
 }
 
 std::unique_ptr<PeerConnection> StartDialedConnection(const LinkDeps& deps, NodeId peer,

@@ -21,10 +21,8 @@ namespace synod::peers {
 // the URL is https and `tls` is null, every connection attempt fails with Unavailable.
 DialerOptions PeerPortDialerOptions(const Url& url, TlsContext* tls);
 
-// Starts an HTTP/2 connection to a peer port. `transport` must come from a Dialer.
-std::unique_ptr<ClientConnection> StartPeerPortConnection(EventLoop* loop,
-                                                          std::unique_ptr<Transport> transport,
-                                                          ClientConnection::Observer* observer);
+// Returns the HTTP/2 settings for a connection to a peer port.
+ClientConnectionOptions PeerPortConnectionOptions();
 
 // A transport that is connecting to the peer port at `url`.
 struct DialedTransport {
