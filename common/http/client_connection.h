@@ -3,7 +3,7 @@
 // stream ends.
 //
 // The connection becomes ready when the server's SETTINGS arrive. The server's limit on concurrent
-// streams is known from then on, so a submitted stream is never queued behind other streams. If a
+// streams is known from then on, so a caller can avoid queuing a stream behind other streams. If a
 // client resets too many streams, the server closes the connection, and all calls on it fail. To
 // prevent that, the connection retires itself before it has reset that many streams.
 //
@@ -83,8 +83,9 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   // stops counting toward the limit immediately, even before its RST_STREAM is written.
   bool HasCapacity() const;
 
-  // Opens a stream. Returns false if the session rejects it. Precondition: either HasCapacity() is
-  // true, or the connection is ready and the caller has reset another stream to make room.
+  // Opens a stream. Returns false if the session rejects it. Precondition: the connection is
+  // ready. Unless HasCapacity() is true or the caller has reset another stream to make room, the
+  // stream waits in the session until another one ends.
   bool Submit(const HeaderList& headers, Http2Stream* stream);
   Http2Session& session() { return *session_; }
 

@@ -1,5 +1,6 @@
-// A minimal client for gRPC calls, built on common/http. A ClientConnection is one HTTP/2
-// connection that reconnects automatically. ClientCall objects are reusable.
+// A minimal client for gRPC calls, built on common/http. A PersistentConnection is one HTTP/2
+// connection that reconnects automatically. Unlike the calls of a GrpcChannel, ClientCall objects
+// are reusable and do not buffer responses, so that the load generator needs little CPU time.
 //
 // Protocol reference: doc/PROTOCOL-HTTP2.md in grpc/grpc.
 //
@@ -18,8 +19,8 @@
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
+#include "common/http/client_connection.h"
 #include "common/http/header_list.h"
-#include "common/http/http2_session.h"
 #include "common/http/http2_stream.h"
 #include "common/net/event_loop.h"
 #include "common/net/socket.h"
@@ -34,50 +35,49 @@ struct Endpoint {
   SocketAddress address;
 };
 
-class ClientConnection final : public Http2Session::Owner, public EventLoop::Handler {
+class PersistentConnection final : private ClientConnection::Observer {
  public:
   class Observer {
    public:
     virtual ~Observer() = default;
     // Called when the connection becomes ready for RPCs, including after each reconnect.
-    virtual void OnReady(ClientConnection* connection) = 0;
+    virtual void OnReady(PersistentConnection* connection) = 0;
   };
 
   // Uses TLS if `tls` is not null. All pointer arguments must outlive the connection.
-  ClientConnection(EventLoop* loop, const Endpoint& endpoint, TlsContext* tls, Observer* observer);
+  PersistentConnection(EventLoop* loop, const Endpoint& endpoint, TlsContext* tls,
+                       Observer* observer);
 
   void Connect();
 
-  bool is_ready() const { return ready_ && !session_->closed(); }
+  bool is_ready() const {
+    return http_ != nullptr && http_->state() == ClientConnection::State::kReady;
+  }
   const std::string& authority() const { return endpoint_.name; }
   // Returns the reason for the most recent disconnect or failed connection attempt.
   const std::string& last_error() const { return last_error_; }
 
-  void OnStreamClosed() override;
-  void OnFrame(const nghttp2_frame& frame, bool sent) override;
-  void OnSessionClosed(absl::string_view reason) override;
-  void OnFlush() override;
+  // Returns the current connection, or null between two connection attempts.
+  ClientConnection* http() const { return http_.get(); }
 
  private:
-  friend class ClientCall;
-
-  void ScheduleReconnect();
+  void OnReady() override { observer_->OnReady(this); }
+  void OnConnectionClosed(ClientConnection* connection, absl::string_view reason) override;
+  void ScheduleReconnect(absl::string_view error);
 
   EventLoop* const loop_;
   const Endpoint endpoint_;
   TlsContext* const tls_;  // May be null.
   Observer* const observer_;
-  std::unique_ptr<Http2Session> session_;  // Null while disconnected.
-  bool ready_ = false;  // True after SETTINGS is received, until a GOAWAY arrives.
-  uint32_t open_stream_count_ = 0;
+  std::unique_ptr<ClientConnection> http_;
   std::string last_error_;
 };
 
 class ClientCall : private Http2Stream {
  public:
-  explicit ClientCall(ClientConnection* connection) : connection_(connection) {}
+  explicit ClientCall(PersistentConnection* connection) : connection_(connection) {}
 
-  ClientConnection* connection() const { return connection_; }
+  PersistentConnection* connection() const { return connection_; }
 
   // Sends a request. `frame` must include the gRPC length prefix. The call ends with OnDone() or
   // OnUnprocessed(). The connection must be ready, and the previous call must have ended.
@@ -110,7 +110,7 @@ class ClientCall : private Http2Stream {
   void Submit(const HeaderList& headers, std::string frame, bool end_stream);
   void ReadStatus(const HeaderList& trailers);
 
-  ClientConnection* const connection_;
+  PersistentConnection* const connection_;
   size_t response_bytes_ = 0;
   bool request_started_ = false;  // True once part of the request message has been sent.
   bool has_status_ = false;
@@ -118,7 +118,7 @@ class ClientCall : private Http2Stream {
 };
 
 // A single call on a connection of its own. To begin, call connection()->Connect().
-class DedicatedCall : public ClientCall, private ClientConnection::Observer {
+class DedicatedCall : public ClientCall, private PersistentConnection::Observer {
  public:
   DedicatedCall(EventLoop* loop, const Endpoint& endpoint, TlsContext* tls)
       : ClientCall(&own_connection_), own_connection_(loop, endpoint, tls, this) {}
@@ -128,12 +128,12 @@ class DedicatedCall : public ClientCall, private ClientConnection::Observer {
   virtual void OnConnected() = 0;
 
  private:
-  void OnReady(ClientConnection*) final {
+  void OnReady(PersistentConnection*) final {
     if (!std::exchange(is_started_, true)) OnConnected();
   }
   void OnUnprocessed() final { is_started_ = false; }
 
-  ClientConnection own_connection_;
+  PersistentConnection own_connection_;
   bool is_started_ = false;
 };
 

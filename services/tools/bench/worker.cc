@@ -49,7 +49,7 @@ class Worker::CallSlot final : public ClientCall {
  public:
   using Headers = std::array<HeaderList, kOperationCount>;
 
-  CallSlot(Worker* worker, ClientConnection* connection, const Headers* headers)
+  CallSlot(Worker* worker, PersistentConnection* connection, const Headers* headers)
       : ClientCall(connection), worker_(worker), headers_(*headers) {}
 
   void Begin(const DueCall& next) {
@@ -96,7 +96,7 @@ Worker::Worker(WorkerOptions options, Schedule schedule, CallSource source)
       due_timer_(std::make_unique<DueTimer>(this)) {
   for (const Endpoint& endpoint : options_.connections) {
     connections_.push_back(
-        std::make_unique<ClientConnection>(&loop_, endpoint, options_.tls, this));
+        std::make_unique<PersistentConnection>(&loop_, endpoint, options_.tls, this));
     headers_.push_back(std::make_unique<CallSlot::Headers>());
     for (size_t i = 0; i < kOperationCount; ++i) {
       (*headers_.back())[i] =
@@ -122,7 +122,7 @@ void Worker::Run() {
   loop_.Run();
 }
 
-void Worker::OnReady(ClientConnection* connection) {
+void Worker::OnReady(PersistentConnection* connection) {
   const auto first_ready_slot = std::stable_partition(
       disconnected_slots_.begin(), disconnected_slots_.end(),
       [connection](const CallSlot* slot) { return slot->connection() != connection; });

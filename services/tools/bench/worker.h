@@ -39,7 +39,7 @@ struct WorkerOptions {
   RevisionTable* revisions = nullptr;  // Required for Operation::kKubernetes.
 };
 
-class Worker final : public ClientConnection::Observer {
+class Worker final : public PersistentConnection::Observer {
  public:
   // Returns the next call to make, or nullopt if there are no more calls.
   using CallSource = std::function<std::optional<CallSpec>()>;
@@ -76,7 +76,7 @@ class Worker final : public ClientConnection::Observer {
     MonotonicTime due_time;
   };
 
-  void OnReady(ClientConnection* connection) override;
+  void OnReady(PersistentConnection* connection) override;
   void StartDueCalls();
   // Returns the next call if it is due at `now`.
   std::optional<DueCall> TakeDueCall(MonotonicTime now);
@@ -96,7 +96,7 @@ class Worker final : public ClientConnection::Observer {
   bool source_exhausted_ = false;
   EventLoop loop_;
   std::unique_ptr<DueTimer> due_timer_;
-  std::vector<std::unique_ptr<ClientConnection>> connections_;
+  std::vector<std::unique_ptr<PersistentConnection>> connections_;
   // Request headers, indexed by connection and then by operation.
   std::vector<std::unique_ptr<std::array<HeaderList, kOperationCount>>> headers_;
   std::vector<std::unique_ptr<CallSlot>> slots_;
