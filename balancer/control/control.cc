@@ -2,7 +2,6 @@
 
 #include <map>
 #include <set>
-#include <thread>
 #include <utility>
 
 #include "absl/base/thread_annotations.h"
@@ -19,6 +18,7 @@
 #include "balancer/control/shard_controls.h"
 #include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
+#include "common/base/thread_worker.h"
 #include "common/base/work_pool.h"
 #include "common/diagnosis/diagnose.h"
 #include "common/diagnosis/shards.h"
@@ -41,12 +41,15 @@ class LoopControl final : public Control {
     desired_.seeds = options_.seeds.addresses;
     if (!options_.shard.empty()) updater_.AdoptPermanently(options_.shard_uuid);
     Step();
-    thread_ = std::thread([this] { Run(); });
+    worker_.Start([this] {
+      Step();
+      CheckVerdict();
+      return options_.tick_interval;
+    });
   }
 
   ~LoopControl() override {
-    ApplyChangeAndWake([this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { stopping_ = true; });
-    thread_.join();
+    worker_.Stop();
     registry_watcher_.reset();
     monitors_.clear();
   }
@@ -176,14 +179,14 @@ class LoopControl final : public Control {
   uint64_t ApplyChangeAndWake(F change) {
     const absl::MutexLock lock(&mutex_);
     change();
-    inputs_changed_.Signal();
+    worker_.Wake();
     return ++desired_generation_;
   }
 
   // Blocks until the loop has published a view that reflects all changes up to `generation`.
   void AwaitGeneration(uint64_t generation) const {
     const auto is_processed = [this, generation]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
-      return processed_generation_ >= generation || stopping_;
+      return processed_generation_ >= generation;
     };
     const absl::MutexLock lock(&mutex_);
     mutex_.Await(absl::Condition(&is_processed));
@@ -274,19 +277,6 @@ class LoopControl final : public Control {
       const std::set<std::string> sorted_addresses(addresses->begin(), addresses->end());
       desired_.seeds.assign(sorted_addresses.begin(), sorted_addresses.end());
     });
-  }
-
-  void Run() {
-    for (;;) {
-      {
-        const absl::MutexLock lock(&mutex_);
-        if (processed_generation_ == desired_generation_)
-          inputs_changed_.WaitWithTimeout(&mutex_, options_.tick_interval);
-        if (stopping_) return;
-      }
-      Step();
-      CheckVerdict();
-    }
   }
 
   void CheckVerdict() {
@@ -401,8 +391,7 @@ class LoopControl final : public Control {
   bool was_publishing_ = false;
 
   mutable absl::Mutex mutex_;
-  SteadyCondVar inputs_changed_;     // Signaled when observed_ or desired_ changes.
-  mutable SteadyCondVar step_done_;  // Signaled after each iteration.
+  mutable SteadyCondVar step_done_;                    // Signaled after each iteration.
   ObservedBackends observed_ ABSL_GUARDED_BY(mutex_);  // One entry per monitored address.
   DesiredState desired_ ABSL_GUARDED_BY(mutex_);
   std::optional<ControlOptions> pending_options_ ABSL_GUARDED_BY(mutex_);
@@ -412,13 +401,12 @@ class LoopControl final : public Control {
   PublishCallback publish_callback_ ABSL_GUARDED_BY(mutex_);
   uint64_t desired_generation_ ABSL_GUARDED_BY(mutex_) = 0;
   uint64_t processed_generation_ ABSL_GUARDED_BY(mutex_) = 0;
-  bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
   std::shared_ptr<const View> latest_view_ ABSL_GUARDED_BY(mutex_);
   diagnosis::Evidence evidence_ ABSL_GUARDED_BY(mutex_);
 
-  // Its callback locks `mutex_`, so it must be destroyed earlier.
-  ShardControls shards_{[this] { ApplyChangeAndWake([] {}); }, log_, clock_};
-  std::thread thread_;
+  // The threads of the following members wake the worker, so they must be destroyed before it.
+  ThreadWorker worker_;
+  ShardControls shards_{[this] { worker_.Wake(); }, log_, clock_};
   // Runs the DNS lookups. Declared last so that it is destroyed first.
   WorkPool resolver_{/*threads=*/1, /*max_tasks=*/1};
 };
