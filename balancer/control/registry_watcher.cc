@@ -5,15 +5,17 @@
 #include <atomic>
 #include <nlohmann/json.hpp>
 #include <set>
-#include <thread>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/notification.h"
+#include "absl/time/clock.h"
 #include "balancer/control/from_proto.h"
 #include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
+#include "common/base/thread_worker.h"
 #include "common/etcd/metadata.h"
+#include "common/etcd/shard_map.h"
 #include "etcd/auth.grpc.pb.h"
 #include "etcd/kv.grpc.pb.h"
 #include "etcd/watch.grpc.pb.h"
@@ -28,6 +30,9 @@ constexpr absl::Duration kMinListInterval = absl::Milliseconds(20);
 constexpr absl::Duration kListRetryDelay = absl::Milliseconds(200);
 constexpr absl::Duration kLoginRetryDelay = absl::Seconds(2);  // A login is expensive for the node.
 constexpr absl::Duration kStoreCallTimeout = absl::Seconds(3);
+// The store's pool may start together with the watcher, so it is not an error at first if the pool
+// has no ready backend.
+constexpr absl::Duration kStoreStartTimeout = absl::Seconds(1);
 
 // Returns an empty string if `value` is not a valid registration.
 std::string ParseRegistration(const std::string& value) {
@@ -38,14 +43,12 @@ std::string ParseRegistration(const std::string& value) {
   return address.ok() && address->port != 0 ? address->ToString() : "";
 }
 
-// A watch that calls `on_change` at its first event or when it fails. The destructor cancels it.
+// A watch that reads until its first event. The destructor cancels it.
 class ChangeWatch final : public grpc::ClientBidiReactor<pb::WatchRequest, pb::WatchResponse> {
  public:
-  ChangeWatch(pb::Watch::Stub& stub, std::unique_ptr<grpc::ClientContext> context,
-              pb::WatchRequest request, std::function<void(bool failed)> on_change)
-      : context_(std::move(context)),
-        request_(std::move(request)),
-        on_change_(std::move(on_change)) {
+  ChangeWatch(pb::Watch::Stub& stub, std::shared_ptr<grpc::ClientContext> context,
+              pb::WatchRequest request)
+      : context_(std::move(context)), request_(std::move(request)) {
     stub.async()->Watch(context_.get(), this);
     StartWrite(&request_);
     StartRead(&response_);
@@ -56,18 +59,25 @@ class ChangeWatch final : public grpc::ClientBidiReactor<pb::WatchRequest, pb::W
     ended_.WaitForNotification();
   }
 
+  // Waits for an event or for `timeout`. Returns false if the stream has failed or was canceled.
+  bool Await(absl::Duration timeout) const {
+    return !last_read_done_.WaitWithTimeout(timeout) || last_read_ok_;
+  }
+
  private:
   void OnReadDone(bool ok) override {
     if (ok && response_.events().empty() && response_.compact_revision() == 0)
       return StartRead(&response_);
-    on_change_(/*failed=*/!ok);
+    last_read_ok_ = ok;
+    last_read_done_.Notify();
   }
   void OnDone(const grpc::Status&) override { ended_.Notify(); }
 
-  const std::unique_ptr<grpc::ClientContext> context_;
+  const std::shared_ptr<grpc::ClientContext> context_;
   const pb::WatchRequest request_;
-  const std::function<void(bool failed)> on_change_;
   pb::WatchResponse response_;
+  bool last_read_ok_ = false;
+  Event last_read_done_;
   absl::Notification ended_;
 };
 
@@ -78,31 +88,33 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
       : store_(std::move(store)),
         prefix_(std::move(prefix)),
         log_(log),
-        on_result_(std::move(on_result)) {}
+        on_result_(std::move(on_result)) {
+    worker_.Start([this] { return RunOnce(); });
+  }
 
+  // Cancels the current call, so that stopping the worker does not wait for a timeout.
   ~GrpcRegistryWatcher() override {
-    Signal(stopping_);
-    thread_.join();
+    const absl::MutexLock lock(&mutex_);
+    stopping_ = true;
+    if (const auto context = current_context_.lock()) context->TryCancel();
   }
 
  private:
-  void Run() {
-    // The store's pool may have started at the same moment.
-    for (int i = 0; i < 50 && !stopping_; ++i) {
-      if (store_->AwaitReady(kMinListInterval)) break;
+  absl::Duration RunOnce() {
+    if (remaining_start_time_ > absl::ZeroDuration() && store_->view()->ReadyVoterCount() == 0) {
+      remaining_start_time_ -= kMinListInterval;
+      return kMinListInterval;
     }
-    while (!stopping_) {
-      const absl::StatusOr<pb::RangeResponse> list = List();
-      if (stopping_) return;
-      if (list.ok()) {
-        on_result_(Addresses(*list));
-        AwaitChange(list->header().revision());
-      } else {
-        on_result_(list.status());
-        channel_ = nullptr;
-        Await(stopping_, absl::IsUnavailable(list.status()) ? kListRetryDelay : kLoginRetryDelay);
-      }
+    remaining_start_time_ = absl::ZeroDuration();
+    const absl::StatusOr<pb::RangeResponse> list = List();
+    if (stopping_) return absl::InfiniteDuration();
+    if (!list.ok()) {
+      on_result_(list.status());
+      channel_ = nullptr;
+      return absl::IsUnavailable(list.status()) ? kListRetryDelay : kLoginRetryDelay;
     }
+    on_result_(Addresses(*list));
+    return AwaitChange(list->header().revision()) ? kMinListInterval : kListRetryDelay;
   }
 
   // Moves to the next ready node unless the current one is usable.
@@ -131,19 +143,15 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
     RETURN_IF_ERROR(Connect());
     pb::RangeRequest request;
     request.set_key(prefix_);
-    request.set_range_end(range_end());
+    request.set_range_end(etcd::PrefixEnd(prefix_));
     pb::RangeResponse response;
-    const auto stub = pb::KV::NewStub(channel_);
-    const auto list = [&](auto* context, auto done) {
-      stub->async()->Range(context, &request, &response, std::move(done));
-    };
-    absl::Status status = Call(list);
+    absl::Status status = Call<pb::KV>(&pb::KV::Stub::Range, request, &response);
     // etcd reports a missing or outdated token as InvalidArgument.
     const bool is_denied = absl::IsUnauthenticated(status) || absl::IsPermissionDenied(status) ||
                            absl::IsInvalidArgument(status);
     if (is_denied && !access_.user.empty()) {
       RETURN_IF_ERROR(LogIn());
-      status = Call(list);
+      status = Call<pb::KV>(&pb::KV::Stub::Range, request, &response);
     }
     RETURN_IF_ERROR(status);
     return response;
@@ -154,11 +162,8 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
     request.set_name(access_.user);
     request.set_password(access_.password);
     pb::AuthenticateResponse response;
-    const auto stub = pb::Auth::NewStub(channel_);
     token_.clear();
-    RETURN_IF_ERROR(Call([&](auto* context, auto done) {
-      stub->async()->Authenticate(context, &request, &response, std::move(done));
-    }));
+    RETURN_IF_ERROR(Call<pb::Auth>(&pb::Auth::Stub::Authenticate, request, &response));
     token_ = response.token();
     return absl::OkStatus();
   }
@@ -180,38 +185,26 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
     return addresses;
   }
 
-  void AwaitChange(int64_t revision) {
+  // Waits up to kRelistInterval for a change after `revision`. Returns false if the watch fails.
+  bool AwaitChange(int64_t revision) {
     pb::WatchRequest request;
     request.mutable_create_request()->set_key(prefix_);
-    request.mutable_create_request()->set_range_end(range_end());
+    request.mutable_create_request()->set_range_end(etcd::PrefixEnd(prefix_));
     request.mutable_create_request()->set_start_revision(revision + 1);
-    std::atomic<bool> changed = false;
     const auto stub = pb::Watch::NewStub(channel_);
-    std::atomic<bool> has_failed = false;
-    const ChangeWatch watch(*stub, NewContext(), std::move(request), [&](bool failed) {
-      has_failed = failed;
-      Signal(changed);
-    });
-    Await(changed, kRelistInterval);
-    Await(stopping_, has_failed ? kListRetryDelay : kMinListInterval);
+    // A deadline would end the stream too, but the node would count that as a failed call.
+    return ChangeWatch(*stub, NewContext(), std::move(request)).Await(kRelistInterval);
   }
 
-  // Makes a unary call that the destructor can interrupt. A timeout is reported as Unavailable.
-  template <class Start>
-  absl::Status Call(const Start& start) {
-    const std::unique_ptr<grpc::ClientContext> context = NewContext();
-    grpc::Status status;
-    std::atomic<bool> has_status = false;
-    absl::Notification ended;
-    start(context.get(), [&](const grpc::Status& result) {
-      status = result;
-      Signal(has_status);
-      ended.Notify();
-    });
-    Await(has_status, kStoreCallTimeout);
-    context->TryCancel();
-    ended.WaitForNotification();
-    if (status.error_code() == grpc::StatusCode::CANCELLED)
+  // Makes a unary call. A timeout is reported as Unavailable.
+  template <class Service>
+  absl::Status Call(auto method, const auto& request, auto* response) {
+    const std::shared_ptr<grpc::ClientContext> context = NewContext();
+    context->set_deadline(absl::ToChronoTime(absl::Now() + kStoreCallTimeout));
+    const grpc::Status status =
+        std::invoke(method, *Service::NewStub(channel_), context.get(), request, response);
+    if (status.error_code() == grpc::StatusCode::DEADLINE_EXCEEDED ||
+        status.error_code() == grpc::StatusCode::CANCELLED)
       return absl::UnavailableError(address_ + " did not respond");
     const bool is_transport_error = status.error_code() == grpc::StatusCode::UNAVAILABLE;
     return {static_cast<absl::StatusCode>(status.error_code()),
@@ -219,26 +212,15 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
                          is_transport_error ? DescribeError(status) : status.error_message())};
   }
 
-  std::unique_ptr<grpc::ClientContext> NewContext() const {
-    auto context = std::make_unique<grpc::ClientContext>();
+  // Returns a context that the destructor cancels.
+  std::shared_ptr<grpc::ClientContext> NewContext() {
+    auto context = std::make_shared<grpc::ClientContext>();
     if (!token_.empty()) context->AddMetadata(etcd::kTokenKey, token_);
     if (!cluster_uuid_.empty()) context->AddMetadata(etcd::kClusterKey, cluster_uuid_);
+    const absl::MutexLock lock(&mutex_);
+    if (stopping_) context->TryCancel();
+    current_context_ = context;
     return context;
-  }
-
-  // '0' follows '/' in ASCII.
-  std::string range_end() const { return prefix_.substr(0, prefix_.size() - 1) + "0"; }
-
-  void Signal(std::atomic<bool>& flag) {
-    const absl::MutexLock lock(&mutex_);
-    flag = true;
-    flag_set_.Signal();
-  }
-
-  // Returns early if `flag` is signaled or the watcher is stopping.
-  void Await(const std::atomic<bool>& flag, absl::Duration timeout) {
-    const absl::MutexLock lock(&mutex_);
-    flag_set_.Await(&mutex_, timeout, [&] { return flag || stopping_; });
   }
 
   const std::shared_ptr<const Control> store_;
@@ -247,6 +229,7 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
   const Callback on_result_;
 
   // Accessed only by the watcher's thread.
+  absl::Duration remaining_start_time_ = kStoreStartTimeout;
   BackendAccess access_;
   size_t node_index_ = 0;
   std::string address_;
@@ -256,9 +239,9 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
   std::set<std::string> invalid_keys_;
 
   absl::Mutex mutex_;
-  SteadyCondVar flag_set_;
+  std::weak_ptr<grpc::ClientContext> current_context_ ABSL_GUARDED_BY(mutex_);
   std::atomic<bool> stopping_ = false;
-  std::thread thread_{[this] { Run(); }};
+  ThreadWorker worker_;
 };
 
 }  // namespace
