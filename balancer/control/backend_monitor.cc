@@ -105,7 +105,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
         options_(options),
         generic_(generic),
         on_update_([this, forward = std::move(on_update)](const auto& change) {
-          if (!stopping_) forward(change);
+          if (cancellation_ != Cancellation::kStop) forward(change);
         }),
         clock_(clock) {
     health_request_.set_service(options_.health_check.service);
@@ -114,7 +114,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
     Tick();
   }
 
-  ~GrpcBackendMonitor() override { stopping_ = true; }
+  ~GrpcBackendMonitor() override { cancellation_ = Cancellation::kStop; }
 
   void Tick() override {
     const MonotonicTime now = clock_->Monotonic();
@@ -134,6 +134,15 @@ class GrpcBackendMonitor final : public BackendMonitor {
   }
 
  private:
+  // Why the monitor is canceling calls at the moment. Their status is CANCELLED in every case, so
+  // the callbacks need this to decide what to report.
+  enum class Cancellation {
+    kNone,
+    kReconnect,  // The backend has been silent, so it is reported as unreachable.
+    kNewToken,   // The view stream restarts at once, so the backend stays connected.
+    kStop,       // The monitor is being destroyed, so nothing is reported.
+  };
+
   // Returns true if it is time to start a new RPC: `call` is null or has ended, and
   // `next_start_time` has passed. If so, also sets `next_start_time` to `now` + `interval`.
   template <class Call>
@@ -148,12 +157,12 @@ class GrpcBackendMonitor final : public BackendMonitor {
   // period of packet loss, TCP may wait minutes to retransmit, so a new stream on the old
   // connection would stall too.
   void Reconnect() {
-    reconnecting_ = true;
+    cancellation_ = Cancellation::kReconnect;
     view_stream_.reset();
     health_stream_.reset();
     health_check_call_.reset();
     login_call_.reset();
-    reconnecting_ = false;
+    cancellation_ = Cancellation::kNone;
     // The check must time out first, or a paused backend would look like one that is gone.
     const auto channel = generic_
                              ? options_.access.Connect(address_, 10 * options_.health_check.timeout)
@@ -169,13 +178,14 @@ class GrpcBackendMonitor final : public BackendMonitor {
   void MaybeRenewToken(MonotonicTime now) {
     if (login_call_ != nullptr && login_call_->ended() && !new_token_.empty()) {
       token_ = std::exchange(new_token_, {});
-      restarting_view_stream_ = true;
+      cancellation_ = Cancellation::kNewToken;
       view_stream_.reset();
-      restarting_view_stream_ = false;
+      cancellation_ = Cancellation::kNone;
       needs_login_ = false;
       next_view_watch_time_ = now;
     }
-    // The long interval is meant for credentials that do not work.
+    // A login is expensive for the node, so rejected credentials must wait for `login_interval`.
+    // An unavailable node or an expired token is no reason to wait that long.
     if (may_repeat_login_.exchange(false))
       next_login_time_ = std::min(next_login_time_, now + options_.retry_interval);
     if (!needs_login_ ||
@@ -241,7 +251,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
           });
         },
         [this](const grpc::Status& status) {
-          if (restarting_view_stream_) return;
+          if (cancellation_ == Cancellation::kNewToken) return;
           has_current_voucher_ = false;  // The node may return with another signing key.
           received_since_tick_ = true;
           on_update_([&](ObservedBackend& observed) {
@@ -302,7 +312,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
         check_timed_out_ = generic_;
         [[fallthrough]];
       case grpc::StatusCode::UNAVAILABLE:
-        answers_checks_ = false;  // Another server may take over the address.
+        has_health_service_ = false;  // Another server may take over the address.
         [[fallthrough]];
       case grpc::StatusCode::CANCELLED:
       case grpc::StatusCode::INTERNAL:
@@ -313,14 +323,14 @@ class GrpcBackendMonitor final : public BackendMonitor {
                                                               : Health::kServiceUnknown);
       case grpc::StatusCode::UNKNOWN:
         // This is a plain error, either from the health service or from a token check before it.
-        return ReportHealth(answers_checks_ ? Health::kNotServing : Health::kUnknown);
+        return ReportHealth(has_health_service_ ? Health::kNotServing : Health::kUnknown);
       default:
         return ReportHealth(Health::kUnknown);
     }
   }
 
   void OnHealthResponse(const health::HealthCheckResponse& response) {
-    answers_checks_ = true;
+    has_health_service_ = true;
     ReportHealth(response.status() == health::HealthCheckResponse::SERVING ? Health::kServing
                                                                            : Health::kNotServing);
   }
@@ -351,7 +361,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
   }
 
   void MarkDisconnected(const grpc::Status& status, ObservedBackend& observed) const {
-    const bool reconnecting = reconnecting_;
+    const bool reconnecting = cancellation_ == Cancellation::kReconnect;
     observed.connected = false;
     observed.unreachable = reconnecting || IndicatesUnreachable(status);
     observed.error = reconnecting ? "not responding; reconnecting" : DescribeError(status);
@@ -372,19 +382,17 @@ class GrpcBackendMonitor final : public BackendMonitor {
   std::atomic<bool> may_repeat_login_{false};
   std::atomic<bool> needs_login_{false};
   std::atomic<bool> has_current_voucher_{false};
-  std::atomic<bool> restarting_view_stream_{false};
   MonotonicTime next_login_time_ = MonotonicTime::InfinitePast();
 
   cluster::v1::WatchViewRequest view_request_;
   health::HealthCheckRequest health_request_;
   std::optional<Health> reported_health_;  // Used only by one check of a generic backend at a time.
   std::atomic<int64_t> remaining_failures_{0};
-  std::atomic<bool> answers_checks_{false};
+  std::atomic<bool> has_health_service_{false};  // The server has returned a health status.
   std::atomic<bool> check_timed_out_{false};
-  std::atomic<bool> stopping_{false};
+  std::atomic<Cancellation> cancellation_{Cancellation::kNone};
   std::atomic<bool> supports_health_watch_{true};
   std::atomic<bool> received_since_tick_{true};  // Cleared by each Tick().
-  std::atomic<bool> reconnecting_{false};        // Set while Reconnect() cancels calls.
   MonotonicTime last_receive_time_;
   MonotonicTime next_view_watch_time_ = MonotonicTime::InfinitePast();
   MonotonicTime next_health_watch_time_ = MonotonicTime::InfinitePast();
