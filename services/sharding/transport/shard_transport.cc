@@ -17,7 +17,7 @@ constexpr size_t kMaxControlRequestBytes = 64 << 10;
 constexpr char kTransportStopped[] = "this member is stopping";
 
 // The windows let several pages arrive in one round trip. Requests are sent one after another, so
-// that on a slow link the oldest ones meet their deadlines.
+// that on a slow channel the oldest ones meet their deadlines.
 constexpr ClientConnectionOptions kShardConnectionOptions = {
     .session = {.stream_window = 4 << 20,
                 .connection_window = 16 << 20,
@@ -86,14 +86,14 @@ void ShardTransport::Call(const cluster::ShardTarget& target, const shardpb::Req
   }
   if (!loop_) {
     loop_.emplace(clock_);
-    loop_->Post([this] { CloseIdleLinks(); });
+    loop_->Post([this] { CloseIdleChannels(); });
     thread_ = std::thread([this] { loop_->Run(); });
   }
   loop_->Post([this, url = target.url, lane, call = std::move(call)]() mutable {
-    const absl::StatusOr<GrpcChannel*> link = FindOrAddLink(url, lane);
-    if (link.ok()) return (*link)->Start(std::move(call));
+    const absl::StatusOr<GrpcChannel*> channel = FindOrAddChannel(url, lane);
+    if (channel.ok()) return (*channel)->Start(std::move(call));
     // The member may have another URL that works.
-    call.done(absl::UnavailableError(link.status().message()));
+    call.done(absl::UnavailableError(channel.status().message()));
   });
 }
 
@@ -106,8 +106,8 @@ void ShardTransport::Stop() {
   }
   if (!thread.joinable()) return;
   loop_->Post([this] {
-    for (auto& [key, link] : std::exchange(links_, {}))
-      CloseLink(std::move(link), kTransportStopped);
+    for (auto& [key, channel] : std::exchange(channels_, {}))
+      CloseChannel(std::move(channel), kTransportStopped);
     loop_->Stop();
   });
   thread.join();
@@ -118,8 +118,9 @@ ShardTransport::Totals ShardTransport::totals() const {
   return totals_;
 }
 
-absl::StatusOr<GrpcChannel*> ShardTransport::FindOrAddLink(const std::string& url_text, Lane lane) {
-  if (const auto entry = links_.find({url_text, lane}); entry != links_.end())
+absl::StatusOr<GrpcChannel*> ShardTransport::FindOrAddChannel(const std::string& url_text,
+                                                              Lane lane) {
+  if (const auto entry = channels_.find({url_text, lane}); entry != channels_.end())
     return entry->second.get();
   ASSIGN_OR_RETURN(const Url url, ParseUrl(url_text));
   const bool uses_tls = url.scheme == "https";
@@ -130,27 +131,27 @@ absl::StatusOr<GrpcChannel*> ShardTransport::FindOrAddLink(const std::string& ur
   if (uses_tls && tls_ == nullptr) {
     ASSIGN_OR_RETURN(tls_, options_.load_tls());
   }
-  std::unique_ptr<GrpcChannel>& link = links_[{url_text, lane}];
+  std::unique_ptr<GrpcChannel>& channel = channels_[{url_text, lane}];
   const DialerOptions dialer{.host_port = url.address.ToString(),
                              .tls = uses_tls ? tls_.get() : nullptr,
                              .tls_server_name = url.address.host};
-  link = std::make_unique<GrpcChannel>(
+  channel = std::make_unique<GrpcChannel>(
       &*loop_, GrpcChannelOptions{dialer, kShardConnectionOptions, kMaxShardMessageBytes});
-  return link.get();
+  return channel.get();
 }
 
-void ShardTransport::CloseIdleLinks() {
-  for (auto& [key, link] : links_) {
-    if (link->IsIdleSince(loop_->now() - options_.idle_timeout))
-      CloseLink(std::move(link), "the connection is idle");
+void ShardTransport::CloseIdleChannels() {
+  for (auto& [key, channel] : channels_) {
+    if (channel->IsIdleSince(loop_->now() - options_.idle_timeout))
+      CloseChannel(std::move(channel), "the connection is idle");
   }
-  std::erase_if(links_, [](const auto& entry) { return entry.second == nullptr; });
-  loop_->AddTimer(options_.idle_timeout / 2, [this] { CloseIdleLinks(); });
+  std::erase_if(channels_, [](const auto& entry) { return entry.second == nullptr; });
+  loop_->AddTimer(options_.idle_timeout / 2, [this] { CloseIdleChannels(); });
 }
 
-void ShardTransport::CloseLink(std::unique_ptr<GrpcChannel> link, absl::string_view reason) {
-  link->Close(reason);
-  loop_->DeleteLater(std::move(link));
+void ShardTransport::CloseChannel(std::unique_ptr<GrpcChannel> channel, absl::string_view reason) {
+  channel->Close(reason);
+  loop_->DeleteLater(std::move(channel));
 }
 
 }  // namespace synod::sharding

@@ -26,7 +26,7 @@ namespace synod::sharding {
 class ShardTransport final : public cluster::ShardClient {
  public:
   struct Options {
-    // Called for each new link to an https URL until it succeeds.
+    // Called for each new channel to an https URL until it succeeds.
     std::function<absl::StatusOr<std::shared_ptr<TlsContext>>()> load_tls = {};
     bool requires_tls = false;  // If true, http URLs count as unreachable.
     absl::Duration idle_timeout = absl::Minutes(1);
@@ -58,9 +58,9 @@ class ShardTransport final : public cluster::ShardClient {
   static Lane LaneOf(const shardpb::Request& request, size_t bytes);
 
   // These methods run on the loop.
-  absl::StatusOr<GrpcChannel*> FindOrAddLink(const std::string& url_text, Lane lane);
-  void CloseIdleLinks();
-  void CloseLink(std::unique_ptr<GrpcChannel> link, absl::string_view reason);
+  absl::StatusOr<GrpcChannel*> FindOrAddChannel(const std::string& url_text, Lane lane);
+  void CloseIdleChannels();
+  void CloseChannel(std::unique_ptr<GrpcChannel> channel, absl::string_view reason);
 
   const Options options_;
   const Clock* const clock_;
@@ -68,7 +68,7 @@ class ShardTransport final : public cluster::ShardClient {
 
   // Used only on the loop.
   std::shared_ptr<TlsContext> tls_;
-  std::map<std::pair<std::string, Lane>, std::unique_ptr<GrpcChannel>> links_;
+  std::map<std::pair<std::string, Lane>, std::unique_ptr<GrpcChannel>> channels_;
 
   mutable absl::Mutex mutex_;
   std::thread thread_ ABSL_GUARDED_BY(mutex_);
