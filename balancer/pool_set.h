@@ -28,6 +28,7 @@ class PoolSet {
   // nothing. The routes take effect once each new pool has a ready backend, or after a few seconds.
   absl::Status Configure(const std::vector<PoolOptions>& pools, const RouteTable& routes);
 
+  // Returns the current routes and views for the client port.
   Routing routing() const;
   // Returns the routing of the admin port, which is empty without --console-data.
   Routing admin_routing() const;
@@ -37,7 +38,7 @@ class PoolSet {
 
   void set_reload_failed(bool failed) { reload_failed_ = failed; }
 
-  // See TrafficHistory::Update().
+  // Calls TrafficHistory::Update() for every pool and shard. Precondition: Attach() was called.
   void UpdateTraffic();
 
   // See PoolSources. A source keeps its pool alive. The shards of a pool follow that pool.

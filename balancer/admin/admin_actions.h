@@ -48,8 +48,9 @@ class AdminActions {
                      AuditRecord::Details details, absl::Status status) const;
 
  private:
-  // `backend` is empty unless the change concerns one.
+  // Returns the pools that a change applies to. `backend` is empty for a change to a whole pool.
   Result SelectPools(const std::string& pool, const std::string& backend = "") const;
+  // Runs and audits `change` for each pool, and stops at the first error.
   Result Apply(const AdminCaller& caller, absl::string_view action, AuditRecord::Details details,
                Result pools, absl::FunctionRef<absl::Status(Control&)> change) const;
 

@@ -44,6 +44,7 @@ absl::StatusOr<StateSource> FindPool(const std::vector<StateSource>& pools, absl
 // Returns the problems of all pools and the worst verdict, in the JSON encoding of Diagnosis.
 std::string CombinedDiagnosisJson(const std::vector<StateSource>& pools);
 
+// Describes one pool for the gRPC admin service.
 void FillState(const StateSource& source, v1::State* state);
 
 // Returns the JSON object served at /state. It contains the diagnosis, the routing settings, the

@@ -37,7 +37,9 @@ struct PoolFlagValues {
   std::string backend_tls_server_name;
 };
 
+// Defines the flags of a pool. `values` must outlive `flags`.
 void AddPoolFlags(Flags& flags, PoolFlagValues* values);
+// Returns true if AddPoolFlags() defines the flag `name`.
 bool IsPoolFlag(const std::string& name);
 
 struct PoolOptions {
@@ -55,6 +57,7 @@ absl::StatusOr<std::vector<PoolOptions>> ParsePools(const PoolFlagValues& defaul
 // Prefixes an error with the pool's name, unless the pool is that of --backends.
 absl::Status WithPoolName(absl::string_view pool, const absl::Status& status);
 
+// Prefixes an error with "--FLAG: ".
 inline absl::Status WithFlagName(absl::string_view flag, const absl::Status& status) {
   return {status.code(), absl::StrCat("--", flag, ": ", status.message())};
 }

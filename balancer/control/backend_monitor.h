@@ -32,7 +32,7 @@ namespace synod::balancer {
 struct BackendAccess {
   bool operator==(const BackendAccess&) const = default;
 
-  // Returns a channel with a connection of its own.
+  // Returns a channel with a connection of its own. `timeout` limits each connection attempt.
   std::shared_ptr<grpc::Channel> Connect(const std::string& address,
                                          absl::Duration timeout = absl::Seconds(1)) const;
 

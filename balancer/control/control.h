@@ -49,7 +49,7 @@ struct ControlOptions {
   ResolveFunction resolve = SystemResolve;
   // Returns the balancer's own conditions, for Diagnose(). Must be thread-safe. May be null.
   std::function<std::vector<cluster::v1::Condition>()> own_conditions = {};
-  // The same for the pool of a shard, whose name is the argument.
+  // Like `own_conditions`, but for the pool of a shard. The argument is the name of that pool.
   std::function<std::vector<cluster::v1::Condition>(const std::string&)> shard_conditions = {};
   // Set only for the pool of a shard other than the root (see shard_controls.h).
   std::string shard = {};

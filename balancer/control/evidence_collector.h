@@ -17,7 +17,8 @@ namespace synod::balancer {
 
 class EvidenceCollector {
  public:
-  // Call this for every View.
+  // Returns the evidence for `view`. Call this for every View, because it measures how long each
+  // backend has been in its state.
   diagnosis::Evidence Update(const View& view, const ObservedBackends& observed, MonotonicTime now);
 
  private:

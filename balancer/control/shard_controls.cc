@@ -81,7 +81,7 @@ void ShardControls::RemoveUnlisted(const shardpb::ShardMap* map) {
 }
 
 void ShardControls::StopRemoved() {
-  // A caller of List() may keep a loop running.
+  // A caller of List() may keep a loop alive, so its callback must be removed before the Shard is.
   for (const auto& entry : removed_) entry.mapped().control->SetPublishCallback(nullptr);
   removed_.clear();
 }

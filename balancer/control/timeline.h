@@ -59,7 +59,8 @@ class Timeline {
   std::deque<Transition> events_ ABSL_GUARDED_BY(mutex_);
 };
 
-// `old_view` is null if `new_view` is the first view.
+// Records the differences between two consecutive views. `old_view` is null if `new_view` is the
+// first view.
 void RecordTransitions(const View* old_view, const View& new_view, Timeline& timeline);
 
 // Records that the verdict has changed to that of `diagnosis`.
@@ -74,8 +75,8 @@ class BackendErrorLog {
   void LogNewErrors(const ObservedBackends& observed, Logger& log);
 
  private:
-  std::map<std::string, std::vector<std::string>>
-      logged_errors_;  // Keyed by address. Each list starts with the oldest error.
+  // Keyed by address. Each list starts with the oldest error.
+  std::map<std::string, std::vector<std::string>> logged_errors_;
 };
 
 }  // namespace synod::balancer

@@ -35,13 +35,13 @@ inline constexpr int kMethodClassCount = 4;
 
 struct MethodClassStats {
   ShardedCounter in_flight;
+  std::atomic<int64_t> last_success_second{-1};  // On the monotonic clock. -1 if there was none.
 
   // The control plane sets the remaining fields (control/core/scoring.h).
 
   // The expected time per call in flight, relative to the pool. Includes a penalty for errors.
   std::atomic<double> cost{1};
-  std::atomic<double> mean_latency_seconds{0};   // 0 if unknown.
-  std::atomic<int64_t> last_success_second{-1};  // On the monotonic clock. -1 if there was none.
+  std::atomic<double> mean_latency_seconds{0};  // 0 if unknown.
   // Calls in `in_flight` that started before their method was known to be long-lived.
   std::atomic<int> long_lived_calls{0};
 };
@@ -133,8 +133,9 @@ class ActiveCall {
   ActiveCall& operator=(ActiveCall&& other) noexcept;
   ~ActiveCall();
 
-  // Starts measuring latency. Use this method when the request is complete. Invoke it at most once,
-  // and never after OnResponseStarted(). Does nothing after Finish().
+  // Starts measuring latency. Use this method when the request is complete, so that a client cannot
+  // make a backend appear slow by sending slowly. Invoke it at most once, and never after
+  // OnResponseStarted(). Does nothing after Finish().
   void StartLatencyTimer(MonotonicTime now);
 
   // Records the arrival of response data. The first call stops the latency timer.

@@ -3,7 +3,7 @@
 // Each worker writes to its own counters, which are allocated when the worker first completes a
 // call of the method. The counters for one worker and method take 1.7 KiB.
 //
-// Thread-safe and lock-free.
+// Thread safety: CompletedCalls is thread-safe and lock-free.
 #ifndef SYNOD_BALANCER_VIEW_COMPLETED_CALLS_H_
 #define SYNOD_BALANCER_VIEW_COMPLETED_CALLS_H_
 

@@ -38,7 +38,7 @@ enum class BackendRole : uint8_t {
 struct Score {
   double relative_latency = 1;   // The read latency divided by that of the pool.
   double excess_error_rate = 0;  // The rate of server errors minus that of the other backends.
-  // The same for the most recent calls. Nonzero only shortly after a new error.
+  // The excess error rate of the most recent calls. It is nonzero only shortly after a new error.
   double current_excess_error_rate = 0;
 };
 

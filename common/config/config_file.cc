@@ -23,7 +23,7 @@ namespace {
 
 using Json = nlohmann::json;
 
-// No valid file is this deep.
+// Limit on the nesting of maps and lists. No valid file is this deep.
 constexpr int kMaxDepth = 8;
 
 std::string QuoteKey(absl::string_view key) {

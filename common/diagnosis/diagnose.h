@@ -4,6 +4,9 @@
 // conditions (services/node/condition_tracker.h). Durations therefore do not depend on how
 // long the observer has been running. Diagnose() combines the views. It decides whether there is a
 // quorum, attributes each symptom to a member, and omits symptoms that another problem explains.
+// A member counts as down only if its peers cannot reach it either, so that a fault in the
+// observer's network is not mistaken for a lost quorum. Routing and consensus never depend on the
+// result.
 //
 // Thread safety: the functions are pure.
 #ifndef SYNOD_COMMON_DIAGNOSIS_DIAGNOSE_H_

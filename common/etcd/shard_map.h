@@ -33,7 +33,7 @@ inline bool HasShards(const shardpb::ShardMap& map) {
 // These functions return null if there is no match.
 const shardpb::Shard* FindShard(const shardpb::ShardMap& map, absl::string_view name);
 const shardpb::Range* FindRange(const shardpb::ShardMap& map, absl::string_view key);
-const shardpb::Range* FindMovingRange(const shardpb::ShardMap& map);  // It is copying or frozen.
+const shardpb::Range* FindMovingRange(const shardpb::ShardMap& map);  // COPYING or FROZEN.
 
 // Returns the URLs at which `shard` may be reached, without duplicates.
 std::vector<std::string> UrlsOf(const shardpb::Shard& shard);

@@ -43,7 +43,7 @@ class GrpcMessageReader {
   absl::string_view current_frame() const { return current_frame_; }
   // Returns the total output of decompression, including that of a message that was rejected.
   size_t decompressed_bytes() const { return decompressed_bytes_; }
-  // Must be called before a frame is read again.
+  // Must be called before a frame is read again, so that it does not count twice toward the ratio.
   void ForgetCompressionRatio() { compressed_bytes_ = decompressed_bytes_ = 0; }
 
   // Returns the message size limit, which applies both before and after decompression.

@@ -98,11 +98,11 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   // report whether the call was executed (see common/grpc/outcome.h).
   void Finish(const absl::Status& status, HeaderList trailers = {}, std::string message = {});
 
-  // Reports that the server, not the client, has delayed the response until now.
+  // Reports that the server has caused the delay so far, so that the client is not evicted as slow.
   void ExcuseDelay() { slow_client_timer_.RestartWait(); }
 
-  // Returns null if `bytes` of this call's request need no turn. The call keeps its turns until it
-  // responds.
+  // Returns this call's state in the UploadThrottle, or null if a message of `bytes` is never
+  // throttled. The call keeps its turns (see upload_throttle.h) until it responds.
   ThrottledUpload* ThrottleFor(size_t bytes);
   // Stops asking for a turn to receive the request.
   void EndThrottling() {

@@ -1,9 +1,12 @@
 // Slows down the senders of large requests before the memory for requests runs out. Clients
 // interleave their streams, so without this, many partial messages could fill the memory before any
-// of them is complete. Once a quarter of the memory is in use, a connection that sends a large
-// message gets small flow-control windows, and a message continues only when it has a turn. The
-// turns cover whole messages and are shared fairly among clients. A complete message that grows
-// considerably when it is decompressed and parsed waits for a second kind of turn.
+// of them is complete.
+//
+// Once a quarter of the memory is in use, a connection that sends a large message gets small
+// flow-control windows, and a message continues only when it has a *turn*. A turn is a reservation
+// for the whole message in a separate budget, which is shared fairly among clients. A complete
+// message that grows considerably when it is decompressed and parsed waits in its compact form for
+// a *decoding turn*.
 #ifndef SYNOD_COMMON_GRPC_UPLOAD_THROTTLE_H_
 #define SYNOD_COMMON_GRPC_UPLOAD_THROTTLE_H_
 

@@ -20,7 +20,8 @@ constexpr double kResetsPerSecond = 500;
 // Limit on queued RST_STREAM frames, which accumulate while the server is not reading.
 constexpr size_t kMaxUnwrittenResets = 5000;
 
-// Smaller amounts may merely have been waiting for a delayed TCP acknowledgment.
+// The amount of newly acknowledged data that extends a PING timeout. A smaller amount may merely
+// have been waiting for a delayed TCP acknowledgment.
 constexpr uint64_t kMinUploadProgressBytes = 8 << 10;
 
 }  // namespace

@@ -1,4 +1,5 @@
-// A parser for HTTP/1.1 requests (RFC 9112), based on Boost.Beast.
+// A parser for HTTP/1.1 requests (RFC 9112), based on Boost.Beast. Beast is
+// header-only and, unlike Node.js's http-parser, still maintained.
 //
 // Http1Parser rejects a request whose body length is ambiguous, because a proxy in front of the
 // server could disagree with the server about where the request ends (request smuggling; RFC 9112,

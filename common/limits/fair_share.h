@@ -9,6 +9,10 @@
 // at most 15/16. The next client can then take at most half of the remainder. A client with only
 // one request may take the entire capacity.
 //
+// A node divides all shared resources by this rule: the memory for requests, responses, events and
+// watchers, the numbers of streams, lock waiters, waiting reads and backups, and the queues of its
+// thread pools.
+//
 // Source: Choudhury and Hahne, "Dynamic Queue Length Thresholds for Shared-Memory Packet Switches",
 // 1998.
 // Thread safety: none. MemoryBudget is a thread-safe wrapper.

@@ -41,7 +41,7 @@ class Transport {
   // Returns the common name in the peer's verified certificate, or an empty string if there is
   // none.
   std::string PeerName() const;
-  // Likewise, but returns DescribeCertificate() (common/tls/peer_rules.h).
+  // Like PeerName(), but returns DescribeCertificate() (common/tls/peer_rules.h).
   std::string PeerIdentity() const;
 
   IoResult Read(absl::Span<char> buffer);

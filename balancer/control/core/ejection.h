@@ -9,7 +9,7 @@
 // backends is always sqrt(n-1) standard deviations from the mean, so the algorithm would never
 // eject the outlier among three or four backends, and would always eject it among five. A50's limit
 // of ejecting at most 10% of the backends is omitted. Instead, at least MinActiveBackends() stay in
-// service.
+// service, because the balancer must never make a cluster less available than it is by itself.
 //
 // Not thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_CORE_EJECTION_H_

@@ -90,7 +90,7 @@ struct ObservedBackend {
   std::shared_ptr<const cluster::v1::View> view_message = {};
   std::string voucher = {};  // From the latest login. Kept after the connection is lost.
   MonotonicTime voucher_receive_time = {};
-  std::shared_ptr<const sharding::v1::ShardMap> shard_map = {};  // The latest that it has sent.
+  std::shared_ptr<const sharding::v1::ShardMap> shard_map = {};  // The latest map received.
 };
 
 using ObservedBackends = std::map<std::string, ObservedBackend>;

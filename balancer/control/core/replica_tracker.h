@@ -28,9 +28,9 @@ class ReplicaTracker {
   static constexpr absl::Duration kCaughtUpLag = absl::Seconds(1);
   static constexpr absl::Duration kFallenBehindLag = absl::Seconds(3);
 
-  // Updates each read replica in `view` that is ready or ejected. Marks the replica as
-  // unhealthy unless it has caught up. A replica in any other
-  // state must catch up again later. `view` must have been built from `observed`.
+  // Marks each ready or ejected read replica in `view` as unhealthy unless it has caught up. A
+  // replica in any other state must catch up again later. `view` must have been built from
+  // `observed`.
   void Update(const ObservedBackends& observed, MonotonicTime now, View& view);
 
  private:

@@ -3,7 +3,8 @@
 //
 // Every comparison is made per method, so an expensive method says nothing about the backend that
 // served it, and neither does a request that fails everywhere. A difference counts only if it is
-// statistically significant. Equal backends therefore get exactly the same score.
+// statistically significant. Equal backends therefore get exactly the same score, and noise does
+// not load them unevenly.
 //
 // Deterministic and not thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_CORE_SCORING_H_

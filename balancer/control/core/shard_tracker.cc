@@ -39,7 +39,8 @@ std::vector<std::string> AddressesOf(const shardpb::Shard& shard, bool with_endp
   return {addresses.begin(), addresses.end()};
 }
 
-// Any other node takes precedence, because it may belong to a cluster that has replaced the root.
+// The members of other shards are trusted only if no other node can be reached, because their map
+// may name a root that has since been replaced by a new cluster.
 ClusterUuid ShardTracker::FindRoot(const ObservedBackends& observed, ClusterUuid current) const {
   if (!shard_.empty()) return {};
   ClusterUuid root;
@@ -92,6 +93,7 @@ void ShardTracker::Update(const ObservedBackends& observed, bool can_log_in, Mon
 
   if (!shard_.empty()) {
     if (!start_deadline_) start_deadline_ = now + kStartTimeout;
+    // Once the shard has been ready, a failure is no longer excused as part of the start.
     if (view.ReadyVoterCount() > 0) start_deadline_ = now;
     view.shard = shard_;
     view.is_starting = now < *start_deadline_;

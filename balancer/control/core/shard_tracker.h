@@ -36,7 +36,8 @@ class ShardTracker {
   // The root's seeds may include members of other shards, which know where the root is. Returns the
   // root to select on their evidence, or nil. `current` is the selected cluster, or nil.
   ClusterUuid FindRoot(const ObservedBackends& observed, ClusterUuid current) const;
-  // Returns `seeds` with such members replaced by those of the root.
+  // Returns `seeds` without the members of other shards. If no remaining seed has responded, the
+  // root's addresses from the map take their place. `seeds` must be sorted.
   std::vector<std::string> RootSeeds(const ObservedBackends& observed,
                                      std::vector<std::string> seeds) const;
 
@@ -45,7 +46,9 @@ class ShardTracker {
   void Update(const ObservedBackends& observed, bool can_log_in, MonotonicTime now, View& view);
 
  private:
+  // Adopts `map`, which may be null, unless that would violate an invariant.
   void Merge(const std::shared_ptr<const shardpb::ShardMap>& map);
+  // Sets View::lacks_credentials and View::shard_map_error if all nodes restrict their views.
   void CheckCredentials(const ObservedBackends& observed, bool can_log_in, MonotonicTime now,
                         View& view);
 
@@ -53,7 +56,7 @@ class ShardTracker {
   std::string cluster_uuid_;
   std::shared_ptr<const shardpb::ShardMap> map_;
   std::optional<MonotonicTime> start_deadline_;
-  std::optional<MonotonicTime> restricted_since_;
+  std::optional<MonotonicTime> restricted_since_;  // Unset unless all views are restricted.
 };
 
 }  // namespace synod::balancer

@@ -318,8 +318,8 @@ void JsonCall::DeliverMessage() {
   std::string frame;
   AddGrpcPrefix(parsed_message_->size(), frame);
   frame.append(*parsed_message_);
-  std::string().swap(
-      *parsed_message_);  // Free the buffer, because a stream may stay open for days.
+  // Free the buffer, because a stream may stay open for days.
+  std::string().swap(*parsed_message_);
   inner_stream_->OnData(frame);
 }
 

@@ -24,8 +24,8 @@ double LogLikelihood(double errors, double responses) {
 // Returns by how much the error rate exceeds that of the other backends, or 0 if the difference is
 // not significant.
 //
-// A G-test of the backend against the rest of the pool, summed over the methods. Unlike the success
-// rate algorithm of gRFC A50, it works with as few as two backends.
+// This is a G-test of the backend against the rest of the pool, summed over the methods. Unlike the
+// success rate algorithm of gRFC A50, it works with as few as two backends.
 double ExcessErrorRate(const PoolRecord& pool, const BackendRecord& record, ErrorWindow window) {
   double evidence = 0;
   double excess_errors = 0;
