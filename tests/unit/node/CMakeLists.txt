@@ -2,8 +2,9 @@ add_subdirectory(recovery)
 
 synod_test(node_test
   SOURCES
-    data_dir_test.cc joining_test.cc load_meter_test.cc options_test.cc snapshot_fetch_test.cc
-    etcd_flag_table_test.cc etcd_flags_test.cc metrics_test.cc threads_test.cc wal_dir_test.cc
+    config/etcd_flag_table_test.cc config/etcd_flags_test.cc config/options_test.cc
+    datadir/data_dir_test.cc datadir/wal_dir_test.cc
+    joining_test.cc load_meter_test.cc metrics_test.cc snapshot_fetch_test.cc threads_test.cc
     condition_tracker_test.cc size_history_test.cc stall_handover_test.cc
   DEPS synod::node synod::scenarios synod::test_support
   SLOW DataDirTest.* LOAD light)

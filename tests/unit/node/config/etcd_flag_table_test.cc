@@ -27,8 +27,8 @@ using ::testing::HasSubstr;
 std::map<std::string, std::vector<std::string>> ReadEtcdReleases() {
   std::map<std::string, std::vector<std::string>> releases;
   for (const std::string release : {"3.5", "3.6", "3.7"}) {
-    const std::string text =
-        testing::ReadFile(SYNOD_SOURCE_DIR "/tests/unit/node/etcd_flags/etcd-" + release + ".txt");
+    const std::string text = testing::ReadFile(
+        SYNOD_SOURCE_DIR "/tests/unit/node/config/etcd_flags/etcd-" + release + ".txt");
     for (const absl::string_view line : absl::StrSplit(text, '\n', absl::SkipEmpty())) {
       if (line.front() != '#') releases[std::string(line)].push_back(release);
     }
