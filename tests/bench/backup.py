@@ -13,9 +13,8 @@ import subprocess
 import sys
 import time
 
+from launch.process import ROOT, fetch, free_address, wait_for
 from sharding import KEY_DIGITS, Shards, cpu_shares, peak_megabytes, result_of, summarize
-# Importing sharding has made this module available.
-from process import ROOT, fetch, free_address, wait_for
 
 STEP_TIMEOUT_SECONDS = 7200
 

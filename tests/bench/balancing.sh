@@ -345,8 +345,8 @@ done
 
 mkdir -p "$root/build/bench"
 work=$(mktemp -d "$root/build/bench/balancing.XXXXXX")
-# shellcheck source=tests/bench/clusters.sh
-source "$root/tests/bench/clusters.sh"
+# shellcheck source=tests/support/launch/cluster.sh
+source "$root/tests/support/launch/cluster.sh"
 trap clean_up EXIT
 for experiment in "${experiments[@]}"; do
   rm -f "$work"/*.series

@@ -40,7 +40,7 @@ fail() {
 
 log() { echo "$(date +%T) $*" >&2; }
 
-for file in "$here/clusters.sh" "$here"/sections/*.sh; do
+for file in "$root/tests/support/launch/cluster.sh" "$here"/sections/*.sh; do
   # shellcheck disable=SC1090
   source "$file"
 done

@@ -15,10 +15,8 @@ import subprocess
 import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "monitoring"))
-
-from cluster import Cluster
-from process import ROOT, wait_for
+from launch.cluster import Cluster
+from launch.process import ROOT, wait_for
 
 KEY_DIGITS = 10  # As in the keys of synod-bench.
 KEYS_PER_RANGE = 10_000

@@ -6,7 +6,7 @@ import os
 import pathlib
 import tempfile
 
-from process import Process, find_tool, free_address, request
+from launch.process import Process, find_tool, free_address, request
 
 
 class Browser(contextlib.ExitStack):

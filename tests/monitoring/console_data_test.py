@@ -8,9 +8,9 @@ import pathlib
 import socket
 import subprocess
 
-from cluster import Cluster, encode
+from launch.cluster import Cluster, encode
+from launch.process import TIMEOUT_SECONDS, request, wait_for
 from page_test_case import PageTestCase, main
-from process import TIMEOUT_SECONDS, request, wait_for
 
 _ENTER, _ESCAPE, _LEFT, _RIGHT, _DOWN = "\ue007", "\ue00c", "\ue012", "\ue014", "\ue015"
 _LEASE = 0x7fffffffffffff01  # A JavaScript number cannot represent this ID.

@@ -6,9 +6,9 @@
 import json
 import signal
 
-from cluster import Cluster, encode
+from launch.cluster import Cluster, encode
+from launch.process import Process, request, wait_for
 from page_test_case import PageTestCase, main
-from process import Process, request, wait_for
 
 _HOSTILE_NAME = "n3<iframe>"
 _LATENCY = r"[\d.]+ [µm]?s"

@@ -10,7 +10,7 @@ import threading
 import time
 import typing
 
-from process import free_address
+from launch.process import free_address
 
 
 def spawn(function, *arguments):

@@ -12,9 +12,9 @@ import tempfile
 import time
 
 from browser import Browser
-from cluster import Cluster
 from faults import FAULTS, spawn
-from process import wait_for
+from launch.cluster import Cluster
+from launch.process import wait_for
 from prometheus import ALERT_RULES, Prometheus
 
 MAX_ALERT_DELAY_SECONDS = 300

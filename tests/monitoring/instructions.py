@@ -15,7 +15,7 @@ import subprocess
 import sys
 import time
 
-from cluster import Cluster
+from launch.cluster import Cluster
 
 # Callgrind counts these glibc instructions once per byte.
 NO_REP_STRINGS = ("glibc.cpu.x86_rep_movsb_threshold=0x7fffffff:"

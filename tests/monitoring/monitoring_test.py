@@ -13,8 +13,8 @@ import unittest
 import urllib.error
 
 import metrics_page
-from cluster import encode
-from process import ROOT, TIMEOUT_SECONDS, find_tool, open_url, wait_for
+from launch.cluster import encode
+from launch.process import ROOT, TIMEOUT_SECONDS, find_tool, open_url, wait_for
 from prometheus import ALERT_RULES, Prometheus
 
 _GRPC_LABELS = ["grpc_method", "grpc_service", "grpc_type"]

@@ -8,7 +8,7 @@ import tempfile
 import unittest
 
 from browser import Browser
-from process import ROOT, TLS, wait_for
+from launch.process import ROOT, TLS, wait_for
 
 
 class PageTestCase(unittest.TestCase):

@@ -11,7 +11,7 @@ import tempfile
 import urllib.error
 import urllib.parse
 
-from process import ROOT, Process, fetch, find_tool, free_address
+from launch.process import ROOT, Process, fetch, find_tool, free_address
 
 ALERT_RULES = ROOT / "deploy/monitoring/alerts.yaml"
 

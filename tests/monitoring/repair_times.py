@@ -8,8 +8,8 @@ import statistics
 import subprocess
 import time
 
-from cluster import Cluster, encode
-from process import wait_for
+from launch.cluster import Cluster, encode
+from launch.process import wait_for
 
 VALUE_BYTES = 4096
 MAX_WAIT_SECONDS = 1800

@@ -38,4 +38,4 @@ for program in synod-node synod-balancer synodctl; do
     "$sysroot" "$PWD/build/arm64/bin/$program" > "$scratch/$program"
   chmod +x "$scratch/$program"
 done
-PYTHONPATH=tests/monitoring tests/release/mixed_architectures.py build/release/bin "$scratch"
+tests/release/mixed_architectures.py build/release/bin "$scratch"

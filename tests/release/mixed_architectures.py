@@ -9,8 +9,8 @@ import random
 import subprocess
 import sys
 
-from cluster import Cluster, encode
-from process import wait_for
+from launch.cluster import Cluster, encode
+from launch.process import wait_for
 
 ALL_KEYS = {"key": encode(b"\0"), "range_end": encode(b"\0")}
 

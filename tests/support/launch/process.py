@@ -1,4 +1,4 @@
-"""Child processes, ports and polling for the monitoring tests."""
+"""Child processes, ports and polling for the Python tests and benchmarks."""
 import contextlib
 import fcntl
 import itertools
@@ -12,7 +12,7 @@ import time
 import urllib.error
 import urllib.request
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
+ROOT = pathlib.Path(__file__).resolve().parents[3]
 TIMEOUT_SECONDS = 60
 
 # Used for all https URLs. A test loads its certificates into this context.

@@ -12,8 +12,8 @@ import pathlib
 import subprocess
 import tempfile
 
-import exposition
-from process import TIMEOUT_SECONDS, Process, fetch, free_address, wait_for
+from . import exposition
+from .process import TIMEOUT_SECONDS, Process, fetch, free_address, wait_for
 
 
 def encode(text):
@@ -105,7 +105,7 @@ class Cluster:
     def __init__(self, programs, name="test", size=3):
         self.programs = pathlib.Path(programs).resolve()
         self.name = name
-        self._temporary = tempfile.TemporaryDirectory(prefix="synod-monitoring-")
+        self._temporary = tempfile.TemporaryDirectory(prefix="synod-cluster-")
         self.directory = pathlib.Path(self._temporary.name)
         self.nodes = [Node(self, f"n{i + 1}") for i in range(size)]
         self.balancer = Balancer(self)

@@ -1,5 +1,5 @@
-# Functions that start the Synod clusters, etcd clusters and proxies for compare.sh and
-# balancing.sh. All processes listen on loopback and store their data under $work. The functions
+# Functions that start the Synod clusters, etcd clusters and proxies for the shell scripts in
+# tests/bench. All processes listen on loopback and store their data under $work. The functions
 # need $root, $bin, $work and fail(). The sides "etcd" and "baseline" also need $etcd, a program,
 # and $baseline, a directory with another release of Synod.
 
