@@ -9,8 +9,8 @@
 #   haproxy   three etcd members behind two HAProxy instances
 #
 # --bin is the directory of the Synod programs (default: build/release/bin). --tls enables TLS for
-# clients and authentication, with tokens that expire after --token-ttl. The script uses ports
-# 4900-4999 and requires Go, Java, Maven and pip.
+# clients and authentication, with tokens that expire after --token-ttl. The script requires Go,
+# Java, Maven and pip.
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)

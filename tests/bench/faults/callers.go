@@ -23,6 +23,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+
+	"launch"
 )
 
 const (
@@ -40,7 +42,7 @@ type callers struct {
 	stopping  atomic.Bool
 	values    atomic.Int64 // The number of values generated.
 	writes    atomic.Int64 // The number of acknowledged writes.
-	children  []*process
+	children  []*launch.Process
 	stopPipes []io.Closer // A child stops when its standard input is closed.
 
 	mutex   sync.Mutex // Guards history.
@@ -54,7 +56,7 @@ func startCallers(c *cluster) (*callers, error) {
 	if err := cs.startChildren(c); err != nil {
 		return nil, err
 	}
-	config := clientv3.Config{Endpoints: c.endpoints, TLS: c.tlsConfig, Logger: zap.NewNop()}
+	config := clientv3.Config{Endpoints: c.endpoints, TLS: c.TLS, Logger: zap.NewNop()}
 	if c.tls {
 		config.Username, config.Password = rootUser, rootUser
 	}
@@ -62,7 +64,7 @@ func startCallers(c *cluster) (*callers, error) {
 	if cs.client, err = clientv3.New(config); err != nil {
 		return nil, err
 	}
-	if cs.file, err = os.Create(historyPath(c.dir, "Go")); err != nil {
+	if cs.file, err = os.Create(historyPath(c.Dir, "Go")); err != nil {
 		return nil, err
 	}
 	cs.history = bufio.NewWriter(cs.file)
@@ -80,14 +82,14 @@ func (cs *callers) startChildren(c *cluster) error {
 		"Python": exec.Command("python3", "-B", filepath.Join(c.root, "tests/bench/faults/callers.py")),
 	}
 	for language, cmd := range commands {
-		history := historyPath(c.dir, language)
-		cmd.Args = append(cmd.Args, strings.Join(c.endpoints, ","), c.caFile(), history)
+		history := historyPath(c.Dir, language)
+		cmd.Args = append(cmd.Args, strings.Join(c.endpoints, ","), c.CAFile(), history)
 		cmd.Env = append(os.Environ(), "PYTHONPATH="+build+"/clients/python")
 		pipe, err := cmd.StdinPipe()
 		if err != nil {
 			return err
 		}
-		child, err := c.spawn(language, cmd)
+		child, err := c.Spawn(language, cmd)
 		if err != nil {
 			return err
 		}
@@ -114,11 +116,11 @@ func (cs *callers) stop() error {
 	cs.running.Wait()
 	cs.client.Close()
 	for _, child := range cs.children {
-		if err := child.wait(); err != nil {
+		if err := child.Wait(); err != nil {
 			return err
 		}
-		if status := child.cmd.ProcessState; !status.Success() {
-			return fmt.Errorf("the %s callers failed: %v", child.name, status)
+		if status := child.Cmd.ProcessState; !status.Success() {
+			return fmt.Errorf("the %s callers failed: %v", child.Name, status)
 		}
 	}
 	return errors.Join(cs.history.Flush(), cs.file.Close())

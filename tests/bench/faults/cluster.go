@@ -4,61 +4,66 @@ package main
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"os/exec"
+	"log"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"launch"
 )
 
-const pollInterval = 100 * time.Millisecond
+const (
+	pollInterval = 100 * time.Millisecond
+	waitTimeout  = time.Minute // Limit on every wait for a process or for the cluster.
+)
+
+func await(what string, interval time.Duration, attempt func() error) error {
+	return launch.Await(what, waitTimeout, interval, attempt)
+}
 
 type member struct {
-	name    string
-	port    int    // The client port. The next two ports serve peers and health checks.
-	id      uint64 // Set by awaitHealthy.
-	args    []string
-	process *process
-	conn    *grpc.ClientConn // For administrative calls, which bypass the proxies.
+	*launch.Member
+	id   uint64           // Set by awaitHealthy.
+	conn *grpc.ClientConn // For administrative calls, which bypass the proxies.
 }
-
-func address(port int) string     { return fmt.Sprintf("127.0.0.1:%d", port) }
-func (m *member) peerURL() string { return "http://" + address(m.port+1) }
 
 type cluster struct {
+	launch.Cluster
 	options
 	system    string
-	dir       string
-	members   []*member
-	leader    *member  // Set by awaitHealthy.
-	endpoints []string // The addresses that clients use.
-	processes []*process
+	members   []*member // In the order of Cluster.Members.
+	leader    *member   // Set by awaitHealthy.
+	endpoints []string  // The addresses that clients use.
+	admins    []string  // The addresses of the balancers' admin services.
 	conns     []*grpc.ClientConn
-	tlsConfig *tls.Config // Nil without --tls.
-	token     string      // Empty without --tls.
+	token     string // Empty without --tls.
 }
 
-func (c *cluster) path(name string) string { return filepath.Join(c.dir, name) }
-
 func (c *cluster) start() error {
+	if c.system != synod {
+		c.Etcd = filepath.Join(c.root, "build/clients/go/etcd")
+	}
 	if c.tls {
 		if err := c.createKeys(); err != nil {
 			return err
 		}
+		c.Flags = []string{c.tokenFlag(), "--bcrypt-cost=4"}
 	}
-	for i := 1; i <= 3; i++ {
-		c.members = append(c.members, &member{name: fmt.Sprint("m", i), port: 4900 + 10*i})
+	c.AddMembers(3)
+	if err := c.StartMembers(); err != nil {
+		return err
 	}
-	for _, m := range c.members {
-		if err := c.bootstrap(m, "new"); err != nil {
+	for _, m := range c.Members {
+		conn, err := c.dial(m.Address)
+		if err != nil {
 			return err
 		}
+		c.members = append(c.members, &member{Member: m, conn: conn})
 	}
 	if err := c.awaitHealthy(); err != nil {
 		return err
@@ -75,42 +80,9 @@ func (c *cluster) close() {
 	for _, conn := range c.conns {
 		conn.Close()
 	}
-	for _, p := range c.processes {
-		p.signal(syscall.SIGKILL)
-		<-p.exited
+	if err := c.Stop(syscall.SIGKILL); err != nil {
+		log.Print(err)
 	}
-}
-
-// bootstrap starts m for the first time. The state is the value of --initial-cluster-state.
-func (c *cluster) bootstrap(m *member, state string) (err error) {
-	var peers []string
-	for _, peer := range c.members {
-		peers = append(peers, peer.name+"="+peer.peerURL())
-	}
-	clientURL := c.url(address(m.port))
-	m.args = []string{
-		"--name=" + m.name, "--data-dir=" + c.path("data/"+m.name),
-		"--listen-client-urls=" + clientURL, "--advertise-client-urls=" + clientURL,
-		"--listen-peer-urls=" + m.peerURL(), "--initial-advertise-peer-urls=" + m.peerURL(),
-		"--listen-metrics-urls=http://" + address(m.port+2),
-		"--initial-cluster=" + strings.Join(peers, ","), "--initial-cluster-state=" + state,
-	}
-	if c.tls {
-		m.args = append(append(m.args, c.certificateFlags()...), c.tokenFlag(), "--bcrypt-cost=4")
-	}
-	if m.conn, err = c.dial(address(m.port)); err != nil {
-		return err
-	}
-	return c.startMember(m)
-}
-
-func (c *cluster) startMember(m *member) (err error) {
-	program := filepath.Join(c.root, "build/clients/go/etcd")
-	if c.system == synod {
-		program = filepath.Join(c.bin, "synod-node")
-	}
-	m.process, err = c.spawn(m.name, exec.Command(program, m.args...))
-	return err
 }
 
 // invoke makes one administrative call with a timeout.
@@ -137,14 +109,14 @@ func (c *cluster) awaitHealthy() error {
 		c.leader = nil
 		for _, m := range c.members {
 			if _, err := read(m.conn, keyPrefix, 0); err != nil {
-				return fmt.Errorf("%s: %w", m.name, err)
+				return fmt.Errorf("%s: %w", m.Name, err)
 			}
 			status, err := m.status()
 			if err != nil {
-				return fmt.Errorf("%s: %w", m.name, err)
+				return fmt.Errorf("%s: %w", m.Name, err)
 			}
 			if status.IsLearner {
-				return fmt.Errorf("%s is a learner", m.name)
+				return fmt.Errorf("%s is a learner", m.Name)
 			}
 			if m.id = status.Header.MemberId; m.id == status.Leader {
 				c.leader = m

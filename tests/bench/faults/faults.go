@@ -87,7 +87,7 @@ func (in *injector) run(faults []fault) error {
 		}
 		n := in.result.faults[f.name]
 		log.Printf("%s: %s: number %d at %.3f s on the monotonic clock; the leader is %s",
-			in.system, f.name, n+1, now().Seconds(), in.leader.name)
+			in.system, f.name, n+1, now().Seconds(), in.leader.Name)
 		if err := f.inject(in, n); err != nil {
 			return fmt.Errorf("%s: %w", f.name, err)
 		}
@@ -107,7 +107,7 @@ func (in *injector) run(faults []fault) error {
 func (in *injector) killLeader(int) error {
 	leader, follower := in.leader, in.followers()[0]
 	k := kill{killed: now()}
-	if err := leader.process.stop(syscall.SIGKILL); err != nil {
+	if err := leader.Stop(syscall.SIGKILL); err != nil {
 		return err
 	}
 	if err := await("an election", 10*time.Millisecond, func() error {
@@ -123,13 +123,13 @@ func (in *injector) killLeader(int) error {
 	time.Sleep(downtime)
 	k.restarted = now()
 	in.result.kills = append(in.result.kills, k)
-	return in.startMember(leader)
+	return in.StartMember(leader.Member)
 }
 
 func pause(m *member) error {
-	m.process.signal(syscall.SIGSTOP)
+	m.Signal(syscall.SIGSTOP)
 	time.Sleep(pauseDuration)
-	m.process.signal(syscall.SIGCONT)
+	m.Signal(syscall.SIGCONT)
 	return nil
 }
 
@@ -138,10 +138,10 @@ func (in *injector) pauseFollower(n int) error { return pause(in.followers()[n%2
 func (in *injector) switchPolicy(n int) error  { return in.setPolicy(policies[n%len(policies)]) }
 
 func (in *injector) restartMember(n int) error {
-	if err := in.members[n].process.stop(syscall.SIGTERM); err != nil {
+	if err := in.members[n].Stop(syscall.SIGTERM); err != nil {
 		return err
 	}
-	return in.startMember(in.members[n])
+	return in.StartMember(in.members[n].Member)
 }
 
 // replaceMember replaces a follower with an empty member. A Synod node gets a new address, which
@@ -149,31 +149,37 @@ func (in *injector) restartMember(n int) error {
 // have static configurations.
 func (in *injector) replaceMember(int) error {
 	old := in.followers()[0]
-	replacement := &member{name: "m4", port: old.port}
+	replacement := *old.Member
 	if in.system == synod {
-		replacement.port = 4940
+		replacement = *in.NewMember("")
 	}
+	replacement.Name, replacement.Joins = "m4", true
 	// Both systems reject membership changes until all members have been connected for a while.
 	membership := pb.NewClusterClient(in.leader.conn)
-	if err := await("the removal of "+old.name, time.Second, func() error {
+	if err := await("the removal of "+old.Name, time.Second, func() error {
 		_, err := invoke(membership.MemberRemove, &pb.MemberRemoveRequest{ID: old.id})
 		return err
 	}); err != nil {
 		return err
 	}
-	if err := old.process.wait(); err != nil { // A removed member exits by itself.
+	if err := old.Wait(); err != nil { // A removed member exits by itself.
 		return err
 	}
-	if err := os.RemoveAll(in.path("data/" + old.name)); err != nil {
+	if err := os.RemoveAll(in.DataDir(old.Member)); err != nil {
 		return err
 	}
-	if err := await("the addition of "+replacement.name, time.Second, func() error {
-		request := &pb.MemberAddRequest{PeerURLs: []string{replacement.peerURL()}}
+	if err := await("the addition of "+replacement.Name, time.Second, func() error {
+		request := &pb.MemberAddRequest{PeerURLs: []string{replacement.PeerURL}}
 		_, err := invoke(membership.MemberAdd, request)
 		return err
 	}); err != nil {
 		return err
 	}
-	in.members[slices.Index(in.members, old)] = replacement
-	return in.bootstrap(replacement, "existing")
+	conn, err := in.dial(replacement.Address)
+	if err != nil {
+		return err
+	}
+	i := slices.Index(in.members, old)
+	in.Members[i], in.members[i] = &replacement, &member{Member: &replacement, conn: conn}
+	return in.StartMember(&replacement)
 }

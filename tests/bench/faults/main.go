@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"launch"
 )
 
 // The systems under test.
@@ -30,7 +32,8 @@ type options struct {
 
 // measure runs the workload and the faults against a new cluster whose files are stored in dir.
 func measure(system, dir string, opts options) (*result, error) {
-	c := &cluster{options: opts, system: system, dir: dir}
+	c := &cluster{options: opts, system: system,
+		Cluster: launch.Cluster{Dir: dir, Bin: opts.bin, Timeout: waitTimeout}}
 	defer c.close()
 	if err := c.start(); err != nil {
 		return nil, err

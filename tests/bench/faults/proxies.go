@@ -8,10 +8,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-)
 
-// The client ports of the proxies. A balancer uses the next two ports for administration.
-var proxyPorts = []int{4980, 4990}
+	"launch"
+)
 
 // HAProxy retries only connection failures, which is its default. Any other retry could apply a
 // write twice. The long client and server timeouts keep it from closing streams.
@@ -35,19 +34,20 @@ backend members
 // startProxies starts the system's proxies, if it has any, and sets c.endpoints.
 func (c *cluster) startProxies() error {
 	if c.system == etcdDirect {
-		c.endpoints = c.memberAddresses()
+		c.endpoints = c.Addresses()
 		return nil
 	}
 	start := c.startHAProxy
 	if c.system == synod {
 		start = c.startBalancer
 	}
-	for i, port := range proxyPorts {
+	for i := range 2 {
 		name := fmt.Sprint("proxy", i+1)
-		if err := start(name, port); err != nil {
+		address, err := start(name)
+		if err != nil {
 			return err
 		}
-		conn, err := c.dial(address(port))
+		conn, err := c.dial(address)
 		if err != nil {
 			return err
 		}
@@ -57,55 +57,48 @@ func (c *cluster) startProxies() error {
 		}); err != nil {
 			return err
 		}
-		c.endpoints = append(c.endpoints, address(port))
+		c.endpoints = append(c.endpoints, address)
 	}
 	return nil
 }
 
-func (c *cluster) memberAddresses() (addresses []string) {
-	for _, m := range c.members {
-		addresses = append(addresses, address(m.port))
-	}
-	return addresses
-}
-
-func (c *cluster) startBalancer(name string, port int) error {
-	args := []string{
-		"--listen=" + address(port), "--backends=" + strings.Join(c.memberAddresses(), ","),
-		"--admin-listen=" + address(port+1), "--admin-grpc-listen=" + address(port+2),
-	}
+// startBalancer returns the address for clients.
+func (c *cluster) startBalancer(name string) (string, error) {
+	var flags []string
 	if c.tls {
-		args = append(args, c.certificateFlags()...)
-		args = append(args, "--backend-trusted-ca-file="+c.caFile(),
-			"--backend-user="+rootUser+":"+rootUser)
+		flags = append(flags, "--backend-user="+rootUser+":"+rootUser)
 	}
-	_, err := c.spawn(name, exec.Command(filepath.Join(c.bin, "synod-balancer"), args...))
-	return err
+	balancer, err := c.StartBalancer(name, c.Addresses(), flags...)
+	c.admins = append(c.admins, balancer.AdminGRPCAddress)
+	return balancer.Address, err
 }
 
-func (c *cluster) startHAProxy(name string, port int) error {
+// startHAProxy returns the address for clients.
+func (c *cluster) startHAProxy(name string) (string, error) {
+	address := launch.FreeAddress()
 	frontend, backend := "proto h2", "proto h2"
 	if c.tls {
-		frontend = "ssl alpn h2 crt " + c.path("server.crt")
-		backend = "ssl alpn h2 ca-file " + c.caFile()
+		frontend = "ssl alpn h2 crt " + c.Path("server.crt")
+		backend = "ssl alpn h2 ca-file " + c.CAFile()
 	}
 	// With ssl-load-extra-del-ext, HAProxy finds the key of server.crt in server.key.
 	config := "global\n  maxconn 1024\n  ssl-load-extra-del-ext\n" +
-		fmt.Sprintf(haproxyConfig, address(port), frontend)
+		fmt.Sprintf(haproxyConfig, address, frontend)
 	for _, m := range c.members {
-		config += fmt.Sprintf("  server %s %s %s check port %d check-proto h1\n",
-			m.name, address(m.port), backend, m.port+2)
+		_, checkPort, _ := strings.Cut(m.MetricsAddress, ":")
+		config += fmt.Sprintf("  server %s %s %s check port %s check-proto h1\n",
+			m.Name, m.Address, backend, checkPort)
 	}
-	path := c.path(name + ".cfg")
+	path := c.Path(name + ".cfg")
 	if err := os.WriteFile(path, []byte(config), 0o644); err != nil {
-		return err
+		return "", err
 	}
-	_, err := c.spawn(name, exec.Command("haproxy", "-db", "-f", path))
-	return err
+	_, err := c.Spawn(name, exec.Command("haproxy", "-db", "-f", path))
+	return address, err
 }
 
 // setPolicy changes the policy of both balancers.
 func (c *cluster) setPolicy(policy string) error {
-	admins := address(proxyPorts[0]+2) + "," + address(proxyPorts[1]+2)
-	return runCommand(filepath.Join(c.bin, "synodctl"), "--admin="+admins, "lb", "policy", policy)
+	admins := strings.Join(c.admins, ",")
+	return launch.Run(filepath.Join(c.bin, "synodctl"), "--admin="+admins, "lb", "policy", policy)
 }

@@ -4,15 +4,11 @@ package main
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/base64"
 	"errors"
 	"fmt"
 	"math"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"time"
@@ -22,6 +18,8 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"launch"
 )
 
 // The name and the password of the only user. Callers.java and callers.py repeat it.
@@ -29,42 +27,15 @@ const rootUser = "root"
 
 // createKeys creates one certificate for all servers and a key pair that signs tokens.
 func (c *cluster) createKeys() error {
-	if err := errors.Join(
-		runCommand(filepath.Join(c.root, "deploy/local/certificates.sh"), c.dir, "server"),
-		runCommand("openssl", "genrsa", "-out", c.path("jwt.key"), "2048"),
-		runCommand("openssl", "rsa", "-in", c.path("jwt.key"), "-pubout", "-out", c.path("jwt.pub")),
-	); err != nil {
-		return err
-	}
-	ca, err := os.ReadFile(c.caFile())
-	c.tlsConfig = &tls.Config{RootCAs: x509.NewCertPool()}
-	c.tlsConfig.RootCAs.AppendCertsFromPEM(ca)
-	return err
-}
-
-// caFile returns the path of the CA certificate, or an empty string without --tls.
-func (c *cluster) caFile() string {
-	if !c.tls {
-		return ""
-	}
-	return c.path("ca.crt")
-}
-
-func (c *cluster) url(address string) string {
-	if c.tls {
-		return "https://" + address
-	}
-	return "http://" + address
-}
-
-func (c *cluster) certificateFlags() []string {
-	return []string{"--cert-file=" + c.path("server.crt"), "--key-file=" + c.path("server.key")}
+	return errors.Join(c.EnableTLS(c.root),
+		launch.Run("openssl", "genrsa", "-out", c.Path("jwt.key"), "2048"),
+		launch.Run("openssl", "rsa", "-in", c.Path("jwt.key"), "-pubout", "-out", c.Path("jwt.pub")))
 }
 
 // tokenFlag selects JSON Web Tokens, because etcd's simple tokens do not survive a restart.
 func (c *cluster) tokenFlag() string {
 	return fmt.Sprintf("--auth-token=jwt,sign-method=RS256,pub-key=%s,priv-key=%s,ttl=%s",
-		c.path("jwt.pub"), c.path("jwt.key"), c.tokenTTL)
+		c.Path("jwt.pub"), c.Path("jwt.key"), c.tokenTTL)
 }
 
 func (c *cluster) enableAuthentication() error {
@@ -93,7 +64,7 @@ func (c *cluster) extendToken(token string) (string, error) {
 	expiry := fmt.Appendf(nil, `"exp":%d`, time.Now().Add(24*time.Hour).Unix())
 	claims = regexp.MustCompile(`"exp":\d+`).ReplaceAll(claims, expiry)
 	content := parts[0] + "." + encoding.EncodeToString(claims)
-	sign := exec.Command("openssl", "dgst", "-sha256", "-sign", c.path("jwt.key"))
+	sign := exec.Command("openssl", "dgst", "-sha256", "-sign", c.Path("jwt.key"))
 	sign.Stdin = strings.NewReader(content)
 	signature, err := sign.Output()
 	return content + "." + encoding.EncodeToString(signature), err
@@ -115,7 +86,7 @@ func (t bearerToken) GetRequestMetadata(context.Context, ...string) (map[string]
 func (c *cluster) dial(address string) (*grpc.ClientConn, error) {
 	transport := insecure.NewCredentials()
 	if c.tls {
-		transport = credentials.NewTLS(c.tlsConfig)
+		transport = credentials.NewTLS(c.TLS)
 	}
 	conn, err := grpc.NewClient(address,
 		grpc.WithTransportCredentials(transport),

@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -22,16 +21,16 @@ import (
 	testpb "google.golang.org/grpc/interop/grpc_testing"
 
 	"faults/measure"
+	"launch"
 )
 
 var (
-	binDir   = flag.String("bin", "", "directory of Synod's programs")
-	delay    = flag.Duration("delay", 20*time.Millisecond, "round-trip time of the distant link")
-	rounds   = flag.Int("rounds", 21, "measurements of each transfer")
-	ctx      = context.Background()
-	workDir  = must(os.MkdirTemp("", "transparency"))
-	children []*exec.Cmd
-	lastPort = 4900
+	binDir  = flag.String("bin", "", "directory of Synod's programs")
+	delay   = flag.Duration("delay", 20*time.Millisecond, "round-trip time of the distant link")
+	rounds  = flag.Int("rounds", 21, "measurements of each transfer")
+	ctx     = context.Background()
+	workDir = must(os.MkdirTemp("", "transparency"))
+	cluster *launch.Cluster // Owns the processes of the current scenario.
 )
 
 func check(err error) {
@@ -47,73 +46,28 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-func newAddress() string {
-	lastPort++
-	return fmt.Sprint("127.0.0.1:", lastPort)
-}
-
-func spawn(program string, args ...string) int {
-	cmd := exec.Command(filepath.Join(*binDir, program), args...)
-	cmd.Stderr = must(os.CreateTemp(workDir, program+"-*.log"))
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	check(cmd.Start())
-	children = append(children, cmd)
-	return cmd.Process.Pid
-}
-
-func awaitHealthy(address string) {
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {
-		time.Sleep(50 * time.Millisecond)
-		if response, err := http.Get("http://" + address + "/health"); err == nil {
-			response.Body.Close()
-			if response.StatusCode == http.StatusOK {
-				return
-			}
-		}
-	}
-	check(fmt.Errorf("%s is not healthy", address))
-}
-
 // startCluster returns the client addresses. The nodes advertise advertise(address).
-func startCluster(size int, advertise func(string) string) (addresses []string) {
-	var members []string
-	for i := range size {
-		members = append(members, fmt.Sprintf("n%d=http://%s", i, newAddress()))
+func startCluster(size int, advertise func(string) string) []string {
+	cluster.AddMembers(size)
+	for _, m := range cluster.Members {
+		m.ClientURL = "http://" + advertise(m.Address)
 	}
-	for _, member := range members {
-		name, peerURL, _ := strings.Cut(member, "=")
-		address := newAddress()
-		addresses = append(addresses, address)
-		spawn("synod-node", "--name="+name, "--data-dir="+must(os.MkdirTemp(workDir, name)),
-			"--listen-client-urls=http://"+address,
-			"--advertise-client-urls=http://"+advertise(address), "--listen-peer-urls="+peerURL,
-			"--initial-advertise-peer-urls="+peerURL, "--initial-cluster="+strings.Join(members, ","))
-	}
-	for _, address := range addresses {
-		awaitHealthy(address)
-	}
-	return addresses
+	check(cluster.StartMembers())
+	return cluster.Addresses()
 }
 
-type balancer struct {
-	address string
-	pid     int
-}
+type balancer struct{ launch.Balancer }
 
 func startBalancer(backends string, flags ...string) balancer {
-	address := newAddress()
-	pid := spawn("synod-balancer", append(flags, "--backends="+backends, "--listen="+address,
-		"--admin-listen="+newAddress(), "--admin-grpc-listen="+newAddress())...)
-	awaitHealthy(address)
-	return balancer{address, pid}
+	return balancer{must(cluster.StartBalancer("balancers", strings.Split(backends, ","), flags...))}
 }
 
 func (b balancer) metric(name string) float64 {
-	return measure.NumberAfter(must(http.Get("http://"+b.address+"/metrics")).Body, name)
+	return measure.NumberAfter(must(http.Get("http://"+b.Address+"/metrics")).Body, name)
 }
 
 func (b balancer) peakMiB() float64 {
-	return must(measure.PeakRSS(b.pid)) / (1 << 20)
+	return must(measure.PeakRSS(b.Pid())) / (1 << 20)
 }
 
 var chunk = &testpb.Payload{Body: make([]byte, 16_000)}
@@ -146,7 +100,7 @@ func (service) StreamingInputCall(stream testpb.TestService_StreamingInputCallSe
 const chunksPerStream = 1250
 
 func startService() string {
-	address := newAddress()
+	address := launch.FreeAddress()
 	server := grpc.NewServer()
 	testpb.RegisterTestServiceServer(server, service{})
 	go server.Serve(must(net.Listen("tcp", address)))
@@ -175,12 +129,11 @@ func main() {
 		if scenarios[name] == nil {
 			log.Fatal("unknown scenario ", name)
 		}
+		cluster = &launch.Cluster{
+			Dir: must(os.MkdirTemp(workDir, name)), Bin: *binDir, Timeout: time.Minute}
 		scenarios[name]()
 		fmt.Println()
-		for _, child := range children {
-			_ = child.Process.Kill()
-			_ = child.Wait()
-		}
+		check(cluster.Stop(syscall.SIGKILL))
 	}
 	check(os.RemoveAll(workDir))
 }

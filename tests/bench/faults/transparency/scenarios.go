@@ -15,11 +15,12 @@ import (
 	testpb "google.golang.org/grpc/interop/grpc_testing"
 
 	"faults/measure"
+	"launch"
 )
 
 // distant returns an address that leads to target with half of --delay in each direction.
 func distant(target string) string {
-	listener := must(net.Listen("tcp", newAddress()))
+	listener := must(net.Listen("tcp", launch.FreeAddress()))
 	go measure.Relay(listener, target, *delay)
 	return listener.Addr().String()
 }
@@ -41,8 +42,8 @@ func upload(client testpb.TestServiceClient) {
 
 func distance() {
 	paths := func(backend string, flags ...string) []string {
-		return []string{distant(backend), distant(startBalancer(backend, flags...).address),
-			startBalancer(distant(backend), flags...).address}
+		return []string{distant(backend), distant(startBalancer(backend, flags...).Address),
+			startBalancer(distant(backend), flags...).Address}
 	}
 	node := startCluster(1, distant)[0]
 	storePaths := paths(node)
@@ -96,7 +97,7 @@ func stalls() {
 	backend := startService()
 	for _, budget := range []string{"1GiB", "128MiB"} {
 		b := startBalancer(backend, "--generic", "--buffer-memory-bytes="+budget)
-		other := dial(b.address)
+		other := dial(b.Address)
 		latency := func() string {
 			var times []float64
 			for range 5000 {
@@ -110,7 +111,7 @@ func stalls() {
 		streams, cancel := context.WithCancel(ctx)
 		for range 20 {
 			// A fixed window keeps this process from buffering the whole responses.
-			client := dial(b.address, grpc.WithStaticStreamWindowSize(64<<10))
+			client := dial(b.Address, grpc.WithStaticStreamWindowSize(64<<10))
 			for range 500 {
 				// An evicted stream shows in the number of streams left.
 				_, _ = client.StreamingOutputCall(streams, &testpb.StreamingOutputCallRequest{})
@@ -129,7 +130,7 @@ func dropConnections(b balancer, backends []string) {
 	sockets := must(exec.Command("ss", "-Htnp", "state", "established").Output())
 	for line := range strings.Lines(string(sockets)) {
 		fields := strings.Fields(line)
-		if strings.Contains(line, fmt.Sprintf("pid=%d,", b.pid)) &&
+		if strings.Contains(line, fmt.Sprintf("pid=%d,", b.Pid())) &&
 			slices.ContainsFunc(backends, func(a string) bool { return port(a) == port(fields[3]) }) {
 			for _, ports := range [][2]string{{fields[2], fields[3]}, {fields[3], fields[2]}} {
 				check(exec.Command("iptables", "-A", "INPUT", "-p", "tcp", "--sport", port(ports[0]),
@@ -176,7 +177,7 @@ func drops() {
 	fmt.Println("|---|--:|--:|--:|")
 	services := []string{startService(), startService(), startService()}
 	b := startBalancer(strings.Join(services, ","), "--generic")
-	client := dial(b.address)
+	client := dial(b.Address)
 	callDuringDrop("a generic pool", b, services, func(ctx context.Context) error {
 		_, err := client.EmptyCall(ctx, &testpb.Empty{})
 		return err
@@ -186,12 +187,12 @@ func drops() {
 	b = startBalancer(strings.Join(nodes, ","))
 	const leases = 12
 	for range leases {
-		holder := dialStore(b.address)
+		holder := dialStore(b.Address)
 		defer holder.Close()
 		must(holder.KeepAlive(ctx, must(holder.Grant(ctx, 10)).ID))
 		time.Sleep(300 * time.Millisecond) // Spreads the renewals over their period.
 	}
-	store := dialStore(b.address)
+	store := dialStore(b.Address)
 	callDuringDrop("a Synod cluster", b, nodes, func(ctx context.Context) error {
 		if _, err := store.Get(ctx, "key"); err != nil {
 			return err

@@ -12,7 +12,6 @@ import (
 	"os/exec"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -53,7 +52,8 @@ func observe(e endpoint, disturb func()) (report bystanderReport) {
 	cmd.Stderr = os.Stderr
 	input, output := must(cmd.StdinPipe()), json.NewDecoder(must(cmd.StdoutPipe()))
 	check(cmd.Start())
-	defer stop(cmd, syscall.SIGKILL)
+	defer cmd.Wait()
+	defer cmd.Process.Kill()
 	check(json.NewEncoder(input).Encode(e))
 	check(output.Decode(new(string)))
 	disturb()

@@ -1,4 +1,4 @@
-// Clusters of Synod or etcd on free loopback ports.
+// The clusters of the workloads: their users, endpoints, restores and memory use.
 
 package main
 
@@ -14,13 +14,13 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"faults/measure"
+	"launch"
 )
 
 // Each user's password is its name.
@@ -39,36 +39,9 @@ var etcdProgram = sync.OnceValue(func() string {
 	return strings.TrimSpace(string(must(script.Output())))
 })
 
-var portsTried atomic.Int64
-
-// freeAddress avoids the ephemeral ports, which an outgoing connection could take at any time.
-func freeAddress() string {
-	for {
-		port := 10_000 + (int64(os.Getpid())*100+portsTried.Add(1))%20_000
-		address := fmt.Sprint("127.0.0.1:", port)
-		// A listener as a probe would stay open in a child process that is being started.
-		conn, err := net.Dial("tcp", address)
-		if err != nil {
-			return address
-		}
-		conn.Close()
-	}
-}
-
-func runCommand(program string, args ...string) {
-	output, err := exec.Command(program, args...).CombinedOutput()
-	require(err == nil, "%s: %v: %s", filepath.Base(program), err, output)
-}
-
 // await repeats attempt until it succeeds.
 func await(what string, attempt func()) {
-	for deadline := time.Now().Add(*timeout); ; time.Sleep(50 * time.Millisecond) {
-		err := try(attempt)
-		if err == nil {
-			return
-		}
-		require(time.Now().Before(deadline), "timed out waiting for %s: %v", what, err)
-	}
+	check(launch.Await(what, *timeout, 50*time.Millisecond, func() error { return try(attempt) }))
 }
 
 type clusterOptions struct {
@@ -79,28 +52,20 @@ type clusterOptions struct {
 	flags     []string
 }
 
-type member struct {
-	name, address, metricsURL string
-	identityFlags             []string // The flags that a restore needs too.
-	flags                     []string
-}
-
 type cluster struct {
+	launch.Cluster
 	clusterOptions
-	dir       string
-	members   []*member
-	balancer  string
-	processes []*exec.Cmd // The members, followed by the balancer.
-	closers   []io.Closer
+	balancer launch.Balancer // Unset for etcd.
+	closers  []io.Closer
 }
 
 // newCluster returns a cluster that the caller must start and close.
 func newCluster(options clusterOptions) *cluster {
 	options.auth = options.auth || *useAuth
-	return &cluster{clusterOptions: options, dir: must(os.MkdirTemp(workDir, "cluster"))}
+	return &cluster{clusterOptions: options, Cluster: launch.Cluster{
+		Dir: must(os.MkdirTemp(workDir, "cluster")), Bin: *binDir, Timeout: *timeout,
+		Flags: append([]string{"--quota-backend-bytes=8589934592"}, options.flags...)}}
 }
-
-func (c *cluster) path(name string) string { return filepath.Join(c.dir, name) }
 
 func clientURL(address string) string {
 	if *useTLS {
@@ -120,109 +85,37 @@ func (c *cluster) distant(target string, roundTrip time.Duration) string {
 	return listener.Addr().String()
 }
 
-func (c *cluster) createCertificates() {
-	runCommand(filepath.Join(*root, "deploy/local/certificates.sh"), c.dir, "server")
-}
-
-func (c *cluster) certificateFlags() []string {
-	if !*useTLS {
-		return nil
-	}
-	return []string{"--cert-file=" + c.path("server.crt"), "--key-file=" + c.path("server.key")}
-}
-
 func (c *cluster) start() {
+	if c.etcd {
+		c.Etcd = etcdProgram()
+	}
 	if *useTLS {
-		c.createCertificates()
+		check(c.EnableTLS(*root))
 	}
-	var peers []string
-	for i := range cmp.Or(c.size, *size) {
-		m := &member{
-			name: fmt.Sprint("m", i+1), address: freeAddress(),
-			metricsURL: "http://" + freeAddress()}
-		peerAddress := freeAddress()
-		peerURL := "http://" + c.distant(peerAddress, c.peerDelay)
-		m.flags = []string{
-			"--listen-client-urls=" + clientURL(m.address), "--listen-metrics-urls=" + m.metricsURL,
-			"--advertise-client-urls=" + clientURL(m.address), "--quota-backend-bytes=8589934592",
-			"--listen-peer-urls=http://" + peerAddress, "--initial-advertise-peer-urls=" + peerURL}
-		peers = append(peers, m.name+"="+peerURL)
-		c.members = append(c.members, m)
+	c.AddMembers(cmp.Or(c.size, *size))
+	for _, m := range c.Members {
+		m.PeerURL = "http://" + c.distant(m.PeerAddress, c.peerDelay)
 	}
-	for _, m := range c.members {
-		m.identityFlags = []string{"--name=" + m.name, "--data-dir=" + c.path("data/"+m.name),
-			"--initial-cluster=" + strings.Join(peers, ","), "--initial-cluster-token=workloads"}
-	}
-	c.startMembers()
+	check(c.StartMembers())
 	if c.auth {
 		c.enableAuthentication()
 	}
 	c.startBalancer()
 }
 
-func (c *cluster) spawn(name, program string, args ...string) *exec.Cmd {
-	output := must(os.OpenFile(c.path(name+".log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644))
-	defer output.Close()
-	cmd := exec.Command(program, args...)
-	cmd.Stdout, cmd.Stderr = output, output
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	check(cmd.Start())
-	return cmd
-}
-
-func stop(cmd *exec.Cmd, signal syscall.Signal) {
-	_ = cmd.Process.Signal(signal) // Fails only if the process has already exited.
-	_ = cmd.Wait()
-}
-
-func (m *member) metric(name string) float64 {
-	return measure.NumberAfter(must(http.Get(m.metricsURL+"/metrics")).Body, name)
-}
-
-func (c *cluster) awaitHealthy(url string) {
-	transport := &http.Transport{TLSClientConfig: tlsConfig(c.caFile()), DisableKeepAlives: true}
-	prober := &http.Client{Transport: transport, Timeout: time.Second}
-	await(url, func() {
-		response := must(prober.Get(url + "/health"))
-		response.Body.Close()
-		require(response.StatusCode == http.StatusOK, "%s", response.Status)
-	})
-}
-
-func (c *cluster) startMembers() {
-	program := filepath.Join(*binDir, "synod-node")
-	if c.etcd {
-		program = etcdProgram()
-	}
-	for _, m := range c.members {
-		flags := slices.Concat(m.identityFlags, m.flags, c.flags, c.certificateFlags())
-		c.processes = append(c.processes, c.spawn(m.name, program, flags...))
-	}
-	for _, m := range c.members {
-		c.awaitHealthy(m.metricsURL)
-	}
+func metric(m *launch.Member, name string) float64 {
+	return measure.NumberAfter(must(http.Get("http://"+m.MetricsAddress+"/metrics")).Body, name)
 }
 
 func (c *cluster) startBalancer() {
 	if c.etcd {
 		return
 	}
-	var backends []string
-	for _, m := range c.members {
-		backends = append(backends, m.address)
-	}
-	c.balancer = freeAddress()
-	flags := append(c.certificateFlags(), "--listen="+c.balancer, "--admin-listen="+freeAddress(),
-		"--admin-grpc-listen="+freeAddress(), "--backends="+strings.Join(backends, ","))
-	if *useTLS {
-		flags = append(flags, "--backend-trusted-ca-file="+c.caFile())
-	}
+	var flags []string
 	if c.auth {
 		flags = append(flags, "--backend-user="+rootUser+":"+rootUser)
 	}
-	c.processes = append(c.processes,
-		c.spawn("balancer", filepath.Join(*binDir, "synod-balancer"), flags...))
-	c.awaitHealthy(clientURL(c.balancer))
+	c.balancer = must(c.StartBalancer("balancer", c.Addresses(), flags...))
 }
 
 func (c *cluster) enableAuthentication() {
@@ -242,12 +135,9 @@ func (c *cluster) enableAuthentication() {
 
 // restart stops all processes, calls whileStopped and starts them again.
 func (c *cluster) restart(signal syscall.Signal, whileStopped func()) {
-	for _, process := range slices.Backward(c.processes) {
-		stop(process, signal)
-	}
-	c.processes = nil
+	check(c.Stop(signal))
 	whileStopped()
-	c.startMembers()
+	check(c.StartMembers())
 	c.startBalancer()
 }
 
@@ -261,13 +151,13 @@ func (c *cluster) restore() {
 	}
 	admin := c.endpoint("leader", rootUser).connect()
 	defer admin.Close()
-	snapshot := c.path("data/snapshot.db")
+	snapshot := c.Path("data/snapshot.db")
 	check(os.WriteFile(snapshot, must(io.ReadAll(must(admin.Snapshot(admin.Ctx())))), 0o600))
 	c.restart(syscall.SIGKILL, func() {
-		for _, m := range c.members {
-			check(os.RemoveAll(c.path("data/" + m.name)))
-			runCommand(filepath.Join(*binDir, "synodctl"),
-				append([]string{"snapshot", "restore", snapshot}, m.identityFlags...)...)
+		for _, m := range c.Members {
+			check(os.RemoveAll(c.DataDir(m)))
+			check(launch.Run(filepath.Join(*binDir, "synodctl"),
+				append([]string{"snapshot", "restore", snapshot}, c.IdentityFlags(m)...)...))
 		}
 	})
 }
@@ -291,23 +181,14 @@ func (c *cluster) closeSince(count int) {
 
 // close kills the processes and deletes the data. It keeps the logs.
 func (c *cluster) close() {
-	for _, process := range c.processes {
-		stop(process, syscall.SIGKILL)
-	}
+	check(c.Stop(syscall.SIGKILL))
 	c.closeSince(0)
-	check(os.RemoveAll(c.path("data")))
-}
-
-func (c *cluster) caFile() string {
-	if !*useTLS {
-		return ""
-	}
-	return c.path("ca.crt")
+	check(os.RemoveAll(c.Path("data")))
 }
 
 // endpoint resolves a target of --at. The target "etcd" is etcd's leader.
 func (c *cluster) endpoint(target, user string) endpoint {
-	e := endpoint{Address: c.balancer, CAFile: c.caFile()}
+	e := endpoint{Address: c.balancer.Address, CAFile: c.CAFile()}
 	if c.auth {
 		e.User = user
 	}
@@ -316,10 +197,10 @@ func (c *cluster) endpoint(target, user string) endpoint {
 	}
 	isLeader, known := map[string]float64{"leader": 1, "etcd": 1, "follower": 0}[target]
 	require(known, "unknown target %q in --at", target)
-	i := slices.IndexFunc(c.members,
-		func(m *member) bool { return m.metric("etcd_server_is_leader") == isLeader })
+	i := slices.IndexFunc(c.Members,
+		func(m *launch.Member) bool { return metric(m, "etcd_server_is_leader") == isLeader })
 	require(i >= 0, "no member matches the target %q", target)
-	e.Address = c.members[i].address
+	e.Address = c.Members[i].Address
 	return e
 }
 
@@ -328,8 +209,14 @@ const memoryHeader = "Peak RSS in MB (members, balancer)"
 // takePeakRSS returns the peak RSS of each process in MB since the previous call. It fails if a
 // process has exited.
 func (c *cluster) takePeakRSS() (peaks []float64) {
-	for _, process := range c.processes {
-		pid := process.Process.Pid
+	var pids []int
+	for _, m := range c.Members {
+		pids = append(pids, m.Pid())
+	}
+	if !c.etcd {
+		pids = append(pids, c.balancer.Pid())
+	}
+	for _, pid := range pids {
 		peaks = append(peaks, must(measure.PeakRSS(pid))/1e6)
 		check(os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", pid), []byte("5"), 0))
 	}

@@ -185,15 +185,15 @@ func coldList(s subject) func() float64 {
 	return func() float64 {
 		var atStart int
 		s.restart(syscall.SIGTERM, func() {
-			evictFromPageCache(s.path("data"))
-			atStart = diskReads(s.dir)
+			evictFromPageCache(s.Path("data"))
+			atStart = diskReads(s.Dir)
 		})
 		c := s.connect(0)
-		atList := diskReads(s.dir)
+		atList := diskReads(s.Dir)
 		var kvs []*mvccpb.KeyValue
 		elapsed := measure.Milliseconds(func() { kvs = c.listPages(coldObjects.prefix, 500, 0) })
 		printRow("cold-list, disk reads, "+s.target,
-			fmt.Sprintf("%d at startup, %d in the list", atList-atStart, diskReads(s.dir)-atList))
+			fmt.Sprintf("%d at startup, %d in the list", atList-atStart, diskReads(s.Dir)-atList))
 		coldObjects.verify(kvs, 1)
 		return elapsed
 	}

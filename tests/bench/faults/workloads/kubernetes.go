@@ -22,6 +22,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"faults/measure"
+	"launch"
 )
 
 var secretCount = flag.Int("secrets", 10_000, "kubernetes: number of Secrets of 100 kB")
@@ -41,26 +42,26 @@ func putSecret(secrets dataset, i, pass int) clientv3.Op {
 }
 
 type apiServer struct {
-	process *exec.Cmd
+	process *launch.Process
 	url     string
 	client  *http.Client
 }
 
 func startAPIServer(c *cluster, store endpoint) apiServer {
 	if !*useTLS {
-		c.createCertificates()
+		check(c.CreateCertificates(*root))
 	}
-	check(os.WriteFile(c.path("tokens"), []byte(apiToken+",admin,admin,system:masters\n"), 0o600))
-	address, key := freeAddress(), c.path("server.key")
+	check(os.WriteFile(c.Path("tokens"), []byte(apiToken+",admin,admin,system:masters\n"), 0o600))
+	address, key := launch.FreeAddress(), c.Path("server.key")
 	host, port, _ := strings.Cut(address, ":")
-	process := c.spawn("kube-apiserver", "kube-apiserver",
+	process := must(c.Spawn("kube-apiserver", exec.Command("kube-apiserver",
 		"--etcd-servers="+clientURL(store.Address), "--etcd-cafile="+store.CAFile,
 		"--bind-address="+host, "--secure-port="+port, "--advertise-address=192.0.2.1",
-		"--tls-cert-file="+c.path("server.crt"), "--tls-private-key-file="+key,
+		"--tls-cert-file="+c.Path("server.crt"), "--tls-private-key-file="+key,
 		"--service-account-key-file="+key, "--service-account-signing-key-file="+key,
 		"--service-account-issuer=https://kubernetes.default.svc",
-		"--service-cluster-ip-range=10.96.0.0/16", "--token-auth-file="+c.path("tokens"))
-	transport := &http.Transport{TLSClientConfig: tlsConfig(c.path("ca.crt"))}
+		"--service-cluster-ip-range=10.96.0.0/16", "--token-auth-file="+c.Path("tokens"))))
+	transport := &http.Transport{TLSClientConfig: tlsConfig(c.Path("ca.crt"))}
 	return apiServer{
 		process, "https://" + address, &http.Client{Transport: transport, Timeout: *timeout}}
 }
@@ -121,7 +122,7 @@ func kubernetes() {
 		secrets.apply(writer, 0, func(i int) clientv3.Op { return putSecret(secrets, i, 0) })
 	})
 	server := startAPIServer(c, store)
-	defer stop(server.process, syscall.SIGKILL)
+	defer server.process.Stop(syscall.SIGKILL)
 	var watch io.ReadCloser
 	phase("start kube-apiserver", func(client) {
 		await("the watch cache", func() {
