@@ -171,7 +171,9 @@ absl::Status DataDir::LoadState() {
   if (!unreadable_dir || !LacksState()) return absl::OkStatus();
   warnings_.push_back("the state has not been rebuilt; retrying " + *unreadable_dir);
   state_.reset();
-  RETURN_IF_ERROR(cluster::ReplaceEmptyState(state_storage(), *unreadable_dir));
+  RETURN_IF_ERROR(storage::RemoveDirectory(options_.env, directories_->active_dir()));
+  RETURN_IF_ERROR(options_.env->Rename(*unreadable_dir, directories_->active_dir()));
+  RETURN_IF_ERROR(options_.env->SyncDir(path()));
   return OpenState();
 }
 

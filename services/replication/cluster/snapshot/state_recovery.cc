@@ -107,13 +107,6 @@ absl::StatusOr<std::shared_ptr<group::State>> RecoverState(const StateStorage& s
   return OpenOrReplaceActiveState(state_storage, warnings);
 }
 
-absl::Status ReplaceEmptyState(const StateStorage& state_storage, const std::string& dir) {
-  const std::string active_dir = state_storage.directories->active_dir();
-  RETURN_IF_ERROR(storage::RemoveDirectory(state_storage.env, active_dir));
-  RETURN_IF_ERROR(state_storage.env->Rename(dir, active_dir));
-  return state_storage.env->SyncDir(active_dir.substr(0, active_dir.rfind('/')));
-}
-
 absl::StatusOr<paxos::RecoveredState> RecoverReplica(
     const storage::AcceptorLog& log, const kv::StateMachine& machine,
     const std::optional<paxos::Configuration>& initial_configuration) {

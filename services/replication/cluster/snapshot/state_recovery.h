@@ -31,9 +31,6 @@ absl::StatusOr<std::shared_ptr<group::State>> RecoverState(const StateStorage& s
                                                            std::function<bool()> stop_requested,
                                                            std::vector<std::string>& warnings);
 
-// Durably moves the state in `dir` to the active directory, whose state must be empty and closed.
-absl::Status ReplaceEmptyState(const StateStorage& state_storage, const std::string& dir);
-
 // Returns the Paxos state that the consensus core needs in order to restart.
 // `initial_configuration` is the first configuration of the cluster, if known. The resulting
 // configuration history is empty if the membership must be obtained from another member.
