@@ -14,6 +14,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/clock.h"
+#include "common/base/backoff.h"
 #include "common/base/random.h"
 #include "common/base/status_macros.h"
 #include "common/process/service_manager.h"
@@ -446,7 +447,8 @@ absl::Status WaitForCluster(const AutoBootstrapDeps& deps,
                             absl::FunctionRef<absl::Status()> attempt) {
   absl::Status logged_reason;
   MonotonicTime logged_at;
-  for (absl::Duration delay = kMinWaitDelay;; delay = std::min(2 * delay, kMaxWaitDelay)) {
+  Backoff backoff(kMinWaitDelay, kMaxWaitDelay);
+  while (true) {
     const absl::Status reason = attempt();
     if (!absl::IsUnavailable(reason)) return reason;
     if (deps.stop_requested()) {
@@ -461,7 +463,7 @@ absl::Status WaitForCluster(const AutoBootstrapDeps& deps,
       logged_reason = reason;
       logged_at = now;
     }
-    absl::SleepFor(delay);
+    absl::SleepFor(backoff.Next());
   }
 }
 
