@@ -238,11 +238,6 @@ absl::StatusOr<std::unique_ptr<Survivor>> Survivor::Open(Options options) {
 Survivor::Survivor(Options options, std::unique_ptr<WorkDirectory> work_dir)
     : options_(std::move(options)), work_dir_(std::move(work_dir)) {}
 
-etcd_snapshot::DamagedValues Survivor::damaged_values() const {
-  return options_.skip_damaged_values ? etcd_snapshot::DamagedValues::kSkip
-                                      : etcd_snapshot::DamagedValues::kFail;
-}
-
 absl::Status Survivor::Load() {
   if (IsBeingReplaced(options_.data_dir)) {
     return absl::FailedPreconditionError(
@@ -321,7 +316,9 @@ absl::StatusOr<std::unique_ptr<etcd_snapshot::BackupStream>> Survivor::Build(
     RETURN_IF_ERROR(
         builder.AddKeys(*member->state_->machine->View(), keys, options_.stop_requested));
   RETURN_IF_ERROR(builder.AddLeasesAndAuth(*state_->machine->View()));
-  return builder.Finish(report_.revision, damaged_values(), options_.stop_requested);
+  using enum etcd_snapshot::DamagedValues;
+  return builder.Finish(report_.revision, options_.skip_damaged_values ? kSkip : kFail,
+                        options_.stop_requested);
 }
 
 absl::StatusOr<std::unique_ptr<Survivor>> Survivor::MergeShards(
@@ -356,19 +353,26 @@ absl::StatusOr<std::unique_ptr<Survivor>> Survivor::MergeShards(
   return root;
 }
 
+absl::Status Survivor::CopyStates() {
+  ASSIGN_OR_RETURN(const auto names, storage::Env::Posix()->List(options_.data_dir));
+  for (const std::string& name : names) {
+    const bool is_quarantined = absl::StartsWith(name, datadir::kQuarantinePrefix);
+    if (!is_quarantined && name != "state" && name != "state-2" && name != "state-control")
+      continue;
+    const fs::path copy = fs::path(work_dir_->path()) / name;
+    absl::Status status = CopyState(fs::path(options_.data_dir) / name, copy);
+    if (status.ok()) continue;
+    // Most recoveries need no quarantined state, so an unreadable one must not prevent them.
+    if (!is_quarantined) return status;
+    report_.problems.emplace_back(status.message());
+  }
+  return absl::OkStatus();
+}
+
 absl::Status Survivor::OpenState(storage::AcceptorLog& log) {
+  RETURN_IF_ERROR(CopyStates());
   storage::Env* const env = storage::Env::Posix();
   const std::string& copy_dir = work_dir_->path();
-  for (const char* name : {"state", "state-2", "state-control"}) {  // See StateDirectories.
-    RETURN_IF_ERROR(CopyState(fs::path(options_.data_dir) / name, fs::path(copy_dir) / name));
-  }
-  ASSIGN_OR_RETURN(const auto names, env->List(options_.data_dir));
-  for (const std::string& name : names) {
-    if (!absl::StartsWith(name, datadir::kQuarantinePrefix)) continue;
-    const fs::path copy = fs::path(copy_dir) / name;
-    const absl::Status status = CopyState(fs::path(options_.data_dir) / name, copy);
-    if (!status.ok()) report_.problems.emplace_back(status.message());
-  }
   ASSIGN_OR_RETURN(const auto directories, storage::StateDirectories::Open(env, copy_dir));
   datadir::RocksdbStateStore store(env, copy_dir);
   ASSIGN_OR_RETURN(state_, cluster::RecoverState({report_.cluster, env, directories.get(), &store},

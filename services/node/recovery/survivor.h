@@ -106,12 +106,14 @@ class Survivor {
   };
 
   Survivor(Options options, std::unique_ptr<WorkDirectory> work_dir);
-  etcd_snapshot::DamagedValues damaged_values() const;
   absl::Status Load();
   // Reads everything that the snapshot will contain, and reports what it will omit.
   absl::Status Verify();
   absl::StatusOr<std::unique_ptr<etcd_snapshot::BackupStream>> Build(
       etcd_snapshot::BackupBuilder& builder) const;
+  // Copies the current, the incoming and the quarantined databases to the work directory.
+  absl::Status CopyStates();
+  // Sets `state_` to the copy from which the replay of `log` starts.
   absl::Status OpenState(storage::AcceptorLog& log);
   // Returns a description of the slots that damage kept from being applied, or an empty string.
   absl::StatusOr<std::string> Replay(const Selection& selection, Slot truncated_through);
