@@ -106,8 +106,6 @@ std::optional<cluster::Identity> InitialIdentity(const NodeOptions& options) {
                                  options.initial_cluster_token);
 }
 
-// Return the identity of an initial member of a new cluster, and of a member that a running cluster
-// has added.
 NodeIdentity InitialMemberIdentity(const cluster::Identity& identity) {
   return {identity.cluster, identity.self, cluster::InitialConfiguration(identity), {}};
 }
@@ -403,6 +401,7 @@ absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCal
   if (stored.ok()) {
     NodeIdentity identity = StoredIdentity(options, *stored);
     const absl::StatusOr<ClusterUuid> uuid = datadir::ReadClusterUuid(env, options.data_dir);
+    // A cluster without a UUID has never had a leader, so only the flags define its members.
     const bool needs_flags = may_bootstrap && uuid.ok() && !*uuid;
     if (identity.initial_configuration || !needs_flags) return identity;
   } else if (absl::IsNotFound(stored.status()) && options.join_existing) {

@@ -125,6 +125,8 @@ void ConditionTracker::AppendLimits(const HealthSample& sample,
   }
 }
 
+// Reports a history that keeps growing. A client such as Kubernetes may compact the store by
+// itself, so the lack of auto-compaction is a problem only once a compaction is overdue.
 void ConditionTracker::ReadHistory(const HealthSample& sample, Readings& readings) {
   const StorageSample& storage = sample.storage;
   if (limits_.has_auto_compaction || storage.revision == 0) return;
@@ -154,7 +156,7 @@ void ConditionTracker::ReadFaults(const HealthSample& sample, Readings& readings
   if (damage.lost_values > 0 || damage.is_state_damaged) {
     readings[{Condition::DAMAGED, {}}] = static_cast<double>(damage.lost_values);
   }
-  // A rebuild is counted when it begins.
+  // A rebuild is counted when it begins, so it is not reported as a repair until it has finished.
   if (damage.recent_repairs > 0 && !damage.is_state_damaged) {
     readings[{Condition::REPAIRED, {}}] = static_cast<double>(damage.recent_repairs);
   }
@@ -227,6 +229,7 @@ void ConditionTracker::ReadCatchUp(const HealthSample& sample, Readings& reading
     readings[{Condition::CATCH_UP_DISK_FULL, {}}] = 0;
     return lagging_samples_.clear();
   }
+  // A member that receives fewer bytes than the cluster writes will never catch up.
   lagging_samples_.push_back(sample.peers);
   if (lagging_samples_.size() <= kCatchUpSamples) return;
   uint64_t received_bytes = 0;

@@ -1,5 +1,6 @@
 // Decides which of a node's measurements are abnormal, and tracks for how long. All thresholds of
 // the diagnosis (common/diagnosis/diagnose.h) and of the alerts that mirror it are defined here.
+// The node tracks the durations so that a single run of `synodctl doctor` can report them.
 //
 // Noisy measurements are debounced with a score, which an abnormal sample increments and a normal
 // sample decrements. The condition begins when the score reaches a limit and ends when it is zero.
@@ -129,6 +130,7 @@ class ConditionTracker {
     MonotonicTime compaction_due_time;
   };
 
+  // A series of hits of one limit. The series ends when the limit has not been hit for a while.
   struct LimitEntry {
     MonotonicTime start_time;
     MonotonicTime last_hit_time = MonotonicTime::InfinitePast();

@@ -69,6 +69,7 @@ std::map<NodeId, PeerSample> PeerProber::Poll(const cluster::NodeStatus& status)
     if (!is_connected) continue;
     sample.is_voter = voters.contains(id);
     if (peer.send_time) {
+      // A peer that never responds must appear slow, so the age of its request counts.
       sample.round_trip = std::max(sample.round_trip, now - *peer.send_time);
       continue;
     }

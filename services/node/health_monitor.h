@@ -1,6 +1,7 @@
 // Samples a node's health. Publishes the resulting conditions (condition_tracker.h) for the node's
-// view, exports them as metrics, and logs when they begin and end. Its only action is to transfer
-// the leadership of a stalled node (stall_handover.h).
+// view, exports them as metrics, and logs when they begin and end. It also tells the member which
+// peers are impaired, and transfers the leadership of a stalled or damaged node (stall_handover.h).
+// The monitor reads existing counters, so requests do no additional work for it.
 //
 // Thread safety: Poll() and SampleStorage() may each be called by one thread. The other methods
 // are thread-safe.

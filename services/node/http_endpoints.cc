@@ -104,6 +104,7 @@ std::vector<ProbeCheck> ReadinessChecks(const Node* node) {
       {"non_learner",
        [node] { return node->membership().AwaitsPromotion() ? "AWAITING PROMOTION" : ""; }},
       {"data_corruption", check_alarm}};
+  // The checks read the store, which would block the handler on a stalled member.
   for (ProbeCheck& check : checks) {
     check.failure_reason = [node, run = std::move(check.failure_reason)]() -> std::string {
       if (node == nullptr) return "NOT STARTED";

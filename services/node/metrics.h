@@ -50,6 +50,7 @@ class CallMetrics final : public api::CallObserver {
     return write_errors_total_.load(std::memory_order_relaxed);
   }
   uint32_t in_flight() const;
+  // Returns the reads and backups in progress, which a damaged member lets finish before it stops.
   repair::Readers readers() const;
 
  private:

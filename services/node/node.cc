@@ -29,8 +29,7 @@ absl::Status DataDirWipedError(const std::string& data_dir, NodeId self) {
   return absl::FailedPreconditionError(absl::StrCat(
       "the other members remember a different log for this member: --data-dir ", data_dir,
       " was wiped or replaced, so its Paxos state is lost. If this node is still a member, remove "
-      "it "
-      "(synodctl member remove ",
+      "it (synodctl member remove ",
       HexId(self),
       "), add it again (synodctl member add), and start it with an empty data directory and "
       "--initial-cluster-state=existing. If the cluster has never been available, empty the data "
@@ -43,15 +42,14 @@ absl::Status DuplicateClusterError(NodeId self, NodeId peer, ClusterUuid existin
       HexId(peer), " of the existing cluster ", existing_uuid.ToString(),
       " still lists it as a member. To rejoin, run 'synodctl member remove ", HexId(self),
       "' and 'synodctl member add' in that cluster, empty the data directory, and start this node "
-      "with "
-      "--initial-cluster-state=existing"));
+      "with --initial-cluster-state=existing"));
 }
 
 // How long a client request waits for a leader, as a multiple of the election timeout.
 constexpr int kNoLeaderTimeoutFactor = 3;
 
 // How long an operation may run before the member is stalled, as a multiple of the election
-// timeout.
+// timeout. A stalled member reports itself as unhealthy, so that clients move to another one.
 constexpr int kStallTimeoutFactor = 3;
 
 int CpuCoreCount() {
@@ -82,6 +80,7 @@ std::string ResolveClusterToken(const NodeOptions& options, const NodeIdentity& 
   }
   const std::string inherited =
       identity.running_cluster ? identity.running_cluster->cluster_token : "";
+  // The first real token wins. The default token and the marker of a lost one are only fallbacks.
   std::string token;
   for (const std::string& candidate :
        {options.initial_cluster_token, recorded.value_or(""), inherited}) {
@@ -149,7 +148,9 @@ absl::StatusOr<RunningCluster> RediscoverCluster(const NodeOptions& options,
   return discovered;
 }
 
-// Returns the membership in the quarantined state, if there is one.
+// Returns the membership in the quarantined state, if there is one. If every member has lost its
+// state, no peer can supply the membership. The members must still start, because only a running
+// member reports its damage to `synodctl doctor` and retries a state that was merely unreadable.
 std::optional<RunningCluster> LastKnownCluster(const NodeIdentity& identity,
                                                const datadir::DataDir& data_dir) {
   const std::shared_ptr<group::State> state = data_dir.state()->quarantined();
@@ -535,6 +536,7 @@ std::vector<prometheus::MetricFamily> Node::metrics() {
   metrics_.log_bytes.Set(static_cast<double>(replica_group.log_writer().size_bytes()));
   metrics_.log_backlog_bytes.Set(static_cast<double>(replica_group.log_writer().backlog_bytes()));
   metrics_.log_lines_dropped.Set(static_cast<double>(logger_->dropped_total()));
+  // A scrape must not block on a hung disk, because the metrics report that condition.
   const bool may_read_store = !health_->IsStalled();
   if (may_read_store) metrics_.Update(*member_->View());
   std::vector<prometheus::MetricFamily> families = metrics_.registry.Collect();

@@ -5,8 +5,8 @@
 // transport's event loop. Until Serve() is called, the endpoint accepts connections but drops
 // messages and rejects requests.
 //
-// Thread safety: FetchSlotTimes(), RemoveIdleSnapshots() and transport() are thread-safe. The other
-// methods must not be called concurrently.
+// Thread safety: FetchSlotTimes(), FetchValue(), RemoveIdleSnapshots() and the accessors are
+// thread-safe. The other methods must not be called concurrently.
 #ifndef SYNOD_SERVICES_NODE_PEER_ENDPOINT_H_
 #define SYNOD_SERVICES_NODE_PEER_ENDPOINT_H_
 

@@ -7,6 +7,7 @@ void SizeHistory::Add(MonotonicTime now, uint64_t bytes) {
   samples_.push_back({now, bytes});
   while (now - samples_.front().time > kRetention) samples_.pop_front();
   if (samples_.size() <= kMaxSamples) return;
+  // Halve the resolution instead of dropping old samples, so that the history can span a whole day.
   const size_t kept_count = (samples_.size() + 1) / 2;
   for (size_t i = 0; i < kept_count; ++i) samples_[i] = samples_[2 * i];
   samples_.resize(kept_count);

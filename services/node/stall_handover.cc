@@ -17,6 +17,7 @@ StallHandover::StallHandover(absl::Duration stall_timeout)
     : timeout_(std::max(stall_timeout, kSlowPeerDivisor * ConditionTracker::kSampleInterval)) {}
 
 NodeId StallHandover::Update(const HealthSample& sample, bool is_leader) {
+  // The peers' reports are one sample old, so they are compared with an even older local slot.
   const Slot min_chosen = earlier_chosen_[0];
   earlier_chosen_ = {earlier_chosen_[1], sample.chosen};
   const MonotonicTime eligible_time = sample.time + kIneligibleTimeouts * timeout_;
@@ -34,6 +35,7 @@ NodeId StallHandover::Update(const HealthSample& sample, bool is_leader) {
     const bool is_in_sync = peer.chosen >= min_chosen || (peer.runs_other_build && !peer.chosen);
     const bool is_responsive = peer.is_connected && peer.round_trip < timeout_ / kSlowPeerDivisor;
     if (!peer.is_voter || !is_in_sync || !is_responsive || ineligible_until_.contains(id)) continue;
+    // An intact peer is preferred, but a damaged leader is still better than a stalled one.
     if (is_stalled || !peer.is_damaged) successor = id;
     if (!peer.is_damaged) break;
   }

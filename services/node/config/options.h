@@ -70,7 +70,7 @@ struct NodeOptions {
 
   std::string name = kDefaultMemberName;
   std::string data_dir;
-  std::string wal_dir;  // If empty, the log is in the data directory. See disk/wal_dir.h.
+  std::string wal_dir;  // If empty, the log is in the data directory. See datadir/wal_dir.h.
 
   ListenUrls listen;
   bool enable_gateway = true;  // Whether the client URLs serve the JSON gateway.

@@ -167,7 +167,7 @@ absl::Status RetireMember(storage::Env* env, const std::string& data_dir) {
                                           "This member was removed from its cluster. Delete this "
                                           "file to let the node join again.\n"));
   }
-  // A repeated call derives the same name.
+  // Use the marker's time, so that a call after a crash continues in the same directory.
   ASSIGN_OR_RETURN(const absl::Time removed_at,
                    ModificationTime(absl::StrCat(data_dir, "/", kRemovedFile)));
   const std::string target_name =

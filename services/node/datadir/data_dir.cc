@@ -134,6 +134,7 @@ absl::Status DataDir::Load() {
   ASSIGN_OR_RETURN(recovered_state_, cluster::RecoverReplica(*log_, *state_->Get()->machine,
                                                              options_.initial_configuration));
   RETURN_IF_ERROR(LoadClusterUuid(recovered_state_.configurations));
+  // Until a snapshot arrives, the quarantined state may have the only good copies of some values.
   if (applied < log_->State().truncated_through)
     state_->SetQuarantined(state_store_.OpenQuarantined(cluster_uuid_));
   return absl::OkStatus();
@@ -166,6 +167,7 @@ absl::Status DataDir::LoadState() {
     ++repaired_files_;
     warnings_.push_back("state-control was corrupt and has been rewritten");
   }
+  // Look first, so that a state that OpenState() is about to quarantine is not retried at once.
   const std::optional<std::string> unreadable_dir = state_store_.FindUnreadableState();
   RETURN_IF_ERROR(OpenState());
   if (!unreadable_dir || !LacksState()) return absl::OkStatus();

@@ -9,6 +9,8 @@
 //   <data-dir>/snapshots/          snapshots created for other members
 //
 // The directory is locked against other processes for the lifetime of the DataDir object.
+//
+// Thread safety: the const methods are thread-safe, except where noted.
 #ifndef SYNOD_SERVICES_NODE_DATADIR_DATA_DIR_H_
 #define SYNOD_SERVICES_NODE_DATADIR_DATA_DIR_H_
 

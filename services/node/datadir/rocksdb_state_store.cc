@@ -78,6 +78,7 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
   options.max_preload_bytes = sizes.max_preload_bytes;
   const absl::Status mark = CheckNotMarkedCorrupt(options.dir);
   if (!mark.ok() && !IsReadError(mark)) return mark;
+  // The I/O error may have ended. The mark is removed only if all tables can be read again.
   options.verify_checksums |= !mark.ok();
   auto state = std::make_shared<group::State>();
   state->dir = options.dir;
@@ -104,6 +105,7 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
 
 absl::StatusOr<std::shared_ptr<group::State>> RocksdbStateStore::Open(const std::string& dir) {
   auto state = OpenStateWithOptions({.dir = dir}, sizes_);
+  // The mark moves with the state into quarantine, where FindUnreadableState() looks for it.
   if (IsReadError(state.status())) RETURN_IF_ERROR(MarkCorrupt(dir, state.status().message()));
   return state;
 }

@@ -21,13 +21,13 @@
 
 namespace synod::datadir {
 
-// Divides --storage-memory-bytes among the caches and write buffers of a member's state. None of
-// these sizes affects the result of a command. Values are cached by the operating system, which
-// reclaims that memory when the process reaches its limit.
-
 inline constexpr uint64_t kMinStorageMemoryBytes = 16 << 20;
 inline constexpr uint64_t kMaxDefaultStorageMemoryBytes = 160 << 20;
 
+// The division of --storage-memory-bytes among the caches and write buffers of a member's state.
+// None of these sizes affects the result of a command. Values are cached by the operating system,
+// which reclaims that memory when the process reaches its limit.
+//
 // The defaults are the result of StateSizesFor() on a large machine.
 struct StateSizes {
   uint64_t block_cache_bytes = 64 << 20;  // See storage::RocksdbEngineOptions.

@@ -87,7 +87,7 @@ absl::Status ClaimLinkedLog(const std::string& data_dir) {
   if (const auto file = env->Open(link + "/owner"); file.ok()) {
     ASSIGN_OR_RETURN(const std::string owner, (*file)->ReadAt(0, PATH_MAX));
     if (fs::equivalent(owner, data_dir, error)) return absl::OkStatus();
-    // The second link replaces the first while --force-new-cluster moves the files.
+    // While --force-new-cluster moves the owner's files, its link is in kCommittedRecoveryDir.
     if (fs::equivalent(owner + "/log", link, error) ||
         fs::equivalent(fs::path(owner) / kCommittedRecoveryDir / "log", link, error)) {
       return absl::FailedPreconditionError(absl::StrCat(

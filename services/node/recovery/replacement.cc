@@ -67,6 +67,7 @@ absl::Status StageLog(storage::Env* env, const std::string& new_dir, const std::
   return env->SyncDir(new_dir);
 }
 
+// Moves the files of StageLog() into the linked log directory. May be repeated after a crash.
 absl::Status MoveStagedLog(storage::Env* env, const std::string& committed_dir) {
   const std::string log_dir = committed_dir + "/log";
   const std::string staged = StagedLogPath(committed_dir);

@@ -68,6 +68,7 @@ absl::StatusOr<std::string> RestoreDataDir(const etcd_snapshot::BoltFile& backup
   if (!hash.ok()) return AnnotateBackupError(hash.status());
   cluster::Identity identity =
       cluster::DeriveIdentity(name, members, cluster::RestoredClusterToken(token));
+  // Members that restored different data get different cluster IDs, so they reject each other.
   identity.cluster = cluster::RestoredClusterId(
       identity.cluster,
       absl::StrCat(options.fingerprint.value_or(*hash), " ", options.bump_revision));

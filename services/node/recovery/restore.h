@@ -34,7 +34,7 @@ struct RestoreOptions {
   std::string initial_advertise_peer_urls = {};
   std::string initial_cluster_token = {};
 
-  // Amount added to the backup's revision. Must be at least 0 (see backup/backup_file.h).
+  // Amount added to the backup's revision. Must be at least 0 (etcd_snapshot/backup_file.h).
   int64_t bump_revision = 1;
 
   // If set, identifies the data in the new cluster's ID instead of etcd_snapshot::HashRecords().

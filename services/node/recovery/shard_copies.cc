@@ -45,6 +45,7 @@ absl::StatusOr<const shardpb::ShardMap*> FindNewestMap(const Directories& direct
   return &newest->state->map();
 }
 
+// Returns the most advanced directory of each shard in `map`.
 absl::StatusOr<DirectoryIndexes> MatchDirectories(const Directories& directories,
                                                   const shardpb::ShardMap& map,
                                                   const std::vector<std::string>& lost_shards) {
@@ -106,7 +107,9 @@ std::optional<kv::Revision> CopyRevision(const ShardDirectory& directory, const 
     return std::min(revision, newest ? newest->final_revision() : newest_map.final_revision());
   }
   if (range == nullptr || range->other() != state.name()) return std::nullopt;
+  // The other shard of a range is the previous owner after a move, and the destination during one.
   if (phase == shardpb::Range::MOVED) return range->final_revision();
+  // A copy that ends in the middle of a revision would hold only part of a transaction.
   const shardpb::Cursor& cursor = state.copy().cursor();
   const bool has_imported_all = range == etcd::FindMovingRange(state.map()) &&
                                 cursor.has_all_keys() && cursor.sub_revision() == 0 &&
@@ -130,6 +133,7 @@ absl::StatusOr<ShardCopies> ChooseShardCopies(const Directories& directories,
     const std::string warning = absl::StrCat(parts...);
     if (std::ranges::count(copies.warnings, warning) == 0) copies.warnings.push_back(warning);
   };
+  // Every shard has a copy of the users and roles, so the newest copy can replace a lost root.
   copies.root = std::ranges::max_element(indexes, {}, [&](const auto& entry) {
                   const shardpb::ShardState* state = &*directories[entry.second].state;
                   return std::pair(kv::IsRoot(state), state->auth_version());
@@ -140,6 +144,7 @@ absl::StatusOr<ShardCopies> ChooseShardCopies(const Directories& directories,
     const shardpb::Range* range = etcd::FindRange(*map, span.lower);
     if (range != nullptr && range->phase() == shardpb::Range::DISCARDING) continue;
     const std::string owner(etcd::ShardFor(range));
+    // The newest complete copy wins. A tie goes to the owner, which needs no warning.
     const auto& [shard, index] = *std::ranges::max_element(indexes, {}, [&](const auto& entry) {
       return std::pair(CopyRevision(directories[entry.second], span.lower, *map),
                        entry.first == owner);

@@ -286,6 +286,7 @@ absl::Status Survivor::Load() {
     parts_.emplace().push_back({this, kv::Span()});
     verified = Verify();
   }
+  // A single error names both the lost slots and the lost keys, because one flag accepts both.
   if (!lost_slots.empty()) {
     if (!options_.skip_damaged_values) {
       return absl::DataLossError(absl::StrCat(
@@ -393,7 +394,8 @@ absl::Status Survivor::OpenState(storage::AcceptorLog& log) {
         "the log cannot rebuild the database; using ", fs::path(state_->dir).filename().string(),
         ", which ends at slot ", state_->machine->applied().value()));
   }
-  // A compaction that found damage would end the replay at an arbitrary slot.
+  // Reopen the state without RocksDB's compactions. One that found damage would make the database
+  // read-only, and end the replay at an arbitrary slot.
   const std::string dir = std::exchange(state_, nullptr)->dir;
   ASSIGN_OR_RETURN(state_, datadir::RocksdbStateStore::OpenForSalvage(dir));
   return absl::OkStatus();

@@ -1,7 +1,7 @@
 // The store of a stopped member, including the writes that the member accepted but never applied.
 // This is the first half of both `synodctl recover` and `synod-node --force-new-cluster`.
 //
-// The data directory is never modified. Its log is opened through ReadOnlyEnv(). Its database is
+// The data directory is never modified. Writes to its log are discarded. Its database is
 // opened in a work directory, as a copy that shares the immutable table files with the original.
 // The copy is recovered by the code that a starting node uses, and the ordinary state machine then
 // applies the values that SelectValues() picks. If the log cannot rebuild a lost database, the
@@ -100,6 +100,7 @@ class Survivor {
   absl::Status WriteSnapshot(absl::FunctionRef<absl::Status(absl::string_view)> write) const;
 
  private:
+  // A range of keys, and the member whose copy of it is kept.
   struct Part {
     const Survivor* member;
     kv::Span keys;
@@ -122,7 +123,7 @@ class Survivor {
   const std::unique_ptr<WorkDirectory> work_dir_;
   std::shared_ptr<group::State> state_;  // Stored in `work_dir_`.
   Report report_;
-  std::vector<std::unique_ptr<Survivor>> other_shards_;
+  std::vector<std::unique_ptr<Survivor>> other_shards_;  // Keeps the members in `parts_` alive.
   std::optional<std::vector<Part>> parts_;  // The keys to keep. Unset for a shard by itself.
 };
 

@@ -136,6 +136,7 @@ absl::Status RecoverToSnapshot(const RecoverArguments& arguments, ResultPrinter&
 absl::Status RecoverToDataDir(const RecoverArguments& arguments, ResultPrinter& result) {
   storage::Env* const env = storage::Env::Posix();
   recovery::NewMember member = arguments.member;
+  // A dry run takes every step in a temporary directory, to which `dir` then refers.
   const std::string& dir = member.data_dir;
   for (const std::string& source : arguments.source_dirs)
     RETURN_IF_ERROR(CheckOutsideSource(dir, source));
