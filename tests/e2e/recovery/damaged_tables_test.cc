@@ -171,6 +171,33 @@ TEST_F(DamagedTablesTest, OneIntactMemberRebuildsBothOthers) {
   ExpectRepair();
 }
 
+TEST_F(DamagedTablesTest, SoleMemberWithFlippedBitInManifestNamesWorkingRecovery) {
+  Cluster source({.nodes = 1});
+  Write(source, /*stride=*/10);
+  cluster_.emplace(ClusterOptions{.nodes = 1, .backup = source.SaveBackup()});
+  Write(*cluster_, /*stride=*/20);
+  cluster_->KillNode(1);  // Only the log has these writes and the cluster UUID.
+  const std::string data_dir = cluster_->data_dir(1);
+  std::string manifest = data_dir + "/state/" + testing::ReadFile(data_dir + "/state/CURRENT");
+  manifest.pop_back();  // The newline.
+  std::string bytes = testing::ReadFile(manifest);
+  bytes.at(10) ^= 1;
+  testing::WriteFile(manifest, bytes);
+
+  cluster_->StartNode(1);
+  ASSERT_EQ(cluster_->process(1).WaitForExit(kTimeout), 1);
+  EXPECT_THAT(cluster_->LogOf(1), HasSubstr("save the readable keys with: synodctl recover " +
+                                            data_dir + " --snapshot FILE --skip-damaged-values"));
+  const testing::TempDir dir;
+  const testing::ProcessResult result =
+      testing::RunToCompletion({.argv = {Program("synodctl"), "recover", data_dir, "--snapshot",
+                                         dir / "backup", "--skip-damaged-values"}},
+                               kTimeout);
+  ASSERT_EQ(result.exit_code, 0) << result.error;
+  cluster_.emplace(ClusterOptions{.nodes = 1, .backup = dir / "backup"});
+  ExpectRepair();
+}
+
 // Every member has lost the same keys.
 class SharedDamageTest : public DamagedTablesTest {
  protected:

@@ -334,11 +334,23 @@ TEST_F(SnapshotTest, RewritesDestroyedControlFileIfOnlyOneStateExists) {
   EXPECT_EQ(env_.Contents("data/state-control"), intact);
 }
 
-TEST_F(SnapshotTest, RejectsMissingControlFile) {
+TEST_F(SnapshotTest, RewritesMissingControlFileIfOnlyOneStateExists) {
   ASSERT_TRUE(StartNodeAndInstall(env_).ok());
   ASSERT_TRUE(env_.Remove("data/state-control").ok());
+  const auto dirs = StateDirectories::Open(&env_, "data");
+  ASSERT_EQ(dirs.status(), absl::OkStatus());
+  EXPECT_TRUE((*dirs)->was_repaired());
+  EXPECT_EQ(ReadFiles(env_, (*dirs)->active_dir()), snapshot_files_);
+}
+
+TEST_F(SnapshotTest, RejectsMissingControlFileDuringDownload) {
+  const auto dirs = StateDirectories::Open(&env_, "data").value();
+  ASSERT_TRUE(Fetch(*SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value()).ok());
+  const Files downloaded = ReadFiles(env_, "data/state-2");
+  ASSERT_TRUE(env_.Remove("data/state-control").ok());
   EXPECT_TRUE(absl::IsDataLoss(StateDirectories::Open(&env_, "data").status()));
-  EXPECT_EQ(ReadFiles(env_, "data/state-2"), snapshot_files_) << "no files may be removed";
+  EXPECT_EQ(ReadFiles(env_, "data/state"), old_files_);
+  EXPECT_EQ(ReadFiles(env_, "data/state-2"), downloaded);
 }
 
 TEST_F(SnapshotTest, ResumesAfterFullDisk) {

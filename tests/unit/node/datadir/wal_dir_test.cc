@@ -2,6 +2,7 @@
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
+#include <sys/stat.h>
 
 #include <filesystem>
 
@@ -68,6 +69,15 @@ TEST_F(WalDirTest, CopyOfDataDirCannotUseLogOfOriginal) {
   std::filesystem::rename(dir_ / "data", dir_ / "moved");
   EXPECT_TRUE(open("moved").ok());
   EXPECT_FALSE(open("copy").ok());
+}
+
+TEST_F(WalDirTest, RewritesUnreadableOwner) {
+  ASSERT_EQ(Link("data", "wal"), "");
+  // Like a file with a bad sector, a named pipe can be opened, but pread() fails.
+  ASSERT_EQ(mkfifo((dir_ / "wal/owner").c_str(), 0600), 0);
+  ASSERT_EQ(datadir::ClaimLinkedLog(dir_ / "data"), absl::OkStatus());
+  EXPECT_EQ(testing::ReadFile(dir_ / "wal/owner"),
+            std::filesystem::canonical(dir_ / "data").string());
 }
 
 TEST_F(WalDirTest, RejectsLogOfEtcd) {

@@ -235,6 +235,46 @@ TEST_F(SurvivorTest, RejectsStateThatIsBehindTruncatedLog) {
   EXPECT_TRUE(absl::IsDataLoss(Recover().status()));
 }
 
+// The database has the only copy of the first two slots.
+class DamagedMetadataTest : public SurvivorTest {
+ protected:
+  void SetUp() override {
+    WriteState(dir_ / "state", 2);
+    VoteForPutsThrough(3);
+    ASSERT_TRUE(log_->TruncateThrough(Slot(2), storage::TruncationKind::kDurable).ok());
+    manifest_ = dir_ / ("state/" + testing::ReadFile(dir_ / "state/CURRENT"));
+    manifest_.pop_back();  // The newline.
+  }
+
+  std::string manifest_;
+};
+
+TEST_F(DamagedMetadataTest, CorrectsFlippedBitInManifest) {
+  const std::string intact = testing::ReadFile(manifest_);
+  // The checksum, length and type of the first record, and two later records.
+  for (const size_t offset : std::vector<size_t>{0, 5, 6, intact.size() / 2, intact.size() - 1}) {
+    std::string bytes = intact;
+    bytes[offset] ^= 0x10;
+    testing::WriteFile(manifest_, bytes);
+    snapshot_.clear();
+    ASSERT_EQ(Recover().status(), absl::OkStatus()) << offset;
+    EXPECT_EQ(RecoveredPuts(), Slots({1, 2, 3})) << offset;
+  }
+}
+
+TEST_F(DamagedMetadataTest, ReplacesTruncatedCurrent) {
+  fs::resize_file(dir_ / "state/CURRENT", 5);
+  ASSERT_EQ(Recover().status(), absl::OkStatus());
+  EXPECT_EQ(RecoveredPuts(), Slots({1, 2, 3}));
+}
+
+TEST_F(DamagedMetadataTest, RejectsDestroyedManifest) {
+  std::fstream(manifest_) << "destroyed";
+  EXPECT_THAT(
+      Recover(/*skip_damaged_values=*/true).status().ToString(),
+      ::testing::AllOf(HasSubstr("DATA_LOSS"), HasSubstr("use another member or a backup")));
+}
+
 TEST_F(SurvivorTest, UsesCompleteSnapshotThatWasNotInstalled) {
   WriteState(dir_ / "state", 1);
   Vote(2, kOldBallot, Put(9), 1);  // Not the chosen value.
