@@ -61,7 +61,9 @@ absl::Status StateDirectories::LoadControlFile() {
   if (absl::IsNotFound(file.status())) {
     // The control file is always written before the second directory is used.
     const auto second_dir_entries = env_->List(Path(1));
-    if (second_dir_entries.ok() && !second_dir_entries->empty()) return ControlFileError("missing");
+    if (second_dir_entries.ok() && !second_dir_entries->empty()) {
+      RETURN_IF_ERROR(RepairControlFile(/*second_copy=*/""));
+    }
   } else if (!file.ok()) {
     return file.status();
   } else {
@@ -93,7 +95,7 @@ absl::Status StateDirectories::RepairControlFile(absl::string_view second_copy) 
   if (!body.ok() || !Decode(*body, active_index_, incoming_)) {
     // A snapshot is only ever received next to an open state, so a sole directory is the active
     // one.
-    if (!IsEmpty(0) && !IsEmpty(1)) return ControlFileError("damaged");
+    if (!IsEmpty(0) && !IsEmpty(1)) return ControlFileError("missing or damaged");
     active_index_ = IsEmpty(1) ? 0 : 1;
     incoming_.reset();
   }

@@ -6,7 +6,7 @@
 //
 // The control file is replaced atomically by a rename. Switching to a new state therefore takes a
 // single rename, no matter how many files the engine has, and exactly one directory is active at
-// any time. Without a control file, `state` is active.
+// any time. Without a control file, `state` is active unless only `state-2` has files.
 //
 // Thread safety: not thread-safe. Only one process may use a data directory (datadir/data_dir.h).
 #ifndef SYNOD_SERVICES_STORAGE_SNAPSHOT_STATE_DIRECTORIES_H_
