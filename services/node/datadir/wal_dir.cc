@@ -85,14 +85,16 @@ absl::Status ClaimLinkedLog(const std::string& data_dir) {
   if (!fs::is_symlink(link, error)) return absl::OkStatus();
   storage::Env* const env = storage::Env::Posix();
   if (const auto file = env->Open(link + "/owner"); file.ok()) {
-    ASSIGN_OR_RETURN(const std::string owner, (*file)->ReadAt(0, PATH_MAX));
+    // An unreadable file is replaced, like one whose damaged contents name no directory.
+    const fs::path owner = (*file)->ReadAt(0, PATH_MAX).value_or("");
     if (fs::equivalent(owner, data_dir, error)) return absl::OkStatus();
     // While --force-new-cluster moves the owner's files, its link is in kCommittedRecoveryDir.
-    if (fs::equivalent(owner + "/log", link, error) ||
-        fs::equivalent(fs::path(owner) / kCommittedRecoveryDir / "log", link, error)) {
-      return absl::FailedPreconditionError(absl::StrCat(
-          link, " links to the log of the data directory ", owner,
-          "; use that directory, or delete the link ", owner, "/log if this copy replaces it"));
+    if (!owner.empty() && (fs::equivalent(owner / "log", link, error) ||
+                           fs::equivalent(owner / kCommittedRecoveryDir / "log", link, error))) {
+      return absl::FailedPreconditionError(
+          absl::StrCat(link, " links to the log of the data directory ", owner.string(),
+                       "; use that directory, or delete the link ", owner.string(),
+                       "/log if this copy replaces it"));
     }
   } else if (!absl::IsNotFound(file.status())) {
     return file.status();
