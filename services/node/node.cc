@@ -121,6 +121,10 @@ datadir::DataDir::Options MakeDataDirOptions(const NodeOptions& options,
   return data_dir;
 }
 
+std::string RecoveryCommand(const std::string& data_dir) {
+  return absl::StrCat("synodctl recover ", data_dir, " --snapshot FILE --skip-damaged-values");
+}
+
 // Fetches the member list from the running cluster. The list is normally stored in the database, so
 // this is needed only if the member has its log but no database.
 absl::StatusOr<RunningCluster> RediscoverCluster(const NodeOptions& options,
@@ -130,6 +134,13 @@ absl::StatusOr<RunningCluster> RediscoverCluster(const NodeOptions& options,
   for (const Url& url :
        cluster::ParsePeerUrls(datadir::ReadPeerUrls(storage::Env::Posix(), options.data_dir))) {
     with_known_peers.initial_cluster.push_back({"the member", {url}});
+  }
+  const auto is_self = [&](const ClusterMember& member) { return member.name == options.name; };
+  if (std::ranges::all_of(with_known_peers.initial_cluster, is_self)) {
+    return absl::DataLossError(
+        "this member has no usable database and knows no other member; list the other members in "
+        "--initial-cluster, or save the readable keys with: " +
+        RecoveryCommand(options.data_dir));
   }
   auto discovered = DiscoverCluster(with_known_peers, callbacks, uuid);
   if (absl::IsUnavailable(discovered.status())) {
@@ -312,8 +323,7 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
         .With("advice",
               "if no member is intact, stop all members, save the readable keys with this command, "
               "and restore that backup")
-        .With("command", absl::StrCat("synodctl recover ", options.data_dir,
-                                      " --snapshot FILE --skip-damaged-values"));
+        .With("command", RecoveryCommand(options.data_dir));
   }
 
   paxos::RecoveredState recovered = data_dir->TakeRecoveredState();
