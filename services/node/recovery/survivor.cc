@@ -17,6 +17,7 @@
 #include "services/replication/cluster/interface/peer_info.h"
 #include "services/replication/cluster/membership/member_attributes.h"
 #include "services/replication/cluster/snapshot/state_recovery.h"
+#include "services/storage/engine/rocksdb_manifest.h"
 #include "services/storage/engine/value_record.h"
 #include "services/storage/env.h"
 #include "services/storage/log/identity.h"
@@ -362,6 +363,9 @@ absl::Status Survivor::CopyStates() {
       continue;
     const fs::path copy = fs::path(work_dir_->path()) / name;
     absl::Status status = CopyState(fs::path(options_.data_dir) / name, copy);
+    if (std::error_code ignored; status.ok() && fs::is_directory(copy, ignored)) {
+      status = storage::SalvageRocksdbMetadata(copy);
+    }
     if (status.ok()) continue;
     // Most recoveries need no quarantined state, so an unreadable one must not prevent them.
     if (!is_quarantined) return status;

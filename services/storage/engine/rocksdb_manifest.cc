@@ -18,14 +18,19 @@ constexpr size_t kManifestBlockBytes = 32 << 10;
 constexpr size_t kTypeOffset = 6;
 constexpr size_t kHeaderBytes = 7;
 constexpr char kMaxType = 4;
+constexpr uint32_t kCrcMaskDelta = 0xa282ead8;
+
+uint32_t ShiftCrc(uint32_t crc) {
+  return (crc >> 1) ^ ((crc & 1) * 0x82f63b78);
+}
 
 uint32_t ManifestCrc(absl::string_view bytes) {
   uint32_t crc = ~0u;
   for (const char byte : bytes) {
     crc ^= static_cast<uint8_t>(byte);
-    for (int bit = 0; bit < 8; ++bit) crc = (crc >> 1) ^ ((crc & 1) * 0x82f63b78);
+    for (int bit = 0; bit < 8; ++bit) crc = ShiftCrc(crc);
   }
-  return std::rotr(~crc, 15) + 0xa282ead8;
+  return std::rotr(~crc, 15) + kCrcMaskDelta;
 }
 
 // Returns the size of the record at `offset`, or zero if no intact record starts there.
@@ -48,6 +53,35 @@ size_t IntactPrefixBytes(absl::string_view file) {
     offset += size;
   }
   return offset;
+}
+
+// Flips the one bit that makes the record at `offset` intact. Returns false if there is none.
+bool CorrectRecord(std::string& file, size_t offset) {
+  if (file.size() - offset < kHeaderBytes) return false;
+  const auto try_flip = [&](size_t bit) {
+    const auto mask = static_cast<char>(1 << bit % 8);
+    file[offset + bit / 8] ^= mask;
+    if (IntactRecordBytes(file, offset) > 0) return true;
+    file[offset + bit / 8] ^= mask;
+    return false;
+  };
+  for (size_t bit = 0; bit < 8 * kTypeOffset; ++bit) {
+    if (try_flip(bit)) return true;
+  }
+  // Trying every other bit would take quadratic time. A CRC is linear, so the difference between
+  // the stored and the computed CRC depends only on the distance of the bit from the end.
+  ByteReader reader(absl::string_view(file).substr(offset));
+  const auto stored = reader.ReadFixed<uint32_t>();
+  const size_t size = size_t{1} + reader.ReadFixed<uint16_t>();
+  if (size > reader.remaining().size()) return false;
+  const uint32_t computed = ManifestCrc(reader.remaining().substr(0, size));
+  const uint32_t difference = std::rotl((stored - kCrcMaskDelta) ^ (computed - kCrcMaskDelta), 15);
+  uint32_t effect = 1;
+  for (size_t distance = 1; distance <= 8 * size; ++distance) {
+    effect = ShiftCrc(effect);
+    if (effect == difference) return try_flip(8 * (kTypeOffset + size) - distance);
+  }
+  return false;
 }
 
 absl::StatusOr<std::vector<std::string>> ListManifests(const std::string& dir) {
@@ -89,6 +123,18 @@ absl::Status CheckRocksdbManifest(const std::string& dir) {
     if (IntactRecordBytes(file, offset) > 0) return CorruptMetadataError(path);
   }
   return absl::OkStatus();
+}
+
+absl::Status SalvageRocksdbMetadata(const std::string& dir) {
+  ASSIGN_OR_RETURN(const auto manifests, ListManifests(dir));
+  for (const std::string& name : manifests) {
+    ASSIGN_OR_RETURN(std::string file, ReadWholeFile(Env::Posix(), absl::StrCat(dir, "/", name)));
+    while (CorrectRecord(file, IntactPrefixBytes(file))) {
+      RETURN_IF_ERROR(WriteDurably(Env::Posix(), dir, name, file));
+    }
+  }
+  if (manifests.size() != 1) return absl::OkStatus();
+  return WriteDurably(Env::Posix(), dir, "CURRENT", manifests[0] + "\n");
 }
 
 absl::Status VerifyRocksdbMetadata(const std::string& dir, const RocksdbMetadata& metadata) {

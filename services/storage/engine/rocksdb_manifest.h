@@ -19,6 +19,14 @@ absl::StatusOr<bool> RestoreRocksdbCurrent(const std::string& dir);
 // in `dir`. Missing and unreadable files are left for RocksDB to report.
 absl::Status CheckRocksdbManifest(const std::string& dir);
 
+// Prepares a temporary copy of a database for disaster recovery. Corrects one flipped bit in each
+// record of a MANIFEST, and makes CURRENT name the MANIFEST if there is only one. Other damage is
+// left for the engine to report. Returns only I/O errors.
+//
+// RocksDB's RepairDB() is not a safe alternative. Without the MANIFEST, it cannot recognize
+// obsolete tables or those of an interrupted flush, so it may restore old values and deleted keys.
+absl::Status SalvageRocksdbMetadata(const std::string& dir);
+
 // The files of an open database other than its tables.
 struct RocksdbMetadata {
   std::vector<std::string> names;  // Each starts with a slash.
