@@ -388,6 +388,12 @@ absl::Status Survivor::OpenState(storage::AcceptorLog& log) {
     ASSIGN_OR_RETURN(const ClusterUuid uuid,
                      datadir::ReadClusterUuid(ReadOnlyEnv(), options_.data_dir));
     state_ = store.OpenQuarantined(uuid);
+    if (state_ == nullptr) {
+      // A restored state has no UUID until its first flush. Such a state could be left over from
+      // another cluster, so it is used only if the log starts exactly where the state ends.
+      state_ = store.OpenQuarantined(ClusterUuid());
+      if (state_ != nullptr && state_->machine->applied() != truncated_through) state_ = nullptr;
+    }
     if (state_ == nullptr || state_->machine->applied() <= applied) {
       return absl::DataLossError(
           absl::StrCat("the database is missing or corrupt (it ends at slot ", applied.value(),
