@@ -21,12 +21,15 @@
 #include "common/base/status_macros.h"
 #include "services/storage/engine/range_compactor.h"
 #include "services/storage/engine/rocksdb_compat.h"
+#include "services/storage/engine/rocksdb_file_system.h"
 #include "services/storage/engine/rocksdb_manifest.h"
 #include "services/storage/engine/rocksdb_options.h"
 #include "services/storage/engine/rocksdb_pacing.h"
 #include "services/storage/engine/rocksdb_status.h"
 #include "services/storage/engine/rocksdb_value_log.h"
+#include "services/storage/engine/shared_files.h"
 #include "services/storage/engine/table_parity.h"
+#include "services/storage/engine/value_log_worker.h"
 #include "services/storage/media.h"
 
 namespace synod::storage {
@@ -223,9 +226,8 @@ struct DatabaseDeps {
         pacing(env.get(), options.write_buffer_bytes) {}
 
   ValueLog value_log;
-  const std::unique_ptr<rocksdb::Env> syncing_env = NewValueLogSyncingEnv(&value_log);
   const std::shared_ptr<ParityFileSystem> parity =
-      std::make_shared<ParityFileSystem>(syncing_env->GetFileSystem());
+      std::make_shared<ParityFileSystem>(NewEngineFileSystem(&value_log));
   const std::unique_ptr<rocksdb::Env> env;
   bool has_restored_current = false;
   RocksdbPacing pacing;

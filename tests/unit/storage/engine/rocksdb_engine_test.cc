@@ -14,8 +14,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
+#include "services/storage/engine/rocksdb_file_system.h"
 #include "services/storage/engine/rocksdb_options.h"
-#include "services/storage/engine/rocksdb_value_log.h"
+#include "services/storage/engine/shared_files.h"
 #include "tests/support/process/temp_dir.h"
 
 namespace synod::storage {
@@ -106,7 +107,7 @@ TEST_F(RocksdbEngineTest, NeverShrinksTargetOfSymbolicLink) {
 
   // RocksDB truncates an obsolete SST file only if its link count is 1.
   ValueLog log(ValueLogOptions(Options()));
-  const auto env = NewValueLogSyncingEnv(&log);
+  const auto env = rocksdb::NewCompositeEnv(NewEngineFileSystem(&log));
   uint64_t count = 0;
   ASSERT_TRUE(env->NumFileLinks(original, &count).ok());
   EXPECT_EQ(count, 1);
