@@ -26,9 +26,9 @@
 #include "services/storage/engine/rocksdb_options.h"
 #include "services/storage/engine/rocksdb_pacing.h"
 #include "services/storage/engine/rocksdb_status.h"
-#include "services/storage/engine/rocksdb_value_log.h"
 #include "services/storage/engine/shared_files.h"
 #include "services/storage/engine/table_parity.h"
+#include "services/storage/engine/value_log_manifest.h"
 #include "services/storage/engine/value_log_worker.h"
 #include "services/storage/media.h"
 

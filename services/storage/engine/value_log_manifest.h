@@ -5,8 +5,8 @@
 //   "engine.values.last"                -> the highest file number that has been used (u64)
 //
 // Thread safety: see Engine.
-#ifndef SYNOD_SERVICES_STORAGE_ENGINE_ROCKSDB_VALUE_LOG_H_
-#define SYNOD_SERVICES_STORAGE_ENGINE_ROCKSDB_VALUE_LOG_H_
+#ifndef SYNOD_SERVICES_STORAGE_ENGINE_VALUE_LOG_MANIFEST_H_
+#define SYNOD_SERVICES_STORAGE_ENGINE_VALUE_LOG_MANIFEST_H_
 
 #include <rocksdb/db.h>
 
@@ -33,4 +33,4 @@ absl::Status RecoverValueLog(rocksdb::DB& db, ValueLog& log);
 
 }  // namespace synod::storage
 
-#endif  // SYNOD_SERVICES_STORAGE_ENGINE_ROCKSDB_VALUE_LOG_H_
+#endif  // SYNOD_SERVICES_STORAGE_ENGINE_VALUE_LOG_MANIFEST_H_

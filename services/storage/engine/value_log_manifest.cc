@@ -1,4 +1,4 @@
-#include "services/storage/engine/rocksdb_value_log.h"
+#include "services/storage/engine/value_log_manifest.h"
 
 #include <rocksdb/write_batch.h>
 
