@@ -1,7 +1,6 @@
 #include "services/storage/engine/range_compactor.h"
 
-#include <pthread.h>
-
+#include <utility>
 #include <vector>
 
 #include "common/base/clock.h"
@@ -14,13 +13,13 @@ constexpr int kPauseFactor = 9;
 
 }  // namespace
 
+RangeCompactor::RangeCompactor(CompactFn compact) : compact_(std::move(compact)) {
+  worker_.Start([this] { return RunOnce(); });
+}
+
 void RangeCompactor::Stop() {
-  {
-    absl::MutexLock lock(&mutex_);
-    if (is_stopping_.exchange(true)) return;
-    condition_.Signal();
-  }
-  thread_.join();
+  is_stopping_ = true;
+  worker_.Stop();
 }
 
 // The report that reaches the threshold selects the range. Ranges are thus sampled by the time that
@@ -32,25 +31,23 @@ void RangeCompactor::OnSkipped(Range range, uint64_t entries) {
   const bool is_whole_column = range.lower.empty() && range.upper.empty();
   if (backlog.entries < kTriggerEntries || (backlog.due_range && !is_whole_column)) return;
   backlog.due_range = std::move(range);
-  condition_.Signal();
+  worker_.Wake();
 }
 
-void RangeCompactor::Run() {
-  pthread_setname_np(pthread_self(), "range-compactor");
-  for (absl::Duration pause; !is_stopping_;) {
-    std::vector<Range> ranges;
-    {
-      absl::MutexLock lock(&mutex_);
-      if (condition_.Await(&mutex_, pause, [this] { return is_stopping_.load(); })) return;
-      for (Backlog& backlog : backlogs_) {
-        if (backlog.due_range) ranges.push_back(*std::exchange(backlog, {}).due_range);
-      }
-      if (ranges.empty()) condition_.WaitWithTimeout(&mutex_, absl::InfiniteDuration());
+absl::Duration RangeCompactor::RunOnce() {
+  const MonotonicTime start = SystemClock().Monotonic();
+  if (start < pause_end_) return pause_end_ - start;
+  std::vector<Range> ranges;
+  {
+    absl::MutexLock lock(&mutex_);
+    for (Backlog& backlog : backlogs_) {
+      if (backlog.due_range) ranges.push_back(*std::exchange(backlog, {}).due_range);
     }
-    const MonotonicTime start = SystemClock().Monotonic();
-    for (const Range& range : ranges) compact_(range, &is_stopping_);
-    pause = kPauseFactor * (SystemClock().Monotonic() - start);
   }
+  for (const Range& range : ranges) compact_(range, &is_stopping_);
+  const MonotonicTime end = SystemClock().Monotonic();
+  pause_end_ = end + kPauseFactor * (end - start);
+  return absl::InfiniteDuration();
 }
 
 }  // namespace synod::storage

@@ -14,12 +14,11 @@
 #include <functional>
 #include <optional>
 #include <string>
-#include <thread>
-#include <utility>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
-#include "common/base/steady_wait.h"
+#include "common/base/monotonic_time.h"
+#include "common/base/thread_worker.h"
 #include "services/storage/engine/engine.h"
 
 namespace synod::storage {
@@ -39,7 +38,7 @@ class RangeCompactor {
   // `*cancel` becomes true.
   using CompactFn = std::function<void(const Range& range, std::atomic<bool>* cancel)>;
 
-  explicit RangeCompactor(CompactFn compact) : compact_(std::move(compact)) {}
+  explicit RangeCompactor(CompactFn compact);
   ~RangeCompactor() { Stop(); }
 
   // Cancels the current compaction and waits for it. Only the owner may call this method.
@@ -54,14 +53,14 @@ class RangeCompactor {
     std::optional<Range> due_range;
   };
 
-  void Run();
+  absl::Duration RunOnce();
 
   const CompactFn compact_;
   std::atomic<bool> is_stopping_ = false;
   absl::Mutex mutex_;
-  SteadyCondVar condition_;
   std::array<Backlog, kNumColumns> backlogs_ ABSL_GUARDED_BY(mutex_);
-  std::thread thread_{[this] { Run(); }};
+  MonotonicTime pause_end_;  // Used only by the worker.
+  ThreadWorker worker_;
 };
 
 }  // namespace synod::storage

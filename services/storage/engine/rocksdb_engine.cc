@@ -238,9 +238,7 @@ class RocksdbEngine final : public Engine {
  public:
   RocksdbEngine(std::unique_ptr<DatabaseDeps> deps, std::unique_ptr<rocksdb::DB> db,
                 const ColumnHandles& handles)
-      : deps_(std::move(deps)), db_(std::move(db)), handles_(handles) {
-    value_log_worker_.emplace(&value_log_, [this] { return FlushGradually(); });
-  }
+      : deps_(std::move(deps)), db_(std::move(db)), handles_(handles) {}
 
   ~RocksdbEngine() override {
     compactor_.Stop();
@@ -250,7 +248,10 @@ class RocksdbEngine final : public Engine {
   RocksdbEngine(const RocksdbEngine&) = delete;
   RocksdbEngine& operator=(const RocksdbEngine&) = delete;
 
-  void StartPreload(uint64_t max_bytes) { value_log_worker_->StartPreload(max_bytes); }
+  // Must be called after the value log has been recovered, and before the first write.
+  void StartValueLogWorker(uint64_t max_preload_bytes) {
+    value_log_worker_.emplace(&value_log_, [this] { return FlushGradually(); }, max_preload_bytes);
+  }
 
   absl::StatusOr<bool> Get(Column column, absl::string_view key,
                            std::string* value) const override {
@@ -531,7 +532,7 @@ absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOpt
   auto engine = std::make_unique<RocksdbEngine>(std::move(deps), std::move(owned_db), handles);
   RETURN_IF_ERROR(RecoverValueLog(*db, value_log));
   if (options.verify_checksums) RETURN_IF_ERROR(VerifyTables(*engine, options));
-  if (options.max_preload_bytes > 0) engine->StartPreload(options.max_preload_bytes);
+  engine->StartValueLogWorker(options.max_preload_bytes);
   return engine;
 }
 

@@ -12,50 +12,35 @@
 #include <atomic>
 #include <cstdint>
 #include <functional>
-#include <thread>
 
 #include "absl/status/status.h"
-#include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
-#include "common/base/steady_wait.h"
+#include "common/base/thread_worker.h"
 #include "services/storage/engine/value_log.h"
 
 namespace synod::storage {
 
 class ValueLogWorker {
  public:
-  // `log` must outlive the worker. See ValueLog::RemoveRetiredFile() for `flush`.
-  ValueLogWorker(ValueLog* log, std::function<absl::Status()> flush);
-  ~ValueLogWorker();
+  // Starts the threads. `log` must have been recovered, and must outlive the worker. See
+  // ValueLog::RemoveRetiredFile() for `flush`, and ValueLog::Preload() for `max_preload_bytes`.
+  ValueLogWorker(ValueLog* log, std::function<absl::Status()> flush, uint64_t max_preload_bytes);
+  // Cancels the preload and waits for the threads.
+  ~ValueLogWorker() { is_stopping_ = true; }
 
-  // Runs ValueLog::Preload(). May be called once, after the log has been recovered.
-  void StartPreload(uint64_t max_bytes);
-
-  void OnBlockFilled() { Signal(has_blocks_); }
-  void OnFileRetired() { Signal(has_retired_files_); }
+  void OnBlockFilled() { writer_.Wake(); }
+  void OnFileRetired() { remover_.Wake(); }
 
  private:
-  struct Trigger {
-    bool is_set = false;
-    SteadyCondVar condition;
-  };
-
-  void WriteBlocks();
-  void RemoveFiles();
-
-  void Signal(Trigger& event);
-  // Waits for `event` and clears it. Returns false if the worker must stop.
-  bool Await(Trigger& event, absl::Duration timeout);
+  // Frees a part of one retired file, and returns the pause before the next step.
+  absl::Duration RunRemovalStep();
 
   ValueLog& log_;
   const std::function<absl::Status()> flush_;
-  absl::Mutex mutex_;  // Guards the triggers.
-  Trigger has_blocks_;
-  Trigger has_retired_files_;
   std::atomic<bool> is_stopping_ = false;
-  std::thread preloader_;
-  std::thread writer_{[this] { WriteBlocks(); }};
-  std::thread remover_{[this] { RemoveFiles(); }};
+  ThreadWorker preloader_;
+  ThreadWorker writer_;
+  ThreadWorker remover_;
 };
 
 }  // namespace synod::storage
