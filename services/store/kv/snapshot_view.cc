@@ -37,9 +37,6 @@ class CancellableVersions final : public Versions {
         lost_key_(limits.lost_key),
         may_repair_(limits.may_repair) {}
 
-  // Lets `reader`, which must outlive this object, decide whether to wait for each repair.
-  void set_change_reader(const ChangeReader* reader) { change_reader_ = reader; }
-
   absl::StatusOr<bool> GetNewest(absl::string_view key, std::string* bytes) const override {
     return versions_.GetNewest(key, bytes);
   }
@@ -68,8 +65,6 @@ class CancellableVersions final : public Versions {
   absl::StatusOr<std::string> RepairValue(const DamagedValue& value,
                                           bool must_wait) const override {
     if (!may_repair_) return absl::CancelledError("the read needs a repair");
-    if (change_reader_ != nullptr && !change_reader_->WaitsForRepair())
-      return LostValueError(value);
     absl::StatusOr<std::string> copy = versions_.RepairValue(value, must_wait);
     if (!copy.ok() && lost_key_ != nullptr) *lost_key_ = value.id.key;
     return copy;
@@ -104,7 +99,6 @@ class CancellableVersions final : public Versions {
   const IsCancelled is_cancelled_;
   std::string* const lost_key_;
   const bool may_repair_ = true;
-  const ChangeReader* change_reader_ = nullptr;
   mutable int64_t visited_key_count_ = 0;  // Keys visited by all walks of this read.
 };
 
@@ -282,11 +276,8 @@ class SnapshotView final : public ReadView {
 
   ReadResult<ChangeCursor> Changes(const ChangeCursor& from, ChangeReader& reader) const override {
     if (!is_readable_) return {Error::kUnreadable, {}};
-    const auto never = [] { return false; };
-    CancellableVersions versions(versions_, never);
-    versions.set_change_reader(&reader);
     absl::StatusOr<ChangeCursor> end =
-        WalkChanges(versions, from, state_.revision, state_.compact_revision, reader);
+        WalkChanges(versions_, from, state_.revision, state_.compact_revision, reader);
     if (!end.ok()) return {ToReadError(end.status()), {}};
     return {Error::kNone, *std::move(end)};
   }

@@ -136,10 +136,18 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
     return LookUpPut(position, key, change);
   }
 
+  // Like ValueReader::Fetch(), but lets the reader decide whether to wait for a repair.
+  absl::Status Fetch(ValueReader& values, absl::string_view key, Version& version) {
+    absl::Status status = values.FetchLocal(&version);
+    if (!absl::IsDataLoss(status)) return status;
+    if (reader_.WaitsForRepair()) return values.Fetch(key, &version);
+    return LostValueError({{std::string(key), version.position}, version.value_address, status});
+  }
+
   // A value in compacted history may have been garbage-collected, which is not damage.
   absl::Status FetchNewValue(absl::string_view key, Version& version) {
     return version.mod_revision() < compact_revision_ ? new_values_.FetchLocal(&version)
-                                                      : new_values_.Fetch(key, &version);
+                                                      : Fetch(new_values_, key, version);
   }
 
   // Like ReadPut(), but finds the version through the key's newer versions.
@@ -170,7 +178,7 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
     if (position.revision <= compact_revision_) return;
     Version previous = replaced;
     if (replaced.mod_revision() < position.revision) {
-      status_ = old_values_.Fetch(key, &previous);
+      status_ = Fetch(old_values_, key, previous);
       if (status_.ok()) change.prev_kv = ViewOf(key, previous);
       return;
     }
@@ -178,12 +186,13 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
   }
 
   void ReadPrevKvBeforeRevision(Revision revision, absl::string_view key, Change& change) {
-    status_ = WalkLiveKeys(versions_, {key, {}},
-                           {.read_bound = ReadBoundAfter(revision - 1), .fetch_values = true},
-                           [&](absl::string_view, const Version& version) {
-                             change.prev_kv = Retain(key, version, prev_value_);
-                             return true;
-                           });
+    const auto read = [&](absl::string_view, Version version) {
+      status_ = Fetch(old_values_, key, version);
+      if (status_.ok()) change.prev_kv = Retain(key, version, prev_value_);
+      return true;
+    };
+    status_.Update(
+        WalkLiveKeys(versions_, {key, {}}, {.read_bound = ReadBoundAfter(revision - 1)}, read));
   }
 
   bool Emit(const Change& change) {
