@@ -8,6 +8,8 @@
 #include "absl/strings/ascii.h"
 #include "common/base/version.h"
 #include "common/metrics/instruments.h"
+#include "services/store/kv/alarms.h"
+#include "services/store/kv/metadata_reads.h"
 #include "services/store/kv/shard/placement.h"
 #include "synod/paxos/v1/peer.pb.h"
 
@@ -27,7 +29,7 @@ bool IsLoggedElsewhere(Condition::Kind kind) {
 }
 
 std::optional<NodeId> AlarmOwner(const kv::ReadView& state, kv::AlarmType type) {
-  const std::vector<kv::Alarm> alarms = state.Alarms(type).response.alarms;
+  const std::vector<kv::Alarm> alarms = kv::ListAlarms(state, type).response.alarms;
   return alarms.empty() ? std::nullopt : std::optional(alarms.front().member);
 }
 
@@ -205,7 +207,7 @@ void HealthMonitor::SampleStorage(
                        .revision = is_root ? state->revision() : 0,
                        .compact_revision = state->compact_revision()};
   const ClusterUuid uuid = deps_.member->Status().cluster_uuid;
-  const kv::ReadResult<kv::BackupRecord> backup = state->LastBackup();
+  const kv::ReadResult<kv::BackupRecord> backup = kv::LastBackup(*state);
   if (is_root && uuid && backup.error == kv::Error::kNone) {
     sample.has_backup = backup.response.unix_time_ms != 0;
     sample.backup_time = sample.has_backup ? absl::FromUnixMillis(backup.response.unix_time_ms)

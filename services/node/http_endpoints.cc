@@ -9,6 +9,7 @@
 #include "common/etcd/http_responses.h"
 #include "common/metrics/metrics_endpoint.h"
 #include "services/api/status/view_service.h"
+#include "services/store/kv/alarms.h"
 
 namespace synod::node {
 namespace {
@@ -93,7 +94,7 @@ ProbeCheck LivenessCheck(const Node* node) {
 std::vector<ProbeCheck> ReadinessChecks(const Node* node) {
   const auto check_alarm = [node] {
     if (node->backend().Status().damage.is_draining) return "DAMAGED";
-    const auto result = node->backend().View()->Alarms(kv::AlarmType::kCorrupt);
+    const auto result = kv::ListAlarms(*node->backend().View(), kv::AlarmType::kCorrupt);
     return result.response.alarms.empty() ? "" : "alarm activated: CORRUPT";
   };
   std::vector<ProbeCheck> checks = {

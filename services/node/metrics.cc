@@ -10,6 +10,7 @@
 #include "absl/strings/str_split.h"
 #include "common/etcd/etcd_version.h"
 #include "common/grpc/outcome.h"
+#include "services/store/kv/metadata_reads.h"
 
 namespace synod::node {
 namespace {
@@ -221,7 +222,7 @@ NodeMetrics::NodeMetrics()
 
 void NodeMetrics::Update(const kv::ReadView& view) {
   cluster_version.Set(view.cluster_version());
-  const kv::ReadResult<kv::BackupRecord> backup = view.LastBackup();
+  const kv::ReadResult<kv::BackupRecord> backup = kv::LastBackup(view);
   if (backup.error != kv::Error::kNone) return;
   last_backup_time.Set(static_cast<double>(backup.response.unix_time_ms) / 1000);
   last_backup_revision.Set(static_cast<double>(backup.response.revision));

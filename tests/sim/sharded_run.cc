@@ -7,6 +7,8 @@
 #include <vector>
 
 #include "absl/functional/function_ref.h"
+#include "services/store/kv/alarms.h"
+#include "services/store/kv/repair_reads.h"
 #include "tests/sim/faults/swarm.h"
 #include "tests/sim/sharding/shard_bugs.h"
 #include "tests/sim/sharding/shard_nemesis.h"
@@ -208,7 +210,8 @@ std::string ShardedRun::FindUnreadyShard() {
   for (const auto& shard : world_.shards) {
     if (shard->is_lost()) continue;
     const bool has_alarm =
-        !world_.checker.ViewOf(shard->name).Alarms(kv::AlarmType::kNoSpace).response.alarms.empty();
+        !kv::ListAlarms(world_.checker.ViewOf(shard->name), kv::AlarmType::kNoSpace)
+             .response.alarms.empty();
     if (has_alarm) nemesis_.ClearAlarm(*shard);
     const auto is_ready = [](const auto& node) {
       return node->HasJoined() && node->member().has_leader() &&
@@ -265,7 +268,7 @@ std::string ShardedRun::FindLaggingNode() const {
 void ShardedRun::CompareReplicas(const Shard& shard) {
   // The hash omits the keys that the shard does not own.
   const auto describe = [](const kv::ReadView& view) {
-    const auto [error, hash] = view.Hash(/*revision=*/0, {[] { return false; }});
+    const auto [error, hash] = kv::HashStore(view, /*revision=*/0, {[] { return false; }});
     const std::string all_keys(1, '\0');
     return std::tuple(error, hash.hash, hash.revision, hash.compact_revision,
                       view.Range({all_keys, all_keys}).response.kvs,

@@ -1,6 +1,7 @@
 #include "services/api/auth/logins.h"
 
 #include "services/api/auth/shared_logins.h"
+#include "services/store/kv/metadata_reads.h"
 
 namespace synod::api {
 namespace {
@@ -69,8 +70,8 @@ kv::ReadResult<bool> Logins::WasValidAtStart(const TokenProvider::Claims& claims
   }
   // The extensions of an expired token may have been discarded.
   if (continuation.was_admitted) return {.response = true};
-  const auto [error, expiry] =
-      backend_.View()->LoginExpiry(claims.principal.user, absl::ToUnixSeconds(claims.expiry));
+  const auto [error, expiry] = kv::FindLoginExpiry(*backend_.View(), claims.principal.user,
+                                                   absl::ToUnixSeconds(claims.expiry));
   return {error, start < absl::FromUnixSeconds(expiry)};
 }
 
@@ -81,7 +82,7 @@ kv::ReadResult<bool> Logins::Extend(const std::string& user, int64_t signed_expi
     if (std::exchange(current_second_, now) != now) accepted_.clear();
     if (accepted_.contains(std::pair(user, signed_expiry))) return {.response = true};
   }
-  const auto [error, expiry] = backend_.View()->LoginExpiry(user, signed_expiry);
+  const auto [error, expiry] = kv::FindLoginExpiry(*backend_.View(), user, signed_expiry);
   if (expiry <= now) return {error, false};
   // The token is valid without an extension. Applying one would fail on the same record.
   if (error != kv::Error::kNone) return {.response = true};
@@ -99,7 +100,7 @@ kv::ReadResult<bool> Logins::Extend(const std::string& user, int64_t signed_expi
                signed_expiry](const group::ProposeOutcome& outcome) {
     if (outcome.failure != group::Failure::kNone || outcome.result.error != kv::Error::kNone)
       return;
-    if (backend.View()->LoginExpiry(user, signed_expiry).response == signed_expiry)
+    if (kv::FindLoginExpiry(*backend.View(), user, signed_expiry).response == signed_expiry)
       Logger::LimitReached(logger, Limit::kLogins).With("user", user);
   };
   // If the proposal fails, a later use of the token repeats it.

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "services/replication/cluster/interface/sharding.h"
+#include "services/store/kv/metadata_reads.h"
 #include "services/store/kv/shard/placement.h"
 
 namespace synod::api {
@@ -143,7 +144,7 @@ void SharedLogins::Store(const shardpb::Login& login, MonotonicTime deadline,
 }
 
 int64_t SharedLogins::StoredExpiry(const shardpb::Login& login) const {
-  return backend_.View()->LoginExpiry(login.user(), login.signed_expiry()).response;
+  return kv::FindLoginExpiry(*backend_.View(), login.user(), login.signed_expiry()).response;
 }
 
 }  // namespace synod::api

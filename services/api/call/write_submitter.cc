@@ -19,6 +19,9 @@
 #include "services/store/kv/check_values.h"
 #include "services/store/kv/command/validate.h"
 #include "services/store/kv/dedup/request_id.h"
+#include "services/store/kv/lease_reads.h"
+#include "services/store/kv/metadata_reads.h"
+#include "services/store/kv/probe_write.h"
 
 namespace synod::api {
 namespace {
@@ -118,7 +121,7 @@ void WriteSubmitter::HandleRetryDuringNoSpaceAlarm() {
   absl::StatusOr<kv::Principal> principal = call_.authorizer().Identify(view->auth());
   if (!principal.ok()) return owner_.Fail(principal.status());
   header_.principal = *std::move(principal);
-  auto [error, result] = view->FindRetryResult({*std::move(request_), header_});
+  auto [error, result] = kv::FindRetryResult(*view, {*std::move(request_), header_});
   if (error == kv::Error::kNone) error = result ? result->error : kv::Error::kNoSpace;
   if (result && HasTakenEffect(error)) owner_.OnExecuted(*result);
   if (error != kv::Error::kNone)
@@ -175,12 +178,12 @@ bool WriteSubmitter::CheckReadable() {
 
 absl::Status WriteSubmitter::ProbeAndCheckValues(const kv::ReadView& view, kv::ReadLimits limits) {
   if (header_.is_deduplicated()) {
-    const auto [error, result] = view.FindRetryResult({*request_, header_});
+    const auto [error, result] = kv::FindRetryResult(view, {*request_, header_});
     RETURN_IF_ERROR(ToStatus(error));
     // The retry of an applied write is not executed again.
     if (result && result->error == kv::Error::kNone) return absl::OkStatus();
   }
-  const auto [error, key] = view.ProbeWrite(*request_, limits.is_cancelled);
+  const auto [error, key] = kv::ProbeWrite(view, *request_, limits.is_cancelled);
   if (error == kv::Error::kNone) return CheckValues(view, limits);
   // An earlier attempt may still be in flight, so the error must not be marked as stored.
   return error == kv::Error::kCancelled ? absl::CancelledError() : UnwritableError(key);
@@ -220,8 +223,9 @@ bool WriteSubmitter::EstimateCost() {
 
 void WriteSubmitter::CountLeaseKeys(int64_t lease) {
   const MonotonicTime end = call_.backend().Now() + kMaxLeaseCountTime;
-  const auto [error, keys] = call_.backend().View()->KeysOfLease(
-      lease, {[&] { return call_.backend().Now() >= end; }, kMaxCountedLeaseBytes});
+  const auto [error, keys] =
+      kv::KeysOfLease(*call_.backend().View(), lease,
+                      {[&] { return call_.backend().Now() >= end; }, kMaxCountedLeaseBytes});
   if (error != kv::Error::kNone) return;
   write_.operations += std::ssize(keys) / kRevokedKeysPerOperation;
   header_.allowance =

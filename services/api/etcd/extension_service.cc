@@ -13,6 +13,7 @@
 #include "services/api/telemetry/write_trace.h"
 #include "services/api/wire/error_table.h"
 #include "services/replication/cluster/interface/upgrade_readiness.h"
+#include "services/store/kv/metadata_reads.h"
 #include "synod/cluster/v1/cluster.pb.h"
 #include "synod/sharding/v1/state.pb.h"
 
@@ -174,7 +175,7 @@ class GrowthCall final : public UnaryCall<cluster::v1::GrowthRequest, cluster::v
   void Begin() override { reader().Start(/*linearizable=*/false, ReadKind::kRange); }
 
   void Read(const kv::ReadView& view) override {
-    const kv::ReadResult<kv::BackupRecord> backup = view.LastBackup();
+    const kv::ReadResult<kv::BackupRecord> backup = kv::LastBackup(view);
     if (backup.error != kv::Error::kNone) return Fail(ToStatus(backup.error));
     response_.set_backup_time_ms(backup.response.unix_time_ms);
     response_.set_backup_revision(backup.response.revision);

@@ -19,6 +19,7 @@
 #include "services/api/call/sharded_calls.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/api/wire/error_table.h"
+#include "services/store/kv/lease_reads.h"
 
 namespace synod::api {
 namespace {
@@ -65,7 +66,7 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
   // Checks the permissions on the keys in other shards, which the state machine cannot see. A
   // missing lease is left to the log, which may hold the result of an earlier attempt.
   void Read(const kv::ReadView& view) override {
-    const auto [error, lease] = view.FindLease(request_.id());
+    const auto [error, lease] = kv::FindLease(view, request_.id());
     if (error != kv::Error::kNone) return reader().FailOrRestart(error);
     const bool may_write_all_keys =
         authorizer()
@@ -133,7 +134,7 @@ class LeaseTimeToLiveCall final
   void Read(const kv::ReadView& view) override {
     response_.Clear();
     response_.set_id(request_.id());
-    const auto lease = view.FindLease(request_.id());
+    const auto lease = kv::FindLease(view, request_.id());
     if (lease.error != kv::Error::kNone) return reader().FailOrRestart(lease.error);
     if (!lease.response.has_value()) return ReplyLeaseNotFound(view.revision());
     response_.set_grantedttl(lease.response->ttl);
@@ -141,7 +142,7 @@ class LeaseTimeToLiveCall final
       const bool has_walked = walked_grant_id_ == lease.response->grant_id;
       if (!has_walked && kv::IsSharded(view.shard_state())) return WalkShards(*lease.response);
       auto keys = has_walked ? SortedWalkedKeys(reader().limits().max_response_bytes)
-                             : view.KeysOfLease(request_.id(), reader().limits());
+                             : kv::KeysOfLease(view, request_.id(), reader().limits());
       if (keys.error != kv::Error::kNone) return reader().FailOrRestart(keys.error);
       for (std::string& key : keys.response) response_.add_keys(std::move(key));
     }
@@ -210,7 +211,7 @@ class LeaseLeasesCall final : public UnaryCall<pb::LeaseLeasesRequest, pb::Lease
     pb::LeaseLeasesResponse response;
     for (int64_t last_lease_id = 0;;) {
       if (reader().limits().is_cancelled()) return reader().FailOrRestart(kv::Error::kCancelled);
-      const auto page = view.Leases(last_lease_id, kLeasesPerPage);
+      const auto page = kv::ListLeases(view, last_lease_id, kLeasesPerPage);
       if (page.error != kv::Error::kNone) return reader().FailOrRestart(page.error);
       for (const kv::Lease& lease : page.response) response.add_leases()->set_id(lease.id);
       if (static_cast<size_t>(response.leases_size()) * kBytesPerLease >
@@ -355,7 +356,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
       RETURN_IF_ERROR(authorizer().Authorize(kv::RequiredAccessFor(kv::RenewLeaseAction{id}), *view,
                                              is_cancelled));
     }
-    const auto lease = view->FindLease(id);
+    const auto lease = kv::FindLease(*view, id);
     if (lease.error != kv::Error::kNone) return ToStatus(lease.error);
     return lease.response.has_value() ? lease.response->grant_id : 0;
   }

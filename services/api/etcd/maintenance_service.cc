@@ -26,6 +26,8 @@
 #include "services/api/etcd/etcd_services.h"
 #include "services/api/wire/error_table.h"
 #include "services/store/etcd_snapshot/backup_stream.h"
+#include "services/store/kv/alarms.h"
+#include "services/store/kv/repair_reads.h"
 #include "services/store/kv/shard/placement.h"
 
 namespace synod::api {
@@ -71,7 +73,7 @@ class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse>
     response_.set_raftindex(status.chosen.value());
     response_.set_raftterm(status.ballot_round);
     response_.set_raftappliedindex(status.applied.value());
-    for (const kv::Alarm& alarm : view.Alarms(kv::AlarmType::kNone).response.alarms) {
+    for (const kv::Alarm& alarm : kv::ListAlarms(view, kv::AlarmType::kNone).response.alarms) {
       response_.add_errors(FormatAlarm(alarm));
     }
     if (status.damage.is_state_damaged || status.damage.lost_values > 0 ||
@@ -113,7 +115,7 @@ class AlarmCall final : public UnaryCall<pb::AlarmRequest, pb::AlarmResponse> {
   kv::AlarmType type() const { return static_cast<kv::AlarmType>(request_.alarm()); }
 
   void Read(const kv::ReadView& view) override {
-    const kv::ReadResult<kv::AlarmResponse> result = view.Alarms(type());
+    const kv::ReadResult<kv::AlarmResponse> result = kv::ListAlarms(view, type());
     if (result.error != kv::Error::kNone) return Fail(ToStatus(result.error));
     ReplyWith(result.response, view.revision());
   }
@@ -175,7 +177,7 @@ class HashCall final : public UnaryCall<Request, Response> {
     constexpr bool kIsHashKv = std::is_same_v<Request, pb::HashKVRequest>;
     kv::Revision revision = 0;  // Last revision to hash. 0 means the latest.
     if constexpr (kIsHashKv) revision = this->request_.revision();
-    const auto result = view.Hash(revision, this->reader().limits());
+    const auto result = kv::HashStore(view, revision, this->reader().limits());
     if (result.error != kv::Error::kNone) return this->reader().FailOrRestart(result.error);
     this->response_.set_hash(result.response.hash);
     if constexpr (kIsHashKv) {

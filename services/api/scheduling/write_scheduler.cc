@@ -4,6 +4,8 @@
 #include <memory>
 #include <variant>
 
+#include "services/store/kv/metadata_reads.h"
+
 namespace synod::api {
 namespace {
 
@@ -69,7 +71,7 @@ struct RequestSize {
     Add(range.key.size() + range.range_end.size());
     if (!is_read || range.range_end.empty()) return;
     if (view == nullptr) view = backend.View();
-    dead_keys += view->DeadKeysIn({range.key, range.range_end}, is_historical);
+    dead_keys += kv::DeadKeysIn(*view, {range.key, range.range_end}, is_historical);
   }
 
   const cluster::Backend& backend;

@@ -10,6 +10,7 @@
 #include "services/api/wire/error_table.h"
 #include "services/replication/cluster/interface/sharding.h"
 #include "services/replication/peers/codec/member_codec.h"
+#include "services/store/kv/alarms.h"
 #include "services/store/kv/shard/placement.h"
 
 namespace synod::api {
@@ -144,7 +145,7 @@ void ViewService::PublishTo(Stream& stream, StreamState& stream_state, const Vie
 
 std::vector<std::string> ActiveAlarms(const kv::ReadView& state) {
   const auto is_active = [&](kv::AlarmType type) {
-    return !state.Alarms(type).response.alarms.empty();
+    return !kv::ListAlarms(state, type).response.alarms.empty();
   };
   std::vector<std::string> alarm_names;
   if (is_active(kv::AlarmType::kNoSpace)) alarm_names.push_back("NOSPACE");

@@ -13,6 +13,7 @@
 #include "services/api/store/store_call.h"
 #include "services/api/wire/error_table.h"
 #include "services/store/kv/change_feed.h"
+#include "services/store/kv/lease_reads.h"
 #include "services/store/kv/mvcc/time_index.h"
 
 namespace synod::api {
@@ -166,7 +167,7 @@ class ChangesCall final
     for (const mvccpb::KeyValue& change : response_.changes()) {
       if (change.lease() == 0 || !ids.insert(change.lease()).second) continue;
       if (reader().limits().is_cancelled()) return kv::Error::kCancelled;
-      const auto [error, lease] = view.FindLease(change.lease());
+      const auto [error, lease] = kv::FindLease(view, change.lease());
       if (error != kv::Error::kNone) return error;
       if (lease) FillStoreLease(*lease, *response_.add_leases());
     }
@@ -200,7 +201,7 @@ class ListLeasesCall final
   void Read(const kv::ReadView& view) override {
     const size_t limit = request_.limit() == 0 ? kDefaultLeasesPerPage
                                                : std::min(request_.limit(), kMaxLeasesPerPage);
-    auto [error, leases] = view.Leases(request_.after_id(), limit + 1);
+    auto [error, leases] = kv::ListLeases(view, request_.after_id(), limit + 1);
     if (error != kv::Error::kNone) return reader().FailOrRestart(error);
     response_.set_more(leases.size() > limit);
     if (response_.more()) leases.pop_back();

@@ -21,6 +21,7 @@
 #include "services/storage/engine/value_record.h"
 #include "services/storage/env.h"
 #include "services/storage/log/identity.h"
+#include "services/store/kv/alarms.h"
 #include "services/store/kv/mvcc/damage.h"
 
 namespace synod::recovery {
@@ -441,7 +442,7 @@ absl::StatusOr<std::string> Survivor::Replay(const Selection& selection, Slot tr
   report_.dropped_slots = selection.dropped_count + selection.values.size() - count;
   const std::shared_ptr<const kv::ReadView> view = machine.View();
   report_.auth_enabled = view->auth().enabled();
-  const auto alarms = view->Alarms(kv::AlarmType::kCorrupt);
+  const auto alarms = kv::ListAlarms(*view, kv::AlarmType::kCorrupt);
   if (alarms.error != kv::Error::kNone) return absl::DataLossError("cannot read the alarms");
   if (std::ranges::count(alarms.response.alarms, report_.self.id, &kv::Alarm::member) > 0) {
     report_.problems.emplace_back(

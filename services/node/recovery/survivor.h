@@ -26,6 +26,7 @@
 #include "services/replication/cluster/interface/member_change.h"
 #include "services/store/etcd_snapshot/backup_stream.h"
 #include "services/store/kv/model/types.h"
+#include "services/store/kv/repair_reads.h"
 
 namespace synod::group {
 struct State;

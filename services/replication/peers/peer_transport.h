@@ -136,7 +136,7 @@ struct PeerTransportOptions {
                                                                              uint64_t id)>
       open_snapshot;
 
-  // Returns the hash of the store at `revision` (see kv::ReadView::Hash), or OutOfRange if the
+  // Returns the hash of the store at `revision` (see kv::HashStore), or OutOfRange if the
   // revision has been compacted. The requesting member has already applied that revision. Runs on a
   // worker thread and may block.
   std::function<absl::StatusOr<kv::HashResponse>(kv::Revision revision,

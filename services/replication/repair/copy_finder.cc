@@ -4,6 +4,7 @@
 #include <vector>
 
 #include "common/base/check.h"
+#include "services/store/kv/repair_reads.h"
 
 namespace synod::repair {
 namespace {
@@ -31,7 +32,7 @@ absl::StatusOr<std::string> CopyFinder::Await(const kv::DamagedValue& value) {
     const Slot chosen = deps_.status().chosen;  // At least the slot that is being applied.
     if (!deps_.wait(kCopyPollInterval)) break;
     // The error may have been transient.
-    if (auto local = deps_.state->View()->ReadVersion(value.id, /*repair=*/false); local.ok())
+    if (auto local = kv::ReadVersion(*deps_.state->View(), value.id, /*repair=*/false); local.ok())
       return local;
     ValueCopy copy = FetchFromAnyPeer(value);
     if (copy.value) return *std::move(copy.value);
@@ -43,9 +44,9 @@ absl::StatusOr<std::string> CopyFinder::Await(const kv::DamagedValue& value) {
 }
 
 absl::StatusOr<std::string> CopyFinder::ReadLocalCopy(const kv::VersionId& id) const {
-  absl::StatusOr<std::string> value = deps_.state->View()->ReadVersion(id, /*repair=*/false);
+  absl::StatusOr<std::string> value = kv::ReadVersion(*deps_.state->View(), id, /*repair=*/false);
   if (value.ok() || deps_.state->quarantined() == nullptr) return value;
-  absl::StatusOr<std::string> kept = deps_.state->NewestView()->ReadVersion(id, /*repair=*/false);
+  absl::StatusOr<std::string> kept = kv::ReadVersion(*deps_.state->NewestView(), id, /*repair=*/false);
   return kept.ok() ? kept : value;
 }
 
@@ -125,7 +126,7 @@ void CopyFinder::RetryLostValues() {
   for (const kv::VersionId& id : due) {
     // The read calls Find() through the damage handler, so `mutex_` must not be held. NotFound
     // means that a compaction has removed the version.
-    const absl::Status status = deps_.state->View()->ReadVersion(id, /*repair=*/true).status();
+    const absl::Status status = kv::ReadVersion(*deps_.state->View(), id, /*repair=*/true).status();
     absl::MutexLock lock(&mutex_);
     if (status.ok() || absl::IsNotFound(status)) lost_values_.erase(id);
   }

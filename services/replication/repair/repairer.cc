@@ -6,6 +6,7 @@
 #include "common/base/check.h"
 #include "common/base/status_macros.h"
 #include "services/storage/media.h"
+#include "services/store/kv/alarms.h"
 
 namespace synod::repair {
 namespace {
@@ -130,7 +131,7 @@ absl::StatusOr<std::string> Repairer::SnapshotHandler::RepairValue(
 ValueCopy Repairer::CopyValue(const kv::VersionId& id, Slot applied) {
   // The values of a member with a CORRUPT alarm may be wrong even though their checksums match.
   const bool has_diverged =
-      std::ranges::count(deps_.state->NewestView()->Alarms(kv::AlarmType::kCorrupt).response.alarms,
+      std::ranges::count(kv::ListAlarms(*deps_.state->NewestView(), kv::AlarmType::kCorrupt).response.alarms,
                          deps_.status().self, &kv::Alarm::member) > 0;
   ValueCopy copy{std::nullopt, applied, has_diverged || report().is_state_damaged};
   if (id.key.empty()) {

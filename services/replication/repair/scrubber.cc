@@ -4,6 +4,7 @@
 
 #include "common/base/check.h"
 #include "services/storage/media.h"
+#include "services/store/kv/repair_reads.h"
 
 namespace synod::repair {
 namespace {
@@ -53,7 +54,7 @@ absl::StatusOr<uint64_t> ScrubPass::Step(const group::State& state,
   } else if (!remaining_values_.empty()) {
     bytes = ScanValueFile(*state.engine);
   } else if (!cursor_.is_done) {
-    bytes = state.machine->View()->ScrubValues(cursor_);
+    bytes = kv::ScrubValues(*state.machine->View(), cursor_);
     cursor_.is_done |= !bytes.ok();
   } else if (log != nullptr) {
     bytes = log->Scrub(log_cursor_);

@@ -8,6 +8,7 @@
 #include "services/api/wire/etcd_codec.h"
 #include "services/store/kv/read/descending.h"
 #include "services/store/kv/read/range.h"
+#include "services/store/kv/repair_reads.h"
 #include "services/store/kv/shard/import_key.h"
 #include "services/store/kv/shard/placement.h"
 
@@ -102,8 +103,8 @@ kv::Error ScanForBackup(const kv::ReadView& view, const ScanRequest::Span& span,
     if (bytes >= max_bytes) EndPageAt(key, /*is_descending=*/false, span, page);
     return bytes < max_bytes;
   };
-  const kv::Error error = view.Walk(
-      {span.lower(), span.upper()}, ScanRevision(view, span), visit,
+  const kv::Error error = kv::WalkReadableKeys(
+      view, {span.lower(), span.upper()}, ScanRevision(view, span), visit,
       [&] { return has_skipped_many() || is_expired(); }, &skipped);
   for (const std::string& key : skipped.keys) page.add_skipped_keys(key);
   for (const kv::Span& range : skipped.ranges) {

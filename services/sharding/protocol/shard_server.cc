@@ -4,6 +4,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/net/url.h"
+#include "services/store/kv/alarms.h"
+#include "services/store/kv/lease_reads.h"
 #include "services/store/kv/shard_reads.h"
 
 namespace synod::sharding {
@@ -41,7 +43,7 @@ absl::StatusOr<shardpb::Response> FindGrantIds(const kv::ReadView& view,
                                                const shardpb::CheckLeasesRequest& request) {
   shardpb::Response response;
   for (const int64_t id : request.leases()) {
-    const auto [error, lease] = view.FindLease(id);
+    const auto [error, lease] = kv::FindLease(view, id);
     if (error != kv::Error::kNone) return LocalShard::ToStatus(error);
     response.mutable_check_leases()->add_grant_ids(lease ? lease->grant_id : 0);
   }
@@ -224,7 +226,8 @@ absl::StatusOr<shardpb::Response> ShardServer::ReportStatus() {
     if (error != kv::Error::kNone) return LocalShard::ToStatus(error);
     status.set_moving_keys(keys.count);
   }
-  const std::vector<kv::Alarm> alarms = view.store->Alarms(kv::AlarmType::kNone).response.alarms;
+  const std::vector<kv::Alarm> alarms =
+      kv::ListAlarms(*view.store, kv::AlarmType::kNone).response.alarms;
   if (std::ranges::count(alarms, kv::AlarmType::kNoSpace, &kv::Alarm::type) > 0)
     status.add_alarms("NOSPACE");
   if (std::ranges::count(alarms, kv::AlarmType::kCorrupt, &kv::Alarm::type) > 0)

@@ -12,6 +12,8 @@
 #include "etcd/stored_lease.pb.h"
 #include "services/store/etcd_snapshot/bolt_writer.h"
 #include "services/store/etcd_snapshot/etcd_store.h"
+#include "services/store/kv/lease_reads.h"
+#include "services/store/kv/repair_reads.h"
 
 namespace synod::etcd_snapshot {
 namespace {
@@ -80,7 +82,7 @@ absl::Status BackupBuilder::AddKey(const kv::KeyValueView& pair, uint32_t sub_re
 absl::Status BackupBuilder::AddVersion(absl::string_view key, const kv::Version& version) {
   if (version.lease != 0 && lease_filter_ != nullptr && lease_filter_->shard_state() != nullptr) {
     if (last_lease_.lease != version.lease) {
-      const auto [error, lease] = lease_filter_->FindLease(version.lease);
+      const auto [error, lease] = kv::FindLease(*lease_filter_, version.lease);
       RETURN_IF_ERROR(ToStatus(error));
       last_lease_ = {version.lease, lease ? lease->grant_id : 0};
     }
@@ -100,7 +102,8 @@ absl::Status BackupBuilder::AddKeys(const kv::ReadView& view, const kv::Span& sp
     status = AddVersion(key, version);
     return status.ok();
   };
-  const kv::Error error = view.Walk(span, revision, add, is_cancelled, &skipped_keys_);
+  const kv::Error error =
+      kv::WalkReadableKeys(view, span, revision, add, is_cancelled, &skipped_keys_);
   return status.ok() ? ToStatus(error) : status;
 }
 
@@ -120,7 +123,7 @@ absl::Status BackupBuilder::AddLeaseRecord(const kv::Lease& lease, uint64_t rank
 
 absl::Status BackupBuilder::AddLeasesAndAuth(const kv::ReadView& root) {
   for (int64_t last_lease_id = 0;;) {
-    const auto [error, leases] = root.Leases(last_lease_id, kLeaseBatchSize);
+    const auto [error, leases] = kv::ListLeases(root, last_lease_id, kLeaseBatchSize);
     RETURN_IF_ERROR(ToStatus(error));
     for (const kv::Lease& lease : leases) RETURN_IF_ERROR(AddLease(lease));
     if (leases.size() < kLeaseBatchSize) return AddAuth(root.auth());

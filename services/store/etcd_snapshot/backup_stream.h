@@ -19,6 +19,7 @@
 #include "absl/status/statusor.h"
 #include "common/base/sha256.h"
 #include "services/store/etcd_snapshot/sorted_records.h"
+#include "services/store/kv/repair_reads.h"
 #include "services/store/kv/state_machine.h"
 
 namespace synod::etcd_snapshot {

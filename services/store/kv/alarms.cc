@@ -88,6 +88,16 @@ bool Alarms::Decode(absl::string_view bytes) {
   return reader.done();
 }
 
+ReadResult<AlarmResponse> ListAlarms(const ReadView& view, AlarmType type) {
+  std::string bytes;
+  const absl::StatusOr<bool> found = view.versions().GetMeta(kAlarmsKey, &bytes);
+  if (!found.ok()) return {view.ToReadError(found.status()), {}};
+  Alarms alarms;
+  if (*found && !alarms.Decode(bytes))
+    return {view.ToReadError(CorruptRecordError("alarm list", kAlarmsKey)), {}};
+  return {Error::kNone, {alarms.List(type)}};
+}
+
 Error CheckAlarms(ActiveAlarms active, const Request& request) {
   if (std::holds_alternative<AlarmRequest>(request)) return Error::kNone;
   if (std::holds_alternative<ShardRequest>(request)) return Error::kNone;

@@ -16,6 +16,7 @@
 #include "absl/strings/string_view.h"
 #include "services/storage/engine/engine.h"
 #include "services/store/kv/model/types.h"
+#include "services/store/kv/read_view.h"
 
 namespace synod::kv {
 
@@ -41,13 +42,15 @@ class Alarms {
   // reads it. See mvcc/versions.h for the status codes that Load() returns.
   std::string Encode() const;
   static absl::StatusOr<Alarms> Load(const storage::EngineReader& reader);
-
- private:
-  // Returns false if `bytes` is malformed.
+  // Adds the alarms of a record. Returns false if `bytes` is malformed.
   bool Decode(absl::string_view bytes);
 
+ private:
   std::set<Alarm> alarms_;
 };
+
+// Returns the result of Alarms::List() for the alarms that are stored in `view`.
+ReadResult<AlarmResponse> ListAlarms(const ReadView& view, AlarmType type);
 
 // Returns an error if an active alarm blocks `request`, or kNone otherwise.
 //

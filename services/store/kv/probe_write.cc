@@ -1,5 +1,6 @@
 #include "services/store/kv/probe_write.h"
 
+#include <utility>
 #include <variant>
 
 #include "common/base/status_macros.h"
@@ -107,9 +108,13 @@ class WriteProbe {
 
 }  // namespace
 
-absl::Status ProbeWrite(const Versions& versions, RevisionBounds bounds, const Request& request,
-                        std::string* key) {
-  return std::visit(WriteProbe(versions, bounds, key), request);
+ReadResult<std::string> ProbeWrite(const ReadView& view, const Request& request,
+                                   IsCancelled is_cancelled) {
+  std::string key;
+  const Error error = view.ReadVersions({is_cancelled}, [&](const Versions& versions) {
+    return std::visit(WriteProbe(versions, view.bounds(), &key), request);
+  });
+  return {error, std::move(key)};
 }
 
 }  // namespace synod::kv

@@ -7,16 +7,16 @@
 
 #include <string>
 
-#include "absl/status/status.h"
 #include "services/store/kv/model/types.h"
-#include "services/store/kv/mvcc/versions.h"
+#include "services/store/kv/read_view.h"
 
 namespace synod::kv {
 
-// Returns the first read error, and sets `*key` to the affected key or the start of the affected
-// range, if there is one. Covers both branches of a transaction. Does not read the value log.
-absl::Status ProbeWrite(const Versions& versions, RevisionBounds bounds, const Request& request,
-                        std::string* key);
+// Returns the first read error. If it is kUnreadable, the response is the affected key, the start
+// of the affected range, or empty. Covers both branches of a transaction. Does not read the value
+// log.
+ReadResult<std::string> ProbeWrite(const ReadView& view, const Request& request,
+                                   IsCancelled is_cancelled);
 
 }  // namespace synod::kv
 

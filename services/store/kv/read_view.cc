@@ -14,4 +14,16 @@ ReadResult<RangeResponse> ReadView::Range(const RangeRequest& request, ReadLimit
   return result;
 }
 
+ReadResult<ChangeCursor> ReadView::Changes(const ChangeCursor& from, ChangeReader& reader) const {
+  if (!is_readable()) return {Error::kUnreadable, {}};
+  return ToReadResult(WalkChanges(versions(), from, revision(), compact_revision(), reader));
+}
+
+Error ReadView::ToReadError(const absl::Status& status) const {
+  DamageHandler* const handler = contents_.versions->damage_handler();
+  if (handler != nullptr && absl::IsDataLoss(status)) handler->OnReadError(status);
+  if (absl::IsOutOfRange(status)) return Error::kCompacted;
+  return absl::IsCancelled(status) ? Error::kCancelled : Error::kUnreadable;
+}
+
 }  // namespace synod::kv

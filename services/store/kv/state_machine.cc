@@ -20,6 +20,7 @@
 #include "services/store/kv/mvcc/version_cache.h"
 #include "services/store/kv/mvcc/versions.h"
 #include "services/store/kv/mvcc/write_set.h"
+#include "services/store/kv/repair_reads.h"
 #include "services/store/kv/snapshot_view.h"
 
 namespace synod::kv {
@@ -165,7 +166,7 @@ class MvccStateMachine final : public StateMachine {
       absl::MutexLock lock(&mutex_);
       view = OpenView(engine_, newest_state_, next_state_, dropped_revision_);
     }
-    const ReadResult<HashResponse> result = view->Hash(0, {[] { return false; }});
+    const ReadResult<HashResponse> result = HashStore(*view, 0, {[] { return false; }});
     if (result.error == Error::kNone) return result.response.hash;
     return absl::DataLossError("cannot read the store");
   }

@@ -139,7 +139,7 @@ class StateMachine {
   // Makes commands and future views use `handler`, which must outlive them. May be null.
   virtual void SetDamageHandler(DamageHandler* /*handler*/) {}
 
-  // Returns ReadView::Hash() of the newest revision. For tests and the simulator.
+  // Returns HashStore() of the newest revision. For tests and the simulator.
   virtual absl::StatusOr<uint32_t> Hash() const = 0;
 };
 

@@ -30,6 +30,9 @@
 #include "common/base/random.h"
 #include "etcd/auth.pb.h"
 #include "etcd/watch.pb.h"
+#include "services/store/kv/alarms.h"
+#include "services/store/kv/lease_reads.h"
+#include "services/store/kv/repair_reads.h"
 #include "tests/fuzz/api_client.h"
 #include "tests/fuzz/request_generator.h"
 #include "tests/fuzz/target.h"
@@ -61,10 +64,11 @@ struct StateSummary {
       : revision(view.revision()),
         auth_enabled(view.auth().enabled()),
         encoded_auth(view.auth().Encode()),
-        other_state(absl::StrCat(view.Hash(0, {[] { return false; }}).response.hash, " ",
-                                 view.compact_revision(), " ",
-                                 view.Alarms(kv::AlarmType::kNone).response.alarms.size())) {
-    for (const kv::Lease& lease : view.Leases(0, 1000).response) {
+        other_state(
+            absl::StrCat(kv::HashStore(view, 0, {[] { return false; }}).response.hash, " ",
+                         view.compact_revision(), " ",
+                         kv::ListAlarms(view, kv::AlarmType::kNone).response.alarms.size())) {
+    for (const kv::Lease& lease : kv::ListLeases(view, 0, 1000).response) {
       absl::StrAppend(&other_state, " ", lease.id, ":", lease.ttl);
     }
     const auto secret_kvs = view.Range({.key = "secret"}).response.kvs;

@@ -1,6 +1,7 @@
 // Implements cluster::PeerClient on the simulated network. See node.h for the Node class.
 #include <utility>
 
+#include "services/store/kv/repair_reads.h"
 #include "tests/sim/node/node.h"
 #include "tests/sim/node/snapshot_stream.h"
 #include "tests/sim/world/format.h"
@@ -124,7 +125,8 @@ void Node::FetchHash(cluster::HashQuery query, cluster::HashCallback done) {
 
 absl::StatusOr<kv::HashResponse> Node::HashStore(kv::Revision revision) const {
   if (!HasJoined()) return absl::UnavailableError("member is down");
-  const auto hash = volatile_state_->member->View()->Hash(revision, {[] { return false; }});
+  const auto hash =
+      kv::HashStore(*volatile_state_->member->View(), revision, {[] { return false; }});
   if (hash.error == kv::Error::kUnreadable) return absl::DataLossError("the store is damaged");
   if (hash.error != kv::Error::kNone) return absl::OutOfRangeError("revision is not available");
   world_.coverage.Hit(CoveragePoint::kStoreHashed);

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "services/store/kv/repair_reads.h"
 #include "tests/sim/node/faulty_engine.h"
 #include "tests/sim/world/format.h"
 
@@ -9,7 +10,7 @@ namespace synod::sim {
 namespace {
 
 absl::Status ReadWithoutRepair(const group::State& state, const kv::VersionId& id) {
-  return state.machine->View()->ReadVersion(id, /*repair=*/false).status();
+  return kv::ReadVersion(*state.machine->View(), id, /*repair=*/false).status();
 }
 
 }  // namespace

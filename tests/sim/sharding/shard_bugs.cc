@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "services/store/kv/lease_reads.h"
+
 namespace synod::sim {
 namespace {
 
@@ -51,7 +53,7 @@ void InjectRequestBugs(const ShardedWorld& world, const Shard& callee, shardpb::
   if (world.IsInjected(Bug::kEndNewestGrant) && request.has_end_leases()) {
     for (shardpb::Grant& grant : *request.mutable_end_leases()->mutable_grants()) {
       if (const auto lease =
-              world.checker.ViewOf(etcd::kRootShard).FindLease(grant.lease()).response)
+              kv::FindLease(world.checker.ViewOf(etcd::kRootShard), grant.lease()).response)
         grant.set_grant_id(lease->grant_id);
     }
   }

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "services/store/kv/lease_reads.h"
 #include "tests/sim/world/format.h"
 
 namespace synod::sim {
@@ -183,7 +184,7 @@ void Workload::StepLeases() {
   Node* const node = world_.root().DrawResponsiveNode(random_);
   if (node == nullptr) return;
   const auto id = static_cast<int64_t>(random_.Between(1, kMaxLeaseId));
-  const std::optional<kv::Lease> lease = node->member().View()->FindLease(id).response;
+  const std::optional<kv::Lease> lease = kv::FindLease(*node->member().View(), id).response;
   if (!lease) {
     Grant(*node, id);
   } else if (random_.Chance(0.3)) {

@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "services/store/kv/alarms.h"
 #include "tests/support/corrupt_value.h"
 #include "tests/unit/node/test_cluster.h"
 
@@ -22,7 +23,7 @@ class CorruptionTest : public ClusterTest {
 
   std::vector<kv::Alarm> Alarms() {
     AwaitServing(0);
-    return backend(0).View()->Alarms(kv::AlarmType::kNone).response.alarms;
+    return kv::ListAlarms(*backend(0).View(), kv::AlarmType::kNone).response.alarms;
   }
 };
 

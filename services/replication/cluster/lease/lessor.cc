@@ -6,6 +6,8 @@
 #include <variant>
 
 #include "services/store/kv/command/command.h"
+#include "services/store/kv/lease_reads.h"
+#include "services/store/kv/probe_write.h"
 
 namespace synod::cluster {
 namespace {
@@ -95,7 +97,7 @@ void Lessor::LoadLeases(const paxos::Ballot& ballot, int64_t after_id, DoneCallb
     // OnApplied() has just removed.
     absl::MutexLock lock(&mutex_);
     if (!IsActiveAt(ballot)) return done();
-    const auto page = deps_.state->View()->Leases(after_id, kLeaseLoadPageSize);
+    const auto page = kv::ListLeases(*deps_.state->View(), after_id, kLeaseLoadPageSize);
     for (const kv::Lease& lease : page.response) {
       expiry_queue_->TakeOver(lease, Now(), options_.election_timeout);
     }
@@ -159,7 +161,8 @@ void Lessor::RevokeExpired() {
   for (const kv::LeaseRevokeRequest& request : requests) {
     if (options_.may_be_damaged()) {
       group::ProposeOutcome probe;
-      probe.result.error = deps_.state->View()->ProbeWrite(request, [] { return false; }).error;
+      probe.result.error =
+          kv::ProbeWrite(*deps_.state->View(), request, [] { return false; }).error;
       if (probe.result.error != kv::Error::kNone) {
         OnRevoked(ballot, request, probe);
         continue;
@@ -314,7 +317,7 @@ LeaseResult Lessor::Evaluate(const LeaseQuery& query, Deadlines& checkpoints_to_
   const LeaseExpiryQueue::Entry* lease = expiry_queue_->Find(query.id);
   if (lease == nullptr) {
     // The lease may exist in the store even though LoadLeases() has not reached it yet.
-    const auto stored = deps_.state->View()->FindLease(query.id);
+    const auto stored = kv::FindLease(*deps_.state->View(), query.id);
     const bool not_found = stored.error == kv::Error::kNone && !stored.response.has_value();
     return {not_found ? Kind::kNotFound : Kind::kRetry, 0};
   }

@@ -4,6 +4,7 @@
 
 #include "common/base/await_result.h"
 #include "services/replication/cluster/maintenance/automatic_changes.h"
+#include "services/store/kv/alarms.h"
 
 namespace synod::cluster {
 
@@ -16,7 +17,7 @@ void AlarmCleaner::Poll(const paxos::ConfigurationHistory& history) {
   const NodeStatus status = backend_->Status();
   if (!status.is_leader) return;
   const std::vector<kv::Alarm> alarms =
-      backend_->View()->Alarms(kv::AlarmType::kNoSpace).response.alarms;
+      kv::ListAlarms(*backend_->View(), kv::AlarmType::kNoSpace).response.alarms;
   for (const kv::Alarm& alarm : alarms) {
     if (current.Contains(alarm.member) || !known_members_.contains(alarm.member)) continue;
     const kv::AlarmRequest request{.action = kv::AlarmAction::kDeactivate, .alarm = alarm};

@@ -12,6 +12,7 @@
 #include "common/base/status_macros.h"
 #include "services/replication/cluster/maintenance/automatic_changes.h"
 #include "services/store/kv/command/command.h"
+#include "services/store/kv/repair_reads.h"
 
 namespace synod::cluster {
 namespace {
@@ -42,7 +43,7 @@ absl::StatusOr<kv::HashResponse> HashLatestRevision(Backend& backend,
                                                     const std::function<bool()>& is_cancelled) {
   const auto view = backend.View();
   const kv::ReadResult<kv::HashResponse> result =
-      view->Hash(view->revision(), {.is_cancelled = is_cancelled, .omits_lost_values = true});
+      kv::HashStore(*view, view->revision(), {.is_cancelled = is_cancelled}, kv::LostValues::kOmit);
   if (result.error == kv::Error::kNone) return result.response;
   if (result.error == kv::Error::kCancelled) return absl::CancelledError("shutdown requested");
   return absl::DataLossError("the initial corruption check cannot read the local store");
@@ -188,8 +189,9 @@ absl::StatusOr<kv::HashResponse> HashStore(Backend& backend, kv::Revision revisi
     return absl::UnavailableError("linearizable read failed on this member");
   }
   std::string lost_key;
-  const kv::ReadResult<kv::HashResponse> result = backend.View()->Hash(
-      revision, {.is_cancelled = is_cancelled, .lost_key = &lost_key, .omits_lost_values = true});
+  const kv::ReadResult<kv::HashResponse> result =
+      kv::HashStore(*backend.View(), revision,
+                    {.is_cancelled = is_cancelled, .lost_key = &lost_key}, kv::LostValues::kOmit);
   if (result.error == kv::Error::kUnreadable && !lost_key.empty())
     return absl::DataLossError(
         absl::StrCat("a value of key \"", absl::CHexEscape(lost_key), "\" is lost"));

@@ -1,7 +1,7 @@
 // Compares the data of all members and raises etcd's CORRUPT alarm for any member that diverges.
 // Writes are then rejected until an operator disarms the alarm.
 //
-// The check compares hashes at a fixed revision (kv::ReadView::Hash), so members can be queried
+// The check compares hashes at a fixed revision (kv::HashStore), so members can be queried
 // sequentially while the cluster keeps serving. It detects errors that checksums cannot, such as
 // values that were corrupted before being stored, or log entries that two members applied
 // differently. A member that does not respond or cannot read its own store is skipped, because

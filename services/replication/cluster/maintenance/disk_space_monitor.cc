@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/await_result.h"
 #include "services/replication/cluster/maintenance/automatic_changes.h"
+#include "services/store/kv/alarms.h"
 #include "synod/sharding/v1/state.pb.h"
 
 namespace synod::cluster {
@@ -115,7 +116,7 @@ std::string DiskSpaceMonitor::LowSpaceReason(bool should_check_quota) {
 }
 
 bool DiskSpaceMonitor::IsAlarmActive() const {
-  const auto alarms = backend_->View()->Alarms(kv::AlarmType::kNoSpace).response.alarms;
+  const auto alarms = kv::ListAlarms(*backend_->View(), kv::AlarmType::kNoSpace).response.alarms;
   return std::any_of(alarms.begin(), alarms.end(),
                      [this](const kv::Alarm& alarm) { return alarm.member == self_; });
 }

@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
 #include "common/base/status_macros.h"
+#include "services/store/kv/repair_reads.h"
 
 namespace synod::cluster {
 namespace {
@@ -223,7 +224,7 @@ absl::Status SnapshotReceiver::VerifyAndPauseApplier() {
   state->machine->SetDamageHandler(deps_.verification_handler);
   for (kv::ScrubCursor cursor; !cursor.is_done;) {
     if (cancelled_.load()) return absl::CancelledError("the node is shutting down");
-    RETURN_IF_ERROR(machine.View()->ScrubValues(cursor).status());
+    RETURN_IF_ERROR(kv::ScrubValues(*machine.View(), cursor).status());
   }
   state->machine->SetDamageHandler(deps_.damage_handler);
   if (deps_.applier->Pause() >= slot) {

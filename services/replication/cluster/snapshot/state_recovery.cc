@@ -5,6 +5,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
 #include "services/replication/group/recovery.h"
+#include "services/store/kv/repair_reads.h"
 
 namespace synod::cluster {
 namespace {
@@ -38,7 +39,7 @@ absl::Status VerifyIncomingSnapshot(const StateStorage& state_storage, bool veri
   state->machine->SetDamageHandler(&no_repair);
   for (kv::ScrubCursor cursor; verify_values && !cursor.is_done;) {
     if (stop_requested()) return absl::CancelledError("the node is shutting down");
-    RETURN_IF_ERROR(state->machine->View()->ScrubValues(cursor).status());
+    RETURN_IF_ERROR(kv::ScrubValues(*state->machine->View(), cursor).status());
   }
   // A directory that has lost its files opens as an empty state. A state that is ahead of the
   // snapshot's slot is valid, because the member may have applied more slots to the new state

@@ -4,6 +4,7 @@
 #include <string>
 
 #include "absl/strings/str_cat.h"
+#include "services/store/kv/metadata_reads.h"
 #include "synod/cluster/v1/cluster.pb.h"
 #include "tests/unit/api/support/auth_fixture.h"
 
@@ -62,10 +63,10 @@ TEST_F(OperatorServiceTest, FinalizingAgainSucceedsEvenWithUnreachableMember) {
 TEST_F(OperatorServiceTest, RecordsBackupOfExistingRevision) {
   EXPECT_EQ(RecordBackup(-1), "3 synod: invalid backup revision -1; must be positive");
   EXPECT_THAT(RecordBackup(2), ::testing::HasSubstr("future revision"));
-  EXPECT_EQ(node_.View()->LastBackup().response, kv::BackupRecord());
+  EXPECT_EQ(kv::LastBackup(*node_.View()).response, kv::BackupRecord());
   EXPECT_EQ(RecordBackup(1), "OK");
-  EXPECT_EQ(node_.View()->LastBackup().response.revision, 1);
-  EXPECT_GT(node_.View()->LastBackup().response.unix_time_ms, 0);
+  EXPECT_EQ(kv::LastBackup(*node_.View()).response.revision, 1);
+  EXPECT_GT(kv::LastBackup(*node_.View()).response.unix_time_ms, 0);
 }
 
 }  // namespace

@@ -8,6 +8,7 @@
 #include <string>
 
 #include "etcd/lock.grpc.pb.h"
+#include "services/store/kv/lease_reads.h"
 #include "tests/unit/api/support/candidates_fixture.h"
 
 namespace synod::api {
@@ -67,7 +68,7 @@ TEST_F(LockServiceTest, GrantsDefaultLeaseWhenNoneIsGiven) {
   EXPECT_THAT(holder->response().key(), StartsWith("l/"));
   const auto key = harness.node.View()->Range({.key = holder->response().key()}).response;
   ASSERT_EQ(key.count, 1);
-  const auto lease = harness.node.View()->FindLease(key.kvs[0].lease).response;
+  const auto lease = kv::FindLease(*harness.node.View(), key.kvs[0].lease).response;
   ASSERT_TRUE(lease.has_value());
   EXPECT_EQ(lease->ttl, 60);
 }

@@ -4,6 +4,7 @@
 
 #include "common/base/check.h"
 #include "services/store/kv/command/command.h"
+#include "services/store/kv/lease_reads.h"
 #include "services/store/kv/state_machine.h"
 #include "tests/support/memory_engine.h"
 
@@ -170,7 +171,7 @@ void TestNode::QueryLease(const cluster::LeaseQuery& query, MonotonicTime deadli
                           cluster::LeaseOutcomeCallback done) {
   Enqueue(deadline, [this, query, done = std::move(done)](group::Failure failure) {
     using Kind = cluster::LeaseResult::Kind;
-    const auto lease = machine_->View()->FindLease(query.id).response;
+    const auto lease = kv::FindLease(*machine_->View(), query.id).response;
     if (!lease || (query.grant_id != 0 && query.grant_id != lease->grant_id)) {
       return done({failure, {Kind::kNotFound, 0}});
     }

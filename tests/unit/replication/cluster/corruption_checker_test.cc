@@ -10,7 +10,9 @@
 #include <utility>
 #include <vector>
 
+#include "services/store/kv/alarms.h"
 #include "services/store/kv/command/command.h"
+#include "services/store/kv/repair_reads.h"
 #include "tests/unit/replication/group/empty_state.h"
 #include "tests/unit/replication/group/group_harness.h"
 
@@ -101,7 +103,7 @@ class CorruptionCheckerTest : public ::testing::Test {
   }
 
   absl::StatusOr<kv::HashResponse> MatchingHash(kv::Revision revision = 2) {
-    return state_.View()->Hash(revision, {[] { return false; }}).response;
+    return kv::HashStore(*state_.View(), revision, {[] { return false; }}).response;
   }
   absl::StatusOr<kv::HashResponse> MismatchedHash() {
     kv::HashResponse hash = *MatchingHash();
@@ -110,7 +112,7 @@ class CorruptionCheckerTest : public ::testing::Test {
   }
 
   std::vector<kv::Alarm> ActiveAlarms() {
-    return state_.View()->Alarms(kv::AlarmType::kNone).response.alarms;
+    return kv::ListAlarms(*state_.View(), kv::AlarmType::kNone).response.alarms;
   }
 
   static constexpr kv::Alarm kMember3CorruptAlarm{NodeId(3), kv::AlarmType::kCorrupt};

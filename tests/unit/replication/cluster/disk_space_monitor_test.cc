@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "common/base/await_result.h"
+#include "services/store/kv/alarms.h"
 #include "tests/unit/api/support/test_node.h"
 
 namespace synod::cluster {
@@ -24,7 +25,7 @@ class DiskSpaceMonitorTest : public ::testing::Test {
   }
 
   std::vector<kv::Alarm> ActiveAlarms() {
-    return node_.View()->Alarms(kv::AlarmType::kNone).response.alarms;
+    return kv::ListAlarms(*node_.View(), kv::AlarmType::kNone).response.alarms;
   }
   Slot applied_slot() { return node_.Status().applied; }
 

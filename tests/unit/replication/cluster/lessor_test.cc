@@ -12,6 +12,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/store/kv/command/command.h"
+#include "services/store/kv/lease_reads.h"
 #include "tests/unit/replication/group/empty_state.h"
 #include "tests/unit/replication/group/group_harness.h"
 
@@ -82,7 +83,7 @@ class LessorTest : public ::testing::Test {
   bool LeasedKeyExists(int64_t id) {
     return state_.View()->Range({.key = std::to_string(id)}).response.count == 1;
   }
-  kv::Lease StoredLease(int64_t id) { return state_.View()->FindLease(id).response.value(); }
+  kv::Lease StoredLease(int64_t id) { return kv::FindLease(*state_.View(), id).response.value(); }
 
   LeaseResult Query(int64_t id, bool renew = false, int64_t grant_id = 0) {
     std::vector<LeaseResult> results;
@@ -259,7 +260,7 @@ TEST_F(LessorTest, LimitsConcurrentRevocations) {
   for (int64_t id = 1; id <= 3000; ++id) Apply(kv::LeaseGrantRequest{id, 10});
   max_revocations_per_batch_ = 0;
   group_.AdvanceTime(absl::Seconds(11));
-  EXPECT_TRUE(state_.View()->Leases(0, 1).response.empty());
+  EXPECT_TRUE(kv::ListLeases(*state_.View(), 0, 1).response.empty());
   EXPECT_GT(max_revocations_per_batch_, 16u);
   EXPECT_LE(max_revocations_per_batch_, 64u);
 }
@@ -275,7 +276,7 @@ TEST_F(LessorTest, RevokesLeasesWithManyKeysOneAtATime) {
   }
   max_revocations_per_batch_ = 0;
   group_.AdvanceTime(absl::Seconds(11));
-  EXPECT_TRUE(state_.View()->Leases(0, 1).response.empty());
+  EXPECT_TRUE(kv::ListLeases(*state_.View(), 0, 1).response.empty());
   EXPECT_EQ(max_revocations_per_batch_, 1u);
 }
 
@@ -284,7 +285,7 @@ TEST_F(LessorTest, NewLeaderLoadsAllPagesOfLeases) {
   DeposeLeader();
   AwaitLeadership();
   group_.AdvanceTime(absl::Seconds(11) + kMaxExpiryDelay);
-  EXPECT_TRUE(state_.View()->Leases(0, 1).response.empty());
+  EXPECT_TRUE(kv::ListLeases(*state_.View(), 0, 1).response.empty());
 }
 
 }  // namespace

@@ -12,6 +12,7 @@
 #include "services/storage/log/log_files.h"
 #include "services/storage/media.h"
 #include "services/store/kv/check_values.h"
+#include "services/store/kv/repair_reads.h"
 #include "services/store/watch/hub.h"
 #include "tests/support/disk/fault_env.h"
 #include "tests/support/manual_clock.h"
@@ -93,7 +94,7 @@ class RepairerTest : public ::testing::Test {
     ++fetch_count_;
     clock_.Advance(round_trip_);
     if (!peers_.contains(peer.value())) return absl::UnavailableError("down");
-    const auto value = peer_store_.machine().View()->ReadVersion(id, /*repair=*/false);
+    const auto value = kv::ReadVersion(*peer_store_.machine().View(), id, /*repair=*/false);
     return ValueCopy{value.ok() ? std::optional(*value) : std::nullopt,
                      peer_store_.machine().applied(), peers_[peer.value()] == kDamaged,
                      peers_[peer.value()] == kIntact};

@@ -13,6 +13,7 @@
 #include "services/store/etcd_snapshot/backup_stream.h"
 #include "services/store/etcd_snapshot/bolt_writer.h"
 #include "services/store/etcd_snapshot/etcd_store.h"
+#include "services/store/kv/lease_reads.h"
 #include "services/store/kv/shard/placement.h"
 #include "tests/support/process/temp_dir.h"
 #include "tests/unit/store/etcd_snapshot/in_memory_file.h"
@@ -89,10 +90,10 @@ class RestoredStore {
 
 std::string DumpStore(const kv::ReadView& view) {
   std::string text = kv::Text(view.Range({.key = kv::NulKey(), .range_end = kv::NulKey()}));
-  for (const kv::Lease& lease : view.Leases(0, 100).response) {
+  for (const kv::Lease& lease : kv::ListLeases(view, 0, 100).response) {
     absl::StrAppend(
         &text, "\nlease ", lease.id, " ", lease.ttl, " ", lease.remaining_ttl, ": ",
-        absl::StrJoin(view.KeysOfLease(lease.id, {[] { return false; }}).response, " "));
+        absl::StrJoin(kv::KeysOfLease(view, lease.id, {[] { return false; }}).response, " "));
   }
   return text;
 }

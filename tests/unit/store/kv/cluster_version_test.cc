@@ -7,6 +7,7 @@
 #include <string>
 #include <variant>
 
+#include "services/store/kv/metadata_reads.h"
 #include "services/store/kv/mvcc/format.h"
 #include "tests/unit/store/kv/support/store.h"
 
@@ -89,13 +90,13 @@ TEST(ClusterVersionTest, NewVersionGovernsTheSlotsAfterTheRaise) {
 TEST(BackupRecordTest, KeepsLatestReportOfExistingRevision) {
   Store store;
   store.Put("a", "1");
-  EXPECT_EQ(store.machine().View()->LastBackup().response, BackupRecord());
+  EXPECT_EQ(LastBackup(*store.machine().View()).response, BackupRecord());
   store.Apply(RecordBackupRequest{{.unix_time_ms = 9000, .revision = 1}});
   const BackupRecord latest{.unix_time_ms = 1000, .revision = 2};
   store.Apply(RecordBackupRequest{latest});
   EXPECT_EQ(store.Apply(RecordBackupRequest{{.unix_time_ms = 2000, .revision = 3}}).error,
             Error::kFutureRevision);
-  EXPECT_EQ(store.machine().View()->LastBackup().response, latest);
+  EXPECT_EQ(LastBackup(*store.machine().View()).response, latest);
 }
 
 }  // namespace

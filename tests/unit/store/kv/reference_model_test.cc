@@ -12,7 +12,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/random.h"
+#include "services/store/kv/alarms.h"
 #include "services/store/kv/command/command.h"
+#include "services/store/kv/lease_reads.h"
 #include "services/store/kv/state_machine.h"
 #include "tests/unit/store/kv/support/change_list.h"
 #include "tests/unit/store/kv/support/deferred_reader.h"
@@ -102,10 +104,10 @@ class ReferenceModelTest : public ::testing::TestWithParam<uint64_t> {
       const RangeRequest range = requests_.Range(model_.revision());
       ASSERT_EQ(Text(view.Range(range)), Text(model_.Range(range)));
     }
-    ASSERT_EQ(Text(view.Alarms(AlarmType::kNone)), Text(model_.AllAlarms()));
-    ASSERT_EQ(view.Leases(0, 100).response, model_.Leases());
+    ASSERT_EQ(Text(kv::ListAlarms(view, AlarmType::kNone)), Text(model_.AllAlarms()));
+    ASSERT_EQ(ListLeases(view, 0, 100).response, model_.Leases());
     for (int64_t lease = 1; lease <= RandomRequests::kMaxLeaseId; ++lease) {
-      ASSERT_EQ(view.KeysOfLease(lease, {[] { return false; }}).response,
+      ASSERT_EQ(KeysOfLease(view, lease, {[] { return false; }}).response,
                 model_.KeysOfLease(lease));
     }
     const TxnRequest txn = requests_.ReadOnlyTxn(model_.revision());

@@ -15,6 +15,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "common/base/random.h"
+#include "services/store/kv/lease_reads.h"
 #include "tests/unit/store/kv/support/random_requests.h"
 #include "tests/unit/store/kv/support/store.h"
 
@@ -224,7 +225,7 @@ class ReferenceAuthorizer {
       accessed.Add(PermissionType::kRead, delete_range.key, delete_range.range_end);
   }
   void CollectLease(int64_t id, AccessedKeys& accessed) const {
-    const auto keys = view_.KeysOfLease(id, {[] { return false; }});
+    const auto keys = KeysOfLease(view_, id, {[] { return false; }});
     for (const std::string& key : keys.response) accessed.Add(PermissionType::kWrite, key);
   }
 

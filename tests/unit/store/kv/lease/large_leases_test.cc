@@ -12,6 +12,7 @@
 #include "absl/strings/str_format.h"
 #include "common/base/random.h"
 #include "services/store/kv/lease/leases.h"
+#include "services/store/kv/lease_reads.h"
 #include "tests/unit/store/kv/support/change_list.h"
 #include "tests/unit/store/kv/support/store.h"
 
@@ -49,7 +50,7 @@ class LargeLeasesTest : public ::testing::Test {
         .count;
   }
   std::vector<std::string> KeysOfLease(int64_t lease) {
-    return store_.machine().View()->KeysOfLease(lease, {[] { return false; }}).response;
+    return kv::KeysOfLease(*store_.machine().View(), lease, {[] { return false; }}).response;
   }
 
   // Adds the user "u" with write permission on `ranges`.

@@ -9,6 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/random.h"
 #include "services/store/kv/mvcc/format.h"
+#include "services/store/kv/repair_reads.h"
 #include "tests/unit/store/kv/support/random_requests.h"
 #include "tests/unit/store/kv/support/store.h"
 
@@ -20,7 +21,7 @@ bool NeverCanceled() {
 }
 
 ReadResult<HashResponse> TryHash(Store& store, Revision revision = 0) {
-  return store.machine().View()->Hash(revision, {NeverCanceled});
+  return HashStore(*store.machine().View(), revision, {NeverCanceled});
 }
 
 uint32_t HashOf(Store& store, Revision revision = 0) {
@@ -198,7 +199,7 @@ TEST(HashTest, SurvivesConcurrentCompaction) {
   ASSERT_EQ(store.Compact(5), Error::kNone);
   ASSERT_TRUE(store.engine().Flush().ok());
   ASSERT_TRUE(store.machine().DurableAppliedSlot().ok());
-  EXPECT_EQ(view->Hash(0, {NeverCanceled}).error, Error::kNone);
+  EXPECT_EQ(HashStore(*view, 0, {NeverCanceled}).error, Error::kNone);
   EXPECT_EQ(TryHash(store).error, Error::kNone);
 }
 
@@ -216,7 +217,7 @@ TEST(HashTest, ReadsSharedValueOnceAndMatchesCopiesOfIt) {
     copied.Put(i % 2 == 0 ? "a" : "b", value);
   }
   int reads = 0;  // Every read of a value checks for cancellation.
-  const auto hash = shared.machine().View()->Hash(0, {[&] { return ++reads > 10; }});
+  const auto hash = HashStore(*shared.machine().View(), 0, {[&] { return ++reads > 10; }});
   ASSERT_EQ(hash.error, Error::kNone);
   EXPECT_EQ(hash.response.hash, *copied.machine().Hash());
 }
@@ -227,7 +228,8 @@ TEST(HashTest, StopsWhenCanceled) {
   Store store_with_many_versions;
   for (int i = 0; i < 300; ++i) store_with_many_versions.Put("k", absl::StrCat(i));
   for (Store* store : {&store_with_many_keys, &store_with_many_versions}) {
-    EXPECT_EQ(store->machine().View()->Hash(0, {[] { return true; }}).error, Error::kCancelled);
+    EXPECT_EQ(HashStore(*store->machine().View(), 0, {[] { return true; }}).error,
+              Error::kCancelled);
   }
 }
 

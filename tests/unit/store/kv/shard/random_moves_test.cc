@@ -7,6 +7,8 @@
 #include <vector>
 
 #include "common/base/random.h"
+#include "services/store/kv/lease_reads.h"
+#include "services/store/kv/repair_reads.h"
 #include "tests/support/model/reference_model.h"
 #include "tests/unit/store/kv/support/change_list.h"
 #include "tests/unit/store/kv/support/deferred_reader.h"
@@ -60,7 +62,7 @@ class RandomMovesTest : public ShardedStoresTest, public ::testing::WithParamInt
 
   void Revoke(const LeaseRevokeRequest& request) {
     const shardpb::Range* moving = etcd::FindMovingRange(map_);
-    const std::optional<Lease> lease = root_.View()->FindLease(request.id).response;
+    const std::optional<Lease> lease = FindLease(*root_.View(), request.id).response;
     // The model cannot postpone the deletion of frozen keys.
     if (!lease || (moving != nullptr && moving->phase() == shardpb::Range::FROZEN)) return;
     model_.Apply(request);
@@ -119,7 +121,7 @@ class RandomMovesTest : public ShardedStoresTest, public ::testing::WithParamInt
     for (uint64_t i = random_.Below(20); i > 0; --i) ASSERT_TRUE(replica->machine().Sweep().ok());
     ASSERT_TRUE(replica->machine().DurableAppliedSlot().ok());
     for (ScrubCursor cursor; !cursor.is_done;)
-      ASSERT_TRUE(replica->machine().View()->ScrubValues(cursor).ok());
+      ASSERT_TRUE(ScrubValues(*replica->machine().View(), cursor).ok());
     if (random_.Chance(0.1)) shards_[name].Restart();
   }
 
@@ -188,8 +190,8 @@ class RandomMovesTest : public ShardedStoresTest, public ::testing::WithParamInt
   void CheckHashes(const ReadView& older, const ReadView& newer) {
     const Revision revision = std::min(RandomRevision(), older.revision());
     if (older.compact_revision() != newer.compact_revision()) return;
-    const auto a = older.Hash(revision, {[] { return false; }});
-    const auto b = newer.Hash(revision, {[] { return false; }});
+    const auto a = HashStore(older, revision, {[] { return false; }});
+    const auto b = HashStore(newer, revision, {[] { return false; }});
     ASSERT_EQ(a.error, Error::kNone);
     ASSERT_EQ(b.error, Error::kNone);
     ASSERT_TRUE(a.response.map_version != b.response.map_version ||

@@ -5,6 +5,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/store/kv/check_values.h"
+#include "services/store/kv/lease_reads.h"
+#include "services/store/kv/metadata_reads.h"
+#include "services/store/kv/repair_reads.h"
 #include "tests/unit/store/kv/support/sharded_stores.h"
 
 namespace synod::kv {
@@ -88,7 +91,7 @@ TEST_F(ShardCommandsTest, SessionStoresRejectionButRequestIdDoesNot) {
   EXPECT_EQ(root_.Apply(put, {.request_id = "1/x"}).error, Error::kWrongShard);
   SetPhase(range, shardpb::Range::COPYING);
   for (const Result& retry :
-       {root_.Apply(put, session), *root_.View()->FindRetryResult({put, session}).response}) {
+       {root_.Apply(put, session), *FindRetryResult(*root_.View(), {put, session}).response}) {
     ASSERT_EQ(retry.error, Error::kWrongShard);
     EXPECT_TRUE(retry.is_duplicate && retry.placement->is_local());
   }
@@ -249,7 +252,7 @@ TEST_F(ShardCommandsTest, PartialRevocationFindsKeysThatReturnLater) {
   CatchUp(range);
   root_.Apply(LeaseRevokeRequest{1, 0, true}, {.allowance = 1});
   FinishMove(range);
-  EXPECT_EQ(root_.View()->KeysOfLease(1, {NeverCancel}).response,
+  EXPECT_EQ(KeysOfLease(*root_.View(), 1, {NeverCancel}).response,
             (std::vector<std::string>{"b", "d"}));
 }
 
@@ -276,9 +279,9 @@ TEST_F(ShardCommandsTest, ImportedVersionCanRepairPeerButHasNoHistory) {
   CatchUp(range);
   for (const bool is_owner : {false, true}) {
     if (is_owner) FinishMove(range);
-    EXPECT_EQ(s1_.View()->ReadVersion({"b", {3, 0}}, /*repair=*/false).value_or(""), "value");
+    EXPECT_EQ(ReadVersion(*s1_.View(), {"b", {3, 0}}, /*repair=*/false).value_or(""), "value");
     EXPECT_TRUE(
-        absl::IsNotFound(s1_.View()->ReadVersion({"b", {2, 0}}, /*repair=*/false).status()));
+        absl::IsNotFound(ReadVersion(*s1_.View(), {"b", {2, 0}}, /*repair=*/false).status()));
     EXPECT_EQ(s1_.View()->Range({.key = "b", .revision = 2}).error, Error::kCompacted);
   }
 }
@@ -318,7 +321,7 @@ TEST_F(ShardCommandsTest, SyncInstallsUsersAndDropsEntriesOfDeletedOnes) {
   const shardpb::Command stale_sync = SyncCommand();
   EXPECT_TRUE(is_duplicate_after(ChangePassword{"u", "hash"}));
   EXPECT_FALSE(is_duplicate_after(DeleteUser{"u"}));
-  EXPECT_EQ(s1_.View()->LoginExpiry("u", 10).response, 10);
+  EXPECT_EQ(FindLoginExpiry(*s1_.View(), "u", 10).response, 10);
   s1_.Run(stale_sync);
   s1_.Restart();
   EXPECT_EQ(s1_.View()->auth().Encode(), root_.View()->auth().Encode());

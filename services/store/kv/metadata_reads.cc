@@ -1,0 +1,52 @@
+#include "services/store/kv/metadata_reads.h"
+
+#include <string>
+#include <utility>
+
+#include "services/store/kv/auth/logins.h"
+#include "services/store/kv/dedup/lookup.h"
+#include "services/store/kv/shard/command_placement.h"
+
+namespace synod::kv {
+
+ReadResult<std::optional<Result>> FindRetryResult(const ReadView& view, const Command& command) {
+  if (!view.is_readable()) return {Error::kUnreadable, {}};
+  auto retry = FindRetryResult(view.versions(), view.auth(), view.revision(), command);
+  if (!retry.ok()) return {view.ToReadError(retry.status()), {}};
+  const shardpb::ShardState* const shard = view.shard_state();
+  if (retry->has_value()) {
+    if (shard != nullptr) AddPlacement(*shard, command.request, (*retry)->result);
+    return {Error::kNone, std::move((*retry)->result)};
+  }
+  // The table does not move with a range, so a previous owner may have executed the write.
+  if (shard != nullptr && CheckPlacement(*shard, command) == Error::kRequestIdTooOld) {
+    return {Error::kNone,
+            Result{.error = Error::kRequestIdTooOld, .response = {}, .revision = view.revision()}};
+  }
+  return {Error::kNone, std::nullopt};
+}
+
+ReadResult<int64_t> FindLoginExpiry(const ReadView& view, absl::string_view user,
+                                    int64_t signed_expiry) {
+  const absl::StatusOr<int64_t> expiry = FindLoginExpiry(view.versions(), user, signed_expiry);
+  if (!expiry.ok()) return {view.ToReadError(expiry.status()), signed_expiry};
+  return {Error::kNone, *expiry};
+}
+
+ReadResult<BackupRecord> LastBackup(const ReadView& view) {
+  std::string bytes;
+  const absl::StatusOr<bool> found = view.versions().GetMeta(kLastBackupKey, &bytes);
+  BackupRecord backup;
+  if (!found.ok() || (*found && !DecodeBackupRecord(bytes, &backup)))
+    return {Error::kUnreadable, {}};
+  return {Error::kNone, backup};
+}
+
+int64_t DeadKeysIn(const ReadView& view, KeyRange range, bool is_historical) {
+  const Span span = SpanOf(range);
+  if (span.empty()) return 0;
+  const auto covered = view.versions().buckets().FindCoveredRange(span.lower, span.upper);
+  return is_historical ? covered.dead_keys : covered.unskippable_dead_keys;
+}
+
+}  // namespace synod::kv
