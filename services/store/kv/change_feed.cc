@@ -51,7 +51,6 @@ class ChangePageFiller final : public ChangeReader {
   Interest InterestIn(Revision, absl::string_view, bool) override {
     return bytes_ > max_bytes_ ? Interest::kStop : Interest::kChange;
   }
-  bool WantsBulkDelete(Revision, absl::string_view, absl::string_view) override { return true; }
   bool StopsBeforeBucket() override { return ++bucket_count_ > kMaxBucketsPerChangePage; }
 
   void OnChange(const Change& change) override {
@@ -62,7 +61,7 @@ class ChangePageFiller final : public ChangeReader {
     out.set_mod_revision(change.kv.mod_revision);
     out.set_version(change.kv.version);
     out.set_lease(change.kv.lease);
-    page_.add_sub_revisions(change.sub_revision);
+    page_.add_sub_revisions(change.version.position.sub);
     bytes_ += MemoryOfChange(out);
   }
 
@@ -81,7 +80,6 @@ class FirstChangeFinder final : public ChangeReader {
     return absl::StartsWith(key, prefix_) ? Interest::kStop : Interest::kNone;
   }
   Span KeysOfInterest() const override { return {prefix_, etcd::PrefixEnd(prefix_)}; }
-  bool WantsBulkDelete(Revision, absl::string_view, absl::string_view) override { return true; }
   void OnChange(const Change&) override {}
 
  private:

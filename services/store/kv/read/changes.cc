@@ -31,7 +31,7 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
         reader_.InterestIn(position.revision, key, record.kind == HistoryRecord::Kind::kDelete);
     if (interest == Interest::kNone) return true;
     if (interest == Interest::kStop) return StopAt(position, key);
-    Change change{.sub_revision = position.sub};
+    Change change;
     if (record.kind == HistoryRecord::Kind::kDelete) {
       change = MakeDeletion(position, key);
     } else if (!ReadPut(position, key, record, change)) {
@@ -52,11 +52,11 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
   static Change MakeDeletion(Position position, absl::string_view key) {
     return {.deleted = true,
             .kv = {.key = key, .mod_revision = position.revision},
-            .sub_revision = position.sub};
+            .version = {.position = position}};
   }
 
-  // Returns a view of `version` whose value has been copied to `buffer`.
-  static KeyValueView Retain(absl::string_view key, Version version, std::string& buffer) {
+  // Moves the value of `version` to `buffer`, and returns a view of the result.
+  static KeyValueView Retain(absl::string_view key, Version& version, std::string& buffer) {
     version.value = buffer.assign(version.value.data(), version.value.size());
     return ViewOf(key, version);
   }
@@ -123,7 +123,7 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
   bool ReadPut(Position position, absl::string_view key, const HistoryRecord& record,
                Change& change) {
     if (position.revision != compact_revision_) {
-      Version version = *record.written;
+      Version& version = change.version = *record.written;
       version.position = position;
       const absl::Status status = FetchNewValue(key, version);
       if (status.ok()) {
@@ -146,6 +146,7 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
 
   // A value in compacted history may have been garbage-collected, which is not damage.
   absl::Status FetchNewValue(absl::string_view key, Version& version) {
+    if (!wants_values_) return absl::OkStatus();
     return version.mod_revision() < compact_revision_ ? new_values_.FetchLocal(&version)
                                                       : Fetch(new_values_, key, version);
   }
@@ -160,7 +161,9 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
     const auto read = [&](absl::string_view, Version version) {
       found = version.position == position;
       if (found) status = FetchNewValue(key, version);
-      if (found && status.ok()) change.kv = Retain(key, version, value_);
+      if (!found || !status.ok()) return true;
+      change.kv = Retain(key, version, value_);
+      change.version = version;
       return true;
     };
     status.Update(WalkLiveKeys(versions_, {key, {}}, {.read_bound = read_bound}, read));
@@ -219,6 +222,7 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
   const ChangeCursor& from_;
   const Revision compact_revision_;
   ChangeReader& reader_;
+  const bool wants_values_ = reader_.WantsValues();
   ValueReader new_values_{versions_};
   ValueReader old_values_{versions_};  // separate, so that new values are read sequentially
   std::optional<ChangeCursor> end_cursor_;

@@ -1,4 +1,5 @@
-// Walks the history of the store to produce the events that watches deliver.
+// Walks the history of the store in pages. Watches, the change feed and the copy of a range to
+// another shard all read their changes this way.
 //
 // Thread safety: all functions are stateless.
 #ifndef SYNOD_SERVICES_STORE_KV_READ_CHANGES_H_
@@ -23,7 +24,7 @@ struct Change {
   bool deleted = false;
   KeyValueView kv{};                      // only `key` and `mod_revision` are set for a delete
   std::optional<KeyValueView> prev_kv{};  // the key's previous version, if requested
-  uint32_t sub_revision = 0;              // see Position
+  Version version{};                      // the stored form of `kv`; a tombstone for a delete
 };
 
 // A point in the history, immediately before the change to `key` at `position`. It identifies where
@@ -33,6 +34,7 @@ struct ChangeCursor {
   std::string key{};
 };
 
+// Selects and receives the changes of a walk, and decides where the page ends.
 class ChangeReader {
  public:
   enum class Interest : uint8_t {
@@ -50,10 +52,15 @@ class ChangeReader {
   // Returns a span that contains all keys of interest. The walk may skip other keys.
   virtual Span KeysOfInterest() const { return {}; }
 
+  // Returns false if the reader fetches the values of puts by itself, through Change::version.
+  virtual bool WantsValues() const { return true; }
+
   // Called before visiting the keys in [lower, upper) that a bulk delete (mvcc/buckets.h) removed.
   // An empty `upper` means no bound. Returning false skips these keys without reading them.
-  virtual bool WantsBulkDelete(Revision revision, absl::string_view lower,
-                               absl::string_view upper) = 0;
+  virtual bool WantsBulkDelete(Revision /*revision*/, absl::string_view /*lower*/,
+                               absl::string_view /*upper*/) {
+    return true;
+  }
 
   // Called before each bucket of a deleted range, which may hold only keys that were already dead.
   // Returning true ends the walk there.

@@ -4,15 +4,16 @@
 #include <map>
 #include <optional>
 #include <string>
-#include <utility>
 
 #include "common/base/status_macros.h"
+#include "services/store/kv/read/changes.h"
 #include "services/store/kv/shard/import_key.h"
 
 namespace synod::kv {
 namespace {
 
-class PageExporter {
+// Collects the last version of each key in a page.
+class PageExporter final : private ChangeReader {
  public:
   PageExporter(const Versions& versions, const Span& range, Revision last_revision,
                shardpb::Cursor& cursor)
@@ -21,27 +22,23 @@ class PageExporter {
   // Advances the cursor through the history.
   absl::Status AddChanges(size_t max_bytes) {
     SetBudget(max_bytes);
-    const Position start = next_change();
-    const Span copied = Intersect(range_, {"", cursor_.has_all_keys() ? "" : cursor_.next_key()});
-    const Span remaining_at_start = Intersect(copied, {cursor_.change_key(), ""});
-    const Position end = ReadBoundAfter(last_revision_);
-    SetNextChange(end, "");
-    if (!HasCopiedKeys(cursor_) || start >= end) return absl::OkStatus();
-
-    Position previous = start;
-    const auto visit = [&](Position position, absl::string_view key, const HistoryRecord& record) {
-      // Within a position, the page may end only at a copied key. The keys that AddKeys() reads are
-      // then unaffected by the part of the position that has been exported.
-      if (std::exchange(previous, position) != position && is_full()) {
-        stop_key_ = "";
-      } else {
-        AddRecord(position, key, record, position == start ? remaining_at_start : copied);
-        if (position != start) remaining_records_ -= record.keys.empty() ? 1 : kRecordsPerBucket;
-      }
-      if (stop_key_) SetNextChange(position, *stop_key_);
-      return !has_stopped();
-    };
-    RETURN_IF_ERROR(versions_.WalkHistory(start, end, visit));
+    copied_ = Intersect(range_, {"", cursor_.has_all_keys() ? "" : cursor_.next_key()});
+    started_revision_ = next_change().revision;
+    ChangeCursor end{ReadBoundAfter(last_revision_)};
+    if (HasCopiedKeys(cursor_) && next_change() < end.position) {
+      // The caller has checked that nothing after the cursor's revision is compacted.
+      ASSIGN_OR_RETURN(end,
+                       WalkChanges(versions_, {next_change(), cursor_.change_key()}, last_revision_,
+                                   /*compact_revision=*/cursor_.revision(), *this));
+    }
+    // Prefer a cursor between two revisions, at which the copy equals a past state of the source.
+    if (end.position.revision > started_revision_) end = {{end.position.revision, 0}};
+    // AddKeys() reads further keys as they were before `end.position`. The next page must not skip
+    // their changes at that position, even if this walk has passed them.
+    if (!cursor_.has_all_keys()) end.key = std::min(end.key, cursor_.next_key());
+    cursor_.set_revision(end.position.revision - 1);
+    cursor_.set_sub_revision(end.position.sub);
+    cursor_.set_change_key(end.key);
     return status_;
   }
 
@@ -49,12 +46,28 @@ class PageExporter {
   absl::Status AddKeys(size_t max_bytes) {
     if (cursor_.has_all_keys()) return absl::OkStatus();
     SetBudget(max_bytes);
-    WalkBuckets(
-        Intersect(range_, {cursor_.next_key(), ""}),
-        {.read_bound = cursor_.revision() == last_revision_ ? kNewest : next_change()},
-        [this](absl::string_view key, const Version& version) { return Add(key, version); });
-    cursor_.set_has_all_keys(!stop_key_);
-    cursor_.set_next_key(stop_key_.value_or(""));
+    const ReadOptions options{cursor_.revision() == last_revision_ ? kNewest : next_change()};
+    std::optional<std::string> stop_key;
+    const auto has_room_for = [&](absl::string_view key) {
+      if (!stop_key && must_stop()) stop_key.emplace(key);
+      return !stop_key;
+    };
+    const auto add = [&](absl::string_view key, const Version& version) {
+      if (!has_room_for(key)) return false;
+      Add(key, version);
+      return true;
+    };
+    // Reading one bucket at a time lets the page end among deleted keys, which `add` never sees.
+    Span span = Intersect(range_, {cursor_.next_key(), ""});
+    while (!span.empty() && has_room_for(span.lower)) {
+      const Span bucket = Intersect(span, versions_.buckets().SpanAt(span.lower));
+      RETURN_IF_ERROR(WalkLiveKeysInSpan(versions_, bucket, options, add));
+      remaining_records_ -= kRecordsPerBucket;
+      if (bucket.upper.empty()) break;
+      span.lower = bucket.upper;
+    }
+    cursor_.set_has_all_keys(!stop_key);
+    cursor_.set_next_key(stop_key.value_or(""));
     return status_;
   }
 
@@ -71,8 +84,7 @@ class PageExporter {
   size_t bytes() const { return bytes_; }
 
  private:
-  // Bounds the time spent on deleted keys and on the history of other keys. A list of deleted keys
-  // counts like a bucket.
+  // Bounds the time spent on deleted keys and on the history of other keys.
   static constexpr int kMaxRecords = 64 << 10;
   static constexpr int kRecordsPerBucket = 256;
   static constexpr size_t kEntryOverheadBytes = 64;
@@ -86,89 +98,50 @@ class PageExporter {
   void SetBudget(size_t additional_bytes) {
     max_bytes_ = bytes_ + std::max<size_t>(additional_bytes, 1);
     remaining_records_ = kMaxRecords;
-    stop_key_.reset();
   }
-  bool is_full() const { return bytes_ >= max_bytes_ || remaining_records_ <= 0; }
-  bool has_stopped() const { return stop_key_ || !status_.ok(); }
-
+  bool must_stop() const {
+    return bytes_ >= max_bytes_ || remaining_records_ <= 0 || !status_.ok();
+  }
   Position next_change() const { return {cursor_.revision() + 1, cursor_.sub_revision()}; }
-  void SetNextChange(Position position, const std::string& key) {
-    cursor_.set_revision(position.revision - 1);
-    cursor_.set_sub_revision(position.sub);
-    cursor_.set_change_key(key);
+
+  Span KeysOfInterest() const override { return copied_; }
+  bool WantsValues() const override { return false; }  // See Finish().
+  void OnChange(const Change& change) override { Add(change.kv.key, change.version); }
+
+  Interest InterestIn(Revision revision, absl::string_view key, bool) override {
+    if (must_stop()) return Interest::kStop;
+    started_revision_ = revision;
+    --remaining_records_;
+    const bool is_copied = key >= copied_.lower && (copied_.upper.empty() || key < copied_.upper);
+    return is_copied ? Interest::kChange : Interest::kNone;
   }
 
-  // Adds the changes that `record` has made in `span`.
-  void AddRecord(Position position, absl::string_view key, const HistoryRecord& record,
-                 const Span& span) {
-    const auto is_in_span = [&span](absl::string_view candidate) {
-      return candidate >= span.lower && (span.upper.empty() || candidate < span.upper);
-    };
-    const auto add_delete = [&](absl::string_view deleted_key) {
-      return !is_in_span(deleted_key) || Add(deleted_key, {.position = position});
-    };
-    switch (record.kind) {
-      case HistoryRecord::Kind::kPut:
-        if (is_in_span(key)) {
-          Version version = *record.written;
-          version.position = position;
-          Add(key, version);
-        }
-        break;
-      case HistoryRecord::Kind::kDelete:
-        add_delete(key);
-        break;
-      case HistoryRecord::Kind::kDeleteKeys:
-        if (record.upper > span.lower) status_.Update(WalkDeletedKeys(record, add_delete));
-        break;
-      case HistoryRecord::Kind::kDeleteRange:
-        WalkBuckets(Intersect(span, {std::string(key), std::string(record.upper)}),
-                    {.read_bound = position}, [&](absl::string_view deleted_key, const Version&) {
-                      return add_delete(deleted_key);
-                    });
-        break;
-    }
+  bool StopsBeforeBucket() override {
+    remaining_records_ -= kRecordsPerBucket;
+    return must_stop();
   }
 
-  // Like WalkLiveKeysInSpan(), but can also stop among deleted keys.
-  void WalkBuckets(Span span, const ReadOptions& options, VersionVisitor visit) {
-    while (!span.empty() && HasRoomFor(span.lower)) {
-      const Span bucket = Intersect(span, versions_.buckets().SpanAt(span.lower));
-      status_.Update(WalkLiveKeysInSpan(versions_, bucket, options, visit));
-      remaining_records_ -= kRecordsPerBucket;
-      if (bucket.upper.empty()) break;
-      span.lower = bucket.upper;
-    }
-  }
-
-  // Stops before `key` if the budget is exhausted.
-  bool HasRoomFor(absl::string_view key) {
-    if (!stop_key_ && is_full()) stop_key_.emplace(key);
-    return !has_stopped();
-  }
-
-  // Replaces any earlier change of `key`. Returns false if the walk must end.
-  bool Add(absl::string_view key, Version version) {
-    if (!HasRoomFor(key)) return false;
+  // Replaces any earlier change of `key`.
+  void Add(absl::string_view key, Version version) {
     Entry& entry = entries_[std::string(key)];
     bytes_ -= entry.bytes;
     entry = {version, std::string(version.value),
              kEntryOverheadBytes + key.size() + version.value_size()};
     entry.version.value = entry.inline_value;
     bytes_ += entry.bytes;
-    return true;
   }
 
   const Versions& versions_;
   const Span& range_;
   const Revision last_revision_;
   shardpb::Cursor& cursor_;
+  Span copied_;                    // The keys that the destination has before this page.
+  Revision started_revision_ = 0;  // No change of a later revision has been examined.
   ValueReader values_{versions_, ValueUse::kRead};
   std::map<std::string, Entry> entries_;
   size_t bytes_ = 0;
   size_t max_bytes_ = 0;
   int remaining_records_ = 0;
-  std::optional<std::string> stop_key_;  // The first key that the current walk has not covered.
   absl::Status status_;
 };
 

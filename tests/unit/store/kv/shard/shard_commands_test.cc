@@ -181,6 +181,20 @@ TEST_F(ShardCommandsTest, KeysAdvanceWhileChangesFillPages) {
   EXPECT_EQ(s1_.Count("b"), 50);
 }
 
+TEST_F(ShardCommandsTest, DeleteReachesKeysThatAreCopiedInSamePage) {
+  Fill("b", 30);
+  const shardpb::Range& range = StartCopy("b", "s1");
+  ASSERT_LT(CopyPage(range).page().keys_size(), 20);
+  // A page examines 65,536 changes, so the next one ends after 20 of the deleted keys.
+  for (int i = 0; i < 65; ++i) Fill("a", 1000);
+  Fill("a", 516);
+  root_.Apply(DeleteRangeRequest{"b", "c"});
+  root_.view_count = 0;  // Selects the replica that deletes keys individually.
+  CopyPage(range, /*max_bytes=*/1 << 20);
+  CatchUp(range);
+  EXPECT_EQ(s1_.Count("b"), 0);
+}
+
 TEST_F(ShardCommandsTest, BulkDeleteDoesNotHideOlderImports) {
   const LeaseGrantId grant = Grant(1);
   Put(root_, "b", grant);
