@@ -8,6 +8,7 @@
 
 #include "absl/strings/match.h"
 #include "common/base/bytes.h"
+#include "common/base/check.h"
 #include "common/base/status_macros.h"
 #include "services/store/kv/mvcc/time_index.h"
 
@@ -157,6 +158,7 @@ void MergeChangePages(std::vector<shardpb::ChangePage> pages, size_t max_bytes,
     int64_t earliest_ms;
     int64_t latest_ms;
   };
+  SYNOD_CHECK(!pages.empty());
   std::vector<Entry> entries;
   FeedPoint end = ToFeedPoint(pages.front().to());
   for (shardpb::ChangePage& page : pages) {

@@ -5,6 +5,7 @@
 #include <string>
 #include <utility>
 
+#include "common/base/check.h"
 #include "services/store/kv/shard/placement.h"
 
 namespace synod::watch {
@@ -92,6 +93,7 @@ std::vector<const Watcher*> Hub::WatchersOf(const Stream& stream) const {
 
 void Hub::Close(Stream* stream) {
   while (!stream->watchers_.empty()) Destroy(stream->watchers_.begin()->second.get());
+  SYNOD_CHECK(stream->unsynced_watcher_count_ == 0 && !stream->is_in_progress_queue());
 }
 
 void Hub::Resume(Stream* stream) {
@@ -184,6 +186,7 @@ void Hub::Destroy(Watcher* watcher) {
   RemoveFromGroup(watcher);
   if (watcher->state != State::kSynced) --watcher->stream->unsynced_watcher_count_;
   --watcher_count_;
+  SYNOD_CHECK(all_watchers_[watcher->hub_index] == watcher);
   all_watchers_.back()->hub_index = watcher->hub_index;
   all_watchers_[watcher->hub_index] = all_watchers_.back();
   all_watchers_.pop_back();

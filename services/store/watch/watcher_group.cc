@@ -4,6 +4,8 @@
 #include <map>
 #include <utility>
 
+#include "common/base/check.h"
+
 namespace synod::watch {
 namespace {
 
@@ -68,6 +70,7 @@ void WatcherGroup::Rewind() {
 }
 
 std::vector<Watcher*> WatcherGroup::TakePendingWatchers() {
+  SYNOD_CHECK(!mid_revision_) << "the events of a revision are delivered together";
   std::vector<Watcher*> pending;
   pending.swap(pending_watchers_);
   std::erase(pending, nullptr);

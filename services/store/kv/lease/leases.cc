@@ -4,6 +4,7 @@
 #include <string>
 #include <utility>
 
+#include "common/base/check.h"
 #include "common/base/status_macros.h"
 
 namespace synod::kv {
@@ -218,6 +219,7 @@ absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes,
 
   RETURN_IF_ERROR(mutation.DeleteLeaseKeys({lease.id, lease.grant_id}, batch.keys, batch.next_key));
   response.keys = std::ssize(batch.keys);
+  SYNOD_CHECK(response.keys <= max_keys) << "lease=" << lease.id;
   if (response.more) {
     lease.first_key = std::move(batch.next_key);
     lease.map_version = MapVersionOf(writes.ownership());

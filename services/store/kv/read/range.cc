@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "common/base/bytes.h"
+#include "common/base/check.h"
 #include "common/base/status_macros.h"
 #include "services/store/kv/command/validate.h"
 
@@ -315,6 +316,7 @@ absl::StatusOr<RangeResponse> BeginRange(const Versions& versions, Revision curr
 
 absl::Status ContinueRange(const Versions& versions, Revision current_revision,
                            absl::FunctionRef<bool(const KeyValueView&)> sink, RangeCursor& cursor) {
+  SYNOD_CHECK(cursor.remaining_pairs > 0);
   const RangeRequest& request = cursor.request;
   const ReadBound read_bound = ReadBoundOf(request, current_revision);
   const std::string first_key = cursor.next_key;

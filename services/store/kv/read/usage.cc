@@ -6,6 +6,7 @@
 #include <optional>
 #include <utility>
 
+#include "common/base/check.h"
 #include "common/base/status_macros.h"
 #include "services/store/kv/mvcc/skip_path.h"
 
@@ -29,8 +30,9 @@ class BytesByHash {
 
   void Prefetch(uint64_t hash) const { __builtin_prefetch(&entries_[hash % entries_.size()]); }
   int64_t Get(uint64_t hash) const { return entries_[IndexOf(hash)].bytes; }
-  // Precondition: bytes > 0.
   void Add(uint64_t hash, int64_t bytes) {
+    SYNOD_CHECK(bytes > 0) << "zero marks a free entry";
+    SYNOD_CHECK(room_ >= -1) << "a search ends only at a free entry";
     Entry& entry = entries_[IndexOf(hash)];
     if (entry.bytes == 0) --room_;
     entry = {hash, entry.bytes + bytes};

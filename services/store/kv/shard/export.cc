@@ -5,6 +5,7 @@
 #include <optional>
 #include <string>
 
+#include "common/base/check.h"
 #include "common/base/status_macros.h"
 #include "services/store/kv/read/changes.h"
 #include "services/store/kv/shard/import_key.h"
@@ -149,6 +150,7 @@ class PageExporter final : private ChangeReader {
 
 absl::Status FillExportPage(const Versions& versions, const Span& range, Revision last_revision,
                             size_t max_bytes, shardpb::Import& page) {
+  SYNOD_CHECK(page.from().revision() <= last_revision);
   *page.mutable_to() = page.from();
   PageExporter exporter(versions, range, last_revision, *page.mutable_to());
   RETURN_IF_ERROR(exporter.AddChanges(max_bytes));

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "absl/strings/match.h"
+#include "common/base/check.h"
 #include "common/base/status_macros.h"
 #include "services/store/kv/auth/logins.h"
 #include "services/store/kv/lease/leases.h"
@@ -110,6 +111,7 @@ absl::StatusOr<bool> ShardCommands::Apply(const shardpb::Command& command,
 }
 
 void ShardCommands::IncrementAuthVersion() {
+  SYNOD_CHECK(IsRoot(&current())) << "users changed in shard " << current().name();
   shardpb::ShardState next = current();
   next.set_auth_version(next.auth_version() + 1);
   Save(std::move(next));
@@ -164,8 +166,10 @@ absl::StatusOr<bool> ShardCommands::Sync(const shardpb::Sync& sync) {
     return false;
   }
   RaiseRevision(sync.revision());
-  if (sync.compact_revision() > std::max<Revision>(state.compact_revision, 0))
+  if (sync.compact_revision() > std::max<Revision>(state.compact_revision, 0)) {
     state.compact_revision = sync.compact_revision();
+    SYNOD_CHECK(state.compact_revision <= state.revision);
+  }
   if (has_new_map) InstallMap(current(), sync.map());
   if (has_new_auth) RETURN_IF_ERROR(InstallAuth(std::move(auth), sync));
   return true;
@@ -176,7 +180,10 @@ absl::StatusOr<bool> ShardCommands::Import(const shardpb::Import& page) {
       !IsSameCursor(current().copy().cursor(), page.from())) {
     return false;
   }
-  if (!IsValidPage(page, etcd::FindMovingRange(current().map())->prefix())) return false;
+  const shardpb::Range* const range = etcd::FindMovingRange(current().map());
+  SYNOD_CHECK(range != nullptr && AccessTo(range, current().name()) == KeyAccess::kNone)
+      << "an import must not overwrite keys that the shard serves";
+  if (!IsValidPage(page, range->prefix())) return false;
   shardpb::ShardState next = current();
   shardpb::Copy& copy = *next.mutable_copy();
   for (const shardpb::Import::Key& key : page.keys()) {
@@ -200,6 +207,8 @@ absl::StatusOr<bool> ShardCommands::Purge(const shardpb::Purge& purge) {
   const Span range = SpanOfPrefix(purge.prefix());
   const Span span = Intersect(range, {progress.next_key(), purge.end_key()});
   if (progress.is_complete() || span.empty()) return true;
+  SYNOD_CHECK(deps_.shard->ownership().PartAt(span.lower).access == KeyAccess::kNone)
+      << "a purge must not erase keys that the shard serves";
   RETURN_IF_ERROR(PurgeKeys(deps_.writes, span, deps_.state.compact_revision));
   progress.set_next_key(span.upper);
   progress.set_is_complete(span.upper == range.upper);
@@ -219,6 +228,7 @@ absl::StatusOr<bool> ShardCommands::EndLease(const shardpb::Grant& grant,
 }
 
 void ShardCommands::InstallMap(const shardpb::ShardState& previous, const shardpb::ShardMap& map) {
+  SYNOD_CHECK(map.version() > previous.map().version()) << "version=" << map.version();
   shardpb::ShardState next = previous;
   *next.mutable_map() = map;
   next.set_change_count(previous.change_count() + 1);
@@ -258,6 +268,7 @@ void ShardCommands::InstallMap(const shardpb::ShardState& previous, const shardp
 // password. The entries must stay in that case, because a retry would otherwise execute again. They
 // grant no access, because old tokens are invalid and a retry with a request ID is reauthorized.
 absl::Status ShardCommands::InstallAuth(AuthStore auth, const shardpb::Sync& sync) {
+  SYNOD_CHECK(!IsRoot(&current()) && sync.auth_version() > current().auth_version());
   for (const auto& [name, user] : deps_.auth->users()) {
     if (auth.FindUser(name) != nullptr) continue;
     RETURN_IF_ERROR(deps_.dedup_table.RemoveUser(name));
@@ -277,6 +288,9 @@ void ShardCommands::RaiseRevision(Revision revision) {
 }
 
 void ShardCommands::Save(shardpb::ShardState state) {
+  SYNOD_CHECK(deps_.shard == nullptr || state.name() == current().name());
+  SYNOD_CHECK(!state.has_copy() || state.frozen_revision() == 0)
+      << "a shard is never both the source and the destination of a move";
   deps_.writes.PutMeta(kShardStateKey, state.SerializeAsString());
   deps_.shard = std::make_shared<const ShardRecord>(std::move(state));
   deps_.writes.set_ownership(&deps_.shard->ownership());
