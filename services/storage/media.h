@@ -1,4 +1,7 @@
-// Reads past the page cache, and writes over bad sectors.
+// Reads past the page cache, and writes over bad sectors. A check for damage needs such reads,
+// because a cached page hides a bad sector until the page is evicted.
+//
+// Thread safety: an UncachedReads object affects only the thread that creates it.
 #ifndef SYNOD_SERVICES_STORAGE_MEDIA_H_
 #define SYNOD_SERVICES_STORAGE_MEDIA_H_
 

@@ -8,7 +8,8 @@
 namespace synod::storage {
 namespace {
 
-// A compaction achieves nothing while a snapshot needs the deleted keys, so its share is limited.
+// A compaction achieves nothing while a snapshot needs the deleted keys, so it could repeat
+// forever. Each compaction is therefore followed by a pause that is this many times as long.
 constexpr int kPauseFactor = 9;
 
 }  // namespace

@@ -38,7 +38,8 @@ namespace {
 using ColumnHandles = std::array<rocksdb::ColumnFamilyHandle*, kNumColumns>;
 
 constexpr size_t kMaxBatchReserveBytes = 2 << 20;
-// Fewer adjacent tombstones cost less than the rest of a request.
+// A shorter run of tombstones is not worth a compaction, because skipping it takes less time than
+// the rest of a request.
 constexpr uint64_t kMinReportedTombstones = 128;
 
 rocksdb::Slice ToSlice(absl::string_view bytes) {
@@ -477,7 +478,7 @@ class RocksdbEngine final : public Engine {
   ValueLog& value_log_ = deps_->value_log;
   const std::unique_ptr<rocksdb::DB> db_;
   const ColumnHandles handles_;
-  // A persistent error also fails a later write or flush.
+  // Errors are ignored here, because a persistent error also fails a later write or flush.
   RangeCompactor compactor_{[this](const RangeCompactor::Range& range, std::atomic<bool>* cancel) {
     deps_->pacing.RunUnlimited([&] { return Compact(range, cancel); }).IgnoreError();
   }};

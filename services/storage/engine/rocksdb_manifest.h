@@ -1,5 +1,7 @@
 // Checks the files that list RocksDB's tables. RocksDB mistakes some damage in them for a write
 // that a crash has interrupted. It then opens an older state and deletes the newer tables.
+//
+// Thread safety: all functions are stateless, and perform blocking I/O.
 #ifndef SYNOD_SERVICES_STORAGE_ENGINE_ROCKSDB_MANIFEST_H_
 #define SYNOD_SERVICES_STORAGE_ENGINE_ROCKSDB_MANIFEST_H_
 

@@ -41,8 +41,7 @@ class RocksdbPacing {
   // Lifts the limit on flushes for the lifetime of the result.
   Pacer::Bypass BypassFlushLimit() { return Pacer::Bypass(&flushes_); }
 
-  // Lifts all limits while `work` runs, and returns its result. Concurrent calls may restore the
-  // limit on deletions early.
+  // Lifts all limits while `work` runs, and returns its result. Concurrent calls run one at a time.
   absl::Status RunUnlimited(absl::FunctionRef<absl::Status()> work);
 
   // Returns the factor by which the compaction limit is currently raised because of a backlog.

@@ -40,7 +40,8 @@ std::string ParityPath(const std::string& path) {
   return fs::path(path).replace_extension(".parity");
 }
 
-// Page i belongs to group i % GroupCount(). The result divides kMaxGroups.
+// Page i belongs to group i % GroupCount(), so adjacent damaged pages are in different groups.
+// The result divides kMaxGroups, which lets ParityBuilder fold its groups once it knows the size.
 uint64_t GroupCount(uint64_t table_bytes) {
   return std::clamp<uint64_t>(std::bit_ceil(PageCount(table_bytes) / kPagesPerGroup), 2,
                               kMaxGroups);
@@ -157,6 +158,7 @@ class ParityFileSystem::Table {
   // Returns the original contents of `page`. If it is damaged, rewrites it and increments `count`.
   absl::StatusOr<std::string> Correct(uint64_t page, std::atomic<uint64_t>& count) {
     absl::MutexLock lock(&mutex_);
+    // The device and the page cache can be damaged independently, so either may have a good copy.
     const std::string stored = ReadPage(page, /*uncached=*/true);
     const std::string cached = ReadPage(page, /*uncached=*/false);
     if (stored == cached && Matches(page, stored)) return stored;
@@ -181,6 +183,8 @@ class ParityFileSystem::Table {
     return ReadRange(env_, path_, page * kPageBytes, SizeOf(page)).value_or("");
   }
 
+  // Returns the XOR of the parity and the other pages of the group, or an empty string if one of
+  // those pages is damaged too.
   std::string Reconstruct(uint64_t page) const {
     const uint64_t groups = GroupCount(size_);
     std::string sum =

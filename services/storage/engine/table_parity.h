@@ -2,6 +2,8 @@
 // file*, which is only a hint: if it is missing, stale or damaged, the table is read unchanged. See
 // "Table parity" in docs/storage.md.
 //
+// Tables differ between members, so a peer cannot supply a good copy of a page.
+//
 // Thread-safe.
 #ifndef SYNOD_SERVICES_STORAGE_ENGINE_TABLE_PARITY_H_
 #define SYNOD_SERVICES_STORAGE_ENGINE_TABLE_PARITY_H_

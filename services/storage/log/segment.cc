@@ -90,7 +90,7 @@ absl::StatusOr<std::vector<RecordDescriptor>> Segment::WriteBatch(
   ASSIGN_OR_RETURN(BatchHeader header, WriteRecords(sequence, records));
   RETURN_IF_ERROR(records_file_->Sync());
 
-  std::string identifiers;  // One per record, proving that it existed (format/record_codec.h).
+  std::string identifiers;  // One per record, proving that it existed (record_codec.h).
   identifiers.reserve(records.size() * kIdentifierBytes);
   uint64_t ordinal = num_records_;
   for (const RecordDescriptor& record : header.records) {
@@ -163,7 +163,7 @@ class Segment::BufferedReader {
   absl::string_view Read(uint64_t offset, size_t size) {
     if (offset < start_ || offset + size > start_ + buffer_.size()) {
       absl::StatusOr<std::string> bytes = file_.ReadAt(offset, std::max(size, min_read_bytes_));
-      // The unreadable sector may be unused.
+      // Retry without the readahead, because the unreadable sector may hold no record.
       if (!bytes.ok() && std::exchange(min_read_bytes_, 0) > size)
         bytes = file_.ReadAt(offset, size);
       buffer_ = std::move(bytes).value_or("");

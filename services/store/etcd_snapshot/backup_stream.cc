@@ -39,7 +39,9 @@ absl::Status ToStatus(kv::Error error) {
 // keys are sorted, a sequence number of this size makes their revision keys unique.
 constexpr size_t kSequenceBytes = sizeof(uint64_t);
 
-// Every key with a lease adds a placeholder record. Its rank is above those of the real leases.
+// Memory is bounded, so the builder cannot remember which leases exist. Instead, every key with a
+// lease adds a placeholder record. Its rank is above those of the real leases, so it is streamed
+// only if the lease is missing.
 constexpr uint64_t kFirstPlaceholderRank = uint64_t{1} << 63;
 
 std::string UniqueRevisionKey(const RevisionKey& key, int64_t sequence) {

@@ -4,7 +4,7 @@
 // The snapshot contains only the latest version of each key and marks all earlier history as
 // compacted. etcd's format requires the records to be in revision order. Synod stores them in a
 // different order, so they are first copied and sorted (see sorted_records.h). The view is no
-// longer needed after Create() returns.
+// longer needed after Create() returns, so a slow client does not keep old data from being freed.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_STORE_ETCD_SNAPSHOT_BACKUP_STREAM_H_

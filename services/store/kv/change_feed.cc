@@ -100,6 +100,7 @@ std::shared_ptr<const ReadView> RewindCompactions(const ReadView& view, Revision
   return result;
 }
 
+// Adds the interval in which each change was made, according to the time index. Zero is unknown.
 absl::Status AddTimesToPage(const Versions& versions, shardpb::ChangePage& page) {
   if (page.changes().empty()) return absl::OkStatus();
   ASSIGN_OR_RETURN(const auto marks, ListTimeMarksAround(versions, page.changes(0).mod_revision(),
@@ -175,7 +176,8 @@ void MergeChangePages(std::vector<shardpb::ChangePage> pages, size_t max_bytes,
                                &Entry::point);
   }
   size_t bytes = 0;
-  // Only changes date a revision. A shard that was down or new reaches it much later, by alignment.
+  // The time of a revision comes only from the shards that changed keys in it. Another shard may
+  // have been down, and may have reached the revision much later through an alignment.
   int64_t reached_ms = 0;
   for (const auto& [point, change, earliest_ms, latest_ms] : entries) {
     if (bytes > max_bytes) end = std::min(end, point);

@@ -5,6 +5,10 @@
 // a key now. They are ordered by revision, sub-revision and key, so one cursor is valid in all
 // shards and on all replicas.
 //
+// Members keep no state for a reader of the feed. Instead, they briefly keep the last view before
+// each compaction (ReadView::BeforeCompaction()), so that a compaction at the newest revision does
+// not overtake a reader that has caught up.
+//
 // Thread safety: all functions are stateless.
 #ifndef SYNOD_SERVICES_STORE_KV_CHANGE_FEED_H_
 #define SYNOD_SERVICES_STORE_KV_CHANGE_FEED_H_

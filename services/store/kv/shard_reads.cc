@@ -46,6 +46,7 @@ ReadResult<shardpb::ExportResponse> ExportPage(const ReadView& view,
   const shardpb::Range* const range = etcd::FindMovingRange(state.map());
   if (range == nullptr || range->owner() != state.name() || range->copy_id() != request.copy_id())
     return {Error::kWrongShard, {}};
+  // Other keys keep raising the revision, so the copy of a frozen range needs a fixed end.
   const Revision last_revision =
       state.frozen_revision() > 0 ? state.frozen_revision() : view.revision();
   const shardpb::Cursor& from = request.from();
@@ -54,6 +55,7 @@ ReadResult<shardpb::ExportResponse> ExportPage(const ReadView& view,
     return {Error::kFutureRevision, {}};
 
   shardpb::ExportResponse response;
+  // A copy without keys needs no history, so a compaction cannot overtake it.
   if (HasCopiedKeys(from) && from.revision() < std::min(view.compact_revision(), last_revision)) {
     response.set_is_compacted(true);
     return {Error::kNone, std::move(response)};

@@ -423,7 +423,8 @@ kv::Revision Hub::RevisionFor(const Stream& stream, int64_t id, const kv::ReadVi
 }
 
 WatcherPlacement Hub::PlacementOf(const Watcher& watcher, const kv::ReadView& view) const {
-  // The watcher passes its limit with its group, but another shard may have events up there.
+  // The group's cursor can pass the watcher's limit. The revisions above the limit do not count as
+  // delivered, because another shard may have events in them.
   kv::Revision next_revision = NextRevisionOf(watcher);
   if (next_revision > watcher.limit.max_revision)
     next_revision = std::max(watcher.limit.max_revision + 1, watcher.request.start_revision);

@@ -10,6 +10,9 @@
 // buffering events for such a watcher, the hub remembers the next revision to send. The cost of a
 // change is proportional to the number of matching watchers.
 //
+// The history is the only source of events. No buffer of recent events can overflow, and the events
+// are the same on every node, so a client can resume elsewhere after its last revision.
+//
 // History is read in batches called pages (see watcher_group.h). Unsynced watchers catch up in one
 // of two lanes, normal or throttled, and each lane has its own group. PageLimits::max_page_visits
 // limits the cost of dispatching a page. If the watchers of one user or IP address cause a page to
@@ -148,6 +151,7 @@ class Hub {
   void SendPendingProgress();
   // Returns false if the notification must wait for unsynced watchers.
   bool TrySendProgress(Stream* stream);
+  // Notifies the whole stream if `min_progress` is true of every watcher, or else each watcher.
   void SendRequestedProgress(Stream* stream, kv::Revision min_progress);
   bool HasStarted(const Watcher& watcher) const;  // False if it starts at a future revision.
   kv::Revision ProgressOf(const Watcher& watcher) const;  // What it reports once it is synced.

@@ -24,6 +24,7 @@ absl::StatusOr<int64_t> FindLoginExpiry(const Versions& versions, absl::string_v
 // loses its extension, because its token has the most time left.
 absl::Status ExtendLogin(WriteSet& writes, const ExtendLoginRequest& request, size_t max_logins);
 
+// Removes the extensions of a deleted user.
 void EraseLogins(WriteSet& writes, absl::string_view user);
 
 }  // namespace synod::kv

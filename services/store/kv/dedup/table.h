@@ -28,6 +28,7 @@
 //
 // A DedupTable object is used for a single log slot. All of the table's state is in the storage
 // engine. It uses no clock, so it is identical on all replicas and is included in snapshots.
+// Neither backups nor the store hash cover it.
 //
 // Not thread-safe. See mvcc/versions.h for status codes. After an error, the WriteSet must be
 // discarded.

@@ -55,7 +55,8 @@ class ScrubStep {
     if (from >= to) return absl::OkStatus();
     return versions_.WalkHistory(
         from, to, [&](Position position, absl::string_view key, const HistoryRecord& record) {
-          // Keys can share a position.
+          // Keys can share a position, and the cursor holds no key, so a step ends only at a new
+          // position.
           const bool is_new_position = std::exchange(cursor.next_position, position) != position;
           cursor.is_done = CountRecord() || !is_new_position;
           if (cursor.is_done && record.replaced) Verify(key, *record.replaced);
@@ -63,6 +64,7 @@ class ScrubStep {
         });
   }
 
+  // Skips the versions that are compacted, because garbage collection may have freed their values.
   void Verify(absl::string_view key, VersionLifetime stored) {
     const Position end = stored.dead_since();
     if (stored.version.value_address.empty() ||

@@ -178,7 +178,8 @@ class OldVersionMeter {
     return absl::OkStatus();
   }
 
-  // The first scan tries all remaining keys. If they do not fit, scans take as many as must fit.
+  // The first scan tries to cover all remaining keys. If their children overflow the table, each
+  // further scan covers so few keys that they fit even if every key is a separate child.
   absl::Status ScanFrom(absl::string_view first_key) {
     Span keys{std::string(first_key), query_.spans.back().upper};
     if (!scanned_) {

@@ -17,7 +17,8 @@ Error CheckPlacement(const shardpb::ShardState& state, const Command& command) {
   if (!placement.is_local() && placement.kind != Placement::Kind::kCompacted)
     return Error::kWrongShard;
   if (!command.header.session) {
-    // A shard executes no ID above its own revision, so later IDs are new to the previous owner.
+    // A shard rejects a request ID whose revision is above its own. The previous owner can
+    // therefore have executed only the IDs up to the final revision.
     const std::optional<RequestId> id = ParseRequestId(command.header.request_id);
     if (id && id->revision <= placement.final_revision) return Error::kRequestIdTooOld;
   }
@@ -29,6 +30,7 @@ void AddPlacement(const shardpb::ShardState& state, const Request& request, Resu
   if (result.error != Error::kWrongShard && !is_future) return;
   Placement placement = Locate(state, request);
   if (is_future && (placement.is_local() || placement.kind == Placement::Kind::kCompacted)) return;
+  // A session replays a stored kWrongShard even if the keys have become local since.
   if (placement.is_local()) placement.shard = state.name();
   result.error = Error::kWrongShard;
   result.placement = std::make_shared<const Placement>(std::move(placement));

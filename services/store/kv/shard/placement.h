@@ -37,7 +37,7 @@ struct Placement {
   bool is_local() const { return kind == Kind::kLocal; }
 };
 
-// In these two functions, `state` may be null.
+// A null `state` stands for a cluster that has never been sharded, which counts as a root.
 inline bool IsRoot(const shardpb::ShardState* state) {
   return state == nullptr || state->name() == etcd::kRootShard;
 }

@@ -23,6 +23,8 @@ bool IsValidCounter(int64_t value) {
   return value >= 0 && value <= std::numeric_limits<int64_t>::max() / 4 * 3;
 }
 
+// A map comes from another process. The rest of the store relies on the properties checked here,
+// in particular that the ranges are sorted and disjoint, and that at most one of them is moving.
 bool IsValidMap(const shardpb::ShardMap& map) {
   if (map.version() == 0 || !IsValidCounter(map.version()) ||
       !IsValidCounter(map.final_revision()) || map.shards().empty() ||
@@ -84,6 +86,8 @@ bool MayStoreRange(const shardpb::ShardState& state, const shardpb::ShardMap& ma
   return false;
 }
 
+// Returns true if `new_map` gives the shard keys that it does not own yet. The ranges of both maps
+// count, because a range that leaves the map returns to the root.
 bool AcquiresKeys(const shardpb::ShardState& state, const shardpb::ShardMap& new_map) {
   const auto owns = [&](const shardpb::ShardMap& map, const shardpb::Range& range) {
     return AccessTo(etcd::FindRange(map, range.prefix()), state.name()) >= KeyAccess::kOwned;
@@ -123,6 +127,7 @@ absl::StatusOr<bool> ShardCommands::Join(const shardpb::Join& join) {
     return false;
   }
   if (deps_.shard != nullptr) {
+    // A repeated Join succeeds while the shard is still empty, so that the root can retry.
     return current().name() == join.name() && current().secret() == join.secret() &&
            !MayStoreRange(current(), current().map()) &&
            deps_.writes.buckets().FindCoveredRange("", "").live_keys == 0;
@@ -145,6 +150,7 @@ bool ShardCommands::ChangeMap(const shardpb::ChangeMap& change) {
     InstallMap(current(), change.map());
     return true;
   }
+  // The first map turns an unsharded cluster into a root.
   if (change.map().version() != 1 || change.secret().empty()) return false;
   shardpb::ShardState initial;
   initial.set_name(etcd::kRootShard);
@@ -176,6 +182,7 @@ absl::StatusOr<bool> ShardCommands::Sync(const shardpb::Sync& sync) {
 }
 
 absl::StatusOr<bool> ShardCommands::Import(const shardpb::Import& page) {
+  // A page must continue at the stored cursor, so a repeated or delayed page has no effect.
   if (!current().has_copy() || current().copy().id() != page.copy_id() ||
       !IsSameCursor(current().copy().cursor(), page.from())) {
     return false;
@@ -236,6 +243,7 @@ void ShardCommands::InstallMap(const shardpb::ShardState& previous, const shardp
   // The new revision distinguishes the views that own the keys from all earlier views.
   const bool acquires_keys = AcquiresKeys(previous, map);
   if (acquires_keys) RaiseRevision(deps_.state.revision + 1);
+  // Later writes must get higher revisions than the writes of any previous owner.
   RaiseRevision(map.final_revision() + 1);
   for (const shardpb::Range& range : map.ranges()) RaiseRevision(range.final_revision() + 1);
   if (acquires_keys) next.set_acquired_revision(deps_.state.revision);
@@ -247,6 +255,7 @@ void ShardCommands::InstallMap(const shardpb::ShardState& previous, const shardp
     if (previous.copy().id() == moving->copy_id()) *next.mutable_copy() = previous.copy();
     next.mutable_copy()->set_id(moving->copy_id());
   } else if (moving != nullptr && AccessTo(moving, next.name()) == KeyAccess::kOwned) {
+    // The shard may have skipped the maps in which the range was unfrozen and frozen again.
     const bool is_same_freeze =
         previous.frozen_revision() > 0 && moving->phase_version() <= previous.map().version();
     next.set_frozen_revision(is_same_freeze ? previous.frozen_revision() : deps_.state.revision);
@@ -265,8 +274,9 @@ void ShardCommands::InstallMap(const shardpb::ShardState& previous, const shardp
 }
 
 // A user who was deleted and added again between two syncs looks like one who has changed the
-// password. The entries must stay in that case, because a retry would otherwise execute again. They
-// grant no access, because old tokens are invalid and a retry with a request ID is reauthorized.
+// password. The deduplication entries must stay in that case, because a retry would otherwise
+// execute again. They grant no access, because old tokens are invalid and a retry with a request ID
+// is reauthorized.
 absl::Status ShardCommands::InstallAuth(AuthStore auth, const shardpb::Sync& sync) {
   SYNOD_CHECK(!IsRoot(&current()) && sync.auth_version() > current().auth_version());
   for (const auto& [name, user] : deps_.auth->users()) {

@@ -38,6 +38,7 @@ KeyAccess AccessTo(const shardpb::Range* range, absl::string_view name);
 std::optional<int> FindPurge(const shardpb::ShardState& state, absl::string_view prefix,
                              int64_t phase_version);
 
+// Returns the span of all keys that start with `prefix`.
 inline Span SpanOfPrefix(const std::string& prefix) {
   return {prefix, etcd::PrefixEnd(prefix)};
 }
