@@ -68,10 +68,6 @@ class LiveKeyVisitor {
     const bool is_bulk_deleted =
         visible.bulk_deleted_at != Position() && visible.bulk_deleted_at < read_bound;
     if (!visible.version.is_live() || is_bulk_deleted) return true;
-    if (options_.fetch_values) {
-      absl::Status fetch_status = values_.Fetch(key, &visible.version);
-      if (!fetch_status.ok()) return Fail(std::move(fetch_status));
-    }
     stopped_ = !visit_(key, visible.version);
     return !stopped_;
   }
@@ -111,7 +107,6 @@ class LiveKeyVisitor {
   const VersionVisitor visit_;
   std::string history_buffer_;
   int64_t search_count_ = 0;
-  ValueReader values_{versions_};
   bool stopped_ = false;
   absl::Status status_;
 };

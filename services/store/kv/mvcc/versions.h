@@ -194,7 +194,6 @@ absl::StatusOr<bool> FindOlderVersion(const Versions& versions, absl::string_vie
 // Options for WalkLiveKeys() and WalkLiveKeysInSpan().
 struct ReadOptions {
   ReadBound read_bound = kNewest;  // must not be below the compaction revision
-  bool fetch_values = false;       // also read values that are stored out of line
   bool keys_suffice = false;       // the visitor ignores the version, so it may get a newer one
 };
 
