@@ -52,7 +52,7 @@ TEST(ClusterVersionTest, UpgradedMembersKeepOldRulesUntilFinalization) {
   }
   txn.add_success()->mutable_request_put()->set_key("key");
   const auto run_txn = [&](int node) {
-    return StatusText(
+    return CodeAndMessage(
         Client(cluster.endpoint(node)).Call(&etcdserverpb::KV::Stub::Txn, txn, {kUpgradeTimeout}));
   };
   const auto restart_with_next_release = [&] {
@@ -70,9 +70,9 @@ TEST(ClusterVersionTest, UpgradedMembersKeepOldRulesUntilFinalization) {
   ASSERT_TRUE(testing::Await(kUpgradeTimeout, [&] {
     return RunSynodctl(cluster, 0, {"cluster-version", "finalize"}).exit_code == 0;
   }));
-  for (const int node : cluster.members()) EXPECT_EQ(run_txn(node), "OK");
+  for (const int node : cluster.members()) EXPECT_EQ(run_txn(node), "0 ");
   ASSERT_TRUE(restart_with_next_release());
-  EXPECT_EQ(run_txn(1), "OK");
+  EXPECT_EQ(run_txn(1), "0 ");
 }
 
 }  // namespace
