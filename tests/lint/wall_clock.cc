@@ -33,12 +33,13 @@ constexpr std::array kPatterns = {
 
 // Files and directories that may use the wall clock.
 constexpr std::array kAllowedPaths = {
-    "common/base/clock.h",                  // The clock abstraction itself.
-    "services/api/",                        // gRPC deadlines are wall-clock times.
-    "services/tools/ctl/",                  // gRPC deadlines.
-    "balancer/control/backend_monitor.cc",  // gRPC deadlines.
-    "balancer/admin/admin_server.cc",       // gRPC deadlines.
-    "balancer/proxy/proxy.cc",              // Seeds a random number generator.
+    "common/base/clock.h",                   // The clock abstraction itself.
+    "services/api/",                         // gRPC deadlines are wall-clock times.
+    "services/tools/ctl/",                   // gRPC deadlines.
+    "balancer/control/backend_monitor.cc",   // gRPC deadlines.
+    "balancer/control/registry_watcher.cc",  // gRPC deadlines.
+    "balancer/admin/admin_server.cc",        // gRPC deadlines.
+    "balancer/proxy/proxy.cc",               // Seeds a random number generator.
     // Computes the age of the cluster, which must be measured across restarts.
     "services/replication/cluster/membership/cluster_identity.cc",
     "services/node/recovery/new_cluster.cc",  // A cluster UUID contains its creation time.
