@@ -46,7 +46,8 @@ absl::StatusOr<std::string> CopyFinder::Await(const kv::DamagedValue& value) {
 absl::StatusOr<std::string> CopyFinder::ReadLocalCopy(const kv::VersionId& id) const {
   absl::StatusOr<std::string> value = kv::ReadVersion(*deps_.state->View(), id, /*repair=*/false);
   if (value.ok() || deps_.state->quarantined() == nullptr) return value;
-  absl::StatusOr<std::string> kept = kv::ReadVersion(*deps_.state->NewestView(), id, /*repair=*/false);
+  absl::StatusOr<std::string> kept =
+      kv::ReadVersion(*deps_.state->NewestView(), id, /*repair=*/false);
   return kept.ok() ? kept : value;
 }
 

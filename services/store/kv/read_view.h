@@ -108,7 +108,6 @@ class ReadView {
     return Txn(request, {[] { return false; }});
   }
 
-
   // Runs WalkChanges() (changes.h) up to revision(). History below compact_revision() may remain
   // readable for a while. Once that history has been dropped, this method returns kCompacted.
   ReadResult<ChangeCursor> Changes(const ChangeCursor& from, ChangeReader& reader) const;
