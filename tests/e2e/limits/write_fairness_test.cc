@@ -176,7 +176,8 @@ TEST(WriteFairnessTest, FloodBeyondComparedKeysLimitFailsNoOtherCall) {
       compare.set_version(1);
     }
     txn.add_success()->mutable_request_put()->set_key("scanned");
-    return scan_client.Call(&pb::KV::Stub::Txn, txn, {kTimeout}).error_message();
+    // Each connection counts as a separate client.
+    return Client(cluster.endpoint(1)).Call(&pb::KV::Stub::Txn, txn, {kTimeout}).error_message();
   };
   EXPECT_EQ(compare_keys(2'000'000), "");
   EXPECT_THAT(compare_keys(6'000'000), ::testing::HasSubstr("--max-compared-keys"));

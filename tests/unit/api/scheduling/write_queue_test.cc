@@ -53,8 +53,7 @@ TEST_F(WriteQueueTest, CheapHistoryDoesNotAdmitBurstOfLargeRequests) {
 }
 
 TEST_F(WriteQueueTest, ForgedClientIdsDoNotDelayAnotherUser) {
-  for (uint64_t i = 1; i <= 40; ++i)
-    ASSERT_TRUE(Add({.client = {1, 1, i, i}, .is_unbounded = true}));
+  for (uint64_t i = 1; i <= 40; ++i) ASSERT_TRUE(Add({.client = {1, 1, i, i}, .operations = 8000}));
   const auto started = queue_.TakeReady(now_);
   ASSERT_THAT(started, SizeIs(4));
   ASSERT_TRUE(Add({.client = {2}}));
@@ -63,6 +62,17 @@ TEST_F(WriteQueueTest, ForgedClientIdsDoNotDelayAnotherUser) {
   for (const auto& waiter : queue_.TakeReady(now_))
     principals.push_back(waiter.write.client.principal);
   EXPECT_THAT(principals, ::testing::Contains(2));
+}
+
+TEST_F(WriteQueueTest, RunsOneUnboundedWriteAtATimeAcrossClients) {
+  const std::vector<Write> first = FillWindow({.client = {1}, .is_unbounded = true});
+  ASSERT_THAT(first, SizeIs(1));
+  EXPECT_THAT(FillWindow({.client = {2}, .is_unbounded = true}), SizeIs(0));
+  for (uint64_t i = 2; i <= 9; ++i) ASSERT_TRUE(Add({.client = {i}, .is_unbounded = true}));
+  EXPECT_THAT(queue_.TakeReady(now_), SizeIs(0));
+  EXPECT_THAT(FillWindow({.client = {2}}), SizeIs(1600)) << "other writes do not wait";
+  Finish(first, absl::Seconds(1));
+  EXPECT_THAT(queue_.TakeReady(now_), SizeIs(1));
 }
 
 TEST_F(WriteQueueTest, NewWriteDoesNotOvertakeWaitingWrite) {
