@@ -326,7 +326,7 @@ void WriteSubmitter::OnOutcome(group::ProposeOutcome outcome) {
   if (error == kv::Error::kAllowanceExceeded && !write_.is_unbounded) {
     // The estimate was too low. The transaction had no effect, so it can take another turn.
     request_ = std::move(*outcome.result.unexecuted_request);
-    write_.is_unbounded = true;
+    write_.RaiseAllowance();
     return RunFrom(Stage::kAwaitTurn);
   }
   // The request ID and the session apply only to this write, but the RPC may propose more writes.

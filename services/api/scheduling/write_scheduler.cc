@@ -42,6 +42,10 @@ constexpr absl::Duration kWritePollInterval = absl::Milliseconds(10);
 // After a write times out, it continues to count as in flight for at most this long.
 constexpr absl::Duration kMaxInFlightTimeAfterDeadline = absl::Seconds(3);
 
+uint32_t AllowanceFor(absl::Duration time) {
+  return static_cast<uint32_t>(absl::ToInt64Nanoseconds(time) / kNanosecondsPerAllowedKey);
+}
+
 // Counts the operations and bytes of a request. A type without an overload is one operation.
 struct RequestSize {
   void operator()(const kv::PutRequest& put) { Add(put.key.size() + put.value.size()); }
@@ -84,8 +88,15 @@ struct RequestSize {
 
 }  // namespace
 
+void WriteQueue::Write::RaiseAllowance() {
+  is_unbounded = allowance == AllowanceFor(kWindow);
+  fills_window = true;
+}
+
 bool WriteQueue::TryStart(Write& write, MonotonicTime now) {
   if (reserved_time_ >= kTotalWindow || !run_queue_.empty()) return false;
+  if (write.is_unbounded && (is_unbounded_in_flight_ || !unbounded_run_queue_.empty()))
+    return false;
   Account& account = AccountOf(write.client, write.is_unbounded);
   if (!account.waiters.empty() || !account.HasRoom(now)) return false;
   Start(account, write, now);
@@ -100,14 +111,14 @@ void WriteQueue::Start(Account& account, Write& write, MonotonicTime now) {
       std::max(measured, kMinNanosecondsPerOperation) * static_cast<double>(write.operations),
       per_byte * static_cast<double>(write.bytes));
   write.reserved_time =
-      write.is_unbounded ? kWindow
-                         : std::min(absl::Nanoseconds(static_cast<int64_t>(nanoseconds)), kWindow);
-  const absl::Duration allowed_time =
-      reserved_time_ == absl::ZeroDuration() ? kWindow : write.reserved_time;
+      write.is_unbounded || write.fills_window
+          ? kWindow
+          : std::min(absl::Nanoseconds(static_cast<int64_t>(nanoseconds)), kWindow);
   write.allowance =
-      static_cast<uint32_t>(absl::ToInt64Nanoseconds(allowed_time) / kNanosecondsPerAllowedKey);
+      AllowanceFor(reserved_time_ == absl::ZeroDuration() ? kWindow : write.reserved_time);
   account.reserved_time += write.reserved_time;
   reserved_time_ += write.reserved_time;
+  if (write.is_unbounded) is_unbounded_in_flight_ = true;
 }
 
 bool WriteQueue::Add(Waiter waiter, MonotonicTime now) {
@@ -121,13 +132,20 @@ bool WriteQueue::Add(Waiter waiter, MonotonicTime now) {
 void WriteQueue::Schedule(Account& account, MonotonicTime now) {
   if (account.is_scheduled || account.waiters.empty() || !account.HasRoom(now)) return;
   account.is_scheduled = true;
-  run_queue_.Push(account.waiters.front().write.client, &account);
+  const Write& next = account.waiters.front().write;
+  (next.is_unbounded ? unbounded_run_queue_ : run_queue_).Push(next.client, &account);
+}
+
+WriteQueue::Account* WriteQueue::PopNextAccount() {
+  if (reserved_time_ >= kTotalWindow) return nullptr;
+  if (!is_unbounded_in_flight_ && !unbounded_run_queue_.empty()) return unbounded_run_queue_.Pop();
+  return run_queue_.empty() ? nullptr : run_queue_.Pop();
 }
 
 std::vector<WriteQueue::Waiter> WriteQueue::TakeReady(MonotonicTime now) {
   std::vector<Waiter> ready;
-  while (reserved_time_ < kTotalWindow && !run_queue_.empty()) {
-    Account& account = *run_queue_.Pop();
+  while (Account* const next = PopNextAccount()) {
+    Account& account = *next;
     account.is_scheduled = false;
     // The waiters may have expired, or the client may have been paused.
     if (account.waiters.empty() || !account.HasRoom(now)) continue;
@@ -144,6 +162,7 @@ void WriteQueue::Finish(const Write& write, const kv::Result& result, MonotonicT
   Account& account = AccountOf(write.client, write.is_unbounded);
   account.reserved_time -= write.reserved_time;
   reserved_time_ -= write.reserved_time;
+  if (write.is_unbounded) is_unbounded_in_flight_ = false;
   account.paused_until = std::max(account.paused_until, now - kMaxBurstCredit);
   if (result.apply_time > absl::ZeroDuration()) {
     const std::pair writers(write.client.groups().back(), result.remote_commands);

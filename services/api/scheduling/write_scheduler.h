@@ -30,7 +30,8 @@ namespace synod::api {
 //      is a minimum per operation and per byte, which bounds the harm of a sudden change.
 //   2. A client starts writes, in order, while it has reserved less than kWindow, and all clients
 //      together less than kTotalWindow. Waiting clients are served round-robin (see FairQueue).
-//   3. A write whose work is unbounded reserves a whole second window of its client.
+//   3. A write whose work is unbounded reserves a whole second window of its client. It can take
+//      much longer than that, so only one such write is in flight, however many clients there are.
 //   4. While others are writing too, a client is paused so that it uses at most a third of the
 //      time. Otherwise a slightly slower member would fall behind, and so would its reads.
 //
@@ -44,10 +45,15 @@ class WriteQueue {
   static constexpr absl::Duration kTotalWindow = absl::Milliseconds(64);
 
   struct Write {
+    // Prepares another attempt of a transaction that has exceeded its allowance. The transaction
+    // first gets a whole window, because unbounded writes have to wait for each other.
+    void RaiseAllowance();
+
     ClientId client{};
     int64_t operations = 1;
     size_t bytes = 0;
     bool is_unbounded = false;  // The work can be any multiple of the request's size.
+    bool fills_window = false;  // The write reserves kWindow regardless of its size.
     // The deleted keys that comparisons step over, which the allowance does not cover.
     int64_t compared_dead_keys = 0;
     // The remaining fields are set when the write starts.
@@ -93,7 +99,7 @@ class WriteQueue {
     // Each write under contention advances this time. It may be slightly in the past, so that a
     // client that has been idle can send a burst before it is paused.
     MonotonicTime paused_until = MonotonicTime::InfinitePast();
-    bool is_scheduled = false;  // The account is in `run_queue_`.
+    bool is_scheduled = false;  // The account is in one of the run queues.
   };
 
   Account& AccountOf(const ClientId& client, bool is_unbounded) {
@@ -101,10 +107,13 @@ class WriteQueue {
   }
   void Start(Account& account, Write& write, MonotonicTime now);
   void Schedule(Account& account, MonotonicTime now);
+  Account* PopNextAccount();  // Returns null if no write may start.
 
   FairShare queue_slots_;
   absl::node_hash_map<std::pair<uint64_t, bool>, Account> accounts_;
   FairQueue<Account*> run_queue_;
+  FairQueue<Account*> unbounded_run_queue_;
+  bool is_unbounded_in_flight_ = false;
   absl::Duration reserved_time_;
   // The client and Result::remote_commands of the last write. A change indicates competition.
   std::optional<std::pair<uint64_t, int64_t>> last_writers_;
