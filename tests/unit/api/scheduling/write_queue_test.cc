@@ -75,6 +75,18 @@ TEST_F(WriteQueueTest, RunsOneUnboundedWriteAtATimeAcrossClients) {
   EXPECT_THAT(queue_.TakeReady(now_), SizeIs(1));
 }
 
+TEST_F(WriteQueueTest, RaisesAllowanceToWindowBeforeWriteBecomesUnbounded) {
+  Write write = FillWindow({.operations = 1000}).at(1);
+  EXPECT_EQ(write.allowance, 20'000u);
+  Finish({write}, absl::Milliseconds(1));
+  write.RaiseAllowance();
+  ASSERT_TRUE(queue_.TryStart(write, now_));
+  EXPECT_EQ(write.allowance, 32'000u);
+  EXPECT_FALSE(write.is_unbounded);
+  write.RaiseAllowance();
+  EXPECT_TRUE(write.is_unbounded);
+}
+
 TEST_F(WriteQueueTest, NewWriteDoesNotOvertakeWaitingWrite) {
   const std::vector<Write> writes = FillWindow({});
   ASSERT_TRUE(Add({.operations = 8000}));
