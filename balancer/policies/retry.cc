@@ -7,8 +7,6 @@
 namespace synod::balancer {
 namespace {
 
-constexpr absl::Duration kMinRetryBackoff = absl::Milliseconds(10);
-constexpr absl::Duration kMaxRetryBackoff = absl::Milliseconds(500);
 // A tenth of the client's timeout, up to this limit, is reserved for delivering an error.
 constexpr absl::Duration kMaxErrorDeliveryTime = absl::Milliseconds(250);
 constexpr int kMaxExpiredSessions = 3;
@@ -62,7 +60,7 @@ RetryState::RetryState(const RetryRules& rules, MonotonicTime now)
 
 void RetryState::ResetLimits(MonotonicTime now) {
   wait_deadline_ = std::min(last_useful_time_, now + rules_.max_wait);
-  backoff_ = absl::ZeroDuration();
+  backoff_.Reset();
   attempt_count_ = 0;
   tried_all_backends_ = false;
   tried_addresses_.clear();
@@ -107,8 +105,7 @@ RetryState::Verdict RetryState::OnFailure(const FailedAttempt& attempt, const Ro
 }
 
 absl::Duration RetryState::NextWait(MonotonicTime now) {
-  backoff_ = std::clamp(2 * backoff_, kMinRetryBackoff, kMaxRetryBackoff);
-  return std::min(backoff_, wait_deadline_ - now);
+  return std::min(backoff_.Next(), wait_deadline_ - now);
 }
 
 bool RetryState::ShouldMove(const Route& route, const View& view, bool is_sent) const {

@@ -18,6 +18,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "balancer/policies/router.h"
+#include "common/base/backoff.h"
 #include "common/base/monotonic_time.h"
 
 namespace synod::balancer {
@@ -178,7 +179,7 @@ class RetryState {
   RetryRules rules_;
   MonotonicTime last_useful_time_;  // The client's deadline minus a margin.
   MonotonicTime wait_deadline_;
-  absl::Duration backoff_;
+  Backoff backoff_{absl::Milliseconds(10), absl::Milliseconds(500)};
   bool maybe_executed_ = false;
   bool was_throttled_ = false;
   bool tried_all_backends_ = false;
