@@ -307,7 +307,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: balancer
-          image: synod:1.1.0
+          image: synod:2.0.0
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
@@ -421,7 +421,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: node
-          image: synod:1.1.0
+          image: synod:2.0.0
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
