@@ -103,8 +103,6 @@ jobs:
           apt-get update && apt-get install -y --no-install-recommends ca-certificates git
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
-        with:
-          fetch-depth: 0 # The upgrade builds an earlier release.
       - uses: ./.github/actions/toolchains
       - run: tests/release.sh ${{ matrix.step }}
       - if: failure()
