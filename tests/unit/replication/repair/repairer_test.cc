@@ -7,6 +7,8 @@
 #include <iterator>
 #include <map>
 #include <string>
+#include <utility>
+#include <vector>
 
 #include "services/storage/engine/rocksdb_engine.h"
 #include "services/storage/log/log_files.h"
@@ -145,6 +147,46 @@ TEST_F(RepairerTest, WatchThreadLeavesDamagedValueToAffectedStream) {
   EXPECT_EQ(affected.TakeResponses(), std::vector<std::string>{"0: large 2"});
   EXPECT_EQ(other.TakeResponses(), std::vector<std::string>{"0: b"});
   EXPECT_EQ(fetch_count_, 0);
+}
+
+// Reads one change of the key "a", and collects its previous value, or else its new one.
+struct SingleChangeReader final : kv::ChangeReader {
+  SingleChangeReader(kv::Revision revision, bool is_delete) : target(revision, is_delete) {}
+
+  Interest InterestIn(kv::Revision revision, absl::string_view key, bool is_delete) override {
+    const bool matches = key == "a" && std::pair(revision, is_delete) == target;
+    return matches ? Interest::kChangeWithPrevKv : Interest::kNone;
+  }
+  void OnChange(const kv::Change& change) override {
+    values.emplace_back(change.prev_kv.value_or(change.kv).value);
+  }
+  bool WaitsForRepair() const override { return waits_for_repair; }
+
+  std::pair<kv::Revision, bool> target;
+  bool waits_for_repair = false;
+  std::vector<std::string> values;
+};
+
+TEST_F(RepairerTest, ChangeReaderDecidesWhetherToWaitForRepair) {
+  kv::TxnRequest txn;
+  txn.success.emplace_back(kv::PutRequest{.key = "a", .value = "new"});
+  txn.success.emplace_back(kv::DeleteRangeRequest{.key = "a", .range_end = kv::NulKey()});
+  ASSERT_EQ(Apply(txn).revision, 4);
+  // The damaged value is the one that was written, the one that was replaced, and the one that
+  // preceded the revision of the replaced value.
+  SingleChangeReader readers[] = {{2, false}, {4, false}, {4, true}};
+  for (SingleChangeReader& reader : readers) {
+    SCOPED_TRACE(::testing::PrintToString(reader.target));
+    Damage(ValueOf("a"));
+    fetch_count_ = 0;
+    EXPECT_EQ(state_.View()->Changes({{2, 0}}, reader).error, kv::Error::kUnreadable);
+    EXPECT_EQ(fetch_count_, 0);
+    EXPECT_FALSE(repairer_.may_be_damaged());
+    reader.waits_for_repair = true;
+    EXPECT_EQ(state_.View()->Changes({{2, 0}}, reader).error, kv::Error::kNone);
+    EXPECT_EQ(reader.values, std::vector<std::string>{ValueOf("a")});
+  }
+  EXPECT_EQ(repairer_.report().repaired_total, 3u);
 }
 
 TEST_F(RepairerTest, ReadThatMustNotBlockContactsNoPeer) {
