@@ -407,6 +407,16 @@ TEST_F(RepairerTest, VerificationForPeerRepairsValuesFirst) {
   EXPECT_FALSE(repairer_.RequestVerification());
 }
 
+TEST_F(RepairerTest, ReadErrorRevokesVerification) {
+  EXPECT_FALSE(repairer_.RequestVerification());
+  RunFor(absl::Seconds(1));
+  ASSERT_TRUE(repairer_.RequestVerification());
+  repairer_.OnReadError(absl::DataLossError("transient"));
+  EXPECT_FALSE(repairer_.RequestVerification());
+  RunFor(absl::Seconds(6));
+  EXPECT_TRUE(repairer_.RequestVerification());
+}
+
 TEST_F(RepairerTest, VerificationWaitsForOnlyCopyOnReturningPeer) {
   peers_.clear();
   Damage(ValueOf("a"));

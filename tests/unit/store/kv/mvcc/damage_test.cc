@@ -58,5 +58,12 @@ TEST_F(DamagedRecordTest, FailedSweepRestoresBucketsAndIsRepeated) {
   EXPECT_EQ(store_.CountRecords(storage::Column::kCurrent), 1u);
 }
 
+TEST_F(DamagedRecordTest, LastBackupReportsDamage) {
+  Overwrite(storage::Column::kMeta, kLastBackupKey, "x");
+  store_.Put("a", "v");  // Replaces the view.
+  EXPECT_EQ(LastBackup(*store_.machine().View()).error, Error::kUnreadable);
+  EXPECT_EQ(read_error_count_, 1);
+}
+
 }  // namespace
 }  // namespace synod::kv
