@@ -88,6 +88,15 @@ TEST_F(BackupCommandsTest, RepeatedRestoreKeepsDataAndNeedsNoBackup) {
               HasSubstr("neither empty nor the directory of a member"));
 }
 
+TEST_F(BackupCommandsTest, FailsOnSigtermIfNewestChangesAreUnreadable) {
+  Cluster cluster({.nodes = 1});
+  ASSERT_TRUE(StartAgent(cluster.CtlCommand(Program("synodctl"), 0, {"backup", "run"})));
+  cluster.KillNode(1);
+  EXPECT_EQ(StopAgent(), 1);
+  EXPECT_THAT(testing::ReadFile(log_), HasSubstr("may lack the changes after revision 1;"));
+  EXPECT_THAT(Backup({"verify", archive_}).output, HasSubstr("All objects are intact"));
+}
+
 TEST_F(BackupCommandsTest, FlushesEncryptedShardsOnSigtermAfterTokenBecameInvalid) {
   ShardedCluster cluster({.cluster = {.nodes = 1, .security = kTlsAndExpiringTokens}});
   Client& client = cluster.client();
