@@ -23,12 +23,12 @@ class ShardCallerTest : public ::testing::Test, private cluster::ShardClient {
 
   ShardCallerTest() { local_.tasks.Start(); }
 
-  void StartCall(const shardpb::Request& request = {}) {
+  void StartCall(const shardpb::Request& request = {}, absl::Duration timeout = absl::Seconds(5)) {
     shardpb::Shard shard;
     shard.set_name("s1");
     shard.add_client_urls("a");
     shard.add_client_urls("b");
-    caller_.CallCluster(shard, request, local_.Now() + absl::Seconds(5),
+    caller_.CallCluster(shard, request, local_.Now() + timeout,
                         [this](const auto& response) { results_.push_back(response.status()); });
   }
   void RunFor(absl::Duration duration = absl::Milliseconds(10)) {
@@ -90,6 +90,20 @@ TEST_F(ShardCallerTest, HedgesHistoryButNotUsageOrChanges) {
   EXPECT_EQ(count_attempts(), 1);
   request.mutable_history();
   EXPECT_EQ(count_attempts(), 2);
+}
+
+TEST_F(ShardCallerTest, SlowStoreReadSurvivesFailureOfOneMember) {
+  shardpb::Request request;
+  request.mutable_client();
+  request.mutable_history();
+  StartCall(request, absl::Minutes(1));
+  RunFor(absl::Seconds(10));
+  ASSERT_EQ(attempts_.size(), 2);
+  attempts_[0].respond(absl::UnavailableError("connection lost"));
+  RunFor();
+  attempts_[1].respond(shardpb::Response());
+  RunFor();
+  EXPECT_THAT(results_, ::testing::ElementsAre(absl::OkStatus()));
 }
 
 TEST_F(ShardCallerTest, NamesTheShardAndTheCauseAtTheDeadline) {
