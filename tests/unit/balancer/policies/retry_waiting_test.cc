@@ -58,7 +58,17 @@ TEST_F(RetryWaitingTest, WaitsForLeaderUntilMaxWait) {
 TEST_F(RetryWaitingTest, WaitsAfterImmediateRetriesExceptForInternalErrors) {
   for (int i = 0; i < 3; ++i) EXPECT_EQ(FailAttempt({Kind::kUnprocessed}), Verdict::kRetry);
   EXPECT_EQ(FailAttempt({Kind::kUnprocessed}), Verdict::kWait);
-  EXPECT_EQ(FailAttempt({Kind::kNotExecuted, Remedy::kOtherBackend}), Verdict::kFail);
+  const FailedAttempt attempt{Kind::kNotExecuted, Remedy::kOtherBackend};
+  for (int i = 0; i < 3; ++i) EXPECT_EQ(FailAttempt(attempt), Verdict::kRetry);
+  EXPECT_EQ(FailAttempt(attempt), Verdict::kFail);
+}
+
+TEST_F(RetryWaitingTest, DamagedMemberDoesNotEndWaitForLeader) {
+  for (int i = 0; i < 4; ++i) {
+    EXPECT_EQ(FailAttempt({Kind::kNotExecuted, Remedy::kOtherBackend}), Verdict::kRetry);
+    EXPECT_EQ(FailAttempt(kNoLeader), Verdict::kWait);
+    call_.OnViewChanged();
+  }
 }
 
 TEST_F(RetryWaitingTest, ExhaustedBudgetOnlyDelaysRetryAfterInternalError) {
