@@ -156,6 +156,17 @@ TEST(DisasterRecoveryTest, ForceNewClusterKeepsWritesAndGrowsAgain) {
   EXPECT_THAT(load.Verify(cluster.endpoint(1)), IsEmpty());
 }
 
+TEST(DisasterRecoveryTest, RecoverRejectsTargetInsideWalDir) {
+  const testing::TempDir source;
+  const testing::TempDir wal_dir;
+  fs::create_directory_symlink(wal_dir.path(), source / "log");
+  for (const char* target : {"--data-dir", "--snapshot"}) {
+    const ProcessResult result = testing::RunToCompletion(
+        {{Program("synodctl"), "recover", source.path(), target, wal_dir / "new"}}, kTimeout);
+    EXPECT_THAT(result.error, HasSubstr("never modified")) << target;
+  }
+}
+
 TEST(DisasterRecoveryTest, RecoverKeepsAuthEnableAsLastWrite) {
   Cluster cluster({.node_flags = {"--bcrypt-cost=4"}});
   const testing::TempDir dir;

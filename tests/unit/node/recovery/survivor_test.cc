@@ -3,6 +3,7 @@
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
+#include <sys/stat.h>
 
 #include <filesystem>
 #include <fstream>
@@ -265,6 +266,35 @@ TEST_F(DamagedMetadataTest, CorrectsFlippedBitInManifest) {
 TEST_F(DamagedMetadataTest, ReplacesTruncatedCurrent) {
   fs::resize_file(dir_ / "state/CURRENT", 5);
   ASSERT_EQ(Recover().status(), absl::OkStatus());
+  EXPECT_EQ(RecoveredPuts(), Slots({1, 2, 3}));
+}
+
+TEST_F(DamagedMetadataTest, SkipsUnreadableFile) {
+  const std::string path = dir_ / "state/CURRENT";
+  fs::remove(path);
+  ASSERT_EQ(mkfifo(path.c_str(), 0600), 0);  // Not even root can copy a FIFO.
+  const absl::StatusOr<Report> report = Recover();
+  ASSERT_EQ(report.status(), absl::OkStatus());
+  EXPECT_THAT(report->problems, Contains(HasSubstr("cannot copy " + path)));
+  EXPECT_EQ(RecoveredPuts(), Slots({1, 2, 3}));
+}
+
+TEST_F(DamagedMetadataTest, UsesQuarantinedStateDespiteCorruptUuidOnRequest) {
+  const std::string attributes = cluster::MemberAttributes{"a", {"http://a:2380"}}.Encode();
+  const paxos::Configuration members({{kSelf, /*voter=*/true, 0, attributes}}, ClusterUuid{1, 1});
+  const std::string configurations = paxos::ConfigurationHistory(members).Encode();
+  auto state = datadir::RocksdbStateStore(env_, dir_.path()).Open(dir_ / "state").value();
+  const std::string command = PutCommand(3);
+  const kv::SlotCommands slot{Slot(3), {command}, configurations};
+  ASSERT_TRUE(state->machine->Apply({&slot, 1}).ok() && state->engine->Flush().ok());
+  state.reset();
+  fs::rename(dir_ / "state", dir_ / "state.damaged-1");
+  testing::WriteFile(dir_ / "log/cluster-uuid", "destroyed");
+
+  EXPECT_THAT(Recover().status().ToString(), HasSubstr("use --skip-damaged-values"));
+  const absl::StatusOr<Report> report = Recover(/*skip_damaged_values=*/true);
+  ASSERT_EQ(report.status(), absl::OkStatus());
+  EXPECT_THAT(report->problems, Contains(HasSubstr("may belong to another cluster")));
   EXPECT_EQ(RecoveredPuts(), Slots({1, 2, 3}));
 }
 
