@@ -109,6 +109,16 @@ TEST_F(ComparedKeysLimitTest, ProposerLimitsDeletedKeys) {
   EXPECT_EQ(Hits(Limit::kTxnKeys), 1u);
 }
 
+TEST_F(ComparedKeysLimitTest, RetryOfAppliedTxnIgnoresKeysDeletedSince) {
+  ASSERT_EQ(CompareAndPut(19), "2 proposed: OK");
+  for (int i = 5000; i < 15'000; ++i) {
+    node_.Apply(kv::PutRequest{.key = absl::StrCat("k", i)});
+    if (i % 100 != 0) node_.Apply(kv::DeleteRangeRequest{.key = absl::StrCat("k", i)});
+  }
+  EXPECT_EQ(CompareAndPut(19), "0 proposed: OK");
+  EXPECT_EQ(Hits(Limit::kTxnKeys), 0u);
+}
+
 TEST_F(NodeLimitsTest, CountsIgnoredAlarm) {
   for (uint64_t id = 1; id < kv::kNewestRules.max_alarms; ++id)
     node_.Apply(kv::AlarmRequest{.alarm = {NodeId(id), kv::AlarmType::kNoSpace}});
