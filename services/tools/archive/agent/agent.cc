@@ -42,7 +42,8 @@ absl::Status Agent::Run(absl::FunctionRef<bool(absl::Duration)> wait_for_stop) {
   maintainer.Start([&] { return RunStep(base_, [&] { return maintainer_.Step(); }); });
   Tail(wait_for_stop);
   LogProgress("stopping");
-  if (fatal_error().ok() && progress().cluster) ReadRemainingChanges();
+  bool is_behind = false;
+  if (fatal_error().ok() && progress().cluster) is_behind = !ReadRemainingChanges();
   is_stopping_ = true;
   uploader.Stop();  // Only one thread at a time may upload.
   absl::Status status = fatal_error();
@@ -52,7 +53,10 @@ absl::Status Agent::Run(absl::FunctionRef<bool(absl::Duration)> wait_for_stop) {
   environment_.source.CancelSnapshots();
   environment_.store.Cancel();
   maintainer.Stop();
-  return status;
+  if (!status.ok() || !is_behind) return status;
+  return absl::AbortedError(absl::StrCat("the archive may lack the changes after revision ",
+                                         progress().uploaded.revision,
+                                         "; run the agent again to archive them"));
 }
 
 void Agent::Tail(absl::FunctionRef<bool(absl::Duration)> wait_for_stop) {
@@ -73,7 +77,7 @@ void Agent::Tail(absl::FunctionRef<bool(absl::Duration)> wait_for_stop) {
   }
 }
 
-void Agent::ReadRemainingChanges() {
+bool Agent::ReadRemainingChanges() {
   tailer_.RequestFullSample();
   const MonotonicTime deadline = environment_.clock.Monotonic() + kMaxFinalReadTime;
   // The first failure may only mean that one endpoint is down.
@@ -83,12 +87,12 @@ void Agent::ReadRemainingChanges() {
     if (!state.ok()) {
       ++failures;
     } else if (*state == Tailer::State::kCaughtUp) {
-      return;
+      return true;
     } else if (*state == Tailer::State::kBufferFull) {
       absl::SleepFor(poll_interval_);
     }
   }
-  environment_.logger.Warn("stopping without the newest changes");
+  return false;
 }
 
 absl::Duration Agent::RunStep(Operation& operation,

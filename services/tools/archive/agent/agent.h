@@ -34,9 +34,9 @@ class Agent {
 
   // Archives the cluster until `wait_for_stop`, which blocks for at most the given time, returns
   // true. Then reads the remaining changes for a few seconds, and returns an error if it cannot
-  // upload the changes that it has read. Returns early if an error before the first upload
-  // indicates a misconfiguration, or if the cluster's history contradicts the archive. Retries
-  // after all other errors.
+  // read and upload all of them. Returns early if an error before the first upload indicates a
+  // misconfiguration, or if the cluster's history contradicts the archive. Retries after all other
+  // errors.
   absl::Status Run(absl::FunctionRef<bool(absl::Duration)> wait_for_stop);
 
   Progress progress() const { return journal_.progress(); }
@@ -53,7 +53,8 @@ class Agent {
   };
 
   void Tail(absl::FunctionRef<bool(absl::Duration)> wait_for_stop);
-  void ReadRemainingChanges();
+  // Returns true if the tailer has caught up with the cluster.
+  bool ReadRemainingChanges();
   // Calls `step`, which returns whether it has done any work. Returns the delay until the next
   // call.
   absl::Duration RunStep(Operation& operation, absl::FunctionRef<absl::StatusOr<bool>()> step);
