@@ -177,6 +177,8 @@ void Repairer::OnReadError(const absl::Status& error) {
   absl::MutexLock lock(&mutex_);
   may_be_damaged_ = true;
   needs_verification_ = true;
+  // A peer must not discard its state because of a verification that preceded the error.
+  verified_until_ = MonotonicTime::InfinitePast();
 }
 
 void Repairer::OnStateFailed(const absl::Status& cause) {
