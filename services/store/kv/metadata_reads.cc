@@ -36,9 +36,10 @@ ReadResult<int64_t> FindLoginExpiry(const ReadView& view, absl::string_view user
 ReadResult<BackupRecord> LastBackup(const ReadView& view) {
   std::string bytes;
   const absl::StatusOr<bool> found = view.versions().GetMeta(kLastBackupKey, &bytes);
+  if (!found.ok()) return {view.ToReadError(found.status()), {}};
   BackupRecord backup;
-  if (!found.ok() || (*found && !DecodeBackupRecord(bytes, &backup)))
-    return {Error::kUnreadable, {}};
+  if (*found && !DecodeBackupRecord(bytes, &backup))
+    return {view.ToReadError(CorruptRecordError("backup record", kLastBackupKey)), {}};
   return {Error::kNone, backup};
 }
 
