@@ -61,7 +61,8 @@ struct ShardCaller::PendingCall {
   MonotonicTime deadline;
   ShardCallback<shardpb::Response> done;
   absl::Duration hedge_delay;
-  size_t attempt_count = 0;
+  size_t attempt_count = 0;  // Includes the attempts that were skipped.
+  size_t failure_count = 0;
   std::set<std::string> awaited_urls;  // The members with an attempt in flight.
   TaskQueue::TaskId timer;             // Starts the next attempt.
   absl::Status error;                  // The result if no attempt succeeds.
@@ -120,8 +121,9 @@ void ShardCaller::StartAttempt(const std::shared_ptr<PendingCall>& call) {
         if (!absl::IsDeadlineExceeded(response.status()))
           pending->error = ShardUnavailableError(pending->name, response.status().message());
         pending->awaited_urls.erase(url);
+        ++pending->failure_count;
         const auto completed_passes =
-            static_cast<int64_t>(pending->attempt_count / pending->urls.size());
+            static_cast<int64_t>(pending->failure_count / pending->urls.size());
         if (cluster::IsStoreRead(pending->request) && completed_passes >= kMaxStoreReadPasses)
           return Finish(*pending, pending->error);
         // The first pass has no pauses, so that a dead member adds little latency.
