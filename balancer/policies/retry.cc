@@ -62,6 +62,7 @@ void RetryState::ResetLimits(MonotonicTime now) {
   wait_deadline_ = std::min(last_useful_time_, now + rules_.max_wait);
   backoff_.Reset();
   attempt_count_ = 0;
+  consecutive_internal_errors_ = 0;
   tried_all_backends_ = false;
   tried_addresses_.clear();
 }
@@ -94,14 +95,17 @@ RetryState::Verdict RetryState::OnFailure(const FailedAttempt& attempt, const Ro
   }
   if (!attempt.request_buffered) return Verdict::kFail;
   tried_addresses_.push_back(route.backend->address);
-  if (attempt.remedy != FailedAttempt::Remedy::kWait &&
-      attempt_count_ <= route.view->backends.size()) {
+  const bool is_internal = attempt.remedy == FailedAttempt::Remedy::kOtherBackend;
+  consecutive_internal_errors_ = is_internal ? consecutive_internal_errors_ + 1 : 0;
+  // An attempt that began before ResetLimits() does not count.
+  const size_t attempts =
+      is_internal ? std::min(consecutive_internal_errors_, attempt_count_) : attempt_count_;
+  if (attempt.remedy != FailedAttempt::Remedy::kWait && attempts <= route.view->backends.size()) {
     if (is_free || budget.OnFailure()) return Verdict::kRetry;
     was_throttled_ = true;
     if (CanWait(now)) return Verdict::kWait;  // Another backend may still succeed.
   }
-  return attempt.remedy != FailedAttempt::Remedy::kOtherBackend && CanWait(now) ? Verdict::kWait
-                                                                                : Verdict::kFail;
+  return !is_internal && CanWait(now) ? Verdict::kWait : Verdict::kFail;
 }
 
 absl::Duration RetryState::NextWait(MonotonicTime now) {

@@ -120,7 +120,9 @@ class RetryState {
   //
   // An attempt that may have been executed is retried only if the call is idempotent. The number
   // of immediate attempts is limited to the number of backends plus one. After that, the call waits
-  // before each attempt, for as long as CanWait() is true.
+  // before each attempt, for as long as CanWait() is true. Internal errors fail the call instead,
+  // but only if that many occur in a row, so that a call that has waited can still pass over a
+  // damaged backend.
   //
   // Immediate retries are charged to `budget`, with two exceptions. Retrying an unprocessed attempt
   // is free (gRFC A6, "transparent retries"). The retry is also free the first time that a call
@@ -185,6 +187,7 @@ class RetryState {
   bool tried_all_backends_ = false;
   uint8_t expired_sessions_ = 0;
   size_t attempt_count_ = 0;
+  size_t consecutive_internal_errors_ = 0;
   std::vector<std::string> tried_addresses_;
 };
 
