@@ -102,15 +102,18 @@ namespace fs = std::filesystem;
 
 // Copies the file or directory `from`, if it exists. The engine never modifies the SST, parity and
 // value log files that it finds when it is opened, so symbolic links can stand in for them.
-// Deleting such a file from the copy removes only the link.
-absl::Status CopyState(const fs::path& from, const fs::path& to) {
+// Deleting such a file from the copy removes only the link. An unreadable file is omitted and added
+// to `problems`, because opening the copy shows whether the file is needed.
+absl::Status CopyState(const fs::path& from, const fs::path& to,
+                       std::vector<std::string>& problems) {
   std::error_code error;
   const fs::file_status file_status = fs::status(from, error);
   if (file_status.type() == fs::file_type::not_found) return absl::OkStatus();
   if (fs::is_directory(file_status)) {
     ASSIGN_OR_RETURN(const auto names, storage::Env::Posix()->List(from));
     RETURN_IF_ERROR(storage::Env::Posix()->CreateDirs(to));
-    for (const std::string& name : names) RETURN_IF_ERROR(CopyState(from / name, to / name));
+    for (const std::string& name : names)
+      RETURN_IF_ERROR(CopyState(from / name, to / name, problems));
     return absl::OkStatus();
   }
   if (from.extension() == ".sst" || from.extension() == ".parity" ||
@@ -120,7 +123,15 @@ absl::Status CopyState(const fs::path& from, const fs::path& to) {
   } else if (fs::copy_file(from, to, error)) {
     fs::permissions(to, fs::perms::owner_read | fs::perms::owner_write, error);
   }
-  return absl::ErrnoToStatus(error.value(), absl::StrCat("cannot copy ", from.string()));
+  absl::Status status =
+      absl::ErrnoToStatus(error.value(), absl::StrCat("cannot copy ", from.string()));
+  // These errors are not damage, and the operator can fix them without losing data.
+  if (status.ok() || absl::IsResourceExhausted(status) || absl::IsPermissionDenied(status) ||
+      absl::IsUnimplemented(status))
+    return status;
+  problems.emplace_back(status.message());
+  fs::remove(to, error);  // A partial MANIFEST would describe an older database.
+  return error ? status : absl::OkStatus();
 }
 
 // Returns the newest membership in the state or in the selected values, if there is any.
@@ -363,7 +374,7 @@ absl::Status Survivor::CopyStates() {
     if (!is_quarantined && name != "state" && name != "state-2" && name != "state-control")
       continue;
     const fs::path copy = fs::path(work_dir_->path()) / name;
-    absl::Status status = CopyState(fs::path(options_.data_dir) / name, copy);
+    absl::Status status = CopyState(fs::path(options_.data_dir) / name, copy, report_.problems);
     if (std::error_code ignored; status.ok() && fs::is_directory(copy, ignored)) {
       status = storage::SalvageRocksdbMetadata(copy);
     }
