@@ -138,7 +138,8 @@ std::optional<std::string> RocksdbStateStore::FindUnreadableState() const {
   return newest;
 }
 
-std::shared_ptr<group::State> RocksdbStateStore::OpenQuarantined(ClusterUuid uuid) const {
+std::shared_ptr<group::State> RocksdbStateStore::OpenQuarantined(
+    std::optional<ClusterUuid> uuid) const {
   const auto states = ListQuarantinedStates(env_, data_dir_);
   if (!states.ok()) return nullptr;
   for (auto it = states->rbegin(); it != states->rend(); ++it) {
@@ -150,7 +151,8 @@ std::shared_ptr<group::State> RocksdbStateStore::OpenQuarantined(ClusterUuid uui
         kv::StateMachine::Open(engine->get(), {.cache_bytes = 0, .tolerates_lost_history = true});
     if (!machine.ok()) continue;
     const auto history = paxos::ConfigurationHistory::Parse((*machine)->configurations());
-    if (!history.ok() || history->latest().configuration->cluster_uuid() != uuid) continue;
+    if (!history.ok()) continue;
+    if (uuid && history->latest().configuration->cluster_uuid() != *uuid) continue;
     return std::make_shared<group::State>(
         group::State{it->second, *std::move(engine), *std::move(machine)});
   }

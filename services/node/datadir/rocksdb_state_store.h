@@ -72,8 +72,9 @@ class RocksdbStateStore final : public cluster::StateStore {
   absl::StatusOr<std::string> Quarantine(const std::string& dir) override;
   std::vector<std::string> PruneQuarantine() override;
 
-  // Opens the newest usable quarantined state of cluster `uuid` for reading. May return null.
-  std::shared_ptr<group::State> OpenQuarantined(ClusterUuid uuid) const;
+  // Opens the newest usable quarantined state for reading. If `uuid` is set, the state must belong
+  // to that cluster. May return null.
+  std::shared_ptr<group::State> OpenQuarantined(std::optional<ClusterUuid> uuid) const;
 
   // Opens a temporary copy of a state for writing, even if it is damaged or marked as corrupt.
   static absl::StatusOr<std::shared_ptr<group::State>> OpenForSalvage(const std::string& dir);

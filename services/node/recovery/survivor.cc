@@ -397,9 +397,8 @@ absl::Status Survivor::OpenState(storage::AcceptorLog& log) {
   const Slot applied = state_->machine->applied();
   const Slot truncated_through = log.State().truncated_through;
   if (applied < truncated_through) {
-    ASSIGN_OR_RETURN(const ClusterUuid uuid,
-                     datadir::ReadClusterUuid(ReadOnlyEnv(), options_.data_dir));
-    state_ = store.OpenQuarantined(uuid);
+    const auto uuid = datadir::ReadClusterUuid(ReadOnlyEnv(), options_.data_dir);
+    state_ = store.OpenQuarantined(uuid.ok() ? std::optional(*uuid) : std::nullopt);
     if (state_ == nullptr) {
       // A restored state has no UUID until its first flush. Such a state could be left over from
       // another cluster, so it is used only if the log starts exactly where the state ends.
@@ -411,6 +410,13 @@ absl::Status Survivor::OpenState(storage::AcceptorLog& log) {
           absl::StrCat("the database is missing or corrupt (it ends at slot ", applied.value(),
                        ", and the log starts after slot ", truncated_through.value(),
                        "); use another member or a backup"));
+    }
+    if (!uuid.ok()) {
+      const std::string problem = absl::StrCat(
+          "the quarantined database may belong to another cluster (", uuid.status().message(), ")");
+      if (!options_.skip_damaged_values)
+        return absl::DataLossError(problem + "; use --skip-damaged-values to accept that");
+      report_.problems.push_back(problem);
     }
     report_.problems.push_back(absl::StrCat(
         "the log cannot rebuild the database; using ", fs::path(state_->dir).filename().string(),
