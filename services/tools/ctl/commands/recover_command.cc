@@ -138,8 +138,10 @@ absl::Status RecoverToDataDir(const RecoverArguments& arguments, ResultPrinter& 
   recovery::NewMember member = arguments.member;
   // A dry run takes every step in a temporary directory, to which `dir` then refers.
   const std::string& dir = member.data_dir;
-  for (const std::string& source : arguments.source_dirs)
+  for (const std::string& source : arguments.source_dirs) {
     RETURN_IF_ERROR(CheckOutsideSource(dir, source));
+    RETURN_IF_ERROR(CheckOutsideSource(dir, source + "/log"));  // May be a link.
+  }
   std::unique_ptr<recovery::WorkDirectory> trial_dir;
   if (arguments.dry_run) {
     ASSIGN_OR_RETURN(trial_dir, recovery::CreateTrialDataDir(dir));
