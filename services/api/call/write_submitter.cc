@@ -109,20 +109,21 @@ bool WriteSubmitter::Admit() {
     if (rejection.ok()) return Resume();
     if (header_.is_deduplicated() &&
         call_.backend().CheckAdmission(*request_, header_) == kv::Error::kNoSpace) {
-      return HandleRetryDuringNoSpaceAlarm();
+      return RejectUnlessApplied(kv::Error::kNoSpace);
     }
     owner_.Fail(rejection);
   });
   return false;
 }
 
-void WriteSubmitter::HandleRetryDuringNoSpaceAlarm() {
+void WriteSubmitter::RejectUnlessApplied(kv::Error rejection) {
   const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
   absl::StatusOr<kv::Principal> principal = call_.authorizer().Identify(view->auth());
   if (!principal.ok()) return owner_.Fail(principal.status());
   header_.principal = *std::move(principal);
   auto [error, result] = kv::FindRetryResult(*view, {*std::move(request_), header_});
-  if (error == kv::Error::kNone) error = result ? result->error : kv::Error::kNoSpace;
+  if (error == kv::Error::kNone) error = result ? result->error : rejection;
+  if (error == kv::Error::kAllowanceExceeded) return FailWithTooManyComparedKeys();
   if (result && HasTakenEffect(error)) owner_.OnExecuted(*result);
   if (error != kv::Error::kNone)
     return owner_.Fail(result ? WriteError(*result, header_.session.has_value()) : ToStatus(error));
@@ -208,7 +209,7 @@ bool WriteSubmitter::EstimateCost() {
   write_.client =
       header_.principal.user.empty() ? call_.client() : ClientId{call_.client().principal};
   if (write_.compared_dead_keys > call_.options().max_compared_keys) {
-    FailWithTooManyComparedKeys();
+    RejectForDeadKeys();
     return false;
   }
   header_.allowance = 0;
@@ -218,6 +219,17 @@ bool WriteSubmitter::EstimateCost() {
   return !call_.environment().range_read_pool.Post(call_.client(), [this, lease = revocation->id] {
     CountLeaseKeys(lease);
     Resume();
+  });
+}
+
+void WriteSubmitter::RejectForDeadKeys() {
+  if (!header_.is_deduplicated()) return FailWithTooManyComparedKeys();
+  // An earlier stage may have moved the write to a pool, but the gate belongs to the event loop.
+  call_.loop().Post([this] {
+    call_.read_gate().Await(call_.client(), deadline_.value(), [this](group::Failure failure) {
+      if (failure != group::Failure::kNone) return FailWith(failure);
+      RejectUnlessApplied(kv::Error::kAllowanceExceeded);
+    });
   });
 }
 

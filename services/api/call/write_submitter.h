@@ -115,10 +115,13 @@ class WriteSubmitter {
   // Returns an error if the local state shows that the write would be rejected. Also identifies the
   // caller if the write requires a principal.
   absl::Status Precheck();
-  // Handles a deduplicated write while the NOSPACE alarm is active. Nothing is proposed.
-  // If an earlier attempt of the write was applied, responds with the stored result. Otherwise,
-  // fails with the alarm's error. Must be called after a linearizable read.
-  void HandleRetryDuringNoSpaceAlarm();
+  // Completes a deduplicated write without proposing it. If an earlier attempt of the write was
+  // applied, responds with the stored result. Otherwise, fails with `rejection`. Must be called
+  // after a linearizable read.
+  void RejectUnlessApplied(kv::Error rejection);
+  // Rejects a transaction that compares too many deleted keys. Their number varies over time and
+  // between members, so an earlier attempt may have been applied. A retry then gets its result.
+  void RejectForDeadKeys();
   // Gives a revocation an allowance for the keys that its lease has now, so that it usually needs
   // no unbounded follow-up write.
   void CountLeaseKeys(int64_t lease);
