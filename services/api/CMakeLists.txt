@@ -18,8 +18,8 @@ synod_library(api
     client_server.cc reflection_service.cc
     auth/credentials.cc auth/logins.cc auth/passwords.cc auth/shared_logins.cc auth/tokens.cc
     call/admitted_call.cc call/authorizer.cc call/call.cc call/call_audit.cc call/call_deadline.cc
-    call/call_load.cc call/environment.cc call/scheduled_read.cc call/shard_waits.cc
-    call/write_submitter.cc
+    call/call_load.cc call/environment.cc call/move_conflict_detector.cc call/scheduled_read.cc
+    call/shard_waits.cc call/write_submitter.cc
     etcd/auth_service.cc etcd/cluster_service.cc etcd/extension_service.cc etcd/kv_response.cc
     etcd/kv_service.cc etcd/lease_service.cc etcd/maintenance_service.cc
     locks/candidates.cc locks/lock_services.cc
@@ -28,7 +28,7 @@ synod_library(api
     store/feed_calls.cc store/history_calls.cc store/load_report.cc store/load_service.cc
     store/store_call.cc store/store_reads.cc store/store_service.cc store/usage_call.cc
     telemetry/load_sketch.cc telemetry/phases.cc telemetry/slow_request_log.cc
-    telemetry/usage_observer.cc telemetry/write_trace.cc
+    telemetry/write_trace.cc
     watch/change_waits.cc watch/large_revision.cc watch/watch_service.cc watch/watch_stream.cc
     wire/error_table.cc wire/etcd_codec.cc wire/placement_error.cc
   DEPS synod::common synod::etcd_snapshot synod::group synod::kv synod::protos synod::watch

@@ -113,7 +113,7 @@ void AdmittedCall::FillHeader(kv::Revision revision, etcdserverpb::ResponseHeade
   header->set_raft_term(0);
 }
 
-UsageObserver::Caller AdmittedCall::usage_caller() const {
+MoveConflictDetector::Caller AdmittedCall::DescribeCaller() const {
   return {.method = method_,
           .host = connection().host(),
           .forwarded_client = Metadata(kClientKey),

@@ -55,8 +55,8 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   const LoopEnvironment& loop_environment() const { return loop_environment_; }
   ShardedCalls& sharded_calls() const { return loop_environment_.sharded_calls; }
   const Authorizer& authorizer() const { return authorizer_; }
-  // Describes this call to the UsageObserver. The result is valid for the lifetime of the call.
-  UsageObserver::Caller usage_caller() const;
+  // Describes this call to the MoveConflictDetector. The result must not outlive the call.
+  MoveConflictDetector::Caller DescribeCaller() const;
   // Returns the revision of the response that this call replays, or 0 if it is not a replay.
   kv::Revision replayed_revision() const {
     return replayed_origin_ ? replayed_origin_->revision : 0;
@@ -67,11 +67,11 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   // Returns whether a balancer routed the call by a later shard map than this member has applied.
   // Even a serializable read must then catch up first. Always false without shards.
   bool IsRoutedByNewerMap() const;
-  // Reports an authorized request or key range to the UsageObserver.
+  // Reports an authorized request or key range to the MoveConflictDetector.
   template <class Keys>
-  void RecordUsage(const Keys& keys) const {
-    UsageObserver& observer = environment().usage_observer;
-    if (observer.is_active()) observer.Record(usage_caller(), keys);
+  void DetectMoveConflicts(const Keys& keys) const {
+    MoveConflictDetector& detector = environment().move_conflict_detector;
+    if (detector.is_active()) detector.Record(DescribeCaller(), keys);
   }
   void FillHeader(kv::Revision revision, etcdserverpb::ResponseHeader* header) const;
   // Lets a balancer continue the response on another member. Must precede the first message.

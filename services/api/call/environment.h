@@ -17,12 +17,12 @@
 #include "services/api/auth/credentials.h"
 #include "services/api/auth/logins.h"
 #include "services/api/auth/tokens.h"
+#include "services/api/call/move_conflict_detector.h"
 #include "services/api/call/server_options.h"
 #include "services/api/scheduling/large_reads.h"
 #include "services/api/scheduling/read_gate.h"
 #include "services/api/scheduling/write_scheduler.h"
 #include "services/api/telemetry/slow_request_log.h"
-#include "services/api/telemetry/usage_observer.h"
 #include "services/replication/cluster/interface/backend.h"
 #include "services/store/kv/model/types.h"
 
@@ -56,7 +56,7 @@ struct CallEnvironment {
   SlowRequestLog slow_requests{options.slow_request_threshold, options.logger,
                                &backend->timeline()};
 
-  UsageObserver usage_observer{[this] { return backend->Now(); }};
+  MoveConflictDetector move_conflict_detector{[this] { return backend->Now(); }};
 
   // Declaration order matters: each field may depend on earlier ones.
   MemoryBudget request_budget;

@@ -68,9 +68,9 @@ class WaitingCall : public Call {
   void AwaitChange(std::vector<watch::WatchRequest> watch_requests);
   virtual void OnChanged(const std::string& events);
 
-  // Reports `candidates` to the UsageObserver, now and for as long as the client is waiting. The
-  // client must be authorized to read them.
-  void TrackUsage(const CandidateRange& candidates);
+  // Reports `candidates` to the MoveConflictDetector, now and for as long as the client is waiting.
+  // The client must be authorized to read them.
+  void TrackMoveConflicts(const CandidateRange& candidates);
 
   // etcd implements Lock and Election on top of an internal client that drops status codes. As a
   // result, etcd reports rejected requests as UNKNOWN. For compatibility, this method also uses
@@ -82,7 +82,7 @@ class WaitingCall : public Call {
  private:
   WatchService& watch_service_;
   std::optional<uint64_t> wait_id_;  // ID of the pending wait. Accessed only on the event loop.
-  std::optional<UsageObserver::Source> usage_;
+  std::optional<MoveConflictDetector::Source> conflict_source_;
 };
 
 void WaitingCall::AwaitChange(std::vector<watch::WatchRequest> watch_requests) {
@@ -102,14 +102,14 @@ void WaitingCall::AwaitChange(std::vector<watch::WatchRequest> watch_requests) {
   });
 }
 
-void WaitingCall::TrackUsage(const CandidateRange& candidates) {
-  if (usage_.has_value()) return;
-  usage_.emplace(&environment().usage_observer,
-                 [this, candidates,
-                  caller = usage_caller()](const std::shared_ptr<UsageObserver::Scan>& scan) {
-                   if (!cancelled()) scan->Record(caller, candidates.keys());
-                 });
-  RecordUsage(candidates.keys());
+void WaitingCall::TrackMoveConflicts(const CandidateRange& candidates) {
+  if (conflict_source_.has_value()) return;
+  conflict_source_.emplace(&environment().move_conflict_detector,
+                           [this, candidates, caller = DescribeCaller()](
+                               const std::shared_ptr<MoveConflictDetector::Scan>& scan) {
+                             if (!cancelled()) scan->Record(caller, candidates.keys());
+                           });
+  DetectMoveConflicts(candidates.keys());
 }
 
 void WaitingCall::OnChanged(const std::string&) {
@@ -345,7 +345,7 @@ void CandidateCall::OnChanged(const std::string&) {
 }
 
 void CandidateCall::Read(const kv::ReadView& view) {
-  TrackUsage(*candidates_);
+  TrackMoveConflicts(*candidates_);
   // The queue was frozen during this call, so its frozen state is recent enough. Candidates thus
   // keep waiting through a move that is aborted.
   const kv::Placement placement = LocateKeys(view, candidates_->keys());
@@ -542,7 +542,7 @@ class LeaderCall final
   }
   void Read(const kv::ReadView& view) override {
     const CandidateRange candidates(request_.name());
-    RecordUsage(candidates.keys());
+    DetectMoveConflicts(candidates.keys());
     const kv::Placement placement = LocateKeys(view, candidates.keys());
     if (!placement.is_local()) return Fail(PlacementError(placement));
     CandidateResult leader = FindHolder(view, candidates, reader().limits());
@@ -568,7 +568,7 @@ class ObserveCall final
 
   void Read(const kv::ReadView& view) override {
     const CandidateRange candidates(request_.name());
-    TrackUsage(candidates);
+    TrackMoveConflicts(candidates);
     kv::Revision revision = ResumeRevision(view);
     const kv::Placement placement = LocateKeys(view, candidates.keys(), revision);
     if (!placement.is_local()) return Redirect(placement, std::max(revision, next_revision_));

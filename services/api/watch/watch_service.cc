@@ -79,7 +79,7 @@ WatchService::WatchService(CallEnvironment* environment, WatchMemory* memory)
       hub_(EncodeEvent, {}, &memory->watchers),
       random_(environment->self.value()),
       thread_(1, std::numeric_limits<size_t>::max()),
-      usage_source_(&environment->usage_observer, [this](const auto& scan) {
+      conflict_source_(&environment->move_conflict_detector, [this](const auto& scan) {
         thread_.Post([this, scan] { ReportWatchers(*scan); });
       }) {}
 
@@ -243,8 +243,9 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest req
   if (!rejection.ok()) return caught_up && reject(FormatAsGoRpcError(rejection));
   request.replayed_revision = std::min(stream.replayed_revision(), current_revision);
   request.keeps_id = stream.is_multiplexed();
-  if (UsageObserver& observer = stream.environment().usage_observer; observer.is_active())
-    observer.RecordTogether(stream.usage_caller(), ColocatedKeys(state.shard_key, request));
+  if (MoveConflictDetector& detector = stream.environment().move_conflict_detector;
+      detector.is_active())
+    detector.RecordTogether(stream.DescribeCaller(), ColocatedKeys(state.shard_key, request));
   if (stream.is_json() && !state.shard_key)
     state.shard_key = request.key.substr(0, etcd::kMaxShardPrefixBytes);
   // The watcher may have missed the checkpoint of a move while it was between two nodes.
@@ -374,9 +375,9 @@ void WatchService::RecheckPermissions(const kv::ReadView& view) {
   }
 }
 
-void WatchService::ReportWatchers(UsageObserver::Scan& scan) const {
+void WatchService::ReportWatchers(MoveConflictDetector::Scan& scan) const {
   for (const auto& [id, state] : streams_) {
-    const UsageObserver::Caller caller = state.stream->usage_caller();
+    const MoveConflictDetector::Caller caller = state.stream->DescribeCaller();
     for (const watch::Watcher* watcher : hub_.WatchersOf(*state.stream))
       scan.RecordTogether(caller, ColocatedKeys(state.shard_key, watcher->request));
   }

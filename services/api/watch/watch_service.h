@@ -135,7 +135,7 @@ class WatchService final : private WatchStream::Owner {
   // Checks the `creator` of each stream. Ends the stream if that user's credentials have been
   // revoked. Cancels a watcher if that user may no longer read the watched keys.
   void RecheckPermissions(const kv::ReadView& view);
-  void ReportWatchers(UsageObserver::Scan& scan) const;
+  void ReportWatchers(MoveConflictDetector::Scan& scan) const;
   void SendDueProgressNotifications();
   // Tells balancers how far their idle watchers have advanced. Without checkpoints, such a watcher
   // would be resumed at an old revision, which may have been compacted.
@@ -169,7 +169,8 @@ class WatchService final : private WatchStream::Owner {
   std::atomic<size_t> stream_and_wait_count_{0};
   LifetimeGuard lifetime_;  // A linearizable read may complete after the service is destroyed.
   WorkPool thread_;
-  UsageObserver::Source usage_source_;  // Posts to `thread_`, so it must be destroyed first.
+  // Posts to `thread_`, so it must be destroyed first.
+  MoveConflictDetector::Source conflict_source_;
 };
 
 // The watch threads of a node. Each event loop is assigned to one WatchService, which serves all

@@ -51,7 +51,7 @@ uint64_t NextStreamId() {
 void LogIfWatcherSpansShards(WatchStream& stream, const watch::WatcherPlacement& placement) {
   Logger* const logger = stream.environment().options.logger;
   if (logger == nullptr || placement.kind != watch::WatcherPlacement::Kind::kSpansShards) return;
-  const UsageObserver::Caller caller = stream.usage_caller();
+  const MoveConflictDetector::Caller caller = stream.DescribeCaller();
   LogEntry entry = logger->Warn("canceled a watcher that spans shards");
   entry.With("prefix", placement.prefix)
       .With("owner", placement.redirect.shard)

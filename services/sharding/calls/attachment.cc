@@ -96,7 +96,7 @@ class Attachment final : public api::ShardedCalls {
 
   bool PrepareWrite(api::Call& call, const kv::Request& request, kv::CommandHeader& header,
                     std::function<void()> resume) override {
-    if (!header.member) call.RecordUsage(request);
+    if (!header.member) call.DetectMoveConflicts(request);
     ShardDependencies needs = FindShardDependencies(request, header.request_id);
     if (call.is_in_root()) needs.leases.clear();
     const auto is_behind = [&call, revision = needs.revision] {
@@ -124,7 +124,7 @@ class Attachment final : public api::ShardedCalls {
                   const etcdserverpb::RangeRequest& request, kv::Revision& revision,
                   std::unique_ptr<Task>& gatherer) override {
     kv::RangeRequest range = api::FromProto(request);
-    call.RecordUsage(range);
+    call.DetectMoveConflicts(range);
     const absl::StatusOr<PlacedRead> placed = PlaceRead(view, range, call.replayed_revision());
     if (!placed.ok() || !placed->must_gather) return ApplyPlacement(call, placed, revision);
     call.FinishRead();
@@ -137,7 +137,7 @@ class Attachment final : public api::ShardedCalls {
 
   bool PlaceTxn(api::Call& call, const kv::ReadView& view, const kv::TxnRequest& txn,
                 kv::Revision& revision) override {
-    call.RecordUsage(txn);
+    call.DetectMoveConflicts(txn);
     return ApplyPlacement(call, PlaceRead(view, txn, call.replayed_revision()), revision);
   }
 

@@ -64,7 +64,7 @@ void ShardHandlers::Observe(const shardpb::ObserveRequest& request, Callback don
   const std::shared_ptr<const kv::ReadView> view = backend_.View();
   if (view->shard_state() == nullptr)
     return done(absl::UnavailableError("synod: this member has no shard map yet"));
-  environment_.usage_observer.Observe(request, *view->shard_state(), std::move(done));
+  environment_.move_conflict_detector.Observe(request, *view->shard_state(), std::move(done));
 }
 
 void ShardHandlers::GrantLease(const shardpb::GrantLeaseRequest& request, MonotonicTime deadline,

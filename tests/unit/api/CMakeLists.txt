@@ -48,7 +48,7 @@ synod_test(write_queue_test
   SOURCES scheduling/read_gate_test.cc scheduling/write_queue_test.cc
     scheduling/write_scheduler_test.cc
   DEPS synod::api_test_node)
-synod_test(usage_observer_test SOURCES telemetry/usage_observer_test.cc DEPS synod::api)
+synod_test(move_conflict_detector_test SOURCES call/move_conflict_detector_test.cc DEPS synod::api)
 synod_test(history_calls_test SOURCES store/history_calls_test.cc
   DEPS synod::api synod::memory_engine)
 synod_test(load_service_test SOURCES store/load_report_test.cc store/load_service_test.cc

@@ -2,9 +2,11 @@
 // (protos/synod/sharding/v1/shard.proto). A use of the range is a conflict if it also covers keys
 // that would stay in this shard, or if no balancer would route it to the destination.
 //
+// The detector is active only while a move between shards is being checked.
+//
 // Thread safety: thread-safe.
-#ifndef SYNOD_SERVICES_API_TELEMETRY_USAGE_OBSERVER_H_
-#define SYNOD_SERVICES_API_TELEMETRY_USAGE_OBSERVER_H_
+#ifndef SYNOD_SERVICES_API_CALL_MOVE_CONFLICT_DETECTOR_H_
+#define SYNOD_SERVICES_API_CALL_MOVE_CONFLICT_DETECTOR_H_
 
 #include <atomic>
 #include <cstdint>
@@ -25,7 +27,7 @@
 
 namespace synod::api {
 
-class UsageObserver {
+class MoveConflictDetector {
   class Observation;
 
  public:
@@ -33,7 +35,7 @@ class UsageObserver {
   static constexpr size_t kMaxConflicts = 100;  // Per observation. Further ones are only counted.
   static constexpr absl::Duration kIdleTimeout = absl::Seconds(10);
 
-  // Refers to the data of a call. See AdmittedCall::usage_caller().
+  // Refers to the data of a call. See AdmittedCall::DescribeCaller().
   struct Caller {
     etcd::Method method;
     absl::string_view host;
@@ -61,23 +63,23 @@ class UsageObserver {
   };
 
   // While this object exists, `report` is called at the start of each observation. It runs on any
-  // thread under the observer's lock, so it must not block or use the observer. It may pass the
+  // thread under the detector's lock, so it must not block or use the detector. It may pass the
   // scan to another thread.
   class Source {
    public:
     using Report = std::function<void(const std::shared_ptr<Scan>&)>;
 
-    Source(UsageObserver* observer, Report report);
+    Source(MoveConflictDetector* detector, Report report);
     Source(const Source&) = delete;
     Source& operator=(const Source&) = delete;
     ~Source();
 
    private:
-    UsageObserver& observer_;
+    MoveConflictDetector& detector_;
     std::list<Report>::iterator position_;
   };
 
-  explicit UsageObserver(std::function<MonotonicTime()> now) : now_(std::move(now)) {}
+  explicit MoveConflictDetector(std::function<MonotonicTime()> now) : now_(std::move(now)) {}
 
   // Returns false if Record() would do nothing.
   bool is_active() const { return is_active_.load(std::memory_order_relaxed); }
@@ -114,4 +116,4 @@ class UsageObserver {
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_TELEMETRY_USAGE_OBSERVER_H_
+#endif  // SYNOD_SERVICES_API_CALL_MOVE_CONFLICT_DETECTOR_H_

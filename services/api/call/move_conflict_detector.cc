@@ -1,4 +1,4 @@
-#include "services/api/telemetry/usage_observer.h"
+#include "services/api/call/move_conflict_detector.h"
 
 #include <algorithm>
 #include <string>
@@ -19,7 +19,7 @@ std::string ToConflictField(absl::string_view bytes) {
 }
 
 // Any client can claim to be a proxy, so the address of the connection is always included.
-std::string ConflictAddress(const UsageObserver::Caller& caller) {
+std::string ConflictAddress(const MoveConflictDetector::Caller& caller) {
   const std::string client = ProxiedAddress(caller.forwarded_client);
   return absl::StrCat(client, client.empty() ? "" : " via ", caller.host);
 }
@@ -43,7 +43,7 @@ void AppendUsedKeys(const Request& request, std::vector<kv::KeyRange>& ranges) {
 
 }  // namespace
 
-class UsageObserver::Observation {
+class MoveConflictDetector::Observation {
  public:
   Observation(const shardpb::ObserveRequest& request, const shardpb::ShardState& state)
       : moving_keys_{request.prefix(), etcd::PrefixEnd(request.prefix())},
@@ -118,56 +118,58 @@ class UsageObserver::Observation {
   std::map<ConflictId, shardpb::Conflict> conflicts_ ABSL_GUARDED_BY(mutex_);
 };
 
-UsageObserver::Scan::~Scan() {
+MoveConflictDetector::Scan::~Scan() {
   done_(observation_->ToResponse());
 }
 
-void UsageObserver::Scan::Record(const Caller& caller, kv::KeyRange keys) {
+void MoveConflictDetector::Scan::Record(const Caller& caller, kv::KeyRange keys) {
   observation_->Record(caller, {keys}, /*can_be_gathered=*/false);
 }
 
-void UsageObserver::Scan::RecordTogether(const Caller& caller,
-                                         absl::Span<const kv::KeyRange> ranges) {
+void MoveConflictDetector::Scan::RecordTogether(const Caller& caller,
+                                                absl::Span<const kv::KeyRange> ranges) {
   observation_->Record(caller, ranges, /*can_be_gathered=*/false);
 }
 
-UsageObserver::Source::Source(UsageObserver* observer, Report report) : observer_(*observer) {
-  absl::MutexLock lock(&observer_.mutex_);
-  position_ = observer_.sources_.insert(observer_.sources_.end(), std::move(report));
+MoveConflictDetector::Source::Source(MoveConflictDetector* detector, Report report)
+    : detector_(*detector) {
+  absl::MutexLock lock(&detector_.mutex_);
+  position_ = detector_.sources_.insert(detector_.sources_.end(), std::move(report));
 }
 
-UsageObserver::Source::~Source() {
-  absl::MutexLock lock(&observer_.mutex_);
-  observer_.sources_.erase(position_);
+MoveConflictDetector::Source::~Source() {
+  absl::MutexLock lock(&detector_.mutex_);
+  detector_.sources_.erase(position_);
 }
 
-void UsageObserver::Record(const Caller& caller, kv::KeyRange keys) {
+void MoveConflictDetector::Record(const Caller& caller, kv::KeyRange keys) {
   RecordUse(caller, {keys}, /*can_be_gathered=*/false);
 }
 
-void UsageObserver::Record(const Caller& caller, const kv::RangeRequest& range) {
+void MoveConflictDetector::Record(const Caller& caller, const kv::RangeRequest& range) {
   RecordUse(caller, {kv::KeyRange{range.key, range.range_end}},
             range.sort_target == kv::SortTarget::kKey);
 }
 
-void UsageObserver::Record(const Caller& caller, const kv::TxnRequest& txn) {
+void MoveConflictDetector::Record(const Caller& caller, const kv::TxnRequest& txn) {
   std::vector<kv::KeyRange> ranges;
   AppendUsedKeys(txn, ranges);
   RecordUse(caller, ranges, /*can_be_gathered=*/false);
 }
 
-void UsageObserver::Record(const Caller& caller, const kv::Request& request) {
+void MoveConflictDetector::Record(const Caller& caller, const kv::Request& request) {
   std::vector<kv::KeyRange> ranges;
   std::visit([&](const auto& alternative) { AppendUsedKeys(alternative, ranges); }, request);
   RecordUse(caller, ranges, /*can_be_gathered=*/false);
 }
 
-void UsageObserver::RecordTogether(const Caller& caller, absl::Span<const kv::KeyRange> ranges) {
+void MoveConflictDetector::RecordTogether(const Caller& caller,
+                                          absl::Span<const kv::KeyRange> ranges) {
   RecordUse(caller, ranges, /*can_be_gathered=*/false);
 }
 
-void UsageObserver::RecordUse(const Caller& caller, absl::Span<const kv::KeyRange> ranges,
-                              bool can_be_gathered) {
+void MoveConflictDetector::RecordUse(const Caller& caller, absl::Span<const kv::KeyRange> ranges,
+                                     bool can_be_gathered) {
   absl::InlinedVector<std::shared_ptr<Observation>, kMaxObservations> running;
   {
     absl::MutexLock lock(&mutex_);
@@ -177,9 +179,9 @@ void UsageObserver::RecordUse(const Caller& caller, absl::Span<const kv::KeyRang
   for (const auto& observation : running) observation->Record(caller, ranges, can_be_gathered);
 }
 
-void UsageObserver::Observe(const shardpb::ObserveRequest& request,
-                            const shardpb::ShardState& state,
-                            cluster::ShardCallback<shardpb::Response> done) {
+void MoveConflictDetector::Observe(const shardpb::ObserveRequest& request,
+                                   const shardpb::ShardState& state,
+                                   cluster::ShardCallback<shardpb::Response> done) {
   std::shared_ptr<Scan> scan;  // Declared first, so that it responds without the lock.
   absl::ReleasableMutexLock lock(&mutex_);
   RemoveExpired();
@@ -199,7 +201,7 @@ void UsageObserver::Observe(const shardpb::ObserveRequest& request,
   for (const Source::Report& report : sources_) report(scan);
 }
 
-void UsageObserver::RemoveExpired() {
+void MoveConflictDetector::RemoveExpired() {
   std::erase_if(observations_,
                 [now = now_()](const auto& item) { return item.second.expiry <= now; });
   if (observations_.empty()) is_active_ = false;
