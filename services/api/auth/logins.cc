@@ -44,8 +44,8 @@ PrincipalResult Logins::Authenticate(absl::string_view token, const kv::AuthStor
   return {.response = std::move(claims->principal)};
 }
 
-bool Logins::ConsultOtherShards(absl::string_view token, const kv::AuthStore& auth_store,
-                                std::function<void()> done) const {
+bool Logins::TryStartShardLookup(absl::string_view token, const kv::AuthStore& auth_store,
+                                 std::function<void()> done) const {
   if (token.empty() || !tokens_.has_simple_tokens()) return false;
   if (!tokens_.HasKey(auth_store)) {
     shared_->LookUpTokenKey(std::move(done));

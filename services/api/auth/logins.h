@@ -42,8 +42,8 @@ class Logins {
 
   // Fetches from other shards what this shard may lack to accept `token`. Returns false, and does
   // not run `done`, if they cannot make the token valid. `done` runs on any thread.
-  bool ConsultOtherShards(absl::string_view token, const kv::AuthStore& auth_store,
-                          std::function<void()> done) const;
+  bool TryStartShardLookup(absl::string_view token, const kv::AuthStore& auth_store,
+                           std::function<void()> done) const;
   SharedLogins& shared() const { return *shared_; }
 
  private:

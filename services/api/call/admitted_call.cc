@@ -267,8 +267,8 @@ void AdmittedCall::ConsultOtherShards(MonotonicTime deadline, bool has_looked_up
       });
     };
     if (!has_looked_up_token &&
-        environment().logins.ConsultOtherShards(authorizer_.credentials().BareToken(), auth_store,
-                                                [this, read_again] { PostToLoop(read_again); })) {
+        environment().logins.TryStartShardLookup(authorizer_.credentials().BareToken(), auth_store,
+                                                 [this, read_again] { PostToLoop(read_again); })) {
       return;
     }
   } else if (method_ == Method::kWatch && IsBehindClient(*view)) {

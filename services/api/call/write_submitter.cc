@@ -87,7 +87,7 @@ void WriteSubmitter::RunFrom(Stage first) {
   // The next two stages attach sharding and repair. They precede the scheduler, so that waiting for
   // another shard or for a good copy does not delay other writes.
   if (enter(Stage::kConsultShards) && call_.is_sharded() && !ConsultShards()) return;
-  if (enter(Stage::kCheckReadable) && !CheckReadable()) return;
+  if (enter(Stage::kCheckForDamage) && !CheckForDamage()) return;
   if (enter(Stage::kEstimateCost) && !EstimateCost()) return;
   if (enter(Stage::kAwaitTurn) && !AwaitTurn()) return;
   if (enter(Stage::kPropose)) Propose();
@@ -164,7 +164,7 @@ bool WriteSubmitter::ConsultShards() {
 }
 
 // A chosen command that needs unreadable data stops the applier, so such a write must fail here.
-bool WriteSubmitter::CheckReadable() {
+bool WriteSubmitter::CheckForDamage() {
   header_.value_checks.reset();
   if (call_.backend().may_be_damaged())
     return Prepare(&WriteSubmitter::ProbeAndCheckValues, ReadKind::kRange);

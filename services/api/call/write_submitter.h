@@ -87,7 +87,7 @@ class WriteSubmitter {
     kAdmit,
     kCheckKeySize,
     kConsultShards,
-    kCheckReadable,
+    kCheckForDamage,
     kEstimateCost,
     kAwaitTurn,
     kPropose,
@@ -107,7 +107,7 @@ class WriteSubmitter {
   bool Admit();
   bool CheckKeySize();
   bool ConsultShards();
-  bool CheckReadable();
+  bool CheckForDamage();
   bool EstimateCost();
   bool AwaitTurn();
   void Propose();

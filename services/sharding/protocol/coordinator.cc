@@ -213,13 +213,14 @@ void Coordinator::AdvancePurge(const ShardMap& map, const Range& range) {
       Change(map, std::bind_front(StartPurge, range.prefix()));
   } else if (range.phase() == Range::PURGING || range.phase() == Range::DISCARDING) {
     // Only a discarded range is erased in its owner too.
-    const bool is_owner_done = range.phase() == Range::PURGING || Purge(map, range.owner(), range);
-    if (is_owner_done && (range.other().empty() || Purge(map, range.other(), range)))
+    const bool is_owner_done =
+        range.phase() == Range::PURGING || EnsurePurged(map, range.owner(), range);
+    if (is_owner_done && (range.other().empty() || EnsurePurged(map, range.other(), range)))
       Change(map, std::bind_front(FinishPurge, range.prefix()));
   }
 }
 
-bool Coordinator::Purge(const ShardMap& map, const std::string& name, const Range& range) {
+bool Coordinator::EnsurePurged(const ShardMap& map, const std::string& name, const Range& range) {
   ShardWork& work = work_[etcd::FindShard(map, name)->uuid()];
   if (work.purged[range.prefix()] == range.phase_version()) return true;
   if (work.is_purging || StatusInPhase(map, name, range) == nullptr) return false;

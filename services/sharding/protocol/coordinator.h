@@ -74,7 +74,8 @@ class Coordinator : public std::enable_shared_from_this<Coordinator> {
 
   void AdvancePurge(const shardpb::ShardMap& map, const shardpb::Range& range);
   // Returns true if the shard has erased its copy of `range`. Otherwise continues to erase it.
-  bool Purge(const shardpb::ShardMap& map, const std::string& name, const shardpb::Range& range);
+  bool EnsurePurged(const shardpb::ShardMap& map, const std::string& name,
+                    const shardpb::Range& range);
 
   // Proposes the successor of `map`, unless another change is pending. Dropping a change is safe,
   // because a later Advance() derives it again if it is still needed.
