@@ -57,9 +57,9 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   const Authorizer& authorizer() const { return authorizer_; }
   // Describes this call to the MoveConflictDetector. The result must not outlive the call.
   MoveConflictDetector::Caller DescribeCaller() const;
-  // Returns the revision of the response that this call replays, or 0 if it is not a replay.
-  kv::Revision replayed_revision() const {
-    return replayed_origin_ ? replayed_origin_->revision : 0;
+  // Returns the revision of the response that this call replays, or nullopt if it is not a replay.
+  std::optional<kv::Revision> replayed_revision() const {
+    return replayed_origin_ ? std::optional(replayed_origin_->revision) : std::nullopt;
   }
   // These two methods describe this member's cluster as of the call's admission.
   bool is_sharded() const { return is_sharded_; }
@@ -76,6 +76,8 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   void FillHeader(kv::Revision revision, etcdserverpb::ResponseHeader* header) const;
   // Lets a balancer continue the response on another member. Must precede the first message.
   void AnnounceOrigin(const etcdserverpb::ResponseHeader& header);
+  // Returns whether the request has the metadata entry `name`, even with an empty value.
+  bool HasMetadata(absl::string_view name) const { return Metadata(name).data() != nullptr; }
   using GrpcCall::cancelled;
   using GrpcCall::connection;
   using GrpcCall::Metadata;

@@ -56,10 +56,12 @@ CallEnvironment::CallEnvironment(ClientServerOptions server_options, cluster::Ba
 // If a proxy forwarded the request, the certificate identifies the proxy rather than the client.
 std::string CallEnvironment::CertificateName(const GrpcCallArgs& args) const {
   if (!options.cert_common_name_auth) return "";
-  if (args.headers.Get("grpcgateway-accept").data() != nullptr) return "";
+  const bool is_from_gateway = args.headers.Get("grpcgateway-accept").data() != nullptr;
+  if (is_from_gateway) return "";
   std::string peer_name =
       (args.session != nullptr ? args.session : &args.connection->session())->PeerName();
-  if (args.headers.Get(etcd::kForwardedKey).data() == nullptr) return peer_name;
+  const bool is_forwarded = args.headers.Get(etcd::kForwardedKey).data() != nullptr;
+  if (!is_forwarded) return peer_name;
   const bool is_trusted_balancer =
       !peer_name.empty() && absl::c_linear_search(options.trusted_balancer_names, peer_name);
   return is_trusted_balancer ? PercentDecode(args.headers.Get(etcd::kForwardedNameKey)) : "";

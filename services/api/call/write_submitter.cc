@@ -50,8 +50,10 @@ bool HasRangeDelete(const RequestOrOperation& request) {
 }  // namespace
 
 absl::Status WriteSubmitter::ParseMetadata() {
-  if (const absl::string_view text = call_.Metadata(etcd::kSessionKey); text.data() != nullptr) {
-    header_.session = etcd::ParseSessionWrite(text);
+  const absl::string_view session = call_.Metadata(etcd::kSessionKey);
+  const bool has_session = session.data() != nullptr;
+  if (has_session) {
+    header_.session = etcd::ParseSessionWrite(session);
     if (!header_.session)
       return absl::InvalidArgumentError("synod: malformed synod-session metadata");
   }
@@ -61,7 +63,8 @@ absl::Status WriteSubmitter::ParseMetadata() {
                                                    request_id.size(), " bytes, limit ",
                                                    kMaxRequestIdBytes, ")"));
   }
-  if (request_id.data() != nullptr && !kv::ParseRequestId(request_id).has_value()) {
+  const bool has_request_id = request_id.data() != nullptr;
+  if (has_request_id && !kv::ParseRequestId(request_id).has_value()) {
     return absl::InvalidArgumentError(absl::StrCat(
         "synod: invalid synod-request-id '", request_id,
         "'; must be REVISION/TEXT, where REVISION is a store revision observed before the first "

@@ -237,7 +237,7 @@ watch::WatchRequest WatchForDeletion(std::string key, kv::Revision start_revisio
 void CandidateCall::Enqueue(const std::string& name, int64_t lease,
                             std::optional<std::string> value) {
   candidates_.emplace(name);
-  if (Metadata(etcd::kRequestIdKey).data() != nullptr) {
+  if (HasMetadata(etcd::kRequestIdKey)) {
     return Fail(absl::InvalidArgumentError(
         "synod: Lock and Campaign do not support synod-request-id; retry with the same lease"));
   }

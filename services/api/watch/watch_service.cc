@@ -241,7 +241,7 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest req
       principal.has_value() ? AuthorizeWatch(*view, *principal, request.key, request.range_end)
                             : ToStatus(errors::kInvalidAuthToken);
   if (!rejection.ok()) return caught_up && reject(FormatAsGoRpcError(rejection));
-  request.replayed_revision = std::min(stream.replayed_revision(), current_revision);
+  request.replayed_revision = std::min(stream.replayed_revision().value_or(0), current_revision);
   request.keeps_id = stream.is_multiplexed();
   if (MoveConflictDetector& detector = stream.environment().move_conflict_detector;
       detector.is_active())

@@ -71,7 +71,7 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   bool needs_leader() const { return Metadata(etcd::kHasLeaderKey) == "true"; }
 
   // Returns whether a balancer may resume the stream on another node (see etcd::kResumeWatchKey).
-  bool is_resumable() const { return Metadata(etcd::kResumeWatchKey).data() != nullptr; }
+  bool is_resumable() const { return HasMetadata(etcd::kResumeWatchKey); }
   // Returns whether a balancer assigns the watch IDs (see common/etcd/watch_redirect.h).
   bool is_multiplexed() const;
 

@@ -83,13 +83,13 @@ class Gatherer final : public api::ShardedCalls::Task {
 
   kv::Revision requested_revision() const {
     if (range_.revision > 0) return range_.revision;
-    return call_.replayed_revision() > 0 ? call_.replayed_revision() : ShardScan::kAligned;
+    return call_.replayed_revision().value_or(ShardScan::kAligned);
   }
 
   // As in etcd, a read of a past revision reports the current revision in its header.
   kv::Revision HeaderRevision() const {
     if (range_.revision <= 0) return scan_.revision();
-    if (call_.replayed_revision() > 0) return call_.replayed_revision();
+    if (call_.replayed_revision().has_value()) return *call_.replayed_revision();
     return std::max(scan_.revision(), call_.backend().View()->revision());
   }
 

@@ -8,9 +8,9 @@
 namespace synod::sharding {
 
 absl::StatusOr<PlacedRead> PlaceRead(const kv::ReadView& view, const kv::RangeRequest& range,
-                                     kv::Revision replayed_revision) {
+                                     std::optional<kv::Revision> replayed_revision) {
   const shardpb::ShardState& state = *view.shard_state();
-  const kv::Revision revision = range.revision > 0 ? range.revision : replayed_revision;
+  const kv::Revision revision = range.revision > 0 ? range.revision : replayed_revision.value_or(0);
   const kv::Placement placement = kv::Locate(state, {range.key, range.range_end}, revision);
   if (placement.is_local()) return PlacedRead{placement.max_revision};
   // This shard may lack the revision only because some of the keys moved here later. Their previous
@@ -28,9 +28,9 @@ absl::StatusOr<PlacedRead> PlaceRead(const kv::ReadView& view, const kv::RangeRe
 }
 
 absl::StatusOr<PlacedRead> PlaceRead(const kv::ReadView& view, const kv::TxnRequest& txn,
-                                     kv::Revision replayed_revision) {
+                                     std::optional<kv::Revision> replayed_revision) {
   const shardpb::ShardState& state = *view.shard_state();
-  if (replayed_revision == 0) {
+  if (!replayed_revision.has_value()) {
     const kv::Placement placement = kv::Locate(state, txn);
     RETURN_IF_ERROR(api::PlacementError(placement));
     return PlacedRead{placement.max_revision};
@@ -40,9 +40,9 @@ absl::StatusOr<PlacedRead> PlaceRead(const kv::ReadView& view, const kv::TxnRequ
   for (const auto& [type, span] : access.keys) {
     const std::string range_end = span.upper.empty() ? std::string(1, '\0') : span.upper;
     RETURN_IF_ERROR(
-        api::PlacementError(kv::Locate(state, {span.lower, range_end}, replayed_revision)));
+        api::PlacementError(kv::Locate(state, {span.lower, range_end}, *replayed_revision)));
   }
-  return PlacedRead{replayed_revision};
+  return PlacedRead{*replayed_revision};
 }
 
 }  // namespace synod::sharding

@@ -7,6 +7,8 @@
 #ifndef SYNOD_SERVICES_SHARDING_CALLS_READ_PLACEMENT_H_
 #define SYNOD_SERVICES_SHARDING_CALLS_READ_PLACEMENT_H_
 
+#include <optional>
+
 #include "absl/status/statusor.h"
 #include "services/store/kv/read_view.h"
 
@@ -20,9 +22,9 @@ struct PlacedRead {
 // These functions return an error from wire/placement_error.h unless this shard serves the read.
 // `replayed_revision` is as in AdmittedCall. Precondition: view.shard_state() is not null.
 absl::StatusOr<PlacedRead> PlaceRead(const kv::ReadView& view, const kv::RangeRequest& range,
-                                     kv::Revision replayed_revision);
+                                     std::optional<kv::Revision> replayed_revision);
 absl::StatusOr<PlacedRead> PlaceRead(const kv::ReadView& view, const kv::TxnRequest& txn,
-                                     kv::Revision replayed_revision);
+                                     std::optional<kv::Revision> replayed_revision);
 
 }  // namespace synod::sharding
 

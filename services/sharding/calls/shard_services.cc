@@ -76,7 +76,8 @@ class ShardPeerCall final : public GrpcCall {
   size_t MaxDecodingOverhead() const override { return 2 * max_message_bytes(); }
 
   void OnStart() override {
-    if (Metadata(etcd::kForwardedKey).data() != nullptr) {
+    const bool is_forwarded = Metadata(etcd::kForwardedKey).data() != nullptr;
+    if (is_forwarded) {
       return AbortWithStatus(absl::UnimplementedError(
           "synod: shards cannot be called through a balancer; use the client URLs of the members"));
     }
