@@ -51,7 +51,9 @@ void RevocationMonitor::Poll() {
   SchedulePoll();
   const std::shared_ptr<const kv::ReadView> view = backend_.View();
   const AuthVersion version = VersionOf(view->auth());
-  if (std::exchange(checked_auth_version_, version) == version || !version.enabled) return;
+  if (version == checked_auth_version_) return;
+  checked_auth_version_ = version;
+  if (!version.enabled) return;
   // Iterate over a copy, because ending a call may remove entries from `calls_`.
   for (Call* call : std::vector<Call*>(calls_.begin(), calls_.end())) {
     if (calls_.contains(call)) call->CheckCredentials(view->auth());

@@ -79,7 +79,8 @@ kv::ReadResult<bool> Logins::Extend(const std::string& user, int64_t signed_expi
                                     int64_t now) const {
   {
     absl::MutexLock lock(&mutex_);
-    if (std::exchange(current_second_, now) != now) accepted_.clear();
+    if (now != current_second_) accepted_.clear();
+    current_second_ = now;
     if (accepted_.contains(std::pair(user, signed_expiry))) return {.response = true};
   }
   const auto [error, expiry] = kv::FindLoginExpiry(*backend_.View(), user, signed_expiry);

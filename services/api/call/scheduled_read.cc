@@ -147,7 +147,8 @@ void ScheduledRead::ReauthorizeAfterLinearizableRead(const absl::Status& denial)
 }
 
 bool ScheduledRead::RestartAfterAlignment() {
-  if (!call_.is_sharded() || std::exchange(awaited_alignment_, true)) return false;
+  if (!call_.is_sharded() || awaited_alignment_) return false;
+  awaited_alignment_ = true;
   AwaitAlignment(call_, deadline_.value(),
                  [this](group::Failure failure) { ResumeAfterWait(failure); });
   return true;

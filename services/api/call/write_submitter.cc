@@ -218,11 +218,13 @@ bool WriteSubmitter::EstimateCost() {
   header_.allowance = 0;
   const auto* revocation = std::get_if<kv::LeaseRevokeRequest>(&*request_);
   if (revocation == nullptr || write_.is_unbounded) return true;
-  // The count is only an optimization, so the write continues if the pool is full.
-  return !call_.environment().range_read_pool.Post(call_.client(), [this, lease = revocation->id] {
+  const auto count_and_resume = [this, lease = revocation->id] {
     CountLeaseKeys(lease);
     Resume();
-  });
+  };
+  const bool is_queued = call_.environment().range_read_pool.Post(call_.client(), count_and_resume);
+  // Continue without the count if the pool is full, because the count is only an optimization.
+  return !is_queued;
 }
 
 void WriteSubmitter::RejectForDeadKeys() {

@@ -143,7 +143,8 @@ kv::ReadResult<std::string> KvResponse::NextPiece(const kv::ReadView& view, bool
     Segment& segment = segments_.front();
     piece += std::exchange(segment.bytes, {});
     if (segment.cursor.remaining_pairs == 0) continue;
-    if (piece.size() >= kResponsePieceBytes || std::exchange(has_read, true)) break;
+    if (piece.size() >= kResponsePieceBytes || has_read) break;
+    has_read = true;
     piece.reserve(kResponsePieceBytes + max_pair_bytes_ + kSpareBytes);
     segment.cursor.has_changed_view = !is_original_view;
     const kv::Error error = view.ContinueRange(segment.cursor, [&](const kv::KeyValueView& pair) {

@@ -306,7 +306,8 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   // disabled, because that state may be stale. A single read covers all waiting renewals.
   void StartLinearizableRead() {
     const uint64_t end_sequence = front_sequence_ + renewals_.size();
-    if (next_unchecked_sequence_ == end_sequence || std::exchange(read_in_progress_, true)) return;
+    if (next_unchecked_sequence_ == end_sequence || read_in_progress_) return;
+    read_in_progress_ = true;
     read_gate().Await(client(), RenewalDeadline(),
                       [this, end_sequence](group::Failure read_result) {
                         ProcessRenewalsBefore(end_sequence, read_result);
@@ -438,9 +439,9 @@ class LeaseKeepAliveCall final : public AdmittedCall {
 
   void FinishIfDone() {
     if (paused()) return;  // The call is still awaiting admission.
-    if (final_status_.has_value() && outstanding_renewal_count_ == 0 &&
-        !std::exchange(finished_, true))
-      Finish(*final_status_);
+    if (finished_ || !final_status_.has_value() || outstanding_renewal_count_ != 0) return;
+    finished_ = true;
+    Finish(*final_status_);
   }
 
   MemoryShare memory_reservation_;

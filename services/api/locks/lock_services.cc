@@ -286,7 +286,8 @@ kv::TxnRequest CandidateCall::BuildEnqueueTxn() {
   key_ = candidates_->KeyForLease(lease_);
   writer().ExchangeSession(session_);
   const bool has_value = value_.has_value();
-  kv::PutRequest put{.key = key_, .value = std::exchange(value_, {}).value_or(""), .lease = lease_};
+  kv::PutRequest put{.key = key_, .value = std::move(value_).value_or(""), .lease = lease_};
+  value_.reset();
   kv::TxnRequest txn = TxnIfCreatedAt(0, key_, put);
   txn.failure.emplace_back(kv::RangeRequest{.key = key_, .keys_only = true});
   // If the key already exists, overwrite it. An earlier Lock or Campaign call may still be using
@@ -392,9 +393,9 @@ void CandidateCall::Fail(const absl::Status& status) {
   }
   // The withdrawal failed. Retry only if the client is no longer waiting for a response.
   const bool is_server_stopping = rpc::OutcomeOf(status).reason == rpc::Reason::kStopping;
-  if (is_server_stopping || !cancelled() || ++withdraw_attempts_ >= kMaxWithdrawAttempts) {
-    return WaitingCall::Fail(*failure_);
-  }
+  if (is_server_stopping || !cancelled()) return WaitingCall::Fail(*failure_);
+  ++withdraw_attempts_;
+  if (withdraw_attempts_ >= kMaxWithdrawAttempts) return WaitingCall::Fail(*failure_);
   PostToLoop([this] { loop().AddTimer(kWithdrawRetryInterval, [this] { Withdraw(); }); });
 }
 

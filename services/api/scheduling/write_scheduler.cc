@@ -166,8 +166,8 @@ void WriteQueue::Finish(const Write& write, const kv::Result& result, MonotonicT
   account.paused_until = std::max(account.paused_until, now - kMaxBurstCredit);
   if (result.apply_time > absl::ZeroDuration()) {
     const std::pair writers(write.client.groups().back(), result.remote_commands);
-    if (std::exchange(last_writers_, writers).value_or(writers) != writers)
-      contended_until_ = now + kContentionMemory;
+    if (last_writers_ && *last_writers_ != writers) contended_until_ = now + kContentionMemory;
+    last_writers_ = writers;
     if (now < contended_until_) {
       const int64_t charge =
           std::min(absl::ToInt64Nanoseconds(result.apply_time),

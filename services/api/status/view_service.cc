@@ -118,8 +118,8 @@ const wire::View& ViewService::SelectView(const Views& views, const Stream& stre
   if (views.starting) return views.restricted;
   const kv::AuthStore& auth_store = views.state->auth();
   if (!auth_store.enabled()) return views.full;
-  if (std::exchange(stream_state.checked_auth_version, VersionOf(auth_store)) !=
-      VersionOf(auth_store)) {
+  if (stream_state.checked_auth_version != VersionOf(auth_store)) {
+    stream_state.checked_auth_version = VersionOf(auth_store);
     const auto [error, caller] = ResolvePrincipal(credentials, environment_.logins, auth_store);
     if (error != kv::Error::kNone) stream_state.checked_auth_version.reset();
     stream_state.authenticated = caller.has_value() && !caller->user.empty();

@@ -124,7 +124,8 @@ void StoreCall::Align(std::vector<std::string> shards, std::function<void(kv::Re
 }
 
 void StoreCall::Restart() {
-  if (++restart_count_ * kStoreCallRestartDelay > options().request_timeout ||
+  ++restart_count_;
+  if (restart_count_ * kStoreCallRestartDelay > options().request_timeout ||
       backend().Now() + 2 * kStoreCallRestartDelay >= deadline().client_deadline()) {
     return Fail(OtherShardError(absl::UnavailableError(
         "synod: timed out waiting for a range to finish moving; see `synodctl shard list`")));

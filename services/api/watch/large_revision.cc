@@ -35,7 +35,8 @@ kv::ReadResult<std::string> LargeRevision::NextPiece(const kv::ReadView& view) {
   }
   const bool is_at_end = cursor_.position.revision > revision() && next_event_.empty();
   if (is_filling_fragment() && !is_at_end && !IsPieceFull()) return {kv::Error::kNone, {}};
-  std::string events = std::exchange(events_, std::exchange(next_event_, {}));
+  std::string events = std::move(events_);
+  events_ = std::exchange(next_event_, {});
   if (is_sized_) {
     const size_t bytes = sent_bytes_ + events.size();
     if (bytes > event_bytes_ || (is_at_end && bytes < event_bytes_))
@@ -67,9 +68,9 @@ std::string LargeRevision::Frame(std::string events) {
 
 LargeRevision::Interest LargeRevision::InterestIn(kv::Revision change_revision,
                                                   absl::string_view key, bool is_delete) {
-  if (change_revision > revision() || IsPieceFull() || ++change_count_ > kMaxChangesPerPiece) {
-    return Interest::kStop;
-  }
+  if (change_revision > revision() || IsPieceFull()) return Interest::kStop;
+  ++change_count_;
+  if (change_count_ > kMaxChangesPerPiece) return Interest::kStop;
   const bool is_watched = key >= keys_.lower && (keys_.upper.empty() || key < keys_.upper);
   if (!is_watched || !request_.Includes(is_delete)) return Interest::kNone;
   return request_.prev_kv ? Interest::kChangeWithPrevKv : Interest::kChange;

@@ -352,7 +352,9 @@ void WatchService::CancelLargeRevision(WatchStream& stream, const LargeRevision&
 void WatchService::RecheckPermissions(const kv::ReadView& view) {
   const kv::AuthStore& auth_store = view.auth();
   const AuthVersion version = VersionOf(auth_store);
-  if (std::exchange(checked_auth_version_, version) == version || !auth_store.enabled()) return;
+  if (version == checked_auth_version_) return;
+  checked_auth_version_ = version;
+  if (!auth_store.enabled()) return;
   for (auto next = streams_.begin(); next != streams_.end();) {
     const StreamState& state = (next++)->second;
     if (!state.creator.user.empty() && !HasCurrentCredentials(state.creator, auth_store)) {

@@ -336,7 +336,8 @@ bool WatchStream::PauseIfFull() {
 
 bool WatchStream::CheckAndClearOutOfMemory() {
   absl::MutexLock lock(&mutex_);
-  return !sending_ && std::exchange(backpressured_, false);
+  if (sending_) return false;
+  return std::exchange(backpressured_, false);
 }
 
 void WatchStream::OnProgress(const watch::Watcher* watcher, kv::Revision revision) {

@@ -189,9 +189,9 @@ class Gatherer final : public api::ShardedCalls::Task {
   void SendPiece() {
     const auto send = [this] {
       piece_permit_.Resize(0);
-      if (!std::exchange(has_sent_, true) &&
-          (is_stream() || piece_.size() >= api::kMinReplayableBytes))
-        call_.AnnounceOrigin(head_.header());
+      const bool is_replayable = is_stream() || piece_.size() >= api::kMinReplayableBytes;
+      if (!has_sent_ && is_replayable) call_.AnnounceOrigin(head_.header());
+      has_sent_ = true;
       call_.set_mid_message(!is_stream() && !has_all_pairs());
       if (!has_all_pairs()) return call_.SendChunk(std::exchange(piece_, {}));
       scan_.ReleasePins();

@@ -101,7 +101,8 @@ void Coordinator::AdvanceMove(const ShardMap& map) {
   // longer.
   const int doublings = std::min(map.move().failures(), map.move().force() ? kMaxMoveRetries : 1);
   const absl::Duration max_freeze = local_.options.max_freeze * (1 << doublings);
-  if (std::exchange(phase_version_, range->phase_version()) != range->phase_version()) {
+  if (phase_version_ != range->phase_version()) {
+    phase_version_ = range->phase_version();
     phase_start_ = local_.Now();
     local_.tasks.RunAfter(max_freeze, deps_.wake);
   }
@@ -212,11 +213,10 @@ void Coordinator::AdvancePurge(const ShardMap& map, const Range& range) {
     if (has_compacted(range.owner()) && has_compacted(range.other()))
       Change(map, std::bind_front(StartPurge, range.prefix()));
   } else if (range.phase() == Range::PURGING || range.phase() == Range::DISCARDING) {
-    // Only a discarded range is erased in its owner too.
-    const bool is_owner_done =
-        range.phase() == Range::PURGING || EnsurePurged(map, range.owner(), range);
-    if (is_owner_done && (range.other().empty() || EnsurePurged(map, range.other(), range)))
-      Change(map, std::bind_front(FinishPurge, range.prefix()));
+    // Erase the other shard's copy. A discarded range is first erased in its owner too.
+    if (range.phase() == Range::DISCARDING && !EnsurePurged(map, range.owner(), range)) return;
+    if (!range.other().empty() && !EnsurePurged(map, range.other(), range)) return;
+    Change(map, std::bind_front(FinishPurge, range.prefix()));
   }
 }
 
