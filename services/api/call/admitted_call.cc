@@ -48,9 +48,9 @@ bool RequiresUser(Method method) {
 // so they serve the public methods themselves.
 bool IsRootOnly(Method method) {
   const absl::string_view path = etcd::GetMethodInfo(method).path;
+  if (absl::StartsWith(path, "/etcdserverpb.Auth/")) return !IsPublic(method);
   return method == Method::kCompact || etcd::IsStoreMethod(method) ||
-         absl::StartsWith(path, "/etcdserverpb.Lease/") ||
-         (absl::StartsWith(path, "/etcdserverpb.Auth/") && !IsPublic(method));
+         absl::StartsWith(path, "/etcdserverpb.Lease/");
 }
 
 bool DescribesOneShard(Method method) {

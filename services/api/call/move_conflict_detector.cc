@@ -67,12 +67,15 @@ class MoveConflictDetector::Observation {
       if (!destination_keys_.Covers(span)) staying = &range;
       is_local = is_local && source_keys_.Covers(span);
     }
+    if (moving == nullptr) return;
     const bool is_gathered_here = can_be_gathered && is_root_;
-    // The move cannot break a call that this shard already rejects.
-    if (moving == nullptr || (!is_local && !is_gathered_here)) return;
-    if (staying != nullptr && !can_be_gathered) {
+    // Ignore a call that this shard already rejects, because the move cannot break it.
+    if (!is_local && !is_gathered_here) return;
+    const bool will_span_shards = staying != nullptr;
+    const bool will_be_served_here = will_span_shards && is_gathered_here;
+    if (will_span_shards && !can_be_gathered) {
       Count(shardpb::Conflict::SPANS_BOUNDARY, caller, *staying);
-    } else if (!caller.is_routed && (staying == nullptr || !is_gathered_here)) {
+    } else if (!will_be_served_here && !caller.is_routed) {
       Count(shardpb::Conflict::BYPASSES_BALANCER, caller, *moving);
     }
   }

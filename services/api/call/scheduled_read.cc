@@ -159,7 +159,8 @@ void ScheduledRead::FailOrRestart(kv::Error error) {
   if (error == kv::Error::kUnreadable) return owner_.Fail(UnreadableError(lost_key_));
   const bool is_too_large = error == kv::Error::kResponseTooLarge;
   const bool was_stopped = error == kv::Error::kCancelled;
-  if (is_small() && (is_too_large || was_stopped) && !IsAbandoned()) {
+  const bool exceeds_small_limits = is_small() && (is_too_large || was_stopped);
+  if (exceeds_small_limits && !IsAbandoned()) {
     const bool needs_only_thread = kind_ == ReadKind::kShortRange || (is_on_loop() && was_stopped);
     kind_ = needs_only_thread ? ReadKind::kRange : ReadKind::kLarge;
     return RunFrom(Stage::kChooseThread);

@@ -268,8 +268,7 @@ bool WriteSubmitter::PrepareOnThisThread(Preparation preparation, ReadKind kind)
   const bool is_on_pool = kind != ReadKind::kPoint;
   const auto should_stop = [&] {
     const MonotonicTime now = call_.backend().Now();
-    // A write on behalf of this member cleans up after a client that may have disconnected.
-    const bool is_abandoned = now >= deadline_.value() || (call_.cancelled() && !header_.member);
+    const bool is_abandoned = now >= deadline_.value() || IsCancelled();
     return now >= end || (is_on_pool && is_abandoned);
   };
   const absl::Status status =
@@ -280,7 +279,7 @@ bool WriteSubmitter::PrepareOnThisThread(Preparation preparation, ReadKind kind)
   if (status.ok()) return true;
   if (!absl::IsCancelled(status)) {
     owner_.Fail(status);
-  } else if (call_.cancelled() && !header_.member) {
+  } else if (IsCancelled()) {
     owner_.Fail(ToStatus(kv::Error::kCancelled));
   } else if (kind == ReadKind::kLarge) {
     FailWith(group::Failure::kOverloaded);

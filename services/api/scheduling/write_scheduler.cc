@@ -217,11 +217,11 @@ WriteQueue::Write WriteScheduler::Describe(const kv::Request& request) const {
   RequestSize size{*backend_};
   std::visit(size, request);
   const auto* revocation = std::get_if<kv::LeaseRevokeRequest>(&request);
+  const bool is_large_revocation = revocation != nullptr && revocation->allow_large;
   return {.operations = size.operations + size.dead_keys / kDeadKeysPerOperation,
           .bytes = size.bytes,
           // Every auth change rewrites all users and roles.
-          .is_unbounded = std::holds_alternative<kv::AuthRequest>(request) ||
-                          (revocation != nullptr && revocation->allow_large) ||
+          .is_unbounded = std::holds_alternative<kv::AuthRequest>(request) || is_large_revocation ||
                           size.dead_keys > kMaxBoundedDeadKeys,
           .compared_dead_keys = size.compared_dead_keys};
 }

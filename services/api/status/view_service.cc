@@ -207,8 +207,8 @@ absl::Duration ViewService::Publish(bool send_to_all) {
   const bool startup_complete = environment_.startup_gate.is_open();
   std::optional<Views> views;
   for (auto& [key, stream_state] : streams_) {
-    if (send_to_all || stream_state.next_send_time <= now ||
-        (startup_complete && stream_state.sent_while_starting)) {
+    const bool must_announce_startup = startup_complete && stream_state.sent_while_starting;
+    if (send_to_all || stream_state.next_send_time <= now || must_announce_startup) {
       if (!views) views.emplace(environment_);
       PublishTo(*key.second, stream_state, *views);
       stream_state.next_send_time = now + EffectiveInterval(stream_state);

@@ -189,9 +189,8 @@ cluster::Sharding::Callers ShardMember::CallersOf(const shardpb::Request& reques
 void ShardMember::Serve(const cluster::ShardCredentials& credentials, shardpb::Request request,
                         MonotonicTime deadline, ShardCallback<shardpb::Response> done) {
   const Callers callers = CallersOf(request);
-  const bool is_allowed = callers == Callers::kAnyone ||
-                          (Authenticate(credentials) && (callers == Callers::kAnyShard ||
-                                                         credentials.caller == etcd::kRootShard));
+  const bool is_eligible = callers == Callers::kAnyShard || credentials.caller == etcd::kRootShard;
+  const bool is_allowed = callers == Callers::kAnyone || (Authenticate(credentials) && is_eligible);
   if (!is_allowed)
     return done(absl::UnauthenticatedError("synod: the call requires the credentials of a shard"));
   Run(std::move(done), std::bind_front(&ShardMember::Dispatch, this, std::move(request), deadline));
