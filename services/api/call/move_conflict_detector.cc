@@ -185,23 +185,30 @@ void MoveConflictDetector::RecordUse(const Caller& caller, absl::Span<const kv::
 void MoveConflictDetector::Observe(const shardpb::ObserveRequest& request,
                                    const shardpb::ShardState& state,
                                    cluster::ShardCallback<shardpb::Response> done) {
-  std::shared_ptr<Scan> scan;  // Declared first, so that it responds without the lock.
-  absl::ReleasableMutexLock lock(&mutex_);
-  RemoveExpired();
-  const bool is_new = !observations_.contains(request.id());
-  if (is_new && observations_.size() >= kMaxObservations) {
-    lock.Release();
+  std::shared_ptr<Scan> scan = TryStartScan(request, state, done);
+  if (scan == nullptr) {
     return done(absl::ResourceExhaustedError(
         absl::StrCat("synod: too many moves are being checked (limit ", kMaxObservations,
                      "); try again in ", absl::FormatDuration(kIdleTimeout))));
   }
+  scan.reset();  // Sends the response, unless a source still holds the scan.
+}
+
+std::shared_ptr<MoveConflictDetector::Scan> MoveConflictDetector::TryStartScan(
+    const shardpb::ObserveRequest& request, const shardpb::ShardState& state,
+    cluster::ShardCallback<shardpb::Response> done) {
+  absl::MutexLock lock(&mutex_);
+  RemoveExpired();
+  const bool is_new = !observations_.contains(request.id());
+  if (is_new && observations_.size() >= kMaxObservations) return nullptr;
   Entry& entry = observations_[request.id()];
   entry.expiry = now_() + kIdleTimeout;
   if (is_new) entry.observation = std::make_shared<Observation>(request, state);
-  scan = std::make_shared<Scan>(entry.observation, std::move(done));
-  if (!is_new) return;
+  auto scan = std::make_shared<Scan>(entry.observation, std::move(done));
+  if (!is_new) return scan;
   is_active_ = true;
   for (const Source::Report& report : sources_) report(scan);
+  return scan;
 }
 
 void MoveConflictDetector::RemoveExpired() {

@@ -44,8 +44,9 @@ class MoveConflictDetector {
     bool is_routed = false;  // The call comes from a balancer that follows the shard map.
   };
 
-  // Collects the watchers and waiters that are open when an observation starts. Its first response
-  // is sent when the scan is destroyed.
+  // Collects the watchers and waiters that are open when an observation starts. The sources share
+  // the scan, and the last one to release it sends the response. A source that stops and drops its
+  // queued work therefore cannot leave the request without a response.
   class Scan {
    public:
     Scan(std::shared_ptr<Observation> observation, cluster::ShardCallback<shardpb::Response> done)
@@ -104,6 +105,11 @@ class MoveConflictDetector {
     MonotonicTime expiry;
   };
 
+  // Returns a scan that will run `done`, or null if too many observations are running. Only the
+  // first scan of an observation is passed to the sources.
+  std::shared_ptr<Scan> TryStartScan(const shardpb::ObserveRequest& request,
+                                     const shardpb::ShardState& state,
+                                     cluster::ShardCallback<shardpb::Response> done);
   void RecordUse(const Caller& caller, absl::Span<const kv::KeyRange> ranges, bool can_be_gathered);
   void RemoveExpired() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 

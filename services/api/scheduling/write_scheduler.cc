@@ -274,7 +274,7 @@ absl::Duration WriteScheduler::RunOnce() {
   const std::vector<WriteQueue::Waiter> ready = queue_.TakeReady(now);
   if (expired.empty() && ready.empty())
     return queue_.has_waiters() ? kWritePollInterval : kIdleAccountLifetime;
-  lock.Release();
+  lock.Release();  // A waiter may call Finish(), which takes the lock.
   for (const WriteQueue::Waiter& waiter : expired) waiter.done(std::nullopt);
   for (const WriteQueue::Waiter& waiter : ready) waiter.done(waiter.write);
   return absl::ZeroDuration();

@@ -99,6 +99,7 @@ LoadService::LoadService(const CallEnvironment* environment, StoreReads* reads)
 LoadService::~LoadService() {
   if (cluster::Sharding* const sharding = backend_.sharding())
     sharding->SetHandler(shardpb::Request::kLoad, cluster::Sharding::Callers::kRoot, nullptr);
+  // Wait for the collections in progress, because their callbacks use this object.
   absl::MutexLock lock(&mutex_);
   mutex_.Await(absl::Condition(+[](size_t* count) { return *count == 0; }, &collection_count_));
 }
@@ -107,16 +108,19 @@ void LoadService::Register(const CallRegistry& calls) {
   calls.Add<LoadCall>(Method::kLoad, &reads_, this);
 }
 
+bool LoadService::TryStartCollection() {
+  absl::MutexLock lock(&mutex_);
+  if (collection_count_ == kMaxCollections) return false;
+  ++collection_count_;
+  return true;
+}
+
 void LoadService::Collect(const storepb::LoadRequest& request, MonotonicTime deadline,
                           cluster::ShardCallback<storepb::LoadResponse> done) {
-  absl::ReleasableMutexLock lock(&mutex_);
-  if (collection_count_ == kMaxCollections) {
-    lock.Release();
+  if (!TryStartCollection()) {
     Logger::LimitReached(environment_.options.logger, Limit::kWorkQueue);
     return done(ToStatus(group::Failure::kOverloaded));
   }
-  ++collection_count_;
-  lock.Release();
 
   const auto collection = std::make_shared<Collection>();
   collection->request = request;
@@ -151,7 +155,9 @@ void LoadService::Collect(const storepb::LoadRequest& request, MonotonicTime dea
 
 void LoadService::OnPartDone(const std::shared_ptr<Collection>& collection) {
   if (--collection->pending_count > 0) return;
-  absl::MutexLock lock(&mutex_);  // Keeps the destructor waiting until Post() has returned.
+  // Hold the lock across Post(). Otherwise, the task could end the last collection, and the
+  // destructor could destroy the pool, while this thread is still inside Post().
+  absl::MutexLock lock(&mutex_);
   merge_pool_.Post([this, collection] {
     collection->done(Merge(*collection));
     absl::MutexLock task_lock(&mutex_);

@@ -33,6 +33,9 @@ class LoadService {
   struct Collection;
   static constexpr size_t kMaxCollections = 16;
 
+  // Counts a new collection. Returns false if kMaxCollections are in progress.
+  bool TryStartCollection();
+  // After the last part, merges the parts on `merge_pool_`, responds, and ends the collection.
   void OnPartDone(const std::shared_ptr<Collection>& collection);
   storepb::LoadResponse Merge(const Collection& collection) const;
 

@@ -57,10 +57,12 @@ void ShardMember::Start() {
 }
 
 void ShardMember::RejectCalls() {
-  absl::ReleasableMutexLock lock(&mutex_);
-  is_rejecting_ = true;
-  const auto calls = std::exchange(pending_calls_, {});
-  lock.Release();
+  std::map<uint64_t, StatusCallback> calls;
+  {
+    absl::MutexLock lock(&mutex_);
+    is_rejecting_ = true;
+    calls.swap(pending_calls_);
+  }
   for (const auto& [id, done] : calls) done(MemberStoppingError());
 }
 
@@ -129,6 +131,9 @@ std::optional<shardpb::Report> ShardMember::report() const {
   return report_;
 }
 
+// The check of `is_rejecting_` and the registration share one critical section, so that
+// RejectCalls() misses no call. Whoever removes a call from `pending_calls_` runs its callback. The
+// lock is released first, because the callback may start another call.
 template <class Done, class Operation>
 void ShardMember::Run(Done done, Operation operation) {
   absl::ReleasableMutexLock lock(&mutex_);

@@ -79,9 +79,10 @@ void ShardTransport::Call(const cluster::ShardTarget& target, const shardpb::Req
                             MetadataFor(target), std::move(frame), deadline,
                             std::move(count_and_finish)};
 
+  // Post the call under the lock, so that it precedes the task with which Stop() ends the loop.
   absl::ReleasableMutexLock lock(&mutex_);
   if (is_stopped_) {
-    lock.Release();
+    lock.Release();  // The callback takes the lock to count the call.
     return call.done(absl::UnavailableError(kTransportStopped));
   }
   if (!loop_) {
