@@ -53,6 +53,13 @@ bool IsRootOnly(Method method) {
          absl::StartsWith(path, "/etcdserverpb.Lease/");
 }
 
+// Returns false if admission can ignore sharding. An empty store counts as possibly sharded,
+// because a cluster is empty when it becomes a shard, and this member may not have learned of that
+// yet.
+bool MayBeSharded(const kv::ReadView& view) {
+  return view.shard_state() != nullptr || view.revision() == 1;
+}
+
 bool DescribesOneShard(Method method) {
   const absl::string_view path = etcd::GetMethodInfo(method).path;
   return absl::StartsWith(path, "/etcdserverpb.Cluster/") ||
@@ -145,9 +152,7 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
   const CallEnvironment& server = loop_environment_.server;
   if (!server.startup_gate.is_open()) return AdmitWhileStarting(read_result);
   const std::shared_ptr<const kv::ReadView> view = server.backend->View();
-  // A cluster is empty when it becomes a shard, and this member may not have learned of that yet.
-  const bool may_be_sharded = view->shard_state() != nullptr || view->revision() == 1;
-  if (may_be_sharded && !AdmitToShard(*view, read_result)) return;
+  if (MayBeSharded(*view) && !AdmitToShard(*view, read_result)) return;
   if (IsPublic(method_)) return Accept(/*anonymous=*/true);
   if (method_ == Method::kWatch && IsBehindClient(*view)) {
     if (!read_result.has_value()) return RetryAfterLinearizableRead(server.options.request_timeout);
@@ -158,22 +163,25 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
 
   authorizer_.set_continuation(TrustedContinuation(view->auth()));
   absl::StatusOr<kv::Principal> principal = authorizer_.Authenticate(view->auth());
-  if (principal.ok()) {
-    ClientId user_client_id = client();
-    user_client_id.principal = absl::HashOf(absl::string_view("user"), principal->user);
-    ChargeTo(user_client_id);
-    authorizer_.set_admitted_principal(*std::move(principal));
-    return Accept(/*anonymous=*/false);
-  }
-  if (!read_result.has_value()) return RetryAfterLinearizableRead(server.options.request_timeout);
+  if (!principal.ok()) return OnAuthenticationFailed(principal.status(), read_result);
+  ClientId user_client_id = client();
+  user_client_id.principal = absl::HashOf(absl::string_view("user"), principal->user);
+  ChargeTo(user_client_id);
+  authorizer_.set_admitted_principal(*std::move(principal));
+  Accept(/*anonymous=*/false);
+}
+
+void AdmittedCall::OnAuthenticationFailed(const absl::Status& error,
+                                          std::optional<group::Failure> read_result) {
+  if (!read_result.has_value()) return RetryAfterLinearizableRead(options().request_timeout);
   const bool is_auth_failure_final =
       *read_result == group::Failure::kNone || IsQuorumUnavailable(*read_result);
   // An audited call is recorded when it ends.
-  if (is_auth_failure_final && absl::IsUnauthenticated(principal.status()) && !IsAudited(method_)) {
-    AuditCall(*this, AuditOutcome::kDenied, principal.status());
+  if (is_auth_failure_final && absl::IsUnauthenticated(error) && !IsAudited(method_)) {
+    AuditCall(*this, AuditOutcome::kDenied, error);
   }
   if (!RequiresUser(method_)) return Accept(/*anonymous=*/true);
-  if (is_auth_failure_final) return Reject(principal.status());
+  if (is_auth_failure_final) return Reject(error);
   if (*read_result != group::Failure::kTimeoutNotApplied) return Reject(ToStatus(*read_result));
   // Report the timeout as an expired client deadline, not as a fault of this node. Otherwise, a
   // caller without valid credentials could make this member appear unhealthy.

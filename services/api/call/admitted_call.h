@@ -103,6 +103,8 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   // Admits or rejects the call, or schedules another attempt. `read_result` is nullopt on the first
   // attempt. On a retry, it is the result of the linearizable read that the call waited for.
   void TryAdmit(std::optional<group::Failure> read_result);
+  // Schedules a second attempt. If that has failed too, rejects the call unless it needs no user.
+  void OnAuthenticationFailed(const absl::Status& error, std::optional<group::Failure> read_result);
   // Records the member's place among the shards. Returns false if the call has been rejected or is
   // waiting for another attempt.
   bool AdmitToShard(const kv::ReadView& view, std::optional<group::Failure> read_result);

@@ -139,6 +139,7 @@ void LoadService::Collect(const storepb::LoadRequest& request, MonotonicTime dea
                                       OnPartDone(collection);
                                     });
   }
+  // The root also asks one member of each other shard. Without shards, the map is empty.
   const std::shared_ptr<const kv::ReadView> view = backend_.View();
   for (const shardpb::Shard& shard : ShardMapOf(*view).shards()) {
     if (!kv::IsRoot(view->shard_state()) || shard.name() == etcd::kRootShard) continue;
