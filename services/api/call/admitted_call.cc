@@ -115,6 +115,7 @@ void AdmittedCall::FillHeader(kv::Revision revision, etcdserverpb::ResponseHeade
   header->set_revision(revision);
   header->set_raft_term(replayed_origin_ ? replayed_origin_->term : backend().ballot_round());
   if (is_in_root() || DescribesOneShard(method_)) return;
+  // In any other shard, report the root's cluster ID and no term.
   // Clients such as Patroni reject a changing cluster ID and a decreasing term, but ignore term 0.
   header->set_cluster_id(*root_cluster_id_);
   header->set_raft_term(0);
@@ -176,7 +177,7 @@ void AdmittedCall::OnAuthenticationFailed(const absl::Status& error,
   if (!read_result.has_value()) return RetryAfterLinearizableRead(options().request_timeout);
   const bool is_auth_failure_final =
       *read_result == group::Failure::kNone || IsQuorumUnavailable(*read_result);
-  // An audited call is recorded when it ends.
+  // Audit the denial now, unless the call will be audited when it ends.
   if (is_auth_failure_final && absl::IsUnauthenticated(error) && !IsAudited(method_)) {
     AuditCall(*this, AuditOutcome::kDenied, error);
   }

@@ -82,7 +82,8 @@ void ScheduledRead::PostToPool() {
   if (!posted) FailWith(group::Failure::kOverloaded);
 }
 
-// The pause after each read leaves at least half of the event loop's time to other work.
+// Runs the read on the event loop, or on a pool if the loop is pausing after an earlier range. The
+// pause leaves at least half of the loop's time to other work.
 void ScheduledRead::RunShortRange() {
   const LoopEnvironment& loop = call_.loop_environment();
   const absl::Duration limit = call_.options().max_short_read_duration;

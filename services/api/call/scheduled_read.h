@@ -127,7 +127,8 @@ class ScheduledRead {
   // A revision in this shard's future may have come from another shard. Restarts the read after
   // aligning the shards. Returns false if there are no shards, or if the call has already done so.
   bool RestartAfterAlignment();
-  // The local permissions may be stale. If no quorum is available, the call fails with `denial`.
+  // Checks access again, because the local permissions may be stale. If no quorum is available, the
+  // call fails with `denial`.
   void ReauthorizeAfterLinearizableRead(const absl::Status& denial);
   bool IsAbandonedAt(MonotonicTime now) const;
   MonotonicTime time_limit() const;  // See ClientServerOptions::max_read_duration.

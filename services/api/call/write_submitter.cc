@@ -166,7 +166,7 @@ bool WriteSubmitter::ConsultShards() {
   return owner_.PrepareShardedWrite(*request_, header_, [this] { Resume(); });
 }
 
-// A chosen command that needs unreadable data stops the applier, so such a write must fail here.
+// Fails a write that needs unreadable data, because its command would stop the applier.
 bool WriteSubmitter::CheckForDamage() {
   header_.value_checks.reset();
   if (call_.backend().may_be_damaged())

@@ -122,7 +122,8 @@ class TraceWriteCall final
   static constexpr absl::Duration kMaxVoteWait = absl::Seconds(10);
   static constexpr absl::Duration kVotePollInterval = absl::Milliseconds(10);
 
-  // A linearizable read would add a round trip that an ordinary write does not have.
+  // Authorizes against the local state, because a linearizable read would add a round trip that an
+  // ordinary write does not have.
   void Begin() override { reader().Authorize(/*linearizable=*/false); }
   void OnAuthorized() override { writer().Submit(kv::TxnRequest()); }
   void OnApplied(kv::Result) override { PostCollection(absl::OkStatus()); }

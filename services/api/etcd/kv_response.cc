@@ -65,7 +65,7 @@ kv::RangeResponse KvResponse::AddPairs(int field, Source& source) {
       segment.cursor, source.limits,
       {.pair = encode, .size = measure, .reads_values = remaining_bytes_ < kMaxPlannedBytes});
   error_ = exceeds_grpc_limit() ? kv::Error::kResponseTooLarge : result.error;
-  // A short read does not check for cancellation, but a transaction can have thousands of them.
+  // Check for cancellation here. A short read does not, and a transaction can have thousands.
   if (error_ == kv::Error::kNone && !source.reads.empty() && source.limits.is_cancelled())
     error_ = kv::Error::kCancelled;
   size_t& sort_bytes = source.limits.max_response_bytes;

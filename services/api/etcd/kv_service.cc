@@ -321,7 +321,8 @@ class MutationCall : public KvCall<Request, Response> {
     this->ReplyWithReads(this->response_, reads_, view ? view : this->reader().view(), revision_);
   }
 
-  // The state machine has authorized the reads together with the write.
+  // Requires no permissions, because the state machine has authorized the reads together with the
+  // write.
   kv::RequiredAccess RequiredAccess() const override {
     kv::RequiredAccess access;
     access.level = kv::RequiredAccess::Level::kPublic;
@@ -331,7 +332,8 @@ class MutationCall : public KvCall<Request, Response> {
   void Fail(const absl::Status& status) override {
     const AuditOutcome outcome = CallAuditOutcome(status, this->writer().has_proposed());
     if (outcome != AuditOutcome::kFailure) AuditOnce({.outcome = outcome, .status = status});
-    // The error of a read would tell the client that the write was rejected.
+    // Once the write is applied, report a dropped response, because the error of a read would tell
+    // the client that the write was rejected.
     if (!is_applied() || absl::IsUnavailable(status) || this->cancelled())
       return Call::Fail(status);
     this->RecordLimit(Limit::kResponseDropped);

@@ -109,7 +109,8 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
         .id = revoke_response->id, .grant_id = revoke_response->grant_id, .allow_large = true});
   }
 
-  // A rejection of the follow-up write would tell the client that the lease is intact.
+  // Reports a timeout once the lease is partly revoked, because a rejection of the follow-up write
+  // would tell the client that the lease is intact.
   void Fail(const absl::Status& status) override {
     const bool is_misleading = is_partly_revoked_ && !absl::IsUnavailable(status);
     UnaryCall::Fail(is_misleading ? ToStatus(group::Failure::kTimeout) : status);

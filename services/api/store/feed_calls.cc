@@ -94,7 +94,8 @@ class ChangesCall final
     shardpb::Request request;
     shardpb::ChangePageRequest& page = *request.mutable_change_page();
     *page.mutable_from() = from;
-    // Only a new alignment may report that the client has caught up.
+    // Stop one revision short of the end of a backlog, because only a new alignment may report that
+    // the client has caught up.
     page.set_last_revision(backlog_ ? revision - 1 : revision);
     page.set_max_bytes(page_bytes() / std::clamp(map_.shards_size(), 1, kMaxChangePageParts));
     Requests requests = {{etcd::kRootShard, request}};

@@ -88,7 +88,7 @@ kv::Revision RevisionBoundOf(const kv::ReadView& view, const shardpb::Range* ran
   const absl::string_view self = NameOfLocalShard(view);
   const kv::Revision final_revision = PreviousOwnerRevision(range);
   if (etcd::ShardFor(range) == self) {
-    // The next owner may reuse the revisions after the freeze.
+    // Stop at the frozen revision, because the next owner may reuse the revisions after the freeze.
     if (range != nullptr && range->phase() == shardpb::Range::FROZEN)
       return std::min(reached, view.shard_state()->frozen_revision());
     return std::max(reached, final_revision);

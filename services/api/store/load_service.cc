@@ -17,7 +17,8 @@
 namespace synod::api {
 namespace {
 
-// Peers have half of this time, so that a shard with a hung member still responds to the root.
+// Time limit for the report of another shard. A peer gets half of this time, so that a shard with a
+// hung member still responds to the root.
 constexpr absl::Duration kLoadCollectionTimeout = absl::Seconds(2);
 
 void AddOwners(const shardpb::ShardMap& map, storepb::LoadResponse::Entry& entry) {

@@ -100,7 +100,7 @@ void StoreCall::OnResult(Round& round, const std::string& shard, ShardResult res
   if (status.ok()) {
     round.responses[shard] = *std::move(result);
   } else if (round.error.ok() || absl::IsAborted(round.error)) {
-    // A balancer must not blame this node for another shard.
+    // Mark the failure of another shard, so that a balancer does not count it against this node.
     const bool is_remote_fault =
         shard != etcd::kRootShard && (absl::IsUnavailable(status) || absl::IsInternal(status));
     round.error = is_remote_fault ? ShardWaitError(*this, status, ChangeState::kNone) : status;

@@ -71,7 +71,7 @@ void StoreReads::Serve(shardpb::Request request, MonotonicTime deadline,
       task->request.change_page().last_revision() <= backend_.View()->revision()) {
     return Schedule(task);
   }
-  // A member without a quorum leaves the caller time to try another member.
+  // Limit the wait, so that a member without a quorum leaves the caller time to try another one.
   const MonotonicTime now = backend_.Now();
   const absl::Duration timeout = std::min(deadline - now, environment_.options.request_timeout) / 2;
   backend_.AwaitReadable(now + timeout, [this, task](group::Failure failure) {

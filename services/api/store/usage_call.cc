@@ -174,7 +174,8 @@ class UsageCall final : public UnaryCall<storepb::UsageRequest, storepb::UsageRe
     }
     if (responses.size() > 1 && !incomplete_shards.empty()) {
       if (ShardMapOf(*view).version() != map_version_) return Restart();
-      // A child that contains a range can be large although each shard's part is small.
+      // Add each child that contains a range, because it can be large although each shard's part is
+      // small.
       for (const shardpb::Range& range : ShardMapOf(*view).ranges()) {
         if (absl::StartsWith(range.prefix(), request_.prefix()))
           candidates_.try_emplace(std::string(ChildIn(request_, range.prefix()).name));

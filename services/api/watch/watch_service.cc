@@ -248,7 +248,8 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest req
     detector.RecordTogether(stream.DescribeCaller(), ColocatedKeys(state.shard_key, request));
   if (stream.is_json() && !state.shard_key)
     state.shard_key = request.key.substr(0, etcd::kMaxShardPrefixBytes);
-  // The watcher may have missed the checkpoint of a move while it was between two nodes.
+  // Send a checkpoint after resuming, because the watcher may have missed the checkpoint of a move
+  // while it was between two nodes.
   const bool needs_checkpoint = request.is_resumed && request.replayed_revision == 0 &&
                                 stream.is_resumable() && kv::IsSharded(view->shard_state());
   const watch::Hub::CreateResult create_result =
@@ -417,7 +418,8 @@ void WatchService::SendDueCheckpoints() {
   const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
   const bool is_due = view->revision() != last_checkpoint_.revision &&
                       now - last_checkpoint_.time >= kCheckpointInterval;
-  // A move is often followed by a compaction just above its final revision.
+  // Send checkpoints for a new shard map too, because a move is often followed by a compaction just
+  // above its final revision.
   const int64_t map_version = view->shard_state() ? view->shard_state()->map().version() : 0;
   if (!is_due && view->compact_revision() == last_checkpoint_.compact_revision &&
       map_version == last_checkpoint_.map_version)

@@ -112,7 +112,8 @@ class Attachment final : public api::ShardedCalls {
       if (failure != group::Failure::kNone || !is_behind()) return proceed(failure);
       api::AwaitAlignment(call, call.deadline().value(), proceed);
     };
-    // This member may merely lag behind its own shard, which is cheaper to rule out than to align.
+    // Try a linearizable read before the more expensive alignment, because this member may merely
+    // lag behind its own shard.
     call.loop().Post([&call, is_behind, align_if_behind] {
       if (!is_behind()) return align_if_behind(group::Failure::kNone);
       call.read_gate().Await(call.client(), call.deadline().value(), align_if_behind);

@@ -35,7 +35,8 @@ absl::StatusOr<PlacedRead> PlaceRead(const kv::ReadView& view, const kv::TxnRequ
     RETURN_IF_ERROR(api::PlacementError(placement));
     return PlacedRead{placement.max_revision};
   }
-  // Only the shard that sent the first part of the response can reproduce it.
+  // Require that this shard owned every key at the replayed revision, because only the shard that
+  // sent the first part of the response can reproduce it.
   const kv::RequiredAccess access = kv::RequiredAccessFor(txn);
   for (const auto& [type, span] : access.keys) {
     const std::string range_end = span.upper.empty() ? std::string(1, '\0') : span.upper;

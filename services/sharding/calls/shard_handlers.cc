@@ -48,7 +48,8 @@ ShardHandlers::~ShardHandlers() {
 
 void ShardHandlers::Serve(const shardpb::Request& request, MonotonicTime deadline, Callback done) {
   if (request.has_observe()) return Observe(request.observe(), std::move(done));
-  // A member that is still catching up would report that valid logins have expired.
+  // Reject the request during startup, because a member that is still catching up would report that
+  // valid logins have expired.
   if (!environment_.startup_gate.is_open()) return done(api::StillStartingError());
   api::SharedLogins& logins = environment_.logins.shared();
   if (request.has_extend_login())
@@ -102,7 +103,8 @@ void ShardHandlers::Propose(kv::Request request, MonotonicTime deadline, Callbac
                      if (outcome.failure != group::Failure::kNone)
                        return done(api::ToStatus(outcome.failure));
                      const kv::Error error = outcome.result.error;
-                     // An earlier attempt may have granted the lease.
+                     // Accept an existing lease, because an earlier attempt may have granted the
+                     // lease.
                      if (error != kv::Error::kNone && error != kv::Error::kLeaseExists)
                        return done(api::ToStatus(error));
                      done(shardpb::Response());

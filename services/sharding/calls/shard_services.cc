@@ -42,7 +42,7 @@ class ShardAdminCall final : public api::UnaryCall<Request, Response> {
   }
 
   void OnResult(absl::StatusOr<Response> result) {
-    // A balancer must not blame this node for another shard.
+    // Mark the failure of another shard, so that a balancer does not count it against this node.
     if (absl::IsUnavailable(result.status()))
       return this->Fail(
           rpc::WithOutcome(result.status(), rpc::Reason::kOther, rpc::Execution::kUnknown));
@@ -72,7 +72,8 @@ class ShardPeerCall final : public GrpcCall {
   enum class State : uint8_t { kAwaitingRequest, kAwaitingHalfClose, kServing };
 
   bool AwaitsWholeRequest() const override { return true; }
-  // The estimate for a page of tiny keys is many times the page's size.
+  // Raises the limit on decoding overhead, because the estimate for a page of tiny keys is many
+  // times the page's size.
   size_t MaxDecodingOverhead() const override { return 2 * max_message_bytes(); }
 
   void OnStart() override {

@@ -65,7 +65,8 @@ void Coordinator::MaybeUpdateUrls(const ShardMap& map, const std::string& name) 
   std::set<std::string> urls;
   for (const shardpb::Status::Member& member : deps_.syncer->StatusOf(*shard).members()) {
     urls.insert(member.client_urls().begin(), member.client_urls().end());
-    // The responding member may not know the URLs of a member that is down.
+    // Keep the old URLs, because the responding member may not know the URLs of a member that is
+    // down.
     if (member.client_urls().empty()) urls.insert(old_urls.begin(), old_urls.end());
   }
   if (urls.empty() || urls == old_urls) return;
@@ -143,7 +144,7 @@ void Coordinator::AdvanceCopy(const ShardMap& map, const Range& range) {
         return;
       return Change(map, FreezeRange);
     case RangeCopy::Progress::kComplete:
-      // The shards' statuses may be newer than `map`.
+      // Check the phase again, because the shards' statuses may be newer than `map`.
       if (range.phase() != Range::FROZEN) return;
       // The hand-over cannot be undone, so the copy is checked independently of its cursor.
       if (source->moving_keys() != destination->moving_keys()) {
@@ -231,7 +232,7 @@ bool Coordinator::EnsurePurged(const ShardMap& map, const std::string& name, con
   auto on_response = [this, self = shared_from_this(), &work,
                       range](const absl::StatusOr<shardpb::Response>& response) {
     work.is_purging = false;
-    // The next sync wakes the coordinator, which paces the retries.
+    // Leave a failed purge to the next sync, which wakes the coordinator and so paces the retries.
     if (!response.ok()) return;
     if (response->purge().is_complete()) work.purged[range.prefix()] = range.phase_version();
     deps_.wake();

@@ -20,13 +20,15 @@ constexpr absl::Duration kMaxAttemptPause = absl::Milliseconds(250);
 // The deadline of a Store read allows for a long scan, so it is no bound on waiting for a shard.
 constexpr int kMaxStoreReadPasses = 10;
 
-// A member that lags behind may not know the caller's credentials yet.
+// Returns whether to try another member after `status`. That includes rejected credentials, which a
+// lagging member may not know yet.
 bool MaySucceedOnAnotherMember(const absl::Status& status) {
   return absl::IsUnavailable(status) || absl::IsUnauthenticated(status) ||
          absl::IsDeadlineExceeded(status) || absl::IsResourceExhausted(status) ||
          absl::IsCancelled(status);
 }
 
+// Returns whether `request` may go to another member while an attempt is still in progress.
 // Further copies of a large message would only make a slow link slower, and those of a long scan
 // would occupy every member.
 bool MayHedge(const shardpb::Request& request) {
@@ -106,7 +108,7 @@ void ShardCaller::StartAttempt(const std::shared_ptr<PendingCall>& call) {
   if (local_.Now() >= call->deadline) return Finish(*call, call->error);
   const size_t attempt = call->attempt_count++;
   const std::string url = call->target.url = call->urls[attempt % call->urls.size()];
-  // A member that is still working on the call would gain nothing from a second copy.
+  // Skip a member that is still working on the call, because a second copy would gain nothing.
   if (!call->awaited_urls.insert(url).second) return ScheduleAttempt(call, kMaxAttemptPause);
   ScheduleAttempt(call, call->hedge_delay);
   ShardCallback<shardpb::Response> on_response =

@@ -123,7 +123,7 @@ void ShardLeases::Audit(const shardpb::ShardMap& map) {
       audit.next_time = local_.Now() + local_.options.audit_interval;
       if (!status.ok()) audit.map_version = 0;
     };
-    // The shard must know which ranges it owns.
+    // Send the map first, because the shard must know which ranges it owns.
     syncer_.Sync(shard.name(), /*revision=*/0, local_.Now() + kBatchCallTimeout,
                  OrFail(done, [=, this, name = shard.name()](const shardpb::Status&) {
                    AuditNextPage({name, is_urgent}, done);

@@ -100,7 +100,7 @@ void ShardMember::Advance() {
   const shardpb::ShardMap& map = view.map();
   if (map.version() > logged_map_.version()) {
     on_map_change_();
-    // The first map after a restart contains only old changes.
+    // Do not log the first map after a restart, because it contains only old changes.
     if (logged_map_.version() > 0) LogMapChanges(logged_map_, map, local_.logger);
     logged_map_ = map;
   }
@@ -248,7 +248,8 @@ void ShardMember::Align(std::vector<std::string> shards, MonotonicTime deadline,
   Run(std::move(done), [=, this](ShardCallback<kv::Revision> complete) {
     caller_.Call(etcd::kRootShard, request, deadline,
                  OrFail(complete, [=, this](const shardpb::Response& response) {
-                   // Another member of this shard may have received the Sync.
+                   // Catch up with a linearizable read, because another member of this shard may
+                   // have received the Sync.
                    local_.Read(deadline, OrFail(complete, [=](const ShardView&) {
                                  complete(response.align().revision());
                                }));

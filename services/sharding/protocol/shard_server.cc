@@ -13,7 +13,8 @@ namespace {
 
 constexpr absl::Duration kDbSizeLifetime = absl::Seconds(1);
 
-// A NOSPACE alarm would also stop the puts of the shard's own ranges.
+// Share of the quota that imports may fill. It leaves a margin, because a NOSPACE alarm would also
+// stop the puts of the shard's own ranges.
 constexpr uint64_t kMaxImportQuotaPercent = 90;
 
 absl::Status CheckRoomFor(const shardpb::Import& page, const cluster::Backend& backend) {

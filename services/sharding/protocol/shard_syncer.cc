@@ -22,7 +22,8 @@ void ShardSyncer::Sync(const std::string& name, kv::Revision revision, Monotonic
                     done = std::move(done)](const absl::StatusOr<shardpb::Status>& status) {
     const ShardView view = local_.View();
     const shardpb::Shard* shard = etcd::FindShard(view.map(), name);
-    // A client's short deadline says nothing about the shard.
+    // Record a failure only after a long attempt, because a client's short deadline says nothing
+    // about the shard.
     if (!status.ok() && shard != nullptr && local_.Now() - start >= kShardProbeTimeout / 2) {
       Contact& contact = contacts_[shard->uuid()];
       if (contact.error.empty()) contact.error_start = start;
@@ -40,7 +41,8 @@ void ShardSyncer::Send(const std::string& name, const std::vector<kv::Revision>&
   if (shard == nullptr) return done(UnknownShardError(name));
   shardpb::Request request;
   shardpb::Sync& sync = *request.mutable_sync();
-  // A shard cannot compact a revision that it has not reached.
+  // Raise the shard to at least the compact revision, because a shard cannot compact a revision
+  // that it has not reached.
   sync.set_revision(std::max(std::ranges::max(revisions), view.store->compact_revision()));
   const int64_t auth_version = view.state().auth_version();
   if (const shardpb::Status& known = StatusOf(*shard); name != etcd::kRootShard) {
@@ -126,7 +128,8 @@ void ShardSyncer::Align(const std::vector<std::string>& names, MonotonicTime dea
 
 void ShardSyncer::PrepareCompaction(kv::Revision revision, MonotonicTime deadline,
                                     StatusCallback done) {
-  // The compaction itself needs the other half of the time.
+  // Wait only until halfway to the deadline, because the compaction itself needs the other half of
+  // the time.
   const MonotonicTime halfway = local_.Now() + (deadline - local_.Now()) / 2;
   if (revision <= local_.View().store->revision())
     return AwaitCopy(revision, halfway, std::move(done));
@@ -156,7 +159,7 @@ shardpb::Report ShardSyncer::MakeReport(const shardpb::ShardMap& map) {
     const auto& [status, error, error_start] = contacts_[shard.uuid()];
     shardpb::Report::ShardState& entry = *report.add_shards();
     entry.set_name(shard.name());
-    // A protobuf string must be valid UTF-8.
+    // Escape a binary message, because a protobuf string must be valid UTF-8.
     entry.set_error(IsUtf8(error) ? error : absl::CHexEscape(error));
     if (!error.empty())
       entry.set_unreachable_ms(absl::ToInt64Milliseconds(local_.Now() - error_start));

@@ -46,7 +46,7 @@ absl::StatusOr<shardpb::Response> ParseShardResponse(const std::string& url,
   std::string message(error.message());
   if (absl::IsUnavailable(error) || absl::IsDeadlineExceeded(error))
     message = absl::StrCat(url, ": ", message);
-  // The message may end up in a protobuf string.
+  // Escape invalid UTF-8, because the message may end up in a protobuf string.
   return absl::Status(error.code(), IsUtf8(message) ? message : absl::CHexEscape(message));
 }
 
@@ -93,7 +93,7 @@ void ShardTransport::Call(const cluster::ShardTarget& target, const shardpb::Req
   loop_->Post([this, url = target.url, lane, call = std::move(call)]() mutable {
     const absl::StatusOr<GrpcChannel*> channel = FindOrAddChannel(url, lane);
     if (channel.ok()) return (*channel)->Start(std::move(call));
-    // The member may have another URL that works.
+    // Report a retryable error, because the member may have another URL that works.
     call.done(absl::UnavailableError(channel.status().message()));
   });
 }
