@@ -140,10 +140,12 @@ void LoadService::Collect(const storepb::LoadRequest& request, MonotonicTime dea
                                       OnPartDone(collection);
                                     });
   }
-  // The root also asks one member of each other shard. Without shards, the map is empty.
+  // The root also asks one member of each other shard.
   const std::shared_ptr<const kv::ReadView> view = backend_.View();
+  const bool is_root_of_shards = view->shard_state() != nullptr && kv::IsRoot(view->shard_state());
+  if (!is_root_of_shards) return OnPartDone(collection);
   for (const shardpb::Shard& shard : ShardMapOf(*view).shards()) {
-    if (!kv::IsRoot(view->shard_state()) || shard.name() == etcd::kRootShard) continue;
+    if (shard.name() == etcd::kRootShard) continue;
     auto* const part = collection->AddPart(shard.name());
     backend_.sharding()->Call(shard.name(), forwarded, backend_.Now() + timeout,
                               [this, collection, part](ShardResult result) {
