@@ -125,12 +125,8 @@ MoveConflictDetector::Scan::~Scan() {
   done_(observation_->ToResponse());
 }
 
-void MoveConflictDetector::Scan::Record(const Caller& caller, kv::KeyRange keys) {
-  observation_->Record(caller, {keys}, /*can_be_gathered=*/false);
-}
-
-void MoveConflictDetector::Scan::RecordTogether(const Caller& caller,
-                                                absl::Span<const kv::KeyRange> ranges) {
+void MoveConflictDetector::Scan::Record(const Caller& caller,
+                                        absl::Span<const kv::KeyRange> ranges) {
   observation_->Record(caller, ranges, /*can_be_gathered=*/false);
 }
 
@@ -145,34 +141,26 @@ MoveConflictDetector::Source::~Source() {
   detector_.sources_.erase(position_);
 }
 
-void MoveConflictDetector::Record(const Caller& caller, kv::KeyRange keys) {
-  RecordUse(caller, {keys}, /*can_be_gathered=*/false);
-}
-
 void MoveConflictDetector::Record(const Caller& caller, const kv::RangeRequest& range) {
-  RecordUse(caller, {kv::KeyRange{range.key, range.range_end}},
-            range.sort_target == kv::SortTarget::kKey);
+  RecordTogether(caller, {kv::KeyRange{range.key, range.range_end}},
+                 range.sort_target == kv::SortTarget::kKey);
 }
 
 void MoveConflictDetector::Record(const Caller& caller, const kv::TxnRequest& txn) {
   std::vector<kv::KeyRange> ranges;
   AppendUsedKeys(txn, ranges);
-  RecordUse(caller, ranges, /*can_be_gathered=*/false);
+  RecordTogether(caller, ranges);
 }
 
 void MoveConflictDetector::Record(const Caller& caller, const kv::Request& request) {
   std::vector<kv::KeyRange> ranges;
   std::visit([&](const auto& alternative) { AppendUsedKeys(alternative, ranges); }, request);
-  RecordUse(caller, ranges, /*can_be_gathered=*/false);
+  RecordTogether(caller, ranges);
 }
 
 void MoveConflictDetector::RecordTogether(const Caller& caller,
-                                          absl::Span<const kv::KeyRange> ranges) {
-  RecordUse(caller, ranges, /*can_be_gathered=*/false);
-}
-
-void MoveConflictDetector::RecordUse(const Caller& caller, absl::Span<const kv::KeyRange> ranges,
-                                     bool can_be_gathered) {
+                                          absl::Span<const kv::KeyRange> ranges,
+                                          bool can_be_gathered) {
   absl::InlinedVector<std::shared_ptr<Observation>, kMaxObservations> running;
   {
     absl::MutexLock lock(&mutex_);

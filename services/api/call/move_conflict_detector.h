@@ -55,8 +55,8 @@ class MoveConflictDetector {
     Scan& operator=(const Scan&) = delete;
     ~Scan();
 
-    void Record(const Caller& caller, kv::KeyRange keys);
-    void RecordTogether(const Caller& caller, absl::Span<const kv::KeyRange> ranges);
+    // Like RecordTogether(), but only for the observation that is starting.
+    void Record(const Caller& caller, absl::Span<const kv::KeyRange> ranges);
 
    private:
     const std::shared_ptr<Observation> observation_;
@@ -87,12 +87,14 @@ class MoveConflictDetector {
 
   // These methods record a new call or watcher. The caller must be authorized for the keys, because
   // otherwise any client could abort a move.
-  void Record(const Caller& caller, kv::KeyRange keys);
+  void Record(const Caller& caller, kv::KeyRange keys) { RecordTogether(caller, {keys}); }
   void Record(const Caller& caller, const kv::RangeRequest& range);
   void Record(const Caller& caller, const kv::TxnRequest& txn);
   void Record(const Caller& caller, const kv::Request& request);  // Ignores requests without keys.
-  // Records a use of `ranges` that requires them to be in one shard.
-  void RecordTogether(const Caller& caller, absl::Span<const kv::KeyRange> ranges);
+  // Records a use of `ranges` that requires them to be in one shard, unless the root can gather the
+  // result from several shards.
+  void RecordTogether(const Caller& caller, absl::Span<const kv::KeyRange> ranges,
+                      bool can_be_gathered = false);
 
   // Starts or continues an observation in the shard that has `state`. Fails with ResourceExhausted
   // if kMaxObservations are running.
@@ -110,7 +112,6 @@ class MoveConflictDetector {
   std::shared_ptr<Scan> TryStartScan(const shardpb::ObserveRequest& request,
                                      const shardpb::ShardState& state,
                                      cluster::ShardCallback<shardpb::Response> done);
-  void RecordUse(const Caller& caller, absl::Span<const kv::KeyRange> ranges, bool can_be_gathered);
   void RemoveExpired() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const std::function<MonotonicTime()> now_;

@@ -104,11 +104,10 @@ void WaitingCall::AwaitChange(std::vector<watch::WatchRequest> watch_requests) {
 
 void WaitingCall::TrackMoveConflicts(const CandidateRange& candidates) {
   if (conflict_source_.has_value()) return;
-  conflict_source_.emplace(&environment().move_conflict_detector,
-                           [this, candidates, caller = DescribeCaller()](
-                               const std::shared_ptr<MoveConflictDetector::Scan>& scan) {
-                             if (!cancelled()) scan->Record(caller, candidates.keys());
-                           });
+  const auto report = [this, candidates, caller = DescribeCaller()](const auto& scan) {
+    if (!cancelled()) scan->Record(caller, {candidates.keys()});
+  };
+  conflict_source_.emplace(&environment().move_conflict_detector, report);
   DetectMoveConflicts(candidates.keys());
 }
 

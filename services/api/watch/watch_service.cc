@@ -382,7 +382,7 @@ void WatchService::ReportWatchers(MoveConflictDetector::Scan& scan) const {
   for (const auto& [id, state] : streams_) {
     const MoveConflictDetector::Caller caller = state.stream->DescribeCaller();
     for (const watch::Watcher* watcher : hub_.WatchersOf(*state.stream))
-      scan.RecordTogether(caller, ColocatedKeys(state.shard_key, watcher->request));
+      scan.Record(caller, ColocatedKeys(state.shard_key, watcher->request));
   }
 }
 

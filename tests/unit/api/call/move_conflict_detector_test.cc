@@ -77,7 +77,7 @@ TEST_F(MoveConflictDetectorTest, FirstResponseWaitsForOpenUses) {
   const MoveConflictDetector::Source source(&detector_,
                                             [&](const auto& started) { scan = started; });
   EXPECT_EQ(Observe(), Lines{"pending"});
-  std::exchange(scan, nullptr)->Record(direct_, {"b", ""});
+  std::exchange(scan, nullptr)->Record(direct_, {kv::KeyRange{"b", ""}});
   EXPECT_EQ(result_, Lines{"BYPASSES_BALANCER host b 1"});
   EXPECT_EQ(Observe(), Lines{"BYPASSES_BALANCER host b 1"});
 }
