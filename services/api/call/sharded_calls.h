@@ -42,6 +42,9 @@ class ShardedCalls {
   // The error is Unavailable if a shard cannot be read.
   using BackupResult = absl::StatusOr<std::unique_ptr<etcd_snapshot::BackupStream>>;
   struct BackupOptions {
+    // Returns false if the backup may use whichever revision is the newest.
+    bool is_revision_fixed() const { return exact_revision.value_or(0) > 0; }
+
     etcd_snapshot::DamagedValues damaged_values = etcd_snapshot::DamagedValues::kFail;
     // Copies each shard at the newest revision of one of its members, which needs no quorum.
     bool allow_stale = false;

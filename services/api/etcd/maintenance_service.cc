@@ -298,7 +298,7 @@ class SnapshotCall final : public AdmittedCall {
     }
     if (const absl::string_view text = Metadata(etcd::kBackupRevisionKey);
         !text.empty() &&
-        (!absl::SimpleAtoi(text, &exact_revision_.emplace()) || exact_revision_ < 0)) {
+        (!absl::SimpleAtoi(text, &exact_revision_.emplace()) || *exact_revision_ < 0)) {
       return End(absl::InvalidArgumentError(
           "synod: synod-backup-revision must be a non-negative integer"));
     }
@@ -376,10 +376,12 @@ class SnapshotCall final : public AdmittedCall {
           absl::UnavailableError("synod: this member is damaged; back up another member"),
           rpc::Reason::kUnavailable, rpc::Execution::kNotExecuted));
     }
-    if (exact_revision_ > 0 && exact_revision_ < view->compact_revision())
+    const bool is_revision_fixed = exact_revision_.value_or(0) > 0;
+    if (is_revision_fixed && *exact_revision_ < view->compact_revision())
       return Fail(ToStatus(kv::Error::kCompacted));
     if (kv::IsSharded(view->shard_state())) return CopyShards(*view->shard_state());
-    if (exact_revision_ > view->revision()) return Fail(ToStatus(kv::Error::kFutureRevision));
+    if (is_revision_fixed && *exact_revision_ > view->revision())
+      return Fail(ToStatus(kv::Error::kFutureRevision));
     const auto& [dir, reserve_bytes] = options().backups;
     StartSending(etcd_snapshot::BackupStream::Create(
         *view, {.dir = dir, .reserve_bytes = reserve_bytes}, [this] { return cancelled(); },

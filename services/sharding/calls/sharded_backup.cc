@@ -58,7 +58,7 @@ void ShardedBackup::Open() {
     });
   };
   const kv::Revision newest = options_.allow_stale ? ShardScan::kUnaligned : ShardScan::kAligned;
-  const kv::Revision revision = options_.exact_revision > 0 ? *options_.exact_revision : newest;
+  const kv::Revision revision = options_.is_revision_fixed() ? *options_.exact_revision : newest;
   scan_.Open(revision, shardpb::ScanRequest::CHECK, /*pin=*/true, [this, on_readable] {
     const absl::Duration timeout =
         options_.allow_stale ? kStaleLeaseReadTimeout : call_.options().request_timeout;
@@ -94,11 +94,11 @@ absl::Status ShardedBackup::AddPage(const shardpb::ScanResponse& page) {
 }
 
 void ShardedBackup::OnError(const absl::Status& status) {
-  const bool is_revision_fixed = options_.exact_revision > 0;
-  if (absl::IsOutOfRange(status) && !is_revision_fixed && attempts_ < kMaxBackupAttempts)
+  if (absl::IsOutOfRange(status) && !options_.is_revision_fixed() && attempts_ < kMaxBackupAttempts)
     return Open();
   const absl::string_view cause = absl::StripPrefix(status.message(), "synod: ");
-  if (!absl::IsUnavailable(status) || is_revision_fixed) return Finish({status.code(), cause});
+  if (!absl::IsUnavailable(status) || options_.is_revision_fixed())
+    return Finish({status.code(), cause});
   Finish(absl::UnavailableError(absl::StrCat(
       cause, options_.allow_stale
                  ? " (a backup needs a running member of every shard)"
