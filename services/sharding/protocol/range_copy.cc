@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "common/base/check.h"
+#include "services/store/kv/shard/export.h"
 
 namespace synod::sharding {
 namespace {
@@ -10,10 +11,6 @@ namespace {
 // Pages grow up to this factor while they cannot hold all changes, so that the copy overtakes the
 // writes.
 constexpr size_t kMaxPageGrowth = 4;
-
-bool IsSameCursor(const shardpb::Cursor& a, const shardpb::Cursor& b) {
-  return a.SerializeAsString() == b.SerializeAsString();
-}
 
 }  // namespace
 
@@ -80,7 +77,7 @@ void RangeCopy::OnExported(MonotonicTime deadline, absl::StatusOr<shardpb::Respo
   } else if (page.to().revision() < source_revision_) {
     page_bytes_ = std::min(2 * page_bytes_, kMaxPageGrowth * deps_.local->options.page_bytes);
   }
-  if (!result.is_compacted() && !IsSameCursor(page.from(), page.to())) {
+  if (!result.is_compacted() && !kv::IsSameCursor(page.from(), page.to())) {
     exported_page_ = std::move(page);
     export_state_ = ExportState::kPageReady;
   }
@@ -92,7 +89,7 @@ void RangeCopy::PassPage(const shardpb::Cursor& cursor) {
   shardpb::Import page = std::move(exported_page_);
   // The cursors differ if the previous import failed, or if another coordinator has imported a
   // page.
-  if (IsSameCursor(page.from(), cursor)) Import(std::move(page));
+  if (kv::IsSameCursor(page.from(), cursor)) Import(std::move(page));
 }
 
 void RangeCopy::Import(shardpb::Import page) {

@@ -31,6 +31,9 @@ struct Span {
   std::string upper;
 
   bool empty() const { return !upper.empty() && upper <= lower; }
+  bool Contains(absl::string_view key) const {
+    return key >= lower && (upper.empty() || key < upper);
+  }
   friend bool operator==(const Span&, const Span&) = default;
 };
 Span SpanOf(const KeyRange& range);

@@ -364,9 +364,7 @@ absl::StatusOr<std::optional<int64_t>> CountDeltaSince(const Versions& versions,
   int64_t examined_records = 0;
   int64_t delta = 0;
   absl::Status visit_status;
-  const auto in_span = [&span](absl::string_view key) {
-    return key >= span.lower && (span.upper.empty() || key < span.upper);
-  };
+  const auto in_span = [&span](absl::string_view key) { return span.Contains(key); };
   const absl::Status status = versions.WalkHistory(
       read_bound, kNewest,
       [&](Position position, absl::string_view key, const HistoryRecord& record) {

@@ -110,9 +110,7 @@ class OldVersionMeter {
     return path.Parse(newest.skip_path) && path.has_single_record();
   }
 
-  bool IsScanned(absl::string_view key) const {
-    return scanned_ && key >= scanned_->lower && (scanned_->upper.empty() || key < scanned_->upper);
-  }
+  bool IsScanned(absl::string_view key) const { return scanned_ && scanned_->Contains(key); }
 
   bool IsSelected(absl::string_view key) const {
     const auto span = std::ranges::partition_point(

@@ -40,7 +40,7 @@ class PageExporter final : private ChangeReader {
     cursor_.set_revision(end.position.revision - 1);
     cursor_.set_sub_revision(end.position.sub);
     cursor_.set_change_key(end.key);
-    return status_;
+    return absl::OkStatus();
   }
 
   // Advances the cursor through the keys.
@@ -69,7 +69,7 @@ class PageExporter final : private ChangeReader {
     }
     cursor_.set_has_all_keys(!stop_key);
     cursor_.set_next_key(stop_key.value_or(""));
-    return status_;
+    return absl::OkStatus();
   }
 
   // Reads the values last, so that those that were replaced within the page are never read.
@@ -100,9 +100,7 @@ class PageExporter final : private ChangeReader {
     max_bytes_ = bytes_ + std::max<size_t>(additional_bytes, 1);
     remaining_records_ = kMaxRecords;
   }
-  bool must_stop() const {
-    return bytes_ >= max_bytes_ || remaining_records_ <= 0 || !status_.ok();
-  }
+  bool must_stop() const { return bytes_ >= max_bytes_ || remaining_records_ <= 0; }
   Position next_change() const { return {cursor_.revision() + 1, cursor_.sub_revision()}; }
 
   Span KeysOfInterest() const override { return copied_; }
@@ -113,8 +111,7 @@ class PageExporter final : private ChangeReader {
     if (must_stop()) return Interest::kStop;
     started_revision_ = revision;
     --remaining_records_;
-    const bool is_copied = key >= copied_.lower && (copied_.upper.empty() || key < copied_.upper);
-    return is_copied ? Interest::kChange : Interest::kNone;
+    return copied_.Contains(key) ? Interest::kChange : Interest::kNone;
   }
 
   bool StopsBeforeBucket() override {
@@ -143,7 +140,6 @@ class PageExporter final : private ChangeReader {
   size_t bytes_ = 0;
   size_t max_bytes_ = 0;
   int remaining_records_ = 0;
-  absl::Status status_;
 };
 
 }  // namespace

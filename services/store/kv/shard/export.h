@@ -28,6 +28,12 @@ inline bool HasCopiedKeys(const shardpb::Cursor& cursor) {
   return cursor.has_all_keys() || !cursor.next_key().empty();
 }
 
+inline bool IsSameCursor(const shardpb::Cursor& a, const shardpb::Cursor& b) {
+  return a.next_key() == b.next_key() && a.has_all_keys() == b.has_all_keys() &&
+         a.revision() == b.revision() && a.sub_revision() == b.sub_revision() &&
+         a.change_key() == b.change_key();
+}
+
 }  // namespace synod::kv
 
 #endif  // SYNOD_SERVICES_STORE_KV_SHARD_EXPORT_H_

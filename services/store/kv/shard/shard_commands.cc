@@ -10,6 +10,7 @@
 #include "common/base/status_macros.h"
 #include "services/store/kv/auth/logins.h"
 #include "services/store/kv/lease/leases.h"
+#include "services/store/kv/shard/export.h"
 #include "services/store/kv/shard/import.h"
 
 namespace synod::kv {
@@ -62,12 +63,6 @@ bool IsValidPage(const shardpb::Import& page, absl::string_view prefix) {
   };
   return IsValidCounter(page.to().revision()) &&
          std::all_of(page.keys().begin(), page.keys().end(), is_valid);
-}
-
-bool IsSameCursor(const shardpb::Cursor& a, const shardpb::Cursor& b) {
-  return a.next_key() == b.next_key() && a.has_all_keys() == b.has_all_keys() &&
-         a.revision() == b.revision() && a.sub_revision() == b.sub_revision() &&
-         a.change_key() == b.change_key();
 }
 
 bool MustPurge(const shardpb::Range& range, absl::string_view name) {
