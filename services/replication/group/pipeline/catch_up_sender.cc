@@ -27,37 +27,26 @@ void CatchUpSender::Post(std::vector<paxos::LearnReply> replies) {
 
 absl::Duration CatchUpSender::RunOnce() {
   for (const paxos::LearnReply& reply : mailbox_.Take()) {
-    paxos::CatchUpWindow& window = windows_[reply.to];
-    window.OnRequest(reply.first_slot, reply.window_bytes);
-    while (SendReply(reply, window)) {
-    }
+    Serve(reply);
     mailbox_.MarkDone(1);
   }
   return absl::InfiniteDuration();
 }
 
-bool CatchUpSender::SendReply(const paxos::LearnReply& reply, paxos::CatchUpWindow& window) {
-  const size_t max_bytes = window.NextResponseBytes();
-  if (max_bytes == 0 || window.next_slot() > reply.last_slot) return false;
-  absl::StatusOr<std::vector<paxos::AcceptedValue>> values = std::vector<paxos::AcceptedValue>();
-  if (reply.first_slot) {
-    values = deps_.log->ReadValues(window.next_slot(), reply.last_slot, max_bytes);
-    // An error is handled once the member has received the preceding values.
-    if (!values.ok() && window.next_slot() != reply.first_slot) return false;
-  }
-  if (!reply.first_slot || absl::IsOutOfRange(values.status())) {
-    // The log no longer has the requested values, so offer a snapshot. If this node has applied
-    // nothing yet, it has no snapshot to offer, and the peer will try another member.
-    const Slot applied = deps_.applier->applied();
-    if (applied) deps_.host->Send({{self_, reply.to, paxos::SnapshotOffer{applied}}});
-  } else if (!values.ok()) {
-    deps_.metrics->unreadable_values.Increment();
-    deps_.logger
-        ->Warn("failed to read log for catch-up request; the peer will retry with another member")
-        .With("peer", reply.to)
-        .With("slot", reply.first_slot)
-        .With("error", values.status().message());
-  } else {
+void CatchUpSender::Serve(const paxos::LearnReply& reply) {
+  paxos::CatchUpWindow& window = windows_[reply.to];
+  window.OnRequest(reply.first_slot, reply.window_bytes);
+  const bool requests_snapshot = !reply.first_slot;  // See paxos::LearnRequest.
+  while (window.NextResponseBytes() > 0 && window.next_slot() <= reply.last_slot) {
+    if (requests_snapshot) return OfferSnapshot(reply.to);
+    absl::StatusOr<std::vector<paxos::AcceptedValue>> values =
+        deps_.log->ReadValues(window.next_slot(), reply.last_slot, window.NextResponseBytes());
+    if (!values.ok()) {
+      // Ignore the error while earlier values are in flight. The member requests this slot again
+      // once it has received them.
+      if (window.next_slot() == reply.first_slot) OnReadError(reply, values.status());
+      return;
+    }
     paxos::Learned learned;
     learned.chosen_through = reply.last_slot;
     learned.values.reserve(values->size());
@@ -66,9 +55,22 @@ bool CatchUpSender::SendReply(const paxos::LearnReply& reply, paxos::CatchUpWind
     }
     window.OnSent(learned);
     deps_.host->Send({{self_, reply.to, std::move(learned)}});
-    return true;
   }
-  return false;
+}
+
+void CatchUpSender::OnReadError(const paxos::LearnReply& reply, const absl::Status& error) {
+  if (absl::IsOutOfRange(error)) return OfferSnapshot(reply.to);  // The log has been truncated.
+  deps_.metrics->unreadable_values.Increment();
+  deps_.logger
+      ->Warn("failed to read log for catch-up request; the peer will retry with another member")
+      .With("peer", reply.to)
+      .With("slot", reply.first_slot)
+      .With("error", error.message());
+}
+
+void CatchUpSender::OfferSnapshot(NodeId peer) {
+  const Slot applied = deps_.applier->applied();
+  if (applied) deps_.host->Send({{self_, peer, paxos::SnapshotOffer{applied}}});
 }
 
 }  // namespace synod::group

@@ -47,8 +47,11 @@ class CatchUpSender {
 
  private:
   absl::Duration RunOnce();
-  // Sends the next response that `window` allows. Returns whether it contained values.
-  bool SendReply(const paxos::LearnReply& reply, paxos::CatchUpWindow& window);
+  // Sends as many of the requested values as the member's window allows.
+  void Serve(const paxos::LearnReply& reply);
+  void OnReadError(const paxos::LearnReply& reply, const absl::Status& error);
+  // Sends nothing if this node has applied no slot yet. The peer then tries another member.
+  void OfferSnapshot(NodeId peer);
 
   const NodeId self_;
   const Deps deps_;
