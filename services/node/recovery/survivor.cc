@@ -314,7 +314,7 @@ absl::Status Survivor::Load() {
 absl::Status Survivor::Verify() {
   const std::shared_ptr<const kv::ReadView> view = state_->machine->View();
   etcd_snapshot::BackupBuilder builder(/*options=*/std::nullopt, view.get());
-  RETURN_IF_ERROR(Build(builder).status());
+  RETURN_IF_ERROR(AddContents(builder));
   report_.skipped = std::move(builder.skipped_keys());
   if (builder.keys_without_lease() > 0) {
     report_.problems.push_back(absl::StrCat("omitted keys whose leases have ended or are lost: ",
@@ -323,16 +323,14 @@ absl::Status Survivor::Verify() {
   return absl::OkStatus();
 }
 
-absl::StatusOr<std::unique_ptr<etcd_snapshot::BackupStream>> Survivor::Build(
-    etcd_snapshot::BackupBuilder& builder) const {
+absl::Status Survivor::AddContents(etcd_snapshot::BackupBuilder& builder) const {
   if (!parts_) return absl::FailedPreconditionError("a shard cannot be recovered alone");
   for (const auto& [member, keys] : *parts_)
     RETURN_IF_ERROR(
         builder.AddKeys(*member->state_->machine->View(), keys, options_.stop_requested));
   RETURN_IF_ERROR(builder.AddLeasesAndAuth(*state_->machine->View()));
   using enum etcd_snapshot::DamagedValues;
-  return builder.Finish(report_.revision, options_.skip_damaged_values ? kSkip : kFail,
-                        options_.stop_requested);
+  return builder.CheckDamage(options_.skip_damaged_values ? kSkip : kFail);
 }
 
 absl::StatusOr<std::unique_ptr<Survivor>> Survivor::MergeShards(
@@ -478,7 +476,10 @@ absl::Status Survivor::WriteSnapshot(
   const std::shared_ptr<const kv::ReadView> view = state_->machine->View();
   etcd_snapshot::BackupBuilder builder(etcd_snapshot::SortedRecords::Options{work_dir_->path()},
                                        view.get());
-  ASSIGN_OR_RETURN(const auto stream, Build(builder));
+  RETURN_IF_ERROR(AddContents(builder));  // Fails on any damage that must not be skipped.
+  ASSIGN_OR_RETURN(const auto stream,
+                   builder.Finish(report_.revision, etcd_snapshot::DamagedValues::kSkip,
+                                  options_.stop_requested));
   if (stream->skipped_keys() != report_.skipped) {
     return absl::DataLossError(
         "the set of damaged values changed during the recovery; copy the data directory to another "

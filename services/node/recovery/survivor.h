@@ -111,8 +111,7 @@ class Survivor {
   absl::Status Load();
   // Reads everything that the snapshot will contain, and reports what it will omit.
   absl::Status Verify();
-  absl::StatusOr<std::unique_ptr<etcd_snapshot::BackupStream>> Build(
-      etcd_snapshot::BackupBuilder& builder) const;
+  absl::Status AddContents(etcd_snapshot::BackupBuilder& builder) const;
   // Copies the current, the incoming and the quarantined databases to the work directory.
   absl::Status CopyStates();
   // Sets `state_` to the copy from which the replay of `log` starts.

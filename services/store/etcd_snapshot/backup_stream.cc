@@ -7,6 +7,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
+#include "common/base/check.h"
 #include "common/base/status_macros.h"
 #include "etcd/mvcc.pb.h"
 #include "etcd/stored_lease.pb.h"
@@ -59,7 +60,7 @@ BackupBuilder::BackupBuilder(std::optional<SortedRecords::Options> options,
 }
 
 absl::Status BackupBuilder::Add(char bucket, absl::string_view key, absl::string_view value) {
-  if (records_ == nullptr) return absl::OkStatus();
+  if (only_verifies()) return absl::OkStatus();
   sort_key_.assign(1, bucket).append(key.data(), key.size());
   return records_->Add(sort_key_, value);
 }
@@ -82,7 +83,9 @@ absl::Status BackupBuilder::AddKey(const kv::KeyValueView& pair, uint32_t sub_re
 }
 
 absl::Status BackupBuilder::AddVersion(absl::string_view key, const kv::Version& version) {
-  if (version.lease != 0 && lease_filter_ != nullptr && lease_filter_->shard_state() != nullptr) {
+  // Without shards, a lease and its keys are deleted together, so no lookup is needed.
+  const bool filters_leases = lease_filter_ != nullptr && lease_filter_->shard_state() != nullptr;
+  if (filters_leases && version.lease != 0) {
     if (last_lease_.lease != version.lease) {
       const auto [error, lease] = kv::FindLease(*lease_filter_, version.lease);
       RETURN_IF_ERROR(ToStatus(error));
@@ -97,15 +100,15 @@ absl::Status BackupBuilder::AddVersion(absl::string_view key, const kv::Version&
 }
 
 absl::Status BackupBuilder::AddKeys(const kv::ReadView& view, const kv::Span& span,
-                                    kv::IsCancelled is_cancelled, kv::Revision revision) {
-  if (revision == 0) revision = view.revision();
+                                    kv::IsCancelled is_cancelled,
+                                    std::optional<kv::Revision> revision) {
   absl::Status status;
   const auto add = [&](absl::string_view key, const kv::Version& version) {
     status = AddVersion(key, version);
     return status.ok();
   };
-  const kv::Error error =
-      kv::WalkReadableKeys(view, span, revision, add, is_cancelled, &skipped_keys_);
+  const kv::Error error = kv::WalkReadableKeys(view, span, revision.value_or(view.revision()), add,
+                                               is_cancelled, &skipped_keys_);
   return status.ok() ? ToStatus(error) : status;
 }
 
@@ -141,15 +144,19 @@ absl::Status BackupBuilder::AddAuth(const kv::AuthStore& auth) {
   return absl::OkStatus();
 }
 
+absl::Status BackupBuilder::CheckDamage(DamagedValues damaged_values) const {
+  if (skipped_keys_.empty() || damaged_values == DamagedValues::kSkip) return absl::OkStatus();
+  return absl::DataLossError(
+      absl::StrCat("damaged keys ", FormatKeyList(skipped_keys_),
+                   "; to omit them, add --skip-damaged-values to ",
+                   only_verifies() ? "the command" : "'synodctl snapshot save'"));
+}
+
 absl::StatusOr<std::unique_ptr<BackupStream>> BackupBuilder::Finish(kv::Revision revision,
                                                                     DamagedValues damaged_values,
                                                                     kv::IsCancelled is_cancelled) {
-  if (!skipped_keys_.empty() && damaged_values == DamagedValues::kFail) {
-    return absl::DataLossError(
-        absl::StrCat("damaged keys ", FormatKeyList(skipped_keys_),
-                     "; to omit them, add --skip-damaged-values to ",
-                     records_ == nullptr ? "the command" : "'synodctl snapshot save'"));
-  }
+  SYNOD_CHECK(!only_verifies());
+  RETURN_IF_ERROR(CheckDamage(damaged_values));
   // For --bump-revision, etcdutl reads the current revision from the last record in the "key"
   // bucket. If no live key was modified at the current revision, add a placeholder record with an
   // empty key at that revision, as etcdutl does.
@@ -158,7 +165,6 @@ absl::StatusOr<std::unique_ptr<BackupStream>> BackupBuilder::Finish(kv::Revision
   RETURN_IF_ERROR(Add(kMeta, kFinishedCompactionKey, EncodeRevisionKey({revision})));
   RETURN_IF_ERROR(Add(kMeta, kScheduledCompactionKey, EncodeRevisionKey({revision})));
   RETURN_IF_ERROR(Add(kMeta, kStorageVersionKey, kBackupVersion));
-  if (records_ == nullptr) return std::unique_ptr<BackupStream>();
   return BackupStream::FromRecords(std::move(records_), revision, skipped_keys_, is_cancelled);
 }
 
@@ -253,8 +259,10 @@ BackupStream::~BackupStream() = default;
 absl::StatusOr<std::unique_ptr<BackupStream>> BackupStream::Create(
     const kv::ReadView& view, SortedRecords::Options options, kv::IsCancelled is_cancelled,
     DamagedValues damaged_values, std::optional<kv::Revision> exact_revision) {
-  const kv::Revision revision = exact_revision > 0 ? *exact_revision : view.revision();
-  BackupBuilder builder(std::move(options), exact_revision ? nullptr : &view);
+  const bool is_revision_fixed = exact_revision.value_or(0) > 0;
+  const kv::Revision revision = is_revision_fixed ? *exact_revision : view.revision();
+  const bool keeps_keys_of_ended_leases = exact_revision.has_value();
+  BackupBuilder builder(std::move(options), keeps_keys_of_ended_leases ? nullptr : &view);
   RETURN_IF_ERROR(builder.AddKeys(view, /*span=*/{}, is_cancelled, revision));
   RETURN_IF_ERROR(builder.AddLeasesAndAuth(view));
   return builder.Finish(revision, damaged_values, is_cancelled);

@@ -101,18 +101,20 @@ class BackupBuilder {
   // Like AddKey(), but omits the key if `lease_filter` lacks the grant of its lease. That is
   // possible because shards delete the keys of a lease separately. `version` must hold its value.
   absl::Status AddVersion(absl::string_view key, const kv::Version& version);
-  // Calls AddVersion() for `span` at `revision`, or at the view's revision if that is 0. Returns
+  // Calls AddVersion() for `span` at `revision`, which defaults to the view's revision. Returns
   // OutOfRange if the view does not have that revision.
   absl::Status AddKeys(const kv::ReadView& view, const kv::Span& span, kv::IsCancelled is_cancelled,
-                       kv::Revision revision = 0);
+                       std::optional<kv::Revision> revision = std::nullopt);
   // Replaces any lease that was added with the same ID.
   absl::Status AddLease(const kv::Lease& lease);
   // At most one call of these two methods is allowed. The key that signs tokens is omitted.
   absl::Status AddAuth(const kv::AuthStore& auth);
   absl::Status AddLeasesAndAuth(const kv::ReadView& root);
 
+  // Returns DataLoss if keys have been skipped and `damaged_values` does not allow that.
+  absl::Status CheckDamage(DamagedValues damaged_values) const;
   // Completes the backup at `revision`, which must cover all keys. Must be called at most once.
-  // Returns null if the builder only verifies.
+  // Returns the error of CheckDamage(). Precondition: the builder was created with `options`.
   absl::StatusOr<std::unique_ptr<BackupStream>> Finish(kv::Revision revision,
                                                        DamagedValues damaged_values,
                                                        kv::IsCancelled is_cancelled);
@@ -122,6 +124,7 @@ class BackupBuilder {
   int64_t keys_without_lease() const { return keys_without_lease_; }
 
  private:
+  bool only_verifies() const { return records_ == nullptr; }
   absl::Status Add(char bucket, absl::string_view key, absl::string_view value);
   // For each lease ID, only the record with the lowest `rank` is streamed.
   absl::Status AddLeaseRecord(const kv::Lease& lease, uint64_t rank);
