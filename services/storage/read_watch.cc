@@ -1,7 +1,6 @@
 #include "services/storage/read_watch.h"
 
 #include <algorithm>
-#include <utility>
 #include <vector>
 
 #include "absl/base/thread_annotations.h"
@@ -54,7 +53,8 @@ absl::Duration ObserveOldestRead(MonotonicTime now) {
   for (Reader* reader : registry.readers) {
     const uint64_t counter = reader->counter.load(std::memory_order_relaxed);
     if (counter % 2 == 0) continue;
-    if (std::exchange(reader->observed_counter, counter) != counter) reader->observed_since = now;
+    if (reader->observed_counter != counter) reader->observed_since = now;
+    reader->observed_counter = counter;
     oldest = std::max(oldest, now - reader->observed_since);
   }
   return oldest;

@@ -70,8 +70,8 @@ absl::Status PeerConnection::CheckStreams() {
     if (!HasIntactStart(PartialFrame(channel))) return DamagedMessageError();
     received_bytes += PartialFrame(channel).size();
   }
-  const bool has_new_data = std::exchange(bytes_at_last_check_, received_bytes) != received_bytes;
-  checks_without_data_ = has_new_data ? 0 : checks_without_data_ + 1;
+  checks_without_data_ = received_bytes == bytes_at_last_check_ ? checks_without_data_ + 1 : 0;
+  bytes_at_last_check_ = received_bytes;
   if (checks_without_data_ < kMaxChecksWithoutData) return absl::OkStatus();
   return absl::UnavailableError(absl::StrCat(
       "received no data for ", absl::FormatDuration(kMaxChecksWithoutData * kStreamCheckInterval),
@@ -94,7 +94,8 @@ void PeerConnection::Retire() {  // The peer has been removed from the cluster.
 }
 
 void PeerConnection::Close(const absl::Status& reason) {
-  if (std::exchange(state_, State::kClosed) == State::kClosed) return;
+  if (state_ == State::kClosed) return;
+  state_ = State::kClosed;
   EndStreams(reason);
   deps_.loop->ScheduleFlush(this);
   for (const auto& [id, call] : std::exchange(incoming_calls_, {})) call->canceled.store(true);

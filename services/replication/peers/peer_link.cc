@@ -112,7 +112,8 @@ void PeerLink::OnDialFailed(const absl::Status& reason) {
                    deps_.loop->now());
   // Any failure counts, not only a refused connection. A dying process may close its listener last,
   // in which case the new connection is reset instead. A peer that is dialing this node is alive.
-  if (accepting_connection_ == nullptr && std::exchange(is_connection_lost_, false)) {
+  if (accepting_connection_ == nullptr && is_connection_lost_) {
+    is_connection_lost_ = false;
     deps_.options.on_peer_down(peer_);
   }
 }

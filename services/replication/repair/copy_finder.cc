@@ -147,7 +147,8 @@ bool CopyFinder::MayNeedPeer() {
   absl::MutexLock lock(&mutex_);
   if (lost_values_.empty()) return false;
   const MonotonicTime now = deps_.clock->Monotonic();
-  if (std::exchange(last_request_time_, now) < now - kMaxRepairBackoff) first_request_time_ = now;
+  if (last_request_time_ < now - kMaxRepairBackoff) first_request_time_ = now;
+  last_request_time_ = now;
   return now - first_request_time_ < kLostValueGracePeriod;
 }
 

@@ -8,7 +8,6 @@
 
 #include <algorithm>
 #include <cstdint>
-#include <utility>
 
 #include "absl/time/time.h"
 #include "common/base/monotonic_time.h"
@@ -36,8 +35,8 @@ class Drain {
 
   // Returns true if the member may exit. Must be called periodically after Begin().
   bool IsComplete(const Readers& readers, MonotonicTime now) {
-    if (std::exchange(backup_bytes_, readers.backup_bytes) != readers.backup_bytes)
-      progress_time_ = now;
+    if (backup_bytes_ != readers.backup_bytes) progress_time_ = now;
+    backup_bytes_ = readers.backup_bytes;
     if (readers.has_reads && now - start_time_ < kMaxReadTime) return false;
     // The end of a finished backup may still be in the socket, especially if the backup was slow.
     const absl::Duration pause = readers.has_backups

@@ -211,14 +211,17 @@ void Repairer::Verify(const group::State& state) {
   next_verification_time_ =
       now + std::clamp(kVerificationPauseFactor * (now - verification_->start_time),
                        kMinVerificationPause, kMaxVerificationPause);
-  if (!std::exchange(verification_, std::nullopt)->pass.has_passed()) return;
+  const bool has_passed = verification_->pass.has_passed();
+  verification_.reset();
+  if (!has_passed) return;
   absl::MutexLock lock(&mutex_);
   verified_until_ = next_verification_time_;
   // Only a pass without repairs shows that the damage is gone.
   if (has_rewritten_value_ && !totals_.is_disk_failing) next_verification_time_ = now;
-  if (!has_rewritten_value_ && !has_state_failed_ &&
-      !std::exchange(state_damage_, absl::OkStatus()).ok())
+  if (!has_rewritten_value_ && !has_state_failed_ && !state_damage_.ok()) {
+    state_damage_ = absl::OkStatus();
     deps_.logger->Info("the state is no longer damaged");
+  }
 }
 
 void Repairer::MarkStateDamaged(const absl::Status& cause) {
@@ -264,8 +267,10 @@ void Repairer::MaybeRebuild(const std::shared_ptr<group::State>& state) {
   absl::Status cause;
   {
     absl::MutexLock lock(&mutex_);
-    // Balancers get one interval to move their calls.
-    if (!std::exchange(totals_.is_draining, has_intact_peer || has_state_failed_)) {
+    const bool was_draining = totals_.is_draining;
+    totals_.is_draining = has_intact_peer || has_state_failed_;
+    // Wait for the next poll, so that balancers get one interval to move their calls.
+    if (!was_draining) {
       drain_.Begin(deps_.readers(), now);
       return;
     }
@@ -323,8 +328,9 @@ absl::Duration Repairer::RunOnce() {
   const MonotonicTime now = deps_.clock->Monotonic();
   {
     absl::MutexLock lock(&mutex_);
-    if (std::exchange(current_state_, state).lock() != state) {
-      // A snapshot has been installed.
+    if (current_state_.lock() != state) {
+      // Forget the findings about the previous state, which a snapshot has replaced.
+      current_state_ = state;
       if (scrubber_ && !has_state_failed_) state_damage_ = absl::OkStatus();
       scrubber_.emplace(options_.scrub_interval, deps_.clock);
       verification_.reset();

@@ -415,7 +415,8 @@ absl::StatusOr<uint64_t> SegmentedLog::Scrub(LogScrubCursor& cursor) const {
   }
   cursor.is_done = segment == nullptr;
   if (cursor.is_done) return uint64_t{0};
-  if (std::exchange(cursor.segment, segment->id()) != segment->id()) cursor.ordinal = 0;
+  if (cursor.segment != segment->id()) cursor.ordinal = 0;
+  cursor.segment = segment->id();
   const uint64_t num_records = segment->num_records();
   absl::StatusOr<uint64_t> bytes = segment->Verify(env_, cursor.ordinal);
   if (!bytes.ok() || cursor.ordinal >= num_records) {
@@ -480,7 +481,9 @@ absl::Status SegmentedLog::Repair() {
   }
   if (must_rotate && !awaiting_space_) {
     const absl::Status status = Rotate();
-    if (!std::exchange(awaiting_space_, false)) RETURN_IF_ERROR(LatchError(status));
+    // Ignore a full disk, which Rotate() reports in `awaiting_space_`. The next call retries.
+    if (!awaiting_space_) RETURN_IF_ERROR(LatchError(status));
+    awaiting_space_ = false;
   }
   // Frees the segments whose slots were all truncated earlier.
   return TruncateThrough(Slot(), TruncationKind::kLazy);

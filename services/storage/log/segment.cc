@@ -164,8 +164,10 @@ class Segment::BufferedReader {
     if (offset < start_ || offset + size > start_ + buffer_.size()) {
       absl::StatusOr<std::string> bytes = file_.ReadAt(offset, std::max(size, min_read_bytes_));
       // Retry without the readahead, because the unreadable sector may hold no record.
-      if (!bytes.ok() && std::exchange(min_read_bytes_, 0) > size)
-        bytes = file_.ReadAt(offset, size);
+      if (!bytes.ok()) {
+        if (min_read_bytes_ > size) bytes = file_.ReadAt(offset, size);
+        min_read_bytes_ = 0;
+      }
       buffer_ = std::move(bytes).value_or("");
       start_ = offset;
     }

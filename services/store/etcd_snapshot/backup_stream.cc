@@ -66,9 +66,10 @@ absl::Status BackupBuilder::Add(char bucket, absl::string_view key, absl::string
 }
 
 absl::Status BackupBuilder::AddKey(const kv::KeyValueView& pair, uint32_t sub_revision) {
-  if (pair.lease != 0 && std::exchange(last_placeholder_id_, pair.lease) != pair.lease) {
+  if (pair.lease != 0 && pair.lease != last_placeholder_id_) {
+    last_placeholder_id_ = pair.lease;
     RETURN_IF_ERROR(
-        AddLeaseRecord({pair.lease, kPlaceholderLeaseTtl}, kFirstPlaceholderRank + ++lease_count_));
+        AddLeaseRecord({pair.lease, kPlaceholderLeaseTtl}, kFirstPlaceholderRank + lease_count_));
   }
   max_mod_revision_ = std::max(max_mod_revision_, pair.mod_revision);
   mvccpb::KeyValue stored;
@@ -113,10 +114,12 @@ absl::Status BackupBuilder::AddKeys(const kv::ReadView& view, const kv::Span& sp
 }
 
 absl::Status BackupBuilder::AddLease(const kv::Lease& lease) {
-  return AddLeaseRecord(lease, kFirstPlaceholderRank - ++lease_count_);
+  // Give later leases lower ranks, so that they replace earlier ones with the same ID.
+  return AddLeaseRecord(lease, kFirstPlaceholderRank - 1 - lease_count_);
 }
 
 absl::Status BackupBuilder::AddLeaseRecord(const kv::Lease& lease, uint64_t rank) {
+  ++lease_count_;
   leasepb::Lease stored;
   stored.set_id(lease.id);
   stored.set_ttl(lease.ttl);
@@ -240,7 +243,8 @@ class BackupStream::PageGenerator {
 
   void AddLeaseUnlessRepeated() {
     const absl::string_view id = reader_.key().substr(1, sizeof(int64_t));
-    if (std::exchange(last_lease_id_, std::string(id)) != id) writer_.Add(id, reader_.value());
+    if (id != last_lease_id_) writer_.Add(id, reader_.value());
+    last_lease_id_ = std::string(id);
   }
 
   SortedRecords::Reader reader_;

@@ -136,7 +136,7 @@ class BackupBuilder {
   std::string sort_key_;
   int64_t key_count_ = 0;
   kv::Revision max_mod_revision_ = 1;
-  uint64_t lease_count_ = 0;
+  uint64_t lease_count_ = 0;  // Counts the lease records, and makes their ranks unique.
   int64_t last_placeholder_id_ = 0;
   kv::SkippedKeys skipped_keys_;
 };

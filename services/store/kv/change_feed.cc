@@ -185,8 +185,8 @@ void MergeChangePages(std::vector<shardpb::ChangePage> pages, size_t max_bytes,
     bytes += MemoryOfChange(*change);
     response.add_changes()->Swap(change);
     response.add_earliest_times_ms(earliest_ms);
-    if (latest_ms > reached_ms)
-      AddFeedMark(point.first.revision - 1, std::exchange(reached_ms, latest_ms), response);
+    if (latest_ms > reached_ms) AddFeedMark(point.first.revision - 1, reached_ms, response);
+    reached_ms = std::max(reached_ms, latest_ms);
   }
   *response.mutable_to() = ToFeedCursor(end);
   AddFeedMark(response.to().revision(), reached_ms, response);

@@ -17,7 +17,8 @@ class OutcomeRecorder {
     using Outcome = ValueChecks::Outcome;
     const Outcome outcome = holds ? Outcome::kHolds : Outcome::kFails;
     const Outcome previous = runs_.empty() ? Outcome::kHolds : runs_.back().outcome;
-    if (std::exchange(index_, index) != index) {
+    if (index_ != index) {
+      index_ = index;
       change_count_ = 0;
       if (outcome != previous) runs_.push_back({index, "", outcome});
       return;

@@ -433,8 +433,10 @@ WatcherPlacement Hub::PlacementOf(const Watcher& watcher, const kv::ReadView& vi
 
 void Hub::UpdatePlacements(const kv::ReadView& view) {
   const int64_t version = view.shard_state()->map().version();
-  const bool is_new_map = std::exchange(map_version_, version) != version;
-  if (!std::exchange(has_leaving_watchers_, false) && !is_new_map) return;
+  const bool is_new_map = map_version_ != version;
+  if (!has_leaving_watchers_ && !is_new_map) return;
+  map_version_ = version;
+  has_leaving_watchers_ = false;
   is_sharded_ = kv::IsSharded(view.shard_state());
   std::set<const Stream*> checkpointed_streams;
   // Destroy() fills the gap with the last watcher, which has then been visited.

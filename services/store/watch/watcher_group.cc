@@ -126,7 +126,8 @@ bool WatcherGroup::IsPageFull(kv::Revision revision) {
 WatcherGroup::Interest WatcherGroup::InterestIn(kv::Revision revision, absl::string_view key,
                                                 bool is_delete) {
   if (IsPageFull(revision)) return Interest::kStop;
-  if (std::exchange(current_revision_, revision) != revision) revision_bytes_ = 0;
+  if (current_revision_ != revision) revision_bytes_ = 0;
+  current_revision_ = revision;
   matching_watchers_.clear();
   bool wants_prev_kv = false;
   size_t visits = 0;
@@ -185,8 +186,8 @@ void WatcherGroup::OnChange(const kv::Change& change) {
   event_bytes_ += bytes;
   revision_bytes_ += bytes;
   for (Watcher* watcher : matching_watchers_) {
-    if (std::exchange(watcher->last_event_revision, current_revision_) != current_revision_)
-      watcher->revision_bytes = 0;
+    if (watcher->last_event_revision != current_revision_) watcher->revision_bytes = 0;
+    watcher->last_event_revision = current_revision_;
     watcher->revision_bytes += bytes;
     if (watcher->revision_bytes > limits_.max_revision_bytes)
       Evict(watcher, Watcher::Eviction::kReadsAlone, current_revision_);

@@ -1,7 +1,6 @@
 #include "services/replication/cluster/maintenance/time_marker.h"
 
 #include <algorithm>
-#include <utility>
 
 #include "common/base/status_macros.h"
 #include "services/store/kv/command/command.h"
@@ -24,7 +23,8 @@ void TimeMarker::Start(group::Group* group, const ClusterIdentity* identity) {
     if (state.Get()->machine->Precheck(kv::MarkTimeRequest(), header) != kv::Error::kNone)
       return done();
     // A mark from a view that lacks the previous leader's marks would look like a rollback.
-    if (std::exchange(ballot_, status.leader_ballot) != status.leader_ballot) {
+    if (ballot_ != status.leader_ballot) {
+      ballot_ = status.leader_ballot;
       inherited_slot_ = status.chosen_through;
       start_.reset();  // It may have been observed after another leader had taken over.
     }

@@ -153,7 +153,8 @@ void MemberChanges::ValidateAndPropose(const CallPtr& call) {
     return call->done({Failure::kNone, rejection, {}, {}, std::move(detail)});
   }
   if (current.IsVoter(options_.self) && !next.configuration->Contains(options_.self) &&
-      !std::exchange(call->transfer_attempted, true)) {
+      !call->transfer_attempted) {
+    call->transfer_attempted = true;
     // The leader itself is being removed. Transfer leadership first, and then retry so that the
     // change is forwarded to the new leader.
     const NodeId successor = ChooseSuccessor(*next.configuration);

@@ -266,11 +266,12 @@ absl::Status Applier::Defragment(std::atomic<bool>* cancel) {
         compact_revision() != requested_revision) {  // The garbage may be new.
       return absl::OkStatus();
     }
-    if (garbage_bytes >= std::exchange(previous_garbage_bytes, garbage_bytes)) {
+    if (garbage_bytes >= previous_garbage_bytes) {
       return absl::ResourceExhaustedError(absl::StrCat(
           "cannot reclaim ", garbage_bytes,
           " bytes: the disk has no room to copy the live values, or a value is corrupt"));
     }
+    previous_garbage_bytes = garbage_bytes;
   }
 }
 

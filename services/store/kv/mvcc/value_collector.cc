@@ -208,7 +208,8 @@ void ValueCollector::FinishScan(WriteSet& writes) {
   for (const storage::ValueExtent& extent : engine_.ListValueFiles()) {
     const auto found = files_.find(extent.file);
     if (found == files_.end()) continue;
-    const uint64_t new_bytes = extent.size - std::exchange(found->second.size, extent.size);
+    const uint64_t new_bytes = extent.size - found->second.size;
+    found->second.size = extent.size;
     found->second.referenced_bytes += new_bytes;
     found->second.recent_bytes += new_bytes;
   }

@@ -216,7 +216,8 @@ absl::Status WriteSet::DeleteLeaseKeys(LeaseGrantId grant, absl::Span<const std:
     const KeyOwnership::Part* previous = nullptr;
     for (const std::string& key : keys) {
       const KeyOwnership::Part* part = &ownership_->PartAt(key);
-      if (std::exchange(previous, part) != part) RETURN_IF_ERROR(SplitBucketsAround(part->span));
+      if (previous != part) RETURN_IF_ERROR(SplitBucketsAround(part->span));
+      previous = part;
     }
   }
   buckets_.DeleteLeaseKeys(grant, keys, position);

@@ -57,7 +57,8 @@ class ScrubStep {
         from, to, [&](Position position, absl::string_view key, const HistoryRecord& record) {
           // Keys can share a position, and the cursor holds no key, so a step ends only at a new
           // position.
-          const bool is_new_position = std::exchange(cursor.next_position, position) != position;
+          const bool is_new_position = cursor.next_position != position;
+          cursor.next_position = position;
           cursor.is_done = CountRecord() || !is_new_position;
           if (cursor.is_done && record.replaced) Verify(key, *record.replaced);
           return cursor.is_done && status_.ok();
