@@ -91,9 +91,9 @@ void Repairer::RepairLog() {
     absl::MutexLock lock(&mutex_);
     // Damage is reported only if it persists for two polls, because the log writer may find the
     // records intact when it rereads them. A full disk is not damage.
-    totals_.has_damaged_files =
-        (log_status_.needs_repair && previous.needs_repair) ||
-        (!small_files_status_.ok() && !absl::IsResourceExhausted(small_files_status_));
+    const bool is_log_damaged = log_status_.needs_repair && previous.needs_repair;
+    const bool is_disk_full = absl::IsResourceExhausted(small_files_status_);
+    totals_.has_damaged_files = is_log_damaged || (!small_files_status_.ok() && !is_disk_full);
   }
   if (!log_status_.needs_repair) return;
   // While the state is damaged too, a rebuild or a recovery may need the whole log.
@@ -279,11 +279,11 @@ void Repairer::MaybeRebuild(const std::shared_ptr<group::State>& state) {
   const bool is_drained = drain_.IsComplete(deps_.readers(), now);
   // With two voters, waiting would never avoid the outage.
   const bool can_restart = other_live_voters >= std::min(voters / 2 + 1, other_voters);
+  const bool is_safe = has_source && is_next && can_restart && now >= min_rebuild_time_;
   // A failed state applies nothing, so waiting for a source gains nothing. Such a member waits only
   // for its clients, and not even for them if the other voters lack a quorum.
-  const bool is_due = has_state_failed_ ? is_drained || other_live_voters <= voters / 2
-                                        : is_drained && has_source && is_next && can_restart &&
-                                              now >= min_rebuild_time_;
+  const bool others_lack_quorum = other_live_voters <= voters / 2;
+  const bool is_due = has_state_failed_ ? is_drained || others_lack_quorum : is_drained && is_safe;
   if (!is_due) return;
   next_rebuild_poll_time_ = MonotonicTime::InfiniteFuture();
   // Only this thread clears the damage, so the state cannot have become intact during the probes.

@@ -70,9 +70,9 @@ absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::TakeWithSize(uint64_t byte
 void SegmentPool::Recycle(const Segment& segment) {
   {
     absl::MutexLock lock(&mutex_);
+    const bool is_reusable = !segment.damaged() && segment.bytes() == options_.segment_bytes;
     // The background thread deletes any surplus, because deleting a large file would delay writes.
-    if (!segment.damaged() && segment.bytes() == options_.segment_bytes &&
-        (worker_.joinable() || recyclable_ids_.empty())) {
+    if (is_reusable && (worker_.joinable() || recyclable_ids_.empty())) {
       recyclable_ids_.push_back(segment.id());
       last_attempt_failed_ = false;  // A recycled segment is usable even if the disk is full.
       work_available_.Signal();

@@ -14,10 +14,10 @@ void SlotIndex::Add(uint64_t segment, const RecordDescriptor& record) {
                         record.offset, record.length,   record.key.kind};
   const auto [found, inserted] = slots_.try_emplace(record.key.slot, new_entry);
   const Entry& old_entry = found->second;
-  const bool supersedes =
-      inserted || is_learned ||
-      (old_entry.kind != RecordKind::kLearned && new_entry.ballot >= old_entry.ballot);
-  if (!supersedes) return;
+  // A learned value replaces any entry. A vote replaces only a vote whose ballot is not higher.
+  const bool is_competing_vote = !inserted && !is_learned;
+  if (is_competing_vote && old_entry.kind == RecordKind::kLearned) return;
+  if (is_competing_vote && new_entry.ballot < old_entry.ballot) return;
   // Checksums depend on the record's location, so only the lengths can be compared. That covers the
   // usual case, because the first value of a new leader that is not a reproposal is a no-op.
   if (old_entry.kind == RecordKind::kAccepted && old_entry.length != new_entry.length) {
@@ -117,7 +117,8 @@ std::vector<RecordLocation> SlotIndex::FindConsecutive(Slot first, Slot last,
     const auto& [slot, entry] = *it;
     bytes += entry.length;
     const bool has_gap = slot - first != locations.size() || lost_slots_.contains(slot);
-    if (has_gap || slot > last || (!locations.empty() && bytes > max_bytes)) break;
+    const bool is_full = !locations.empty() && bytes > max_bytes;
+    if (has_gap || slot > last || is_full) break;
     locations.push_back(MakeLocation(slot, entry));
   }
   return locations;

@@ -39,11 +39,10 @@ absl::StatusOr<std::optional<Meta>> FindMeta(const BoltFile::ReadAtFunction& rea
        offset = offset == 0 ? kMinPageBytes : 2 * offset) {
     ASSIGN_OR_RETURN(const auto bytes, read(offset, kPageHeaderBytes + kMetaBytes));
     Meta meta;
-    if (bytes.size() < kPageHeaderBytes ||
-        !ReadMeta(absl::string_view(bytes).substr(kPageHeaderBytes), &meta) ||
-        !IsValidPageSize(meta.page_bytes) || (offset != 0 && offset != meta.page_bytes)) {
-      continue;
-    }
+    if (bytes.size() < kPageHeaderBytes) continue;
+    if (!ReadMeta(absl::string_view(bytes).substr(kPageHeaderBytes), &meta)) continue;
+    const bool is_first_or_second_page = offset == 0 || offset == meta.page_bytes;
+    if (!IsValidPageSize(meta.page_bytes) || !is_first_or_second_page) continue;
     if (!found || meta.txid > found->txid) found = meta;
   }
   return found;

@@ -125,8 +125,9 @@ void AddFeedMark(Revision revision, int64_t time_ms, store::v1::ChangesResponse&
 }  // namespace
 
 bool IsValidCursor(const FeedCursor& cursor) {
-  return cursor.revision() >= 0 && cursor.revision() < std::numeric_limits<Revision>::max() &&
-         (cursor.continuation().empty() || cursor.continuation().size() >= sizeof(uint32_t));
+  if (!cursor.continuation().empty() && cursor.continuation().size() < sizeof(uint32_t))
+    return false;
+  return cursor.revision() >= 0 && cursor.revision() < std::numeric_limits<Revision>::max();
 }
 
 ReadResult<shardpb::ChangePage> ReadChangePage(const ReadView& view,

@@ -104,11 +104,9 @@ bool IsRemovalConfirmed(const FormerMember& member, const std::vector<SeedReport
   for (const SeedReport& report : reports) {
     if (!report.result.ok()) continue;
     const DiscoveryResult& result = *report.result;
-    if (result.cluster != member.cluster || !result.cluster_uuid ||
-        (member.cluster_uuid && result.cluster_uuid != member.cluster_uuid) ||
-        result.configuration_version <= member.configuration_version) {
-      continue;
-    }
+    if (result.cluster != member.cluster || !result.cluster_uuid) continue;
+    if (member.cluster_uuid && result.cluster_uuid != member.cluster_uuid) continue;
+    if (result.configuration_version <= member.configuration_version) continue;
     if (lacks_member(result)) confirming.insert(result.seed);
     if (newest == nullptr || result.configuration_version > newest->configuration_version) {
       newest = &result;

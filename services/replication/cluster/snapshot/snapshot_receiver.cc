@@ -92,8 +92,9 @@ absl::Status SnapshotFetcher::StartDownload(const storage::SnapshotDescriptor& d
 
 absl::Status SnapshotFetcher::OnBegin(const SnapshotBegin& begin) {
   ASSIGN_OR_RETURN(const auto descriptor, storage::SnapshotDescriptor::Parse(begin.descriptor));
+  const bool has_id_changed = snapshot_id_ != 0 && snapshot_id_ != descriptor.id();
   if (descriptor.cluster != deps_.state_storage.cluster || descriptor.slot < fetch_.min_slot ||
-      (snapshot_id_ != 0 && snapshot_id_ != descriptor.id())) {
+      has_id_changed) {
     return absl::InvalidArgumentError("received snapshot does not match the request");
   }
   snapshot_id_ = descriptor.id();

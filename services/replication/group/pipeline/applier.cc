@@ -343,8 +343,8 @@ void Applier::CheckDurableSlot(MonotonicTime now) {
   if (next_sweep_time_ == MonotonicTime::InfiniteFuture()) next_sweep_time_ = now;
   const Slot applied = state->machine->applied();
   const Slot flushed = std::max(durable_slot_, flush_requested_slot_);
-  if ((flushed < flush_through && flush_through <= applied) ||
-      applied - flushed >= options_.flush_threshold_slots ||
+  const bool is_flush_requested = flushed < flush_through && flush_through <= applied;
+  if (is_flush_requested || applied - flushed >= options_.flush_threshold_slots ||
       bytes_since_flush_ >= options_.flush_threshold_bytes) {
     flush_requested_slot_ = applied;
     bytes_since_flush_ = 0;

@@ -38,9 +38,9 @@ Position FindDeletionPosition(const Deletions* deletions, const Version& version
                        });
   const auto deletion =
       std::find_if(first_later_deletion, deletions->end(), [&](const Deletion& candidate) {
-        return candidate.lease == 0 ||
-               (candidate.lease == version.lease &&
-                (candidate.grant_id == 0 || candidate.grant_id == version.grant_id));
+        if (candidate.lease == 0) return true;  // The deletion is not limited to a lease.
+        if (candidate.lease != version.lease) return false;
+        return candidate.grant_id == 0 || candidate.grant_id == version.grant_id;
       });
   return deletion == deletions->end() ? Position() : deletion->position;
 }
@@ -310,8 +310,8 @@ absl::Status Buckets::Write(const Versions& versions, uint32_t max_keys,
 absl::Status Buckets::RebalanceBuckets(const Versions& versions, uint32_t max_keys, size_t chunk,
                                        storage::EngineBatch& batch) {
   const auto can_merge = [max_keys](const Bucket& a, const Bucket& b) {
-    return (a.is_dirty || b.is_dirty) && !a.deletions && !b.deletions &&
-           a.total_keys + b.total_keys <= max_keys / 2;
+    if (!a.is_dirty && !b.is_dirty) return false;
+    return !a.deletions && !b.deletions && a.total_keys + b.total_keys <= max_keys / 2;
   };
   std::vector<Bucket>& buckets = chunks_[chunk]->buckets;
   std::vector<Bucket> balanced_buckets;

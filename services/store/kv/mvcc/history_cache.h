@@ -90,11 +90,9 @@ class HistoryCache {
     absl::MutexLock lock(&mutex_);
     const Count* best = nullptr;
     for (const Count& entry : counts_) {
-      if (entry.read_bound == read_bound && entry.span.upper == span.upper &&
-          entry.span.lower <= span.lower &&
-          (best == nullptr || entry.span.lower > best->span.lower)) {
-        best = &entry;
-      }
+      if (entry.read_bound != read_bound || entry.span.upper != span.upper) continue;
+      if (entry.span.lower > span.lower) continue;
+      if (best == nullptr || entry.span.lower > best->span.lower) best = &entry;
     }
     return best == nullptr ? std::nullopt : std::optional(*best);
   }

@@ -61,9 +61,10 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
       key_exists ? old_version.create_revision : new_version.position.revision;
   new_version.version = key_exists ? old_version.version + 1 : 1;
   new_version.lease = request.ignore_lease ? old_version.lease : request.lease;
-  // With shards, a key can outlive its grant, and the lease ID may have been granted again.
-  if (key_exists && new_version.lease == old_version.lease &&
-      (writes_.ownership() == nullptr || request.ignore_lease)) {
+  // Keep the key's grant if its lease is unchanged. Only a store with shards must look the lease up
+  // again, because there a key can outlive its grant, and the ID may have been granted again.
+  const bool may_have_new_grant = writes_.ownership() != nullptr && !request.ignore_lease;
+  if (key_exists && new_version.lease == old_version.lease && !may_have_new_grant) {
     new_version.grant_id = old_version.grant_id;
   } else if (new_version.lease != 0) {
     ASSIGN_OR_RETURN(new_version.grant_id, AttachToLease(new_version.lease, request.key));

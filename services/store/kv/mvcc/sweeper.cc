@@ -21,10 +21,10 @@ constexpr absl::string_view kFirstKey("\0", 1);
 absl::StatusOr<bool> Sweeper::Sweep(RevisionBounds bounds, WriteSet& writes) {
   SYNOD_CHECK(writes.empty());
   RETURN_IF_ERROR(SweepKeys(bounds.compact_revision, writes));
+  const bool is_collection_due = defragment_revision_ || is_collection_requested_ ||
+                                 collected_revision_ < key_pass_.compact_revision;
   // The collector starts after the keys have been swept, because dead keys can refer to values.
-  if (!key_pass_.in_progress && !value_collector_.in_progress() &&
-      (defragment_revision_ || is_collection_requested_ ||
-       collected_revision_ < key_pass_.compact_revision)) {
+  if (is_collection_due && !key_pass_.in_progress && !value_collector_.in_progress()) {
     is_collection_requested_ = false;
     collected_revision_ = key_pass_.compact_revision;
     const bool should_defragment =

@@ -168,7 +168,8 @@ void WriteSet::PutNewest(absl::string_view key, const Version* old_version,
   buckets_.Update(key, old_version, &newest.version);
   buffered_bytes_ += key.size() + newest.version.value.size();
   const Version& version = newest.version;
-  if (old_version != nullptr && old_version->lease != 0 &&
+  const bool had_lease = old_version != nullptr && old_version->lease != 0;
+  if (had_lease &&
       (old_version->lease != version.lease || old_version->grant_id != version.grant_id)) {
     EraseMeta(LeaseIndexKey(old_version->lease, old_version->grant_id, key));
   }

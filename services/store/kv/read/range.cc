@@ -136,11 +136,9 @@ class RangeCollector {
       const bool fits = charge_ == Charge::kSortBuffer || budget_.ChargeResponse(key, value_bytes);
       return fits && match_count_ < fetch_limit_ ? emit_(key, version) : absl::OkStatus();
     }
-    if (entries_.size() / 2 >= std::max(fetch_limit_, kMinSortBatch) ||
-        !budget_.FitsInResponse(key, value_bytes) ||
-        (is_truncated && entries_.size() / 2 >= fetch_limit_)) {
-      TrimToLimit();
-    }
+    // Trim once the buffer holds two batches, so that the cost of trimming is amortized.
+    const size_t batch = is_truncated ? fetch_limit_ : std::max(fetch_limit_, kMinSortBatch);
+    if (entries_.size() / 2 >= batch || !budget_.FitsInResponse(key, value_bytes)) TrimToLimit();
     if (!budget_.ChargeResponse(key, value_bytes)) return absl::OkStatus();
     std::string value(std::exchange(version.value, {}));
     entries_.push_back(std::make_unique<SortEntry>(

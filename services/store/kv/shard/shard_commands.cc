@@ -57,9 +57,9 @@ bool IsValidMap(const shardpb::ShardMap& map) {
 
 bool IsValidPage(const shardpb::Import& page, absl::string_view prefix) {
   const auto is_valid = [&](const shardpb::Import::Key& key) {
+    if (key.version() != 0 && key.mod_revision() <= 0) return false;
     return absl::StartsWith(key.key(), prefix) && IsValidCounter(key.version()) &&
-           key.mod_revision() <= page.to().revision() + 1 &&
-           (key.mod_revision() > 0 || key.version() == 0);
+           key.mod_revision() <= page.to().revision() + 1;
   };
   return IsValidCounter(page.to().revision()) &&
          std::all_of(page.keys().begin(), page.keys().end(), is_valid);
@@ -160,12 +160,10 @@ absl::StatusOr<bool> ShardCommands::Sync(const shardpb::Sync& sync) {
   const bool has_new_auth = !IsRoot(&current()) && sync.auth_version() > current().auth_version();
   State& state = deps_.state;
   AuthStore auth;
-  if (!IsValidCounter(sync.revision()) ||
-      sync.compact_revision() > std::max(sync.revision(), state.revision) ||
-      (has_new_map && !IsValidMap(sync.map())) ||
-      (has_new_auth && !auth.Decode(sync.auth_store()))) {
-    return false;
-  }
+  if (!IsValidCounter(sync.revision())) return false;
+  if (sync.compact_revision() > std::max(sync.revision(), state.revision)) return false;
+  if (has_new_map && !IsValidMap(sync.map())) return false;
+  if (has_new_auth && !auth.Decode(sync.auth_store())) return false;
   RaiseRevision(sync.revision());
   if (sync.compact_revision() > std::max<Revision>(state.compact_revision, 0)) {
     state.compact_revision = sync.compact_revision();
