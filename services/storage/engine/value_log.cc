@@ -157,13 +157,14 @@ absl::Status ValueFile::Rewrite(ValueExtent address, absl::string_view value) co
   if (const uint32_t written_bytes = written_bytes_; written_bytes > address.offset) {
     const absl::StatusOr<std::unique_ptr<File>> file = directory_.env->Open(path_);
     if (!file.ok()) return ToReadError(file.status());
-    absl::ReleasableMutexLock lock(&write_mutex_);  // The write may cover adjacent records.
-    absl::Status status =
-        OverwriteDamage(**file, address.offset,
-                        absl::string_view(record).substr(0, written_bytes - address.offset));
-    lock.Release();
-    if (status.ok()) status = (*file)->Sync();
-    if (!status.ok()) return ToReadError(status);
+    const auto bytes = absl::string_view(record).substr(0, written_bytes - address.offset);
+    {
+      // Exclude other writers, because the write may cover adjacent records.
+      absl::MutexLock lock(&write_mutex_);
+      const absl::Status status = OverwriteDamage(**file, address.offset, bytes);
+      if (!status.ok()) return ToReadError(status);
+    }
+    if (const absl::Status status = (*file)->Sync(); !status.ok()) return ToReadError(status);
   }
   const UncachedReads uncached;
   ASSIGN_OR_RETURN(record, Read(address.offset, address.size));

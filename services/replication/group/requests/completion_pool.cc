@@ -39,16 +39,18 @@ void CompletionPool::Stop() {
 void CompletionPool::Post(std::vector<Completion> completions) {
   if (completions.empty()) return;
   absl::InlinedVector<size_t, 8> workers_to_wake;
-  absl::ReleasableMutexLock lock(&mutex_);
-  for (auto begin = completions.begin(); begin != completions.end();) {
-    const auto size = std::min<std::ptrdiff_t>(kCompletionBatchSize, completions.end() - begin);
-    batches_.emplace_back(std::make_move_iterator(begin), std::make_move_iterator(begin + size));
-    begin += size;
-    if (idle_workers_.empty()) continue;
-    workers_to_wake.push_back(idle_workers_.back());
-    idle_workers_.pop_back();
+  {
+    absl::MutexLock lock(&mutex_);
+    for (auto begin = completions.begin(); begin != completions.end();) {
+      const auto size = std::min<std::ptrdiff_t>(kCompletionBatchSize, completions.end() - begin);
+      batches_.emplace_back(std::make_move_iterator(begin), std::make_move_iterator(begin + size));
+      begin += size;
+      if (idle_workers_.empty()) continue;
+      workers_to_wake.push_back(idle_workers_.back());
+      idle_workers_.pop_back();
+    }
   }
-  lock.Release();  // Unlock first because woken workers immediately acquire the mutex.
+  // Wake the workers after unlocking, because they immediately acquire the mutex.
   for (const size_t worker : workers_to_wake) workers_[worker]->Wake();
 }
 
