@@ -142,7 +142,7 @@ class SnapshotView final : public ReadView {
 
   ReadResult<RangeResponse> Range(const RangeRequest& request, ReadLimits limits,
                                   KeyValueSink sink) const override {
-    if (const Error error = CheckReadable(request); error != Error::kNone) return {error, {}};
+    if (const Error error = CheckCanServe(request); error != Error::kNone) return {error, {}};
     const CancellableVersions versions(versions_, limits);
     RequestBudget budget(limits.max_response_bytes);
     return FinishRead(ExecuteRange(versions, request, revision(), budget, sink), budget);
@@ -150,7 +150,7 @@ class SnapshotView final : public ReadView {
 
   ReadResult<RangeResponse> BeginRange(RangeCursor& cursor, ReadLimits limits,
                                        RangeSinks sinks) const override {
-    if (const Error error = CheckReadable(cursor.request); error != Error::kNone)
+    if (const Error error = CheckCanServe(cursor.request); error != Error::kNone)
       return {error, {}};
     const CancellableVersions versions(versions_, limits);
     RequestBudget budget(limits.max_response_bytes);
@@ -159,7 +159,7 @@ class SnapshotView final : public ReadView {
 
   Error ContinueRange(RangeCursor& cursor,
                       absl::FunctionRef<bool(const KeyValueView&)> sink) const override {
-    if (const Error error = CheckReadable(cursor.request); error != Error::kNone) return error;
+    if (const Error error = CheckCanServe(cursor.request); error != Error::kNone) return error;
     const auto never = [] { return false; };
     const CancellableVersions versions(versions_, never, &cursor.lost_key);
     const absl::Status status = kv::ContinueRange(versions, revision(), sink, cursor);
@@ -200,7 +200,7 @@ class SnapshotView final : public ReadView {
   }
 
  private:
-  Error CheckReadable(const RangeRequest& request) const {
+  Error CheckCanServe(const RangeRequest& request) const {
     return is_readable() ? CheckRevision(request, bounds()) : Error::kUnreadable;
   }
 

@@ -25,13 +25,14 @@ class ScrubStep {
   static constexpr int kRecordsPerRepair = 128;  // A repair takes a round trip and a sync.
   static constexpr uint64_t kMaxBytes = 4 << 20;
 
-  bool CountRecord() { return ++record_count_ <= kMaxRecords && bytes_ < kMaxBytes; }
+  // Counts one record against the step's limits. Returns false if the step must end.
+  bool ChargeRecord() { return ++record_count_ <= kMaxRecords && bytes_ < kMaxBytes; }
 
   absl::Status ScanNewest(ScrubCursor& cursor) {
     const std::string first_key = std::exchange(cursor.next_key, {});
     RETURN_IF_ERROR(
         versions_.WalkNewest(first_key, {}, [&](absl::string_view key, absl::string_view bytes) {
-          if (!CountRecord()) {
+          if (!ChargeRecord()) {
             cursor.next_key = std::string(key);
             return false;
           }
@@ -59,7 +60,7 @@ class ScrubStep {
           // position.
           const bool is_new_position = cursor.next_position != position;
           cursor.next_position = position;
-          cursor.is_done = CountRecord() || !is_new_position;
+          cursor.is_done = ChargeRecord() || !is_new_position;
           if (cursor.is_done && record.replaced) Verify(key, *record.replaced);
           return cursor.is_done && status_.ok();
         });
