@@ -213,6 +213,7 @@ class MvccStateMachine final : public StateMachine {
   // because a small command can write a lot of data.
   absl::Status ApplyBatch(absl::Span<const SlotCommands>& slots, ResponseFilter should_keep,
                           std::vector<Result>& results) {
+    // Run the commands on copies of the state, and buffer their writes.
     State state = state_;
     Alarms alarms = alarms_;
     std::shared_ptr<const AuthStore> auth = auth_;
@@ -230,40 +231,49 @@ class MvccStateMachine final : public StateMachine {
       const DedupLimits& dedup =
           options_.dedup ? *options_.dedup : RulesOf(state.cluster_version).dedup;
       CommandRunner runner({writes, state, alarms, auth, shard, dedup, dedup_cache_});
-      MonotonicTime start = Now();
-      for (const absl::string_view command : slot.commands) {
-        absl::StatusOr<Result> result = runner.Run(command);
-        if (!result.ok()) return result.status();
-        result->apply_time = Now() - start;
-        start += result->apply_time;
-        if (result->error == Error::kNone && runner.response_bytes() > 0 &&
-            !should_keep(results.size(), runner.response_bytes())) {
-          result->response = {};
-          result->error = Error::kResponseDropped;
-        }
-        results.push_back(*std::move(result));
-      }
-      RETURN_IF_ERROR(runner.Finish());
+      RETURN_IF_ERROR(RunSlot(slot, runner, should_keep, results));
       if (!slot.configurations.empty()) configurations = slot.configurations;
       state.applied = slot.slot;
     }
     if (state.applied == state_.applied) return absl::OkStatus();
 
+    // Commit the batch. Write() publishes `auth_` and `shard_` to new views, so set them first.
     if (!configurations.empty()) writes.PutMeta(kConfigurationsKey, std::string(configurations));
-    auth_ = std::move(auth);
     const int64_t previous_purges = CompletedPurges();
     const ClusterVersion previous_version = state_.cluster_version;
+    auth_ = std::move(auth);
     shard_ = std::move(shard);
     RETURN_IF_ERROR(Write(writes, state));
-    if (CompletedPurges() > previous_purges) ReclaimPurgedSpace();
     alarms_ = std::move(alarms);
     active_alarms_.store(alarms_.active(), std::memory_order_relaxed);
     auth_enabled_.store(auth_->enabled(), std::memory_order_relaxed);
+
+    // Follow up on the rare commands: membership changes, a shard's purges, and upgrades.
     if (!configurations.empty()) configurations_ = std::string(configurations);
+    if (CompletedPurges() > previous_purges) ReclaimPurgedSpace();
     if (state.cluster_version == previous_version) return absl::OkStatus();
     // Make the new format number durable now, so that an older release rejects the data directory
     // at startup even after a crash.
     return engine_.Flush();
+  }
+
+  // Runs the commands of `slot`, and appends one result for each to `results`.
+  absl::Status RunSlot(const SlotCommands& slot, CommandRunner& runner, ResponseFilter should_keep,
+                       std::vector<Result>& results) const {
+    MonotonicTime start = Now();
+    for (const absl::string_view command : slot.commands) {
+      absl::StatusOr<Result> result = runner.Run(command);
+      if (!result.ok()) return result.status();
+      result->apply_time = Now() - start;
+      start += result->apply_time;
+      if (result->error == Error::kNone && runner.response_bytes() > 0 &&
+          !should_keep(results.size(), runner.response_bytes())) {
+        result->response = {};
+        result->error = Error::kResponseDropped;
+      }
+      results.push_back(*std::move(result));
+    }
+    return runner.Finish();
   }
 
   // Commits `writes` and `state` to the engine. A view that is opened during the commit may see

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <limits>
-#include <list>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -120,34 +119,15 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
   const MonotonicTime start = deps_.clock->Monotonic();
   const State& state = *deps_.state->Get();  // It is replaced only under `mutex_`.
   kv::StateMachine& machine = *state.machine;
-  const Slot last_applied = machine.applied();
-  std::vector<kv::SlotCommands> batch;
-  std::vector<paxos::CommandId> command_ids;  // One per command in `batch`.
   Results results;
-  size_t bytes = 0;
-  // Holds an encoded copy of the configuration history for each slot that changes the history. The
-  // last copy alone is not enough, because the state machine may write to the engine after any slot
-  // of the batch.
-  std::list<std::string> configurations;
-  batch.reserve(slots.size());
-  for (const paxos::ChosenValue& chosen : slots) {
-    bytes += SizeInBytes(chosen);
-    kv::SlotCommands& commands = batch.emplace_back(kv::SlotCommands{chosen.slot, {}});
-    if (chosen.slot <= last_applied) continue;  // Already covered by an installed snapshot.
-    if (UpdateConfigurations(chosen, results) ||
-        (machine.configurations().empty() && configurations.empty())) {
-      commands.configurations = configurations.emplace_back(configurations_.Encode());
-    }
-    if (chosen.value.kind() == paxos::Value::Kind::kConfiguration) continue;
-    for (const paxos::CommandView& command : chosen.value.Commands()) {
-      commands.commands.push_back(command.payload);
-      command_ids.push_back(command.id);
-    }
-  }
-  // Commands that are replayed after a restart have no waiting client.
+  const Batch batch = Unpack(slots, machine, results);
+  const std::vector<paxos::CommandId>& command_ids = batch.command_ids;
+
+  // Run the commands, and keep only the responses for which a client of this node waits. Commands
+  // that are replayed after a restart have no such client.
   const std::vector<bool> has_waiter = deps_.pending->ArePending(command_ids);
   std::vector<size_t> reserved_bytes(command_ids.size());
-  auto command_results = machine.Apply(batch, [&](size_t i, size_t result_bytes) {
+  auto command_results = machine.Apply(batch.slots, [&](size_t i, size_t result_bytes) {
     if (!has_waiter[i] || !deps_.pending->ReserveMemory(result_bytes)) return false;
     reserved_bytes[i] = result_bytes;
     return true;
@@ -158,6 +138,8 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
   SYNOD_CHECK(machine.applied() >= slots.back().slot) << "slot " << slots.back().slot.value();
   deps_.host->OnResults(*command_results);
   CountChanges(*command_results, *deps_.metrics);
+
+  // Hand the results to the waiting clients.
   for (size_t i = 0; i < command_ids.size(); ++i) {
     remote_commands_ += command_ids[i].origin != options_.self;
     if (!has_waiter[i]) continue;
@@ -166,21 +148,46 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
     if (result.has_deferred_reads) result.view = deps_.state->View();
     results.completed.push_back({command_ids[i].sequence, std::move(result), reserved_bytes[i]});
   }
-  mailbox_.MarkDone(bytes);
-  // Check the durable slot whenever the applied bytes cross a multiple of this interval.
-  const size_t check_interval_bytes = options_.flush_threshold_bytes / kDurableChecksPerFlush + 1;
-  if (bytes_since_flush_ % check_interval_bytes + bytes >= check_interval_bytes) {
-    next_durable_check_time_ = start;
-  }
-  bytes_since_flush_ += bytes;
-  state.engine->OnLogApplied(bytes);
-  if (!configurations.empty()) deps_.host->OnConfigurationChanged(configurations_);
+  mailbox_.MarkDone(batch.bytes);
+  CountUnflushedBytes(batch.bytes, start);
+  state.engine->OnLogApplied(batch.bytes);
+  if (!batch.configurations.empty()) deps_.host->OnConfigurationChanged(configurations_);
   deps_.timeline->OnApplied(slots.front().slot, slots.back().slot, start, deps_.clock->Monotonic());
   Publish(machine.applied(), std::move(results));
 
   deps_.metrics->commands_applied.Increment(static_cast<double>(command_ids.size()));
   deps_.metrics->apply_batch_commands.Observe(static_cast<double>(command_ids.size()));
   deps_.metrics->apply_seconds.Observe(absl::ToDoubleSeconds(deps_.clock->Monotonic() - start));
+}
+
+Applier::Batch Applier::Unpack(const std::vector<paxos::ChosenValue>& slots,
+                               const kv::StateMachine& machine, Results& results) {
+  const Slot last_applied = machine.applied();
+  Batch batch;
+  batch.slots.reserve(slots.size());
+  for (const paxos::ChosenValue& chosen : slots) {
+    batch.bytes += SizeInBytes(chosen);
+    kv::SlotCommands& commands = batch.slots.emplace_back(kv::SlotCommands{chosen.slot, {}});
+    if (chosen.slot <= last_applied) continue;  // Already covered by an installed snapshot.
+    // Store the configuration history if it has changed, or if a new state does not have it yet.
+    const bool has_changed = UpdateConfigurations(chosen, results);
+    if (has_changed || (machine.configurations().empty() && batch.configurations.empty())) {
+      commands.configurations = batch.configurations.emplace_back(configurations_.Encode());
+    }
+    if (chosen.value.kind() == paxos::Value::Kind::kConfiguration) continue;
+    for (const paxos::CommandView& command : chosen.value.Commands()) {
+      commands.commands.push_back(command.payload);
+      batch.command_ids.push_back(command.id);
+    }
+  }
+  return batch;
+}
+
+void Applier::CountUnflushedBytes(size_t bytes, MonotonicTime now) {
+  // Check the durable slot whenever the applied bytes cross a multiple of this interval.
+  const size_t interval = options_.flush_threshold_bytes / kDurableChecksPerFlush + 1;
+  if (bytes_since_flush_ % interval + bytes >= interval) next_durable_check_time_ = now;
+  bytes_since_flush_ += bytes;
 }
 
 bool Applier::UpdateConfigurations(const paxos::ChosenValue& chosen, Results& results) {

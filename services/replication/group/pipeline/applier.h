@@ -19,6 +19,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
+#include <list>
 #include <memory>
 #include <string>
 #include <vector>
@@ -113,9 +114,24 @@ class Applier {
     std::vector<uint64_t> superseded_sequences;  // Membership changes that did not take effect.
   };
 
+  // Chosen values in the form that the state machine takes. Refers to the bytes of those values.
+  struct Batch {
+    std::vector<kv::SlotCommands> slots;
+    std::vector<paxos::CommandId> command_ids;  // One per command in `slots`.
+    // Holds an encoded copy of the configuration history for each slot that changes the history.
+    // The last copy alone is not enough, because the state machine may write to the engine after
+    // any slot of the batch.
+    std::list<std::string> configurations;
+    size_t bytes = 0;
+  };
+
   absl::Duration RunOnce();  // One step of `worker_`. Returns the delay until the next step.
   std::vector<paxos::ChosenValue> TakeBatch();
   void Apply(const std::vector<paxos::ChosenValue>& slots) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // Splits `slots` into commands. Membership changes are decided here and added to `results`.
+  Batch Unpack(const std::vector<paxos::ChosenValue>& slots, const kv::StateMachine& machine,
+               Results& results) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void CountUnflushedBytes(size_t bytes, MonotonicTime now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Returns true if the configuration history changed.
   bool UpdateConfigurations(const paxos::ChosenValue& chosen, Results& results)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
