@@ -30,7 +30,8 @@ DiskBudget DiskBudgetFor(uint64_t volume_bytes) {
   const uint64_t segment_bytes =
       std::clamp(std::bit_floor(volume_bytes / 64), 16 * kMiB, kLargeSegmentBytes);
   const uint64_t reserve_bytes = std::min(volume_bytes / 4, 512 * kMiB);
-  // A disk that writes 500 MiB/s uses a quarter of the reserve between two checks.
+  // Choose the interval so that a disk that writes 500 MiB/s uses a quarter of the reserve between
+  // two checks.
   const absl::Duration check_interval = absl::Seconds(1) * (reserve_bytes / 4 / kMiB) / 500;
   return {.segment_bytes = segment_bytes,
           .max_log_bytes = std::clamp(volume_bytes / 8, 4 * segment_bytes, 1024 * kMiB),

@@ -365,7 +365,8 @@ class RocksdbEngine final : public Engine {
                                           &rocksdb::ColumnFamilyHandle::GetName);
     const absl::Status status = VerifyTableFile(table->db_path + name, db_->GetOptions(*column));
     if (status.ok()) return table->size;
-    // A compaction may have truncated or deleted the file in the meantime.
+    // Ignore the error if the table is no longer live. A compaction may have truncated or deleted
+    // the file in the meantime.
     if (std::ranges::count(ListTables(), name) == 0) return 0;
     if (std::error_code error; !std::filesystem::exists(table->db_path + name, error) && !error)
       return absl::DataLossError(absl::StrCat("engine: ", table->db_path, name, " is missing"));

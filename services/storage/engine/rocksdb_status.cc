@@ -62,7 +62,7 @@ absl::Status FromRocksdbOpen(const rocksdb::Status& status, absl::string_view di
   const absl::Status converted = FromRocksdb(status, absl::StrCat("open ", dir));
   // CURRENT has no checksum, so damage can make it name a manifest that does not exist.
   const bool is_missing = status.IsPathNotFound() || status.IsNotFound();
-  // A failed write says nothing about the stored data.
+  // Count only failed reads as damage, because a failed write says nothing about the stored data.
   const bool is_unreadable =
       absl::StrContains(text, std::strerror(EIO)) &&
       (absl::StrContains(text, "While pread") || absl::StrContains(text, "While reading"));

@@ -73,7 +73,8 @@ absl::Status ValueFile::WriteUpTo(uint32_t end) {
       bytes = blocks_.front();
     }
     RETURN_IF_ERROR(writer_->WriteAt(written_bytes_, bytes));
-    // Otherwise Sync() would submit the whole file at once and delay syncs of the acceptor log.
+    // Start writing these bytes to the disk now. Otherwise, Sync() would submit the whole file at
+    // once and delay syncs of the acceptor log.
     writer_->StartWriteback(written_bytes_, bytes.size());
     absl::MutexLock lock(&mutex_);
     written_bytes_ += static_cast<uint32_t>(bytes.size());
@@ -134,7 +135,7 @@ absl::StatusOr<std::string> ValueFile::ReadWritten(uint32_t offset, uint32_t siz
 }
 
 absl::StatusOr<std::shared_ptr<const File>> ValueFile::OpenForReading() const {
-  // An open descriptor would hide that the file has been deleted.
+  // Reopen the file, because an open descriptor would hide that it has been deleted.
   if (UncachedReads::is_enabled()) return directory_.env->OpenForReading(path_);
   if (absl::ReaderMutexLock lock(&mutex_); reader_ != nullptr) return reader_;
   absl::StatusOr<std::shared_ptr<const File>> file = directory_.env->OpenForReading(path_);

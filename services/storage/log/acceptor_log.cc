@@ -430,7 +430,7 @@ absl::StatusOr<uint64_t> SegmentedLog::Scrub(LogScrubCursor& cursor) const {
 
 void SegmentedLog::RecordSegmentDamage(uint64_t id, absl::string_view description) const {
   absl::MutexLock lock(&mutex_);
-  // A segment that was recycled during the read only appears to be damaged.
+  // Ignore a segment that was recycled during the read, which only appears to be damaged.
   if (id < segments_.front()->id() || !damaged_segments_.insert(id).second) return;
   ++repair_totals_.found_total;
   repair_totals_.last_damage = std::string(description);

@@ -95,7 +95,8 @@ absl::Status WriteIdentity(Env* env, const std::string& dir, const LogIdentity& 
 absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir) {
   auto identity = ReadIdentityFile(env, IdentityPath(dir));
   if (identity.ok() || absl::IsFailedPrecondition(identity.status())) return identity;
-  // A program or an operator that does not know the copy may leave it behind when erasing a log.
+  // Ignore the copy if the log is gone. A program or an operator that does not know the copy may
+  // leave it behind when erasing a log.
   if (absl::IsNotFound(identity.status()) && !HasManifestAndSegment(env, dir)) return identity;
   // A copy from another log is harmless, because the manifest's checksums depend on the identity.
   auto copy = ReadIdentityFile(env, absl::StrCat(dir, "/", kIdentityCopyFileName));

@@ -1,5 +1,5 @@
 // A segment of the acceptor log. It consists of a file of record batches and a file of record
-// identifiers (see format/record_codec.h). Both files are zero-filled at creation.
+// identifiers (see record_codec.h). Both files are zero-filled at creation.
 //
 // The intact parts of a damaged segment remain readable, but the segment is never written to again
 // and its files are never recycled.

@@ -66,7 +66,8 @@ ReadResult<ValueChecks> CheckValues(const ReadView& view, const ValueDependencie
   // A sort is deferred, so it needs no outcomes. Reading its values now lets the call fail before
   // the write takes effect.
   for (const RangeRequest* sort : dependencies.sorts) {
-    // A future revision may exist by the time the command is applied.
+    // Read the newest revision in place of a future one, which may exist by the time the command is
+    // applied.
     const Revision revision = std::min(sort->revision, view.revision());
     const Error error = read({.key = sort->key, .range_end = sort->range_end, .revision = revision},
                              [](const KeyValueView&) {});

@@ -71,7 +71,8 @@ absl::StatusOr<Result> CommandRunner::ExecuteDeduplicated(const Command& command
     return std::move((*retry)->result);
   }
   absl::StatusOr<Result> result = Execute(command);
-  // A transaction that exceeds its allowance is proposed again under the same ID.
+  // Store no result for a transaction that exceeds its allowance, because it is proposed again
+  // under the same ID.
   if (!result.ok() || result->error == Error::kAllowanceExceeded) return result;
   RETURN_IF_ERROR(dedup_table_.Record(command, *result));
   return result;
@@ -264,7 +265,8 @@ absl::StatusOr<Result> CommandRunner::Handle(const ShardRequest& request) {
 absl::StatusOr<Result> CommandRunner::Handle(const MarkTimeRequest& request) {
   if (!header_->is_internal()) return Reject(Error::kPermissionDenied);
   if (request.mark.revision > state_.revision) return Reject(Error::kFutureRevision);
-  // A deposed leader observes an old revision at a later time, which would look like a rollback.
+  // Drop the mark of a deposed leader. Such a leader observes an old revision at a later time,
+  // which would look like a rollback.
   ASSIGN_OR_RETURN(const bool is_deposed, IsFromDeposedLeader(writes_, *header_));
   if (is_deposed) return Reject(Error::kLeaderChanged);
   UpdateTimeIndex(writes_, request);

@@ -26,7 +26,7 @@ class WriteProbe {
     const Span span = SpanOf(range);
     // Unlike a lookup, the scan of a delete also reads the tables that have older versions.
     if (range.range_end.empty()) return Scan(span);
-    // A bulk delete splits the buckets at both ends.
+    // Scan the buckets at both ends, because a bulk delete splits them.
     RETURN_IF_ERROR(Scan(versions_.buckets().SpanAt(span.lower)));
     return span.upper.empty() ? absl::OkStatus() : Scan(versions_.buckets().SpanAt(span.upper));
   }

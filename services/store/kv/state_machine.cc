@@ -127,7 +127,8 @@ class MvccStateMachine final : public StateMachine {
     WriteSet writes = NewWriteSet();
     const absl::StatusOr<bool> has_more =
         sweeper_->Sweep({state_.revision, state_.compact_revision}, writes);
-    // No command needs the damaged records yet, so the state remains usable until its repair.
+    // Report damage and pause sweeping instead of failing. No command needs the damaged records
+    // yet, so the state remains usable until its repair.
     if (DamageHandler* handler = stored_versions_.damage_handler();
         handler != nullptr && absl::IsDataLoss(has_more.status())) {
       handler->OnReadError(has_more.status());

@@ -22,7 +22,8 @@ void TimeMarker::Start(group::Group* group, const ClusterIdentity* identity) {
     group::AppliedState& state = *group->deps().state;
     if (state.Get()->machine->Precheck(kv::MarkTimeRequest(), header) != kv::Error::kNone)
       return done();
-    // A mark from a view that lacks the previous leader's marks would look like a rollback.
+    // Wait until the slots of earlier leaders are applied. A mark from a view that lacks the
+    // previous leader's marks would look like a rollback.
     if (ballot_ != status.leader_ballot) {
       ballot_ = status.leader_ballot;
       inherited_slot_ = status.chosen_through;

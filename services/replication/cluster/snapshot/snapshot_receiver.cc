@@ -50,7 +50,7 @@ absl::Duration SnapshotFetcher::RunOnce() {
 void SnapshotFetcher::StartAttempt() {
   ++attempts_;
   const std::optional<storage::IncomingSnapshot>& incoming = directories().incoming();
-  // A snapshot left over from an earlier fetch may be too old by now.
+  // Discard a snapshot left over from an earlier fetch if it is too old by now.
   if (incoming && incoming->descriptor.slot < fetch_.min_slot) {
     if (auto status = directories().Discard(); !status.ok()) return EndAttempt(status);
   }

@@ -258,7 +258,8 @@ absl::StatusOr<Slot> Applier::Checkpoint(const std::string& dir) {
   return state->machine->applied();
 }
 
-// On a nearly full disk, a round stops early, and the space that it frees lets the next continue.
+// Repeats rounds while they make progress. On a nearly full disk, a round stops early, and the
+// space that it frees lets the next continue.
 absl::Status Applier::Defragment(std::atomic<bool>* cancel) {
   const auto compact_revision = [this] {
     return deps_.state->Get()->machine->View()->compact_revision();
@@ -340,7 +341,8 @@ void Applier::CheckDurableSlot(MonotonicTime now) {
   const auto durable_slot = state->machine->DurableAppliedSlot();
   if (!durable_slot.ok()) return Fail("reading the durable state", durable_slot.status());
   const Slot flush_through(flush_through_.exchange(0));
-  // The driver does not know which slot was durable at startup.
+  // Report the slot even if it is unchanged when a flush is requested, because the driver does not
+  // know which slot was durable at startup.
   if (*durable_slot != durable_slot_ || flush_through) {
     durable_slot_ = *durable_slot;
     deps_.inbox->PostDurableSlot(durable_slot_);

@@ -6,7 +6,8 @@ namespace synod::group {
 
 void LogRetention::SetSpace(uint64_t database_bytes, uint64_t room_bytes) {
   const absl::MutexLock lock(&mutex_);
-  // A snapshot in transfer does not shrink with the database.
+  // Keep the largest size while a member holds the log, because a snapshot in transfer does not
+  // shrink with the database.
   database_bytes_ = holds_.empty() ? database_bytes : std::max(database_bytes_, database_bytes);
   room_bytes_ = room_bytes;
 }

@@ -35,7 +35,7 @@ class SnapshotStore::Snapshot final : public SnapshotSource {
   uint64_t FileBytes(uint32_t file) const override { return descriptor_.files[file].bytes; }
   absl::StatusOr<std::string> Read(uint32_t file, uint64_t offset) const override {
     auto chunk = storage::ReadSnapshotChunk(env_, dir_, descriptor_, file, offset, chunk_bytes_);
-    // A read error ends the transfer as well.
+    // Count the whole snapshot as read after an error, which also ends the transfer.
     bytes_read_ += chunk.ok() ? chunk->size() : descriptor_.TotalBytes();
     return chunk;
   }
@@ -55,7 +55,8 @@ SnapshotStore::SnapshotStore(Options options, storage::Env* env, CheckpointFn ch
   const auto leftovers = env_->List(options_.dir);
   if (!leftovers.ok()) return;
   for (const std::string& name : *leftovers) {
-    // An operator may have mistaken the directory for a place to keep backups.
+    // Skip names that are not numbers. An operator may have mistaken the directory for a place to
+    // keep backups.
     if (name.find_first_not_of("0123456789") != std::string::npos) continue;
     storage::RemoveDirectory(env_, absl::StrCat(options_.dir, "/", name)).IgnoreError();
   }

@@ -57,7 +57,8 @@ void Timeline::OnReady(const paxos::Ready& ready, MonotonicTime now) {
 }
 
 void Timeline::AddSlot(SlotTimes times, const paxos::Value& value, paxos::PersistToken token) {
-  // A value and the notification that it is chosen can arrive together.
+  // Record a slot that is already chosen. A value and the notification that it is chosen can arrive
+  // together.
   if (times.slot <= chosen_through_) times.chosen = times.proposed;
   PushBounded(unsynced_, {token, times.slot});
   const SequenceRange own_commands = OwnSequences(value.Commands());

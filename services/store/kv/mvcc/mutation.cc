@@ -77,7 +77,8 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
   }
   writes_.StoreValue(new_version);
   RETURN_IF_ERROR(Write(request.key, found ? &current : nullptr, new_version));
-  // A KeySet cannot remove one key, and forgetting all ranges only costs time.
+  // Forget all ranges that are known to be empty if one contains the key. A KeySet cannot remove
+  // one key, and the ranges only save time.
   if (empty_keys_.Contains(request.key)) empty_keys_ = {};
   ++put_count_;
   ++change_count_;

@@ -213,7 +213,8 @@ absl::Status WriteSet::DeleteLeaseKeys(LeaseGrantId grant, absl::Span<const std:
   if (ownership_ == nullptr) {
     grant.grant_id = 0;  // Without shards, only one grant of a lease can have live keys.
   } else {
-    // A bucket's deletion must not extend to frozen or unowned keys, including future imports.
+    // Split the buckets where the ownership changes. A bucket's deletion must not extend to frozen
+    // or unowned keys, including future imports.
     const KeyOwnership::Part* previous = nullptr;
     for (const std::string& key : keys) {
       const KeyOwnership::Part* part = &ownership_->PartAt(key);
