@@ -15,19 +15,20 @@ synod_test(storage_env_test
   DEPS synod::fault_env synod::storage synod::test_support)
 
 synod_test(storage_log_test
-  SOURCES acceptor_log_test.cc acceptor_log_open_test.cc acceptor_log_crash_test.cc
-          acceptor_log_scrub_test.cc
-          acceptor_log_order_test.cc acceptor_log_reopened_test.cc log_format_test.cc
+  SOURCES log/acceptor_log_test.cc log/acceptor_log_open_test.cc log/acceptor_log_crash_test.cc
+          log/acceptor_log_scrub_test.cc log/acceptor_log_order_test.cc
+          log/acceptor_log_reopened_test.cc log/log_format_test.cc
   DEPS synod::fault_env synod::storage PkgConfig::xxhash synod::test_support
   SLOW AcceptorLogCrashTest.*)
 
 synod_test(storage_damage_test
-  SOURCES acceptor_log_damage_test.cc acceptor_log_loss_test.cc acceptor_log_random_damage_test.cc
-          segment_scan_test.cc sequence_ranges_test.cc
+  SOURCES log/acceptor_log_damage_test.cc log/acceptor_log_loss_test.cc
+          log/acceptor_log_random_damage_test.cc log/segment_scan_test.cc
+          log/sequence_ranges_test.cc
   DEPS synod::fault_env synod::storage
   SLOW *.EveryBitFlip* AcceptorLogRandomDamageTest.* LABELS integration)
 
 synod_test(storage_snapshot_test
-  SOURCES snapshot_test.cc snapshot_engine_test.cc
+  SOURCES snapshot/snapshot_test.cc snapshot/snapshot_engine_test.cc
   DEPS synod::fault_env synod::storage synod::memory_engine synod::rocksdb_engine synod::test_support
     PkgConfig::xxhash)

@@ -7,7 +7,7 @@
 
 #include "services/replication/cluster/membership/identity.h"
 #include "services/replication/cluster/membership/member_attributes.h"
-#include "tests/unit/replication/cluster/members.h"
+#include "tests/unit/replication/cluster/membership/members.h"
 
 namespace synod::cluster {
 namespace {

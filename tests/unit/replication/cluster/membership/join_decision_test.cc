@@ -10,7 +10,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/replication/cluster/membership/membership_rules.h"
-#include "tests/unit/replication/cluster/members.h"
+#include "tests/unit/replication/cluster/membership/members.h"
 
 namespace synod::cluster {
 namespace {

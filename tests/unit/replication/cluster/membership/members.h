@@ -1,6 +1,6 @@
 // Helpers that build cluster members for tests. Member N has the peer URL http://hostN:2380.
-#ifndef SYNOD_TESTS_UNIT_REPLICATION_CLUSTER_MEMBERS_H_
-#define SYNOD_TESTS_UNIT_REPLICATION_CLUSTER_MEMBERS_H_
+#ifndef SYNOD_TESTS_UNIT_REPLICATION_CLUSTER_MEMBERSHIP_MEMBERS_H_
+#define SYNOD_TESTS_UNIT_REPLICATION_CLUSTER_MEMBERSHIP_MEMBERS_H_
 
 #include <cstdint>
 #include <string>
@@ -24,4 +24,4 @@ inline paxos::ConfigMember NonVotingMember(uint64_t id, bool auto_promote) {
 
 }  // namespace synod::cluster
 
-#endif  // SYNOD_TESTS_UNIT_REPLICATION_CLUSTER_MEMBERS_H_
+#endif  // SYNOD_TESTS_UNIT_REPLICATION_CLUSTER_MEMBERSHIP_MEMBERS_H_

@@ -16,7 +16,7 @@
 #include "services/replication/cluster/membership/membership_tracker.h"
 #include "tests/support/manual_clock.h"
 #include "tests/support/manual_workers.h"
-#include "tests/unit/replication/cluster/members.h"
+#include "tests/unit/replication/cluster/membership/members.h"
 
 namespace synod::cluster {
 namespace {
