@@ -5,6 +5,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "balancer/failover/call_result.h"
+#include "balancer/sharding/shard_key.h"
+#include "balancer/sharding/shard_router.h"
+#include "common/etcd/metadata.h"
 #include "common/grpc/gateway/gateway_errors.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/grpc/outcome.h"
@@ -110,6 +113,22 @@ void Call::OnHeaders(HeaderList&& headers, bool end_stream) {
   backend_->Init(std::move(headers), rules);
   if (end_stream) backend_->request_body().End(HeaderList());
   Begin();
+}
+
+void Call::StartClusterCall() {
+  HeaderList& headers = backend_->request_headers();
+  if (IsRoutedByName(method_->method)) {  // An administrative call, which may name its shard.
+    const absl::string_view shard = FindClientMetadata(headers, etcd::kShardKey);
+    if (!shard.empty()) return StartInNamedShard(*backend_, shard);
+  }
+  if (pool_.shard_map() != nullptr) return StartInShard(*backend_);
+
+  // The cluster has no shards, but a stream may last until it does. Declare that the stream follows
+  // redirects, so that it does not prevent a move.
+  if (method_->kind == etcd::MethodKind::kStream && IsRoutedByKey(method_->method) &&
+      !pool_.view->lacks_credentials)
+    headers.Add(etcd::kMapVersionKey, "0");
+  backend_->StartInSession();
 }
 
 // The backend receives the timeout too, but a backend that hangs would not enforce it.

@@ -66,6 +66,10 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
 
   void OnBackendDone(const CallFailure* failure) final;
 
+  // Starts `backend_` for a known method. Unless shards are involved, this amounts to
+  // CallStateMachine::StartInSession(). May end the call before returning.
+  void StartClusterCall();
+
   // Data may be added to response_body() before StartResponse(), and is held until then.
   OutgoingBody& response_body() { return body; }
   void StartResponse(const HeaderList& headers, bool end_stream);

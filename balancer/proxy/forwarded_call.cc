@@ -55,7 +55,7 @@ void ForwardedCall::Begin() {
     backend_->request_headers().Add(etcd::kLockLeaseKey, absl::StrCat(RandomNumber() >> 1 | 1),
                                     /*never_index=*/true);
   }
-  StartInShard(*backend_);
+  StartClusterCall();
 }
 
 void ForwardedCall::RequireRevision() {

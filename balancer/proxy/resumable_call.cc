@@ -29,7 +29,7 @@ bool ResumableCall::IsRejectedResumption(std::optional<absl::StatusCode> code) {
 void ResumableCall::Begin() {
   MakeResumable(*backend_);
   PrepareRetry();
-  StartInShard(*backend_);
+  StartClusterCall();
 }
 
 void ResumableCall::OnRequestData(absl::string_view bytes) {

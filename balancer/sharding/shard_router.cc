@@ -214,19 +214,11 @@ std::unique_ptr<ShardSelector> MakeShardRouter(CallStateMachine* call) {
 }
 
 void StartInShard(CallStateMachine& call) {
-  const etcd::MethodInfo& info = *call.method();
-  // The name is checked even without a map, so that a call for another shard never reaches the
-  // root.
-  if (IsRoutedByName(info.method)) {
-    const absl::string_view name = FindClientMetadata(call.request_headers(), etcd::kShardKey);
-    if (!name.empty()) return ShardRouter::Of(call).StartByName(name);
-  }
-  if (call.context().shard_map() != nullptr) return ShardRouter::Of(call).StartByMethod();
-  // The call may last until there is a map. It follows redirects, so it must not prevent a move.
-  if (info.kind == etcd::MethodKind::kStream && IsRoutedByKey(info.method) &&
-      !call.context().view->lacks_credentials)
-    call.request_headers().Add(etcd::kMapVersionKey, "0");
-  call.StartInSession();
+  ShardRouter::Of(call).StartByMethod();
+}
+
+void StartInNamedShard(CallStateMachine& call, absl::string_view name) {
+  ShardRouter::Of(call).StartByName(name);
 }
 
 void ContinueKeyScan(CallStateMachine& call) {

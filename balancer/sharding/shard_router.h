@@ -27,9 +27,12 @@ CallContext* FindShardContext(const CallContext& context, absl::string_view name
 std::unique_ptr<ShardSelector> MakeShardRouter(CallStateMachine* call);
 
 // Starts a client's call in the shard that serves it, which may require waiting for the start of
-// the request. Without shards, this amounts to call.StartInSession(). May end the call before
-// returning. Preconditions: the method is known, and the call is in the root's context.
+// the request. May end the call before returning. Preconditions: the method is known, the call is
+// in the root's context, and there is a shard map.
 void StartInShard(CallStateMachine& call);
+// Like StartInShard(), but for a shard that the client has chosen. Fails the call if the shard is
+// unknown. Needs no map, so that a call for another shard is never served by the root.
+void StartInNamedShard(CallStateMachine& call, absl::string_view name);
 
 // Must be called if the request grows or ends while call.is_awaiting_key(). May end the call.
 void ContinueKeyScan(CallStateMachine& call);

@@ -325,8 +325,10 @@ std::shared_ptr<ShardBalancer::Call> ShardBalancer::NewCall(Pool& pool,
 
 void ShardBalancer::StartCall(std::shared_ptr<KeyOperation> operation, absl::Duration timeout,
                               ReplyCallback done) {
-  balancer::StartInShard(
-      *NewCall(PoolOf(etcd::kRootShard), std::move(operation), timeout, std::move(done)));
+  const std::shared_ptr<Call> call =
+      NewCall(PoolOf(etcd::kRootShard), std::move(operation), timeout, std::move(done));
+  if (call->context().shard_map() != nullptr) return balancer::StartInShard(*call);
+  call->StartInSession();
 }
 
 // Takes the place of the proxy's SessionBroker. No secret is proposed twice (see LogChecker).
