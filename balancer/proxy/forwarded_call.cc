@@ -112,13 +112,7 @@ bool ForwardedCall::CanRetry() const {
 
 void ForwardedCall::PrepareRetry() {
   backend_->request_body().Rewind();
-  if (delivered_ != nullptr) {
-    HeaderList& headers = backend_->request_headers();
-    headers.SetOrAdd(kOriginKey, origin_, /*never_index=*/true);
-    if (const auto origin = etcd::ParseResponseOrigin(origin_))
-      headers.SetOrAdd(etcd::kMinRevisionKey, absl::StrCat(origin->revision), /*never_index=*/true);
-    return delivered_->BeginReplay();
-  }
+  if (delivered_ != nullptr) return PrepareReplay();
   origin_.clear();
   response_body() = OutgoingBody();
   if (queued_key_ != nullptr) backend_->request_headers().SetOrAdd(etcd::kAlreadyQueuedKey, "1");
@@ -144,29 +138,16 @@ std::optional<size_t> ForwardedCall::MaxHeldResponseBytes() const {
 
 void ForwardedCall::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
   if (delivered_ != nullptr) {
+    // The client already has headers. Only check that the node replays the same response.
     if (end_stream || headers.Get(kOriginKey) != origin_) backend_->AbandonResponse();
     return;
   }
-  if (method_ != nullptr && !headers.Get(kOriginKey).empty()) {
-    if (!end_stream && MaxHeldResponseBytes()) origin_ = std::string(headers.Get(kOriginKey));
-    headers.RemoveIf([](absl::string_view name) { return name == kOriginKey; });
-  }
+  if (method_ != nullptr && !headers.Get(kOriginKey).empty()) TakeOrigin(headers, end_stream);
   if (end_stream && method_ == nullptr)
     TakeLoadReport(headers, backend_->route().backend->stats->load_report);
   if (end_stream || !MaxHeldResponseBytes()) return Commit(headers, end_stream);
   if (is_long_lived()) TakeQueueEntry(headers);
   held_headers_ = std::move(headers);
-}
-
-void ForwardedCall::TakeQueueEntry(HeaderList& headers) {
-  std::string bytes;
-  mvccpb::KeyValue entry;
-  if (absl::Base64Unescape(headers.Get(etcd::kQueueEntryKey), &bytes) &&
-      entry.ParseFromString(bytes) && !entry.key().empty()) {
-    if (queued_key_ == nullptr) queued_key_ = std::make_unique<QueuedKey>();
-    queued_key_->OnWritten(std::move(entry));
-  }
-  headers.RemoveIf([](absl::string_view name) { return name == etcd::kQueueEntryKey; });
 }
 
 // Growing the buffer in steps would copy a large response several times.
@@ -181,6 +162,7 @@ void ForwardedCall::ReserveHeldResponse(absl::string_view first_bytes) {
 
 void ForwardedCall::OnResponseData(absl::string_view bytes) {
   if (delivered_ != nullptr) {
+    // Drop the bytes that the client already has, and record the new ones.
     if (!delivered_->Skip(bytes)) return backend_->AbandonResponse();
     if (!bytes.empty()) {
       delivered_->Add(bytes);
@@ -189,17 +171,14 @@ void ForwardedCall::OnResponseData(absl::string_view bytes) {
   }
   if (response_started()) queued_key_.reset();  // See Commit().
   if (method_ == nullptr) response_messages_.Add(bytes);
+
+  // Hold the response, so that the call can still be retried, until it is too large to hold.
   if (!response_started() && response_body().unsent_size() == 0) ReserveHeldResponse(bytes);
   response_body().Append(bytes);
   const bool can_keep = UpdateBuffers();
   if (!response_started() &&
       (!can_keep || response_body().unsent_size() > MaxHeldResponseBytes())) {
-    if (!origin_.empty()) {
-      delivered_ = std::make_unique<DeliveredPrefix>();
-      delivered_->Add(response_body().unsent_bytes());
-      StayInShard(*backend_);
-      backend_->OnResponseAdvanced();
-    }
+    if (!origin_.empty()) StartTrackingDelivery();
     Commit(held_headers_, /*end_stream=*/false);
     UpdateBuffers();
   }
@@ -225,6 +204,41 @@ void ForwardedCall::Commit(const HeaderList& headers, bool end_stream) {
   if (response_body().unsent_size() > 0) queued_key_.reset();
   if (delivered_ == nullptr) backend_->request_body().StopRetaining();
   StartResponse(headers, end_stream);
+}
+
+// --- Replaying a large response ------------------------------------------------------------------
+
+void ForwardedCall::TakeOrigin(HeaderList& headers, bool end_stream) {
+  if (!end_stream && MaxHeldResponseBytes()) origin_ = std::string(headers.Get(kOriginKey));
+  headers.RemoveIf([](absl::string_view name) { return name == kOriginKey; });
+}
+
+void ForwardedCall::StartTrackingDelivery() {
+  delivered_ = std::make_unique<DeliveredPrefix>();
+  delivered_->Add(response_body().unsent_bytes());
+  StayInShard(*backend_);
+  backend_->OnResponseAdvanced();
+}
+
+void ForwardedCall::PrepareReplay() {
+  HeaderList& headers = backend_->request_headers();
+  headers.SetOrAdd(kOriginKey, origin_, /*never_index=*/true);
+  if (const auto origin = etcd::ParseResponseOrigin(origin_))
+    headers.SetOrAdd(etcd::kMinRevisionKey, absl::StrCat(origin->revision), /*never_index=*/true);
+  delivered_->BeginReplay();
+}
+
+// --- Lock and Campaign calls ---------------------------------------------------------------------
+
+void ForwardedCall::TakeQueueEntry(HeaderList& headers) {
+  std::string bytes;
+  mvccpb::KeyValue entry;
+  if (absl::Base64Unescape(headers.Get(etcd::kQueueEntryKey), &bytes) &&
+      entry.ParseFromString(bytes) && !entry.key().empty()) {
+    if (queued_key_ == nullptr) queued_key_ = std::make_unique<QueuedKey>();
+    queued_key_->OnWritten(std::move(entry));
+  }
+  headers.RemoveIf([](absl::string_view name) { return name == etcd::kQueueEntryKey; });
 }
 
 }  // namespace synod::balancer

@@ -69,6 +69,13 @@ class ForwardedCall : public Call, private SessionBroker::Waiter {
   // Starts the response, which rules out further attempts unless it can be replayed.
   void Commit(const HeaderList& headers, bool end_stream);
 
+  // Removes kOriginKey from `headers`, and records its value if the response can be replayed.
+  void TakeOrigin(HeaderList& headers, bool end_stream);
+  // Starts recording what the client receives, beginning with the held part of the response.
+  void StartTrackingDelivery();
+  // Makes the next attempt request the response that the client has in part.
+  void PrepareReplay();
+
   std::string client_min_revision_;             // As the client sent it.
   HeaderList held_headers_;                     // The headers of a response that is being held.
   std::unique_ptr<QueuedKey> queued_key_;       // Null unless the call has a key to withdraw.

@@ -34,6 +34,36 @@ bool HasNewlyReadyBackend(const View& before, const View& after) {
   });
 }
 
+// Returns null if no route matches, or if the response must describe several pools.
+const RouteRule* FindRule(const RouteTable& routes, absl::string_view path,
+                          const etcd::MethodInfo* method, bool is_grpc) {
+  // A call to the JSON gateway takes the route of its gRPC method.
+  if (const RouteRule* rule = routes.FindNamed(method != nullptr ? method->path : path))
+    return rule;
+  if (is_grpc && routes.pools().size() > 1 && SpansPools(method)) return nullptr;
+  return routes.default_rule();
+}
+
+// Returns true if the call is a stream that must be able to continue on another node, either after
+// a failure or because its keys have moved to another shard.
+bool NeedsResumption(const Call::Args& args) {
+  if (!args.is_grpc || args.method == nullptr) return false;
+  if (!ResumableStream::Supports(args.method->method)) return false;
+  const bool follows_keys = args.method->method != etcd::Method::kLeaseKeepAlive;
+  return args.pool.hides_failures() || (follows_keys && args.pool.shard_map() != nullptr);
+}
+
+std::unique_ptr<Exchange> MakeClusterCall(const Call::Args& args) {
+  if (!NeedsResumption(args)) return std::make_unique<ForwardedCall>(args);
+  if (args.method->method == etcd::Method::kWatch) return std::make_unique<WatchCall>(args);
+  return std::make_unique<ResumableCall>(args);
+}
+
+std::unique_ptr<Exchange> MakeGenericCall(const Call::Args& args, const RouteRule& rule) {
+  if (args.is_grpc && rule.repeat) return std::make_unique<RepeatableCall>(args, *rule.repeat);
+  return std::make_unique<ForwardedCall>(args);
+}
+
 }  // namespace
 
 PoolContext::PoolContext(Worker* owner, const View& initial_view,
@@ -198,40 +228,22 @@ std::unique_ptr<Exchange> Worker::Begin(const HeaderList& headers, ServerConnect
   }
   const absl::string_view path = headers.Get(":path");
   const etcd::MethodInfo* const method = etcd::FindMethod(path);
-  bool is_grpc = IsGrpcContentType(headers.Get("content-type")) && !client->uses_http1();
-
+  const bool is_grpc = IsGrpcContentType(headers.Get("content-type")) && !client->uses_http1();
   if (IsOwnHealthCheck(options, headers))
     return MakeLocalCall(this, /*method=*/nullptr, is_grpc, {headers, client, local_call_limits_});
 
-  // A call to the JSON gateway takes the route of its gRPC method.
-  const RouteRule* rule = routes_.FindNamed(method != nullptr ? method->path : path);
-  if (rule == nullptr) {
-    rule = routes_.default_rule();
-    if (rule == nullptr || (is_grpc && routes_.pools().size() > 1 && SpansPools(method)))
-      return MakeLocalCall(this, method, is_grpc, {headers, client, local_call_limits_});
+  if (const RouteRule* const rule = FindRule(routes_, path, method, is_grpc)) {
+    PoolContext& pool = ChoosePool(*rule);
+    if (!pool.view->generic) {
+      // On the JSON gateway's paths, nodes respond with JSON regardless of the content type.
+      const bool responds_in_grpc = is_grpc && !etcd::IsGatewayPath(path);
+      return MakeClusterCall({pool, client, method, responds_in_grpc, rule->timeout});
+    }
+    if (MayGoToGenericPool(path, *rule))
+      return MakeGenericCall({pool, client, /*method=*/nullptr, is_grpc, rule->timeout}, *rule);
   }
-
-  PoolContext& pool = ChoosePool(*rule);
-  if (pool.view->generic) {
-    if (!MayGoToGenericPool(path, *rule))
-      return MakeLocalCall(this, method, is_grpc, {headers, client, local_call_limits_});
-    const Call::Args args{pool, client, /*method=*/nullptr, is_grpc, rule->timeout};
-    if (is_grpc && rule->repeat) return std::make_unique<RepeatableCall>(args, *rule->repeat);
-    return std::make_unique<ForwardedCall>(args);
-  }
-  // On the JSON gateway's paths, nodes respond with JSON regardless of the request's content type.
-  is_grpc = is_grpc && !etcd::IsGatewayPath(path);
-  const Call::Args args{pool, client, method, is_grpc, rule->timeout};
-  if (is_grpc && method != nullptr && method->method == etcd::Method::kWatch &&
-      (pool.hides_failures() || pool.shard_map() != nullptr)) {
-    return std::make_unique<WatchCall>(args);
-  }
-  if (is_grpc && method != nullptr && ResumableStream::Supports(method->method) &&
-      (pool.hides_failures() ||
-       (method->method == etcd::Method::kObserve && pool.shard_map() != nullptr))) {
-    return std::make_unique<ResumableCall>(args);
-  }
-  return std::make_unique<ForwardedCall>(args);
+  // No pool takes the call, so the balancer serves or rejects it.
+  return MakeLocalCall(this, method, is_grpc, {headers, client, local_call_limits_});
 }
 
 }  // namespace synod::balancer
