@@ -279,7 +279,7 @@ bool Call::UpdateBuffers() {
   const size_t total_bytes = request.buffered_bytes() + body.unsent_size() + extra_bytes;
   const size_t uncharged_bytes =
       unreleased_request_bytes_ + unreleased_response_bytes +
-      (method_ != nullptr ? kUnchargedRetryBytes : kUnchargedGenericRetryBytes);
+      (is_cluster_method() ? kUnchargedRetryBytes : kUnchargedGenericRetryBytes);
   const bool can_keep = retry_memory_.Resize(total_bytes - std::min(total_bytes, uncharged_bytes));
   const size_t allocated_bytes = request.allocated_bytes() + body.allocated_bytes() + extra_bytes -
                                  retry_memory_.charged_bytes();
@@ -354,7 +354,7 @@ std::string Call::AddErrorHeaders(const CallFailure& failure, HeaderList& header
   // A session does not make it safe for the client to retry, because the client's retry is a new
   // write.
   const bool is_retryable = !maybe_executed ||
-                            (method_ != nullptr && method_->kind == etcd::MethodKind::kStream) ||
+                            (is_cluster_method() && method_->kind == etcd::MethodKind::kStream) ||
                             etcd::IsIdempotent(method_, HasRequestId(backend_->request_headers()));
   const absl::string_view default_advice =
       is_retryable ? "safe to retry" : "check whether it took effect before retrying";
@@ -452,7 +452,7 @@ void Call::RecordCompletion(absl::StatusCode code) {
 
 bool Call::IsTimed(absl::StatusCode code) const {
   if (!request_ended() || code == absl::StatusCode::kCancelled) return false;
-  if (method_ != nullptr)
+  if (is_cluster_method())
     return method_->kind != etcd::MethodKind::kStream &&
            method_->method != etcd::Method::kWatchView && !IsClusterWide(method_->method);
   // The type of the method is unknown. A unary call returns either one message or an error.

@@ -95,6 +95,9 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   // response that has begun stays on its node until then.
   bool IsStarved() const;
 
+  // Returns true if `method_` is set. It is null for every call to a generic pool, and for a path
+  // that is missing from common/etcd/methods.h. Such calls are forwarded without interpretation.
+  bool is_cluster_method() const { return method_ != nullptr; }
   bool request_ended() const { return request_end_time_.has_value(); }
   bool response_started() const { return phase_ != Phase::kAwaitingResponse; }
   bool is_draining() const { return is_draining_; }  // The balancer is shutting down.
@@ -105,7 +108,7 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   ClientState& client_state_;
   const etcd::MethodInfo* const method_;
   BackendCall* backend_ = &first_backend_call_;
-  MessageCounter response_messages_;  // Used only if `method_` is null.
+  MessageCounter response_messages_;  // Unused if is_cluster_method().
 
  private:
   // kComplete: the whole response is in `body`. kSent: the whole response has been sent.

@@ -47,7 +47,7 @@ ForwardedCall::~ForwardedCall() {
 
 void ForwardedCall::Begin() {
   backend_->request_body().StartRetaining();  // Keep the sent bytes for a retry.
-  if (method_ == nullptr) return backend_->Start();
+  if (!is_cluster_method()) return backend_->Start();
   if (const absl::string_view text = request_headers().Get(etcd::kMinRevisionKey); !text.empty())
     client_min_revision_ = std::string(text);
   RequireRevision();
@@ -68,7 +68,7 @@ void ForwardedCall::RequireRevision() {
 
 // Each shard has its own revision, so the new shard might never reach the previous shard's minimum.
 void ForwardedCall::OnShardChanged() {
-  if (delivered_ != nullptr) return;  // A replay needs the revision of its origin.
+  if (retries_by_replay()) return;  // A replay needs the revision of its origin.
   HeaderList& headers = backend_->request_headers();
   headers.RemoveIf([](absl::string_view name) { return name == etcd::kMinRevisionKey; });
   if (!client_min_revision_.empty())
@@ -78,7 +78,7 @@ void ForwardedCall::OnShardChanged() {
 
 // The node limits the size of the request, and the buffer memory is charged for it.
 bool ForwardedCall::KeepsRequestForRedirect() const {
-  return pool_.shard_map() != nullptr && method_ != nullptr && IsRoutedByKey(method_->method) &&
+  return pool_.shard_map() != nullptr && is_cluster_method() && IsRoutedByKey(method_->method) &&
          client_state_.connection().free_memory_bytes() > worker_.options.buffer_memory_bytes / 2;
 }
 
@@ -106,13 +106,13 @@ void ForwardedCall::OnRequestEnd(HeaderList&& trailers) {
 }
 
 bool ForwardedCall::CanRetry() const {
-  return (!response_started() || delivered_ != nullptr) && backend_->request_body().can_rewind() &&
+  return (!response_started() || retries_by_replay()) && backend_->request_body().can_rewind() &&
          is_client_connected();
 }
 
 void ForwardedCall::PrepareRetry() {
   backend_->request_body().Rewind();
-  if (delivered_ != nullptr) return PrepareReplay();
+  if (retries_by_replay()) return PrepareReplay();
   origin_.clear();
   response_body() = OutgoingBody();
   if (queued_key_ != nullptr) backend_->request_headers().SetOrAdd(etcd::kAlreadyQueuedKey, "1");
@@ -129,23 +129,26 @@ void ForwardedCall::OnFinished() {
 
 // --- The response --------------------------------------------------------------------------------
 
-// A large read is streamed instead of being delayed.
-std::optional<size_t> ForwardedCall::MaxHeldResponseBytes() const {
+bool ForwardedCall::HoldsResponse() const {
   const RetryRules& rules = backend_->retry_state().rules();
-  if (!rules.idempotent || rules.max_wait == absl::ZeroDuration()) return std::nullopt;
+  return rules.idempotent && rules.max_wait != absl::ZeroDuration();
+}
+
+// A large read is streamed instead of being delayed.
+size_t ForwardedCall::MaxHeldResponseBytes() const {
   return backend_->is_write() ? worker_.options.replay_buffer_bytes : kInitialWindowBytes - 1;
 }
 
 void ForwardedCall::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
-  if (delivered_ != nullptr) {
+  if (retries_by_replay()) {
     // The client already has headers. Only check that the node replays the same response.
     if (end_stream || headers.Get(kOriginKey) != origin_) backend_->AbandonResponse();
     return;
   }
-  if (method_ != nullptr && !headers.Get(kOriginKey).empty()) TakeOrigin(headers, end_stream);
-  if (end_stream && method_ == nullptr)
+  if (is_cluster_method() && !headers.Get(kOriginKey).empty()) TakeOrigin(headers, end_stream);
+  if (end_stream && !is_cluster_method())
     TakeLoadReport(headers, backend_->route().backend->stats->load_report);
-  if (end_stream || !MaxHeldResponseBytes()) return Commit(headers, end_stream);
+  if (end_stream || !HoldsResponse()) return Commit(headers, end_stream);
   if (is_long_lived()) TakeQueueEntry(headers);
   held_headers_ = std::move(headers);
 }
@@ -161,7 +164,7 @@ void ForwardedCall::ReserveHeldResponse(absl::string_view first_bytes) {
 }
 
 void ForwardedCall::OnResponseData(absl::string_view bytes) {
-  if (delivered_ != nullptr) {
+  if (retries_by_replay()) {
     // Drop the bytes that the client already has, and record the new ones.
     if (!delivered_->Skip(bytes)) return backend_->AbandonResponse();
     if (!bytes.empty()) {
@@ -170,7 +173,7 @@ void ForwardedCall::OnResponseData(absl::string_view bytes) {
     }
   }
   if (response_started()) queued_key_.reset();  // See Commit().
-  if (method_ == nullptr) response_messages_.Add(bytes);
+  if (!is_cluster_method()) response_messages_.Add(bytes);
 
   // Hold the response, so that the call can still be retried, until it is too large to hold.
   if (!response_started() && response_body().unsent_size() == 0) ReserveHeldResponse(bytes);
@@ -186,8 +189,8 @@ void ForwardedCall::OnResponseData(absl::string_view bytes) {
 }
 
 void ForwardedCall::OnResponseEnd(HeaderList&& trailers) {
-  if (delivered_ != nullptr && delivered_->is_skipping()) return backend_->AbandonResponse();
-  if (method_ != nullptr) {
+  if (retries_by_replay() && delivered_->is_skipping()) return backend_->AbandonResponse();
+  if (is_cluster_method()) {
     client_state_.RecordRevision(backend_->route().view->cluster_uuid, trailers);
   } else {
     TakeLoadReport(trailers, backend_->route().backend->stats->load_report);
@@ -202,14 +205,14 @@ void ForwardedCall::OnResponseEnd(HeaderList&& trailers) {
 void ForwardedCall::Commit(const HeaderList& headers, bool end_stream) {
   // A response message grants a Lock or Campaign call, so the client may now rely on the key.
   if (response_body().unsent_size() > 0) queued_key_.reset();
-  if (delivered_ == nullptr) backend_->request_body().StopRetaining();
+  if (!retries_by_replay()) backend_->request_body().StopRetaining();
   StartResponse(headers, end_stream);
 }
 
 // --- Replaying a large response ------------------------------------------------------------------
 
 void ForwardedCall::TakeOrigin(HeaderList& headers, bool end_stream) {
-  if (!end_stream && MaxHeldResponseBytes()) origin_ = std::string(headers.Get(kOriginKey));
+  if (!end_stream && HoldsResponse()) origin_ = std::string(headers.Get(kOriginKey));
   headers.RemoveIf([](absl::string_view name) { return name == kOriginKey; });
 }
 

@@ -63,12 +63,16 @@ class ForwardedCall : public Call, private SessionBroker::Waiter {
   bool KeepsRequestForRedirect() const;
   // Records the queue entry in `headers`, if there is one, and removes it from them.
   void TakeQueueEntry(HeaderList& headers);
-  // Returns how much of the response may be held, or nullopt if even the headers are sent at once.
-  std::optional<size_t> MaxHeldResponseBytes() const;
+  // Returns true if the response is held for a retry, and false if its headers are sent at once.
+  bool HoldsResponse() const;
+  // Returns how much of the response may be held. Precondition: HoldsResponse().
+  size_t MaxHeldResponseBytes() const;
   void ReserveHeldResponse(absl::string_view first_bytes);
   // Starts the response, which rules out further attempts unless it can be replayed.
   void Commit(const HeaderList& headers, bool end_stream);
 
+  // Returns true if the client has received part of a response that another node can replay.
+  bool retries_by_replay() const { return delivered_ != nullptr; }
   // Removes kOriginKey from `headers`, and records its value if the response can be replayed.
   void TakeOrigin(HeaderList& headers, bool end_stream);
   // Starts recording what the client receives, beginning with the held part of the response.
