@@ -288,10 +288,8 @@ class GrpcBackendMonitor final : public BackendMonitor {
     const absl::Duration interval = remaining_failures_ == check.failures
                                         ? check.interval
                                         : std::min(check.interval, options_.retry_interval);
-    if (!check.enabled || now < health_check_time_ + interval ||
-        (health_check_call_ != nullptr && !health_check_call_->ended())) {
-      return;
-    }
+    if (!check.enabled || now < health_check_time_ + interval) return;
+    if (health_check_call_ != nullptr && !health_check_call_->ended()) return;
     health_check_time_ = now;
     if (check_timed_out_.exchange(false)) Reconnect();
     health_check_call_ = std::make_unique<PendingCall<health::HealthCheckResponse>>(

@@ -120,11 +120,9 @@ void RecordShardsOnlyIn(const shardpb::ShardMap& map, const shardpb::ShardMap& o
 }
 
 void RecordMoveChange(const shardpb::Move& before, const shardpb::Move& move, Timeline& timeline) {
-  if (move.state() == shardpb::Move::NONE ||
-      (before.id() == move.id() && before.state() == move.state() &&
-       before.failures() == move.failures())) {
-    return;
-  }
+  const bool is_unchanged = before.id() == move.id() && before.state() == move.state() &&
+                            before.failures() == move.failures();
+  if (move.state() == shardpb::Move::NONE || is_unchanged) return;
   const std::string prefix = absl::CHexEscape(move.prefix());
   const std::string state = absl::AsciiStrToLower(shardpb::Move::State_Name(move.state()));
   const std::string error = move.state() == shardpb::Move::COMPLETED ? "" : move.error();

@@ -68,6 +68,12 @@ bool IsSingleKeyRead(const etcd::MethodInfo* method, const OutgoingBody& body) {
          request.range_end().empty();
 }
 
+// Returns true if these headers, which start a response body, show that the node has accepted the
+// credentials. A node rejects those of a gRPC call with a trailers-only response.
+bool ProvesAdmission(const HeaderList& headers) {
+  return IsGrpcContentType(headers.Get("content-type")) || !headers.Get(kOriginKey).empty();
+}
+
 }  // namespace
 
 absl::string_view FindClientMetadata(const HeaderList& headers, absl::string_view name) {
@@ -115,9 +121,9 @@ bool CallStateMachine::IsPastDeadline() const {
 }
 
 bool CallStateMachine::is_write() const {
-  return method_ != nullptr && method_->retry_policy != etcd::RetryPolicy::kAlways &&
-         (method_->kind == etcd::MethodKind::kWrite ||
-          method_->retry_policy == etcd::RetryPolicy::kWithSession);
+  if (method_ == nullptr || method_->retry_policy == etcd::RetryPolicy::kAlways) return false;
+  return method_->kind == etcd::MethodKind::kWrite ||
+         method_->retry_policy == etcd::RetryPolicy::kWithSession;
 }
 
 // --- Attempts ------------------------------------------------------------------------------------
@@ -270,10 +276,7 @@ void CallStateMachine::OnHeaders(HeaderList&& headers, bool end_stream) {
   const CallResult result = ClassifyResult(headers);
   if (InterceptFailure(headers, result)) return;
   const bool succeeded = result == CallResult::kCompleted;
-  // A node rejects the credentials of a gRPC call with a trailers-only response.
-  if (succeeded && !end_stream &&
-      (IsGrpcContentType(headers.Get("content-type")) || !headers.Get(kOriginKey).empty()))
-    was_admitted_ = true;
+  if (succeeded && !end_stream && ProvesAdmission(headers)) was_admitted_ = true;
   if (end_stream && succeeded) context_->retry_budget.OnSuccess();
   if (end_stream || !succeeded) stats_.Finish(result, Now());
   response_ = end_stream  ? Response::kComplete
@@ -361,7 +364,8 @@ bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result)
     const Verdict verdict = Decide(*attempt);
     // A missing quorum explains most errors better than the node can, but not an internal one.
     const bool is_internal = attempt->remedy == FailedAttempt::Remedy::kOtherBackend;
-    if (verdict != Verdict::kFail || (!is_internal && IsQuorumMissing() && owner_->CanRetry())) {
+    const bool blames_quorum = !is_internal && IsQuorumMissing() && owner_->CanRetry();
+    if (verdict != Verdict::kFail || blames_quorum) {
       std::string reason =
           absl::StrCat("backend ", route_.backend->NameAndAddress(),
                        " responded: ", PercentDecode(response.Get("grpc-message")));
@@ -492,19 +496,21 @@ void CallStateMachine::OnTimer() {
                                                      : last_failure_);
 }
 
+bool CallStateMachine::HasReasonToBeSlow() {
+  using enum etcd::Method;
+  const etcd::Method method = method_->method;
+  if (method == kAuthenticate || method == kCompact || IsClusterWide(method)) return true;
+  if (context_->view->ConfirmedLeader() == nullptr || !HasQuorum(*context_->view)) return true;
+  return context_->shard_map() != nullptr && GetOrCreateShardSelector().MayAwaitOtherShard();
+}
+
 bool CallStateMachine::DetectStall(absl::Duration silence) {
   const View& view = *context_->view;
   const bool is_unary =
       (route_.load_class == MethodClass::kRead || route_.load_class == MethodClass::kWrite) &&
       method_id_ != MethodId::kOther;
   if (!is_unary || stall_ != Stall::kNone || response_ != Response::kNone) return false;
-  // These waits are not the backend's fault.
-  if (method_ != nullptr &&
-      (view.ConfirmedLeader() == nullptr || !HasQuorum(view) || IsClusterWide(method_->method) ||
-       method_->method == etcd::Method::kAuthenticate ||
-       method_->method == etcd::Method::kCompact ||
-       (context_->shard_map() != nullptr && GetOrCreateShardSelector().MayAwaitOtherShard())))
-    return false;
+  if (method_ != nullptr && HasReasonToBeSlow()) return false;
   BackendStats& stats = *route_.backend->stats;
   const MethodClassStats& class_stats = stats.ForClass(route_.load_class);
   if (silence < kStallLatencyFactor * absl::Seconds(class_stats.mean_latency_seconds.load()))
@@ -586,13 +592,15 @@ void CallStateMachine::StartInSelectedShard() {
   Start();
 }
 
-// A Lock or Campaign call is never bound, because its key moves with the range and repeating it is
-// harmless. A write with the client's request ID is released by a redirect that names a shard. No
-// rejection is stored under such an ID, but the new owner rejects the IDs that predate the move.
 bool CallStateMachine::IsBoundToShard() const {
-  return retry_state_.maybe_executed() && is_write() &&
-         method_->retry_policy != etcd::RetryPolicy::kWithSession &&
-         (slot_ || response_ != Response::kRedirected);
+  if (!retry_state_.maybe_executed() || !is_write()) return false;
+  // A Lock or Campaign call may leave, because its key moves with the range and repeating the call
+  // is harmless.
+  if (method_->retry_policy == etcd::RetryPolicy::kWithSession) return false;
+  // A write in a session stays until the shard has stored a rejection (see OnRedirect()). No
+  // rejection is stored under a client's request ID, so such a write may leave once a redirect
+  // names a shard. That is safe because the new owner rejects the IDs that predate the move.
+  return slot_ || response_ != Response::kRedirected;
 }
 
 void CallStateMachine::EnterShard(CallContext& shard) {

@@ -346,6 +346,9 @@ class CallStateMachine : protected Http2Stream {
   void Proceed(RetryState::Verdict verdict, const FailedAttempt& attempt, std::string reason);
   void ResetLimitsIfStreamWasHealthy();
   void Wait(State state, absl::Duration delay);
+  // Returns true if a long wait is not the backend's fault, because the method is slow or the call
+  // may be waiting for an election. Precondition: the method is known.
+  bool HasReasonToBeSlow();
   void MoveOrRebalance();
   void SetTimer(absl::Duration delay);
   void CancelTimer();

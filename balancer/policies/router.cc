@@ -155,9 +155,8 @@ void Router::FindCandidates(const Attempt& attempt, MethodClass method_class) {
   const bool include_ejected = view_->ReadyVoterCount() < MinActiveBackends(*view_);
   const bool include_replicas = AllowsReadReplicas(attempt.path, method_class);
   const auto has_eligible_role = [include_replicas](const Backend& backend) {
-    return backend.role == BackendRole::kVoter ||
-           (include_replicas && backend.role == BackendRole::kNonVoting &&
-            backend.state == BackendState::kReady);
+    if (backend.role != BackendRole::kNonVoting) return backend.role == BackendRole::kVoter;
+    return include_replicas && backend.state == BackendState::kReady;
   };
   const auto collect = [&](auto is_eligible) {
     for (const Backend& backend : view_->backends) {

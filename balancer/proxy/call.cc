@@ -351,10 +351,10 @@ void Call::Fail(CallFailure failure) {
 // The message says what failed, whether the call was executed, and whether a retry is safe.
 std::string Call::AddErrorHeaders(const CallFailure& failure, HeaderList& headers) const {
   const bool maybe_executed = may_have_executed();
+  const bool is_stream = is_cluster_method() && method_->kind == etcd::MethodKind::kStream;
   // A session does not make it safe for the client to retry, because the client's retry is a new
   // write.
-  const bool is_retryable = !maybe_executed ||
-                            (is_cluster_method() && method_->kind == etcd::MethodKind::kStream) ||
+  const bool is_retryable = !maybe_executed || is_stream ||
                             etcd::IsIdempotent(method_, HasRequestId(backend_->request_headers()));
   const absl::string_view default_advice =
       is_retryable ? "safe to retry" : "check whether it took effect before retrying";

@@ -60,10 +60,10 @@ void ForwardedCall::Begin() {
 
 void ForwardedCall::RequireRevision() {
   using enum etcd::Method;
-  if ((method_->method == kRange || method_->method == kRangeStream || method_->method == kTxn) &&
-      pool_.hides_failures()) {
-    client_state_.RequireRevision(backend_->pool().view->cluster_uuid, backend_->request_headers());
-  }
+  if (method_->method != kRange && method_->method != kRangeStream && method_->method != kTxn)
+    return;
+  if (!pool_.hides_failures()) return;
+  client_state_.RequireRevision(backend_->pool().view->cluster_uuid, backend_->request_headers());
 }
 
 // Each shard has its own revision, so the new shard might never reach the previous shard's minimum.
@@ -106,8 +106,8 @@ void ForwardedCall::OnRequestEnd(HeaderList&& trailers) {
 }
 
 bool ForwardedCall::CanRetry() const {
-  return (!response_started() || retries_by_replay()) && backend_->request_body().can_rewind() &&
-         is_client_connected();
+  if (response_started() && !retries_by_replay()) return false;
+  return backend_->request_body().can_rewind() && is_client_connected();
 }
 
 void ForwardedCall::PrepareRetry() {

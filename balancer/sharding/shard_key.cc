@@ -29,8 +29,8 @@ class FieldScanner {
         reinterpret_cast<const uint8_t*>(remaining_.data()), static_cast<int>(remaining_.size()));
     const uint32_t tag = input.ReadTag();
     const uint32_t type = tag & 7;
-    if (tag == 0 || (type != kVarint && type != kLengthDelimited) || !input.ReadVarint64(&value))
-      return false;
+    const bool is_supported = type == kVarint || type == kLengthDelimited;
+    if (tag == 0 || !is_supported || !input.ReadVarint64(&value)) return false;
     number = static_cast<int>(tag >> 3);
     remaining_.remove_prefix(static_cast<size_t>(input.CurrentPosition()));
     bytes = remaining_.substr(0, type == kVarint ? 0 : value);

@@ -18,6 +18,14 @@ void ClearIfNonzero(std::atomic<Number>& value) {
   if (value.load(std::memory_order_relaxed) != 0) value.store(0, std::memory_order_relaxed);
 }
 
+// Returns true if a call that was canceled after `elapsed`, or `seconds`, counts as a latency
+// sample. That time is only a lower bound on the latency, so it may raise the mean but never lower
+// it.
+bool RaisesMeanLatency(const MethodClassStats& stats, absl::Duration elapsed, double seconds) {
+  const double mean = stats.mean_latency_seconds;
+  return mean > 0 ? seconds > mean : elapsed >= BackendStats::kMinCountedTimeout;
+}
+
 }  // namespace
 
 uint32_t BackendStats::in_flight() const {
@@ -80,38 +88,40 @@ void ActiveCall::Finish(CallResult result, MonotonicTime now) {
       std::max(kMinLatencySeconds, static_cast<double>(absl::ToInt64Nanoseconds(elapsed)) / 1e9);
   const bool is_error = result == kFailed || result == kServerError;
   const bool is_response = is_error || result == kCompleted || result == kClientError;
-  // The time until a cancellation is a lower bound on the latency, so it may only raise the mean.
-  const double mean = class_stats.mean_latency_seconds;
   const bool is_timed =
-      start_time_ &&
-      (result == kCompleted || (!is_response && seconds > mean &&
-                                (mean > 0 || elapsed >= BackendStats::kMinCountedTimeout)));
+      is_response ? result == kCompleted : RaisesMeanLatency(class_stats, elapsed, seconds);
   stats_->samples.Update(method_, [&](MethodSamples& samples) {
     ++samples.finished;
     samples.unary_in_flight -= method_class_ != MethodClass::kStream;
     samples.responses += is_response;
     samples.successes += result == kCompleted;
     samples.errors += is_error;
-    if (is_timed)
+    if (start_time_ && is_timed)
       samples.latency.Add({1, seconds, std::sqrt(seconds), static_cast<double>(concurrency_)});
   });
   if (is_error) {
     ++stats_->failures_total;
     ++stats_->unscored_errors;
   }
+  RecordHealth(result, elapsed, now);
+  class_stats.in_flight.Subtract(1);
+  stats_.reset();
+}
+
+inline void ActiveCall::RecordHealth(CallResult result, absl::Duration elapsed, MonotonicTime now) {
+  using enum CallResult;
   if (result == kFailed) ++stats_->consecutive_failures;
   if (result == kCompleted) {
     ClearIfNonzero(stats_->consecutive_failures);
     const int64_t second = absl::ToInt64Seconds(now.SinceOrigin());
-    if (class_stats.last_success_second < second) class_stats.last_success_second = second;
+    std::atomic<int64_t>& last_success = stats_->ForClass(method_class_).last_success_second;
+    if (last_success < second) last_success = second;
   }
   if (result == kDeadlineExceeded) {
     if (!response_time_ && elapsed >= BackendStats::kMinCountedTimeout) RecordTimeout(now);
   } else if (result != kClientCancelled) {
     ClearIfNonzero(stats_->unresponsive_since_ms);
   }
-  class_stats.in_flight.Subtract(1);
-  stats_.reset();
 }
 
 // Only timeouts of reads and writes are recorded. Streams may be idle for a long time, and

@@ -145,6 +145,8 @@ class ActiveCall {
   void Finish(CallResult result, MonotonicTime now);
 
  private:
+  // Updates the fields that decide whether the backend is ejected or considered stalled.
+  void RecordHealth(CallResult result, absl::Duration elapsed, MonotonicTime now);
   void RecordTimeout(MonotonicTime now);
 
   std::shared_ptr<BackendStats> stats_;  // Null if finished or moved from.

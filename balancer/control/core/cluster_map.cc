@@ -76,10 +76,11 @@ void ClusterMap::SelectFromSeeds(const ObservedBackends& observed,
   bool has_pending_seed = false;
   for (const std::string& seed : seeds) {
     const ObservedBackend* backend = FindObservedBackend(observed, seed);
-    if (backend == nullptr ||
-        (!backend->view && backend->error.empty() && backend->has_cluster_service)) {
+    if (backend == nullptr) {
       has_pending_seed = true;
-    } else if (backend->view && backend->view->cluster_uuid) {
+    } else if (!backend->view) {
+      has_pending_seed |= backend->error.empty() && backend->has_cluster_service;
+    } else if (backend->view->cluster_uuid) {
       ++seed_counts[backend->view->cluster_uuid];
     }
   }

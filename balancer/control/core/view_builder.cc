@@ -148,11 +148,11 @@ class ViewBuilder {
     // rejects any request that it cannot serve. In generic mode (--generic, for arbitrary gRPC
     // servers), a backend is a last resort if its health checks time out or have only just begun,
     // because it may still serve calls.
+    const bool may_still_serve = observed.timed_out || observed.error.empty();
+    const bool is_own_node = observed.view && inputs_.cluster.IsFromCluster(*observed.view);
     backend.is_last_resort = inputs_.generic
-                                 ? backend.state == BackendState::kConnecting &&
-                                       (observed.timed_out || observed.error.empty())
-                                 : backend.state == BackendState::kUnhealthy && observed.view &&
-                                       inputs_.cluster.IsFromCluster(*observed.view);
+                                 ? backend.state == BackendState::kConnecting && may_still_serve
+                                 : backend.state == BackendState::kUnhealthy && is_own_node;
   }
 
   std::pair<BackendState, std::string> StateOf(const Backend& backend,
