@@ -99,7 +99,8 @@ void TrafficHistory::Update(const View& view, CallCountsByMethod unrouted_calls,
     add(backend.name, totals_[backend.stats], backend.stats->completed.Sum());
     failures += backend.stats->failures_total.load(std::memory_order_relaxed);
   }
-  increment.has_backend_failures = failures > std::exchange(backend_failures_, failures);
+  increment.has_backend_failures = failures > backend_failures_;
+  backend_failures_ = failures;
   // A backend can leave the view and return with the same counters for as long as they have another
   // owner.
   std::erase_if(totals_, [](const auto& entry) { return entry.first.use_count() == 1; });

@@ -337,7 +337,8 @@ class GrpcBackendMonitor final : public BackendMonitor {
   void ReportHealth(Health state) {
     remaining_failures_ = options_.health_check.failures;
     // Every report costs the control loop an iteration over all backends.
-    if (generic_ && std::exchange(reported_health_, state) == state) return;
+    if (generic_ && reported_health_ == state) return;
+    if (generic_) reported_health_ = state;
     on_update_([&](ObservedBackend& observed) {
       observed.health = state;
       // For a Synod node, only the view stream determines whether the node is connected.

@@ -225,7 +225,8 @@ class LoopControl final : public Control {
     absl::ReleasableMutexLock lock(&mutex_);
     const uint64_t generation = desired_generation_;
     if (!pending_options_) return generation;
-    const ControlOptions previous = std::exchange(options_, *std::exchange(pending_options_, {}));
+    const ControlOptions previous = std::exchange(options_, *std::move(pending_options_));
+    pending_options_.reset();
     const Settings current = std::exchange(desired_.settings, options_.settings);
     if (options_.settings.policy == previous.settings.policy)
       desired_.settings.policy = current.policy;
@@ -271,8 +272,9 @@ class LoopControl final : public Control {
       next_resolve_time_ = clock_->Monotonic() + options_.resolve_interval;
       const std::string error =
           addresses.ok() ? "" : absl::StrCat(source, ": ", addresses.status().message());
-      if (std::exchange(discovery_error_, error) != error && !addresses.ok())
+      if (discovery_error_ != error && !addresses.ok())
         log_->Warn("failed to resolve backends").With("error", error);
+      discovery_error_ = error;
       if (!addresses.ok()) return;
       const std::set<std::string> sorted_addresses(addresses->begin(), addresses->end());
       desired_.seeds.assign(sorted_addresses.begin(), sorted_addresses.end());
@@ -284,8 +286,8 @@ class LoopControl final : public Control {
     if (now - verdict_check_time_ < kVerdictCheckInterval) return;
     verdict_check_time_ = now;
     const cluster::v1::Diagnosis current = Diagnose();
-    if (std::exchange(verdict_, current.verdict()) != current.verdict())
-      RecordVerdict(current, timeline_);
+    if (verdict_ != current.verdict()) RecordVerdict(current, timeline_);
+    verdict_ = current.verdict();
   }
 
   // Runs one iteration of the loop: copies the inputs, computes the view and publishes it.

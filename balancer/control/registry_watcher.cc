@@ -121,7 +121,8 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
   absl::Status Connect() {
     const std::shared_ptr<const View> view = store_->view();
     const BackendAccess access = store_->access();
-    if (std::exchange(access_, access) != access) {
+    if (access_ != access) {
+      access_ = access;
       channel_ = nullptr;
       token_.clear();
     }

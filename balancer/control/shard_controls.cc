@@ -34,7 +34,8 @@ ShardControls::~ShardControls() {
 void ShardControls::Sync(const View& root_view, const ControlOptions& root_options) {
   RemoveUnlisted(root_view.shard_map.get());
   if (root_view.shard_map == nullptr) return;
-  if (std::exchange(policy_, root_view.policy) != root_view.policy) has_new_options_ = true;
+  if (policy_ != root_view.policy) has_new_options_ = true;
+  policy_ = root_view.policy;
   for (const shardpb::Shard& listed : root_view.shard_map->shards()) {
     if (listed.name() == etcd::kRootShard) continue;
     const auto found = shards_.find(listed.name());
@@ -48,8 +49,9 @@ void ShardControls::Sync(const View& root_view, const ControlOptions& root_optio
     // The cluster ID is unknown until a member has responded.
     shard.uses_endpoints |= view->cluster_id == 0 && !view->is_starting;
     const std::vector<std::string> seeds = AddressesOf(listed, shard.uses_endpoints);
-    if (std::exchange(shard.seeds, seeds) != seeds || has_new_options_)
-      shard.control->Reconfigure(InheritOptions(root_options, listed, policy_, seeds));
+    if (shard.seeds == seeds && !has_new_options_) continue;
+    shard.seeds = seeds;
+    shard.control->Reconfigure(InheritOptions(root_options, listed, policy_, seeds));
   }
   has_new_options_ = false;
 }

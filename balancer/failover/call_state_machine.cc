@@ -136,7 +136,10 @@ void CallStateMachine::Start() {
   }
   if (shard_selector_ != nullptr && !IsBoundToShard()) {
     if (!shard_selector_->SelectShard()) return;
-    if (std::exchange(needs_slot_, false)) return StartInSession();
+    if (needs_slot_) {
+      needs_slot_ = false;
+      return StartInSession();
+    }
   }
   StartAttempt(
       retry_state_.Pick(context_->router, headers_.Get(":path"), Now(), hash_key(), method_id_));
@@ -384,7 +387,8 @@ bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result)
   }
   // The node described one attempt, but the client needs the outcome of the whole call.
   if (outcome && (outcome->is_stored || retry_state_.maybe_executed())) {
-    if (!std::exchange(outcome->is_stored, false)) outcome->execution = rpc::Execution::kUnknown;
+    if (!outcome->is_stored) outcome->execution = rpc::Execution::kUnknown;
+    outcome->is_stored = false;
     response.Set(rpc::kOutcomeKey, rpc::FormatOutcome(*outcome));
   }
   return false;
@@ -431,8 +435,8 @@ void CallStateMachine::Proceed(Verdict verdict, const FailedAttempt& attempt, st
 }
 
 void CallStateMachine::ResetLimitsIfStreamWasHealthy() {
-  if (std::exchange(has_advanced_, false) && attempt_count_ < kMaxReplays)
-    retry_state_.ResetLimits(Now());
+  if (has_advanced_ && attempt_count_ < kMaxReplays) retry_state_.ResetLimits(Now());
+  has_advanced_ = false;
   if (route_.method_class != MethodClass::kStream || !has_connected_) return;
   if (method_->retry_policy == etcd::RetryPolicy::kAlways) return;  // The call is finite.
   const MonotonicTime now = Now();

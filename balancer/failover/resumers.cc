@@ -2,7 +2,6 @@
 
 #include <cstdint>
 #include <deque>
-#include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "common/etcd/metadata.h"
@@ -67,9 +66,9 @@ class ObserveResumer final : public Resumer {
       StopTracking();
       return MessageAction::kForward;
     }
-    const bool is_repeated = std::exchange(is_first_response_, false) &&
-                             response.kv().key() == key_ &&
+    const bool is_repeated = is_first_response_ && response.kv().key() == key_ &&
                              response.kv().mod_revision() == mod_revision_;
+    is_first_response_ = false;
     revision_ = response.header().revision();
     key_ = response.kv().key();
     mod_revision_ = response.kv().mod_revision();

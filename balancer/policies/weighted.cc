@@ -28,7 +28,8 @@ class WeightedPolicy final : public Policy {
       const int64_t weight = weights.Get(*candidate);
       State* state = states.Find(*candidate);
       if (state == nullptr) state = &states.Insert(*candidate, {});
-      weights_changed |= std::exchange(state->weight, weight) != weight;
+      weights_changed |= state->weight != weight;
+      state->weight = weight;
       total_weight += weight;
     }
     State* best = nullptr;

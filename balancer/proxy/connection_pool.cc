@@ -379,10 +379,9 @@ void ConnectionPool::SetTls(const BackendTls& tls) {
 void ConnectionPool::SetView(const View& view) {
   generic_ = view.generic;
   // If the cluster has changed, no watch or keep-alive stream may stay connected to the old one.
-  if (cluster_uuid_ != view.cluster_uuid &&
-      !std::exchange(cluster_uuid_, view.cluster_uuid).empty()) {
-    CloseAll("the balancer no longer serves this cluster");
-  }
+  const bool is_replaced = !cluster_uuid_.empty() && cluster_uuid_ != view.cluster_uuid;
+  cluster_uuid_ = view.cluster_uuid;
+  if (is_replaced) CloseAll("the balancer no longer serves this cluster");
   RetireIf([&view](const std::string& address) { return view.Find(address) == nullptr; });
   for (const Backend& backend : view.backends) {
     for (ConnectionGroupMap& groups : groups_) {

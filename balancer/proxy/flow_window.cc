@@ -117,8 +117,9 @@ void FlowWindow::Update(const Progress& progress, MonotonicTime now,
 
   const size_t window = std::min(desired, kInitialWindowBytes + extra);
   const bool is_shortage = window < desired && free < capacity / 4;
-  if (is_shortage && !std::exchange(has_reported_shortage_, true))
+  if (is_shortage && !has_reported_shortage_)
     client_.connection().RecordLimit(Limit::kWindowMemory);
+  has_reported_shortage_ |= is_shortage;
   // Credit that the sender already has cannot be revoked, so it stays reserved.
   Reserve(std::min(reserved_bytes_, ReservationFor(std::max(window, set_window(window)))));
 }

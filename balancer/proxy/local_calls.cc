@@ -99,8 +99,9 @@ class HealthCall final : public LocalCall {
     SetTimer(kHealthWatchInterval, [this] { Poll(); });
     HealthCheckResponse response;
     response.set_status(CurrentStatus());
-    if (unsent_size() == 0 && std::exchange(last_status_, response.status()) != response.status())
-      Send(GrpcFrame(response));
+    if (unsent_size() > 0 || last_status_ == response.status()) return;
+    last_status_ = response.status();
+    Send(GrpcFrame(response));
   }
 
   HealthCheckResponse::ServingStatus CurrentStatus() const {

@@ -69,7 +69,10 @@ void RepeatableCall::StartAttempt() {
   for (const Attempt& attempt : attempts_) {
     if (const Backend* backend = attempt.call.route().backend) call->retry_state().Avoid(*backend);
   }
-  if (!is_hedge) std::exchange(backend_, call)->request_body().Discard();
+  if (!is_hedge) {
+    backend_->request_body().Discard();
+    backend_ = call;
+  }
   attempts_.emplace_back(this, call);
   ++worker_.counters.retries_total;
   if (policy_.hedging_delay) ScheduleAttempt(*policy_.hedging_delay);
@@ -165,7 +168,8 @@ void RepeatableCall::CommitTo(Attempt* winner) {
   bool was_overtaken = winner != nullptr;  // True for the attempts that started before the winner.
   for (Attempt& attempt : attempts_) {
     if (&attempt == winner) was_overtaken = false;
-    if (!std::exchange(attempt.is_running, false) || &attempt.call == backend_) continue;
+    const bool was_running = std::exchange(attempt.is_running, false);
+    if (!was_running || &attempt.call == backend_) continue;
     if (!was_overtaken) pool_.hedging_budget.OnFailure();
     attempt.call.Cancel(CallResult::kCancelled);
     attempt.call.request_body().Discard();

@@ -308,7 +308,8 @@ size_t WatchCall::UpdateResponseWindow() {
   size_t queued = 0;
   for (const auto& [shard, call] : shard_calls_) queued += call->UpdateWindow();
   const bool is_backlogged = response_body().unsent_size() > queued + kMaxWatchBacklogBytes;
-  if (std::exchange(is_backlogged_, is_backlogged) != is_backlogged) ScheduleUpdate();
+  if (is_backlogged_ != is_backlogged) ScheduleUpdate();
+  is_backlogged_ = is_backlogged;
   return queued;
 }
 

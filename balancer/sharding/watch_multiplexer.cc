@@ -216,8 +216,9 @@ int64_t WatchMultiplexer::IdFor(const etcdserverpb::WatchCreateRequest& request)
 
 void WatchMultiplexer::Cancel(int64_t id) {
   const auto found = watchers_.find(id);
-  if (found == watchers_.end() || std::exchange(found->second.is_canceling, true)) return;
+  if (found == watchers_.end() || found->second.is_canceling) return;
   Watcher& watcher = found->second;
+  watcher.is_canceling = true;
   if (watcher.stream == nullptr) return End(watcher, /*reason=*/"");
   watcher.stream->attempt.requests += CancelFrame(id);
 }
@@ -229,8 +230,11 @@ void WatchMultiplexer::BypassBlockedShard() {
   const ShardStream* const blocked = watchers_.at(id).stream;
   const size_t new_requests = requests_.size() - examined_requests_;
   // The shard that blocked the queue before has not received the examined requests.
-  if (std::exchange(blocked_stream_, blocked) != blocked)
-    examined_requests_ -= std::min(examined_requests_, std::exchange(once_examined_requests_, 0));
+  if (blocked_stream_ != blocked) {
+    blocked_stream_ = blocked;
+    examined_requests_ -= std::min(examined_requests_, once_examined_requests_);
+    once_examined_requests_ = 0;
+  }
   while (examined_requests_ < requests_.size()) {
     const auto request = requests_.begin() + static_cast<ptrdiff_t>(examined_requests_);
     if (TryBypass(*request, blocked)) {
@@ -327,7 +331,8 @@ void WatchMultiplexer::Send(Watcher& watcher) {
 
 void WatchMultiplexer::Detach(Watcher& watcher) {
   SYNOD_CHECK(watcher.stream != nullptr);
-  std::exchange(watcher.stream, nullptr)->watchers.erase(watcher.id());
+  watcher.stream->watchers.erase(watcher.id());
+  watcher.stream = nullptr;
   watcher.is_active = false;
   waiting_.insert(watcher.id());
 }
@@ -466,8 +471,8 @@ std::string WatchMultiplexer::TakeRequests(const std::string& shard) {
   ShardStream& stream = *streams_.at(shard);
   // The stream that follows the replay receives the requests when Restart() restores the watchers.
   if (stream.responses.is_replaying()) return {};
-  if (std::exchange(stream.attempt.needs_progress, false))
-    stream.attempt.requests += ProgressFrame();
+  if (stream.attempt.needs_progress) stream.attempt.requests += ProgressFrame();
+  stream.attempt.needs_progress = false;
   return std::exchange(stream.attempt.requests, {});
 }
 

@@ -83,7 +83,8 @@ void ShardTracker::Merge(const std::shared_ptr<const shardpb::ShardMap>& map) {
 
 void ShardTracker::Update(const ObservedBackends& observed, bool can_log_in, MonotonicTime now,
                           View& view) {
-  if (std::exchange(cluster_uuid_, view.cluster_uuid) != view.cluster_uuid) map_ = nullptr;
+  if (cluster_uuid_ != view.cluster_uuid) map_ = nullptr;
+  cluster_uuid_ = view.cluster_uuid;
   for (const auto& [address, backend] : observed) {
     if (shard_.empty() || (backend.view && backend.view->cluster_uuid.ToString() == cluster_uuid_))
       Merge(backend.shard_map);
