@@ -46,18 +46,14 @@ class Resumer {
 
   // Returns the reason why the new node rejected the resumed stream, or an empty string if it did
   // not.
-  const std::string& error() const { return error_; }
-  // Returns true if error() is due to a watcher that belongs to another shard.
-  bool is_redirected() const { return is_redirected_; }
+  virtual absl::string_view error() const { return {}; }
+  // Returns true if error() is due to keys that belong to another shard.
+  virtual bool is_redirected() const { return false; }
 
- protected:
+ private:
   // Frees the recorded state.
   virtual void Clear() = 0;
 
-  std::string error_;
-  bool is_redirected_ = false;
-
- private:
   bool is_tracking_ = true;
 };
 

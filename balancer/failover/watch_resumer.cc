@@ -77,6 +77,8 @@ class WatchResumer final : public Resumer {
   bool can_replay() const override { return partial_ && watchers_.contains(partial_->watch_id); }
 
   size_t state_bytes() const override { return state_bytes_; }
+  absl::string_view error() const override { return error_; }
+  bool is_redirected() const override { return is_redirected_; }
 
  private:
   // Returns false if the response is not a redirect.
@@ -161,6 +163,8 @@ class WatchResumer final : public Resumer {
   // The latest response that may be partly forwarded.
   std::optional<PartialWatchResponse> partial_;
   etcdserverpb::WatchResponse response_;  // The current response, without its events.
+  std::string error_;
+  bool is_redirected_ = false;
 };
 
 }  // namespace

@@ -76,6 +76,9 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   void EndResponse(HeaderList trailers);
   // Must be called after response_body() has grown.
   void OnResponseBodyChanged();
+  // Counts the messages in the next bytes of the response. For an unknown method, the count is the
+  // only way to distinguish a stream from a unary call.
+  void CountResponseMessages(absl::string_view bytes) { response_messages_.Add(bytes); }
 
   // Must be called after any buffer has changed. Charges the buffers to the memory limits and
   // returns flow-control credit for the bytes that have moved on. Returns false if the call must
@@ -103,12 +106,14 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   bool is_draining() const { return is_draining_; }  // The balancer is shutting down.
   bool is_client_connected() const { return !client_session_->closed(); }
 
+  // The environment of the call, which is fixed at construction.
   PoolContext& pool_;  // In a sharded cluster, the root. See also BackendCall::pool().
   Worker& worker_;
   ClientState& client_state_;
   const etcd::MethodInfo* const method_;
+
+  // The call that has the request and supplies the response. Never null. See AddBackendCall().
   BackendCall* backend_ = &first_backend_call_;
-  MessageCounter response_messages_;  // Unused if is_cluster_method().
 
  private:
   // kComplete: the whole response is in `body`. kSent: the whole response has been sent.
@@ -160,6 +165,7 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   bool is_draining_ = false;
   uint64_t received_bytes_ = 0;
   uint64_t sent_bytes_ = 0;
+  MessageCounter response_messages_;  // Unused if is_cluster_method().
   MonotonicTime last_send_time_;
   size_t unreleased_request_bytes_ = 0;  // Request bytes that occupy the flow-control window.
   // Null until enough data has passed for the size of the window to matter.

@@ -173,7 +173,7 @@ void ForwardedCall::OnResponseData(absl::string_view bytes) {
     }
   }
   if (response_started()) queued_key_.reset();  // See Commit().
-  if (!is_cluster_method()) response_messages_.Add(bytes);
+  if (!is_cluster_method()) CountResponseMessages(bytes);
 
   // Hold the response, so that the call can still be retried, until it is too large to hold.
   if (!response_started() && response_body().unsent_size() == 0) ReserveHeldResponse(bytes);
