@@ -117,7 +117,7 @@ absl::Status PoolSet::Configure(const std::vector<PoolOptions>& pools, const Rou
   data_pool_ = options_.console_data.enabled && data_pool != nullptr ? data_pool->control.pool : "";
   absl::ReleasableMutexLock lock(&mutex_);
   const std::vector<Pool> previous = std::exchange(pools_, std::move(next));
-  lock.Release();
+  lock.Release();  // The steps below wait for other threads, which must not delay Sources().
   if (proxy_ == nullptr) return absl::OkStatus();
 
   // The proxy must receive the routes, the TLS settings and the new backends in one step.

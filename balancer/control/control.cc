@@ -84,7 +84,7 @@ class LoopControl final : public Control {
     const std::shared_ptr<const View> current = latest_view_;
     evidence.discovery_error = discovery_error_;
     const auto own_conditions = options_.own_conditions;
-    lock.Release();
+    lock.Release();  // The callback and the shards take locks of their own.
     if (own_conditions) evidence.other_conditions["the balancer"] = own_conditions();
     cluster::v1::Diagnosis own = diagnosis::Diagnose(evidence);
     if (!current->shard_map_error.empty()) diagnosis::AddUnreadableShardMap("the balancer", own);
@@ -235,6 +235,7 @@ class LoopControl final : public Control {
     if (options_.seeds.Source().empty()) desired_.seeds = options_.seeds.addresses;
     next_resolve_time_ = MonotonicTime::InfinitePast();
     discovery_error_.clear();
+    // Destroying a monitor or the watcher waits for its callbacks, which take the mutex.
     lock.Release();
 
     shards_.OnOptionsChanged();

@@ -62,11 +62,12 @@ void ShardControls::Start(const std::string& uuid, const ControlOptions& options
       .uuid = uuid, .seeds = options.seeds.addresses, .control = control, .view = control->view()};
   absl::ReleasableMutexLock lock(&mutex_);
   Shard* const shard = &(shards_[options.shard] = std::move(started));
-  lock.Release();
+  lock.Release();  // The callback takes the mutex, and SetPublishCallback() waits for its thread.
   control->SetPublishCallback([this, shard](std::shared_ptr<const View> view) {
-    absl::ReleasableMutexLock view_lock(&mutex_);
-    shard->view = std::move(view);
-    view_lock.Release();
+    {
+      const absl::MutexLock view_lock(&mutex_);
+      shard->view = std::move(view);
+    }
     on_change_();
   });
 }
