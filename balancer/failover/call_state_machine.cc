@@ -131,7 +131,8 @@ bool CallStateMachine::is_write() const {
 void CallStateMachine::Start() {
   CancelTimer();
   if (retry_state_.maybe_executed() && route_.view->cluster_uuid != context_->view->cluster_uuid) {
-    // The new cluster knows nothing of the earlier attempts, so it would execute the call again.
+    // Fail if the cluster has been replaced. The new cluster has no record of the earlier attempts,
+    // so it would execute the call again.
     return Fail({.reason = last_failure_});
   }
   if (shard_selector_ != nullptr && !IsBoundToShard()) {
@@ -160,7 +161,8 @@ void CallStateMachine::StartAttempt(Route route) {
   if (!uuid.empty()) headers_.SetOrAdd(etcd::kClusterKey, uuid);
   if (context_->shard_map() != nullptr) GetOrCreateShardSelector().AddHeaders(headers_);
   if (slot_) {
-    // Every attempt of a Lock or Campaign call must be executed, because its node has to wait.
+    // Give each attempt of a Lock or Campaign call a new sequence number. Every attempt must be
+    // executed, because its node has to wait.
     if (attempt_count_ > 0 && method_->retry_policy == etcd::RetryPolicy::kWithSession)
       slot_->Supersede();
     headers_.SetOrAdd(etcd::kSessionKey, etcd::FormatSessionWrite(slot_->Id()),
@@ -237,7 +239,8 @@ void CallStateMachine::Cancel(CallResult result, uint32_t reset_code) {
 
 // --- Sessions ------------------------------------------------------------------------------------
 
-// A write with the client's own request ID is already deduplicated, even across balancers.
+// Skips the session if the call is never retried or is safe to retry without one. A write with the
+// client's own request ID is already deduplicated, even across balancers.
 void CallStateMachine::StartInSession() {
   using enum etcd::RetryPolicy;
   if (retry_state_.rules().max_wait == absl::ZeroDuration() || method_->retry_policy == kAlways ||
@@ -306,7 +309,8 @@ void CallStateMachine::OnClose(const StreamEnd& end) {
   const bool is_unprocessed = end.unprocessed && response_ == Response::kNone;
   if (!end.connection_lost && response_ == Response::kStarted && owner_->ContinueAfterReset())
     return AbandonResponse(end.code);
-  // A replay does not advance while its client is paused, which may outlast several nodes.
+  // Count a replay that has started as progress, which resets the retry limits. A replay delivers
+  // nothing new while its client is paused, and the pause may outlast several nodes.
   has_advanced_ |= response_ == Response::kStarted && !headers_.Get(kOriginKey).empty();
   // A client may take a reset for a rejection, so a write fails with UNAVAILABLE instead.
   if (!end.connection_lost && !is_unprocessed && !is_write()) {
@@ -314,7 +318,8 @@ void CallStateMachine::OnClose(const StreamEnd& end) {
     return Fail({.reset_code = end.code});
   }
 
-  // A read that spans an election is slow because of the election, not because it is expensive.
+  // Suspect the call of crashing the node only if the leader has not changed. A read that spans an
+  // election is slow because of the election, not because it is expensive.
   const bool may_be_cause = end.closed_by_peer && response_ == Response::kNone &&
                             route_.view->leader_ballot_round == context_->view->leader_ballot_round;
   const FailedAttempt attempt{
@@ -360,12 +365,14 @@ bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result)
   }
   if (std::optional<FailedAttempt> attempt = FindRetryableFailure(response, result)) {
     if (has_advanced_) ResetLimitsIfStreamWasHealthy();
-    // Late in a call that cannot wait, the error is more useful to the client than another attempt.
+    // Rule out a retry if the call cannot wait and has used half of its timeout. By then, the error
+    // is more useful to the client than another attempt.
     const MonotonicTime now = Now();
     attempt->request_buffered =
         retry_state_.CanWait(now) || now - start_time_ < retry_state_.rules().timeout / 2;
     const Verdict verdict = Decide(*attempt);
-    // A missing quorum explains most errors better than the node can, but not an internal one.
+    // Report a missing quorum instead of the node's error, because it is the better explanation. An
+    // internal error has another cause, so it is passed on.
     const bool is_internal = attempt->remedy == FailedAttempt::Remedy::kOtherBackend;
     const bool blames_quorum = !is_internal && IsQuorumMissing() && owner_->CanRetry();
     if (verdict != Verdict::kFail || blames_quorum) {

@@ -131,7 +131,8 @@ void Call::StartClusterCall() {
   backend_->StartInSession();
 }
 
-// The backend receives the timeout too, but a backend that hangs would not enforce it.
+// Passes the timeout to the backend and also starts a timer, because a backend that hangs would not
+// enforce the timeout.
 void Call::ApplyRouteTimeout(HeaderList& headers) {
   if (route_timeout_ <
       ParseGrpcTimeout(headers.Get("grpc-timeout")).value_or(absl::InfiniteDuration()))
@@ -219,7 +220,8 @@ bool Call::IsStarved() const {
 void Call::OnSent(size_t bytes) {
   last_send_time_ = worker_.loop.now();
   sent_bytes_ += bytes;
-  // The stream may now stall. The credit does not reflect these bytes yet.
+  // Shrink the buffer if these bytes used up the credit, because the stream may now stall.
+  // SendCredit() does not reflect them yet.
   if (body.unsent_size() > 0 && body.unsent_size() < kInitialWindowBytes &&
       client_session_->SendCredit(this) == bytes)
     body.Compact();
@@ -288,10 +290,11 @@ bool Call::UpdateBuffers() {
   return can_keep;
 }
 
-// A slow reader needs no timeout, because flow control bounds its memory.
+// Shrinks the buffers. A slow reader needs no timeout, because flow control bounds its memory.
 void Call::CheckStall(absl::Duration stall_timeout) {
   const MonotonicTime now = worker_.loop.now();
-  // The client has its response, but the backend does not read the rest of the request.
+  // End the call if the client has its response but the backend does not read the rest of the
+  // request.
   if (client_close_time_ && now - *client_close_time_ >= stall_timeout) return End();
   body.Compact();
   backend_->request_body().Compact();

@@ -74,15 +74,16 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   OutgoingBody& response_body() { return body; }
   void StartResponse(const HeaderList& headers, bool end_stream);
   void EndResponse(HeaderList trailers);
-  // Must be called after response_body() has grown.
+  // Sends the data that has been added to response_body(), unless the response is being held.
   void OnResponseBodyChanged();
   // Counts the messages in the next bytes of the response. For an unknown method, the count is the
   // only way to distinguish a stream from a unary call.
   void CountResponseMessages(absl::string_view bytes) { response_messages_.Add(bytes); }
 
-  // Must be called after any buffer has changed. Charges the buffers to the memory limits and
-  // returns flow-control credit for the bytes that have moved on. Returns false if the call must
-  // stop keeping data for a retry.
+  // Charges the current size of the buffers to the memory limits, and returns flow-control credit
+  // for the bytes that have been forwarded. Until then, a change to a buffer has neither effect.
+  // Returns false if the retry memory is exhausted, so that the call must stop keeping data for a
+  // retry.
   bool UpdateBuffers();
 
   // Returns another BackendCall that lives as long as this call. It may become `backend_`.
@@ -94,8 +95,8 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   // A write that may have been executed always fails with UNAVAILABLE.
   void Fail(CallFailure failure);
 
-  // Returns true if the client has been waiting for the rest of a response. A replay can fail, so a
-  // response that has begun stays on its node until then.
+  // Returns true if no response data is queued for the client and none has been sent recently. Only
+  // then may a response that has begun move to another node, because the replay there can fail.
   bool IsStarved() const;
 
   // Returns true if `method_` is set. It is null for every call to a generic pool, and for a path

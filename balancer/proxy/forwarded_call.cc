@@ -66,7 +66,8 @@ void ForwardedCall::RequireRevision() {
   client_state_.RequireRevision(backend_->pool().view->cluster_uuid, backend_->request_headers());
 }
 
-// Each shard has its own revision, so the new shard might never reach the previous shard's minimum.
+// Recomputes the minimum revision. Each shard has its own revision, so the new shard might never
+// reach the previous shard's minimum.
 void ForwardedCall::OnShardChanged() {
   if (retries_by_replay()) return;  // A replay needs the revision of its origin.
   HeaderList& headers = backend_->request_headers();
@@ -88,7 +89,7 @@ void ForwardedCall::OnRequestData(absl::string_view bytes) {
   const bool can_keep =
       UpdateBuffers() && request.buffered_bytes() <= worker_.options.replay_buffer_bytes;
   if (!request.is_retaining() || (!can_keep && !KeepsRequestForRedirect())) {
-    // A call that is not idempotent loses nothing, because it has been sent.
+    // Report the limit only for an idempotent call. Other calls are not retried once they are sent.
     if (request.is_retaining() && backend_->retry_state().rules().idempotent)
       backend_->OnLimit(Limit::kRetryBuffer);
     request.StopRetaining();
@@ -153,7 +154,8 @@ void ForwardedCall::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
   held_headers_ = std::move(headers);
 }
 
-// Growing the buffer in steps would copy a large response several times.
+// Allocates the size that the message's prefix announces. Growing the buffer in steps would copy a
+// large response several times.
 void ForwardedCall::ReserveHeldResponse(absl::string_view first_bytes) {
   constexpr size_t kReservationDivisor = 16;
   if (first_bytes.size() < kGrpcPrefixBytes) return;

@@ -51,7 +51,8 @@ void ResumableCall::OnRequestEnd(HeaderList&&) {
   backend_->OnRequestBodyChanged();
 }
 
-// A node also resets the stream of a client that has stopped reading, which must eventually end.
+// Resumes a watch after a limited number of resets. A node also resets the stream of a client that
+// has stopped reading, and such a stream must eventually end.
 bool ResumableCall::ContinueAfterReset() {
   constexpr int kMaxResets = 3;
   return method_->method == etcd::Method::kWatch && ++reset_count_ <= kMaxResets;
