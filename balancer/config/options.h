@@ -2,7 +2,6 @@
 #ifndef SYNOD_BALANCER_CONFIG_OPTIONS_H_
 #define SYNOD_BALANCER_CONFIG_OPTIONS_H_
 
-#include <cstdint>
 #include <set>
 #include <string>
 #include <vector>

@@ -309,9 +309,6 @@ class CallStateMachine : protected Http2Stream {
   // schedules a move if the call is safe to repeat, and returns true. Does so at most once per
   // call.
   bool DetectStall(absl::Duration silence);
-  bool is_lease_renewal() const {
-    return method_ != nullptr && method_->method == etcd::Method::kLeaseKeepAlive;
-  }
   bool was_redirected() const {
     return response_ == Response::kRedirected || response_ == Response::kFrozen;
   }

@@ -11,11 +11,6 @@
 namespace synod::balancer {
 namespace {
 
-void AppendFrame(absl::string_view message, std::string& frames) {
-  AddGrpcPrefix(message.size(), frames);
-  frames.append(message.data(), message.size());
-}
-
 // Relies on nodes responding to renewals in order.
 class KeepAliveResumer final : public Resumer {
  public:
@@ -34,7 +29,7 @@ class KeepAliveResumer final : public Resumer {
 
   std::string Restart(HeaderList&) override {
     std::string frames;
-    for (const std::string& message : pending_requests_) AppendFrame(message, frames);
+    for (const std::string& message : pending_requests_) frames += FrameMessage(message);
     return frames;
   }
 
@@ -57,7 +52,7 @@ class KeepAliveResumer final : public Resumer {
 // response is dropped if the client already has it.
 class ObserveResumer final : public Resumer {
  public:
-  void OnRequest(absl::string_view message) override { AppendFrame(message, request_frames_); }
+  void OnRequest(absl::string_view message) override { request_frames_ += FrameMessage(message); }
 
   MessageAction OnResponse(absl::string_view message, bool is_complete) override {
     v3electionpb::LeaderResponse response;

@@ -6,7 +6,6 @@
 // already ejects failing backends.
 #include <algorithm>
 #include <array>
-#include <utility>
 
 #include "balancer/policies/candidates.h"
 #include "balancer/policies/policy.h"

@@ -126,7 +126,8 @@ void BackendCall::ReleaseResponseWindow(size_t unread_bytes) {
 }
 
 ConnectionPool::TrafficClass BackendCall::traffic_class() const {
-  if (is_lease_renewal()) return ConnectionPool::TrafficClass::kRenewal;
+  if (method() != nullptr && method()->method == etcd::Method::kLeaseKeepAlive)
+    return ConnectionPool::TrafficClass::kRenewal;
   const bool long_lived = route().method_class == MethodClass::kStream ||
                           route().method_class == MethodClass::kMemberLocal;
   return long_lived ? ConnectionPool::TrafficClass::kLongLived

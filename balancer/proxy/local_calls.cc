@@ -23,13 +23,6 @@ using grpc::health::v1::HealthCheckResponse;
 
 constexpr absl::Duration kHealthWatchInterval = absl::Milliseconds(500);
 
-std::string FrameMessage(absl::string_view message) {
-  std::string frame;
-  AddGrpcPrefix(message.size(), frame);
-  absl::StrAppend(&frame, message);
-  return frame;
-}
-
 class LocalCall : public GrpcCall {
  public:
   LocalCall(Worker* worker, const GrpcCallArgs& args) : GrpcCall(args), worker_(*worker) {

@@ -1,7 +1,6 @@
 #include "balancer/sharding/shard_key.h"
 
 #include <algorithm>
-#include <vector>
 
 #include "common/base/bytes.h"
 #include "common/grpc/message_reader.h"

@@ -68,6 +68,13 @@ void AddGrpcPrefix(size_t message_bytes, std::string& out) {
   for (const int shift : {24, 16, 8, 0}) out.push_back(static_cast<char>(message_bytes >> shift));
 }
 
+std::string FrameMessage(absl::string_view message) {
+  std::string frame;
+  AddGrpcPrefix(message.size(), frame);
+  frame.append(message.data(), message.size());
+  return frame;
+}
+
 std::string GrpcFrame(const google::protobuf::MessageLite& message) {
   return GrpcFrame(message, std::string(kGrpcPrefixBytes, '\0'));
 }

@@ -90,6 +90,9 @@ inline constexpr size_t kMaxGrpcMessageBytes = (size_t{1} << 31) - 1;  // The li
 // message.
 void AddGrpcPrefix(size_t message_bytes, std::string& out);
 
+// Returns a message that is already serialized, preceded by its prefix.
+std::string FrameMessage(absl::string_view message);
+
 }  // namespace synod
 
 #endif  // SYNOD_COMMON_GRPC_MESSAGE_READER_H_
