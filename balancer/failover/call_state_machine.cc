@@ -209,7 +209,7 @@ void CallStateMachine::OnConnected() {
 
 void CallStateMachine::VouchForContinuation() {
   const std::string& voucher = route_.view->voucher;
-  const bool has_certificate = headers_.Get(etcd::kForwardedKey).data() != nullptr;
+  const bool has_certificate = headers_.Has(etcd::kForwardedKey);
   if (method_ == nullptr || (voucher.empty() && !has_certificate)) return;
   if (has_certificate && headers_.Get(etcd::kContinuationKey).empty()) {
     headers_.RemoveIf([](absl::string_view name) { return name == etcd::kForwardedKey; });

@@ -79,7 +79,7 @@ BackendCall* Call::AddBackendCall() {
 
 void Call::OnHeaders(HeaderList&& headers, bool end_stream) {
   if (end_stream) request_end_time_ = worker_.loop.now();
-  if (headers.Get(":path").data() == nullptr) {
+  if (!headers.Has(":path")) {
     return Fail({absl::StatusCode::kInvalidArgument, "the request has no :path",
                  "CONNECT is not supported"});
   }

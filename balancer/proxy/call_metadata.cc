@@ -36,8 +36,7 @@ bool IsReservedForBalancer(absl::string_view name) {
 
 // The certificate of a proxy does not identify the proxy's clients.
 bool IsFromProxy(const HeaderList& headers) {
-  return headers.Get(etcd::kForwardedKey).data() != nullptr ||
-         headers.Get("grpcgateway-accept").data() != nullptr;
+  return headers.Has(etcd::kForwardedKey) || headers.Has("grpcgateway-accept");
 }
 
 // Leaves room for shards that have been removed while a client stayed connected.
@@ -57,7 +56,7 @@ bool DescribesCaller(absl::string_view name) {
 
 // Merges the fields named `name` into one, and appends `element` to it.
 void AppendElement(absl::string_view name, absl::string_view element, HeaderList& headers) {
-  if (headers.Get(name).data() == nullptr) return headers.Add(name, element);
+  if (!headers.Has(name)) return headers.Add(name, element);
   std::string list;
   for (size_t i = 0; i < headers.size(); ++i) {
     if (headers.name(i) == name) absl::StrAppend(&list, headers.value(i), ",");

@@ -44,8 +44,7 @@ std::string CredentialsOf(const HeaderList& headers) {
 HeaderList MakeBrokerRequestHeaders(const etcd::MethodInfo& method, const HeaderList& original) {
   HeaderList headers;
   const auto copy = [&](absl::string_view name) {
-    if (const absl::string_view value = original.Get(name); value.data() != nullptr)
-      headers.Add(name, value);
+    if (original.Has(name)) headers.Add(name, original.Get(name));
   };
   headers.Add(":method", "POST");
   headers.Add(":path", method.path);

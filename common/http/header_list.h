@@ -45,6 +45,9 @@ class HeaderList {
     return (name_filter_ & FilterBit(name)) == 0 ? absl::string_view() : Search(name);
   }
 
+  // Returns true if there is a field named `name`, even if its value is empty.
+  bool Has(absl::string_view name) const { return Get(name).data() != nullptr; }
+
   // Replaces the value of the first field named `name`. Precondition: the field exists.
   void Set(absl::string_view name, absl::string_view value);
 
