@@ -59,11 +59,11 @@ Call::Call(const Args& args)
 }
 
 Call::~Call() {
-  const bool timed_out = backend_->IsPastDeadline();
+  const bool timed_out = backend_call_->IsPastDeadline();
   if (!is_completion_recorded_)
     RecordCompletion(timed_out ? absl::StatusCode::kDeadlineExceeded
                                : absl::StatusCode::kCancelled);
-  backend_->Cancel(timed_out ? CallResult::kDeadlineExceeded : CallResult::kClientCancelled);
+  backend_call_->Cancel(timed_out ? CallResult::kDeadlineExceeded : CallResult::kClientCancelled);
   if (timeout_timer_) worker_.loop.CancelTimer(*timeout_timer_);
   --worker_.counters.open;
 }
@@ -71,7 +71,7 @@ Call::~Call() {
 BackendCall* Call::AddBackendCall() {
   BackendCall::Owner* const owner = this;
   more_backend_calls_.push_back(std::make_unique<BackendCall>(&pool_, client_connection_, method_,
-                                                              owner, backend_->start_time()));
+                                                              owner, backend_call_->start_time()));
   return more_backend_calls_.back().get();
 }
 
@@ -105,30 +105,30 @@ void Call::OnHeaders(HeaderList&& headers, bool end_stream) {
       method_, headers, pool_.hides_failures() ? worker_.options.max_wait : absl::ZeroDuration());
   rules.crash_threshold = worker_.options.crash_threshold;
   if (pool_.view->generic && is_grpc_) {
-    backend_->set_method_id(pool_.stats->generic_methods.Find(
+    backend_call_->set_method_id(pool_.stats->generic_methods.Find(
         headers.Get(":path"), /*exists=*/false, pool_.generic_method_cache));
   }
-  if (const size_t bytes = client_state_.PredictResponseBytes(backend_->method_id()))
+  if (const size_t bytes = client_state_.PredictResponseBytes(backend_call_->method_id()))
     response_window_ = std::make_unique<FlowWindow>(&worker_.windows, &client_state_, bytes);
-  backend_->Init(std::move(headers), rules);
-  if (end_stream) backend_->request_body().End(HeaderList());
+  backend_call_->Init(std::move(headers), rules);
+  if (end_stream) backend_call_->request_body().End(HeaderList());
   Begin();
 }
 
 void Call::StartClusterCall() {
-  HeaderList& headers = backend_->request_headers();
+  HeaderList& headers = backend_call_->request_headers();
   if (IsRoutedByName(method_->method)) {  // An administrative call, which may name its shard.
     const absl::string_view shard = FindClientMetadata(headers, etcd::kShardKey);
-    if (!shard.empty()) return StartInNamedShard(*backend_, shard);
+    if (!shard.empty()) return StartInNamedShard(*backend_call_, shard);
   }
-  if (pool_.shard_map() != nullptr) return StartInShard(*backend_);
+  if (pool_.shard_map() != nullptr) return StartInShard(*backend_call_);
 
   // The cluster has no shards, but a stream may last until it does. Declare that the stream follows
   // redirects, so that it does not prevent a move.
   if (method_->kind == etcd::MethodKind::kStream && IsRoutedByKey(method_->method) &&
       !pool_.view->lacks_credentials)
     headers.Add(etcd::kMapVersionKey, "0");
-  backend_->StartInSession();
+  backend_call_->StartInSession();
 }
 
 // Passes the timeout to the backend and also starts a timer, because a backend that hangs would not
@@ -142,7 +142,7 @@ void Call::ApplyRouteTimeout(HeaderList& headers) {
 
 void Call::OnRouteTimeout() {
   if (phase_ >= Phase::kComplete) return;
-  backend_->OnLimit(Limit::kRouteTimeout);
+  backend_call_->OnLimit(Limit::kRouteTimeout);
   Fail({.code = absl::StatusCode::kDeadlineExceeded,
         .reason = absl::StrCat("the route's timeout of ", absl::FormatDuration(route_timeout_),
                                " expired")});
@@ -173,7 +173,7 @@ void Call::OnHeadersTooLarge() {
 
 void Call::DiscardRemainingRequest() {
   discarding_request_ = true;
-  backend_->request_body().Discard();
+  backend_call_->request_body().Discard();
   ReleaseRequestWindow(0);
   if (phase_ == Phase::kSent) OnSendComplete();
 }
@@ -238,12 +238,13 @@ void Call::OnSendComplete() {
 // --- Flow control and memory ---------------------------------------------------------------------
 
 void Call::UpdateRequestWindow() {
-  const size_t queued = std::min(backend_->request_body().unsent_size(), unreleased_request_bytes_);
+  const size_t queued =
+      std::min(backend_call_->request_body().unsent_size(), unreleased_request_bytes_);
   if (received_bytes_ - queued >= kMinWindowBytes && !request_ended()) {
     if (request_window_ == nullptr)
       request_window_ = std::make_unique<FlowWindow>(&worker_.windows, &client_state_);
     request_window_->Update(
-        {received_bytes_ - queued, queued, backend_->RequestCredit(), /*may_go_idle=*/true},
+        {received_bytes_ - queued, queued, backend_call_->RequestCredit(), /*may_go_idle=*/true},
         worker_.loop.now(),
         [this](size_t bytes) { return client_session_->SetWindow(this, bytes); });
   } else if (queued == 0) {
@@ -253,22 +254,22 @@ void Call::UpdateRequestWindow() {
 }
 
 size_t Call::UpdateResponseWindow() {
-  if (response_window_ == nullptr && backend_->received_bytes() < kMinWindowBytes)
-    return backend_->unreleased_bytes();
+  if (response_window_ == nullptr && backend_call_->received_bytes() < kMinWindowBytes)
+    return backend_call_->unreleased_bytes();
   // The response to a write is held until it is complete, so it must not occupy the window.
-  const size_t queued = !response_started() && backend_->is_write()
+  const size_t queued = !response_started() && backend_call_->is_write()
                             ? 0
-                            : std::min(body.unsent_size(), backend_->unreleased_bytes());
+                            : std::min(body.unsent_size(), backend_call_->unreleased_bytes());
   if (response_window_ == nullptr)
     response_window_ = std::make_unique<FlowWindow>(&worker_.windows, &client_state_);
   const bool is_stream = IsEndless(method_) || response_messages_.count() > 1;
   response_window_->Update(
-      {backend_->received_bytes() - queued, queued, client_session_->SendCredit(this), is_stream,
-       backend_->first_data_delay()},
+      {backend_call_->received_bytes() - queued, queued, client_session_->SendCredit(this),
+       is_stream, backend_call_->first_data_delay()},
       worker_.loop.now(),
-      [&](size_t bytes) { return std::max(queued, backend_->SetResponseWindow(bytes)); });
-  backend_->ReleaseResponseWindow(queued);
-  return backend_->unreleased_bytes();
+      [&](size_t bytes) { return std::max(queued, backend_call_->SetResponseWindow(bytes)); });
+  backend_call_->ReleaseResponseWindow(queued);
+  return backend_call_->unreleased_bytes();
 }
 
 bool Call::UpdateBuffers() {
@@ -276,7 +277,7 @@ bool Call::UpdateBuffers() {
   const size_t unreleased_response_bytes = UpdateResponseWindow();
 
   // Data that no longer occupies a window is being kept for a retry.
-  const OutgoingBody& request = backend_->request_body();
+  const OutgoingBody& request = backend_call_->request_body();
   const size_t extra_bytes = extra_buffered_bytes();
   const size_t total_bytes = request.buffered_bytes() + body.unsent_size() + extra_bytes;
   const size_t uncharged_bytes =
@@ -297,7 +298,7 @@ void Call::CheckStall(absl::Duration stall_timeout) {
   // request.
   if (client_close_time_ && now - *client_close_time_ >= stall_timeout) return End();
   body.Compact();
-  backend_->request_body().Compact();
+  backend_call_->request_body().Compact();
   UpdateBuffers();
 }
 
@@ -310,7 +311,8 @@ void Call::OnBackendDone(const CallFailure* failure) {
   // A gRPC server resets the stream when the timeout expires, which the client would report as
   // CANCELLED.
   if (failure->reset_code == NGHTTP2_CANCEL &&
-      backend_->retry_state().rules().timeout >= route_timeout_ && backend_->IsPastDeadline())
+      backend_call_->retry_state().rules().timeout >= route_timeout_ &&
+      backend_call_->IsPastDeadline())
     return OnRouteTimeout();
   discarding_request_ = true;
   ResetStream(*failure->reset_code);
@@ -321,13 +323,13 @@ void Call::Fail(CallFailure failure) {
   const CallResult result = failure.code == absl::StatusCode::kDeadlineExceeded
                                 ? CallResult::kDeadlineExceeded
                                 : CallResult::kCancelled;
-  if (backend_->is_write() && may_have_executed() &&
+  if (backend_call_->is_write() && may_have_executed() &&
       failure.code != absl::StatusCode::kUnavailable) {
     failure = {.reason = std::move(failure.reason)};
   }
   if (pool_.shard_map() != nullptr && failure.code == absl::StatusCode::kUnavailable &&
       !is_draining_ && uses_one_shard())
-    failure.reason = absl::StrCat("shard ", ShardName(backend_->pool()), ": ", failure.reason);
+    failure.reason = absl::StrCat("shard ", ShardName(backend_call_->pool()), ": ", failure.reason);
   RecordCompletion(failure.code);
   HeaderList headers;
   if (!response_started()) {
@@ -338,7 +340,7 @@ void Call::Fail(CallFailure failure) {
     headers.Add("content-type", is_grpc_ ? "application/grpc" : "application/json");
   }
   const std::string message = AddErrorHeaders(failure, headers);
-  backend_->Cancel(result, failure.reset_code.value_or(NGHTTP2_CANCEL));
+  backend_call_->Cancel(result, failure.reset_code.value_or(NGHTTP2_CANCEL));
   DiscardRemainingRequest();
   if (!response_started()) {
     ++worker_.counters.rejections_total;
@@ -357,8 +359,9 @@ std::string Call::AddErrorHeaders(const CallFailure& failure, HeaderList& header
   const bool is_stream = is_cluster_method() && method_->kind == etcd::MethodKind::kStream;
   // A session does not make it safe for the client to retry, because the client's retry is a new
   // write.
-  const bool is_retryable = !maybe_executed || is_stream ||
-                            etcd::IsIdempotent(method_, HasRequestId(backend_->request_headers()));
+  const bool is_retryable =
+      !maybe_executed || is_stream ||
+      etcd::IsIdempotent(method_, HasRequestId(backend_call_->request_headers()));
   const absl::string_view default_advice =
       is_retryable ? "safe to retry" : "check whether it took effect before retrying";
   absl::string_view effect =
@@ -372,7 +375,7 @@ std::string Call::AddErrorHeaders(const CallFailure& failure, HeaderList& header
   rpc::Outcome outcome = rpc::OutcomeOf(absl::Status(failure.code, ""));
   if (failure.is_missing_quorum) {
     outcome = {.reason = rpc::Reason::kNoLeader, .fault = rpc::Fault::kCluster};
-    if (RequiresLeader(backend_->request_headers())) message = "etcdserver: no leader";
+    if (RequiresLeader(backend_call_->request_headers())) message = "etcdserver: no leader";
   }
   outcome.execution = maybe_executed ? rpc::Execution::kUnknown : rpc::Execution::kNotExecuted;
   if (is_grpc_) {
@@ -388,10 +391,10 @@ void Call::OnDrain() {
   if (IsEndless(method_)) {
     // The reset code lets a Lock or Campaign call keep its place until the client has reconnected.
     Fail({.reason = "shutting down", .advice = "reconnect", .reset_code = NGHTTP2_NO_ERROR});
-  } else if (backend_->retry_state().rules().max_wait > absl::ZeroDuration() &&
-             !response_started() && !HasQuorum(*backend_->pool().view)) {
+  } else if (backend_call_->retry_state().rules().max_wait > absl::ZeroDuration() &&
+             !response_started() && !HasQuorum(*backend_call_->pool().view)) {
     // Waiting for a quorum would delay the shutdown for the whole drain timeout.
-    Fail({.reason = DescribeMissingQuorum(*backend_->pool().view), .is_missing_quorum = true});
+    Fail({.reason = DescribeMissingQuorum(*backend_call_->pool().view), .is_missing_quorum = true});
   }
 }
 
@@ -407,46 +410,46 @@ void Call::OnClose(const StreamEnd& end) {
   // must also have been sent.
   const bool clean_close =
       !end.connection_lost && end.code == NGHTTP2_NO_ERROR && phase_ == Phase::kSent;
-  if (!clean_close || !backend_->is_open() || !request_ended()) End();
+  if (!clean_close || !backend_call_->is_open() || !request_ended()) End();
 }
 
 void Call::ResetStream(uint32_t reset_code) {
   // The response to a write has begun, so it must not end in RESOURCE_EXHAUSTED. The only reset
   // code that maps to UNAVAILABLE is REFUSED_STREAM, which would make the client repeat the write.
-  if (backend_->is_write()) reset_code = NGHTTP2_INTERNAL_ERROR;
+  if (backend_call_->is_write()) reset_code = NGHTTP2_INTERNAL_ERROR;
   // A gRPC server also uses CANCEL when the deadline expires.
-  const bool timed_out = reset_code == NGHTTP2_CANCEL && backend_->IsPastDeadline();
+  const bool timed_out = reset_code == NGHTTP2_CANCEL && backend_call_->IsPastDeadline();
   RecordCompletion(timed_out ? absl::StatusCode::kDeadlineExceeded : StatusCodeOfReset(reset_code));
   client_session_->Reset(this, reset_code);
 }
 
 void Call::RecordCompletion(absl::StatusCode code) {
   if (std::exchange(is_completion_recorded_, true)) return;
-  MethodId method = backend_->method_id();
+  MethodId method = backend_call_->method_id();
   if (method == MethodId::kOther && pool_.view->generic && is_grpc_) {
     // Without a gRPC status, the data may have been an HTTP error page.
     const bool exists = code == absl::StatusCode::kOk ||
                         (response_messages_.count() > 0 && code != absl::StatusCode::kUnknown);
-    method = pool_.stats->generic_methods.Find(backend_->request_headers().Get(":path"), exists,
-                                               pool_.generic_method_cache);
+    method = pool_.stats->generic_methods.Find(backend_call_->request_headers().Get(":path"),
+                                               exists, pool_.generic_method_cache);
   }
-  if (code == absl::StatusCode::kOk && backend_->received_bytes() > kInitialWindowBytes)
-    client_state_.RecordLargeResponse(method, backend_->received_bytes());
+  if (code == absl::StatusCode::kOk && backend_call_->received_bytes() > kInitialWindowBytes)
+    client_state_.RecordLargeResponse(method, backend_call_->received_bytes());
   // The latency starts at the end of the request, because the upload time depends on the client.
   std::optional<absl::Duration> latency;
   if (IsTimed(code)) latency = worker_.loop.now() - *request_end_time_;
-  const Backend* const backend = backend_->route().backend;
+  const Backend* const backend = backend_call_->route().backend;
   (backend != nullptr ? backend->stats->completed : pool_.stats->unrouted_calls)
       .Record(method, code, latency);
 
   if (worker_.options.access_log == nullptr) return;
   worker_.options.access_log->Record(
-      {.request_headers = backend_->request_headers(),
+      {.request_headers = backend_call_->request_headers(),
        .code = code,
        .client = client_connection_->host(),
        .backend = backend != nullptr ? backend->name : absl::string_view(),
-       .attempts = backend_->attempt_count(),
-       .duration = worker_.loop.now() - backend_->start_time(),
+       .attempts = backend_call_->attempt_count(),
+       .duration = worker_.loop.now() - backend_call_->start_time(),
        .latency = latency.value_or(absl::ZeroDuration()),
        .request_bytes = received_bytes_,
        .response_bytes = sent_bytes_ + body.unsent_size()},

@@ -38,22 +38,22 @@ void TakeLoadReport(HeaderList& trailers, LoadReportSlot& slot) {
 // Withdraws the key of a Lock or Campaign call that did not succeed. During a shutdown, the key
 // keeps its place, so that the client can repeat the call on another balancer.
 ForwardedCall::~ForwardedCall() {
-  backend_->pool().sessions.Cancel(this);
+  backend_call_->pool().sessions.Cancel(this);
   if (queued_key_ != nullptr && !is_draining() &&
-      backend_->route().view->cluster_uuid == backend_->pool().view->cluster_uuid) {
-    pool_.sessions.SendWithdrawal(*backend_, GrpcFrame(queued_key_->BuildWithdrawal()));
+      backend_call_->route().view->cluster_uuid == backend_call_->pool().view->cluster_uuid) {
+    pool_.sessions.SendWithdrawal(*backend_call_, GrpcFrame(queued_key_->BuildWithdrawal()));
   }
 }
 
 void ForwardedCall::Begin() {
-  backend_->request_body().StartRetaining();  // Keep the sent bytes for a retry.
-  if (!is_cluster_method()) return backend_->Start();
+  backend_call_->request_body().StartRetaining();  // Keep the sent bytes for a retry.
+  if (!is_cluster_method()) return backend_call_->Start();
   if (const absl::string_view text = request_headers().Get(etcd::kMinRevisionKey); !text.empty())
     client_min_revision_ = std::string(text);
   RequireRevision();
   if (is_long_lived()) {
-    backend_->request_headers().Add(etcd::kLockLeaseKey, absl::StrCat(RandomNumber() >> 1 | 1),
-                                    /*never_index=*/true);
+    backend_call_->request_headers().Add(etcd::kLockLeaseKey, absl::StrCat(RandomNumber() >> 1 | 1),
+                                         /*never_index=*/true);
   }
   StartClusterCall();
 }
@@ -63,14 +63,15 @@ void ForwardedCall::RequireRevision() {
   if (method_->method != kRange && method_->method != kRangeStream && method_->method != kTxn)
     return;
   if (!pool_.hides_failures()) return;
-  client_state_.RequireRevision(backend_->pool().view->cluster_uuid, backend_->request_headers());
+  client_state_.RequireRevision(backend_call_->pool().view->cluster_uuid,
+                                backend_call_->request_headers());
 }
 
 // Recomputes the minimum revision. Each shard has its own revision, so the new shard might never
 // reach the previous shard's minimum.
 void ForwardedCall::OnShardChanged() {
   if (retries_by_replay()) return;  // A replay needs the revision of its origin.
-  HeaderList& headers = backend_->request_headers();
+  HeaderList& headers = backend_call_->request_headers();
   headers.RemoveIf([](absl::string_view name) { return name == etcd::kMinRevisionKey; });
   if (!client_min_revision_.empty())
     headers.Add(etcd::kMinRevisionKey, client_min_revision_, /*never_index=*/true);
@@ -84,71 +85,72 @@ bool ForwardedCall::KeepsRequestForRedirect() const {
 }
 
 void ForwardedCall::OnRequestData(absl::string_view bytes) {
-  OutgoingBody& request = backend_->request_body();
+  OutgoingBody& request = backend_call_->request_body();
   request.Append(bytes);
   const bool can_keep =
       UpdateBuffers() && request.buffered_bytes() <= worker_.options.replay_buffer_bytes;
   if (!request.is_retaining() || (!can_keep && !KeepsRequestForRedirect())) {
     // Report the limit only for an idempotent call. Other calls are not retried once they are sent.
-    if (request.is_retaining() && backend_->retry_state().rules().idempotent)
-      backend_->OnLimit(Limit::kRetryBuffer);
+    if (request.is_retaining() && backend_call_->retry_state().rules().idempotent)
+      backend_call_->OnLimit(Limit::kRetryBuffer);
     request.StopRetaining();
-    if (backend_->RequestCredit() == 0 && bytes.size() >= request.unsent_size() / 8) {
+    if (backend_call_->RequestCredit() == 0 && bytes.size() >= request.unsent_size() / 8) {
       request.Compact();  // The upload may have stalled.
       UpdateBuffers();
     }
   }
-  backend_->OnRequestBodyChanged();
+  backend_call_->OnRequestBodyChanged();
 }
 
 void ForwardedCall::OnRequestEnd(HeaderList&& trailers) {
-  backend_->request_body().End(std::move(trailers));
-  backend_->OnRequestBodyChanged();
+  backend_call_->request_body().End(std::move(trailers));
+  backend_call_->OnRequestBodyChanged();
 }
 
 bool ForwardedCall::CanRetry() const {
   if (response_started() && !retries_by_replay()) return false;
-  return backend_->request_body().can_rewind() && is_client_connected();
+  return backend_call_->request_body().can_rewind() && is_client_connected();
 }
 
 void ForwardedCall::PrepareRetry() {
-  backend_->request_body().Rewind();
+  backend_call_->request_body().Rewind();
   if (retries_by_replay()) return PrepareReplay();
   origin_.clear();
   response_body() = OutgoingBody();
-  if (queued_key_ != nullptr) backend_->request_headers().SetOrAdd(etcd::kAlreadyQueuedKey, "1");
+  if (queued_key_ != nullptr)
+    backend_call_->request_headers().SetOrAdd(etcd::kAlreadyQueuedKey, "1");
 }
 
 void ForwardedCall::OnSessionSlot(std::optional<SessionPool::Slot> slot) {
-  backend_->OnSessionSlot(std::move(slot));
+  backend_call_->OnSessionSlot(std::move(slot));
 }
 
 void ForwardedCall::OnFinished() {
-  backend_->pool().sessions.Cancel(this);
-  backend_->ReleaseSessionSlot();
+  backend_call_->pool().sessions.Cancel(this);
+  backend_call_->ReleaseSessionSlot();
 }
 
 // --- The response --------------------------------------------------------------------------------
 
 bool ForwardedCall::HoldsResponse() const {
-  const RetryRules& rules = backend_->retry_state().rules();
+  const RetryRules& rules = backend_call_->retry_state().rules();
   return rules.idempotent && rules.max_wait != absl::ZeroDuration();
 }
 
 // A large read is streamed instead of being delayed.
 size_t ForwardedCall::MaxHeldResponseBytes() const {
-  return backend_->is_write() ? worker_.options.replay_buffer_bytes : kInitialWindowBytes - 1;
+  return backend_call_->is_write() ? worker_.options.replay_buffer_bytes : kInitialWindowBytes - 1;
 }
 
 void ForwardedCall::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
   if (retries_by_replay()) {
     // The client already has headers. Only check that the node replays the same response.
-    if (end_stream || headers.Get(kOriginKey) != origin_) backend_->AbandonResponse();
+    if (end_stream || headers.Get(kOriginKey) != origin_) backend_call_->AbandonResponse();
     return;
   }
   if (is_cluster_method() && !headers.Get(kOriginKey).empty()) TakeOrigin(headers, end_stream);
   if (end_stream && !is_cluster_method())
-    TakeLoadReport(headers, backend_->route().backend->stats->load_report);
+    TakeLoadReport(headers, backend_call_->route().backend->stats->load_report);
   if (end_stream || !HoldsResponse()) return Commit(headers, end_stream);
   if (is_long_lived()) TakeQueueEntry(headers);
   held_headers_ = std::move(headers);
@@ -168,10 +170,10 @@ void ForwardedCall::ReserveHeldResponse(absl::string_view first_bytes) {
 void ForwardedCall::OnResponseData(absl::string_view bytes) {
   if (retries_by_replay()) {
     // Drop the bytes that the client already has, and record the new ones.
-    if (!delivered_->Skip(bytes)) return backend_->AbandonResponse();
+    if (!delivered_->Skip(bytes)) return backend_call_->AbandonResponse();
     if (!bytes.empty()) {
       delivered_->Add(bytes);
-      backend_->OnResponseAdvanced();
+      backend_call_->OnResponseAdvanced();
     }
   }
   if (response_started()) queued_key_.reset();  // See Commit().
@@ -191,11 +193,11 @@ void ForwardedCall::OnResponseData(absl::string_view bytes) {
 }
 
 void ForwardedCall::OnResponseEnd(HeaderList&& trailers) {
-  if (retries_by_replay() && delivered_->is_skipping()) return backend_->AbandonResponse();
+  if (retries_by_replay() && delivered_->is_skipping()) return backend_call_->AbandonResponse();
   if (is_cluster_method()) {
-    client_state_.RecordRevision(backend_->route().view->cluster_uuid, trailers);
+    client_state_.RecordRevision(backend_call_->route().view->cluster_uuid, trailers);
   } else {
-    TakeLoadReport(trailers, backend_->route().backend->stats->load_report);
+    TakeLoadReport(trailers, backend_call_->route().backend->stats->load_report);
   }
   if (!response_started()) {
     Commit(held_headers_, /*end_stream=*/false);
@@ -207,7 +209,7 @@ void ForwardedCall::OnResponseEnd(HeaderList&& trailers) {
 void ForwardedCall::Commit(const HeaderList& headers, bool end_stream) {
   // A response message grants a Lock or Campaign call, so the client may now rely on the key.
   if (response_body().unsent_size() > 0) queued_key_.reset();
-  if (!retries_by_replay()) backend_->request_body().StopRetaining();
+  if (!retries_by_replay()) backend_call_->request_body().StopRetaining();
   StartResponse(headers, end_stream);
 }
 
@@ -221,12 +223,12 @@ void ForwardedCall::TakeOrigin(HeaderList& headers, bool end_stream) {
 void ForwardedCall::StartTrackingDelivery() {
   delivered_ = std::make_unique<DeliveredPrefix>();
   delivered_->Add(response_body().unsent_bytes());
-  StayInShard(*backend_);
-  backend_->OnResponseAdvanced();
+  StayInShard(*backend_call_);
+  backend_call_->OnResponseAdvanced();
 }
 
 void ForwardedCall::PrepareReplay() {
-  HeaderList& headers = backend_->request_headers();
+  HeaderList& headers = backend_call_->request_headers();
   headers.SetOrAdd(kOriginKey, origin_, /*never_index=*/true);
   if (const auto origin = etcd::ParseResponseOrigin(origin_))
     headers.SetOrAdd(etcd::kMinRevisionKey, absl::StrCat(origin->revision), /*never_index=*/true);

@@ -42,15 +42,15 @@ class ForwardedCall : public Call, private SessionBroker::Waiter {
   bool CanMove() const override { return CanRetry() && (!response_started() || IsStarved()); }
   bool ContinueAfterReset() override { return !origin_.empty() && CanRetry(); }
   void PrepareRetry() override;
-  void RequestSessionSlot() override { backend_->pool().sessions.Acquire(this); }
-  void OnSessionExpired() override { backend_->pool().sessions.ForgetUser(request_headers()); }
+  void RequestSessionSlot() override { backend_call_->pool().sessions.Acquire(this); }
+  void OnSessionExpired() override { backend_call_->pool().sessions.ForgetUser(request_headers()); }
   void OnShardChanged() override;
   void OnResponseHeaders(HeaderList&& headers, bool end_stream) override;
   void OnResponseData(absl::string_view bytes) override;
   void OnResponseEnd(HeaderList&& trailers) override;
 
  private:
-  const HeaderList& request_headers() const override { return backend_->request_headers(); }
+  const HeaderList& request_headers() const override { return backend_call_->request_headers(); }
   bool is_long_lived() const override {
     return method_->retry_policy == etcd::RetryPolicy::kWithSession;
   }

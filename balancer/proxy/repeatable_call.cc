@@ -10,7 +10,7 @@
 namespace synod::balancer {
 
 void RepeatableCall::Begin() {
-  attempts_.emplace_back(this, backend_);
+  attempts_.emplace_back(this, backend_call_);
   if (policy_.hedging_delay) ScheduleAttempt(*policy_.hedging_delay);
   ForwardedCall::Begin();
 }
@@ -18,17 +18,17 @@ void RepeatableCall::Begin() {
 void RepeatableCall::OnRequestData(absl::string_view bytes) {
   if (is_committed_) return ForwardedCall::OnRequestData(bytes);
   for (Attempt& attempt : attempts_) {
-    if (!attempt.is_running && &attempt.call != backend_) continue;
+    if (!attempt.is_running && &attempt.call != backend_call_) continue;
     attempt.call.request_body().Append(bytes);
     attempt.call.OnRequestBodyChanged();
   }
-  const bool can_keep = UpdateBuffers() && backend_->request_body().buffered_bytes() <=
+  const bool can_keep = UpdateBuffers() && backend_call_->request_body().buffered_bytes() <=
                                                worker_.options.replay_buffer_bytes;
   // During a backoff, flow control bounds the request.
   if (can_keep || FindLeadingAttempt() == nullptr) return;
-  backend_->OnLimit(Limit::kRetryBuffer);
+  backend_call_->OnLimit(Limit::kRetryBuffer);
   CommitTo(/*winner=*/nullptr);
-  backend_->request_body().StopRetaining();
+  backend_call_->request_body().StopRetaining();
 }
 
 void RepeatableCall::OnRequestEnd(HeaderList&& trailers) {
@@ -41,7 +41,7 @@ void RepeatableCall::OnRequestEnd(HeaderList&& trailers) {
 size_t RepeatableCall::extra_buffered_bytes() const {
   size_t bytes = 0;
   for (const Attempt& attempt : attempts_) {
-    if (&attempt.call != backend_)
+    if (&attempt.call != backend_call_)
       bytes += attempt.call.request_body().allocated_bytes() +
                attempt.call.request_headers().wire_size();
   }
@@ -57,21 +57,21 @@ void RepeatableCall::StartAttempt() {
   if (attempts_.size() >= policy_.max_attempts) return;
   const bool is_hedge = FindLeadingAttempt() != nullptr;
   if (is_hedge && !(pool_.retry_budget.allows_retry() && pool_.hedging_budget.allows_retry()))
-    return backend_->OnLimit(Limit::kRetryBudget);
-  if (is_hedge && !UpdateBuffers()) return backend_->OnLimit(Limit::kRetryBuffer);
+    return backend_call_->OnLimit(Limit::kRetryBudget);
+  if (is_hedge && !UpdateBuffers()) return backend_call_->OnLimit(Limit::kRetryBuffer);
 
   BackendCall* const call = AddBackendCall();
-  call->Init(backend_->request_headers(), backend_->retry_state().rules());
+  call->Init(backend_call_->request_headers(), backend_call_->retry_state().rules());
   call->request_headers().SetOrAdd("grpc-previous-rpc-attempts", absl::StrCat(attempts_.size()));
-  call->set_method_id(backend_->method_id());
-  call->request_body() = backend_->request_body();
+  call->set_method_id(backend_call_->method_id());
+  call->request_body() = backend_call_->request_body();
   call->request_body().Rewind();
   for (const Attempt& attempt : attempts_) {
     if (const Backend* backend = attempt.call.route().backend) call->retry_state().Avoid(*backend);
   }
   if (!is_hedge) {
-    backend_->request_body().Discard();
-    backend_ = call;
+    backend_call_->request_body().Discard();
+    backend_call_ = call;
   }
   attempts_.emplace_back(this, call);
   ++worker_.counters.retries_total;
@@ -81,7 +81,7 @@ void RepeatableCall::StartAttempt() {
 }
 
 void RepeatableCall::Attempt::OnRequestSent() {
-  if (is_running) parent.backend_ = &parent.FindLeadingAttempt()->call;
+  if (is_running) parent.backend_call_ = &parent.FindLeadingAttempt()->call;
   parent.UpdateBuffers();
 }
 
@@ -121,7 +121,7 @@ bool RepeatableCall::ContinueAfterFailure(Attempt& attempt, absl::StatusCode cod
   }
   attempt.call.Cancel(CallResult::kCancelled);
   if (other != nullptr) {
-    backend_ = &other->call;
+    backend_call_ = &other->call;
     attempt.call.request_body().Discard();
     UpdateBuffers();
   }
@@ -133,7 +133,7 @@ std::optional<absl::Duration> RepeatableCall::NextDelay(const HeaderList* respon
   const bool is_in_budget = is_free || pool_.retry_budget.OnFailure();
   if (attempts_.size() >= policy_.max_attempts) return std::nullopt;
   if (!is_in_budget) {
-    backend_->OnLimit(Limit::kRetryBudget);
+    backend_call_->OnLimit(Limit::kRetryBudget);
     return std::nullopt;
   }
 
@@ -149,7 +149,8 @@ std::optional<absl::Duration> RepeatableCall::NextDelay(const HeaderList* respon
     delay = absl::Milliseconds(milliseconds);
     backoff_ = policy_.initial_backoff;
   }
-  const MonotonicTime deadline = backend_->start_time() + backend_->retry_state().rules().timeout;
+  const MonotonicTime deadline =
+      backend_call_->start_time() + backend_call_->retry_state().rules().timeout;
   return worker_.loop.now() + delay < deadline ? std::optional(delay) : std::nullopt;
 }
 
@@ -163,13 +164,13 @@ RepeatableCall::Attempt* RepeatableCall::FindLeadingAttempt() {
 void RepeatableCall::CommitTo(Attempt* winner) {
   if (std::exchange(is_committed_, true)) return;
   worker_.loop.CancelTimer(timer_);
-  if (winner != nullptr) backend_ = &winner->call;
-  backend_->set_owner(this);
+  if (winner != nullptr) backend_call_ = &winner->call;
+  backend_call_->set_owner(this);
   bool was_overtaken = winner != nullptr;  // True for the attempts that started before the winner.
   for (Attempt& attempt : attempts_) {
     if (&attempt == winner) was_overtaken = false;
     const bool was_running = std::exchange(attempt.is_running, false);
-    if (!was_running || &attempt.call == backend_) continue;
+    if (!was_running || &attempt.call == backend_call_) continue;
     if (!was_overtaken) pool_.hedging_budget.OnFailure();
     attempt.call.Cancel(CallResult::kCancelled);
     attempt.call.request_body().Discard();

@@ -63,13 +63,13 @@ class RepeatableCall final : public ForwardedCall {
   // Returns the delay before the next attempt, or nullopt if there must be none.
   std::optional<absl::Duration> NextDelay(const HeaderList* response);
   Attempt* FindLeadingAttempt();  // Returns null if no attempt is running.
-  // Cancels all attempts but `winner`. If `winner` is null, keeps the one that is `backend_`.
+  // Cancels all attempts but `winner`. If `winner` is null, keeps the one that is `backend_call_`.
   void CommitTo(Attempt* winner);
 
   RepeatPolicy policy_;
   absl::Duration backoff_;
-  // Until the call commits, `backend_` has the request. It is the running attempt that has sent the
-  // most, so that a stalled attempt does not hold back the upload.
+  // Until the call commits, `backend_call_` has the request. It is the running attempt that has
+  // sent the most, so that a stalled attempt does not hold back the upload.
   std::list<Attempt> attempts_;
   EventLoop::TimerId timer_{};  // Starts the next attempt.
   bool is_committed_ = false;

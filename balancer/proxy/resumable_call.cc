@@ -27,7 +27,7 @@ bool ResumableCall::IsRejectedResumption(std::optional<absl::StatusCode> code) {
 }
 
 void ResumableCall::Begin() {
-  MakeResumable(*backend_);
+  MakeResumable(*backend_call_);
   PrepareRetry();
   StartClusterCall();
 }
@@ -37,18 +37,18 @@ void ResumableCall::OnRequestData(absl::string_view bytes) {
   std::string to_node;
   stream_.OnRequestBytes(bytes, to_node);
   // The stream that follows a replay receives the recorded requests.
-  if (!stream_.is_replaying()) backend_->request_body().Append(std::move(to_node));
+  if (!stream_.is_replaying()) backend_call_->request_body().Append(std::move(to_node));
   if (!UpdateBuffers() && stream_.state_bytes() > kInitialWindowBytes) stream_.StopTracking();
-  if (was_resumable && !stream_.can_resume()) backend_->OnLimit(Limit::kRetryBuffer);
-  backend_->OnRequestBodyChanged();
+  if (was_resumable && !stream_.can_resume()) backend_call_->OnLimit(Limit::kRetryBuffer);
+  backend_call_->OnRequestBodyChanged();
 }
 
 void ResumableCall::OnRequestEnd(HeaderList&&) {
   std::string to_node;
   stream_.OnRequestEnd(to_node);
-  backend_->request_body().Append(std::move(to_node));
-  backend_->request_body().End(HeaderList());
-  backend_->OnRequestBodyChanged();
+  backend_call_->request_body().Append(std::move(to_node));
+  backend_call_->request_body().End(HeaderList());
+  backend_call_->OnRequestBodyChanged();
 }
 
 // Resumes a watch after a limited number of resets. A node also resets the stream of a client that
@@ -60,14 +60,14 @@ bool ResumableCall::ContinueAfterReset() {
 
 void ResumableCall::PrepareRetry() {
   is_resuming_ = response_started();
-  OutgoingBody& request = backend_->request_body();
+  OutgoingBody& request = backend_call_->request_body();
   request = OutgoingBody();
-  request.Append(stream_.Restart(backend_->request_headers()));
+  request.Append(stream_.Restart(backend_call_->request_headers()));
   if (request_ended()) request.End(HeaderList());
 }
 
 void ResumableCall::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
-  StayInShard(*backend_);  // Only this shard can tell at which revision to continue elsewhere.
+  StayInShard(*backend_call_);  // Only this shard can tell at which revision to continue elsewhere.
   if (!response_started()) return StartResponse(headers, end_stream);
   if (!end_stream) return;
   // The client already has response headers, so a trailers-only response must become trailers.
@@ -87,10 +87,10 @@ void ResumableCall::OnResponseData(absl::string_view bytes) {
   if (stream_.is_replaying() && stream_.can_resume()) {
     // The replay is complete. Its stream has only one watcher, so another stream restores them all.
     OnResponseBodyChanged();
-    backend_->Cancel(CallResult::kCancelled, NGHTTP2_NO_ERROR);
-    backend_->retry_state().ResetLimits(worker_.loop.now());
+    backend_call_->Cancel(CallResult::kCancelled, NGHTTP2_NO_ERROR);
+    backend_call_->retry_state().ResetLimits(worker_.loop.now());
     PrepareRetry();
-    return backend_->Start();
+    return backend_call_->Start();
   }
   if (!UpdateBuffers() || !stream_.can_resume() ||
       stream_.held_response_bytes() > worker_.options.replay_buffer_bytes) {
@@ -111,7 +111,7 @@ void ResumableCall::OnResponseEnd(HeaderList&& trailers) {
 
 void ResumableCall::FailToResume(absl::string_view reason) {
   Fail({.reason = absl::StrCat("cannot resume the stream on backend ",
-                               backend_->route().backend->NameAndAddress(), ": ", reason),
+                               backend_call_->route().backend->NameAndAddress(), ": ", reason),
         .advice = "reopen the stream"});
 }
 

@@ -30,28 +30,29 @@ class WatchCall::ShardCall final : private BackendCall::Owner {
       : call_(*call),
         multiplexer_(*call->multiplexer_),
         shard_(std::move(shard)),
-        backend_(pool, &call->client_state_.connection(), call->method_, this,
-                 call->backend_->start_time()),
+        backend_call_(pool, &call->client_state_.connection(), call->method_, this,
+                      call->backend_call_->start_time()),
         window_(&call->worker_.windows, &call->client_state_) {}
 
   void Start() {
-    backend_.Init(call_.backend_->request_headers(), call_.backend_->retry_state().rules());
-    backend_.retry_state().ResetLimits(call_.worker_.loop.now());
+    backend_call_.Init(call_.backend_call_->request_headers(),
+                       call_.backend_call_->retry_state().rules());
+    backend_call_.retry_state().ResetLimits(call_.worker_.loop.now());
     // A watcher may move to this stream long after the token has expired.
-    backend_.MarkAsContinuation();
-    MakeResumable(backend_);
+    backend_call_.MarkAsContinuation();
+    MakeResumable(backend_call_);
     PrepareRetry();
-    backend_.Start();
+    backend_call_.Start();
   }
-  void Cancel() { backend_.Cancel(CallResult::kCancelled); }
+  void Cancel() { backend_call_.Cancel(CallResult::kCancelled); }
 
   // Requests stay in the multiplexer, which merges progress requests, until the node reads.
   void SendRequests() {
-    if (backend_.request_body().unsent_size() > 0) return;
+    if (backend_call_.request_body().unsent_size() > 0) return;
     std::string requests = multiplexer_.TakeRequests(shard_);
     if (requests.empty()) return;
-    backend_.request_body().Append(std::move(requests));
-    backend_.OnRequestBodyChanged();
+    backend_call_.request_body().Append(std::move(requests));
+    backend_call_.OnRequestBodyChanged();
   }
 
   // Returns the bytes that occupy the window. They leave it once the client has read everything up
@@ -67,16 +68,16 @@ class WatchCall::ShardCall final : private BackendCall::Owner {
     const size_t queued = received_bytes_ - read_bytes_;
     if (received_bytes_ < kMinWindowBytes) return queued;
     const size_t credit = call_.client_state_.connection().session().SendCredit(call_.stream());
-    window_.Update({read_bytes_, queued, credit, /*may_go_idle=*/true, backend_.first_data_delay()},
-                   call_.worker_.loop.now(), [&](size_t bytes) {
-                     return std::max(queued, backend_.SetResponseWindow(bytes));
-                   });
-    backend_.ReleaseResponseWindow(queued);
+    window_.Update(
+        {read_bytes_, queued, credit, /*may_go_idle=*/true, backend_call_.first_data_delay()},
+        call_.worker_.loop.now(),
+        [&](size_t bytes) { return std::max(queued, backend_call_.SetResponseWindow(bytes)); });
+    backend_call_.ReleaseResponseWindow(queued);
     return queued;
   }
 
   bool has_failed() const { return has_failed_; }
-  size_t buffered_bytes() const { return backend_.request_body().allocated_bytes(); }
+  size_t buffered_bytes() const { return backend_call_.request_body().allocated_bytes(); }
 
  private:
   // Corresponding offsets in the shard's and the client's responses.
@@ -93,11 +94,12 @@ class WatchCall::ShardCall final : private BackendCall::Owner {
   void PrepareRetry() override {
     received_bytes_ = read_bytes_ = 0;
     unread_.clear();
-    backend_.request_body() = OutgoingBody();
-    backend_.request_body().Append(multiplexer_.Restart(shard_, backend_.request_headers()));
+    backend_call_.request_body() = OutgoingBody();
+    backend_call_.request_body().Append(
+        multiplexer_.Restart(shard_, backend_call_.request_headers()));
   }
   void OnRequestSent() override {
-    if (backend_.request_body().unsent_size() == 0) call_.ScheduleUpdate();
+    if (backend_call_.request_body().unsent_size() == 0) call_.ScheduleUpdate();
   }
 
   void OnResponseHeaders(HeaderList&& headers, bool end_stream) override {
@@ -145,7 +147,7 @@ class WatchCall::ShardCall final : private BackendCall::Owner {
   WatchCall& call_;
   WatchMultiplexer& multiplexer_;
   const std::string shard_;
-  BackendCall backend_;
+  BackendCall backend_call_;
   FlowWindow window_;
   bool has_failed_ = false;
   // The response of the current attempt.
@@ -162,7 +164,8 @@ WatchCall::~WatchCall() {
 
 void WatchCall::Begin() {
   // Even without a map, the stream must not prevent a later move that it can follow.
-  if (!pool_.view->lacks_credentials) backend_->request_headers().Add(etcd::kMapVersionKey, "0");
+  if (!pool_.view->lacks_credentials)
+    backend_call_->request_headers().Add(etcd::kMapVersionKey, "0");
   if (pool_.shard_map() == nullptr) return ResumableCall::Begin();
   StartMultiplexing();
   Transfer();
@@ -170,8 +173,8 @@ void WatchCall::Begin() {
 
 void WatchCall::FailToResume(absl::string_view reason) {
   if (!stream_.needs_multiplexer()) return ResumableCall::FailToResume(reason);
-  backend_->Cancel(CallResult::kCancelled, NGHTTP2_NO_ERROR);
-  backend_->request_body() = OutgoingBody();
+  backend_call_->Cancel(CallResult::kCancelled, NGHTTP2_NO_ERROR);
+  backend_call_->request_body() = OutgoingBody();
   FreeResponseWindow();
   OnResponseBodyChanged();
   StartMultiplexing();
@@ -183,12 +186,12 @@ void WatchCall::StartMultiplexing() {
   root_uuid_ = pool_.view->cluster_uuid;
   response_bytes_ = response_body().unsent_size();
   multiplexer_ =
-      std::make_unique<WatchMultiplexer>(backend_->request_headers(), pool_.view->shard_map);
+      std::make_unique<WatchMultiplexer>(backend_call_->request_headers(), pool_.view->shard_map);
 }
 
 void WatchCall::OnRequestData(absl::string_view bytes) {
   if (multiplexer_ == nullptr) return ResumableCall::OnRequestData(bytes);
-  backend_->request_body().Append(bytes);
+  backend_call_->request_body().Append(bytes);
   Transfer();
 }
 
@@ -204,7 +207,7 @@ void WatchCall::Transfer() {
   if (is_finished_) return;
   multiplexer_->set_map(pool_.view->shard_map);
   multiplexer_->SetBacklogged(is_backlogged_);
-  OutgoingBody& requests = backend_->request_body();
+  OutgoingBody& requests = backend_call_->request_body();
   if (requests.unsent_size() > 0 && multiplexer_->accepts_requests()) {
     const absl::string_view slice = requests.unsent_bytes().substr(0, kWatchRequestSliceBytes);
     multiplexer_->OnRequestBytes(slice);
@@ -221,7 +224,7 @@ void WatchCall::Transfer() {
   }
   if (std::optional<CallFailure> failure = multiplexer_->failure()) {
     if (failure->code == absl::StatusCode::kResourceExhausted)
-      backend_->OnLimit(Limit::kRequestSize);
+      backend_call_->OnLimit(Limit::kRequestSize);
     if (const std::string& error = pool_.view->shard_map_error; !error.empty())
       absl::StrAppend(&failure->reason, "; ", error);
     return Fail(*std::move(failure));
@@ -234,7 +237,7 @@ void WatchCall::Transfer() {
     Schedule(retry_timer_, *delay, [this] {
       multiplexer_->set_map(pool_.view->shard_map);
       if (!multiplexer_->OnRetryTimer(pool_.view->shard_map_error))
-        backend_->OnLimit(Limit::kRetryWait);
+        backend_call_->OnLimit(Limit::kRetryWait);
       Transfer();
     });
   }

@@ -1,6 +1,6 @@
 // A gRPC Watch call. Without shards it is a plain ResumableCall. If the cluster is sharded when the
 // call begins, or once a node redirects a watcher, the call runs a WatchMultiplexer with one
-// BackendCall per shard. `backend_` then only holds the client's headers and unread requests.
+// BackendCall per shard. `backend_call_` then only holds the client's headers and unread requests.
 //
 // Not thread-safe. Each call belongs to one worker.
 #ifndef SYNOD_BALANCER_PROXY_WATCH_CALL_H_
