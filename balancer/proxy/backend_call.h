@@ -87,7 +87,7 @@ class BackendCall final : public CallStateMachine, private ConnectionPool::Waite
   void LeavePool();
   ConnectionPool::TrafficClass traffic_class() const;
 
-  Worker& worker_;
+  ProxyWorker& worker_;
   const ServerConnection* const client_;
   size_t index_;  // Position in PoolContext::backend_calls.
   EventLoop::TimerId timer_{};

@@ -109,7 +109,7 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
 
   // The environment of the call, which is fixed at construction.
   PoolContext& pool_;  // In a sharded cluster, the root. See also BackendCall::pool().
-  Worker& worker_;
+  ProxyWorker& worker_;
   ClientState& client_state_;
   const etcd::MethodInfo* const method_;
 

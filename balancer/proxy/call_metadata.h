@@ -22,7 +22,7 @@ struct PoolContext;
 // The balancer's state for one client connection.
 class ClientState : public std::enable_shared_from_this<ClientState> {
  public:
-  // Returns the state that Worker::OnConnection() has attached to `connection`.
+  // Returns the state that ProxyWorker::OnConnection() has attached to `connection`.
   static ClientState& Of(ServerConnection& connection);
 
   ClientState(ServerConnection* connection, const ProxyOptions& options,
@@ -61,7 +61,7 @@ class ClientState : public std::enable_shared_from_this<ClientState> {
   ServerConnection& connection_;
   const ProxyOptions& options_;
   const bool is_trusted_proxy_;
-  std::shared_ptr<const void> counter_;  // See Worker::client_counter_.
+  std::shared_ptr<const void> counter_;  // See ProxyWorker::client_counter_.
   ClientId id_;
   std::string id_header_;                            // The value of kClientKey.
   std::optional<std::string> certificate_identity_;  // Caches HttpSession::PeerIdentity().

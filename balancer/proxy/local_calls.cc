@@ -25,7 +25,7 @@ constexpr absl::Duration kHealthWatchInterval = absl::Milliseconds(500);
 
 class LocalCall : public GrpcCall {
  public:
-  LocalCall(Worker* worker, const GrpcCallArgs& args) : GrpcCall(args), worker_(*worker) {
+  LocalCall(ProxyWorker* worker, const GrpcCallArgs& args) : GrpcCall(args), worker_(*worker) {
     ++worker_.counters.total;
   }
 
@@ -46,7 +46,7 @@ class LocalCall : public GrpcCall {
     if (!std::exchange(has_ended_, true)) Finish(status);
   }
 
-  Worker& worker_;
+  ProxyWorker& worker_;
 
  private:
   EventLoop::TimerId timer_{};
@@ -290,7 +290,7 @@ bool SpansPools(const etcd::MethodInfo* method) {
           method->method == kReflection || method->method == kReflectionV1Alpha);
 }
 
-std::unique_ptr<Exchange> MakeLocalCall(Worker* worker, const etcd::MethodInfo* method,
+std::unique_ptr<Exchange> MakeLocalCall(ProxyWorker* worker, const etcd::MethodInfo* method,
                                         bool is_grpc, const GrpcCallArgs& args) {
   if (!is_grpc)
     return RejectRequest(args.connection, {.status = 404, .body = "no route for this path\n"});

@@ -18,7 +18,7 @@ bool SpansPools(const etcd::MethodInfo* method);
 
 // Serves a method for which SpansPools() is true. Any other call fails with UNIMPLEMENTED, or with
 // HTTP status 404 unless `is_grpc` is true.
-std::unique_ptr<Exchange> MakeLocalCall(Worker* worker, const etcd::MethodInfo* method,
+std::unique_ptr<Exchange> MakeLocalCall(ProxyWorker* worker, const etcd::MethodInfo* method,
                                         bool is_grpc, const GrpcCallArgs& args);
 
 // Returns true if this balancer has sent the call, which means that it is its own backend.

@@ -65,8 +65,8 @@ absl::StatusOr<std::unique_ptr<Proxy>> Proxy::Start(ProxyOptions options, const 
   const PoolStatsMap stats = proxy->UpdatePoolStats(routing);
   Random seed_generator(static_cast<uint64_t>(absl::ToUnixNanos(clock->Wall())));
   auto server = HttpServer::Start(ServerOptions(proxy->options_), clock, [&](EventLoop* loop) {
-    auto worker = std::make_unique<Worker>(
-        loop, Worker::Shared{proxy->options_, proxy->resolver_, proxy->retry_memory_},
+    auto worker = std::make_unique<ProxyWorker>(
+        loop, ProxyWorker::Shared{proxy->options_, proxy->resolver_, proxy->retry_memory_},
         seed_generator.Next());
     worker->SetRouting(routing, stats);
     proxy->workers_.push_back(worker.get());
@@ -89,11 +89,12 @@ PoolStatsMap Proxy::UpdatePoolStats(const Routing& routing) {
 
 void Proxy::SetRouting(const Routing& routing) {
   const PoolStatsMap stats = UpdatePoolStats(routing);
-  for (Worker* worker : workers_) worker->loop.Post([=] { worker->SetRouting(routing, stats); });
+  for (ProxyWorker* worker : workers_)
+    worker->loop.Post([=] { worker->SetRouting(routing, stats); });
 }
 
 void Proxy::SetView(std::shared_ptr<const View> view) {
-  for (Worker* worker : workers_) {
+  for (ProxyWorker* worker : workers_) {
     worker->loop.Post([worker, view] {
       if (PoolContext* pool = worker->FindPool(view->pool))
         pool->SetView(*view, pool->connections.tls());
@@ -110,7 +111,7 @@ ProxyCounters Proxy::counters(const std::string& pool) const {
   }
   if (options_.log != nullptr) sum.limits = options_.log->limit_counts();
   if (options_.access_log) sum.access_log_dropped_total = options_.access_log->dropped_total();
-  for (const Worker* worker : workers_) {
+  for (const ProxyWorker* worker : workers_) {
     sum.calls.open += worker->counters.open;
     sum.calls.total += worker->counters.total;
     sum.calls.rejections_total += worker->counters.rejections_total;

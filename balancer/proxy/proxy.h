@@ -145,7 +145,7 @@ struct ProxyCounters {
 
 struct PoolStats;
 using PoolStatsMap = std::map<std::string, std::shared_ptr<PoolStats>>;  // Keyed by pool name.
-class Worker;
+class ProxyWorker;
 
 class Proxy {
  public:
@@ -185,7 +185,7 @@ class Proxy {
   mutable absl::Mutex mutex_;
   PoolStatsMap pool_stats_ ABSL_GUARDED_BY(mutex_);
   std::unique_ptr<HttpServer> server_;
-  std::vector<Worker*> workers_;  // Owned by server_.
+  std::vector<ProxyWorker*> workers_;  // Owned by server_.
   // Declared after server_ so that it is destroyed before the event loops that it posts to.
   WorkPool resolver_;
 };

@@ -66,7 +66,7 @@ std::unique_ptr<Exchange> MakeGenericCall(const Call::Args& args, const RouteRul
 
 }  // namespace
 
-PoolContext::PoolContext(Worker* owner, const View& initial_view,
+PoolContext::PoolContext(ProxyWorker* owner, const View& initial_view,
                          std::shared_ptr<PoolStats> pool_stats)
     : CallContext(CopyViewForWorker(initial_view), owner->random.Next(),
                   owner->options.retry_budget, &owner->counters),
@@ -145,7 +145,7 @@ bool PoolContext::hides_failures() const {
   return worker.options.max_wait > absl::ZeroDuration() && !view->cluster_uuid.empty();
 }
 
-Worker::Worker(EventLoop* event_loop, const Shared& shared, uint64_t seed)
+ProxyWorker::ProxyWorker(EventLoop* event_loop, const Shared& shared, uint64_t seed)
     : options(shared.options),
       retry_memory(shared.retry_memory),
       loop(*event_loop),
@@ -158,7 +158,7 @@ Worker::Worker(EventLoop* event_loop, const Shared& shared, uint64_t seed)
   Sweep();
 }
 
-void Worker::SetRouting(const Routing& routing, const PoolStatsMap& stats) {
+void ProxyWorker::SetRouting(const Routing& routing, const PoolStatsMap& stats) {
   routes_ = routing.routes;
   auto previous = std::exchange(pools_, {});
   for (const auto& [view, tls] : routing.pools) {
@@ -171,28 +171,28 @@ void Worker::SetRouting(const Routing& routing, const PoolStatsMap& stats) {
   }
 }
 
-PoolContext* Worker::FindPool(const std::string& name) const {
+PoolContext* ProxyWorker::FindPool(const std::string& name) const {
   const auto found = pools_.find(name);
   return found == pools_.end() ? nullptr : found->second.get();
 }
 
-bool Worker::HasClusterPool() const {
+bool ProxyWorker::HasClusterPool() const {
   return std::ranges::any_of(pools_, [](const auto& pool) { return !pool.second->view->generic; });
 }
 
-void Worker::Sweep() {
+void ProxyWorker::Sweep() {
   loop.AddTimer(kSweepInterval, [this] { Sweep(); });
   for (const auto& [name, pool] : pools_) pool->Sweep();
   std::erase_if(removed_pools_, [](const auto& pool) { return pool->SweepRemoved(); });
 }
 
-void Worker::OnConnection(ServerConnection* client) {
+void ProxyWorker::OnConnection(ServerConnection* client) {
   client->service_state = std::make_shared<ClientState>(client, options, client_counter_);
   windows.Widen(ClientState::Of(*client));
 }
 
 // A pool without a ready backend passes its share on to the other pools of the split.
-PoolContext& Worker::ChoosePool(const RouteRule& rule) {
+PoolContext& ProxyWorker::ChoosePool(const RouteRule& rule) {
   PoolContext* chosen = FindPool(rule.targets.front().pool);
   if (rule.targets.size() == 1) return *chosen;
   uint64_t total_weight = 0;
@@ -205,7 +205,7 @@ PoolContext& Worker::ChoosePool(const RouteRule& rule) {
   return *chosen;
 }
 
-bool Worker::MayGoToGenericPool(absl::string_view path, const RouteRule& rule) const {
+bool ProxyWorker::MayGoToGenericPool(absl::string_view path, const RouteRule& rule) const {
   // Clients of the JSON gateway send "//v3/kv/range" if their endpoint ends with a slash.
   while (absl::StartsWith(path, "//")) path.remove_prefix(1);
   const auto has_prefix = [path](absl::string_view prefix) {
@@ -222,7 +222,7 @@ bool Worker::MayGoToGenericPool(absl::string_view path, const RouteRule& rule) c
          std::ranges::none_of(kClusterPrefixes, has_prefix);
 }
 
-std::unique_ptr<Exchange> Worker::Begin(const HeaderList& headers, ServerConnection* client) {
+std::unique_ptr<Exchange> ProxyWorker::Begin(const HeaderList& headers, ServerConnection* client) {
   if (options.intercept) {
     if (std::unique_ptr<Exchange> exchange = options.intercept(headers, client)) return exchange;
   }

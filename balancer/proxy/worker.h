@@ -1,8 +1,8 @@
-// The state of one proxy thread. The Worker routes each call to a pool. Its PoolContext for that
-// pool has the router, the backend connections and the sessions.
+// The state of one proxy thread. The ProxyWorker routes each call to a pool. Its PoolContext for
+// that pool has the router, the backend connections and the sessions.
 //
-// Thread safety: Worker::counters and PoolStats may be used from any thread. Everything else is
-// confined to the event loop thread.
+// Thread safety: ProxyWorker::counters and PoolStats may be used from any thread. Everything else
+// is confined to the event loop thread.
 #ifndef SYNOD_BALANCER_PROXY_WORKER_H_
 #define SYNOD_BALANCER_PROXY_WORKER_H_
 
@@ -34,7 +34,7 @@ struct PoolStats {
 // Outlives all of its `backend_calls`, even if the pool is removed. In a sharded cluster, a route
 // leads to the root's context, which owns and outlives the contexts of the other shards.
 struct PoolContext : CallContext {
-  PoolContext(Worker* owner, const View& initial_view, std::shared_ptr<PoolStats> pool_stats);
+  PoolContext(ProxyWorker* owner, const View& initial_view, std::shared_ptr<PoolStats> pool_stats);
 
   // Also creates, updates and removes the contexts of the shards in `new_view`. A removed shard
   // loses its connections and backends.
@@ -55,7 +55,7 @@ struct PoolContext : CallContext {
   // that requires the backends to be nodes of a known cluster.
   bool hides_failures() const;
 
-  Worker& worker;
+  ProxyWorker& worker;
   const std::shared_ptr<PoolStats> stats;
   GenericMethods::Cache generic_method_cache;
   RetryBudget hedging_budget;  // See repeatable_call.h.
@@ -68,7 +68,7 @@ struct PoolContext : CallContext {
   void SetShardViews(const BackendTls& tls, bool is_new_map);
 };
 
-class Worker final : public HttpService {
+class ProxyWorker final : public HttpService {
  public:
   // Dependencies shared by the workers of a proxy. `resolver` runs DNS lookups and must be
   // destroyed before the worker. The other objects must outlive the worker.
@@ -77,7 +77,7 @@ class Worker final : public HttpService {
     WorkPool& resolver;
     MemoryBudget& retry_memory;
   };
-  Worker(EventLoop* event_loop, const Shared& shared, uint64_t seed);
+  ProxyWorker(EventLoop* event_loop, const Shared& shared, uint64_t seed);
 
   // See Proxy::SetRouting(). `stats` has an entry for each pool.
   void SetRouting(const Routing& routing, const PoolStatsMap& stats);

@@ -34,8 +34,8 @@ using balancer::Backend;
 using balancer::BackendState;
 using balancer::BackendStats;
 using balancer::ProxyOptions;
+using balancer::ProxyWorker;
 using balancer::View;
-using balancer::Worker;
 
 // A backend that writes the fuzz input to every connection that it accepts.
 class MaliciousBackend final : public EventLoop::Handler {
@@ -113,7 +113,7 @@ void Run(absl::string_view input) {
   SteppedLoop stepped_loop(RemoteBehavior(client_input).step_duration);
   MaliciousBackend backend(&stepped_loop.loop(), input);
   MemoryBudget retry_memory(options.retry_memory_bytes);
-  Worker worker(&stepped_loop.loop(), {options, resolver, retry_memory}, /*seed=*/1);
+  ProxyWorker worker(&stepped_loop.loop(), {options, resolver, retry_memory}, /*seed=*/1);
   worker.SetRouting(balancer::Routing::To({MakeSingleBackendView(stats)}),
                     {{balancer::kDefaultPool, std::make_shared<balancer::PoolStats>()}});
   CloseObserver owner;
