@@ -59,7 +59,8 @@ void HeaderList::Set(absl::string_view name, absl::string_view value) {
 }
 
 void HeaderList::SetOrAdd(absl::string_view name, absl::string_view value, bool never_index) {
-  Get(name).data() == nullptr ? Add(name, value, never_index) : Set(name, value);
+  if (Has(name)) return Set(name, value);
+  Add(name, value, never_index);
 }
 
 void HeaderList::Clear() {

@@ -182,7 +182,7 @@ void Http1Session::BufferResponseHeaders() {
     if (absl::StartsWith(headers.name(i), ":")) continue;
     absl::StrAppend(&head, headers.name(i), ": ", headers.value(i), "\r\n");
   }
-  if (headers.Get("content-length").data() == nullptr) {
+  if (!headers.Has("content-length")) {
     request.chunked = !body.ended() && !is_http10;
     if (request.chunked) absl::StrAppend(&head, "transfer-encoding: chunked\r\n");
     if (body.ended()) absl::StrAppend(&head, "content-length: ", body.unsent_size(), "\r\n");

@@ -57,6 +57,9 @@ struct PseudoHeaders {
   absl::string_view path;
   absl::string_view authority;
 
+  // Distinguishes an empty value from a field that was never added.
+  static bool IsPresent(absl::string_view field) { return field.data() != nullptr; }
+
   // Returns false if the pseudo-header is unknown or duplicated.
   bool Add(absl::string_view name, absl::string_view value) {
     absl::string_view* const field = name == ":method"      ? &method
@@ -64,7 +67,7 @@ struct PseudoHeaders {
                                      : name == ":path"      ? &path
                                      : name == ":authority" ? &authority
                                                             : nullptr;
-    if (field == nullptr || field->data() != nullptr) return false;
+    if (field == nullptr || IsPresent(*field)) return false;
     *field = value;
     return true;
   }
@@ -72,7 +75,7 @@ struct PseudoHeaders {
   bool IsValid() const {
     if (nghttp2_check_method(AsBytes(method), method.size()) == 0) return false;
     if (!IsValidValue(authority)) return false;
-    if (method == "CONNECT") return scheme.data() == nullptr && path.data() == nullptr;
+    if (method == "CONNECT") return !IsPresent(scheme) && !IsPresent(path);
     return IsValidScheme(scheme) && IsValidPath(path);
   }
 };

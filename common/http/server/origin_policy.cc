@@ -39,7 +39,7 @@ bool AllowedHosts::IsListedOrExempt(const HeaderList& request) const {
   if (request.Get(":scheme") == "https") return true;
   const bool is_grpc = request.Get(":method") == "POST" &&
                        absl::StartsWith(request.Get("content-type"), "application/grpc");
-  if (is_grpc && request.Get("origin").data() == nullptr) return true;
+  if (is_grpc && !request.Has("origin")) return true;
   return ContainsIgnoringCase(hosts_, WithoutPort(request.Get(":authority")));
 }
 
@@ -58,8 +58,8 @@ AllowedOrigins::AllowedOrigins(absl::string_view list) {
 }
 
 bool AllowedOrigins::Allows(const HeaderList& request) const {
+  if (!request.Has("origin")) return true;
   const absl::string_view origin = request.Get("origin");
-  if (origin.data() == nullptr) return true;
   const std::string same_origin =
       absl::StrCat(request.Get(":scheme"), "://", request.Get(":authority"));
   return absl::EqualsIgnoreCase(origin, same_origin) || ContainsIgnoringCase(origins_, origin) ||
