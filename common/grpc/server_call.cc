@@ -462,8 +462,10 @@ void GrpcCall::OnHeadersTooLarge() {
 void GrpcCall::OnSent(size_t) {
   last_send_time_ = connection_->loop().now();
   if (body.unsent_size() > 0 || trailers_sent_) return;
-  if (std::exchange(stalled_reader_budget_, nullptr) != nullptr)
+  if (stalled_reader_budget_ != nullptr) {
+    stalled_reader_budget_ = nullptr;
     slow_client_timer_.Monitor(nullptr);
+  }
   OnAllSent();
 }
 

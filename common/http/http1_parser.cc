@@ -69,11 +69,13 @@ class Http1Parser::Impl final : private http::basic_parser</*isRequest=*/true> {
     if (field == http::field::transfer_encoding && !absl::EqualsIgnoreCase(value, "chunked")) {
       error = http::error::bad_transfer_encoding;
     } else if (field == http::field::content_length &&
-               (std::exchange(has_content_length_, true) || absl::StrContains(value, ','))) {
+               (has_content_length_ || absl::StrContains(value, ','))) {
       error = http::error::multiple_content_length;
-    } else if (field == http::field::host && std::exchange(has_host_, true)) {
+    } else if (field == http::field::host && has_host_) {
       error = http::error::bad_field;  // RFC 9112, section 3.2.
     }
+    if (field == http::field::content_length) has_content_length_ = true;
+    if (field == http::field::host) has_host_ = true;
     head_.headers.Add(absl::AsciiStrToLower(FromBeast(name)), value);
   }
 

@@ -272,7 +272,8 @@ void Http1Session::UpdateEpollInterest() {
                              input_.size() >= kMaxPipelinedBytes;
   const uint32_t events =
       (is_input_full && !lingering_ ? 0U : EPOLLIN) | (write_blocked_ ? EPOLLOUT : 0U);
-  if (std::exchange(epoll_interest_, events) == events) return;
+  if (epoll_interest_ == events) return;
+  epoll_interest_ = events;
   loop_->Modify(transport_->fd(), events, this);
 }
 

@@ -78,7 +78,8 @@ StopSignals::Request StopSignals::Wait(absl::Duration timeout) {
   changed_.Await(&mutex_, timeout, [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
     return request_ != Request::kNone;
   });
-  return request_ == Request::kStop ? request_ : std::exchange(request_, Request::kNone);
+  if (request_ == Request::kStop) return request_;  // A stop request is never consumed.
+  return std::exchange(request_, Request::kNone);
 }
 
 void StopSignals::ExitWithError(absl::string_view reason) const {

@@ -218,7 +218,8 @@ std::vector<cluster::SeedReport> QuerySeeds(const NodeOptions& options,
   const ClusterMember* previous_seed = nullptr;
   for (Call& call : calls) {
     cluster::SeedReport report{call.seed->name, call.url, call.result.get()};
-    if (std::exchange(previous_seed, call.seed) != call.seed) {
+    if (call.seed != previous_seed) {
+      previous_seed = call.seed;
       reports.push_back(std::move(report));
     } else if (report.result.ok() && !reports.back().result.ok()) {
       reports.back() = std::move(report);

@@ -106,7 +106,8 @@ void PeerProber::OnResponse(NodeId id, const absl::StatusOr<paxos::v1::Response>
   const auto entry = peers_.find(id);
   if (entry == peers_.end() || !entry->second.send_time) return;
   Peer& peer = entry->second;
-  const absl::Duration round_trip = clock_->Monotonic() - *std::exchange(peer.send_time, {});
+  const absl::Duration round_trip = clock_->Monotonic() - *peer.send_time;
+  peer.send_time.reset();
   if (!response.ok()) {
     peer.sample = {};
     return;

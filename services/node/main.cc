@@ -258,7 +258,8 @@ class StartupReporter {
         (!status.cluster_uuid && status.members.size() > 1) ||
         now - last_leader_time_ >
             kMaxLeaderlessElectionTimeouts * process_.options.election_timeout;
-    if (needs_other_members && !std::exchange(has_reported_waiting_, true)) {
+    if (needs_other_members && !has_reported_waiting_) {
+      has_reported_waiting_ = true;
       NotifyServiceManager(ServiceState::kReady, "waiting for a quorum", process_.log);
     }
     return false;

@@ -126,7 +126,8 @@ absl::StatusOr<std::optional<std::string>> JsonObjectSplitter::Next() {
 void JsonObjectSplitter::DropConsumed() {
   if (object_offset_ == 0 || object_offset_ < buffered_bytes()) return;
   text_.substr(object_offset_).swap(text_);
-  scan_offset_ -= std::exchange(object_offset_, 0);
+  scan_offset_ -= object_offset_;
+  object_offset_ = 0;
 }
 
 bool JsonObjectSplitter::exceeds_limits() const {

@@ -108,8 +108,10 @@ bool ServerConnection::UpdateCharge(size_t& charge, size_t bytes) {
 }
 
 void ServerConnection::SetCharge(size_t& charge, size_t bytes) {
-  const size_t total = charged_bytes_ - std::exchange(charge, bytes) + bytes;
-  owner_->ChargeMemory(*this, std::exchange(charged_bytes_, total), total);
+  const size_t previous_total = charged_bytes_;
+  charged_bytes_ = previous_total - charge + bytes;
+  charge = bytes;
+  owner_->ChargeMemory(*this, previous_total, charged_bytes_);
 }
 
 void ServerConnection::AddLongLivedStream() {

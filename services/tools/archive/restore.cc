@@ -108,7 +108,8 @@ class LeaseMerger {
       const auto ttl = static_cast<int64_t>(value.ReadFixed<uint64_t>());
       const auto source = static_cast<Source>(value.ReadFixed<uint8_t>());
       // The first record of an ID is the newest one from the most authoritative source.
-      const bool is_current = std::exchange(previous_id, id) != id && source == Source::kSample;
+      const bool is_current = id != previous_id && source == Source::kSample;
+      previous_id = id;
       if (ttl != 0 && (required_.erase(id) != 0 || is_current))
         RETURN_IF_ERROR(builder.AddLease({id, ttl}));
     }

@@ -231,7 +231,8 @@ void LoadRun::ReportProgress(MonotonicTime start, MonotonicTime end,
     const MonotonicTime now = Now();
     Progress report;
     report.elapsed = now - begin_;
-    report.interval = now - std::exchange(previous, now);
+    report.interval = now - previous;
+    previous = now;
     for (const auto& worker : workers_) {
       report.latency.Merge(worker->TakeRecentLatency());
       report.failures += worker->failed_calls();

@@ -120,7 +120,9 @@ std::vector<std::string> ExtractChildCommand(const CLI::App& app,
       (command->get_name() != "lock" && command->get_name() != "watch")) {
     return {};
   }
-  return {separator + 1, std::exchange(words, synodctl_words).end()};
+  std::vector<std::string> child_command(separator + 1, words.end());
+  words = synodctl_words;
+  return child_command;
 }
 
 void WarnAboutSkippedEndpoints(const Session& given, const Session& selected) {

@@ -227,8 +227,8 @@ void Tailer::AppendChanges(const store::v1::ChangesResponse& page, int64_t now_m
     // A time in the future comes from a clock that was ahead.
     if (cluster_ms != 0 && absl::Milliseconds(cluster_ms - page.time_ms()) <= kMaxMemberClockSkew)
       earliest_ms = std::max(earliest_ms, cluster_ms + (now_ms - page.time_ms()));
-    if (std::exchange(recorded_ms, earliest_ms) != earliest_ms)
-      AppendRecord(EarliestTime{earliest_ms}, records);
+    if (recorded_ms != earliest_ms) AppendRecord(EarliestTime{earliest_ms}, records);
+    recorded_ms = earliest_ms;
     const mvccpb::KeyValue& change = page.changes(i);
     AppendRecord(kv::KeyValueView{change.key(), change.value(), change.create_revision(),
                                   change.mod_revision(), change.version(), change.lease()},
@@ -248,8 +248,9 @@ void Tailer::MergeLeases(const store::v1::ChangesResponse& page, const LeaseSamp
     }
   }
   const auto update = [&](uint64_t id, int64_t ttl) {
-    if (std::exchange(leases_[id], ttl) != ttl)
-      AppendRecord(LeaseRecord{static_cast<int64_t>(id), ttl}, records);
+    if (leases_[id] == ttl) return;
+    leases_[id] = ttl;
+    AppendRecord(LeaseRecord{static_cast<int64_t>(id), ttl}, records);
   };
   for (const auto& [id, ttl] : sample.ttls) update(id, ttl);
   for (const store::v1::Lease& lease : page.leases())

@@ -62,9 +62,9 @@ const CLI::App* FindCommand(const CLI::App& app, absl::Span<const char* const> w
   bool expects_value = false;
   for (const std::string word : words) {
     const CLI::Option* flag = app.get_option_no_throw(word);
+    const bool is_value = expects_value;
     // bash splits --flag=value into three words.
-    const bool is_value =
-        std::exchange(expects_value, word == "=" || (flag != nullptr && flag->get_expected() > 0));
+    expects_value = word == "=" || (flag != nullptr && flag->get_expected() > 0);
     if (is_value || word == "help") continue;
     for (const CLI::App* command : current->get_subcommands({})) {
       if (command->get_name() == word) current = command;

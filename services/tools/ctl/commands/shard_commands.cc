@@ -261,7 +261,8 @@ void NoteShardErrors(const shardpb::Move& move, const shardpb::Report& report,
                      std::map<std::string, std::string>& last_errors, ProgressMeter& progress) {
   for (const shardpb::Report::ShardState& shard : report.shards()) {
     if (shard.name() != move.source() && shard.name() != move.destination()) continue;
-    if (std::exchange(last_errors[shard.name()], shard.error()) == shard.error()) continue;
+    if (last_errors[shard.name()] == shard.error()) continue;
+    last_errors[shard.name()] = shard.error();
     progress.Note(shard.error().empty()
                       ? absl::StrCat("Shard ", shard.name(), " is reachable again")
                       : absl::StrCat("Waiting for shard ", shard.name(), ": ", shard.error(),

@@ -25,7 +25,8 @@ void ProgressMeter::SetLabel(std::string label) {
 }
 
 void ProgressMeter::Note(absl::string_view text) {
-  if (std::exchange(last_note_, std::string(text)) == text) return;
+  if (last_note_ == text) return;
+  last_note_ = std::string(text);
   absl::MutexLock lock(&mutex_);
   std::cerr << (is_drawn_ ? kEraseLine : "") << ToSingleLine(text) << "\n";
 }
