@@ -40,8 +40,9 @@ absl::StatusOr<uint64_t> ParseByteSize(absl::string_view text) {
       absl::AsciiStrToUpper(absl::StripLeadingAsciiWhitespace(text.substr(number.size()))));
   const auto [whole_digits, fraction_digits] = std::pair<absl::string_view, absl::string_view>(
       absl::StrSplit(number, absl::MaxSplits('.', 1)));
-  if (!unit || whole_digits.empty() || absl::StrContains(fraction_digits, '.') ||
-      (*unit == 1 && !fraction_digits.empty())) {
+  const bool is_decimal = !whole_digits.empty() && !absl::StrContains(fraction_digits, '.');
+  const bool has_partial_byte = unit == uint64_t{1} && !fraction_digits.empty();
+  if (!unit || !is_decimal || has_partial_byte) {
     return absl::InvalidArgumentError("is not a size; use 8GiB, 500MB, or a number of bytes");
   }
 

@@ -130,7 +130,8 @@ void CheckLinks(const Roster& roster, Condition::Kind kind, std::vector<Finding>
     using enum RosterEntry::State;
     // The links of a paused member appear slow until they time out.
     const bool is_silent = kind == Condition::SLOW_LINK && member.view() == nullptr;
-    if (is_silent || (is_outage && (member.state == kDown || member.state == kLeaderless))) {
+    const bool is_unavailable = member.state == kDown || member.state == kLeaderless;
+    if (is_silent || (is_outage && is_unavailable)) {
       explained.insert(&member);
     } else {
       reporters.push_back(&member);

@@ -347,8 +347,8 @@ void GrpcCall::CheckStall(absl::Duration stall_timeout) {
   const bool is_paused_stream =
       !trailers_sent_ && std::min(slow_client_timer_.elapsed(),
                                   connection_->loop().now() - last_send_time_) >= kMinReaderPause;
-  if ((has_timed_out || is_paused_stream) && (trailers_sent_ || unsent_size() > 0))
-    OnReaderStalled();
+  const bool awaits_reader = trailers_sent_ || unsent_size() > 0;
+  if (awaits_reader && (has_timed_out || is_paused_stream)) OnReaderStalled();
   if (has_timed_out && !trailers_sent_ && is_receiving_request) {
     RecordLimit(Limit::kSlowSender);
     AbortWithStatus(RequestTooSlowError(transfer_timeout));

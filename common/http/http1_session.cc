@@ -290,7 +290,8 @@ void Http1Session::CheckTimeouts(absl::Duration header_timeout, absl::Duration s
   const MonotonicTime now = loop_->now();
   const bool reading_headers =
       !request_.headers_complete && !request_.response_complete && request_.parser != nullptr;
-  if (((write_blocked_ && !allow_pause) || lingering_) && now - last_write_time_ >= stall_timeout) {
+  const bool awaits_client = (write_blocked_ && !allow_pause) || lingering_;
+  if (awaits_client && now - last_write_time_ >= stall_timeout) {
     if (write_blocked_) owner_->OnLimit(Limit::kUnresponsiveClient);
     CloseConnection("client is not reading", /*by_peer=*/false);
   } else if (reading_headers && now - request_start_time_ >= header_timeout) {

@@ -34,9 +34,10 @@ bool IsValidValue(absl::string_view value) {
 
 bool IsValidRegularField(absl::string_view name, absl::string_view value) {
   uint64_t length;
-  return nghttp2_check_header_name(AsBytes(name), name.size()) != 0 && IsValidValue(value) &&
-         !IsHopByHopHeader(name) && (name != "te" || absl::EqualsIgnoreCase(value, "trailers")) &&
-         (name != "content-length" || absl::SimpleAtoi(value, &length));
+  if (nghttp2_check_header_name(AsBytes(name), name.size()) == 0) return false;
+  if (!IsValidValue(value) || IsHopByHopHeader(name)) return false;
+  if (name == "te") return absl::EqualsIgnoreCase(value, "trailers");
+  return name != "content-length" || absl::SimpleAtoi(value, &length);
 }
 
 bool IsValidScheme(absl::string_view value) {

@@ -36,8 +36,8 @@ absl::StatusOr<AddressRanges> AddressRanges::Parse(absl::string_view list) {
     const auto address = ParseIpAddress(absl::StripAsciiWhitespace(item.substr(0, slash)));
     const int width = absl::StrContains(item, ':') ? 128 : 32;
     int bits = width;
-    if (!address || (slash != item.npos && !absl::SimpleAtoi(item.substr(slash + 1), &bits)) ||
-        bits < 0 || bits > width) {
+    const bool is_numeric = slash == item.npos || absl::SimpleAtoi(item.substr(slash + 1), &bits);
+    if (!address || !is_numeric || bits < 0 || bits > width) {
       return absl::InvalidArgumentError(
           absl::StrCat("\"", item, "\" is not an IP address or a range such as 10.0.0.0/8"));
     }

@@ -44,8 +44,8 @@ bool IsWildcardAddress(absl::string_view host) {
 }
 
 bool AddressesConflict(const HostPort& a, const HostPort& b) {
-  return a.port == b.port && a.port != 0 &&
-         (a.host == b.host || IsWildcardAddress(a.host) || IsWildcardAddress(b.host));
+  if (a.port != b.port || a.port == 0) return false;
+  return a.host == b.host || IsWildcardAddress(a.host) || IsWildcardAddress(b.host);
 }
 
 }  // namespace

@@ -83,8 +83,8 @@ int FindViolation(const PeerRules& rules, X509_STORE_CTX* store) {
   }
   const auto& names = rules.common_names;
   const auto& hosts = rules.hostnames;
+  if (names.empty() && hosts.empty()) return X509_V_OK;
   const bool is_allowed =
-      (names.empty() && hosts.empty()) ||
       std::find(names.begin(), names.end(), CommonNameOf(leaf)) != names.end() ||
       std::any_of(hosts.begin(), hosts.end(),
                   [leaf](const std::string& host) { return IsValidForHost(leaf, host); });

@@ -196,9 +196,10 @@ absl::StatusOr<RunningCluster> FetchMembers(const NodeOptions& options,
   absl::StatusOr<RunningCluster> discovered;
   const absl::Status status = WaitForCluster(deps, [&] {
     discovered = RediscoverCluster(options, callbacks, identity, uuid);
-    // The other members may also have lost their states. A running member can report that.
-    if (last_known && !discovered.ok() &&
-        (absl::IsUnavailable(discovered.status()) || last_known->peers.empty()))
+    if (discovered.ok() || !last_known) return discovered.status();
+    // Fall back to the last known cluster, because the other members may also have lost their
+    // states. A running member can report that.
+    if (absl::IsUnavailable(discovered.status()) || last_known->peers.empty())
       discovered = *last_known;
     return discovered.status();
   });

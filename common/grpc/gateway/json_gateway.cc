@@ -412,8 +412,9 @@ void JsonCall::Finish(absl::Status status, HeaderList trailers) {
   EndThrottling();
   CloseInnerCall();  // Free the inner call's memory now; the client may be slow to read.
   const bool can_append_error = method_.server_streaming() && conversion_status_.ok();
-  if (headers_sent_ && (printer_.is_mid_message() || (!status.ok() && !can_append_error)))
-    return connection_->session().Reset(this, NGHTTP2_PROTOCOL_ERROR);  // The JSON is incomplete.
+  const bool is_incomplete = printer_.is_mid_message() || (!status.ok() && !can_append_error);
+  if (headers_sent_ && is_incomplete)
+    return connection_->session().Reset(this, NGHTTP2_PROTOCOL_ERROR);
   // If there is no memory for the response to a write, the client must not see a rejection.
   if (is_write_ && absl::IsResourceExhausted(status) && trailers.empty() && half_close_delivered_)
     status = absl::UnavailableError(status.message());

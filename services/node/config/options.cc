@@ -545,8 +545,8 @@ bool UseSelfSignedCertificate(const std::vector<ServerUrl>& urls, int years, Ser
 
 absl::Status ParseAutoTlsFlags(RawOptions& raw, NodeOptions& options) {
   constexpr int kMaxYears = 1000;
-  if ((raw.auto_tls || raw.peer_auto_tls) &&
-      (raw.self_signed_years < 1 || raw.self_signed_years > kMaxYears)) {
+  const bool uses_auto_tls = raw.auto_tls || raw.peer_auto_tls;
+  if (uses_auto_tls && (raw.self_signed_years < 1 || raw.self_signed_years > kMaxYears)) {
     return FlagError("self-signed-cert-validity", absl::StrCat("must be from 1 to ", kMaxYears));
   }
   std::vector<ServerUrl> urls = options.listen.client;

@@ -52,7 +52,8 @@ XmlTree ParseXml(const std::string& text) {
 std::string UriEncode(absl::string_view text, bool keep_slashes = false) {
   std::string encoded;
   for (const char c : text) {
-    if (absl::ascii_isalnum(c) || absl::StrContains("-_.~", c) || (keep_slashes && c == '/')) {
+    const bool is_unreserved = absl::ascii_isalnum(c) || absl::StrContains("-_.~", c);
+    if (is_unreserved || (keep_slashes && c == '/')) {
       encoded += c;
     } else {
       absl::StrAppendFormat(&encoded, "%%%02X", static_cast<uint8_t>(c));
@@ -91,11 +92,12 @@ absl::Status S3ResponseError(long status, const std::string& body) {
   text = absl::CHexEscape(text.substr(0, kMaxErrorTextBytes));
   if (code == "NoSuchKey") return absl::NotFoundError(text);
   if (code == "NoSuchBucket") return absl::FailedPreconditionError(text + "; create the bucket");
-  if ((status >= 500 && status != 501) || status == 408 || status == 429 ||
-      code == "RequestTimeout" || code == "OperationAborted" || code == "IncompleteBody" ||
-      code == "BadDigest" || code == "XAmzContentSHA256Mismatch") {
-    return absl::UnavailableError(text);
-  }
+  const bool is_server_fault = status >= 500 && status != 501;
+  const bool is_busy = status == 429 || code == "OperationAborted";
+  const bool is_timeout = status == 408 || code == "RequestTimeout";
+  const bool is_garbled =
+      code == "IncompleteBody" || code == "BadDigest" || code == "XAmzContentSHA256Mismatch";
+  if (is_server_fault || is_busy || is_timeout || is_garbled) return absl::UnavailableError(text);
   if (code == "RequestTimeTooSkewed")
     return absl::FailedPreconditionError(text + "; set the clock");
   if (status == 401 || status == 403 || code == "ExpiredToken" || code == "InvalidToken") {

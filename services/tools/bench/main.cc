@@ -59,12 +59,11 @@ absl::Status ValidateNumericFlags(const LoadOptions& load) {
   }
   if (load.duration <= absl::ZeroDuration())
     return absl::InvalidArgumentError("--duration must be greater than 0s");
-  for (const WeightedOperation& entry : load.mix) {
-    if ((entry.operation == Operation::kRange && data.range_keys > data.keys) ||
-        (entry.operation == Operation::kTxn && data.txn_puts > data.keys)) {
-      return absl::InvalidArgumentError("--range-keys and --txn-puts must not exceed --keys");
-    }
-  }
+  const bool is_range_too_wide =
+      Contains(load.mix, Operation::kRange) && data.range_keys > data.keys;
+  const bool is_txn_too_wide = Contains(load.mix, Operation::kTxn) && data.txn_puts > data.keys;
+  if (is_range_too_wide || is_txn_too_wide)
+    return absl::InvalidArgumentError("--range-keys and --txn-puts must not exceed --keys");
   return absl::OkStatus();
 }
 

@@ -125,7 +125,8 @@ std::vector<double> Ticks(Scale scale, double low, double high) {
     for (double power = std::pow(10, std::floor(std::log10(low))); power <= high; power *= 10) {
       for (const double digit : {1.0, 2.0, 5.0}) {
         const double tick = power * digit;
-        if ((is_narrow_range || digit == 1) && tick >= low && tick <= high) ticks.push_back(tick);
+        if (tick < low || tick > high) continue;
+        if (is_narrow_range || digit == 1) ticks.push_back(tick);
       }
     }
   } else {

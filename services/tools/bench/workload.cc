@@ -82,8 +82,9 @@ absl::StatusOr<std::vector<WeightedOperation>> ParseMix(absl::string_view text) 
     const std::vector<absl::string_view> words = absl::StrSplit(part, absl::MaxSplits('=', 1));
     const auto name = std::find(kOperationNames.begin(), kOperationNames.end(), words[0]);
     double weight = 1;
-    if (name == kOperationNames.end() ||
-        (words.size() > 1 && (!absl::SimpleAtod(words[1], &weight) || !(weight > 0)))) {
+    const bool is_weight_valid =
+        words.size() == 1 || (absl::SimpleAtod(words[1], &weight) && weight > 0);
+    if (name == kOperationNames.end() || !is_weight_valid) {
       return absl::InvalidArgumentError(
           absl::StrCat("invalid operation '", part, "'; expected put, get, serializable-get, ",
                        "range, txn, kubernetes, or a weighted list such as get=9,put=1"));

@@ -116,10 +116,8 @@ std::vector<std::string> ExtractChildCommand(const CLI::App& app,
   const auto separator = std::find(words.begin(), words.end(), absl::string_view("--"));
   const auto synodctl_words = words.first(static_cast<size_t>(separator - words.begin()));
   const CLI::App* command = FindCommand(app, synodctl_words.subspan(1));
-  if (separator == words.end() || command == nullptr ||
-      (command->get_name() != "lock" && command->get_name() != "watch")) {
-    return {};
-  }
+  if (separator == words.end() || command == nullptr) return {};
+  if (command->get_name() != "lock" && command->get_name() != "watch") return {};
   std::vector<std::string> child_command(separator + 1, words.end());
   words = synodctl_words;
   return child_command;

@@ -276,8 +276,8 @@ void Tailer::AppendMarks(const store::v1::ChangesResponse& page, int64_t now_ms,
     for (const store::v1::TimeMark& mark : page.marks())
       append(mark.revision(), mark.time_ms() + (now_ms - page.time_ms()));
   }
-  if (HasCaughtUp(page) &&
-      (batch.has_changes || needs_full_sample_ || unmarked >= kIdleMarkInterval)) {
+  const bool needs_mark = batch.has_changes || needs_full_sample_ || unmarked >= kIdleMarkInterval;
+  if (HasCaughtUp(page) && needs_mark) {
     append(batch.to_revision, now_ms);
     AppendRecord(EarliestTime{caught_up_ms_, /*is_final=*/true}, batch.records);
   }

@@ -78,8 +78,8 @@ ExitCode RunHistory(const Session& session, const HistoryFlags& flags) {
       ++count;
     }
     request.set_revision(page->next_revision());
-    if (page->next_revision() == 0 || (flags.limit != 0 && count >= flags.limit) || !std::cout)
-      break;
+    const bool is_at_limit = flags.limit != 0 && count >= flags.limit;
+    if (page->next_revision() == 0 || is_at_limit || !std::cout) break;
     if (flags.limit != 0) request.set_limit(static_cast<uint32_t>(flags.limit - count));
   }
   if (session.json()) std::cout << R"(],"next_revision":)" << request.revision() << "}\n";
