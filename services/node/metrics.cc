@@ -178,6 +178,7 @@ uint32_t CallMetrics::in_flight() const {
 
 void StoreMetrics::Append(const kv::ReadView& view, const Clock& clock,
                           std::vector<MetricFamily>& families) {
+  // Report the previous count if another scrape is counting, because counting reads every key.
   if (mutex_.TryLock()) {
     if (const MonotonicTime start = clock.Monotonic(); start >= next_count_time_) {
       const std::string all_keys(1, '\0');

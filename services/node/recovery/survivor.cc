@@ -125,7 +125,8 @@ absl::Status CopyState(const fs::path& from, const fs::path& to,
   }
   absl::Status status =
       absl::ErrnoToStatus(error.value(), absl::StrCat("cannot copy ", from.string()));
-  // These errors are not damage, and the operator can fix them without losing data.
+  // Return the errors that are not damage, because the operator can fix them without losing data.
+  // After any other error, treat the file as missing.
   if (status.ok() || absl::IsResourceExhausted(status) || absl::IsPermissionDenied(status) ||
       absl::IsUnimplemented(status))
     return status;
@@ -377,7 +378,7 @@ absl::Status Survivor::CopyStates() {
       status = storage::SalvageRocksdbMetadata(copy);
     }
     if (status.ok()) continue;
-    // Most recoveries need no quarantined state, so an unreadable one must not prevent them.
+    // Report an unreadable quarantined state and continue, because most recoveries do not need it.
     if (!is_quarantined) return status;
     report_.problems.emplace_back(status.message());
   }
