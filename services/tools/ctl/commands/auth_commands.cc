@@ -6,6 +6,7 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
 #include "etcd/auth.grpc.pb.h"
 #include "services/tools/ctl/client/password.h"
 #include "services/tools/ctl/client/unary_call.h"
@@ -28,6 +29,17 @@ ExitCode CallAndConfirm(const Session& session, UnaryMethod<Auth, Request, Respo
                             [&](const Response&) { std::cout << confirmation << "\n"; });
 }
 
+absl::Status CreateAndGrantRootRole(const Session& session,
+                                    const absl::StatusOr<std::shared_ptr<grpc::Channel>>& channel) {
+  AuthRoleAddRequest role_request;
+  role_request.set_name(kRootName);
+  RETURN_IF_ERROR(Call<Auth>(session, channel, &Auth::Stub::RoleAdd, role_request).status());
+  AuthUserGrantRoleRequest grant_request;
+  grant_request.set_user(kRootName);
+  grant_request.set_role(kRootName);
+  return Call<Auth>(session, channel, &Auth::Stub::UserGrantRole, grant_request).status();
+}
+
 // Enables authentication. If the root user exists but lacks the root role, this function first
 // creates the role and grants it to the user, as etcdctl does.
 ExitCode EnableAuthentication(const Session& session) {
@@ -41,15 +53,7 @@ ExitCode EnableAuthentication(const Session& session) {
   // AuthEnable requires that the root user exists and has the root role.
   if (absl::IsFailedPrecondition(status) &&
       Call<Auth>(session, channel, &Auth::Stub::UserGet, user_request).ok()) {
-    AuthRoleAddRequest role_request;
-    role_request.set_name(kRootName);
-    status = Call<Auth>(session, channel, &Auth::Stub::RoleAdd, role_request).status();
-    AuthUserGrantRoleRequest grant_request;
-    grant_request.set_user(kRootName);
-    grant_request.set_role(kRootName);
-    if (status.ok()) {
-      status = Call<Auth>(session, channel, &Auth::Stub::UserGrantRole, grant_request).status();
-    }
+    status = CreateAndGrantRootRole(session, channel);
     if (status.ok()) status = enable();
   }
   if (!status.ok()) return Session::Fail(status);

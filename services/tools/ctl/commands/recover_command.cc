@@ -124,13 +124,12 @@ absl::Status RecoverToSnapshot(const RecoverArguments& arguments, ResultPrinter&
   RETURN_IF_ERROR(file.Create());
   ASSIGN_OR_RETURN(const auto survivor,
                    OpenSurvivorAndPrintReport(arguments, file.directory(), result));
-  absl::Status status = WithProgress("Writing " + path, [&] {
-    return survivor->WriteSnapshot([&file](absl::string_view chunk) { return file.Write(chunk); });
-  });
-  if (status.ok() && arguments.dry_run) return FinishDryRun(path, result);
-  if (status.ok()) status = file.Finish();
-  if (status.ok()) result.Add({{"snapshot", path}}, "Snapshot saved at " + path + "\n");
-  return status;
+  const auto write = [&file](absl::string_view chunk) { return file.Write(chunk); };
+  RETURN_IF_ERROR(WithProgress("Writing " + path, [&] { return survivor->WriteSnapshot(write); }));
+  if (arguments.dry_run) return FinishDryRun(path, result);
+  RETURN_IF_ERROR(file.Finish());
+  result.Add({{"snapshot", path}}, "Snapshot saved at " + path + "\n");
+  return absl::OkStatus();
 }
 
 absl::Status RecoverToDataDir(const RecoverArguments& arguments, ResultPrinter& result) {
@@ -189,26 +188,26 @@ absl::Status PrintRecoveryReport(const RecoverArguments& arguments, ResultPrinte
   return absl::OkStatus();
 }
 
+absl::Status LockSourcesAndRecover(const RecoverArguments& arguments, ResultPrinter& result) {
+  std::vector<DirectoryLock> locks;
+  for (const std::string& source : arguments.source_dirs) {
+    absl::StatusOr<DirectoryLock> lock = DirectoryLock::Acquire(source, "log");
+    if (absl::IsFailedPrecondition(lock.status())) {
+      return absl::FailedPreconditionError(
+          absl::StrCat(lock.status().message(), "; specify the data directory of a stopped node"));
+    }
+    RETURN_IF_ERROR(lock.status());
+    locks.push_back(*std::move(lock));
+  }
+  if (!arguments.snapshot.empty()) return RecoverToSnapshot(arguments, result);
+  if (!arguments.member.data_dir.empty()) return RecoverToDataDir(arguments, result);
+  return PrintRecoveryReport(arguments, result);
+}
+
 ExitCode RunRecover(const Session& session, const RecoverArguments& arguments) {
   ResultPrinter result(session.json());
   SetPrivateUmask();
-  std::vector<DirectoryLock> locks;
-  absl::Status status;
-  for (const std::string& source : arguments.source_dirs) {
-    absl::StatusOr<DirectoryLock> lock = DirectoryLock::Acquire(source, "log");
-    status.Update(lock.status());
-    if (lock.ok()) locks.push_back(*std::move(lock));
-  }
-  if (absl::IsFailedPrecondition(status)) {
-    status = absl::FailedPreconditionError(
-        absl::StrCat(status.message(), "; specify the data directory of a stopped node"));
-  } else if (status.ok() && !arguments.snapshot.empty()) {
-    status = RecoverToSnapshot(arguments, result);
-  } else if (status.ok() && !arguments.member.data_dir.empty()) {
-    status = RecoverToDataDir(arguments, result);
-  } else if (status.ok()) {
-    status = PrintRecoveryReport(arguments, result);
-  }
+  const absl::Status status = LockSourcesAndRecover(arguments, result);
   if (status.ok()) return kOk;
   Session::Fail(status);
   return kError;  // The other exit codes describe connections and servers.
