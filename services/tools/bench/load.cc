@@ -14,11 +14,11 @@
 #include "common/net/socket.h"
 #include "services/tools/bench/client.h"
 #include "services/tools/bench/compactor.h"
+#include "services/tools/bench/load_worker.h"
 #include "services/tools/bench/resource_usage.h"
 #include "services/tools/bench/revision_table.h"
 #include "services/tools/bench/schedule.h"
 #include "services/tools/bench/watchers.h"
-#include "services/tools/bench/worker.h"
 
 namespace synod::bench {
 namespace {
@@ -50,14 +50,14 @@ absl::Status PutAllKeys(const LoadOptions& options, const Endpoint& endpoint, Tl
     next_key += dataset.txn_puts;
     return CallSpec{&request, dataset.first_key + txn_first_key};
   };
-  WorkerOptions worker_options{
+  LoadWorkerOptions worker_options{
       .connections = {endpoint},
       .tls = tls,
       .in_flight_per_connection = dataset.value_bytes > kMaxTxnBytes ? 4 : 32,
       .call_timeout = options.call_timeout,
       .measurement_start = MonotonicTime()};
   const Schedule schedule(MonotonicTime(), MonotonicTime::InfiniteFuture(), absl::ZeroDuration());
-  Worker worker(std::move(worker_options), schedule, source);
+  LoadWorker worker(std::move(worker_options), schedule, source);
   worker.Run();
   if (worker.failures().empty()) return absl::OkStatus();
   return absl::UnavailableError(absl::StrCat(
@@ -142,7 +142,7 @@ class LoadRun {
   std::vector<RequestTemplate> requests_;
   std::unique_ptr<RevisionTable> revisions_;  // Only for the Kubernetes load.
   std::unique_ptr<Watchers> watchers_;        // Only for the Kubernetes load.
-  std::vector<std::unique_ptr<Worker>> workers_;
+  std::vector<std::unique_ptr<LoadWorker>> workers_;
   uint64_t initial_disk_bytes_ = 0;
   MonotonicTime begin_;  // Time at which the warm-up starts.
 };
@@ -203,12 +203,12 @@ void LoadRun::MakeWorkers() {
   const absl::Duration interval =
       options_.rate > 0 ? absl::Seconds(options_.threads / options_.rate) : absl::ZeroDuration();
   for (int i = 0; i < options_.threads; ++i) {
-    WorkerOptions worker_options{.connections = {},
-                                 .tls = tls_,
-                                 .in_flight_per_connection = options_.in_flight_per_connection,
-                                 .call_timeout = options_.call_timeout,
-                                 .measurement_start = measurement_start_time,
-                                 .revisions = revisions_.get()};
+    LoadWorkerOptions worker_options{.connections = {},
+                                     .tls = tls_,
+                                     .in_flight_per_connection = options_.in_flight_per_connection,
+                                     .call_timeout = options_.call_timeout,
+                                     .measurement_start = measurement_start_time,
+                                     .revisions = revisions_.get()};
     for (int c = i; c < options_.connections; c += options_.threads) {
       worker_options.connections.push_back(EndpointOf(c));
     }
@@ -218,8 +218,8 @@ void LoadRun::MakeWorkers() {
     const auto workload = std::make_shared<Workload>(
         &requests_, options_.mix, options_.dataset,
         static_cast<uint64_t>(options_.seed) * 1000 + static_cast<uint64_t>(i));
-    workers_.push_back(std::make_unique<Worker>(std::move(worker_options), schedule,
-                                                [workload] { return workload->Next(); }));
+    workers_.push_back(std::make_unique<LoadWorker>(std::move(worker_options), schedule,
+                                                    [workload] { return workload->Next(); }));
   }
 }
 

@@ -17,8 +17,8 @@
 #include "common/http/server/server.h"
 #include "common/net/socket.h"
 #include "etcd/kv.pb.h"
+#include "services/tools/bench/load_worker.h"
 #include "services/tools/bench/schedule.h"
-#include "services/tools/bench/worker.h"
 
 namespace synod::bench {
 namespace {
@@ -134,8 +134,8 @@ class LoadTest : public ::testing::Test {
   }
 
   // Sends `call_count` reads over one connection, with no limit on the total duration.
-  std::unique_ptr<Worker> RunGets(int call_count) {
-    WorkerOptions options{
+  std::unique_ptr<LoadWorker> RunGets(int call_count) {
+    LoadWorkerOptions options{
         .connections = {{"test", Resolve(options_.endpoints[0], /*numeric_only=*/true)->front()}},
         .in_flight_per_connection = 4,
         .call_timeout = absl::Seconds(60),
@@ -143,14 +143,14 @@ class LoadTest : public ::testing::Test {
     const RequestTemplate get(Operation::kGet, options_.dataset);
     const Schedule unlimited_schedule(MonotonicTime(), MonotonicTime::InfiniteFuture(),
                                       absl::ZeroDuration());
-    auto worker = std::make_unique<Worker>(std::move(options), unlimited_schedule, [&] {
+    auto worker = std::make_unique<LoadWorker>(std::move(options), unlimited_schedule, [&] {
       return call_count-- > 0 ? std::optional(CallSpec{&get, 7}) : std::nullopt;
     });
     worker->Run();
     return worker;
   }
 
-  static uint64_t CountSuccesses(const Worker& worker) {
+  static uint64_t CountSuccesses(const LoadWorker& worker) {
     return worker.latency()[static_cast<size_t>(Operation::kGet)].count();
   }
 

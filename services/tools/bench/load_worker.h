@@ -1,7 +1,7 @@
-// A Worker generates load on a single thread. It owns an event loop, a set of connections and the
-// calls in flight on those connections.
-#ifndef SYNOD_SERVICES_TOOLS_BENCH_WORKER_H_
-#define SYNOD_SERVICES_TOOLS_BENCH_WORKER_H_
+// A LoadWorker generates load on a single thread. It owns an event loop, a set of connections and
+// the calls in flight on those connections.
+#ifndef SYNOD_SERVICES_TOOLS_BENCH_LOAD_WORKER_H_
+#define SYNOD_SERVICES_TOOLS_BENCH_LOAD_WORKER_H_
 
 #include <array>
 #include <atomic>
@@ -30,7 +30,7 @@
 
 namespace synod::bench {
 
-struct WorkerOptions {
+struct LoadWorkerOptions {
   std::vector<Endpoint> connections;  // One entry per connection.
   TlsContext* tls = nullptr;          // Null disables TLS.
   int in_flight_per_connection = 1;
@@ -39,13 +39,13 @@ struct WorkerOptions {
   RevisionTable* revisions = nullptr;  // Required for Operation::kKubernetes.
 };
 
-class Worker final : public PersistentConnection::Observer {
+class LoadWorker final : public PersistentConnection::Observer {
  public:
   // Returns the next call to make, or nullopt if there are no more calls.
   using CallSource = std::function<std::optional<CallSpec>()>;
 
-  Worker(WorkerOptions options, Schedule schedule, CallSource source);
-  ~Worker() override;
+  LoadWorker(LoadWorkerOptions options, Schedule schedule, CallSource source);
+  ~LoadWorker() override;
 
   // Runs the schedule and returns when the last call has ended. If no call completes within the
   // first `call_timeout` of the run, records a failure and returns early.
@@ -89,7 +89,7 @@ class Worker final : public PersistentConnection::Observer {
   // over.
   void CheckTimeouts();
 
-  const WorkerOptions options_;
+  const LoadWorkerOptions options_;
   const SystemClock clock_;
   Schedule schedule_;
   const CallSource source_;
@@ -118,4 +118,4 @@ class Worker final : public PersistentConnection::Observer {
 
 }  // namespace synod::bench
 
-#endif  // SYNOD_SERVICES_TOOLS_BENCH_WORKER_H_
+#endif  // SYNOD_SERVICES_TOOLS_BENCH_LOAD_WORKER_H_

@@ -1,4 +1,4 @@
-#include "services/tools/bench/worker.h"
+#include "services/tools/bench/load_worker.h"
 
 #include <sys/epoll.h>
 #include <sys/timerfd.h>
@@ -14,9 +14,9 @@ namespace synod::bench {
 
 // Starts each call of an open-loop (fixed-rate) run when it is due. Uses a timerfd because the
 // event loop's timers have only millisecond resolution.
-class Worker::DueTimer final : public EventLoop::Handler {
+class LoadWorker::DueTimer final : public EventLoop::Handler {
  public:
-  explicit DueTimer(Worker* worker)
+  explicit DueTimer(LoadWorker* worker)
       : worker_(worker), fd_(timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK)) {
     SYNOD_CHECK(fd_ >= 0) << "errno=" << errno;
     worker_->loop_.Add(fd_, EPOLLIN, this);
@@ -38,18 +38,18 @@ class Worker::DueTimer final : public EventLoop::Handler {
     worker_->StartDueCalls();
   }
 
-  Worker* const worker_;
+  LoadWorker* const worker_;
   const int fd_;
   std::optional<MonotonicTime> due_time_;  // Unset if the timer is not armed.
 };
 
 // A reusable object that runs one call at a time (unrelated to Paxos slots). The number of call
 // slots limits the number of calls in flight.
-class Worker::CallSlot final : public ClientCall {
+class LoadWorker::CallSlot final : public ClientCall {
  public:
   using Headers = std::array<HeaderList, kOperationCount>;
 
-  CallSlot(Worker* worker, PersistentConnection* connection, const Headers* headers)
+  CallSlot(LoadWorker* worker, PersistentConnection* connection, const Headers* headers)
       : ClientCall(connection), worker_(worker), headers_(*headers) {}
 
   void Begin(const DueCall& next) {
@@ -84,11 +84,11 @@ class Worker::CallSlot final : public ClientCall {
     worker_->Requeue(*this);
   }
 
-  Worker* const worker_;
+  LoadWorker* const worker_;
   const Headers& headers_;
 };
 
-Worker::Worker(WorkerOptions options, Schedule schedule, CallSource source)
+LoadWorker::LoadWorker(LoadWorkerOptions options, Schedule schedule, CallSource source)
     : options_(std::move(options)),
       schedule_(schedule),
       source_(std::move(source)),
@@ -113,16 +113,16 @@ Worker::Worker(WorkerOptions options, Schedule schedule, CallSource source)
   }
 }
 
-Worker::~Worker() = default;
+LoadWorker::~LoadWorker() = default;
 
-void Worker::Run() {
+void LoadWorker::Run() {
   start_time_ = clock_.Monotonic();
   for (const auto& connection : connections_) connection->Connect();
   loop_.AddTimer(absl::Seconds(1), [this] { CheckTimeouts(); });
   loop_.Run();
 }
 
-void Worker::OnReady(PersistentConnection* connection) {
+void LoadWorker::OnReady(PersistentConnection* connection) {
   const auto first_ready_slot = std::stable_partition(
       disconnected_slots_.begin(), disconnected_slots_.end(),
       [connection](const CallSlot* slot) { return slot->connection() != connection; });
@@ -131,7 +131,7 @@ void Worker::OnReady(PersistentConnection* connection) {
   StartDueCalls();
 }
 
-Worker::CallSlot* Worker::TakeIdleSlot() {
+LoadWorker::CallSlot* LoadWorker::TakeIdleSlot() {
   while (!idle_slots_.empty()) {
     CallSlot* slot = idle_slots_.front();
     idle_slots_.pop_front();
@@ -141,7 +141,7 @@ Worker::CallSlot* Worker::TakeIdleSlot() {
   return nullptr;
 }
 
-std::optional<Worker::DueCall> Worker::TakeDueCall(MonotonicTime now) {
+std::optional<LoadWorker::DueCall> LoadWorker::TakeDueCall(MonotonicTime now) {
   if (!retry_queue_.empty()) {
     const DueCall call = retry_queue_.back();
     retry_queue_.pop_back();
@@ -154,7 +154,7 @@ std::optional<Worker::DueCall> Worker::TakeDueCall(MonotonicTime now) {
   return spec ? std::optional(DueCall{*spec, *due}) : std::nullopt;
 }
 
-void Worker::StartDueCalls() {
+void LoadWorker::StartDueCalls() {
   const MonotonicTime now = clock_.Monotonic();
   while (CallSlot* slot = TakeIdleSlot()) {
     const std::optional<DueCall> call = TakeDueCall(now);
@@ -170,21 +170,21 @@ void Worker::StartDueCalls() {
   if (is_run_over && active_call_count_ == 0 && retry_queue_.empty()) loop_.Stop();
 }
 
-void Worker::Requeue(CallSlot& slot) {
+void LoadWorker::Requeue(CallSlot& slot) {
   --active_call_count_;
   retry_queue_.push_back(slot.call);
   idle_slots_.push_back(&slot);
   StartDueCalls();
 }
 
-void Worker::Finish(CallSlot& slot, size_t response_bytes, const std::string& error) {
+void LoadWorker::Finish(CallSlot& slot, size_t response_bytes, const std::string& error) {
   RecordOutcome(slot, response_bytes, error);
   --active_call_count_;
   idle_slots_.push_back(&slot);
   StartDueCalls();
 }
 
-void Worker::RecordOutcome(const CallSlot& slot, size_t response_bytes, std::string error) {
+void LoadWorker::RecordOutcome(const CallSlot& slot, size_t response_bytes, std::string error) {
   const absl::Duration latency = clock_.Monotonic() - slot.call.due_time;
   const RequestTemplate& request = *slot.call.spec.request;
   // Count every call that was due during the measurement period, no matter when it ended.
@@ -213,12 +213,12 @@ void Worker::RecordOutcome(const CallSlot& slot, size_t response_bytes, std::str
   recent_latency_.Add(latency);
 }
 
-Histogram Worker::TakeRecentLatency() {
+Histogram LoadWorker::TakeRecentLatency() {
   absl::MutexLock lock(&mutex_);
   return std::exchange(recent_latency_, Histogram());
 }
 
-void Worker::CheckTimeouts() {
+void LoadWorker::CheckTimeouts() {
   const MonotonicTime now = clock_.Monotonic();
   if (completed_calls() == 0 && now - start_time_ > options_.call_timeout) {
     ++failures_[absl::StrCat("no response from ", connections_[0]->authority(), ": ",
