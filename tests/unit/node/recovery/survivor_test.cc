@@ -11,6 +11,7 @@
 #include <string>
 
 #include "absl/strings/str_cat.h"
+#include "services/node/datadir/cluster_files.h"
 #include "services/node/datadir/rocksdb_state_store.h"
 #include "services/replication/cluster/membership/member_attributes.h"
 #include "services/store/kv/command/command.h"
@@ -296,6 +297,26 @@ TEST_F(DamagedMetadataTest, UsesQuarantinedStateDespiteCorruptUuidOnRequest) {
   ASSERT_EQ(report.status(), absl::OkStatus());
   EXPECT_THAT(report->problems, Contains(HasSubstr("may belong to another cluster")));
   EXPECT_EQ(RecoveredPuts(), Slots({1, 2, 3}));
+}
+
+TEST_F(SurvivorTest, WarnsOfQuarantinedStateWithoutUuid) {
+  const std::string attributes = cluster::MemberAttributes{"a", {"http://a:2380"}}.Encode();
+  const paxos::Configuration members({{kSelf, /*voter=*/true, 0, attributes}}, ClusterUuid());
+  const std::string configurations = paxos::ConfigurationHistory(members).Encode();
+  auto state = datadir::RocksdbStateStore(env_, dir_.path()).Open(dir_ / "state").value();
+  const std::string command = PutCommand(1);
+  const kv::SlotCommands slot{Slot(1), {command}, configurations};
+  ASSERT_TRUE(state->machine->Apply({&slot, 1}).ok() && state->engine->Flush().ok());
+  state.reset();
+  fs::rename(dir_ / "state", dir_ / "state.damaged-1");
+  VoteForPutsThrough(2);
+  ASSERT_TRUE(log_->TruncateThrough(Slot(1), storage::TruncationKind::kDurable).ok());
+
+  // The warning does not depend on whether the directory records a UUID.
+  EXPECT_THAT(FormatWarnings(Recover().value()), Contains(HasSubstr("has no cluster UUID")));
+  ASSERT_EQ(datadir::WriteClusterUuid(env_, dir_.path(), ClusterUuid{1, 1}), absl::OkStatus());
+  EXPECT_THAT(FormatWarnings(Recover().value()), Contains(HasSubstr("has no cluster UUID")));
+  EXPECT_EQ(RecoveredPuts(), Slots({1, 2}));
 }
 
 TEST_F(DamagedMetadataTest, RejectsDestroyedManifest) {

@@ -56,6 +56,13 @@ TEST(ReportTest, JsonReportsLatencyPerOperation) {
   EXPECT_EQ(json["operations"]["put"]["max_ms"], 5.0);
 }
 
+TEST(ReportTest, JsonReplacesInvalidUtf8InFailures) {
+  LoadResult result;
+  result.measured_duration = absl::Seconds(1);
+  result.failures["14 \xff"] = 2;
+  EXPECT_THAT(ToJson(result), HasSubstr("\"14 \uFFFD\":2"));
+}
+
 TEST(CpuTimeTest, ParsesStatLineWithAnyCommandName) {
   const auto time = ParseProcessCpuTime(
       "12 (a) b (c) S 1 12 12 0 -1 4194304 100 0 0 0 250 50 7 7 20 0 1 0 300 1000 10", 100);
