@@ -112,7 +112,8 @@ std::string ToJson(const LoadResult& result) {
     json["put_bytes"] = disk->put_bytes;
     json["settle_ms"] = Milliseconds(disk->settle_time);
   }
-  return absl::StrCat(json.dump(), "\n");
+  // Replace invalid UTF-8 instead of throwing, because the failures contain text from the server.
+  return json.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
 }
 
 std::string ToText(const Progress& progress) {
