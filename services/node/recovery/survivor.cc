@@ -398,6 +398,7 @@ absl::Status Survivor::OpenState(storage::AcceptorLog& log) {
   if (applied < truncated_through) {
     const auto uuid = datadir::ReadClusterUuid(ReadOnlyEnv(), options_.data_dir);
     state_ = store.OpenQuarantined(uuid.ok() ? std::optional(*uuid) : std::nullopt);
+    const bool has_matching_uuid = state_ != nullptr && uuid.ok() && *uuid != ClusterUuid();
     if (state_ == nullptr) {
       // A restored state has no UUID until its first flush. Such a state could be left over from
       // another cluster, so it is used only if the log starts exactly where the state ends.
@@ -416,6 +417,9 @@ absl::Status Survivor::OpenState(storage::AcceptorLog& log) {
       if (!options_.skip_damaged_values)
         return absl::DataLossError(problem + "; use --skip-damaged-values to accept that");
       report_.problems.push_back(problem);
+    } else if (!has_matching_uuid) {
+      report_.problems.emplace_back(
+          "the quarantined database has no cluster UUID, so it may belong to another cluster");
     }
     report_.problems.push_back(absl::StrCat(
         "the log cannot rebuild the database; using ", fs::path(state_->dir).filename().string(),
