@@ -396,30 +396,27 @@ absl::Status Survivor::OpenState(storage::AcceptorLog& log) {
   const Slot applied = state_->machine->applied();
   const Slot truncated_through = log.State().truncated_through;
   if (applied < truncated_through) {
-    const auto uuid = datadir::ReadClusterUuid(ReadOnlyEnv(), options_.data_dir);
-    state_ = store.OpenQuarantined(uuid.ok() ? std::optional(*uuid) : std::nullopt);
-    const bool has_matching_uuid = state_ != nullptr && uuid.ok() && *uuid != ClusterUuid();
-    if (state_ == nullptr) {
-      // A restored state has no UUID until its first flush. Such a state could be left over from
-      // another cluster, so it is used only if the log starts exactly where the state ends.
-      state_ = store.OpenQuarantined(ClusterUuid());
-      if (state_ != nullptr && state_->machine->applied() != truncated_through) state_ = nullptr;
-    }
+    const ClusterUuid uuid =
+        datadir::ReadClusterUuid(ReadOnlyEnv(), options_.data_dir).value_or(ClusterUuid());
+    state_ = uuid ? store.OpenQuarantined(uuid) : nullptr;
+    // The UUIDs cannot be compared if log/cluster-uuid is lost, or if the state has not been
+    // flushed since its restore.
+    const bool is_unverified = state_ == nullptr;
+    if (is_unverified)
+      state_ = store.OpenQuarantined(uuid ? std::optional(ClusterUuid()) : std::nullopt);
     if (state_ == nullptr || state_->machine->applied() <= applied) {
       return absl::DataLossError(
           absl::StrCat("the database is missing or corrupt (it ends at slot ", applied.value(),
                        ", and the log starts after slot ", truncated_through.value(),
                        "); use another member or a backup"));
     }
-    if (!uuid.ok()) {
-      const std::string problem = absl::StrCat(
-          "the quarantined database may belong to another cluster (", uuid.status().message(), ")");
+    if (is_unverified) {
+      const std::string problem =
+          "the quarantined database may belong to another cluster, because "
+          "it has no cluster UUID or log/cluster-uuid is lost";
       if (!options_.skip_damaged_values)
         return absl::DataLossError(problem + "; use --skip-damaged-values to accept that");
       report_.problems.push_back(problem);
-    } else if (!has_matching_uuid) {
-      report_.problems.emplace_back(
-          "the quarantined database has no cluster UUID, so it may belong to another cluster");
     }
     report_.problems.push_back(absl::StrCat(
         "the log cannot rebuild the database; using ", fs::path(state_->dir).filename().string(),
