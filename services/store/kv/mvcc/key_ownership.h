@@ -38,7 +38,6 @@ struct KeyOwnership {
   // See ShardState in protos/synod/sharding/v1/state.proto.
   int64_t map_version = 0;
   Revision acquired_revision = 0;
-  int64_t change_count = 0;
 };
 
 // In the following functions, `ownership` may be null.

@@ -194,7 +194,6 @@ absl::StatusOr<bool> ShardCommands::Import(const shardpb::Import& page) {
   }
   RaiseRevision(page.to().revision());
   *copy.mutable_cursor() = page.to();
-  if (!page.keys().empty()) next.set_change_count(next.change_count() + 1);
   Save(std::move(next));
   return true;
 }
@@ -213,7 +212,6 @@ absl::StatusOr<bool> ShardCommands::Purge(const shardpb::Purge& purge) {
   progress.set_next_key(span.upper);
   progress.set_is_complete(span.upper == range.upper);
   if (progress.is_complete()) next.set_completed_purges(next.completed_purges() + 1);
-  next.set_change_count(next.change_count() + 1);
   Save(std::move(next));
   return true;
 }
@@ -231,7 +229,6 @@ void ShardCommands::InstallMap(const shardpb::ShardState& previous, const shardp
   SYNOD_CHECK(map.version() > previous.map().version()) << "version=" << map.version();
   shardpb::ShardState next = previous;
   *next.mutable_map() = map;
-  next.set_change_count(previous.change_count() + 1);
 
   // The new revision distinguishes the views that own the keys from all earlier views.
   const bool acquires_keys = AcquiresKeys(previous, map);

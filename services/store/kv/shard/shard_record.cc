@@ -11,8 +11,7 @@ ShardRecord::ShardRecord(shardpb::ShardState state)
     : state_(std::move(state)),
       ownership_{.is_root = IsRoot(&state_),
                  .map_version = state_.map().version(),
-                 .acquired_revision = state_.acquired_revision(),
-                 .change_count = state_.change_count()} {
+                 .acquired_revision = state_.acquired_revision()} {
   for (etcd::ShardSegment& segment : etcd::SplitAtRanges(state_.map(), "", "")) {
     KeyOwnership::Part& part = ownership_.parts.emplace_back();
     part.span = {std::move(segment.lower), std::move(segment.upper)};
