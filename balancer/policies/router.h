@@ -65,8 +65,6 @@ class Router {
   // Backend::avoided_methods applies unless it would leave no candidate.
   Route Pick(const Attempt& attempt, MonotonicTime now);
 
-  const View& view() const { return *view_; }
-
  private:
   void FindCandidates(const Attempt& attempt, MethodClass method_class);
   const Backend* Choose(absl::string_view path, const PickContext& context);
