@@ -2,20 +2,12 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
+#include "common/etcd/shard_map.h"
 
 namespace synod::kv {
 namespace {
 
 constexpr size_t kKeyNumberBytes = 8;
-
-// Returns the smallest key greater than all keys that start with `prefix`. `prefix` must contain a
-// byte other than 0xff.
-std::string PrefixEnd(absl::string_view prefix) {
-  std::string end(prefix);
-  while (end.back() == '\xff') end.pop_back();
-  end.back() = static_cast<char>(static_cast<uint8_t>(end.back()) + 1);
-  return end;
-}
 
 }  // namespace
 
@@ -68,7 +60,7 @@ std::optional<std::string> RecordReader::GetBytes(absl::string_view key) {
 void RecordReader::Walk(absl::string_view prefix, absl::string_view start_key,
                         Versions::BytesVisitor visit) {
   status_.Update(
-      versions_.WalkMeta(start_key.empty() ? prefix : start_key, PrefixEnd(prefix), visit));
+      versions_.WalkMeta(start_key.empty() ? prefix : start_key, etcd::PrefixEnd(prefix), visit));
 }
 
 void RecordReader::MarkCorrupt(absl::string_view key) {

@@ -9,6 +9,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
+#include "common/etcd/shard_map.h"
 #include "etcd/kv.pb.h"
 
 namespace synod::ctl {
@@ -139,11 +140,9 @@ std::string PrefixStart(std::string prefix) {
   return prefix.empty() ? std::string(1, '\0') : std::move(prefix);
 }
 
-std::string PrefixEnd(std::string prefix) {
-  while (!prefix.empty() && static_cast<unsigned char>(prefix.back()) == 0xff) prefix.pop_back();
-  if (prefix.empty()) return std::string(1, '\0');
-  prefix.back() = static_cast<char>(static_cast<unsigned char>(prefix.back()) + 1);
-  return prefix;
+std::string PrefixEnd(absl::string_view prefix) {
+  const std::string end = etcd::PrefixEnd(prefix);
+  return end.empty() ? std::string(1, '\0') : end;
 }
 
 absl::StatusOr<std::vector<std::string>> SplitWords(absl::string_view line) {

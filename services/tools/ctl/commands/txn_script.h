@@ -37,7 +37,7 @@ std::string PrefixStart(std::string prefix);
 
 // Returns the exclusive end of the key range that `prefix` covers, or "\0" if the range has no
 // upper bound.
-std::string PrefixEnd(std::string prefix);
+std::string PrefixEnd(absl::string_view prefix);
 
 }  // namespace synod::ctl
 
