@@ -14,7 +14,6 @@
 #include "balancer/control/timeline.h"
 #include "balancer/proxy/proxy.h"
 #include "balancer/view/view.h"
-#include "common/base/monotonic_time.h"
 #include "synod/balancer/v1/admin.pb.h"
 
 namespace synod::balancer {

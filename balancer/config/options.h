@@ -7,7 +7,6 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "absl/time/time.h"
 #include "balancer/admin/console_data.h"
 #include "balancer/config/pool_options.h"
 #include "balancer/proxy/proxy.h"

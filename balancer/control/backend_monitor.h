@@ -16,7 +16,6 @@
 #include <memory>
 #include <string>
 
-#include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "balancer/control/core/observed.h"
 #include "common/base/clock.h"

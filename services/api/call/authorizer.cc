@@ -1,6 +1,5 @@
 #include "services/api/call/authorizer.h"
 
-#include <optional>
 #include <utility>
 
 #include "common/base/status_macros.h"

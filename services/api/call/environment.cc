@@ -1,6 +1,5 @@
 #include "services/api/call/environment.h"
 
-#include <algorithm>
 #include <cstddef>
 #include <utility>
 

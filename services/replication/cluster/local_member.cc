@@ -6,7 +6,6 @@
 #include "absl/strings/str_cat.h"
 #include "services/replication/cluster/interface/sharding_layer.h"
 #include "services/replication/cluster/status/leader_call.h"
-#include "services/store/kv/alarms.h"
 #include "services/store/kv/command/command.h"
 #include "services/store/kv/repair_reads.h"
 

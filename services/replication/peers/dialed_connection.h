@@ -9,7 +9,6 @@
 #include "common/base/ids.h"
 #include "common/http/client_connection.h"
 #include "common/net/dialer.h"
-#include "common/net/event_loop.h"
 #include "common/net/transport.h"
 #include "common/net/url.h"
 #include "common/tls/tls_context.h"

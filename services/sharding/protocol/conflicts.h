@@ -5,7 +5,6 @@
 #ifndef SYNOD_SERVICES_SHARDING_PROTOCOL_CONFLICTS_H_
 #define SYNOD_SERVICES_SHARDING_PROTOCOL_CONFLICTS_H_
 
-#include <functional>
 #include <string>
 
 #include "services/sharding/protocol/shard_caller.h"

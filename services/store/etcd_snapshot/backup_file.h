@@ -15,7 +15,6 @@
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "absl/strings/string_view.h"
 #include "common/base/ids.h"
 #include "services/storage/engine/engine.h"
 #include "services/store/etcd_snapshot/bolt_file.h"

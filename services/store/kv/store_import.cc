@@ -1,9 +1,7 @@
 #include "services/store/kv/store_import.h"
 
 #include <algorithm>
-#include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
 #include "services/store/kv/dedup/table.h"
 #include "services/store/kv/mvcc/format.h"

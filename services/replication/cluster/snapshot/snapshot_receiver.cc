@@ -1,6 +1,5 @@
 #include "services/replication/cluster/snapshot/snapshot_receiver.h"
 
-#include <algorithm>
 #include <utility>
 #include <variant>
 

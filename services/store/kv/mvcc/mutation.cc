@@ -1,6 +1,5 @@
 #include "services/store/kv/mvcc/mutation.h"
 
-#include <algorithm>
 #include <optional>
 #include <vector>
 

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <deque>
 #include <string>
-#include <utility>
 
 #include "common/base/status_macros.h"
 
