@@ -14,7 +14,7 @@
 namespace synod::balancer {
 namespace {
 
-// One of this many calls probes an avoided backend, so that its recovery is noticed. Probes stay
+// One in this many calls probes an avoided backend, so that its recovery is noticed. Probes stay
 // well below 1% of the calls, so that they do not determine the 99th percentile of the latency.
 constexpr size_t kCallsPerProbe = 300;
 // With little traffic, a probe is due after this time and this many calls.
@@ -58,7 +58,7 @@ class PerformancePolicy final : public Policy {
 
  private:
   struct Rotation {
-    size_t calls = 0;                         // Since the last probe.
+    size_t calls = 0;                         // Number of calls since the last probe.
     std::optional<MonotonicTime> probe_time;  // Unset before the first pick.
     size_t last_pick = 0;
     size_t last_probe = 0;

@@ -6,7 +6,7 @@ import { formatBytes } from "../format.js";
 
 const MAX_RESPONSE_BYTES = 32_000_000;
 const UNAUTHENTICATED = 16;
-// etcd's API reports these with the code of an invalid argument.
+// These errors also require a new login, although etcd's API reports them as invalid arguments.
 const LOGIN_ERRORS = [
   "etcdserver: user name is empty", "etcdserver: revision of auth store is old",
 ];

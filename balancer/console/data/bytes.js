@@ -34,7 +34,8 @@ export function parseKey(text) {
     (escape, hex) => hex ? String.fromCharCode(parseInt(hex, 16)) : "\\");
 }
 
-// Guesses from the first bytes. The sample may end within a character.
+// Guesses from the first bytes whether a value is text. An invalid sequence at the end is allowed,
+// because the sample may end within a character.
 export function isText(bytes) {
   return !/[\0-\x08\x0e-\x1a]|\ufffd./s.test(decode(bytes.slice(0, 4096)));
 }

@@ -40,9 +40,10 @@ function indentJson(json) {
 // Returns the rows with their offsets and line numbers. No row extends across the offset `cut`.
 function splitRows(bytes, isHex, cut = 0) {
   const result = { rows: [], offsets: [], lines: [] };
+  // A text row may take up to three more bytes, so that it does not split a UTF-8 character.
   const continuesRow = (start, end) => isHex ? end - start < HEX_ROW_BYTES :
     bytes[end - 1] !== "\n" &&
-    end - start < TEXT_ROW_BYTES + (bytes.charCodeAt(end) >> 6 === 2 ? 3 : 0);  // Within UTF-8.
+    end - start < TEXT_ROW_BYTES + (bytes.charCodeAt(end) >> 6 === 2 ? 3 : 0);
   for (let start = 0, end = 1, line = 1; start < bytes.length; start = end++) {
     while (end < bytes.length && end !== cut && continuesRow(start, end)) ++end;
     result.rows.push(bytes.slice(start, end));

@@ -44,7 +44,7 @@ function refreshKeysAndLeases() {
   showLeases(viewer.isRoot);
 }
 
-// These calls read only counters.
+// These calls read only counters, so unlike the scans of keys, they are cheap enough to poll.
 async function refreshMeasurements() {
   if (viewer?.isRoot && !document.hidden) await Promise.all([refreshGrowth(), refreshLoad()]);
 }

@@ -36,7 +36,8 @@ absl::Status ResultToStatus(const kv::Result& result) {
     return UnreadableResponseError(result.lost_key);
   if (result.placement == nullptr) return ToStatus(result.error);
   kv::Placement placement = *result.placement;
-  // A stored rejection can outlast its cause. The write must then be repeated in this shard.
+  // A retry receives the rejection that its session has stored, even if this shard serves the keys
+  // by now. Reporting the keys as frozen makes the balancer repeat the write in this shard.
   if (placement.is_local()) placement.kind = kv::Placement::Kind::kFrozen;
   return PlacementError(placement);
 }
@@ -185,6 +186,7 @@ absl::Status WriteError(const kv::Result& result, bool is_in_session) {
   absl::Status status = ResultToStatus(result);
   if (!is_in_session) return status;
   rpc::Outcome outcome = rpc::OutcomeOf(status);
+  // These errors come from the deduplication itself, so the session has not recorded them.
   outcome.is_stored = error != kv::Error::kSessionNotFound &&
                       error != kv::Error::kRequestIdTooOld && error != kv::Error::kRequestIdInUse;
   status.SetPayload(rpc::kOutcomePayload, absl::Cord(rpc::FormatOutcome(outcome)));

@@ -19,6 +19,7 @@ std::string RedirectPayloadUrl() {
   return absl::StrCat(rpc::kTrailerPayloadPrefix, etcd::kRedirectKey);
 }
 
+// Without a redirect, the payload is empty. It then only marks the status for IsPlacementError().
 absl::Status RejectWithRedirect(absl::Status status,
                                 const std::optional<etcd::ShardRedirect>& redirect) {
   status.SetPayload(RedirectPayloadUrl(),

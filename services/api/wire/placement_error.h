@@ -1,5 +1,5 @@
-// The errors of calls that a shard does not serve, or that need another shard. Their outcomes blame
-// neither the node nor its cluster, so they affect neither its error rate nor a balancer's choice.
+// The errors of calls that a shard does not serve, or that need another shard. Their outcomes do
+// not indicate a fault of the node, so they affect neither its error rate nor a balancer's choice.
 //
 // Thread safety: pure functions.
 #ifndef SYNOD_SERVICES_API_WIRE_PLACEMENT_ERROR_H_
@@ -31,9 +31,12 @@ absl::Status RootOnlyError(const shardpb::ShardState& state);
 bool IsPlacementError(const absl::Status& status);
 std::optional<etcd::ShardRedirect> RedirectOf(const absl::Status& status);
 
+// Whether a call had committed its change when another shard failed. kNone is for a call that has
+// no change to report.
+enum class ChangeState : uint8_t { kNone, kNotCommitted, kCommitted };
+
 // Converts an error of cluster::Sharding for a client. The result is Unavailable, unless `cause`
 // reports a limit or an invalid revision and nothing was committed. Precondition: !cause.ok().
-enum class ChangeState : uint8_t { kNone, kNotCommitted, kCommitted };
 absl::Status OtherShardError(const absl::Status& cause, ChangeState change = ChangeState::kNone);
 
 }  // namespace synod::api

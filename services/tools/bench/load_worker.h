@@ -55,7 +55,7 @@ class LoadWorker final : public PersistentConnection::Observer {
   // warm-up. An update that ends in a conflict counts as neither. The methods are thread-safe.
   uint64_t completed_calls() const { return completed_calls_.load(std::memory_order_relaxed); }
   uint64_t failed_calls() const { return failed_calls_.load(std::memory_order_relaxed); }
-  // Returns the latencies of the calls that have succeeded since the previous call. Thread-safe.
+  // Returns the latencies of the calls that have succeeded since this method last ran. Thread-safe.
   Histogram TakeRecentLatency();
 
   // These results are valid after Run() returns. latency() covers successful calls and is indexed

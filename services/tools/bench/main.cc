@@ -1,5 +1,5 @@
 // synod-bench is a load generator for the etcd v3 KV service. In open-loop mode, its latency
-// percentiles account for coordinated omission (see ../../services/tools/bench/schedule.h).
+// percentiles account for coordinated omission (see schedule.h).
 #include <unistd.h>
 
 #include <algorithm>

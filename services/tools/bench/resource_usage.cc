@@ -25,8 +25,8 @@ absl::StatusOr<absl::Duration> ParseProcessCpuTime(absl::string_view stat,
     return absl::InvalidArgumentError("malformed stat line: missing command name");
   const std::vector<absl::string_view> fields =
       absl::StrSplit(stat.substr(name_end + 1), ' ', absl::SkipEmpty());
-  constexpr size_t kUserTimeIndex =
-      14 - 3;  // utime is field 14 in proc(5), and `fields` starts at field 3.
+  // utime is field 14 in proc(5), and `fields` starts at field 3.
+  constexpr size_t kUserTimeIndex = 14 - 3;
   int64_t user_ticks = 0;
   int64_t system_ticks = 0;
   if (fields.size() <= kUserTimeIndex + 1 ||

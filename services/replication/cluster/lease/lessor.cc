@@ -159,6 +159,8 @@ void Lessor::RevokeExpired() {
     }
   }
   for (const kv::LeaseRevokeRequest& request : requests) {
+    // A replica that cannot apply a chosen command must discard its state. A revocation that needs
+    // damaged records is therefore treated as a failed proposal, which is retried later.
     if (options_.may_be_damaged()) {
       group::ProposeOutcome probe;
       probe.result.error =

@@ -37,13 +37,14 @@ class WriteFootprint {
     for (const absl::string_view key : success.put_keys_) {
       if (deleted_keys_.Contains(key)) return false;
     }
+    // The union is smaller than the sum exactly if both sets have a key in common.
     const size_t put_count = put_keys_.size() + success.put_keys_.size();
     Merge(std::move(success));
     return put_keys_.size() == put_count;
   }
 
  private:
-  static constexpr size_t kEntryBytes = 128;
+  static constexpr size_t kEntryBytes = 128;  // assumed overhead of a key or range
 
   // Copies the smaller footprint, so that a key is not copied again at every level of nesting.
   void Merge(WriteFootprint other) {
@@ -53,7 +54,7 @@ class WriteFootprint {
     deleted_keys_.Add(other.deleted_keys_);
   }
 
-  size_t bytes_ = 0;                                 // approximate size
+  size_t bytes_ = 0;                                 // estimates the cost of a copy
   absl::flat_hash_set<absl::string_view> put_keys_;  // points into the request
   KeySet deleted_keys_;
 };

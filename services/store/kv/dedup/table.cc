@@ -31,6 +31,8 @@ absl::StatusOr<std::optional<RetryResult>> DedupTable::Find(const AuthStore& aut
 
 absl::Status DedupTable::Record(const Command& command, Result& result) {
   if (command.header.session) return AddToSession(command, result);
+  // A failed write has no effect, so a retry may run it again. A write whose response is unreadable
+  // has been applied, and the other replicas record it as a success.
   if (result.error != Error::kNone && result.error != Error::kResponseUnreadable)
     return absl::OkStatus();
   return Update(command.header.principal.user,
