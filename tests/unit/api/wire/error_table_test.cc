@@ -2,6 +2,7 @@
 
 #include <gtest/gtest.h>
 
+#include <string>
 #include <tuple>
 
 namespace synod::api {
@@ -94,6 +95,13 @@ TEST(ErrorTableTest, SynodErrorsSuggestRemedy) {
   EXPECT_EQ(ToStatus(kv::Error::kAllowanceExceeded).message(),
             "synod: the transaction compares more keys than --max-compared-keys allows; use "
             "smaller ranges, compact deleted keys, or raise that limit");
+}
+
+TEST(ErrorTableTest, ShortensLongKeyOfDamagedValue) {
+  EXPECT_EQ(UnreadableError(std::string(5000, 'k')).message(),
+            "synod: a value of key \"" + std::string(512, 'k') +
+                "...\" is damaged, and no reachable member has a good copy; overwrite or delete "
+                "the key if it cannot be read, and compact its history");
 }
 
 }  // namespace

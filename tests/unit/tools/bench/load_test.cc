@@ -213,6 +213,13 @@ TEST_F(LoadTest, DoesNotLoseCallsOnGoaway) {
   EXPECT_EQ(behavior_.read_count, 100);
 }
 
+TEST_F(LoadTest, ReportsConnectionErrorIfRunEndsBeforeCallTimeout) {
+  server_.reset();
+  options_.preload_keys = false;
+  options_.call_timeout = absl::Hours(1);
+  EXPECT_THAT(Run().failures, ElementsAre(Pair(HasSubstr("no response from 127.0.0.1:"), 1)));
+}
+
 TEST_F(LoadTest, ReportsConnectionError) {
   server_.reset();
   options_.call_timeout = absl::Milliseconds(100);
