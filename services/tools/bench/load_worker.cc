@@ -220,7 +220,9 @@ Histogram LoadWorker::TakeRecentLatency() {
 
 void LoadWorker::CheckTimeouts() {
   const MonotonicTime now = clock_.Monotonic();
-  if (completed_calls() == 0 && now - start_time_ > options_.call_timeout) {
+  const bool ends_disconnected =
+      schedule_.is_finished(now) && disconnected_slots_.size() == slots_.size();
+  if (completed_calls() == 0 && (ends_disconnected || now - start_time_ > options_.call_timeout)) {
     ++failures_[absl::StrCat("no response from ", connections_[0]->authority(), ": ",
                              connections_[0]->last_error())];
     return loop_.Stop();

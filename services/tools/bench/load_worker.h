@@ -48,7 +48,8 @@ class LoadWorker final : public PersistentConnection::Observer {
   ~LoadWorker() override;
 
   // Runs the schedule and returns when the last call has ended. If no call completes within the
-  // first `call_timeout` of the run, records a failure and returns early.
+  // first `call_timeout` of the run, records a failure and returns early. A shorter run that never
+  // connects records the same failure.
   void Run();
 
   // These methods return the number of completed and failed calls, including calls made during the
