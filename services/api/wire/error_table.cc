@@ -24,11 +24,17 @@ absl::Status MaybeExecuted(Reason reason, absl::Status status) {
   return rpc::WithOutcome(std::move(status), reason, rpc::Execution::kUnknown);
 }
 
+// Shortens a long key. The server truncates long messages, which would drop the text after the key.
+std::string QuoteDamagedKey(absl::string_view key) {
+  constexpr size_t kMaxNamedKeyBytes = 512;
+  return absl::StrCat("\"", absl::CHexEscape(key.substr(0, kMaxNamedKeyBytes)),
+                      key.size() > kMaxNamedKeyBytes ? "...\"" : "\"");
+}
+
 absl::Status UnreadableResponseError(absl::string_view lost_key) {
-  return {
-      kUnknown,
-      absl::StrCat("synod: write was applied, but its response needs the damaged value of key \"",
-                   absl::CHexEscape(lost_key), "\"")};
+  return {kUnknown,
+          absl::StrCat("synod: write was applied, but its response needs the damaged value of key ",
+                       QuoteDamagedKey(lost_key))};
 }
 
 absl::Status ResultToStatus(const kv::Result& result) {
@@ -166,19 +172,18 @@ absl::Status UnreadableError(absl::string_view lost_key) {
       lost_key.empty()
           ? "synod: this member cannot read its data; use another member"
           : absl::StrCat(
-                "synod: a value of key \"", absl::CHexEscape(lost_key),
-                "\" is damaged, and no reachable member has a good copy; "
+                "synod: a value of key ", QuoteDamagedKey(lost_key),
+                " is damaged, and no reachable member has a good copy; "
                 "overwrite or delete the key if it cannot be read, and compact its history");
   return NotExecuted(Reason::kInternal, {kDataLoss, message});
 }
 
 absl::Status UnwritableError(absl::string_view key) {
-  constexpr size_t kMaxNamedKeyBytes = 512;  // Clients limit the size of trailers.
   if (key.empty()) return UnreadableError({});
   return NotExecuted(Reason::kInternal,
-                     {kDataLoss, absl::StrCat("synod: the write needs damaged records at key \"",
-                                              absl::CHexEscape(key.substr(0, kMaxNamedKeyBytes)),
-                                              "\"; use another member, or run 'synodctl doctor'")});
+                     {kDataLoss, absl::StrCat("synod: the write needs damaged records at key ",
+                                              QuoteDamagedKey(key),
+                                              "; use another member, or run 'synodctl doctor'")});
 }
 
 absl::Status WriteError(const kv::Result& result, bool is_in_session) {
