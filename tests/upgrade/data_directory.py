@@ -10,85 +10,43 @@ file with the contents that the release that wrote the directory served from it.
 change once it has been committed.
 """
 import argparse
-import base64
 import contextlib
 import difflib
 import json
 import pathlib
-import re
-import socket
 import subprocess
 import sys
 import tempfile
 import time
-import urllib.error
-import urllib.request
+
+from launch import process
+from launch.cluster import Cluster, encode
+from launch.process import TIMEOUT_SECONDS, wait_for
 
 DATA = pathlib.Path(__file__).resolve().parent / "data"
-TIMEOUT_SECONDS = 60
 PASSWORDS = {"root": "root-password", "alice": "alice-password"}
 LEASE_TTL_SECONDS = 1_000_000
 ALL_KEYS = {"key": "AA==", "range_end": "AA=="}
-_HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+# The advertised peer URL determines the member ID, so it is fixed. Nothing connects to it.
+PEER_URL = "http://127.0.0.1:2380"
 
 
 class CheckError(Exception):
     pass
 
 
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return listener.getsockname()[1]
+class Client:
+    """Calls a node or a balancer, and logs in when necessary."""
 
-
-def encode(text):
-    return base64.b64encode(text.encode()).decode()
-
-
-def wait_for(description, condition):
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not condition():
-        if time.monotonic() > deadline:
-            raise CheckError(f"timed out waiting for {description}")
-        time.sleep(0.02)
-
-
-class Server:
-    """A node or a balancer. Leaving the `with` block kills it."""
-
-    def __init__(self, command, port):
-        self.address = f"127.0.0.1:{port}"
+    def __init__(self, server):
+        self.server = server
+        self.address = server.client_address
         self._tokens = {}
-        self._log = tempfile.TemporaryFile("w+")
-        self._process = subprocess.Popen(command, stdout=self._log, stderr=self._log)
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, error_type, *_):
-        self._process.kill()
-        self._process.wait()
-        if error_type:
-            self._log.seek(0)
-            sys.stderr.write(self._log.read())
-
-    def stop(self):
-        self._process.terminate()
-        self._process.wait(TIMEOUT_SECONDS)
-
-    def await_health(self):
-        def is_healthy():
-            if self._process.poll() is not None:
-                raise CheckError(f"the server exited with status {self._process.returncode}")
-            with contextlib.suppress(OSError):
-                return self._fetch("/health")
-            return False
-        wait_for("the server to become healthy", is_healthy)
 
     def metric(self, name):
         """Returns the value of a metric, or None if the server does not export it."""
-        match = re.search(f"^{name} (.*)$", self._fetch("/metrics"), re.MULTILINE)
-        return float(match[1]) if match else None
+        family = self.server.metrics().get(name)
+        return family and family.sum()
 
     def cluster_version(self):
         return int(self.metric("synod_cluster_version"))
@@ -98,10 +56,11 @@ class Server:
         headers = {"Authorization": self._token(user)} if user else {}
         if request_id:
             headers["Grpc-Metadata-synod-request-id"] = request_id
-        try:
-            response = json.loads(self._fetch("/v3/" + path, json.dumps(request).encode(), headers))
-        except urllib.error.HTTPError as error:
-            return {"error": json.load(error)["message"]}
+        status, body = process.request(f"http://{self.address}/v3/{path}",
+                                       json.dumps(request).encode(), headers=headers)
+        response = json.loads(body)
+        if status != 200:
+            return {"error": response["message"]}
         # The rest of the header depends on the number of elections.
         response["header"] = {"revision": response.get("header", {}).get("revision")}
         return response
@@ -121,36 +80,38 @@ class Server:
             self._tokens[user] = self.call("auth/authenticate", credentials, user=None)["token"]
         return self._tokens[user]
 
-    def _fetch(self, path, body=None, headers=None):
-        request = urllib.request.Request(f"http://{self.address}{path}", body, headers or {})
-        with _HTTP.open(request, timeout=TIMEOUT_SECONDS) as response:
-            return response.read().decode()
+
+@contextlib.contextmanager
+def _run_server(server):
+    """Yields a Client. Leaving the `with` block kills the server."""
+    server.start()
+    try:
+        server.wait_for_url(f"http://{server.client_address}/health")
+        yield Client(server)
+    except Exception:
+        sys.stderr.write(server.log_path.read_text())
+        raise
+    finally:
+        server.kill()
 
 
 @contextlib.contextmanager
-def run_node(programs, directory, *flags):
-    port = free_port()
-    # The advertised peer URL determines the member ID, so it is fixed. Nothing connects to it.
-    with Server([programs / "synod-node", "--name=n1", f"--data-dir={directory}",
-                 "--initial-advertise-peer-urls=http://127.0.0.1:2380",
-                 "--initial-cluster=n1=http://127.0.0.1:2380",
-                 f"--listen-peer-urls=http://127.0.0.1:{free_port()}",
-                 f"--listen-client-urls=http://127.0.0.1:{port}",
-                 f"--advertise-client-urls=http://127.0.0.1:{port}", "--bcrypt-cost=4",
-                 "--heartbeat-interval=20", "--election-timeout=200", *flags], port) as node:
-        node.await_health()
+def new_node(programs, directory, *flags):
+    """Yields the only member of a cluster, without starting it."""
+    with Cluster(programs, size=1) as cluster:
+        node = cluster.nodes[0]
+        node.data_dir = directory
+        node.advertised_peer_url = PEER_URL
+        node.flags = ["--bcrypt-cost=4", "--heartbeat-interval=20", "--election-timeout=200",
+                      *flags]
+        cluster.balancer.flags = [f"--backend-user=root:{PASSWORDS['root']}"]
         yield node
 
 
 @contextlib.contextmanager
-def _run_balancer(programs, node):
-    port = free_port()
-    with Server([programs / "synod-balancer", f"--listen=127.0.0.1:{port}",
-                 f"--backends={node.address}", f"--backend-user=root:{PASSWORDS['root']}",
-                 f"--admin-listen=127.0.0.1:{free_port()}",
-                 f"--admin-grpc-listen=127.0.0.1:{free_port()}"], port) as balancer:
-        balancer.await_health()
-        yield balancer
+def run_node(programs, directory, *flags):
+    with new_node(programs, directory, *flags) as node, _run_server(node) as client:
+        yield client
 
 
 def _request_id(node, name):
@@ -173,7 +134,7 @@ def _deferred_txn(node):
                      request_id=_request_id(node, "deferred"))
 
 
-def _write_data(programs, node, prefix, lease):
+def _write_data(node, prefix, lease):
     """Writes every kind of record under `prefix`. Uses the lease IDs `lease` and `lease + 1`."""
     for lease_id in (lease, lease + 1):
         node.call("lease/grant", {"ID": lease_id, "TTL": LEASE_TTL_SECONDS})
@@ -192,7 +153,7 @@ def _write_data(programs, node, prefix, lease):
     _deduplicated_put(node, prefix)
     permission = {"permType": "READ", "key": encode(prefix + "history")}
     node.call("auth/role/grant", {"name": "reader", "perm": permission})
-    with _run_balancer(programs, node) as balancer:  # Opens a session.
+    with _run_server(node.server.cluster.balancer) as balancer:  # Opens a session.
         balancer.put(prefix + "session", "value")
     node.put(prefix + "dated", "value")
     wait_for("a time mark", lambda: "time_ms" in _history(node, prefix + "dated")[0])
@@ -282,17 +243,17 @@ def create(programs, work):
         _await_newest_version(node)
         enable_auth(node)
         _add_and_remove_shard(programs, node, work)
-        _write_data(programs, node, "state/", lease=10)
+        _write_data(node, "state/", lease=10)
         _save_backup(programs, node, work / "backup.db")
-        node.stop()
+        node.server.stop()
     with run_node(programs, directory, "--auth-token-ttl=2") as node:
         for _ in range(40):  # Extends the login.
             node.call("auth/user/list", {})
             time.sleep(0.1)
-        node.stop()
+        node.server.stop()
     # The second half exists only in the log.
     with run_node(programs, directory) as node:
-        _write_data(programs, node, "log/", lease=20)
+        _write_data(node, "log/", lease=20)
         _deferred_txn(node)
         _save_backup(programs, node, work / "backup.db")
         node.put("log/last", "accepted, but not yet recorded as chosen")

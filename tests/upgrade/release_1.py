@@ -13,14 +13,16 @@ import subprocess
 import sys
 import tempfile
 
-from data_directory import (ALL_KEYS, DATA, LEASE_TTL_SECONDS, PASSWORDS, TIMEOUT_SECONDS,
-                            CheckError, enable_auth, encode, free_port, run_node, wait_for)
+from data_directory import (ALL_KEYS, DATA, LEASE_TTL_SECONDS, PASSWORDS, PEER_URL, CheckError,
+                            enable_auth, new_node, run_node)
+from launch.cluster import encode
+from launch.process import TIMEOUT_SECONDS, wait_for
 
 _FILES = DATA / "release-1"
 _BACKUPS = _FILES / "backups-1.1.0.tar.xz"
 _ARCHIVES = ("archive", "encrypted-archive")
-_MEMBER_FLAGS = ("--name=n1", "--initial-advertise-peer-urls=http://127.0.0.1:2380",
-                 "--initial-cluster=n1=http://127.0.0.1:2380")
+_MEMBER_FLAGS = ("--name=n1", f"--initial-advertise-peer-urls={PEER_URL}",
+                 f"--initial-cluster=n1={PEER_URL}")
 
 
 def _try_run(*command):
@@ -130,10 +132,8 @@ def _fingerprint(directory):
 
 def _expect_rejections(programs, old, work, *node_flags):
     before = _fingerprint(old)
-    url = f"http://127.0.0.1:{free_port()}"
-    node = [programs / "synod-node", f"--data-dir={old / 'n1'}", *_MEMBER_FLAGS, *node_flags,
-            f"--listen-client-urls={url}", f"--advertise-client-urls={url}",
-            f"--listen-peer-urls=http://127.0.0.1:{free_port()}"]
+    with new_node(programs, old / "n1") as member:
+        node = [member.program, *member.default_flags(), *node_flags]
     recover = [programs / "synodctl", "recover", old / "n1"]
     for command in (node, [*node, "--force-new-cluster"], [*node, "--initial-cluster-state=auto"],
                     [*recover, f"--snapshot={work / 'recovered.db'}"],

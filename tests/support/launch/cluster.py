@@ -57,10 +57,10 @@ class Node(Server):
         # To route the node's inbound peer connections through a proxy, change this before starting
         # the cluster.
         self.advertised_peer_url = f"http://{self.peer_address}"
-        self._cluster = cluster
+        self.cluster = cluster
 
     def default_flags(self):
-        members = (f"{node.name}={node.advertised_peer_url}" for node in self._cluster.nodes)
+        members = (f"{node.name}={node.advertised_peer_url}" for node in self.cluster.nodes)
         return [f"--name={self.name}",
                 f"--data-dir={self.data_dir}",
                 f"--listen-client-urls=http://{self.client_address}",
@@ -78,11 +78,11 @@ class Balancer(Server):
     def __init__(self, cluster, name="balancer"):
         super().__init__(cluster.programs / "synod-balancer", name, cluster.directory)
         self.admin_grpc_address = free_address()
-        self._cluster = cluster
+        self.cluster = cluster
 
     def default_flags(self):
         return [f"--listen={self.client_address}",
-                f"--backends={','.join(node.client_address for node in self._cluster.nodes)}",
+                f"--backends={','.join(node.client_address for node in self.cluster.nodes)}",
                 f"--admin-listen={self.metrics_address}",
                 f"--admin-grpc-listen={self.admin_grpc_address}"]
 
@@ -90,11 +90,11 @@ class Balancer(Server):
 class BackupAgent(Server):
     def __init__(self, cluster):
         super().__init__(cluster.programs / "synodctl", "agent", cluster.directory)
-        self._cluster = cluster
+        self.cluster = cluster
 
     def default_flags(self):
-        return ["backup", "run", str(self._cluster.directory / "archive"),
-                f"--endpoints={self._cluster.balancer.client_address}",
+        return ["backup", "run", str(self.cluster.directory / "archive"),
+                f"--endpoints={self.cluster.balancer.client_address}",
                 f"--listen-metrics={self.metrics_address}"]
 
 

@@ -116,6 +116,11 @@ class Process:
     def send_signal(self, number):
         self._child.send_signal(number)
 
+    def stop(self):
+        """Shuts the server down gracefully."""
+        self._child.terminate()
+        self._child.wait(TIMEOUT_SECONDS)
+
     def kill(self):
         if self._child is not None:
             self._child.kill()
