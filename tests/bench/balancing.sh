@@ -11,7 +11,7 @@
 #
 # --bin is the directory of the programs (default build/release/bin). Results are printed as
 # "median (minimum to maximum)". The exit status is nonzero if a target is missed, and the logs are
-# then kept. Requires curl 7.84, jq and the ports 4700 to 4771. Use an otherwise idle machine.
+# then kept. Requires curl 7.84, jq and the ports 4700 to 4772. Use an otherwise idle machine.
 set -euo pipefail
 shopt -s inherit_errexit
 export LC_ALL=C # Numbers are parsed and printed with a decimal point.
@@ -89,9 +89,8 @@ start_voters() { # start_voters [FLAG...]: replaces all processes with 3 voters 
   start_cluster synod 3
   pids=()
   for pid in ${members[synod]}; do pids[++i]=$pid; done
-  start_balancer
+  start_balancer synod-balancer 4700 # Also writes the 100 keys that the loads use.
   await_ready 3
-  await "${addresses[synod-balancer]}" # Also writes the 100 keys that the loads use.
 }
 
 add_replicas() { # Adds the read replicas m4 to m7.

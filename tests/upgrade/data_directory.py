@@ -27,8 +27,6 @@ DATA = pathlib.Path(__file__).resolve().parent / "data"
 PASSWORDS = {"root": "root-password", "alice": "alice-password"}
 LEASE_TTL_SECONDS = 1_000_000
 ALL_KEYS = {"key": "AA==", "range_end": "AA=="}
-# The advertised peer URL determines the member ID, so it is fixed. Nothing connects to it.
-PEER_URL = "http://127.0.0.1:2380"
 
 
 class CheckError(Exception):
@@ -101,7 +99,8 @@ def new_node(programs, directory, *flags):
     with Cluster(programs, size=1) as cluster:
         node = cluster.nodes[0]
         node.data_dir = directory
-        node.advertised_peer_url = PEER_URL
+        # The advertised peer URL determines the member ID, so it is fixed. Nothing connects to it.
+        node.advertised_peer_url = "http://127.0.0.1:2380"
         node.flags = ["--bcrypt-cost=4", "--heartbeat-interval=20", "--election-timeout=200",
                       *flags]
         cluster.balancer.flags = [f"--backend-user=root:{PASSWORDS['root']}"]

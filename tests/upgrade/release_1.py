@@ -13,16 +13,14 @@ import subprocess
 import sys
 import tempfile
 
-from data_directory import (ALL_KEYS, DATA, LEASE_TTL_SECONDS, PASSWORDS, PEER_URL, CheckError,
-                            enable_auth, new_node, run_node)
+from data_directory import (ALL_KEYS, DATA, LEASE_TTL_SECONDS, PASSWORDS, CheckError, enable_auth,
+                            new_node, run_node)
 from launch.cluster import encode
 from launch.process import TIMEOUT_SECONDS, wait_for
 
 _FILES = DATA / "release-1"
 _BACKUPS = _FILES / "backups-1.1.0.tar.xz"
 _ARCHIVES = ("archive", "encrypted-archive")
-_MEMBER_FLAGS = ("--name=n1", f"--initial-advertise-peer-urls={PEER_URL}",
-                 f"--initial-cluster=n1={PEER_URL}")
 
 
 def _try_run(*command):
@@ -115,7 +113,8 @@ def check_backups(programs, work):
             _run(ctl, "backup", "verify", *source)
             _run(ctl, "backup", "export", *source, work / f"{name}.db")
             source = [work / f"{name}.db"]
-        _run(ctl, "snapshot", "restore", *source, f"--data-dir={work / name}", *_MEMBER_FLAGS)
+        with new_node(programs, work / name) as member:
+            _run(ctl, "snapshot", "restore", *source, *member.identity_flags())
         with run_node(programs, work / name) as node:
             actual = _read_contents(node)
         if actual != expected:

@@ -4,32 +4,11 @@ package main
 
 import (
 	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 
 	"launch"
 )
-
-// HAProxy retries only connection failures, which is its default. Any other retry could apply a
-// write twice. The long client and server timeouts keep it from closing streams.
-const haproxyConfig = `defaults
-  mode http
-  timeout connect 1s
-  timeout check 1s
-  timeout client 1h
-  timeout server 1h
-  retries 3
-  option redispatch 1
-frontend clients
-  bind %s %s
-  default_backend members
-backend members
-  balance roundrobin
-  option httpchk GET /readyz
-  default-server inter 1s fastinter 250ms downinter 250ms fall 2 rise 2
-`
 
 // startProxies starts the system's proxies, if it has any, and sets c.endpoints.
 func (c *cluster) startProxies() error {
@@ -75,26 +54,16 @@ func (c *cluster) startBalancer(name string) (string, error) {
 
 // startHAProxy returns the address for clients.
 func (c *cluster) startHAProxy(name string) (string, error) {
-	address := launch.FreeAddress()
-	frontend, backend := "proto h2", "proto h2"
-	if c.tls {
-		frontend = "ssl alpn h2 crt " + c.Path("server.crt")
-		backend = "ssl alpn h2 ca-file " + c.CAFile()
-	}
-	// With ssl-load-extra-del-ext, HAProxy finds the key of server.crt in server.key.
-	config := "global\n  maxconn 1024\n  ssl-load-extra-del-ext\n" +
-		fmt.Sprintf(haproxyConfig, address, frontend)
+	var backends []string
 	for _, m := range c.members {
 		_, checkPort, _ := strings.Cut(m.MetricsAddress, ":")
-		config += fmt.Sprintf("  server %s %s %s check port %s check-proto h1\n",
-			m.Name, m.Address, backend, checkPort)
+		backends = append(backends, m.Address+" check port "+checkPort+" check-proto h1")
 	}
-	path := c.Path(name + ".cfg")
-	if err := os.WriteFile(path, []byte(config), 0o644); err != nil {
-		return "", err
-	}
-	_, err := c.Spawn(name, exec.Command("haproxy", "-db", "-f", path))
-	return address, err
+	// HAProxy retries only connection failures, which is its default. Any other retry could apply a
+	// write twice.
+	return c.StartHAProxy(name, backends, "balance roundrobin", "retries 3", "option redispatch 1",
+		"option httpchk GET /readyz", "timeout check 1s",
+		"default-server inter 1s fastinter 250ms downinter 250ms fall 2 rise 2")
 }
 
 // setPolicy changes the policy of both balancers.

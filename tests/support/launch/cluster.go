@@ -1,10 +1,12 @@
-// Package launch starts clusters of Synod or etcd, and balancers, on free loopback ports. A Cluster
+// Package launch starts clusters of Synod or etcd, and proxies, on free loopback ports. A Cluster
 // must not be modified concurrently.
 package launch
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
+	_ "embed"
 	"errors"
 	"fmt"
 	"net/http"
@@ -78,11 +80,19 @@ func (c *Cluster) clientURL(address string) string {
 	return "https://" + address
 }
 
-func (c *Cluster) certificateFlags() []string {
-	if c.TLS == nil {
-		return nil
+//go:embed config.sh
+var configScript string
+
+// config returns the lines that a function of config.sh prints. The script only formats its
+// arguments, so a failure is a bug.
+func (c *Cluster) config(args ...string) []string {
+	tlsDir, _ := filepath.Split(c.CAFile())
+	args = append([]string{"-c", configScript, "config.sh", tlsDir}, args...)
+	output, err := exec.Command("bash", args...).Output()
+	if err != nil {
+		panic(fmt.Sprint(args[2:], ": ", err))
 	}
-	return []string{"--cert-file=" + c.Path("server.crt"), "--key-file=" + c.Path("server.key")}
+	return strings.Split(strings.TrimSpace(string(output)), "\n")
 }
 
 // NewMember chooses the addresses of a member. It does not add the member to c.Members.
@@ -114,19 +124,14 @@ func (c *Cluster) IdentityFlags(m *Member) []string {
 	for _, peer := range c.Members {
 		peers = append(peers, peer.Name+"="+peer.PeerURL)
 	}
-	return []string{"--name=" + m.Name, "--data-dir=" + c.DataDir(m),
-		"--initial-advertise-peer-urls=" + m.PeerURL, "--initial-cluster=" + strings.Join(peers, ",")}
+	return c.config("identity", m.Name, c.DataDir(m), m.PeerURL, strings.Join(peers, ","))
 }
 
 // StartMember starts or restarts one of c.Members, and does not wait for it.
 func (c *Cluster) StartMember(m *Member) (err error) {
-	program := filepath.Join(c.Bin, "synod-node")
-	if c.Etcd != "" {
-		program = c.Etcd
-	}
-	flags := append(slices.Concat(c.IdentityFlags(m), c.certificateFlags(), c.Flags),
-		"--listen-client-urls="+c.clientURL(m.Address), "--advertise-client-urls="+m.ClientURL,
-		"--listen-peer-urls=http://"+m.PeerAddress, "--listen-metrics-urls=http://"+m.MetricsAddress)
+	program := cmp.Or(c.Etcd, filepath.Join(c.Bin, "synod-node"))
+	flags := slices.Concat(c.IdentityFlags(m), c.Flags,
+		c.config("listeners", m.Address, m.PeerAddress, m.MetricsAddress, m.ClientURL))
 	if m.Joins {
 		flags = append(flags, "--initial-cluster-state=existing")
 	}
@@ -152,17 +157,23 @@ func (c *Cluster) StartMembers() error {
 // StartBalancer starts a balancer and waits until it is healthy.
 func (c *Cluster) StartBalancer(name string, backends []string, flags ...string) (Balancer, error) {
 	address, admin := FreeAddress(), FreeAddress()
-	flags = append(slices.Concat(flags, c.certificateFlags()), "--listen="+address,
-		"--backends="+strings.Join(backends, ","),
-		"--admin-listen="+FreeAddress(), "--admin-grpc-listen="+admin)
-	if c.TLS != nil {
-		flags = append(flags, "--backend-trusted-ca-file="+c.CAFile())
-	}
+	flags = slices.Concat(flags,
+		c.config("balancer", address, FreeAddress(), admin, strings.Join(backends, ",")))
 	process, err := c.Spawn(name, exec.Command(filepath.Join(c.Bin, "synod-balancer"), flags...))
 	if err != nil {
 		return Balancer{}, err
 	}
 	return Balancer{process, address, admin}, c.awaitHealthy(name, c.clientURL(address))
+}
+
+// StartHAProxy returns the address for clients, and does not wait. See config.sh for the arguments.
+func (c *Cluster) StartHAProxy(name string, backends []string, settings ...string) (string, error) {
+	address := FreeAddress()
+	args := append([]string{"haproxy", address, strings.Join(backends, ",")}, settings...)
+	cmd := exec.Command("haproxy", "-db", "-f", "/dev/stdin")
+	cmd.Stdin = strings.NewReader(strings.Join(c.config(args...), "\n") + "\n")
+	_, err := c.Spawn(name, cmd)
+	return address, err
 }
 
 func (c *Cluster) awaitHealthy(name, url string) error {

@@ -21,6 +21,12 @@ def encode(text):
     return base64.b64encode(text if isinstance(text, bytes) else text.encode()).decode()
 
 
+def config(*arguments):
+    """Returns the flags that a function of config.sh prints."""
+    script = pathlib.Path(__file__).with_name("config.sh")
+    return subprocess.check_output([script, "", *arguments], text=True).splitlines()
+
+
 class Server(Process):
     """A node, a balancer or a backup agent."""
 
@@ -59,16 +65,14 @@ class Node(Server):
         self.advertised_peer_url = f"http://{self.peer_address}"
         self.cluster = cluster
 
+    def identity_flags(self):
+        """Returns the flags that a restore needs too."""
+        members = ",".join(f"{node.name}={node.advertised_peer_url}" for node in self.cluster.nodes)
+        return config("identity", self.name, self.data_dir, self.advertised_peer_url, members)
+
     def default_flags(self):
-        members = (f"{node.name}={node.advertised_peer_url}" for node in self.cluster.nodes)
-        return [f"--name={self.name}",
-                f"--data-dir={self.data_dir}",
-                f"--listen-client-urls=http://{self.client_address}",
-                f"--advertise-client-urls=http://{self.client_address}",
-                f"--listen-peer-urls=http://{self.peer_address}",
-                f"--initial-advertise-peer-urls={self.advertised_peer_url}",
-                f"--listen-metrics-urls=http://{self.metrics_address}",
-                f"--initial-cluster={','.join(members)}"]
+        return self.identity_flags() + config(
+            "listeners", self.client_address, self.peer_address, self.metrics_address)
 
     def is_leader(self):
         return self.is_running() and self.metrics()["etcd_server_is_leader"].sum() == 1
@@ -81,10 +85,9 @@ class Balancer(Server):
         self.cluster = cluster
 
     def default_flags(self):
-        return [f"--listen={self.client_address}",
-                f"--backends={','.join(node.client_address for node in self.cluster.nodes)}",
-                f"--admin-listen={self.metrics_address}",
-                f"--admin-grpc-listen={self.admin_grpc_address}"]
+        return config("balancer", self.client_address, self.metrics_address,
+                      self.admin_grpc_address,
+                      ",".join(node.client_address for node in self.cluster.nodes))
 
 
 class BackupAgent(Server):

@@ -11,8 +11,10 @@ tls=                    # Certificate directory. If set, new clusters serve clie
 client_flags=()         # synod-bench flags needed to connect to the clusters.
 member_flags=()         # Additional flags for members that are started afterward.
 
-# Member N serves clients on port <prefix>N0 and peers on port <prefix>N1.
+# Member N serves clients on port <prefix>N0, peers on <prefix>N1 and metrics on <prefix>N2.
 declare -A port_prefixes=([synod]=47 [etcd]=48 [baseline]=46 [control]=45)
+
+config() { "$root/tests/support/launch/config.sh" "$tls" "$@"; }
 
 run() { # run NAME PROGRAM ARGUMENT...: starts PROGRAM in the background and sets $pid.
   local name=$1
@@ -52,7 +54,7 @@ http_request() { # http_request HOST:PORT/PATH CURL_FLAG...: sends a request to 
 
 enable_tls() { # Enables TLS for all clusters and clients started afterward.
   tls=$work/tls
-  "$root/deploy/local/certificates.sh" "$tls" member
+  "$root/deploy/local/certificates.sh" "$tls" server
   client_flags=("--trusted-ca-file=$tls/ca.crt")
 }
 
@@ -60,19 +62,16 @@ enable_tls() { # Enables TLS for all clusters and clients started afterward.
 # CLUSTER and STATE are the values of --initial-cluster and --initial-cluster-state.
 start_member() {
   local side=$1 i=$2 cluster=$3 state=$4 port=${port_prefixes[$1]} program=$bin/synod-node
-  local scheme=http${tls:+s}
+  local flags peer=127.0.0.1:$port${i}1
   case $side in
     etcd) program=$etcd ;;
     baseline) program=$baseline/synod-node ;;
   esac
   address=127.0.0.1:$port${i}0
-  run "$side-m$i" "$program" "--name=m$i" "--data-dir=$work/$side/m$i" \
-    "--listen-client-urls=$scheme://$address" "--advertise-client-urls=$scheme://$address" \
-    "--listen-peer-urls=http://127.0.0.1:$port${i}1" \
-    "--initial-advertise-peer-urls=http://127.0.0.1:$port${i}1" \
-    "--initial-cluster=$cluster" "--initial-cluster-state=$state" "--initial-cluster-token=$side" \
-    "--quota-backend-bytes=$((16 << 30))" "${member_flags[@]}" \
-    ${tls:+"--cert-file=$tls/member.crt" "--key-file=$tls/member.key"}
+  mapfile -t flags < <(config identity "m$i" "$work/$side/m$i" "http://$peer" "$cluster" &&
+    config listeners "$address" "$peer" "127.0.0.1:$port${i}2")
+  run "$side-m$i" "$program" "${flags[@]}" "--initial-cluster-state=$state" \
+    "--initial-cluster-token=$side" "--quota-backend-bytes=$((16 << 30))" "${member_flags[@]}"
 }
 
 initial_cluster() { # initial_cluster SIDE COUNT: prints the names and peer URLs of COUNT members.
@@ -130,28 +129,6 @@ leader_of() { # leader_of SIDE: prints the address of the leader.
   fail "$1 has no leader after $attempt attempts"
 }
 
-# haproxy_configuration PORT HOST:PORT...: prints an HAProxy configuration that uses HTTP/2 for both
-# the frontend and the backends.
-haproxy_configuration() {
-  local port=$1 address n=0
-  shift
-  cat << END
-global
-  maxconn 4096
-defaults
-  mode http
-  timeout connect 5s
-  timeout client 1h
-  timeout server 1h
-frontend f
-  bind 127.0.0.1:$port proto h2
-  default_backend b
-backend b
-  balance roundrobin
-END
-  for address in "$@"; do echo "  server m$((++n)) $address proto h2"; done
-}
-
 nginx_configuration() { # nginx_configuration PORT HOST:PORT...
   local port=$1 address kind
   shift
@@ -180,42 +157,36 @@ $(for address in "$@"; do echo "    server $address;"; done)
 END
 }
 
-start_balancer() { # Starts a balancer with default settings in front of the Synod cluster.
+start_proxy() { # start_proxy NAME PORT PROGRAM ARGUMENT...: returns when the proxy accepts writes.
   local pid
-  run synod-balancer "$bin/synod-balancer" --listen=127.0.0.1:4700 "--backends=${addresses[synod]}" \
-    --admin-listen=127.0.0.1:4701 --admin-grpc-listen=127.0.0.1:4702
-  proxies[synod-balancer]=$pid
-  addresses[synod-balancer]=127.0.0.1:4700
+  run "$1" "${@:3}"
+  proxies[$1]=$pid
+  addresses[$1]=127.0.0.1:$2
+  await "${addresses[$1]}"
+}
+
+start_balancer() { # start_balancer NAME PORT FLAG...: serves Synod. Also uses the next two ports.
+  local flags
+  mapfile -t flags < <(config balancer "127.0.0.1:$2" "127.0.0.1:$(($2 + 1))" \
+    "127.0.0.1:$(($2 + 2))" "${addresses[synod]}")
+  start_proxy "$1" "$2" "$bin/synod-balancer" "${flags[@]}" "${@:3}"
+}
+
+start_haproxy() { # start_haproxy NAME PORT SIDE
+  config haproxy "127.0.0.1:$2" "${addresses[$3]}" 'balance roundrobin' > "$work/$1.cfg"
+  start_proxy "$1" "$2" haproxy -db -f "$work/$1.cfg"
 }
 
 start_proxies() { # Starts all proxies. Both clusters must be running.
-  local etcd_members=${addresses[etcd]//,/ } synod_members=${addresses[synod]//,/ } pid
-  start_balancer
-  # shellcheck disable=SC2086 # Word splitting is intended.
-  haproxy_configuration 4800 $etcd_members > "$work/haproxy.cfg"
-  run haproxy haproxy -db -f "$work/haproxy.cfg"
-  proxies[haproxy]=$pid
+  start_balancer synod-balancer 4700
+  start_haproxy haproxy 4800 etcd
   # To compare generic gRPC proxying, put a second balancer and a second HAProxy in front of the
   # same backend. Use Synod, because it is faster than etcd.
-  run plain-balancer "$bin/synod-balancer" --generic --listen=127.0.0.1:4703 \
-    "--backends=${addresses[synod]}" --admin-listen=127.0.0.1:4704 --admin-grpc-listen=127.0.0.1:4705
-  proxies[plain-balancer]=$pid
-  # shellcheck disable=SC2086
-  haproxy_configuration 4802 $synod_members > "$work/plain-haproxy.cfg"
-  run plain-haproxy haproxy -db -f "$work/plain-haproxy.cfg"
-  proxies[plain-haproxy]=$pid
+  start_balancer plain-balancer 4703 --generic
+  start_haproxy plain-haproxy 4802 synod
   mkdir -p "$work/nginx"
-  # shellcheck disable=SC2086
-  nginx_configuration 4801 $etcd_members > "$work/nginx.cfg"
-  run nginx nginx -e "$work/nginx/errors" -c "$work/nginx.cfg"
-  addresses[haproxy]=127.0.0.1:4800
-  addresses[nginx]=127.0.0.1:4801
-  addresses[plain-balancer]=127.0.0.1:4703
-  addresses[plain-haproxy]=127.0.0.1:4802
-  await 127.0.0.1:4700
-  await 127.0.0.1:4800
-  await 127.0.0.1:4801
-  await 127.0.0.1:4703
-  await 127.0.0.1:4802
-  proxies[nginx]="$pid $(pgrep -d ' ' -P "$pid")"
+  # shellcheck disable=SC2086 # Word splitting is intended.
+  nginx_configuration 4801 ${addresses[etcd]//,/ } > "$work/nginx.cfg"
+  start_proxy nginx 4801 nginx -e "$work/nginx/errors" -c "$work/nginx.cfg"
+  proxies[nginx]+=" $(pgrep -d ' ' -P "${proxies[nginx]}")"
 }

@@ -10,7 +10,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
@@ -23,12 +22,12 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	testpb "google.golang.org/grpc/interop/grpc_testing"
 	"google.golang.org/grpc/status"
+
+	"launch"
 )
 
-const firstPort = 4800
-
 var (
-	balancer = flag.String("balancer", "synod-balancer", "path of the balancer")
+	binDir   = flag.String("bin", "", "directory of Synod's programs")
 	duration = flag.Duration("duration", 30*time.Second, "duration of each run")
 	policies = flag.String("policies", "performance,haproxy", "policies to compare")
 	parallel = flag.Int("parallel", 4, "number of scenarios to run at once")
@@ -101,26 +100,12 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-func address(port int) string { return fmt.Sprint("127.0.0.1:", port) }
-
-// startProxy starts a proxy that uses three ports, beginning with the given one.
-func startProxy(policy string, port int, backends []string) (*exec.Cmd, error) {
-	cmd := exec.Command(*balancer, "--generic", "--policy="+policy, "--log-level=error",
-		"--backends="+strings.Join(backends, ","), "--listen="+address(port),
-		"--admin-listen="+address(port+1), "--admin-grpc-listen="+address(port+2))
+// startProxy returns the address for clients.
+func startProxy(c *launch.Cluster, policy string, backends []string) string {
 	if policy == "haproxy" {
-		config := "global\n maxconn 256\nlisten pool\n mode http\n balance leastconn\n" +
-			" timeout connect 1s\n timeout client 1h\n timeout server 1h\n" +
-			" bind " + address(port) + " proto h2\n"
-		for i, backend := range backends {
-			config += fmt.Sprintf(" server s%d %s proto h2 check\n", i, backend)
-		}
-		cmd = exec.Command("haproxy", "-db", "-f", "/dev/stdin")
-		cmd.Stdin = strings.NewReader(config)
+		return must(c.StartHAProxy(policy, backends, "balance leastconn", "default-server check"))
 	}
-	cmd.Stderr = os.Stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	return cmd, cmd.Start()
+	return must(c.StartBalancer(policy, backends, "--generic", "--policy="+policy)).Address
 }
 
 // load returns the number of calls and the sorted latencies of those that succeeded.
@@ -148,21 +133,21 @@ func load(client testpb.TestServiceClient, rate float64) (calls float64, millis 
 }
 
 // run returns a row of the table.
-func run(s scenario, policy string, port int) string {
+func run(s scenario, policy string) string {
 	var servers []*server
 	var addresses []string
 	for _, b := range s.backends {
-		listener := must(net.Listen("tcp", address(0)))
+		listener := must(net.Listen("tcp", "127.0.0.1:0"))
 		service, grpcServer := &server{backend: b, busy: make(chan struct{}, b.workers)}, grpc.NewServer()
 		testpb.RegisterTestServiceServer(grpcServer, service)
 		go grpcServer.Serve(listener)
 		defer grpcServer.Stop()
 		servers, addresses = append(servers, service), append(addresses, listener.Addr().String())
 	}
-	proxy := must(startProxy(policy, port, addresses))
-	defer proxy.Wait()
-	defer proxy.Process.Kill()
-	conn := must(grpc.NewClient(address(port),
+	c := &launch.Cluster{Dir: must(os.MkdirTemp("", "backends")), Bin: *binDir, Timeout: time.Minute}
+	defer os.RemoveAll(c.Dir) // A fatal error keeps the proxy's log.
+	defer c.Stop(syscall.SIGKILL)
+	conn := must(grpc.NewClient(startProxy(c, policy, addresses),
 		grpc.WithTransportCredentials(insecure.NewCredentials())))
 	defer conn.Close()
 	client := testpb.NewTestServiceClient(conn)
@@ -193,7 +178,7 @@ func main() {
 		for i, s := range batch {
 			group.Go(func() {
 				for policy := range strings.SplitSeq(*policies, ",") {
-					rows[i] += run(s, policy, firstPort+3*i)
+					rows[i] += run(s, policy)
 				}
 			})
 		}
