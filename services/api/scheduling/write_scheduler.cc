@@ -5,6 +5,7 @@
 #include <variant>
 
 #include "services/store/kv/metadata_reads.h"
+#include "services/store/kv/read/compares.h"
 
 namespace synod::api {
 namespace {
@@ -56,8 +57,9 @@ struct RequestSize {
   void operator()(const kv::TxnRequest& txn) {
     Add(0);
     const int64_t other_dead_keys = dead_keys;
-    for (const kv::Compare& compare : txn.compare) {
-      AddRange(compare, /*is_read=*/true);
+    for (size_t i = 0; i < txn.compare.size(); ++i) {
+      const kv::Compare& compare = txn.compare[i];
+      AddRange(compare, /*is_read=*/i == 0 || !kv::SharesScan(txn.compare[i - 1], compare));
       bytes += compare.value.size();
       if (!compare.range_end.empty()) operations += kRangeCompareOperations;
     }

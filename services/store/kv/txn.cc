@@ -28,11 +28,7 @@ class BranchCursor {
 
 absl::Status AppendChosenBranches(const TxnRequest& request, CompareEvaluator& evaluator,
                                   TxnPath* path) {
-  bool succeeded = true;
-  for (const Compare& compare : request.compare) {
-    ASSIGN_OR_RETURN(succeeded, evaluator.Evaluate(compare));
-    if (!succeeded) break;
-  }
+  ASSIGN_OR_RETURN(const bool succeeded, evaluator.Evaluate(request.compare));
   path->push_back(succeeded);
   for (const Operation& operation : succeeded ? request.success : request.failure) {
     if (const auto* nested = std::get_if<TxnRequest>(&operation)) {

@@ -172,14 +172,14 @@ TEST(WriteFairnessTest, FloodBeyondComparedKeysLimitFailsNoOtherCall) {
     for (int i = 0; i < keys / kKeysPerLease; ++i) {
       pb::Compare& compare = *txn.add_compare();
       compare.set_key("k/");
-      compare.set_range_end("k0");
+      compare.set_range_end(absl::StrCat("k0", i));  // Equal ranges would share one scan.
       compare.set_version(1);
     }
     txn.add_success()->mutable_request_put()->set_key("scanned");
     // Each connection counts as a separate client.
     return Client(cluster.endpoint(1)).Call(&pb::KV::Stub::Txn, txn, {kTimeout}).error_message();
   };
-  EXPECT_EQ(compare_keys(2'000'000), "");
+  EXPECT_EQ(compare_keys(500'000), "");
   EXPECT_THAT(compare_keys(6'000'000), ::testing::HasSubstr("--max-compared-keys"));
 
   ASSERT_TRUE(other_client.LeaseGrant(2, 5, kTimeout).ok());

@@ -110,17 +110,24 @@ bool QueryCompare(const KeySpace& keys, const Compare& compare, Revision revisio
 int64_t QueryCompareCost(const KeySpace& keys, const TxnRequest& txn, Revision revision,
                          Revision checked_revision) {
   int64_t cost = 0;
-  const bool succeeded = std::ranges::all_of(txn.compare, [&](const Compare& compare) {
-    if (!compare.range_end.empty()) cost += 128;
-    for (const KeyValue* kv : keys.Select(compare.key, compare.range_end, revision)) {
-      cost += 1 + std::ssize(kv->key) / 512;
-      const int64_t bytes = std::ssize(kv->value);
-      if (compare.target == CompareTarget::kValue && kv->mod_revision > checked_revision)
-        cost += std::max<int64_t>(1 + bytes / 128, bytes > 128 ? 16 : 0);
-      if (!SatisfiesCompare(*kv, compare)) break;
+  bool succeeded = true;
+  for (auto first = txn.compare.begin(); first != txn.compare.end() && succeeded;) {
+    const auto end = std::find_if(first + 1, txn.compare.end(), [&](const Compare& next) {
+      return next.range_end.empty() || next.key != first->key || next.range_end != first->range_end;
+    });
+    if (!first->range_end.empty()) cost += 128 * (end - first);
+    for (const KeyValue* kv : keys.Select(first->key, first->range_end, revision)) {
+      cost += (1 + (end - first) / 32) * (1 + std::ssize(kv->key) / 512);
+      const auto charge_and_test = [&](const Compare& compare) {
+        const int64_t bytes = std::ssize(kv->value);
+        if (compare.target == CompareTarget::kValue && kv->mod_revision > checked_revision)
+          cost += std::max<int64_t>(1 + bytes / 128, bytes > 128 ? 16 : 0);
+        return SatisfiesCompare(*kv, compare);
+      };
+      if (!std::all_of(first, end, charge_and_test)) break;
     }
-    return QueryCompare(keys, compare, revision);
-  });
+    for (; first != end; ++first) succeeded = succeeded && QueryCompare(keys, *first, revision);
+  }
   for (const Operation& operation : succeeded ? txn.success : txn.failure) {
     if (const auto* nested = std::get_if<TxnRequest>(&operation))
       cost += QueryCompareCost(keys, *nested, revision, checked_revision);

@@ -73,7 +73,7 @@ class ComparedKeysLimitTest : public NodeLimitsTest {
     for (int i = 0; i < count; ++i) {
       etcdserverpb::Compare& compare = *txn.add_compare();
       compare.set_key("k");
-      compare.set_range_end("l");
+      compare.set_range_end(absl::StrCat("l", i));  // Equal ranges would share one scan.
       compare.set_version(1);
     }
     txn.add_success()->mutable_request_put()->set_key("a");

@@ -55,6 +55,7 @@ struct OperationCosts {
   size_t value_bytes_per_key = 128;  // this many bytes take about as long to read as one key
   size_t key_bytes_per_key = 512;    // likewise for the name of a compared key
   int64_t min_value_read = 16;       // a value above `value_bytes_per_key` takes a random read
+  int64_t compares_per_key = 32;     // this many comparisons of a key take as long as reading it
 };
 
 struct ClusterVersionRules {
@@ -70,8 +71,10 @@ struct ClusterVersionRules {
   size_t key_value_overhead_bytes = 128;
   OperationCosts costs{};
 
-  // A command that reaches one of the next three limits blocks other writes for about a second.
-  int64_t max_compared_keys = 1 << 21;
+  // Comparing this many keys takes about 250 ms. Any writer can request that again and again, on
+  // every member, and the renewals of short leases have to wait for it.
+  int64_t max_compared_keys = 1 << 19;
+  // A command that reaches one of the next two limits blocks other writes for about a second.
   int64_t max_revoked_keys = 1 << 20;
   size_t max_revoked_key_bytes = 64 << 20;  // total size of the keys that one revocation deletes
   // Keys that a revocation may delete unless LeaseRevokeRequest::allow_large is set.

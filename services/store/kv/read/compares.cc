@@ -90,26 +90,42 @@ void CompareEvaluator::UseValueChecks(const ValueChecks& checks, const TxnReques
   for (const Compare* compare : dependencies.compares) check_indexes_[compare] = index++;
 }
 
-absl::StatusOr<bool> CompareEvaluator::Evaluate(const Compare& compare) {
-  if (!budget_.ChargeKeys(compare.range_end.empty() ? 0 : budget_.costs().range)) return false;
+absl::StatusOr<bool> CompareEvaluator::Evaluate(absl::Span<const Compare> compares) {
+  while (!compares.empty()) {
+    size_t count = 1;
+    while (count < compares.size() && SharesScan(compares[0], compares[count])) ++count;
+    ASSIGN_OR_RETURN(const bool holds, Scan(compares.first(count)));
+    if (!holds) return false;
+    compares.remove_prefix(count);
+  }
+  return true;
+}
+
+absl::StatusOr<bool> CompareEvaluator::Scan(absl::Span<const Compare> compares) {
+  const OperationCosts& costs = budget_.costs();
+  const KeyRange range{compares[0].key, compares[0].range_end};
+  if (!range.range_end.empty() && !budget_.ChargeKeys(costs.range * std::ssize(compares)))
+    return false;
   // This result stands if there are no keys. A missing key has no value, so comparing its value
   // always fails. Its version, revisions, and lease are treated as zero.
-  absl::StatusOr<bool> holds =
-      compare.target != CompareTarget::kValue && CompareHolds(compare, Version());
+  absl::StatusOr<bool> holds = std::ranges::all_of(compares, [](const Compare& compare) {
+    return compare.target != CompareTarget::kValue && CompareHolds(compare, Version());
+  });
+  const int64_t key_cost = 1 + std::ssize(compares) / costs.compares_per_key;
   ValueReader values(versions_);
-  RETURN_IF_ERROR(WalkLiveKeys(versions_, {compare.key, compare.range_end},
-                               {.read_bound = read_bound_},
-                               [&](absl::string_view key, const Version& version) {
-                                 holds = HoldsForKey(compare, key, version, values);
-                                 return holds.value_or(false);
-                               }));
+  const auto visit = [&](absl::string_view key, const Version& version) {
+    holds = budget_.ChargeKeys(key_cost *
+                               (1 + static_cast<int64_t>(key.size() / costs.key_bytes_per_key)));
+    for (size_t i = 0; i < compares.size() && holds.value_or(false); ++i)
+      holds = HoldsForKey(compares[i], key, version, values);
+    return holds.value_or(false);
+  };
+  RETURN_IF_ERROR(WalkLiveKeys(versions_, range, {.read_bound = read_bound_}, visit));
   return holds;
 }
 
 absl::StatusOr<bool> CompareEvaluator::HoldsForKey(const Compare& compare, absl::string_view key,
                                                    Version version, ValueReader& values) {
-  if (!budget_.ChargeKeys(1 + static_cast<int64_t>(key.size() / budget_.costs().key_bytes_per_key)))
-    return false;
   if (compare.target != CompareTarget::kValue) return CompareHolds(compare, version);
 
   using enum ValueChecks::Outcome;

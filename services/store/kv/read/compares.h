@@ -15,6 +15,7 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "absl/status/statusor.h"
+#include "absl/types/span.h"
 #include "services/store/kv/model/request_budget.h"
 #include "services/store/kv/model/types.h"
 #include "services/store/kv/mvcc/versions.h"
@@ -34,6 +35,11 @@ ValueDependencies FindValueDependencies(const TxnRequest& txn);
 // Returns whether a comparison of values holds for a key that has `value`.
 bool HoldsForValue(const Compare& compare, absl::string_view value);
 
+// Returns true if one scan evaluates both comparisons, provided that they are adjacent.
+inline bool SharesScan(const Compare& a, const Compare& b) {
+  return !a.range_end.empty() && a.key == b.key && a.range_end == b.range_end;
+}
+
 // Used for one transaction, including its nested transactions.
 class CompareEvaluator {
  public:
@@ -48,10 +54,12 @@ class CompareEvaluator {
   // Makes Evaluate() use an older state instead of the newest.
   void set_read_bound(ReadBound bound) { read_bound_ = bound; }
 
-  // Returns whether `compare` holds. The result is invalid if the budget is exceeded.
-  absl::StatusOr<bool> Evaluate(const Compare& compare);
+  // Returns whether all of `compares` hold. The result is invalid if the budget is exceeded.
+  absl::StatusOr<bool> Evaluate(absl::Span<const Compare> compares);
 
  private:
+  // Evaluates comparisons of the same keys.
+  absl::StatusOr<bool> Scan(absl::Span<const Compare> compares);
   absl::StatusOr<bool> HoldsForKey(const Compare& compare, absl::string_view key, Version version,
                                    ValueReader& values);
   // Returns true if the value of `version`, which was written after the checks, is unreadable here

@@ -75,6 +75,17 @@ func comparingTxn(d dataset) attack {
 		Success: []*pb.RequestOp{putOp(&pb.PutRequest{Key: []byte("/written")})}}, d)
 }
 
+// comparingRanges compares the versions of overlapping ranges, each of which needs its own scan.
+func comparingRanges(d dataset) attack {
+	key, end := d.bounds()
+	txn := &pb.TxnRequest{Success: []*pb.RequestOp{putOp(&pb.PutRequest{Key: []byte("/written")})}}
+	for i := range maxTxnOps {
+		txn.Compare = append(txn.Compare, &pb.Compare{
+			Key: key, RangeEnd: slices.Concat(end, []byte{byte(i)}), Result: pb.Compare_GREATER})
+	}
+	return repeat(txn, d)
+}
+
 // nestedPuts returns a transaction whose branches have the given numbers of operations.
 func nestedPuts(key string, widths ...int) *pb.RequestOp {
 	if len(widths) == 0 {
@@ -250,6 +261,7 @@ func floods() (all []flood) {
 	add("Txn-write-scan", many, scanningTxn(manyKeys, 1, true))
 	add("Txn-write-scans", many, scanningTxn(manyKeys, maxTxnOps-1, true))
 	add("Txn-compare-many", many, comparingTxn(manyKeys))
+	add("Txn-compare-ranges", many, comparingRanges(manyKeys))
 	add("Txn-compare-large", many, comparingTxn(largeValues))
 	add("Txn-nested", few, repeat(nestedPuts("/", 2, 62, 64).GetRequestTxn()))
 	add("Txn-tombstones", few, deleteDeletedKeys)

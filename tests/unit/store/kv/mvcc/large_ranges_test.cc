@@ -152,10 +152,12 @@ TEST_F(LargeRangesTest, LimitsKeysScannedPerCommand) {
       .key = "k/", .range_end = "k0", .min_mod_revision = 1'000'000};
   EXPECT_TRUE(store_.Apply(TxnRequest{.success = {range_without_matches}}).has_deferred_reads);
   const Compare passing_compare{.result = CompareResult::kGreater, .key = "k/", .range_end = "k0"};
-  TxnRequest txn{.compare = {100, passing_compare}, .success = {PutRequest{.key = "a"}}};
+  TxnRequest txn{.compare = {128, passing_compare}, .success = {PutRequest{.key = "a"}}};
+  EXPECT_EQ(store_.Apply(txn).error, Error::kNone) << "the comparisons share one scan";
+  for (size_t i = 0; i < 20; ++i) txn.compare[i].range_end += std::to_string(i);
   EXPECT_EQ(store_.Apply(txn).error, Error::kNone);
   const Revision revision_before = store_.revision();
-  txn.compare.resize(110, passing_compare);
+  for (size_t i = 20; i < 27; ++i) txn.compare[i].range_end += std::to_string(i);
   EXPECT_EQ(store_.Apply(txn).error, Error::kAllowanceExceeded);
   EXPECT_EQ(store_.revision(), revision_before);
   EXPECT_EQ(store_.machine().View()->Txn({.compare = txn.compare}).error, Error::kNone)

@@ -82,6 +82,23 @@ TEST_F(ComparesTest, ChargesOnlyForValuesThatWereNotChecked) {
   expect_cost(kScanCost + 101, checks);
 }
 
+TEST_F(ComparesTest, SharedScanEvaluatesEveryComparison) {
+  const Compare is_new{.result = CompareResult::kLess, .key = "a", .range_end = "z", .number = 2};
+  const Compare has_value{
+      .target = CompareTarget::kValue, .key = "a", .range_end = "z", .value = "v"};
+  const TxnRequest txn{.compare = {is_new, has_value}};
+  EXPECT_EQ(Run(store_, {.compare = {is_new, is_new}}, 0), "1");
+  EXPECT_EQ(Run(store_, txn, 0), "0") << "an empty range has no value";
+  store_.Put("a", "v");
+  store_.Put("b", "v");
+  EXPECT_EQ(Run(store_, txn, 2 * 128 + 1, Check(txn)), "exceeded");
+  EXPECT_EQ(Run(store_, txn, 2 * 128 + 2, Check(txn)), "1");
+  store_.Put("c", "other");
+  EXPECT_EQ(Run(store_, txn, 0), "0");
+  store_.Put("c", "v");
+  EXPECT_EQ(Run(store_, txn, 0), "0");
+}
+
 TEST_F(ComparesTest, ChargesForLongKeys) {
   const std::string key(1024, 'k');
   store_.Put(key, "");
