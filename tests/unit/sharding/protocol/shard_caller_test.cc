@@ -6,6 +6,7 @@
 #include <deque>
 
 #include "services/sharding/protocol/call_batcher.h"
+#include "services/sharding/protocol/shard_admin.h"
 #include "tests/support/manual_clock.h"
 #include "tests/support/manual_workers.h"
 #include "tests/support/null_telemetry.h"
@@ -62,6 +63,22 @@ TEST_F(ShardCallerTest, HedgesAroundASilentMemberAndThenAvoidsIt) {
   EXPECT_THAT(results_, ::testing::ElementsAre(absl::OkStatus()));
   StartCall();
   EXPECT_EQ(attempts_.back().url, "b");
+}
+
+TEST_F(ShardCallerTest, RootRejectsShardOfRelease1) {
+  ShardSyncer syncer(&local_, &caller_);
+  ShardAdmin admin(&local_, &caller_, &syncer);
+  shardpb::AddShardRequest request;
+  request.set_name("s1");
+  request.add_endpoints("http://a:2379");
+  admin.AddShard(request, local_.Now() + absl::Seconds(5),
+                 [this](const auto& map) { results_.push_back(map.status()); });
+  shardpb::Response response;
+  response.mutable_identity()->set_uuid(ClusterUuid(2, 2).ToString());
+  attempts_.at(0).respond(response);
+  RunFor();
+  ASSERT_EQ(results_.size(), 1);
+  EXPECT_THAT(results_[0].ToString(), ::testing::HasSubstr("same major release"));
 }
 
 TEST_F(ShardCallerTest, RequestsAPageFromOneMemberAtATime) {
