@@ -14,6 +14,9 @@
 
 namespace synod::sharding {
 
+// Changes only if the shards of two releases cannot work together.
+inline constexpr uint32_t kShardProtocolVersion = 1;
+
 // Returns the secret that the root shares with the cluster `uuid`. A shard cannot derive the secret
 // that belongs to another shard.
 std::string DeriveShardSecret(absl::string_view root_secret, absl::string_view uuid);

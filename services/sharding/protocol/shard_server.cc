@@ -160,6 +160,7 @@ absl::StatusOr<shardpb::Response> ShardServer::Identify(bool lists_urls) const {
   shardpb::Response response;
   shardpb::Identity& identity = *response.mutable_identity();
   identity.set_uuid(node.cluster_uuid.ToString());
+  identity.set_protocol_version(kShardProtocolVersion);
   if (!lists_urls) return response;
   for (const std::string& url : ShardUrlsOf(node.members)) identity.add_client_urls(url);
   return response;
