@@ -106,6 +106,10 @@ void ShardAdmin::Identify(shardpb::Shard shard, MonotonicTime deadline, MapCallb
           "synod: the endpoints must be the client URLs of nodes that support "
           "sharding, not those of a balancer or etcd"));
     }
+    if (response->identity().protocol_version() != kShardProtocolVersion) {
+      return done(absl::FailedPreconditionError(
+          "synod: the new shard must run the same major release as the root"));
+    }
     shard.set_uuid(response->identity().uuid());
     shardpb::ShardMap map = CurrentMap();
     // A known shard only gets new endpoints. For any other, check the rules before it joins.
