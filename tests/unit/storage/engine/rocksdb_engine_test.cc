@@ -145,6 +145,22 @@ TEST_F(RocksdbEngineTest, FailsWhenPathIsNotDirectory) {
   EXPECT_THAT(std::string(status.message()), HasSubstr(Options().dir));
 }
 
+// Recovery skips the keys for which the engine reports DataLoss, and fails on any other error.
+TEST_F(RocksdbEngineTest, ReadOfDeletedTableReturnsDataLoss) {
+  auto engine = OpenRocksdbEngine(Options()).value();
+  const auto batch = engine->NewBatch();
+  batch->Put(Column::kCurrent, "key", "value");
+  ASSERT_TRUE(engine->Write(*batch).ok() && engine->Flush().ok());
+  engine.reset();
+  for (const auto& entry : std::filesystem::directory_iterator(Options().dir)) {
+    if (entry.path().extension() == ".sst") std::filesystem::remove(entry.path());
+  }
+  engine = OpenRocksdbEngine({.dir = Options().dir, .is_salvaging = true}).value();
+  std::string value;
+  EXPECT_EQ(engine->Get(Column::kCurrent, "key", &value).status().code(),
+            absl::StatusCode::kDataLoss);
+}
+
 TEST_F(RocksdbEngineTest, CorruptionReturnsDataLoss) {
   {
     const auto engine = OpenRocksdbEngine(Options()).value();
