@@ -41,7 +41,7 @@ absl::Status FromRocksdbRead(const rocksdb::Status& status, absl::string_view op
   absl::Status converted = FromRocksdb(status, operation);
   const bool is_eio =
       status.IsIOError() && absl::StrContains(status.ToString(), std::strerror(EIO));
-  return is_eio ? absl::DataLossError(converted.message()) : converted;
+  return is_eio || status.IsPathNotFound() ? absl::DataLossError(converted.message()) : converted;
 }
 
 absl::Status FromRocksdbOpen(const rocksdb::Status& status, absl::string_view dir) {

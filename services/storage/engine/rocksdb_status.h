@@ -13,9 +13,9 @@ namespace synod::storage {
 // disk to ResourceExhausted, and any other I/O error to Internal.
 absl::Status FromRocksdb(const rocksdb::Status& status, absl::string_view operation);
 
-// Like FromRocksdb(), but also maps EIO to DataLoss, because data that cannot be read is
-// effectively lost. Other I/O errors (too many open files, out of memory) may be transient and must
-// not cause data to be discarded.
+// Like FromRocksdb(), but also maps EIO and a missing file to DataLoss, because data that cannot be
+// read is effectively lost. Other I/O errors (too many open files, out of memory) may be transient
+// and must not cause data to be discarded.
 absl::Status FromRocksdbRead(const rocksdb::Status& status, absl::string_view operation);
 
 // Like FromRocksdb(), but for opening the database in `dir`. Returns FailedPrecondition if the
