@@ -1,5 +1,6 @@
 synod_binary(bench-plot SOURCES report/plot_main.cc DEPS synod::bench nlohmann_json::nlohmann_json)
-synod_binary(watch-bench SOURCES micro/watch.cc DEPS synod::bench synod::stubs absl::synchronization)
+synod_binary(watch-bench SOURCES micro/watch.cc DEPS synod::bench synod::stubs
+  absl::synchronization)
 synod_command_test(fault_checks_test
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/faults/test.sh LABELS clients TIMEOUT 900)
 

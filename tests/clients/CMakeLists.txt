@@ -12,7 +12,8 @@ target_link_libraries(synod_interop_proto PUBLIC protobuf::libprotobuf)
 
 synod_test_library(clients_support
   SOURCES support/api_server.cc support/clients.cc
-    support/etcd_clusters.cc support/interop_servers.cc support/interop_service.cc support/random_commands.cc
+    support/etcd_clusters.cc support/interop_servers.cc support/interop_service.cc
+    support/random_commands.cc
   DEPS synod::e2e_support synod::common synod_interop_proto)
 
 # synod_clients_test(NAME LABEL [options of synod_test ...])

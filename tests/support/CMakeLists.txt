@@ -1,7 +1,8 @@
 # Utilities for tests that run real processes. The cluster fixtures are in tests/e2e, because they
 # depend on the generated protobuf code.
 synod_test_library(test_support
-  SOURCES await.cc process/delay_proxy.cc process/http_get.cc process/process.cc process/temp_dir.cc process/tcp_ports.cc
+  SOURCES await.cc process/delay_proxy.cc process/http_get.cc process/process.cc process/temp_dir.cc
+    process/tcp_ports.cc
   DEPS synod::common)
 # In-memory storage engine for the simulator and the state machine tests.
 synod_library(memory_engine

@@ -1,4 +1,5 @@
-# Continuous backups, object storage and the encryption of backups. Only synodctl links this library.
+# Continuous backups, object storage and the encryption of backups. Only synodctl links this
+# library.
 synod_library(archive PROFILE light
   SOURCES
     curl_transfer.cc directory_store.cc envelope.cc keys.cc object_store.cc s3_config.cc

@@ -1,4 +1,5 @@
-synod_test_library(robustness_checks SOURCES checks.cc DEPS absl::time PRIVATE_DEPS synod::sim_cluster)
+synod_test_library(robustness_checks SOURCES checks.cc DEPS absl::time PRIVATE_DEPS
+  synod::sim_cluster)
 synod_test(robustness_checks_test
   SOURCES checks_test.cc DEPS synod::robustness_checks LABELS integration)
 

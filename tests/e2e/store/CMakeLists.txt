@@ -6,7 +6,8 @@ synod_e2e_test(restricted_user_test)
 synod_e2e_test(undo_command_test FAST *.ReviewedPlan* *.NeitherReleasesNorRevivesLocks)
 synod_e2e_test(top_by_test FAST *.ShardReportsUser*)
 synod_e2e_test(changes_test DEPS synod::etcd_snapshot)
-synod_e2e_test(archive_faults_test DEPS synod::archive synod::etcd_snapshot LOAD core LABELS clients)
+synod_e2e_test(archive_faults_test DEPS synod::archive synod::etcd_snapshot LOAD core LABELS
+  clients)
 synod_e2e_test(encrypted_snapshot_test FAST *.RestoresOnlyIntactFile*)
 synod_e2e_test(s3_test DEPS synod::archive LABELS clients)
 synod_e2e_test(backup_commands_test DEPS synod::etcd_snapshot

@@ -27,5 +27,6 @@ synod_test(node_leases_test SOURCES leases_test.cc
   DEPS synod::node synod::stubs synod::test_support
   LABELS integration full LOAD light)
 synod_test(node_restore_test SOURCES restore_test.cc
-  DEPS synod::etcd_snapshot synod::recovery synod::memory_engine synod::node synod::stubs synod::test_support
+  DEPS synod::etcd_snapshot synod::recovery synod::memory_engine synod::node synod::stubs
+    synod::test_support
   LABELS integration LOAD light FAST *.RestoredClusterServes*)

@@ -30,5 +30,6 @@ synod_test(storage_damage_test
 
 synod_test(storage_snapshot_test
   SOURCES snapshot/snapshot_test.cc snapshot/snapshot_engine_test.cc
-  DEPS synod::fault_env synod::storage synod::memory_engine synod::rocksdb_engine synod::test_support
+  DEPS synod::fault_env synod::storage synod::memory_engine synod::rocksdb_engine
+    synod::test_support
     PkgConfig::xxhash)

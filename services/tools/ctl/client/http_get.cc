@@ -22,8 +22,8 @@ std::string ExplainHttpFailure(CURL* curl, const archive::CurlTransfer::Result& 
                                bool uses_tls) {
   long os_error = 0;
   switch (result.code) {
-    case CURLE_COULDNT_CONNECT:  // libcurl's message omits the reason, such as "connection
-                                 // refused".
+    case CURLE_COULDNT_CONNECT:
+      // libcurl's message omits the reason, such as "connection refused".
       curl_easy_getinfo(curl, CURLINFO_OS_ERRNO, &os_error);
       if (os_error == 0) return result.error;
       return absl::AsciiStrToLower(std::strerror(static_cast<int>(os_error)));

@@ -19,7 +19,8 @@ synod_test(kv_test
     LargeRangesTest.* Seeds/ReferenceModelTest.*)
 
 synod_test(kv_concurrent_test
-  SOURCES concurrent_reads_test.cc DEPS synod::kv synod::memory_engine synod::reference_model Threads::Threads)
+  SOURCES concurrent_reads_test.cc DEPS synod::kv synod::memory_engine synod::reference_model
+    Threads::Threads)
 
 synod_test(kv_shard_test
   SOURCES
