@@ -86,10 +86,11 @@ func Await(what string, timeout, interval time.Duration, attempt func() error) e
 
 var portsTried atomic.Int64
 
-// FreeAddress avoids the ephemeral ports, which an outgoing connection could take at any time.
+// FreeAddress avoids the ephemeral ports, which an outgoing connection could take at any time, and
+// the ports from 15000 on, which the C++ and Python tests reserve.
 func FreeAddress() string {
 	for {
-		port := 10_000 + (int64(os.Getpid())*100+portsTried.Add(1))%20_000
+		port := 10_000 + (int64(os.Getpid())*100+portsTried.Add(1))%5_000
 		address := fmt.Sprint("127.0.0.1:", port)
 		// A listener as a probe would stay open in a child process that is being started.
 		conn, err := net.Dial("tcp", address)
