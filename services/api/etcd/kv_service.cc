@@ -230,6 +230,20 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
         !sharded_calls().PlaceRange(*this, view, request_, revision, gatherer_))
       return;
     if (range_.revision <= 0 && revision < view.revision()) range_.revision = revision;
+    auto chunk = ReadChunk(view, is_first_chunk);
+    if (chunk.error != kv::Error::kNone) return reader().FailOrRestart(chunk.error);
+    if (is_first_chunk) {
+      FillHeader(revision, &header_);
+      AnnounceOrigin(header_);
+      total_key_count_ = chunk.response.count;
+      if (range_.revision <= 0) range_.revision = revision;
+      range_.skip_count = true;
+    }
+    RespondWith(std::move(chunk.response));
+  }
+
+  // Reads fewer keys if the chunk would be too large.
+  kv::ReadResult<kv::RangeResponse> ReadChunk(const kv::ReadView& view, bool is_first_chunk) {
     auto chunk = view.Range(range_, ChunkLimits());
     while (chunk.error == kv::Error::kResponseTooLarge && range_.limit > 1) {
       range_.limit /= 2;
@@ -243,20 +257,17 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
       chunk.response = {};
       chunk = view.Range(sorted, reader().limits());
     }
-    if (chunk.error != kv::Error::kNone) return reader().FailOrRestart(chunk.error);
-    if (is_first_chunk) {
-      FillHeader(revision, &header_);
-      AnnounceOrigin(header_);
-      total_key_count_ = chunk.response.count;
-      if (range_.revision <= 0) range_.revision = revision;
-      range_.skip_count = true;
-    }
-    const bool has_more = chunk.response.more;
-    const auto key_count = static_cast<int64_t>(chunk.response.kvs.size());
-    std::string next_key = has_more ? chunk.response.kvs.back().key + '\0' : "";
+    return chunk;
+  }
+
+  // Sends `chunk`, and either completes the call or prepares the request for the next chunk.
+  void RespondWith(kv::RangeResponse chunk) {
+    const bool has_more = chunk.more;
+    const auto key_count = static_cast<int64_t>(chunk.kvs.size());
+    std::string next_key = has_more ? chunk.kvs.back().key + '\0' : "";
     const bool is_last_chunk = !has_more || key_count == remaining_keys_;
     pb::RangeResponse& response = *response_.mutable_range_response();
-    ToProto(std::move(chunk.response), response);
+    ToProto(std::move(chunk), response);
     response.set_more(is_last_chunk && has_more);
     response.set_count(is_last_chunk ? total_key_count_ : 0);
     if (is_last_chunk) *response.mutable_header() = header_;
@@ -314,7 +325,7 @@ class MutationCall : public KvCall<Request, Response> {
     });
   }
 
-  bool is_applied() const { return !reads_.empty(); }
+  bool has_deferred_reads() const { return !reads_.empty(); }
 
   void Read(const kv::ReadView&) override {
     const std::shared_ptr<const kv::ReadView> view = this->pinned_view();
@@ -334,7 +345,7 @@ class MutationCall : public KvCall<Request, Response> {
     if (outcome != AuditOutcome::kFailure) AuditOnce({.outcome = outcome, .status = status});
     // Once the write is applied, report a dropped response, because the error of a read would tell
     // the client that the write was rejected.
-    if (!is_applied() || absl::IsUnavailable(status) || this->cancelled())
+    if (!has_deferred_reads() || absl::IsUnavailable(status) || this->cancelled())
       return Call::Fail(status);
     this->RecordLimit(Limit::kResponseDropped);
     Call::Fail(ResponseDroppedError(status.message()));
@@ -407,7 +418,7 @@ class TxnCall final : public MutationCall<pb::TxnRequest, pb::TxnResponse> {
 
  private:
   void Read(const kv::ReadView& view) override {
-    if (is_applied()) return MutationCall::Read(view);
+    if (has_deferred_reads()) return MutationCall::Read(view);
     kv::ReadLimits limits = reader().limits();
     limits.max_response_bytes = kMinChargedResponseBytes;
     kv::Revision revision = ReadRevision(view);
@@ -421,7 +432,7 @@ class TxnCall final : public MutationCall<pb::TxnRequest, pb::TxnResponse> {
     ReplyWithReads(std::exchange(response_, {}), reads, reader().view(), revision);
   }
   kv::RequiredAccess RequiredAccess() const override {
-    return is_applied() ? MutationCall::RequiredAccess() : kv::RequiredAccessFor(txn_);
+    return has_deferred_reads() ? MutationCall::RequiredAccess() : kv::RequiredAccessFor(txn_);
   }
   absl::Status TooManyFieldsError() const override { return ToStatus(kv::Error::kTooManyOps); }
 
