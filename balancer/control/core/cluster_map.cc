@@ -169,7 +169,8 @@ void ClusterMap::InferMembers(const ObservedBackends& observed) {
   // A member that is replaying its log reports old configurations. Do not let an old configuration
   // shrink the member list.
   if (newest_view->configuration_version < max_restricted_version_) {
-    return members_.resize(std::max(members_.size(), previous_member_count));
+    members_.resize(std::max(members_.size(), previous_member_count));
+    return;
   }
   max_restricted_version_ = newest_view->configuration_version;
   // A removed member shuts down and cannot report its removal. Once `member_count` members have
@@ -179,6 +180,7 @@ void ClusterMap::InferMembers(const ObservedBackends& observed) {
     std::erase_if(members_,
                   [&](const Member& member) { return !responding_ids.contains(member.id); });
   }
+  // Add a placeholder without an ID for each unknown member, so that the quorum has the right size.
   if (members_.size() < member_count) members_.resize(member_count);
 }
 

@@ -105,6 +105,7 @@ absl::StatusOr<std::vector<RecordDescriptor>> Segment::WriteBatch(
 
 absl::StatusOr<BatchHeader> Segment::WriteRecords(uint64_t sequence,
                                                   absl::Span<const LogRecord> records) {
+  // Try direct I/O once. The writer is null if the file system does not support it.
   if (!direct_writer_.has_value()) direct_writer_ = records_file_->NewDirectWriter(end_offset_);
   if (*direct_writer_ == nullptr) {
     EncodedBatch batch = EncodeBatch(identity_, end_offset_, sequence, records);
@@ -204,7 +205,8 @@ absl::StatusOr<uint64_t> Segment::Verify(Env* env, uint64_t& ordinal) const {
 absl::StatusOr<BatchHeader> Segment::VerifyBatch(BufferedReader& records,
                                                  BufferedReader& identifiers,
                                                  uint64_t ordinal) const {
-  // The identifiers give the extent of the batch.
+  // The identifiers give the extent of the batch. The first one also gives the number of records,
+  // because the first value follows one descriptor per record.
   uint64_t start = 0;
   uint64_t end = 0;
   for (uint64_t i = 0, count = 1; i < count; ++i) {

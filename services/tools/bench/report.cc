@@ -144,8 +144,9 @@ Plot LatencyPlot(const LoadResult& result) {
 
 std::vector<std::pair<double, double>> LatencyCurve(const Histogram& latency) {
   std::vector<std::pair<double, double>> curve;
+  constexpr double kPointsPerDecade = 8;
   for (int i = 0;; ++i) {
-    const double tail_fraction = std::pow(10, -i / 8.0);  // Fraction of samples above this point.
+    const double tail_fraction = std::pow(10, -i / kPointsPerDecade);
     if (tail_fraction * static_cast<double>(latency.count()) < 1) return curve;
     curve.emplace_back(1 - tail_fraction, Milliseconds(latency.Percentile(1 - tail_fraction)));
   }
