@@ -87,8 +87,8 @@ function(synod_schedule_test bug rule seed)
     PROPERTIES PASS_REGULAR_EXPRESSION "FAILED: (node [0-9]+: )?${rule}: ")
 endfunction()
 synod_schedule_test(durable-early L3 12)
-synod_schedule_test(lowest-vote-wins O1 860)
-synod_schedule_test(reuse-ballot O6 7)
+synod_schedule_test(lowest-vote-wins O1 73)
+synod_schedule_test(reuse-ballot O6 48)
 synod_schedule_test(truncate-after-swap S1 3)
 
 # Regression test: a delayed cluster view must not make a balancer treat a dead node as alive.
