@@ -97,7 +97,7 @@ void WriteQueue::Write::RaiseAllowance() {
 
 bool WriteQueue::TryStart(Write& write, MonotonicTime now) {
   if (reserved_time_ >= kTotalWindow || !run_queue_.empty()) return false;
-  if (write.is_unbounded && (is_unbounded_in_flight_ || !unbounded_run_queue_.empty()))
+  if (write.is_unbounded && (now < next_unbounded_time_ || !unbounded_run_queue_.empty()))
     return false;
   Account& account = AccountOf(write.client, write.is_unbounded);
   if (!account.waiters.empty() || !account.HasRoom(now)) return false;
@@ -120,7 +120,7 @@ void WriteQueue::Start(Account& account, Write& write, MonotonicTime now) {
       AllowanceFor(reserved_time_ == absl::ZeroDuration() ? kWindow : write.reserved_time);
   account.reserved_time += write.reserved_time;
   reserved_time_ += write.reserved_time;
-  if (write.is_unbounded) is_unbounded_in_flight_ = true;
+  if (write.is_unbounded) next_unbounded_time_ = MonotonicTime::InfiniteFuture();
 }
 
 bool WriteQueue::Add(Waiter waiter, MonotonicTime now) {
@@ -138,15 +138,16 @@ void WriteQueue::Schedule(Account& account, MonotonicTime now) {
   (next.is_unbounded ? unbounded_run_queue_ : run_queue_).Push(next.client, &account);
 }
 
-WriteQueue::Account* WriteQueue::PopNextAccount() {
+WriteQueue::Account* WriteQueue::PopNextAccount(MonotonicTime now) {
   if (reserved_time_ >= kTotalWindow) return nullptr;
-  if (!is_unbounded_in_flight_ && !unbounded_run_queue_.empty()) return unbounded_run_queue_.Pop();
+  if (now >= next_unbounded_time_ && !unbounded_run_queue_.empty())
+    return unbounded_run_queue_.Pop();
   return run_queue_.empty() ? nullptr : run_queue_.Pop();
 }
 
 std::vector<WriteQueue::Waiter> WriteQueue::TakeReady(MonotonicTime now) {
   std::vector<Waiter> ready;
-  while (Account* const next = PopNextAccount()) {
+  while (Account* const next = PopNextAccount(now)) {
     Account& account = *next;
     account.is_scheduled = false;
     // The waiters may have expired, or the client may have been paused.
@@ -164,7 +165,7 @@ void WriteQueue::Finish(const Write& write, const kv::Result& result, MonotonicT
   Account& account = AccountOf(write.client, write.is_unbounded);
   account.reserved_time -= write.reserved_time;
   reserved_time_ -= write.reserved_time;
-  if (write.is_unbounded) is_unbounded_in_flight_ = false;
+  if (write.is_unbounded) next_unbounded_time_ = now;
   account.paused_until = std::max(account.paused_until, now - kMaxBurstCredit);
   if (result.apply_time > absl::ZeroDuration()) {
     const std::pair writers(write.client.groups().back(), result.remote_commands);
@@ -176,6 +177,8 @@ void WriteQueue::Finish(const Write& write, const kv::Result& result, MonotonicT
                    kMaxChargeFactor * absl::ToInt64Nanoseconds(write.reserved_time));
       account.paused_until = std::min(
           account.paused_until + absl::Nanoseconds(kPauseFactor * charge), now + kMaxClientPause);
+      if (write.is_unbounded)
+        next_unbounded_time_ = now + (absl::Nanoseconds(kPauseFactor * charge) - kMaxBurstCredit);
     }
     const absl::Duration needed_time = result.error == kv::Error::kAllowanceExceeded
                                            ? kAllowanceGrowthFactor * write.reserved_time

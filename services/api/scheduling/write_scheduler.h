@@ -33,10 +33,11 @@ namespace synod::api {
 //   3. A write whose work is unbounded reserves a whole second window of its client. It can take
 //      much longer than that, so only one such write is in flight, however many clients there are.
 //   4. While others are writing too, a client is paused so that it uses at most a third of the
-//      time. Otherwise a slightly slower member would fall behind, and so would its reads.
+//      time. Otherwise a slightly slower member would fall behind, and so would its reads. The
+//      pause after a long unbounded write applies to the unbounded writes of all clients.
 //
-// Without authentication, a client can evade the pause by opening more connections, but it gains no
-// advantage over other hosts.
+// Without authentication, a client can evade its own pause by opening more connections, but it
+// gains no advantage over other hosts.
 //
 // Thread safety: not thread-safe. WriteScheduler does the locking and supplies the current time.
 class WriteQueue {
@@ -107,13 +108,14 @@ class WriteQueue {
   }
   void Start(Account& account, Write& write, MonotonicTime now);
   void Schedule(Account& account, MonotonicTime now);
-  Account* PopNextAccount();  // Returns null if no write may start.
+  Account* PopNextAccount(MonotonicTime now);  // Returns null if no write may start.
 
   FairShare queue_slots_;
   absl::node_hash_map<std::pair<uint64_t, bool>, Account> accounts_;
   FairQueue<Account*> run_queue_;
   FairQueue<Account*> unbounded_run_queue_;
-  bool is_unbounded_in_flight_ = false;
+  // When the next unbounded write may start. Infinite while one is in flight.
+  MonotonicTime next_unbounded_time_ = MonotonicTime::InfinitePast();
   absl::Duration reserved_time_;
   // The client and Result::remote_commands of the last write. A change indicates competition.
   std::optional<std::pair<uint64_t, int64_t>> last_writers_;

@@ -72,7 +72,12 @@ TEST_F(WriteQueueTest, RunsOneUnboundedWriteAtATimeAcrossClients) {
   EXPECT_THAT(queue_.TakeReady(now_), SizeIs(0));
   EXPECT_THAT(FillWindow({.client = {2}}), SizeIs(1600)) << "other writes do not wait";
   Finish(first, absl::Seconds(1));
-  EXPECT_THAT(queue_.TakeReady(now_), SizeIs(1));
+  const auto second = queue_.TakeReady(now_);
+  ASSERT_THAT(second, SizeIs(1));
+
+  Finish({second[0].write}, absl::Milliseconds(200));
+  EXPECT_THAT(queue_.TakeReady(now_ + absl::Milliseconds(500)), SizeIs(0)) << "all clients pause";
+  EXPECT_THAT(queue_.TakeReady(now_ + absl::Milliseconds(600)), SizeIs(1));
 }
 
 TEST_F(WriteQueueTest, RaisesAllowanceToWindowBeforeWriteBecomesUnbounded) {
