@@ -97,6 +97,8 @@ func (c *cluster) start() {
 		m.PeerURL = "http://" + c.distant(m.PeerAddress, c.peerDelay)
 	}
 	check(c.StartMembers())
+	// A member updates its gauges once per tick, so they can lag behind its health.
+	await("the leader's gauge", func() { c.endpoint("leader", "") })
 	if c.auth {
 		c.enableAuthentication()
 	}
