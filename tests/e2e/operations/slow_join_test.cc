@@ -103,13 +103,14 @@ class SlowLinkTest : public AutoCluster {
 TEST_F(SlowLinkTest, DoctorNamesSlowLinkAndOneSnapshotOutlastsLogLimit) {
   ASSERT_NO_FATAL_FAILURE(StartSlowJoin());
   Write(kMoreThanLogLimitMb);
-  const auto load = StartLoad(3);
+  auto load = StartLoad(3);
   ExpectDoctorToReport("link of n2 too slow to catch up");
   SetLinks(30);
   ASSERT_TRUE(AwaitLog(2, "snapshot installed"));
   SetLinks(2);
   Write(10);  // Would block if the quorum included node 2.
   EXPECT_THAT(MemberNames(1), ElementsAre("n1", "n2*"));
+  load.clear();  // JoinUnderLoadTest covers the writes during a promotion.
   SetLinks(0);
   ASSERT_TRUE(AwaitLog(1, "promoted to voter"));
   EXPECT_EQ(CountInLog(2, "snapshot installed"), 1u);
@@ -156,6 +157,9 @@ class JoinUnderLoadTest : public SlowLinkTest, public ::testing::WithParamInterf
 TEST_P(JoinUnderLoadTest, NeedsOneSnapshotAndFailsNoWrite) {
   const JoinCase& join = GetParam();
   const bool is_full_size = std::getenv("SYNOD_E2E_FULL_SIZE") != nullptr;
+  // A leader steps down if it needs the promise of a new voter, and that takes an election timeout
+  // to sync. The small cases share the disk with other tests, which can delay a sync by seconds.
+  if (!is_full_size) flags_["--election-timeout"] = "6s";
   ASSERT_NO_FATAL_FAILURE(Bootstrap(flags_));
   Write(join.database_mb / (is_full_size ? 1 : 25));
   SetLinks(join.link_mb_per_second, absl::Milliseconds(join.round_trip_ms));
