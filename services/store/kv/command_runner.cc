@@ -108,6 +108,9 @@ absl::StatusOr<Result> CommandRunner::FinishMutation(const Mutation& mutation,
                                                      absl::StatusOr<T> response,
                                                      const RequestBudget& budget) {
   if (!response.ok()) return response.status();
+  SYNOD_CHECK((mutation.revision() > state_.revision) ==
+              (mutation.put_count() > 0 || mutation.delete_count() > 0))
+      << "a write must get a revision if and only if it changes a key";
   response_bytes_ = rules_.max_inline_result_bytes - budget.remaining_response_bytes();
   state_.revision = mutation.revision();
   Result result = MakeResult(*std::move(response));

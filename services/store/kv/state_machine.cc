@@ -282,6 +282,10 @@ class MvccStateMachine final : public StateMachine {
   // available.
   absl::Status Write(WriteSet& writes, State state) {
     SYNOD_CHECK(state.applied >= state_.applied && state.cluster_version >= state_.cluster_version);
+    SYNOD_CHECK(state.revision >= state_.revision) << "revision=" << state.revision;
+    SYNOD_CHECK(state.compact_revision >= state_.compact_revision &&
+                state.compact_revision <= state.revision)
+        << "compact_revision=" << state.compact_revision;
     if (state.compact_revision != state_.compact_revision) RetainView();
     ++state.batch_number;
     const bool buckets_changed = buckets_.has_changes();
@@ -342,6 +346,7 @@ class MvccStateMachine final : public StateMachine {
     std::erase_if(history_pins_, [](const auto& entry) { return entry.second.expired(); });
     const Revision first_kept = std::min(durable_compact_revision, min_viewed_compact_revision());
     if (first_kept < 0) return absl::OkStatus();
+    SYNOD_CHECK(first_kept <= state_.compact_revision) << "readable history would be dropped";
     dropped_revision_->store(std::max(dropped_revision_->load(), first_kept - 1));
     // Repeat the drop even if the compaction revision is unchanged. An earlier call may have
     // skipped files that the engine was rewriting at the time.

@@ -4,6 +4,7 @@
 #include <optional>
 #include <utility>
 
+#include "common/base/check.h"
 #include "common/base/status_macros.h"
 #include "services/store/kv/mvcc/versions.h"
 
@@ -288,6 +289,8 @@ void Buckets::DeleteLeaseKeys(LeaseGrantId grant, absl::Span<const std::string> 
 void Buckets::AddDeletion(Location location, const Deletion& deletion) {
   Bucket bucket = At(location);
   Deletions deletions = bucket.deletions == nullptr ? Deletions() : *bucket.deletions;
+  SYNOD_CHECK(deletions.empty() || deletions.back().position <= deletion.position)
+      << "FindDeletionPosition() needs sorted deletions; revision=" << deletion.position.revision;
   deletions.push_back(deletion);
   bucket.deletions = std::make_shared<const Deletions>(std::move(deletions));
   bucket.live_keys -= deletion.key_count;

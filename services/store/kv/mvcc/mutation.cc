@@ -3,6 +3,7 @@
 #include <optional>
 #include <vector>
 
+#include "common/base/check.h"
 #include "common/base/status_macros.h"
 #include "services/store/kv/mvcc/format.h"
 #include "services/store/kv/mvcc/skip_path.h"
@@ -155,6 +156,7 @@ absl::StatusOr<int64_t> Mutation::DeleteRangeEdge(const Span& span, Position pos
 absl::Status Mutation::DeleteLeaseKeys(LeaseGrantId grant, absl::Span<const std::string> keys,
                                        absl::string_view upper) {
   if (keys.empty()) return absl::OkStatus();
+  SYNOD_CHECK(upper.empty() || keys.back() < upper) << "lease=" << grant.lease;
   const Position position = next_position();
   ++change_count_;
   if (!writes_.CanDeleteIndividually(keys.size() * kAssumedVersionBytes)) {
@@ -174,6 +176,9 @@ absl::Status Mutation::Delete(absl::string_view key, Position position) {
 
 absl::Status Mutation::Write(absl::string_view key, const NewestRecord* current,
                              const Version& new_version) {
+  const KeyOwnership* const ownership = writes_.ownership();
+  SYNOD_CHECK(ownership == nullptr || ownership->PartAt(key).access == KeyAccess::kWritable)
+      << "a command must not change a key that is frozen or belongs to another shard";
   HistoryRecord record{.kind = new_version.is_live() ? HistoryRecord::Kind::kPut
                                                      : HistoryRecord::Kind::kDelete};
   if (new_version.is_live()) record.written = WithoutCopyOfValue(new_version);

@@ -34,11 +34,6 @@ class Mutation {
   absl::Status DeleteLeaseKeys(LeaseGrantId grant, absl::Span<const std::string> keys,
                                absl::string_view upper);
 
-  // Makes `new_version` the newest version of `key`. `current` is the existing record, or null if
-  // there is none. Does not count as a change of this command.
-  absl::Status Write(absl::string_view key, const NewestRecord* current,
-                     const Version& new_version);
-
   const Versions& versions() const { return writes_; }
 
   // Returns the current revision, including this command's changes. Later operations of the command
@@ -68,6 +63,11 @@ class Mutation {
   // format.h).
   absl::StatusOr<int64_t> DeleteRangeEdge(const Span& span, Position position);
   absl::Status Delete(absl::string_view key, Position position);
+
+  // Makes `new_version` the newest version of `key`. `current` is the existing record, or null if
+  // there is none. Does not count as a change of this command.
+  absl::Status Write(absl::string_view key, const NewestRecord* current,
+                     const Version& new_version);
 
   Position next_position() const { return {bounds_.revision + 1, change_count_}; }
 

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "common/base/bytes.h"
+#include "common/base/check.h"
 #include "common/base/status_macros.h"
 
 namespace synod::kv {
@@ -240,6 +241,8 @@ absl::Status WriteSet::DeleteLeaseKeys(LeaseGrantId grant, absl::Span<const std:
 void WriteSet::AppendHistory(Position position, absl::string_view key,
                              const HistoryRecord& record) {
   history_.push_back({HistoryKey(position, key), EncodeHistory(record)});
+  SYNOD_CHECK(history_.size() == 1 || history_.rbegin()[1].key < history_.back().key)
+      << "GetHistory() needs sorted records; revision=" << position.revision;
   buffered_bytes_ += history_.back().key.size() + history_.back().bytes.size();
 }
 
