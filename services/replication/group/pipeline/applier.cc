@@ -206,6 +206,7 @@ bool Applier::UpdateConfigurations(const paxos::ChosenValue& chosen, Results& re
 
 // Advances the applied slot before notifying any waiter.
 void Applier::Publish(Slot applied, Results results) {
+  SYNOD_CHECK(applied >= this->applied()) << "reads would go back to slot " << applied.value();
   applied_.store(applied.value(), std::memory_order_release);
   deps_.host->OnApplied();
   deps_.pending->Resolve(std::move(results.completed));
@@ -351,6 +352,7 @@ void Applier::CheckDurableSlot(MonotonicTime now) {
       options_.quota_bytes > 0 && state->engine->SizeBytes() > options_.quota_bytes / 8 * 7;
   if (next_sweep_time_ == MonotonicTime::InfiniteFuture()) next_sweep_time_ = now;
   const Slot applied = state->machine->applied();
+  SYNOD_CHECK(durable_slot_ <= applied) << "slot " << durable_slot_.value();
   const Slot flushed = std::max(durable_slot_, flush_requested_slot_);
   const bool is_flush_requested = flushed < flush_through && flush_through <= applied;
   if (is_flush_requested || applied - flushed >= options_.flush_threshold_slots ||

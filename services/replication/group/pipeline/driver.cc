@@ -179,6 +179,9 @@ void Driver::ProcessReady(MonotonicTime now) {
 
 void Driver::ProcessStatus(MonotonicTime now) {
   const paxos::ReplicaStatus status = core_->status();
+  SYNOD_CHECK(status.promised >= last_status_.promised) << "a promise has been withdrawn";
+  SYNOD_CHECK(status.chosen_through >= last_status_.chosen_through)
+      << "slot " << status.chosen_through.value();
   const absl::Duration time_since_contact =
       status.ticks_since_quorum_contact * options_.ticks.tick();
   if (ticked_ || status.leader_ballot != last_status_.leader_ballot ||
