@@ -41,7 +41,8 @@ class ByteQueue {
     Reserve(bytes.size());
     buffer_.append(bytes.data(), bytes.size());
   }
-  // If the queue is empty, takes over the string's buffer instead of copying it.
+  // If the queue is empty, takes over the string's buffer instead of copying it. The whole capacity
+  // of that buffer then counts toward the peak size.
   void Append(std::string&& bytes) {
     if (!empty()) return Append(absl::string_view(bytes));
     buffer_ = std::move(bytes);

@@ -1,6 +1,6 @@
-// A non-blocking TCP socket with optional TLS. Callers read and write in the same way with or
-// without TLS. A process that uses TLS must ignore SIGPIPE, because OpenSSL does not send with
-// MSG_NOSIGNAL.
+// A non-blocking TCP or Unix domain socket with optional TLS. Callers read and write in the same
+// way with or without TLS. A process that uses TLS must ignore SIGPIPE, because OpenSSL does not
+// send with MSG_NOSIGNAL.
 //
 // Not thread-safe. Each Transport belongs to one event loop.
 #ifndef SYNOD_COMMON_NET_TRANSPORT_H_

@@ -8,8 +8,8 @@
 //   3. Applying a slot at or below applied() is a no-op, so replay after a crash is safe.
 //   4. A change of the cluster version is durable when Apply() returns.
 //
-// Thread safety: View(), Precheck(), and Hash() may be called from any thread. View() and
-// Precheck() never wait for Apply(). All other methods must be called from a single thread.
+// Thread safety: View(), Precheck(), Hash() and garbage_bytes() are thread-safe. View() and
+// Precheck() never wait for Apply(). All other methods require external synchronization.
 #ifndef SYNOD_SERVICES_STORE_KV_STATE_MACHINE_H_
 #define SYNOD_SERVICES_STORE_KV_STATE_MACHINE_H_
 
@@ -116,15 +116,15 @@ class StateMachine {
   virtual Error Precheck(const Request& request, const CommandHeader& header) const = 0;
 
   // Returns the last applied slot that would survive a crash. As a side effect, drops the history
-  // below the most recent durable compaction revision, unless a view needs it. Call periodically
-  // from the apply thread.
+  // below the most recent durable compaction revision, unless a view needs it. Call it
+  // periodically.
   virtual absl::StatusOr<Slot> DurableAppliedSlot() = 0;
 
   // Returns the lowest compaction revision of any view, as of the last DurableAppliedSlot().
   virtual Revision min_viewed_compact_revision() const = 0;
 
   // Garbage-collects one batch of the data that compaction has made unreachable. Returns true if
-  // there is more to collect. Call from the apply thread.
+  // there is more to collect.
   virtual absl::StatusOr<bool> Sweep() = 0;
 
   // Sweep() normally leaves garbage in files that hold mostly live values. SetDefragmenting(true)
@@ -133,7 +133,7 @@ class StateMachine {
   virtual void SetDefragmenting(bool enable) = 0;
   virtual bool is_defragmenting() const = 0;
 
-  // Returns the size of the garbage that the last pass of Sweep() left in place. Thread-safe.
+  // Returns the size of the garbage that the last pass of Sweep() left in place.
   virtual uint64_t garbage_bytes() const = 0;
 
   // Makes commands and future views use `handler`, which must outlive them. May be null.
