@@ -52,7 +52,8 @@ void ForwardedCall::Begin() {
     client_min_revision_ = std::string(text);
   RequireRevision();
   if (is_long_lived()) {
-    backend_call_->request_headers().Add(etcd::kLockLeaseKey, absl::StrCat(RandomNumber() >> 1 | 1),
+    const uint64_t lease = RandomNumber() >> 1 | 1;  // A lease ID is a positive int64.
+    backend_call_->request_headers().Add(etcd::kLockLeaseKey, absl::StrCat(lease),
                                          /*never_index=*/true);
   }
   StartClusterCall();

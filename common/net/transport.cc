@@ -24,6 +24,10 @@ namespace {
 
 constexpr char kClosedByPeer[] = "the peer closed the connection";
 
+// Limits on the input that is discarded before a close. A peer could otherwise keep sending.
+constexpr int kMaxDiscardingReads = 16;
+constexpr size_t kDiscardedBytesPerRead = 1 << 20;
+
 // Converts the return value of recv() or send() to an IoResult.
 IoResult ToIoResult(ssize_t n) {
   if (n >= 0) return {.bytes = static_cast<size_t>(n)};
@@ -67,7 +71,8 @@ Transport::~Transport() {
   // Discard unread input first. Otherwise close() sends a TCP reset, and the peer may lose the data
   // that was sent last.
   shutdown(fd_, SHUT_WR);
-  for (int i = 0; i < 16 && recv(fd_, nullptr, 1 << 20, MSG_TRUNC | MSG_DONTWAIT) > 0; ++i) {
+  for (int i = 0; i < kMaxDiscardingReads; ++i) {
+    if (recv(fd_, nullptr, kDiscardedBytesPerRead, MSG_TRUNC | MSG_DONTWAIT) <= 0) break;
   }
   close(fd_);
 }

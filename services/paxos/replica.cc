@@ -483,6 +483,7 @@ class ReplicaImpl final : public Replica {
   }
 
   const ReplicaOptions options_;
+  // Each user of random numbers adds its own offset to the seed, so that their numbers differ.
   const uint64_t boot_id_ = Random(options_.seed + 2).Next();  // Identifies this process run.
   uint64_t now_ = 0;                                           // In ticks.
   uint64_t slow_log_transfers_ = 0;
