@@ -445,13 +445,13 @@ bool Leader::MustAnnounceWatermark() const {
 }
 
 Heartbeat Leader::MakeHeartbeat(uint64_t read_round) const {
-  return Heartbeat{ballot(),
-                   log_.watermark(),
-                   read_round,
-                   log_.truncated_through(),
-                   IsRecoveryComplete(),
-                   is_sealed() ? log_.history().latest().chosen_at : Slot(),
-                   !accepts_commands()};
+  return {.ballot = ballot(),
+          .chosen_through = log_.watermark(),
+          .read_round = read_round,
+          .truncated_through = log_.truncated_through(),
+          .recovery_complete = IsRecoveryComplete(),
+          .sealed_slot = is_sealed() ? log_.history().latest().chosen_at : Slot(),
+          .transferring = !accepts_commands()};
 }
 
 void Leader::BroadcastHeartbeat(uint64_t read_round) {

@@ -46,9 +46,15 @@ class Follower {
     const uint64_t round = incarnations_.may_vote() ? heartbeat.read_round : 0;
     const uint64_t sync_ticks = std::max(outbox_.last_sync_ticks(), outbox_.PendingSyncTicks(now));
     outbox_.Send(heartbeat.ballot.node,
-                 HeartbeatReply{heartbeat.ballot, round, log_.watermark(), log_.durable_applied(),
-                                incarnations_.local_incarnation(), log_.durable_chosen(),
-                                log_.lost_through(), heartbeat.transferring, sync_ticks});
+                 HeartbeatReply{.ballot = heartbeat.ballot,
+                                .read_round = round,
+                                .chosen_through = log_.watermark(),
+                                .durable_applied = log_.durable_applied(),
+                                .incarnation = incarnations_.local_incarnation(),
+                                .durable_chosen = log_.durable_chosen(),
+                                .lost_through = log_.lost_through(),
+                                .forwarding_paused = heartbeat.transferring,
+                                .sync_ticks = sync_ticks});
   }
 
  private:

@@ -66,14 +66,7 @@ class MvccStateMachine final : public StateMachine {
         auth_enabled_(auth_->enabled()),
         shard_(std::move(metadata.shard)),
         configurations_(std::move(metadata.configurations)),
-        newest_state_{state.batch_number,
-                      frozen_buckets_,
-                      auth_,
-                      shard_,
-                      cache_,
-                      state.cluster_version,
-                      history_cache_,
-                      PinHistory(state.compact_revision)},
+        newest_state_(MakeMemoryState(state)),
         next_state_(newest_state_) {
     if (CompletedPurges() > 0) sweeper_->RequestCollection();  // A restart may have interrupted it.
   }
@@ -291,16 +284,7 @@ class MvccStateMachine final : public StateMachine {
     const bool buckets_changed = buckets_.has_changes();
     ASSIGN_OR_RETURN(const auto batch, writes.MakeBatch(state, options_.max_bucket_keys));
     if (buckets_changed) frozen_buckets_ = buckets_.Freeze();
-    const MemoryState next{state.batch_number,
-                           frozen_buckets_,
-                           auth_,
-                           shard_,
-                           cache_,
-                           state.cluster_version,
-                           history_cache_,
-                           PinHistory(state.compact_revision),
-                           stored_versions_.damage_handler(),
-                           retained_views_.empty() ? nullptr : retained_views_.back().view};
+    const MemoryState next = MakeMemoryState(state);
     {
       absl::MutexLock lock(&mutex_);
       next_state_ = next;
@@ -316,6 +300,20 @@ class MvccStateMachine final : public StateMachine {
     newest_state_ = next;
     old_view.swap(view_);
     return absl::OkStatus();
+  }
+
+  // Combines `state` with the current in-memory structures.
+  MemoryState MakeMemoryState(const State& state) {
+    return {.batch = state.batch_number,
+            .buckets = frozen_buckets_,
+            .auth = auth_,
+            .shard = shard_,
+            .cache = cache_,
+            .cluster_version = state.cluster_version,
+            .history_cache = history_cache_,
+            .history_pin = PinHistory(state.compact_revision),
+            .damage_handler = stored_versions_.damage_handler(),
+            .before_compaction = retained_views_.empty() ? nullptr : retained_views_.back().view};
   }
 
   // Keeps the last view before a compaction. See Options::compaction_grace.
