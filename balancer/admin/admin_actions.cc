@@ -37,11 +37,15 @@ AdminActions::Result AdminActions::AdoptCluster(const AdminCaller& caller, const
 AdminActions::Result AdminActions::SelectPools(const std::string& pool,
                                                const std::string& backend) const {
   std::vector<StateSource> pools = pools_();
+  if (!pool.empty()) {
+    ASSIGN_OR_RETURN(const StateSource named_pool, FindPool(pools, pool));
+    return std::vector{named_pool};
+  }
   // The shards inherit the policy of their root.
-  if (pool.empty() && backend.empty())
+  if (backend.empty())
     std::erase_if(pools, [](const StateSource& source) { return !source.view()->shard.empty(); });
-  if (pool.empty() && pools.size() == 1) return pools;
-  if (pool.empty() && !backend.empty()) {
+  if (pools.size() == 1) return pools;
+  if (!backend.empty()) {
     std::erase_if(pools, [&](const StateSource& source) {
       return std::ranges::count(BackendNames(*source.view()), backend) == 0;
     });
@@ -49,11 +53,9 @@ AdminActions::Result AdminActions::SelectPools(const std::string& pool,
     return absl::NotFoundError(
         absl::StrCat("no pool has the backend \"", backend, "\"; see synodctl lb status"));
   }
-  const absl::StatusOr<StateSource> found = FindPool(pools, pool.empty() ? kDefaultPool : pool);
-  if (found.ok()) return std::vector{*found};
-  return pool.empty()
-             ? absl::InvalidArgumentError("the balancer has several pools; select one with --pool")
-             : found.status();
+  const absl::StatusOr<StateSource> default_pool = FindPool(pools, kDefaultPool);
+  if (default_pool.ok()) return std::vector{*default_pool};
+  return absl::InvalidArgumentError("the balancer has several pools; select one with --pool");
 }
 
 AdminActions::Result AdminActions::Apply(const AdminCaller& caller, absl::string_view action,

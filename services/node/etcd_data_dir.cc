@@ -94,18 +94,19 @@ absl::Status CheckNotEtcdDataDir(const NodeOptions& options) {
   if (!IsEtcdDataDir(options.data_dir)) return CheckMigrationWasNotSkipped(options);
   const std::string& etcd_dir = options.data_dir;
   const std::string new_dir = std::filesystem::path(etcd_dir) / kMigrationSubdirectory;
-  const std::string problem =
+  std::string problem =
       absl::StrCat(etcd_dir, " is an etcd data directory, which Synod cannot open");
   if (HasEntry(new_dir, "log")) {
     return absl::FailedPreconditionError(
         absl::StrCat(problem, "; it has already been migrated, so set --data-dir=", new_dir));
   }
+  if (HasEntry(etcd_dir, "log")) {
+    absl::StrAppend(&problem,
+                    " (it also holds a Synod store without etcd's data; to keep that store "
+                    "instead, move member/ elsewhere)");
+  }
   return absl::FailedPreconditionError(absl::StrCat(
-      problem,
-      HasEntry(etcd_dir, "log") ? " (it also holds a Synod store without etcd's data; to keep that "
-                                  "store instead, move member/ elsewhere)"
-                                : "",
-      "; stop etcd, run this command, and start the node with --data-dir=", new_dir,
+      problem, "; stop etcd, run this command, and start the node with --data-dir=", new_dir,
       options.wal_dir.empty() ? "" : " and without --wal-dir", ":\n  ",
       MigrationCommand(options, etcd_dir, new_dir)));
 }
