@@ -15,6 +15,7 @@
 #include <utility>
 
 #include "absl/memory/memory.h"
+#include "common/base/escaping.h"
 #include "common/base/status_macros.h"
 #include "common/grpc/grpc_headers.h"
 #include "synod/balancer/v1/admin.grpc.pb.h"

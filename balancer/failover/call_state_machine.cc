@@ -7,6 +7,7 @@
 #include "balancer/failover/call_result.h"
 #include "balancer/failover/resumable_stream.h"
 #include "common/base/check.h"
+#include "common/base/escaping.h"
 #include "common/etcd/continuation.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/grpc_headers.h"

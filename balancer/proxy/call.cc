@@ -7,6 +7,7 @@
 #include "balancer/failover/call_result.h"
 #include "balancer/sharding/shard_key.h"
 #include "balancer/sharding/shard_router.h"
+#include "common/base/escaping.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/gateway/gateway_errors.h"
 #include "common/grpc/grpc_headers.h"

@@ -10,6 +10,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "balancer/proxy/worker.h"
+#include "common/base/escaping.h"
 #include "common/etcd/continuation.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/queue_entry.h"

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "balancer/failover/call_result.h"
+#include "common/base/escaping.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/grpc/message_reader.h"
 

@@ -7,6 +7,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "balancer/sharding/shard_router.h"
+#include "common/base/escaping.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/grpc_headers.h"
 

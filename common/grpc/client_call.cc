@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/escaping.h"
 #include "common/grpc/grpc_headers.h"
 
 namespace synod {

@@ -5,7 +5,6 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_format.h"
 #include "absl/strings/strip.h"
 
 namespace synod {
@@ -45,37 +44,6 @@ std::string FormatGrpcTimeout(absl::Duration timeout) {
     if (value <= kMaxTimeoutValue) return absl::StrCat(value, std::string(1, unit.letter));
   }
   return absl::StrCat(kMaxTimeoutValue, "H");
-}
-
-std::string PercentEncode(absl::string_view text) {
-  std::string out;
-  out.reserve(text.size());
-  for (char c : text) {
-    const auto byte = static_cast<unsigned char>(c);
-    if (byte >= 0x20 && byte <= 0x7e && c != '%') {
-      out.push_back(c);
-    } else {
-      absl::StrAppendFormat(&out, "%%%02X", byte);
-    }
-  }
-  return out;
-}
-
-std::string PercentDecode(absl::string_view text) {
-  std::string out;
-  out.reserve(text.size());
-  while (!text.empty()) {
-    const absl::string_view digits = text.substr(std::min<size_t>(text.size(), 1), 2);
-    if (int byte; text.front() == '%' && digits.size() == 2 && absl::ascii_isxdigit(digits[0]) &&
-                  absl::ascii_isxdigit(digits[1]) && absl::SimpleHexAtoi(digits, &byte)) {
-      out += static_cast<char>(byte);
-      text.remove_prefix(3);
-    } else {
-      out.push_back(text.front());
-      text.remove_prefix(1);
-    }
-  }
-  return out;
 }
 
 bool IsGrpcContentType(absl::string_view content_type) {

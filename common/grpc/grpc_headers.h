@@ -26,11 +26,6 @@ std::optional<absl::Duration> ParseGrpcTimeout(absl::string_view text);
 // negative timeout is formatted as "1n" (one nanosecond), so it expires immediately on the server.
 std::string FormatGrpcTimeout(absl::Duration timeout);
 
-// Encodes a `grpc-message` value. '%' and bytes outside printable ASCII are escaped as %XX.
-std::string PercentEncode(absl::string_view text);
-// Reverses PercentEncode(). Invalid escape sequences are left unchanged.
-std::string PercentDecode(absl::string_view text);
-
 // Returns true for application/grpc and application/grpc+<subtype>.
 bool IsGrpcContentType(absl::string_view content_type);
 

@@ -13,6 +13,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "common/base/check.h"
+#include "common/base/escaping.h"
 #include "common/grpc/decoded_size.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/grpc/outcome.h"

@@ -8,11 +8,9 @@
 #include <string>
 #include <vector>
 
-#include "absl/strings/ascii.h"
-#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "absl/strings/str_replace.h"
+#include "common/base/escaping.h"
 #include "common/limits/request_size.h"
 #include "common/net/initial_cluster.h"
 
@@ -41,13 +39,6 @@ std::optional<std::string> MigrationSourceOf(const NodeOptions& options) {
   return dir.has_parent_path() ? dir.parent_path().string() : ".";
 }
 
-std::string ShellWord(const std::string& text) {
-  const bool is_plain = std::all_of(text.begin(), text.end(), [](char c) {
-    return absl::ascii_isalnum(static_cast<unsigned char>(c)) || absl::StrContains("/:=,._-", c);
-  });
-  return is_plain ? text : absl::StrCat("'", absl::StrReplaceAll(text, {{"'", "'\\''"}}), "'");
-}
-
 std::string MigrationCommand(const NodeOptions& options, const std::string& etcd_dir,
                              const std::string& new_dir) {
   std::vector<std::string> members;
@@ -72,7 +63,7 @@ std::string MigrationCommand(const NodeOptions& options, const std::string& etcd
   if (options.quota_backend_bytes > 0) {
     words.push_back(absl::StrCat("--quota-backend-bytes=", options.quota_backend_bytes));
   }
-  std::transform(words.begin(), words.end(), words.begin(), ShellWord);
+  std::transform(words.begin(), words.end(), words.begin(), QuoteForShell);
   return absl::StrJoin(words, " ");
 }
 

@@ -17,6 +17,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/strings/strip.h"
 #include "absl/time/time.h"
+#include "common/base/escaping.h"
 #include "common/grpc/decoded_size.h"
 #include "common/grpc/gateway/gateway_errors.h"
 #include "common/grpc/gateway/json_printer.h"

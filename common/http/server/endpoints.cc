@@ -2,10 +2,10 @@
 
 #include <utility>
 
-#include "absl/strings/ascii.h"
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
+#include "common/base/escaping.h"
 
 namespace synod {
 namespace {
@@ -14,21 +14,9 @@ namespace {
 // has lost its quorum.
 constexpr int kHandlerThreads = 4;
 
-// Decodes %XX escapes and '+'. All other characters are left unchanged.
-std::string UrlDecode(absl::string_view text) {
-  std::string out;
-  for (size_t i = 0; i < text.size(); ++i) {
-    if (int byte; text[i] == '%' && i + 2 < text.size() &&
-                  absl::ascii_isxdigit(static_cast<unsigned char>(text[i + 1])) &&
-                  absl::ascii_isxdigit(static_cast<unsigned char>(text[i + 2])) &&
-                  absl::SimpleHexAtoi(text.substr(i + 1, 2), &byte)) {
-      out += static_cast<char>(byte);
-      i += 2;
-    } else {
-      out += text[i] == '+' ? ' ' : text[i];
-    }
-  }
-  return out;
+// Unlike a path, a query encodes a space as '+'.
+std::string DecodeQueryPart(absl::string_view text) {
+  return PercentDecode(absl::StrReplaceAll(text, {{"+", " "}}));
 }
 
 HttpQuery ParseQuery(absl::string_view text) {
@@ -36,7 +24,7 @@ HttpQuery ParseQuery(absl::string_view text) {
   for (absl::string_view field : absl::StrSplit(text, '&', absl::SkipEmpty())) {
     const std::pair<absl::string_view, absl::string_view> pair =
         absl::StrSplit(field, absl::MaxSplits('=', 1));
-    query.emplace(UrlDecode(pair.first), UrlDecode(pair.second));
+    query.emplace(DecodeQueryPart(pair.first), DecodeQueryPart(pair.second));
   }
   return query;
 }
@@ -52,7 +40,7 @@ HttpEndpoints::HttpEndpoints(std::map<std::string, HttpHandler> handlers, std::s
 void HttpEndpoints::Get(absl::string_view target, std::function<void(HttpResponse)> done) {
   const std::pair<absl::string_view, absl::string_view> parts =
       absl::StrSplit(target, absl::MaxSplits('?', 1));
-  const auto endpoint = handlers_.find(UrlDecode(parts.first));
+  const auto endpoint = handlers_.find(PercentDecode(parts.first));
   if (endpoint == handlers_.end()) {
     std::string known_paths;
     for (const auto& [path, handler] : handlers_) absl::StrAppend(&known_paths, " ", path);

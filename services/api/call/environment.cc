@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/algorithm/container.h"
+#include "common/base/escaping.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/limits/fair_share.h"

@@ -7,6 +7,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/string_view.h"
 #include "common/base/check.h"
+#include "common/base/escaping.h"
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {

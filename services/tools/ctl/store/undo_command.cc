@@ -11,6 +11,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
+#include "common/base/escaping.h"
 #include "common/base/local_path.h"
 #include "common/base/random.h"
 #include "common/base/status_macros.h"

@@ -4,11 +4,10 @@
 #include <iostream>
 #include <utility>
 
-#include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
-#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
+#include "common/base/escaping.h"
 #include "common/base/status_macros.h"
 #include "services/tools/ctl/output/table.h"
 
@@ -47,15 +46,6 @@ const char* LeaseNote(const undo::Change& change) {
 }
 
 }  // namespace
-
-std::string QuoteForShell(absl::string_view bytes) {
-  const auto is_plain = [](char c) {
-    return absl::ascii_isalnum(c) || absl::StrContains("/._-:@+,", c);
-  };
-  if (bytes.empty()) return "''";
-  if (std::ranges::all_of(bytes, is_plain)) return std::string(bytes);
-  return absl::StrCat("$'", absl::CEscape(bytes), "'");
-}
 
 absl::Status UndoReport::PrintPlan(undo::PlanFile& plan, const undo::ApplyOptions& options) {
   const undo::PlanInfo& info = plan.info();

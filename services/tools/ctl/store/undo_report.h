@@ -16,9 +16,6 @@
 
 namespace synod::ctl {
 
-// Returns a word of printable ASCII that the shell expands to `bytes`.
-std::string QuoteForShell(absl::string_view bytes);
-
 class UndoReport {
  public:
   // With `list_all`, every key is printed at once, as a line of text or JSON. Otherwise, the

@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/escaping.h"
 #include "common/etcd/methods.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/grpc/message_reader.h"

@@ -72,18 +72,6 @@ TEST(GrpcTimeoutTest, FormatsWithSmallestUnitThatFits) {
   EXPECT_EQ(FormatGrpcTimeout(absl::InfiniteDuration()), "99999999H");
 }
 
-TEST(PercentEncodeTest, KeepsPrintableAsciiBytes) {
-  EXPECT_EQ(PercentEncode("plain text, even: ~"), "plain text, even: ~");
-  EXPECT_EQ(PercentEncode("50%\n\xc3\xa9"), "50%25%0A%C3%A9");
-}
-
-TEST(PercentEncodeTest, RoundTrips) {
-  EXPECT_EQ(PercentDecode("50%25%0A%C3%A9"), "50%\n\xc3\xa9");
-  for (const char* unescaped_text : {"", "%", "100 %", "%4", "%zz", "%%"}) {
-    EXPECT_EQ(PercentDecode(unescaped_text), unescaped_text);
-  }
-}
-
 TEST(GrpcContentTypeTest, AcceptsOnlyGrpcTypes) {
   for (const char* grpc_type :
        {"application/grpc", "application/grpc+proto", "application/grpc;v=1"}) {

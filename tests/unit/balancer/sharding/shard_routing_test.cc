@@ -7,6 +7,7 @@
 
 #include "absl/strings/escaping.h"
 #include "balancer/sharding/shard_key.h"
+#include "common/base/escaping.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/queue_entry.h"
 #include "common/grpc/grpc_headers.h"
