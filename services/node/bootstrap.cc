@@ -20,6 +20,7 @@
 #include "common/process/service_manager.h"
 #include "services/node/datadir/cluster_files.h"
 #include "services/node/datadir/data_dir.h"
+#include "services/node/datadir/file_names.h"
 #include "services/node/datadir/wal_dir.h"
 #include "services/node/peer_endpoint.h"
 #include "services/replication/cluster/membership/identity.h"
@@ -398,7 +399,7 @@ absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCal
   const std::optional<cluster::Identity> initial_identity = InitialIdentity(options);
   const bool may_bootstrap =
       initial_identity && !options.join_existing && !options.auto_join.enabled;
-  const auto stored = storage::ReadIdentity(env, absl::StrCat(options.data_dir, "/log"));
+  const auto stored = storage::ReadIdentity(env, datadir::LogDirOf(options.data_dir));
   if (stored.ok()) {
     NodeIdentity identity = StoredIdentity(options, *stored);
     const absl::StatusOr<ClusterUuid> uuid = datadir::ReadClusterUuid(env, options.data_dir);
@@ -472,7 +473,7 @@ absl::StatusOr<NodeIdentity> AutoBootstrap(const NodeOptions& options,
   storage::Env* const env = storage::Env::Posix();
   const std::string& path = options.data_dir;
   RETURN_IF_ERROR(IdleIfRemoved(env, options, deps));
-  if (!absl::IsNotFound(storage::ReadIdentity(env, path + "/log").status())) {
+  if (!absl::IsNotFound(storage::ReadIdentity(env, datadir::LogDirOf(path)).status())) {
     return Bootstrap(options,
                      NetworkJoinCallbacks(deps.clock, deps.stop_requested, deps.client_tls));
   }

@@ -13,6 +13,7 @@
 #include "common/base/escaping.h"
 #include "common/limits/request_size.h"
 #include "common/net/initial_cluster.h"
+#include "services/node/datadir/file_names.h"
 
 namespace synod::node {
 namespace {
@@ -68,7 +69,7 @@ std::string MigrationCommand(const NodeOptions& options, const std::string& etcd
 }
 
 absl::Status CheckMigrationWasNotSkipped(const NodeOptions& options) {
-  if (HasEntry(options.data_dir, "log")) return absl::OkStatus();
+  if (HasEntry(options.data_dir, datadir::kLogDir)) return absl::OkStatus();
   const std::optional<std::string> source = MigrationSourceOf(options);
   if (!source.has_value() || !IsEtcdDataDir(*source)) return absl::OkStatus();
   return absl::FailedPreconditionError(absl::StrCat(
@@ -87,11 +88,11 @@ absl::Status CheckNotEtcdDataDir(const NodeOptions& options) {
   const std::string new_dir = std::filesystem::path(etcd_dir) / kMigrationSubdirectory;
   std::string problem =
       absl::StrCat(etcd_dir, " is an etcd data directory, which Synod cannot open");
-  if (HasEntry(new_dir, "log")) {
+  if (HasEntry(new_dir, datadir::kLogDir)) {
     return absl::FailedPreconditionError(
         absl::StrCat(problem, "; it has already been migrated, so set --data-dir=", new_dir));
   }
-  if (HasEntry(etcd_dir, "log")) {
+  if (HasEntry(etcd_dir, datadir::kLogDir)) {
     absl::StrAppend(&problem,
                     " (it also holds a Synod store without etcd's data; to keep that store "
                     "instead, move member/ elsewhere)");

@@ -16,6 +16,7 @@
 #include "common/process/directory_lock.h"
 #include "services/node/bootstrap.h"
 #include "services/node/datadir/cluster_files.h"
+#include "services/node/datadir/file_names.h"
 #include "services/node/recovery/new_cluster.h"
 #include "services/node/recovery/replacement.h"
 #include "services/replication/cluster/membership/member_attributes.h"
@@ -102,7 +103,7 @@ absl::Status LockAndRecover(const NodeOptions& options, const std::function<bool
                             Logger* logger) {
   storage::Env* const env = storage::Env::Posix();
   const std::string& dir = options.data_dir;
-  ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(dir, "log"));
+  ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(dir, datadir::kLogDir));
   if (recovery::IsBeingReplaced(dir)) logger->Warn("completing an interrupted recovery");
   RETURN_IF_ERROR(recovery::FinishReplacement(env, dir));
   if (!HasRecoveredMarker(dir)) {

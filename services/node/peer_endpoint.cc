@@ -10,6 +10,7 @@
 #include "common/base/status_macros.h"
 #include "services/api/store/load_report.h"
 #include "services/node/auto_tls.h"
+#include "services/node/datadir/file_names.h"
 #include "services/replication/cluster/maintenance/corruption_checker.h"
 #include "services/replication/peers/peer_calls.h"
 
@@ -103,7 +104,7 @@ PeerEndpoint::PeerEndpoint(const NodeOptions& options, ClusterId cluster_id, con
     : allow_auto_join_(options.auto_join.allow_others),
       load_sketch_(std::make_shared<api::LoadSketch>(RandomNumber())),
       snapshots_(
-          {options.data_dir + "/snapshots", cluster_id}, storage::Env::Posix(),
+          {options.data_dir + "/" + datadir::kSnapshotsDir, cluster_id}, storage::Env::Posix(),
           [this](const std::string& dir) -> absl::StatusOr<Slot> {
             cluster::LocalMember* const member = member_.load();
             if (member == nullptr) return NotServingError();

@@ -21,6 +21,7 @@
 #include "common/net/socket.h"
 #include "common/tls/tls_context.h"
 #include "services/node/config/etcd_flags.h"
+#include "services/node/datadir/file_names.h"
 #include "services/node/datadir/rocksdb_state_store.h"
 #include "services/storage/disk_budget.h"
 #include "services/storage/log/identity.h"
@@ -475,7 +476,8 @@ absl::Status ParseClusterFlags(const RawOptions& raw, NodeOptions& options) {
   const auto self = ParseInitialCluster(flags);
   if (!seeds.ok() || !self.ok()) return members.status();
   // An identity in an unsupported format is reported at startup, and is not an error in the flags.
-  const auto identity = storage::ReadIdentity(storage::Env::Posix(), options.data_dir + "/log");
+  const auto identity =
+      storage::ReadIdentity(storage::Env::Posix(), datadir::LogDirOf(options.data_dir));
   if (!identity.ok() && !absl::IsFailedPrecondition(identity.status())) {
     if (!options.auto_join.enabled ||
         std::ranges::count(*seeds, options.name, &ClusterMember::name) != 0) {

@@ -2,6 +2,7 @@
 
 #include <sys/stat.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <filesystem>
 #include <optional>
@@ -13,9 +14,11 @@
 #include "absl/strings/str_split.h"
 #include "common/base/status_macros.h"
 #include "common/process/directory_lock.h"
+#include "services/node/datadir/file_names.h"
 #include "services/node/datadir/wal_dir.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/sealed.h"
+#include "services/storage/snapshot/state_directories.h"
 
 namespace synod::datadir {
 namespace {
@@ -61,8 +64,10 @@ bool LacksRoomForCopy(const std::string& dir, uint64_t min_free_bytes) {
 }  // namespace
 
 bool IsMemberData(absl::string_view name) {
-  return name == "log" || name == "snapshots" || name == "state" || name == "state-2" ||
-         absl::StartsWith(name, "state-control") || absl::StartsWith(name, "state.damaged-");
+  return name == kLogDir || name == kSnapshotsDir ||
+         std::ranges::count(storage::kStateDirs, name) > 0 ||
+         absl::StartsWith(name, storage::kStateControlFile) ||
+         absl::StartsWith(name, kQuarantinePrefix);
 }
 
 absl::StatusOr<ClusterUuid> ReadClusterUuid(storage::Env* env, const std::string& data_dir) {
@@ -77,7 +82,7 @@ absl::StatusOr<ClusterUuid> ReadClusterUuid(storage::Env* env, const std::string
 }
 
 absl::Status WriteClusterUuid(storage::Env* env, const std::string& data_dir, ClusterUuid uuid) {
-  return storage::WriteDurably(env, data_dir + "/log", kUuidFile,
+  return storage::WriteDurably(env, LogDirOf(data_dir), kUuidFile,
                                storage::Seal(kUuidMagic, uuid.ToString()));
 }
 
@@ -91,13 +96,13 @@ std::vector<std::string> ReadPeerUrls(storage::Env* env, const std::string& data
 absl::Status RecordPeerUrls(storage::Env* env, const std::string& data_dir,
                             const std::vector<std::string>& urls) {
   if (ReadPeerUrls(env, data_dir) == urls) return absl::OkStatus();
-  return storage::WriteDurably(env, data_dir + "/log", kPeerUrlsFile,
+  return storage::WriteDurably(env, LogDirOf(data_dir), kPeerUrlsFile,
                                storage::Seal(kPeerUrlsMagic, absl::StrJoin(urls, "\n")));
 }
 
 absl::StatusOr<std::string> ReadClusterToken(storage::Env* env, const std::string& data_dir) {
   absl::Status error;
-  for (const std::string& dir : {data_dir, data_dir + "/log"}) {
+  for (const std::string& dir : {data_dir, LogDirOf(data_dir)}) {
     const std::string path = absl::StrCat(dir, "/", kTokenFile);
     const auto bytes = ReadSmallFile(env, path);
     if (absl::IsNotFound(bytes.status())) continue;
@@ -112,7 +117,7 @@ absl::StatusOr<std::string> ReadClusterToken(storage::Env* env, const std::strin
 absl::Status WriteClusterToken(storage::Env* env, const std::string& data_dir,
                                absl::string_view token) {
   const std::string bytes = storage::Seal(kTokenMagic, token);
-  for (const std::string& dir : {data_dir, data_dir + "/log"}) {
+  for (const std::string& dir : {data_dir, LogDirOf(data_dir)}) {
     if (dir != data_dir && absl::IsNotFound(env->List(dir).status())) continue;
     if (ReadSmallFile(env, absl::StrCat(dir, "/", kTokenFile)).value_or("") == bytes) continue;
     RETURN_IF_ERROR(storage::WriteDurably(env, dir, kTokenFile, bytes));
@@ -135,7 +140,7 @@ absl::StatusOr<int> RepairClusterFiles(storage::Env* env, const std::string& dat
     ++count;
     return storage::WriteDurably(env, dir, name, bytes);
   };
-  const std::string log_dir = data_dir + "/log";
+  const std::string log_dir = LogDirOf(data_dir);
   if (uuid) RETURN_IF_ERROR(repair(log_dir, kUuidFile, kUuidMagic, uuid.ToString()));
   RETURN_IF_ERROR(repair(log_dir, kPeerUrlsFile, kPeerUrlsMagic, absl::StrJoin(peer_urls, "\n")));
   // If both copies are lost, the next startup takes the token from the flags or reports the loss.
@@ -161,7 +166,7 @@ absl::Status CheckNotDuplicateCluster(storage::Env* env, const std::string& data
 }
 
 absl::Status RetireMember(storage::Env* env, const std::string& data_dir) {
-  ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(data_dir, "log"));
+  ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(data_dir, kLogDir));
   if (CheckNotRemoved(env, data_dir).ok()) {
     RETURN_IF_ERROR(storage::WriteDurably(env, data_dir, kRemovedFile,
                                           "This member was removed from its cluster. Delete this "
@@ -194,9 +199,9 @@ void ExpireRemovedData(const std::string& data_dir, absl::Time cutoff,
     const std::string path = absl::StrCat(data_dir, "/", name);
     const bool has_expired = ModificationTime(path).value_or(absl::InfiniteFuture()) < cutoff;
     const bool needs_space = min_free_bytes && (LacksRoomForCopy(path, *min_free_bytes) ||
-                                                LacksRoomForCopy(path + "/log", *min_free_bytes));
+                                                LacksRoomForCopy(LogDirOf(path), *min_free_bytes));
     if (!has_expired && !needs_space) continue;
-    const auto lock = DirectoryLock::Acquire(path, "log");
+    const auto lock = DirectoryLock::Acquire(path, kLogDir);
     if (absl::IsFailedPrecondition(lock.status())) continue;  // A recovery is reading the data.
     std::error_code error;
     const std::string linked_log = FindMovedLog(data_dir, name);

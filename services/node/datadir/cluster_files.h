@@ -31,9 +31,6 @@
 
 namespace synod::datadir {
 
-// The subdirectory in which --force-new-cluster keeps the member's previous data.
-inline constexpr char kPreRecoveryDir[] = "pre-recovery";
-
 // Returns whether the entry `name` of a data directory holds the member's log, state or snapshots.
 bool IsMemberData(absl::string_view name);
 

@@ -11,10 +11,12 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
 #include "services/node/datadir/cluster_files.h"
+#include "services/node/datadir/file_names.h"
 #include "services/node/datadir/wal_dir.h"
 #include "services/replication/cluster/snapshot/state_recovery.h"
 #include "services/storage/log/identity.h"
 #include "services/storage/snapshot/snapshot.h"
+#include "services/storage/snapshot/state_directories.h"
 
 namespace synod::datadir {
 namespace {
@@ -28,7 +30,7 @@ absl::StatusOr<DirectoryLock> LockDirectory(const std::string& path) {
   if (access(path.c_str(), R_OK | W_OK | X_OK) != 0) {
     return DataDirError(absl::StatusCode::kPermissionDenied, path, std::strerror(errno));
   }
-  absl::StatusOr<DirectoryLock> lock = DirectoryLock::Acquire(path, "log");
+  absl::StatusOr<DirectoryLock> lock = DirectoryLock::Acquire(path, kLogDir);
   if (lock.ok()) return lock;
   return absl::Status(lock.status().code(), absl::StrCat("--data-dir ", lock.status().message()));
 }
@@ -69,14 +71,14 @@ class PinnedState {
 // A node writes to its Paxos log before it applies anything to the state machine. So if there is a
 // state directory but no log, the log must have been lost.
 absl::Status CheckLogNotLost(storage::Env* env, const std::string& data_dir) {
-  const auto identity = storage::ReadIdentity(env, data_dir + "/log");
+  const auto identity = storage::ReadIdentity(env, LogDirOf(data_dir));
   if (!absl::IsNotFound(identity.status())) return absl::OkStatus();
-  for (const char* state_entry : {"/state", "/state-2", "/state-control"}) {
-    if (access((data_dir + state_entry).c_str(), F_OK) != 0) continue;
+  for (const char* state_entry : storage::kStateEntries) {
+    if (access((data_dir + "/" + state_entry).c_str(), F_OK) != 0) continue;
     return DataDirError(
         absl::StatusCode::kDataLoss, data_dir,
         absl::StrCat(
-            "log/ is missing or has no identity file, but ", state_entry + 1,
+            "log/ is missing or has no identity file, but ", state_entry,
             " exists; this member has lost its Paxos promises and acknowledged writes. If the log "
             "was moved, move it back; never restore it from a backup. Otherwise remove the "
             "member (synodctl member remove), add it again (synodctl member add), and "
@@ -87,8 +89,8 @@ absl::Status CheckLogNotLost(storage::Env* env, const std::string& data_dir) {
 
 absl::Status CheckLogFormat(const std::string& data_dir, const std::string& wal_dir) {
   // An interrupted recovery may have moved the log aside without installing the new one.
-  const std::string recovered_log = absl::StrCat(data_dir, "/", kCommittedRecoveryDir, "/log");
-  for (const std::string& log_dir : {data_dir + "/log", recovered_log, wal_dir}) {
+  const std::string recovered_log = LogDirOf(data_dir + "/" + kCommittedRecoveryDir);
+  for (const std::string& log_dir : {LogDirOf(data_dir), recovered_log, wal_dir}) {
     if (log_dir.empty()) continue;
     absl::Status status = storage::ReadIdentity(storage::Env::Posix(), log_dir).status();
     if (absl::IsFailedPrecondition(status)) return status;
@@ -142,7 +144,7 @@ absl::Status DataDir::Load() {
 
 absl::Status DataDir::LoadLog() {
   storage::AcceptorLogOptions log_options = options_.log;
-  log_options.dir = options_.path + "/log";
+  log_options.dir = LogDirOf(options_.path);
   log_options.cluster = options_.cluster;
   log_options.node = options_.self;
   log_options.new_incarnation = options_.new_incarnation;
@@ -231,7 +233,7 @@ absl::Status DataDir::RecordClusterUuid(ClusterUuid uuid) {
 absl::StatusOr<int> DataDir::RepairSmallFiles(const std::vector<std::string>& peer_urls) const {
   ASSIGN_OR_RETURN(
       const bool was_identity_damaged,
-      storage::RepairIdentity(options_.env, path() + "/log", {options_.cluster, options_.self}));
+      storage::RepairIdentity(options_.env, LogDirOf(path()), {options_.cluster, options_.self}));
   ASSIGN_OR_RETURN(const int count,
                    RepairClusterFiles(options_.env, path(), cluster_uuid_, peer_urls));
   return count + (was_identity_damaged ? 1 : 0);

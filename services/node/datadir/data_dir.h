@@ -1,12 +1,5 @@
 // Opens and recovers the data directory of a node. In this file, "state" means the database of the
-// key-value state machine.
-//
-//   <data-dir>/log/                the Paxos log, including the member identity
-//   <data-dir>/log/cluster-uuid    a copy of the cluster UUID (cluster_files.h)
-//   <data-dir>/state/, state-2/    one holds the current state; the other receives snapshots
-//   <data-dir>/state-control       which state is current (storage/snapshot/state_directories.h)
-//   <data-dir>/state.damaged-<n>/  a corrupt state, retained for inspection
-//   <data-dir>/snapshots/          snapshots created for other members
+// key-value state machine. file_names.h shows the layout.
 //
 // The directory is locked against other processes for the lifetime of the DataDir object.
 //

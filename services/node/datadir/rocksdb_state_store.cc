@@ -10,6 +10,7 @@
 #include "absl/strings/strip.h"
 #include "common/base/clock.h"
 #include "common/base/status_macros.h"
+#include "services/node/datadir/file_names.h"
 #include "services/paxos/configuration.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/engine/rocksdb_engine.h"

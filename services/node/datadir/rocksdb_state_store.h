@@ -55,9 +55,6 @@ constexpr StateSizes StateSizesFor(uint64_t memory_bytes, const storage::DiskBud
           .disk_reserve_bytes = disk.reserve_bytes};
 }
 
-// Corrupt state directories are moved to <data-dir>/state.damaged-<n>. Higher numbers are newer.
-inline constexpr absl::string_view kQuarantinePrefix = "state.damaged-";
-
 class RocksdbStateStore final : public cluster::StateStore {
  public:
   // `env` must outlive the store. The store uses `env` only for file management, such as moving and

@@ -8,6 +8,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
+#include "services/node/datadir/file_names.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/env.h"
 
@@ -51,7 +52,7 @@ absl::Status CheckWalDirIsUnused(const std::string& wal_dir, const std::string& 
 
 absl::Status LinkWalDir(const std::string& data_dir, const std::string& wal_dir) {
   namespace fs = std::filesystem;
-  const std::string link = data_dir + "/log";
+  const std::string link = LogDirOf(data_dir);
   std::error_code error;
   if (fs::equivalent(link, wal_dir, error)) return absl::OkStatus();
   if (fs::exists(fs::symlink_status(link, error))) {
@@ -80,7 +81,7 @@ absl::Status LinkWalDir(const std::string& data_dir, const std::string& wal_dir)
 
 absl::Status ClaimLinkedLog(const std::string& data_dir) {
   namespace fs = std::filesystem;
-  const std::string link = data_dir + "/log";
+  const std::string link = LogDirOf(data_dir);
   std::error_code error;
   if (!fs::is_symlink(link, error)) return absl::OkStatus();
   storage::Env* const env = storage::Env::Posix();
@@ -89,8 +90,8 @@ absl::Status ClaimLinkedLog(const std::string& data_dir) {
     const fs::path owner = (*file)->ReadAt(0, PATH_MAX).value_or("");
     if (fs::equivalent(owner, data_dir, error)) return absl::OkStatus();
     // While --force-new-cluster moves the owner's files, its link is in kCommittedRecoveryDir.
-    if (!owner.empty() && (fs::equivalent(owner / "log", link, error) ||
-                           fs::equivalent(owner / kCommittedRecoveryDir / "log", link, error))) {
+    if (!owner.empty() && (fs::equivalent(owner / kLogDir, link, error) ||
+                           fs::equivalent(owner / kCommittedRecoveryDir / kLogDir, link, error))) {
       return absl::FailedPreconditionError(
           absl::StrCat(link, " links to the log of the data directory ", owner.string(),
                        "; use that directory, or delete the link ", owner.string(),
@@ -107,13 +108,13 @@ absl::Status ClaimLinkedLog(const std::string& data_dir) {
 absl::Status MoveLinkedLogAside(storage::Env* env, const std::string& data_dir,
                                 const std::string& name) {
   namespace fs = std::filesystem;
-  const std::string link = data_dir + "/log";
+  const std::string link = LogDirOf(data_dir);
   std::error_code error;
   if (!fs::is_symlink(link, error)) return absl::OkStatus();
   RETURN_IF_ERROR(ClaimLinkedLog(data_dir));
   const fs::path target = fs::canonical(link, error) / name;
   if (error) return absl::ErrnoToStatus(error.value(), link);
-  const fs::path new_link = fs::path(data_dir) / name / "log";
+  const fs::path new_link = fs::path(data_dir) / name / kLogDir;
   RETURN_IF_ERROR(env->CreateDirs(target));
   RETURN_IF_ERROR(env->CreateDirs(new_link.parent_path()));
   if (!fs::equivalent(new_link, target, error))
@@ -135,12 +136,12 @@ std::string FindMovedLog(const std::string& data_dir, const std::string& name) {
   namespace fs = std::filesystem;
   std::error_code error;
   const fs::path holder = fs::path(data_dir) / name;
-  const fs::path log = fs::read_symlink(holder / "log", error);
+  const fs::path log = fs::read_symlink(holder / kLogDir, error);
   if (!log.is_absolute() || log.filename() != name || fs::is_symlink(holder, error)) return "";
   if (const auto file = storage::Env::Posix()->Open(log.parent_path() / "owner"); file.ok()) {
     const fs::path owner = (*file)->ReadAt(0, PATH_MAX).value_or("");
     if (!fs::equivalent(owner, data_dir, error) &&
-        fs::equivalent(owner / name / "log", log, error)) {
+        fs::equivalent(owner / name / kLogDir, log, error)) {
       return "";
     }
   }
@@ -149,7 +150,7 @@ std::string FindMovedLog(const std::string& data_dir, const std::string& name) {
 
 absl::StatusOr<storage::VolumeSpace> MeasureVolumes(const std::string& data_dir) {
   ASSIGN_OR_RETURN(const auto data, storage::MeasureVolume(data_dir));
-  ASSIGN_OR_RETURN(const auto log, storage::MeasureVolume(data_dir + "/log"));
+  ASSIGN_OR_RETURN(const auto log, storage::MeasureVolume(LogDirOf(data_dir)));
   return storage::VolumeSpace{std::min(data.total_bytes, log.total_bytes),
                               std::min(data.free_bytes, log.free_bytes)};
 }

@@ -15,11 +15,6 @@
 
 namespace synod::datadir {
 
-// The subdirectory of a linked log directory in which --force-new-cluster prepares the new log.
-inline constexpr char kStagedLogDir[] = "staged-log";
-// The subdirectory of a data directory that holds the new files once that recovery is committed.
-inline constexpr char kCommittedRecoveryDir[] = "committed-recovery";
-
 // Durably creates both directories and the link, unless they exist. Never moves or deletes a file.
 // Returns FailedPrecondition if `data_dir` keeps its log elsewhere, if `wal_dir` contains etcd's
 // log, or if `wal_dir` contains a log that `data_dir` does not link to. That log may belong to

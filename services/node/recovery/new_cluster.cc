@@ -6,6 +6,7 @@
 #include "common/base/clock.h"
 #include "common/base/status_macros.h"
 #include "services/node/datadir/cluster_files.h"
+#include "services/node/datadir/file_names.h"
 #include "services/node/recovery/replacement.h"
 #include "services/storage/durable_file.h"
 #include "services/store/etcd_snapshot/backup_file.h"
@@ -48,7 +49,7 @@ absl::StatusOr<ClusterUuid> CreateNewCluster(std::unique_ptr<Survivor> survivor,
                                             .cluster_uuid = uuid})
                       .status());
   RETURN_IF_ERROR(datadir::WriteClusterUuid(env, new_dir, uuid));
-  RETURN_IF_ERROR(storage::WriteDurably(env, new_dir + "/log", kRecoveredMarker, ""));
+  RETURN_IF_ERROR(storage::WriteDurably(env, datadir::LogDirOf(new_dir), kRecoveredMarker, ""));
   if (!token.empty()) RETURN_IF_ERROR(datadir::WriteClusterToken(env, member.data_dir, token));
   RETURN_IF_ERROR(ReplaceDataDir(env, new_dir, member.data_dir));
   return uuid;

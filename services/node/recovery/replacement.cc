@@ -12,7 +12,9 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
 #include "services/node/datadir/cluster_files.h"
+#include "services/node/datadir/file_names.h"
 #include "services/node/datadir/wal_dir.h"
+#include "services/storage/snapshot/state_directories.h"
 
 namespace synod::recovery {
 namespace {
@@ -37,7 +39,7 @@ absl::Status MoveEntry(storage::Env* env, const std::string& name, const std::st
 
 bool HasLinkedLog(const std::string& dir) {
   std::error_code ignored;
-  return fs::is_symlink(dir + "/log", ignored);
+  return fs::is_symlink(datadir::LogDirOf(dir), ignored);
 }
 
 std::string StagedLogPath(const std::string& dir) {
@@ -47,7 +49,7 @@ std::string StagedLogPath(const std::string& dir) {
 // Copies the log of `new_dir` to the device of the linked log of `data_dir`, and replaces it with
 // the same link. The steps after the commit then need no space.
 absl::Status StageLog(storage::Env* env, const std::string& new_dir, const std::string& data_dir) {
-  const fs::path source = new_dir + "/log";
+  const fs::path source = datadir::LogDirOf(new_dir);
   const fs::path staged = StagedLogPath(data_dir);
   RETURN_IF_ERROR(RemoveTree(env, staged));
   RETURN_IF_ERROR(env->CreateDirs(staged));
@@ -61,7 +63,7 @@ absl::Status StageLog(storage::Env* env, const std::string& new_dir, const std::
   }
   RETURN_IF_ERROR(env->SyncDir(staged));
   RETURN_IF_ERROR(RemoveTree(env, source));
-  const fs::path target = fs::canonical(data_dir + "/log", error);
+  const fs::path target = fs::canonical(datadir::LogDirOf(data_dir), error);
   if (!error) fs::create_directory_symlink(target, source, error);
   if (error) return absl::ErrnoToStatus(error.value(), "cannot create " + source.string());
   return env->SyncDir(new_dir);
@@ -69,7 +71,7 @@ absl::Status StageLog(storage::Env* env, const std::string& new_dir, const std::
 
 // Moves the files of StageLog() into the linked log directory. May be repeated after a crash.
 absl::Status MoveStagedLog(storage::Env* env, const std::string& committed_dir) {
-  const std::string log_dir = committed_dir + "/log";
+  const std::string log_dir = datadir::LogDirOf(committed_dir);
   const std::string staged = StagedLogPath(committed_dir);
   const auto names = env->List(staged);
   // Either the files have been moved, or the device is not mounted.
@@ -103,13 +105,13 @@ absl::Status MoveCommittedFiles(storage::Env* env, const std::string& data_dir) 
   RETURN_IF_ERROR(env->SyncDir(data_dir));
   // Move the old log out first and the new log in last, so that the directory never holds a log
   // together with a state of the other cluster.
-  if (std::ranges::count(*pending, "state") > 0) {
+  if (std::ranges::count(*pending, storage::kStateDirs[0]) > 0) {
     RETURN_IF_ERROR(MoveOldFilesAside(env, data_dir));
-    RETURN_IF_ERROR(MoveEntry(env, "state", committed_dir, data_dir));
+    RETURN_IF_ERROR(MoveEntry(env, storage::kStateDirs[0], committed_dir, data_dir));
   }
-  if (std::ranges::count(*pending, "log") > 0) {
+  if (std::ranges::count(*pending, datadir::kLogDir) > 0) {
     if (HasLinkedLog(committed_dir)) RETURN_IF_ERROR(MoveStagedLog(env, committed_dir));
-    RETURN_IF_ERROR(MoveEntry(env, "log", committed_dir, data_dir));
+    RETURN_IF_ERROR(MoveEntry(env, datadir::kLogDir, committed_dir, data_dir));
   }
   RETURN_IF_ERROR(env->Remove(committed_dir));
   return env->SyncDir(data_dir);
@@ -142,7 +144,7 @@ absl::Status RemoveTree(storage::Env* env, const std::string& path) {
 }
 
 absl::Status CheckReplaceable(const std::string& data_dir) {
-  const std::string log_dir = data_dir + "/log";
+  const std::string log_dir = datadir::LogDirOf(data_dir);
   if (!HasLinkedLog(data_dir)) {
     struct stat root{};
     struct stat log{};

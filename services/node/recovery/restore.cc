@@ -8,12 +8,14 @@
 #include "common/base/status_macros.h"
 #include "common/net/initial_cluster.h"
 #include "common/process/directory_lock.h"
+#include "services/node/datadir/file_names.h"
 #include "services/paxos/configuration.h"
 #include "services/replication/cluster/membership/identity.h"
 #include "services/storage/disk_budget.h"
 #include "services/storage/engine/rocksdb_engine.h"
 #include "services/storage/log/acceptor_log.h"
 #include "services/storage/snapshot/snapshot.h"
+#include "services/storage/snapshot/state_directories.h"
 #include "services/store/etcd_snapshot/backup_file.h"
 
 namespace synod::recovery {
@@ -79,7 +81,7 @@ absl::StatusOr<std::string> RestoreDataDir(const etcd_snapshot::BoltFile& backup
   ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(dir));
   RETURN_IF_ERROR(CheckDataDirEmpty(dir));
   // Create the log last. A node does not start without a log, so a partial restore is never used.
-  const std::string state_dir = dir + "/state";
+  const std::string state_dir = dir + "/" + storage::kStateDirs[0];
   absl::Status status = ImportState(backup, state_dir,
                                     {.revision_bump = options.bump_revision,
                                      .applied = kRestoredSlot,
@@ -89,7 +91,7 @@ absl::StatusOr<std::string> RestoreDataDir(const etcd_snapshot::BoltFile& backup
     return status;
   }
   RETURN_IF_ERROR(CreateLog(dir + "/log.tmp", identity));
-  RETURN_IF_ERROR(env->Rename(dir + "/log.tmp", dir + "/log"));
+  RETURN_IF_ERROR(env->Rename(dir + "/log.tmp", datadir::LogDirOf(dir)));
   RETURN_IF_ERROR(env->SyncDir(dir));
   return dir;
 }

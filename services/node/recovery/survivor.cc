@@ -12,6 +12,7 @@
 #include "absl/strings/str_replace.h"
 #include "common/base/status_macros.h"
 #include "services/node/datadir/cluster_files.h"
+#include "services/node/datadir/file_names.h"
 #include "services/node/datadir/rocksdb_state_store.h"
 #include "services/node/recovery/shard_copies.h"
 #include "services/replication/cluster/interface/peer_info.h"
@@ -21,6 +22,7 @@
 #include "services/storage/engine/value_record.h"
 #include "services/storage/env.h"
 #include "services/storage/log/identity.h"
+#include "services/storage/snapshot/state_directories.h"
 #include "services/store/kv/alarms.h"
 #include "services/store/kv/mvcc/damage.h"
 
@@ -257,7 +259,7 @@ absl::Status Survivor::Load() {
     return absl::FailedPreconditionError(
         "an earlier recovery of this directory was interrupted; start synod-node to complete it");
   }
-  const std::string log_dir = options_.data_dir + "/log";
+  const std::string log_dir = datadir::LogDirOf(options_.data_dir);
   const auto identity = storage::ReadIdentity(ReadOnlyEnv(), log_dir);
   if (absl::IsNotFound(identity.status())) {
     return absl::FailedPreconditionError(
@@ -370,8 +372,7 @@ absl::Status Survivor::CopyStates() {
   ASSIGN_OR_RETURN(const auto names, storage::Env::Posix()->List(options_.data_dir));
   for (const std::string& name : names) {
     const bool is_quarantined = absl::StartsWith(name, datadir::kQuarantinePrefix);
-    if (!is_quarantined && name != "state" && name != "state-2" && name != "state-control")
-      continue;
+    if (!is_quarantined && std::ranges::count(storage::kStateEntries, name) == 0) continue;
     const fs::path copy = fs::path(work_dir_->path()) / name;
     absl::Status status = CopyState(fs::path(options_.data_dir) / name, copy, report_.problems);
     if (std::error_code ignored; status.ok() && fs::is_directory(copy, ignored)) {

@@ -1,7 +1,5 @@
 #include "services/storage/snapshot/state_directories.h"
 
-#include <array>
-
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
 #include "common/base/check.h"
@@ -12,8 +10,6 @@
 namespace synod::storage {
 namespace {
 
-constexpr std::array<absl::string_view, 2> kDirectoryNames = {"state", "state-2"};
-constexpr absl::string_view kControlFileName = "state-control";
 constexpr absl::string_view kControlFileMagic = "SYNDTAT2";
 
 // Encodes the control file. It contains the index of the active directory (u8) and whether there is
@@ -42,7 +38,7 @@ bool Decode(absl::string_view body, size_t& active_index,
     if (!descriptor.ok()) return false;
     incoming = IncomingSnapshot{*std::move(descriptor), complete};
   }
-  return reader.done() && active_index < kDirectoryNames.size();
+  return reader.done() && active_index < std::size(kStateDirs);
 }
 
 }  // namespace
@@ -56,7 +52,7 @@ absl::StatusOr<std::unique_ptr<StateDirectories>> StateDirectories::Open(Env* en
 }
 
 absl::Status StateDirectories::LoadControlFile() {
-  const std::string path = absl::StrCat(root_, "/", kControlFileName);
+  const std::string path = absl::StrCat(root_, "/", kStateControlFile);
   const auto file = env_->Open(path);
   if (absl::IsNotFound(file.status())) {
     // The control file is always written before the second directory is used.
@@ -91,7 +87,7 @@ bool StateDirectories::IsEmpty(size_t index) const {
 }
 
 absl::Status StateDirectories::RepairControlFile(absl::string_view second_copy) {
-  const auto body = Unseal(kControlFileName, kControlFileMagic, second_copy);
+  const auto body = Unseal(kStateControlFile, kControlFileMagic, second_copy);
   if (!body.ok() || !Decode(*body, active_index_, incoming_)) {
     // A snapshot is only ever received next to an open state, so a sole directory is the active
     // one.
@@ -105,14 +101,14 @@ absl::Status StateDirectories::RepairControlFile(absl::string_view second_copy) 
 
 absl::Status StateDirectories::ControlFileError(absl::string_view problem) const {
   return absl::DataLossError(
-      absl::StrCat(root_, "/", kControlFileName, " is ", problem,
+      absl::StrCat(root_, "/", kStateControlFile, " is ", problem,
                    ", so the active state directory is unknown; if ",
                    "the other members are healthy, remove this file and the directories ", Path(0),
                    " and ", Path(1), ", then restart to fetch the state from a peer"));
 }
 
 std::string StateDirectories::Path(size_t index) const {
-  return absl::StrCat(root_, "/", kDirectoryNames[index]);
+  return absl::StrCat(root_, "/", kStateDirs[index]);
 }
 
 std::string StateDirectories::active_dir() const {
@@ -154,7 +150,7 @@ absl::Status StateDirectories::Discard() {
 
 absl::Status StateDirectories::WriteControlFile(size_t active_index,
                                                 std::optional<IncomingSnapshot> incoming) {
-  RETURN_IF_ERROR(WriteDurably(env_, root_, kControlFileName, Encode(active_index, incoming)));
+  RETURN_IF_ERROR(WriteDurably(env_, root_, kStateControlFile, Encode(active_index, incoming)));
   active_index_ = active_index;
   incoming_ = std::move(incoming);
   return absl::OkStatus();

@@ -27,6 +27,10 @@
 
 namespace synod::storage {
 
+inline constexpr const char* kStateDirs[] = {"state", "state-2"};  // A new state uses the first.
+inline constexpr char kStateControlFile[] = "state-control";
+inline constexpr const char* kStateEntries[] = {kStateDirs[0], kStateDirs[1], kStateControlFile};
+
 // A snapshot that has not been installed yet.
 struct IncomingSnapshot {
   SnapshotDescriptor descriptor;

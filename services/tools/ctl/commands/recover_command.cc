@@ -16,6 +16,7 @@
 #include "common/base/status_macros.h"
 #include "common/process/directory_lock.h"
 #include "common/process/private_files.h"
+#include "services/node/datadir/file_names.h"
 #include "services/node/recovery/new_cluster.h"
 #include "services/storage/env.h"
 #include "services/tools/ctl/commands/atomic_file_writer.h"
@@ -118,7 +119,7 @@ absl::Status RecoverToSnapshot(const RecoverArguments& arguments, ResultPrinter&
   const std::string& path = arguments.snapshot;
   for (const std::string& source : arguments.source_dirs) {
     RETURN_IF_ERROR(CheckOutsideSource(path, source));
-    RETURN_IF_ERROR(CheckOutsideSource(path, source + "/log"));  // May be a link.
+    RETURN_IF_ERROR(CheckOutsideSource(path, datadir::LogDirOf(source)));  // May be a link.
   }
   AtomicFileWriter file(path);
   RETURN_IF_ERROR(file.Create());
@@ -139,7 +140,7 @@ absl::Status RecoverToDataDir(const RecoverArguments& arguments, ResultPrinter& 
   const std::string& dir = member.data_dir;
   for (const std::string& source : arguments.source_dirs) {
     RETURN_IF_ERROR(CheckOutsideSource(dir, source));
-    RETURN_IF_ERROR(CheckOutsideSource(dir, source + "/log"));  // May be a link.
+    RETURN_IF_ERROR(CheckOutsideSource(dir, datadir::LogDirOf(source)));  // May be a link.
   }
   std::unique_ptr<recovery::WorkDirectory> trial_dir;
   if (arguments.dry_run) {
@@ -191,7 +192,7 @@ absl::Status PrintRecoveryReport(const RecoverArguments& arguments, ResultPrinte
 absl::Status LockSourcesAndRecover(const RecoverArguments& arguments, ResultPrinter& result) {
   std::vector<DirectoryLock> locks;
   for (const std::string& source : arguments.source_dirs) {
-    absl::StatusOr<DirectoryLock> lock = DirectoryLock::Acquire(source, "log");
+    absl::StatusOr<DirectoryLock> lock = DirectoryLock::Acquire(source, datadir::kLogDir);
     if (absl::IsFailedPrecondition(lock.status())) {
       return absl::FailedPreconditionError(
           absl::StrCat(lock.status().message(), "; specify the data directory of a stopped node"));

@@ -1,0 +1,36 @@
+// The names of the subdirectories of a data directory:
+//
+//   log/                 the Paxos log, including the member identity
+//   state/, state-2/     the database (see storage/snapshot/state_directories.h)
+//   state.damaged-<n>/   a corrupt database, retained for inspection and recovery
+//   snapshots/           snapshots created for other members
+//
+// cluster_files.h lists the small files.
+#ifndef SYNOD_SERVICES_NODE_DATADIR_FILE_NAMES_H_
+#define SYNOD_SERVICES_NODE_DATADIR_FILE_NAMES_H_
+
+#include <string>
+
+#include "absl/strings/string_view.h"
+
+namespace synod::datadir {
+
+inline constexpr char kLogDir[] = "log";  // May be a symbolic link (see wal_dir.h).
+inline constexpr char kSnapshotsDir[] = "snapshots";
+// Followed by a number. Higher numbers are newer.
+inline constexpr absl::string_view kQuarantinePrefix = "state.damaged-";
+
+// Holds the member's previous data after --force-new-cluster.
+inline constexpr char kPreRecoveryDir[] = "pre-recovery";
+// The subdirectory of a linked log directory in which --force-new-cluster prepares the new log.
+inline constexpr char kStagedLogDir[] = "staged-log";
+// Holds the new files once that recovery is committed.
+inline constexpr char kCommittedRecoveryDir[] = "committed-recovery";
+
+inline std::string LogDirOf(const std::string& data_dir) {
+  return data_dir + "/" + kLogDir;
+}
+
+}  // namespace synod::datadir
+
+#endif  // SYNOD_SERVICES_NODE_DATADIR_FILE_NAMES_H_
