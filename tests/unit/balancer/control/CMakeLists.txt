@@ -1,11 +1,11 @@
 synod_test(balancer_control_core_test
   SOURCES
-    cluster_map_test.cc
-    ejection_test.cc
-    load_weights_test.cc
-    settings_test.cc
-    view_builder_test.cc
-    view_updater_test.cc
+    core/cluster_map_test.cc
+    core/ejection_test.cc
+    core/load_weights_test.cc
+    core/settings_test.cc
+    core/view_builder_test.cc
+    core/view_updater_test.cc
   DEPS synod::balancer)
 
 synod_test_library(test_fake_node SOURCES fake_node.cc
