@@ -1,5 +1,6 @@
 #include "services/replication/repair/repairer.h"
 
+#include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include <filesystem>
@@ -10,6 +11,8 @@
 #include <utility>
 #include <vector>
 
+#include "absl/strings/match.h"
+#include "absl/synchronization/notification.h"
 #include "services/storage/engine/rocksdb_engine.h"
 #include "services/storage/log/log_files.h"
 #include "services/storage/media.h"
@@ -82,6 +85,12 @@ class RepairerTest : public ::testing::Test {
       clock_.Advance(repairer_.RunOnce());
   }
 
+  void OnLogLine(absl::string_view line) {
+    if (damage_logged_.HasBeenNotified() || !absl::StrContains(line, "state is damaged")) return;
+    damage_line_ = std::string(line);
+    damage_logged_.Notify();
+  }
+
   NodeStatus Status() {
     NodeStatus status;
     status.self = NodeId(2);
@@ -112,7 +121,9 @@ class RepairerTest : public ::testing::Test {
   int rebuild_count_ = 0;
   const testing::TempDir dir_;
   testing::ManualClock clock_;
-  Logger logger_{LogOptions(), &clock_, [](absl::string_view) {}};
+  std::string damage_line_;  // The first line that reports a damaged state.
+  absl::Notification damage_logged_;
+  Logger logger_{LogOptions(), &clock_, std::bind_front(&RepairerTest::OnLogLine, this)};
   kv::Store peer_store_;
   group::AppliedState state_{OpenState()};
   Repairer repairer_{
@@ -415,6 +426,24 @@ TEST_F(RepairerTest, ReadErrorRevokesVerification) {
   EXPECT_FALSE(repairer_.RequestVerification());
   RunFor(absl::Seconds(6));
   EXPECT_TRUE(repairer_.RequestVerification());
+}
+
+TEST_F(RepairerTest, ReadErrorInvalidatesRunningVerification) {
+  ASSERT_TRUE(state_.Get()->engine->Flush().ok());
+  EXPECT_FALSE(repairer_.RequestVerification());
+  ASSERT_EQ(repairer_.RunOnce(), absl::ZeroDuration()) << "the verification must be unfinished";
+  repairer_.OnReadError(absl::DataLossError("in a table that has been verified"));
+  RunFor(absl::Seconds(1));
+  EXPECT_FALSE(repairer_.RequestVerification());
+  RunFor(absl::Seconds(6));
+  EXPECT_TRUE(repairer_.RequestVerification());
+}
+
+TEST_F(RepairerTest, FailedStateDoesNotAdviseBackupFromRunningMember) {
+  repairer_.OnStateFailed(absl::DataLossError("unreadable"));
+  damage_logged_.WaitForNotification();
+  EXPECT_THAT(damage_line_, ::testing::HasSubstr("the member will restart"));
+  EXPECT_THAT(damage_line_, ::testing::Not(::testing::HasSubstr("snapshot save")));
 }
 
 TEST_F(RepairerTest, VerificationWaitsForOnlyCopyOnReturningPeer) {
