@@ -177,7 +177,8 @@ void Repairer::OnReadError(const absl::Status& error) {
   absl::MutexLock lock(&mutex_);
   may_be_damaged_ = true;
   needs_verification_ = true;
-  // A peer must not discard its state because of a verification that preceded the error.
+  // A peer must not discard its state because of a verification that began before the error.
+  ++read_errors_;
   verified_until_ = MonotonicTime::InfinitePast();
 }
 
@@ -199,7 +200,7 @@ void Repairer::Verify(const group::State& state) {
     const MonotonicTime now = deps_.clock->Monotonic();
     if (now < next_verification_time_) return;
     if (!needs_verification_.exchange(false) && !report().is_state_damaged) return;
-    verification_ = Verification{ScrubPass(state), now};
+    verification_ = Verification{ScrubPass(state), now, read_errors_};
     has_rewritten_value_ = false;
   }
   const storage::UncachedReads uncached;
@@ -212,10 +213,11 @@ void Repairer::Verify(const group::State& state) {
       now + std::clamp(kVerificationPauseFactor * (now - verification_->start_time),
                        kMinVerificationPause, kMaxVerificationPause);
   const bool has_passed = verification_->pass.has_passed();
+  const uint64_t earlier_read_errors = verification_->earlier_read_errors;
   verification_.reset();
   if (!has_passed) return;
   absl::MutexLock lock(&mutex_);
-  verified_until_ = next_verification_time_;
+  if (read_errors_ == earlier_read_errors) verified_until_ = next_verification_time_;
   // Only a pass without repairs shows that the damage is gone.
   if (has_rewritten_value_ && !totals_.is_disk_failing) next_verification_time_ = now;
   if (!has_rewritten_value_ && !has_state_failed_ && !state_damage_.ok()) {

@@ -134,6 +134,7 @@ class Repairer final : public kv::DamageHandler {
   struct Verification {
     ScrubPass pass;
     MonotonicTime start_time;
+    uint64_t earlier_read_errors;
   };
   // The value repairs since `start_time`.
   struct Burst {
@@ -189,6 +190,7 @@ class Repairer final : public kv::DamageHandler {
   std::atomic<bool> has_state_failed_{false};
   std::atomic<bool> may_be_damaged_{false};  // Modified only under `mutex_`.
   std::atomic<bool> needs_verification_{false};
+  std::atomic<uint64_t> read_errors_{0};          // Modified only under `mutex_`.
   std::atomic<bool> has_rewritten_value_{false};  // Since the last verification began.
 
   mutable absl::Mutex mutex_;                               // Never held during I/O.
