@@ -232,6 +232,12 @@ void Repairer::MarkStateDamaged(const absl::Status& cause) {
   if (!state_damage_.ok()) return;
   state_damage_ = cause;
   may_be_damaged_ = true;
+  if (has_state_failed_) {
+    // If no peer can send a new state, the next process logs the command for an offline recovery.
+    deps_.logger->Error("the state is damaged; the member will restart to rebuild it")
+        .With("error", cause.message());
+    return;
+  }
   deps_.logger->Error("the state is damaged; it will be rebuilt once the other members are healthy")
       .With("error", cause.message())
       .With("advice",
