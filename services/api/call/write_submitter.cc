@@ -217,7 +217,7 @@ bool WriteSubmitter::EstimateCost() {
   }
   header_.allowance = 0;
   const auto* revocation = std::get_if<kv::LeaseRevokeRequest>(&*request_);
-  if (revocation == nullptr || write_.is_unbounded) return true;
+  if (revocation == nullptr || write_.is_unbounded()) return true;
   const auto count_and_resume = [this, lease = revocation->id] {
     CountLeaseKeys(lease);
     Resume();
@@ -312,7 +312,7 @@ void WriteSubmitter::Propose() {
   }
   if (std::holds_alternative<kv::TxnRequest>(command.request)) {
     const auto limit = static_cast<uint32_t>(call_.options().max_compared_keys);
-    command.header.allowance = write_.is_unbounded ? limit : std::min(write_.allowance, limit);
+    command.header.allowance = write_.is_unbounded() ? limit : std::min(write_.allowance, limit);
   }
   // The audit log needs the result of a range delete even if the client does not wait for it.
   const bool is_audited = HasRangeDelete(command.request);
@@ -339,7 +339,7 @@ void WriteSubmitter::OnOutcome(group::ProposeOutcome outcome) {
   call_.environment().write_scheduler.Finish(write_, outcome);
   progress_ = {outcome.sequence, outcome.failure};
   const kv::Error error = outcome.result.error;
-  if (error == kv::Error::kAllowanceExceeded && !write_.is_unbounded) {
+  if (error == kv::Error::kAllowanceExceeded && !write_.is_unbounded()) {
     // The estimate was too low. The transaction had no effect, so it can take another turn.
     request_ = std::move(*outcome.result.unexecuted_request);
     write_.RaiseAllowance();

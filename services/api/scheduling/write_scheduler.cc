@@ -91,15 +91,14 @@ struct RequestSize {
 }  // namespace
 
 void WriteQueue::Write::RaiseAllowance() {
-  is_unbounded = allowance == AllowanceFor(kWindow);
-  fills_window = true;
+  cost = allowance == AllowanceFor(kWindow) ? Cost::kLongScan : Cost::kWholeWindow;
 }
 
 bool WriteQueue::TryStart(Write& write, MonotonicTime now) {
   if (reserved_time_ >= kTotalWindow || !run_queue_.empty()) return false;
-  if (write.is_unbounded && (now < next_unbounded_time_ || !unbounded_run_queue_.empty()))
+  if (write.cost == Cost::kLongScan && (now < next_scan_time_ || !scan_run_queue_.empty()))
     return false;
-  Account& account = AccountOf(write.client, write.is_unbounded);
+  Account& account = AccountOf(write);
   if (!account.waiters.empty() || !account.HasRoom(now)) return false;
   Start(account, write, now);
   return true;
@@ -113,19 +112,19 @@ void WriteQueue::Start(Account& account, Write& write, MonotonicTime now) {
       std::max(measured, kMinNanosecondsPerOperation) * static_cast<double>(write.operations),
       per_byte * static_cast<double>(write.bytes));
   write.reserved_time =
-      write.is_unbounded || write.fills_window
+      write.cost != Cost::kEstimated
           ? kWindow
           : std::min(absl::Nanoseconds(static_cast<int64_t>(nanoseconds)), kWindow);
   write.allowance =
       AllowanceFor(reserved_time_ == absl::ZeroDuration() ? kWindow : write.reserved_time);
   account.reserved_time += write.reserved_time;
   reserved_time_ += write.reserved_time;
-  if (write.is_unbounded) next_unbounded_time_ = MonotonicTime::InfiniteFuture();
+  if (write.cost == Cost::kLongScan) next_scan_time_ = MonotonicTime::InfiniteFuture();
 }
 
 bool WriteQueue::Add(Waiter waiter, MonotonicTime now) {
   if (!queue_slots_.Acquire(waiter.write.client)) return false;
-  Account& account = AccountOf(waiter.write.client, waiter.write.is_unbounded);
+  Account& account = AccountOf(waiter.write);
   account.waiters.push_back(std::move(waiter));
   Schedule(account, now);
   return true;
@@ -135,13 +134,12 @@ void WriteQueue::Schedule(Account& account, MonotonicTime now) {
   if (account.is_scheduled || account.waiters.empty() || !account.HasRoom(now)) return;
   account.is_scheduled = true;
   const Write& next = account.waiters.front().write;
-  (next.is_unbounded ? unbounded_run_queue_ : run_queue_).Push(next.client, &account);
+  (next.cost == Cost::kLongScan ? scan_run_queue_ : run_queue_).Push(next.client, &account);
 }
 
 WriteQueue::Account* WriteQueue::PopNextAccount(MonotonicTime now) {
   if (reserved_time_ >= kTotalWindow) return nullptr;
-  if (now >= next_unbounded_time_ && !unbounded_run_queue_.empty())
-    return unbounded_run_queue_.Pop();
+  if (now >= next_scan_time_ && !scan_run_queue_.empty()) return scan_run_queue_.Pop();
   return run_queue_.empty() ? nullptr : run_queue_.Pop();
 }
 
@@ -162,10 +160,10 @@ std::vector<WriteQueue::Waiter> WriteQueue::TakeReady(MonotonicTime now) {
 }
 
 void WriteQueue::Finish(const Write& write, const kv::Result& result, MonotonicTime now) {
-  Account& account = AccountOf(write.client, write.is_unbounded);
+  Account& account = AccountOf(write);
   account.reserved_time -= write.reserved_time;
   reserved_time_ -= write.reserved_time;
-  if (write.is_unbounded) next_unbounded_time_ = now;
+  if (write.cost == Cost::kLongScan) next_scan_time_ = now;
   account.paused_until = std::max(account.paused_until, now - kMaxBurstCredit);
   if (result.apply_time > absl::ZeroDuration()) {
     const std::pair writers(write.client.groups().back(), result.remote_commands);
@@ -177,8 +175,8 @@ void WriteQueue::Finish(const Write& write, const kv::Result& result, MonotonicT
                    kMaxChargeFactor * absl::ToInt64Nanoseconds(write.reserved_time));
       account.paused_until = std::min(
           account.paused_until + absl::Nanoseconds(kPauseFactor * charge), now + kMaxClientPause);
-      if (write.is_unbounded)
-        next_unbounded_time_ = now + (absl::Nanoseconds(kPauseFactor * charge) - kMaxBurstCredit);
+      if (write.cost == Cost::kLongScan)
+        next_scan_time_ = now + (absl::Nanoseconds(kPauseFactor * charge) - kMaxBurstCredit);
     }
     const absl::Duration needed_time = result.error == kv::Error::kAllowanceExceeded
                                            ? kAllowanceGrowthFactor * write.reserved_time
@@ -223,11 +221,14 @@ WriteQueue::Write WriteScheduler::Describe(const kv::Request& request) const {
   std::visit(size, request);
   const auto* revocation = std::get_if<kv::LeaseRevokeRequest>(&request);
   const bool is_large_revocation = revocation != nullptr && revocation->allow_large;
+  WriteQueue::Cost cost = WriteQueue::Cost::kEstimated;
+  // Every auth change rewrites all users and roles.
+  if (std::holds_alternative<kv::AuthRequest>(request) || is_large_revocation)
+    cost = WriteQueue::Cost::kUnbounded;
+  if (size.dead_keys > kMaxBoundedDeadKeys) cost = WriteQueue::Cost::kLongScan;
   return {.operations = size.operations + size.dead_keys / kDeadKeysPerOperation,
           .bytes = size.bytes,
-          // Every auth change rewrites all users and roles.
-          .is_unbounded = std::holds_alternative<kv::AuthRequest>(request) || is_large_revocation ||
-                          size.dead_keys > kMaxBoundedDeadKeys,
+          .cost = cost,
           .compared_dead_keys = size.compared_dead_keys};
 }
 

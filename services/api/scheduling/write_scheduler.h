@@ -30,11 +30,13 @@ namespace synod::api {
 //      is a minimum per operation and per byte, which bounds the harm of a sudden change.
 //   2. A client starts writes, in order, while it has reserved less than kWindow, and all clients
 //      together less than kTotalWindow. Waiting clients are served round-robin (see FairQueue).
-//   3. A write whose work is unbounded reserves a whole second window of its client. It can take
-//      much longer than that, so only one such write is in flight, however many clients there are.
+//   3. A write whose work is unbounded reserves a whole additional window of its client. It can
+//   take
+//      much longer than that. A long scan can also be repeated at no cost to its client, so only
+//      one is in flight, however many clients there are.
 //   4. While others are writing too, a client is paused so that it uses at most a third of the
 //      time. Otherwise a slightly slower member would fall behind, and so would its reads. The
-//      pause after a long unbounded write applies to the unbounded writes of all clients.
+//      pause after a long scan applies to the long scans of all clients.
 //
 // Without authentication, a client can evade its own pause by opening more connections, but it
 // gains no advantage over other hosts.
@@ -45,16 +47,24 @@ class WriteQueue {
   static constexpr absl::Duration kWindow = absl::Milliseconds(16);
   static constexpr absl::Duration kTotalWindow = absl::Milliseconds(64);
 
+  // What is known about the time that a write takes to apply.
+  enum class Cost : uint8_t {
+    kEstimated,    // It follows from the size of the request.
+    kWholeWindow,  // The estimate was too low, so the write reserves kWindow.
+    kUnbounded,    // The write changes users or roles, or revokes a large lease.
+    kLongScan,     // Also unbounded. The write reads very many keys, and may change none.
+  };
+
   struct Write {
     // Prepares another attempt of a transaction that has exceeded its allowance. The transaction
-    // first gets a whole window, because unbounded writes have to wait for each other.
+    // first gets a whole window, because long scans have to wait for each other.
     void RaiseAllowance();
+    bool is_unbounded() const { return cost >= Cost::kUnbounded; }
 
     ClientId client{};
     int64_t operations = 1;
     size_t bytes = 0;
-    bool is_unbounded = false;  // The work can be any multiple of the request's size.
-    bool fills_window = false;  // The write reserves kWindow regardless of its size.
+    Cost cost = Cost::kEstimated;
     // The deleted keys that comparisons step over, which the allowance does not cover.
     int64_t compared_dead_keys = 0;
     // The remaining fields are set when the write starts.
@@ -103,19 +113,21 @@ class WriteQueue {
     bool is_scheduled = false;  // The account is in one of the run queues.
   };
 
-  Account& AccountOf(const ClientId& client, bool is_unbounded) {
-    return accounts_[std::pair(client.groups().back(), is_unbounded)];
+  // A client's bounded writes share an account, and each unbounded cost has its own.
+  Account& AccountOf(const Write& write) {
+    const Cost cost = write.is_unbounded() ? write.cost : Cost::kEstimated;
+    return accounts_[std::pair(write.client.groups().back(), cost)];
   }
   void Start(Account& account, Write& write, MonotonicTime now);
   void Schedule(Account& account, MonotonicTime now);
   Account* PopNextAccount(MonotonicTime now);  // Returns null if no write may start.
 
   FairShare queue_slots_;
-  absl::node_hash_map<std::pair<uint64_t, bool>, Account> accounts_;
+  absl::node_hash_map<std::pair<uint64_t, Cost>, Account> accounts_;
   FairQueue<Account*> run_queue_;
-  FairQueue<Account*> unbounded_run_queue_;
-  // When the next unbounded write may start. Infinite while one is in flight.
-  MonotonicTime next_unbounded_time_ = MonotonicTime::InfinitePast();
+  FairQueue<Account*> scan_run_queue_;
+  // When the next long scan may start. Infinite while one is in flight.
+  MonotonicTime next_scan_time_ = MonotonicTime::InfinitePast();
   absl::Duration reserved_time_;
   // The client and Result::remote_commands of the last write. A change indicates competition.
   std::optional<std::pair<uint64_t, int64_t>> last_writers_;

@@ -12,6 +12,7 @@ using ::testing::SizeIs;
 
 class WriteQueueTest : public ::testing::Test {
  protected:
+  using Cost = WriteQueue::Cost;
   using Write = WriteQueue::Write;
 
   // Starts copies of `write` until one has to wait.
@@ -64,11 +65,11 @@ TEST_F(WriteQueueTest, ForgedClientIdsDoNotDelayAnotherUser) {
   EXPECT_THAT(principals, ::testing::Contains(2));
 }
 
-TEST_F(WriteQueueTest, RunsOneUnboundedWriteAtATimeAcrossClients) {
-  const std::vector<Write> first = FillWindow({.client = {1}, .is_unbounded = true});
+TEST_F(WriteQueueTest, RunsOneLongScanAtATimeAcrossClients) {
+  const std::vector<Write> first = FillWindow({.client = {1}, .cost = Cost::kLongScan});
   ASSERT_THAT(first, SizeIs(1));
-  EXPECT_THAT(FillWindow({.client = {2}, .is_unbounded = true}), SizeIs(0));
-  for (uint64_t i = 2; i <= 9; ++i) ASSERT_TRUE(Add({.client = {i}, .is_unbounded = true}));
+  EXPECT_THAT(FillWindow({.client = {2}, .cost = Cost::kLongScan}), SizeIs(0));
+  for (uint64_t i = 2; i <= 9; ++i) ASSERT_TRUE(Add({.client = {i}, .cost = Cost::kLongScan}));
   EXPECT_THAT(queue_.TakeReady(now_), SizeIs(0));
   EXPECT_THAT(FillWindow({.client = {2}}), SizeIs(1600)) << "other writes do not wait";
   Finish(first, absl::Seconds(1));
@@ -87,9 +88,9 @@ TEST_F(WriteQueueTest, RaisesAllowanceToWindowBeforeWriteBecomesUnbounded) {
   write.RaiseAllowance();
   ASSERT_TRUE(queue_.TryStart(write, now_));
   EXPECT_EQ(write.allowance, 32'000u);
-  EXPECT_FALSE(write.is_unbounded);
+  EXPECT_EQ(write.cost, Cost::kWholeWindow);
   write.RaiseAllowance();
-  EXPECT_TRUE(write.is_unbounded);
+  EXPECT_EQ(write.cost, Cost::kLongScan);
 }
 
 TEST_F(WriteQueueTest, NewWriteDoesNotOvertakeWaitingWrite) {
@@ -101,7 +102,7 @@ TEST_F(WriteQueueTest, NewWriteDoesNotOvertakeWaitingWrite) {
 }
 
 TEST_F(WriteQueueTest, PausesSlowWritesOnlyWhileOthersCompete) {
-  const Write slow{.is_unbounded = true};
+  const Write slow{.cost = Cost::kUnbounded};
   const absl::Duration apply_time = WriteQueue::kWindow + absl::Milliseconds(100);
   Finish(FillWindow(slow), apply_time);
   const std::vector<Write> second = FillWindow(slow);

@@ -13,7 +13,7 @@ TEST(WriteSchedulerTest, TimedOutWriteStaysInFlightUntilApplierCatchesUp) {
   absl::Notification second_started;
   TestNode node;
   WriteScheduler scheduler(&node, /*max_waiters=*/100);
-  WriteQueue::Write write{.is_unbounded = true};
+  WriteQueue::Write write{.cost = WriteQueue::Cost::kUnbounded};
   ASSERT_TRUE(scheduler.TryStart(write));
   ASSERT_TRUE(scheduler.Add(
       {write, MonotonicTime::InfiniteFuture(), [&](auto) { second_started.Notify(); }}));
