@@ -191,7 +191,17 @@ TEST(WriteFairnessTest, FloodBeyondComparedKeysLimitFailsNoOtherCall) {
       --running_count;
     });
   }
-  while (running_count > 0 && !HasFailure()) {
+  for (int round = 0; running_count > 0 && !HasFailure(); ++round) {
+    // The work of an auth change is unbounded too, but it must not wait for the scans.
+    std::vector<std::jthread> administrators;
+    for (int i = 0; i < 8 && round < 10; ++i) {
+      administrators.emplace_back([&, name = absl::StrCat("role-", round, "-", i)] {
+        pb::AuthRoleAddRequest role;
+        role.set_name(name);
+        EXPECT_EQ(other_client.Call(&pb::Auth::Stub::RoleAdd, role, {kTimeout}).error_message(),
+                  "");
+      });
+    }
     Put(other_client, "other", /*lease=*/2);
     int64_t ttl = 0;
     EXPECT_TRUE(other_client.LeaseKeepAlive(2, kTimeout, &ttl).ok());
