@@ -92,7 +92,8 @@ WatchMultiplexer::WatchMultiplexer(const HeaderList& headers,
     : requires_leader_(RequiresLeader(headers)),
       map_(std::move(map)),
       request_reader_(kMaxWatchRequestBytes),
-      retry_delay_(kMinWatcherRetryDelay) {
+      retry_backoff_(kMinWatcherRetryDelay, kMaxWatcherRetryDelay) {
+  retry_backoff_.Restart();
   if (!request_reader_.SetEncoding(headers.Get("grpc-encoding"))) {
     failure_ = {.code = absl::StatusCode::kUnimplemented,
                 .reason = "the request's compression is not supported",
@@ -375,7 +376,7 @@ void WatchMultiplexer::Respond(int64_t id, int64_t revision, etcdserverpb::Watch
 
 std::optional<absl::Duration> WatchMultiplexer::retry_delay() const {
   if (waiting_.empty() || mid_response_stream_ != nullptr) return std::nullopt;
-  return retry_delay_;
+  return retry_backoff_.delay();
 }
 
 bool WatchMultiplexer::OnRetryTimer(absl::string_view map_error) {
@@ -389,10 +390,10 @@ bool WatchMultiplexer::OnRetryTimer(absl::string_view map_error) {
       continue;
     }
     if (map_ == nullptr) watcher.shard = etcd::kRootShard;  // The last shard may have been removed.
-    watcher.wait_time += retry_delay_;
+    watcher.wait_time += retry_backoff_.delay();
     if (watcher.wait_time >= kMaxWatcherWaitTime) timed_out[watcher.shard].insert(watcher.id());
   }
-  retry_delay_ = std::min(2 * retry_delay_, kMaxWatcherRetryDelay);
+  retry_backoff_.Increase();
   for (const auto& [shard, ids] : timed_out) {
     OnUnavailable(ids, {.reason = absl::StrCat("timed out waiting for shard ", shard,
                                                " and the balancer to agree on the shard map")});
@@ -575,7 +576,7 @@ MessageAction WatchMultiplexer::OnCanceled(Watcher& watcher) {
   }
   watcher.AdvanceTo(redirect->revision);
   Detach(watcher);
-  if (watcher.wait_time == absl::ZeroDuration()) retry_delay_ = kMinWatcherRetryDelay;
+  if (watcher.wait_time == absl::ZeroDuration()) retry_backoff_.Restart();
   if (watcher.is_canceling) {
     End(watcher, /*reason=*/"");
   } else if (!redirect->shard.empty() && redirect->map_version >= watcher.map_version) {

@@ -30,6 +30,7 @@
 #include "balancer/failover/call_state_machine.h"
 #include "balancer/failover/resumable_stream.h"
 #include "balancer/failover/watch_state.h"
+#include "common/base/backoff.h"
 #include "common/etcd/shard_map.h"
 #include "common/grpc/message_reader.h"
 #include "common/http/header_list.h"
@@ -176,7 +177,7 @@ class WatchMultiplexer {
   size_t watcher_bytes_ = 0;                    // The size of `watchers_`.
   int64_t next_watch_id_ = 0;
   uint64_t progress_requests_ = 0;  // The number that the client has sent.
-  absl::Duration retry_delay_;
+  Backoff retry_backoff_;
   bool is_backlogged_ = false;
   etcdserverpb::WatchResponse response_;  // The latest response of any shard, without its events.
   std::string responses_;

@@ -27,6 +27,8 @@ class Backoff {
     return delay_;
   }
   void Reset() { delay_ = absl::ZeroDuration(); }
+  // Like Reset(), but the next attempt waits for `min_delay`.
+  void Restart() { delay_ = min_delay_; }
 
  private:
   absl::Duration min_delay_;
