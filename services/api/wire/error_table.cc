@@ -170,7 +170,7 @@ absl::Status ToStatus(kv::Error error) {
 absl::Status UnreadableError(absl::string_view lost_key) {
   const std::string message =
       lost_key.empty()
-          ? "synod: this member cannot read its data; use another member"
+          ? "synod: this member cannot read its data; use another member, and run `synodctl doctor`"
           : absl::StrCat(
                 "synod: a value of key ", QuoteDamagedKey(lost_key),
                 " is damaged, and no reachable member has a good copy; "
