@@ -311,6 +311,12 @@ absl::Status Survivor::Load() {
     }
     report_.problems.push_back(lost_slots);
   }
+  const bool has_losses = !lost_slots.empty() || !report_.skipped.empty();
+  if (has_losses && !truncated_through && log->damage().empty()) {
+    report_.problems.emplace_back(
+        "the log is complete, so it can rebuild what is damaged; recover a copy of this directory "
+        "from which all entries named state* have been removed");
+  }
   return verified;
 }
 

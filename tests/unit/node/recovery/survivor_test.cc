@@ -223,6 +223,25 @@ TEST_F(SurvivorTest, RebuildsCorruptStateFromCompleteLog) {
   EXPECT_EQ(RecoveredPuts(), Slots({1, 2, 3}));
 }
 
+TEST_F(SurvivorTest, PointsToCompleteLogIfKeysAreSkipped) {
+  const std::string value(1000, 'v');
+  const std::string command = kv::EncodeCommand(kv::PutRequest{.key = "large", .value = value});
+  auto state = datadir::RocksdbStateStore(env_, dir_.path()).Open(dir_ / "state").value();
+  const kv::SlotCommands slot{Slot(1), {command}};
+  ASSERT_TRUE(state->machine->Apply({&slot, 1}).ok() && state->engine->Flush().ok());
+  state.reset();
+  Vote(1, kOldBallot, paxos::Value::FromCommands({{{kSelf, 1}, command}}), 0);
+  const std::string path = dir_ / "state/values-00000001";
+  std::string bytes = testing::ReadFile(path);
+  bytes.at(bytes.find(value)) ^= 1;
+  testing::WriteFile(path, bytes);
+
+  EXPECT_THAT(Recover(/*skip_damaged_values=*/true).value().problems,
+              Contains(HasSubstr("the log is complete")));
+  fs::remove_all(dir_ / "state");
+  EXPECT_THAT(Recover().value().skipped.keys, IsEmpty());
+}
+
 TEST_F(SurvivorTest, WarnsOfCorruptAlarm) {
   const std::string alarm =
       kv::EncodeCommand(kv::AlarmRequest{.alarm = {kSelf, kv::AlarmType::kCorrupt}});
