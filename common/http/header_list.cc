@@ -40,13 +40,6 @@ void HeaderList::Append(const HeaderList& other) {
   }
 }
 
-absl::string_view HeaderList::Search(absl::string_view name) const {
-  for (const Field& field : fields_) {
-    if (NameOf(field) == name) return ValueOf(field);
-  }
-  return absl::string_view();
-}
-
 void HeaderList::Set(absl::string_view name, absl::string_view value) {
   for (Field& field : fields_) {
     if (NameOf(field) != name) continue;

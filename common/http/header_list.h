@@ -11,6 +11,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <cstring>
 #include <vector>
 
 #include "absl/container/inlined_vector.h"
@@ -40,9 +41,14 @@ class HeaderList {
   size_t wire_size() const { return text_.size() + 32 * fields_.size(); }
 
   // Returns the value of the first field named `name`, or a null view (data() == nullptr) if there
-  // is none.
-  absl::string_view Get(absl::string_view name) const {
-    return (name_filter_ & FilterBit(name)) == 0 ? absl::string_view() : Search(name);
+  // is none. It is inline, so that the comparisons with a constant name need no calls.
+  [[gnu::always_inline]] absl::string_view Get(absl::string_view name) const {
+    if ((name_filter_ & FilterBit(name)) == 0) return absl::string_view();
+    for (const Field& field : fields_) {
+      if (field.name_size != name.size()) continue;
+      if (std::memcmp(NameOf(field).data(), name.data(), name.size()) == 0) return ValueOf(field);
+    }
+    return absl::string_view();
   }
 
   // Returns true if there is a field named `name`, even if its value is empty.
@@ -88,7 +94,6 @@ class HeaderList {
     return uint64_t{1} << (hash % 64);
   }
   void ReserveTypicalSize();
-  absl::string_view Search(absl::string_view name) const;
 
   ByteBuffer text_;
   std::vector<Field> fields_;
