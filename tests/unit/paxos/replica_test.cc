@@ -3,6 +3,7 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <set>
 #include <string>
 #include <utility>
@@ -67,6 +68,47 @@ TEST(ReplicaTest, CatchesUpFromAnySenderWhenStateIsMissing) {
     }
   }
   EXPECT_EQ(queried_peers, (std::set{NodeId(2), NodeId(5)}));
+}
+
+// Returns the highest watermark that `messages` announce under a ballot. A follower would treat its
+// votes at that ballot as chosen through this slot.
+Slot AnnouncedWatermark(const std::vector<Message>& messages) {
+  Slot watermark;
+  for (const Accept& accept : MessagesSentTo<Accept>(messages, NodeId(2)))
+    watermark = std::max(watermark, accept.chosen_through);
+  for (const Heartbeat& heartbeat : MessagesSentTo<Heartbeat>(messages, NodeId(2)))
+    watermark = std::max(watermark, heartbeat.chosen_through);
+  return watermark;
+}
+
+// In the next three tests, the leader has proposed its barrier, a no-op, in slot 1.
+TEST(ReplicaTest, LeaderStepsDownWhenItLearnsAnotherValueForItsProposal) {
+  ReplicaHarness replica(1);
+  replica.BecomeLeader(2, Promise());
+  replica.ProcessReady();
+  replica.Receive(3, Learned{{{Slot(1), ValueOf("from a higher ballot")}}, Slot(1)});
+  EXPECT_EQ(replica->status().chosen_through, Slot(1));
+  EXPECT_EQ(replica->status().role, Role::kFollower);
+  EXPECT_EQ(AnnouncedWatermark(replica.ProcessReady()), Slot());
+}
+
+TEST(ReplicaTest, LeaderStepsDownWhenSnapshotCoversItsProposal) {
+  ReplicaHarness replica(1);
+  replica.BecomeLeader(2, Promise());
+  replica.ProcessReady();
+  replica->OnSnapshotInstalled(Slot(1), ConfigurationHistory(kThreeVoters));
+  EXPECT_EQ(replica->status().chosen_through, Slot(1));
+  EXPECT_EQ(replica->status().role, Role::kFollower);
+  EXPECT_EQ(AnnouncedWatermark(replica.ProcessReady()), Slot());
+}
+
+TEST(ReplicaTest, LeaderContinuesWhenItLearnsItsOwnProposal) {
+  ReplicaHarness replica(1);
+  replica.BecomeLeader(2, Promise());
+  replica.ProcessReady();
+  replica.Receive(3, Learned{{{Slot(1), Value()}}, Slot(1)});
+  EXPECT_EQ(replica->status().role, Role::kLeader);
+  EXPECT_EQ(AnnouncedWatermark(replica.ProcessReady()), Slot(1));
 }
 
 TEST(ReplicaTest, DropsMessagesForOtherNodes) {
