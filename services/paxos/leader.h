@@ -139,6 +139,7 @@ class Leader {
   // contain the configurations of the chosen slots.
   void DiscardChosenSlots() { proposer_.DiscardThrough(log_.watermark()); }
   void OnConfigurationChanged();
+  const Proposer& proposer() const { return proposer_; }
 
   // The remaining methods require is_elected().
 

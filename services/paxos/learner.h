@@ -29,7 +29,8 @@ class Learner {
   // Called when the leader of `ballot` announces that all slots up to `watermark` are chosen. If
   // this node accepted a value for such a slot at exactly that ballot, that value is the chosen
   // one. This is because a leader proposes only one value per slot at its ballot, and must
-  // repropose any value that was chosen at a lower ballot (Paxos Made Simple, section 2.2, P2b). A
+  // repropose any value that was chosen at a lower ballot (Paxos Made Simple, section 2.2, P2b). It
+  // steps down before its watermark passes a proposal that a higher ballot may have overruled. A
   // value accepted at another ballot might differ from the chosen one, so that slot's value must be
   // fetched from a peer (see catch_up.h).
   void OnWatermark(Slot watermark, const Ballot& ballot, const Acceptor& acceptor);

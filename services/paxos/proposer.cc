@@ -105,6 +105,15 @@ bool Proposer::HasCommandsInFlight() const {
                      [](const auto& proposal) { return !proposal.second.value.is_no_op(); });
 }
 
+bool Proposer::HasProposalThrough(Slot slot) const {
+  return !in_flight_.empty() && in_flight_.begin()->first <= slot;
+}
+
+bool Proposer::IsOverruledBy(const ChosenValue& chosen) const {
+  const auto proposal = in_flight_.find(chosen.slot);
+  return proposal != in_flight_.end() && !(proposal->second.value == chosen.value);
+}
+
 std::optional<ChosenValue> Proposer::OnAccepted(NodeId from, Slot slot) {
   const auto it = in_flight_.find(slot);
   if (it == in_flight_.end()) return std::nullopt;

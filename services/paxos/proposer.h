@@ -78,6 +78,11 @@ class Proposer {
 
   // Returns true if a value other than a no-op is in flight.
   bool HasCommandsInFlight() const;
+  // Returns true if a proposal is in flight in any slot up to and including `slot`.
+  bool HasProposalThrough(Slot slot) const;
+  // Returns true if a different value is in flight in the slot of `chosen`. By P2b, `chosen` then
+  // stems from a higher ballot.
+  bool IsOverruledBy(const ChosenValue& chosen) const;
 
   // Handles a phase 2b message. Votes may arrive in any order. Returns the chosen value if this
   // vote completes the slot's quorum.

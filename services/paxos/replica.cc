@@ -164,6 +164,8 @@ class ReplicaImpl final : public Replica {
 
   void OnSnapshotInstalled(Slot slot, ConfigurationHistory configurations) override {
     catch_up_.EndSnapshotFetch(/*is_installed=*/true);
+    // A snapshot does not show whether the leader's proposals were chosen (see On(Learned)).
+    if (leader_ && leader_->proposer().HasProposalThrough(slot)) StepDown();
     if (!log_.OnSnapshotInstalled(slot, std::move(configurations))) return;
     CollectChosenValues();
     OnConfigurationChanged();
@@ -443,6 +445,11 @@ class ReplicaImpl final : public Replica {
 
   void On(NodeId from, const Learned& learned) {
     catch_up_.ObservePeer(from, learned.chosen_through);
+    // A leader's watermark tells the followers that their votes at its ballot are chosen. It must
+    // therefore never pass a slot in which a value other than the leader's proposal was chosen.
+    for (const ChosenValue& chosen : learned.values) {
+      if (leader_ && leader_->proposer().IsOverruledBy(chosen)) StepDown();
+    }
     // If the response did not advance the watermark, the next request waits for the retry timeout.
     if (log_.OnLearned(learned)) catch_up_.OnLearned(learned, now_);
     OnWatermarkAdvanced();
