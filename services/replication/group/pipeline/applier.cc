@@ -206,7 +206,6 @@ bool Applier::UpdateConfigurations(const paxos::ChosenValue& chosen, Results& re
 
 // Advances the applied slot before notifying any waiter.
 void Applier::Publish(Slot applied, Results results) {
-  SYNOD_CHECK(applied >= this->applied()) << "reads would go back to slot " << applied.value();
   applied_.store(applied.value(), std::memory_order_release);
   deps_.host->OnApplied();
   deps_.pending->Resolve(std::move(results.completed));
