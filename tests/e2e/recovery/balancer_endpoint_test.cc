@@ -118,7 +118,12 @@ grpc::Status WriteUntil(const Endpoint& endpoint, const std::string& key,
                         const std::atomic<bool>& stop, std::atomic<int64_t>& writes) {
   Client client(endpoint);
   for (; !stop; ++writes) {
-    if (grpc::Status status = client.Put(key, "value", kStepTimeout); !status.ok()) return status;
+    grpc::Status status = client.Put(key, "value", kStepTimeout);
+    // gRPC fails a call that is about to be sent when a GOAWAY arrives. By default, it then repeats
+    // the call transparently, but `client` has all retries disabled.
+    if (status.error_message() == "GOAWAY received")
+      status = client.Put(key, "value", kStepTimeout);
+    if (!status.ok()) return status;
   }
   return grpc::Status::OK;
 }
