@@ -49,8 +49,9 @@ class Candidate {
   // Sends SIGINT and returns the exit code.
   std::optional<int> Interrupt() {
     process_.Signal(SIGINT);
-    return process_.WaitForExit(kTimeout);
+    return AwaitExit();
   }
+  std::optional<int> AwaitExit() { return process_.WaitForExit(kTimeout); }
 
  private:
   const testing::TempDir directory_;
@@ -134,6 +135,26 @@ TEST(LockTest, EtcdctlAndSynodctlExcludeEachOtherAcrossFailover) {
       ASSERT_TRUE(cluster.AwaitAllReady(kTimeout));
     }
   }
+}
+
+TEST(LockTest, ProgramDoesNotOutliveLock) {
+  Cluster cluster({.nodes = 1});
+  const auto lock_and_run = [&](const std::string& traps) {
+    return std::make_unique<Candidate>(
+        Program("synodctl"), cluster.node_address(1),
+        std::vector<std::string>{"lock", "--ttl=3", "l", "--", "sh", "-c",
+                                 traps + "; echo held; while sleep 0.1; do :; done"});
+  };
+  const auto interrupted = lock_and_run("trap 'exit 7' INT");
+  ASSERT_TRUE(interrupted->AwaitAcquired());
+  EXPECT_EQ(interrupted->Interrupt(), 7);
+
+  const auto cut_off = lock_and_run("trap 'echo terminated' TERM");
+  ASSERT_TRUE(cut_off->AwaitAcquired());
+  cluster.process(1).Signal(SIGSTOP);
+  EXPECT_EQ(cut_off->AwaitExit(), 1);
+  EXPECT_EQ(cut_off->output(), "held\nterminated\nError: signal: Killed\nError: session expired\n");
+  cluster.process(1).Signal(SIGCONT);
 }
 
 TEST(LockTest, ObserversSeeEachLeader) {

@@ -6,6 +6,7 @@
 #ifndef SYNOD_SERVICES_TOOLS_CTL_CLIENT_LEASE_RENEWER_H_
 #define SYNOD_SERVICES_TOOLS_CTL_CLIENT_LEASE_RENEWER_H_
 
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
 
@@ -31,14 +32,15 @@ class LeaseRenewer {
   absl::Duration NextRenewalDelay() const;
 
   // Returns true if the TTL has elapsed since the lease was granted or last renewed successfully.
-  bool MayHaveExpired() const { return clock_.Monotonic() >= expiry_; }
+  // Unlike the other methods, may be called while another thread is renewing the lease.
+  bool MayHaveExpired() const { return clock_.Monotonic() >= expiry_.load(); }
 
  private:
   const Session& session_;
   const int64_t lease_;
   const SystemClock clock_;
   absl::Duration ttl_;
-  MonotonicTime expiry_;
+  std::atomic<MonotonicTime> expiry_;
   size_t endpoint_index_ = 0;  // The endpoint to try first.
   bool last_renewal_failed_ = false;
 };

@@ -11,6 +11,8 @@ namespace {
 
 namespace pb = etcdserverpb;
 
+constexpr absl::Duration kExpiryCheckInterval = absl::Milliseconds(100);
+
 sigset_t TerminationSignals() {
   sigset_t signals;
   sigemptyset(&signals);
@@ -60,12 +62,14 @@ void LongRunningCommand::Run() {
   while (true) {
     const timespec timeout =
         absl::ToTimespec(lease_ == 0 ? absl::Hours(1) : renewer_.NextRenewalDelay());
-    const bool signaled = sigtimedwait(&signals, nullptr, &timeout) > 0;
+    siginfo_t info;
+    const bool signaled = sigtimedwait(&signals, &info, &timeout) > 0;
     {
       absl::MutexLock lock(&mutex_);
       if (stopping_) return;
     }
     if (signaled) {
+      if (info.si_code != SI_KERNEL) unshared_signal_ = info.si_signo;
       SetExitReason(ExitReason::kSignal);
     } else if (lease_ != 0) {
       renewer_.Renew().IgnoreError();  // A failure matters only if the lease expires.
@@ -85,7 +89,10 @@ LongRunningCommand::ExitReason LongRunningCommand::Wait() {
   const auto has_exit_reason = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS {
     return exit_reason_ != ExitReason::kNone;
   };
-  mutex_.Await(absl::Condition(&has_exit_reason));
+  // A renewal may block the internal thread beyond the expiry.
+  while (!mutex_.AwaitWithTimeout(absl::Condition(&has_exit_reason), kExpiryCheckInterval)) {
+    if (MayHaveLostLease()) return ExitReason::kLeaseExpired;
+  }
   return exit_reason_;
 }
 

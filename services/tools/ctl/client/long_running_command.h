@@ -8,6 +8,7 @@
 
 #include <grpcpp/grpcpp.h>
 
+#include <atomic>
 #include <cstdint>
 #include <memory>
 #include <thread>
@@ -43,6 +44,11 @@ class LongRunningCommand {
   // Blocks until a signal arrives or the lease expires.
   ExitReason Wait();
 
+  // These two methods let the caller supervise a child process. TakeSignal() returns the last
+  // signal that has not reached the child too, as a terminal's does, or 0.
+  bool MayHaveLostLease() const { return renewer_.MayHaveExpired(); }
+  int TakeSignal() { return unshared_signal_.exchange(0); }
+
   // Call() runs `method` without a deadline and retries it while it fails with Unavailable. Returns
   // absl::CancelledError if a signal arrives or the lease expires before the RPC completes.
   using Method =
@@ -63,7 +69,8 @@ class LongRunningCommand {
 
   const Session& session_;
   const int64_t lease_;
-  LeaseRenewer renewer_;  // Accessed only by `thread_`.
+  LeaseRenewer renewer_;  // Only `thread_` renews.
+  std::atomic<int> unshared_signal_ = 0;
 
   absl::Mutex mutex_;
   ExitReason exit_reason_ ABSL_GUARDED_BY(mutex_) = ExitReason::kNone;

@@ -11,6 +11,8 @@
 #include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
+#include "common/base/backoff.h"
 
 namespace synod::ctl {
 namespace {
@@ -22,9 +24,23 @@ std::vector<char*> ToCStringArray(std::vector<std::string>& strings) {
   return pointers;
 }
 
+// Returns the wait status.
+int AwaitChild(pid_t pid, const std::function<int()>& next_signal) {
+  Backoff backoff(absl::Milliseconds(1), absl::Milliseconds(50));
+  while (true) {
+    int status = 0;
+    const pid_t result = waitpid(pid, &status, next_signal ? WNOHANG : 0);
+    if (result == pid || (result < 0 && errno != EINTR)) return status;
+    if (result < 0) continue;
+    if (const int signal = next_signal(); signal != 0) kill(pid, signal);
+    absl::SleepFor(backoff.Next());
+  }
+}
+
 }  // namespace
 
-ExitCode RunProgram(std::vector<std::string> program, std::vector<std::string> environment) {
+ExitCode RunProgram(std::vector<std::string> program, std::vector<std::string> environment,
+                    const std::function<int()>& next_signal) {
   for (char** variable = environ; *variable != nullptr; ++variable) {
     const absl::string_view name_with_equals(*variable, std::strcspn(*variable, "=") + 1);
     const auto has_same_name = [name_with_equals](const std::string& entry) {
@@ -47,9 +63,7 @@ ExitCode RunProgram(std::vector<std::string> program, std::vector<std::string> e
     return Session::Fail(
         absl::UnknownError(absl::StrCat(program.front(), ": ", std::strerror(error))));
   }
-  int status = 0;
-  while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
-  }
+  const int status = AwaitChild(pid, next_signal);
   if (WIFSIGNALED(status)) {
     return Session::Fail(absl::UnknownError(absl::StrCat("signal: ", strsignal(WTERMSIG(status)))));
   }

@@ -2,8 +2,10 @@
 // connection settings; unlike an etcd session, it has no lease. The lease belongs to
 // LongRunningCommand.
 #include <CLI/CLI.hpp>
+#include <csignal>
 #include <iostream>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -22,6 +24,7 @@ namespace {
 namespace pb = etcdserverpb;
 
 constexpr int64_t kElectionTtlSeconds = 60;
+constexpr absl::Duration kTerminationGracePeriod = absl::Seconds(1);
 
 void Print(const Session& session, const pb::RangeResponse& response) {
   if (session.json()) {
@@ -64,6 +67,26 @@ struct LockFlags {
   int64_t ttl_seconds = 10;
 };
 
+// The program must not outlive the lock, so it is terminated once the lease may have expired.
+ExitCode RunUnderLock(LongRunningCommand& command, const std::vector<std::string>& program,
+                      const v3lockpb::LockResponse& lock) {
+  const SystemClock clock;
+  std::optional<MonotonicTime> kill_time;
+  const auto next_signal = [&] {
+    if (kill_time) return clock.Monotonic() >= *kill_time ? SIGKILL : 0;
+    if (!command.MayHaveLostLease()) return command.TakeSignal();
+    kill_time = clock.Monotonic() + kTerminationGracePeriod;
+    return SIGTERM;
+  };
+  const ExitCode code = RunProgram(program,
+                                   {absl::StrCat("ETCD_LOCK_KEY=", lock.key()),
+                                    absl::StrCat("ETCD_LOCK_REV=", lock.header().revision())},
+                                   next_signal);
+  if (kill_time) return Session::Fail(absl::UnknownError("session expired"));
+  const absl::Status revoke_status = command.Revoke();
+  return code != kOk || revoke_status.ok() ? code : Session::Fail(revoke_status);
+}
+
 ExitCode Lock(const Session& session, const LockFlags& flags) {
   if (flags.name.empty()) {
     return Session::FailUsage("lock takes a lock name argument and an optional command to execute");
@@ -85,11 +108,7 @@ ExitCode Lock(const Session& session, const LockFlags& flags) {
   if (flags.program_argv.empty()) {
     return HoldUntilSignal(session, **command, lock.key(), "session expired");
   }
-  const ExitCode code =
-      RunProgram(flags.program_argv, {absl::StrCat("ETCD_LOCK_KEY=", lock.key()),
-                                      absl::StrCat("ETCD_LOCK_REV=", lock.header().revision())});
-  const absl::Status revoke_status = (*command)->Revoke();
-  return code != kOk || revoke_status.ok() ? code : Session::Fail(revoke_status);
+  return RunUnderLock(**command, flags.program_argv, lock);
 }
 
 // --- elect -------------------------------------------------------------------------------------
