@@ -313,8 +313,6 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
     RETURN_IF_ERROR(datadir::LinkWalDir(options.data_dir, options.wal_dir));
   }
   ASSIGN_OR_RETURN(const auto disk_budget, MakeDiskBudget(options));
-  datadir::ExpireRemovedData(options.data_dir, absl::InfinitePast(), disk_budget.reserve_bytes,
-                             *logger);
   ASSIGN_OR_RETURN(
       std::unique_ptr<datadir::DataDir> data_dir,
       datadir::DataDir::Open(MakeDataDirOptions(options, identity, disk_budget, callbacks)));

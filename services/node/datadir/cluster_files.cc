@@ -61,6 +61,14 @@ bool LacksRoomForCopy(const std::string& dir, uint64_t min_free_bytes) {
   return volume.ok() && volume->free_bytes < needed_bytes;
 }
 
+// A member that never learned its cluster's UUID has no data.
+bool IsOfSameCluster(const std::string& removed_dir, const std::string& data_dir) {
+  const auto removed = ReadClusterUuid(storage::Env::Posix(), removed_dir);
+  return removed.ok() &&
+         (!*removed ||
+          *removed == ReadClusterUuid(storage::Env::Posix(), data_dir).value_or(ClusterUuid()));
+}
+
 }  // namespace
 
 bool IsMemberData(absl::string_view name) {
@@ -201,6 +209,11 @@ void ExpireRemovedData(const std::string& data_dir, absl::Time cutoff,
     const bool needs_space = min_free_bytes && (LacksRoomForCopy(path, *min_free_bytes) ||
                                                 LacksRoomForCopy(LogDirOf(path), *min_free_bytes));
     if (!has_expired && !needs_space) continue;
+    if (min_free_bytes && !IsOfSameCluster(path, data_dir)) {
+      logger.Warn("keeping the data of a removed member, because it may be of another cluster")
+          .With("path", path);
+      continue;
+    }
     const auto lock = DirectoryLock::Acquire(path, kLogDir);
     if (absl::IsFailedPrecondition(lock.status())) continue;  // A recovery is reading the data.
     std::error_code error;

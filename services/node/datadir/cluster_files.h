@@ -76,9 +76,10 @@ absl::Status CheckNotDuplicateCluster(storage::Env* env, const std::string& data
 // Precondition: the member has been removed from its cluster.
 absl::Status RetireMember(storage::Env* env, const std::string& data_dir);
 
-// Deletes each removed-<time>/ that was last modified before `cutoff`. If `min_free_bytes` is set,
-// also deletes it if the volume has no room for another copy plus that many bytes. Logs each
-// deletion and each failure.
+// Deletes each removed-<time>/ that was last modified before `cutoff`, and logs each deletion and
+// each failure. A running member sets `min_free_bytes`. The data is then also deleted if the volume
+// has no room for another copy plus that many bytes, but never if it is of another cluster, because
+// it may be the last copy.
 void ExpireRemovedData(const std::string& data_dir, absl::Time cutoff,
                        std::optional<uint64_t> min_free_bytes, Logger& logger);
 

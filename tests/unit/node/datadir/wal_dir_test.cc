@@ -123,6 +123,19 @@ TEST_F(RemovedDataTest, IsDeletedEarlyIfNewMemberNeedsSpace) {
   EXPECT_FALSE(Survives(absl::InfinitePast(), uint64_t{1} << 60));
 }
 
+TEST_F(RemovedDataTest, IsKeptUnlessNewMemberBelongsToSameCluster) {
+  storage::Env* const env = storage::Env::Posix();
+  const ClusterUuid uuid = *ClusterUuid::Parse("11111111-1111-4111-8111-111111111111");
+  const ClusterUuid other = *ClusterUuid::Parse("22222222-2222-4222-8222-222222222222");
+  ASSERT_TRUE(datadir::WriteClusterUuid(env, dir_ / ("data/" + name_), uuid).ok());
+  ASSERT_EQ(Link("data", "wal"), "");
+  EXPECT_TRUE(Survives(absl::InfiniteFuture(), uint64_t{1} << 60));
+  ASSERT_TRUE(datadir::WriteClusterUuid(env, dir_ / "data", other).ok());
+  EXPECT_TRUE(Survives(absl::InfiniteFuture(), uint64_t{1} << 60));
+  ASSERT_TRUE(datadir::WriteClusterUuid(env, dir_ / "data", uuid).ok());
+  EXPECT_FALSE(Survives(absl::InfiniteFuture(), 0));
+}
+
 TEST_F(RemovedDataTest, ExpiryOfCopyKeepsLogOfOriginal) {
   using std::filesystem::copy_options;
   std::filesystem::copy(dir_ / "data", dir_ / "copy",
