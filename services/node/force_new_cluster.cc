@@ -1,9 +1,11 @@
 #include "services/node/force_new_cluster.h"
 
 #include <poll.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <cerrno>
 #include <future>
 #include <string>
 #include <utility>
@@ -30,36 +32,54 @@ bool HasRecoveredMarker(const std::string& data_dir) {
   return access(recovery::RecoveredMarkerPath(data_dir).c_str(), F_OK) == 0;
 }
 
-// Returns whether any of the URL's addresses accepts a connection. Skips the handshake, because a
-// member that rejects this node's certificate or version is running nevertheless.
-bool AcceptsConnections(const Url& url) {
+enum class Liveness : uint8_t { kStopped, kUnknown, kRunning };
+
+// Only a refused connection shows that a member has stopped. Skips the handshake, because a member
+// that rejects this node's certificate or version is running nevertheless.
+Liveness ProbeAddress(const SocketAddress& address) {
+  const absl::StatusOr<int> socket = StartConnect(address);
+  if (!socket.ok()) return Liveness::kUnknown;
+  pollfd connection{.fd = *socket, .events = POLLOUT, .revents = 0};
+  int error = ETIMEDOUT;
+  socklen_t size = sizeof(error);
+  if (poll(&connection, 1, kConnectTimeoutMs) == 1)
+    getsockopt(*socket, SOL_SOCKET, SO_ERROR, &error, &size);
+  close(*socket);
+  if (error == 0) return Liveness::kRunning;
+  return error == ECONNREFUSED ? Liveness::kStopped : Liveness::kUnknown;
+}
+
+Liveness ProbeUrl(const Url& url) {
   const auto addresses = Resolve(url.address.ToString(), /*numeric_only=*/false);
-  return addresses.ok() && std::ranges::any_of(*addresses, [](const SocketAddress& address) {
-           const absl::StatusOr<int> socket = StartConnect(address);
-           if (!socket.ok()) return false;
-           pollfd connection{.fd = *socket, .events = POLLOUT, .revents = 0};
-           const bool is_connected =
-               poll(&connection, 1, kConnectTimeoutMs) == 1 && (connection.revents & POLLERR) == 0;
-           close(*socket);
-           return is_connected;
-         });
+  if (!addresses.ok()) return Liveness::kUnknown;
+  Liveness liveness = Liveness::kStopped;
+  for (const SocketAddress& address : *addresses)
+    liveness = std::max(liveness, ProbeAddress(address));
+  return liveness;
 }
 
 // A running voter may be part of a quorum, or may have recovered a cluster of its own. In both
-// cases, a recovery would split the cluster.
-absl::Status CheckOtherVotersStopped(const recovery::Report& report) {
-  std::vector<std::pair<std::string, std::future<bool>>> probes;
+// cases, a recovery would split the cluster. A lost machine looks like one beyond a partition, so
+// only the operator can vouch for it.
+absl::Status CheckOtherVotersStopped(const recovery::Report& report, Logger& logger) {
+  std::vector<std::pair<std::string, std::future<Liveness>>> probes;
   for (const cluster::Member& voter : report.other_voters) {
     for (const Url& url : cluster::ParsePeerUrls(voter.peer_urls)) {
       probes.emplace_back(absl::StrCat(voter.name, " at ", url.ToString()),
-                          std::async(std::launch::async, AcceptsConnections, url));
+                          std::async(std::launch::async, ProbeUrl, url));
     }
   }
   for (auto& [voter, probe] : probes) {
-    if (!probe.get()) continue;
-    return absl::FailedPreconditionError(
-        absl::StrCat("member ", voter, " is still running; remove the flag, or stop all other ",
-                     "members if the cluster has permanently lost its quorum"));
+    const Liveness liveness = probe.get();
+    if (liveness == Liveness::kRunning) {
+      return absl::FailedPreconditionError(
+          absl::StrCat("member ", voter, " is still running; remove the flag, or stop all other ",
+                       "members if the cluster has permanently lost its quorum"));
+    }
+    if (liveness == Liveness::kStopped) continue;
+    logger.Warn("cannot tell whether a member has stopped; if it is running, the cluster splits")
+        .With("member", voter)
+        .AsTransition();
   }
   return absl::OkStatus();
 }
@@ -83,7 +103,7 @@ absl::Status ForceNewCluster(const NodeOptions& options,
                      "alone; remove the flag, stop all shards, and run `synodctl recover` with ",
                      "one data directory of each shard"));
   }
-  RETURN_IF_ERROR(CheckOtherVotersStopped(report));
+  RETURN_IF_ERROR(CheckOtherVotersStopped(report, *logger));
   for (const std::string& line : recovery::FormatSummary(report)) logger->Info(line);
   for (const std::string& line : recovery::FormatWarnings(report)) {
     logger->Warn(line).AsTransition();
