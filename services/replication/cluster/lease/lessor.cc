@@ -98,6 +98,13 @@ void Lessor::LoadLeases(const paxos::Ballot& ballot, int64_t after_id, DoneCallb
     absl::MutexLock lock(&mutex_);
     if (!IsActiveAt(ballot)) return done();
     const auto page = kv::ListLeases(*deps_.state->View(), after_id, kLeaseLoadPageSize);
+    if (page.error != kv::Error::kNone) {  // The remaining leases would never expire.
+      deps_.logger->Warn("failed to read the leases; will retry");
+      group_->leader_tasks().RunAfter(kRevokeRetryDelay, [this, ballot, after_id, done] {
+        LoadLeases(ballot, after_id, done);
+      });
+      return;
+    }
     for (const kv::Lease& lease : page.response) {
       expiry_queue_->TakeOver(lease, Now(), options_.election_timeout);
     }

@@ -13,6 +13,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/store/kv/command/command.h"
 #include "services/store/kv/lease_reads.h"
+#include "services/store/kv/mvcc/format.h"
 #include "tests/unit/replication/group/empty_state.h"
 #include "tests/unit/replication/group/group_harness.h"
 
@@ -164,6 +165,21 @@ TEST_F(LessorTest, NewLeaderRestartsTtlOfRenewedLease) {
   group_.AdvanceTime(absl::Seconds(9));
   EXPECT_TRUE(LeasedKeyExists(1));
   group_.AdvanceTime(absl::Seconds(1) + kElectionTimeout + kMaxExpiryDelay);
+  EXPECT_FALSE(LeasedKeyExists(1));
+}
+
+TEST_F(LessorTest, NewLeaderRetriesIfItCannotReadLeases) {
+  Grant(1, 10);
+  storage::Engine& engine = *state_.Get()->engine;
+  const auto batch = engine.NewBatch();
+  batch->Put(storage::Column::kMeta, kv::LeaseKey(2), "corrupt");
+  ASSERT_TRUE(engine.Write(*batch).ok());
+  DeposeLeader();
+  AdvanceInSteps(absl::Seconds(5));
+  batch->Delete(storage::Column::kMeta, kv::LeaseKey(2));
+  ASSERT_TRUE(engine.Write(*batch).ok());
+  Apply(kv::PutRequest{.key = "publishes the repair"});
+  AdvanceInSteps(absl::Seconds(20));
   EXPECT_FALSE(LeasedKeyExists(1));
 }
 
