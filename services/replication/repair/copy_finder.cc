@@ -69,7 +69,7 @@ std::optional<std::string> CopyFinder::Find(const kv::DamagedValue& value) {
   if (copy || absl::IsNotFound(local.status())) return copy;
   absl::MutexLock lock(&mutex_);
   if (!lost_values_.contains(value.id)) {
-    deps_.logger->Error("a value is damaged and no member has a good copy")
+    deps_.logger->Error("a value is damaged and no reachable member has a good copy")
         .With("key", value.id.key)
         .With("revision", value.id.position.revision)
         .With("error", value.cause.message());

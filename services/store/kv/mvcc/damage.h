@@ -35,11 +35,10 @@ struct DamagedValue {
   ValueUse use = ValueUse::kRead;
 };
 
-// A value without a good copy has its own status code, because DataLoss condemns the whole state.
+// A value without a reachable good copy has its own error, because DataLoss condemns the whole
+// state. Its code is Unavailable, and IsLostValue() tells it from other errors with that code.
 absl::Status LostValueError(const DamagedValue& value);
-inline bool IsLostValue(const absl::Status& status) {
-  return absl::IsUnavailable(status);
-}
+bool IsLostValue(const absl::Status& status);
 
 // Thread safety: the methods are called on every thread that reads the store.
 class DamageHandler {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/strings/cord.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
@@ -117,10 +118,18 @@ absl::Status CorruptRecordError(absl::string_view what, absl::string_view key) {
   return absl::DataLossError(absl::StrCat("corrupt ", what, " at key ", absl::CHexEscape(key)));
 }
 
+constexpr char kLostValuePayload[] = "synod/lost-value";
+
 absl::Status LostValueError(const DamagedValue& value) {
-  return absl::UnavailableError(absl::StrCat("the value of key \"", absl::CHexEscape(value.id.key),
-                                             "\" at revision ", value.id.position.revision,
-                                             " is damaged: ", value.cause.message()));
+  absl::Status error = absl::UnavailableError(
+      absl::StrCat("the value of key \"", absl::CHexEscape(value.id.key), "\" at revision ",
+                   value.id.position.revision, " is damaged: ", value.cause.message()));
+  error.SetPayload(kLostValuePayload, absl::Cord());
+  return error;
+}
+
+bool IsLostValue(const absl::Status& status) {
+  return status.GetPayload(kLostValuePayload).has_value();
 }
 
 absl::StatusOr<std::string> EngineVersions::RepairValue(const DamagedValue& value,
