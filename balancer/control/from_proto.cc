@@ -54,6 +54,7 @@ NodeView FromProto(const cluster::v1::View& message) {
   for (const char* alarm : {"NOSPACE", "CORRUPT"}) {
     if (absl::c_linear_search(message.alarms(), alarm)) view.alarms.push_back(alarm);
   }
+  view.has_diverged = message.has_diverged();
   if (message.has_restriction()) {
     constexpr uint32_t kMaxMemberCount = 256;
     view.restriction = {message.restriction().non_voting(),

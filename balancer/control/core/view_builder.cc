@@ -179,6 +179,7 @@ class ViewBuilder {
       return {kUnhealthy, absl::StrCat("no quorum contact for more than ",
                                        absl::FormatDuration(kQuorumContactTimeout))};
     }
+    if (observed.view && observed.view->has_diverged) return {kUnhealthy, "has a CORRUPT alarm"};
     if (inputs_.ejected.count(backend.address) != 0) {
       return {kEjected, "temporarily ejected because its calls keep failing"};
     }

@@ -319,6 +319,10 @@ class SnapshotCall final : public AdmittedCall {
   void AcquireBackupPermit() {
     const absl::Status auth_status = AuthorizeBackup(*backend().View());
     if (!auth_status.ok()) return End(auth_status);
+    if (!allows_stale() && kv::HasDiverged(*backend().View(), backend().Status().self).response) {
+      return End(absl::DataLossError(
+          "synod: this member has a CORRUPT alarm; back up another member, or add --force"));
+    }
     backup_permit_.Reassign(client());
     if (!backup_permit_.Resize(1)) RecordLimit(Limit::kBackups);
     CopyStoreWhenPermitted();

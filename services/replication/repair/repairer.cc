@@ -129,11 +129,8 @@ absl::StatusOr<std::string> Repairer::SnapshotHandler::RepairValue(
 }
 
 ValueCopy Repairer::CopyValue(const kv::VersionId& id, Slot applied) {
-  // The values of a member with a CORRUPT alarm may be wrong even though their checksums match.
-  const bool has_diverged =
-      std::ranges::count(
-          kv::ListAlarms(*deps_.state->NewestView(), kv::AlarmType::kCorrupt).response.alarms,
-          deps_.status().self, &kv::Alarm::member) > 0;
+  const auto alarm = kv::HasDiverged(*deps_.state->NewestView(), deps_.status().self);
+  const bool has_diverged = alarm.response || alarm.error != kv::Error::kNone;
   ValueCopy copy{std::nullopt, applied, has_diverged || report().is_state_damaged};
   if (id.key.empty()) {
     copy.is_verified = RequestVerification();

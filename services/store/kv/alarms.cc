@@ -98,6 +98,11 @@ ReadResult<AlarmResponse> ListAlarms(const ReadView& view, AlarmType type) {
   return {Error::kNone, {alarms.List(type)}};
 }
 
+ReadResult<bool> HasDiverged(const ReadView& view, NodeId member) {
+  const auto [error, list] = ListAlarms(view, AlarmType::kCorrupt);
+  return {error, std::ranges::count(list.alarms, member, &Alarm::member) > 0};
+}
+
 Error CheckAlarms(ActiveAlarms active, const Request& request) {
   if (std::holds_alternative<AlarmRequest>(request)) return Error::kNone;
   if (std::holds_alternative<ShardRequest>(request)) return Error::kNone;

@@ -51,6 +51,9 @@ class Alarms {
 
 // Returns the result of Alarms::List() for the alarms that are stored in `view`.
 ReadResult<AlarmResponse> ListAlarms(const ReadView& view, AlarmType type);
+// Returns whether a CORRUPT alarm names `member`, whose data may then be wrong although its
+// checksums match.
+ReadResult<bool> HasDiverged(const ReadView& view, NodeId member);
 
 // Returns an error if an active alarm blocks `request`, or kNone otherwise.
 //

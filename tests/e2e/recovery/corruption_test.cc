@@ -83,6 +83,14 @@ TEST_F(CorruptionTest, DetectsAndRepairsCorruptMember) {
   ASSERT_TRUE(testing::Await(kTimeout, [&] { return !MembersWithAlarms().empty(); }));
   EXPECT_THAT(MembersWithAlarms(), ElementsAre(corrupt_id));
   EXPECT_EQ(ReadValueFromNode(kCorruptNode), "wrong");  // Written by CorruptStoredValue().
+  std::string backup;
+  EXPECT_THAT(Client(cluster.endpoint(kCorruptNode)).Snapshot(kTimeout, &backup).error_message(),
+              ::testing::HasSubstr("has a CORRUPT alarm"));
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
+    return testing::HttpGet(cluster.admin_address(), "/state").body.find("has a CORRUPT alarm") !=
+           std::string::npos;
+  }));
+  for (int i = 0; i < 10; ++i) EXPECT_EQ(ReadValueFromNode(0), "right");
   const grpc::Status put_status = client.Put("k", "new", kTimeout);
   EXPECT_EQ(put_status.error_code(), grpc::StatusCode::DATA_LOSS);
   EXPECT_EQ(put_status.error_message(), "etcdserver: corrupt cluster");
