@@ -15,6 +15,7 @@
 #include "services/store/etcd_snapshot/etcd_store.h"
 #include "services/store/kv/lease_reads.h"
 #include "services/store/kv/repair_reads.h"
+#include "services/store/kv/shard_reads.h"
 
 namespace synod::etcd_snapshot {
 namespace {
@@ -93,8 +94,14 @@ absl::Status BackupBuilder::AddVersion(absl::string_view key, const kv::Version&
       last_lease_ = {version.lease, lease ? lease->grant_id : 0};
     }
     if (last_lease_.grant_id != version.grant_id) {
-      ++keys_without_lease_;
-      return absl::OkStatus();
+      // A root that is behind the key's shard also lacks the leases that it has not granted yet.
+      const auto [error, has_ended] =
+          kv::HasGrantEnded(*lease_filter_, {version.lease, version.grant_id});
+      RETURN_IF_ERROR(ToStatus(error));
+      if (has_ended || !kv::IsRoot(lease_filter_->shard_state())) {
+        ++keys_without_lease_;
+        return absl::OkStatus();
+      }
     }
   }
   return AddKey(kv::ViewOf(key, version), version.position.sub);

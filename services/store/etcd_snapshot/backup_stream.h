@@ -97,7 +97,7 @@ class BackupBuilder {
   // Adds a live key, which must not be added again. If its lease is never added, the backup has a
   // placeholder with that ID. `sub_revision` orders the keys of one revision.
   absl::Status AddKey(const kv::KeyValueView& pair, uint32_t sub_revision = 0);
-  // Like AddKey(), but omits the key if `lease_filter` lacks the grant of its lease. That is
+  // Like AddKey(), but omits the key if its lease has ended in `lease_filter`. That is
   // possible because shards delete the keys of a lease separately. `version` must hold its value.
   absl::Status AddVersion(absl::string_view key, const kv::Version& version);
   // Calls AddVersion() for `span` at `revision`, which defaults to the view's revision. Returns

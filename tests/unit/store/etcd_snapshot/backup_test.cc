@@ -264,6 +264,7 @@ TEST_F(BackupTest, OmitsKeysOfEndedGrantsOnlyWithLeaseFilter) {
   EXPECT_FALSE(is_omitted(view.get(), {7, 2}));
   EXPECT_TRUE(is_omitted(view.get(), {7, 1}));
   EXPECT_TRUE(is_omitted(view.get(), {8, 1}));
+  EXPECT_FALSE(is_omitted(view.get(), {8, 3}));  // The root has not issued this grant yet.
   EXPECT_FALSE(is_omitted(nullptr, {8, 1}));
 }
 
