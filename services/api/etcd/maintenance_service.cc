@@ -389,7 +389,7 @@ class SnapshotCall final : public AdmittedCall {
     const auto& [dir, reserve_bytes] = options().backups;
     StartSending(etcd_snapshot::BackupStream::Create(
         *view, {.dir = dir, .reserve_bytes = reserve_bytes}, [this] { return cancelled(); },
-        damaged_values_, exact_revision_));
+        damaged_values_, exact_revision_, backend().Status().cluster_uuid));
   }
 
   void CopyShards(const shardpb::ShardState& state) {

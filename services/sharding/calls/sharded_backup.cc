@@ -54,7 +54,8 @@ void ShardedBackup::Open() {
       builder_.emplace(
           etcd_snapshot::SortedRecords::Options{.dir = dir, .reserve_bytes = reserve_bytes},
           options_.exact_revision ? nullptr : root_view_.get());
-      ContinueOnLoop(builder_->AddLeasesAndAuth(*root_view_));
+      const absl::Status status = builder_->AddClusterUuid(call_.backend().Status().cluster_uuid);
+      ContinueOnLoop(status.ok() ? builder_->AddLeasesAndAuth(*root_view_) : status);
     });
   };
   const kv::Revision newest = options_.allow_stale ? ShardScan::kUnaligned : ShardScan::kAligned;

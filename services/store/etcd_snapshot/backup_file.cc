@@ -252,6 +252,10 @@ absl::StatusOr<kv::Revision> ReadCompactRevision(const BoltFile& backup) {
   return max_revision;
 }
 
+absl::StatusOr<std::string> ReadClusterUuid(const BoltFile& backup) {
+  return FindValue(backup, kMetaBucket, kClusterUuidKey);
+}
+
 absl::StatusOr<kv::AuthStore> ReadAuthStore(const BoltFile& backup) {
   StoredAuth stored;
   RETURN_IF_ERROR(ReadBucket(backup, kAuthBucket, stored.auth));

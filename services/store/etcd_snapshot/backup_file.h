@@ -60,6 +60,9 @@ absl::Status WalkLeases(const BoltFile& backup,
 // least the compaction revision, even if all remaining records are older.
 absl::StatusOr<kv::Revision> ReadCompactRevision(const BoltFile& backup);
 
+// Returns the UUID of the cluster that wrote the backup, or an empty string if it is not recorded.
+absl::StatusOr<std::string> ReadClusterUuid(const BoltFile& backup);
+
 // Returns the users and roles.
 absl::StatusOr<kv::AuthStore> ReadAuthStore(const BoltFile& backup);
 

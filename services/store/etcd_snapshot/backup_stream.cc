@@ -154,6 +154,10 @@ absl::Status BackupBuilder::AddAuth(const kv::AuthStore& auth) {
   return absl::OkStatus();
 }
 
+absl::Status BackupBuilder::AddClusterUuid(ClusterUuid cluster) {
+  return cluster ? Add(kMeta, kClusterUuidKey, cluster.ToString()) : absl::OkStatus();
+}
+
 absl::Status BackupBuilder::CheckDamage(DamagedValues damaged_values) const {
   if (skipped_keys_.empty() || damaged_values == DamagedValues::kSkip) return absl::OkStatus();
   return absl::DataLossError(
@@ -269,13 +273,14 @@ BackupStream::~BackupStream() = default;
 
 absl::StatusOr<std::unique_ptr<BackupStream>> BackupStream::Create(
     const kv::ReadView& view, SortedRecords::Options options, kv::IsCancelled is_cancelled,
-    DamagedValues damaged_values, std::optional<kv::Revision> exact_revision) {
+    DamagedValues damaged_values, std::optional<kv::Revision> exact_revision, ClusterUuid cluster) {
   const bool is_revision_fixed = exact_revision.value_or(0) > 0;
   const kv::Revision revision = is_revision_fixed ? *exact_revision : view.revision();
   const bool keeps_keys_of_ended_leases = exact_revision.has_value();
   BackupBuilder builder(std::move(options), keeps_keys_of_ended_leases ? nullptr : &view);
   RETURN_IF_ERROR(builder.AddKeys(view, /*span=*/{}, is_cancelled, revision));
   RETURN_IF_ERROR(builder.AddLeasesAndAuth(view));
+  RETURN_IF_ERROR(builder.AddClusterUuid(cluster));
   return builder.Finish(revision, damaged_values, is_cancelled);
 }
 

@@ -16,6 +16,7 @@
 #include <string>
 
 #include "absl/status/statusor.h"
+#include "common/base/cluster_uuid.h"
 #include "common/base/sha256.h"
 #include "services/store/etcd_snapshot/sorted_records.h"
 #include "services/store/kv/repair_reads.h"
@@ -49,7 +50,7 @@ class BackupStream {
   static absl::StatusOr<std::unique_ptr<BackupStream>> Create(
       const kv::ReadView& view, SortedRecords::Options options, kv::IsCancelled is_cancelled,
       DamagedValues damaged_values = DamagedValues::kFail,
-      std::optional<kv::Revision> exact_revision = std::nullopt);
+      std::optional<kv::Revision> exact_revision = std::nullopt, ClusterUuid cluster = {});
   // Streams the `records` that a BackupBuilder has collected.
   static absl::StatusOr<std::unique_ptr<BackupStream>> FromRecords(
       std::unique_ptr<SortedRecords> records, kv::Revision revision, kv::SkippedKeys skipped_keys,
@@ -109,6 +110,8 @@ class BackupBuilder {
   // At most one call of these two methods is allowed. The key that signs tokens is omitted.
   absl::Status AddAuth(const kv::AuthStore& auth);
   absl::Status AddLeasesAndAuth(const kv::ReadView& root);
+  // Records the origin of the backup, unless `cluster` is nil. At most one call is allowed.
+  absl::Status AddClusterUuid(ClusterUuid cluster);
 
   // Returns DataLoss if keys have been skipped and `damaged_values` does not allow that.
   absl::Status CheckDamage(DamagedValues damaged_values) const;

@@ -40,6 +40,7 @@ inline constexpr char kUserBucket[] = "authUsers";
 inline constexpr char kFinishedCompactionKey[] = "finishedCompactRev";
 inline constexpr char kScheduledCompactionKey[] = "scheduledCompactRev";
 inline constexpr char kStorageVersionKey[] = "storageVersion";
+inline constexpr char kClusterUuidKey[] = "synodClusterUuid";  // etcd ignores this key.
 inline constexpr char kAuthEnabledKey[] = "authEnabled";
 
 struct RevisionKey {

@@ -126,6 +126,7 @@ struct ResolvedTarget {
   // The leases and users are those at the first mark that reaches both the revision and this time.
   int64_t sample_ms = std::numeric_limits<int64_t>::max();
   std::optional<absl::Time> time = {};
+  ClusterUuid cluster = {};
 };
 
 // Returns nothing if the archive cannot restore the target.
@@ -326,7 +327,8 @@ absl::StatusOr<RestorePoint> ReadTarget(
   Catalog& catalog = catalogs.front();
   ArchiveReader reader(&store, &catalog, options.identities);
   const auto attempt = [&]() -> absl::StatusOr<RestorePoint> {
-    ASSIGN_OR_RETURN(const ResolvedTarget target, ResolveTarget(catalog, reader, options));
+    ASSIGN_OR_RETURN(ResolvedTarget target, ResolveTarget(catalog, reader, options));
+    target.cluster = catalog.cluster();
     RestorePoint point = {catalog.cluster().ToString(), target.plan.revision, target.time};
     if (options.time)
       RETURN_IF_ERROR(OmittedWriteFinder(span, *options.time, &point).Run(catalog, reader));
@@ -487,6 +489,7 @@ absl::StatusOr<ExportedSnapshot> Export(ObjectStore& store, const RestoreOptions
     etcd_snapshot::BackupBuilder builder(
         etcd_snapshot::SortedRecords::Options{.dir = options.temp_dir});
     RETURN_IF_ERROR(Exporter(options.temp_dir, &builder).Run(reader, target));
+    RETURN_IF_ERROR(builder.AddClusterUuid(target.cluster));
     result.newest_revision = std::max(result.newest_revision, target.plan.revision);
     const kv::Revision revision =
         options.raise_revision ? result.newest_revision : target.plan.revision;

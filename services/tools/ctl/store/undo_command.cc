@@ -17,6 +17,7 @@
 #include "common/base/status_macros.h"
 #include "common/base/time_text.h"
 #include "common/etcd/shard_map.h"
+#include "services/store/etcd_snapshot/backup_file.h"
 #include "services/tools/archive/restore.h"
 #include "services/tools/archive/snapshot_file.h"
 #include "services/tools/ctl/cli/archive_flags.h"
@@ -250,6 +251,7 @@ class UndoCommand {
     if (!snapshot.ok())
       return absl::InvalidArgumentError(absl::StrCat(from, ": ", snapshot.status().message()));
     archive::RestorePoint target;
+    ASSIGN_OR_RETURN(target.cluster_uuid, etcd_snapshot::ReadClusterUuid(*snapshot));
     ASSIGN_OR_RETURN(target.revision,
                      archive::ReadSnapshotKeys(*snapshot, options.revision, temp_dir, span, visit));
     return target;
