@@ -158,6 +158,10 @@ absl::Duration HealthMonitor::Poll() {
                       .certificates = deps_.certificates(),
                       .limit_counts = deps_.logger->limit_counts(),
                       .sharding = deps_.sharding()};
+  cluster_clock_.Update(sample.peers,
+                        std::ranges::any_of(status.members, [&](const cluster::Member& member) {
+                          return member.id == status.self && !member.non_voting;
+                        }));
   if (const NodeId successor = handover_.Update(sample, status.is_leader)) {
     deps_.logger
         ->Warn(status.damage.is_impaired() ? "this member is damaged; transferring leadership"

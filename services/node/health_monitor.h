@@ -23,6 +23,7 @@
 #include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
 #include "common/log/logger.h"
+#include "services/node/cluster_clock.h"
 #include "services/node/condition_tracker.h"
 #include "services/node/size_history.h"
 #include "services/node/stall_handover.h"
@@ -99,6 +100,10 @@ class HealthMonitor {
   // Returns the conditions as of the last Poll().
   std::vector<Condition> conditions() const;
 
+  // Returns a clock whose wall time is the median of the voters' clocks. All members therefore
+  // agree on the expiry of a token, even if one of their clocks is wrong.
+  const Clock& cluster_clock() const { return cluster_clock_; }
+
   // Appends the database sizes that SampleStorage() has measured.
   void AppendSizeHistory(cluster::v1::GrowthResponse& response) const;
 
@@ -107,6 +112,7 @@ class HealthMonitor {
 
   const Deps deps_;
   const absl::Duration stall_timeout_;
+  ClusterClock cluster_clock_{deps_.clock};
   StallHandover handover_;
   ConditionTracker tracker_;
   PeerProber prober_;

@@ -306,9 +306,9 @@ void WaitForStopRequest(const Process& process, const Node& node, const api::Cli
 // Serves clients until a stop is requested.
 absl::Status Serve(const Process& process, Node& node) {
   const NodeOptions& options = process.options;
-  ASSIGN_OR_RETURN(auto tokens,
-                   api::TokenProvider::Create(
-                       options.auth_token, absl::Seconds(options.auth_token_ttl), &process.clock));
+  ASSIGN_OR_RETURN(auto tokens, api::TokenProvider::Create(options.auth_token,
+                                                           absl::Seconds(options.auth_token_ttl),
+                                                           &node.health().cluster_clock()));
   api::ClientServerOptions client_options = MakeClientServerOptions(options);
   client_options.tokens = std::move(tokens);
   client_options.http_endpoints = MakeEndpoints(process, NodeEndpoints(&node));

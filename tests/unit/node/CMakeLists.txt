@@ -5,7 +5,7 @@ synod_test(node_test
     config/etcd_flag_table_test.cc config/etcd_flags_test.cc config/options_test.cc
     datadir/data_dir_test.cc datadir/wal_dir_test.cc
     joining_test.cc load_meter_test.cc metrics_test.cc snapshot_fetch_test.cc threads_test.cc
-    condition_tracker_test.cc size_history_test.cc stall_handover_test.cc
+    cluster_clock_test.cc condition_tracker_test.cc size_history_test.cc stall_handover_test.cc
   DEPS synod::node synod::scenarios synod::test_support
   SLOW DataDirTest.* LOAD light)
 # This test is slow because it starts a node several hundred times, and the storage engine syncs
