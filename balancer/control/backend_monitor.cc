@@ -230,7 +230,9 @@ class GrpcBackendMonitor final : public BackendMonitor {
         },
         [this](const cluster::v1::View& message) {
           received_since_tick_ = true;
-          if (!message.issues_vouchers()) has_current_voucher_ = false;
+          const uint64_t key_id = voucher_key_id_.exchange(message.voucher_key_id());
+          if (!message.issues_vouchers() || (key_id != 0 && key_id != message.voucher_key_id()))
+            has_current_voucher_ = false;
           needs_login_ = message.has_restriction()
                              ? !message.restriction().starting()
                              : message.issues_vouchers() && !has_current_voucher_;
@@ -381,6 +383,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
   std::atomic<bool> may_repeat_login_{false};
   std::atomic<bool> needs_login_{false};
   std::atomic<bool> has_current_voucher_{false};
+  std::atomic<uint64_t> voucher_key_id_{0};
   MonotonicTime next_login_time_ = MonotonicTime::InfinitePast();
 
   cluster::v1::WatchViewRequest view_request_;

@@ -308,7 +308,10 @@ class LoopControl final : public Control {
     DiscoverSeeds(now);
     error_log_.LogNewErrors(observed, *log_);
     if (const ClusterUuid root = shard_tracker_.FindRoot(observed, updater_.cluster().uuid())) {
-      log_->Warn("no backend belongs to the root shard; locating the root through the shard map")
+      log_->Warn(
+              shard_tracker_.is_root_unconfirmed(root)
+                  ? "no backend belongs to the root shard; locating the root through the shard map"
+                  : "another cluster has replaced the root that the shard map names")
           .With("root_uuid", root.ToString());
       updater_.Adopt(root);
     }

@@ -66,9 +66,9 @@ class ChangeWatch final : public grpc::ClientBidiReactor<pb::WatchRequest, pb::W
 
  private:
   void OnReadDone(bool ok) override {
-    if (ok && response_.events().empty() && response_.compact_revision() == 0)
-      return StartRead(&response_);
-    last_read_ok_ = ok;
+    if (ok && response_.events().empty() && !response_.canceled()) return StartRead(&response_);
+    // A move cancels the watcher. One that cannot be created must not make the caller spin.
+    last_read_ok_ = ok && !(response_.created() && response_.canceled());
     last_read_done_.Notify();
   }
   void OnDone(const grpc::Status&) override { ended_.Notify(); }
@@ -111,15 +111,31 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
     if (!list.ok()) {
       on_result_(list.status());
       channel_ = nullptr;
-      return absl::IsUnavailable(list.status()) ? kListRetryDelay : kLoginRetryDelay;
+      // FailedPrecondition means that the prefix has just moved to another shard.
+      const bool is_transient =
+          absl::IsUnavailable(list.status()) || absl::IsFailedPrecondition(list.status());
+      return is_transient ? kListRetryDelay : kLoginRetryDelay;
     }
     on_result_(Addresses(*list));
     return AwaitChange(list->header().revision()) ? kMinListInterval : kListRetryDelay;
   }
 
+  // Returns the view of the shard that owns the prefix. The root gathers a prefix that spans
+  // shards.
+  std::shared_ptr<const View> OwnerView() {
+    std::shared_ptr<const View> root = store_->view();
+    map_version_ = root->shard_map != nullptr ? root->shard_map->version() : 0;
+    if (root->shard_map == nullptr) return root;
+    const absl::string_view owner = etcd::ShardFor(etcd::FindRange(*root->shard_map, prefix_));
+    for (const std::shared_ptr<Control>& shard : store_->shards()) {
+      if (std::shared_ptr<const View> view = shard->view(); view->shard == owner) return view;
+    }
+    return root;
+  }
+
   // Moves to the next ready node unless the current one is usable.
   absl::Status Connect() {
-    const std::shared_ptr<const View> view = store_->view();
+    const std::shared_ptr<const View> view = OwnerView();
     const BackendAccess access = store_->access();
     if (access_ != access) {
       access_ = access;
@@ -217,6 +233,8 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
   std::shared_ptr<grpc::ClientContext> NewContext() {
     auto context = std::make_shared<grpc::ClientContext>();
     if (!token_.empty()) context->AddMetadata(etcd::kTokenKey, token_);
+    // This tells a move that the watcher can follow it.
+    context->AddMetadata(etcd::kMapVersionKey, absl::StrCat(map_version_));
     if (!cluster_uuid_.empty()) context->AddMetadata(etcd::kClusterKey, cluster_uuid_);
     const absl::MutexLock lock(&mutex_);
     if (stopping_) context->TryCancel();
@@ -235,6 +253,7 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
   size_t node_index_ = 0;
   std::string address_;
   std::string cluster_uuid_;
+  int64_t map_version_ = 0;
   std::shared_ptr<grpc::Channel> channel_;
   std::string token_;
   std::set<std::string> invalid_keys_;

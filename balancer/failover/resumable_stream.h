@@ -58,6 +58,7 @@ class ResumableStream {
   bool is_replaying() const { return is_replaying_; }
   // Returns true if OnResponseBytes() has failed, but a WatchMultiplexer can adopt the stream.
   bool needs_multiplexer() const { return resumer_->is_redirected() && can_resume(); }
+  int64_t max_revision() const { return resumer_->max_revision(); }
   size_t state_bytes() const { return resumer_->state_bytes() + requests_.held_bytes(); }
   size_t held_response_bytes() const { return responses_.held_bytes(); }
 

@@ -34,6 +34,9 @@ class Resumer {
   virtual std::string Replay(HeaderList& /*headers*/) { return {}; }
   virtual bool can_replay() const { return false; }
 
+  // Returns the highest revision in the responses to watchers.
+  virtual int64_t max_revision() const { return 0; }
+
   // Returns the approximate size of the recorded state.
   virtual size_t state_bytes() const = 0;
 

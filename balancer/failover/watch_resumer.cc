@@ -76,6 +76,7 @@ class WatchResumer final : public Resumer {
   }
   bool can_replay() const override { return partial_ && watchers_.contains(partial_->watch_id); }
 
+  int64_t max_revision() const override { return max_revision_; }
   size_t state_bytes() const override { return state_bytes_; }
   absl::string_view error() const override { return error_; }
   bool is_redirected() const override { return is_redirected_; }

@@ -126,9 +126,11 @@ void Call::StartClusterCall() {
 
   // The cluster has no shards, but a stream may last until it does. Declare that the stream follows
   // redirects, so that it does not prevent a move.
-  if (method_->kind == etcd::MethodKind::kStream && IsRoutedByKey(method_->method) &&
+  const bool follows_redirects =
+      IsRoutedByKey(method_->method) || method_->method == etcd::Method::kWatch;
+  if (method_->kind == etcd::MethodKind::kStream && follows_redirects &&
       !pool_.view->lacks_credentials)
-    headers.Add(etcd::kMapVersionKey, "0");
+    headers.SetOrAdd(etcd::kMapVersionKey, "0");
   backend_call_->StartInSession();
 }
 

@@ -9,6 +9,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
+#include "balancer/failover/call_state_machine.h"
 #include "balancer/proxy/worker.h"
 #include "common/base/escaping.h"
 #include "common/etcd/continuation.h"
@@ -16,6 +17,7 @@
 #include "common/etcd/queue_entry.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/http/server/server_options.h"
+#include "common/net/url.h"
 
 namespace synod::balancer {
 namespace {
@@ -32,7 +34,7 @@ bool IsReservedForBalancer(absl::string_view name) {
          name == etcd::kResumeWatchKey || name == etcd::kResumeRevisionKey ||
          name == etcd::kAlreadyQueuedKey || name == etcd::kContinuationKey ||
          name == etcd::kWatchRedirectsKey || name == etcd::kVoucherKey ||
-         name == etcd::kMapVersionKey;
+         name == etcd::kMapVersionKey || name == etcd::kClockKey;
 }
 
 // The certificate of a proxy does not identify the proxy's clients.
@@ -124,27 +126,66 @@ void ClientState::PrepareRequest(const PoolContext& pool, const etcd::MethodInfo
     headers.SetOrAdd(kClientKey, id_header_,
                      /*never_index=*/counter_.use_count() > kMaxIndexedClients);
   }
-  if (!options_.advertised_urls.empty() && method != nullptr &&
-      absl::StartsWith(method->path, "/etcdserverpb.Cluster/")) {
-    headers.Add(etcd::kClientUrlsKey, options_.advertised_urls);
+  if (method != nullptr && absl::StartsWith(method->path, "/etcdserverpb.Cluster/")) {
+    if (const std::string urls = ClientUrlsFor(pool, headers); !urls.empty())
+      headers.Add(etcd::kClientUrlsKey, urls);
   }
 }
 
-void ClientState::RecordRevision(const std::string& cluster_uuid, const HeaderList& trailers) {
-  int64_t revision = 0;
-  if (!absl::SimpleAtoi(trailers.Get(etcd::kRevisionKey), &revision)) return;
-  const auto found = std::ranges::find(revisions_, cluster_uuid, &ClusterRevision::cluster_uuid);
-  if (found != revisions_.end()) {
-    found->revision = std::max(found->revision, revision);
+// A client that follows the member list must not end up at a node of a sharded cluster. Without
+// shards, gRPC clients get the nodes, because etcdctl needs them for `--cluster`. JSON clients are
+// applications such as Patroni, which would otherwise prevent the first move. A client that names
+// a shard wants to reach that shard's nodes.
+std::string ClientState::ClientUrlsFor(const PoolContext& pool, const HeaderList& headers) const {
+  if (!options_.advertised_urls.empty()) return options_.advertised_urls;
+  const bool is_json = etcd::IsGatewayPath(headers.Get(":path"));
+  if ((pool.shard_map() == nullptr && !is_json) ||
+      !FindClientMetadata(headers, etcd::kShardKey).empty())
+    return "";
+  // The client knows best under which name it reaches the balancer. Some versions of etcd's Go
+  // client send a placeholder instead.
+  absl::StatusOr<HostPort> address = ParseHostPort(headers.Get(":authority"));
+  if (!address.ok()) address = ParseHostPort(connection_.local_address());
+  if (!address.ok()) return "";
+  return absl::StrCat(connection_.uses_tls() ? "https://" : "http://", address->ToString());
+}
+
+void ClientState::RecordRevision(const PoolContext& root, const std::string& cluster_uuid,
+                                 int64_t revision) {
+  for (ClusterRevision& entry : revisions_) {
+    if (entry.cluster_uuid != cluster_uuid ||
+        (cluster_uuid.empty() && entry.root_uuid != root.view->cluster_uuid))
+      continue;
+    entry.revision = std::max(entry.revision, revision);
     return;
   }
   if (revisions_.size() == kMaxRecordedClusters) revisions_.erase(revisions_.begin());
-  revisions_.push_back({cluster_uuid, revision});
+  revisions_.push_back({root.view->cluster_uuid, cluster_uuid, revision});
+}
+
+void ClientState::RecordRevision(const PoolContext& root, const std::string& cluster_uuid,
+                                 const HeaderList& trailers) {
+  etcd::SignedRevision received;
+  if (!absl::SimpleAtoi(trailers.Get(etcd::kRevisionKey), &received.revision)) return;
+  RecordRevision(root, cluster_uuid, received.revision);
+  if (root.shard_map() != nullptr &&
+      absl::SimpleAtoi(trailers.Get(etcd::kRevisionTagKey), &received.tag))
+    root.stats->newest_revision.Record(root.view->cluster_uuid, received);
+}
+
+etcd::CallerClock ClientState::ClockFor(const PoolContext& root) const {
+  const std::string& root_uuid = root.view->cluster_uuid;
+  etcd::CallerClock clock{.newest = root.stats->newest_revision.Get(root_uuid)};
+  for (const ClusterRevision& entry : revisions_) {
+    if (entry.root_uuid == root_uuid)
+      clock.seen_revision = std::max(clock.seen_revision, entry.revision);
+  }
+  return clock;
 }
 
 void ClientState::RequireRevision(const std::string& cluster_uuid, HeaderList& headers) const {
   const auto found = std::ranges::find(revisions_, cluster_uuid, &ClusterRevision::cluster_uuid);
-  if (found == revisions_.end() || found->revision <= 0) return;
+  if (cluster_uuid.empty() || found == revisions_.end() || found->revision <= 0) return;
   const int64_t revision = found->revision;
   // If the client's own minimum is higher or malformed, leave it for the node to handle.
   const absl::string_view text = headers.Get(etcd::kMinRevisionKey);

@@ -11,6 +11,7 @@
 
 #include "balancer/proxy/proxy.h"
 #include "common/etcd/methods.h"
+#include "common/etcd/revision_clock.h"
 #include "common/http/header_list.h"
 #include "common/http/server/server_connection.h"
 #include "common/limits/client_id.h"
@@ -33,11 +34,18 @@ class ClientState : public std::enable_shared_from_this<ClientState> {
   void PrepareRequest(const PoolContext& pool, const etcd::MethodInfo* method, bool is_grpc,
                       HeaderList& headers);
 
-  // These two methods keep serializable reads on the connection from going back in time.
-  // RecordRevision() remembers the revision in a response's trailers, and RequireRevision() makes
-  // a read wait for the highest such revision. Revisions of different clusters are unrelated.
-  void RecordRevision(const std::string& cluster_uuid, const HeaderList& trailers);
+  // These methods keep the revisions on the connection from going back in time. `root` is the pool
+  // of the call, and `cluster_uuid` is the root or the shard that serves it.
+  //
+  // Records a revision that the client has received. `cluster_uuid` is empty if it is not known.
+  void RecordRevision(const PoolContext& root, const std::string& cluster_uuid, int64_t revision);
+  // Likewise for the trailers of a response, whose revision may also be signed.
+  void RecordRevision(const PoolContext& root, const std::string& cluster_uuid,
+                      const HeaderList& trailers);
+  // Makes a read fail rather than return an older revision of the same cluster.
   void RequireRevision(const std::string& cluster_uuid, HeaderList& headers) const;
+  // Returns the revisions that a shard of `root` must catch up with.
+  etcd::CallerClock ClockFor(const PoolContext& root) const;
 
   // After a large response, the next calls of its method start with a window of that size, which
   // saves them a round trip. PredictResponseBytes() returns 0 for other calls.
@@ -52,11 +60,14 @@ class ClientState : public std::enable_shared_from_this<ClientState> {
 
  private:
   struct ClusterRevision {
+    std::string root_uuid;
     std::string cluster_uuid;
     int64_t revision;
   };
 
   void SetForwardedHeaders(HeaderList& headers);
+  // Returns the value of kClientUrlsKey, or an empty string if the members keep their own URLs.
+  std::string ClientUrlsFor(const PoolContext& pool, const HeaderList& headers) const;
 
   ServerConnection& connection_;
   const ProxyOptions& options_;

@@ -60,6 +60,11 @@ void ForwardedCall::Begin() {
 }
 
 void ForwardedCall::RequireRevision() {
+  if (pool_.shard_map() != nullptr) {
+    backend_call_->request_headers().SetOrAdd(
+        etcd::kClockKey, etcd::FormatCallerClock(client_state_.ClockFor(pool_)),
+        /*never_index=*/true);
+  }
   using enum etcd::Method;
   if (method_->method != kRange && method_->method != kRangeStream && method_->method != kTxn)
     return;
@@ -68,8 +73,8 @@ void ForwardedCall::RequireRevision() {
                                 backend_call_->request_headers());
 }
 
-// Recomputes the minimum revision. Each shard has its own revision, so the new shard might never
-// reach the previous shard's minimum.
+// Recomputes the minimum revision, which must not depend on the previous shard, because that shard
+// may be down.
 void ForwardedCall::OnShardChanged() {
   if (retries_by_replay()) return;  // A replay needs the revision of its origin.
   HeaderList& headers = backend_call_->request_headers();
@@ -104,6 +109,9 @@ void ForwardedCall::OnRequestData(absl::string_view bytes) {
 }
 
 void ForwardedCall::OnRequestEnd(HeaderList&& trailers) {
+  // A JSON client renews a lease with a stream of one request, which is as good as a unary call.
+  if (is_cluster_method() && method_->method == etcd::Method::kLeaseKeepAlive)
+    backend_call_->retry_state().set_idempotent(true);
   backend_call_->request_body().End(std::move(trailers));
   backend_call_->OnRequestBodyChanged();
 }
@@ -196,7 +204,7 @@ void ForwardedCall::OnResponseData(absl::string_view bytes) {
 void ForwardedCall::OnResponseEnd(HeaderList&& trailers) {
   if (retries_by_replay() && delivered_->is_skipping()) return backend_call_->AbandonResponse();
   if (is_cluster_method()) {
-    client_state_.RecordRevision(backend_call_->route().view->cluster_uuid, trailers);
+    client_state_.RecordRevision(pool_, backend_call_->route().view->cluster_uuid, trailers);
   } else {
     TakeLoadReport(trailers, backend_call_->route().backend->stats->load_report);
   }

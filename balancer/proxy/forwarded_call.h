@@ -56,7 +56,7 @@ class ForwardedCall : public Call, private SessionBroker::Waiter {
   }
   void OnSessionSlot(std::optional<SessionPool::Slot> slot) override;
 
-  // Makes a read wait for the highest revision that the client has seen in the current shard.
+  // Makes the call wait for the revisions that the client has seen.
   void RequireRevision();
   // Returns true if the request is kept beyond the limits on retries, because only a complete
   // request can follow a redirect.

@@ -81,6 +81,8 @@ void ResumableCall::OnResponseData(absl::string_view bytes) {
   std::string to_client;
   const absl::Status status = stream_.OnResponseBytes(bytes, to_client);
   if (!to_client.empty()) is_resuming_ = false;
+  if (const int64_t revision = stream_.max_revision(); revision > 0 && !to_client.empty())
+    client_state_.RecordRevision(pool_, backend_call_->route().view->cluster_uuid, revision);
   if (!to_client.empty() && response_body().unsent_size() == 0 && stream_.can_resume())
     reset_count_ = 0;
   response_body().Append(std::move(to_client));

@@ -210,6 +210,7 @@ void WatchCall::Transfer() {
   multiplexer_->SetBacklogged(is_backlogged_);
   OutgoingBody& requests = backend_call_->request_body();
   if (requests.unsent_size() > 0 && multiplexer_->accepts_requests()) {
+    multiplexer_->set_clock(client_state_.ClockFor(pool_));
     const absl::string_view slice = requests.unsent_bytes().substr(0, kWatchRequestSliceBytes);
     multiplexer_->OnRequestBytes(slice);
     requests.MarkSent(slice.size());
@@ -247,6 +248,7 @@ void WatchCall::Transfer() {
 void WatchCall::SendResponses() {
   std::string responses = multiplexer_->TakeResponses();
   if (responses.empty()) return;
+  client_state_.RecordRevision(pool_, /*cluster_uuid=*/"", multiplexer_->max_revision());
   if (response_body().unsent_size() == 0 && multiplexer_->mid_response_shard().empty())
     reset_count_ = 0;
   response_bytes_ += responses.size();

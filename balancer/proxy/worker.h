@@ -17,6 +17,7 @@
 #include "balancer/proxy/flow_window.h"
 #include "balancer/proxy/proxy.h"
 #include "balancer/proxy/session_broker.h"
+#include "balancer/sharding/newest_revision.h"
 #include "balancer/sharding/shard_router.h"
 #include "common/grpc/server_call.h"
 #include "common/http/server/server_connection.h"
@@ -25,10 +26,11 @@ namespace synod::balancer {
 
 class BackendCall;
 
-// The statistics of a pool that belong to no backend. All workers share them.
+// What the workers have observed of a pool, apart from its backends. All workers share it.
 struct PoolStats {
   GenericMethods generic_methods;
   CompletedCalls unrouted_calls;
+  NewestRevision newest_revision;
 };
 
 // Outlives all of its `backend_calls`, even if the pool is removed. In a sharded cluster, a route

@@ -29,6 +29,14 @@ constexpr absl::Duration kMaxWatcherWaitTime = absl::Seconds(10);
 // Every response without events is smaller, so the multiplexer can still drop it.
 constexpr size_t kMinReleasedResponseBytes = 16 << 10;
 
+std::string NewWatcherFrame(const etcdserverpb::WatchCreateRequest& create,
+                            const etcd::CallerClock& clock) {
+  etcdserverpb::WatchRequest request;
+  *request.mutable_create_request() = create;
+  if (clock != etcd::CallerClock()) etcd::SetCallerClock(clock, request);
+  return GrpcFrame(request);
+}
+
 std::string CancelFrame(int64_t id) {
   etcdserverpb::WatchRequest request;
   request.mutable_cancel_request()->set_watch_id(id);
@@ -45,7 +53,10 @@ class WatchMultiplexer::ShardResumer final : public Resumer {
 
   void OnRequest(absl::string_view) override {}
   MessageAction OnResponse(absl::string_view message, bool is_complete) override {
-    return owner_.OnResponse(stream_, message, is_complete);
+    const MessageAction action = owner_.OnResponse(stream_, message, is_complete);
+    if (action != MessageAction::kDrop)
+      owner_.max_revision_ = std::max(owner_.max_revision_, HeaderRevision(owner_.response_));
+    return action;
   }
   std::string Restart(HeaderList&) override { return {}; }
   bool can_replay() const override { return true; }
@@ -324,7 +335,8 @@ void WatchMultiplexer::Dispatch(Watcher& watcher) {
 void WatchMultiplexer::Send(Watcher& watcher) {
   ShardStream::Attempt& attempt = watcher.stream->attempt;
   attempt.unconfirmed.push_back(watcher.id());
-  attempt.requests += CreateFrame(watcher.request, /*is_restored=*/!is_new(watcher));
+  attempt.requests += is_new(watcher) ? NewWatcherFrame(watcher.request, clock_)
+                                      : CreateFrame(watcher.request, /*is_restored=*/true);
   if (watcher.is_canceling) attempt.requests += CancelFrame(watcher.id());
   // The watcher may have missed a progress request while it was between two nodes.
   if (watcher.progress_requests < progress_requests_) attempt.needs_progress = true;
@@ -370,6 +382,8 @@ void WatchMultiplexer::RejectCreation(absl::string_view reason) {
 void WatchMultiplexer::Respond(int64_t id, int64_t revision, etcdserverpb::WatchResponse response) {
   *response.mutable_header() = response_.header();
   response.mutable_header()->set_revision(revision);
+  // A watcher's position may be in the future, which no shard has reached.
+  max_revision_ = std::max(max_revision_, std::min(revision, HeaderRevision(response_)));
   response.set_watch_id(id);
   responses_ += GrpcFrame(response);
 }

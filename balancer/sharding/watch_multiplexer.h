@@ -31,6 +31,7 @@
 #include "balancer/failover/resumable_stream.h"
 #include "balancer/failover/watch_state.h"
 #include "common/base/backoff.h"
+#include "common/etcd/revision_clock.h"
 #include "common/etcd/shard_map.h"
 #include "common/grpc/message_reader.h"
 #include "common/http/header_list.h"
@@ -52,6 +53,8 @@ class WatchMultiplexer {
 
   // The map only saves redirects, except that a watcher waits until its shard is in the map.
   void set_map(const std::shared_ptr<const shardpb::ShardMap>& map) { map_ = map; }
+  // Sets the revisions that a shard must catch up with before it confirms a new watcher.
+  void set_clock(const etcd::CallerClock& clock) { clock_ = clock; }
   // To bound the memory, the owner should hold back requests unless accepts_requests().
   void OnRequestBytes(absl::string_view bytes);
   // While the client is backlogged, the multiplexer adds no responses of its own.
@@ -89,6 +92,8 @@ class WatchMultiplexer {
   // If set, the owner must end the client's stream after the remaining responses.
   const std::optional<CallFailure>& failure() const { return failure_; }
 
+  // Returns the highest revision in the responses to the client.
+  int64_t max_revision() const { return max_revision_; }
   // Returns false while the queue of requests is full.
   bool accepts_requests() const;
   // Returns the shard of the response that the client has only in part, or an empty string.
@@ -161,6 +166,8 @@ class WatchMultiplexer {
 
   const bool requires_leader_;
   std::shared_ptr<const shardpb::ShardMap> map_;
+  etcd::CallerClock clock_;
+  int64_t max_revision_ = 0;
   GrpcMessageReader request_reader_;
   std::deque<etcdserverpb::WatchRequest> requests_;  // Received but not handled.
   size_t examined_requests_ = 0;  // How many of them TryBypass() has left in the queue.

@@ -12,6 +12,7 @@
 #include "absl/strings/str_join.h"
 #include "common/base/byte_size.h"
 #include "common/diagnosis/roster.h"
+#include "common/etcd/shard_map.h"
 
 namespace synod::diagnosis {
 namespace {
@@ -70,6 +71,12 @@ void CheckReplicatedState(const Roster& roster, std::vector<Finding>& findings) 
                         absl::StrCat(name, " alarm active"), DurationIfKnown(condition), detail,
                         impact});
   };
+  if (source->view()->has_shard_stop()) {
+    const shardpb::Stop& stop = source->view()->shard_stop();
+    findings.push_back({Kind::kShardStopped, Severity::kCritical, "",
+                        absl::StrCat("stopped because ", etcd::DescribeStopReason(stop.reason())),
+                        std::nullopt, stop.evidence(), "its keys are not served"});
+  }
   check_alarm("CORRUPT", Kind::kCorruptAlarm, Condition::CORRUPT_ALARM, "writes are rejected");
   check_alarm("NOSPACE", Kind::kNoSpaceAlarm, Condition::NOSPACE_ALARM, "puts are rejected");
   if (const std::optional<Condition> history = roster.Oldest(Condition::UNCOMPACTED_HISTORY)) {

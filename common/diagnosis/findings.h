@@ -25,6 +25,7 @@ Severity ParseSeverity(absl::string_view name);
 enum class Kind : uint8_t {
   kSplitBrain,
   kNoQuorum,
+  kShardStopped,
   kCorruptAlarm,
   kNoSpaceAlarm,
   kShardUnreachable,

@@ -29,7 +29,8 @@ Diagnosis WithShardName(const std::string& name, Diagnosis diagnosis) {
 void CheckShardLinks(const sharding::v1::Report& report, std::vector<Finding>& findings) {
   for (const sharding::v1::Report::ShardState& shard : report.shards()) {
     const absl::Duration duration = absl::Milliseconds(shard.unreachable_ms());
-    if (shard.error().empty() || duration < kShardGracePeriod) continue;
+    // A stopped shard reports that itself.
+    if (shard.error().empty() || shard.has_stop() || duration < kShardGracePeriod) continue;
     findings.push_back({Kind::kShardUnreachable, Severity::kCritical, "",
                         absl::StrCat("shard ", shard.name(), " unreachable from the root"),
                         duration, shard.error(), "calls that need all shards fail"});

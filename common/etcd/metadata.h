@@ -63,6 +63,8 @@ inline constexpr char kGuardedPutKey[] = "synod-guarded-put";
 
 // The version of the shard map by which a balancer routed the call. Absent if it has no map.
 inline constexpr char kMapVersionKey[] = "synod-map-version";
+// Set by a balancer in a sharded cluster to the revisions that it has seen (revision_clock.h).
+inline constexpr char kClockKey[] = "synod-clock";
 // Makes a balancer send a membership or maintenance call to the shard with this name.
 inline constexpr char kShardKey[] = "synod-shard";
 // The credentials of a call between shards (cluster::ShardCredentials). kClusterKey names the
@@ -75,6 +77,8 @@ inline constexpr char kRedirectKey[] = "synod-redirect";
 // Response metadata: the member that responded, and that member's revision.
 inline constexpr char kMemberKey[] = "synod-member";
 inline constexpr char kRevisionKey[] = "synod-revision";
+// Accompanies kRevisionKey if the revision is above the one that kClockKey proves.
+inline constexpr char kRevisionTagKey[] = "synod-revision-tag";
 // Trailer of a Snapshot call that omitted keys. It names the keys in a form that is meant for
 // users.
 inline constexpr char kSkippedKeysKey[] = "synod-skipped-keys";
@@ -91,6 +95,8 @@ inline constexpr HeaderHints kHeaderHints = kGrpcHeaderHints.With({
     {.name = kRequestIdKey, .is_per_call = true},
     {.name = kMinRevisionKey, .is_per_call = true, .may_index = true},
     {.name = kRevisionKey, .is_per_call = true, .may_index = true},
+    {.name = kClockKey, .is_per_call = true},
+    {.name = kRevisionTagKey, .is_per_call = true},
     {.name = kSessionKey, .is_per_call = true, .may_index = true},
 });
 

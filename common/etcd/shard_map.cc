@@ -85,6 +85,25 @@ std::vector<ShardSegment> SplitAtRanges(const shardpb::ShardMap& map, absl::stri
   return segments;
 }
 
+absl::string_view DescribeStopReason(shardpb::Stop::Reason reason) {
+  switch (reason) {
+    case shardpb::Stop::COPY:
+      return "it is a copy of a cluster that is still running";
+    case shardpb::Stop::ROOT_REPLACED:
+      return "another cluster has replaced its root";
+    case shardpb::Stop::REMOVED:
+      return "it has been removed from its cluster";
+    default:
+      return "its data has been rolled back";
+  }
+}
+
+absl::Status ShardStoppedError(absl::string_view shard, const shardpb::Stop& stop) {
+  return absl::DataLossError(absl::StrCat("synod: shard ", shard, " has stopped because ",
+                                          DescribeStopReason(stop.reason()),
+                                          "; run 'synodctl doctor'"));
+}
+
 std::string FormatShardRedirect(const ShardRedirect& redirect) {
   return absl::StrCat(redirect.map_version, "/", redirect.revision, "/", redirect.shard);
 }

@@ -10,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "synod/sharding/v1/map.pb.h"
 
@@ -55,6 +56,11 @@ struct ShardSegment {
 // the segments in key order, or nothing if the interval is empty.
 std::vector<ShardSegment> SplitAtRanges(const shardpb::ShardMap& map, absl::string_view lower,
                                         absl::string_view upper);
+
+// Returns the cause of a stop as a clause, such as "its data has been rolled back".
+absl::string_view DescribeStopReason(shardpb::Stop::Reason reason);
+// Returns the DataLoss error with which the stopped `shard` rejects calls.
+absl::Status ShardStoppedError(absl::string_view shard, const shardpb::Stop& stop);
 
 // A node's reason for not serving a key, according to version `map_version` of the map. The request
 // had no effect. A caller that has seen a later version waits instead of following the redirect.

@@ -10,6 +10,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
+#include "common/etcd/revision_clock.h"
 #include "common/etcd/shard_map.h"
 #include "etcd/watch.pb.h"
 
@@ -31,9 +32,11 @@ inline std::optional<ShardRedirect> ParseWatchRedirect(absl::string_view cancel_
   return ParseShardRedirect(cancel_reason);
 }
 
-// The field of WatchRequest that marks a restored watcher. It is absent from the .proto file, so
-// that reflection and the JSON gateway show exactly etcd's messages.
+// The fields of WatchRequest that mark a restored watcher, and that hold the caller's clock for a
+// new one. They are absent from the .proto file, so that reflection and the JSON gateway show
+// exactly etcd's messages.
 inline constexpr int kRestoredFieldNumber = 1000;
+inline constexpr int kClockFieldNumber = 1001;
 
 // Precondition: `request` has no unknown fields.
 inline void MarkAsRestored(etcdserverpb::WatchRequest& request) {
@@ -42,6 +45,20 @@ inline void MarkAsRestored(etcdserverpb::WatchRequest& request) {
 inline bool IsMarkedAsRestored(const etcdserverpb::WatchRequest& request) {
   const auto& fields = request.GetReflection()->GetUnknownFields(request);
   return !fields.empty() && fields.field(0).number() == kRestoredFieldNumber;
+}
+
+// A stream's metadata is too old for its later watchers, so each creation carries the clock.
+// Precondition: `request` has no unknown fields.
+inline void SetCallerClock(const CallerClock& clock, etcdserverpb::WatchRequest& request) {
+  request.GetReflection()->MutableUnknownFields(&request)->AddLengthDelimited(
+      kClockFieldNumber, FormatCallerClock(clock));
+}
+inline std::optional<CallerClock> FindCallerClock(const etcdserverpb::WatchRequest& request) {
+  const auto& fields = request.GetReflection()->GetUnknownFields(request);
+  if (fields.empty() || fields.field(0).number() != kClockFieldNumber ||
+      fields.field(0).type() != google::protobuf::UnknownField::TYPE_LENGTH_DELIMITED)
+    return std::nullopt;
+  return ParseCallerClock(fields.field(0).length_delimited());
 }
 
 }  // namespace synod::etcd

@@ -231,6 +231,13 @@ uint16_t LocalPort(int fd) {
   return PortOf(storage);
 }
 
+std::string LocalAddress(int fd) {
+  SocketAddress address;
+  address.size = sizeof address.storage;
+  auto* const storage = reinterpret_cast<sockaddr*>(&address.storage);
+  return getsockname(fd, storage, &address.size) == 0 ? address.ToString() : "unknown";
+}
+
 std::string PeerAddress(int fd) {
   SocketAddress address;
   address.size = sizeof address.storage;

@@ -57,7 +57,8 @@ absl::Status CheckCanListen(const std::string& address);
 
 uint16_t LocalPort(int fd);  // Returns 0 for a Unix domain socket.
 
-// Returns the host:port of the remote end, or "unknown" if the socket is no longer connected.
+// Return the host:port of one end, or "unknown" if the socket is no longer connected.
+std::string LocalAddress(int fd);
 std::string PeerAddress(int fd);
 
 // Starts a non-blocking connect. The socket becomes writable when the attempt completes. Returns

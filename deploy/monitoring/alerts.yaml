@@ -427,6 +427,19 @@ groups:
             Puts with a lease fail in shard {{ $labels.shard }} of {{ $labels.cluster }}.
           runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#root-unreachable
 
+      - alert: SynodShardStopped
+        expr: |
+          max by (cluster, shard) (
+            synod_condition_duration_seconds{job=~"synod-node.*", condition="shard_stopped"}
+          ) > 15
+        labels: { severity: critical }
+        annotations:
+          summary: A shard has stopped because it contradicts the others.
+          description: >-
+            The keys of a shard of {{ $labels.cluster }} are not served. Run `synodctl doctor` for
+            the cause.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#shard-stopped
+
       - alert: SynodRangeFrozen
         expr: |
           max by (cluster) (

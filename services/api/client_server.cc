@@ -24,6 +24,7 @@
 #include "services/api/store/store_service.h"
 #include "services/api/watch/watch_service.h"
 #include "services/api/wire/error_table.h"
+#include "services/store/kv/shard/placement.h"
 
 namespace synod::api {
 namespace {
@@ -224,7 +225,9 @@ class GrpcClientServer final : public ClientServer {
     const bool is_ready = ready();
     health_service_.SetServing(is_ready && is_responsive && !status.damage.is_draining &&
                                now - last_leader_seen_time_ <= server_options.leaderless_timeout);
-    watch_services_.Poll(is_responsive &&
+    // The watchers of a stopped shard get its error when they reconnect.
+    const bool has_stopped = kv::HasStopped(environment_.backend->View()->shard_state());
+    watch_services_.Poll(is_responsive && !has_stopped &&
                          now - last_leader_seen_time_ <= server_options.quorum_contact_timeout);
     sharded_calls_->Poll();
     if (CallObserver* observer = server_options.observer) {

@@ -85,6 +85,7 @@ std::vector<Condition> ConditionTracker::Update(const HealthSample& sample) {
   ReadCatchUp(sample, readings);
   ReadStorage(sample.storage, readings);
   ReadHistory(sample, readings);
+  if (sample.sharding.has_stopped) readings[{Condition::SHARD_STOPPED, NodeId()}] = 0;
   Debounce(readings, sample.time);
 
   // The durations for certificates and backups follow from dates, so they survive a restart.

@@ -10,6 +10,7 @@
 #include "common/metrics/metrics_endpoint.h"
 #include "services/api/status/view_service.h"
 #include "services/store/kv/alarms.h"
+#include "services/store/kv/shard/placement.h"
 
 namespace synod::node {
 namespace {
@@ -94,7 +95,9 @@ ProbeCheck LivenessCheck(const Node* node) {
 std::vector<ProbeCheck> ReadinessChecks(const Node* node) {
   const auto check_alarm = [node] {
     if (node->backend().Status().damage.is_draining) return "DAMAGED";
-    const auto result = kv::ListAlarms(*node->backend().View(), kv::AlarmType::kCorrupt);
+    const auto view = node->backend().View();
+    if (kv::HasStopped(view->shard_state())) return "alarm activated: STOPPED";
+    const auto result = kv::ListAlarms(*view, kv::AlarmType::kCorrupt);
     return result.response.alarms.empty() ? "" : "alarm activated: CORRUPT";
   };
   std::vector<ProbeCheck> checks = {

@@ -26,6 +26,11 @@ void AppendMapMetrics(const shardpb::ShardState& state, MetricFamilies& families
   AddSample(families.back(), {{"shard", state.name()}}, 1);
   AppendUnlabeled(GaugeFamily("synod_shard_map_version", "Version of this member's shard map"),
                   state.map().version(), families);
+  if (!kv::IsRoot(&state)) {
+    AppendUnlabeled(GaugeFamily("synod_shard_checkpoint",
+                                "Number of checkpoints that the root has recorded for this shard"),
+                    state.checkpoint().sequence(), families);
+  }
   families.push_back(GaugeFamily("synod_shard_ranges", "Number of ranges in the shard map"));
   const auto& ranges = state.map().ranges();
   for (int phase = 0; phase <= shardpb::Range::Phase_MAX; ++phase) {
@@ -87,6 +92,7 @@ void AppendTransportMetrics(const sharding::ShardTransport::Totals& totals,
 ShardSample ShardMonitor::Poll() {
   const auto view = backend_.View();
   const shardpb::ShardState* const state = view->shard_state();
+  if (kv::HasStopped(state)) return {.has_stopped = true};
   if (!kv::IsSharded(state)) return {};
   const absl::Duration frozen = MeasureFreeze(state->map());
   if (!backend_.Status().is_leader || etcd::FindShard(state->map(), state->name()) == nullptr) {
@@ -99,7 +105,7 @@ ShardSample ShardMonitor::Poll() {
     sample.root_unreachable = ProbeRoot();
   } else if (const auto report = backend_.sharding()->report()) {
     for (const shardpb::Report::ShardState& shard : report->shards()) {
-      if (!shard.error().empty() && shard.name() != etcd::kRootShard)
+      if (!shard.error().empty() && !shard.has_stop() && shard.name() != etcd::kRootShard)
         sample.unreachable_shards[shard.name()] = absl::Milliseconds(shard.unreachable_ms());
     }
   }

@@ -9,11 +9,12 @@
 
 namespace synod::node {
 
-// Only leaders take these measurements, so that a problem is reported once per shard.
+// Only leaders take the measurements of time, so that a problem is reported once per shard.
 struct ShardSample {
   std::map<std::string, absl::Duration> unreachable_shards = {};  // By name. Only in the root.
   absl::Duration root_unreachable = {};
   absl::Duration frozen = {};  // Only in the shard that owns the frozen range.
+  bool has_stopped = false;
 };
 
 }  // namespace synod::node

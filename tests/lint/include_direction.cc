@@ -17,7 +17,7 @@ struct Rule {
 const std::vector<Rule>& Rules() {
   static const auto& rules = *new std::vector<Rule>{
       {"common", {}},
-      {"common/diagnosis", {"common/base", "common/tls", "protos"}},
+      {"common/diagnosis", {"common/base", "common/etcd/shard_map.h", "common/tls", "protos"}},
       {"common/etcd",
        {"common/base", "common/grpc", "common/http", "protos/etcd/watch.pb.h",
         "protos/synod/sharding"}},
@@ -122,7 +122,7 @@ struct RestrictedLibrary {
 
 const std::vector<RestrictedLibrary>& RestrictedLibraries() {
   static const auto& libraries = *new std::vector<RestrictedLibrary>{
-      {"common/etcd/", {"common/etcd", "services", "balancer"}},
+      {"common/etcd/", {"common/diagnosis", "common/etcd", "services", "balancer"}},
       {"grpc/",
        {"common/grpc", "services/api", "services/tools/ctl", "balancer/control",
         "balancer/proxy/local_calls.cc"}},

@@ -488,6 +488,9 @@ tests:
       - series: synod_condition_duration_seconds{
           job="synod-node", cluster="a", shard="s1", instance="n4", condition="range_frozen"}
         values: 0+15x30 0x30
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", shard="s2", instance="n7", condition="shard_stopped"}
+        values: 0+15x30 0x30
       - series: synod_shard_move_failures{
           job="synod-node", cluster="a", instance="n1"}
         values: 1x60
@@ -503,6 +506,7 @@ tests:
         exp_samples:
           - { labels: '{alertname="SynodShardUnreachable"}', value: 1 }
           - { labels: '{alertname="SynodRootUnreachable", shard="s1"}', value: 1 }
+          - { labels: '{alertname="SynodShardStopped", shard="s2"}', value: 1 }
           - { labels: '{alertname="SynodRangeFrozen"}', value: 1 }
           - { labels: '{alertname="SynodMoveFailing"}', value: 1 }
       - eval_time: 9m

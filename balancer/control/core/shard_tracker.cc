@@ -41,8 +41,17 @@ std::vector<std::string> AddressesOf(const shardpb::Shard& shard, bool with_endp
 
 // The members of other shards are trusted only if no other node can be reached, because their map
 // may name a root that has since been replaced by a new cluster.
-ClusterUuid ShardTracker::FindRoot(const ObservedBackends& observed, ClusterUuid current) const {
+ClusterUuid ShardTracker::FindRoot(const ObservedBackends& observed, ClusterUuid current) {
   if (!shard_.empty()) return {};
+  if (unconfirmed_root_ && unconfirmed_root_ == current) {
+    ClusterUuid other;
+    for (const auto& [address, backend] : observed) {
+      if (!backend.connected || !backend.view || IsOutsideRoot(*backend.view)) continue;
+      if (backend.view->cluster_uuid == current) unconfirmed_root_ = {};
+      if (backend.view->cluster_uuid) other = backend.view->cluster_uuid;
+    }
+    if (unconfirmed_root_ && other) return other;
+  }
   ClusterUuid root;
   for (const auto& [address, backend] : observed) {
     if (!backend.view) {
@@ -54,6 +63,7 @@ ClusterUuid ShardTracker::FindRoot(const ObservedBackends& observed, ClusterUuid
       root = RootUuidOf(backend.shard_map.get());
     }
   }
+  if (root) unconfirmed_root_ = root;
   return root;
 }
 

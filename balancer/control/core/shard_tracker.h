@@ -34,8 +34,11 @@ class ShardTracker {
   explicit ShardTracker(std::string shard) : shard_(std::move(shard)) {}
 
   // The root's seeds may include members of other shards, which know where the root is. Returns the
-  // root to select on their evidence, or nil. `current` is the selected cluster, or nil.
-  ClusterUuid FindRoot(const ObservedBackends& observed, ClusterUuid current) const;
+  // root to select on their evidence, or nil. `current` is the selected cluster, or nil. Until such
+  // a root has responded, any other cluster among the seeds takes precedence, because it may be its
+  // successor.
+  ClusterUuid FindRoot(const ObservedBackends& observed, ClusterUuid current);
+  bool is_root_unconfirmed(ClusterUuid root) const { return root == unconfirmed_root_; }
   // Returns `seeds` without the members of other shards. If no remaining seed has responded, the
   // root's addresses from the map take their place. `seeds` must be sorted.
   std::vector<std::string> RootSeeds(const ObservedBackends& observed,
@@ -53,6 +56,7 @@ class ShardTracker {
                         View& view);
 
   const std::string shard_;
+  ClusterUuid unconfirmed_root_;  // A result of FindRoot() that has not responded yet.
   std::string cluster_uuid_;
   std::shared_ptr<const shardpb::ShardMap> map_;
   std::optional<MonotonicTime> start_deadline_;

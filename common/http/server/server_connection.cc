@@ -69,6 +69,7 @@ ServerConnection::ServerConnection(EventLoop* loop, std::unique_ptr<Transport> t
       owner_(owner),
       host_(std::move(host)),
       fd_(transport->fd()),
+      uses_tls_(transport->uses_tls()),
       session_(std::make_unique<Http2Session>(loop, std::move(transport),
                                               MakeServerSessionOptions(options), this)),
       last_used_time_(loop->now()),
@@ -77,6 +78,10 @@ ServerConnection::ServerConnection(EventLoop* loop, std::unique_ptr<Transport> t
                       options.max_misuses_per_second, loop->now()),
       control_frame_limiter_(kBurstSeconds * options.max_control_frames_per_second,
                              options.max_control_frames_per_second, loop->now()) {}
+
+std::string ServerConnection::local_address() const {
+  return LocalAddress(fd_);
+}
 
 ServerConnection::~ServerConnection() {
   loop_->CancelTimer(check_timer_);

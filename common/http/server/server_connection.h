@@ -116,6 +116,9 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   const std::string& host() const { return host_; }
   // Returns HttpSession::PeerName(). Valid from the first request on, and readable from any thread.
   const std::string& peer_name() const { return *peer_name_; }
+  // Returns the host:port at which the client has reached this server.
+  std::string local_address() const;
+  bool uses_tls() const { return uses_tls_; }
   bool uses_http1() const { return http1_ != nullptr; }
   // Returns the time when the connection was opened or last received a request.
   MonotonicTime last_used_time() const { return last_used_time_; }
@@ -213,7 +216,8 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   Owner* const owner_;
   const std::string host_;
   std::optional<std::string> peer_name_;
-  const int fd_;  // Owned by the transport. Used to get the client's address.
+  const int fd_;  // Owned by the transport. Used to get the addresses.
+  const bool uses_tls_;
   const std::unique_ptr<Http2Session> session_;
   std::unique_ptr<Http1Session> http1_;  // Set if the client uses HTTP/1.1.
   uint32_t max_streams_ = options_.max_streams_per_connection;

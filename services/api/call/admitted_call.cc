@@ -66,6 +66,14 @@ bool DescribesOneShard(Method method) {
          absl::StartsWith(path, "/etcdserverpb.Maintenance/");
 }
 
+// Returns whether a stopped shard still serves `method`. An operator needs these methods to find
+// the cause. A session lets a balancer's write proceed until it gets the real error.
+bool IsServedWhenStopped(Method method) {
+  return IsPublic(method) || (DescribesOneShard(method) && method != Method::kSnapshot) ||
+         method == Method::kIdentify || method == Method::kOpenSession ||
+         method == Method::kListShards;
+}
+
 bool IsLongLived(Method method) {
   return etcd::GetMethodInfo(method).kind == etcd::MethodKind::kStream;
 }
@@ -155,7 +163,7 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
   const std::shared_ptr<const kv::ReadView> view = server.backend->View();
   if (MayBeSharded(*view) && !AdmitToShard(*view, read_result)) return;
   if (IsPublic(method_)) return Accept(/*anonymous=*/true);
-  if (method_ == Method::kWatch && IsBehindClient(*view)) {
+  if (method_ == Method::kWatch && view->revision() < MinRevision()) {
     if (!read_result.has_value()) return RetryAfterLinearizableRead(server.options.request_timeout);
     return Reject(*read_result == group::Failure::kNone ? ToStatus(kv::Error::kFutureRevision)
                                                         : ToStatus(*read_result));
@@ -195,6 +203,12 @@ bool AdmittedCall::AdmitToShard(const kv::ReadView& view,
   if (const shardpb::ShardState* const state = view.shard_state()) {
     is_sharded_ = kv::IsSharded(state);
     if (!kv::IsRoot(state)) root_cluster_id_ = state->map().cluster_id();
+    if (is_sharded_) caller_clock_ = etcd::ParseCallerClock(Metadata(etcd::kClockKey));
+    if (state->has_stop() && !IsServedWhenStopped(method_)) {
+      Reject(rpc::WithOutcome(etcd::ShardStoppedError(state->name(), state->stop()),
+                              rpc::Reason::kRejected, rpc::Execution::kNotExecuted));
+      return false;
+    }
     if (is_in_root() || !IsRootOnly(method_)) return true;
     Reject(RootOnlyError(*state));
     return false;
@@ -231,10 +245,9 @@ std::optional<etcd::Continuation> AdmittedCall::TrustedContinuation(
   return continuation;
 }
 
-bool AdmittedCall::IsBehindClient(const kv::ReadView& view) const {
-  kv::Revision min_revision = 0;
-  return absl::SimpleAtoi(Metadata(etcd::kMinRevisionKey), &min_revision) &&
-         view.revision() < min_revision;
+kv::Revision AdmittedCall::MinRevision() const {
+  kv::Revision revision = 0;
+  return absl::SimpleAtoi(Metadata(etcd::kMinRevisionKey), &revision) ? revision : 0;
 }
 
 void AdmittedCall::AdmitWhileStarting(std::optional<group::Failure> read_result) {
@@ -242,10 +255,8 @@ void AdmittedCall::AdmitWhileStarting(std::optional<group::Failure> read_result)
   if (!read_result.has_value()) {
     return RetryAfterLinearizableRead(server.options.quorum_contact_timeout);
   }
-  if (*read_result == group::Failure::kNone) {
-    server.startup_gate.Open();
+  if (*read_result == group::Failure::kNone && server.startup_gate.TryOpen(backend()))
     return TryAdmit(read_result);
-  }
   const bool has_etcd_equivalent =
       *read_result == group::Failure::kNoLeader || *read_result == group::Failure::kStopped;
   Reject(has_etcd_equivalent ? ToStatus(*read_result) : StillStartingError());
@@ -256,10 +267,15 @@ void AdmittedCall::RetryAfterLinearizableRead(absl::Duration max_wait) {
   const MonotonicTime deadline =
       backend().Now() + std::min(max_wait, timeout() * kAdmissionTimeoutFraction);
   loop_environment_.read_gate.Await(client(), deadline, [this, deadline](group::Failure failure) {
-    if (failure != group::Failure::kNone || IsPublic(method_) ||
-        !kv::IsSharded(backend().View()->shard_state()))
-      return ResumeAdmission(failure);
-    ConsultOtherShards(deadline, /*has_looked_up_token=*/false);
+    if (failure != group::Failure::kNone) return ResumeAdmission(failure);
+    const auto consult = [this, deadline](const absl::Status&) {
+      if (IsPublic(method_) || !kv::IsSharded(backend().View()->shard_state()))
+        return ResumeAdmission(group::Failure::kNone);
+      ConsultOtherShards(deadline, /*has_looked_up_token=*/false);
+    };
+    cluster::Sharding* const sharding = backend().sharding();
+    if (sharding == nullptr || sharding->is_verified()) return consult(absl::OkStatus());
+    sharding->AwaitVerification(deadline, OnLoopOf(*this, consult));
   });
 }
 
@@ -280,9 +296,9 @@ void AdmittedCall::ConsultOtherShards(MonotonicTime deadline, bool has_looked_up
                                                  [this, read_again] { PostToLoop(read_again); })) {
       return;
     }
-  } else if (method_ == Method::kWatch && IsBehindClient(*view)) {
-    return AwaitAlignment(*this, deadline,
-                          [this](group::Failure failure) { ResumeAdmission(failure); });
+  } else if (method_ == Method::kWatch && view->revision() < MinRevision()) {
+    return AwaitRevision(*this, MinRevision(), deadline,
+                         [this](const RevisionWait& wait) { ResumeAdmission(wait.failure); });
   }
   ResumeAdmission(group::Failure::kNone);
 }

@@ -22,6 +22,8 @@
 #include "absl/time/time.h"
 #include "common/etcd/methods.h"
 #include "common/etcd/response_origin.h"
+#include "common/etcd/revision_clock.h"
+#include "common/grpc/grpc_headers.h"
 #include "common/grpc/server_call.h"
 #include "common/grpc/service.h"
 #include "common/limits/memory_budget.h"
@@ -63,6 +65,10 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   // These two methods describe this member's cluster as of the call's admission.
   bool is_sharded() const { return is_sharded_; }
   bool is_in_root() const { return !root_cluster_id_.has_value(); }  // Also true without shards.
+  // Returns the revisions that a balancer has sent along. They are 0 without shards.
+  const etcd::CallerClock& caller_clock() const { return caller_clock_; }
+  // Returns whether the call came through a balancer, whose clients expect a single member.
+  bool is_balanced() const { return HasMetadata(kClientKey); }
   // Returns whether a balancer routed the call by a later shard map than this member has applied.
   // Even a serializable read must then catch up first. Always false without shards.
   bool IsRoutedByNewerMap() const;
@@ -109,9 +115,9 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   bool AdmitToShard(const kv::ReadView& view, std::optional<group::Failure> read_result);
   // Returns the call's continuation if it comes from a trusted balancer.
   std::optional<etcd::Continuation> TrustedContinuation(const kv::AuthStore& auth_store) const;
-  // Returns true if `view` is older than the client's synod-min-revision. A Watch stream is not
-  // admitted until the member has caught up, so that its responses never report an older revision.
-  bool IsBehindClient(const kv::ReadView& view) const;
+  // Returns the client's synod-min-revision, or 0. A Watch stream is not admitted until the member
+  // has caught up, so that its responses never report an older revision.
+  kv::Revision MinRevision() const;
 
   // Handles a call that arrives before the member has completed its first linearizable read. The
   // call waits briefly for that read to succeed, so that clients do not get errors during the first
@@ -133,6 +139,7 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   bool anonymous_ = false;
   bool is_sharded_ = false;
   std::optional<uint64_t> root_cluster_id_;  // Set only in the other shards.
+  etcd::CallerClock caller_clock_;
 };
 
 // Installs subclasses of AdmittedCall as the handlers of one event loop's gRPC methods.

@@ -222,7 +222,15 @@ void Call::OnAllSent() {
 void Call::CompleteWith(std::string message, kv::Revision revision) {
   HeaderList trailers;
   trailers.Add(etcd::kRevisionKey, absl::StrCat(revision), /*never_index=*/true);
+  if (is_sharded() && revision > caller_clock().newest.revision) AddRevisionTag(revision, trailers);
   SendResponse(absl::OkStatus(), std::move(message), std::move(trailers));
+}
+
+// Only the calls of a balancer have a clock.
+void Call::AddRevisionTag(kv::Revision revision, HeaderList& trailers) const {
+  if (!HasMetadata(etcd::kClockKey)) return;
+  const uint64_t tag = etcd::SignRevision(backend().View()->shard_state()->clock_key(), revision);
+  trailers.Add(etcd::kRevisionTagKey, absl::AlphaNum(tag).Piece(), /*never_index=*/true);
 }
 
 void Call::SendResponse(const absl::Status& status, std::string message, HeaderList trailers) {

@@ -82,8 +82,7 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
   void Fail(const absl::Status& status) override { SendResponse(status, std::string()); }
   void FailWith(group::Failure failure);
 
-  // Marks the current read as finished, for a response that is produced outside of Read().
-  void FinishRead() { reader_.Finish(); }
+  ScheduledRead& reader() { return reader_; }
   // Must be called on the event loop before a write waits for the root shard. Returns the deadline
   // of the wait.
   MonotonicTime BeginRootWait();
@@ -94,7 +93,6 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
   // Runs if the client disconnects or the server stops. Never runs before Begin().
   virtual void OnAbandon() {}
 
-  ScheduledRead& reader() { return reader_; }
   WriteSubmitter& writer() { return writer_; }
 
   // A subclass must override the continuation of each step that it starts.
@@ -157,6 +155,7 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
 
   bool has_begun() const { return state_ >= State::kRunning; }
   absl::Status ParseMetadata();
+  void AddRevisionTag(kv::Revision revision, HeaderList& trailers) const;
   void ScheduleNextPiece();
   void SendNextPiece();
   void SendResponse(const absl::Status& status, std::string message, HeaderList trailers = {});

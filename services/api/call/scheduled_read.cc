@@ -18,6 +18,7 @@ constexpr size_t kMaxSmallResponseBytes = 4 << 20;  // Larger reads restart as R
 // After a range read has overrun its time on the event loop, the loop runs no others for this many
 // times as long. This bounds the wasted work.
 constexpr int kOverrunPauseFactor = 50;
+constexpr absl::Duration kMaxSerializableWait = absl::Seconds(2);  // See RestartAtRevision().
 
 }  // namespace
 
@@ -35,7 +36,7 @@ void ScheduledRead::RunFrom(Stage first) {
   if (!StartTimeLimit()) return;
   // The remaining stages share one view, so that the checks apply to the data that is read.
   const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
-  if (min_revision_ != 0 && !CheckMinRevision(*view)) return;
+  if (!CheckClientRevisions(*view)) return;
   if (!CheckAccess(*view)) return;
   view_ = &view;
   if (next_step_ == NextStep::kRead) return owner_.Read(*view);
@@ -113,9 +114,11 @@ bool ScheduledRead::StartTimeLimit() {
   return false;
 }
 
-bool ScheduledRead::CheckMinRevision(const kv::ReadView& view) {
+// The revision that the client has seen is not required, because its shard may be down.
+bool ScheduledRead::CheckClientRevisions(const kv::ReadView& view) {
+  const kv::Revision revision = std::max(min_revision_, call_.caller_clock().seen_revision);
+  if (view.revision() < revision && RestartAtRevision(revision)) return false;
   if (view.revision() >= min_revision_) return true;
-  if (RestartAfterAlignment()) return false;
   const absl::Status error =
       absl::UnavailableError(absl::StrCat("synod: synod-min-revision ", min_revision_,
                                           " is ahead of this member's revision ", view.revision()));
@@ -147,16 +150,24 @@ void ScheduledRead::ReauthorizeAfterLinearizableRead(const absl::Status& denial)
                           });
 }
 
-bool ScheduledRead::RestartAfterAlignment() {
-  if (!call_.is_sharded() || awaited_alignment_) return false;
-  awaited_alignment_ = true;
-  AwaitAlignment(call_, deadline_.value(),
-                 [this](group::Failure failure) { ResumeAfterWait(failure); });
+// A serializable read needs no quorum, so it waits only briefly and ignores a failure.
+bool ScheduledRead::RestartAtRevision(kv::Revision revision) {
+  if (!call_.is_sharded() || revision <= awaited_revision_) return false;
+  if (!is_linearizable_ && !call_.backend().has_leader()) return false;
+  awaited_revision_ = revision;
+  const MonotonicTime now = call_.backend().Now();
+  const MonotonicTime deadline =
+      is_linearizable_ ? deadline_.value()
+                       : now + std::min(kMaxSerializableWait, (deadline_.value() - now) / 2);
+  AwaitRevision(call_, revision, deadline, [this](const RevisionWait& wait) {
+    if (wait.alignment.is_complete) aligned_revision_ = wait.alignment.revision;
+    ResumeAfterWait(is_linearizable_ ? wait.failure : group::Failure::kNone);
+  });
   return true;
 }
 
 void ScheduledRead::FailOrRestart(kv::Error error) {
-  if (error == kv::Error::kFutureRevision && RestartAfterAlignment()) return;
+  if (error == kv::Error::kFutureRevision && RestartAtRevision(kPresentRevision)) return;
   if (error == kv::Error::kUnreadable) return owner_.Fail(UnreadableError(lost_key_));
   const bool is_too_large = error == kv::Error::kResponseTooLarge;
   const bool was_stopped = error == kv::Error::kCancelled;

@@ -7,7 +7,7 @@
 //   - A read that exceeds those limits restarts as a "large" read (scheduling/large_reads.h).
 //   - Repair: fetching a damaged value from a peer blocks, so limits() forbids it on the event
 //     loop. The store then cancels the read, which restarts on a thread pool.
-//   - Sharding: a read of a future revision restarts once, in RestartAfterAlignment().
+//   - Sharding: a read that needs a revision of another shard restarts in RestartAtRevision().
 //
 // Thread safety: used by one thread at a time.
 #ifndef SYNOD_SERVICES_API_CALL_SCHEDULED_READ_H_
@@ -72,6 +72,12 @@ class ScheduledRead {
   void FailOrRestart(kv::Error error);
   void Finish() { kind_ = ReadKind::kNone; }
 
+  // Restarts the read once this shard has caught up with `revision` (see AwaitRevision()). Returns
+  // false if there are no shards, or if the call has already waited for that revision.
+  bool RestartAtRevision(kv::Revision revision);
+  // Returns the revision that the restart has found all shards to have reached, or 0.
+  kv::Revision aligned_revision() const { return aligned_revision_; }
+
   // Returns whether `view` grants RequiredAccess() to the client. If not, either fails the call or
   // restarts the read with a newer view. Intended for calls that send data outside of Read().
   bool CheckAccess(const kv::ReadView& view);
@@ -120,13 +126,10 @@ class ScheduledRead {
   bool AwaitRecentState();
   bool ChooseThread();
   bool StartTimeLimit();
-  bool CheckMinRevision(const kv::ReadView& view);
+  bool CheckClientRevisions(const kv::ReadView& view);
 
   void PostToPool();
   void RunShortRange();
-  // A revision in this shard's future may have come from another shard. Restarts the read after
-  // aligning the shards. Returns false if there are no shards, or if the call has already done so.
-  bool RestartAfterAlignment();
   // Checks access again, because the local permissions may be stale. If no quorum is available, the
   // call fails with `denial`.
   void ReauthorizeAfterLinearizableRead(const absl::Status& denial);
@@ -146,7 +149,8 @@ class ScheduledRead {
   mutable std::string lost_key_;  // See kv::ReadLimits.
   // A call repeats a failed check after each of these waits only once, so that it cannot loop.
   bool awaited_linearizable_read_ = false;
-  bool awaited_alignment_ = false;
+  kv::Revision awaited_revision_ = 0;
+  kv::Revision aligned_revision_ = 0;
   kv::Revision min_revision_ = 0;
   uint64_t round_ = 0;
   MonotonicTime start_time_;

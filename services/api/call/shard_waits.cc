@@ -4,12 +4,13 @@
 
 #include "common/base/backoff.h"
 #include "common/grpc/outcome.h"
+#include "services/api/wire/error_table.h"
 
 namespace synod::api {
 namespace {
 
-// An unreachable shard makes an alignment fail, but the other shards have been aligned by then.
-constexpr absl::Duration kMaxAlignmentWait = absl::Seconds(1);
+// Allows for the batch in progress, and for a batch that waits for an unreachable shard.
+constexpr absl::Duration kMaxAlignmentWait = absl::Seconds(3);
 
 void PollResource(const AdmittedCall& call, MonotonicTime deadline, Backoff backoff,
                   std::function<bool()> try_acquire, std::function<void(bool)> done) {
@@ -43,6 +44,7 @@ void AwaitResource(const AdmittedCall& call, MonotonicTime deadline,
 
 absl::Status ShardWaitError(const AdmittedCall& call, const absl::Status& cause,
                             ChangeState change) {
+  if (absl::IsPermissionDenied(cause)) return ToStatus(kv::Error::kPermissionDenied);
   absl::Status error = OtherShardError(cause, change);
   const rpc::Execution execution = rpc::OutcomeOf(error).execution;
   if (call.environment().stopping)
@@ -52,14 +54,41 @@ absl::Status ShardWaitError(const AdmittedCall& call, const absl::Status& cause,
   return error;
 }
 
-void AwaitAlignment(const AdmittedCall& call, MonotonicTime deadline,
-                    std::function<void(group::Failure)> done) {
-  const MonotonicTime now = call.backend().Now();
-  auto read = [&call, deadline, done = std::move(done)](const absl::StatusOr<kv::Revision>&) {
-    call.read_gate().Await(call.client(), deadline, done);
+kv::Revision ProvenRevision(const kv::ReadView& view, const etcd::CallerClock& clock) {
+  const auto [revision, tag] = clock.newest;
+  const bool is_proven = revision > view.revision() && view.shard_state() != nullptr &&
+                         !view.shard_state()->clock_key().empty() &&
+                         tag == etcd::SignRevision(view.shard_state()->clock_key(), revision);
+  return is_proven ? revision : view.revision();
+}
+
+void AwaitRevision(cluster::Backend& backend, const etcd::CallerClock& clock, kv::Revision revision,
+                   MonotonicTime deadline, std::function<void(RevisionWait)> done) {
+  const kv::Revision proven = std::min(revision, ProvenRevision(*backend.View(), clock));
+  const auto on_raised = [=, &backend](const absl::Status& status) {
+    if (!status.ok()) return done({group::Failure::kTimeout});
+    if (proven == revision) return done({});
+    // Leave half of the time to the call, which proceeds even if a shard does not respond.
+    const MonotonicTime now = backend.Now();
+    backend.sharding()->AlignReachable(
+        now + std::min(kMaxAlignmentWait, (deadline - now) / 2),
+        [done](const absl::StatusOr<cluster::Alignment>& alignment) {
+          done({.alignment = alignment.value_or(cluster::Alignment())});
+        });
   };
-  call.backend().sharding()->Align({}, now + std::min(kMaxAlignmentWait, (deadline - now) / 2),
-                                   OnLoopOf(call, std::move(read)));
+  backend.sharding()->RaiseRevision(proven, deadline, on_raised);
+}
+
+void AwaitRevision(const AdmittedCall& call, kv::Revision revision, MonotonicTime deadline,
+                   std::function<void(RevisionWait)> done) {
+  AwaitRevision(call.backend(), call.caller_clock(), revision, deadline,
+                OnLoopOf(call, std::move(done)));
+}
+
+std::string UserToCheckInShards(const kv::ReadView& view, const kv::Principal& principal) {
+  if (!view.auth().enabled() || ShardMapOf(view).ranges().empty()) return "";
+  const kv::User* const user = view.auth().FindUser(principal.user);
+  return user != nullptr && kv::HasRole(*user, kv::AuthStore::kRoot) ? "" : principal.user;
 }
 
 }  // namespace synod::api

@@ -6,6 +6,8 @@
 #define SYNOD_SERVICES_API_CALL_SHARD_WAITS_H_
 
 #include <functional>
+#include <limits>
+#include <string>
 #include <utility>
 
 #include "services/api/call/admitted_call.h"
@@ -39,10 +41,28 @@ void AwaitResource(const AdmittedCall& call, MonotonicTime deadline,
 absl::Status ShardWaitError(const AdmittedCall& call, const absl::Status& cause,
                             ChangeState change);
 
-// Raises this member's revision to the highest of any reachable shard. `done` receives a failure
-// only if this shard cannot serve a linearizable read.
-void AwaitAlignment(const AdmittedCall& call, MonotonicTime deadline,
-                    std::function<void(group::Failure)> done);
+// Returns the newest revision of `clock` if it is above that of `view` and its tag is valid, and
+// otherwise the revision of `view`. Some shard has reached the result.
+kv::Revision ProvenRevision(const kv::ReadView& view, const etcd::CallerClock& clock);
+
+// Stands for the highest revision of any shard.
+inline constexpr kv::Revision kPresentRevision = std::numeric_limits<kv::Revision>::max();
+
+struct RevisionWait {
+  group::Failure failure = group::Failure::kNone;  // Set only if this member's own shard failed.
+  cluster::Alignment alignment = {};               // Incomplete if none was needed.
+};
+// Raises this member's revision to `revision`, but not beyond the highest revision of any shard.
+// Goes as far as `clock` proves, and aligns the reachable shards if that is not enough. The caller
+// must check the revision afterward. In the first overload, `done` runs on any thread.
+void AwaitRevision(cluster::Backend& backend, const etcd::CallerClock& clock, kv::Revision revision,
+                   MonotonicTime deadline, std::function<void(RevisionWait)> done);
+void AwaitRevision(const AdmittedCall& call, kv::Revision revision, MonotonicTime deadline,
+                   std::function<void(RevisionWait)> done);
+
+// Returns the user whose permissions on a lease's keys in other shards must be checked, or an empty
+// string if `principal` may write all keys or no key is outside the root.
+std::string UserToCheckInShards(const kv::ReadView& view, const kv::Principal& principal);
 
 }  // namespace synod::api
 

@@ -60,16 +60,18 @@ class ShardedCalls {
   // Releases what other shards have stopped using. Must be called several times per second.
   virtual void Poll() = 0;
 
-  // Returns true if `request` needs nothing from other shards. Otherwise, waits for the revisions
-  // that it names and adds the grants of its leases to `header`. It then either runs `resume` on
-  // the event loop or fails the call. The caller must not access the call after a false result.
+  // Adds the caller's clock to `header`, and returns true if `request` needs nothing from other
+  // shards. Otherwise, waits for the revisions that it names, checks its leases, and adds their
+  // grants to `header`. It then either runs `resume` on the event loop or fails the call. The
+  // caller must not access the call after a false result.
   virtual bool PrepareWrite(Call& call, const kv::Request& request, kv::CommandHeader& header,
                             std::function<void()> resume) = 0;
 
   // These two methods must be called from Call::Read(), with a view that has a shard state. They
   // return true if `view` can serve the request, and lower `revision` to the highest one that the
-  // response may report. Otherwise, they end the call, which the caller must no longer access. The
-  // root serves a range that spans shards with a task, which it stores in `gatherer` and starts.
+  // response may report. Otherwise, they end the call or restart its read, and the caller must no
+  // longer access the call. The root serves a range that spans shards with a task, which it stores
+  // in `gatherer` and starts.
   virtual bool PlaceRange(Call& call, const kv::ReadView& view,
                           const etcdserverpb::RangeRequest& request, kv::Revision& revision,
                           std::unique_ptr<Task>& gatherer) = 0;

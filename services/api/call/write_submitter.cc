@@ -345,6 +345,10 @@ void WriteSubmitter::OnOutcome(group::ProposeOutcome outcome) {
     write_.RaiseAllowance();
     return RunFrom(Stage::kAwaitTurn);
   }
+  if (error == kv::Error::kStaleLeaseCheck) {
+    request_ = std::move(*outcome.result.unexecuted_request);
+    return RunFrom(Stage::kConsultShards);
+  }
   // The request ID and the session apply only to this write, but the RPC may propose more writes.
   header_.request_id.clear();
   const bool is_in_session = ExchangeSession(std::nullopt).has_value();

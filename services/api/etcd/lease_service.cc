@@ -6,6 +6,7 @@
 #include <string>
 #include <utility>
 #include <variant>
+#include <vector>
 
 #include "common/base/random.h"
 #include "common/base/status_macros.h"
@@ -88,9 +89,9 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
 
   void EndInAllShards(kv::LeaseGrantId grant, kv::Revision revision) {
     if (!kv::IsSharded(backend().View()->shard_state())) return Reply(revision);
-    const auto done = [this, revision](const absl::Status& status) {
-      if (!status.ok()) return Fail(ShardWaitError(*this, status, ChangeState::kCommitted));
-      Reply(revision);
+    const auto done = [this](const absl::StatusOr<kv::Revision>& ended) {
+      if (!ended.ok()) return Fail(ShardWaitError(*this, ended.status(), ChangeState::kCommitted));
+      Reply(*ended);
     };
     backend().sharding()->EndLease(grant, deadline().value(), OnLoopOf(*this, done));
   }
@@ -379,13 +380,29 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   }
 
   void OnAuthorizationDone(RenewalRef renewal_ref, const absl::StatusOr<int64_t>& grant_id) {
-    if (grant_id.ok() && *grant_id != 0) return Renew(renewal_ref, *grant_id);
+    if (grant_id.ok() && *grant_id != 0) return AuthorizeInShardsAndRenew(renewal_ref, *grant_id);
     if (grant_id.ok()) {
       return OnRenewalDone(renewal_ref.sequence,
                            {.result = {cluster::LeaseResult::Kind::kNotFound, 0}});
     }
     --outstanding_renewal_count_;
     End(grant_id.status());
+  }
+
+  void AuthorizeInShardsAndRenew(RenewalRef renewal_ref, int64_t grant_id) {
+    const std::shared_ptr<const kv::ReadView> view = backend().View();
+    if (view->shard_state() == nullptr || !view->auth().enabled())
+      return Renew(renewal_ref, grant_id);
+    const absl::StatusOr<kv::Principal> principal = authorizer().Identify(view->auth());
+    if (!principal.ok()) return OnAuthorizationDone(renewal_ref, principal.status());
+    std::string user = UserToCheckInShards(*view, *principal);
+    if (user.empty()) return Renew(renewal_ref, grant_id);
+    const auto done = [=, this](const absl::StatusOr<std::vector<kv::LeaseGrantId>>& grants) {
+      if (grants.ok()) return Renew(renewal_ref, grant_id);
+      OnAuthorizationDone(renewal_ref, ShardWaitError(*this, grants.status(), ChangeState::kNone));
+    };
+    backend().sharding()->CheckLeases({renewal_ref.id}, std::move(user), RenewalDeadline(),
+                                      OnLoopOf(*this, done));
   }
 
   // `grant_id` identifies the lease whose permissions were checked. It prevents the
@@ -425,7 +442,8 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   }
 
   void OnHalfClose() override { End(absl::OkStatus()); }
-  void OnDrain() override { End(ToStatus(group::Failure::kStopped)); }
+  // A client that has sent its last request gets its responses without an error.
+  void OnDrain() override { End(final_status_.value_or(ToStatus(group::Failure::kStopped))); }
   void OnCancel() override { End(absl::CancelledError()); }
 
   // Stops accepting requests. The call finishes once all outstanding renewals have completed.

@@ -1,3 +1,4 @@
+#include <algorithm>
 #include <atomic>
 #include <functional>
 #include <memory>
@@ -22,6 +23,7 @@
 #include "services/api/call/call.h"
 #include "services/api/call/call_audit.h"
 #include "services/api/call/call_load.h"
+#include "services/api/call/shard_waits.h"
 #include "services/api/call/sharded_calls.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/api/wire/error_table.h"
@@ -50,11 +52,26 @@ class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse>
  public:
   using UnaryCall::UnaryCall;
 
-  // The Status RPC must work even without a leader, so it uses the local state. It runs on the same
-  // thread pool as range reads, because computing the database size requires inspecting all files.
-  void Begin() override { reader().Start(/*linearizable=*/false, ReadKind::kRange); }
+  // Clients learn the current revision from Status, so a member that stands in for the whole
+  // cluster first tries to catch up. Status must work without a quorum, so that may fail.
+  void Begin() override {
+    const bool has_shards = is_sharded() && is_in_root();
+    if ((!is_balanced() && !has_shards) || !backend().has_leader()) return ReadLocalState();
+    const MonotonicTime now = backend().Now();
+    const MonotonicTime end = now + std::min(kMaxCatchUpTime, (deadline().value() - now) / 2);
+    read_gate().Await(client(), end, [=, this](group::Failure failure) {
+      if (failure != group::Failure::kNone || !has_shards) return ReadLocalState();
+      AwaitRevision(*this, kPresentRevision, end,
+                    [this](const RevisionWait&) { ReadLocalState(); });
+    });
+  }
 
  private:
+  static constexpr absl::Duration kMaxCatchUpTime = absl::Seconds(2);
+
+  // Runs on the thread pool for range reads, because the database size depends on all files.
+  void ReadLocalState() { reader().Start(/*linearizable=*/false, ReadKind::kRange); }
+
   void Read(const kv::ReadView& view) override {
     const cluster::NodeStatus status = backend().Status();
     response_.set_version(kEtcdVersion);
@@ -80,6 +97,9 @@ class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse>
         status.damage.has_damaged_files) {
       response_.add_errors("synod: member is damaged; run synodctl doctor");
     }
+    if (const shardpb::ShardState* state = view.shard_state(); kv::HasStopped(state))
+      response_.add_errors(
+          std::string(etcd::ShardStoppedError(state->name(), state->stop()).message()));
     response_.mutable_downgradeinfo();  // Always empty because downgrades are not supported.
     FillHeader(view.revision(), response_.mutable_header());
     Complete(view.revision());

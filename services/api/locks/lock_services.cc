@@ -267,6 +267,7 @@ void CandidateCall::RequestLeaseFromRoot() {
   shardpb::Request request;
   request.mutable_grant_lease()->set_lease(lease_);
   request.mutable_grant_lease()->set_ttl_seconds(kDefaultSessionTtlSeconds);
+  request.mutable_grant_lease()->set_user(authorizer().admitted_principal().user);
   const auto done = [this](const absl::StatusOr<shardpb::Response>& response) {
     if (!response.ok())
       return Fail(ShardWaitError(*this, response.status(), ChangeState::kNotCommitted));

@@ -4,7 +4,16 @@
 #include <iterator>
 #include <utility>
 
+#include "services/replication/cluster/interface/sharding.h"
+
 namespace synod::api {
+namespace {
+
+bool IsVerified(cluster::Backend& backend) {
+  return backend.sharding() == nullptr || backend.sharding()->is_verified();
+}
+
+}  // namespace
 
 void ReadGate::Await(const ClientId& client, MonotonicTime deadline, Callback done) {
   if (uncharged_read_count_ < kMaxUnchargedReads) {  // Exempt from the per-client limit.
@@ -60,12 +69,19 @@ void ReadGate::OnBatchDone(std::shared_ptr<Batch> batch, group::Failure failure)
   completing_round_ = 0;
 }
 
+bool StartupGate::TryOpen(cluster::Backend& backend) {
+  if (IsVerified(backend)) Open();
+  return is_open();
+}
+
 void StartupGate::Probe(cluster::Backend& backend, absl::Duration timeout) {
   if (is_open() || state_->probing.exchange(true)) return;
-  backend.AwaitReadable(backend.Now() + timeout, [state = state_](group::Failure failure) {
-    if (failure == group::Failure::kNone) state->open.store(true, std::memory_order_release);
-    state->probing.store(false);
-  });
+  backend.AwaitReadable(backend.Now() + timeout,
+                        [&backend, state = state_](group::Failure failure) {
+                          if (failure == group::Failure::kNone && IsVerified(backend))
+                            state->open.store(true, std::memory_order_release);
+                          state->probing.store(false);
+                        });
 }
 
 absl::Status StillStartingError() {

@@ -77,14 +77,16 @@ class ReadGate final : public EventLoop::Handler {
 // A gate that opens when the first linearizable read after startup succeeds. It never closes again.
 //
 // While the gate is closed, the local state may be empty or arbitrarily stale. In particular, the
-// state may show authentication as disabled even though the cluster has enabled it.
+// state may show authentication as disabled even though the cluster has enabled it. A member
+// of a sharded cluster must also have compared its state with the other shards.
 //
 // Thread safety: all methods may be called from any thread.
 class StartupGate {
  public:
   bool is_open() const { return state_->open.load(std::memory_order_acquire); }
 
-  // Records that a linearizable read has succeeded.
+  // Records that a linearizable read has succeeded. Returns whether the gate is open now.
+  bool TryOpen(cluster::Backend& backend);
   void Open() { state_->open.store(true, std::memory_order_release); }
 
   // Starts a linearizable read that opens the gate if it succeeds. Does nothing if the gate is

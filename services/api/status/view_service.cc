@@ -4,6 +4,8 @@
 #include <memory>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/bytes.h"
+#include "common/base/sha256.h"
 #include "common/base/version.h"
 #include "common/http/server/server_connection.h"
 #include "services/api/call/environment.h"
@@ -15,6 +17,12 @@
 
 namespace synod::api {
 namespace {
+
+uint64_t KeyIdOf(const kv::AuthStore& auth_store) {
+  Sha256 hash;
+  hash.Add(auth_store.token_key());
+  return ReadBigEndian<uint64_t>(hash.Finish());
+}
 
 namespace wire = cluster::v1;
 
@@ -53,6 +61,9 @@ wire::View BuildFullView(const CallEnvironment& environment, bool starting) {
   view.mutable_load()->set_requests_in_flight(status.load.requests_in_flight);
   view.set_starting(starting);
   view.set_issues_vouchers(!starting && state->auth().enabled() && environment.tokens->can_sign());
+  if (view.issues_vouchers()) view.set_voucher_key_id(KeyIdOf(state->auth()));
+  if (kv::HasStopped(state->shard_state()))
+    *view.mutable_shard_stop() = state->shard_state()->stop();
   if (kv::IsSharded(state->shard_state())) view.set_shard_name(state->shard_state()->name());
   if (const cluster::Sharding* sharding = environment.backend->sharding();
       sharding != nullptr && kv::IsSharded(state->shard_state())) {
@@ -80,6 +91,7 @@ wire::View ToRestrictedView(wire::View view) {
     condition.clear_peer_id();
     condition.clear_shard();
   }
+  if (view.has_shard_stop()) view.mutable_shard_stop()->clear_evidence();
   view.clear_shard_report();
   view.clear_members();
   view.clear_revision();
@@ -151,6 +163,7 @@ std::vector<std::string> ActiveAlarms(const kv::ReadView& state) {
   std::vector<std::string> alarm_names;
   if (is_active(kv::AlarmType::kNoSpace)) alarm_names.push_back("NOSPACE");
   if (is_active(kv::AlarmType::kCorrupt)) alarm_names.push_back("CORRUPT");
+  if (kv::HasStopped(state.shard_state())) alarm_names.push_back("STOPPED");
   return alarm_names;
 }
 

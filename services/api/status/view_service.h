@@ -28,7 +28,8 @@
 
 namespace synod::api {
 
-// Returns the distinct types of the active alarms, using etcd's names ("NOSPACE", "CORRUPT").
+// Returns the distinct types of the active alarms, using etcd's names ("NOSPACE", "CORRUPT"). A
+// stopped shard also has "STOPPED", which cannot be disarmed.
 std::vector<std::string> ActiveAlarms(const kv::ReadView& state);
 
 struct CallEnvironment;

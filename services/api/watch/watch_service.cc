@@ -60,6 +60,34 @@ std::vector<kv::KeyRange> ColocatedKeys(const std::optional<std::string>& shard_
   return ranges;
 }
 
+constexpr char kUnknownStartRevisionError[] =
+    "synod: the start revision is ahead of this shard, and may come from a shard that is "
+    "unavailable; get the keys, and watch from the revision of that response";
+
+// How far a shard is behind the revisions that a new watcher's client may have seen in other
+// shards.
+struct ShardLag {
+  kv::Revision revision = 0;  // The revision to wait for, or 0.
+  // The next writes to the keys would get revisions below the start revision.
+  bool may_skip_events = false;
+};
+
+ShardLag FindShardLag(const kv::ReadView& view, const WatchStream::Request& request) {
+  if (!kv::IsSharded(view.shard_state()) || !request.message.has_create_request() ||
+      request.is_resumed)
+    return {};
+  const pb::WatchCreateRequest& create = request.message.create_request();
+  const kv::Revision last_skipped = std::max<kv::Revision>(create.start_revision(), 1) - 1;
+  const kv::Placement placement =
+      kv::Locate(*view.shard_state(), {create.key(), create.range_end()});
+  // The next owner of frozen keys continues after their final revision.
+  if (placement.kind == kv::Placement::Kind::kFrozen && last_skipped > placement.max_revision)
+    return {kPresentRevision, true};
+  const kv::Revision revision = std::max(last_skipped, request.clock.seen_revision);
+  if (!placement.is_local() || revision <= view.revision()) return {};
+  return {revision, last_skipped > view.revision()};
+}
+
 // Formats `status` the way gRPC-Go formats its errors, so that the text matches etcd's.
 std::string FormatAsGoRpcError(const absl::Status& status) {
   absl::string_view code = "InvalidArgument";
@@ -165,22 +193,53 @@ void WatchService::Post(uint64_t stream_id, std::function<void(WatchStream&)> ta
 
 // --- Called on the watch thread ----------------------------------------------------------------
 
-void WatchService::HandleRequests(WatchStream& stream, size_t caught_up_count) {
-  const auto resume = [this, id = stream.id()](size_t count) {
-    Post(id, [this, count](WatchStream& resumed) { HandleRequests(resumed, count); });
-  };
-  size_t handled_count = 0;
-  while (TryHandleRequest(stream, stream.NextRequest(), caught_up_count > 0)) {
+void WatchService::HandleRequests(WatchStream& stream, size_t caught_up_count,
+                                  std::optional<RevisionWait> wait) {
+  for (size_t handled_count = 0; handled_count < kMaxRequestsPerTask; ++handled_count) {
+    const WatchStream::Request& request = stream.NextRequest();
+    const ShardLag lag = FindShardLag(*environment_.backend->View(), request);
+    if (lag.revision > 0 && !wait) return AwaitOtherShards(stream, lag.revision, caught_up_count);
+    if (lag.may_skip_events && !wait->alignment.is_complete) {
+      stream.RejectWatcher(environment_.backend->View()->revision(), kUnknownStartRevisionError);
+    } else if (!TryHandleRequest(stream, request, caught_up_count > 0)) {
+      return AwaitLinearizableRead(stream);
+    }
     if (!stream.PopRequest()) return;
     if (caught_up_count > 0) --caught_up_count;
-    if (++handled_count == kMaxRequestsPerTask) return resume(caught_up_count);
+    wait.reset();
   }
-  // Clients expect responses in request order, so all later requests wait too.
+  Post(stream.id(), [=, this](WatchStream& resumed) { HandleRequests(resumed, caught_up_count); });
+}
+
+void WatchService::AwaitLinearizableRead(WatchStream& stream) {
+  const auto resume = [this, id = stream.id(),
+                       count = stream.queued_request_count()](group::Failure failure) {
+    Post(id, [=, this](WatchStream& resumed) {
+      // A balancer continues the stream on a member that is not behind.
+      if (failure != group::Failure::kNone && resumed.is_balanced())
+        return End(resumed, ToStatus(failure));
+      HandleRequests(resumed, count);
+    });
+  };
   environment_.backend->AwaitReadable(
       environment_.backend->Now() + environment_.options.request_timeout,
-      [resume, alive = lifetime_.token(), count = stream.queued_request_count()](group::Failure) {
-        alive.RunIfAlive([&] { resume(count); });
+      [resume, alive = lifetime_.token()](group::Failure failure) {
+        alive.RunIfAlive([&] { resume(failure); });
       });
+}
+
+void WatchService::AwaitOtherShards(WatchStream& stream, kv::Revision revision,
+                                    size_t caught_up_count) {
+  // This member may merely lag behind its own shard.
+  if (caught_up_count == 0) return AwaitLinearizableRead(stream);
+  const auto resume = [=, this, id = stream.id()](RevisionWait wait) {
+    Post(id, [=, this](WatchStream& resumed) { HandleRequests(resumed, caught_up_count, wait); });
+  };
+  AwaitRevision(*environment_.backend, stream.NextRequest().clock, revision,
+                environment_.backend->Now() + environment_.options.request_timeout,
+                [resume, alive = lifetime_.token()](RevisionWait wait) {
+                  alive.RunIfAlive([&] { resume(wait); });
+                });
 }
 
 bool WatchService::TryHandleRequest(WatchStream& stream, const WatchStream::Request& request,
@@ -210,15 +269,12 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest req
                                     bool caught_up) {
   const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
   const kv::Revision current_revision = view->revision();
-  pb::WatchResponse response;
-  response.set_created(true);
   const auto reject = [&](absl::string_view reason) {
-    response.set_watch_id(-1);
-    response.set_canceled(true);
-    response.set_cancel_reason(std::string(reason));
-    stream.SendResponse(current_revision, std::move(response));
+    stream.RejectWatcher(current_revision, reason);
     return true;
   };
+  // The client of a balancer may have written through another member, and must not get the event.
+  if (request.start_revision == 0 && stream.is_balanced() && !caught_up) return false;
   if (request.start_revision < 0) return reject(ToStatus(kv::Error::kCompacted).message());
   StreamState& state = streams_[stream.id()];
   const AuthVersion version = VersionOf(view->auth());
@@ -272,6 +328,8 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest req
   }
   if (needs_checkpoint) hub_.RequestCheckpoint(&stream);
   if (state.creator.user.empty()) state.creator = *principal;
+  pb::WatchResponse response;
+  response.set_created(true);
   response.set_watch_id(create_result.id);
   stream.SendResponse(std::min(current_revision, create_result.placement.limit.max_revision),
                       std::move(response));

@@ -39,6 +39,7 @@
 #include "common/limits/memory_budget.h"
 #include "etcd/watch.pb.h"
 #include "services/api/call/environment.h"
+#include "services/api/call/shard_waits.h"
 #include "services/api/watch/change_waits.h"
 #include "services/api/watch/watch_stream.h"
 #include "services/store/watch/hub.h"
@@ -117,9 +118,15 @@ class WatchService final : private WatchStream::Owner {
 
   // The methods below run on the watch thread.
   //
-  // Handles queued requests in order until one of them has to wait for a linearizable read. The
-  // first `caught_up_count` requests have already waited for such a read and do not wait again.
-  void HandleRequests(WatchStream& stream, size_t caught_up_count);
+  // Handles queued requests in order until one of them has to wait for a linearizable read or for
+  // other shards. The first `caught_up_count` requests have already waited for such a read and do
+  // not wait again. `wait` is set if the first request has waited for other shards.
+  void HandleRequests(WatchStream& stream, size_t caught_up_count,
+                      std::optional<RevisionWait> wait = std::nullopt);
+  // These two methods continue with HandleRequests(). Clients expect responses in request order, so
+  // all later requests wait too.
+  void AwaitLinearizableRead(WatchStream& stream);
+  void AwaitOtherShards(WatchStream& stream, kv::Revision revision, size_t caught_up_count);
   // A lagging node may deny a request because its auth state or shard map is stale. These methods
   // therefore deny a request only if `caught_up` is true. Otherwise they return false without
   // responding, and the caller must retry after a linearizable read.

@@ -125,6 +125,7 @@ void WatchStream::OnMessage(absl::string_view bytes) {
   request.bytes = kPerRequestOverheadBytes + *decoded_bytes;
   request.is_resumed =
       is_multiplexed() ? etcd::IsMarkedAsRestored(request.message) : watchers_to_restore_ > 0;
+  request.clock = etcd::FindCallerClock(request.message).value_or(caller_clock());
   if (watchers_to_restore_ > 0) --watchers_to_restore_;
   if (!QueueRequest(std::move(request))) {
     RecordLimit(Limit::kWatchMemory);
@@ -373,12 +374,16 @@ void WatchStream::RejectMisplacedWatcher(const watch::WatcherPlacement& placemen
                                  .shard = redirect.shard,
                                  .prefix = placement.prefix}));
   }
+  RejectWatcher(/*revision=*/0, watch::CancelReasonFor(placement, follows_redirects()));
+}
+
+void WatchStream::RejectWatcher(kv::Revision revision, absl::string_view reason) {
   pb::WatchResponse response;
   response.set_watch_id(-1);
   response.set_created(true);
   response.set_canceled(true);
-  response.set_cancel_reason(watch::CancelReasonFor(placement, follows_redirects()));
-  SendResponse(0, std::move(response));
+  response.set_cancel_reason(std::string(reason));
+  SendResponse(revision, std::move(response));
 }
 
 void WatchStream::OnMoved(const watch::Watcher& watcher, const watch::WatcherPlacement& placement) {

@@ -39,6 +39,7 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
     etcdserverpb::WatchRequest message;
     size_t bytes = 0;         // Memory reserved for the request until PopRequest() is called.
     bool is_resumed = false;  // The request restores a watcher (see watch::WatchRequest).
+    etcd::CallerClock clock;  // As of the time when a balancer received the request.
   };
 
   // Receives notifications from the stream. The methods run on the event loop and must not block.
@@ -75,6 +76,8 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   // Returns whether a balancer assigns the watch IDs (see common/etcd/watch_redirect.h).
   bool is_multiplexed() const;
 
+  // Responds to a request to create a watcher with a cancellation.
+  void RejectWatcher(kv::Revision revision, absl::string_view reason);
   // Responds to a request to create a watcher that this shard does not serve.
   void RejectMisplacedWatcher(const watch::WatcherPlacement& placement);
 

@@ -117,6 +117,8 @@ absl::Status ToStatus(kv::Error error) {
       return {kOutOfRange, "etcdserver: too large lease TTL"};
     case kv::Error::kLeaderChanged:
       return MaybeExecuted(Reason::kLeaderChanged, {kUnavailable, "etcdserver: leader changed"});
+    case kv::Error::kStaleLeaseCheck:  // WriteSubmitter repeats such a write.
+      return {kUnavailable, "synod: a lease has changed during the write"};
     case kv::Error::kUndecodable:
       return {kInvalidArgument, "synod: the request cannot be encoded as a log command"};
     case kv::Error::kNoSpace:

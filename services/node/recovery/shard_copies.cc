@@ -21,9 +21,10 @@ absl::Status CannotRecover(const Parts&... parts) {
   return absl::FailedPreconditionError(absl::StrCat("cannot recover: ", parts...));
 }
 
+// A root that has stopped after a rollback to before its first shard has no map.
 std::string RootUuid(const ShardDirectory& directory) {
   const shardpb::Shard* root = etcd::FindShard(directory.state->map(), etcd::kRootShard);
-  return root == nullptr ? "" : root->uuid();
+  return root == nullptr ? directory.uuid : root->uuid();
 }
 
 absl::StatusOr<const shardpb::ShardMap*> FindNewestMap(const Directories& directories) {

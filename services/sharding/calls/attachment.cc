@@ -54,10 +54,12 @@ ShardDependencies FindShardDependencies(const kv::Request& request, absl::string
 }
 
 // Only the root stores leases, and the state machine cannot call another shard. The command
-// therefore carries the grants of the leases that it uses.
-void FetchLeaseGrants(api::Call& call, std::vector<int64_t> leases, kv::CommandHeader& header,
-                      const std::function<void()>& resume) {
+// therefore carries the grants of the leases that it uses, and the proposer checks that `user` may
+// write their keys in other shards.
+void CheckLeases(api::Call& call, std::vector<int64_t> leases, const std::string& user,
+                 kv::CommandHeader& header, const std::function<void()>& resume) {
   if (leases.empty()) return resume();
+  header.lease_check_slot = call.backend().View()->applied();
   const MonotonicTime deadline = call.BeginRootWait();
   auto done = [&call, &header, resume,
                deadline](absl::StatusOr<std::vector<kv::LeaseGrantId>> grants) {
@@ -68,19 +70,45 @@ void FetchLeaseGrants(api::Call& call, std::vector<int64_t> leases, kv::CommandH
     header.lease_grants = *std::move(grants);
     resume();
   };
-  call.backend().sharding()->CheckLeases(std::move(leases), deadline,
+  call.backend().sharding()->CheckLeases(std::move(leases), user, deadline,
                                          api::OnLoopOf(call, std::move(done)));
 }
 
-// Lowers `revision` to what `placed` allows, or fails the call and returns false.
+// Lowers `revision` to what `placed` allows. Returns false if it has failed or restarted the read.
 bool ApplyPlacement(api::Call& call, const absl::StatusOr<PlacedRead>& placed,
                     kv::Revision& revision) {
   if (!placed.ok()) {
     call.Fail(placed.status());
     return false;
   }
-  revision = std::min(revision, placed->max_revision);
+  if (placed->max_revision == api::kPresentRevision || call.replayed_revision()) return true;
+  // The keys are leaving or have left, so this shard's revision says nothing about them. The header
+  // must still be current, which takes a revision that their new owner has reached.
+  api::ScheduledRead& reader = call.reader();
+  if (reader.RestartAtRevision(api::kPresentRevision)) return false;
+  revision = std::min(revision, std::max({placed->max_revision, reader.aligned_revision(),
+                                          call.caller_clock().seen_revision}));
   return true;
+}
+
+// Clients learn the current revision from a get of a key that does not exist. In the root, such a
+// read must therefore cover the writes of all shards. Returns false if the read has been restarted
+// or has failed.
+bool AlignIfEmpty(api::Call& call, const kv::ReadView& view, const kv::RangeRequest& range) {
+  if (!call.is_in_root() || range.serializable || range.revision > 0 || call.replayed_revision() ||
+      view.shard_state()->map().ranges().empty())
+    return true;
+  const auto [error, first] = view.Range({.key = range.key,
+                                          .range_end = range.range_end,
+                                          .limit = 1,
+                                          .keys_only = true,
+                                          .skip_count = true},
+                                         call.reader().limits());
+  if (error != kv::Error::kNone) {
+    call.reader().FailOrRestart(error);
+    return false;
+  }
+  return !first.kvs.empty() || !call.reader().RestartAtRevision(api::kPresentRevision);
 }
 
 class Attachment final : public api::ShardedCalls {
@@ -97,20 +125,30 @@ class Attachment final : public api::ShardedCalls {
   bool PrepareWrite(api::Call& call, const kv::Request& request, kv::CommandHeader& header,
                     std::function<void()> resume) override {
     if (!header.member) call.DetectMoveConflicts(request);
+    const std::shared_ptr<const kv::ReadView> view = call.backend().View();
+    const kv::Revision proven = api::ProvenRevision(*view, call.caller_clock());
+    header.min_revision = proven > view->revision() ? proven : 0;
+    header.lease_check_slot = Slot();
+
     ShardDependencies needs = FindShardDependencies(request, header.request_id);
-    if (call.is_in_root()) needs.leases.clear();
-    const auto is_behind = [&call, revision = needs.revision] {
-      return revision > 0 && call.backend().View()->revision() < revision;
+    const kv::Revision revision = std::max(needs.revision, call.caller_clock().seen_revision);
+    const auto is_behind = [&call, revision, proven] {
+      return revision > proven && revision > call.backend().View()->revision();
     };
+    const std::string user = needs.leases.empty() || header.member
+                                 ? ""
+                                 : api::UserToCheckInShards(*view, header.principal);
+    if (call.is_in_root() && user.empty()) needs.leases.clear();
     if (needs.leases.empty() && !is_behind()) return true;
-    const auto proceed = [&call, &header, resume,
+    const auto proceed = [&call, &header, resume, user,
                           leases = std::move(needs.leases)](group::Failure failure) {
       if (failure != group::Failure::kNone) return call.FailWith(failure);
-      FetchLeaseGrants(call, leases, header, resume);
+      CheckLeases(call, leases, user, header, resume);
     };
-    const auto align_if_behind = [&call, is_behind, proceed](group::Failure failure) {
+    const auto align_if_behind = [&call, revision, is_behind, proceed](group::Failure failure) {
       if (failure != group::Failure::kNone || !is_behind()) return proceed(failure);
-      api::AwaitAlignment(call, call.deadline().value(), proceed);
+      api::AwaitRevision(call, revision, call.deadline().value(),
+                         [proceed](const api::RevisionWait& wait) { proceed(wait.failure); });
     };
     // Try a linearizable read before the more expensive alignment, because this member may merely
     // lag behind its own shard.
@@ -127,8 +165,9 @@ class Attachment final : public api::ShardedCalls {
     kv::RangeRequest range = api::FromProto(request);
     call.DetectMoveConflicts(range);
     const absl::StatusOr<PlacedRead> placed = PlaceRead(view, range, call.replayed_revision());
-    if (!placed.ok() || !placed->must_gather) return ApplyPlacement(call, placed, revision);
-    call.FinishRead();
+    if (!placed.ok() || !placed->must_gather)
+      return ApplyPlacement(call, placed, revision) && AlignIfEmpty(call, view, range);
+    call.reader().Finish();
     call.loop().Post([this, &call, &gatherer, range = std::move(range)] {
       gatherer = NewGatherer(&call, &budgets_, range);
       gatherer->Start();

@@ -73,7 +73,7 @@ void ShardHandlers::GrantLease(const shardpb::GrantLeaseRequest& request, Monoto
   if (request.lease() == 0 || request.ttl_seconds() > kv::kMaxLeaseTtl)
     return done(absl::InvalidArgumentError("synod: invalid lease ID or TTL"));
   const int64_t ttl = std::max(request.ttl_seconds(), environment_.options.min_lease_ttl_seconds);
-  Propose(kv::LeaseGrantRequest{request.lease(), ttl}, deadline, std::move(done));
+  Propose(kv::LeaseGrantRequest{request.lease(), ttl}, request.user(), deadline, std::move(done));
 }
 
 void ShardHandlers::Withdraw(const shardpb::Request& request, MonotonicTime deadline,
@@ -91,11 +91,12 @@ void ShardHandlers::Withdraw(const shardpb::Request& request, MonotonicTime dead
   Propose(api::TxnToWithdraw({.key = key,
                               .create_revision = request.withdraw().create_revision(),
                               .mod_revision = request.withdraw().mod_revision()}),
-          deadline, std::move(done));
+          /*user=*/"", deadline, std::move(done));
 }
 
-void ShardHandlers::Propose(kv::Request request, MonotonicTime deadline, Callback done) {
-  kv::Command command{std::move(request), {.member = environment_.self}};
+void ShardHandlers::Propose(kv::Request request, const std::string& user, MonotonicTime deadline,
+                            Callback done) {
+  kv::Command command{std::move(request), {.principal = {user}, .member = environment_.self}};
   const kv::Error rejection = backend_.CheckAdmission(command.request, command.header);
   if (rejection != kv::Error::kNone) return done(api::ToStatus(rejection));
   backend_.Propose(std::move(command), deadline,

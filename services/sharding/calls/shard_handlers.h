@@ -27,7 +27,7 @@ class ShardHandlers {
   void GrantLease(const shardpb::GrantLeaseRequest& request, MonotonicTime deadline, Callback done);
   void Withdraw(const shardpb::Request& request, MonotonicTime deadline, Callback done);
   // Proposes `request` on behalf of this member, which exempts it from permission checks.
-  void Propose(kv::Request request, MonotonicTime deadline, Callback done);
+  void Propose(kv::Request request, const std::string& user, MonotonicTime deadline, Callback done);
 
   api::CallEnvironment& environment_;
   cluster::Backend& backend_;

@@ -4,4 +4,5 @@ synod_library(sharding_protocol
   SOURCES
     conflicts.cc coordinator.cc local_shard.cc map_rules.cc range_copy.cc shard_admin.cc
     shard_caller.cc shard_leases.cc shard_member.cc shard_server.cc shard_syncer.cc
+    shard_verifier.cc
   DEPS synod::group synod::protos)

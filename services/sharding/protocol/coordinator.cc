@@ -6,11 +6,18 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
 #include "services/sharding/protocol/conflicts.h"
+#include "services/store/kv/shard/rollback.h"
 
 namespace synod::sharding {
 namespace {
 
 constexpr absl::Duration kObservationLifetime = absl::Seconds(10);  // See ObserveRequest.
+
+bool HasChangedSince(const shardpb::Checkpoint& checkpoint, const shardpb::Status& status) {
+  return status.revision() != checkpoint.revision() ||
+         status.map_version() != checkpoint.map_version() ||
+         status.auth_version() != checkpoint.auth_version();
+}
 
 }  // namespace
 
@@ -25,6 +32,7 @@ void Coordinator::Advance(const ShardView& view) {
   for (const shardpb::Shard& shard : map.shards())
     revision = std::max(revision, deps_.syncer->StatusOf(shard).revision());
   for (const shardpb::Shard& shard : map.shards()) MaybeSync(map, shard, revision);
+  MaybeRecordCheckpoints(map);
   AdvanceMove(map);
   for (const Range& range : map.ranges()) AdvancePurge(map, range);
 }
@@ -39,8 +47,8 @@ void Coordinator::MaybeSync(const ShardMap& map, const shardpb::Shard& shard,
   work.sent_map_version = map.version();
   work.next_sync_time = now + local_.options.sync_interval;
   local_.tasks.RunAt(work.next_sync_time, deps_.wake);
-  auto on_synced = [this, self = shared_from_this(), &work,
-                    name = shard.name()](const absl::StatusOr<shardpb::Status>& status) {
+  auto on_synced = [this, self = shared_from_this(), &work, name = shard.name(),
+                    uuid = shard.uuid()](const absl::StatusOr<shardpb::Status>& status) {
     using enum ShardWork::Contact;
     const auto previous = std::exchange(work.contact, status.ok() ? kUp : kDown);
     if (status.ok() && previous == kDown)
@@ -52,10 +60,33 @@ void Coordinator::MaybeSync(const ShardMap& map, const shardpb::Shard& shard,
           .With("error", status.status().message());
     }
     if (status.ok()) MaybeUpdateUrls(local_.View().map(), name);
+    // A new coordinator always records one, so that two copies of the root differ at once.
+    work.needs_checkpoint =
+        status.ok() && name != etcd::kRootShard &&
+        (!work.has_checkpoint ||
+         HasChangedSince(kv::CheckpointOf(local_.View().state(), uuid), *status));
     work.is_syncing = false;
     deps_.wake();
   };
   deps_.syncer->Sync(shard.name(), revision, now + kBatchCallTimeout, std::move(on_synced));
+}
+
+void Coordinator::MaybeRecordCheckpoints(const ShardMap& map) {
+  if (is_recording_checkpoints_) return;
+  std::vector<std::string> names;
+  for (const shardpb::Shard& shard : map.shards()) {
+    ShardWork& work = work_[shard.uuid()];
+    if (!std::exchange(work.needs_checkpoint, false)) continue;
+    work.has_checkpoint = true;
+    names.push_back(shard.name());
+  }
+  if (names.empty()) return;
+  is_recording_checkpoints_ = true;
+  deps_.syncer->RecordCheckpoints(names, local_.Now() + kBatchCallTimeout,
+                                  [this, self = shared_from_this()](const absl::StatusOr<bool>&) {
+                                    is_recording_checkpoints_ = false;
+                                    deps_.wake();
+                                  });
 }
 
 void Coordinator::MaybeUpdateUrls(const ShardMap& map, const std::string& name) {
@@ -216,6 +247,8 @@ void Coordinator::AdvancePurge(const ShardMap& map, const Range& range) {
   } else if (range.phase() == Range::PURGING || range.phase() == Range::DISCARDING) {
     // Erase the other shard's copy. A discarded range is first erased in its owner too.
     if (range.phase() == Range::DISCARDING && !EnsurePurged(map, range.owner(), range)) return;
+    // The copy may be the last one if the owner has stopped or cannot be reached.
+    if (StatusInPhase(map, range.owner(), range) == nullptr) return;
     if (!range.other().empty() && !EnsurePurged(map, range.other(), range)) return;
     Change(map, std::bind_front(FinishPurge, range.prefix()));
   }

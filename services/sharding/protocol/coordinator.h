@@ -40,6 +40,9 @@ class Coordinator : public std::enable_shared_from_this<Coordinator> {
     bool is_syncing = false;
     int64_t sent_map_version = 0;
     MonotonicTime next_sync_time;
+    // The last sync has shown changes that the shard's checkpoint does not cover.
+    bool needs_checkpoint = false;
+    bool has_checkpoint = false;  // This coordinator has proposed one.
     bool is_purging = false;
     // The phase version of the last purge that the shard has completed, by prefix.
     std::map<std::string, int64_t> purged;
@@ -59,6 +62,8 @@ class Coordinator : public std::enable_shared_from_this<Coordinator> {
 
   // Syncs `shard` to `revision` if the interval has passed or the map has changed.
   void MaybeSync(const shardpb::ShardMap& map, const shardpb::Shard& shard, kv::Revision revision);
+  // Records the checkpoints of all shards that need one, unless another record is pending.
+  void MaybeRecordCheckpoints(const shardpb::ShardMap& map);
   // Copies changes of a shard's membership into the map, from which balancers learn them.
   void MaybeUpdateUrls(const shardpb::ShardMap& map, const std::string& name);
   // Returns null unless the shard has responded to this coordinator and knows the phase of `range`.
@@ -86,6 +91,7 @@ class Coordinator : public std::enable_shared_from_this<Coordinator> {
   // Keyed by UUID. Entries are never erased, because callbacks refer to them.
   std::map<std::string, ShardWork> work_;
   bool is_changing_map_ = false;
+  bool is_recording_checkpoints_ = false;
   std::shared_ptr<RangeCopy> copy_;
   Observation observation_;
   // The moving range's phase, and when this coordinator first saw it.

@@ -20,14 +20,15 @@ absl::Status ConsensusError(group::Failure failure) {
 
 }  // namespace
 
-LocalShard::LocalShard(const ShardOptions& shard_options, NodeId self, const Deps& deps)
+LocalShard::LocalShard(const ShardOptions& shard_options, NodeId member, const Deps& deps)
     : options(shard_options),
+      self(member),
+      process_id(options.random()),
       backend(*deps.backend),
       logger(*deps.logger),
       tasks(deps.clock, deps.workers->New(group::WorkerKind::kLeaderTasks)),
       disk_tasks(deps.clock, deps.workers->New(group::WorkerKind::kCatchUp)),
-      clock_(*deps.clock),
-      self_(self) {}
+      clock_(*deps.clock) {}
 
 void LocalShard::Read(MonotonicTime deadline, ShardCallback<ShardView> done) {
   backend.AwaitReadable(
@@ -40,7 +41,7 @@ void LocalShard::Read(MonotonicTime deadline, ShardCallback<ShardView> done) {
 void LocalShard::Commit(const shardpb::Command& command, MonotonicTime deadline,
                         ShardCallback<bool> done) {
   done = tasks.Bind(std::move(done));
-  kv::Command proposal{kv::ShardRequest{command.SerializeAsString()}, {.member = self_}};
+  kv::Command proposal{kv::ShardRequest{command.SerializeAsString()}, {.member = self}};
   kv::Error error = backend.CheckAdmission(proposal.request, proposal.header);
   // A command that needs a damaged record would stop the applier, so it must not enter the log.
   if (error == kv::Error::kNone && backend.may_be_damaged())
@@ -52,6 +53,16 @@ void LocalShard::Commit(const shardpb::Command& command, MonotonicTime deadline,
     done(std::get<kv::ShardResponse>(outcome.result.response).is_accepted);
   };
   backend.Propose(std::move(proposal), deadline, std::move(on_applied));
+}
+
+void LocalShard::Stop(shardpb::Stop::Reason reason, std::string evidence, int64_t map_version,
+                      std::function<void()> done) {
+  shardpb::Command command;
+  shardpb::StopServing& stop = *command.mutable_stop_serving();
+  stop.mutable_stop()->set_reason(reason);
+  stop.mutable_stop()->set_evidence(std::move(evidence));
+  stop.set_map_version(map_version);
+  Commit(command, Now() + kShardProbeTimeout, [done](const absl::StatusOr<bool>&) { done(); });
 }
 
 absl::Status LocalShard::ToStatus(kv::Error error) {

@@ -37,6 +37,7 @@ struct ShardView {
                                            : shardpb::ShardState::default_instance();
   }
   const shardpb::ShardMap& map() const { return state().map(); }
+  bool has_stopped() const { return kv::HasStopped(store->shard_state()); }
   bool is_root() const { return kv::IsRoot(store->shard_state()); }
 
   std::shared_ptr<const kv::ReadView> store;
@@ -51,7 +52,7 @@ class LocalShard {
     Logger* logger;
     const Clock* clock;
   };
-  LocalShard(const ShardOptions& shard_options, NodeId self, const Deps& deps);
+  LocalShard(const ShardOptions& shard_options, NodeId member, const Deps& deps);
 
   MonotonicTime Now() const { return clock_.Monotonic(); }
   ShardView View() const { return {backend.View()}; }
@@ -72,11 +73,18 @@ class LocalShard {
     });
   }
 
+  // Commits StopServing. `done` runs even if that fails, because whoever has found the
+  // contradiction will find it again.
+  void Stop(shardpb::Stop::Reason reason, std::string evidence, int64_t map_version,
+            std::function<void()> done);
+
   // Converts an error of the store. Returns Aborted if every member would fail in the same way.
   // Otherwise returns Unavailable, which makes the calling shard try another member.
   static absl::Status ToStatus(kv::Error error);
 
   const ShardOptions options;
+  const NodeId self;
+  const uint64_t process_id;  // See shardpb::Identity.
   cluster::Backend& backend;
   Logger& logger;
   TaskQueue tasks;
@@ -85,7 +93,6 @@ class LocalShard {
 
  private:
   const Clock& clock_;
-  const NodeId self_;
 };
 
 // Returns a callback that passes an error to `done`, and a value to `next`.

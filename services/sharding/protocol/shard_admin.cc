@@ -12,7 +12,7 @@
 namespace synod::sharding {
 namespace {
 
-constexpr size_t kRootSecretBytes = 32;
+constexpr size_t kSecretBytes = 32;
 constexpr int kMaxShardEndpoints = 16;
 constexpr absl::Duration kStopCheckLifetime = absl::Seconds(10);
 // Exceeds the number of writes that a shard can have made since the root last reached it.
@@ -33,10 +33,38 @@ absl::Status CheckShardUrls(const shardpb::Shard& shard, const shardpb::Shard& r
   return absl::OkStatus();
 }
 
-shardpb::Request MakeIdentifyRequest() {
-  shardpb::Request request;
-  request.mutable_identify();
-  return request;
+// Returns the UUID of the cluster at the endpoints of `shard`. A member may be down, but every
+// endpoint that responds must belong to that cluster.
+absl::StatusOr<std::string> FindCommonUuid(
+    const shardpb::Shard& shard, const std::vector<absl::StatusOr<shardpb::Identity>>& identities) {
+  std::string uuid;
+  for (int i = 0; i < shard.endpoints_size(); ++i) {
+    const absl::StatusOr<shardpb::Identity>& identity = identities[static_cast<size_t>(i)];
+    if (absl::IsUnavailable(identity.status())) continue;
+    if (!identity.ok() || !ClusterUuid::Parse(identity->uuid())) {
+      return absl::FailedPreconditionError(
+          absl::StrCat("synod: the endpoints must be the client URLs of nodes that support "
+                       "sharding, not those of a balancer or etcd; check ",
+                       shard.endpoints(i)));
+    }
+    if (identity->protocol_version() != kShardProtocolVersion) {
+      return absl::FailedPreconditionError(
+          "synod: the new shard must run the same major release as the root");
+    }
+    if (!uuid.empty() && uuid != identity->uuid()) {
+      return absl::FailedPreconditionError(absl::StrCat(
+          "synod: the endpoints belong to different clusters; check ", shard.endpoints(i)));
+    }
+    uuid = identity->uuid();
+  }
+  if (!uuid.empty()) return uuid;
+  return identities.front().status();
+}
+
+std::string NewSecret(const ShardOptions& options) {
+  std::string secret;
+  while (secret.size() < kSecretBytes) AppendFixed(secret, options.random());
+  return secret;
 }
 
 }  // namespace
@@ -68,6 +96,9 @@ void ShardAdmin::UpdateMap(Edit edit, MonotonicTime deadline, MapCallback done) 
   if (const absl::Status status = edit(next); !status.ok()) return done(status);
   // A repeated request succeeds without a new version.
   if (next.SerializeAsString() == unedited) return done(current);
+  // Whoever gets the disk of a removed shard must not be able to sign tokens.
+  if (next.shards_size() < current.shards_size())
+    command.mutable_change_map()->set_token_key(NewSecret(local_.options));
   auto on_committed = [=, this](bool is_accepted) {
     if (is_accepted) return done(next);
     if (local_.Now() >= deadline)
@@ -99,25 +130,21 @@ void ShardAdmin::Identify(shardpb::Shard shard, MonotonicTime deadline, MapCallb
     local_.tasks.RunAfter(kShardRetryDelay, [=, this] { Identify(shard, deadline, done); });
     return;
   }
-  auto on_response = [=, this](const absl::StatusOr<shardpb::Response>& response) mutable {
-    if (absl::IsUnavailable(response.status())) return done(response.status());
-    if (!response.ok() || !ClusterUuid::Parse(response->identity().uuid())) {
-      return done(absl::FailedPreconditionError(
-          "synod: the endpoints must be the client URLs of nodes that support "
-          "sharding, not those of a balancer or etcd"));
-    }
-    if (response->identity().protocol_version() != kShardProtocolVersion) {
-      return done(absl::FailedPreconditionError(
-          "synod: the new shard must run the same major release as the root"));
-    }
-    shard.set_uuid(response->identity().uuid());
+  const auto ask = [&](size_t i, ShardCallback<shardpb::Identity> asked) {
+    caller_.Identify(shard.name(), shard.endpoints(static_cast<int>(i)), /*uuid=*/"",
+                     ProbeDeadline(deadline), std::move(asked));
+  };
+  auto on_identities = [=, this](const auto& identities) mutable {
+    const absl::StatusOr<std::string> uuid = FindCommonUuid(shard, identities);
+    if (!uuid.ok()) return done(uuid.status());
+    shard.set_uuid(*uuid);
     shardpb::ShardMap map = CurrentMap();
     // A known shard only gets new endpoints. For any other, check the rules before it joins.
     if (etcd::FindShard(map, shard.name()) != nullptr) return Register(shard, deadline, done);
     if (const absl::Status status = AddShardToMap(shard, map); !status.ok()) return done(status);
     Join(shard, deadline, done);
   };
-  caller_.CallCluster(shard, MakeIdentifyRequest(), deadline, std::move(on_response));
+  RunAll<shardpb::Identity>(static_cast<size_t>(shard.endpoints_size()), ask, on_identities);
 }
 
 void ShardAdmin::Join(shardpb::Shard shard, MonotonicTime deadline, MapCallback done) {
@@ -128,8 +155,8 @@ void ShardAdmin::Join(shardpb::Shard shard, MonotonicTime deadline, MapCallback 
     shardpb::Command command;
     map.set_version(1);
     *command.mutable_change_map()->mutable_map() = map;
-    std::string& secret = *command.mutable_change_map()->mutable_secret();
-    while (secret.size() < kRootSecretBytes) AppendFixed(secret, local_.options.random());
+    command.mutable_change_map()->set_secret(NewSecret(local_.options));
+    command.mutable_change_map()->set_clock_key(NewSecret(local_.options));
     return local_.Commit(command, deadline,
                          OrFail(done, [=, this](bool) { Join(shard, deadline, done); }));
   }
@@ -137,6 +164,7 @@ void ShardAdmin::Join(shardpb::Shard shard, MonotonicTime deadline, MapCallback 
   request.mutable_join()->set_name(shard.name());
   request.mutable_join()->set_secret(
       DeriveShardSecret(local_.View().state().secret(), shard.uuid()));
+  request.mutable_join()->set_clock_key(local_.View().state().clock_key());
   // The caller of Join is anonymous, so the request must be small. The first Sync has the rest.
   shardpb::ShardMap& first_map = *request.mutable_join()->mutable_map();
   first_map.set_version(1);
@@ -181,9 +209,9 @@ void ShardAdmin::RemoveShard(const shardpb::RemoveShardRequest& request, Monoton
   if (shard == nullptr || request.name() == etcd::kRootShard)
     return UpdateMap(remove, deadline, done);
   const auto on_removed = [=, this, removed = *shard](const shardpb::ShardMap& map) {
-    // A discarded shard that returns soon stops serving when it receives this map. The result is
-    // ignored, because such a shard is expected to be down, and any other removed shard owns
-    // nothing.
+    // A discarded shard keeps its map, from which a recovery can read its keys. If it returns, it
+    // stops (see ShardVerifier). Any other shard owns nothing, so the result can be ignored.
+    if (request.discard_data()) return done(map);
     shardpb::Request last_sync;
     *last_sync.mutable_sync()->mutable_map() = map;
     caller_.CallCluster(removed, std::move(last_sync), local_.Now() + kBulkCallTimeout,
@@ -207,7 +235,8 @@ absl::Status ShardAdmin::ConfirmStopped(const shardpb::Shard& shard) {
     const auto on_response = [this, &check, name = shard.name()](
                                  const absl::StatusOr<shardpb::Response>& response) {
       check = {absl::OkStatus(), local_.Now() + kStopCheckLifetime};
-      if (!response.ok()) return;
+      // Only silence until the deadline counts. Any other error comes from a running member.
+      if (absl::IsUnavailable(response.status())) return;
       check.result = absl::FailedPreconditionError(absl::StrCat(
           "synod: shard ", name,
           " is still running; stop all of its members permanently before you discard its data"));

@@ -19,6 +19,9 @@ constexpr size_t kMaxHedgedRequestBytes = 64 << 10;
 constexpr absl::Duration kMaxAttemptPause = absl::Milliseconds(250);
 // The deadline of a Store read allows for a long scan, so it is no bound on waiting for a shard.
 constexpr int kMaxStoreReadPasses = 10;
+constexpr absl::Duration kMinBriefWait = absl::Milliseconds(100);
+// Older attempts say nothing about a shard.
+constexpr absl::Duration kSilenceLifetime = absl::Seconds(5);
 
 // Returns whether to try another member after `status`. That includes rejected credentials, which a
 // lagging member may not know yet.
@@ -26,6 +29,12 @@ bool MaySucceedOnAnotherMember(const absl::Status& status) {
   return absl::IsUnavailable(status) || absl::IsUnauthenticated(status) ||
          absl::IsDeadlineExceeded(status) || absl::IsResourceExhausted(status) ||
          absl::IsCancelled(status);
+}
+
+// Returns true for the errors of a server that is not a node, such as etcd or a web server. At the
+// address of a known member, such a server says nothing about the shard.
+bool IsFromForeignServer(const absl::Status& status) {
+  return absl::IsUnimplemented(status) || absl::IsUnknown(status);
 }
 
 // Returns whether `request` may go to another member while an attempt is still in progress.
@@ -44,6 +53,12 @@ std::string DeriveShardSecret(absl::string_view root_secret, absl::string_view u
   hash.Add(uuid);
   hash.Add(root_secret);
   return absl::BytesToHexString(hash.Finish());
+}
+
+shardpb::Request MakeIdentifyRequest() {
+  shardpb::Request request;
+  request.mutable_identify();
+  return request;
 }
 
 bool SecretsMatch(absl::string_view a, absl::string_view b) {
@@ -104,33 +119,62 @@ void ShardCaller::CallCluster(const shardpb::Shard& shard, shardpb::Request requ
   StartAttempt(call);
 }
 
+void ShardCaller::Identify(const std::string& shard, const std::string& url,
+                           const std::string& uuid, MonotonicTime deadline,
+                           ShardCallback<shardpb::Identity> done) {
+  shardpb::Shard member;
+  member.set_name(shard);
+  member.set_uuid(uuid);
+  member.add_client_urls(url);
+  CallCluster(
+      member, MakeIdentifyRequest(), deadline,
+      OrFail(done, [done](const shardpb::Response& response) { done(response.identity()); }));
+}
+
+MonotonicTime ShardCaller::BriefDeadline(const std::string& name, absl::Duration max_wait) const {
+  const MonotonicTime now = local_.Now();
+  const auto silence = silences_.find(name);
+  if (silence == silences_.end() || now - silence->second.last_attempt_time > kSilenceLifetime)
+    return now + max_wait;
+  return std::max(now + kMinBriefWait, silence->second.first_attempt_time + max_wait);
+}
+
 void ShardCaller::StartAttempt(const std::shared_ptr<PendingCall>& call) {
-  if (local_.Now() >= call->deadline) return Finish(*call, call->error);
+  const MonotonicTime now = local_.Now();
+  if (now >= call->deadline) return Finish(*call, call->error);
+  if (!call->target.credentials.caller.empty()) {
+    Silence& silence = silences_.try_emplace(call->name, Silence{now, now}).first->second;
+    if (now - silence.last_attempt_time > kSilenceLifetime) silence.first_attempt_time = now;
+    silence.last_attempt_time = now;
+  }
   const size_t attempt = call->attempt_count++;
   const std::string url = call->target.url = call->urls[attempt % call->urls.size()];
   // Skip a member that is still working on the call, because a second copy would gain nothing.
   if (!call->awaited_urls.insert(url).second) return ScheduleAttempt(call, kMaxAttemptPause);
   ScheduleAttempt(call, call->hedge_delay);
-  ShardCallback<shardpb::Response> on_response =
-      [this, weak_call = std::weak_ptr(call), url,
-       attempt](absl::StatusOr<shardpb::Response> response) {
-        const std::shared_ptr<PendingCall> pending = weak_call.lock();
-        if (pending == nullptr) return;
-        if (response.ok() && attempt > 0) Prefer(pending->name, url);
-        if (!MaySucceedOnAnotherMember(response.status()))
-          return Finish(*pending, std::move(response));
-        // A timeout must not replace an earlier error, which says more about the cause.
-        if (!absl::IsDeadlineExceeded(response.status()))
-          pending->error = ShardUnavailableError(pending->name, response.status().message());
-        pending->awaited_urls.erase(url);
-        ++pending->failure_count;
-        const auto completed_passes =
-            static_cast<int64_t>(pending->failure_count / pending->urls.size());
-        if (cluster::IsStoreRead(pending->request) && completed_passes >= kMaxStoreReadPasses)
-          return Finish(*pending, pending->error);
-        // The first pass has no pauses, so that a dead member adds little latency.
-        ScheduleAttempt(pending, std::min(completed_passes * kShardRetryDelay, kMaxAttemptPause));
-      };
+  ShardCallback<shardpb::Response> on_response = [this, weak_call = std::weak_ptr(call), url,
+                                                  attempt](
+                                                     absl::StatusOr<shardpb::Response> response) {
+    const std::shared_ptr<PendingCall> pending = weak_call.lock();
+    if (pending == nullptr) return;
+    if (response.ok() && attempt > 0) Prefer(pending->name, url);
+    const bool is_foreign = !pending->target.uuid.empty() && IsFromForeignServer(response.status());
+    if (!is_foreign && !MaySucceedOnAnotherMember(response.status())) {
+      if (!pending->target.credentials.caller.empty()) silences_.erase(pending->name);
+      return Finish(*pending, std::move(response));
+    }
+    // A timeout must not replace an earlier error, which says more about the cause.
+    if (!absl::IsDeadlineExceeded(response.status()))
+      pending->error = ShardUnavailableError(pending->name, response.status().message());
+    pending->awaited_urls.erase(url);
+    ++pending->failure_count;
+    const auto completed_passes =
+        static_cast<int64_t>(pending->failure_count / pending->urls.size());
+    if (cluster::IsStoreRead(pending->request) && completed_passes >= kMaxStoreReadPasses)
+      return Finish(*pending, pending->error);
+    // The first pass has no pauses, so that a dead member adds little latency.
+    ScheduleAttempt(pending, std::min(completed_passes * kShardRetryDelay, kMaxAttemptPause));
+  };
   client_.Call(call->target, call->request, call->deadline,
                local_.tasks.Bind(std::move(on_response)));
 }

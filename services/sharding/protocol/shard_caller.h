@@ -20,6 +20,8 @@ inline constexpr uint32_t kShardProtocolVersion = 1;
 // Returns the secret that the root shares with the cluster `uuid`. A shard cannot derive the secret
 // that belongs to another shard.
 std::string DeriveShardSecret(absl::string_view root_secret, absl::string_view uuid);
+// Returns a call that asks for a member's identity.
+shardpb::Request MakeIdentifyRequest();
 // Compares in constant time. An empty secret matches nothing.
 bool SecretsMatch(absl::string_view a, absl::string_view b);
 
@@ -44,11 +46,25 @@ class ShardCaller {
   void CallCluster(const shardpb::Shard& shard, shardpb::Request request, MonotonicTime deadline,
                    ShardCallback<shardpb::Response> done);
 
+  // Asks the member of `shard` at `url` for its identity until it responds. Unless `uuid` is empty,
+  // a member of another cluster counts as unavailable.
+  void Identify(const std::string& shard, const std::string& url, const std::string& uuid,
+                MonotonicTime deadline, ShardCallback<shardpb::Identity> done);
+
+  // Returns the deadline for a call that may skip the shard `name`. That is `max_wait` after the
+  // shard has stopped responding, but leaves time to notice that the shard is back.
+  MonotonicTime BriefDeadline(const std::string& name, absl::Duration max_wait) const;
+
   // Makes later calls to the shard start at `url`.
   void Prefer(const std::string& name, const std::string& url) { preferred_urls_[name] = url; }
 
  private:
   struct PendingCall;
+  // The attempts since a shard's last response.
+  struct Silence {
+    MonotonicTime first_attempt_time;
+    MonotonicTime last_attempt_time;
+  };
 
   void StartAttempt(const std::shared_ptr<PendingCall>& call);
   void ScheduleAttempt(const std::shared_ptr<PendingCall>& call, absl::Duration delay);
@@ -57,7 +73,9 @@ class ShardCaller {
   LocalShard& local_;
   cluster::ShardClient& client_;
   const cluster::Sharding::Handler serve_locally_;
-  std::map<std::string, std::string> preferred_urls_;  // Keyed by shard name.
+  // Both maps are keyed by shard name.
+  std::map<std::string, std::string> preferred_urls_;
+  std::map<std::string, Silence> silences_;
 };
 
 }  // namespace synod::sharding

@@ -10,6 +10,44 @@ namespace {
 
 // Routine audits rarely find anything, so they are paced to cost little however many leases exist.
 constexpr int kAuditPagesPerInterval = 4;
+// Puts and renewals wait for this check, and must survive the outage of an unrelated shard.
+constexpr absl::Duration kMaxLeaseAccessWait = absl::Milliseconds(500);
+
+// The part of a CheckLeasesRequest that one shard must answer.
+struct AccessQuery {
+  struct Use {
+    int index;         // In the CheckLeasesRequest.
+    bool is_by_owner;  // The user has granted the lease.
+  };
+  shardpb::Request request;
+  std::vector<Use> uses;
+};
+
+// Returns the shards that own a key that `name` may not write.
+std::set<std::string> OwnersOfForbiddenKeys(const ShardView& view, const std::string& name) {
+  const kv::User* const user = view.store->auth().FindUser(name);
+  std::set<std::string> owners;
+  for (const etcd::ShardSegment& segment : etcd::SplitAtRanges(view.map(), "", "")) {
+    if (user == nullptr || !user->writable_keys.Covers({segment.lower, segment.upper}))
+      owners.emplace(etcd::ShardFor(segment.range));
+  }
+  return owners;
+}
+
+// Without a response, the user who granted the lease is allowed. Otherwise, the outage of any
+// shard would end all leases.
+void MergeAccess(const std::string& shard, const AccessQuery& query,
+                 const absl::StatusOr<shardpb::Response>& response,
+                 shardpb::CheckLeasesResponse& merged) {
+  const bool has_responded =
+      response.ok() && response->lease_access().is_denied_size() == std::ssize(query.uses);
+  for (int i = 0; i < std::ssize(query.uses); ++i) {
+    const AccessQuery::Use& use = query.uses[static_cast<size_t>(i)];
+    shardpb::CheckLeasesResponse::Result& result = *merged.mutable_results(use.index);
+    if (has_responded && response->lease_access().is_denied(i)) result.set_is_denied(true);
+    if (!has_responded && !use.is_by_owner) result.set_unchecked_shard(shard);
+  }
+}
 
 std::vector<std::string> OwnersIn(const shardpb::ShardMap& map) {
   std::set<std::string> owners{etcd::kRootShard};
@@ -35,41 +73,99 @@ ShardLeases::ShardLeases(LocalShard* local, ShardCaller* caller, ShardSyncer* sy
     : local_(*local),
       caller_(*caller),
       syncer_(*syncer),
-      checks_(local, etcd::kRootShard, std::bind_front(&ShardLeases::SendCheck, this)) {}
+      checks_(local, etcd::kRootShard, std::bind_front(&ShardLeases::SendCheck, this)),
+      user_checks_(local, etcd::kRootShard, std::bind_front(&ShardLeases::SendCheck, this)) {}
 
-void ShardLeases::Check(const std::vector<int64_t>& leases, MonotonicTime deadline,
-                        ShardCallback<std::vector<kv::LeaseGrantId>> done) {
-  auto on_result = [leases, done = std::move(done)](const absl::StatusOr<GrantIds>& grant_ids) {
-    if (!grant_ids.ok()) return done(grant_ids.status());
+void ShardLeases::Check(const std::vector<int64_t>& leases, const std::string& user,
+                        MonotonicTime deadline, ShardCallback<std::vector<kv::LeaseGrantId>> done) {
+  std::vector<Use> uses;
+  for (const int64_t lease : leases) uses.emplace_back(lease, user);
+  auto on_result = [uses, done = std::move(done)](const absl::StatusOr<CheckResults>& results) {
+    if (!results.ok()) return done(results.status());
     std::vector<kv::LeaseGrantId> grants;
-    for (const int64_t lease : leases) grants.push_back({lease, grant_ids->at(lease)});
+    for (const Use& use : uses) {
+      const shardpb::CheckLeasesResponse::Result& result = results->at(use);
+      if (result.is_denied()) return done(absl::PermissionDeniedError("synod: permission denied"));
+      if (!result.unchecked_shard().empty()) {
+        return done(ShardUnavailableError(result.unchecked_shard(),
+                                          "it may have keys of this lease of another user"));
+      }
+      grants.push_back({use.first, result.grant_id()});
+    }
     done(std::move(grants));
   };
-  checks_.Add(leases, deadline, std::move(on_result));
+  (user.empty() ? checks_ : user_checks_).Add(std::move(uses), deadline, std::move(on_result));
 }
 
-void ShardLeases::SendCheck(const std::vector<std::vector<int64_t>>& requests,
-                            ShardCallback<GrantIds> done) {
-  std::set<int64_t> leases;
-  for (const std::vector<int64_t>& ids : requests) leases.insert(ids.begin(), ids.end());
+void ShardLeases::SendCheck(const std::vector<std::vector<Use>>& requests,
+                            ShardCallback<CheckResults> done) {
+  std::set<Use> uses;
+  for (const std::vector<Use>& part : requests) uses.insert(part.begin(), part.end());
+  const ShardView view = local_.View();
   shardpb::Request request;
-  request.mutable_check_leases()->mutable_leases()->Assign(leases.begin(), leases.end());
-  auto on_response = [leases = std::move(leases), done](const shardpb::Response& response) {
-    if (response.check_leases().grant_ids_size() != std::ssize(leases))
+  shardpb::CheckLeasesRequest& check = *request.mutable_check_leases();
+  check.set_shard(view.state().name());
+  check.set_map_version(view.map().version());
+  for (const auto& [lease, user] : uses) {
+    shardpb::LeaseUse& use = *check.add_uses();
+    use.set_lease(lease);
+    use.set_user(user);
+  }
+  auto on_response = [uses = std::move(uses), done](const shardpb::Response& response) {
+    if (response.check_leases().results_size() != std::ssize(uses))
       return done(absl::InternalError("synod: the root sent a malformed list of leases"));
-    GrantIds grant_ids;
-    auto grant_id = response.check_leases().grant_ids().begin();
-    for (const int64_t lease : leases) grant_ids[lease] = *grant_id++;
-    done(std::move(grant_ids));
+    CheckResults results;
+    auto result = response.check_leases().results().begin();
+    for (const Use& use : uses) results[use] = *result++;
+    done(std::move(results));
   };
   caller_.Call(etcd::kRootShard, std::move(request), local_.Now() + kBatchCallTimeout,
                OrFail(done, std::move(on_response)));
 }
 
-// Each key has exactly one owner in a map, so responses for the same map cover all keys.
-void ShardLeases::End(kv::LeaseGrantId grant, MonotonicTime deadline, StatusCallback done) {
+void ShardLeases::ServeCheck(const shardpb::CheckLeasesRequest& request,
+                             ShardCallback<shardpb::Response> done) {
   const ShardView view = local_.View();
-  if (view.store->shard_state() == nullptr) return done(absl::OkStatus());
+  shardpb::Response response;
+  std::map<std::string, AccessQuery> queries;  // By shard.
+  for (const shardpb::LeaseUse& use : request.uses()) {
+    const auto [error, lease] = kv::FindLeaseRecord(*view.store, use.lease());
+    if (error != kv::Error::kNone) return done(LocalShard::ToStatus(error));
+    const int index = response.check_leases().results_size();
+    response.mutable_check_leases()->add_results()->set_grant_id(lease.grant_id);
+    if (lease.grant_id == 0 || use.user().empty() || !view.store->auth().enabled()) continue;
+    for (const std::string& shard : OwnersOfForbiddenKeys(view, use.user())) {
+      if (shard == request.shard() && request.map_version() == view.map().version()) continue;
+      AccessQuery& query = queries[shard];
+      shardpb::LeaseUse& asked = *query.request.mutable_lease_access()->add_uses() = use;
+      asked.set_grant_id(lease.grant_id);
+      query.uses.push_back({index, lease.owner == use.user()});
+    }
+  }
+  const std::vector<std::pair<std::string, AccessQuery>> calls(queries.begin(), queries.end());
+  const auto send = [&](size_t i, ShardCallback<shardpb::Response> checked) {
+    shardpb::Request call = calls[i].second.request;
+    call.mutable_lease_access()->set_map_version(view.map().version());
+    call.mutable_lease_access()->set_auth_version(view.state().auth_version());
+    caller_.Call(calls[i].first, std::move(call),
+                 caller_.BriefDeadline(calls[i].first, kMaxLeaseAccessWait), std::move(checked));
+  };
+  RunAll<shardpb::Response>(calls.size(), send, [=](const auto& results) mutable {
+    for (size_t i = 0; i < calls.size(); ++i) {
+      // The caller repeats the check, which then uses the newer map.
+      if (absl::IsAborted(results[i].status()))
+        return done(absl::UnavailableError(results[i].status().message()));
+      MergeAccess(calls[i].first, calls[i].second, results[i], *response.mutable_check_leases());
+    }
+    done(std::move(response));
+  });
+}
+
+// Each key has exactly one owner in a map, so responses for the same map cover all keys.
+void ShardLeases::End(kv::LeaseGrantId grant, MonotonicTime deadline,
+                      ShardCallback<kv::Revision> done) {
+  const ShardView view = local_.View();
+  if (view.store->shard_state() == nullptr) return done(view.store->revision());
   const std::vector<std::string> owners = OwnersIn(view.map());
   const auto send = [&](size_t i, ShardCallback<shardpb::EndLeasesResponse> ended) {
     const auto call = std::bind_front(&ShardLeases::SendEnd, this, owners[i]);
@@ -81,11 +177,14 @@ void ShardLeases::End(kv::LeaseGrantId grant, MonotonicTime deadline, StatusCall
       [=, this, version = view.map().version()](
           const std::vector<absl::StatusOr<shardpb::EndLeasesResponse>>& results) {
         bool is_complete = true;
+        kv::Revision revision = 0;
         for (const auto& result : results) {
-          if (absl::IsUnavailable(result.status())) return done(result.status());
+          if (absl::IsUnavailable(result.status()) || absl::IsDataLoss(result.status()))
+            return done(result.status());
           is_complete &= result.ok() && result->is_complete() && result->map_version() == version;
+          if (result.ok()) revision = std::max(revision, result->revision());
         }
-        if (is_complete) return done(absl::OkStatus());
+        if (is_complete) return done(revision);
         // Fail early, because a timeout during the next attempt would blame a shard instead of the
         // move.
         if (local_.Now() + 2 * kShardRetryDelay >= deadline)
@@ -97,7 +196,16 @@ void ShardLeases::End(kv::LeaseGrantId grant, MonotonicTime deadline, StatusCall
 void ShardLeases::SendEnd(const std::string& shard, const std::vector<kv::LeaseGrantId>& grants,
                           ShardCallback<shardpb::EndLeasesResponse> done) {
   if (grants.empty()) return done(shardpb::EndLeasesResponse());
+  const ShardView view = local_.View();
+  // A rolled-back root must find that out before it deletes keys.
+  if (const shardpb::Shard* const target = etcd::FindShard(view.map(), shard);
+      target != nullptr && syncer_.StatusOf(*target).applied_slot() == 0) {
+    return syncer_.Sync(
+        shard, /*revision=*/0, local_.Now() + kBatchCallTimeout,
+        OrFail(done, [=, this](const shardpb::Status&) { SendEnd(shard, grants, done); }));
+  }
   shardpb::Request request;
+  request.mutable_end_leases()->set_revision(view.store->revision());
   for (const auto& [lease, grant_id] : std::set(grants.begin(), grants.end())) {
     shardpb::Grant& grant = *request.mutable_end_leases()->add_grants();
     grant.set_lease(lease);

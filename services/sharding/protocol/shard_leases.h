@@ -1,7 +1,6 @@
 // Connects the leases in the root with their keys in all shards. A lease's end is sent to the
-// shards at once. Such a call can be lost, skips frozen keys, and can overtake a put, so the root's
-// leader also audits the shards for keys whose grant has ended (invariant 8 in
-// docs/sharding-protocol.md).
+// shards at once. Such a call can be lost and skips frozen keys, so the root's leader also audits
+// the shards for keys whose grant has ended (invariant 8 in docs/sharding-protocol.md).
 //
 // Not thread-safe. Runs on LocalShard::tasks.
 #ifndef SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_LEASES_H_
@@ -9,6 +8,7 @@
 
 #include <map>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "services/sharding/protocol/shard_syncer.h"
@@ -21,15 +21,21 @@ class ShardLeases {
   ShardLeases(LocalShard* local, ShardCaller* caller, ShardSyncer* syncer);
 
   // See Sharding::CheckLeases() and Sharding::EndLease().
-  void Check(const std::vector<int64_t>& leases, MonotonicTime deadline,
+  void Check(const std::vector<int64_t>& leases, const std::string& user, MonotonicTime deadline,
              ShardCallback<std::vector<kv::LeaseGrantId>> done);
-  void End(kv::LeaseGrantId grant, MonotonicTime deadline, StatusCallback done);
+  void End(kv::LeaseGrantId grant, MonotonicTime deadline, ShardCallback<kv::Revision> done);
+
+  // Serves the other side of Check() in the root. Precondition: a linearizable read has just
+  // completed.
+  void ServeCheck(const shardpb::CheckLeasesRequest& request,
+                  ShardCallback<shardpb::Response> done);
 
   // Starts the audits that are due. Call it periodically, and after each change of the map.
   void Audit(const shardpb::ShardMap& map);
 
  private:
-  using GrantIds = std::map<int64_t, int64_t>;  // Keyed by lease ID.
+  using Use = std::pair<int64_t, std::string>;  // A lease ID and a user.
+  using CheckResults = std::map<Use, shardpb::CheckLeasesResponse::Result>;
 
   struct AuditState {
     MonotonicTime next_time;  // Infinite while a pass is running.
@@ -41,7 +47,7 @@ class ShardLeases {
     shardpb::ListGrantsRequest request = {};
   };
 
-  void SendCheck(const std::vector<std::vector<int64_t>>& requests, ShardCallback<GrantIds> done);
+  void SendCheck(const std::vector<std::vector<Use>>& requests, ShardCallback<CheckResults> done);
   void SendEnd(const std::string& shard, const std::vector<kv::LeaseGrantId>& grants,
                ShardCallback<shardpb::EndLeasesResponse> done);
   // Lists a page of the shard's grants, ends those that the root no longer has, and continues with
@@ -51,7 +57,9 @@ class ShardLeases {
   LocalShard& local_;
   ShardCaller& caller_;
   ShardSyncer& syncer_;
-  CallBatcher<std::vector<int64_t>, GrantIds> checks_;
+  // The checks with a user may wait for other shards, which must not delay the remaining checks.
+  CallBatcher<std::vector<Use>, CheckResults> checks_;
+  CallBatcher<std::vector<Use>, CheckResults> user_checks_;
   // Both maps are keyed by shard name.
   std::map<std::string, CallBatcher<kv::LeaseGrantId, shardpb::EndLeasesResponse>> endings_;
   std::map<std::string, AuditState> audits_;

@@ -42,13 +42,34 @@ void LogMapChanges(const shardpb::ShardMap& before, const shardpb::ShardMap& aft
   }
 }
 
+void LogStop(const shardpb::ShardState& state, Logger& logger) {
+  if (!state.has_stop()) {
+    logger.Info("shard resumed").With("shard", state.name());
+    return;
+  }
+  logger.Error("shard stopped; run 'synodctl doctor'")
+      .AsTransition()
+      .With("shard", state.name())
+      .With("cause", etcd::DescribeStopReason(state.stop().reason()))
+      .With("evidence", state.stop().evidence());
+}
+
 }  // namespace
 
 ShardMember::ShardMember(const ShardOptions& options, NodeId self, const LocalShard::Deps& deps,
                          cluster::ShardClient* client, std::function<void()> on_map_change)
     : local_(options, self, deps),
       on_map_change_(std::move(on_map_change)),
-      caller_(&local_, client, std::bind_front(&ShardMember::Dispatch, this)) {}
+      caller_(&local_, client, std::bind_front(&ShardMember::Dispatch, this)),
+      start_verifications_(
+          &local_, "of this member", [this](const auto&, ShardCallback<bool> done) {
+            if (has_verified_start_) return done(true);
+            verifier_.VerifyStart(local_.Now() + kBatchCallTimeout, OrFail(done, [=, this](bool) {
+                                    has_verified_start_ = true;
+                                    Wake();
+                                    done(true);
+                                  }));
+          }) {}
 
 void ShardMember::Start() {
   local_.tasks.Start();
@@ -84,7 +105,7 @@ void ShardMember::OnResults(absl::Span<const kv::Result> results) {
     // No client waits for an expiry, so the leader ends the lease in the shards. A failure can be
     // ignored, because the audit will find the keys.
     local_.tasks.Post([this, grant = kv::LeaseGrantId{revocation->id, revocation->grant_id}] {
-      leases_.End(grant, local_.Now() + kBatchCallTimeout, [](const absl::Status&) {});
+      leases_.End(grant, local_.Now() + kBatchCallTimeout, [](const auto&) {});
     });
   }
 }
@@ -104,7 +125,11 @@ void ShardMember::Advance() {
     if (logged_map_.version() > 0) LogMapChanges(logged_map_, map, local_.logger);
     logged_map_ = map;
   }
-  const bool is_root_leader = is_leader_ && view.is_root() && map.version() > 0;
+  if (std::exchange(has_logged_stop_, view.has_stopped()) != view.has_stopped())
+    LogStop(view.state(), local_.logger);
+  MaybeVerify(view);
+  const bool is_root_leader = is_leader_ && view.is_root() && map.version() > 0 &&
+                              has_verified_start_ && !view.has_stopped();
   is_coordinating_ = is_root_leader && etcd::HasShards(map);
   std::optional<shardpb::Report> report;
   if (is_coordinating_) {
@@ -124,6 +149,33 @@ void ShardMember::Advance() {
   }
   absl::MutexLock lock(&mutex_);
   report_.swap(report);
+}
+
+void ShardMember::MaybeVerify(const ShardView& view) {
+  const bool is_needed =
+      !has_verified_start_ || (is_leader_ && !view.is_root() && !view.has_stopped());
+  if (view.store->shard_state() == nullptr || !is_needed || local_.Now() < next_verification_time_)
+    return;
+  next_verification_time_ = MonotonicTime::InfiniteFuture();
+  const auto done = [this] {
+    next_verification_time_ = local_.Now() + local_.options.verify_interval;
+    local_.tasks.RunAt(next_verification_time_, [this] { Wake(); });
+  };
+  if (has_verified_start_) return verifier_.VerifyWithRoot(/*is_starting=*/false, done);
+  Verify(local_.Now() + kBulkCallTimeout, [done](const absl::Status&) { done(); });
+}
+
+void ShardMember::Verify(MonotonicTime deadline, StatusCallback done) {
+  start_verifications_.Add({}, deadline,
+                           [done](const absl::StatusOr<bool>& result) { done(result.status()); });
+}
+
+bool ShardMember::is_verified() const {
+  return has_verified_start_ || local_.View().store->shard_state() == nullptr;
+}
+
+void ShardMember::AwaitVerification(MonotonicTime deadline, StatusCallback done) {
+  Run(std::move(done), std::bind_front(&ShardMember::Verify, this, deadline));
 }
 
 std::optional<shardpb::Report> ShardMember::report() const {
@@ -193,6 +245,10 @@ cluster::Sharding::Callers ShardMember::CallersOf(const shardpb::Request& reques
 
 void ShardMember::Serve(const cluster::ShardCredentials& credentials, shardpb::Request request,
                         MonotonicTime deadline, ShardCallback<shardpb::Response> done) {
+  if (request.has_verify()) {
+    return Run(std::move(done), std::bind_front(&ShardVerifier::Serve, &verifier_, credentials,
+                                                request.verify(), deadline));
+  }
   const Callers callers = CallersOf(request);
   const bool is_eligible = callers == Callers::kAnyShard || credentials.caller == etcd::kRootShard;
   const bool is_allowed = callers == Callers::kAnyone || (Authenticate(credentials) && is_eligible);
@@ -209,14 +265,14 @@ void ShardMember::SetHandler(shardpb::Request::KindCase kind, Callers callers, H
 
 void ShardMember::Dispatch(const shardpb::Request& request, MonotonicTime deadline,
                            ShardCallback<shardpb::Response> done) {
-  if (request.has_align()) {
-    const auto& shards = request.align().shards();
-    return Align({shards.begin(), shards.end()}, deadline,
-                 OrFail(done, [done](kv::Revision revision) {
-                   shardpb::Response response;
-                   response.mutable_align()->set_revision(revision);
-                   done(response);
-                 }));
+  // A stopped shard only reports its status, and lets the root add it again.
+  if (const ShardView view = local_.View();
+      view.has_stopped() && !request.has_sync() && !request.has_identify() && !request.has_join())
+    return done(etcd::ShardStoppedError(view.state().name(), view.state().stop()));
+  if (request.has_align()) return ServeAlign(request.align(), deadline, std::move(done));
+  if (request.has_check_leases()) {
+    return RunInRoot(deadline, std::move(done),
+                     std::bind_front(&ShardLeases::ServeCheck, &leases_, request.check_leases()));
   }
   {
     absl::MutexLock lock(&handlers_mutex_);
@@ -226,15 +282,38 @@ void ShardMember::Dispatch(const shardpb::Request& request, MonotonicTime deadli
   server_.Serve(request, deadline, std::move(done));
 }
 
+void ShardMember::ServeAlign(const shardpb::AlignRequest& request, MonotonicTime deadline,
+                             ShardCallback<shardpb::Response> done) {
+  const auto respond = [done](cluster::Alignment alignment) {
+    shardpb::Response response;
+    response.mutable_align()->set_revision(alignment.revision);
+    response.mutable_align()->set_is_incomplete(!alignment.is_complete);
+    done(response);
+  };
+  if (request.only_reachable()) return syncer_.AlignReachable(deadline, OrFail(done, respond));
+  Align({request.shards().begin(), request.shards().end()}, deadline,
+        OrFail(done, [respond](kv::Revision revision) { respond({revision, true}); }));
+}
+
 void ShardMember::Call(std::string shard, shardpb::Request request, MonotonicTime deadline,
                        ShardCallback<shardpb::Response> done) {
   Run(std::move(done), std::bind_front(&ShardCaller::Call, &caller_, std::move(shard),
                                        std::move(request), deadline));
 }
 
-void ShardMember::CheckLeases(std::vector<int64_t> leases, MonotonicTime deadline,
+void ShardMember::CheckLeases(std::vector<int64_t> leases, std::string user, MonotonicTime deadline,
                               ShardCallback<std::vector<kv::LeaseGrantId>> done) {
-  Run(std::move(done), std::bind_front(&ShardLeases::Check, &leases_, std::move(leases), deadline));
+  Run(std::move(done),
+      std::bind_front(&ShardLeases::Check, &leases_, std::move(leases), std::move(user), deadline));
+}
+
+void ShardMember::RaiseRevision(kv::Revision revision, MonotonicTime deadline,
+                                StatusCallback done) {
+  Run(std::move(done), std::bind_front(&ShardServer::RaiseRevision, &server_, revision, deadline));
+}
+
+void ShardMember::AlignReachable(MonotonicTime deadline, ShardCallback<cluster::Alignment> done) {
+  Run(std::move(done), std::bind_front(&ShardSyncer::AlignReachable, &syncer_, deadline));
 }
 
 void ShardMember::Align(std::vector<std::string> shards, MonotonicTime deadline,
@@ -271,9 +350,15 @@ void ShardMember::PrepareCompaction(kv::Revision revision, MonotonicTime deadlin
             std::bind_front(&ShardSyncer::PrepareCompaction, &syncer_, revision, deadline));
 }
 
-void ShardMember::EndLease(kv::LeaseGrantId grant, MonotonicTime deadline, StatusCallback done) {
-  RunInRoot(deadline, std::move(done),
-            std::bind_front(&ShardLeases::End, &leases_, grant, deadline));
+void ShardMember::EndLease(kv::LeaseGrantId grant, MonotonicTime deadline,
+                           ShardCallback<kv::Revision> done) {
+  RunInRoot(deadline, std::move(done), [=, this](ShardCallback<kv::Revision> complete) {
+    leases_.End(grant, deadline, OrFail(complete, [=, this](kv::Revision revision) {
+                  server_.RaiseRevision(revision, deadline, [=](const absl::Status& status) {
+                    status.ok() ? complete(revision) : complete(status);
+                  });
+                }));
+  });
 }
 
 void ShardMember::AddShard(shardpb::AddShardRequest request, MonotonicTime deadline,

@@ -4,13 +4,14 @@
 //
 // Each class uses only classes that are listed below it:
 //
-//   ShardAdmin   records the operator's requests in the map, on any member of the root
-//   Coordinator  carries out moves and purges, on the root's leader
-//   ShardLeases  checks leases in the root, and deletes the keys of ended leases in all shards
-//   ShardSyncer  sends the root's state to the shards, and collects their statuses
-//   ShardServer  serves the calls that the classes above send to this shard
-//   ShardCaller  finds a member of another shard that responds
-//   LocalShard   reads and writes this member's own cluster
+//   ShardAdmin     records the operator's requests in the map, on any member of the root
+//   Coordinator    carries out moves and purges, on the root's leader
+//   ShardVerifier  stops a cluster that is a copy, or that its root has left behind
+//   ShardLeases    checks leases in the root, and deletes the keys of ended leases in all shards
+//   ShardSyncer    sends the root's state to the shards, and collects their statuses
+//   ShardServer    serves the calls that the classes above send to this shard
+//   ShardCaller    finds a member of another shard that responds
+//   LocalShard     reads and writes this member's own cluster
 //
 // Thread safety: all methods except Start() and Stop() are thread-safe.
 #ifndef SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_MEMBER_H_
@@ -26,6 +27,7 @@
 #include "services/sharding/protocol/shard_admin.h"
 #include "services/sharding/protocol/shard_leases.h"
 #include "services/sharding/protocol/shard_server.h"
+#include "services/sharding/protocol/shard_verifier.h"
 
 namespace synod::sharding {
 
@@ -51,14 +53,19 @@ class ShardMember final : public cluster::ShardingLayer {
   void SetHandler(shardpb::Request::KindCase kind, Callers callers, Handler handler) override;
   void Call(std::string shard, shardpb::Request request, MonotonicTime deadline,
             ShardCallback<shardpb::Response> done) override;
-  void CheckLeases(std::vector<int64_t> leases, MonotonicTime deadline,
+  bool is_verified() const override;
+  void AwaitVerification(MonotonicTime deadline, StatusCallback done) override;
+  void CheckLeases(std::vector<int64_t> leases, std::string user, MonotonicTime deadline,
                    ShardCallback<std::vector<kv::LeaseGrantId>> done) override;
+  void RaiseRevision(kv::Revision revision, MonotonicTime deadline, StatusCallback done) override;
+  void AlignReachable(MonotonicTime deadline, ShardCallback<cluster::Alignment> done) override;
   void Align(std::vector<std::string> shards, MonotonicTime deadline,
              ShardCallback<kv::Revision> done) override;
   void Sync(MonotonicTime deadline, StatusCallback done) override;
   void PrepareCompaction(kv::Revision revision, MonotonicTime deadline,
                          StatusCallback done) override;
-  void EndLease(kv::LeaseGrantId grant, MonotonicTime deadline, StatusCallback done) override;
+  void EndLease(kv::LeaseGrantId grant, MonotonicTime deadline,
+                ShardCallback<kv::Revision> done) override;
   void AddShard(shardpb::AddShardRequest request, MonotonicTime deadline,
                 ShardCallback<shardpb::ShardMap> done) override;
   void RemoveShard(shardpb::RemoveShardRequest request, MonotonicTime deadline,
@@ -96,12 +103,19 @@ class ShardMember final : public cluster::ShardingLayer {
   void Wake();
   // Reacts to the current map and leadership by starting, advancing or dropping the coordinator.
   void Advance();
+  // Completes the verification of this member's start, unless that is done.
+  void Verify(MonotonicTime deadline, StatusCallback done);
+  // Starts the verification that is due, if there is one.
+  void MaybeVerify(const ShardView& view);
+  void ServeAlign(const shardpb::AlignRequest& request, MonotonicTime deadline,
+                  ShardCallback<shardpb::Response> done);
 
   LocalShard local_;
   const std::function<void()> on_map_change_;
   std::atomic<bool> is_leader_{false};
   std::atomic<bool> is_coordinating_{false};
   std::atomic<bool> is_awake_{false};  // Advance() is scheduled.
+  std::atomic<bool> has_verified_start_{false};
 
   mutable absl::Mutex mutex_;
   bool is_rejecting_ ABSL_GUARDED_BY(mutex_) = false;
@@ -119,10 +133,15 @@ class ShardMember final : public cluster::ShardingLayer {
   ShardServer server_{&local_, &caller_};
   ShardSyncer syncer_{&local_, &caller_};
   ShardLeases leases_{&local_, &caller_, &syncer_};
+  ShardVerifier verifier_{&local_, &caller_, &syncer_};
+  CallBatcher<std::monostate, bool> start_verifications_;
+  // Infinite while a verification that Advance() has started is running.
+  MonotonicTime next_verification_time_ = MonotonicTime::InfinitePast();
   ShardAdmin admin_{&local_, &caller_, &syncer_};
   // Null unless this member leads a root that has shards. Calls in flight share the ownership.
   std::shared_ptr<Coordinator> coordinator_;
   shardpb::ShardMap logged_map_;
+  bool has_logged_stop_ = false;
   TaskQueue::TaskId timer_;
 };
 

@@ -15,6 +15,8 @@ struct ShardOptions {
   absl::Duration sync_interval = absl::Milliseconds(250);
   // The pause after an audit of a shard's grants.
   absl::Duration audit_interval = absl::Seconds(1);
+  // The time between two calls with which a shard checks that it still belongs to its root.
+  absl::Duration verify_interval = absl::Seconds(1);
   // How long the first attempt of a hand-over may block the range.
   absl::Duration max_freeze = absl::Seconds(1);
   // How long a shard must be silent before its data may be discarded.
@@ -22,7 +24,7 @@ struct ShardOptions {
   size_t page_bytes = 1 << 20;                      // The initial size of an Import command.
   int purge_keys = 2048;                            // The number of keys per Purge command.
   int audit_grants = 512;                           // The number of grants per page of an audit.
-  std::function<uint64_t()> random = RandomNumber;  // Generates the root's secret.
+  std::function<uint64_t()> random = RandomNumber;  // Generates secrets and nonces.
 };
 
 }  // namespace synod::sharding

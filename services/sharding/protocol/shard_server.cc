@@ -5,7 +5,8 @@
 #include "absl/strings/str_cat.h"
 #include "common/net/url.h"
 #include "services/store/kv/alarms.h"
-#include "services/store/kv/lease_reads.h"
+#include "services/store/kv/auth/access.h"
+#include "services/store/kv/shard/rollback.h"
 #include "services/store/kv/shard_reads.h"
 
 namespace synod::sharding {
@@ -26,9 +27,18 @@ absl::Status CheckRoomFor(const shardpb::Import& page, const cluster::Backend& b
 }
 
 // Most syncs change nothing, and must not grow the log of an idle shard. A stale view is safe,
-// because all of these values only increase.
+// because all of these values only increase. Only the state machine can tell whether a shard that
+// is behind its checkpoint has been rolled back.
 bool WouldChange(const ShardView& view, const shardpb::Sync& sync) {
-  return sync.map().version() > view.map().version() ||
+  const shardpb::ShardState& state = view.state();
+  if (view.has_stopped()) {
+    return state.stop().reason() == shardpb::Stop::ROOT_REPLACED ||
+           (state.stop().reason() == shardpb::Stop::REMOVED &&
+            sync.map().version() > view.map().version());
+  }
+  return sync.checkpoint().sequence() > state.checkpoint().sequence() ||
+         !kv::FindShardRollback(state, view.store->revision(), sync.checkpoint()).empty() ||
+         sync.map().version() > view.map().version() ||
          sync.auth_version() > view.state().auth_version() ||
          sync.revision() > view.store->revision() ||
          sync.compact_revision() > std::max<kv::Revision>(view.store->compact_revision(), 0);
@@ -40,15 +50,24 @@ absl::Status NotEmptyError() {
       "another role as a shard; start it with empty data directories");
 }
 
-absl::StatusOr<shardpb::Response> FindGrantIds(const kv::ReadView& view,
-                                               const shardpb::CheckLeasesRequest& request) {
-  shardpb::Response response;
-  for (const int64_t id : request.leases()) {
-    const auto [error, lease] = kv::FindLease(view, id);
-    if (error != kv::Error::kNone) return LocalShard::ToStatus(error);
-    response.mutable_check_leases()->add_grant_ids(lease ? lease->grant_id : 0);
+kv::ReadResult<shardpb::Response> FindDeniedUses(const shardpb::LeaseAccessRequest& request,
+                                                 const kv::ReadView& view) {
+  kv::ReadResult<shardpb::Response> result;
+  shardpb::LeaseAccessResponse& response = *result.response.mutable_lease_access();
+  for (const shardpb::LeaseUse& use : request.uses()) {
+    // The calling shard has verified the user's credentials.
+    const kv::Principal principal{use.user(), view.auth().revision()};
+    const kv::RequiredAccess access{
+        .level = kv::RequiredAccess::Level::kAuthenticated,
+        .leases = {{kv::PermissionType::kWrite, use.lease(), use.grant_id()}}};
+    const kv::Error error = view.Authorize(principal, access, [] { return false; });
+    if (error == kv::Error::kUnreadable) return {error, {}};
+    response.add_is_denied(error != kv::Error::kNone);
   }
-  return response;
+  // The keys of a range that has left in the meantime would have been overlooked.
+  if (view.shard_state()->map().version() != request.map_version())
+    return {kv::Error::kWrongShard, {}};
+  return result;
 }
 
 // The commands that remain to be committed, and the response if there are none.
@@ -63,6 +82,7 @@ kv::ReadResult<EndLeasesPlan> PlanEndLeases(const shardpb::EndLeasesRequest& req
   shardpb::EndLeasesResponse& response = *plan.response.response.mutable_end_leases();
   response.set_is_complete(true);
   response.set_map_version(view.shard_state()->map().version());
+  response.set_revision(view.revision());
   for (const shardpb::Grant& grant : request.grants()) {
     const auto has_keys = [&](kv::FrozenKeys frozen_keys) {
       bool found = false;
@@ -99,9 +119,31 @@ std::vector<std::string> ShardUrlsOf(absl::Span<const cluster::Member> members) 
   return urls;
 }
 
+ShardServer::ShardServer(LocalShard* local, ShardCaller* caller)
+    : local_(*local),
+      caller_(*caller),
+      raises_(local, "of this member", std::bind_front(&ShardServer::CommitRevision, this)) {}
+
+void ShardServer::RaiseRevision(kv::Revision revision, MonotonicTime deadline,
+                                StatusCallback done) {
+  if (local_.View().store->revision() >= revision) return done(absl::OkStatus());
+  raises_.Add(revision, deadline,
+              [done](const absl::StatusOr<bool>& result) { done(result.status()); });
+}
+
+void ShardServer::CommitRevision(const std::vector<kv::Revision>& revisions,
+                                 ShardCallback<bool> done) {
+  shardpb::Command command;
+  command.mutable_sync()->set_revision(std::ranges::max(revisions));
+  if (local_.View().store->revision() >= command.sync().revision()) return done(true);
+  local_.Commit(command, local_.Now() + kBatchCallTimeout, std::move(done));
+}
+
 void ShardServer::Serve(const shardpb::Request& request, MonotonicTime deadline, Done done) {
   if (request.has_identify()) return done(Identify(/*lists_urls=*/false));
   if (request.has_join()) return Join(request.join(), deadline, std::move(done));
+  if (request.has_end_leases() && !local_.View().is_root())
+    return FenceAndEndLeases(request.end_leases(), deadline, std::move(done));
   shardpb::Command command;
   if (request.has_import_page()) {
     if (const absl::Status status = CheckRoomFor(request.import_page(), local_.backend);
@@ -123,8 +165,8 @@ void ShardServer::ServeAfterRead(const ShardView& view, const shardpb::Request& 
   switch (request.kind_case()) {
     case shardpb::Request::kSync:
       return done(ReportStatus());
-    case shardpb::Request::kCheckLeases:
-      return done(FindGrantIds(*view.store, request.check_leases()));
+    case shardpb::Request::kLeaseAccess:
+      return CheckLeaseAccess(view, request.lease_access(), std::move(done));
     case shardpb::Request::kPurge:
       return Purge(request.purge(), deadline, std::move(done));
     case shardpb::Request::kEndLeases:
@@ -161,6 +203,8 @@ absl::StatusOr<shardpb::Response> ShardServer::Identify(bool lists_urls) const {
   shardpb::Identity& identity = *response.mutable_identity();
   identity.set_uuid(node.cluster_uuid.ToString());
   identity.set_protocol_version(kShardProtocolVersion);
+  identity.set_member_id(local_.self.value());
+  identity.set_process_id(local_.process_id);
   if (!lists_urls) return response;
   for (const std::string& url : ShardUrlsOf(node.members)) identity.add_client_urls(url);
   return response;
@@ -178,8 +222,6 @@ void ShardServer::Join(const shardpb::Join& join, MonotonicTime deadline, Done d
 
   // A shard that cannot reach the root could not serve puts with leases. Test the connection first,
   // because joining cannot be undone.
-  shardpb::Request probe;
-  probe.mutable_identify();
   const MonotonicTime probe_deadline = local_.Now() + (deadline - local_.Now()) / 2;
   auto on_response = [=, this](const absl::StatusOr<shardpb::Response>& response) {
     if (!response.ok()) {
@@ -194,7 +236,7 @@ void ShardServer::Join(const shardpb::Join& join, MonotonicTime deadline, Done d
                     done(is_accepted ? Identify(/*lists_urls=*/true) : NotEmptyError());
                   }));
   };
-  caller_.CallCluster(*root, probe, probe_deadline, std::move(on_response));
+  caller_.CallCluster(*root, MakeIdentifyRequest(), probe_deadline, std::move(on_response));
 }
 
 void ShardServer::CommitAndReport(const shardpb::Command& command, MonotonicTime deadline,
@@ -219,6 +261,8 @@ absl::StatusOr<shardpb::Response> ShardServer::ReportStatus() {
   status.set_auth_version(view.state().auth_version());
   status.set_frozen_revision(view.state().frozen_revision());
   *status.mutable_copy() = view.state().copy();
+  *status.mutable_checkpoint() = view.state().checkpoint();
+  if (view.has_stopped()) *status.mutable_stop() = view.state().stop();
   if (const shardpb::Range* range = etcd::FindMovingRange(view.map())) {
     const std::string end = etcd::PrefixEnd(range->prefix());
     const auto [error, keys] =
@@ -228,8 +272,9 @@ absl::StatusOr<shardpb::Response> ShardServer::ReportStatus() {
     if (error != kv::Error::kNone) return LocalShard::ToStatus(error);
     status.set_moving_keys(keys.count);
   }
-  const std::vector<kv::Alarm> alarms =
-      kv::ListAlarms(*view.store, kv::AlarmType::kNone).response.alarms;
+  const auto [alarm_error, alarm_list] = kv::ListAlarms(*view.store, kv::AlarmType::kNone);
+  if (alarm_error != kv::Error::kNone) return LocalShard::ToStatus(alarm_error);
+  const std::vector<kv::Alarm>& alarms = alarm_list.alarms;
   if (std::ranges::count(alarms, kv::AlarmType::kNoSpace, &kv::Alarm::type) > 0)
     status.add_alarms("NOSPACE");
   if (std::ranges::count(alarms, kv::AlarmType::kCorrupt, &kv::Alarm::type) > 0)
@@ -265,6 +310,27 @@ void ShardServer::Purge(const shardpb::PurgeRequest& request, MonotonicTime dead
       }));
 }
 
+void ShardServer::CheckLeaseAccess(const ShardView& view,
+                                   const shardpb::LeaseAccessRequest& request, Done done) {
+  if (view.map().version() < request.map_version() ||
+      view.state().auth_version() < request.auth_version())
+    return done(absl::UnavailableError("synod: the shard lacks the root's map or users"));
+  local_.ReadFromDisk<shardpb::Response>(std::bind_front(FindDeniedUses, request), std::move(done));
+}
+
+// Once the fence has been applied, the shard has all keys that the grants will ever have.
+void ShardServer::FenceAndEndLeases(const shardpb::EndLeasesRequest& request,
+                                    MonotonicTime deadline, Done done) {
+  shardpb::Command command;
+  shardpb::FenceGrants& fence = *command.mutable_fence_grants();
+  fence.set_revision(request.revision());
+  for (const shardpb::Grant& grant : request.grants()) fence.add_grant_ids(grant.grant_id());
+  local_.Commit(command, deadline, OrFail(done, [=, this](bool is_accepted) {
+                  if (is_accepted) return EndLeases(request, deadline, done);
+                  done(absl::UnavailableError("synod: the shard has stopped"));
+                }));
+}
+
 void ShardServer::EndLeases(const shardpb::EndLeasesRequest& request, MonotonicTime deadline,
                             Done done) {
   local_.ReadFromDisk<EndLeasesPlan>(
@@ -278,6 +344,7 @@ void ShardServer::EndLeases(const shardpb::EndLeasesRequest& request, MonotonicT
             [=, this](const std::vector<absl::StatusOr<bool>>& results) {
               for (const absl::StatusOr<bool>& result : results) {
                 if (!result.ok()) return done(result.status());
+                if (!*result) return done(absl::UnavailableError("synod: the shard has stopped"));
               }
               EndLeases(request, deadline, done);
             });

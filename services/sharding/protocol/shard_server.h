@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "services/sharding/protocol/shard_caller.h"
+#include "services/sharding/protocol/call_batcher.h"
 
 namespace synod::sharding {
 
@@ -21,13 +21,17 @@ class ShardServer {
   using Done = ShardCallback<shardpb::Response>;
 
   // The arguments must outlive the server.
-  ShardServer(LocalShard* local, ShardCaller* caller) : local_(*local), caller_(*caller) {}
+  ShardServer(LocalShard* local, ShardCaller* caller);
 
   // Executes `request`. Fails with Unavailable if another member might succeed, and with OutOfRange
   // if an imported page does not fit. Precondition: the caller may make the request.
   void Serve(const shardpb::Request& request, MonotonicTime deadline, Done done);
 
+  // See Sharding::RaiseRevision().
+  void RaiseRevision(kv::Revision revision, MonotonicTime deadline, StatusCallback done);
+
  private:
+  void CommitRevision(const std::vector<kv::Revision>& revisions, ShardCallback<bool> done);
   void ServeAfterRead(const ShardView& view, const shardpb::Request& request,
                       MonotonicTime deadline, Done done);
   absl::StatusOr<shardpb::Response> Identify(bool lists_urls) const;
@@ -36,11 +40,16 @@ class ShardServer {
   absl::StatusOr<shardpb::Response> ReportStatus();
   // Erases one bounded part of a copy. The coordinator repeats the call until nothing is left.
   void Purge(const shardpb::PurgeRequest& request, MonotonicTime deadline, Done done);
+  void FenceAndEndLeases(const shardpb::EndLeasesRequest& request, MonotonicTime deadline,
+                         Done done);
+  void CheckLeaseAccess(const ShardView& view, const shardpb::LeaseAccessRequest& request,
+                        Done done);
   // Deletes the grants' keys, repeating the commands until only frozen keys remain.
   void EndLeases(const shardpb::EndLeasesRequest& request, MonotonicTime deadline, Done done);
 
   LocalShard& local_;
   ShardCaller& caller_;
+  CallBatcher<kv::Revision, bool> raises_;
   // The size is cached, because Backend::Size() is too expensive for every sync.
   uint64_t db_size_bytes_ = 0;
   MonotonicTime db_size_expiry_;

@@ -1,17 +1,28 @@
 #include "services/sharding/protocol/shard_syncer.h"
 
 #include <algorithm>
+#include <set>
 
 #include "absl/strings/escaping.h"
 #include "common/base/utf8.h"
 #include "services/sharding/protocol/map_rules.h"
+#include "services/store/kv/shard/rollback.h"
 
 namespace synod::sharding {
 namespace {
 
 constexpr size_t kMinShardBytesPerSecond = 64 << 10;  // The slowest supported link.
+constexpr absl::Duration kMaxBriefSyncWait = absl::Seconds(1);
 
 }  // namespace
+
+ShardSyncer::ShardSyncer(LocalShard* local, ShardCaller* caller)
+    : local_(*local),
+      caller_(*caller),
+      alignments_(local, etcd::kRootShard,
+                  [this](const auto&, ShardCallback<cluster::Alignment> done) {
+                    local_.View().is_root() ? AlignInRoot(done) : AlignThroughRoot(done);
+                  }) {}
 
 void ShardSyncer::Sync(const std::string& name, kv::Revision revision, MonotonicTime deadline,
                        ShardCallback<shardpb::Status> done) {
@@ -24,7 +35,8 @@ void ShardSyncer::Sync(const std::string& name, kv::Revision revision, Monotonic
     const shardpb::Shard* shard = etcd::FindShard(view.map(), name);
     // Record a failure only after a long attempt, because a client's short deadline says nothing
     // about the shard.
-    if (!status.ok() && shard != nullptr && local_.Now() - start >= kShardProbeTimeout / 2) {
+    if (!status.ok() && shard != nullptr &&
+        (absl::IsDataLoss(status.status()) || local_.Now() - start >= kShardProbeTimeout / 2)) {
       Contact& contact = contacts_[shard->uuid()];
       if (contact.error.empty()) contact.error_start = start;
       contact.error = std::string(status.status().message());
@@ -39,15 +51,24 @@ void ShardSyncer::Send(const std::string& name, const std::vector<kv::Revision>&
   const ShardView view = local_.View();
   const shardpb::Shard* shard = etcd::FindShard(view.map(), name);
   if (shard == nullptr) return done(UnknownShardError(name));
+  if (view.has_stopped())
+    return done(etcd::ShardStoppedError(etcd::kRootShard, view.state().stop()));
   shardpb::Request request;
   shardpb::Sync& sync = *request.mutable_sync();
   // Raise the shard to at least the compact revision, because a shard cannot compact a revision
   // that it has not reached.
   sync.set_revision(std::max(std::ranges::max(revisions), view.store->compact_revision()));
+  const int64_t map_version = view.map().version();
   const int64_t auth_version = view.state().auth_version();
   if (const shardpb::Status& known = StatusOf(*shard); name != etcd::kRootShard) {
+    // What this member has seen since the checkpoint is evidence too.
+    shardpb::Checkpoint& seen = *sync.mutable_checkpoint();
+    seen = kv::CheckpointOf(view.state(), shard->uuid());
+    seen.set_revision(std::max(seen.revision(), known.revision()));
+    seen.set_map_version(std::max(seen.map_version(), known.map_version()));
+    seen.set_auth_version(std::max(seen.auth_version(), known.auth_version()));
     sync.set_compact_revision(view.store->compact_revision());
-    if (known.map_version() < view.map().version()) *sync.mutable_map() = view.map();
+    if (known.map_version() < map_version) *sync.mutable_map() = view.map();
     // The users can be large, so the first call only asks whether the shard needs them.
     if (known.applied_slot() > 0 && known.auth_version() < auth_version) {
       sync.set_auth_version(auth_version);
@@ -57,18 +78,73 @@ void ShardSyncer::Send(const std::string& name, const std::vector<kv::Revision>&
   // A short timeout lets the next call use new URLs, and reports the cause of a failure early.
   const absl::Duration timeout =
       kBatchCallTimeout + absl::Seconds(request.ByteSizeLong() / kMinShardBytesPerSecond);
-  auto on_response = [=, this, target = *shard](const shardpb::Response& response) {
-    OnStatus(target, response.status());
-    if (response.status().auth_version() < auth_version) return Send(name, revisions, done);
-    done(response.status());
+  auto on_response = [=, this, target = *shard, compact_revision = sync.compact_revision()](
+                         const shardpb::Response& response) {
+    const shardpb::Status& status = response.status();
+    if (status.has_stop()) {
+      *contacts_[target.uuid()].status.mutable_stop() = status.stop();
+      return done(etcd::ShardStoppedError(name, status.stop()));
+    }
+    CheckRoot(target, status, /*is_linearizable=*/false, done, [=, this] {
+      OnStatus(target, status);
+      // The shard also ignores what a member sends along with an outdated checkpoint.
+      if (status.auth_version() < auth_version || status.map_version() < map_version ||
+          std::max<kv::Revision>(status.compact_revision(), 0) < compact_revision)
+        return Send(name, revisions, done);
+      done(status);
+    });
   };
   caller_.Call(name, std::move(request), local_.Now() + timeout,
                OrFail(done, std::move(on_response)));
 }
 
+void ShardSyncer::CheckRoot(const shardpb::Shard& shard, const shardpb::Status& status,
+                            bool is_linearizable, ShardCallback<shardpb::Status> done,
+                            std::function<void()> proceed) {
+  std::string evidence = kv::FindRootRollback(local_.View().state(), shard, status);
+  if (evidence.empty()) return proceed();
+  if (!is_linearizable) {  // This member may merely lag behind the one that has synced the shard.
+    return local_.Read(local_.Now() + kBatchCallTimeout, OrFail(done, [=, this](const ShardView&) {
+                         CheckRoot(shard, status, /*is_linearizable=*/true, done, proceed);
+                       }));
+  }
+  shardpb::Stop stop;
+  stop.set_reason(shardpb::Stop::ROLLED_BACK);
+  local_.Stop(stop.reason(), std::move(evidence), /*map_version=*/0,
+              [=] { done(etcd::ShardStoppedError(etcd::kRootShard, stop)); });
+}
+
+bool ShardSyncer::HasConfirmedCheckpoint(const shardpb::Shard& shard) {
+  const shardpb::Status& status = StatusOf(shard);
+  return status.applied_slot() > 0 && !status.has_stop() &&
+         kv::IsSameCheckpoint(status.checkpoint(),
+                              kv::CheckpointOf(local_.View().state(), shard.uuid()));
+}
+
+void ShardSyncer::RecordCheckpoints(const std::vector<std::string>& names, MonotonicTime deadline,
+                                    ShardCallback<bool> done) {
+  const ShardView view = local_.View();
+  shardpb::Command command;
+  for (const std::string& name : names) {
+    const shardpb::Shard* const shard = etcd::FindShard(view.map(), name);
+    if (shard == nullptr || !HasConfirmedCheckpoint(*shard)) continue;
+    const shardpb::Status& status = StatusOf(*shard);
+    shardpb::Checkpoint& next = *command.mutable_record_checkpoints()->add_checkpoints();
+    next.set_uuid(shard->uuid());
+    next.set_sequence(status.checkpoint().sequence() + 1);
+    next.set_nonce(local_.options.random());
+    next.set_revision(status.revision());
+    next.set_map_version(status.map_version());
+    next.set_auth_version(status.auth_version());
+  }
+  if (!command.has_record_checkpoints()) return done(false);
+  local_.Commit(command, deadline, std::move(done));
+}
+
 void ShardSyncer::OnStatus(const shardpb::Shard& shard, const shardpb::Status& status) {
   Contact& contact = contacts_[shard.uuid()];
   contact.error.clear();
+  contact.status.clear_stop();
   // Responses come from different members and can arrive out of order.
   if (status.applied_slot() < contact.status.applied_slot()) return;
   // Calling the leader saves the shard from forwarding each page. The preference changes only with
@@ -126,6 +202,68 @@ void ShardSyncer::Align(const std::vector<std::string>& names, MonotonicTime dea
   SyncAll(names, local_.View().store->revision(), deadline, OrFail(done, std::move(on_synced)));
 }
 
+void ShardSyncer::SyncBriefly(
+    const std::vector<std::string>& names, kv::Revision revision,
+    std::function<void(std::vector<absl::StatusOr<shardpb::Status>>)> done) {
+  RunAll<shardpb::Status>(
+      names.size(),
+      [&](size_t i, ShardCallback<shardpb::Status> synced) {
+        Sync(names[i], revision, caller_.BriefDeadline(names[i], kMaxBriefSyncWait),
+             std::move(synced));
+      },
+      std::move(done));
+}
+
+void ShardSyncer::AlignReachable(MonotonicTime deadline, ShardCallback<cluster::Alignment> done) {
+  alignments_.Add({}, deadline, std::move(done));
+}
+
+// The rounds are those of Align(). The root's own sync is the linearizable read, after which the
+// map shows whether a range has moved to a shard that was not asked.
+void ShardSyncer::AlignInRoot(ShardCallback<cluster::Alignment> done) {
+  const ShardView view = local_.View();
+  std::set<std::string> shards{etcd::kRootShard};
+  for (const shardpb::Range& range : view.map().ranges())
+    shards.insert({range.owner(), range.other().empty() ? range.owner() : range.other()});
+  const std::vector<std::string> names(shards.begin(), shards.end());
+  const auto on_synced = [=, this, version = view.map().version()](const auto& statuses) {
+    if (local_.View().map().version() != version) return AlignInRoot(done);
+    cluster::Alignment alignment{.is_complete = true};
+    for (const absl::StatusOr<shardpb::Status>& status : statuses) {
+      alignment.is_complete &= status.ok();
+      if (status.ok()) alignment.revision = std::max(alignment.revision, status->revision());
+    }
+    std::vector<std::string> lagging;
+    for (size_t i = 0; i < names.size(); ++i) {
+      if (statuses[i].ok() && statuses[i]->revision() < alignment.revision)
+        lagging.push_back(names[i]);
+    }
+    SyncBriefly(lagging, alignment.revision, [=](const auto& raised) mutable {
+      for (const absl::StatusOr<shardpb::Status>& status : raised)
+        alignment.is_complete &= status.ok();
+      done(alignment);
+    });
+  };
+  SyncBriefly(names, view.store->revision(), on_synced);
+}
+
+void ShardSyncer::AlignThroughRoot(ShardCallback<cluster::Alignment> done) {
+  shardpb::Request request;
+  request.mutable_align()->set_only_reachable(true);
+  const auto on_response = [=, this](const absl::StatusOr<shardpb::Response>& response) {
+    if (!response.ok()) return done(cluster::Alignment());
+    // Catch up with a linearizable read, because another member of this shard may have received
+    // the Sync.
+    local_.Read(local_.Now() + kBatchCallTimeout,
+                OrFail(done, [done, align = response->align()](const ShardView&) {
+                  done(cluster::Alignment{align.revision(), !align.is_incomplete()});
+                }));
+  };
+  // The root needs time to give up on another shard.
+  caller_.Call(etcd::kRootShard, std::move(request),
+               caller_.BriefDeadline(etcd::kRootShard, 2 * kMaxBriefSyncWait), on_response);
+}
+
 void ShardSyncer::PrepareCompaction(kv::Revision revision, MonotonicTime deadline,
                                     StatusCallback done) {
   // Wait only until halfway to the deadline, because the compaction itself needs the other half of
@@ -168,6 +306,7 @@ shardpb::Report ShardSyncer::MakeReport(const shardpb::ShardMap& map) {
     *entry.mutable_alarms() = status.alarms();
     entry.set_db_size_bytes(status.db_size_bytes());
     entry.set_leader(status.leader());
+    if (status.has_stop()) *entry.mutable_stop() = status.stop();
     entry.set_member_count(static_cast<uint32_t>(status.members_size()));
   }
   const shardpb::Range* range = etcd::FindMovingRange(map);

@@ -6,6 +6,7 @@
 #include <string>
 #include <utility>
 
+#include "absl/container/flat_hash_map.h"
 #include "absl/strings/match.h"
 #include "common/base/bytes.h"
 #include "common/base/check.h"
@@ -162,11 +163,15 @@ void MergeChangePages(std::vector<shardpb::ChangePage> pages, size_t max_bytes,
   };
   SYNOD_CHECK(!pages.empty());
   std::vector<Entry> entries;
+  absl::flat_hash_map<Revision, int> shard_counts;
   FeedPoint end = ToFeedPoint(pages.front().to());
   for (shardpb::ChangePage& page : pages) {
     end = std::min(end, ToFeedPoint(page.to()));
     for (int i = 0; i < page.changes_size(); ++i) {
       mvccpb::KeyValue* const change = page.mutable_changes(i);
+      if (pages.size() > 1 &&
+          (i == 0 || page.changes(i - 1).mod_revision() != change->mod_revision()))
+        ++shard_counts[change->mod_revision()];
       entries.push_back(
           {{{change->mod_revision(), page.sub_revisions(i)}, change->key()},
            change,
@@ -184,6 +189,8 @@ void MergeChangePages(std::vector<shardpb::ChangePage> pages, size_t max_bytes,
     if (bytes > max_bytes) end = std::min(end, point);
     if (point >= end) break;
     bytes += MemoryOfChange(*change);
+    if (const auto count = shard_counts.extract(point.first.revision); count && count.mapped() > 1)
+      response.add_shared_revisions(point.first.revision);
     response.add_changes()->Swap(change);
     response.add_earliest_times_ms(earliest_ms);
     if (latest_ms > reached_ms) AddFeedMark(point.first.revision - 1, reached_ms, response);

@@ -33,10 +33,10 @@ ReadResult<shardpb::ChangePage> ReadChangePage(const ReadView& view,
                                                const shardpb::ChangePageRequest& request,
                                                ReadLimits limits);
 
-// Sets `changes`, `to`, `marks` and `earliest_times_ms` of `response` from the pages that all
-// shards have returned for one request. The result ends with the page that ends first, or after
-// about `max_bytes`. Preconditions: `response` has its `time_ms`, `pages` is not empty, and each
-// change has a sub-revision and both times.
+// Sets `changes`, `to`, `marks`, `earliest_times_ms` and `shared_revisions` of `response` from the
+// pages that all shards have returned for one request. The result ends with the page that ends
+// first, or after about `max_bytes`. Preconditions: `response` has its `time_ms`, `pages` is not
+// empty, and each change has a sub-revision and both times.
 void MergeChangePages(std::vector<shardpb::ChangePage> pages, size_t max_bytes,
                       store::v1::ChangesResponse& response);
 

@@ -13,6 +13,7 @@
 #include "services/store/kv/lease/leases.h"
 #include "services/store/kv/mvcc/time_index.h"
 #include "services/store/kv/shard/command_placement.h"
+#include "services/store/kv/shard/grant_fences.h"
 
 namespace synod::kv {
 namespace {
@@ -35,11 +36,14 @@ absl::StatusOr<Result> CommandRunner::Run(absl::string_view command) {
         state_.applied.next().value(), "; if a newer release wrote it, upgrade this member"));
   }
   response_bytes_ = 0;
-  if (shard_ != nullptr) writes_.set_lease_grants(std::move(decoded->header.lease_grants));
+  if (shard_ != nullptr) {
+    writes_.set_lease_grants(std::move(decoded->header.lease_grants));
+    shard_commands().RaiseRevision(decoded->header.min_revision);
+  }
   absl::StatusOr<Result> result =
       decoded->header.is_deduplicated() ? ExecuteDeduplicated(*decoded) : Execute(*decoded);
   if (shard_ != nullptr && result.ok()) AddPlacement(shard_->state(), decoded->request, *result);
-  if (result.ok() && result->error == Error::kAllowanceExceeded)
+  if (result.ok() && MustProposeAgain(result->error))
     result->unexecuted_request = std::make_shared<Request>(std::move(decoded->request));
   if (result.ok() && result->error == Error::kResponseUnreadable) result->response = {};
   return result;
@@ -56,6 +60,9 @@ absl::StatusOr<Result> CommandRunner::Execute(const Command& command) {
   if (shard_ != nullptr) {  // Precedes the alarms, so that a full shard still redirects.
     const Error placement_error = CheckPlacement(shard_->state(), command);
     if (placement_error != Error::kNone) return Reject(placement_error);
+    ASSIGN_OR_RETURN(const bool is_stale,
+                     IsLeaseCheckStale(writes_, shard_->state(), command.header.lease_check_slot));
+    if (is_stale) return Reject(Error::kStaleLeaseCheck);
   }
   const Error error = CheckAlarms(alarms_.active(), command.request);
   if (error != Error::kNone) return Reject(error);
@@ -71,9 +78,8 @@ absl::StatusOr<Result> CommandRunner::ExecuteDeduplicated(const Command& command
     return std::move((*retry)->result);
   }
   absl::StatusOr<Result> result = Execute(command);
-  // Store no result for a transaction that exceeds its allowance, because it is proposed again
-  // under the same ID.
-  if (!result.ok() || result->error == Error::kAllowanceExceeded) return result;
+  // Store no result for a command that is proposed again under the same ID.
+  if (!result.ok() || MustProposeAgain(result->error)) return result;
   RETURN_IF_ERROR(dedup_table_.Record(command, *result));
   return result;
 }
@@ -209,7 +215,8 @@ absl::StatusOr<Result> CommandRunner::Handle(const OpenSessionRequest& request) 
 absl::StatusOr<Result> CommandRunner::Handle(const LeaseGrantRequest& request) {
   ASSIGN_OR_RETURN(const auto existing_lease, ReadLease(writes_, request.id));
   if (existing_lease.has_value()) return Reject(Error::kLeaseExists);
-  ASSIGN_OR_RETURN(const LeaseGrantResponse grant_response, GrantLease(writes_, request));
+  ASSIGN_OR_RETURN(const LeaseGrantResponse grant_response,
+                   GrantLease(writes_, request, header_->principal.user));
   return MakeResult(grant_response);
 }
 

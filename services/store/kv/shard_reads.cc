@@ -131,6 +131,16 @@ Error WalkGrantKeys(const ReadView& view, LeaseGrantId grant, const Span& span,
   });
 }
 
+ReadResult<LeaseRecord> FindLeaseRecord(const ReadView& root_view, int64_t id) {
+  LeaseRecord record;
+  const Error error = ReadToCompletion(root_view, [&](const Versions& versions) -> absl::Status {
+    ASSIGN_OR_RETURN(const std::optional<LeaseRecord> found, ReadLease(versions, id));
+    if (found) record = *found;
+    return absl::OkStatus();
+  });
+  return {error, std::move(record)};
+}
+
 ReadResult<bool> HasGrantEnded(const ReadView& root_view, LeaseGrantId grant) {
   bool has_ended = false;
   const Error error = ReadToCompletion(root_view, [&](const Versions& versions) -> absl::Status {

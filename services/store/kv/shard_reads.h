@@ -8,6 +8,7 @@
 #include <cstddef>
 #include <optional>
 
+#include "services/store/kv/mvcc/format.h"
 #include "services/store/kv/read_view.h"
 #include "services/store/kv/shard/placement.h"
 #include "synod/sharding/v1/shard.pb.h"
@@ -38,6 +39,9 @@ enum class FrozenKeys : uint8_t { kSkip, kInclude };
 Error WalkGrantKeys(const ReadView& view, LeaseGrantId grant, const Span& span,
                     FrozenKeys frozen_keys, IsCancelled is_cancelled,
                     absl::FunctionRef<bool(absl::string_view key)> visit);
+
+// Returns the record of a lease, whose grant ID is 0 if the lease does not exist.
+ReadResult<LeaseRecord> FindLeaseRecord(const ReadView& root_view, int64_t id);
 
 // Returns true if the root, whose view may be stale, has issued `grant` and no longer holds it.
 ReadResult<bool> HasGrantEnded(const ReadView& root_view, LeaseGrantId grant);

@@ -108,6 +108,8 @@ void AppendRecord(const Record& record, std::string& out) {
   } else if (const auto* earliest = std::get_if<EarliestTime>(&record)) {
     append_numbers({earliest->time_ms});
     AppendFixed(out, static_cast<uint8_t>(earliest->is_final));
+  } else if (const auto* shared = std::get_if<SharedRevision>(&record)) {
+    append_numbers({shared->revision});
   }
 }
 
@@ -128,6 +130,8 @@ std::optional<Record> ReadRecord(ByteReader& input) {
       return if_complete(Mark{number(), number()});
     case 4:
       return if_complete(EarliestTime{number(), input.ReadFixed<uint8_t>() != 0});
+    case 5:
+      return if_complete(SharedRevision{number()});
     default:
       return std::nullopt;
   }

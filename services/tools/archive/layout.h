@@ -68,6 +68,16 @@ struct EarliestTime {
   bool is_final = false;  // The same holds for all later changes.
 };
 
+// Several shards have used `revision` for different writes.
+struct SharedRevision {
+  kv::Revision revision = 0;
+
+  // Returns whether a write of one shard after `target` may have happened before the write of
+  // another shard at or just after `target`. A shard passes each revision by a write of its own or
+  // by following another shard, so all later writes follow a write whose revision is not shared.
+  bool Blurs(kv::Revision target) const { return revision == target || revision == target + 1; }
+};
+
 // The contents of a head.
 struct HeadContents {
   Object newest;
@@ -92,7 +102,8 @@ struct AuthRecord {
 };
 
 // A key with version 0 is a deletion. The order of the alternatives is part of the format.
-using Record = std::variant<kv::KeyValueView, LeaseRecord, AuthRecord, Mark, EarliestTime>;
+using Record =
+    std::variant<kv::KeyValueView, LeaseRecord, AuthRecord, Mark, EarliestTime, SharedRevision>;
 
 void AppendRecord(const Record& record, std::string& out);
 // Returns nothing if the input is malformed. The strings point into the input.

@@ -313,6 +313,24 @@ class OmittedWriteFinder {
   bool is_done_ = false;
 };
 
+absl::StatusOr<bool> IsUnordered(const Catalog& catalog, ArchiveReader& reader,
+                                 kv::Revision target) {
+  bool is_unordered = false;
+  for (const auto run : catalog.Usable(&Series::is_run)) {
+    for (const Object& segment : run) {
+      if (segment.to_revision + 1 < target || segment.from_revision > target) continue;
+      const absl::Status status = reader.ReadSegments({&segment, 1}, [&](const Record& record) {
+        const auto* shared = std::get_if<SharedRevision>(&record);
+        is_unordered |= shared != nullptr && shared->Blurs(target);
+        return absl::OkStatus();
+      });
+      // After the target, the agent may have changed to another key.
+      if (!absl::IsFailedPrecondition(status)) RETURN_IF_ERROR(status);
+    }
+  }
+  return is_unordered;
+}
+
 // Calls `read` with a plan for the target, and again with another plan whenever it finds damage.
 absl::StatusOr<RestorePoint> ReadTarget(
     ObjectStore& store, const RestoreOptions& options, const kv::Span& span,
@@ -332,6 +350,9 @@ absl::StatusOr<RestorePoint> ReadTarget(
     RestorePoint point = {catalog.cluster().ToString(), target.plan.revision, target.time};
     if (options.time)
       RETURN_IF_ERROR(OmittedWriteFinder(span, *options.time, &point).Run(catalog, reader));
+    if (options.revision != 0) {
+      ASSIGN_OR_RETURN(point.is_unordered, IsUnordered(catalog, reader, options.revision));
+    }
     RETURN_IF_ERROR(read(reader, target));
     for (const std::string& problem : catalog.Problems())
       point.problems.push_back("the archive is damaged: " + problem);
@@ -440,6 +461,11 @@ class Exporter {
 };
 
 }  // namespace
+
+std::string DescribeUnorderedRevision(kv::Revision revision) {
+  return absl::StrCat("shards wrote independently of each other around revision ", revision,
+                      ", so a write with a higher revision may have happened earlier");
+}
 
 absl::StatusOr<RestorePoint> ReadKeys(ObjectStore& store, const RestoreOptions& options,
                                       const kv::Span& span, KeyVisitor visit) {

@@ -54,7 +54,11 @@ struct RestorePoint {
   // If not 0, the restored keys have writes after `revision` and through this revision that may
   // have happened between `time` and the target.
   kv::Revision uncertain_revision = 0;
+  bool is_unordered = false;  // The target is a revision that a SharedRevision (layout.h) blurs.
 };
+
+// Explains RestorePoint::is_unordered.
+std::string DescribeUnorderedRevision(kv::Revision revision);
 
 // The strings are valid only during the call. An error ends the read.
 using KeyVisitor = absl::FunctionRef<absl::Status(const kv::KeyValueView&)>;

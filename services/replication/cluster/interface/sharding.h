@@ -20,6 +20,11 @@
 
 namespace synod::cluster {
 
+struct Alignment {
+  kv::Revision revision = 0;
+  bool is_complete = false;  // No shard was skipped.
+};
+
 class Sharding {
  public:
   using StatusCallback = std::function<void(absl::Status)>;
@@ -43,14 +48,29 @@ class Sharding {
   virtual void Call(std::string shard, shardpb::Request request, MonotonicTime deadline,
                     ShardCallback<shardpb::Response> done) = 0;
 
-  // Reads the grant IDs of `leases` linearizably from the root. Concurrent calls are batched.
-  virtual void CheckLeases(std::vector<int64_t> leases, MonotonicTime deadline,
+  // Returns false until this member has compared its state with the shards that it can reach,
+  // which it does once after it has started. It must not serve clients before then, because its
+  // data may have been rolled back. `done` of AwaitVerification() runs when that is complete.
+  virtual bool is_verified() const = 0;
+  virtual void AwaitVerification(MonotonicTime deadline, StatusCallback done) = 0;
+
+  // Reads the grant IDs of `leases` linearizably from the root. Unless `user` is empty, fails with
+  // PermissionDenied if a lease has a key in another shard that the user may not write. If such a
+  // shard is unreachable, only the user who granted the lease passes. Concurrent calls are batched.
+  virtual void CheckLeases(std::vector<int64_t> leases, std::string user, MonotonicTime deadline,
                            ShardCallback<std::vector<kv::LeaseGrantId>> done) = 0;
+
+  // Waits until this member has reached `revision`, which another shard must have reached.
+  virtual void RaiseRevision(kv::Revision revision, MonotonicTime deadline,
+                             StatusCallback done) = 0;
 
   // Returns a revision that the root and `shards` have all reached, and that covers every write
   // that any of them acknowledged before this call. Empty `shards` selects all. Implies Sync().
   virtual void Align(std::vector<std::string> shards, MonotonicTime deadline,
                      ShardCallback<kv::Revision> done) = 0;
+  // Like Align() for the shards that have a range, but skips a shard that does not respond within
+  // a second, or sooner if it has already been silent. Concurrent calls are batched.
+  virtual void AlignReachable(MonotonicTime deadline, ShardCallback<Alignment> done) = 0;
 
   // The remaining methods fail with FailedPrecondition unless this member belongs to the root.
 
@@ -61,7 +81,9 @@ class Sharding {
   virtual void PrepareCompaction(kv::Revision revision, MonotonicTime deadline,
                                  StatusCallback done) = 0;
   // Waits until the keys of `grant`, which the root has revoked, are deleted in all shards.
-  virtual void EndLease(kv::LeaseGrantId grant, MonotonicTime deadline, StatusCallback done) = 0;
+  // Returns a revision of this member that includes the deletions.
+  virtual void EndLease(kv::LeaseGrantId grant, MonotonicTime deadline,
+                        ShardCallback<kv::Revision> done) = 0;
 
   // See protos/synod/sharding/v1/admin.proto.
   virtual void AddShard(shardpb::AddShardRequest request, MonotonicTime deadline,

@@ -70,7 +70,7 @@ class AuthStore {
   // source cluster must authenticate again.
   void AdvanceRevision(uint64_t revision) { revision_ = std::max(revision_, revision); }
 
-  // Prepares a copy of the store for leaving the cluster.
+  // Prepares a copy of the store for leaving the cluster, or for a new key.
   void ClearTokenKey() { token_key_.clear(); }
 
   // Encode() returns the record that is stored under kAuthKey, and Load() reads that record. See

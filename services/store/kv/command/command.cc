@@ -26,6 +26,8 @@ constexpr uint8_t kClientHashTag = kHeaderTagBit | 6;
 constexpr uint8_t kAllowanceTag = kHeaderTagBit | 7;
 constexpr uint8_t kValueChecksTag = kHeaderTagBit | 8;
 constexpr uint8_t kLeaseGrantsTag = kHeaderTagBit | 9;
+constexpr uint8_t kLeaseCheckSlotTag = kHeaderTagBit | 10;
+constexpr uint8_t kMinRevisionTag = kHeaderTagBit | 11;
 
 constexpr size_t kTypicalCommandBytes = 255;
 
@@ -52,11 +54,7 @@ class Encoder final : public FieldWriter<RequestKinds> {
       AppendFixed(principal, header.principal.revision);
       WriteField(kPrincipalTag, principal + header.principal.user);
     }
-    if (header.member) {
-      std::string member;
-      AppendFixed(member, header.member.value());
-      WriteField(kMemberTag, member);
-    }
+    WriteUnlessZero(kMemberTag, header.member.value());
     if (const std::optional<SessionWrite>& write = header.session) {
       AppendFixed(out_, kSessionTag);
       AppendFixed<uint32_t>(out_, 4 * sizeof(uint64_t));
@@ -65,14 +63,8 @@ class Encoder final : public FieldWriter<RequestKinds> {
         AppendFixed(out_, static_cast<uint64_t>(number));
       }
     }
-    if (header.client_hash != 0) {
-      WriteField(kClientHashTag, std::string(1, static_cast<char>(header.client_hash)));
-    }
-    if (header.allowance != 0) {
-      std::string allowance;
-      AppendFixed(allowance, header.allowance);
-      WriteField(kAllowanceTag, allowance);
-    }
+    WriteUnlessZero(kClientHashTag, header.client_hash);
+    WriteUnlessZero(kAllowanceTag, header.allowance);
     if (header.value_checks) {
       std::string checks;
       AppendFixed(checks, static_cast<uint64_t>(header.value_checks->revision));
@@ -91,12 +83,22 @@ class Encoder final : public FieldWriter<RequestKinds> {
       }
       WriteField(kLeaseGrantsTag, grants);
     }
+    WriteUnlessZero(kLeaseCheckSlotTag, header.lease_check_slot.value());
+    WriteUnlessZero(kMinRevisionTag, static_cast<uint64_t>(header.min_revision));
   }
 
  private:
   void WriteField(uint8_t tag, absl::string_view bytes) {
     AppendFixed(out_, tag);
     AppendBytes(out_, bytes);
+  }
+
+  template <class Number>
+  void WriteUnlessZero(uint8_t tag, Number number) {
+    if (number == 0) return;
+    AppendFixed(out_, tag);
+    AppendFixed<uint32_t>(out_, sizeof number);
+    AppendFixed(out_, number);
   }
 };
 
@@ -131,10 +133,7 @@ class Decoder final : public FieldReader<RequestKinds> {
         header.principal.user = std::string(field.remaining());
         Expect(field.ok() && !header.principal.user.empty());
       }
-      if (tag == kMemberTag) {
-        header.member = NodeId(field.ReadFixed<uint64_t>());
-        Expect(field.done() && header.member);
-      }
+      if (tag == kMemberTag) header.member = NodeId(ReadNonzero<uint64_t>(field));
       if (tag == kSessionTag) {
         SessionWrite& write = header.session.emplace();
         for (int64_t* number :
@@ -143,18 +142,22 @@ class Decoder final : public FieldReader<RequestKinds> {
         }
         Expect(field.done());
       }
-      if (tag == kClientHashTag) {
-        header.client_hash = field.ReadFixed<uint8_t>();
-        Expect(field.done() && header.client_hash != 0);
-      }
-      if (tag == kAllowanceTag) {
-        header.allowance = field.ReadFixed<uint32_t>();
-        Expect(field.done() && header.allowance != 0);
-      }
+      if (tag == kClientHashTag) header.client_hash = ReadNonzero<uint8_t>(field);
+      if (tag == kAllowanceTag) header.allowance = ReadNonzero<uint32_t>(field);
       if (tag == kValueChecksTag) ReadValueChecks(field, header.value_checks.emplace());
       if (tag == kLeaseGrantsTag) ReadLeaseGrants(field, header.lease_grants);
+      if (tag == kLeaseCheckSlotTag) header.lease_check_slot = Slot(ReadNonzero<uint64_t>(field));
+      if (tag == kMinRevisionTag)
+        header.min_revision = static_cast<Revision>(ReadNonzero<uint64_t>(field));
       last_tag = tag;
     }
+  }
+
+  template <class Number>
+  Number ReadNonzero(ByteReader field) {
+    const auto number = field.ReadFixed<Number>();
+    Expect(field.done() && number != 0);
+    return number;
   }
 
   void ReadValueChecks(ByteReader field, ValueChecks& checks) {

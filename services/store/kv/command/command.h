@@ -77,6 +77,14 @@ struct CommandHeader {
   // which store no leases. A lease that is not listed does not exist.
   std::vector<LeaseGrantId> lease_grants{};
 
+  // If the proposer has asked the root about the leases, the slot that it had applied before then.
+  // The command fails with kStaleLeaseCheck if the response may be outdated (shard/grant_fences.h).
+  Slot lease_check_slot{};
+
+  // A shard that is below this revision is raised to it before the request is executed. Another
+  // shard has reached the revision (common/etcd/revision_clock.h).
+  Revision min_revision = 0;
+
   bool is_deduplicated() const { return session || !request_id.empty(); }
 
   // Returns true if the cluster itself issued the command. Such commands bypass authorization.

@@ -191,9 +191,11 @@ absl::StatusOr<bool> ContainsAllLeaseKeys(const KeySet& allowed_keys, const Vers
   return true;
 }
 
-absl::StatusOr<LeaseGrantResponse> GrantLease(WriteSet& writes, const LeaseGrantRequest& request) {
+absl::StatusOr<LeaseGrantResponse> GrantLease(WriteSet& writes, const LeaseGrantRequest& request,
+                                              const std::string& owner) {
   ASSIGN_OR_RETURN(LeaseState state, ReadLeaseState(writes));
-  const LeaseRecord lease{.id = request.id, .grant_id = ++state.last_grant_id, .ttl = request.ttl};
+  const LeaseRecord lease{
+      .id = request.id, .grant_id = ++state.last_grant_id, .ttl = request.ttl, .owner = owner};
   writes.PutMeta(kLeaseStateKey, EncodeLeaseState(state));
   writes.PutMeta(LeaseKey(lease.id), EncodeLease(lease));
   return LeaseGrantResponse{.id = lease.id, .ttl = lease.ttl, .grant_id = lease.grant_id};

@@ -72,8 +72,9 @@ absl::Status DeleteGrantKeys(Mutation& mutation, LeaseGrantId grant,
 absl::StatusOr<bool> ContainsAllLeaseKeys(const KeySet& allowed_keys, const Versions& versions,
                                           int64_t id, int64_t grant_id);
 
-// Creates a lease. Precondition: no lease has this ID.
-absl::StatusOr<LeaseGrantResponse> GrantLease(WriteSet& writes, const LeaseGrantRequest& request);
+// Creates a lease on behalf of the user `owner`. Precondition: no lease has this ID.
+absl::StatusOr<LeaseGrantResponse> GrantLease(WriteSet& writes, const LeaseGrantRequest& request,
+                                              const std::string& owner = "");
 
 // Revokes a lease and deletes its keys. Returns nullopt if the request has no grant ID and the
 // lease does not exist. In the following two cases, the lease is kept and `more` is set in the

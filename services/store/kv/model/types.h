@@ -514,7 +514,14 @@ enum class Error : uint8_t {
   kUnreadable,          // reads only: this replica's data is damaged
   kResponseUnreadable,  // the write was applied, but a value in its response is lost; never stored
   kWrongShard,          // this shard does not serve the request now (shard/placement.h)
+  kStaleLeaseCheck,     // see CommandHeader::lease_check_slot; never stored
 };
+
+// Returns true if a command with this result has had no effect, not even on deduplication, so that
+// its proposer can propose it again.
+inline bool MustProposeAgain(Error error) {
+  return error == Error::kAllowanceExceeded || error == Error::kStaleLeaseCheck;
+}
 
 class ReadView;
 struct Placement;
@@ -531,7 +538,7 @@ struct Result {
   absl::Duration apply_time{};
   // Counts the applied commands that other members proposed. Set by group::Applier.
   int64_t remote_commands = 0;
-  // Returns the request to its proposer if `error` is kAllowanceExceeded.
+  // Returns the request to its proposer if MustProposeAgain(error).
   std::shared_ptr<Request> unexecuted_request{};
   // Set if `error` is kWrongShard. For a duplicate it reflects the current map, so it can be
   // kLocal.

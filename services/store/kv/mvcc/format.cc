@@ -191,7 +191,8 @@ std::string EncodeLease(const LeaseRecord& lease) {
   AppendNumber(out, lease.ttl);
   AppendNumber(out, lease.deadline_ms);
   AppendBytes(out, lease.first_key);
-  if (lease.map_version != 0) AppendNumber(out, lease.map_version);
+  if (lease.map_version != 0 || !lease.owner.empty()) AppendNumber(out, lease.map_version);
+  if (!lease.owner.empty()) AppendBytes(out, lease.owner);
   return out;
 }
 
@@ -204,6 +205,7 @@ bool DecodeLease(absl::string_view key, absl::string_view bytes, LeaseRecord* le
   lease->deadline_ms = ReadNumber(reader);
   lease->first_key = std::string(reader.ReadBytes());
   lease->map_version = reader.done() ? 0 : ReadNumber(reader);
+  lease->owner = reader.done() ? "" : std::string(reader.ReadBytes());
   return reader.done();
 }
 

@@ -22,6 +22,7 @@
 //             "kv.last_backup"         -> time and revision of the last backup
 //             "kv.logins." user        -> extended logins (auth/logins.h)
 //             "kv.shard"               -> sharding state (shard/shard_record.h)
+//             "kv.fence." number       -> a slot (shard/grant_fences.h)
 //             "kv.time." revision      -> a time mark (time_index.h)
 //
 // Values are stored in the engine's value log, and versions hold their addresses.
@@ -161,6 +162,7 @@ struct LeaseRecord {
   // The version of the shard map for which `first_key` holds. A revocation skips the keys that are
   // frozen or being imported, and a later map can make them writable.
   int64_t map_version = 0;
+  std::string owner{};  // the user who granted the lease; empty without authentication
 };
 std::string EncodeLease(const LeaseRecord& lease);
 bool DecodeLease(absl::string_view key, absl::string_view bytes, LeaseRecord* lease);

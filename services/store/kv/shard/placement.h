@@ -44,6 +44,10 @@ inline bool IsRoot(const shardpb::ShardState* state) {
 inline bool IsSharded(const shardpb::ShardState* state) {
   return !IsRoot(state) || (state != nullptr && etcd::HasShards(state->map()));
 }
+// A stopped shard serves no keys or leases. See shardpb::Stop.
+inline bool HasStopped(const shardpb::ShardState* state) {
+  return state != nullptr && state->has_stop();
+}
 
 // Returns the last revision at which a shard other than the current owner may have served `range`.
 // A null `range` stands for the unassigned keys.

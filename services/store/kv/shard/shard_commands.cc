@@ -11,7 +11,9 @@
 #include "services/store/kv/auth/logins.h"
 #include "services/store/kv/lease/leases.h"
 #include "services/store/kv/shard/export.h"
+#include "services/store/kv/shard/grant_fences.h"
 #include "services/store/kv/shard/import.h"
+#include "services/store/kv/shard/rollback.h"
 
 namespace synod::kv {
 namespace {
@@ -101,11 +103,15 @@ absl::StatusOr<bool> ShardCommands::Apply(const shardpb::Command& command,
                                           const ClusterVersionRules& rules) {
   if (command.has_join()) return Join(command.join());
   if (command.has_change_map()) return ChangeMap(command.change_map());
+  if (command.has_stop_serving()) return StopServing(command.stop_serving());
   if (deps_.shard == nullptr) return false;
   if (command.has_sync()) return Sync(command.sync());
+  if (current().has_stop()) return false;  // The keys may be needed for a recovery.
   if (command.has_import_page()) return Import(command.import_page());
   if (command.has_purge()) return Purge(command.purge());
   if (command.has_end_lease()) return EndLease(command.end_lease().grant(), rules);
+  if (command.has_fence_grants()) return FenceGrants(command.fence_grants());
+  if (command.has_record_checkpoints()) return RecordCheckpoints(command.record_checkpoints());
   return false;
 }
 
@@ -132,6 +138,7 @@ absl::StatusOr<bool> ShardCommands::Join(const shardpb::Join& join) {
   shardpb::ShardState initial;
   initial.set_name(join.name());
   initial.set_secret(join.secret());
+  initial.set_clock_key(join.clock_key());
   if (MayStoreRange(initial, join.map())) return false;  // The shard has lost its data.
   InstallMap(initial, join.map());
   return true;
@@ -140,9 +147,11 @@ absl::StatusOr<bool> ShardCommands::Join(const shardpb::Join& join) {
 bool ShardCommands::ChangeMap(const shardpb::ChangeMap& change) {
   if (!IsValidMap(change.map())) return false;
   if (deps_.shard != nullptr) {
-    if (!IsRoot(&current()) || change.map().version() != current().map().version() + 1)
+    if (!IsRoot(&current()) || current().has_stop() ||
+        change.map().version() != current().map().version() + 1)
       return false;
     InstallMap(current(), change.map());
+    if (!change.token_key().empty()) ReplaceTokenKey(change.token_key());
     return true;
   }
   // The first map turns an unsharded cluster into a root.
@@ -150,6 +159,7 @@ bool ShardCommands::ChangeMap(const shardpb::ChangeMap& change) {
   shardpb::ShardState initial;
   initial.set_name(etcd::kRootShard);
   initial.set_secret(change.secret());
+  initial.set_clock_key(change.clock_key());
   initial.set_auth_version(1);
   InstallMap(initial, change.map());
   return true;
@@ -164,7 +174,10 @@ absl::StatusOr<bool> ShardCommands::Sync(const shardpb::Sync& sync) {
   if (sync.compact_revision() > std::max(sync.revision(), state.revision)) return false;
   if (has_new_map && !IsValidMap(sync.map())) return false;
   if (has_new_auth && !auth.Decode(sync.auth_store())) return false;
+  const bool is_accepted = !sync.has_checkpoint() || AcceptCheckpoint(sync);
+  if (current().has_stop()) return true;  // The status tells the root.
   RaiseRevision(sync.revision());
+  if (!is_accepted) return true;
   if (sync.compact_revision() > std::max<Revision>(state.compact_revision, 0)) {
     state.compact_revision = sync.compact_revision();
     SYNOD_CHECK(state.compact_revision <= state.revision);
@@ -172,6 +185,32 @@ absl::StatusOr<bool> ShardCommands::Sync(const shardpb::Sync& sync) {
   if (has_new_map) InstallMap(current(), sync.map());
   if (has_new_auth) RETURN_IF_ERROR(InstallAuth(std::move(auth), sync));
   return true;
+}
+
+bool ShardCommands::AcceptCheckpoint(const shardpb::Sync& sync) {
+  const bool has_new_map = sync.map().version() > current().map().version();
+  const shardpb::Stop::Reason reason = current().stop().reason();
+  const bool may_resume =
+      reason == shardpb::Stop::ROOT_REPLACED || (reason == shardpb::Stop::REMOVED && has_new_map);
+  if (current().has_stop() && !may_resume) return false;
+
+  std::string evidence = FindShardRollback(current(), deps_.state.revision, sync.checkpoint());
+  const bool is_same = IsSameCheckpoint(sync.checkpoint(), current().checkpoint());
+  const bool is_current =
+      is_same || sync.checkpoint().sequence() > current().checkpoint().sequence();
+  if (evidence.empty() && is_current && has_new_map)
+    evidence = FindMissingRange(current(), sync.map());
+  if (!evidence.empty()) {
+    Stop(shardpb::Stop::ROLLED_BACK, std::move(evidence));
+    return false;
+  }
+  if (is_current && (!is_same || current().has_stop())) {
+    shardpb::ShardState next = current();
+    *next.mutable_checkpoint() = sync.checkpoint();
+    next.clear_stop();
+    Save(std::move(next));
+  }
+  return is_current;
 }
 
 absl::StatusOr<bool> ShardCommands::Import(const shardpb::Import& page) {
@@ -225,10 +264,67 @@ absl::StatusOr<bool> ShardCommands::EndLease(const shardpb::Grant& grant,
   return true;
 }
 
+bool ShardCommands::FenceGrants(const shardpb::FenceGrants& fence) {
+  if (!IsValidCounter(fence.revision())) return false;
+  RaiseRevision(fence.revision());
+  for (const int64_t grant_id : fence.grant_ids())
+    FenceGrant(deps_.writes, grant_id, deps_.state.applied.next());
+  return true;
+}
+
+bool ShardCommands::RecordCheckpoints(const shardpb::RecordCheckpoints& record) {
+  if (!IsRoot(&current())) return false;
+  shardpb::ShardState next = current();
+  auto& stored = *next.mutable_checkpoints();
+  for (const shardpb::Checkpoint& checkpoint : record.checkpoints()) {
+    if (checkpoint.sequence() != CheckpointOf(next, checkpoint.uuid()).sequence() + 1) continue;
+    const auto found = std::find_if(stored.begin(), stored.end(), [&](const auto& entry) {
+      return entry.uuid() == checkpoint.uuid();
+    });
+    (found != stored.end() ? *found : *stored.Add()) = checkpoint;
+  }
+  Save(std::move(next));
+  return true;
+}
+
+bool ShardCommands::StopServing(const shardpb::StopServing& command) {
+  const shardpb::Stop& stop = command.stop();
+  if (stop.reason() == shardpb::Stop::NONE) return false;
+  if (deps_.shard == nullptr) {
+    // A root that has been rolled back to before its first shard has no sharding state.
+    shardpb::ShardState state;
+    state.set_name(etcd::kRootShard);
+    Save(std::move(state));
+  }
+  if (current().has_stop()) return true;
+  if (stop.reason() == shardpb::Stop::REMOVED && command.map_version() != current().map().version())
+    return false;
+  Stop(stop.reason(), stop.evidence());
+  return true;
+}
+
+void ShardCommands::Stop(shardpb::Stop::Reason reason, std::string evidence) {
+  shardpb::ShardState next = current();
+  next.mutable_stop()->set_reason(reason);
+  next.mutable_stop()->set_evidence(std::move(evidence));
+  Save(std::move(next));
+}
+
+void ShardCommands::ReplaceTokenKey(const std::string& key) {
+  if (!deps_.auth->enabled()) return;
+  const auto auth = std::make_shared<AuthStore>(*deps_.auth);
+  auth->ClearTokenKey();
+  SYNOD_CHECK(auth->Apply(InitTokenKey{key}) == Error::kNone);
+  deps_.writes.PutMeta(kAuthKey, auth->Encode());
+  deps_.auth = auth;
+  IncrementAuthVersion();
+}
+
 void ShardCommands::InstallMap(const shardpb::ShardState& previous, const shardpb::ShardMap& map) {
   SYNOD_CHECK(map.version() > previous.map().version()) << "version=" << map.version();
   shardpb::ShardState next = previous;
   *next.mutable_map() = map;
+  next.set_map_slot(deps_.state.applied.next().value());
 
   // The new revision distinguishes the views that own the keys from all earlier views.
   const bool acquires_keys = AcquiresKeys(previous, map);

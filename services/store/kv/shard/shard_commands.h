@@ -33,6 +33,8 @@ class ShardCommands {
 
   // Records that the users or roles have changed. Precondition: this cluster is a root.
   void IncrementAuthVersion();
+  // Skips to `revision` if the store is below it.
+  void RaiseRevision(Revision revision);
 
  private:
   absl::StatusOr<bool> Join(const shardpb::Join& join);
@@ -41,11 +43,18 @@ class ShardCommands {
   absl::StatusOr<bool> Import(const shardpb::Import& page);
   absl::StatusOr<bool> Purge(const shardpb::Purge& purge);
   absl::StatusOr<bool> EndLease(const shardpb::Grant& grant, const ClusterVersionRules& rules);
+  bool FenceGrants(const shardpb::FenceGrants& fence);
+  bool RecordCheckpoints(const shardpb::RecordCheckpoints& record);
+  bool StopServing(const shardpb::StopServing& command);
 
   // Saves the state that follows from `previous` and `map`. Versions in between may be skipped.
   void InstallMap(const shardpb::ShardState& previous, const shardpb::ShardMap& map);
   absl::Status InstallAuth(AuthStore auth, const shardpb::Sync& sync);
-  void RaiseRevision(Revision revision);
+  // Compares the shard with what the root has sent. Returns false if the shard has stopped, or if
+  // the sender is behind the shard.
+  bool AcceptCheckpoint(const shardpb::Sync& sync);
+  void ReplaceTokenKey(const std::string& key);
+  void Stop(shardpb::Stop::Reason reason, std::string evidence);
 
   const shardpb::ShardState& current() const { return deps_.shard->state(); }
   void Save(shardpb::ShardState state);  // Invalidates the result of current().

@@ -220,6 +220,8 @@ void Tailer::AppendPage(const store::v1::ChangesResponse& page, const LeaseSampl
 
 void Tailer::AppendChanges(const store::v1::ChangesResponse& page, int64_t now_ms,
                            std::string& records) const {
+  for (const int64_t revision : page.shared_revisions())
+    AppendRecord(SharedRevision{revision}, records);
   std::optional<int64_t> recorded_ms;
   for (int i = 0; i < page.changes_size(); ++i) {
     const int64_t cluster_ms = i < page.earliest_times_ms_size() ? page.earliest_times_ms(i) : 0;

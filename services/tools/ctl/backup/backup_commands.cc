@@ -206,6 +206,11 @@ absl::Status ExportBackup(const Session& session, const BackupArguments& argumen
     std::cerr << "Warning: the export is complete, but " << ToSingleLine(problem) << "\n";
   }
   ResultPrinter result(session.json());
+  if (point.is_unordered) {
+    const std::string warning = archive::DescribeUnorderedRevision(point.revision);
+    result.Add({{"warning", warning}}, "");
+    std::cerr << "Warning: " << warning << " and yet be missing; use --time instead\n";
+  }
   result.Add({{"path", arguments.file},
               {"cluster_uuid", point.cluster_uuid},
               {"revision", point.revision}},

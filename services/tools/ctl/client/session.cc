@@ -11,6 +11,7 @@
 #include "absl/time/clock.h"
 #include "common/base/status_macros.h"
 #include "common/etcd/metadata.h"
+#include "common/etcd/shard_map.h"
 #include "common/grpc/credentials.h"
 #include "common/net/socket.h"
 #include "common/net/url.h"
@@ -147,7 +148,7 @@ absl::StatusOr<Session> Session::Make(const GlobalFlags& flags) {
 absl::StatusOr<Session> Session::WithAllMembers() const {
   using etcdserverpb::Cluster;
   ASSIGN_OR_RETURN(const auto list,
-                   Call<Cluster>(*this, Connect(), &Cluster::Stub::MemberList, {}));
+                   Call<Cluster>(NamingShard(), Connect(), &Cluster::Stub::MemberList, {}));
   Session cluster_session = *this;
   cluster_session.endpoints_.clear();
   for (const etcdserverpb::Member& member : list.members()) {
@@ -155,6 +156,10 @@ absl::StatusOr<Session> Session::WithAllMembers() const {
                                       member.clienturls().end());
   }
   return cluster_session;
+}
+
+Session Session::NamingShard() const {
+  return shard_.empty() ? ForShard(etcd::kRootShard, endpoints_) : *this;
 }
 
 Session Session::ForShard(std::string name, std::vector<std::string> endpoints) const {

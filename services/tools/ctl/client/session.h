@@ -77,6 +77,9 @@ class Session {
   // Returns a copy of this session that uses `endpoints`, and whose contexts make a balancer select
   // the shard `name`.
   Session ForShard(std::string name, std::vector<std::string> endpoints) const;
+  // Returns a session that names its shard even if that is the root. The balancer of a sharded
+  // cluster then lists the members' own client URLs instead of its address.
+  Session NamingShard() const;
 
   const std::string& shard() const { return shard_; }  // Empty unless set by ForShard().
   bool uses_tls() const;                               // Refers to the first endpoint.

@@ -55,7 +55,7 @@ ExitCode MemberList(const Session& session, bool linearizable) {
     }
     PrintRows(session, {"ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"}, rows);
   };
-  return CallAndPrint<Cluster>(session, &Cluster::Stub::MemberList, request, print);
+  return CallAndPrint<Cluster>(session.NamingShard(), &Cluster::Stub::MemberList, request, print);
 }
 
 // Calls `method` on each endpoint and prints one row per endpoint. In JSON output, `name` is used

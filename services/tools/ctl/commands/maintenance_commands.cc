@@ -7,12 +7,14 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
+#include "common/etcd/shard_map.h"
 #include "etcd/maintenance.grpc.pb.h"
 #include "services/tools/ctl/client/shard_lookup.h"
 #include "services/tools/ctl/client/survey.h"
 #include "services/tools/ctl/client/unary_call.h"
 #include "services/tools/ctl/commands/commands.h"
 #include "services/tools/ctl/output/progress_meter.h"
+#include "synod/sharding/v1/admin.grpc.pb.h"
 
 namespace synod::ctl {
 namespace {
@@ -53,6 +55,24 @@ std::string FormatAlarm(const etcdserverpb::AlarmMember& alarm) {
                       " alarm:", etcdserverpb::AlarmType_Name(alarm.alarm()), " ");
 }
 
+// Lists the stopped shards like alarms, although they cannot be disarmed.
+void AddStops(const Session& session, const cluster::v1::View& view, ResultPrinter& result) {
+  const auto add = [&](const std::string& shard, const shardpb::Stop& stop) {
+    const std::string cause(etcd::DescribeStopReason(stop.reason()));
+    result.Append(
+        "alarms", {{"alarm", "STOPPED"}, {"shard", shard}, {"cause", cause}},
+        absl::StrCat("alarm:STOPPED shard:", shard, " (", cause, "; run 'synodctl doctor')\n"));
+  };
+  if (view.has_shard_stop()) return add(view.shard_name(), view.shard_stop());
+  if (OtherShards(view).empty()) return;
+  using shardpb::Shards;
+  const auto list = Call<Shards>(session, session.Connect(), &Shards::Stub::ListShards, {});
+  if (!list.ok()) return;  // That needs the root role.
+  for (const auto& shard : list->report().shards()) {
+    if (shard.has_stop()) add(shard.name(), shard.stop());
+  }
+}
+
 // Runs `operation` and prints the alarms that it returns. Covers all shards unless one is selected,
 // because an empty list must mean that no alarm is blocking writes.
 ExitCode RunAlarmCommand(const Session& session, AlarmOperation operation) {
@@ -69,6 +89,7 @@ ExitCode RunAlarmCommand(const Session& session, AlarmOperation operation) {
   if (absl::IsUnimplemented(view.status())) return kOk;  // The server is etcd.
   if (!view.ok()) return Session::Fail(view.status());
   WarnIfShardsAreHidden(*view);
+  AddStops(session, *view, result);
   ExitCode code = kOk;
   for (const std::string& shard : OtherShards(*view)) {
     response = RunInShard(session, shard, operation);

@@ -20,6 +20,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/time/clock.h"
 #include "common/base/clock.h"
+#include "common/base/escaping.h"
 #include "common/base/status_macros.h"
 #include "common/base/utf8.h"
 #include "common/etcd/metadata.h"
@@ -126,7 +127,61 @@ ExitCode ShardAdd(const Session& session, const ShardArguments& arguments) {
   return PrintMapChange(session, map, "Shard " + arguments.name + " added");
 }
 
+// Returns a phrase such as "3 keys" for the keys with `prefix` at `revision`.
+std::string CountKeysAt(const Session& session, const std::string& prefix, int64_t revision) {
+  using etcdserverpb::KV;
+  etcdserverpb::RangeRequest request;
+  request.set_key(prefix);
+  request.set_range_end(std::max(etcd::PrefixEnd(prefix), std::string(1, '\0')));
+  request.set_revision(revision);
+  request.set_count_only(true);
+  const auto response = Call<KV>(session, session.Connect(), &KV::Stub::Range, request);
+  if (!response.ok()) return "its keys";
+  return absl::StrCat(response->count(), response->count() == 1 ? " key" : " keys");
+}
+
+// A node ignores the name of the shard, so the response must show where it comes from.
+bool IsReachableThroughBalancer(const Session& session, const std::string& name) {
+  const auto view = FetchView(session.ForShard(name, session.endpoints()), session.Connect());
+  return view.ok() && view->shard_name() == name && !view->has_shard_stop();
+}
+
+// Prints what discarding the shard would lose. Fails if a balancer can still reach the shard, which
+// the root cannot know.
+absl::Status DescribeLoss(const Session& session, const ShardArguments& arguments) {
+  ASSIGN_OR_RETURN(const auto list, ShardAdminClient(&session, "Listing the shard's ranges")
+                                        .Call(&Shards::Stub::ListShards, {}, arguments.timeout));
+  const std::string& name = arguments.name;
+  if (etcd::FindShard(list.map(), name) == nullptr || name == etcd::kRootShard)
+    return absl::OkStatus();  // The root reports these errors.
+  if (IsReachableThroughBalancer(session, name)) {
+    return absl::FailedPreconditionError(absl::StrCat(
+        "shard ", name,
+        " is still running; stop all of its members permanently before you discard its data"));
+  }
+  for (const shardpb::Range& range : list.map().ranges()) {
+    if (range.owner() != name) continue;
+    const std::string prefix = absl::CHexEscape(range.prefix());
+    std::cerr << "Discarding loses all keys with the prefix " << prefix << "\n";
+    if (range.phase() != shardpb::Range::MOVED ||
+        range.final_revision() < list.report().compact_revision())
+      continue;
+    std::cerr << "  Shard " << range.other() << " still has "
+              << CountKeysAt(session, range.prefix(), range.final_revision()) << " of revision "
+              << range.final_revision()
+              << ", and erases them too. To read them first, run: synodctl get --prefix --rev="
+              << range.final_revision() << " -- " << QuoteForShell(range.prefix()) << "\n";
+  }
+  std::cerr << "Discarding also compacts the history of all shards\n";
+  return absl::OkStatus();
+}
+
 ExitCode ShardRemove(const Session& session, const ShardArguments& arguments) {
+  if (arguments.discard_data) {
+    if (const absl::Status status = DescribeLoss(session, arguments); !status.ok())
+      return Session::Fail(status);
+    if (arguments.dry_run) return kOk;
+  }
   shardpb::RemoveShardRequest request;
   request.set_name(arguments.name);
   request.set_discard_data(arguments.discard_data);
@@ -391,10 +446,11 @@ void AddShardCommands(CLI::App& app, Action& action) {
   auto* remove =
       add_command("remove", "Removes a shard that holds no keys or history", ShardRemove);
   remove->add_option("name", arguments->name, "Name of the shard")->required();
-  remove->add_flag(
+  auto* discard = remove->add_flag(
       "--discard-data", arguments->discard_data,
       "Remove a shard that has stopped permanently. Its keys are lost, and the history "
       "of all shards is compacted");
+  remove->add_flag("--dry-run", arguments->dry_run, "Only show what would be lost")->needs(discard);
   remove->add_flag("--ignore-missing", arguments->ignore_missing,
                    "Succeed if there is no such shard");
 

@@ -13,7 +13,8 @@ namespace synod::ctl {
 namespace {
 
 Row ShardRow(const shardpb::Report::ShardState& shard) {
-  if (!shard.error().empty()) return {shard.name(), "unreachable", "-", "-", "-", "-"};
+  if (!shard.error().empty())
+    return {shard.name(), shard.has_stop() ? "stopped" : "unreachable", "-", "-", "-", "-"};
   return {shard.name(),
           shard.alarms().empty() ? "ok" : absl::StrJoin(shard.alarms(), ", "),
           absl::StrCat(shard.member_count()),

@@ -35,6 +35,12 @@ class UndoClient final : public undo::LiveStore {
   // Returns a revision that includes all completed writes to `keys` and no later one, in every
   // shard.
   absl::StatusOr<int64_t> CurrentRevision(const kv::Span& keys);
+  // Returns whether the history of `keys` has been compacted beyond `revision`.
+  bool IsCompacted(const kv::Span& keys, int64_t revision);
+
+  // Returns whether the order of the shards' writes around `revision` is unknown (see
+  // archive::SharedRevision). Needs the root role and all shards.
+  absl::StatusOr<bool> IsUnordered(int64_t revision);
 
   absl::StatusOr<etcdserverpb::TxnResponse> Txn(const etcdserverpb::TxnRequest& request) override;
   absl::StatusOr<bool> HasLeaseEnded(int64_t lease) override;

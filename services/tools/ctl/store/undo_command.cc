@@ -6,7 +6,9 @@
 #include <iostream>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
+#include <utility>
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
@@ -48,6 +50,7 @@ struct UndoArguments {
   std::string from;
   archive::S3Options s3;
   bool only_deleted = false;
+  bool allow_unordered = false;
   std::string save_plan;
   std::string plan;
   bool list = false;
@@ -109,9 +112,10 @@ class UndoCommand {
     auto plan = WithProgress("Verifying the plan", [this] { return undo::PlanFile::Open(path_); });
     if (!plan.ok()) return Session::FailInput(plan.status());
     RETURN_IF_ERROR(report_.PrintPlan(*plan, arguments_.apply_options));
-    if (!origin_warning_.empty()) {
-      report_.printer().Add({{"warning", origin_warning_}}, "");
-      std::cerr << "Warning: " << ToSingleLine(origin_warning_) << "\n";
+    if (arguments_.plan.empty()) RETURN_IF_ERROR(CheckOrderAcrossShards(*plan));
+    if (doubt_) {
+      report_.printer().Add({{"warning", doubt_->warning}}, "");
+      std::cerr << "Warning: " << ToSingleLine(doubt_->warning) << "\n";
     }
     if (resolved_time_) {
       const absl::Time requested = *arguments_.target.time;
@@ -128,14 +132,20 @@ class UndoCommand {
       RemoveUnnamedPlan();
       return kOk;
     }
-    if (arguments_.apply && origin_warning_.empty()) return ApplyPlan(*plan);
+    if (arguments_.apply && !doubt_) return ApplyPlan(*plan);
     PrintApplyCommand("Nothing was changed. To apply this plan");
     if (!arguments_.apply) return kOk;
     return Session::FailInput(absl::InvalidArgumentError(
-        "the backup may be from another cluster; review the plan, and apply it with --plan"));
+        absl::StrCat(doubt_->error, " review the plan, and apply it with --plan")));
   }
 
  private:
+  // A reason not to apply a new plan before someone has reviewed it.
+  struct Doubt {
+    std::string warning;
+    std::string error = "the backup may be from another cluster;";
+  };
+
   absl::StatusOr<cluster::v1::View> Connect() {
     auto view = client_.Connect();
     if (!absl::IsUnimplemented(view.status())) return view;
@@ -179,12 +189,39 @@ class UndoCommand {
         resolved_time_ = ResolvedTime{target.revision, *target.time, target.uncertain_revision};
     }
     if (!target.cluster_uuid.empty() && target.cluster_uuid != view.cluster_uuid()) {
-      origin_warning_ = absl::StrCat("the backup is from cluster ", target.cluster_uuid,
-                                     ", but this is cluster ", view.cluster_uuid());
+      doubt_ = {absl::StrCat("the backup is from cluster ", target.cluster_uuid,
+                             ", but this is cluster ", view.cluster_uuid())};
     } else if (arguments_.IsFromSnapshot() &&
                (target.revision > revision || planner.Contradicts(target.revision))) {
-      origin_warning_ = "the snapshot does not match the history of this cluster";
+      doubt_ = {"the snapshot does not match the history of this cluster"};
     }
+    shard_map_ = view.shard_map();
+    is_archive_unordered_ = target.is_unordered;
+    return absl::OkStatus();
+  }
+
+  // A revision comes from one shard. If the plan also changes the keys of another shard, it may
+  // revert writes that happened before that revision.
+  absl::Status CheckOrderAcrossShards(undo::PlanFile& plan) {
+    const int64_t revision = arguments_.target.revision;
+    if (revision == 0 || arguments_.allow_unordered || arguments_.IsFromSnapshot() || doubt_ ||
+        shard_map_.ranges().empty())
+      return absl::OkStatus();
+    // The shards that have held a key at the target revision, and now.
+    std::set<std::pair<absl::string_view, absl::string_view>> owners;
+    RETURN_IF_ERROR(plan.Walk([&](const undo::Change& change) {
+      const shardpb::Range* const range = etcd::FindRange(shard_map_, change.key);
+      owners.emplace(etcd::ShardFor(range, revision + 1), etcd::ShardFor(range));
+      return absl::OkStatus();
+    }));
+    if (owners.size() < 2) return absl::OkStatus();
+    const absl::StatusOr<bool> is_unordered =
+        arguments_.from.empty() ? client_.IsUnordered(revision) : is_archive_unordered_;
+    if (!is_unordered.value_or(true)) return absl::OkStatus();
+    doubt_ = {is_unordered.ok() ? archive::DescribeUnorderedRevision(revision)
+                                : absl::StrCat("cannot check the order of the shards' writes: ",
+                                               is_unordered.status().message()),
+              "the order of the writes in different shards is unknown; use --to-time, or"};
     return absl::OkStatus();
   }
 
@@ -266,6 +303,7 @@ class UndoCommand {
           absl::StrCat("the plan is for cluster ", info.cluster_uuid, ", but this is cluster ",
                        view.cluster_uuid(), "; check --endpoints, or make a new plan")));
     }
+    shard_map_ = view.shard_map();
     undo::ApplyOptions options = arguments_.apply_options;
     for (const shardpb::Range& range : view.shard_map().ranges())
       options.boundaries.insert({range.prefix(), etcd::PrefixEnd(range.prefix())});
@@ -273,6 +311,11 @@ class UndoCommand {
                      client_.CurrentRevision(UndoSpan(info.prefix, info.is_exact)));
     // A plan that this command has just made is too recent to justify a call per key.
     options.check_history = !arguments_.plan.empty() && start_revision > info.revision;
+    if (options.check_history &&
+        client_.IsCompacted(UndoSpan(info.prefix, info.is_exact), info.revision)) {
+      std::cerr << "Warning: the history since the plan has been compacted, so a key that was "
+                   "written and deleted again in that time is restored too.\n";
+    }
 
     ProgressMeter progress("Applying");
     if (arguments_.list) progress.Stop();
@@ -306,8 +349,8 @@ class UndoCommand {
     std::string text = absl::StrCat(
         "To undo this undo, run: synodctl undo --to-revision=", start_revision,
         arguments_.apply_options.include_leased ? " --include-leased" : "",
-        info.is_exact ? " --exact" : "", absl::StartsWith(info.prefix, "-") ? " -- " : " ",
-        QuoteForShell(info.prefix), "\n");
+        shard_map_.ranges().empty() ? "" : " --allow-unordered", info.is_exact ? " --exact" : "",
+        absl::StartsWith(info.prefix, "-") ? " -- " : " ", QuoteForShell(info.prefix), "\n");
     if (!arguments_.plan.empty() && info.revision < start_revision) {
       absl::StrAppend(&text,
                       "That keeps the writes of any earlier run. The plan was made at revision ",
@@ -333,7 +376,9 @@ class UndoCommand {
   UndoReport report_;
   std::optional<ResolvedTime> resolved_time_;  // Set for --to-time.
   std::string path_;                           // The plan file.
-  std::string origin_warning_;  // Set if the backup appears to be from another cluster.
+  std::optional<Doubt> doubt_;
+  shardpb::ShardMap shard_map_;
+  bool is_archive_unordered_ = false;
 };
 
 // Adds the arguments that determine the contents of a new plan.
@@ -359,6 +404,8 @@ void AddUndoPlanningFlags(CLI::App& command, UndoArguments& arguments) {
       ->needs(from);
   command.add_flag("--only-deleted", arguments.only_deleted,
                    "Restore deleted keys, and leave all existing keys alone");
+  command.add_flag("--allow-unordered", arguments.allow_unordered,
+                   "Accept a revision around which shards wrote independently of each other");
   command
       .add_option("--save-plan", arguments.save_plan,
                   "File for the plan (default: a new file in the current directory)")

@@ -46,12 +46,24 @@ class ScriptedSharding final : public cluster::Sharding {
     done(alignment);
   }
 
+  void AlignReachable(MonotonicTime deadline,
+                      cluster::ShardCallback<cluster::Alignment> done) override {
+    Align({}, deadline, [done](const absl::StatusOr<kv::Revision>& revision) {
+      done(cluster::Alignment{revision.value_or(0), revision.ok()});
+    });
+  }
+  void RaiseRevision(kv::Revision, MonotonicTime, StatusCallback done) override {
+    done(absl::OkStatus());  // These calls have no clock, so the member has the revision.
+  }
+
+  bool is_verified() const override { return true; }
+  void AwaitVerification(MonotonicTime, StatusCallback done) override { done(absl::OkStatus()); }
   bool Authenticate(const cluster::ShardCredentials&) const override { return false; }
   void Serve(const cluster::ShardCredentials&, shardpb::Request, MonotonicTime,
              cluster::ShardCallback<shardpb::Response> done) override {
     done(Unreachable());
   }
-  void CheckLeases(std::vector<int64_t>, MonotonicTime,
+  void CheckLeases(std::vector<int64_t>, std::string, MonotonicTime,
                    cluster::ShardCallback<std::vector<kv::LeaseGrantId>> done) override {
     done(Unreachable());
   }
@@ -59,7 +71,8 @@ class ScriptedSharding final : public cluster::Sharding {
   void PrepareCompaction(kv::Revision, MonotonicTime, StatusCallback done) override {
     done(Unreachable());
   }
-  void EndLease(kv::LeaseGrantId, MonotonicTime, StatusCallback done) override {
+  void EndLease(kv::LeaseGrantId, MonotonicTime,
+                cluster::ShardCallback<kv::Revision> done) override {
     done(Unreachable());
   }
   void AddShard(shardpb::AddShardRequest, MonotonicTime,

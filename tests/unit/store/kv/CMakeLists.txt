@@ -24,7 +24,7 @@ synod_test(kv_concurrent_test
 
 synod_test(kv_shard_test
   SOURCES
-    shard/change_feed_test.cc
+    shard/change_feed_test.cc shard/checkpoints_test.cc
     shard/placement_test.cc shard/random_moves_test.cc shard/shard_commands_test.cc
     support/random_requests.cc support/text.cc
   DEPS synod::kv synod::memory_engine synod::reference_model

@@ -1,0 +1,166 @@
+#include "services/sharding/protocol/shard_verifier.h"
+
+#include <algorithm>
+#include <memory>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "services/sharding/protocol/map_rules.h"
+#include "services/store/kv/shard/rollback.h"
+
+namespace synod::sharding {
+namespace {
+
+constexpr absl::Duration kIdentifyTimeout = absl::Seconds(1);
+
+std::string ProveTokenKey(const ShardView& view, const std::string& uuid) {
+  const std::string& key = view.store->auth().token_key();
+  return key.empty() ? "" : DeriveShardSecret(key, uuid);
+}
+
+}  // namespace
+
+void ShardVerifier::VerifyStart(MonotonicTime deadline, ShardCallback<bool> done) {
+  const auto finish = [done] { done(true); };
+  const auto compare = [=, this] {
+    const ShardView view = local_.View();
+    if (view.has_stopped()) return finish();
+    if (!view.is_root()) return VerifyWithRoot(/*is_starting=*/true, finish);
+    std::vector<std::string> names;
+    for (const shardpb::Shard& shard : view.map().shards()) names.push_back(shard.name());
+    syncer_.SyncBriefly(names, /*revision=*/0, [finish](const auto&) { finish(); });
+  };
+  local_.Read(deadline, OrFail(done, [=, this](const ShardView& view) {
+                const shardpb::Shard* own_shard = etcd::FindShard(view.map(), view.state().name());
+                if (own_shard == nullptr || !etcd::HasShards(view.map())) return finish();
+                FindOriginal(*own_shard, compare);
+              }));
+}
+
+// The URLs are those in the map, which a copy has inherited from its original.
+void ShardVerifier::FindOriginal(const shardpb::Shard& own_shard, std::function<void()> done) {
+  // The first response with this member's ID decides, so that a dead peer causes no delay.
+  const auto pending = std::make_shared<std::function<void()>>(std::move(done));
+  const auto ask = [&](size_t i, ShardCallback<bool> asked) {
+    const std::string& url = own_shard.client_urls(static_cast<int>(i));
+    const auto on_identity = [=, this](const absl::StatusOr<shardpb::Identity>& identity) {
+      if (*pending != nullptr && identity.ok() && identity->member_id() == local_.self.value()) {
+        const std::function<void()> finish = std::exchange(*pending, nullptr);
+        if (identity->process_id() == local_.process_id) {
+          finish();
+        } else {
+          local_.Stop(shardpb::Stop::COPY,
+                      absl::StrCat("another process is the same member at ", url),
+                      /*map_version=*/0, finish);
+        }
+      }
+      asked(true);
+    };
+    caller_.Identify(own_shard.name(), url, own_shard.uuid(), local_.Now() + kIdentifyTimeout,
+                     on_identity);
+  };
+  RunAll<bool>(static_cast<size_t>(own_shard.client_urls_size()), ask, [pending](const auto&) {
+    if (*pending != nullptr) (*pending)();
+  });
+}
+
+void ShardVerifier::VerifyWithRoot(bool is_starting, std::function<void()> done) {
+  const ShardView view = local_.View();
+  const shardpb::Shard* const own_shard = etcd::FindShard(view.map(), view.state().name());
+  if (own_shard == nullptr) return done();  // The shard has not been added, or owns nothing.
+  shardpb::Request request;
+  shardpb::VerifyRequest& verify = *request.mutable_verify();
+  verify.set_uuid(own_shard->uuid());
+  verify.set_map_version(view.map().version());
+  verify.set_token_key_proof(ProveTokenKey(view, own_shard->uuid()));
+  verify.set_is_starting(is_starting);
+  const auto on_response = [=, this, root = view.map().shards(0), version = view.map().version()](
+                               const absl::StatusOr<shardpb::Response>& response) {
+    if (!response.ok()) return FindNewRoot(root, done);
+    if (response->verify().is_removed())
+      return local_.Stop(shardpb::Stop::REMOVED, "the root does not list it", version, done);
+    if (!is_starting) return done();
+    // The root's sync may have stopped the shard through another member.
+    local_.Read(local_.Now() + kShardProbeTimeout, [done](const auto&) { done(); });
+  };
+  caller_.Call(etcd::kRootShard, std::move(request), local_.Now() + kShardProbeTimeout,
+               on_response);
+}
+
+void ShardVerifier::FindNewRoot(const shardpb::Shard& root, std::function<void()> done) {
+  const std::vector<std::string> urls = etcd::UrlsOf(root);
+  const auto ask = [&](size_t i, ShardCallback<shardpb::Identity> asked) {
+    caller_.Identify(root.name(), urls[i], /*uuid=*/"", local_.Now() + kIdentifyTimeout,
+                     std::move(asked));
+  };
+  RunAll<shardpb::Identity>(urls.size(), ask, [=, this](const auto& identities) {
+    std::string evidence;
+    for (size_t i = 0; i < urls.size(); ++i) {
+      if (!identities[i].ok() || !ClusterUuid::Parse(identities[i]->uuid())) continue;
+      if (identities[i]->uuid() == root.uuid()) return done();
+      evidence = absl::StrCat("cluster ", identities[i]->uuid(), " responds at ", urls[i]);
+    }
+    if (evidence.empty()) return done();
+    local_.Stop(shardpb::Stop::ROOT_REPLACED, std::move(evidence), /*map_version=*/0, done);
+  });
+}
+
+void ShardVerifier::Serve(const cluster::ShardCredentials& credentials,
+                          const shardpb::VerifyRequest& request, MonotonicTime deadline,
+                          ShardCallback<shardpb::Response> done) {
+  local_.Read(deadline, OrFail(done, [=, this](const ShardView& view) {
+                ServeAfterRead(view, credentials, request, deadline, done);
+              }));
+}
+
+void ShardVerifier::ServeAfterRead(const ShardView& view,
+                                   const cluster::ShardCredentials& credentials,
+                                   const shardpb::VerifyRequest& request, MonotonicTime deadline,
+                                   ShardCallback<shardpb::Response> done) {
+  // Without authentication, any client could also stop the cluster with a CORRUPT alarm.
+  const std::string& secret = view.state().secret();
+  const bool is_authentic =
+      !secret.empty()
+          ? SecretsMatch(credentials.secret, DeriveShardSecret(secret, request.uuid()))
+          : !view.store->auth().enabled() ||
+                SecretsMatch(request.token_key_proof(), ProveTokenKey(view, request.uuid()));
+  if (!view.is_root() || !is_authentic || !CheckShardName(credentials.caller).ok())
+    return done(absl::UnauthenticatedError("synod: the call requires the credentials of a shard"));
+
+  shardpb::Response response;
+  response.mutable_verify();
+  const auto respond = [done, response] { done(response); };
+  if (view.has_stopped()) return respond();
+  const shardpb::Shard* const shard = etcd::FindShard(view.map(), credentials.caller);
+  const bool is_listed = shard != nullptr && shard->uuid() == request.uuid();
+  // A shard that is known to have been removed must not be able to stop the root.
+  const bool was_removed =
+      !is_listed && kv::CheckpointOf(view.state(), request.uuid()).sequence() > 0;
+  if (!was_removed && request.map_version() > view.map().version()) {
+    return local_.Stop(
+        shardpb::Stop::ROLLED_BACK,
+        absl::StrCat("its shard map version is ", view.map().version(), ", but shard ",
+                     credentials.caller, " has seen ", request.map_version()),
+        /*map_version=*/0, respond);
+  }
+  response.mutable_verify()->set_is_removed(!is_listed);
+  if (!is_listed || !request.is_starting()) return done(response);
+  // A copy of the shard's directories from before this start is then two checkpoints behind, which
+  // reveals it however soon it is put back.
+  AdvanceCheckpoint(shard->name(), 2, deadline, respond);
+}
+
+void ShardVerifier::AdvanceCheckpoint(const std::string& name, int count, MonotonicTime deadline,
+                                      std::function<void()> done) {
+  if (count == 0) return done();
+  const auto on_synced = [=, this](const absl::StatusOr<shardpb::Status>& status) {
+    if (!status.ok()) return done();
+    syncer_.RecordCheckpoints({name}, deadline, [=, this](const absl::StatusOr<bool>&) {
+      AdvanceCheckpoint(name, count - 1, deadline, done);
+    });
+  };
+  syncer_.Sync(name, /*revision=*/0, deadline, on_synced);
+}
+
+}  // namespace synod::sharding

@@ -1,0 +1,55 @@
+// Checks that this member's cluster is still the one that the other shards know, and stops the
+// cluster if it is not. ShardSyncer makes the remaining check, for a rollback, with every sync. See
+// "Contradictions" in docs/sharding-protocol.md.
+//
+// A failed call is never evidence. Every check that gets no response is skipped.
+//
+// Not thread-safe. Runs on LocalShard::tasks.
+#ifndef SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_VERIFIER_H_
+#define SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_VERIFIER_H_
+
+#include <functional>
+#include <string>
+
+#include "services/sharding/protocol/shard_syncer.h"
+
+namespace synod::sharding {
+
+class ShardVerifier {
+ public:
+  // The arguments must outlive the verifier.
+  ShardVerifier(LocalShard* local, ShardCaller* caller, ShardSyncer* syncer)
+      : local_(*local), caller_(*caller), syncer_(*syncer) {}
+
+  // Makes the checks of a member that has just started, because only a restart can bring back old
+  // data. Fails with Unavailable if the member's own cluster has no quorum.
+  void VerifyStart(MonotonicTime deadline, ShardCallback<bool> done);
+
+  // In a shard other than the root, checks that the root has neither removed the shard nor been
+  // replaced, and lets the root check itself.
+  void VerifyWithRoot(bool is_starting, std::function<void()> done);
+  // Serves the other side of VerifyWithRoot(). Checks `credentials` by itself, because the root may
+  // have lost or removed the caller.
+  void Serve(const cluster::ShardCredentials& credentials, const shardpb::VerifyRequest& request,
+             MonotonicTime deadline, ShardCallback<shardpb::Response> done);
+
+ private:
+  // Stops the cluster if another process has this member's ID at one of the cluster's URLs.
+  void FindOriginal(const shardpb::Shard& own_shard, std::function<void()> done);
+  // Stops the shard if the only nodes at the root's URLs belong to another cluster.
+  void FindNewRoot(const shardpb::Shard& root, std::function<void()> done);
+  void ServeAfterRead(const ShardView& view, const cluster::ShardCredentials& credentials,
+                      const shardpb::VerifyRequest& request, MonotonicTime deadline,
+                      ShardCallback<shardpb::Response> done);
+  // Syncs the shard and advances its checkpoint, `count` times.
+  void AdvanceCheckpoint(const std::string& name, int count, MonotonicTime deadline,
+                         std::function<void()> done);
+
+  LocalShard& local_;
+  ShardCaller& caller_;
+  ShardSyncer& syncer_;
+};
+
+}  // namespace synod::sharding
+
+#endif  // SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_VERIFIER_H_
