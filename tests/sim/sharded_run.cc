@@ -270,9 +270,11 @@ void ShardedRun::CompareReplicas(const Shard& shard) {
   const auto describe = [](const kv::ReadView& view) {
     const auto [error, hash] = kv::HashStore(view, /*revision=*/0, {[] { return false; }});
     const std::string all_keys(1, '\0');
+    shardpb::ShardState state;
+    if (view.shard_state() != nullptr) state = *view.shard_state();
+    state.clear_map_slot();  // The checker's replica has its own slots.
     return std::tuple(error, hash.hash, hash.revision, hash.compact_revision,
-                      view.Range({all_keys, all_keys}).response.kvs,
-                      view.shard_state() != nullptr ? view.shard_state()->SerializeAsString() : "");
+                      view.Range({all_keys, all_keys}).response.kvs, state.SerializeAsString());
   };
   const auto expected = describe(world_.checker.ViewOf(shard.name));
   for (const auto& node : shard.nodes) {

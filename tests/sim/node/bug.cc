@@ -180,6 +180,12 @@ const std::vector<BugInfo>& Bugs() {
        "a moved watcher continues at the source's revision instead of the final revision"},
       {Bug::kPurgeOnlyOnce, "purge-only-once",
        "a shard reports a purge as complete after its first step"},
+      {Bug::kSkipLeaseFence, "skip-lease-fence",
+       "a put keeps the grant that it has looked up before the end of its lease"},
+      {Bug::kIgnoreCallerClock, "ignore-caller-clock",
+       "a write does not carry the revision that its balancer has seen"},
+      {Bug::kUnconfirmedCheckpoint, "unconfirmed-checkpoint",
+       "the root advances a checkpoint that the shard has not confirmed"},
   };
   return *bugs;
 }

@@ -120,6 +120,9 @@ enum class Bug {
   kReadWithoutOwnership,
   kRedirectToCurrentRevision,
   kPurgeOnlyOnce,
+  kSkipLeaseFence,
+  kIgnoreCallerClock,
+  kUnconfirmedCheckpoint,
 };
 
 struct BugInfo {

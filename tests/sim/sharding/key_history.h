@@ -46,6 +46,8 @@ struct KeyOperation {
   KeyMask keys{};
   MonotonicTime start_time{};
   kv::Revision min_revision = 0;  // KeyHistory::AcknowledgedRevision() at `start_time`.
+  // The highest revision that its balancer had received from any shard by `start_time`.
+  kv::Revision clock_revision = 0;
 
   std::optional<kv::Result> result{};  // Set once `shard` has executed the write.
   std::string shard{};

@@ -73,16 +73,20 @@ void LogChecker::OnProposed(const std::string& shard, paxos::CommandId id,
 }
 
 void LogChecker::OnChosen(const std::string& shard, const paxos::Value& value) {
-  if (value.kind() == paxos::Value::Kind::kConfiguration) return;
-  for (const paxos::CommandView& command : value.Commands()) {
-    if (!world_.verdict.failed())
-      Apply(replicas_.at(shard), command.id, kv::DecodeCommand(command.payload).value());
+  Replica& replica = replicas_.at(shard);
+  if (value.kind() != paxos::Value::Kind::kConfiguration) {
+    for (const paxos::CommandView& command : value.Commands()) {
+      if (!world_.verdict.failed())
+        Apply(replica, command.id, kv::DecodeCommand(command.payload).value());
+    }
   }
+  replica.last_slots.push_back(replica.machine->applied());
 }
 
 void LogChecker::Apply(Replica& replica, paxos::CommandId id, kv::Command command) {
   if (auto& session = command.header.session)
     session->session = replica.session_ids[session->secret];
+  command.header.lease_check_slot = replica.last_slots.at(command.header.lease_check_slot.value());
   const std::string bytes = kv::EncodeCommand(command.request, command.header);
   const auto results = replica.machine->Apply({{replica.machine->applied().next(), {bytes}}});
   if (!results.ok()) return Fail(replica, "S2", results.status().ToString());
@@ -108,7 +112,14 @@ void LogChecker::Apply(Replica& replica, paxos::CommandId id, kv::Command comman
     TrackGrants(result);
     if (state != nullptr && state->map().version() != map().version()) OnNewMap(state->map());
   }
-  if (operation) CheckWrite(replica, operation, command.header, result, old_view->revision());
+  // The simulation never rolls back or copies a cluster, so only a removed shard may stop.
+  if (kv::HasStopped(state) && (state->stop().reason() != shardpb::Stop::REMOVED ||
+                                !WasRemoved(replica.name, state->map().version())))
+    return Fail(replica, "H9", Concat("stops without cause: ", state->stop().ShortDebugString()));
+  if (operation) {
+    CheckWrite(replica, operation, command.header, result,
+               std::max(old_view->revision(), state != nullptr ? command.header.min_revision : 0));
+  }
   CheckEvents(
       replica, old_view->revision(),
       step.has_end_lease() || std::holds_alternative<kv::LeaseRevokeRequest>(command.request));
@@ -126,6 +137,12 @@ void LogChecker::Apply(Replica& replica, paxos::CommandId id, kv::Command comman
   const auto offset = static_cast<kv::Revision>(random_.Below(32));
   CheckReadable(kMovablePrefixes[random_.Below(kMovablePrefixes.size())],
                 history_.compact_revision() + offset);
+}
+
+bool LogChecker::WasRemoved(const std::string& shard, int64_t after_version) const {
+  return std::any_of(maps_.begin() + after_version, maps_.end(), [&](const auto& later_map) {
+    return etcd::FindShard(later_map, shard) == nullptr;
+  });
 }
 
 void LogChecker::CheckWrite(Replica& replica, const std::shared_ptr<KeyOperation>& write,
@@ -146,14 +163,18 @@ void LogChecker::CheckWrite(Replica& replica, const std::shared_ptr<KeyOperation
     coverage_.Hit(ShardPoint::kRetryAtPreviousOwner);
   if (result.error == kRequestIdTooOld && !header.session)
     coverage_.Hit(ShardPoint::kOldRequestIdRejected);
+  if (result.error == kStaleLeaseCheck) coverage_.Hit(ShardPoint::kPutRacedWithLeaseEnd);
   // The model knows nothing of deduplication, alarms and allowances. CheckEvents() verifies that
   // these commands had no effect.
   if (result.is_duplicate || result.error == kRequestIdTooOld || result.error == kFutureRevision ||
-      result.error == kNoSpace || result.error == kAllowanceExceeded)
+      result.error == kNoSpace || kv::MustProposeAgain(result.error))
     return;
 
   if (!is_served)
     Fail(replica, "H1", Concat("executes operation ", operation.id, " without serving its keys"));
+  if (old_revision < operation.clock_revision)
+    Fail(replica, "H10",
+         Concat("executes operation ", operation.id, " below its balancer's clock"));
   if (operation.result)
     Fail(replica, "H7", Concat("repeats operation ", operation.id, " of shard ", operation.shard));
   const auto* const put = std::get_if<kv::PutRequest>(&*operation.write);
@@ -170,8 +191,9 @@ void LogChecker::CheckWrite(Replica& replica, const std::shared_ptr<KeyOperation
   operation.result = result;
   operation.shard = replica.name;
   if (grant_id == 0) return;
-  if (grants_.at(grant_id).has_ended) coverage_.Hit(ShardPoint::kPutRacedWithLeaseEnd);
-  attachments_[IndexOfKey(put->key)] = {grant_id, write};
+  if (grants_.at(grant_id).is_revoked_everywhere)
+    Fail(replica, "H8", Concat("attaches ", put->key, " to the revoked grant ", grant_id));
+  attachments_[IndexOfKey(put->key)] = {grant_id};
 }
 
 int64_t LogChecker::ResolveLease(const Replica& replica, const KeyOperation& operation,
@@ -223,9 +245,9 @@ std::optional<std::string> LogChecker::FindKeyOfEndedLease() const {
 }
 
 void LogChecker::OnRevocationCompleted(int64_t grant_id) {
+  grants_.at(grant_id).is_revoked_everywhere = true;
   for (size_t key = 0; key < kNumKeys; ++key) {
-    if (attachments_[key].grant_id == grant_id &&
-        attachments_[key].put->success_time < grants_.at(grant_id).end_time)
+    if (attachments_[key].grant_id == grant_id)
       world_.verdict.Fail(
           Concat("H8: key ", AllKeys()[key], " outlives the revocation of grant ", grant_id));
   }

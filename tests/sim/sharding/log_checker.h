@@ -1,4 +1,5 @@
-// Checks the invariants of docs/sharding-protocol.md (H1 to H8) after every command of every shard.
+// Checks the invariants of docs/sharding-protocol.md (H1 to H10) after every command of every
+// shard.
 //
 // The checker keeps one additional replica of each shard, which applies each command by itself as
 // soon as it is chosen. These replicas form a consistent global state that is ahead of all nodes.
@@ -61,6 +62,8 @@ class LogChecker {
     std::map<paxos::CommandId, std::shared_ptr<KeyOperation>> operations;
     // By secret. The IDs differ from those of the nodes, because they depend on the slots.
     std::map<int64_t, int64_t> session_ids;
+    // For each slot of the nodes, the last slot of this replica that it covers.
+    std::vector<Slot> last_slots = {Slot()};
     bool is_lost = false;
     KeyMask served_keys;
     // For the other keys, the revision at which the shard stopped serving them.
@@ -70,18 +73,19 @@ class LogChecker {
   struct Grant {
     int64_t lease = 0;
     bool has_ended = false;
+    bool is_revoked_everywhere = false;  // See OnRevocationCompleted().
     // When the responses to the grant and the revocation reached a client.
     MonotonicTime start_time = MonotonicTime::InfiniteFuture();
     MonotonicTime end_time = MonotonicTime::InfiniteFuture();
   };
   struct Attachment {
     int64_t grant_id = 0;  // 0 if the key has no lease.
-    std::shared_ptr<const KeyOperation> put{};
   };
 
   static Pairs ToPairs(kv::RangeResponse response);
   void Fail(const Replica& replica, absl::string_view rule, absl::string_view text);
   void Apply(Replica& replica, paxos::CommandId id, kv::Command command);
+  bool WasRemoved(const std::string& shard, int64_t after_version) const;
   void CheckWrite(Replica& replica, const std::shared_ptr<KeyOperation>& write,
                   const kv::CommandHeader& header, const kv::Result& result,
                   kv::Revision old_revision);

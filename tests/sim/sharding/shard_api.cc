@@ -69,12 +69,20 @@ bool InjectWriteBugs(const NodeCall& call, kv::CommandHeader& header) {
   return true;
 }
 
-void ProposeWrite(const SharedNodeCall& call, std::vector<kv::LeaseGrantId> grants) {
+void ServeAdmittedCall(const SharedNodeCall& call);
+
+void ProposeWrite(const SharedNodeCall& call, std::vector<kv::LeaseGrantId> grants,
+                  Slot lease_check_slot) {
   kv::CommandHeader header{.request_id = call->operation->request_id,
                            .session = etcd::ParseSessionWrite(call->headers.Get(etcd::kSessionKey)),
-                           .lease_grants = std::move(grants)};
+                           .lease_grants = std::move(grants),
+                           .lease_check_slot = lease_check_slot,
+                           .min_revision = call->operation->clock_revision};
+  if (call->world.IsInjected(Bug::kSkipLeaseFence)) header.lease_check_slot = Slot();
+  if (call->world.IsInjected(Bug::kIgnoreCallerClock)) header.min_revision = 0;
   if (InjectWriteBugs(*call, header)) return;
   const auto done = [call, is_in_session = header.session.has_value()](WriteReply reply) {
+    if (reply.result.error == kv::Error::kStaleLeaseCheck) return ServeAdmittedCall(call);
     const absl::Status status = reply.failure != group::Failure::kNone
                                     ? api::ToStatus(reply.failure)
                                     : api::WriteError(reply.result, is_in_session);
@@ -91,16 +99,17 @@ void ServeAdmittedCall(const SharedNodeCall& call) {
   if (!call->operation->write) return ServeRead(*call);
   const auto* const put = std::get_if<kv::PutRequest>(&*call->operation->write);
   if (put == nullptr || put->lease == 0 || kv::IsRoot(call->node.member().View()->shard_state()))
-    return ProposeWrite(call, {});
+    return ProposeWrite(call, {}, Slot());
   call->node.member().sharding()->CheckLeases(
-      {put->lease}, DeadlineOf(*call),
-      [call](absl::StatusOr<std::vector<kv::LeaseGrantId>> grants) {
+      {put->lease}, /*user=*/"", DeadlineOf(*call),
+      [call, slot = call->node.member().View()->applied()](
+          absl::StatusOr<std::vector<kv::LeaseGrantId>> grants) {
         if (!grants.ok())
           return RejectCall(*call,
                             api::OtherShardError(grants.status(), api::ChangeState::kNotCommitted));
-        // Some puts wait in a queue until their lease has ended. Only the audit finds their keys.
+        // Some puts wait in a queue until their lease has ended.
         const absl::Duration delay = absl::Milliseconds(call->operation->id % 3 == 0 ? 600 : 0);
-        call->node.After(delay, [call, grants] { ProposeWrite(call, *grants); });
+        call->node.After(delay, [=] { ProposeWrite(call, *grants, slot); });
       });
 }
 

@@ -42,6 +42,10 @@ void RewriteKeys(Node& owner, const std::string& prefix) {
 void InjectRequestBugs(const ShardedWorld& world, const Shard& callee, shardpb::Request& request) {
   if (world.IsInjected(Bug::kServeBeforeCommit) && request.sync().has_map())
     HandOverFrozenRange(callee, *request.mutable_sync()->mutable_map());
+  if (world.IsInjected(Bug::kUnconfirmedCheckpoint) && request.sync().checkpoint().sequence() > 1) {
+    shardpb::Checkpoint& checkpoint = *request.mutable_sync()->mutable_checkpoint();
+    checkpoint.set_sequence(checkpoint.sequence() + 1);
+  }
   if (request.has_import_page()) {
     auto& keys = *request.mutable_import_page()->mutable_keys();
     for (auto key = keys.begin(); key != keys.end();) {

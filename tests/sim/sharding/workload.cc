@@ -14,6 +14,14 @@ constexpr int kMaxPendingOperations = 24;
 constexpr absl::Duration kOperationTimeout = absl::Seconds(1);
 constexpr absl::Duration kRequiredOperationTimeout = absl::Seconds(10);
 
+// Returns 0 unless the call has succeeded.
+kv::Revision RevisionOf(const Reply& reply) {
+  if (OutcomeOf(reply) != Outcome::kOk) return 0;
+  if (const auto* write = std::get_if<WriteReply>(&reply))
+    return write->result.error == kv::Error::kNone ? write->result.revision : 0;
+  return std::get<ReadReply>(reply).revision;
+}
+
 }  // namespace
 
 Workload::Workload(ShardedWorld& world,
@@ -24,7 +32,8 @@ Workload::Workload(ShardedWorld& world,
       mean_interval_(DrawBetween(random_, absl::Milliseconds(10), absl::Milliseconds(40))),
       lease_fraction_(0.3 * static_cast<double>(random_.Below(3))),
       request_id_fraction_(0.25 * static_cast<double>(random_.Below(3))),
-      delete_fraction_(random_.Chance(0.5) ? 0.03 : 0.15) {}
+      delete_fraction_(random_.Chance(0.5) ? 0.03 : 0.15),
+      has_clocks_(random_.Chance(0.7)) {}
 
 void Workload::Start() {
   Step();
@@ -132,6 +141,7 @@ void Workload::Begin(KeyOperation operation, ShardBalancer& balancer) {
   operation.id = ++num_started_;
   operation.start_time = world_.loop.now();
   operation.min_revision = world_.history.AcknowledgedRevision(operation.keys);
+  if (has_clocks_) operation.clock_revision = newest_revisions_[&balancer];
   world_.Record(NodeId(), operation.write ? "write" : "read",
                 {{"operation", operation.id},
                  {"keys", operation.keys.to_ullong(),
@@ -146,7 +156,11 @@ void Workload::Send(const std::shared_ptr<KeyOperation>& operation, ShardBalance
   ++num_pending_;
   balancer.StartCall(
       operation, must_succeed ? kRequiredOperationTimeout : kOperationTimeout,
-      [this, operation, must_succeed](Reply&& reply) { OnReply(operation, reply, must_succeed); });
+      [this, operation, must_succeed, &newest = newest_revisions_[&balancer]](Reply&& reply) {
+        // Until a cluster has its first shard, its revisions are not signed.
+        if (etcd::HasShards(world_.checker.map())) newest = std::max(newest, RevisionOf(reply));
+        OnReply(operation, reply, must_succeed);
+      });
 }
 
 void Workload::OnReply(const std::shared_ptr<KeyOperation>& operation, const Reply& reply,
@@ -211,8 +225,8 @@ void Workload::Revoke(Node& node, int64_t id) {
     world_.root().lease_checker.FinishRevocation(id, grant_id);
     if (grant_id == 0) return;
     node.member().sharding()->EndLease({id, grant_id}, world_.loop.now() + kOperationTimeout,
-                                       [this, grant_id](const absl::Status& status) {
-                                         if (status.ok())
+                                       [this, grant_id](const absl::StatusOr<kv::Revision>& ended) {
+                                         if (ended.ok())
                                            world_.checker.OnRevocationCompleted(grant_id);
                                        });
   });

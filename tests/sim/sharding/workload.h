@@ -6,6 +6,7 @@
 #ifndef SYNOD_TESTS_SIM_SHARDING_WORKLOAD_H_
 #define SYNOD_TESTS_SIM_SHARDING_WORKLOAD_H_
 
+#include <map>
 #include <memory>
 #include <vector>
 
@@ -49,6 +50,8 @@ class Workload {
   const double lease_fraction_;
   const double request_id_fraction_;
   const double delete_fraction_;
+  const bool has_clocks_;  // If false, the writes behave as if each had its own balancer.
+  std::map<const ShardBalancer*, kv::Revision> newest_revisions_;
   bool is_active_ = true;
   int num_pending_ = 0;
   uint64_t num_started_ = 0;
