@@ -4,6 +4,7 @@
 #define SYNOD_TESTS_E2E_SHARDING_CALLS_H_
 
 #include <string>
+#include <vector>
 
 #include "gmock/gmock.h"
 #include "tests/e2e/support/sharded_cluster.h"
@@ -86,6 +87,23 @@ inline constexpr auto kTimeToLive = &etcdserverpb::Lease::Stub::LeaseTimeToLive;
 
 inline int64_t CountKeys(Client& client, const std::string& prefix) {
   return Do(client, kRange, RangeOf(prefix, etcd::PrefixEnd(prefix))).count();
+}
+
+// Returns the revision in the header of a put or a get.
+inline int64_t RevisionOfPut(Client& client, const std::string& key,
+                             const std::string& value = "") {
+  return Do(client, kPut, PutOf(key, value)).header().revision();
+}
+inline int64_t RevisionOfGet(Client& client, const std::string& key, int64_t revision = 0) {
+  return Do(client, kRange, RangeOf(key, "", revision)).header().revision();
+}
+
+// Runs synodctl, which must succeed, and returns its output.
+inline std::string RunShardedCtl(const ShardedCluster& cluster,
+                                 std::vector<std::string> arguments) {
+  const testing::ProcessResult result = cluster.Ctl(std::move(arguments));
+  EXPECT_EQ(result.exit_code, 0) << result.error;
+  return result.output;
 }
 
 inline etcdserverpb::LeaseTimeToLiveRequest KeysOf(int64_t lease) {

@@ -1,4 +1,5 @@
 // Users, permissions and tokens on a sharded cluster.
+#include <memory>
 #include <string>
 #include <thread>
 #include <vector>
@@ -12,9 +13,22 @@ namespace {
 
 using ::testing::HasSubstr;
 
-void RunShardedCtl(const ShardedCluster& cluster, std::vector<std::string> arguments) {
-  const testing::ProcessResult result = cluster.Ctl(std::move(arguments));
-  EXPECT_EQ(result.exit_code, 0) << result.error;
+// Adds a user who may read all keys, and write those with `prefix`.
+Endpoint AddUserWithPrefix(const ShardedCluster& cluster, const std::string& name,
+                           const std::string& prefix) {
+  RunShardedCtl(cluster, {"user", "add", name + ":secret"});
+  RunShardedCtl(cluster, {"role", "add", name});
+  RunShardedCtl(cluster, {"user", "grant-role", name, name});
+  RunShardedCtl(cluster, {"role", "grant-permission", name, "read", "/", "--prefix"});
+  RunShardedCtl(cluster, {"role", "grant-permission", name, "write", prefix, "--prefix"});
+  Endpoint endpoint = cluster.endpoint();
+  endpoint.credentials.user = name;
+  return endpoint;
+}
+
+std::string TryRenewal(Client& client, int64_t lease) {
+  int64_t ttl = 0;
+  return CodeAndMessage(client.LeaseKeepAlive(lease, kTimeout, &ttl));
 }
 
 // Waits until the first member of `shard` has started, and returns its verdict on `token`.
@@ -25,6 +39,61 @@ std::string UseToken(const Cluster& shard, const std::string& token) {
     return !status.starts_with("14 ");
   });
   return status;
+}
+
+TEST(ShardUsersTest, ReaderCannotUseLeaseWithKeysInAnotherShard) {
+  ShardedCluster cluster({.shards = 2, .cluster = {.nodes = 1, .security = {.auth = true}}});
+  ASSERT_TRUE(cluster.Move("/a", "s1"));
+  ASSERT_TRUE(cluster.Move("/b", "s2"));
+  const std::vector<std::string> prefixes = {"/a", "/b", "/root"};
+  std::vector<std::unique_ptr<Client>> users;
+  for (const std::string& prefix : prefixes)
+    users.push_back(
+        std::make_unique<Client>(AddUserWithPrefix(cluster, prefix.substr(1) + "-user", prefix)));
+
+  const std::string denied = "7 etcdserver: permission denied";
+  for (size_t holder = 0; holder < users.size(); ++holder) {
+    const auto lease = static_cast<int64_t>(holder + 1);
+    ASSERT_TRUE(users[holder]->LeaseGrant(lease, 600, kTimeout).ok());
+    Do(*users[holder], kPut, PutOf(prefixes[holder] + "/lock", "", lease));
+    for (size_t other = 0; other < users.size(); ++other) {
+      SCOPED_TRACE(absl::StrCat(prefixes[other], " uses the lease of ", prefixes[holder]));
+      const std::string expected = other == holder ? "0 " : denied;
+      EXPECT_EQ(Try(*users[other], kPut, PutOf(prefixes[other] + "/key", "", lease)), expected);
+      EXPECT_EQ(TryRenewal(*users[other], lease), expected);
+    }
+  }
+  RunShardedCtl(cluster, {"role", "revoke-permission", "a-user", "/a", "--prefix"});
+  EXPECT_EQ(TryRenewal(*users[0], 1), denied);
+}
+
+TEST(ShardUsersTest, OnlyOwnerUsesLeaseWhileAnotherShardIsDown) {
+  ShardedCluster cluster({.cluster = {.nodes = 1, .security = {.auth = true}}});
+  ASSERT_TRUE(cluster.Move("/a", "s1"));
+  Client owner(AddUserWithPrefix(cluster, "owner", "/owner"));
+  Client other(AddUserWithPrefix(cluster, "other", "/other"));
+  ASSERT_TRUE(owner.LeaseGrant(1, 600, kTimeout).ok());
+  cluster.shard("s1").KillNode(1);
+
+  EXPECT_THAT(Try(other, kPut, PutOf("/other", "", 1), {absl::Seconds(10)}),
+              FailsWith(grpc::UNAVAILABLE, "shard s1 is unavailable"));
+  EXPECT_EQ(Try(owner, kPut, PutOf("/owner", "", 1)), "0 ");
+  EXPECT_EQ(TryRenewal(owner, 1), "0 ");
+}
+
+TEST(ShardUsersTest, RemovingShardReplacesKeyOfTokens) {
+  ShardedCluster cluster({.shards = 2, .cluster = {.nodes = 1, .security = {.auth = true}}});
+  const std::string token = LogIn(cluster.shard("s1").endpoint(1), "root");
+  ASSERT_EQ(UseToken(cluster.root(), token), "0 ");
+  ASSERT_EQ(CodeAndMessage(cluster.RemoveShard("s1")), "0 ");
+  cluster.ListShards();  // Syncs s2.
+
+  for (const char* name : {"root", "s2"})
+    EXPECT_EQ(UseToken(cluster.shard(name), token), "16 etcdserver: invalid auth token") << name;
+  // The removed shard still signs tokens with its copy of the key.
+  EXPECT_EQ(UseToken(cluster.root(), LogIn(cluster.shard("s1").endpoint(1), "root")),
+            "16 etcdserver: invalid auth token");
+  EXPECT_EQ(UseToken(cluster.shard("s2"), LogIn(cluster.endpoint(), "root")), "0 ");
 }
 
 TEST(ShardUsersTest, PermissionsApplyInAllShardsAtOnce) {

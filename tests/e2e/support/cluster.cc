@@ -140,6 +140,7 @@ void Cluster::EnableAuth() {
 
 Cluster::~Cluster() {
   balancer_.reset();
+  other_balancers_.clear();
   StopNodes();
   SaveLogsOnFailure(directory_.path(), shard_name_);
 }
@@ -269,6 +270,31 @@ void Cluster::RestoreFrom(const std::string& backup) {
   for (const int node : members()) StartNode(node);
 }
 
+void Cluster::CopyData() {
+  for (const int node : members()) process(node).Signal(SIGSTOP);
+  for (const int node : members()) {
+    std::filesystem::remove_all(copy_dir(node));
+    // A thread may finish one more system call, such as the removal of a file, before it stops.
+    EXPECT_TRUE(testing::Await(kStartTimeout, [&] {
+      return testing::RunToCompletion(
+                 {{"cp", "-aT", "--sparse=always", data_dir(node), copy_dir(node)}}, kStartTimeout)
+                 .exit_code == 0;
+    }));
+  }
+  for (const int node : members()) process(node).Signal(SIGCONT);
+}
+
+void Cluster::SwapDataWithCopy() {
+  for (const int node : members()) KillNode(node);
+  for (const int node : members()) {
+    const std::string temporary = data_dir(node) + ".swap";
+    std::filesystem::rename(data_dir(node), temporary);
+    std::filesystem::rename(copy_dir(node), data_dir(node));
+    std::filesystem::rename(temporary, copy_dir(node));
+  }
+  for (const int node : members()) StartNode(node);
+}
+
 void Cluster::SetDnsFailing(bool is_failing) const {
   if (is_failing) {
     testing::WriteFile(TempPath("dns-fails"), "");
@@ -332,6 +358,8 @@ void Cluster::StartNode(int node_number, const std::vector<std::string>& extra_f
     command.environment["LD_PRELOAD"] += " " SYNOD_SLOW_DISK;
     command.environment["SLOW_DISK_FILE"] = data_dir(node_number) + ".sync-delay";
   }
+  if (node_number == options_.skewed_node)
+    command.environment["LD_PRELOAD"] += " " SYNOD_SKEWED_CLOCK;
   node.process =
       std::make_unique<testing::Process>(command, TempPath(NodeName(node_number) + ".log"));
 }
@@ -357,22 +385,40 @@ void Cluster::StopNodes() {
   }
 }
 
-void Cluster::StartBalancer() {
-  testing::Command command{.argv = {
-                               ServerProgram("synod-balancer"),
-                               "--listen=" + balancer_address(),
-                               "--backends=" + BackendsFlagValue(),
-                               "--admin-listen=" + admin_address(),
-                               "--admin-grpc-listen=" + admin_grpc_address(),
-                               "--config-file=" + balancer_config_path(),
-                           }};
+testing::Command Cluster::BalancerCommand() const {
+  testing::Command command{.argv = {ServerProgram("synod-balancer")}};
   Append(command.argv, certificates_.BalancerFlags());
   if (options_.security.auth && (!options_.security.tls || options_.security.expiring_tokens)) {
     // Needed to discover new members, and to move calls whose tokens have expired.
     command.argv.push_back("--backend-user=root:secret");
   }
+  return command;
+}
+
+void Cluster::StartBalancer() {
+  testing::Command command = BalancerCommand();
+  Append(command.argv,
+         {"--listen=" + balancer_address(), "--backends=" + BackendsFlagValue(),
+          "--admin-listen=" + admin_address(), "--admin-grpc-listen=" + admin_grpc_address(),
+          "--config-file=" + balancer_config_path()});
   Append(command.argv, options_.balancer_flags);
   balancer_ = std::make_unique<testing::Process>(command, TempPath("balancer.log"));
+}
+
+Endpoint Cluster::StartOtherBalancer(const std::vector<std::string>& extra_backends) {
+  const std::vector<int> ports = testing::FreePorts(3);
+  std::string backends = BackendsFlagValue();
+  for (const std::string& address : extra_backends) absl::StrAppend(&backends, ",", address);
+  testing::Command command = BalancerCommand();
+  Append(command.argv, {"--listen=" + testing::Loopback(ports[0]), "--backends=" + backends,
+                        "--admin-listen=" + testing::Loopback(ports[1]),
+                        "--admin-grpc-listen=" + testing::Loopback(ports[2])});
+  other_balancers_.push_back(std::make_unique<testing::Process>(
+      command, TempPath(absl::StrCat("balancer-", other_balancers_.size() + 2, ".log"))));
+  const Endpoint endpoint(testing::Loopback(ports[0]), root_credentials_);
+  EXPECT_TRUE(
+      testing::Await(kStartTimeout, [&] { return testing::IsListening(endpoint.address); }));
+  return endpoint;
 }
 
 void Cluster::ReplaceBalancer() {

@@ -39,6 +39,7 @@ struct ClusterOptions {
   bool allow_sync_delays = false;
   // If true, each node advertises the address of its peer_relay() as its peer address.
   bool relay_peers = false;
+  int skewed_node = 0;  // The node whose clock is ten minutes ahead, or 0 for none.
   // Directory of the node and balancer programs. If empty, Program() locates them.
   std::string bin_dir = {};
 };
@@ -92,6 +93,13 @@ class Cluster {
   // Kills all members, restores them from `backup` and starts them as a new cluster at the same
   // addresses. The balancer keeps running.
   void RestoreFrom(const std::string& backup);
+  // Copies the data directories of all members at one instant, like a snapshot of their volumes.
+  // The members keep running.
+  void CopyData();
+  // Kills all members, exchanges their data directories with the copies, and starts them again. A
+  // second call therefore reverts the first.
+  void SwapDataWithCopy();
+  std::string copy_dir(int node) const { return data_dir(node) + ".copy"; }
   // Replaces the certificates and keys of all nodes and of the balancer.
   void RotateCertificates() const { certificates_.IssueServerCertificates(); }
   // Starts or ends a simulated DNS outage, during which every DNS lookup by a node fails.
@@ -119,6 +127,9 @@ class Cluster {
   void StopNodes();
   void StartBalancer();
   void KillBalancer();
+  // Starts one more balancer, which runs until the cluster is destroyed, and returns its endpoint.
+  // `extra_backends` are host:port addresses.
+  Endpoint StartOtherBalancer(const std::vector<std::string>& extra_backends = {});
   // Starts a second balancer on the same ports and then stops the first with SIGTERM. Requires
   // --socket-reuse-port.
   void ReplaceBalancer();
@@ -167,6 +178,8 @@ class Cluster {
   std::vector<std::string> IdentityFlags(int node_number) const;
   void RestoreNode(int node_number, const std::string& backup) const;
   std::string BackendsFlagValue() const;
+  // Returns the command of a balancer, without its addresses and backends.
+  testing::Command BalancerCommand() const;
 
   std::string ServerProgram(const std::string& name) const;
 
@@ -182,6 +195,7 @@ class Cluster {
   int admin_grpc_port_ = 0;
   std::unique_ptr<testing::DelayProxy> delay_proxy_;
   std::unique_ptr<testing::Process> balancer_;
+  std::vector<std::unique_ptr<testing::Process>> other_balancers_;
 };
 
 // Returns the full path of a Synod binary. The environment variable SYNOD_E2E_BIN_DIR selects the

@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "tests/support/await.h"
+#include "tests/support/process/http_get.h"
 
 namespace synod::e2e {
 namespace {
@@ -91,6 +92,30 @@ Cluster& ShardedCluster::StartShard(const std::string& name,
   Cluster& cluster = LaunchShard(name, extra_flags);
   AwaitShardMembers(cluster);
   return cluster;
+}
+
+void ShardedCluster::DropShard(const std::string& name) {
+  for (const int node : shard(name).members()) shard(name).KillNode(node);
+  shards_.erase(name);
+}
+
+::testing::AssertionResult ShardedCluster::AdvanceCheckpoint(const std::string& name,
+                                                             const std::string& key) {
+  const auto checkpoint = [&] {
+    const std::string metric = "\nsynod_shard_checkpoint ";
+    int64_t highest = 0;
+    for (const int node : shard(name).members()) {
+      const std::string page = testing::HttpGet(shard(name).metrics_address(node), "/metrics").body;
+      if (const size_t start = page.find(metric); start != std::string::npos)
+        highest = std::max<int64_t>(highest, std::stoll(page.substr(start + metric.size(), 20)));
+    }
+    return highest;
+  };
+  // The root may already have recorded the next checkpoint.
+  const int64_t target = checkpoint() + 2;
+  return ::testing::AssertionResult(testing::Await(kTimeout, [&] {
+    return client_.Put(key, "checkpoint", kTimeout).ok() && checkpoint() >= target;
+  }));
 }
 
 grpc::Status ShardedCluster::AddShard(const std::string& name) {

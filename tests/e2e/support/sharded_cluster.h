@@ -50,6 +50,12 @@ class ShardedCluster {
   // Starts another empty cluster and waits until it serves.
   Cluster& StartShard(const std::string& name, const std::vector<std::string>& extra_flags = {});
 
+  // Kills the members of a shard that has left the cluster, and deletes their data.
+  void DropShard(const std::string& name);
+  // Writes `key`, which the shard must own, until the shard and the root can each tell that a copy
+  // of the other from before this call is outdated.
+  ::testing::AssertionResult AdvanceCheckpoint(const std::string& name, const std::string& key);
+
   // Each of these methods calls the Shards service, and repeats the call while it is UNAVAILABLE.
   // AddShard() also waits until the balancer can reach the shard.
   grpc::Status AddShard(const std::string& name);

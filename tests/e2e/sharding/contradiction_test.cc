@@ -1,0 +1,300 @@
+// Tests that a shard stops if an operator's mistake makes it contradict the others, and the ways to
+// get its keys back.
+#include <csignal>
+#include <filesystem>
+#include <string>
+#include <thread>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "tests/e2e/sharding/calls.h"
+#include "tests/e2e/support/etcd.h"
+#include "tests/support/await.h"
+#include "tests/support/process/http_get.h"
+#include "tests/support/process/tcp_ports.h"
+
+namespace synod::e2e::calls {
+namespace {
+
+using ::testing::HasSubstr;
+
+// Returns the value of `key`, or the first error that is not transient.
+std::string ValueOrError(const Endpoint& endpoint, const std::string& key) {
+  Client client(endpoint);
+  etcdserverpb::RangeResponse response;
+  grpc::Status status;
+  testing::Await(kTimeout, [&] {
+    status = client.Get(key, Read::kLinearizable, kTimeout, &response);
+    return status.error_code() != grpc::StatusCode::UNAVAILABLE;
+  });
+  if (!status.ok()) return CodeAndMessage(status);
+  return response.kvs().empty() ? "missing" : response.kvs(0).value();
+}
+
+auto IsStoppedBecause(const std::string& cause) {
+  return FailsWith(grpc::DATA_LOSS, "has stopped because " + cause);
+}
+auto IsRolledBack() {
+  return IsStoppedBecause("its data has been rolled back");
+}
+
+bool AwaitStop(const Endpoint& endpoint, const std::string& key) {
+  return testing::Await(kTimeout, [&] { return ValueOrError(endpoint, key).starts_with("15 "); });
+}
+
+void ExpectDiagnosis(const ShardedCluster& cluster, const std::string& text) {
+  testing::ProcessResult result;
+  EXPECT_TRUE(testing::Await(kTimeout, [&] {
+    result = cluster.Ctl({"doctor"});
+    return result.output.find(text) != std::string::npos;
+  })) << result.output;
+  EXPECT_EQ(result.exit_code, 5);
+  EXPECT_THAT(result.output, HasSubstr("disaster-recovery.md"));
+}
+
+TEST(ContradictionTest, ShardStopsAfterRollback) {
+  ShardedCluster cluster;
+  Cluster& shard = cluster.shard("s1");
+  ASSERT_TRUE(cluster.Move("/app", "s1"));
+  RevisionOfPut(cluster.client(), "/app/k", "old");
+  shard.CopyData();
+  RevisionOfPut(cluster.client(), "/app/k", "new");
+  cluster.ListShards();  // The root has seen the write.
+
+  shard.SwapDataWithCopy();
+  EXPECT_THAT(ValueOrError(shard.endpoint(1), "/app/k"), IsRolledBack());
+  EXPECT_THAT(ValueOrError(cluster.endpoint(), "/app/k"), IsRolledBack());
+  EXPECT_THAT(Try(cluster.client(), kPut, PutOf("/app/k")), IsRolledBack());
+  EXPECT_THAT(
+      CodeAndMessage(cluster.client().Watch("/app", 0, kTimeout, [](auto&) { return true; })),
+      IsRolledBack());
+  EXPECT_EQ(Try(cluster.client(), kPut, PutOf("/root")), "0 ");
+  ExpectDiagnosis(cluster, "shard s1: stopped because its data has been rolled back");
+  EXPECT_THAT(cluster.Ctl({"alarm", "list"}).output, HasSubstr("alarm:STOPPED shard:s1"));
+  EXPECT_EQ(testing::HttpGet(shard.metrics_address(1), "/health").status, 503);
+  std::string backup;
+  EXPECT_THAT(CodeAndMessage(cluster.client().Snapshot(kTimeout, &backup)),
+              HasSubstr("has stopped"));
+
+  shard.SwapDataWithCopy();
+  EXPECT_EQ(ValueOrError(cluster.endpoint(), "/app/k"), "new");
+  EXPECT_TRUE(testing::Await(kTimeout, [&] { return cluster.Ctl({"doctor"}).exit_code == 0; }));
+}
+
+// The shard cannot know of the rollback while the root is down, and its writes hide the revisions
+// that it has lost.
+TEST(ContradictionTest, ShardStopsAfterRollbackDuringOutageOfRoot) {
+  ShardedCluster cluster({.cluster = {.nodes = 1, .security = kTlsAndAuth}, .shard_nodes = 3});
+  Cluster& shard = cluster.shard("s1");
+  ASSERT_TRUE(cluster.Move("/app", "s1"));
+  shard.CopyData();
+  ASSERT_TRUE(cluster.AdvanceCheckpoint("s1", "/app/k"));
+  const int64_t lost_revision = RevisionOfGet(cluster.client(), "/app/k");
+  cluster.root().KillNode(1);
+  shard.SwapDataWithCopy();
+  ASSERT_EQ(ValueOrError(shard.endpoint(1), "/app/k"), "missing");
+  Client client(shard.endpoint(1));
+  while (RevisionOfPut(client, "/app/other") <= lost_revision && !HasFailure()) {
+  }
+  cluster.root().StartNode(1);
+  EXPECT_TRUE(AwaitStop(shard.endpoint(2), "/app/k"));
+}
+
+TEST(ContradictionTest, RootKeepsItsCopyIfShardLacksRange) {
+  ShardedCluster cluster;
+  RevisionOfPut(cluster.client(), "/app/k", "moved");
+  cluster.shard("s1").CopyData();
+  ASSERT_TRUE(cluster.Move("/app", "s1"));
+  cluster.shard("s1").SwapDataWithCopy();
+  EXPECT_THAT(ValueOrError(cluster.endpoint(), "/app/k"), IsRolledBack());
+
+  const int64_t final_revision = cluster.Map().ranges(0).final_revision();
+  RevisionOfPut(cluster.client(), "/root");
+  EXPECT_THAT(CodeAndMessage(cluster.client().Compact(final_revision + 1, kTimeout)),
+              HasSubstr("has stopped"));
+  ExpectDiagnosis(cluster, "shard s1: stopped");
+  EXPECT_EQ(cluster.Map().ranges(0).phase(), shardpb::Range::MOVED);
+}
+
+enum class CopyTime { kBeforeFirstShard, kBeforeMove, kAfterMove };
+
+class RootRollbackTest : public ::testing::TestWithParam<CopyTime> {};
+
+TEST_P(RootRollbackTest, RootStopsAndShardContinues) {
+  ShardedCluster cluster(
+      {.cluster = {.nodes = 1, .security = {.auth = true}}, .add_shards = false});
+  Cluster& root = cluster.root();
+  RevisionOfPut(cluster.client(), "/app/k", "old");
+  if (GetParam() == CopyTime::kBeforeFirstShard) root.CopyData();
+  ASSERT_TRUE(cluster.AddShard("s1").ok());
+  if (GetParam() == CopyTime::kBeforeMove) root.CopyData();
+  ASSERT_TRUE(cluster.Move("/app", "s1"));
+  if (GetParam() == CopyTime::kAfterMove) {
+    root.CopyData();
+    ASSERT_TRUE(cluster.AdvanceCheckpoint("s1", "/app/other"));
+  }
+  RevisionOfPut(cluster.client(), "/app/k", "new");
+
+  root.SwapDataWithCopy();
+  // Without a map, the root learns of its shard only when that calls.
+  if (GetParam() == CopyTime::kBeforeFirstShard) ASSERT_TRUE(AwaitStop(root.endpoint(1), "/app/k"));
+  EXPECT_THAT(ValueOrError(root.endpoint(1), "/app/k"), IsRolledBack());
+  EXPECT_EQ(ValueOrError(cluster.endpoint(), "/app/k"), "new");
+  EXPECT_THAT(ValueOrError(cluster.endpoint(), "/root"), IsRolledBack());
+  std::string backup;
+  EXPECT_THAT(CodeAndMessage(cluster.client().Snapshot(kTimeout, &backup)), IsRolledBack());
+  ExpectDiagnosis(cluster, "stopped because its data has been rolled back");
+
+  root.SwapDataWithCopy();
+  EXPECT_EQ(ValueOrError(cluster.endpoint(), "/root"), "missing");
+
+  // Without the current volume of the root, the operator recovers all shards.
+  cluster.shard("s1").StopNodes();
+  const testing::TempDir directory;
+  RunShardedCtl(cluster, {"recover", root.copy_dir(1), cluster.shard("s1").data_dir(1),
+                          "--snapshot=" + directory / "recovered.db"});
+  root.RestoreFrom(directory / "recovered.db");
+  EXPECT_EQ(ValueOrError(root.endpoint(1), "/app/k"), "new");
+}
+
+INSTANTIATE_TEST_SUITE_P(All, RootRollbackTest,
+                         ::testing::Values(CopyTime::kBeforeFirstShard, CopyTime::kBeforeMove,
+                                           CopyTime::kAfterMove));
+
+TEST(ContradictionTest, CopyOfRootStopsAndOriginalContinues) {
+  ShardedCluster cluster;
+  Cluster& root = cluster.root();
+  ASSERT_TRUE(cluster.Move("/app", "s1"));
+  ASSERT_TRUE(cluster.client().LeaseGrant(1, 600, kTimeout).ok());
+  Do(cluster.client(), kPut, PutOf("/app/lock", "held", 1));
+  root.CopyData();
+
+  const std::vector<int> ports = testing::FreePorts(2);
+  const Endpoint copy(testing::Loopback(ports[0]));
+  const testing::Process process(
+      {{Program("synod-node"), "--name=n1", "--data-dir=" + root.copy_dir(1),
+        "--listen-client-urls=http://" + copy.address,
+        "--listen-peer-urls=http://" + testing::Loopback(ports[1]),
+        "--initial-advertise-peer-urls=" + root.peer_url(1),
+        "--initial-cluster=n1=" + root.peer_url(1), "--initial-cluster-token=e2e"}},
+      root.copy_dir(1) + ".log");
+  EXPECT_THAT(ValueOrError(copy, "/root"), IsStoppedBecause("it is a copy"));
+  EXPECT_THAT(CodeAndMessage(Client(copy).LeaseRevoke(1, kTimeout)),
+              IsStoppedBecause("it is a copy"));
+
+  EXPECT_EQ(ValueOrError(cluster.endpoint(), "/app/lock"), "held");
+  RunShardedCtl(cluster, {"doctor"});
+}
+
+TEST(ContradictionTest, OldShardStopsOnceRootHasBeenRestored) {
+  ShardedCluster cluster;
+  Cluster& root = cluster.root();
+  ASSERT_TRUE(cluster.Move("/app", "s1"));
+  RevisionOfPut(cluster.client(), "/app/k", "saved");
+  const std::string backup = root.SaveBackup();
+  RevisionOfPut(cluster.client(), "/app/k", "lost");
+  root.RestoreFrom(backup);
+  const Endpoint old_shard = cluster.shard("s1").endpoint(1);
+  ASSERT_TRUE(AwaitStop(old_shard, "/app/k"));
+  EXPECT_THAT(ValueOrError(old_shard, "/app/k"), IsStoppedBecause("another cluster has replaced"));
+
+  root.KillNode(1);
+  const Endpoint balancer = root.StartOtherBalancer({old_shard.address});
+  ASSERT_TRUE(AwaitStop(balancer, "/app/k"));
+  root.StartNode(1);
+  EXPECT_TRUE(
+      testing::Await(kTimeout, [&] { return ValueOrError(balancer, "/app/k") == "saved"; }));
+}
+
+TEST(ContradictionTest, ShardResumesWhenItsRootReturns) {
+  ShardedCluster cluster;
+  ASSERT_TRUE(cluster.Move("/app", "s1"));
+  RevisionOfPut(cluster.client(), "/app/k", "value");
+  std::filesystem::create_directory(cluster.root().copy_dir(1));
+  cluster.root().SwapDataWithCopy();  // The root starts without its volume.
+  const Endpoint shard = cluster.shard("s1").endpoint(1);
+  ASSERT_TRUE(AwaitStop(shard, "/app/k"));
+  cluster.root().SwapDataWithCopy();
+  EXPECT_TRUE(testing::Await(kTimeout, [&] { return ValueOrError(shard, "/app/k") == "value"; }));
+}
+
+TEST(ContradictionTest, ForeignServerIsNoShardAndNoEvidence) {
+  ShardedCluster cluster({.add_shards = false});
+  const Etcd etcd;
+  ASSERT_TRUE(etcd.AwaitServing());
+  const std::string shard = cluster.shard("s1").node_address(1);
+  const testing::ProcessResult result = cluster.Ctl(
+      {"shard", "add", "s1", absl::StrCat("--shard-endpoints=", shard, ",", etcd.address())});
+  EXPECT_THAT(result.error,
+              HasSubstr("not those of a balancer or etcd; check http://" + etcd.address()));
+
+  // An endpoint that is down cannot be checked, and another server may take its port later.
+  const int port = testing::FreePorts(1)[0];
+  RunShardedCtl(cluster, {"shard", "add", "s1",
+                          absl::StrCat("--shard-endpoints=", shard, ",", testing::Loopback(port))});
+  const testing::DelayProxy foreign(port,
+                                    std::stoi(etcd.address().substr(etcd.address().find(':') + 1)));
+  ASSERT_TRUE(cluster.Move("/app", "s1"));
+  cluster.shard("s1").process(1).Signal(SIGSTOP);
+  std::jthread resume([&] {
+    // The check has tried the foreign server by then.
+    testing::Await(kTimeout, [&] {
+      return testing::HttpGet(cluster.root().metrics_address(1), "/metrics")
+                 .body.find(R"(code="UNIMPLEMENTED",kind="identify"} 3)") != std::string::npos;
+    });
+    cluster.shard("s1").process(1).Signal(SIGCONT);
+  });
+  EXPECT_THAT(CodeAndMessage(cluster.RemoveShard("s1", /*discard_data=*/true)),
+              FailsWith(grpc::FAILED_PRECONDITION, "is still running"));
+}
+
+// These are the steps of docs/operating/disaster-recovery.md.
+TEST(ContradictionTest, DiscardedShardIsRestoredFromBackupOrFromItsDisk) {
+  ShardedCluster cluster;
+  Cluster& shard = cluster.shard("s1");
+  RevisionOfPut(cluster.client(), "/app/k", "moved");
+  ASSERT_TRUE(cluster.Move("/app", "s1"));
+  RevisionOfPut(cluster.client(), "/app/k", "saved");
+  const std::string backup = cluster.root().SaveBackup();
+  RevisionOfPut(cluster.client(), "/app/k", "newest");
+  const std::vector<std::string> discard = {"shard", "remove", "s1", "--discard-data"};
+  EXPECT_THAT(cluster.Ctl(discard).error, HasSubstr("is still running"));
+
+  shard.KillNode(1);
+  const testing::ProcessResult result = cluster.Ctl(discard);
+  ASSERT_EQ(result.exit_code, 0) << result.error;
+  EXPECT_THAT(result.error, HasSubstr("loses all keys with the prefix /app"));
+  EXPECT_THAT(result.error, HasSubstr("Shard root still has 1 key of revision"));
+  const testing::TempDir directory;
+  RunShardedCtl(cluster, {"undo", "/app", "--from=" + backup, "--apply",
+                          "--save-plan=" + directory / "first.plan"});
+  EXPECT_EQ(ValueOrError(cluster.endpoint(), "/app/k"), "saved");
+
+  shard.StartNode(1);
+  EXPECT_THAT(ValueOrError(shard.endpoint(1), "/app/k"), IsStoppedBecause("it has been removed"));
+  shard.StopNodes();
+  const std::string recovered = directory / "s1.db";
+  RunShardedCtl(cluster,
+                {"recover", shard.data_dir(1), "--lost-shard=root", "--snapshot=" + recovered});
+  const std::string plan = directory / "second.plan";
+  RunShardedCtl(cluster, {"undo", "/app", "--from=" + recovered, "--save-plan=" + plan});
+  RunShardedCtl(cluster, {"undo", "--plan=" + plan, "--apply"});
+  EXPECT_EQ(ValueOrError(cluster.endpoint(), "/app/k"), "newest");
+}
+
+TEST(ContradictionTest, UndoDoesNotApplySnapshotOfAnotherCluster) {
+  Cluster other({.nodes = 1});
+  ASSERT_TRUE(Client(other.endpoint()).Put("/app/foreign", "", kTimeout).ok());
+  ShardedCluster cluster({.shards = 0});
+  for (const char* key : {"/root", "/root", "/app/k"}) RevisionOfPut(cluster.client(), key, "own");
+  const testing::TempDir directory;
+  const testing::ProcessResult result =
+      cluster.Ctl({"undo", "/app", "--from=" + other.SaveBackup(), "--apply",
+                   "--save-plan=" + directory / "plan"});
+  EXPECT_EQ(result.exit_code, 3);
+  EXPECT_THAT(result.error, HasSubstr("another cluster"));
+  EXPECT_EQ(ValueOrError(cluster.endpoint(), "/app/k"), "own");
+}
+
+}  // namespace
+}  // namespace synod::e2e::calls

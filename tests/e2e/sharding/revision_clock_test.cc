@@ -1,0 +1,265 @@
+// Tests that applications can use the revisions of all shards as one clock.
+#include <csignal>
+#include <functional>
+#include <string>
+#include <thread>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
+#include "tests/e2e/sharding/calls.h"
+#include "tests/support/await.h"
+
+namespace synod::e2e::calls {
+namespace {
+
+// The root aligns the shards four times per second, so a single round could pass by chance.
+constexpr int kClockRounds = 10;
+
+class RevisionClockTest : public ::testing::Test {
+ protected:
+  explicit RevisionClockTest(ShardedClusterOptions options = {.shards = 2})
+      : cluster_(std::move(options)) {
+    EXPECT_TRUE(cluster_.Move("/app", "s1"));
+  }
+
+  // Puts `key` several times, which takes its shard ahead of the others. Returns the last revision.
+  static int64_t RunAhead(Client& client, const std::string& key) {
+    for (int i = 0; i < 4; ++i) RevisionOfPut(client, key);
+    return RevisionOfPut(client, key);
+  }
+
+  // Watches `key` from `revision`, runs `write` after the confirmation, and returns the revision of
+  // the first event, or 0 if there is none.
+  static int64_t FirstEvent(Client& client, const std::string& key, int64_t revision,
+                            const std::function<void()>& write) {
+    int64_t first = 0;
+    client.Watch(key, revision, absl::Seconds(10),
+                 [&](const etcdserverpb::WatchResponse& response) {
+                   EXPECT_FALSE(response.canceled()) << response.cancel_reason();
+                   if (response.created()) write();
+                   if (!response.events().empty()) first = response.events(0).kv().mod_revision();
+                   return first == 0 && !response.canceled();
+                 });
+    return first;
+  }
+
+  ShardedCluster cluster_;
+  Client& client_ = cluster_.client();
+  Client other_client_{cluster_.endpoint()};  // Another connection to the same balancer.
+  // These two bypass the balancer, and so do not share its clock.
+  Client root_client_{cluster_.root().endpoint(1)};
+  Client shard_client_{cluster_.shard("s1").endpoint(1)};
+};
+
+TEST_F(RevisionClockTest, WatcherFromRevisionOfOtherShardMissesNoLaterWrite) {
+  for (int i = 0; i < kClockRounds; ++i) {
+    for (Client* const watcher : {&client_, &shard_client_}) {
+      const int64_t revision = RunAhead(root_client_, "/root");
+      int64_t written = -1;
+      const int64_t event = FirstEvent(*watcher, "/app", revision + 1,
+                                       [&] { written = RevisionOfPut(shard_client_, "/app/k"); });
+      ASSERT_EQ(event, written);
+    }
+  }
+}
+
+TEST_F(RevisionClockTest, WritesThroughOneBalancerGetIncreasingRevisions) {
+  for (int i = 0; i < kClockRounds; ++i) {
+    const int64_t in_root = RunAhead(client_, "/root");
+    ASSERT_GT(RevisionOfPut(other_client_, "/app/k"), in_root);
+    const int64_t in_shard = RunAhead(client_, "/app/k");
+    ASSERT_GT(RevisionOfPut(other_client_, "/root"), in_shard);
+  }
+}
+
+TEST_F(RevisionClockTest, JsonWritesGetIncreasingRevisions) {
+  const auto put = [&](const std::string& base64_key) {
+    const std::string response = PostJson(cluster_.root().balancer_address() + "/v3/kv/put",
+                                          absl::StrCat(R"({"key":")", base64_key, R"("})"));
+    return std::stoll(response.substr(response.find(R"("revision":")") + 12));
+  };
+  for (int i = 0; i < kClockRounds; ++i) {
+    const int64_t in_root = RunAhead(client_, "/root");
+    const int64_t in_shard = put("L2FwcC9r");  // "/app/k"
+    ASSERT_GT(in_shard, in_root);
+    ASSERT_GT(RevisionOfPut(client_, "/root"), in_shard);
+  }
+}
+
+TEST_F(RevisionClockTest, HeadersOfOneConnectionNeverDecrease) {
+  RevisionOfPut(client_, "/root");
+  for (int i = 0; i < kClockRounds; ++i) {
+    const int64_t in_shard = RunAhead(client_, "/app/k");
+    ASSERT_GE(RevisionOfGet(client_, "/root"), in_shard);
+    const int64_t in_root = RunAhead(client_, "/root");
+    ASSERT_GE(RevisionOfGet(client_, "/app/k"), in_root);
+    // The balancer has no signature for the revision of this event.
+    const int64_t event = FirstEvent(client_, "/app/last", 0, [&] {
+      RunAhead(shard_client_, "/app/k");
+      RevisionOfPut(shard_client_, "/app/last");
+    });
+    ASSERT_GE(RevisionOfGet(client_, "/root"), event);
+  }
+}
+
+TEST_F(RevisionClockTest, EmptyGetAndStatusCoverWritesOfAllShards) {
+  for (int i = 0; i < kClockRounds; ++i) {
+    int64_t written = RunAhead(shard_client_, "/app/k");
+    ASSERT_GE(RevisionOfGet(client_, "absent"), written);
+    written = RunAhead(shard_client_, "/app/k");
+    ASSERT_GE(Do(client_, kRange, RangeOf("absent/", "absent0")).header().revision(), written);
+    written = RunAhead(shard_client_, "/app/k");
+    ASSERT_GE(Do(client_, &etcdserverpb::Maintenance::Stub::Status, {}).header().revision(),
+              written);
+  }
+}
+
+TEST_F(RevisionClockTest, PreviousOwnerReportsCurrentRevision) {
+  const int64_t written = RunAhead(shard_client_, "/app/k");
+  EXPECT_GE(RevisionOfGet(client_, "/app/k", /*revision=*/1), written);
+}
+
+TEST_F(RevisionClockTest, RevocationOrdersDeletionsInAllShards) {
+  for (int64_t lease = 1; lease <= kClockRounds; ++lease) {
+    ASSERT_TRUE(client_.LeaseGrant(lease, 600, kTimeout).ok());
+    Do(shard_client_, kPut, PutOf("/app/leased", "", lease));
+    const int64_t before = RunAhead(root_client_, "/root");
+    etcdserverpb::LeaseRevokeRequest request;
+    request.set_id(lease);
+    const int64_t after =
+        Do(root_client_, &etcdserverpb::Lease::Stub::LeaseRevoke, request).header().revision();
+    ASSERT_EQ(Do(client_, kRange, RangeOf("/app/leased", "", before)).count(), 1);
+    ASSERT_EQ(Do(client_, kRange, RangeOf("/app/leased", "", after)).count(), 0);
+  }
+}
+
+TEST_F(RevisionClockTest, ClientCannotMakeRevisionJump) {
+  const int64_t start = RevisionOfPut(client_, "/app/k");
+  for (Client* const client : {&client_, &shard_client_}) {
+    for (const auto& [name, value] :
+         {std::pair("synod-clock", "1000000/1000000/1"), {"synod-min-revision", "1000000"}}) {
+      etcdserverpb::KV::Stub stub(client->channel());
+      client->RunWithContext({kTimeout}, [&](grpc::ClientContext& context) {
+        context.AddMetadata(name, value);
+        etcdserverpb::PutResponse response;
+        return stub.Put(&context, PutOf("/app/k"), &response);
+      });
+      client->RunWithContext({absl::Seconds(2)}, [&](grpc::ClientContext& context) {
+        context.AddMetadata(name, value);
+        etcdserverpb::RangeResponse response;
+        return stub.Range(&context, RangeOf("/app/k"), &response);
+      });
+    }
+  }
+  EXPECT_EQ(RevisionOfGet(client_, "absent"), start + 4);
+}
+
+TEST_F(RevisionClockTest, DeadShardFailsNoGetOrPutOfOtherRanges) {
+  ASSERT_TRUE(cluster_.Move("/other", "s2"));
+  const int64_t last = RunAhead(client_, "/app/k");
+  cluster_.shard("s1").KillNode(1);
+  for (const char* key : {"/root", "/other", "absent"}) {
+    EXPECT_GE(RevisionOfGet(client_, key), last) << key;
+    EXPECT_GT(RevisionOfPut(client_, key), last) << key;
+  }
+  cluster_.root().KillNode(1);
+  EXPECT_GT(RevisionOfGet(client_, "/other"), last);
+}
+
+TEST_F(RevisionClockTest, FutureWatcherIsRejectedOnlyIfItsRevisionCannotBeChecked) {
+  const int64_t start = RevisionOfGet(client_, "absent") + 3;
+  EXPECT_EQ(FirstEvent(client_, "/root", start, [&] { RunAhead(client_, "/root"); }), start);
+
+  cluster_.shard("s1").KillNode(1);
+  std::string reason;
+  client_.Watch("/root", start + 1000, kTimeout, [&](const etcdserverpb::WatchResponse& response) {
+    reason = response.cancel_reason();
+    return false;
+  });
+  EXPECT_THAT(reason, ::testing::HasSubstr("may come from a shard that is unavailable"));
+}
+
+class UndoAcrossShardsTest : public RevisionClockTest {
+ protected:
+  // Writes orders in s1, and then deletes a key of the root. Returns the revision before that.
+  int64_t WriteOrdersAndMakeMistake(Client& orders_client, Client& config_client) {
+    RevisionOfPut(config_client, "/a/config");
+    RevisionOfGet(client_, "absent");
+    for (int i = 0; i < kOrders; ++i) RevisionOfPut(orders_client, absl::StrCat("/app/order/", i));
+    etcdserverpb::DeleteRangeRequest deletion;
+    deletion.set_key("/a/config");
+    return Do(config_client, &etcdserverpb::KV::Stub::DeleteRange, deletion).header().revision() -
+           1;
+  }
+
+  testing::ProcessResult Undo(int64_t revision) {
+    return cluster_.Ctl({"undo", "/a", absl::StrCat("--to-revision=", revision), "--apply",
+                         absl::StrCat("--save-plan=", directory_ / "plan", revision)});
+  }
+
+  static constexpr int kOrders = 20;
+  testing::TempDir directory_;
+};
+
+TEST_F(UndoAcrossShardsTest, KeepsEarlierWritesOfOtherShard) {
+  const int64_t revision = WriteOrdersAndMakeMistake(client_, other_client_);
+  RevisionOfPut(client_, "/app/later");
+  const testing::ProcessResult result = Undo(revision);
+  EXPECT_EQ(result.exit_code, 0) << result.error;
+  EXPECT_EQ(CountKeys(client_, "/app/"), kOrders);
+  EXPECT_EQ(CountKeys(client_, "/a/config"), 1);
+}
+
+TEST_F(UndoAcrossShardsTest, DoesNotApplyIfOrderIsUnknown) {
+  const std::string archive = directory_ / "archive";
+  testing::Process agent(
+      cluster_.root().CtlCommand(Program("synodctl"), 0, {"backup", "run", archive}),
+      directory_ / "agent.log");
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
+    return cluster_.Ctl({"backup", "export", archive, directory_ / "first"}).exit_code == 0;
+  }));
+  // An alignment just before the deletion would order the writes.
+  int64_t revision = 0;
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
+    revision = WriteOrdersAndMakeMistake(shard_client_, root_client_);
+    return RevisionOfPut(shard_client_, "/app/order/0") > revision + 2;
+  }));
+  const testing::ProcessResult result = Undo(revision);
+  EXPECT_EQ(result.exit_code, 3);
+  EXPECT_THAT(result.error, ::testing::HasSubstr("order of the writes in different shards"));
+  EXPECT_EQ(CountKeys(client_, "/app/"), kOrders);
+
+  agent.Signal(SIGTERM);
+  ASSERT_EQ(agent.WaitForExit(kTimeout), 0);
+  EXPECT_THAT(cluster_
+                  .Ctl({"backup", "export", archive, directory_ / "second",
+                        absl::StrCat("--revision=", revision)})
+                  .error,
+              ::testing::HasSubstr("shards wrote independently"));
+}
+
+// The root's response to the shard's lookup of the lease is delayed, so that a revocation at any
+// time during the put can overtake it.
+TEST(LeaseFenceTest, PutFailsOrItsKeyIsGoneWhenRevokeReturns) {
+  constexpr absl::Duration kDelay = absl::Milliseconds(100);
+  ShardedCluster cluster({.cluster = {.nodes = 1, .delayed_node = 1}});
+  ASSERT_TRUE(cluster.Move("/app", "s1"));
+  cluster.root().delay_proxy().SetDelay(kDelay);
+  Client root(cluster.root().endpoint(1));
+  Client shard(cluster.shard("s1").endpoint(1));
+  for (int64_t lease = 1; lease <= kClockRounds; ++lease) {
+    ASSERT_TRUE(root.LeaseGrant(lease, 600, kTimeout).ok());
+    std::jthread put([&] {
+      EXPECT_THAT(Try(shard, kPut, PutOf("/app/k", "", lease)),
+                  ::testing::AnyOf("0 ", "5 etcdserver: requested lease not found"));
+    });
+    absl::SleepFor(kDelay * 3 * lease / kClockRounds);
+    ASSERT_TRUE(root.LeaseRevoke(lease, kTimeout).ok());
+    put.join();
+    ASSERT_EQ(CountKeys(shard, "/app"), 0) << "lease " << lease;
+  }
+}
+
+}  // namespace
+}  // namespace synod::e2e::calls
