@@ -16,7 +16,6 @@
 #   damage        200 random corruptions of any file under load, with TLS and authentication, and
 #                 a flip of each bit at the start of a peer connection
 #   robustness    random actions and partial failures for SYNOD_E2E_SECONDS (default: 1800)
-#   moves         random moves between shards under faults, also for SYNOD_E2E_SECONDS
 #   backup        continuous backup to S3 under faults, also for SYNOD_E2E_SECONDS, and a restore
 #   joins         joins under load over slow and distant links, with up to 490 MB of data
 #   upgrade       a rolling upgrade and a rollback under load, also from the commit
@@ -32,7 +31,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-steps=(asan tsan fuzz tidy h2spec etcd seeds damage robustness moves backup joins upgrade
+steps=(asan tsan fuzz tidy h2spec etcd seeds damage robustness backup joins upgrade
   integrations kubernetes debian13 conda arm64)
 logs=build/release-checks
 export CI=true # Makes tests/run.sh fail if a test is skipped.
@@ -81,11 +80,6 @@ step_damage() {
 step_robustness() {
   build robustness_test
   SYNOD_E2E_SECONDS=${SYNOD_E2E_SECONDS:-1800} build/release/tests/e2e_tests robustness_test.cc
-}
-
-step_moves() {
-  build random_moves_test
-  SYNOD_E2E_SECONDS=${SYNOD_E2E_SECONDS:-1800} build/release/tests/e2e_tests random_moves_test.cc
 }
 
 step_backup() {

@@ -4,8 +4,5 @@ synod_test(robustness_checks_test
   SOURCES checks_test.cc DEPS synod::robustness_checks LABELS integration)
 
 synod_e2e_test(robustness_test
-  SOURCES workload.cc
-  DEPS synod::robustness_checks TIMEOUT 900 LOAD core LABELS faults)
-synod_e2e_test(random_moves_test
-  SOURCES workload.cc
+  SOURCES applications.cc member_scenario.cc move_scenario.cc workload.cc
   DEPS synod::robustness_checks TIMEOUT 900 LOAD core LABELS faults)

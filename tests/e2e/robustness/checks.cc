@@ -137,9 +137,11 @@ void CheckOperationsMatchEventLog(const History& history, Violations& violations
 
 void CheckWatches(const History& history, Violations& violations) {
   int64_t revision = history.start_revision;
+  std::set<std::string> keys_of_revision;
   for (const WatchEvent& event : history.event_log) {
-    // Every write in this test changes a single key, so each revision has exactly one event.
-    if (history.is_sharded ? event.revision <= revision : event.revision != revision + 1) {
+    if (event.revision != revision) keys_of_revision.clear();
+    if (!keys_of_revision.insert(event.key).second || event.revision < revision ||
+        (!history.is_sharded && event.revision > revision + 1)) {
       violations.push_back(
           absl::StrCat("the event log jumps from revision ", revision, " to ", event.revision));
     }

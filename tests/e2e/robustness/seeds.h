@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <cstdlib>
 #include <optional>
+#include <vector>
 
 #include "absl/strings/numbers.h"
 #include "absl/time/clock.h"
@@ -23,16 +24,22 @@ inline std::optional<uint64_t> NumberFromEnvironment(const char* name) {
   return number;
 }
 
-// Runs consecutive seeds until the time is up or the test has failed, and at least one.
-inline void RunSeeds(uint64_t default_seed, void (*run)(uint64_t seed, ActionCounts& counts)) {
+// Runs consecutive seeds until the time is up or the test has failed, and at least one. Without
+// either variable, runs `default_seeds`.
+inline void RunSeeds(const std::vector<uint64_t>& default_seeds,
+                     void (*run)(uint64_t seed, ActionCounts& counts)) {
   const std::optional<uint64_t> seed = NumberFromEnvironment("SYNOD_E2E_SEED");
   const std::optional<uint64_t> seconds = NumberFromEnvironment("SYNOD_E2E_SECONDS");
-  const absl::Time deadline = absl::Now() + absl::Seconds(seconds.value_or(0));
-  uint64_t next_seed = seed.value_or(seconds ? RandomNumber() % 1'000'000'000'000 : default_seed);
   ActionCounts counts;
-  do {
-    run(next_seed++, counts);
-  } while (absl::Now() < deadline && !::testing::Test::HasFailure());
+  if (seed || seconds) {
+    const absl::Time deadline = absl::Now() + absl::Seconds(seconds.value_or(0));
+    uint64_t next_seed = seed.value_or(RandomNumber() % 1'000'000'000'000);
+    do {
+      run(next_seed++, counts);
+    } while (absl::Now() < deadline && !::testing::Test::HasFailure());
+  } else {
+    for (const uint64_t default_seed : default_seeds) run(default_seed, counts);
+  }
   PrintCounts(counts);
 }
 

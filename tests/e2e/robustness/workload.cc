@@ -1,6 +1,7 @@
 #include "tests/e2e/robustness/workload.h"
 
 #include <algorithm>
+#include <map>
 #include <utility>
 
 #include "absl/strings/match.h"
@@ -8,6 +9,7 @@
 #include "absl/time/clock.h"
 #include "common/base/check.h"
 #include "common/base/clock.h"
+#include "gtest/gtest.h"
 #include "tests/support/await.h"
 
 namespace synod::e2e {
@@ -109,6 +111,28 @@ Endpoint WithoutUser(Endpoint endpoint) {
   endpoint.credentials.user.clear();
   endpoint.credentials.password.clear();
   return endpoint;
+}
+
+void ExpectRestored(const Endpoint& endpoint, const std::string& prefix, const History& history,
+                    int64_t min_revision) {
+  Client client(endpoint);
+  etcdserverpb::RangeResponse response;
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
+    return client.List(prefix, Read::kLinearizable, kTimeout, &response).ok();
+  }));
+  std::map<std::string, std::string> restored_values;
+  int64_t revision = 0;
+  for (const mvccpb::KeyValue& key_value : response.kvs()) {
+    restored_values[key_value.key()] = key_value.value();
+    revision = std::max(revision, key_value.mod_revision());
+  }
+  std::map<std::string, std::string> expected_values;
+  for (const WatchEvent& event : history.event_log) {
+    if (event.revision > revision || !absl::StartsWith(event.key, prefix)) continue;
+    expected_values[event.key] = event.state_after.value;
+  }
+  EXPECT_GE(revision, min_revision) << "the backup is missing an acknowledged write";
+  EXPECT_EQ(restored_values, expected_values);
 }
 
 Workload::Workload(const WorkloadOptions& options)

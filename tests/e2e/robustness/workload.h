@@ -45,6 +45,11 @@ std::string FindAnonymousAccessViolation(Client& anonymous);
 // Returns `endpoint` without its user and password.
 Endpoint WithoutUser(Endpoint endpoint);
 
+// Expects the keys with `prefix`, which are never deleted, to be as they were at some revision of
+// `history`, and not before `min_revision`.
+void ExpectRestored(const Endpoint& endpoint, const std::string& prefix, const History& history,
+                    int64_t min_revision);
+
 class Workload {
  public:
   // Starts the clients.

@@ -1,21 +1,20 @@
-// The sharded variant of robustness_test.cc, with the same environment variables. It moves ranges
-// between the root and two shards. During each move, and during some purges, it injects a fault
-// into the source, the destination or the root. Each range has its own clients and its own history.
-// The clients also call the nodes of all shards directly, which exposes a second owner of a range.
 #include <algorithm>
 #include <csignal>
 #include <filesystem>
 #include <iostream>
 #include <map>
+#include <optional>
 #include <string>
 #include <thread>
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "absl/strings/strip.h"
 #include "gmock/gmock.h"
+#include "tests/e2e/robustness/applications.h"
 #include "tests/e2e/robustness/checks.h"
-#include "tests/e2e/robustness/seeds.h"
+#include "tests/e2e/robustness/scenarios.h"
 #include "tests/e2e/robustness/workload.h"
 #include "tests/e2e/support/sharded_cluster.h"
 #include "tests/support/await.h"
@@ -25,19 +24,65 @@ namespace {
 
 class MoveScenario {
  public:
-  // The default seed stops after a few faults.
-  static constexpr uint64_t kShortSeed = 23;
+  MoveScenario(const ScenarioConfiguration& configuration, Random random, ActionCounts& counts)
+      : configuration_(configuration),
+        random_(random),
+        counts_(counts),
+        cluster_({.shards = configuration.shard_count,
+                  .cluster = {.nodes = configuration.member_count,
+                              .node_flags = {"--heartbeat-interval=50", "--election-timeout=500"},
+                              .delayed_node = 1,
+                              .security = configuration.security,
+                              .allow_sync_delays = true}}) {
+    faults_ = {{"abort", &MoveScenario::Abort},
+               {"kill leader", &MoveScenario::KillLeader},
+               {"kill leader", &MoveScenario::KillLeader},
+               {"kill shard", &MoveScenario::KillShard},
+               {"kill balancer", &MoveScenario::KillBalancer},
+               {"pause", &MoveScenario::PauseLeader},
+               {"stall syncs", &MoveScenario::StallSyncs},
+               {"slow link", &MoveScenario::SlowDownLink},
+               {"drop flows", &MoveScenario::DropFlows}};
+    if (configuration.security.tls)
+      faults_.push_back({"rotate certificates", &MoveScenario::RotateCertificates});
+    if (configuration.member_count > 1) {
+      faults_.push_back({"delete state", &MoveScenario::DeleteState});
+      faults_.push_back({"replace", &MoveScenario::ReplaceLeader});
+    }
+    Shuffle(faults_);
+  }
 
-  static void RunSeed(uint64_t seed, ActionCounts& counts) {
-    Random random(seed);
-    Security security = {.tls = random.Chance(0.6), .auth = random.Chance(0.6)};
-    security.expiring_tokens = security.auth && random.Chance(0.5);
-    const int nodes = random.Chance(0.75) ? 3 : 1;
-    std::cout << "seed " << seed << ": " << ::testing::PrintToString(security) << ", " << nodes
-              << " members per shard" << std::endl;
-    SCOPED_TRACE(absl::StrCat("to reproduce: SYNOD_E2E_SEED=", seed, " random_moves_test"));
-    MoveScenario(security, nodes, random.Fork(), counts).Run(/*is_short=*/seed == kShortSeed);
-    ++counts["seeds"];
+  void Run(bool is_short) {
+    std::vector<Operation> operations = {{"undo", &MoveScenario::UndoMistake},
+                                         {"back up", &MoveScenario::SaveBackup},
+                                         {"roll back a shard", &MoveScenario::RollBackShard},
+                                         {"roll back the root", &MoveScenario::RollBackRoot},
+                                         {"repeat commands", &MoveScenario::RepeatCommands}};
+    Shuffle(operations);
+    if (is_short) faults_.resize(kShortFaultCount);
+    for (const char* prefix : kPrefixes) ASSERT_NO_FATAL_FAILURE(StartWorkload(prefix));
+    StartApplications();
+    MoveRandomRange(/*fault=*/nullptr);
+    for (size_t i = 0; i < std::max(faults_.size(), operations.size()); ++i) {
+      if (i < operations.size() && !::testing::Test::HasFailure()) Operate(operations[i]);
+      if (i < faults_.size() && !::testing::Test::HasFailure()) MoveRandomRange(&faults_[i]);
+    }
+    applications_.reset();
+    std::map<std::string, History> histories;
+    for (auto& [prefix, workload] : workloads_) {
+      const History& history = histories[prefix] = workload.Finish();
+      std::cout << "  " << prefix << ": checking " << history.operations.size() << " operations, "
+                << history.event_log.size() << " events and " << history.leases.size() << " leases"
+                << std::endl;
+      EXPECT_THAT(FindViolations(history), ::testing::IsEmpty()) << prefix;
+    }
+    if (::testing::Test::HasFailure()) return;
+    Log("restore, while the old shards keep running");
+    cluster_.root().RestoreFrom(backup_);
+    for (const auto& [prefix, workload] : workloads_) {
+      ExpectRestored(cluster_.endpoint(), workload.operation_key_prefix(), histories[prefix],
+                     revisions_before_backup_[prefix]);
+    }
   }
 
  private:
@@ -51,48 +96,20 @@ class MoveScenario {
     const char* name;
     void (MoveScenario::*inject)(Cluster& shard);
   };
+  struct Operation {
+    const char* name;
+    void (MoveScenario::*run)();
+  };
 
-  MoveScenario(Security security, int nodes, Random random, ActionCounts& counts)
-      : random_(random),
-        counts_(counts),
-        cluster_({.shards = 2,
-                  .cluster = {.nodes = nodes,
-                              .node_flags = {"--heartbeat-interval=50", "--election-timeout=500"},
-                              .delayed_node = 1,
-                              .security = security,
-                              .allow_sync_delays = true}}) {
-    faults_ = {{"abort", &MoveScenario::Abort},
-               {"kill leader", &MoveScenario::KillLeader},
-               {"kill leader", &MoveScenario::KillLeader},
-               {"kill shard", &MoveScenario::KillShard},
-               {"kill balancer", &MoveScenario::KillBalancer},
-               {"pause", &MoveScenario::PauseLeader},
-               {"stall syncs", &MoveScenario::StallSyncs},
-               {"slow link", &MoveScenario::SlowDownLink},
-               {"drop flows", &MoveScenario::DropFlows}};
-    if (security.tls) faults_.push_back({"rotate certificates", &MoveScenario::RotateCertificates});
-    if (nodes > 1) {
-      faults_.push_back({"delete state", &MoveScenario::DeleteState});
-      faults_.push_back({"replace", &MoveScenario::ReplaceLeader});
-    }
-    for (size_t i = faults_.size(); i > 1; --i)
-      std::swap(faults_[i - 1], faults_[random_.Below(i)]);
-  }
-
-  void Run(bool is_short) {
-    if (is_short) faults_.resize(kShortFaultCount);
-    for (const char* prefix : kPrefixes) ASSERT_NO_FATAL_FAILURE(StartWorkload(prefix));
-    MoveRandomRange(/*fault=*/nullptr);
-    for (const Fault& fault : faults_) {
-      if (!::testing::Test::HasFailure()) MoveRandomRange(&fault);
-    }
-    for (auto& [prefix, workload] : workloads_) {
-      const History history = workload.Finish();
-      std::cout << "  " << prefix << ": checking " << history.operations.size() << " operations, "
-                << history.event_log.size() << " events and " << history.leases.size() << " leases"
-                << std::endl;
-      EXPECT_THAT(FindViolations(history), ::testing::IsEmpty()) << prefix;
-    }
+  void StartApplications() {
+    ApplicationOptions options = {.balancers = {cluster_.endpoint()},
+                                  .prefixes = {"root.app/"},
+                                  .use_json = configuration_.use_json,
+                                  .seed = random_.Next()};
+    if (configuration_.balancer_count > 1)
+      options.balancers.push_back(cluster_.root().StartOtherBalancer());
+    for (const char* prefix : kPrefixes) options.prefixes.push_back(absl::StrCat(prefix, ".app/"));
+    applications_.emplace(cluster_.root(), std::move(options), fault_epoch_, counts_);
   }
 
   void StartWorkload(const std::string& prefix) {
@@ -100,21 +117,23 @@ class MoveScenario {
       const std::string key = absl::StrCat(prefix, ".static/", i);
       ASSERT_TRUE(cluster_.client().Put(key, StaticValue(key), kTimeout).ok());
     }
-    workloads_.try_emplace(prefix, WorkloadOptions{.endpoints = AllEndpoints(),
-                                                   .start_revision = 1,
-                                                   .use_request_ids = random_.Chance(0.5),
-                                                   .seed = random_.Next(),
-                                                   .key_prefix = prefix + "/",
-                                                   .is_sharded = true});
+    workloads_.try_emplace(prefix,
+                           WorkloadOptions{.endpoints = AllEndpoints(),
+                                           .start_revision = 1,
+                                           .use_request_ids = configuration_.use_request_ids,
+                                           .seed = random_.Next(),
+                                           .key_prefix = prefix + "/",
+                                           .is_sharded = true});
   }
 
   // `fault` may be null. The move must then complete.
   void MoveRandomRange(const Fault* fault) {
+    fault_epoch_ += fault != nullptr ? 1 : 0;
     prefix_ = kPrefixes[random_.Below(std::size(kPrefixes))];
     const shardpb::ShardMap map = cluster_.Map();
     const shardpb::Range* const range = etcd::FindRange(map, prefix_);
     if (range != nullptr) {
-      ASSERT_NO_FATAL_FAILURE(Purge(map));
+      ASSERT_NO_FATAL_FAILURE(Purge(map, /*may_fail=*/fault != nullptr));
     }
     const std::string source(etcd::ShardFor(range));
     std::vector<std::string> others = cluster_.names();
@@ -133,16 +152,18 @@ class MoveScenario {
                 (move.state() == shardpb::Move::ABORTED && fault != nullptr))
         << cluster_.ListShards().ShortDebugString();
     ExpectHealthy();
+    fault_epoch_ += fault != nullptr ? 1 : 0;
+    applications_->AwaitChecks();
   }
 
   // Lets all ranges move again.
-  void Purge(const shardpb::ShardMap& map) {
+  void Purge(const shardpb::ShardMap& map, bool may_fail) {
     int64_t revision = 0;
     for (const shardpb::Range& range : map.ranges())
       revision = std::max(revision, range.final_revision() + 1);
     for (auto& [prefix, workload] : workloads_) workload.ReleaseHistory(revision);
     Log(absl::StrCat("compact at ", revision));
-    if (random_.Chance(0.25)) {
+    if (may_fail && random_.Chance(0.25)) {
       ASSERT_NO_FATAL_FAILURE(PickTarget(cluster_.names()));
       // CompactAndAwaitPurge() repeats the call if it fails.
       const std::jthread compaction([&] { cluster_.client().Compact(revision, kTimeout); });
@@ -150,6 +171,82 @@ class MoveScenario {
       ExpectHealthy();
     }
     ASSERT_TRUE(cluster_.CompactAndAwaitPurge());
+  }
+
+  void Operate(const Operation& operation) {
+    // A rollback shows only in a shard that has writes, so some range must be outside the root.
+    while (FindMovedPrefix().empty() && !::testing::Test::HasFailure())
+      MoveRandomRange(/*fault=*/nullptr);
+    if (::testing::Test::HasFailure()) return;
+    prefix_ = FindMovedPrefix();
+    target_ = OwnerOf(prefix_);
+    Log(operation.name);
+    ++counts_[absl::StrCat("action: ", operation.name)];
+    (this->*operation.run)();
+  }
+
+  std::string OwnerOf(const std::string& prefix) {
+    const shardpb::ShardMap map = cluster_.Map();
+    return std::string(etcd::ShardFor(etcd::FindRange(map, prefix)));
+  }
+
+  std::string FindMovedPrefix() {
+    for (const char* prefix : kPrefixes) {
+      if (OwnerOf(prefix) != etcd::kRootShard) return prefix;
+    }
+    return "";
+  }
+
+  void UndoMistake() { applications_->UndoMistake(random_); }
+
+  void SaveBackup() {
+    for (const auto& [prefix, workload] : workloads_)
+      revisions_before_backup_[prefix] = workload.last_written_revision();
+    backup_ = cluster_.root().SaveBackup();
+  }
+
+  void RollBackShard() { RollBack(cluster_.shard(target_), prefix_); }
+  void RollBackRoot() { RollBack(cluster_.root(), "root"); }
+
+  // The clients would notice any response from the old volumes.
+  void RollBack(Cluster& shard, const std::string& key) {
+    ++fault_epoch_;
+    shard.CopyData();
+    ASSERT_TRUE(cluster_.AdvanceCheckpoint(target_, prefix_ + ".checkpoint"));
+    shard.SwapDataWithCopy();
+    etcdserverpb::RangeResponse response;
+    EXPECT_TRUE(testing::Await(kTimeout, [&] {
+      const grpc::Status status =
+          cluster_.client().Get(key, Read::kLinearizable, kTimeout, &response);
+      EXPECT_FALSE(status.ok()) << "a shard serves after a rollback";
+      return status.ok() || status.error_code() == grpc::StatusCode::DATA_LOSS;
+    }));
+    LetFaultLast();
+    shard.SwapDataWithCopy();
+    ExpectHealthy();
+    ++fault_epoch_;
+  }
+
+  // Each command may succeed or fail, but must change nothing.
+  void RepeatCommands() {
+    const std::string uuids = ShardUuids();
+    cluster_.AddShard(target_);
+    cluster_.Ctl({"shard", "add", "again",
+                  "--shard-endpoints=" + absl::StrJoin(cluster_.ClientUrls(target_), ",")});
+    cluster_.StartMove(prefix_, target_);
+    cluster_.AbortMove(prefix_);
+    cluster_.RemoveShard(target_);
+    cluster_.RemoveShard(target_, /*discard_data=*/true);
+    EXPECT_EQ(ShardUuids(), uuids);
+    EXPECT_EQ(OwnerOf(prefix_), target_);
+    ExpectHealthy();
+  }
+
+  std::string ShardUuids() {
+    const shardpb::ShardMap map = cluster_.Map();
+    return absl::StrJoin(map.shards(), ",", [](std::string* text, const shardpb::Shard& shard) {
+      absl::StrAppend(text, shard.name(), "=", shard.uuid());
+    });
   }
 
   void PickTarget(const std::vector<std::string>& names) {
@@ -289,6 +386,10 @@ class MoveScenario {
   T Pick(const std::vector<T>& choices) {
     return choices[random_.Below(choices.size())];
   }
+  template <class T>
+  void Shuffle(std::vector<T>& items) {
+    for (size_t i = items.size(); i > 1; --i) std::swap(items[i - 1], items[random_.Below(i)]);
+  }
   void LetFaultLast() { absl::SleepFor(absl::Milliseconds(random_.Between(100, 2500))); }
   static std::string StaticValue(const std::string& key) {
     return key + std::string(kStaticValueBytes, 'v');
@@ -298,19 +399,26 @@ class MoveScenario {
               << std::endl;
   }
 
+  const ScenarioConfiguration configuration_;
   Random random_;
   ActionCounts& counts_;
   ShardedCluster cluster_;
   std::vector<Fault> faults_;
   std::map<std::string, Workload> workloads_;  // By prefix.
-  std::string prefix_;                         // The range of the current move.
-  std::string target_;                         // The shard that the next fault affects.
-  int leader_ = 0;                             // The leader of that shard.
+  FaultEpoch fault_epoch_ = 0;
+  std::optional<Applications> applications_;
+  std::string backup_;
+  std::map<std::string, int64_t> revisions_before_backup_;  // By prefix.
+  std::string prefix_;                                      // The range of the current move.
+  std::string target_;  // The shard that the next fault affects.
+  int leader_ = 0;      // The leader of that shard.
 };
 
-TEST(RandomMovesTest, GuaranteesHoldInEveryRange) {
-  RunSeeds(MoveScenario::kShortSeed, MoveScenario::RunSeed);
+}  // namespace
+
+void RunMoveScenario(const ScenarioConfiguration& configuration, bool is_short, Random random,
+                     ActionCounts& counts) {
+  MoveScenario(configuration, random, counts).Run(is_short);
 }
 
-}  // namespace
 }  // namespace synod::e2e
