@@ -12,7 +12,8 @@
 # shellcheck disable=SC2034 # The arrays are accessed by name.
 set -euo pipefail
 
-groups=(build clang tour test full lint debian archive package analysis arm64 kubernetes bench)
+groups=(build clang tour test full lint debian archive package analysis arm64 kubernetes
+  applications bench)
 
 # Needed to build the programs and to run the quick tests.
 build_packages=(
@@ -152,6 +153,17 @@ kubernetes_packages=(
   "conntrack                   removes stale connections, for kube-proxy"
   "procps                      sysctl and pgrep"
   "jq                          reads the state of pods and balancers"
+)
+
+applications_packages=(
+  "python3-pip                 installs Patroni"
+  "libpq5                      PostgreSQL dependency"
+  "libxml2                     PostgreSQL dependency"
+  "tzdata                      PostgreSQL dependency"
+)
+applications_unpacked=(
+  "postgresql-15 -             the database that Patroni manages"
+  "postgresql-client-15 -      copies the primary to a replica"
 )
 
 bench_packages=(

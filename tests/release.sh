@@ -22,6 +22,7 @@
 #                 SYNOD_PREVIOUS_RELEASE if it is set, and the files of earlier releases
 #   integrations  the tests labeled "release": packages, the archive, slow third-party clients,
 #                 and moves between shards under a kube-apiserver
+#   applications  Patroni, Traefik and SeaweedFS through leader kills, restarts, moves and an undo
 #   kubernetes    the operator's guide on a real Kubernetes, and a control plane on Synod
 #   debian13      up.sh and the tests that need only Debian, in a bare Debian 13 root
 #   conda         up.sh and the quick tests as an ordinary user, with libraries from conda-forge
@@ -32,7 +33,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 steps=(asan tsan fuzz tidy h2spec etcd seeds damage robustness backup joins upgrade
-  integrations kubernetes debian13 conda arm64)
+  integrations applications kubernetes debian13 conda arm64)
 logs=build/release-checks
 export CI=true # Makes tests/run.sh fail if a test is skipped.
 
@@ -90,6 +91,11 @@ step_backup() {
 step_joins() {
   build slow_join_test
   SYNOD_E2E_FULL_SIZE=1 build/release/tests/e2e_tests slow_join_test.cc
+}
+
+step_applications() {
+  build programs
+  tests/release/applications/run.sh
 }
 
 step_kubernetes() {

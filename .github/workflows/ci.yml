@@ -94,7 +94,7 @@ jobs:
       matrix:
         step:
           [asan, tsan, fuzz, h2spec, etcd, seeds, damage, robustness, upgrade, integrations,
-           backup, joins, debian13, conda, arm64]
+           backup, joins, applications, debian13, conda, arm64]
     env:
       SYNOD_FUZZ_SECONDS: 300
       SYNOD_SEEDS: 50000
@@ -112,6 +112,7 @@ jobs:
           path: |
             build/*.log
             build/*san/reports
+            build/applications
             build/etcd-common/logs
             build/fuzz/found
             build/release-checks

@@ -1,0 +1,24 @@
+#!/bin/bash
+# Installs Patroni, PostgreSQL, Traefik and SeaweedFS under build/, and runs scenario.py.
+# Requires Debian 12, pip, micromamba, and permission to create user namespaces.
+#
+#   tests/release/applications/run.sh [PROGRAMS]    use this directory (default: build/release/bin)
+#
+# The logs of all servers are saved in build/applications.
+set -euo pipefail
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../../.." && pwd)
+programs=$(realpath "${1:-$root/build/release/bin}")
+cd "$root"
+
+deploy/packages.sh applications
+tests/clients/install.sh python # Includes Patroni.
+tests/e2e/support/install_seaweedfs.sh
+traefik=build/third_party/traefik package=traefik=3.7.1
+if [ ! -e "$traefik/$package.done" ]; then
+  micromamba create -q -y -p "$root/$traefik" -c conda-forge "$package"
+  touch "$traefik/$package.done"
+fi
+
+rm -rf build/applications
+export PYTHONPATH=$root/build/clients/python
+exec python3 -B tests/release/applications/scenario.py "$programs" build/applications
