@@ -12,7 +12,7 @@
 # shellcheck disable=SC2034 # The arrays are accessed by name.
 set -euo pipefail
 
-groups=(build clang tour test full lint debian archive package analysis arm64 kubernetes
+groups=(build clang tour test full lint debian archive package analysis models arm64 kubernetes
   applications bench)
 
 # Needed to build the programs and to run the quick tests.
@@ -132,6 +132,10 @@ analysis_packages=(
   "libclang-rt-19-dev          AddressSanitizer, UBSan and libFuzzer"
   "dpkg-dev                    unpacks Abseil's sources, for ThreadSanitizer"
   "gcovr                       coverage reports, for tests/coverage.sh"
+)
+
+models_packages=(
+  "spin                        checks the protocol models in tests/models"
 )
 
 arm64_packages=(

@@ -13,6 +13,7 @@
 #   etcd          etcd's own end-to-end tests (the package `common`) against a node
 #   seeds         SYNOD_SEEDS simulator seeds (default: 5000) from a random start, with and
 #                 without shards
+#   models        exhaustive checks of the protocol models with Spin
 #   damage        200 random corruptions of any file under load, with TLS and authentication, and
 #                 a flip of each bit at the start of a peer connection
 #   robustness    random actions and partial failures for SYNOD_E2E_SECONDS (default: 1800)
@@ -32,7 +33,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-steps=(asan tsan fuzz tidy h2spec etcd seeds damage robustness backup joins upgrade
+steps=(asan tsan fuzz tidy h2spec etcd seeds models damage robustness backup joins upgrade
   integrations applications kubernetes debian13 conda arm64)
 logs=build/release-checks
 export CI=true # Makes tests/run.sh fail if a test is skipped.
@@ -70,6 +71,11 @@ step_seeds() {
   build synod-sim
   build/release/bin/synod-sim --random "${SYNOD_SEEDS:-5000}"
   build/release/bin/synod-sim --sharded --random "${SYNOD_SEEDS:-5000}"
+}
+
+step_models() {
+  deploy/packages.sh models
+  tests/models/check.sh
 }
 
 step_damage() {
