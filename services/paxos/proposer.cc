@@ -62,7 +62,7 @@ bool Proposer::HasQuorumForNextSlot() const {
 }
 
 bool Proposer::IsRecoveryComplete(Slot chosen_through) const {
-  if (!is_leader_ || chosen_through < barrier_) return false;
+  if (!is_leader_ || chosen_through < std::max(barrier_, max_chosen_through())) return false;
   return std::all_of(configurations_->EpochOfNextSlot(chosen_through), configurations_->end(),
                      [&](const ConfigurationHistory::Epoch& epoch) {
                        return promises_.HasQuorumOfCompletePromises(

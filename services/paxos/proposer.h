@@ -59,7 +59,7 @@ class Proposer {
 
   // Returns true if it is certain that no earlier leader, in any configuration, got a value chosen
   // in a slot above `chosen_through`. This holds once `chosen_through` has reached the barrier and
-  // every configuration has a quorum of complete promises.
+  // the watermarks of all promises, and every configuration has a quorum of complete promises.
   bool IsRecoveryComplete(Slot chosen_through) const;
 
   Slot max_chosen_through() const { return promises_.max_chosen_through(); }

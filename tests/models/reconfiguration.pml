@@ -4,7 +4,7 @@
 // can be disjoint, which would otherwise take two changes.
 //
 // Rules: window_limit slot_configuration new_quorum_to_propose new_quorum_to_recover late_votes
-// Rules: single_voter_change round_voters request_quorum
+// Rules: reported_watermark_wait round_voters request_quorum
 // Goals: new_voters_choose
 byte old_voters, new_voters;
 

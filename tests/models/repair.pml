@@ -2,7 +2,7 @@
 // it has caught up with a newer leader (docs/protocol.md, "When lost votes become irrelevant"). The
 // first leader raises its ballot to allow that, and node 2 may then take over.
 //
-// Rules: lost_through_bound repair_ballot repair_catch_up barrier_moves
+// Rules: lost_through_bound repair_ballot repair_catch_up
 // Goals: repaired
 #define NODES 3
 #define VOTERS 7

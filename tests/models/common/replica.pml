@@ -20,9 +20,9 @@
 // The rules and the goals. README.md describes the rules.
 mtype = {
   promise_check, highest_vote, omitted_votes, withheld_votes, withheld_chosen, lost_through_bound,
-  closed_slots, own_watermark, watermark_ballot, overruled_step_down, barrier_wait, barrier_moves,
+  closed_slots, own_watermark, watermark_ballot, overruled_step_down, barrier_wait,
   late_votes, window_limit, slot_configuration, new_quorum_to_propose, new_quorum_to_recover,
-  single_voter_change, snapshot_step_down, uncertain_slots
+  reported_watermark_wait, snapshot_step_down, uncertain_slots
 };
 mtype = { reproposal, skipped_slot, gap, second_promise, stale_leader_learns, new_voters_choose };
 
@@ -131,7 +131,7 @@ inline StepDown(n) {
 // Skips the slots before `target`, which are chosen. The leader must propose the barrier itself.
 inline SkipToTarget(b) {
   When(target > Ballot(b).next_slot)
-    When(Rule(barrier_moves) && Ballot(b).is_elected &&
+    When(Ballot(b).is_elected &&
          Ballot(b).next_slot <= Ballot(b).barrier && Ballot(b).barrier < target)
       Ballot(b).barrier = target
     End;
@@ -175,10 +175,7 @@ inline UpdateLeader(b) {
       FindCompletePromises(b, target);
       Ballot(b).is_recovered = Ballot(b).is_recovered && IsQuorum(complete, NEW_VOTERS)
     End;
-    // The code lacks this condition. It instead relies on ApplyChange(), which adds or removes at
-    // most one voter. Such changes are checked without the condition.
-    When(Rule(single_voter_change) && Size(VOTERS ^ NEW_VOTERS) > 1 &&
-         Watermark(b) < Ballot(b).reported_watermark)
+    When(Rule(reported_watermark_wait) && Watermark(b) < Ballot(b).reported_watermark)
       Ballot(b).is_recovered = false
     End;
     When(Ballot(b).is_recovered)

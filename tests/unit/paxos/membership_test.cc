@@ -138,6 +138,21 @@ TEST(ProposerTest, RecoveryRequiresQuorumInEveryConfiguration) {
   EXPECT_TRUE(proposer.IsRecoveryComplete(Slot(6)));
 }
 
+// The only voter of the new configuration has chosen slots that its late promise omits.
+TEST(ProposerTest, RecoveryRequiresWatermarkOfLatePromise) {
+  ConfigurationHistory history(testing::ConfigurationOf({NodeId(1), NodeId(2), NodeId(3)}));
+  const Ballot ballot{9, NodeId(1)};
+  Proposer proposer(&history, ballot, 2, 1000);
+  proposer.OnPromise(NodeId(1), {ballot, Slot(4), {}}, Slot(4));
+  ASSERT_TRUE(proposer.OnPromise(NodeId(2), {ballot, Slot(4), {}}, Slot(4)));
+  proposer.Repropose(Slot(4), 0);
+  ASSERT_TRUE(history.Choose(Slot(4), MakeConfigurationChange(Slot(), {NodeId(3)}), 2));
+  proposer.DiscardThrough(Slot(5));
+  proposer.OnPromise(NodeId(3), {ballot, Slot(6), {}}, Slot(5));
+  EXPECT_FALSE(proposer.IsRecoveryComplete(Slot(5)));
+  EXPECT_TRUE(proposer.IsRecoveryComplete(Slot(6)));
+}
+
 // A new member may restart with an old configuration that does not list it yet. It may then learn
 // that a later configuration is "sealed", which allows removed members to shut down. The new member
 // must not conclude that it is one of them.
