@@ -226,10 +226,13 @@ void Call::CompleteWith(std::string message, kv::Revision revision) {
   SendResponse(absl::OkStatus(), std::move(message), std::move(trailers));
 }
 
-// Only the calls of a balancer have a clock.
+// Only the calls of a balancer have a clock. The revision of a response can come from the request,
+// as in a replay, so only one that this member has reached is signed.
 void Call::AddRevisionTag(kv::Revision revision, HeaderList& trailers) const {
   if (!HasMetadata(etcd::kClockKey)) return;
-  const uint64_t tag = etcd::SignRevision(backend().View()->shard_state()->clock_key(), revision);
+  const std::shared_ptr<const kv::ReadView> view = backend().View();
+  if (revision > view->revision()) return;
+  const uint64_t tag = etcd::SignRevision(view->shard_state()->clock_key(), revision);
   trailers.Add(etcd::kRevisionTagKey, absl::AlphaNum(tag).Piece(), /*never_index=*/true);
 }
 

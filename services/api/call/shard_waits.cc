@@ -11,6 +11,8 @@ namespace {
 
 // Allows for the batch in progress, and for a batch that waits for an unreachable shard.
 constexpr absl::Duration kMaxAlignmentWait = absl::Seconds(3);
+// A removed shard still has the key of the tags, and must not be able to exhaust the revisions.
+constexpr kv::Revision kMaxProvenStep = kv::Revision{1} << 32;
 
 void PollResource(const AdmittedCall& call, MonotonicTime deadline, Backoff backoff,
                   std::function<bool()> try_acquire, std::function<void(bool)> done) {
@@ -56,9 +58,10 @@ absl::Status ShardWaitError(const AdmittedCall& call, const absl::Status& cause,
 
 kv::Revision ProvenRevision(const kv::ReadView& view, const etcd::CallerClock& clock) {
   const auto [revision, tag] = clock.newest;
-  const bool is_proven = revision > view.revision() && view.shard_state() != nullptr &&
-                         !view.shard_state()->clock_key().empty() &&
-                         tag == etcd::SignRevision(view.shard_state()->clock_key(), revision);
+  const bool is_proven =
+      revision > view.revision() && revision - view.revision() <= kMaxProvenStep &&
+      view.shard_state() != nullptr && !view.shard_state()->clock_key().empty() &&
+      tag == etcd::SignRevision(view.shard_state()->clock_key(), revision);
   return is_proven ? revision : view.revision();
 }
 

@@ -155,6 +155,21 @@ TEST_F(RevisionClockTest, ClientCannotMakeRevisionJump) {
   EXPECT_EQ(RevisionOfGet(client_, "absent"), start + 4);
 }
 
+TEST_F(RevisionClockTest, NodeSignsNoRevisionThatComesFromClient) {
+  etcdserverpb::KV::Stub stub(root_client_.channel());
+  const auto is_signed = [&](int64_t replayed_revision) {
+    grpc::ClientContext context;
+    context.set_deadline(absl::ToChronoTime(absl::Now() + kTimeout));
+    context.AddMetadata("synod-clock", "0/0/0");
+    context.AddMetadata("synod-origin", absl::StrCat(replayed_revision, "/1/1"));
+    etcdserverpb::RangeResponse response;
+    stub.Range(&context, RangeOf("/", "0", /*revision=*/1), &response);
+    return context.GetServerTrailingMetadata().count("synod-revision-tag") > 0;
+  };
+  EXPECT_TRUE(is_signed(1));
+  EXPECT_FALSE(is_signed(1'000'000));
+}
+
 TEST_F(RevisionClockTest, DeadShardFailsNoGetOrPutOfOtherRanges) {
   ASSERT_TRUE(cluster_.Move("/other", "s2"));
   const int64_t last = RunAhead(client_, "/app/k");
