@@ -24,24 +24,27 @@ class ClusterClock final : public Clock {
   MonotonicTime Monotonic() const override { return local_.Monotonic(); }
   absl::Time Wall() const override { return local_.Wall() + absl::Seconds(offset_seconds_.load()); }
 
-  // Keeps the previous offset while no other voter is connected, or while one has not been
-  // measured. Of two medians, every member chooses the earlier one.
-  void Update(const std::map<NodeId, PeerSample>& peers, bool is_voter) {
+  // `is_voter` describes this member, which `voter_count` then includes. Keeps the previous offset
+  // if the median depends on the voters that have not been measured. Of two medians, every member
+  // chooses the earlier one.
+  void Update(const std::map<NodeId, PeerSample>& peers, bool is_voter, size_t voter_count) {
     std::vector<absl::Duration> offsets;
     if (is_voter) offsets.push_back(absl::ZeroDuration());
     for (const auto& [id, peer] : peers) {
-      if (!peer.is_connected || !peer.is_voter) continue;
       // The error of a measurement is up to half of its round trip.
-      if (peer.round_trip == absl::ZeroDuration() || peer.round_trip > kMaxRoundTrip) return;
-      offsets.push_back(peer.clock_offset);
+      if (peer.is_voter && peer.round_trip > absl::ZeroDuration() && peer.round_trip <= kTolerance)
+        offsets.push_back(peer.clock_offset);
     }
-    if (offsets.size() <= (is_voter ? 1 : 0) && !peers.empty()) return;
+    if (offsets.size() <= voter_count / 2 || offsets.size() > voter_count) return;
     std::ranges::sort(offsets);
-    offset_seconds_ = offsets.empty() ? 0 : absl::ToInt64Seconds(offsets[(offsets.size() - 1) / 2]);
+    const size_t latest = (voter_count - 1) / 2;
+    const size_t earliest = latest - (voter_count - offsets.size());
+    if (offsets[latest] - offsets[earliest] <= kTolerance)
+      offset_seconds_ = absl::ToInt64Seconds(offsets[latest]);
   }
 
  private:
-  static constexpr absl::Duration kMaxRoundTrip = absl::Seconds(2);
+  static constexpr absl::Duration kTolerance = absl::Seconds(2);
 
   const Clock& local_;
   std::atomic<int64_t> offset_seconds_{0};

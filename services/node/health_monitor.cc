@@ -158,10 +158,12 @@ absl::Duration HealthMonitor::Poll() {
                       .certificates = deps_.certificates(),
                       .limit_counts = deps_.logger->limit_counts(),
                       .sharding = deps_.sharding()};
-  cluster_clock_.Update(sample.peers,
-                        std::ranges::any_of(status.members, [&](const cluster::Member& member) {
-                          return member.id == status.self && !member.non_voting;
-                        }));
+  const auto is_own_vote = [&](const cluster::Member& member) {
+    return member.id == status.self && !member.non_voting;
+  };
+  cluster_clock_.Update(
+      sample.peers, std::ranges::any_of(status.members, is_own_vote),
+      static_cast<size_t>(std::ranges::count(status.members, false, &cluster::Member::non_voting)));
   if (const NodeId successor = handover_.Update(sample, status.is_leader)) {
     deps_.logger
         ->Warn(status.damage.is_impaired() ? "this member is damaged; transferring leadership"

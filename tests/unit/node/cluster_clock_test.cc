@@ -16,7 +16,7 @@ class ClusterClockTest : public ::testing::Test {
             .is_voter = true};
   }
   int64_t OffsetWith(const PeerSample& second, const PeerSample& third) {
-    clock_.Update({{NodeId(2), second}, {NodeId(3), third}}, /*is_voter=*/true);
+    clock_.Update({{NodeId(2), second}, {NodeId(3), third}}, /*is_voter=*/true, /*voter_count=*/3);
     return absl::ToInt64Seconds(clock_.Wall() - local_.Wall());
   }
 
@@ -29,9 +29,9 @@ TEST_F(ClusterClockTest, FollowsMajorityOfVoters) {
   EXPECT_EQ(OffsetWith(Voter(-600), Voter(-601)), -600);
 }
 
-TEST_F(ClusterClockTest, TwoVotersAgreeOnEarlierClock) {
+TEST_F(ClusterClockTest, IgnoresOneWrongClockWhileAnotherVoterIsDown) {
   EXPECT_EQ(OffsetWith(Voter(600), {}), 0);
-  EXPECT_EQ(OffsetWith(Voter(-600), {}), -600);
+  EXPECT_EQ(OffsetWith(Voter(-600), {}), 0);
 }
 
 TEST_F(ClusterClockTest, KeepsOffsetWithoutGoodMeasurement) {
