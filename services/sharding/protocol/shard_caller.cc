@@ -139,6 +139,21 @@ MonotonicTime ShardCaller::BriefDeadline(const std::string& name, absl::Duration
   return std::max(now + kMinBriefWait, silence->second.first_attempt_time + max_wait);
 }
 
+void ShardCaller::CallBriefly(const std::string& name, shardpb::Request request,
+                              absl::Duration max_wait, ShardCallback<shardpb::Response> done) {
+  const auto pending = std::make_shared<ShardCallback<shardpb::Response>>(std::move(done));
+  const auto finish = [pending](absl::StatusOr<shardpb::Response> result) {
+    if (*pending != nullptr) std::exchange(*pending, nullptr)(std::move(result));
+  };
+  const TaskQueue::TaskId timer = local_.tasks.RunAt(
+      BriefDeadline(name, max_wait), [finish, name] { finish(ShardUnavailableError(name)); });
+  Call(name, std::move(request), local_.Now() + max_wait,
+       [this, finish, timer](absl::StatusOr<shardpb::Response> result) {
+         local_.tasks.Cancel(timer);
+         finish(std::move(result));
+       });
+}
+
 void ShardCaller::StartAttempt(const std::shared_ptr<PendingCall>& call) {
   const MonotonicTime now = local_.Now();
   if (now >= call->deadline) return Finish(*call, call->error);

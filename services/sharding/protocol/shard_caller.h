@@ -55,6 +55,11 @@ class ShardCaller {
   // shard has stopped responding, but leaves time to notice that the shard is back.
   MonotonicTime BriefDeadline(const std::string& name, absl::Duration max_wait) const;
 
+  // Like Call(), but fails at BriefDeadline(). The attempts continue for `max_wait`, so that the
+  // response of a slow shard ends its silence.
+  void CallBriefly(const std::string& name, shardpb::Request request, absl::Duration max_wait,
+                   ShardCallback<shardpb::Response> done);
+
   // Makes later calls to the shard start at `url`.
   void Prefer(const std::string& name, const std::string& url) { preferred_urls_[name] = url; }
 

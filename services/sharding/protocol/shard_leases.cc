@@ -147,8 +147,7 @@ void ShardLeases::ServeCheck(const shardpb::CheckLeasesRequest& request,
     shardpb::Request call = calls[i].second.request;
     call.mutable_lease_access()->set_map_version(view.map().version());
     call.mutable_lease_access()->set_auth_version(view.state().auth_version());
-    caller_.Call(calls[i].first, std::move(call),
-                 caller_.BriefDeadline(calls[i].first, kMaxLeaseAccessWait), std::move(checked));
+    caller_.CallBriefly(calls[i].first, std::move(call), kMaxLeaseAccessWait, std::move(checked));
   };
   RunAll<shardpb::Response>(calls.size(), send, [=](const auto& results) mutable {
     for (size_t i = 0; i < calls.size(); ++i) {

@@ -260,8 +260,7 @@ void ShardSyncer::AlignThroughRoot(ShardCallback<cluster::Alignment> done) {
                 }));
   };
   // The root needs time to give up on another shard.
-  caller_.Call(etcd::kRootShard, std::move(request),
-               caller_.BriefDeadline(etcd::kRootShard, 2 * kMaxBriefSyncWait), on_response);
+  caller_.CallBriefly(etcd::kRootShard, std::move(request), 2 * kMaxBriefSyncWait, on_response);
 }
 
 void ShardSyncer::PrepareCompaction(kv::Revision revision, MonotonicTime deadline,
