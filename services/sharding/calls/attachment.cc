@@ -92,11 +92,14 @@ bool ApplyPlacement(api::Call& call, const absl::StatusOr<PlacedRead>& placed,
 }
 
 // Clients learn the current revision from a get of a key that does not exist. In the root, such a
-// read must therefore cover the writes of all shards. Returns false if the read has been restarted
-// or has failed.
+// read must therefore cover the writes of all shards. Other shards must not depend on the root, so
+// they cover the writes that the caller's balancer has seen. Returns false if the read has been
+// restarted or has failed.
 bool AlignIfEmpty(api::Call& call, const kv::ReadView& view, const kv::RangeRequest& range) {
-  if (!call.is_in_root() || range.serializable || range.revision > 0 || call.replayed_revision() ||
-      view.shard_state()->map().ranges().empty())
+  const kv::Revision present =
+      call.is_in_root() ? api::kPresentRevision : call.caller_clock().newest.revision;
+  if (present <= view.revision() || range.serializable || range.revision > 0 ||
+      call.replayed_revision() || view.shard_state()->map().ranges().empty())
     return true;
   const auto [error, first] = view.Range({.key = range.key,
                                           .range_end = range.range_end,
@@ -108,7 +111,7 @@ bool AlignIfEmpty(api::Call& call, const kv::ReadView& view, const kv::RangeRequ
     call.reader().FailOrRestart(error);
     return false;
   }
-  return !first.kvs.empty() || !call.reader().RestartAtRevision(api::kPresentRevision);
+  return !first.kvs.empty() || !call.reader().RestartAtRevision(present);
 }
 
 class Attachment final : public api::ShardedCalls {

@@ -112,6 +112,8 @@ TEST_F(RevisionClockTest, EmptyGetAndStatusCoverWritesOfAllShards) {
     written = RunAhead(shard_client_, "/app/k");
     ASSERT_GE(Do(client_, &etcdserverpb::Maintenance::Stub::Status, {}).header().revision(),
               written);
+    written = RunAhead(other_client_, "/root");
+    ASSERT_GE(RevisionOfGet(client_, "/app/absent"), written);
   }
 }
 

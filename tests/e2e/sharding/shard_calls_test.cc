@@ -70,7 +70,7 @@ TEST_F(ShardCallsTest, PreviousOwnerServesHistoryAndRetries) {
   const auto past = Do(client, kRange, RangeOf("/a/1", "", revision));
   ASSERT_EQ(past.kvs_size(), 1);
   EXPECT_EQ(past.kvs(0).value(), "old");
-  EXPECT_EQ(past.header().revision(), cluster.Map().ranges(0).final_revision());
+  EXPECT_GT(past.header().revision(), cluster.Map().ranges(0).final_revision());
   etcdserverpb::TxnRequest txn;
   *txn.add_success()->mutable_request_range() = RangeOf("/a/1", "", revision);
   EXPECT_EQ(Do(client, kTxn, txn).responses(0).response_range().kvs(0).value(), "old");
