@@ -87,8 +87,6 @@ std::vector<ShardSegment> SplitAtRanges(const shardpb::ShardMap& map, absl::stri
 
 absl::string_view DescribeStopReason(shardpb::Stop::Reason reason) {
   switch (reason) {
-    case shardpb::Stop::COPY:
-      return "it is a copy of a cluster that is still running";
     case shardpb::Stop::ROOT_REPLACED:
       return "another cluster has replaced its root";
     case shardpb::Stop::REMOVED:

@@ -424,7 +424,7 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
                                  data_dir_->state_storage(), &membership_, &status_cache_,
                                  peer_endpoint_->client(), &metrics_.group, logger_, clock_},
       cluster::LocalMember::Callbacks{
-          std::move(fatal), [this] { return MeasureLoad(); }, RandomNumber,
+          fatal, [this] { return MeasureLoad(); }, RandomNumber,
           std::bind_front(&PeerEndpoint::FetchValue, peer_endpoint_.get()),
           [this] { return storage::ObserveOldestRead(clock_->Monotonic()); },
           [](absl::Duration duration) {
@@ -441,8 +441,9 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
       std::move(group_state));
   member_->AttachSharding(std::make_unique<sharding::ShardMember>(
       sharding::ShardOptions(), status.self,
-      sharding::LocalShard::Deps{member_.get(), &*threads_, logger_, clock_}, &shard_transport_,
-      [this] { status_cache_.NotifyChange(); }));
+      sharding::LocalShard::Deps{member_.get(), &*threads_, logger_, clock_,
+                                 std::bind_front(std::move(fatal), "joining the other shards")},
+      &shard_transport_, [this] { status_cache_.NotifyChange(); }));
   RecordClusterFiles();
   // Attach the member to the peer endpoint first. If the member started earlier, the first messages
   // from its peers could be dropped.

@@ -26,11 +26,9 @@ void AppendMapMetrics(const shardpb::ShardState& state, MetricFamilies& families
   AddSample(families.back(), {{"shard", state.name()}}, 1);
   AppendUnlabeled(GaugeFamily("synod_shard_map_version", "Version of this member's shard map"),
                   state.map().version(), families);
-  if (!kv::IsRoot(&state)) {
-    AppendUnlabeled(GaugeFamily("synod_shard_checkpoint",
-                                "Number of checkpoints that the root has recorded for this shard"),
-                    state.checkpoint().sequence(), families);
-  }
+  AppendUnlabeled(GaugeFamily("synod_shard_checkpoint",
+                              "Number of checkpoints that this shard has received from the root"),
+                  state.checkpoint().sequence(), families);
   families.push_back(GaugeFamily("synod_shard_ranges", "Number of ranges in the shard map"));
   const auto& ranges = state.map().ranges();
   for (int phase = 0; phase <= shardpb::Range::Phase_MAX; ++phase) {

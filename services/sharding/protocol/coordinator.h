@@ -30,6 +30,10 @@ class Coordinator : public std::enable_shared_from_this<Coordinator> {
   // Starts the steps that are due. Call it after each change of the map, and when `wake` asks for
   // it.
   void Advance(const ShardView& view);
+  // Records a checkpoint of each shard after its next sync, although the shard has not changed.
+  void RequestCheckpoints() {
+    for (auto& [uuid, work] : work_) work.has_checkpoint = false;
+  }
 
  private:
   // The coordinator's calls to one shard. At most one sync and one purge are in flight.
@@ -42,7 +46,7 @@ class Coordinator : public std::enable_shared_from_this<Coordinator> {
     MonotonicTime next_sync_time;
     // The last sync has shown changes that the shard's checkpoint does not cover.
     bool needs_checkpoint = false;
-    bool has_checkpoint = false;  // This coordinator has proposed one.
+    bool has_checkpoint = false;  // This coordinator has proposed one since the last request.
     bool is_purging = false;
     // The phase version of the last purge that the shard has completed, by prefix.
     std::map<std::string, int64_t> purged;

@@ -26,6 +26,7 @@ LocalShard::LocalShard(const ShardOptions& shard_options, NodeId member, const D
       process_id(options.random()),
       backend(*deps.backend),
       logger(*deps.logger),
+      exit(deps.exit),
       tasks(deps.clock, deps.workers->New(group::WorkerKind::kLeaderTasks)),
       disk_tasks(deps.clock, deps.workers->New(group::WorkerKind::kCatchUp)),
       clock_(*deps.clock) {}
@@ -55,8 +56,8 @@ void LocalShard::Commit(const shardpb::Command& command, MonotonicTime deadline,
   backend.Propose(std::move(proposal), deadline, std::move(on_applied));
 }
 
-void LocalShard::Stop(shardpb::Stop::Reason reason, std::string evidence, int64_t map_version,
-                      std::function<void()> done) {
+void LocalShard::CommitStop(shardpb::Stop::Reason reason, std::string evidence, int64_t map_version,
+                            std::function<void()> done) {
   shardpb::Command command;
   shardpb::StopServing& stop = *command.mutable_stop_serving();
   stop.mutable_stop()->set_reason(reason);

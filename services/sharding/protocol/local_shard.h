@@ -51,6 +51,7 @@ class LocalShard {
     group::WorkerFactory* workers;
     Logger* logger;
     const Clock* clock;
+    std::function<void(const absl::Status&)> exit;  // Makes the process exit with this error.
   };
   LocalShard(const ShardOptions& shard_options, NodeId member, const Deps& deps);
 
@@ -75,8 +76,8 @@ class LocalShard {
 
   // Commits StopServing. `done` runs even if that fails, because whoever has found the
   // contradiction will find it again.
-  void Stop(shardpb::Stop::Reason reason, std::string evidence, int64_t map_version,
-            std::function<void()> done);
+  void CommitStop(shardpb::Stop::Reason reason, std::string evidence, int64_t map_version,
+                  std::function<void()> done);
 
   // Converts an error of the store. Returns Aborted if every member would fail in the same way.
   // Otherwise returns Unavailable, which makes the calling shard try another member.
@@ -87,6 +88,7 @@ class LocalShard {
   const uint64_t process_id;  // See shardpb::Identity.
   cluster::Backend& backend;
   Logger& logger;
+  const std::function<void(const absl::Status&)> exit;
   TaskQueue tasks;
   // Runs ReadFromDisk(), so that reading a page delays no sync and no lease check.
   TaskQueue disk_tasks;

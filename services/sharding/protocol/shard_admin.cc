@@ -235,7 +235,7 @@ absl::Status ShardAdmin::ConfirmStopped(const shardpb::Shard& shard) {
     const auto on_response = [this, &check, name = shard.name()](
                                  const absl::StatusOr<shardpb::Response>& response) {
       check = {absl::OkStatus(), local_.Now() + kStopCheckLifetime};
-      // Only silence until the deadline counts. Any other error comes from a running member.
+      // Unavailable means that no member has identified itself until the deadline.
       if (absl::IsUnavailable(response.status())) return;
       check.result = absl::FailedPreconditionError(absl::StrCat(
           "synod: shard ", name,

@@ -101,6 +101,8 @@ void ShardMember::OnResults(absl::Span<const kv::Result> results) {
   for (const kv::Result& result : results) {
     if (std::holds_alternative<kv::ShardResponse>(result.response)) Wake();
     const auto* revocation = std::get_if<kv::LeaseRevokeResponse>(&result.response);
+    if (revocation != nullptr || std::holds_alternative<kv::LeaseGrantResponse>(result.response))
+      have_leases_changed_ = true;
     if (revocation == nullptr || revocation->more || !is_coordinating_) continue;
     // No client waits for an expiry, so the leader ends the lease in the shards. A failure can be
     // ignored, because the audit will find the keys.
@@ -136,6 +138,7 @@ void ShardMember::Advance() {
     if (coordinator_ == nullptr)
       coordinator_ = std::make_shared<Coordinator>(
           Coordinator::Deps{&local_, &caller_, &syncer_, [this] { Wake(); }});
+    if (have_leases_changed_.exchange(false)) coordinator_->RequestCheckpoints();
     coordinator_->Advance(view);
     report = syncer_.MakeReport(map);
   } else {

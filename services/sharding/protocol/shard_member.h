@@ -114,6 +114,8 @@ class ShardMember final : public cluster::ShardingLayer {
   const std::function<void()> on_map_change_;
   std::atomic<bool> is_leader_{false};
   std::atomic<bool> is_coordinating_{false};
+  // Leases change without a revision, so only a checkpoint reveals a rollback of such changes.
+  std::atomic<bool> have_leases_changed_{false};
   std::atomic<bool> is_awake_{false};  // Advance() is scheduled.
   std::atomic<bool> has_verified_start_{false};
 

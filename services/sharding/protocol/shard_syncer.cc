@@ -110,8 +110,8 @@ void ShardSyncer::CheckRoot(const shardpb::Shard& shard, const shardpb::Status& 
   }
   shardpb::Stop stop;
   stop.set_reason(shardpb::Stop::ROLLED_BACK);
-  local_.Stop(stop.reason(), std::move(evidence), /*map_version=*/0,
-              [=] { done(etcd::ShardStoppedError(etcd::kRootShard, stop)); });
+  local_.CommitStop(stop.reason(), std::move(evidence), /*map_version=*/0,
+                    [=] { done(etcd::ShardStoppedError(etcd::kRootShard, stop)); });
 }
 
 bool ShardSyncer::HasConfirmedCheckpoint(const shardpb::Shard& shard) {

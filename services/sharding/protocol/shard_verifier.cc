@@ -23,36 +23,40 @@ std::string ProveTokenKey(const ShardView& view, const std::string& uuid) {
 
 void ShardVerifier::VerifyStart(MonotonicTime deadline, ShardCallback<bool> done) {
   const auto finish = [done] { done(true); };
-  const auto compare = [=, this] {
-    const ShardView view = local_.View();
-    if (view.has_stopped()) return finish();
+  const auto compare = [=, this](const ShardView& view) {
+    if (view.has_stopped() || !etcd::HasShards(view.map())) return finish();
     if (!view.is_root()) return VerifyWithRoot(/*is_starting=*/true, finish);
     std::vector<std::string> names;
     for (const shardpb::Shard& shard : view.map().shards()) names.push_back(shard.name());
     syncer_.SyncBriefly(names, /*revision=*/0, [finish](const auto&) { finish(); });
   };
-  local_.Read(deadline, OrFail(done, [=, this](const ShardView& view) {
-                const shardpb::Shard* own_shard = etcd::FindShard(view.map(), view.state().name());
-                if (own_shard == nullptr || !etcd::HasShards(view.map())) return finish();
-                FindOriginal(*own_shard, compare);
-              }));
+  // A copy disturbs its original's peers, so it does not wait for a quorum before it checks.
+  const ShardView local_view = local_.View();
+  const shardpb::ShardMap& map = local_view.map();
+  const shardpb::Shard* const own_shard = etcd::FindShard(map, local_view.state().name());
+  const auto read = [=, this](bool) { local_.Read(deadline, OrFail(done, compare)); };
+  if (own_shard == nullptr || !etcd::HasShards(map)) return read(true);
+  FindOriginal(*own_shard, OrFail(done, read));
 }
 
-// The URLs are those in the map, which a copy has inherited from its original.
-void ShardVerifier::FindOriginal(const shardpb::Shard& own_shard, std::function<void()> done) {
+// The URLs are those in the map, which a copy has inherited from its original. The copy of one
+// member shares its log with the original's peers, so it must not replicate a stop.
+void ShardVerifier::FindOriginal(const shardpb::Shard& own_shard, ShardCallback<bool> done) {
   // The first response with this member's ID decides, so that a dead peer causes no delay.
-  const auto pending = std::make_shared<std::function<void()>>(std::move(done));
+  const auto pending = std::make_shared<ShardCallback<bool>>(std::move(done));
   const auto ask = [&](size_t i, ShardCallback<bool> asked) {
     const std::string& url = own_shard.client_urls(static_cast<int>(i));
     const auto on_identity = [=, this](const absl::StatusOr<shardpb::Identity>& identity) {
       if (*pending != nullptr && identity.ok() && identity->member_id() == local_.self.value()) {
-        const std::function<void()> finish = std::exchange(*pending, nullptr);
+        const ShardCallback<bool> finish = std::exchange(*pending, nullptr);
         if (identity->process_id() == local_.process_id) {
-          finish();
+          finish(true);
         } else {
-          local_.Stop(shardpb::Stop::COPY,
-                      absl::StrCat("another process is the same member at ", url),
-                      /*map_version=*/0, finish);
+          const absl::Status error = absl::FailedPreconditionError(
+              absl::StrCat("this data directory is a copy of the member that is running at ", url,
+                           "; to rehearse a recovery, use a backup or 'synodctl recover'"));
+          local_.exit(error);
+          finish(error);
         }
       }
       asked(true);
@@ -61,7 +65,7 @@ void ShardVerifier::FindOriginal(const shardpb::Shard& own_shard, std::function<
                      on_identity);
   };
   RunAll<bool>(static_cast<size_t>(own_shard.client_urls_size()), ask, [pending](const auto&) {
-    if (*pending != nullptr) (*pending)();
+    if (*pending != nullptr) (*pending)(true);
   });
 }
 
@@ -79,7 +83,7 @@ void ShardVerifier::VerifyWithRoot(bool is_starting, std::function<void()> done)
                                const absl::StatusOr<shardpb::Response>& response) {
     if (!response.ok()) return FindNewRoot(root, done);
     if (response->verify().is_removed())
-      return local_.Stop(shardpb::Stop::REMOVED, "the root does not list it", version, done);
+      return local_.CommitStop(shardpb::Stop::REMOVED, "the root does not list it", version, done);
     if (!is_starting) return done();
     // The root's sync may have stopped the shard through another member.
     local_.Read(local_.Now() + kShardProbeTimeout, [done](const auto&) { done(); });
@@ -102,7 +106,7 @@ void ShardVerifier::FindNewRoot(const shardpb::Shard& root, std::function<void()
       evidence = absl::StrCat("cluster ", identities[i]->uuid(), " responds at ", urls[i]);
     }
     if (evidence.empty()) return done();
-    local_.Stop(shardpb::Stop::ROOT_REPLACED, std::move(evidence), /*map_version=*/0, done);
+    local_.CommitStop(shardpb::Stop::ROOT_REPLACED, std::move(evidence), /*map_version=*/0, done);
   });
 }
 
@@ -138,7 +142,7 @@ void ShardVerifier::ServeAfterRead(const ShardView& view,
   const bool was_removed =
       !is_listed && kv::CheckpointOf(view.state(), request.uuid()).sequence() > 0;
   if (!was_removed && request.map_version() > view.map().version()) {
-    return local_.Stop(
+    return local_.CommitStop(
         shardpb::Stop::ROLLED_BACK,
         absl::StrCat("its shard map version is ", view.map().version(), ", but shard ",
                      credentials.caller, " has seen ", request.map_version()),

@@ -34,8 +34,8 @@ class ShardVerifier {
              MonotonicTime deadline, ShardCallback<shardpb::Response> done);
 
  private:
-  // Stops the cluster if another process has this member's ID at one of the cluster's URLs.
-  void FindOriginal(const shardpb::Shard& own_shard, std::function<void()> done);
+  // Fails and exits if another process has this member's ID at one of the cluster's URLs.
+  void FindOriginal(const shardpb::Shard& own_shard, ShardCallback<bool> done);
   // Stops the shard if the only nodes at the root's URLs belong to another cluster.
   void FindNewRoot(const shardpb::Shard& root, std::function<void()> done);
   void ServeAfterRead(const ShardView& view, const cluster::ShardCredentials& credentials,

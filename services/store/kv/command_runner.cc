@@ -64,7 +64,11 @@ absl::StatusOr<Result> CommandRunner::Execute(const Command& command) {
                      IsLeaseCheckStale(writes_, shard_->state(), command.header.lease_check_slot));
     if (is_stale) return Reject(Error::kStaleLeaseCheck);
   }
-  const Error error = CheckAlarms(alarms_.active(), command.request);
+  ActiveAlarms alarms = alarms_.active();
+  // A stopped shard keeps its keys and history for a recovery, although its leases expire.
+  if (shard_ != nullptr && shard_->state().has_stop())
+    alarms.corrupt |= !std::holds_alternative<OpenSessionRequest>(command.request);
+  const Error error = CheckAlarms(alarms, command.request);
   if (error != Error::kNone) return Reject(error);
   header_ = &command.header;
   return std::visit([this](const auto& request) { return Handle(request); }, command.request);

@@ -99,8 +99,8 @@ void ShardedCluster::DropShard(const std::string& name) {
   shards_.erase(name);
 }
 
-::testing::AssertionResult ShardedCluster::AdvanceCheckpoint(const std::string& name,
-                                                             const std::string& key) {
+::testing::AssertionResult ShardedCluster::AdvanceCheckpoint(
+    const std::string& name, absl::FunctionRef<grpc::Status()> change) {
   const auto checkpoint = [&] {
     const std::string metric = "\nsynod_shard_checkpoint ";
     int64_t highest = 0;
@@ -113,9 +113,8 @@ void ShardedCluster::DropShard(const std::string& name) {
   };
   // The root may already have recorded the next checkpoint.
   const int64_t target = checkpoint() + 2;
-  return ::testing::AssertionResult(testing::Await(kTimeout, [&] {
-    return client_.Put(key, "checkpoint", kTimeout).ok() && checkpoint() >= target;
-  }));
+  return ::testing::AssertionResult(
+      testing::Await(kTimeout, [&] { return change().ok() && checkpoint() >= target; }));
 }
 
 grpc::Status ShardedCluster::AddShard(const std::string& name) {

@@ -54,7 +54,12 @@ class ShardedCluster {
   void DropShard(const std::string& name);
   // Writes `key`, which the shard must own, until the shard and the root can each tell that a copy
   // of the other from before this call is outdated.
-  ::testing::AssertionResult AdvanceCheckpoint(const std::string& name, const std::string& key);
+  ::testing::AssertionResult AdvanceCheckpoint(const std::string& name, const std::string& key) {
+    return AdvanceCheckpoint(name, [&] { return client_.Put(key, "checkpoint", kTimeout); });
+  }
+  // Likewise, but repeats another kind of change.
+  ::testing::AssertionResult AdvanceCheckpoint(const std::string& name,
+                                               absl::FunctionRef<grpc::Status()> change);
 
   // Each of these methods calls the Shards service, and repeats the call while it is UNAVAILABLE.
   // AddShard() also waits until the balancer can reach the shard.

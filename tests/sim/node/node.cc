@@ -222,7 +222,8 @@ void Node::CreateLocalMember(paxos::RecoveredState recovered) {
   volatile_state.member->AttachSharding(std::make_unique<sharding::ShardMember>(
       options_.sharding, id(),
       sharding::LocalShard::Deps{volatile_state.member.get(), volatile_state.workers.get(),
-                                 &telemetry.logger, &clock_},
+                                 &telemetry.logger, &clock_,
+                                 std::bind_front(&Node::OnFatalError, this, "sharding")},
       volatile_state.shard_client.get(),
       [cache = volatile_state.status_cache.get()] { cache->NotifyChange(); }));
 }

@@ -83,6 +83,17 @@ TEST_F(CheckpointsTest, ShardResumesWhenRootReturnsOrAddsItAgain) {
   EXPECT_EQ(SyncWith(checkpoint_), "");
 }
 
+TEST_F(CheckpointsTest, StoppedRootKeepsLeasesAndHistory) {
+  root_.Apply(LeaseGrantRequest{1, 60});
+  root_.Apply(PutRequest{"a", "value", 1});
+  shardpb::Command command;
+  command.mutable_stop_serving()->mutable_stop()->set_reason(shardpb::Stop::ROLLED_BACK);
+  root_.Run(command);
+  EXPECT_EQ(root_.Apply(LeaseRevokeRequest{1}).error, Error::kCorrupt);
+  EXPECT_EQ(root_.Apply(CompactRequest{2}).error, Error::kCorrupt);
+  EXPECT_EQ(root_.Count("a"), 1);
+}
+
 TEST_F(CheckpointsTest, RootComparesItselfWithStatusOfShard) {
   shardpb::Command command;
   *command.mutable_record_checkpoints()->add_checkpoints() = checkpoint_;
