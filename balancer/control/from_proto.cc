@@ -51,7 +51,7 @@ NodeView FromProto(const cluster::v1::View& message) {
     view.requests_per_second = message.load().requests_per_second();
     view.errors_per_second = message.load().errors_per_second();
   }
-  for (const char* alarm : {"NOSPACE", "CORRUPT"}) {
+  for (const char* alarm : {"NOSPACE", "CORRUPT", "STOPPED"}) {
     if (absl::c_linear_search(message.alarms(), alarm)) view.alarms.push_back(alarm);
   }
   view.has_diverged = message.has_diverged();

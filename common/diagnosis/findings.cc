@@ -29,9 +29,8 @@ constexpr KindInfo kKinds[] = {
      "Check that a majority of the voters are running, can reach each other and have working "
      "disks. If their data is lost, follow the disaster recovery guide."},
     {Kind::kShardStopped, "shard_stopped",
-     "Stop its members and keep their data directories. If this is an old or duplicate copy, start "
-     "the current one instead. Otherwise, restore the shard as described in "
-     "docs/operating/disaster-recovery.md."},
+     "Stop its members and keep their data directories. If the current volumes still exist, start "
+     "from them. Otherwise, see 'A shard has stopped' in docs/operating/disaster-recovery.md."},
     {Kind::kCorruptAlarm, "corrupt_alarm",
      "Replace the corrupt member, then run 'synodctl alarm disarm'."},
     {Kind::kNoSpaceAlarm, "nospace_alarm",

@@ -70,8 +70,7 @@ bool DescribesOneShard(Method method) {
 // the cause. A session lets a balancer's write proceed until it gets the real error.
 bool IsServedWhenStopped(Method method) {
   return IsPublic(method) || (DescribesOneShard(method) && method != Method::kSnapshot) ||
-         method == Method::kIdentify || method == Method::kOpenSession ||
-         method == Method::kListShards;
+         method == Method::kIdentify || method == Method::kOpenSession;
 }
 
 bool IsLongLived(Method method) {

@@ -46,6 +46,10 @@ absl::StatusOr<const shardpb::ShardMap*> FindNewestMap(const Directories& direct
   return &newest->state->map();
 }
 
+bool IsLost(const std::vector<std::string>& lost_shards, const std::string& name) {
+  return std::ranges::count(lost_shards, name) > 0;
+}
+
 // Returns the most advanced directory of each shard in `map`.
 absl::StatusOr<DirectoryIndexes> MatchDirectories(const Directories& directories,
                                                   const shardpb::ShardMap& map,
@@ -62,13 +66,13 @@ absl::StatusOr<DirectoryIndexes> MatchDirectories(const Directories& directories
     size_t& best = indexes.try_emplace(name, i).first->second;
     if (directory.last_slot > directories[best].last_slot) best = i;
   }
+  if (IsLost(lost_shards, kAllOtherShards)) return indexes;
   for (const std::string& name : lost_shards) {
     if (etcd::FindShard(map, name) == nullptr)
       return CannotRecover("--lost-shard=", name, " is not in the shard map");
   }
   for (const shardpb::Shard& shard : map.shards()) {
-    if (indexes.contains(shard.name()) || std::ranges::count(lost_shards, shard.name()) > 0)
-      continue;
+    if (indexes.contains(shard.name()) || IsLost(lost_shards, shard.name())) continue;
     return CannotRecover("shard ", shard.name(), " is missing; add the data directory of one of ",
                          "its members, or use --lost-shard=", shard.name(),
                          " to recover without its data");
@@ -139,12 +143,22 @@ absl::StatusOr<ShardCopies> ChooseShardCopies(const Directories& directories,
                   const shardpb::ShardState* state = &*directories[entry.second].state;
                   return std::pair(kv::IsRoot(state), state->auth_version());
                 })->second;
-  if (!indexes.contains(etcd::kRootShard)) warn("all leases and their keys are lost with the root");
+  const bool is_partial = IsLost(lost_shards, kAllOtherShards);
+  if (!indexes.contains(etcd::kRootShard) && !is_partial)
+    warn("all leases and their keys are lost with the root");
+  for (const auto& [name, index] : indexes) {
+    const shardpb::Stop& stop = directories[index].state->stop();
+    if (stop.reason() != shardpb::Stop::ROLLED_BACK) continue;
+    warn(directories[index].path,
+         " has been rolled back, so it lacks acknowledged writes of shard ", name, ": ",
+         stop.evidence());
+  }
 
   for (const kv::Span& span : SplitAtAllRanges(directories)) {
     const shardpb::Range* range = etcd::FindRange(*map, span.lower);
     if (range != nullptr && range->phase() == shardpb::Range::DISCARDING) continue;
     const std::string owner(etcd::ShardFor(range));
+    if (is_partial && !indexes.contains(owner)) continue;
     // The newest complete copy wins. A tie goes to the owner, which needs no warning.
     const auto& [shard, index] = *std::ranges::max_element(indexes, {}, [&](const auto& entry) {
       return std::pair(CopyRevision(directories[entry.second], span.lower, *map),
@@ -155,7 +169,7 @@ absl::StatusOr<ShardCopies> ChooseShardCopies(const Directories& directories,
       if (shard == owner) continue;
       warn("using the copy of ", DescribeKeys(range), " in shard ", shard,
            ", which lacks the writes that shard ", owner, " made after revision ", *revision);
-    } else if (std::ranges::count(lost_shards, owner) > 0) {
+    } else if (IsLost(lost_shards, owner)) {
       warn("omitted ", DescribeKeys(range), " of the lost shard ", owner);
     } else {
       return CannotRecover("no directory has a complete copy of ", DescribeKeys(range),

@@ -40,6 +40,9 @@ struct ShardCopies {
   std::vector<std::string> warnings;
 };
 
+// In `lost_shards`, stands for every shard without a directory, and suppresses their warnings.
+inline constexpr char kAllOtherShards[] = "*";
+
 // If a shard has several directories, uses the one with the highest slot. The shards in
 // `lost_shards` need no directory, and their ranges need no copy. Returns FailedPrecondition if a
 // directory belongs to another cluster, or if any other shard or range is missing.

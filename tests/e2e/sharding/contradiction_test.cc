@@ -71,6 +71,8 @@ TEST(ContradictionTest, ShardStopsAfterRollback) {
   EXPECT_EQ(Try(cluster.client(), kPut, PutOf("/root")), "0 ");
   ExpectDiagnosis(cluster, "shard s1: stopped because its data has been rolled back");
   EXPECT_THAT(cluster.Ctl({"alarm", "list"}).output, HasSubstr("alarm:STOPPED shard:s1"));
+  EXPECT_NE(cluster.Ctl({"alarm", "disarm"}).exit_code, 0);
+  EXPECT_NE(cluster.Ctl({"--shard=s1", "endpoint", "health"}).exit_code, 0);
   EXPECT_EQ(testing::HttpGet(shard.metrics_address(1), "/health").status, 503);
   std::string backup;
   EXPECT_THAT(CodeAndMessage(cluster.client().Snapshot(kTimeout, &backup)),
@@ -144,6 +146,8 @@ TEST_P(RootRollbackTest, RootStopsAndShardContinues) {
   std::string backup;
   EXPECT_THAT(CodeAndMessage(cluster.client().Snapshot(kTimeout, &backup)), IsRolledBack());
   ExpectDiagnosis(cluster, "stopped because its data has been rolled back");
+  EXPECT_EQ(testing::HttpGet(root.admin_address(), "/health").status, 503);
+  EXPECT_THAT(cluster.Ctl({"shard", "list"}).error, HasSubstr("shard root has stopped"));
 
   root.SwapDataWithCopy();
   EXPECT_EQ(ValueOrError(cluster.endpoint(), "/root"), "missing");
@@ -151,8 +155,10 @@ TEST_P(RootRollbackTest, RootStopsAndShardContinues) {
   // Without the current volume of the root, the operator recovers all shards.
   cluster.shard("s1").StopNodes();
   const testing::TempDir directory;
-  RunShardedCtl(cluster, {"recover", root.copy_dir(1), cluster.shard("s1").data_dir(1),
-                          "--snapshot=" + directory / "recovered.db"});
+  const testing::ProcessResult result =
+      cluster.Ctl({"recover", root.copy_dir(1), cluster.shard("s1").data_dir(1),
+                   "--snapshot=" + directory / "recovered.db"});
+  EXPECT_THAT(result.output + result.error, HasSubstr("lacks acknowledged writes of shard root"));
   root.RestoreFrom(directory / "recovered.db");
   EXPECT_EQ(ValueOrError(root.endpoint(1), "/app/k"), "new");
 }
@@ -161,8 +167,21 @@ INSTANTIATE_TEST_SUITE_P(All, RootRollbackTest,
                          ::testing::Values(CopyTime::kBeforeFirstShard, CopyTime::kBeforeMove,
                                            CopyTime::kAfterMove));
 
-TEST(ContradictionTest, CopyOfRootStopsAndOriginalContinues) {
+TEST(ContradictionTest, RootStopsAfterRollbackOfLeases) {
   ShardedCluster cluster;
+  ASSERT_TRUE(cluster.Move("/app", "s1"));
+  cluster.root().CopyData();
+  int64_t lease = 0;
+  ASSERT_TRUE(cluster.AdvanceCheckpoint(
+      "s1", [&] { return cluster.client().LeaseGrant(++lease, 600, kTimeout); }));
+  cluster.root().SwapDataWithCopy();
+  EXPECT_THAT(ValueOrError(cluster.root().endpoint(1), "/root"), IsRolledBack());
+}
+
+class CopyOfRootTest : public ::testing::TestWithParam<int> {};
+
+TEST_P(CopyOfRootTest, ExitsAndOriginalContinues) {
+  ShardedCluster cluster({.cluster = {.nodes = GetParam()}, .shard_nodes = 1});
   Cluster& root = cluster.root();
   ASSERT_TRUE(cluster.Move("/app", "s1"));
   ASSERT_TRUE(cluster.client().LeaseGrant(1, 600, kTimeout).ok());
@@ -170,21 +189,21 @@ TEST(ContradictionTest, CopyOfRootStopsAndOriginalContinues) {
   root.CopyData();
 
   const std::vector<int> ports = testing::FreePorts(2);
-  const Endpoint copy(testing::Loopback(ports[0]));
-  const testing::Process process(
+  const testing::ProcessResult copy = testing::RunToCompletion(
       {{Program("synod-node"), "--name=n1", "--data-dir=" + root.copy_dir(1),
-        "--listen-client-urls=http://" + copy.address,
+        "--listen-client-urls=http://" + testing::Loopback(ports[0]),
         "--listen-peer-urls=http://" + testing::Loopback(ports[1]),
         "--initial-advertise-peer-urls=" + root.peer_url(1),
         "--initial-cluster=n1=" + root.peer_url(1), "--initial-cluster-token=e2e"}},
-      root.copy_dir(1) + ".log");
-  EXPECT_THAT(ValueOrError(copy, "/root"), IsStoppedBecause("it is a copy"));
-  EXPECT_THAT(CodeAndMessage(Client(copy).LeaseRevoke(1, kTimeout)),
-              IsStoppedBecause("it is a copy"));
+      kTimeout);
+  EXPECT_EQ(copy.exit_code, 1);
+  EXPECT_THAT(copy.error, HasSubstr("is a copy of the member that is running at"));
 
   EXPECT_EQ(ValueOrError(cluster.endpoint(), "/app/lock"), "held");
-  RunShardedCtl(cluster, {"doctor"});
+  EXPECT_EQ(ValueOrError(cluster.endpoint(), "/root"), "missing");
 }
+
+INSTANTIATE_TEST_SUITE_P(Members, CopyOfRootTest, ::testing::Values(1, 3));
 
 TEST(ContradictionTest, OldShardStopsOnceRootHasBeenRestored) {
   ShardedCluster cluster;
@@ -250,7 +269,7 @@ TEST(ContradictionTest, ForeignServerIsNoShardAndNoEvidence) {
 
 // These are the steps of docs/operating/disaster-recovery.md.
 TEST(ContradictionTest, DiscardedShardIsRestoredFromBackupOrFromItsDisk) {
-  ShardedCluster cluster;
+  ShardedCluster cluster({.shards = 2});
   Cluster& shard = cluster.shard("s1");
   RevisionOfPut(cluster.client(), "/app/k", "moved");
   ASSERT_TRUE(cluster.Move("/app", "s1"));
@@ -274,8 +293,7 @@ TEST(ContradictionTest, DiscardedShardIsRestoredFromBackupOrFromItsDisk) {
   EXPECT_THAT(ValueOrError(shard.endpoint(1), "/app/k"), IsStoppedBecause("it has been removed"));
   shard.StopNodes();
   const std::string recovered = directory / "s1.db";
-  RunShardedCtl(cluster,
-                {"recover", shard.data_dir(1), "--lost-shard=root", "--snapshot=" + recovered});
+  RunShardedCtl(cluster, {"recover", shard.data_dir(1), "--shard-only", "--snapshot=" + recovered});
   const std::string plan = directory / "second.plan";
   RunShardedCtl(cluster, {"undo", "/app", "--from=" + recovered, "--save-plan=" + plan});
   RunShardedCtl(cluster, {"undo", "--plan=" + plan, "--apply"});

@@ -211,12 +211,13 @@ TEST_F(UndoCommandTest, OnlySavesPlanIfNoRevisionMatchesTime) {
   ASSERT_TRUE(cluster_->Move("/b/", "s2"));
   Put("/b/k", "old");
   AwaitTimeOf("/b/k");
-  // Without the root, nothing aligns the revisions, so the last write gets a low one.
+  // Without the root and a common balancer, nothing aligns the revisions, so the last write gets a
+  // low one.
   cluster_->root().KillNode(1);
   for (int i = 0; i < 10; ++i) Put("/a/k", "good");
   const absl::Time time = absl::Now() + absl::Milliseconds(5100);
   ASSERT_TRUE(testing::Await(kTimeout, [&] { return absl::Now() > time; }));
-  Put("/b/k", "bad");
+  ASSERT_TRUE(Client(cluster_->shard("s2").endpoint(1)).Put("/b/k", "bad", kTimeout).ok());
   cluster_->root().StartNode(1);
   ASSERT_TRUE(cluster_->root().AwaitServing(kTimeout));
   const auto contents = Contents();
@@ -392,7 +393,7 @@ TEST_F(UndoCommandTest, ReadsEncryptedSnapshotAndRecognizesAnotherCluster) {
   EXPECT_THAT(Ctl({"undo", "/a/", "--from=archive", "--to-revision=4", "--apply"}, 3),
               HasSubstr("the backup is from cluster"));
   EXPECT_THAT(Ctl({"undo", "/a/", "--from=db", "--identity=key", "--apply", "--save-plan=next"}, 3),
-              HasSubstr("does not match the history"));
+              HasSubstr("the backup is from cluster"));
   EXPECT_EQ(Revision(), 4);
   Ctl({"undo", "--plan=next", "--apply"});
   EXPECT_EQ(Contents(), restored);
@@ -418,12 +419,13 @@ TEST_F(UndoCommandTest, UserOfOnePrefixUndoesAcrossShardsAndUndoesTheUndo) {
   for (const char* key : {"/app/a1", "/app/m2", "/app/m3", "/app/m-new"})
     Put(key, after[key] = "x");
 
+  EXPECT_THAT(Ctl({"undo", "/app/", target, "--apply"}, 3), HasSubstr("cannot check the order"));
   const auto result = nlohmann::json::parse(
-      Ctl({"undo", "/app/", target, "--include-leased", "--apply", "-wjson"}));
+      Ctl({"undo", "/app/", target, "--include-leased", "--allow-unordered", "--apply", "-wjson"}));
   EXPECT_EQ(result.at("applied"), 301);
   EXPECT_EQ(Contents(), before);
   Ctl({"undo", "/app/", "--to-revision=" + result.at("revert_revision").dump(), "--include-leased",
-       "--apply"});
+       "--allow-unordered", "--apply"});
   EXPECT_EQ(Contents(), after);
   EXPECT_EQ(Ctl({"undo", "/", target}, 1), "Error: etcdserver: permission denied\n");
 }

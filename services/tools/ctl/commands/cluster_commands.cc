@@ -147,6 +147,10 @@ absl::Status CheckEndpointHealth(const Session& session, const std::string& endp
   std::string names;
   for (const auto& alarm : response.alarms())
     names += " " + etcdserverpb::AlarmType_Name(alarm.alarm());
+  if (!session.shard().empty()) {  // A stopped shard still lists its members.
+    const auto view = FetchView(session, channel);
+    if (view.ok() && view->has_shard_stop()) names += " STOPPED";
+  }
   return names.empty() ? absl::OkStatus() : absl::UnavailableError("Active Alarm(s):" + names);
 }
 

@@ -1,6 +1,7 @@
 // The `alarm list`, `alarm disarm`, `defrag` and `downgrade` commands, modeled on etcdctl.
 #include <CLI/CLI.hpp>
 #include <iostream>
+#include <map>
 #include <memory>
 #include <nlohmann/json.hpp>
 #include <string>
@@ -55,22 +56,19 @@ std::string FormatAlarm(const etcdserverpb::AlarmMember& alarm) {
                       " alarm:", etcdserverpb::AlarmType_Name(alarm.alarm()), " ");
 }
 
-// Lists the stopped shards like alarms, although they cannot be disarmed.
-void AddStops(const Session& session, const cluster::v1::View& view, ResultPrinter& result) {
-  const auto add = [&](const std::string& shard, const shardpb::Stop& stop) {
-    const std::string cause(etcd::DescribeStopReason(stop.reason()));
-    result.Append(
-        "alarms", {{"alarm", "STOPPED"}, {"shard", shard}, {"cause", cause}},
-        absl::StrCat("alarm:STOPPED shard:", shard, " (", cause, "; run 'synodctl doctor')\n"));
-  };
-  if (view.has_shard_stop()) return add(view.shard_name(), view.shard_stop());
-  if (OtherShards(view).empty()) return;
+// Returns the shards that have stopped, by name.
+std::map<std::string, shardpb::Stop> FindStops(const Session& session,
+                                               const cluster::v1::View& view) {
+  if (view.has_shard_stop()) return {{view.shard_name(), view.shard_stop()}};
+  if (OtherShards(view).empty()) return {};
   using shardpb::Shards;
   const auto list = Call<Shards>(session, session.Connect(), &Shards::Stub::ListShards, {});
-  if (!list.ok()) return;  // That needs the root role.
+  if (!list.ok()) return {};  // That needs the root role.
+  std::map<std::string, shardpb::Stop> stops;
   for (const auto& shard : list->report().shards()) {
-    if (shard.has_stop()) add(shard.name(), shard.stop());
+    if (shard.has_stop()) stops[shard.name()] = shard.stop();
   }
+  return stops;
 }
 
 // Runs `operation` and prints the alarms that it returns. Covers all shards unless one is selected,
@@ -89,8 +87,17 @@ ExitCode RunAlarmCommand(const Session& session, AlarmOperation operation) {
   if (absl::IsUnimplemented(view.status())) return kOk;  // The server is etcd.
   if (!view.ok()) return Session::Fail(view.status());
   WarnIfShardsAreHidden(*view);
-  AddStops(session, *view, result);
   ExitCode code = kOk;
+  for (const auto& [shard, stop] : FindStops(session, *view)) {  // A stop cannot be disarmed.
+    if (operation != ListAlarms) {
+      code = Session::Fail(etcd::ShardStoppedError(shard, stop));
+      continue;
+    }
+    const std::string cause(etcd::DescribeStopReason(stop.reason()));
+    result.Append(
+        "alarms", {{"alarm", "STOPPED"}, {"shard", shard}, {"cause", cause}},
+        absl::StrCat("alarm:STOPPED shard:", shard, " (", cause, "; run 'synodctl doctor')\n"));
+  }
   for (const std::string& shard : OtherShards(*view)) {
     response = RunInShard(session, shard, operation);
     if (!response.ok()) {

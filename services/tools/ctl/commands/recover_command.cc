@@ -18,6 +18,7 @@
 #include "common/process/private_files.h"
 #include "services/node/datadir/file_names.h"
 #include "services/node/recovery/new_cluster.h"
+#include "services/node/recovery/shard_copies.h"
 #include "services/storage/env.h"
 #include "services/tools/ctl/commands/atomic_file_writer.h"
 #include "services/tools/ctl/commands/commands.h"
@@ -235,10 +236,14 @@ void AddRecoverCommand(CLI::App& app, Action& action) {
                    "Recover without the keys that only this shard has (repeatable)")
       ->type_name("NAME")
       ->allow_extra_args(false);
+  auto* shard_only = command->add_flag_callback(
+      "--shard-only", [arguments] { arguments->lost_shards.push_back(recovery::kAllOtherShards); },
+      "Write only the keys that this directory's shard owns, for use with undo --from");
   auto* snapshot =
       command->add_option("--snapshot", arguments->snapshot, "Write the data to this snapshot file")
           ->type_name("FILE")
           ->check(check_path);
+  shard_only->needs(snapshot)->excludes("--lost-shard");
   auto* data_dir = command
                        ->add_option("--data-dir", member.data_dir,
                                     "Create a one-member cluster in this empty directory")
