@@ -242,6 +242,18 @@ TEST_F(RepairerTest, RetriesLostValueWithBackoff) {
   EXPECT_EQ(repairer_.report().repaired_total, 1u);
 }
 
+TEST_F(RepairerTest, HashFailsOnLostValueOrReportsItsOmission) {
+  Damage(ValueOf("a"));
+  peers_.clear();
+  const auto hash = [this](kv::LostValues lost_values) {
+    return kv::HashStore(*state_.View(), /*revision=*/0, {[] { return false; }}, lost_values);
+  };
+  EXPECT_EQ(hash(kv::LostValues::kFail).error, kv::Error::kUnreadable);
+  const auto partial = hash(kv::LostValues::kOmit);
+  EXPECT_EQ(partial.error, kv::Error::kNone);
+  EXPECT_EQ(partial.response.omitted.first_key, "a");
+}
+
 TEST_F(RepairerTest, LostValueCostsOnlyTheResponseOfWrite) {
   Damage(ValueOf("a"));
   peers_.clear();

@@ -231,5 +231,21 @@ TEST_F(AuthStoreTest, DetectsCorruptRecord) {
   EXPECT_EQ(load(bytes + "x").status().code(), absl::StatusCode::kDataLoss);
 }
 
+TEST_F(AuthStoreTest, RejectsRecordWithUnknownPermissionType) {
+  AuthStore written;
+  ASSERT_EQ(written.Apply(AddRole{"role"}), Error::kNone);
+  ASSERT_EQ(written.Apply(GrantPermission{"role", {PermissionType::kReadWrite, "a", "c"}}),
+            Error::kNone);
+  std::string record = written.Encode();
+  // The type follows the role's name and the number of its permissions.
+  char& type = record[record.find("role") + 4 + sizeof(uint32_t)];
+  ASSERT_EQ(type, static_cast<char>(PermissionType::kReadWrite));
+  ++type;
+  const auto batch = store.engine().NewBatch();
+  batch->Put(storage::Column::kMeta, kAuthKey, record);
+  ASSERT_EQ(store.engine().Write(*batch), absl::OkStatus());
+  EXPECT_EQ(AuthStore::Load(store.engine()).status().code(), absl::StatusCode::kDataLoss);
+}
+
 }  // namespace
 }  // namespace synod::kv

@@ -142,6 +142,24 @@ TEST(UsageTest, DoesNotScanLongHistoryForSmallPrefix) {
   EXPECT_EQ(walk({"b", "c"}), Error::kCancelled);
 }
 
+TEST(UsageTest, ScansHistoryInsteadOfLookingUpManyVersions) {
+  Store store;
+  for (int i = 0; i < 320; ++i) store.Put("a", "");
+  const auto view = store.machine().View();
+  int checks = 0;  // One per span and one per lookup.
+  const auto count_check = [&] {
+    ++checks;
+    return false;
+  };
+  const Error error = view->ReadVersions({[] { return false; }}, [&](const Versions& versions) {
+    return WalkUsage(versions,
+                     {.spans = {{NulKey(), ""}}, .bounds = {view->revision()}, .min_lookups = 0},
+                     count_check, [](const ChildUsage&) { return true; });
+  });
+  EXPECT_EQ(error, Error::kNone);
+  EXPECT_EQ(checks, 1 + 10) << "ten lookups cost as much as a scan of 320 records";
+}
+
 TEST(UsageTest, DoesNotReadHistoryOfKeysThatWereWrittenOnce) {
   Store store;
   for (int i = 0; i < 100; ++i) store.Put(absl::StrCat(i), "");
