@@ -15,10 +15,12 @@
 #include "etcd/election.grpc.pb.h"
 #include "etcd/lease.grpc.pb.h"
 #include "etcd/lock.grpc.pb.h"
+#include "services/api/auth/logins.h"
 #include "services/api/store/store_reads.h"
 #include "services/replication/cluster/interface/sharding.h"
 #include "services/sharding/calls/shard_handlers.h"
 #include "synod/store/v1/store.grpc.pb.h"
+#include "tests/support/manual_clock.h"
 #include "tests/unit/api/support/candidates_fixture.h"
 
 namespace synod::sharding {
@@ -367,6 +369,30 @@ TEST_F(MovingRangeTest, PreviousOwnerResumesObserveThroughFinalRevision) {
   EXPECT_THAT(values, ElementsAre("one", "two"));
   EXPECT_THAT(status, StartsWith("9 "));
   EXPECT_EQ(redirect, absl::StrCat("3/", frozen_revision + 1, "/s1"));
+}
+
+// Another shard cannot look up the extension later if this shard is down by then.
+TEST_F(MovingRangeTest, AnnouncesExtendedLoginToOtherShards) {
+  kv::AuthStore users;
+  users.Apply(kv::AddUser{"root", "hash"});
+  users.Apply(kv::GrantRole{"root", "root"});
+  users.Apply(kv::EnableAuth{api::NewTokenKey()});
+  testing::ManualClock clock;
+  const api::TokenProvider tokens(nullptr, api::kDefaultTokenTtl, &clock);
+  const std::string token = tokens.Sign("root", users);
+  const int64_t signed_expiry = tokens.NewExpiry();
+  std::vector<shardpb::Login> announced;
+  sharding.other_shard = [&](const shardpb::Request& request) {
+    announced.push_back(request.extend_login());
+    return shardpb::Response();
+  };
+
+  clock.Advance(api::kDefaultTokenTtl);
+  ASSERT_TRUE(api::Logins(&tokens, &harness.node).Authenticate(token, users).response.has_value());
+  ASSERT_EQ(announced.size(), 1u);
+  EXPECT_EQ(announced[0].user(), "root");
+  EXPECT_EQ(announced[0].signed_expiry(), signed_expiry);
+  EXPECT_EQ(announced[0].expiry(), tokens.NewExpiry());
 }
 
 // The root was restored from a backup, so its first login has just created the signing key.
