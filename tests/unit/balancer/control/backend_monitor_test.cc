@@ -240,6 +240,7 @@ class GuardedHealthServer final : public grpc::health::v1::Health::Service {
 
   std::atomic<int> checks = 0;
   std::atomic<int> watches = 0;
+  std::atomic<bool> is_unavailable = false;
 
  private:
   using Request = grpc::health::v1::HealthCheckRequest;
@@ -248,6 +249,7 @@ class GuardedHealthServer final : public grpc::health::v1::Health::Service {
   grpc::Status Check(grpc::ServerContext* context, const Request* request,
                      Response* response) override {
     ++checks;
+    if (is_unavailable) return {grpc::StatusCode::UNAVAILABLE, "overloaded"};
     if (!context->client_metadata().contains("token"))
       return {grpc::StatusCode::UNAUTHENTICATED, "no token"};
     if (request->service() != "a.B") return {grpc::StatusCode::NOT_FOUND, "unknown service"};
@@ -271,6 +273,20 @@ TEST_F(ControlTest, GenericBackendThatRejectsHealthCheckIsReadyAndHasNoOpenStrea
   EXPECT_TRUE(AwaitState(server.address(), BackendState::kReady));
   ASSERT_TRUE(Await(kTimeout, [&] { return server.checks > 3; }));
   EXPECT_EQ(server.watches, 0) << "a stream would block the server's graceful shutdown";
+  control_.reset();
+}
+
+TEST_F(ControlTest, GenericBackendStaysReadyUntilEnoughHealthChecksFail) {
+  GuardedHealthServer server;
+  ControlOptions options;
+  options.generic = true;
+  options.monitor.health_check.failures = 1'000'000;
+  Start({server.address()}, options);
+  ASSERT_TRUE(AwaitState(server.address(), BackendState::kReady));
+  server.is_unavailable = true;
+  const int earlier_checks = server.checks;
+  EXPECT_TRUE(Await(kTimeout, [&] { return server.checks > earlier_checks + 3; }));
+  EXPECT_EQ(GetBackend(server.address()).state, BackendState::kReady);
   control_.reset();
 }
 
