@@ -507,6 +507,18 @@ TEST_F(ContinuousBackupTest, RollbackIsNotDivergence) {
   EXPECT_THAT(List().Problems(), IsEmpty());
 }
 
+TEST_F(ContinuousBackupTest, OldRunWhoseTimeMarkWasDiscardedIsNotDivergence) {
+  WriteRevisions(2);
+  const kv::Revision end_of_old_run = cluster_.revision();
+  clock_.Advance(absl::Hours(2));
+  Restart();
+  WriteRevisions(2);
+  cluster_.history[end_of_old_run].time_ms = 0;
+  clock_.Advance(absl::Minutes(10));
+  EXPECT_EQ(agents_[0]->maintainer.Step().status(), absl::OkStatus());
+  EXPECT_FALSE(List().has_diverged());
+}
+
 TEST_F(ContinuousBackupTest, UnreadableObjectIsDamageAndExpires) {
   options_.base_interval = options_.retention = absl::Hours(1);
   for (const char* kind : {"/heads/", "/changes/", "/parts/", "/manifests/"}) {

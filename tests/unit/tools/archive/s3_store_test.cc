@@ -173,5 +173,14 @@ TEST_F(S3StoreTest, CancelInterruptsTransfer) {
   close(stalled);
 }
 
+TEST_F(S3StoreTest, RejectsIncompleteOrMalformedCredentials) {
+  for (const auto& [id, secret] : {std::pair{"id", ""}, {"", "secret"}, {"id\r\nx: y", "secret"}}) {
+    environment_.Set("AWS_ACCESS_KEY_ID", id);
+    environment_.Set("AWS_SECRET_ACCESS_KEY", secret);
+    EXPECT_EQ(LoadS3Credentials().status().code(), absl::StatusCode::kFailedPrecondition)
+        << id << "/" << secret;
+  }
+}
+
 }  // namespace
 }  // namespace synod::archive
