@@ -158,6 +158,7 @@ TEST_F(RevisionClockTest, ClientCannotMakeRevisionJump) {
 }
 
 TEST_F(RevisionClockTest, NodeSignsNoRevisionThatComesFromClient) {
+  const int64_t revision = RunAhead(client_, "/app/k");  // A read at it spans shards.
   etcdserverpb::KV::Stub stub(root_client_.channel());
   const auto is_signed = [&](int64_t replayed_revision) {
     grpc::ClientContext context;
@@ -165,10 +166,10 @@ TEST_F(RevisionClockTest, NodeSignsNoRevisionThatComesFromClient) {
     context.AddMetadata("synod-clock", "0/0/0");
     context.AddMetadata("synod-origin", absl::StrCat(replayed_revision, "/1/1"));
     etcdserverpb::RangeResponse response;
-    stub.Range(&context, RangeOf("/", "0", /*revision=*/1), &response);
+    stub.Range(&context, RangeOf("/", "0", revision), &response);
     return context.GetServerTrailingMetadata().count("synod-revision-tag") > 0;
   };
-  EXPECT_TRUE(is_signed(1));
+  EXPECT_TRUE(is_signed(revision));
   EXPECT_FALSE(is_signed(1'000'000));
 }
 

@@ -41,7 +41,8 @@ class ShardCallerTest : public ::testing::Test, private cluster::ShardClient {
   testing::ManualWorkers workers_{&clock_};
   testing::NullTelemetry telemetry_;
   api::TestNode node_;
-  LocalShard local_{{}, NodeId(1), {&node_, &workers_, &telemetry_.logger, &clock_}};
+  LocalShard local_{
+      {}, NodeId(1), {&node_, &workers_, &telemetry_.logger, &clock_, /*exit=*/nullptr}};
   ShardCaller caller_{&local_, this, nullptr};
   std::deque<Attempt> attempts_;
   std::vector<absl::Status> results_;
