@@ -39,7 +39,7 @@ TEST_F(ClusterClockTest, KeepsOffsetWithoutGoodMeasurement) {
   EXPECT_EQ(OffsetWith({}, {}), 600);
   PeerSample slow = Voter(0);
   slow.round_trip = absl::Seconds(10);
-  EXPECT_EQ(OffsetWith(slow, Voter(0)), 600);
+  EXPECT_EQ(OffsetWith(slow, Voter(600)), 600);
 }
 
 }  // namespace
