@@ -40,7 +40,7 @@ Map maps[MAX_VERSION + 1];  // All maps that the root has committed.
 byte root_version;
 
 typedef Shard {
-  byte version;  // Of the installed map.
+  byte version;  // The installed map's version.
   byte revision = 1;
   byte compact_revision;
   byte frozen_revision;  // Nonzero in the source of a frozen range.

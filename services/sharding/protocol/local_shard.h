@@ -74,8 +74,8 @@ class LocalShard {
     });
   }
 
-  // Commits StopServing. `done` runs even if that fails, because whoever has found the
-  // contradiction will find it again.
+  // Commits StopServing. `done` runs even if that fails, because the next check finds the
+  // contradiction again.
   void CommitStop(shardpb::Stop::Reason reason, std::string evidence, int64_t map_version,
                   std::function<void()> done);
 

@@ -96,7 +96,7 @@ void ShardAdmin::UpdateMap(Edit edit, MonotonicTime deadline, MapCallback done) 
   if (const absl::Status status = edit(next); !status.ok()) return done(status);
   // A repeated request succeeds without a new version.
   if (next.SerializeAsString() == unedited) return done(current);
-  // Whoever gets the disk of a removed shard must not be able to sign tokens.
+  // The disk of a removed shard must not allow anyone to sign tokens.
   if (next.shards_size() < current.shards_size())
     command.mutable_change_map()->set_token_key(NewSecret(local_.options));
   auto on_committed = [=, this](bool is_accepted) {
@@ -235,7 +235,7 @@ absl::Status ShardAdmin::ConfirmStopped(const shardpb::Shard& shard) {
     const auto on_response = [this, &check, name = shard.name()](
                                  const absl::StatusOr<shardpb::Response>& response) {
       check = {absl::OkStatus(), local_.Now() + kStopCheckLifetime};
-      // Unavailable means that no member has identified itself until the deadline.
+      // Unavailable means that no member has identified itself before the deadline.
       if (absl::IsUnavailable(response.status())) return;
       check.result = absl::FailedPreconditionError(absl::StrCat(
           "synod: shard ", name,

@@ -13,7 +13,7 @@ constexpr int kAuditPagesPerInterval = 4;
 // Puts and renewals wait for this check, and must survive the outage of an unrelated shard.
 constexpr absl::Duration kMaxLeaseAccessWait = absl::Milliseconds(500);
 
-// The part of a CheckLeasesRequest that one shard must answer.
+// The part of a CheckLeasesRequest that goes to one shard.
 struct AccessQuery {
   struct Use {
     int index;         // In the CheckLeasesRequest.

@@ -92,7 +92,7 @@ BallotState ballots[BALLOTS];
 // For the properties: the lowest ballot whose leader has seen a quorum of votes in each slot.
 byte deciding_ballot[SLOTS + 1];
 #define Chosen(s) (deciding_ballot[s] -> Slot(deciding_ballot[s], s).proposal : 0)
-byte highest_watermark;  // Of any node at any time. Values through it may be in a Learned message.
+byte highest_watermark;  // Covers all nodes and times. Learned messages may reach this slot.
 
 // The voters of slot s, as far as node n knows. A change in slot 1 governs from slot 1 + WINDOW.
 #ifdef NEW_VOTERS
