@@ -324,12 +324,20 @@ void Applications::UndoMistake(Random& random) {
   const std::string key = UndoPrefix(prefix) + "config";
   AppConnection connection(root_.endpoint(), /*use_json=*/false);
   std::optional<int64_t> revision;
-  ASSERT_TRUE(
-      testing::Await(kTimeout, [&] { return (revision = connection.Put(key)).has_value(); }));
+  // The lock must be free at this revision, so that a faulty undo would delete it.
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
+    revision = connection.Put(key);
+    const auto lock = revision ? connection.Get(LockKey(prefix), *revision) : std::nullopt;
+    return ::testing::Test::HasFailure() || (lock && lock->kvs().empty());
+  }));
+  if (::testing::Test::HasFailure()) return;
   const auto run = [&](std::vector<std::string> arguments) {
     const testing::ProcessResult result = testing::RunToCompletion(
         root_.CtlCommand(Program("synodctl"), 0, std::move(arguments)), kTimeout);
-    EXPECT_EQ(result.exit_code, 0) << result.error;
+    // Undo reports that it has skipped the lock, unless that is free again.
+    const bool skips_lock =
+        result.exit_code == 5 && result.output.find(", 1 skipped") != std::string::npos;
+    EXPECT_TRUE(result.exit_code == 0 || skips_lock) << result.output << result.error;
   };
   run({"del", key});
   testing::Await(kTimeout, [&] {

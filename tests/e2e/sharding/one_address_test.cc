@@ -1,5 +1,6 @@
 // Tests that a balancer with default flags looks like a single member to its clients.
 #include <csignal>
+#include <set>
 #include <string>
 
 #include "absl/strings/str_cat.h"
@@ -12,25 +13,49 @@ namespace {
 
 using ::testing::HasSubstr;
 
-// Each follower applies the log late, so only a watcher that waits for its member starts after the
-// client's last write.
+// One follower applies the log late, so only a watcher that waits for its member starts after the
+// client's last write. Like etcd's Go client, the test reuses a stream for later watchers.
 TEST(OneAddressTest, NewWatcherSkipsWritesThatClientHasCompleted) {
   Cluster cluster({.balancer_flags = {"--policy=round_robin"}, .relay_peers = true});
-  const int leader = cluster.Leader();
-  cluster.peer_relay(leader % 3 + 1).SetDelay(absl::Milliseconds(100));
+  ASSERT_TRUE(cluster.AwaitAllReady(kTimeout));
+  cluster.peer_relay(cluster.Leader() % 3 + 1).SetDelay(absl::Milliseconds(100));
   Client client(cluster.endpoint());
-  for (int i = 0; i < 12; ++i) {
-    RevisionOfPut(client, "k", "before");
-    std::string first;
-    client.Watch("k", /*revision=*/0, kTimeout, [&](const etcdserverpb::WatchResponse& response) {
-      if (response.created()) RevisionOfPut(client, "k", "after");
-      if (!response.events().empty()) first = response.events(0).kv().value();
-      return first.empty();
-    });
-    ASSERT_EQ(first, "after");
-    const int64_t written = RevisionOfPut(client, "k");
-    ASSERT_EQ(Do(client, &etcdserverpb::Maintenance::Stub::Status, {}).header().revision(),
-              written);
+  etcdserverpb::Watch::Stub stub(client.channel());
+  for (std::set<uint64_t> members; members.size() < 3;) {
+    grpc::ClientContext context;
+    context.set_deadline(absl::ToChronoTime(absl::Now() + kTimeout));
+    const auto stream = stub.Watch(&context);
+    for (const char* key : {"first", "second"}) {
+      RevisionOfPut(client, key, "before");
+      etcdserverpb::WatchRequest request;
+      request.mutable_create_request()->set_key(key);
+      etcdserverpb::WatchResponse response;
+      ASSERT_TRUE(stream->Write(request) && stream->Read(&response) && response.created());
+      RevisionOfPut(client, key, "after");
+      ASSERT_TRUE(stream->Read(&response) && !response.events().empty());
+      ASSERT_EQ(response.events(0).kv().value(), "after");
+      members.insert(response.header().member_id());
+    }
+    context.TryCancel();
+  }
+}
+
+TEST(OneAddressTest, StatusOfLaggingMemberCoversCompletedWrites) {
+  Cluster cluster({.relay_peers = true});
+  ASSERT_TRUE(cluster.MoveLeader(1, kTimeout) && cluster.AwaitAllReady(kTimeout));
+  for (const char* name : {"n1", "n2"}) {
+    const testing::Command drain{
+        {Program("synodctl"), "lb", "drain", name, "--admin=" + cluster.admin_grpc_address()}};
+    ASSERT_EQ(testing::RunToCompletion(drain, kTimeout).exit_code, 0);
+  }
+  Client leader(cluster.endpoint(1));
+  Client client(cluster.endpoint());
+  cluster.peer_relay(3).SetDelay(absl::Milliseconds(200));
+  for (int i = 0; i < 3; ++i) {
+    const int64_t written = RevisionOfPut(leader, "k");
+    const auto status = Do(client, &etcdserverpb::Maintenance::Stub::Status, {});
+    EXPECT_NE(status.header().member_id(), status.leader());
+    EXPECT_EQ(status.header().revision(), written);
   }
 }
 
@@ -79,14 +104,15 @@ TEST(OneAddressTest, JsonClientFromBeforeFirstShardDoesNotAbortMove) {
   EXPECT_TRUE(cluster.Move("/app", "s1", {.force = false}));
 }
 
-TEST(OneAddressTest, JsonRenewalSurvivesLossOfItsNode) {
-  Cluster cluster({});
+// The balancer sends the renewal on a connection that drops it, and cannot know that it was lost.
+TEST(OneAddressTest, JsonRenewalSurvivesLossOfItsConnection) {
+  Cluster cluster({.nodes = 1, .balancer_flags = {"--threads=1"}, .delayed_node = 1});
   ASSERT_TRUE(Client(cluster.endpoint()).LeaseGrant(1, 600, kTimeout).ok());
-  const int leader = cluster.Leader();
-  cluster.process(leader).Signal(SIGSTOP);
-  EXPECT_THAT(PostJson(cluster.balancer_address() + "/v3/lease/keepalive", R"({"ID":"1"})"),
-              ::testing::AllOf(HasSubstr(R"("TTL":"600")"), ::testing::Not(HasSubstr("error"))));
-  cluster.process(leader).Signal(SIGCONT);
+  for (int i = 0; i < 2; ++i) {
+    if (i > 0) cluster.delay_proxy().Freeze();
+    EXPECT_THAT(PostJson(cluster.balancer_address() + "/v3/lease/keepalive", R"({"ID":"1"})"),
+                ::testing::AllOf(HasSubstr(R"("TTL":"600")"), ::testing::Not(HasSubstr("error"))));
+  }
 }
 
 TEST(OneAddressTest, RegistryFollowsItsPrefixToAnotherShard) {

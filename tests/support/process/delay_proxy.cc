@@ -148,14 +148,15 @@ DelayProxy::~DelayProxy() {
   close(stop_event_fd_);
 }
 
-void DelayProxy::SetDelay(absl::Duration delay) {
-  delay_us_ = absl::ToInt64Microseconds(delay);
+void DelayProxy::SetDelay(absl::Duration delay, Direction direction) {
+  delays_us_[direction] = absl::ToInt64Microseconds(delay);
 }
 
 void DelayProxy::Run() {
   std::list<Relay> relays;
   Random random(RandomNumber());
-  const auto receive = [&](Relay& relay, Direction direction, absl::Time due_time) {
+  const auto receive = [&](Relay& relay, Direction direction, absl::Time now) {
+    const absl::Time due_time = now + absl::Microseconds(delays_us_[direction].load());
     const int source_fd = direction == kToServer ? relay.client_fd : relay.server_fd;
     RelayBuffer& buffer = direction == kToServer ? relay.to_server : relay.to_client;
     const size_t index = buffer.chunks.size();
@@ -181,7 +182,8 @@ void DelayProxy::Run() {
     absl::Time now = absl::Now();
     size_t capacity = kMaxBufferedBytes;
     if (const int64_t rate = bytes_per_second_; rate > 0) {
-      capacity = static_cast<size_t>(1 + rate * (delay_us_ + kMaxQueueMicroseconds) / 1'000'000);
+      const int64_t delay_us = std::max<int64_t>(delays_us_[kToServer], delays_us_[kToClient]);
+      capacity = static_cast<size_t>(1 + rate * (delay_us + kMaxQueueMicroseconds) / 1'000'000);
     }
     std::vector<pollfd> fds = {{stop_event_fd_, POLLIN, 0}, {listener_fd_, POLLIN, 0}};
     for (const Relay& relay : relays) {
@@ -194,7 +196,6 @@ void DelayProxy::Run() {
     poll(fds.data(), fds.size(), PollTimeoutMs(relays, now));
     if (fds[0].revents != 0) break;
     now = absl::Now();
-    const absl::Time due_time = now + absl::Microseconds(delay_us_.load());
     if (freeze_requested_.exchange(false)) {
       for (Relay& relay : relays) relay.frozen = true;
       continue;
@@ -207,7 +208,7 @@ void DelayProxy::Run() {
       }
       constexpr short kReadable = POLLIN | POLLHUP | POLLERR;
       bool is_alive = true;
-      if (fds[fd_index].revents & kReadable) is_alive &= receive(*relay, kToServer, due_time);
+      if (fds[fd_index].revents & kReadable) is_alive &= receive(*relay, kToServer, now);
       if (fds[fd_index + 1].revents & kReadable) is_alive &= receive(*relay, kToClient, now);
       is_alive = is_alive && SendDueChunks(relay->server_fd, now, relay->to_server) &&
                  SendDueChunks(relay->client_fd, now, relay->to_client);

@@ -1,7 +1,7 @@
 // A TCP relay that simulates a slow or faulty network, or a slow machine.
 //
-// A single thread relays all connections. Data sent to the server is forwarded in order after the
-// configured delay. Data sent to the client is forwarded immediately.
+// A single thread relays all connections. Data is forwarded in order, after the delay of its
+// direction.
 #ifndef SYNOD_TESTS_SUPPORT_PROCESS_DELAY_PROXY_H_
 #define SYNOD_TESTS_SUPPORT_PROCESS_DELAY_PROXY_H_
 
@@ -25,7 +25,7 @@ class DelayProxy {
   DelayProxy& operator=(const DelayProxy&) = delete;
 
   // Sets the delay for data that arrives after this call. Thread-safe.
-  void SetDelay(absl::Duration delay);
+  void SetDelay(absl::Duration delay, Direction direction = kToServer);
 
   // Limits each direction of each connection. Zero removes the limit. Thread-safe.
   void SetBytesPerSecond(int64_t rate) { bytes_per_second_ = rate; }
@@ -52,7 +52,7 @@ class DelayProxy {
   const int target_port_;
   int listener_fd_ = -1;
   int stop_event_fd_ = -1;
-  std::atomic<int64_t> delay_us_{0};
+  std::array<std::atomic<int64_t>, 2> delays_us_{0, 0};  // Per direction.
   std::atomic<int64_t> bytes_per_second_{0};
   std::atomic<double> corruption_probability_{0};
   std::array<std::atomic<int64_t>, 2> bits_until_flip_{-1, -1};  // Per direction.

@@ -242,6 +242,11 @@ TEST_F(RepairerTest, RetriesLostValueWithBackoff) {
   EXPECT_EQ(repairer_.report().repaired_total, 1u);
 }
 
+TEST(LostValueErrorTest, DiffersFromOtherUnavailableErrors) {
+  EXPECT_TRUE(kv::IsLostValue(kv::LostValueError({})));
+  EXPECT_FALSE(kv::IsLostValue(absl::UnavailableError("too many open files")));
+}
+
 TEST_F(RepairerTest, HashFailsOnLostValueOrReportsItsOmission) {
   Damage(ValueOf("a"));
   peers_.clear();
