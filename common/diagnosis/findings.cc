@@ -38,7 +38,8 @@ constexpr KindInfo kKinds[] = {
      "--quota-backend-bytes. Then run 'synodctl alarm disarm'."},
     {Kind::kShardUnreachable, "shard_unreachable",
      "Restore the shard's quorum. If it has one, check the network and the certificates between "
-     "the client ports of the root and the shard."},
+     "the client ports of the root and the shard. If its data is lost, see 'Restore one shard' in "
+     "docs/operating/disaster-recovery.md."},
     {Kind::kRootUnreachable, "root_unreachable",
      "Restore the root's quorum. If it has one, check that the shard can reach the root's "
      "--advertise-client-urls and trusts its certificates."},

@@ -1,11 +1,8 @@
 #include "services/node/force_new_cluster.h"
 
-#include <poll.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 #include <algorithm>
-#include <cerrno>
 #include <future>
 #include <string>
 #include <utility>
@@ -14,7 +11,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "common/base/status_macros.h"
-#include "common/net/socket.h"
+#include "common/net/liveness.h"
 #include "common/process/directory_lock.h"
 #include "services/node/bootstrap.h"
 #include "services/node/datadir/cluster_files.h"
@@ -26,36 +23,8 @@
 namespace synod::node {
 namespace {
 
-constexpr int kConnectTimeoutMs = 3000;
-
 bool HasRecoveredMarker(const std::string& data_dir) {
   return access(recovery::RecoveredMarkerPath(data_dir).c_str(), F_OK) == 0;
-}
-
-enum class Liveness : uint8_t { kStopped, kUnknown, kRunning };
-
-// Only a refused connection shows that a member has stopped. Skips the handshake, because a member
-// that rejects this node's certificate or version is running nevertheless.
-Liveness ProbeAddress(const SocketAddress& address) {
-  const absl::StatusOr<int> socket = StartConnect(address);
-  if (!socket.ok()) return Liveness::kUnknown;
-  pollfd connection{.fd = *socket, .events = POLLOUT, .revents = 0};
-  int error = ETIMEDOUT;
-  socklen_t size = sizeof(error);
-  if (poll(&connection, 1, kConnectTimeoutMs) == 1)
-    getsockopt(*socket, SOL_SOCKET, SO_ERROR, &error, &size);
-  close(*socket);
-  if (error == 0) return Liveness::kRunning;
-  return error == ECONNREFUSED ? Liveness::kStopped : Liveness::kUnknown;
-}
-
-Liveness ProbeUrl(const Url& url) {
-  const auto addresses = Resolve(url.address.ToString(), /*numeric_only=*/false);
-  if (!addresses.ok()) return Liveness::kUnknown;
-  Liveness liveness = Liveness::kStopped;
-  for (const SocketAddress& address : *addresses)
-    liveness = std::max(liveness, ProbeAddress(address));
-  return liveness;
 }
 
 // A running voter may be part of a quorum, or may have recovered a cluster of its own. In both
@@ -66,7 +35,7 @@ absl::Status CheckOtherVotersStopped(const recovery::Report& report, Logger& log
   for (const cluster::Member& voter : report.other_voters) {
     for (const Url& url : cluster::ParsePeerUrls(voter.peer_urls)) {
       probes.emplace_back(absl::StrCat(voter.name, " at ", url.ToString()),
-                          std::async(std::launch::async, ProbeUrl, url));
+                          ProbeLiveness(url.address));
     }
   }
   for (auto& [voter, probe] : probes) {

@@ -5,6 +5,7 @@
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <csignal>
+#include <future>
 #include <iostream>
 #include <map>
 #include <memory>
@@ -25,6 +26,7 @@
 #include "common/base/utf8.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/shard_map.h"
+#include "common/net/liveness.h"
 #include "etcd/kv.grpc.pb.h"
 #include "services/tools/ctl/cli/flag_types.h"
 #include "services/tools/ctl/client/shard_lookup.h"
@@ -146,13 +148,34 @@ bool IsReachableThroughBalancer(const Session& session, const std::string& name)
   return view.ok() && view->shard_name() == name && !view->has_shard_stop();
 }
 
-// Prints what discarding the shard would lose. Fails if a balancer can still reach the shard, which
-// the root cannot know.
+// A member that is paused, or whose certificate has expired, responds to no call.
+absl::Status CheckMembersStopped(const shardpb::Shard& shard) {
+  std::map<std::string, std::future<Liveness>> probes;
+  for (const std::string& text : shard.client_urls()) {
+    if (const absl::StatusOr<Url> url = ParseUrl(text); url.ok())
+      probes.emplace(text, ProbeLiveness(url->address));
+  }
+  for (auto& [url, probe] : probes) {
+    const Liveness liveness = probe.get();
+    if (liveness == Liveness::kRunning) {
+      return absl::FailedPreconditionError(absl::StrCat(
+          "shard ", shard.name(), " may still be running, because ", url,
+          " accepts connections; stop that member, or add --force if it is another server"));
+    }
+    if (liveness == Liveness::kUnknown)
+      std::cerr << "Warning: cannot tell whether the member at " << url << " has stopped\n";
+  }
+  return absl::OkStatus();
+}
+
+// Prints what discarding the shard would lose. Fails if a balancer or this machine can still reach
+// the shard, which the root cannot know.
 absl::Status DescribeLoss(const Session& session, const ShardArguments& arguments) {
   ASSIGN_OR_RETURN(const auto list, ShardAdminClient(&session, "Listing the shard's ranges")
                                         .Call(&Shards::Stub::ListShards, {}, arguments.timeout));
   const std::string& name = arguments.name;
-  if (etcd::FindShard(list.map(), name) == nullptr || name == etcd::kRootShard)
+  const shardpb::Shard* const shard = etcd::FindShard(list.map(), name);
+  if (shard == nullptr || name == etcd::kRootShard)
     return absl::OkStatus();  // The root reports these errors.
   if (IsReachableThroughBalancer(session, name)) {
     return absl::FailedPreconditionError(absl::StrCat(
@@ -163,17 +186,23 @@ absl::Status DescribeLoss(const Session& session, const ShardArguments& argument
     if (range.owner() != name) continue;
     const std::string prefix = absl::CHexEscape(range.prefix());
     std::cerr << "Discarding loses all keys with the prefix " << prefix << "\n";
-    if (range.phase() != shardpb::Range::MOVED ||
-        range.final_revision() < list.report().compact_revision())
+    if (range.phase() != shardpb::Range::MOVED) continue;
+    if (range.final_revision() < list.report().compact_revision()) {
+      std::cerr << "  Shard " << range.other() << " still has a copy of revision "
+                << range.final_revision()
+                << ", and erases it too. To save it first, use: synodctl recover --lost-shard="
+                << name << "\n";
       continue;
+    }
     std::cerr << "  Shard " << range.other() << " still has "
               << CountKeysAt(session, range.prefix(), range.final_revision()) << " of revision "
               << range.final_revision()
               << ", and erases them too. To read them first, run: synodctl get --prefix --rev="
               << range.final_revision() << " -- " << QuoteForShell(range.prefix()) << "\n";
   }
-  std::cerr << "Discarding also compacts the history of all shards\n";
-  return absl::OkStatus();
+  std::cerr << "Discarding also compacts the history of all shards, and releases the locks among "
+               "these keys without notifying their holders\n";
+  return arguments.force || arguments.dry_run ? absl::OkStatus() : CheckMembersStopped(*shard);
 }
 
 ExitCode ShardRemove(const Session& session, const ShardArguments& arguments) {
@@ -451,6 +480,8 @@ void AddShardCommands(CLI::App& app, Action& action) {
       "Remove a shard that has stopped permanently. Its keys are lost, and the history "
       "of all shards is compacted");
   remove->add_flag("--dry-run", arguments->dry_run, "Only show what would be lost")->needs(discard);
+  remove->add_flag("--force", arguments->force, "Proceed if another server has a member's address")
+      ->needs(discard);
   remove->add_flag("--ignore-missing", arguments->ignore_missing,
                    "Succeed if there is no such shard");
 

@@ -71,7 +71,8 @@ std::string FormatShardList(const shardpb::ListShardsResponse& list) {
     required_compaction = std::max(required_compaction, range.final_revision() + 1);
   }
   ranges.push_back({ranges.empty() ? "(all keys)" : "(other keys)", etcd::kRootShard, "stable"});
-  if (required_compaction > list.report().compact_revision()) {
+  // While a shard has an error, that history may be the last readable copy of its keys.
+  if (notes.empty() && required_compaction > list.report().compact_revision()) {
     absl::StrAppend(&notes, "To discard that history now, run 'synodctl compaction ",
                     required_compaction, "'. The range can then move again.\n");
   }

@@ -154,10 +154,20 @@ TEST(ShardCommandsTest, ListExplainsWhatEachRangeIsWaitingFor) {
       map { ranges { prefix: '/a' owner: 's1' other: 'root' phase: MOVED final_revision: 41 }
             ranges { prefix: '/b' owner: 'root' other: 's1' phase: COPYING } }
       report { shards { name: 's1' error: 'timed out' } total_keys: 8 copied_keys: 2 })"}});
-  for (const char* text : {"root keeps its history until compaction 42", "'synodctl compaction 42'",
+  for (const char* text : {"root keeps its history until compaction 42",
                            "copying to s1: 2 of 8 keys", "unreachable", "s1: timed out"}) {
     EXPECT_THAT(outcome.output, HasSubstr(text));
   }
+}
+
+TEST(ShardCommandsTest, ListSuggestsCompactionOnlyIfAllShardsRespond) {
+  const std::string map =
+      "map { ranges { prefix: '/a' owner: 's1' other: 'root' phase: MOVED final_revision: 41 } }";
+  const auto suggests = HasSubstr("'synodctl compaction 42'");
+  EXPECT_THAT(RunShardCommand("list", {{map}}).output, suggests);
+  EXPECT_THAT(
+      RunShardCommand("list", {{map + "report { shards { name: 's1' error: 'down' } }"}}).output,
+      ::testing::Not(suggests));
 }
 
 TEST(ShardCommandsTest, ShardFlagIsRejectedWhereKeysSelectTheShard) {
