@@ -1,5 +1,6 @@
 // Tests that applications can use the revisions of all shards as one clock.
 #include <csignal>
+#include <filesystem>
 #include <functional>
 #include <string>
 #include <thread>
@@ -248,13 +249,28 @@ TEST_F(UndoAcrossShardsTest, DoesNotApplyIfOrderIsUnknown) {
   EXPECT_THAT(result.error, ::testing::HasSubstr("order of the writes in different shards"));
   EXPECT_EQ(CountKeys(client_, "/app/"), kOrders);
 
+  RevisionOfPut(client_, "/a/config");  // The plan then changes only the orders.
+  std::filesystem::remove(absl::StrCat(directory_ / "plan", revision));
+  EXPECT_THAT(Undo(revision).error,
+              ::testing::HasSubstr("order of the writes in different shards"));
+  const auto warns = ::testing::HasSubstr("shards wrote independently");
+  EXPECT_THAT(cluster_
+                  .Ctl({"undo", "/app", absl::StrCat("--to-revision=", revision),
+                        "--save-plan=" + directory_ / "orders"})
+                  .error,
+              warns);
+  EXPECT_THAT(
+      cluster_.Ctl({"snapshot", "save", directory_ / "db", absl::StrCat("--revision=", revision)})
+          .error,
+      warns);
+
   agent.Signal(SIGTERM);
   ASSERT_EQ(agent.WaitForExit(kTimeout), 0);
   EXPECT_THAT(cluster_
                   .Ctl({"backup", "export", archive, directory_ / "second",
                         absl::StrCat("--revision=", revision)})
                   .error,
-              ::testing::HasSubstr("shards wrote independently"));
+              warns);
 }
 
 // The root's response to the shard's lookup of the lease is delayed, so that a revocation at any
@@ -263,7 +279,7 @@ TEST(LeaseFenceTest, PutFailsOrItsKeyIsGoneWhenRevokeReturns) {
   constexpr absl::Duration kDelay = absl::Milliseconds(100);
   ShardedCluster cluster({.cluster = {.nodes = 1, .delayed_node = 1}});
   ASSERT_TRUE(cluster.Move("/app", "s1"));
-  cluster.root().delay_proxy().SetDelay(kDelay);
+  cluster.root().delay_proxy().SetDelay(kDelay, testing::DelayProxy::kToClient);
   Client root(cluster.root().endpoint(1));
   Client shard(cluster.shard("s1").endpoint(1));
   for (int64_t lease = 1; lease <= kClockRounds; ++lease) {
@@ -272,7 +288,7 @@ TEST(LeaseFenceTest, PutFailsOrItsKeyIsGoneWhenRevokeReturns) {
       EXPECT_THAT(Try(shard, kPut, PutOf("/app/k", "", lease)),
                   ::testing::AnyOf("0 ", "5 etcdserver: requested lease not found"));
     });
-    absl::SleepFor(kDelay * 3 * lease / kClockRounds);
+    absl::SleepFor(kDelay * lease / kClockRounds);
     ASSERT_TRUE(root.LeaseRevoke(lease, kTimeout).ok());
     put.join();
     ASSERT_EQ(CountKeys(shard, "/app"), 0) << "lease " << lease;

@@ -122,6 +122,7 @@ TEST_F(UndoCommandTest, ReviewedPlanOutlivesCompactionAndReportsSkippedKeys) {
   Compact();
   EXPECT_THAT(Ctl({"undo", "/a/", target}, 1), HasSubstr("has been compacted; use --from"));
   const std::string result = Ctl({"undo", "--plan=plan", "--apply"}, 5);
+  EXPECT_THAT(result, HasSubstr("the history since the plan has been compacted"));
   EXPECT_THAT(result, HasSubstr("conflict /a/50\n"));
   EXPECT_THAT(result, HasSubstr("100 applied, 0 already applied, 2 skipped"));
   EXPECT_THAT(Ctl({"undo", "--plan=plan", "--apply", "--drop-ended-leases"}, 5),
@@ -419,13 +420,14 @@ TEST_F(UndoCommandTest, UserOfOnePrefixUndoesAcrossShardsAndUndoesTheUndo) {
   for (const char* key : {"/app/a1", "/app/m2", "/app/m3", "/app/m-new"})
     Put(key, after[key] = "x");
 
-  EXPECT_THAT(Ctl({"undo", "/app/", target, "--apply"}, 3), HasSubstr("cannot check the order"));
   const auto result = nlohmann::json::parse(
-      Ctl({"undo", "/app/", target, "--include-leased", "--allow-unordered", "--apply", "-wjson"}));
+      Ctl({"undo", "/app/", target, "--include-leased", "--apply", "-wjson"}));
   EXPECT_EQ(result.at("applied"), 301);
   EXPECT_EQ(Contents(), before);
-  Ctl({"undo", "/app/", "--to-revision=" + result.at("revert_revision").dump(), "--include-leased",
-       "--allow-unordered", "--apply"});
+  // Unlike the first target, this one is from after the move.
+  const std::string revert = "--to-revision=" + result.at("revert_revision").dump();
+  EXPECT_THAT(Ctl({"undo", "/app/", revert, "--apply"}, 3), HasSubstr("cannot check the order"));
+  Ctl({"undo", "/app/", revert, "--include-leased", "--allow-unordered", "--apply"});
   EXPECT_EQ(Contents(), after);
   EXPECT_EQ(Ctl({"undo", "/", target}, 1), "Error: etcdserver: permission denied\n");
 }

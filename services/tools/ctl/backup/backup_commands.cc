@@ -206,11 +206,8 @@ absl::Status ExportBackup(const Session& session, const BackupArguments& argumen
     std::cerr << "Warning: the export is complete, but " << ToSingleLine(problem) << "\n";
   }
   ResultPrinter result(session.json());
-  if (point.is_unordered) {
-    const std::string warning = archive::DescribeUnorderedRevision(point.revision);
-    result.Add({{"warning", warning}}, "");
-    std::cerr << "Warning: " << warning << " and yet be missing; use --time instead\n";
-  }
+  if (point.is_unordered)
+    WarnOfUnorderedRevision(point.revision, "use --time to include it", result);
   result.Add({{"path", arguments.file},
               {"cluster_uuid", point.cluster_uuid},
               {"revision", point.revision}},

@@ -1,11 +1,15 @@
 #include "services/tools/ctl/client/resolve_time.h"
 
+#include <algorithm>
 #include <iostream>
 
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "common/base/status_macros.h"
+#include "services/tools/archive/layout.h"
+#include "services/tools/archive/restore.h"
 #include "services/tools/ctl/client/store_call.h"
+#include "services/tools/ctl/client/unary_call.h"
 
 namespace synod::ctl {
 namespace {
@@ -47,6 +51,33 @@ void WarnIfTimeIsUncertain(const ResolvedTime& resolved, absl::Time requested,
 
 bool IsTimeTooUncertain(const ResolvedTime& resolved, absl::Time requested) {
   return resolved.uncertain_revision != 0 && requested - resolved.time > kMaxNormalTimeUncertainty;
+}
+
+absl::StatusOr<bool> IsRevisionUnordered(const Session& session, int64_t revision) {
+  using store::v1::Store;
+  store::v1::ChangesRequest request;
+  request.mutable_from()->set_revision(std::max<int64_t>(revision - 1, 1));
+  const auto channel = session.Connect();
+  while (true) {
+    const auto page = Call<Store>(session, channel, &Store::Stub::Changes, request);
+    if (absl::IsOutOfRange(page.status()) && request.from().revision() < revision) {
+      request.mutable_from()->Clear();  // `revision` itself is the oldest one.
+      request.mutable_from()->set_revision(revision);
+      continue;
+    }
+    RETURN_IF_ERROR(page.status());
+    for (const int64_t shared : page->shared_revisions()) {
+      if (archive::SharedRevision{shared}.Blurs(revision)) return true;
+    }
+    if (page->to().revision() >= std::min(revision + 1, page->current_revision())) return false;
+    *request.mutable_from() = page->to();
+  }
+}
+
+void WarnOfUnorderedRevision(int64_t revision, absl::string_view advice, ResultPrinter& result) {
+  const std::string warning = archive::DescribeUnorderedRevision(revision);
+  result.Add({{"warning", warning}}, "");
+  std::cerr << "Warning: " << warning << "; " << advice << "\n";
 }
 
 }  // namespace synod::ctl

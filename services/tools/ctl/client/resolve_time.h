@@ -1,4 +1,4 @@
-// Translates a time into a revision of the live store, and reports the uncertainty of a time.
+// Translates a time into a revision of the live store, and reports the uncertainty of either.
 //
 // Thread safety: thread-safe.
 #ifndef SYNOD_SERVICES_TOOLS_CTL_CLIENT_RESOLVE_TIME_H_
@@ -34,6 +34,13 @@ void WarnIfTimeIsUncertain(const ResolvedTime& resolved, absl::Time requested,
 
 // Returns true if the uncertainty exceeds the few seconds that any busy prefix has.
 bool IsTimeTooUncertain(const ResolvedTime& resolved, absl::Time requested);
+
+// Returns whether the order of the shards' writes around `revision` is unknown (see
+// archive::SharedRevision). Needs the root role and all shards.
+absl::StatusOr<bool> IsRevisionUnordered(const Session& session, int64_t revision);
+
+// Prints a warning about such a revision that ends with `advice`, and adds it to `result`.
+void WarnOfUnorderedRevision(int64_t revision, absl::string_view advice, ResultPrinter& result);
 
 }  // namespace synod::ctl
 

@@ -353,6 +353,10 @@ ExitCode SaveSnapshot(const Session& session, SaveArguments arguments) {
     result.Add({{"time", time}},
                absl::StrCat("Revision ", arguments.revision, " as of ", time, "\n"));
     WarnIfTimeIsUncertain(*resolved, *arguments.time, "--revision", result);
+  } else if (arguments.revision > 0) {
+    // The snapshot needs the same permissions, shards and history, so it reports any failure.
+    if (IsRevisionUnordered(session, arguments.revision).value_or(false))
+      WarnOfUnorderedRevision(arguments.revision, "use --time to include it", result);
   }
   const absl::Status status = arguments.dir.empty()
                                   ? SaveAndRecord(session, arguments, arguments.file, result)

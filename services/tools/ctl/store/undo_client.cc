@@ -8,7 +8,6 @@
 #include "common/base/status_macros.h"
 #include "common/etcd/metadata.h"
 #include "etcd/lease.grpc.pb.h"
-#include "services/tools/archive/layout.h"
 #include "services/tools/ctl/client/survey.h"
 #include "synod/store/v1/store.grpc.pb.h"
 
@@ -81,26 +80,6 @@ bool UndoClient::IsCompacted(const kv::Span& keys, int64_t revision) {
   request.set_revision(revision);
   request.set_count_only(true);
   return absl::IsOutOfRange(CallWithRetries<KV>(&KV::Stub::Range, request).status());
-}
-
-absl::StatusOr<bool> UndoClient::IsUnordered(int64_t revision) {
-  using store::v1::Store;
-  store::v1::ChangesRequest request;
-  request.mutable_from()->set_revision(std::max<int64_t>(revision - 1, 1));
-  while (true) {
-    const auto page = CallWithRetries<Store>(&Store::Stub::Changes, request);
-    if (absl::IsOutOfRange(page.status()) && request.from().revision() < revision) {
-      request.mutable_from()->Clear();  // `revision` itself is the oldest one.
-      request.mutable_from()->set_revision(revision);
-      continue;
-    }
-    RETURN_IF_ERROR(page.status());
-    for (const int64_t shared : page->shared_revisions()) {
-      if (archive::SharedRevision{shared}.Blurs(revision)) return true;
-    }
-    if (page->to().revision() >= std::min(revision + 1, page->current_revision())) return false;
-    *request.mutable_from() = page->to();
-  }
 }
 
 absl::StatusOr<etcdserverpb::TxnResponse> UndoClient::Txn(const etcdserverpb::TxnRequest& request) {

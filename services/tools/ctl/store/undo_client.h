@@ -38,10 +38,6 @@ class UndoClient final : public undo::LiveStore {
   // Returns whether the history of `keys` has been compacted beyond `revision`.
   bool IsCompacted(const kv::Span& keys, int64_t revision);
 
-  // Returns whether the order of the shards' writes around `revision` is unknown (see
-  // archive::SharedRevision). Needs the root role and all shards.
-  absl::StatusOr<bool> IsUnordered(int64_t revision);
-
   absl::StatusOr<etcdserverpb::TxnResponse> Txn(const etcdserverpb::TxnRequest& request) override;
   absl::StatusOr<bool> HasLeaseEnded(int64_t lease) override;
   absl::StatusOr<int64_t> FindLastChange(const std::string& key, int64_t max_revision) override;

@@ -112,7 +112,8 @@ class UndoCommand {
     auto plan = WithProgress("Verifying the plan", [this] { return undo::PlanFile::Open(path_); });
     if (!plan.ok()) return Session::FailInput(plan.status());
     RETURN_IF_ERROR(report_.PrintPlan(*plan, arguments_.apply_options));
-    if (arguments_.plan.empty()) RETURN_IF_ERROR(CheckOrderAcrossShards(*plan));
+    if (arguments_.plan.empty())
+      CheckOrderAcrossShards(UndoSpan(plan->info().prefix, plan->info().is_exact));
     if (doubt_) {
       report_.printer().Add({{"warning", doubt_->warning}}, "");
       std::cerr << "Warning: " << ToSingleLine(doubt_->warning) << "\n";
@@ -200,29 +201,29 @@ class UndoCommand {
     return absl::OkStatus();
   }
 
-  // A revision comes from one shard. If the plan also changes the keys of another shard, it may
-  // revert writes that happened before that revision.
-  absl::Status CheckOrderAcrossShards(undo::PlanFile& plan) {
+  // A revision comes from one shard, so the plan may revert earlier writes of another shard. The
+  // revision normally comes from a key with the prefix, which settles the order within one shard.
+  void CheckOrderAcrossShards(const kv::Span& keys) {
     const int64_t revision = arguments_.target.revision;
     if (revision == 0 || arguments_.allow_unordered || arguments_.IsFromSnapshot() || doubt_ ||
         shard_map_.ranges().empty())
-      return absl::OkStatus();
-    // The shards that have held a key at the target revision, and now.
-    std::set<std::pair<absl::string_view, absl::string_view>> owners;
-    RETURN_IF_ERROR(plan.Walk([&](const undo::Change& change) {
-      const shardpb::Range* const range = etcd::FindRange(shard_map_, change.key);
-      owners.emplace(etcd::ShardFor(range, revision + 1), etcd::ShardFor(range));
-      return absl::OkStatus();
-    }));
-    if (owners.size() < 2) return absl::OkStatus();
+      return;
+    std::set<absl::string_view> owners;  // The shards that held the keys after the revision.
+    for (const etcd::ShardSegment& segment :
+         etcd::SplitAtRanges(shard_map_, keys.lower, keys.upper))
+      owners.insert(etcd::ShardFor(segment.range, revision + 1));
     const absl::StatusOr<bool> is_unordered =
-        arguments_.from.empty() ? client_.IsUnordered(revision) : is_archive_unordered_;
-    if (!is_unordered.value_or(true)) return absl::OkStatus();
+        arguments_.from.empty() ? IsRevisionUnordered(session_, revision) : is_archive_unordered_;
+    if (!is_unordered.value_or(owners.size() > 1)) return;
+    if (owners.size() == 1) {
+      return WarnOfUnorderedRevision(
+          revision, "use --to-time unless the revision comes from a key with this prefix",
+          report_.printer());
+    }
     doubt_ = {is_unordered.ok() ? archive::DescribeUnorderedRevision(revision)
                                 : absl::StrCat("cannot check the order of the shards' writes: ",
                                                is_unordered.status().message()),
               "the order of the writes in different shards is unknown; use --to-time, or"};
-    return absl::OkStatus();
   }
 
   absl::StatusOr<ResolvedTime> ResolveTargetTime() {
