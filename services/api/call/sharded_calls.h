@@ -78,6 +78,12 @@ class ShardedCalls {
   virtual bool PlaceTxn(Call& call, const kv::ReadView& view, const kv::TxnRequest& txn,
                         kv::Revision& revision) = 0;
 
+  // Clients learn the current revision from a get that finds no key, so its revision must cover the
+  // writes of other shards. Returns true if the read has been restarted for that reason. The caller
+  // must then no longer access the call. Must be called like PlaceRange().
+  virtual bool RestartEmptyRange(Call& call, const kv::ReadView& view,
+                                 const etcdserverpb::RangeRequest& request) = 0;
+
   // Returns a task that checks that the client may read the keys of `grant` in all shards, and
   // stores them in `keys`. If `keys` is null, the task checks that the client may delete them
   // instead. It must be started in the root, after a linearizable read. `done` runs on the event

@@ -78,6 +78,7 @@ void KvResponse::Add(const pb::RangeResponse& message, Source& source) {
   AddBytes(message.SerializeAsString());
   pb::RangeResponse summary;
   ToProto(AddPairs(pb::RangeResponse::kKvsFieldNumber, source), summary);
+  key_count_ += summary.count();
   AddBytes(summary.SerializeAsString());
 }
 

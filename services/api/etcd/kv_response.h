@@ -34,6 +34,8 @@ class KvResponse final : public PiecewiseResponse {
     return FinishPlan();
   }
   bool exceeds_grpc_limit() const;
+  // Returns the sum of the `count` fields that the reads have added to range responses.
+  int64_t key_count() const { return key_count_; }
 
   size_t remaining_bytes() const override { return remaining_bytes_; }
   size_t memory_bytes() const override;
@@ -62,6 +64,7 @@ class KvResponse final : public PiecewiseResponse {
   std::list<Segment> segments_;
   size_t remaining_bytes_ = 0;
   size_t max_pair_bytes_ = 0;  // Covers the pairs that Plan() did not encode.
+  int64_t key_count_ = 0;
   kv::Error error_ = kv::Error::kNone;
 };
 

@@ -112,6 +112,11 @@ class KvCall : public UnaryCall<Request, Response> {
       return this->Fail(ResponseTooLargeError(kMaxGrpcMessageBytes + 1));
     }
     if (error != kv::Error::kNone) return this->reader().FailOrRestart(error);
+    if constexpr (std::is_same_v<Request, pb::RangeRequest>) {
+      if (response->key_count() == 0 && this->is_sharded() &&
+          this->sharded_calls().RestartEmptyRange(*this, *view, this->request_))
+        return;
+    }
     if (!this->ReserveResponseMemory(response->memory_bytes())) return this->OnResponseDropped();
     if (response->remaining_bytes() >= kMinReplayableBytes) this->AnnounceOrigin(message.header());
     this->CompleteInPieces(std::move(response), std::move(view), revision);
@@ -170,6 +175,9 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
       DropResponse();
       return reader().FailOrRestart(result.error);
     }
+    if (result.response.count == 0 && is_sharded() &&
+        sharded_calls().RestartEmptyRange(*this, view, request_))
+      return;
     response_.set_count(result.response.count);
     Reply(revision);
   }
@@ -233,6 +241,9 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
     auto chunk = ReadChunk(view, is_first_chunk);
     if (chunk.error != kv::Error::kNone) return reader().FailOrRestart(chunk.error);
     if (is_first_chunk) {
+      if (chunk.response.count == 0 && is_sharded() &&
+          sharded_calls().RestartEmptyRange(*this, view, request_))
+        return;
       FillHeader(revision, &header_);
       AnnounceOrigin(header_);
       total_key_count_ = chunk.response.count;

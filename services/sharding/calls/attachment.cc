@@ -91,29 +91,6 @@ bool ApplyPlacement(api::Call& call, const absl::StatusOr<PlacedRead>& placed,
   return true;
 }
 
-// Clients learn the current revision from a get of a key that does not exist. In the root, such a
-// read must therefore cover the writes of all shards. Other shards must not depend on the root, so
-// they cover the writes that the caller's balancer has seen. Returns false if the read has been
-// restarted or has failed.
-bool AlignIfEmpty(api::Call& call, const kv::ReadView& view, const kv::RangeRequest& range) {
-  const kv::Revision present =
-      call.is_in_root() ? api::kPresentRevision : call.caller_clock().newest.revision;
-  if (present <= view.revision() || range.serializable || range.revision > 0 ||
-      call.replayed_revision() || view.shard_state()->map().ranges().empty())
-    return true;
-  const auto [error, first] = view.Range({.key = range.key,
-                                          .range_end = range.range_end,
-                                          .limit = 1,
-                                          .keys_only = true,
-                                          .skip_count = true},
-                                         call.reader().limits());
-  if (error != kv::Error::kNone) {
-    call.reader().FailOrRestart(error);
-    return false;
-  }
-  return !first.kvs.empty() || !call.reader().RestartAtRevision(present);
-}
-
 class Attachment final : public api::ShardedCalls {
  public:
   explicit Attachment(api::CallEnvironment* environment)
@@ -168,14 +145,23 @@ class Attachment final : public api::ShardedCalls {
     kv::RangeRequest range = api::FromProto(request);
     call.DetectMoveConflicts(range);
     const absl::StatusOr<PlacedRead> placed = PlaceRead(view, range, call.replayed_revision());
-    if (!placed.ok() || !placed->must_gather)
-      return ApplyPlacement(call, placed, revision) && AlignIfEmpty(call, view, range);
+    if (!placed.ok() || !placed->must_gather) return ApplyPlacement(call, placed, revision);
     call.reader().Finish();
     call.loop().Post([this, &call, &gatherer, range = std::move(range)] {
       gatherer = NewGatherer(&call, &budgets_, range);
       gatherer->Start();
     });
     return false;
+  }
+
+  // Other shards must not depend on the root, so they cover only what the balancer has seen.
+  bool RestartEmptyRange(api::Call& call, const kv::ReadView& view,
+                         const etcdserverpb::RangeRequest& request) override {
+    const kv::Revision present =
+        call.is_in_root() ? api::kPresentRevision : call.caller_clock().newest.revision;
+    return present > view.revision() && !request.serializable() && request.revision() <= 0 &&
+           !call.replayed_revision() && !view.shard_state()->map().ranges().empty() &&
+           call.reader().RestartAtRevision(present);
   }
 
   bool PlaceTxn(api::Call& call, const kv::ReadView& view, const kv::TxnRequest& txn,
