@@ -60,8 +60,7 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
   }
 
  private:
-  // The request names no grant, even if Read() has checked one. A retry with the same request ID
-  // must be an identical request, and a lease that has ended meanwhile must be reported as missing.
+  // The request names no grant, because a retry with the same request ID must be identical.
   void Propose() { writer().Submit(kv::LeaseRevokeRequest{request_.id()}); }
 
   // Checks the permissions on the keys in other shards, which the state machine cannot see. A
@@ -73,6 +72,7 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
         authorizer()
             .Authorize(kv::RequiredAccessFor(kv::AdminAction()), view, [] { return false; })
             .ok();
+    if (!may_write_all_keys) writer().RequireGrant({request_.id(), lease ? lease->grant_id : 0});
     if (!lease || may_write_all_keys) return PostToLoop([this] { Propose(); });
     const auto done = [this](const absl::Status& status) {
       if (!status.ok()) return Fail(status);

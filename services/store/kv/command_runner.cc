@@ -227,6 +227,12 @@ absl::StatusOr<Result> CommandRunner::Handle(const LeaseGrantRequest& request) {
 absl::StatusOr<Result> CommandRunner::Handle(const LeaseRevokeRequest& request) {
   ASSIGN_OR_RETURN(const bool is_from_lease_leader, IsFromLeaseLeader(writes_, *header_));
   if (!is_from_lease_leader) return Reject(Error::kLeaderChanged);  // Sent by a stale leader.
+  // If the lease has been granted since the check, it did not exist at some time during the call.
+  if (request.grant_id == 0 && !writes_.lease_grants().empty()) {
+    ASSIGN_OR_RETURN(const auto lease, ReadLease(writes_, request.id));
+    if (lease && lease->grant_id != writes_.lease_grants().front().grant_id)
+      return Reject(Error::kLeaseNotFound);
+  }
   Mutation mutation(writes_, bounds());
   ASSIGN_OR_RETURN(const auto revoke_response,
                    RevokeLease(writes_, mutation, request, RevocationRules()));

@@ -75,6 +75,8 @@ struct CommandHeader {
 
   // The root's grant IDs for the leases that the request's puts name. Used only by other shards,
   // which store no leases. A lease that is not listed does not exist.
+  //
+  // In a revocation, the grant whose keys in other shards the proposer has checked, if it had to.
   std::vector<LeaseGrantId> lease_grants{};
 
   // If the proposer has asked the root about the leases, the slot that it had applied before then.
