@@ -6,9 +6,13 @@
 #ifndef SYNOD_SERVICES_SHARDING_PROTOCOL_CALL_BATCHER_H_
 #define SYNOD_SERVICES_SHARDING_PROTOCOL_CALL_BATCHER_H_
 
+#include <algorithm>
+#include <cstdint>
 #include <functional>
 #include <map>
 #include <string>
+#include <type_traits>
+#include <utility>
 #include <vector>
 
 #include "common/base/check.h"
@@ -31,8 +35,11 @@ class CallBatcher {
 
   // Adds `input` to the next call, and passes that call's result to `done`. A call that fails with
   // Unavailable is repeated. If there is no result by `deadline`, `done` receives Unavailable.
-  void Add(Input input, MonotonicTime deadline, Callback done) {
-    const uint64_t id = ++last_id_;
+  // If the requests exceed one call, those of different users take turns.
+  void Add(Input input, MonotonicTime deadline, Callback done, const std::string& user = "") {
+    uint64_t& turn = last_turns_[user];
+    turn = std::max(turn, current_turn_) + 1;
+    const Position id(turn, ++last_id_);
     const TaskQueue::TaskId timer = local_.tasks.RunAt(deadline, [this, id] {
       // Any other error has completed the requests that it concerned.
       requests_.extract(id).mapped().done(
@@ -44,7 +51,11 @@ class CallBatcher {
   }
 
  private:
-  static constexpr size_t kMaxBatchSize = 512;
+  // Bounds the size of a call. Numbers and empty inputs are merged, so they need no bound.
+  static constexpr size_t kMaxBatchSize =
+      std::is_empty_v<Input> || std::is_integral_v<Input> ? SIZE_MAX : 512;
+
+  using Position = std::pair<uint64_t, uint64_t>;  // A turn, and the order of arrival.
 
   struct Request {
     Input input;
@@ -55,25 +66,27 @@ class CallBatcher {
   void StartCall() {
     SYNOD_CHECK(is_busy_);
     std::vector<Input> inputs;
-    uint64_t last_id = 0;
+    std::vector<Position> batch;
     for (const auto& [id, request] : requests_) {
       inputs.push_back(request.input);
-      last_id = id;
+      batch.push_back(id);
       if (inputs.size() == kMaxBatchSize) break;
     }
     is_busy_ = !inputs.empty();
-    if (is_busy_) call_(std::move(inputs), std::bind_front(&CallBatcher::OnResult, this, last_id));
+    if (!is_busy_) return last_turns_.clear();
+    current_turn_ = std::max(current_turn_, batch.back().first);
+    call_(std::move(inputs), std::bind_front(&CallBatcher::OnResult, this, std::move(batch)));
   }
 
-  // Completes the requests through `last_id`. The others were not a part of the call.
-  void OnResult(uint64_t last_id, const absl::StatusOr<Output>& result) {
+  void OnResult(const std::vector<Position>& batch, const absl::StatusOr<Output>& result) {
     last_error_ = result.status();
     if (absl::IsUnavailable(last_error_))
       return local_.tasks.RunAfter(kShardRetryDelay, [this] { StartCall(); });
-    while (!requests_.empty() && requests_.begin()->first <= last_id) {
-      const Request request = std::move(requests_.extract(requests_.begin()).mapped());
-      local_.tasks.Cancel(request.timer);
-      request.done(result);
+    for (const Position& id : batch) {
+      const auto request = requests_.extract(id);
+      if (request.empty()) continue;  // Its deadline has passed.
+      local_.tasks.Cancel(request.mapped().timer);
+      request.mapped().done(result);
     }
     local_.tasks.Post([this] { StartCall(); });
   }
@@ -81,7 +94,9 @@ class CallBatcher {
   LocalShard& local_;
   const std::string shard_;
   const Call call_;
-  std::map<uint64_t, Request> requests_;  // Keyed by ID, and thus in the order of arrival.
+  std::map<Position, Request> requests_;
+  std::map<std::string, uint64_t> last_turns_;  // Keyed by user.
+  uint64_t current_turn_ = 0;                   // The latest turn that a call has included.
   uint64_t last_id_ = 0;
   bool is_busy_ = false;  // A call is running or scheduled.
   absl::Status last_error_;

@@ -94,7 +94,8 @@ void ShardLeases::Check(const std::vector<int64_t>& leases, const std::string& u
     }
     done(std::move(grants));
   };
-  (user.empty() ? checks_ : user_checks_).Add(std::move(uses), deadline, std::move(on_result));
+  (user.empty() ? checks_ : user_checks_)
+      .Add(std::move(uses), deadline, std::move(on_result), user);
 }
 
 void ShardLeases::SendCheck(const std::vector<std::vector<Use>>& requests,
