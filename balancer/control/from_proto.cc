@@ -54,7 +54,8 @@ NodeView FromProto(const cluster::v1::View& message) {
   for (const char* alarm : {"NOSPACE", "CORRUPT", "STOPPED"}) {
     if (absl::c_linear_search(message.alarms(), alarm)) view.alarms.push_back(alarm);
   }
-  view.has_diverged = message.has_diverged();
+  view.diverged_members.assign(message.diverged_members().begin(),
+                               message.diverged_members().end());
   if (message.has_restriction()) {
     constexpr uint32_t kMaxMemberCount = 256;
     view.restriction = {message.restriction().non_voting(),

@@ -49,7 +49,10 @@ const RosterEntry* MostAdvancedMember(const Roster& roster) {
   const RosterEntry* best = nullptr;
   for (const RosterEntry& member : roster.members) {
     if (member.view() == nullptr) continue;
-    if (!best || member.view()->applied_slot() > best->view()->applied_slot()) best = &member;
+    // The slots of a diverged member cannot be compared with the leader's.
+    const View& view = *member.view();
+    if (view.leader_id() == view.member_id() && !view.diverged_members().empty()) return &member;
+    if (!best || view.applied_slot() > best->view()->applied_slot()) best = &member;
   }
   return best;
 }

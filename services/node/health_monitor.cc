@@ -35,9 +35,10 @@ std::optional<NodeId> AlarmOwner(const kv::ReadView& state, kv::AlarmType type) 
 
 }  // namespace
 
-PeerProber::PeerProber(peers::PeerTransport* transport, prometheus::Registry& registry,
-                       const Clock* clock)
+PeerProber::PeerProber(peers::PeerTransport* transport, cluster::CorruptionChecker* checker,
+                       prometheus::Registry& registry, const Clock* clock)
     : transport_(transport),
+      checker_(checker),
       clock_(clock),
       round_trips_(prometheus::BuildHistogram()
                        .Name("etcd_network_peer_round_trip_time_seconds")
@@ -123,6 +124,8 @@ void PeerProber::OnResponse(NodeId id, const absl::StatusOr<paxos::v1::Response>
   // Cristian's algorithm assumes that the peer read its clock halfway through the round trip.
   peer.sample.clock_offset =
       absl::FromUnixMicros(probe.unix_time_us()) - (clock_->Wall() - round_trip / 2);
+  checker_->CompareLog(id, Slot(probe.applied_slot()),
+                       {probe.latest_digest(), probe.interval_start_digest()});
 }
 
 HealthMonitor::HealthMonitor(const ConditionTracker::Limits& limits, Deps deps)
@@ -130,7 +133,7 @@ HealthMonitor::HealthMonitor(const ConditionTracker::Limits& limits, Deps deps)
       stall_timeout_(limits.stall_timeout),
       handover_(limits.stall_timeout),
       tracker_(limits),
-      prober_(deps_.transport, *deps_.registry, deps_.clock),
+      prober_(deps_.transport, &deps_.member->corruption_checker(), *deps_.registry, deps_.clock),
       free_bytes_gauge_(NewGauge(*deps_.registry, "synod_disk_free_bytes",
                                  "Free space in bytes on the volume of the data directory")) {
   auto& durations = prometheus::BuildGauge()

@@ -40,9 +40,11 @@ namespace synod::node {
 // Thread safety: all methods are thread-safe.
 class PeerProber {
  public:
-  // `registry` and `clock` must outlive the prober. The prober must outlive `transport`, which
-  // completes the outstanding requests when it is destroyed.
-  PeerProber(peers::PeerTransport* transport, prometheus::Registry& registry, const Clock* clock);
+  // `checker` receives the digests of the peers' logs. `registry` and `clock` must outlive the
+  // prober. The prober must outlive `transport`, which completes the outstanding requests when it
+  // is destroyed.
+  PeerProber(peers::PeerTransport* transport, cluster::CorruptionChecker* checker,
+             prometheus::Registry& registry, const Clock* clock);
 
   // Returns the latest measurements for the other members in `status`, and sends new requests.
   // Never blocks.
@@ -60,6 +62,7 @@ class PeerProber {
   void OnResponse(NodeId id, const absl::StatusOr<paxos::v1::Response>& response);
 
   peers::PeerTransport* const transport_;
+  cluster::CorruptionChecker* const checker_;
   const Clock* const clock_;
   prometheus::Family<prometheus::Histogram>& round_trips_;
   prometheus::Family<prometheus::Gauge>& clock_offsets_;

@@ -125,6 +125,11 @@ void PeerEndpoint::SetRequestHandlers(peers::PeerTransportOptions& transport) {
     cluster::LocalMember* const member = member_.load();
     return member != nullptr && member->damage().is_impaired();
   };
+  transport.log_digest = [this]() -> std::pair<Slot, kv::LogDigest> {
+    cluster::LocalMember* const member = member_.load();
+    if (member == nullptr) return {};
+    return member->group().deps().state->Get()->machine->applied_log();
+  };
   transport.chosen_bytes = [this] {
     cluster::LocalMember* const member = member_.load();
     return member == nullptr ? uint64_t{0} : member->group().chosen_bytes();

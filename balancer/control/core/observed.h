@@ -56,8 +56,8 @@ struct NodeView {
   double requests_per_second = 0;
   double errors_per_second = 0;
   std::vector<std::string> alarms;
-  bool has_diverged = false;  // A CORRUPT alarm names the node.
-  std::string release = {};   // The node's build. Empty if the node does not report it.
+  std::vector<uint64_t> diverged_members = {};  // Named by a CORRUPT alarm.
+  std::string release = {};  // The node's build. Empty if the node does not report it.
   std::string commit = {};
 
   // `restriction` is set instead of `members` if the node withholds the member list from the

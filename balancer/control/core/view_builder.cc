@@ -179,11 +179,21 @@ class ViewBuilder {
       return {kUnhealthy, absl::StrCat("no quorum contact for more than ",
                                        absl::FormatDuration(kQuorumContactTimeout))};
     }
-    if (observed.view && observed.view->has_diverged) return {kUnhealthy, "has a CORRUPT alarm"};
+    if (observed.view && HasDiverged(*observed.view)) return {kUnhealthy, "has a CORRUPT alarm"};
     if (inputs_.ejected.count(backend.address) != 0) {
       return {kEjected, "temporarily ejected because its calls keep failing"};
     }
     return {kReady, ""};
+  }
+
+  // A node whose log has diverged may never apply its own alarm, so its leader's view counts too.
+  bool HasDiverged(const NodeView& node) const {
+    return std::ranges::any_of(inputs_.observed, [&](const auto& entry) {
+      const std::optional<NodeView>& view = entry.second.view;
+      return view && view->cluster_uuid == node.cluster_uuid &&
+             (view->member_id == node.member_id || view->member_id == node.leader_id) &&
+             std::ranges::count(view->diverged_members, node.member_id) > 0;
+    });
   }
 
   // Returns the state of a connected node that is not known to belong to the balancer's cluster.

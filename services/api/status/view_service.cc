@@ -52,7 +52,11 @@ wire::View BuildFullView(const CallEnvironment& environment, bool starting) {
   view.set_revision(state->revision());
   view.set_cluster_version(state->cluster_version());
   for (const std::string& alarm : ActiveAlarms(*state)) view.add_alarms(alarm);
-  view.set_has_diverged(kv::HasDiverged(*state, status.self).response);
+  const auto corrupt = kv::ListAlarms(*state, kv::AlarmType::kCorrupt);
+  for (const kv::Alarm& alarm : corrupt.response.alarms) {
+    if (std::ranges::count(status.members, alarm.member, &cluster::Member::id) > 0)
+      view.add_diverged_members(alarm.member.value());
+  }
   const int64_t contact_age_ms = absl::ToInt64Milliseconds(status.quorum_contact_age);
   view.set_quorum_contact_age_ms(static_cast<uint64_t>(std::max<int64_t>(contact_age_ms, 0)));
   view.mutable_load()->set_cpu_utilization(status.load.cpu_utilization);

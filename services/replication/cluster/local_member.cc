@@ -92,11 +92,9 @@ LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks cal
                .command_limits = command_limits_,
                .may_be_damaged = [this] { return may_be_damaged(); }},
               &group_),
-      defragmenter_(&group_) {
-  if (options.corruption_check_interval > absl::ZeroDuration()) {
-    corruption_checker_.emplace(options.corruption_check_interval, &group_,
-                                std::bind_front(&PeerClient::FetchHash, deps.peers));
-  }
+      defragmenter_(&group_),
+      corruption_checker_(options.corruption_check_interval, &group_,
+                          std::bind_front(&PeerClient::FetchHash, deps.peers)) {
   if (options.retention.period > absl::ZeroDuration() || options.retention.revisions > 0) {
     compactor_.emplace(options.retention, &group_);
   }

@@ -125,6 +125,7 @@ class LocalMember final : public Backend, private group::Host {
   void SetImpairedPeers(std::set<NodeId> peers) {
     deps_.status_cache->SetImpairedPeers(std::move(peers));
   }
+  CorruptionChecker& corruption_checker() { return corruption_checker_; }
   DamageReport damage() const { return repairer_.report(); }
 
   // Returns the age of the oldest apply operation or disk read in progress. Never blocks.
@@ -208,7 +209,7 @@ class LocalMember final : public Backend, private group::Host {
   MemberChanges member_changes_;
   Lessor lessor_;
   Defragmenter defragmenter_;
-  std::optional<CorruptionChecker> corruption_checker_;
+  CorruptionChecker corruption_checker_;
   std::optional<Compactor> compactor_;
   std::optional<TimeMarker> time_marker_;
   std::optional<UpgradeFinalizer> upgrade_finalizer_;

@@ -36,6 +36,10 @@ paxos::v1::Response MakeProbeResponse(const PeerTransportOptions& options) {
   probe.set_stall_ms(static_cast<uint64_t>(absl::ToInt64Milliseconds(options.state_stall())));
   probe.set_is_damaged(options.is_damaged());
   probe.set_chosen_bytes(options.chosen_bytes());
+  const auto [applied, digest] = options.log_digest();
+  probe.set_applied_slot(applied.value());
+  probe.set_latest_digest(digest.latest);
+  probe.set_interval_start_digest(digest.interval_start);
   probe.set_build(BuildDescription());
   return response;
 }

@@ -18,6 +18,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -35,6 +36,7 @@
 #include "services/replication/cluster/interface/value_copy.h"
 #include "services/replication/group/pipeline/snapshot_source.h"
 #include "services/replication/group/requests/timeline.h"
+#include "services/store/kv/model/log_digest.h"
 #include "services/store/kv/state_machine.h"
 #include "synod/store/v1/store.pb.h"
 
@@ -77,6 +79,10 @@ struct PeerTransportOptions {
   // Returns the value of ProbeResponse.stall_ms.
   std::function<absl::Duration()> state_stall = absl::ZeroDuration;
   std::function<bool()> is_damaged = [] { return false; };  // See ProbeResponse.
+  // Returns the applied slot and its digest, also for probes.
+  std::function<std::pair<Slot, kv::LogDigest>()> log_digest = [] {
+    return std::pair<Slot, kv::LogDigest>();
+  };
 
   // Returns the highest slot that this node knows to be chosen, for the responses to probes.
   std::function<Slot()> chosen_slot = [] { return Slot(); };

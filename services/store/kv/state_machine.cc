@@ -1,5 +1,7 @@
 #include "services/store/kv/state_machine.h"
 
+#include <xxhash.h>
+
 #include <algorithm>
 #include <atomic>
 #include <deque>
@@ -72,6 +74,10 @@ class MvccStateMachine final : public StateMachine {
   }
 
   Slot applied() const override { return state_.applied; }
+  std::pair<Slot, LogDigest> applied_log() const override {
+    absl::MutexLock lock(&applied_log_mutex_);
+    return applied_log_;
+  }
   const std::string& configurations() const override { return configurations_; }
 
   absl::StatusOr<std::vector<Result>> Apply(absl::Span<const SlotCommands> slots,
@@ -227,7 +233,7 @@ class MvccStateMachine final : public StateMachine {
       CommandRunner runner({writes, state, alarms, auth, shard, dedup, dedup_cache_});
       RETURN_IF_ERROR(RunSlot(slot, runner, should_keep, results));
       if (!slot.configurations.empty()) configurations = slot.configurations;
-      state.applied = slot.slot;
+      MarkApplied(slot, state);
     }
     if (state.applied == state_.applied) return absl::OkStatus();
 
@@ -249,6 +255,18 @@ class MvccStateMachine final : public StateMachine {
     // Make the new format number durable now, so that an older release rejects the data directory
     // at startup even after a crash.
     return engine_.Flush();
+  }
+
+  // A sample of the slot suffices for the digest, because two leaders do not propose similar slots.
+  static void MarkApplied(const SlotCommands& slot, State& state) {
+    constexpr size_t kSampleBytes = 128;
+    const absl::string_view sample =
+        slot.commands.empty() ? "" : slot.commands.front().substr(0, kSampleBytes);
+    LogDigest& digest = state.log_digest;
+    digest.latest = XXH3_64bits_withSeed(sample.data(), sample.size(),
+                                         digest.latest + static_cast<uint64_t>(state.revision));
+    if (slot.slot.value() % LogDigest::kIntervalSlots == 0) digest.interval_start = digest.latest;
+    state.applied = slot.slot;
   }
 
   // Runs the commands of `slot`, and appends one result for each to `results`.
@@ -293,6 +311,10 @@ class MvccStateMachine final : public StateMachine {
     RETURN_IF_ERROR(engine_.Write(*batch));
     if (engine_.value_log_tail().size >= options_.value_file_bytes) engine_.SealValueLogTail();
     state_ = state;
+    {
+      absl::MutexLock lock(&applied_log_mutex_);
+      applied_log_ = {state.applied, state.log_digest};
+    }
     // The next View() call opens a new view. Release the old view now, because it prevents the
     // engine from deleting obsolete files. `old_view` is destroyed after the lock is released.
     std::shared_ptr<const ReadView> old_view;
@@ -381,6 +403,10 @@ class MvccStateMachine final : public StateMachine {
   MemoryState newest_state_ ABSL_GUARDED_BY(mutex_);                      // the last batch written
   MemoryState next_state_ ABSL_GUARDED_BY(mutex_);                        // the batch being written
   mutable std::shared_ptr<const ReadView> view_ ABSL_GUARDED_BY(mutex_);  // null if stale
+
+  mutable absl::Mutex applied_log_mutex_;
+  std::pair<Slot, LogDigest> applied_log_ ABSL_GUARDED_BY(applied_log_mutex_){state_.applied,
+                                                                              state_.log_digest};
 };
 
 // Reads the format record and the state record, or creates them if the engine is empty.

@@ -30,6 +30,7 @@
 #include "common/base/ids.h"
 #include "services/storage/engine/engine.h"
 #include "services/store/kv/command/command.h"
+#include "services/store/kv/model/log_digest.h"
 #include "services/store/kv/model/types.h"
 #include "services/store/kv/read_view.h"
 
@@ -88,6 +89,8 @@ class StateMachine {
   virtual ~StateMachine() = default;
 
   virtual Slot applied() const = 0;  // Returns the last applied slot.
+  // Returns that slot with its digest. Thread-safe. Unlike View(), never waits for the disk.
+  virtual std::pair<Slot, LogDigest> applied_log() const = 0;
 
   // Returns the cluster membership, which the state machine stores as opaque bytes. Empty until a
   // slot sets it.

@@ -70,6 +70,41 @@ class CorruptionTest : public ::testing::Test {
   Client client{cluster.endpoint()};
 };
 
+// The parameter is the number of lost writes. With many, the old leader is ahead of the new one.
+class RolledBackVoterTest : public ::testing::TestWithParam<int> {};
+
+TEST_P(RolledBackVoterTest, MemberWithForgottenWritesRaisesAlarm) {
+  Cluster cluster({});
+  ASSERT_TRUE(cluster.MoveLeader(1, kTimeout));
+  cluster.CopyData();
+  cluster.KillNode(3);
+  Client old_leader(cluster.endpoint(1));
+  for (int i = 0; i < GetParam(); ++i) ASSERT_TRUE(old_leader.Put("k", "lost", kTimeout).ok());
+  cluster.StopNodes();
+  std::filesystem::remove_all(cluster.data_dir(2));
+  std::filesystem::rename(cluster.copy_dir(2), cluster.data_dir(2));
+  for (const int node : {2, 3}) cluster.StartNode(node);
+  Client client(cluster.endpoint(3));
+  for (int i = 0; i < 10; ++i)
+    ASSERT_TRUE(testing::Await(kTimeout, [&] { return client.Put("k", "new", kTimeout).ok(); }));
+
+  cluster.StartNode(1);
+  std::string output;
+  EXPECT_TRUE(testing::Await(kTimeout, [&] {
+    output =
+        testing::RunToCompletion(cluster.CtlCommand(Program("synodctl"), 3, {"doctor"}), kTimeout)
+            .output;
+    return output.find("raised for n1") != std::string::npos;
+  })) << output;
+  EXPECT_EQ(CodeAndMessage(client.Put("k", "", kTimeout)), "15 etcdserver: corrupt cluster");
+  EXPECT_TRUE(testing::Await(kTimeout, [&] {
+    return testing::HttpGet(cluster.admin_address(), "/state").body.find("has a CORRUPT alarm") !=
+           std::string::npos;
+  }));
+}
+
+INSTANTIATE_TEST_SUITE_P(All, RolledBackVoterTest, ::testing::Values(1, 100));
+
 TEST_F(CorruptionTest, DetectsAndRepairsCorruptMember) {
   ASSERT_TRUE(client.Put("k", "right", kTimeout).ok());
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));

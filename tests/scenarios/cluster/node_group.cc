@@ -86,6 +86,7 @@ class Node::RecordingStateMachine final : public kv::StateMachine {
       : node_(node), configurations_(node.state_.configurations.Encode()) {}
 
   Slot applied() const override { return node_.state_.slot; }
+  std::pair<Slot, kv::LogDigest> applied_log() const override { return {}; }
   const std::string& configurations() const override { return configurations_; }
   absl::StatusOr<std::vector<kv::Result>> Apply(absl::Span<const kv::SlotCommands> slots,
                                                 ResponseFilter) override {

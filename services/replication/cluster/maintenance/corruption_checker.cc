@@ -11,6 +11,7 @@
 #include "common/base/await_result.h"
 #include "common/base/status_macros.h"
 #include "services/replication/cluster/maintenance/automatic_changes.h"
+#include "services/store/kv/alarms.h"
 #include "services/store/kv/command/command.h"
 #include "services/store/kv/repair_reads.h"
 
@@ -91,6 +92,7 @@ struct CorruptionChecker::CheckRound {
 CorruptionChecker::CorruptionChecker(absl::Duration interval, group::Group* group,
                                      HashFetcher fetch_hash)
     : group_(group), deps_(group->deps()), fetch_hash_(std::move(fetch_hash)) {
+  if (interval == absl::ZeroDuration()) return;
   group_->leader_tasks().RunEvery(
       interval, [this](const paxos::ReplicaStatus& leader_status, auto done) {
         if (leader_status.configuration->members().size() < 2) return done();
@@ -98,6 +100,37 @@ CorruptionChecker::CorruptionChecker(absl::Duration interval, group::Group* grou
         FetchNextHash(
             std::make_shared<CheckRound>(CheckRound{leader_status, revision, std::move(done)}));
       });
+}
+
+void CorruptionChecker::CompareLog(NodeId member, Slot applied, kv::LogDigest digest,
+                                   bool is_caught_up) {
+  const paxos::ReplicaStatus status = group_->leader_tasks().Status();
+  if (!status.leader_serving || applied == Slot()) return;
+  group_->leader_tasks().RunAfter(absl::ZeroDuration(), [=, this, ballot = status.leader_ballot] {
+    const auto [own_applied, own_digest] = deps_.state->Get()->machine->applied_log();
+    // After a linearizable read, this member has every slot that another member had applied.
+    const bool is_ahead = applied > own_applied;
+    if (is_ahead && !is_caught_up) {
+      group_->AwaitReadable(deps_.clock->Monotonic() + kHashReadTimeout,
+                            [=, this](group::Failure failure) {
+                              if (failure == group::Failure::kNone)
+                                CompareLog(member, applied, digest, /*is_caught_up=*/true);
+                            });
+      return;
+    }
+    if (!is_ahead && !kv::HaveDifferentLogs(applied, digest, own_applied, own_digest)) return;
+    // A change of leader must not make the two sides accuse each other.
+    const auto view = deps_.state->View();
+    if (kv::HasDiverged(*view, member).response || kv::HasDiverged(*view, ballot.node).response)
+      return;
+    deps_.logger
+        ->Error(
+            "a member has applied a different log, which happens if a volume is rolled back; "
+            "raising CORRUPT alarm")
+        .With("member", member)
+        .With("slot", applied.value());
+    RaiseAlarm(member, ballot, /*attempts_left=*/1);
+  });
 }
 
 void CorruptionChecker::FetchNextHash(const std::shared_ptr<CheckRound>& round) {

@@ -8,6 +8,8 @@
 // neither failure is evidence of divergence. The check is then logged as incomplete.
 // That also applies if values are lost, although all other data is compared.
 //
+// The leader also compares the digests of the members' logs, which costs almost nothing.
+//
 // The check runs only on the leader and is canceled if this member loses leadership. If a mismatch
 // has already been found, this member still raises the alarm through the new leader.
 //
@@ -51,9 +53,13 @@ class CorruptionChecker {
   // See PeerClient::FetchHash(). The callback must run before the group is destroyed.
   using HashFetcher = std::function<void(HashQuery query, HashCallback done)>;
 
-  // Runs the check every `interval` while this member leads a multi-member cluster. The checker
-  // must remain alive until the group has stopped.
+  // Runs the check every `interval` while this member leads a multi-member cluster, or never if
+  // it is zero. The checker must remain alive until the group has stopped.
   CorruptionChecker(absl::Duration interval, group::Group* group, HashFetcher fetch_hash);
+
+  // If this member is the leader, raises the alarm for `member` if that has applied another log.
+  // The arguments describe a recent state of `member`. Thread-safe, and does not block.
+  void CompareLog(NodeId member, Slot applied, kv::LogDigest digest, bool is_caught_up = false);
 
  private:
   struct CheckRound;

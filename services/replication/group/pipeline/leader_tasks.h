@@ -57,6 +57,7 @@ class LeaderTasks {
   // Updates the replica status. Called by the Paxos driver (driver.h).
   void OnStatus(const paxos::ReplicaStatus& status);
 
+  paxos::ReplicaStatus Status() const;  // Returns a non-leader status after Shutdown().
   // Returns whether this replica is still the leader at `ballot` and is ready to serve.
   bool IsLeaderAt(const paxos::Ballot& ballot) const {
     const paxos::ReplicaStatus status = Status();
@@ -65,7 +66,6 @@ class LeaderTasks {
 
  private:
   absl::Duration RunOnce();
-  paxos::ReplicaStatus Status() const;  // Returns a non-leader status after Shutdown().
 
   const Clock* const clock_;
   mutable absl::Mutex mutex_;

@@ -61,7 +61,7 @@ struct OperationCosts {
 struct ClusterVersionRules {
   // Number of the stored format of the state (mvcc/format.h). Every version has its own number, so
   // a release never opens the state of a version that it does not support.
-  uint32_t state_format = 12;
+  uint32_t state_format = 13;
 
   // A command reads at most this much for its response, and defers the remaining reads
   // (DeferredRead in types.h). Each key-value pair counts with a fixed overhead, which dominates

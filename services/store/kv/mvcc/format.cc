@@ -280,6 +280,8 @@ std::string EncodeState(const State& state) {
   AppendNumber(out, state.revision);
   AppendNumber(out, state.compact_revision);
   AppendNumber(out, state.last_empty_revision);
+  AppendFixed(out, state.log_digest.latest);
+  AppendFixed(out, state.log_digest.interval_start);
   return out;
 }
 
@@ -290,6 +292,7 @@ bool DecodeState(absl::string_view bytes, State* state) {
   state->revision = ReadNumber(reader);
   state->compact_revision = ReadNumber(reader);
   state->last_empty_revision = ReadNumber(reader);
+  state->log_digest = {reader.ReadFixed<uint64_t>(), reader.ReadFixed<uint64_t>()};
   return reader.done();
 }
 

@@ -43,6 +43,7 @@
 #include "common/base/ids.h"
 #include "services/storage/engine/value_record.h"
 #include "services/store/kv/model/key_range.h"
+#include "services/store/kv/model/log_digest.h"
 #include "services/store/kv/model/types.h"
 
 namespace synod::kv {
@@ -204,6 +205,7 @@ struct State {
   Revision revision = 1;
   Revision compact_revision = -1;    // -1 before the first compaction
   Revision last_empty_revision = 0;  // newest revision that changed no key
+  LogDigest log_digest{};
   // Not encoded in the state record, because the format record determines it.
   ClusterVersion cluster_version = kInitialClusterVersion;
 };

@@ -206,7 +206,7 @@ TEST(StateMachineTest, OpenRejectsUnsupportedFormatVersion) {
   batch->Put(storage::Column::kMeta, kFormatKey, std::string("\1\0\0\0", 4));
   ASSERT_TRUE(store.engine().Write(*batch).ok());
   EXPECT_EQ(StateMachine::Open(&store.engine()).status(),
-            absl::FailedPreconditionError("state: unsupported format version 1 (expected 12); "
+            absl::FailedPreconditionError("state: unsupported format version 1 (expected 13); "
                                           "use the older release that wrote it"));
 }
 
