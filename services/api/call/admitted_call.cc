@@ -53,13 +53,6 @@ bool IsRootOnly(Method method) {
          absl::StartsWith(path, "/etcdserverpb.Lease/");
 }
 
-// Returns false if admission can ignore sharding. An empty store counts as possibly sharded,
-// because a cluster is empty when it becomes a shard, and this member may not have learned of that
-// yet.
-bool MayBeSharded(const kv::ReadView& view) {
-  return view.shard_state() != nullptr || view.revision() == 1;
-}
-
 bool DescribesOneShard(Method method) {
   const absl::string_view path = etcd::GetMethodInfo(method).path;
   return absl::StartsWith(path, "/etcdserverpb.Cluster/") ||
@@ -160,7 +153,7 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
   const CallEnvironment& server = loop_environment_.server;
   if (!server.startup_gate.is_open()) return AdmitWhileStarting(read_result);
   const std::shared_ptr<const kv::ReadView> view = server.backend->View();
-  if (MayBeSharded(*view) && !AdmitToShard(*view, read_result)) return;
+  if (!AdmitToShard(*view, read_result)) return;
   if (IsPublic(method_)) return Accept(/*anonymous=*/true);
   if (method_ == Method::kWatch && view->revision() < MinRevision()) {
     if (!read_result.has_value()) return RetryAfterLinearizableRead(server.options.request_timeout);
@@ -212,8 +205,15 @@ bool AdmittedCall::AdmitToShard(const kv::ReadView& view,
     Reject(RootOnlyError(*state));
     return false;
   }
-  if (!IsRoutedByNewerMap() || read_result == group::Failure::kNone) return true;
-  if (read_result.has_value()) {
+  // This member may not have learned yet that its cluster has been sharded.
+  if (!IsRoutedByNewerMap()) return true;
+  if (read_result == group::Failure::kNone) {
+    // A former shard lacks not only its keys but also the users, so it would serve anyone.
+    if (IsServedWhenStopped(method_)) return true;
+    Reject(rpc::WithOutcome(absl::DataLossError("synod: this cluster has been rolled back to "
+                                                "before it was sharded; run 'synodctl doctor'"),
+                            rpc::Reason::kRejected, rpc::Execution::kNotExecuted));
+  } else if (read_result.has_value()) {
     Reject(ToStatus(*read_result));
   } else {
     RetryAfterLinearizableRead(options().request_timeout);
