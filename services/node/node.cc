@@ -13,6 +13,7 @@
 #include "common/base/steady_wait.h"
 #include "common/limits/resource_limits.h"
 #include "common/metrics/metrics_endpoint.h"
+#include "common/net/liveness.h"
 #include "services/node/auto_tls.h"
 #include "services/node/datadir/cluster_files.h"
 #include "services/node/datadir/wal_dir.h"
@@ -439,8 +440,12 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
           [this] { RecordClusterFiles(); }},
       paxos::Replica::New(std::move(replica_options), std::move(recovered)),
       std::move(group_state));
+  const auto has_stopped = [](const std::string& text) {
+    const absl::StatusOr<Url> url = ParseUrl(text);
+    return !url.ok() || ProbeLiveness(url->address).get() == Liveness::kStopped;
+  };
   member_->AttachSharding(std::make_unique<sharding::ShardMember>(
-      sharding::ShardOptions(), status.self,
+      sharding::ShardOptions{.has_stopped = has_stopped}, status.self,
       sharding::LocalShard::Deps{member_.get(), &*threads_, logger_, clock_,
                                  std::bind_front(std::move(fatal), "joining the other shards")},
       &shard_transport_, [this] { status_cache_.NotifyChange(); }));

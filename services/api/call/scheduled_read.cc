@@ -159,10 +159,17 @@ bool ScheduledRead::RestartAtRevision(kv::Revision revision) {
   const MonotonicTime deadline =
       is_linearizable_ ? deadline_.value()
                        : now + std::min(kMaxSerializableWait, (deadline_.value() - now) / 2);
-  AwaitRevision(call_, revision, deadline, [this](const RevisionWait& wait) {
-    if (wait.alignment.is_complete) aligned_revision_ = wait.alignment.revision;
-    ResumeAfterWait(is_linearizable_ ? wait.failure : group::Failure::kNone);
-  });
+  const auto raise = [=, this](group::Failure) {
+    AwaitRevision(call_, revision, deadline, [this](const RevisionWait& wait) {
+      if (wait.alignment.is_complete) aligned_revision_ = wait.alignment.revision;
+      ResumeAfterWait(is_linearizable_ ? wait.failure : group::Failure::kNone);
+    });
+  };
+  if (awaited_linearizable_read_) {
+    raise(group::Failure::kNone);
+  } else {  // This member may merely lag behind its own shard.
+    call_.loop().Post([=, this] { call_.read_gate().Await(call_.client(), deadline, raise); });
+  }
   return true;
 }
 

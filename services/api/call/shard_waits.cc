@@ -9,8 +9,6 @@
 namespace synod::api {
 namespace {
 
-// Allows for the batch in progress, and for a batch that waits for an unreachable shard.
-constexpr absl::Duration kMaxAlignmentWait = absl::Seconds(3);
 // A removed shard still has the key of the tags, and must not be able to exhaust the revisions.
 constexpr kv::Revision kMaxProvenStep = kv::Revision{1} << 32;
 
@@ -69,15 +67,14 @@ void AwaitRevision(cluster::Backend& backend, const etcd::CallerClock& clock, kv
                    MonotonicTime deadline, std::function<void(RevisionWait)> done) {
   const kv::Revision proven = std::min(revision, ProvenRevision(*backend.View(), clock));
   const auto on_raised = [=, &backend](const absl::Status& status) {
-    if (!status.ok()) return done({group::Failure::kTimeout});
-    if (proven == revision) return done({});
-    // Leave half of the time to the call, which proceeds even if a shard does not respond.
-    const MonotonicTime now = backend.Now();
-    backend.sharding()->AlignReachable(
-        now + std::min(kMaxAlignmentWait, (deadline - now) / 2),
-        [done](const absl::StatusOr<cluster::Alignment>& alignment) {
-          done({.alignment = alignment.value_or(cluster::Alignment())});
-        });
+    if (!status.ok()) return done({revision, group::Failure::kTimeout});
+    if (proven == revision) return done({revision});
+    backend.sharding()->AlignReachable(deadline,
+                                       [=](const absl::StatusOr<cluster::Alignment>& alignment) {
+                                         if (!alignment.ok())
+                                           return done({revision, group::Failure::kTimeout});
+                                         done({.revision = revision, .alignment = *alignment});
+                                       });
   };
   backend.sharding()->RaiseRevision(proven, deadline, on_raised);
 }

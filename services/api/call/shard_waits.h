@@ -49,6 +49,7 @@ kv::Revision ProvenRevision(const kv::ReadView& view, const etcd::CallerClock& c
 inline constexpr kv::Revision kPresentRevision = std::numeric_limits<kv::Revision>::max();
 
 struct RevisionWait {
+  kv::Revision revision = 0;                       // The argument of AwaitRevision().
   group::Failure failure = group::Failure::kNone;  // Set only if this member's own shard failed.
   cluster::Alignment alignment = {};               // Incomplete if none was needed.
 };

@@ -193,20 +193,23 @@ void WatchService::Post(uint64_t stream_id, std::function<void(WatchStream&)> ta
 
 // --- Called on the watch thread ----------------------------------------------------------------
 
-void WatchService::HandleRequests(WatchStream& stream, size_t caught_up_count,
-                                  std::optional<RevisionWait> wait) {
+void WatchService::HandleRequests(WatchStream& stream, size_t caught_up_count, RevisionWait wait) {
   for (size_t handled_count = 0; handled_count < kMaxRequestsPerTask; ++handled_count) {
     const WatchStream::Request& request = stream.NextRequest();
     const ShardLag lag = FindShardLag(*environment_.backend->View(), request);
-    if (lag.revision > 0 && !wait) return AwaitOtherShards(stream, lag.revision, caught_up_count);
-    if (lag.may_skip_events && !wait->alignment.is_complete) {
+    if (lag.revision > wait.revision)
+      return AwaitOtherShards(stream, lag.revision, caught_up_count);
+    // The client or its balancer tries another member.
+    if (lag.may_skip_events && wait.failure != group::Failure::kNone)
+      return End(stream, ToStatus(wait.failure));
+    if (lag.may_skip_events && !wait.alignment.is_complete) {
       stream.RejectWatcher(environment_.backend->View()->revision(), kUnknownStartRevisionError);
     } else if (!TryHandleRequest(stream, request, caught_up_count > 0)) {
       return AwaitLinearizableRead(stream);
     }
     if (!stream.PopRequest()) return;
     if (caught_up_count > 0) --caught_up_count;
-    wait.reset();
+    wait = {};
   }
   Post(stream.id(), [=, this](WatchStream& resumed) { HandleRequests(resumed, caught_up_count); });
 }

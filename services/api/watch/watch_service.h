@@ -121,8 +121,7 @@ class WatchService final : private WatchStream::Owner {
   // Handles queued requests in order until one of them has to wait for a linearizable read or for
   // other shards. The first `caught_up_count` requests have already waited for such a read and do
   // not wait again. `wait` is set if the first request has waited for other shards.
-  void HandleRequests(WatchStream& stream, size_t caught_up_count,
-                      std::optional<RevisionWait> wait = std::nullopt);
+  void HandleRequests(WatchStream& stream, size_t caught_up_count, RevisionWait wait = {});
   // These two methods continue with HandleRequests(). Clients expect responses in request order, so
   // all later requests wait too.
   void AwaitLinearizableRead(WatchStream& stream);

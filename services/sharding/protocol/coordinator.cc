@@ -60,6 +60,7 @@ void Coordinator::MaybeSync(const ShardMap& map, const shardpb::Shard& shard,
           .With("error", status.status().message());
     }
     if (status.ok()) MaybeUpdateUrls(local_.View().map(), name);
+    if (absl::IsUnavailable(status.status())) RepeatJoin(name);
     // A new coordinator always records one, so that two copies of the root differ at once.
     work.needs_checkpoint =
         status.ok() && name != etcd::kRootShard &&
@@ -69,6 +70,14 @@ void Coordinator::MaybeSync(const ShardMap& map, const shardpb::Shard& shard,
     deps_.wake();
   };
   deps_.syncer->Sync(shard.name(), revision, now + kBatchCallTimeout, std::move(on_synced));
+}
+
+void Coordinator::RepeatJoin(const std::string& name) {
+  const ShardView view = local_.View();
+  const shardpb::Shard* const shard = etcd::FindShard(view.map(), name);
+  if (shard == nullptr || name == etcd::kRootShard) return;
+  deps_.caller->CallCluster(*shard, MakeJoinRequest(view.state(), view.map(), *shard),
+                            local_.Now() + kShardProbeTimeout, [](const auto&) {});
 }
 
 void Coordinator::MaybeRecordCheckpoints(const ShardMap& map) {

@@ -66,6 +66,9 @@ class Coordinator : public std::enable_shared_from_this<Coordinator> {
 
   // Syncs `shard` to `revision` if the interval has passed or the map has changed.
   void MaybeSync(const shardpb::ShardMap& map, const shardpb::Shard& shard, kv::Revision revision);
+  // A shard that has been rolled back to before its Join rejects the root's credentials. After
+  // another Join, the next sync stops it. The call does not change any other shard.
+  void RepeatJoin(const std::string& name);
   // Records the checkpoints of all shards that need one, unless another record is pending.
   void MaybeRecordCheckpoints(const shardpb::ShardMap& map);
   // Copies changes of a shard's membership into the map, from which balancers learn them.

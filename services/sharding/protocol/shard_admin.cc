@@ -8,6 +8,7 @@
 #include "services/sharding/protocol/conflicts.h"
 #include "services/sharding/protocol/map_rules.h"
 #include "services/sharding/protocol/shard_server.h"
+#include "services/sharding/protocol/shard_verifier.h"
 
 namespace synod::sharding {
 namespace {
@@ -157,24 +158,16 @@ void ShardAdmin::Join(shardpb::Shard shard, MonotonicTime deadline, MapCallback 
     *command.mutable_change_map()->mutable_map() = map;
     command.mutable_change_map()->set_secret(NewSecret(local_.options));
     command.mutable_change_map()->set_clock_key(NewSecret(local_.options));
+    command.mutable_change_map()->set_token_key_proof(ProveTokenKey(local_.View()));
     return local_.Commit(command, deadline,
                          OrFail(done, [=, this](bool) { Join(shard, deadline, done); }));
   }
-  shardpb::Request request;
-  request.mutable_join()->set_name(shard.name());
-  request.mutable_join()->set_secret(
-      DeriveShardSecret(local_.View().state().secret(), shard.uuid()));
-  request.mutable_join()->set_clock_key(local_.View().state().clock_key());
-  // The caller of Join is anonymous, so the request must be small. The first Sync has the rest.
-  shardpb::ShardMap& first_map = *request.mutable_join()->mutable_map();
-  first_map.set_version(1);
-  first_map.set_cluster_id(map.cluster_id());
-  *first_map.add_shards() = map.shards(0);
   auto on_response = [=, this](const shardpb::Response& response) mutable {
     *shard.mutable_client_urls() = response.identity().client_urls();
     VerifyUrls(shard, deadline, done);
   };
-  caller_.CallCluster(shard, std::move(request), deadline, OrFail(done, std::move(on_response)));
+  caller_.CallCluster(shard, MakeJoinRequest(local_.View().state(), map, shard), deadline,
+                      OrFail(done, std::move(on_response)));
 }
 
 // The previous steps used the operator's endpoints, but balancers depend on the advertised URLs.
@@ -209,14 +202,15 @@ void ShardAdmin::RemoveShard(const shardpb::RemoveShardRequest& request, Monoton
   if (shard == nullptr || request.name() == etcd::kRootShard)
     return UpdateMap(remove, deadline, done);
   const auto on_removed = [=, this, removed = *shard](const shardpb::ShardMap& map) {
+    // Clients log in again at once, so the remaining shards need the new key of the tokens.
+    syncer_.SyncReachable([=](const auto&) { done(map); });
     // A discarded shard keeps its map, from which a recovery can read its keys. If it returns, it
     // stops (see ShardVerifier). Any other shard owns nothing, so the result can be ignored.
-    if (request.discard_data()) return done(map);
+    if (request.discard_data()) return;
     shardpb::Request last_sync;
     *last_sync.mutable_sync()->mutable_map() = map;
     caller_.CallCluster(removed, std::move(last_sync), local_.Now() + kBulkCallTimeout,
                         [](const absl::StatusOr<shardpb::Response>&) {});
-    done(map);
   };
   const auto commit = [=, this](bool) { UpdateMap(remove, deadline, OrFail(done, on_removed)); };
   if (!request.discard_data()) return commit(true);

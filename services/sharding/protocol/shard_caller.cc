@@ -20,6 +20,8 @@ constexpr absl::Duration kMaxAttemptPause = absl::Milliseconds(250);
 // The deadline of a Store read allows for a long scan, so it is no bound on waiting for a shard.
 constexpr int kMaxStoreReadPasses = 10;
 constexpr absl::Duration kMinBriefWait = absl::Milliseconds(100);
+// A shard with a longer round trip cannot be told from a dead one.
+constexpr absl::Duration kMaxShardRoundTrip = absl::Seconds(2);
 // Older attempts say nothing about a shard.
 constexpr absl::Duration kSilenceLifetime = absl::Seconds(5);
 
@@ -58,6 +60,21 @@ std::string DeriveShardSecret(absl::string_view root_secret, absl::string_view u
 shardpb::Request MakeIdentifyRequest() {
   shardpb::Request request;
   request.mutable_identify();
+  return request;
+}
+
+shardpb::Request MakeJoinRequest(const shardpb::ShardState& root, const shardpb::ShardMap& map,
+                                 const shardpb::Shard& shard) {
+  shardpb::Request request;
+  shardpb::Join& join = *request.mutable_join();
+  join.set_name(shard.name());
+  join.set_secret(DeriveShardSecret(root.secret(), shard.uuid()));
+  join.set_clock_key(root.clock_key());
+  join.set_token_key_proof(root.token_key_proof());
+  // The caller of Join is anonymous, so the request must be small. The first Sync has the rest.
+  join.mutable_map()->set_version(1);
+  join.mutable_map()->set_cluster_id(map.cluster_id());
+  *join.mutable_map()->add_shards() = map.shards(0);
   return request;
 }
 
@@ -133,6 +150,8 @@ void ShardCaller::Identify(const std::string& shard, const std::string& url,
 
 MonotonicTime ShardCaller::BriefDeadline(const std::string& name, absl::Duration max_wait) const {
   const MonotonicTime now = local_.Now();
+  if (const auto round_trip = round_trips_.find(name); round_trip != round_trips_.end())
+    max_wait += std::min(2 * round_trip->second, kMaxShardRoundTrip);
   const auto silence = silences_.find(name);
   if (silence == silences_.end() || now - silence->second.last_attempt_time > kSilenceLifetime)
     return now + max_wait;
@@ -147,7 +166,7 @@ void ShardCaller::CallBriefly(const std::string& name, shardpb::Request request,
   };
   const TaskQueue::TaskId timer = local_.tasks.RunAt(
       BriefDeadline(name, max_wait), [finish, name] { finish(ShardUnavailableError(name)); });
-  Call(name, std::move(request), local_.Now() + max_wait,
+  Call(name, std::move(request), local_.Now() + max_wait + kMaxShardRoundTrip,
        [this, finish, timer](absl::StatusOr<shardpb::Response> result) {
          local_.tasks.Cancel(timer);
          finish(std::move(result));
@@ -168,14 +187,16 @@ void ShardCaller::StartAttempt(const std::shared_ptr<PendingCall>& call) {
   if (!call->awaited_urls.insert(url).second) return ScheduleAttempt(call, kMaxAttemptPause);
   ScheduleAttempt(call, call->hedge_delay);
   ShardCallback<shardpb::Response> on_response = [this, weak_call = std::weak_ptr(call), url,
-                                                  attempt](
-                                                     absl::StatusOr<shardpb::Response> response) {
+                                                  attempt,
+                                                  now](absl::StatusOr<shardpb::Response> response) {
     const std::shared_ptr<PendingCall> pending = weak_call.lock();
     if (pending == nullptr) return;
     if (response.ok() && attempt > 0) Prefer(pending->name, url);
     const bool is_foreign = !pending->target.uuid.empty() && IsFromForeignServer(response.status());
     if (!is_foreign && !MaySucceedOnAnotherMember(response.status())) {
       if (!pending->target.credentials.caller.empty()) silences_.erase(pending->name);
+      if (pending->request.has_sync() || pending->request.has_lease_access())
+        round_trips_[pending->name] = local_.Now() - now;
       return Finish(*pending, std::move(response));
     }
     // A timeout must not replace an earlier error, which says more about the cause.

@@ -22,6 +22,9 @@ inline constexpr uint32_t kShardProtocolVersion = 1;
 std::string DeriveShardSecret(absl::string_view root_secret, absl::string_view uuid);
 // Returns a call that asks for a member's identity.
 shardpb::Request MakeIdentifyRequest();
+// Returns the call that makes `shard` a part of `root`. The root's URLs are taken from `map`.
+shardpb::Request MakeJoinRequest(const shardpb::ShardState& root, const shardpb::ShardMap& map,
+                                 const shardpb::Shard& shard);
 // Compares in constant time. An empty secret matches nothing.
 bool SecretsMatch(absl::string_view a, absl::string_view b);
 
@@ -52,10 +55,11 @@ class ShardCaller {
                 MonotonicTime deadline, ShardCallback<shardpb::Identity> done);
 
   // Returns the deadline for a call that may skip the shard `name`. That is `max_wait` after the
-  // shard has stopped responding, but leaves time to notice that the shard is back.
+  // shard has stopped responding, or later for a slow shard, but leaves time to notice that the
+  // shard is back.
   MonotonicTime BriefDeadline(const std::string& name, absl::Duration max_wait) const;
 
-  // Like Call(), but fails at BriefDeadline(). The attempts continue for `max_wait`, so that the
+  // Like Call(), but fails at BriefDeadline(). The attempts continue for a while, so that the
   // response of a slow shard ends its silence.
   void CallBriefly(const std::string& name, shardpb::Request request, absl::Duration max_wait,
                    ShardCallback<shardpb::Response> done);
@@ -78,9 +82,10 @@ class ShardCaller {
   LocalShard& local_;
   cluster::ShardClient& client_;
   const cluster::Sharding::Handler serve_locally_;
-  // Both maps are keyed by shard name.
+  // These maps are keyed by shard name.
   std::map<std::string, std::string> preferred_urls_;
   std::map<std::string, Silence> silences_;
+  std::map<std::string, absl::Duration> round_trips_;  // The duration of the last small call.
 };
 
 }  // namespace synod::sharding

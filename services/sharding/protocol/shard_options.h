@@ -4,6 +4,7 @@
 
 #include <cstddef>
 #include <functional>
+#include <string>
 
 #include "absl/time/time.h"
 #include "common/base/random.h"
@@ -25,6 +26,8 @@ struct ShardOptions {
   int purge_keys = 2048;                            // The number of keys per Purge command.
   int audit_grants = 512;                           // The number of grants per page of an audit.
   std::function<uint64_t()> random = RandomNumber;  // Generates secrets and nonces.
+  // Returns whether no server is running at a URL. May block.
+  std::function<bool(const std::string&)> has_stopped = [](const std::string&) { return true; };
 };
 
 }  // namespace synod::sharding

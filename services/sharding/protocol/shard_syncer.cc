@@ -21,7 +21,8 @@ ShardSyncer::ShardSyncer(LocalShard* local, ShardCaller* caller)
       caller_(*caller),
       alignments_(local, etcd::kRootShard,
                   [this](const auto&, ShardCallback<cluster::Alignment> done) {
-                    local_.View().is_root() ? AlignInRoot(done) : AlignThroughRoot(done);
+                    if (!local_.View().is_root()) return AlignThroughRoot(done);
+                    AlignInRoot(local_.Now() + kBatchCallTimeout, done);
                   }) {}
 
 void ShardSyncer::Sync(const std::string& name, kv::Revision revision, MonotonicTime deadline,
@@ -203,31 +204,58 @@ void ShardSyncer::Align(const std::vector<std::string>& names, MonotonicTime dea
 }
 
 void ShardSyncer::SyncBriefly(
-    const std::vector<std::string>& names, kv::Revision revision,
+    const std::vector<std::string>& names, kv::Revision revision, MonotonicTime deadline,
     std::function<void(std::vector<absl::StatusOr<shardpb::Status>>)> done) {
-  RunAll<shardpb::Status>(
-      names.size(),
-      [&](size_t i, ShardCallback<shardpb::Status> synced) {
-        Sync(names[i], revision, caller_.BriefDeadline(names[i], kMaxBriefSyncWait),
-             std::move(synced));
-      },
-      std::move(done));
+  const MonotonicTime brief_deadline = local_.Now() + (deadline - local_.Now()) / 3;
+  const auto sync = [&](size_t i, ShardCallback<shardpb::Status> synced) {
+    const MonotonicTime end =
+        names[i] == etcd::kRootShard
+            ? deadline
+            : std::min(brief_deadline, caller_.BriefDeadline(names[i], kMaxBriefSyncWait));
+    Sync(names[i], revision, end, std::move(synced));
+  };
+  RunAll<shardpb::Status>(names.size(), sync, std::move(done));
 }
 
+void ShardSyncer::SyncReachable(std::function<void(const std::vector<std::string>&)> done) {
+  const ShardView view = local_.View();
+  std::vector<std::string> names;
+  for (const shardpb::Shard& shard : view.map().shards()) {
+    if (shard.name() != etcd::kRootShard) names.push_back(shard.name());
+  }
+  SyncBriefly(names, /*revision=*/0, local_.Now() + kBatchCallTimeout, [=](const auto& statuses) {
+    std::vector<std::string> skipped;
+    for (size_t i = 0; i < names.size(); ++i) {
+      if (absl::IsUnavailable(statuses[i].status())) skipped.push_back(names[i]);
+    }
+    done(skipped);
+  });
+}
+
+// A batch may wait longer for a dead shard than the caller can. The caller must still learn the
+// revisions of the other shards, so the root then aligns them separately.
 void ShardSyncer::AlignReachable(MonotonicTime deadline, ShardCallback<cluster::Alignment> done) {
-  alignments_.Add({}, deadline, std::move(done));
+  const bool is_root = local_.View().is_root();
+  alignments_.Add({}, local_.Now() + (deadline - local_.Now()) / (is_root ? 4 : 2),
+                  [=, this](const absl::StatusOr<cluster::Alignment>& alignment) {
+                    if (!alignment.ok() && is_root) return AlignInRoot(deadline, done);
+                    done(alignment.value_or(cluster::Alignment()));
+                  });
 }
 
 // The rounds are those of Align(). The root's own sync is the linearizable read, after which the
 // map shows whether a range has moved to a shard that was not asked.
-void ShardSyncer::AlignInRoot(ShardCallback<cluster::Alignment> done) {
+void ShardSyncer::AlignInRoot(MonotonicTime deadline, ShardCallback<cluster::Alignment> done) {
   const ShardView view = local_.View();
-  std::set<std::string> shards{etcd::kRootShard};
+  std::set<std::string> shards;
   for (const shardpb::Range& range : view.map().ranges())
     shards.insert({range.owner(), range.other().empty() ? range.owner() : range.other()});
-  const std::vector<std::string> names(shards.begin(), shards.end());
+  shards.erase(etcd::kRootShard);
+  std::vector<std::string> names{etcd::kRootShard};
+  names.insert(names.end(), shards.begin(), shards.end());
   const auto on_synced = [=, this, version = view.map().version()](const auto& statuses) {
-    if (local_.View().map().version() != version) return AlignInRoot(done);
+    if (!statuses.front().ok()) return done(statuses.front().status());
+    if (local_.View().map().version() != version) return AlignInRoot(deadline, done);
     cluster::Alignment alignment{.is_complete = true};
     for (const absl::StatusOr<shardpb::Status>& status : statuses) {
       alignment.is_complete &= status.ok();
@@ -238,13 +266,15 @@ void ShardSyncer::AlignInRoot(ShardCallback<cluster::Alignment> done) {
       if (statuses[i].ok() && statuses[i]->revision() < alignment.revision)
         lagging.push_back(names[i]);
     }
-    SyncBriefly(lagging, alignment.revision, [=](const auto& raised) mutable {
-      for (const absl::StatusOr<shardpb::Status>& status : raised)
-        alignment.is_complete &= status.ok();
+    SyncBriefly(lagging, alignment.revision, deadline, [=](const auto& raised) mutable {
+      for (size_t i = 0; i < lagging.size(); ++i) {
+        if (!raised[i].ok() && lagging[i] == etcd::kRootShard) return done(raised[i].status());
+        alignment.is_complete &= raised[i].ok();
+      }
       done(alignment);
     });
   };
-  SyncBriefly(names, view.store->revision(), on_synced);
+  SyncBriefly(names, view.store->revision(), deadline, on_synced);
 }
 
 void ShardSyncer::AlignThroughRoot(ShardCallback<cluster::Alignment> done) {

@@ -36,9 +36,8 @@ class ShardSyncer {
 
   // See Sharding. In another shard, asks the root.
   void AlignReachable(MonotonicTime deadline, ShardCallback<cluster::Alignment> done);
-  // Syncs `names`, and passes their results to `done`. Waits only briefly for each shard.
-  void SyncBriefly(const std::vector<std::string>& names, kv::Revision revision,
-                   std::function<void(std::vector<absl::StatusOr<shardpb::Status>>)> done);
+  // Syncs all shards, but waits only briefly for each. Returns those that have not responded.
+  void SyncReachable(std::function<void(const std::vector<std::string>&)> done);
 
   // Returns true if the latest status of `shard` confirms its checkpoint, which may then advance.
   bool HasConfirmedCheckpoint(const shardpb::Shard& shard);
@@ -69,8 +68,13 @@ class ShardSyncer {
   // Stops the root if `status` proves that it has been rolled back. Otherwise, runs `proceed`.
   void CheckRoot(const shardpb::Shard& shard, const shardpb::Status& status, bool is_linearizable,
                  ShardCallback<shardpb::Status> done, std::function<void()> proceed);
-  // These two methods serve a batch of AlignReachable() requests.
-  void AlignInRoot(ShardCallback<cluster::Alignment> done);
+  // Syncs `names`, and passes their results to `done`. Waits for the root until `deadline`, and for
+  // another shard at most a third of that time.
+  void SyncBriefly(const std::vector<std::string>& names, kv::Revision revision,
+                   MonotonicTime deadline,
+                   std::function<void(std::vector<absl::StatusOr<shardpb::Status>>)> done);
+  // These two methods serve AlignReachable(), usually for a batch of requests.
+  void AlignInRoot(MonotonicTime deadline, ShardCallback<cluster::Alignment> done);
   void AlignThroughRoot(ShardCallback<cluster::Alignment> done);
   // Waits until the running copy has reached `revision`, because compacting the cursor's revision
   // would restart the copy. Always succeeds by `deadline`, since a move must not prevent

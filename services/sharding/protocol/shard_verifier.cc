@@ -13,22 +13,31 @@ namespace synod::sharding {
 namespace {
 
 constexpr absl::Duration kIdentifyTimeout = absl::Seconds(1);
+// After this time, a silent original is taken to be a lost machine.
+constexpr absl::Duration kMaxWaitForOriginal = absl::Minutes(1);
 
-std::string ProveTokenKey(const ShardView& view, const std::string& uuid) {
-  const std::string& key = view.store->auth().token_key();
-  return key.empty() ? "" : DeriveShardSecret(key, uuid);
+void WarnOfSkippedCheck(Logger& logger, absl::string_view shard) {
+  logger.Warn("serving without a check for a rollback until another shard responds")
+      .AsTransition()
+      .With("shard", shard);
 }
 
 }  // namespace
+
+std::string ProveTokenKey(const ShardView& view) {
+  const std::string& key = view.store->auth().token_key();
+  return key.empty() ? "" : DeriveShardSecret(key, "any shard");
+}
 
 void ShardVerifier::VerifyStart(MonotonicTime deadline, ShardCallback<bool> done) {
   const auto finish = [done] { done(true); };
   const auto compare = [=, this](const ShardView& view) {
     if (view.has_stopped() || !etcd::HasShards(view.map())) return finish();
     if (!view.is_root()) return VerifyWithRoot(/*is_starting=*/true, finish);
-    std::vector<std::string> names;
-    for (const shardpb::Shard& shard : view.map().shards()) names.push_back(shard.name());
-    syncer_.SyncBriefly(names, /*revision=*/0, [finish](const auto&) { finish(); });
+    syncer_.SyncReachable([=, this](const std::vector<std::string>& skipped) {
+      for (const std::string& shard : skipped) WarnOfSkippedCheck(local_.logger, shard);
+      finish();
+    });
   };
   // A copy disturbs its original's peers, so it does not wait for a quorum before it checks.
   const ShardView local_view = local_.View();
@@ -59,13 +68,34 @@ void ShardVerifier::FindOriginal(const shardpb::Shard& own_shard, ShardCallback<
           finish(error);
         }
       }
-      asked(true);
+      asked(identity.ok());
     };
     caller_.Identify(own_shard.name(), url, own_shard.uuid(), local_.Now() + kIdentifyTimeout,
                      on_identity);
   };
-  RunAll<bool>(static_cast<size_t>(own_shard.client_urls_size()), ask, [pending](const auto&) {
-    if (*pending != nullptr) (*pending)(true);
+  RunAll<bool>(static_cast<size_t>(own_shard.client_urls_size()), ask,
+               [=, this](const auto& responded) {
+                 if (*pending == nullptr) return;
+                 const bool has_response =
+                     std::ranges::any_of(responded, [](const auto& ok) { return *ok; });
+                 if (has_response || !local_.View().is_root()) return (*pending)(true);
+                 AwaitSilentOriginal(own_shard, *pending);
+               });
+}
+
+// None of the root's recorded URLs responds, including this member's own. If the original is only
+// paused, this member would take the shards from it.
+void ShardVerifier::AwaitSilentOriginal(const shardpb::Shard& root, ShardCallback<bool> done) {
+  if (is_reached_by_shard_ || local_.Now() >= start_time_ + kMaxWaitForOriginal) return done(true);
+  local_.disk_tasks.Post([this, root, done = local_.tasks.Bind(std::move(done))] {
+    for (const std::string& url : root.client_urls()) {
+      if (local_.options.has_stopped(url)) continue;
+      local_.logger
+          .Warn("waiting for a response from the root's URL, because this member may be a copy")
+          .With("url", url);
+      return done(ShardUnavailableError(root.name()));
+    }
+    done(true);
   });
 }
 
@@ -77,10 +107,11 @@ void ShardVerifier::VerifyWithRoot(bool is_starting, std::function<void()> done)
   shardpb::VerifyRequest& verify = *request.mutable_verify();
   verify.set_uuid(own_shard->uuid());
   verify.set_map_version(view.map().version());
-  verify.set_token_key_proof(ProveTokenKey(view, own_shard->uuid()));
+  verify.set_token_key_proof(view.state().token_key_proof());
   verify.set_is_starting(is_starting);
   const auto on_response = [=, this, root = view.map().shards(0), version = view.map().version()](
                                const absl::StatusOr<shardpb::Response>& response) {
+    if (!response.ok() && is_starting) WarnOfSkippedCheck(local_.logger, root.name());
     if (!response.ok()) return FindNewRoot(root, done);
     if (response->verify().is_removed())
       return local_.CommitStop(shardpb::Stop::REMOVED, "the root does not list it", version, done);
@@ -122,16 +153,16 @@ void ShardVerifier::ServeAfterRead(const ShardView& view,
                                    const cluster::ShardCredentials& credentials,
                                    const shardpb::VerifyRequest& request, MonotonicTime deadline,
                                    ShardCallback<shardpb::Response> done) {
-  // Without authentication, any client could also stop the cluster with a CORRUPT alarm.
+  // Without authentication, any client could also erase the data or lock out all other clients.
   const std::string& secret = view.state().secret();
   const bool is_authentic =
-      !secret.empty()
-          ? SecretsMatch(credentials.secret, DeriveShardSecret(secret, request.uuid()))
-          : !view.store->auth().enabled() ||
-                SecretsMatch(request.token_key_proof(), ProveTokenKey(view, request.uuid()));
+      !secret.empty() ? SecretsMatch(credentials.secret, DeriveShardSecret(secret, request.uuid()))
+                      : !view.store->auth().enabled() ||
+                            SecretsMatch(request.token_key_proof(), ProveTokenKey(view));
   if (!view.is_root() || !is_authentic || !CheckShardName(credentials.caller).ok())
     return done(absl::UnauthenticatedError("synod: the call requires the credentials of a shard"));
 
+  is_reached_by_shard_ = true;
   shardpb::Response response;
   response.mutable_verify();
   const auto respond = [done, response] { done(response); };

@@ -15,6 +15,9 @@
 
 namespace synod::sharding {
 
+// Returns VerifyRequest.token_key_proof for the current key, or an empty string if there is none.
+std::string ProveTokenKey(const ShardView& view);
+
 class ShardVerifier {
  public:
   // The arguments must outlive the verifier.
@@ -22,7 +25,8 @@ class ShardVerifier {
       : local_(*local), caller_(*caller), syncer_(*syncer) {}
 
   // Makes the checks of a member that has just started, because only a restart can bring back old
-  // data. Fails with Unavailable if the member's own cluster has no quorum.
+  // data. Fails with Unavailable if the member's own cluster has no quorum, or while the member may
+  // be a copy.
   void VerifyStart(MonotonicTime deadline, ShardCallback<bool> done);
 
   // In a shard other than the root, checks that the root has neither removed the shard nor been
@@ -36,6 +40,7 @@ class ShardVerifier {
  private:
   // Fails and exits if another process has this member's ID at one of the cluster's URLs.
   void FindOriginal(const shardpb::Shard& own_shard, ShardCallback<bool> done);
+  void AwaitSilentOriginal(const shardpb::Shard& root, ShardCallback<bool> done);
   // Stops the shard if the only nodes at the root's URLs belong to another cluster.
   void FindNewRoot(const shardpb::Shard& root, std::function<void()> done);
   void ServeAfterRead(const ShardView& view, const cluster::ShardCredentials& credentials,
@@ -48,6 +53,9 @@ class ShardVerifier {
   LocalShard& local_;
   ShardCaller& caller_;
   ShardSyncer& syncer_;
+  const MonotonicTime start_time_ = local_.Now();
+  // Proves that this process is at a URL of the root, even if it cannot reach that URL itself.
+  bool is_reached_by_shard_ = false;
 };
 
 }  // namespace synod::sharding

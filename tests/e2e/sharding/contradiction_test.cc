@@ -95,6 +95,7 @@ TEST(ContradictionTest, ShardStopsAfterRollbackDuringOutageOfRoot) {
   cluster.root().KillNode(1);
   shard.SwapDataWithCopy();
   ASSERT_EQ(ValueOrError(shard.endpoint(1), "/app/k"), "missing");
+  EXPECT_THAT(shard.LogOf(1), HasSubstr("serving without a check for a rollback"));
   Client client(shard.endpoint(1));
   while (RevisionOfPut(client, "/app/other") <= lost_revision && !HasFailure()) {
   }
@@ -118,6 +119,19 @@ TEST(ContradictionTest, RootKeepsItsCopyIfShardLacksRange) {
   EXPECT_EQ(cluster.Map().ranges(0).phase(), shardpb::Range::MOVED);
 }
 
+TEST(ContradictionTest, ShardFromBeforeItsAdditionServesNoOne) {
+  ShardedCluster cluster(
+      {.cluster = {.nodes = 1, .security = {.auth = true}}, .add_shards = false});
+  cluster.shard("s1").CopyData();
+  ASSERT_TRUE(cluster.AddShard("s1").ok());
+  ASSERT_TRUE(cluster.Move("/app", "s1"));
+  RevisionOfPut(cluster.client(), "/app/k");
+  cluster.shard("s1").SwapDataWithCopy();
+  ASSERT_THAT(ValueOrError(Endpoint(cluster.endpoint().address), "/app/k"),
+              FailsWith(grpc::DATA_LOSS, "rolled back"));
+  ExpectDiagnosis(cluster, "shard s1: stopped because its data has been rolled back");
+}
+
 enum class CopyTime { kBeforeFirstShard, kBeforeMove, kAfterMove };
 
 class RootRollbackTest : public ::testing::TestWithParam<CopyTime> {};
@@ -134,6 +148,11 @@ TEST_P(RootRollbackTest, RootStopsAndShardContinues) {
   if (GetParam() == CopyTime::kAfterMove) {
     root.CopyData();
     ASSERT_TRUE(cluster.AdvanceCheckpoint("s1", "/app/other"));
+  }
+  if (GetParam() == CopyTime::kBeforeFirstShard) {
+    cluster.StartShard("s2");
+    ASSERT_TRUE(cluster.AddShard("s2").ok());
+    ASSERT_TRUE(cluster.RemoveShard("s2").ok());  // Replaces the key of the tokens.
   }
   RevisionOfPut(cluster.client(), "/app/k", "new");
 
@@ -189,15 +208,25 @@ TEST_P(CopyOfRootTest, ExitsAndOriginalContinues) {
   root.CopyData();
 
   const std::vector<int> ports = testing::FreePorts(2);
-  const testing::ProcessResult copy = testing::RunToCompletion(
+  const testing::TempDir directory;
+  const bool is_paused = GetParam() == 1;  // Only the copy of a single member has a quorum.
+  if (is_paused) root.process(1).Signal(SIGSTOP);
+  testing::Process copy(
       {{Program("synod-node"), "--name=n1", "--data-dir=" + root.copy_dir(1),
         "--listen-client-urls=http://" + testing::Loopback(ports[0]),
         "--listen-peer-urls=http://" + testing::Loopback(ports[1]),
         "--initial-advertise-peer-urls=" + root.peer_url(1),
         "--initial-cluster=n1=" + root.peer_url(1), "--initial-cluster-token=e2e"}},
-      kTimeout);
-  EXPECT_EQ(copy.exit_code, 1);
-  EXPECT_THAT(copy.error, HasSubstr("is a copy of the member that is running at"));
+      directory / "copy.log");
+  if (is_paused) {
+    EXPECT_TRUE(testing::Await(kTimeout, [&] {
+      return testing::ReadFile(directory / "copy.log").find("may be a copy") != std::string::npos;
+    }));
+    root.process(1).Signal(SIGCONT);
+  }
+  EXPECT_EQ(copy.WaitForExit(kTimeout), 1);
+  EXPECT_THAT(testing::ReadFile(directory / "copy.log"),
+              HasSubstr("is a copy of the member that is running at"));
 
   EXPECT_EQ(ValueOrError(cluster.endpoint(), "/app/lock"), "held");
   EXPECT_EQ(ValueOrError(cluster.endpoint(), "/root"), "missing");
@@ -265,6 +294,32 @@ TEST(ContradictionTest, ForeignServerIsNoShardAndNoEvidence) {
   });
   EXPECT_THAT(CodeAndMessage(cluster.RemoveShard("s1", /*discard_data=*/true)),
               FailsWith(grpc::FAILED_PRECONDITION, "is still running"));
+}
+
+TEST(ContradictionTest, DiscardNamesCompactedCopy) {
+  ShardedCluster cluster;
+  ASSERT_TRUE(cluster.Move("/app", "s1"));
+  cluster.shard("s1").KillNode(1);
+  RevisionOfPut(cluster.client(), "/root");
+  const int64_t revision = RevisionOfPut(cluster.client(), "/root");
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
+    cluster.client().Compact(revision, absl::Seconds(3));  // Takes effect only in the root.
+    return cluster.ListShards().report().compact_revision() == revision;
+  }));
+  EXPECT_THAT(cluster.Ctl({"shard", "remove", "s1", "--discard-data", "--dry-run"}).error,
+              HasSubstr("Shard root still has a copy"));
+}
+
+TEST(ContradictionTest, ShardThatAcceptsConnectionsIsDiscardedOnlyByForce) {
+  ShardedCluster cluster;
+  ASSERT_TRUE(cluster.Move("/app", "s1"));
+  Cluster& shard = cluster.shard("s1");
+  shard.process(1).Signal(SIGSTOP);
+  EXPECT_THAT(cluster.Ctl({"shard", "remove", "s1", "--discard-data"}).error,
+              HasSubstr(shard.client_url(1) + " accepts connections"));
+  RunShardedCtl(cluster, {"shard", "remove", "s1", "--discard-data", "--force"});
+  shard.process(1).Signal(SIGCONT);
+  EXPECT_TRUE(AwaitStop(shard.endpoint(1), "/app/k"));
 }
 
 // These are the steps of docs/operating/disaster-recovery.md.

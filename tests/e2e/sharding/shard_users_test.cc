@@ -4,9 +4,11 @@
 #include <thread>
 #include <vector>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "tests/e2e/sharding/calls.h"
 #include "tests/support/await.h"
+#include "tests/support/process/http_get.h"
 
 namespace synod::e2e::calls {
 namespace {
@@ -81,12 +83,45 @@ TEST(ShardUsersTest, OnlyOwnerUsesLeaseWhileAnotherShardIsDown) {
   EXPECT_EQ(TryRenewal(owner, 1), "0 ");
 }
 
+TEST(ShardUsersTest, SlowShardStillChecksOwnerOfLease) {
+  ShardedCluster cluster({.cluster = {.nodes = 1, .delayed_node = 1, .security = {.auth = true}}});
+  ASSERT_TRUE(cluster.Move("/a", "s1"));
+  Client owner(AddUserWithPrefix(cluster, "owner", "/owner"));
+  ASSERT_TRUE(owner.LeaseGrant(1, 600, kTimeout).ok());
+  Do(cluster.client(), kPut, PutOf("/a/lock", "", 1));
+  cluster.shard("s1").delay_proxy().SetDelay(absl::Milliseconds(600));
+  cluster.ListShards();  // The root has measured the round trip.
+  EXPECT_EQ(TryRenewal(owner, 1), "7 etcdserver: permission denied");
+}
+
+// The permission check waits for s1, and the lease is replaced in the meantime.
+TEST(ShardUsersTest, RevocationSparesLaterLeaseWithSameId) {
+  ShardedCluster cluster({.cluster = {.nodes = 1, .security = {.auth = true}}});
+  ASSERT_TRUE(cluster.Move("/a", "s1"));
+  Client other(AddUserWithPrefix(cluster, "other", "/other"));
+  Client root(cluster.root().endpoint(1));
+  ASSERT_TRUE(root.LeaseGrant(1, 600, kTimeout).ok());
+  cluster.shard("s1").KillNode(1);
+  std::jthread revocation([&] {
+    EXPECT_EQ(CodeAndMessage(other.LeaseRevoke(1, kTimeout)),
+              "5 etcdserver: requested lease not found");
+  });
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
+    return absl::StrContains(testing::HttpGet(cluster.root().metrics_address(1), "/metrics").body,
+                             R"(kind="lease_keys")");
+  }));
+  const std::jthread replacement([&] { root.LeaseRevoke(1, kTimeout); });  // Also waits for s1.
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return root.LeaseGrant(1, 600, kTimeout).ok(); }));
+  cluster.shard("s1").StartNode(1);
+  revocation.join();
+  EXPECT_EQ(Do(root, kTimeToLive, KeysOf(1)).grantedttl(), 600);
+}
+
 TEST(ShardUsersTest, RemovingShardReplacesKeyOfTokens) {
   ShardedCluster cluster({.shards = 2, .cluster = {.nodes = 1, .security = {.auth = true}}});
   const std::string token = LogIn(cluster.shard("s1").endpoint(1), "root");
   ASSERT_EQ(UseToken(cluster.root(), token), "0 ");
   ASSERT_EQ(CodeAndMessage(cluster.RemoveShard("s1")), "0 ");
-  cluster.ListShards();  // Syncs s2.
 
   for (const char* name : {"root", "s2"})
     EXPECT_EQ(UseToken(cluster.shard(name), token), "16 etcdserver: invalid auth token") << name;

@@ -139,6 +139,7 @@ absl::StatusOr<bool> ShardCommands::Join(const shardpb::Join& join) {
   initial.set_name(join.name());
   initial.set_secret(join.secret());
   initial.set_clock_key(join.clock_key());
+  initial.set_token_key_proof(join.token_key_proof());
   if (MayStoreRange(initial, join.map())) return false;  // The shard has lost its data.
   InstallMap(initial, join.map());
   return true;
@@ -160,6 +161,7 @@ bool ShardCommands::ChangeMap(const shardpb::ChangeMap& change) {
   initial.set_name(etcd::kRootShard);
   initial.set_secret(change.secret());
   initial.set_clock_key(change.clock_key());
+  initial.set_token_key_proof(change.token_key_proof());
   initial.set_auth_version(1);
   InstallMap(initial, change.map());
   return true;

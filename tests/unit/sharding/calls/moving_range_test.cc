@@ -11,10 +11,12 @@
 #include <vector>
 
 #include "common/etcd/metadata.h"
+#include "common/etcd/revision_clock.h"
 #include "common/grpc/outcome.h"
 #include "etcd/election.grpc.pb.h"
 #include "etcd/lease.grpc.pb.h"
 #include "etcd/lock.grpc.pb.h"
+#include "etcd/watch.grpc.pb.h"
 #include "services/api/auth/logins.h"
 #include "services/api/store/store_reads.h"
 #include "services/replication/cluster/interface/sharding.h"
@@ -55,7 +57,7 @@ class ScriptedSharding final : public cluster::Sharding {
     });
   }
   void RaiseRevision(kv::Revision, MonotonicTime, StatusCallback done) override {
-    done(absl::OkStatus());  // These calls have no clock, so the member has the revision.
+    done(raise_status);  // These calls have no clock, so the member has the revision.
   }
 
   bool is_verified() const override { return true; }
@@ -105,6 +107,7 @@ class ScriptedSharding final : public cluster::Sharding {
 
   std::function<shardpb::Response(const shardpb::Request&)> other_shard;
   std::function<void()> on_align;
+  absl::Status raise_status;
   absl::StatusOr<kv::Revision> alignment = Unreachable();
   std::atomic<int> alignment_count{0};
 
@@ -393,6 +396,35 @@ TEST_F(MovingRangeTest, AnnouncesExtendedLoginToOtherShards) {
   EXPECT_EQ(announced[0].user(), "root");
   EXPECT_EQ(announced[0].signed_expiry(), signed_expiry);
   EXPECT_EQ(announced[0].expiry(), tokens.NewExpiry());
+}
+
+// Clients resume a stream that has failed, but not a watcher that has been canceled.
+TEST_F(MovingRangeTest, WatchStreamFailsIfOwnShardCannotCatchUp) {
+  sharding.raise_status = absl::UnavailableError("no quorum");
+  api::Context context;
+  const auto stream = etcdserverpb::Watch::NewStub(harness.channel)->Watch(&context);
+  etcdserverpb::WatchRequest request;
+  request.mutable_create_request()->set_key("k");
+  request.mutable_create_request()->set_start_revision(100);
+  ASSERT_TRUE(stream->Write(request));
+  etcdserverpb::WatchResponse response;
+  ASSERT_FALSE(stream->Read(&response)) << response.cancel_reason();
+  EXPECT_EQ(stream->Finish().error_code(), grpc::StatusCode::UNAVAILABLE);
+}
+
+TEST_F(MovingRangeTest, SerializableGetAtLaggingMemberAlignsNoShards) {
+  harness.node.Apply(kv::PutRequest{.key = "k"});
+  const kv::Revision seen = harness.node.View()->revision() + 1;
+  harness.node.ApplyOnNextSync(kv::PutRequest{.key = "k"});
+  api::Context context;
+  context.AddMetadata(etcd::kClockKey, etcd::FormatCallerClock({.seen_revision = seen}));
+  etcdserverpb::RangeRequest request;
+  request.set_key("k");
+  request.set_serializable(true);
+  etcdserverpb::RangeResponse response;
+  ASSERT_TRUE(etcdserverpb::KV::NewStub(harness.channel)->Range(&context, request, &response).ok());
+  EXPECT_EQ(response.header().revision(), seen);
+  EXPECT_EQ(sharding.alignment_count, 0);
 }
 
 // The root was restored from a backup, so its first login has just created the signing key.

@@ -43,7 +43,8 @@ class ShardCallerTest : public ::testing::Test, private cluster::ShardClient {
   api::TestNode node_;
   LocalShard local_{
       {}, NodeId(1), {&node_, &workers_, &telemetry_.logger, &clock_, /*exit=*/nullptr}};
-  ShardCaller caller_{&local_, this, nullptr};
+  cluster::Sharding::Handler serve_locally_;
+  ShardCaller caller_{&local_, this, std::ref(serve_locally_)};
   std::deque<Attempt> attempts_;
   std::vector<absl::Status> results_;
 
@@ -130,6 +131,100 @@ TEST_F(ShardCallerTest, NamesTheShardAndTheCauseAtTheDeadline) {
   RunFor(absl::Seconds(5));
   EXPECT_THAT(results_, ::testing::ElementsAre(absl::UnavailableError(
                             "synod: shard s1 is unavailable (wrong secret)")));
+}
+
+TEST_F(ShardCallerTest, LateResponseEndsSilenceOfSlowShard) {
+  shardpb::Command command;
+  shardpb::Join& join = *command.mutable_join();
+  join.set_name("s1");
+  join.set_secret("secret");
+  join.mutable_map()->set_version(1);
+  shardpb::Shard& root = *join.mutable_map()->add_shards();
+  root.set_name(etcd::kRootShard);
+  root.set_uuid(ClusterUuid(2, 2).ToString());
+  root.add_client_urls("a");
+  node_.Apply(kv::ShardRequest{command.SerializeAsString()});
+  const auto succeeds_with_delay = [&](absl::Duration delay) {
+    caller_.CallBriefly(etcd::kRootShard, {}, absl::Seconds(1),
+                        [this](const auto& response) { results_.push_back(response.status()); });
+    RunFor(delay);
+    attempts_.at(attempts_.size() - 1).respond(shardpb::Response());
+    RunFor();
+    return results_.back().ok();
+  };
+  EXPECT_FALSE(succeeds_with_delay(absl::Seconds(4)));
+  EXPECT_FALSE(succeeds_with_delay(absl::Milliseconds(300)));
+  EXPECT_TRUE(succeeds_with_delay(absl::Milliseconds(300)));
+}
+
+TEST_F(ShardCallerTest, AlignmentWithShortDeadlineSkipsOnlyDeadShard) {
+  shardpb::Command command;
+  command.mutable_change_map()->set_secret("secret");
+  shardpb::ShardMap& map = *command.mutable_change_map()->mutable_map();
+  map.set_version(1);
+  map.add_shards()->set_name(etcd::kRootShard);
+  for (const char* name : {"dead", "live"}) {
+    shardpb::Shard& shard = *map.add_shards();
+    shard.set_name(name);
+    shard.set_uuid(name);
+    shard.add_client_urls(name);
+    shardpb::Range& range = *map.add_ranges();
+    range.set_prefix(name);
+    range.set_owner(name);
+  }
+  node_.Apply(kv::ShardRequest{command.SerializeAsString()});
+  const auto status_at = [](kv::Revision revision) {
+    shardpb::Response response;
+    response.mutable_status()->set_revision(revision);
+    response.mutable_status()->set_map_version(1);
+    response.mutable_status()->set_auth_version(1);
+    return response;
+  };
+  kv::Revision root_revision = 1;
+  serve_locally_ = [&](const shardpb::Request& request, MonotonicTime, auto done) {
+    done(status_at(root_revision = std::max(root_revision, request.sync().revision())));
+  };
+
+  ShardSyncer syncer(&local_, &caller_);
+  syncer.AlignReachable(local_.Now() + absl::Milliseconds(200),
+                        [this](const auto& alignment) { results_.push_back(alignment.status()); });
+  while (results_.empty()) {
+    RunFor();
+    for (const Attempt& attempt : std::exchange(attempts_, {})) {
+      if (attempt.url == "live") attempt.respond(status_at(50));
+    }
+  }
+  EXPECT_EQ(results_[0], absl::OkStatus());
+  EXPECT_EQ(root_revision, 50);
+}
+
+// Otherwise, a flood of empty gets would make those of other clients skip their alignment.
+TEST_F(ShardCallerTest, OneCallServesAllRequestsWithoutInput) {
+  int call_count = 0;
+  CallBatcher<std::monostate, int> batcher(
+      &local_, "s1", [&](const auto&, ShardCallback<int> done) { done(++call_count); });
+  for (int i = 0; i < 10'000; ++i)
+    batcher.Add({}, local_.Now() + absl::Seconds(1), [](const absl::StatusOr<int>&) {});
+  RunFor();
+  EXPECT_EQ(call_count, 1);
+}
+
+TEST_F(ShardCallerTest, BacklogOfOneUserDelaysNoOtherUser) {
+  std::vector<std::string> batch;
+  ShardCallback<int> respond;
+  CallBatcher<std::string, int> batcher(&local_, "s1", [&](auto inputs, ShardCallback<int> done) {
+    batch = std::move(inputs);
+    respond = std::move(done);
+  });
+  const auto add = [&](const std::string& user) {
+    batcher.Add(user, local_.Now() + absl::Seconds(1), [](const absl::StatusOr<int>&) {}, user);
+  };
+  for (int i = 0; i < 10'000; ++i) add("busy");
+  RunFor();
+  add("other");
+  respond(0);
+  RunFor();
+  EXPECT_THAT(batch, ::testing::Contains("other"));
 }
 
 TEST_F(ShardCallerTest, BatchServesOnlyEarlierRequestsAndOutlivesTheirDeadlines) {
