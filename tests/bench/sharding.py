@@ -2,6 +2,7 @@
 """Measures sharded clusters on this machine. See docs/sharding-protocol.md for the results.
 
   scaling    puts per second with 1, 2 and 4 shards and equal CPU limits (needs root for cgroups)
+  alternate  the latency of one client that uses one shard, and of one that uses two
   overhead   the CPU time that the root spends on each additional shard
   move       the duration, memory use and write latency of a large move under load
 """
@@ -15,6 +16,7 @@ import subprocess
 import sys
 import time
 
+import grpc
 from launch.cluster import Cluster
 from launch.process import ROOT, wait_for
 
@@ -148,6 +150,35 @@ def measure_scaling(options):
             [options.programs / "bench-plot"], input=json.dumps(plot), text=True))
 
 
+def measure_alternation(options):
+    """Repeats a put in s1 and a second call on one connection, and times the second call."""
+    with Shards(options.programs) as shards:
+        shards.add()
+        shards.add()
+        shards.move("a", "s1")
+        channel = shards.enter_context(grpc.insecure_channel(shards.balancer.client_address))
+        methods = {name: channel.unary_unary(f"/etcdserverpb.KV/{name}")
+                   for name in ("Put", "Range")}
+
+        def call(method, key):
+            start = time.perf_counter()
+            methods[method](bytes([0x0a, len(key)]) + key, timeout=30)  # The key is field 1.
+            return (time.perf_counter() - start) * 1000
+
+        cases = {"put in s1": ("Put", b"a"), "put in the root": ("Put", b"b"),
+                 "get in s1": ("Range", b"a"), "get in the root": ("Range", b"b"),
+                 "empty get in s1": ("Range", b"ax"), "empty get in the root": ("Range", b"bx")}
+        medians = {name: [] for name in cases}
+        for name in [*cases] * options.rounds:
+            latencies = []
+            for _ in range(500):
+                call("Put", b"a")
+                latencies.append(call(*cases[name]))
+            medians[name].append(statistics.median(latencies))
+        for name, values in medians.items():
+            print(f"{name}: {summarize(values, 2)} ms")
+
+
 def measure_overhead(options):
     """Writes only to s1, so that the root has to raise the revisions of all other shards."""
     with Shards(options.programs) as shards:
@@ -198,13 +229,14 @@ def measure_move(options):
 
 
 def main():
-    experiments = {"scaling": measure_scaling, "overhead": measure_overhead, "move": measure_move}
+    experiments = {"scaling": measure_scaling, "alternate": measure_alternation,
+                   "overhead": measure_overhead, "move": measure_move}
     parser = argparse.ArgumentParser(description=__doc__,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("experiment", choices=experiments)
     parser.add_argument("--programs", type=pathlib.Path, default=ROOT / "build/release/bin")
     parser.add_argument("--seconds", type=int, default=10, help="duration of one measurement")
-    parser.add_argument("--rounds", type=int, default=5, help="scaling: runs per shard count")
+    parser.add_argument("--rounds", type=int, default=5, help="scaling, alternate: runs per case")
     parser.add_argument("--cpu-share", type=float, default=0.08, help="scaling: cores per node")
     parser.add_argument("--svg", type=pathlib.Path, help="scaling: file for the chart")
     parser.add_argument("--megabytes", type=int, default=2000, help="move: size of the range")
