@@ -68,9 +68,9 @@ class AppConnection {
     return Call(&pb::KV::Stub::Txn, "/v3/kv/txn", request).value_or(pb::TxnResponse()).succeeded();
   }
 
-  std::optional<int64_t> Grant() {
+  std::optional<int64_t> Grant(absl::Duration ttl = kLockTtl) {
     pb::LeaseGrantRequest request;
-    request.set_ttl(absl::ToInt64Seconds(kLockTtl));
+    request.set_ttl(absl::ToInt64Seconds(ttl));
     const auto response = Call(&pb::Lease::Stub::LeaseGrant, "/v3/lease/grant", request);
     return response.has_value() ? std::optional(response->id()) : std::nullopt;
   }
@@ -324,30 +324,29 @@ void Applications::UndoMistake(Random& random) {
   const std::string key = UndoPrefix(prefix) + "config";
   AppConnection connection(root_.endpoint(), /*use_json=*/false);
   std::optional<int64_t> revision;
-  // The lock must be free at this revision, so that a faulty undo would delete it.
-  ASSERT_TRUE(testing::Await(kTimeout, [&] {
-    revision = connection.Put(key);
-    const auto lock = revision ? connection.Get(LockKey(prefix), *revision) : std::nullopt;
-    return ::testing::Test::HasFailure() || (lock && lock->kvs().empty());
-  }));
-  if (::testing::Test::HasFailure()) return;
-  const auto run = [&](std::vector<std::string> arguments) {
+  ASSERT_TRUE(
+      testing::Await(kTimeout, [&] { return (revision = connection.Put(key)).has_value(); }));
+  const auto run = [&](std::vector<std::string> arguments, int exit_code) {
     const testing::ProcessResult result = testing::RunToCompletion(
         root_.CtlCommand(Program("synodctl"), 0, std::move(arguments)), kTimeout);
-    // Undo reports that it has skipped the lock, unless that is free again.
-    const bool skips_lock =
-        result.exit_code == 5 && result.output.find(", 1 skipped") != std::string::npos;
-    EXPECT_TRUE(result.exit_code == 0 || skips_lock) << result.output << result.error;
+    EXPECT_EQ(result.exit_code, exit_code) << result.output << result.error;
   };
-  run({"del", key});
-  testing::Await(kTimeout, [&] {
-    const std::optional<pb::RangeResponse> lock = connection.Get(LockKey(prefix));
-    return ::testing::Test::HasFailure() ||
-           (lock && !lock->kvs().empty() && lock->kvs(0).create_revision() > *revision);
-  });
+  run({"del", key}, 0);
+  // The other clients hold their locks too briefly to be sure to meet the undo.
+  const std::string lock = absl::StrCat(LockKey(prefix), *revision);
+  std::optional<int64_t> lease;
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
+    return (lease = connection.Grant(2 * kTimeout)) && connection.Put(lock, *lease);
+  }));
   const testing::TempDir directory;
+  constexpr int kKeysSkipped = 5;
   run({"undo", UndoPrefix(prefix), absl::StrCat("--to-revision=", *revision), "--apply",
-       "--save-plan=" + directory / "plan"});
+       "--save-plan=" + directory / "plan"},
+      kKeysSkipped);
+  std::optional<int64_t> holder;
+  testing::Await(kTimeout, [&] { return (holder = connection.LeaseOf(lock)).has_value(); });
+  EXPECT_EQ(holder, lease) << "undo has released " << lock;
+  connection.Revoke(*lease);
   EXPECT_TRUE(testing::Await(
       kTimeout, [&] { return connection.Get(key).value_or(pb::RangeResponse()).count() == 1; }))
       << "undo did not restore " << key;
