@@ -16,6 +16,13 @@ constexpr absl::Duration kIdentifyTimeout = absl::Seconds(1);
 // After this time, a silent original is taken to be a lost machine.
 constexpr absl::Duration kMaxWaitForOriginal = absl::Minutes(1);
 
+// Returns the URLs of this member's own shard, or none if there is no other shard.
+std::vector<std::string> RecordedUrlsOf(const ShardView& view) {
+  const shardpb::Shard* const shard = etcd::FindShard(view.map(), view.state().name());
+  if (shard == nullptr || !etcd::HasShards(view.map())) return {};
+  return etcd::UrlsOf(*shard);
+}
+
 void WarnOfSkippedCheck(Logger& logger, absl::string_view shard) {
   logger.Warn("serving without a check for a rollback until another shard responds")
       .AsTransition()
@@ -31,7 +38,11 @@ std::string ProveTokenKey(const ShardView& view) {
 
 void ShardVerifier::VerifyStart(MonotonicTime deadline, ShardCallback<bool> done) {
   const auto finish = [done] { done(true); };
+  const ShardView local_view = local_.View();
+  const std::vector<std::string> checked_urls = RecordedUrlsOf(local_view);
   const auto compare = [=, this](const ShardView& view) {
+    // The member may have replayed its log only in the meantime.
+    if (RecordedUrlsOf(view) != checked_urls) return VerifyStart(deadline, done);
     if (view.has_stopped() || !etcd::HasShards(view.map())) return finish();
     if (!view.is_root()) return VerifyWithRoot(/*is_starting=*/true, finish);
     syncer_.SyncReachable([=, this](const std::vector<std::string>& skipped) {
@@ -40,7 +51,6 @@ void ShardVerifier::VerifyStart(MonotonicTime deadline, ShardCallback<bool> done
     });
   };
   // A copy disturbs its original's peers, so it does not wait for a quorum before it checks.
-  const ShardView local_view = local_.View();
   const shardpb::ShardMap& map = local_view.map();
   const shardpb::Shard* const own_shard = etcd::FindShard(map, local_view.state().name());
   const auto read = [=, this](bool) { local_.Read(deadline, OrFail(done, compare)); };
