@@ -7,7 +7,7 @@
 
 Each version has an archive with the directory of a one-member cluster that was killed, and a JSON
 file with the contents that the release that wrote the directory served from it. Neither file may
-change once it has been committed.
+change once its version has been released.
 """
 import argparse
 import contextlib
@@ -71,6 +71,9 @@ class Client:
 
     def put(self, key, value, **fields):
         return self.call("kv/put", {"key": encode(key), "value": encode(value), **fields})
+
+    def forget_tokens(self):
+        self._tokens.clear()
 
     def _token(self, user):
         if user not in self._tokens:
@@ -190,6 +193,7 @@ def _add_and_remove_shard(programs, node, work):
             revision = node.put("shard/owner", destination)["header"]["revision"]
             node.call("kv/compaction", {"revision": revision})
         run("remove", "s1")
+    node.forget_tokens()  # The removal has replaced their key.
 
 
 def _read_contents(node):
