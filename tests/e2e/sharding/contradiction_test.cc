@@ -160,7 +160,10 @@ TEST_P(RootRollbackTest, RootStopsAndShardContinues) {
   // Without a map, the root learns of its shard only when that calls.
   if (GetParam() == CopyTime::kBeforeFirstShard) ASSERT_TRUE(AwaitStop(root.endpoint(1), "/app/k"));
   EXPECT_THAT(ValueOrError(root.endpoint(1), "/app/k"), IsRolledBack());
-  EXPECT_EQ(ValueOrError(cluster.endpoint(), "/app/k"), "new");
+  // A root with an old key issues tokens that s1 rejects, so the client must then log in at s1.
+  const bool has_old_key = GetParam() == CopyTime::kBeforeFirstShard;
+  const Endpoint reader = has_old_key ? cluster.shard("s1").endpoint(1) : cluster.endpoint();
+  EXPECT_EQ(ValueOrError(reader, "/app/k"), "new");
   EXPECT_THAT(ValueOrError(cluster.endpoint(), "/root"), IsRolledBack());
   std::string backup;
   EXPECT_THAT(CodeAndMessage(cluster.client().Snapshot(kTimeout, &backup)), IsRolledBack());
