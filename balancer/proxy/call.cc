@@ -224,9 +224,8 @@ void Call::OnSent(size_t bytes) {
   last_send_time_ = worker_.loop.now();
   sent_bytes_ += bytes;
   // Shrink the buffer if these bytes used up the credit, because the stream may now stall.
-  // SendCredit() does not reflect them yet.
   if (body.unsent_size() > 0 && body.unsent_size() < kInitialWindowBytes &&
-      client_session_->SendCredit(this) == bytes)
+      client_session_->SendCredit(this) == 0)
     body.Compact();
   UpdateBuffers();
 }

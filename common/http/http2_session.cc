@@ -162,7 +162,9 @@ struct Http2Session::Callbacks {
     self->output_.Append(absl::string_view(reinterpret_cast<const char*>(frame_header), 9));
     stream->body.Send(length, self->output_);
     self->bytes_serialized_ += 9 + length;  // An HTTP/2 frame header is 9 bytes long.
+    self->uncounted_frame_ = {frame->hd.stream_id, static_cast<int32_t>(length)};
     stream->OnSent(length);
+    self->uncounted_frame_ = {};
     return 0;
   }
 
@@ -320,8 +322,9 @@ void Http2Session::Release(Http2Stream* stream, size_t n) {
 
 size_t Http2Session::SendCredit(const Http2Stream* stream) const {
   if (stream->id_ == 0) return 0;
-  return static_cast<size_t>(
-      std::max(0, nghttp2_session_get_stream_remote_window_size(session_, stream->id_)));
+  int32_t credit = nghttp2_session_get_stream_remote_window_size(session_, stream->id_);
+  if (stream->id_ == uncounted_frame_.stream_id) credit -= uncounted_frame_.bytes;
+  return static_cast<size_t>(std::max(0, credit));
 }
 
 size_t Http2Session::SetWindow(Http2Stream* stream, size_t bytes) {

@@ -241,7 +241,13 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   size_t unreleased_bytes_ = 0;  // Delivered to streams but not yet passed to Release().
   ByteQueue output_{kOutputSpareBytes};
   uint64_t bytes_serialized_ = 0;  // Total bytes appended to output_.
-  uint64_t bytes_written_ = 0;     // Total bytes written to the socket.
+  // The DATA frame that Http2Stream::OnSent() is reporting. nghttp2 subtracts it from the stream's
+  // window only afterward.
+  struct {
+    int32_t stream_id;
+    int32_t bytes;
+  } uncounted_frame_ = {};
+  uint64_t bytes_written_ = 0;  // Total bytes written to the socket.
 };
 
 }  // namespace synod

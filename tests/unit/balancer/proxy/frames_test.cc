@@ -278,7 +278,13 @@ TEST_F(FramesTest, SlowReaderBlocksOnlyItsOwnStream) {
   client_->Request(GrpcRequest("/a.B/Slow"));
   AwaitRequest(1);
   backend_->Respond(1, GrpcResponse(), /*end=*/false);
-  backend_->Send(1, std::string(kBodyBytes, 's'), /*end=*/true);
+  // The first frames pass one by one, which must not make the client appear to be reading.
+  constexpr size_t kFrameBytes = 16 << 10;
+  for (size_t sent = kFrameBytes; sent <= 3 * kFrameBytes; sent += kFrameBytes) {
+    backend_->Send(1, std::string(kFrameBytes, 's'), /*end=*/false);
+    ASSERT_TRUE(Run([&] { return client_->stream(1).data.size() == sent; }));
+  }
+  backend_->Send(1, std::string(kBodyBytes - 3 * kFrameBytes, 's'), /*end=*/true);
   // The backend can send only enough to fill the client's window (64 KiB) and the proxy's window
   // (64 KiB).
   constexpr size_t kWindowBytes = 65'535;
