@@ -18,11 +18,13 @@ namespace {
 // After this time, a call without a request goes to the root, whose limits on slow clients apply.
 constexpr absl::Duration kMaxKeyWait = absl::Seconds(2);
 
-// Returns the first shard for a call that any shard can serve or redirect.
+// Returns the first shard for a call that any shard can serve or redirect. A stopped shard would
+// redirect nothing, and would log clients in with users or a token key that may be outdated.
 absl::string_view EntryShard(const CallContext& root) {
-  if (HasQuorum(*root.view)) return etcd::kRootShard;
+  const auto is_serving = [](const View& view) { return HasQuorum(view) && !view.HasStopped(); };
+  if (is_serving(*root.view)) return etcd::kRootShard;
   for (const auto& [name, shard] : root.shards) {
-    if (HasQuorum(*shard->view)) return name;
+    if (is_serving(*shard->view)) return name;
   }
   return etcd::kRootShard;
 }

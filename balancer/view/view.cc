@@ -25,6 +25,10 @@ absl::string_view Backend::StateName() const {
   return is_unreachable ? "down" : BackendStateName(state);
 }
 
+bool View::HasStopped() const {
+  return std::ranges::count(alarms, "STOPPED") > 0;
+}
+
 size_t View::ReadyVoterCount() const {
   return static_cast<size_t>(std::count_if(backends.begin(), backends.end(), [](const Backend& b) {
     return b.role == BackendRole::kVoter && b.state == BackendState::kReady;

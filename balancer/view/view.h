@@ -140,6 +140,8 @@ struct View {
 
   const Backend* Find(absl::string_view address) const;  // Returns null if there is none.
   size_t ReadyVoterCount() const;
+  // Returns whether the shard has stopped serving keys. Its members still respond to operators.
+  bool HasStopped() const;
 };
 
 // Returns "ready", "connecting", "unhealthy", "draining" or "ejected".

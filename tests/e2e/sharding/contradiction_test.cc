@@ -160,14 +160,12 @@ TEST_P(RootRollbackTest, RootStopsAndShardContinues) {
   // Without a map, the root learns of its shard only when that calls.
   if (GetParam() == CopyTime::kBeforeFirstShard) ASSERT_TRUE(AwaitStop(root.endpoint(1), "/app/k"));
   EXPECT_THAT(ValueOrError(root.endpoint(1), "/app/k"), IsRolledBack());
-  // A root with an old key issues tokens that s1 rejects, so the client must then log in at s1.
-  const bool has_old_key = GetParam() == CopyTime::kBeforeFirstShard;
-  const Endpoint reader = has_old_key ? cluster.shard("s1").endpoint(1) : cluster.endpoint();
-  EXPECT_EQ(ValueOrError(reader, "/app/k"), "new");
+  ExpectDiagnosis(cluster, "stopped because its data has been rolled back");
+  // The root may have old users or an old token key, so logins must avoid it although it responds.
+  EXPECT_EQ(ValueOrError(cluster.endpoint(), "/app/k"), "new");
   EXPECT_THAT(ValueOrError(cluster.endpoint(), "/root"), IsRolledBack());
   std::string backup;
   EXPECT_THAT(CodeAndMessage(cluster.client().Snapshot(kTimeout, &backup)), IsRolledBack());
-  ExpectDiagnosis(cluster, "stopped because its data has been rolled back");
   EXPECT_EQ(testing::HttpGet(root.admin_address(), "/health").status, 503);
   EXPECT_THAT(cluster.Ctl({"shard", "list"}).error, HasSubstr("shard root has stopped"));
 
@@ -208,6 +206,10 @@ TEST_P(CopyOfRootTest, ExitsAndOriginalContinues) {
   ASSERT_TRUE(cluster.Move("/app", "s1"));
   ASSERT_TRUE(cluster.client().LeaseGrant(1, 600, kTimeout).ok());
   Do(cluster.client(), kPut, PutOf("/app/lock", "held", 1));
+  // A follower's log can have gaps, so only a flush ensures that the copy has the shard map.
+  Client member(root.endpoint(1));
+  ASSERT_EQ(ValueOrError(root.endpoint(1), "/root"), "missing");
+  Do(member, &etcdserverpb::Maintenance::Stub::Defragment, {});
   root.CopyData();
 
   const std::vector<int> ports = testing::FreePorts(2);
