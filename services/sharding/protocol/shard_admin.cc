@@ -229,7 +229,7 @@ absl::Status ShardAdmin::ConfirmStopped(const shardpb::Shard& shard) {
     const auto on_response = [this, &check, name = shard.name()](
                                  const absl::StatusOr<shardpb::Response>& response) {
       check = {absl::OkStatus(), local_.Now() + kStopCheckLifetime};
-      // Unavailable means that no member has identified itself before the deadline.
+      // Unavailable means that Identify succeeded at no member before the deadline.
       if (absl::IsUnavailable(response.status())) return;
       check.result = absl::FailedPreconditionError(absl::StrCat(
           "synod: shard ", name,

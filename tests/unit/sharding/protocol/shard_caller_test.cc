@@ -5,8 +5,10 @@
 
 #include <deque>
 
+#include "absl/synchronization/notification.h"
 #include "services/sharding/protocol/call_batcher.h"
 #include "services/sharding/protocol/shard_admin.h"
+#include "services/sharding/protocol/shard_verifier.h"
 #include "tests/support/manual_clock.h"
 #include "tests/support/manual_workers.h"
 #include "tests/support/null_telemetry.h"
@@ -155,6 +157,46 @@ TEST_F(ShardCallerTest, LateResponseEndsSilenceOfSlowShard) {
   EXPECT_FALSE(succeeds_with_delay(absl::Seconds(4)));
   EXPECT_FALSE(succeeds_with_delay(absl::Milliseconds(300)));
   EXPECT_TRUE(succeeds_with_delay(absl::Milliseconds(300)));
+}
+
+// A member of the root that starts its checks before it has replayed the addition of a shard.
+class ReplayingRootTest : public ShardCallerTest {
+ protected:
+  ReplayingRootTest() {
+    serve_locally_ = [](auto&&...) {};
+    node_.Apply(AddShard(etcd::kRootShard));
+  }
+
+  kv::ShardRequest AddShard(const std::string& name) {
+    command_.mutable_change_map()->set_secret("secret");
+    shardpb::ShardMap& map = *command_.mutable_change_map()->mutable_map();
+    map.set_version(map.version() + 1);
+    shardpb::Shard& shard = *map.add_shards();
+    shard.set_name(name);
+    shard.set_uuid(ClusterUuid(2, static_cast<uint64_t>(map.version())).ToString());
+    shard.add_client_urls(name);
+    return {command_.SerializeAsString()};
+  }
+
+  // The verifier receives the result of its read only during the next RunFor().
+  void StartChecks() {
+    verifier_.VerifyStart(local_.Now() + absl::Seconds(5), [](const auto&) {});
+    absl::Notification has_read;  // The node completes its reads in order.
+    node_.AwaitReadable(MonotonicTime::InfiniteFuture(), [&](auto) { has_read.Notify(); });
+    has_read.WaitForNotification();
+  }
+
+  shardpb::Command command_;
+  ShardSyncer syncer_{&local_, &caller_};
+  ShardVerifier verifier_{&local_, &caller_, &syncer_};
+};
+
+TEST_F(ReplayingRootTest, LooksForItsOriginalBeforeCallingShards) {
+  node_.ApplyOnNextSync(AddShard("s1"));
+  StartChecks();
+  RunFor();
+  ASSERT_EQ(attempts_.size(), 1);
+  EXPECT_EQ(attempts_[0].url, etcd::kRootShard);
 }
 
 TEST_F(ShardCallerTest, AlignmentWithShortDeadlineSkipsOnlyDeadShard) {
