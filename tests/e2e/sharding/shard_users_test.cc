@@ -80,6 +80,8 @@ TEST(ShardUsersTest, OnlyOwnerUsesLeaseWhileAnotherShardIsDown) {
   EXPECT_THAT(Try(other, kPut, PutOf("/other", "", 1), {absl::Seconds(10)}),
               FailsWith(grpc::UNAVAILABLE, "shard s1 is unavailable"));
   EXPECT_EQ(Try(owner, kPut, PutOf("/owner", "", 1)), "0 ");
+  // A revocation could delete the keys of other users, so it needs the check.
+  EXPECT_FALSE(owner.LeaseRevoke(1, absl::Seconds(2)).ok());
   EXPECT_EQ(TryRenewal(owner, 1), "0 ");
 }
 
