@@ -49,6 +49,8 @@ absl::Status NodeStorage::OpenLog(OpenedStorage& opened) {
   options.cluster = kCluster;
   options.node = options_.node;
   options.segment_bytes = options_.segment_bytes;
+  // As on a real node, a value such as the page of a move may need a larger segment.
+  options.large_segment_bytes = std::max<uint64_t>(options_.segment_bytes, 96 << 10);
   options.spare_segments = 0;  // Avoids a background thread, because a run is single-threaded.
   options.new_incarnation = incarnation_random_.Next();
   auto log = storage::AcceptorLog::Open(&disk_, options);
