@@ -1,6 +1,7 @@
 #include "common/config/flag_help.h"
 
 #include <algorithm>
+#include <climits>
 #include <set>
 
 #include "absl/strings/match.h"
@@ -65,15 +66,26 @@ std::string FormatSyntaxNotes(const ProgramHelp& help) {
   return Wrap(notes);
 }
 
-}  // namespace
-
-std::string FormatHelp(const ProgramHelp& help) {
+std::string FormatUsage(const ProgramHelp& help, int max_lines) {
   std::string text = absl::StrCat(Wrap(help.description), "\nUsage: ", help.program, " [FLAGS]\n");
   if (!help.examples.empty()) text += "\nExamples:";
   for (const auto& [purpose, arguments] : help.examples) {
-    absl::StrAppend(&text, "\n", Wrap(purpose, {"  # ", "  # "}),
-                    Wrap(absl::StrCat(help.program, " ", arguments), {"  ", "    ", " \\"}));
+    const std::string longer =
+        absl::StrCat(text, "\n", Wrap(purpose, {"  # ", "  # "}),
+                     Wrap(absl::StrCat(help.program, " ", arguments), {"  ", "    ", " \\"}));
+    if (std::ranges::count(longer, '\n') <= max_lines) text = longer;
   }
+  return text;
+}
+
+}  // namespace
+
+std::string FormatShortHelp(const ProgramHelp& help) {
+  return absl::StrCat(FormatUsage(help, 21), "\nRun '", help.program, " --help' for all flags.\n");
+}
+
+std::string FormatHelp(const ProgramHelp& help) {
+  std::string text = FormatUsage(help, INT_MAX);
   std::set<std::string> printed_groups;
   for (const FlagHelp& first : help.flags) {
     if (!printed_groups.insert(first.group).second) continue;

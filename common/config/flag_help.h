@@ -32,6 +32,8 @@ struct ProgramHelp {
 
 // Returns the help text, wrapped at 80 columns. Groups appear in the order of their first flags.
 std::string FormatHelp(const ProgramHelp& help);
+// Returns the usage and as many examples as fit on a screen of 24 lines.
+std::string FormatShortHelp(const ProgramHelp& help);
 
 }  // namespace synod
 

@@ -114,7 +114,7 @@ std::string FormatValue(AsSizeOrAuto size) {
 constexpr std::pair<const char*, const char*> kActionFlags[] = {
     {"check-config", "Validate the configuration and exit"},
     {"version", "Print the version and exit"},
-    {"help", "Print this help and exit"},
+    {"help", "Print this help and exit; -h prints a summary"},
 };
 
 // Reads at most one byte more than ParseConfigFile() accepts.
@@ -209,6 +209,15 @@ std::string FlagValueText(FlagTarget target) {
   return std::visit([](auto value) { return FormatValue(value); }, target);
 }
 
+bool ConfigErrors::Add(const absl::Status& status) {
+  constexpr int kMaxErrors = 50;
+  if (status.ok() || ++count_ > kMaxErrors) return status.ok();
+  status_ = status_.ok() ? status
+                         : absl::Status(status_.code(),
+                                        absl::StrCat(status_.message(), "\n", status.message()));
+  return false;
+}
+
 Flags::Flags(std::string program, std::string environment_prefix, std::string description,
              ForeignSyntax foreign)
     : help_{std::move(program), std::move(environment_prefix), std::move(description)},
@@ -236,11 +245,10 @@ void Flags::AddChoice(absl::string_view name, FlagTarget value,
 absl::StatusOr<FlagsOutcome> Flags::Parse(int argc, const char* const* argv,
                                           const Values& environment) {
   Settings command_line;
-  auto outcome = ParseCommandLine(argc, argv, command_line);
-  if (!outcome.ok() || *outcome == FlagsOutcome::kExit) return outcome;
-  ASSIGN_OR_RETURN(const auto variables, ParseEnvironment(environment, help_.environment_prefix));
-  ASSIGN_OR_RETURN(const auto foreign_variables,
-                   ParseEnvironment(environment, foreign_.environment_prefix));
+  const FlagsOutcome outcome = ParseCommandLine(argc, argv, command_line);
+  if (outcome == FlagsOutcome::kExit) return outcome;
+  const Settings variables = ParseEnvironment(environment, help_.environment_prefix);
+  const Settings foreign_variables = ParseEnvironment(environment, foreign_.environment_prefix);
 
   const Settings* const overrides[] = {&foreign_variables, &variables, &command_line};
   for (const Settings* source : overrides) {
@@ -250,35 +258,35 @@ absl::StatusOr<FlagsOutcome> Flags::Parse(int argc, const char* const* argv,
 
   // Apply the sources in order of increasing precedence. Overridden values are still validated, so
   // that a flag cannot hide a typo in the file or the environment.
-  RETURN_IF_ERROR(Apply(file));
-  for (const Settings* source : overrides) RETURN_IF_ERROR(Apply(*source));
+  Apply(file);
+  for (const Settings* source : overrides) Apply(*source);
   for (const auto& [name, setting] : file) {
     if (Find(name)->source != setting.source) overridden_file_keys_.insert(name);
   }
   if (!config_file_.empty() && !foreign_.environment_prefix.empty()) {
-    RETURN_IF_ERROR(CheckFileOverrides(file, foreign_variables, command_line));
+    CheckFileOverrides(file, foreign_variables, command_line);
   }
+  RETURN_IF_ERROR(errors_.status());
   return outcome;
 }
 
 // etcd ignores its variables and flags if it has a file, so stale ones may have gone unnoticed.
 // Neither ignoring nor applying a variable such as ETCD_FORCE_NEW_CLUSTER would be safe.
-absl::Status Flags::CheckFileOverrides(const Settings& file, const Settings& foreign_variables,
-                                       const Settings& command_line) {
+void Flags::CheckFileOverrides(const Settings& file, const Settings& foreign_variables,
+                               const Settings& command_line) {
   for (const auto& [name, variable] : foreign_variables) {
     if (name == "config-file" || Find(name)->source != variable.source) continue;
     const auto entry = file.find(name);
     if (entry != file.end() && entry->second.value == variable.value) continue;
-    return absl::InvalidArgumentError(
+    errors_.Add(absl::InvalidArgumentError(
         absl::StrCat(variable.source, " is ambiguous, because etcd ignores it when --config-file ",
-                     "is set; unset the variable, or move its value to ", config_file_));
+                     "is set; unset the variable, or move its value to ", config_file_)));
   }
   for (const auto& [name, flag] : command_line) {
     const auto entry = file.find(name);
     if (entry == file.end() || entry->second.value == flag.value) continue;
     warnings_.push_back(absl::StrCat(flag.source, " overrides ", entry->second.source));
   }
-  return absl::OkStatus();
 }
 
 const Flags::Setting* Flags::Find(const std::string& name) const {
@@ -288,7 +296,8 @@ const Flags::Setting* Flags::Find(const std::string& name) const {
 
 absl::Status Flags::ParseText(absl::string_view text, absl::string_view source) {
   ASSIGN_OR_RETURN(const Settings settings, ParseFileText(text, source));
-  return Apply(settings);
+  Apply(settings);
+  return errors_.status();
 }
 
 std::string Flags::ResolveName(const std::string& name) const {
@@ -311,8 +320,7 @@ bool Flags::IsSwitch(const std::string& name) const {
 
 // Follows the syntax of Go's flag package, except that a flag is never taken as the value of the
 // preceding flag.
-absl::StatusOr<FlagsOutcome> Flags::ParseCommandLine(int argc, const char* const* argv,
-                                                     Settings& settings) const {
+FlagsOutcome Flags::ParseCommandLine(int argc, const char* const* argv, Settings& settings) {
   const auto is_flag = [this](absl::string_view argument) {
     return absl::StartsWith(argument, "--") || !ResolveName(FlagNameOf(argument)).empty();
   };
@@ -339,8 +347,9 @@ absl::StatusOr<FlagsOutcome> Flags::ParseCommandLine(int argc, const char* const
       if (!is_missing) setting.value = argv[++i];
     }
     if (is_missing) {
-      return absl::InvalidArgumentError(
-          absl::StrCat(setting.source, ": missing value; use ", setting.source, "=VALUE"));
+      errors_.Add(absl::InvalidArgumentError(
+          absl::StrCat(setting.source, ": missing value; use ", setting.source, "=VALUE")));
+      continue;
     }
     if (settings.contains(name) && foreign_.repeatable_flags.contains(name)) {
       setting.value = absl::StrCat(settings[name].value, ",", setting.value);
@@ -351,44 +360,44 @@ absl::StatusOr<FlagsOutcome> Flags::ParseCommandLine(int argc, const char* const
 }
 
 // Handles --help, --version and --check-config, and rejects everything else.
-absl::StatusOr<FlagsOutcome> Flags::ParseOtherArguments(
-    const std::vector<std::string>& arguments) const {
+FlagsOutcome Flags::ParseOtherArguments(const std::vector<std::string>& arguments) {
   bool help = false;
+  bool short_help = false;
   bool version = false;
   bool check_config = false;
   const std::map<std::string, bool*> actions = {
-      {"h", &help}, {"help", &help}, {"version", &version}, {"check-config", &check_config}};
-  absl::Status status;
+      {"h", &short_help}, {"help", &help}, {"version", &version}, {"check-config", &check_config}};
   for (const std::string& argument : arguments) {
     const std::string name = FlagNameOf(argument);
     if (const auto action = actions.find(name); action != actions.end()) {
       const size_t equals = argument.find('=');
       const std::string value = equals == std::string::npos ? "true" : argument.substr(equals + 1);
-      status.Update(WithSource({value, "--" + name}, SetFlagValue(value, {}, action->second)));
+      errors_.Add(WithSource({value, "--" + name}, SetFlagValue(value, {}, action->second)));
     } else if (name.empty()) {
-      status.Update(absl::InvalidArgumentError(
-          absl::StrCat("unexpected argument \"", absl::CHexEscape(argument),
-                       "\"; flags have the form --name=value")));
+      if (has_listed_names_) continue;  // It may be the value of an unknown flag.
+      errors_.Add(absl::InvalidArgumentError(absl::StrCat("unexpected argument \"",
+                                                          absl::CHexEscape(argument),
+                                                          "\"; flags have the form --name=value")));
     } else {
       // The value is left out because it may be a secret.
       const auto spell = [](const std::string& flag) { return "--" + flag; };
-      status.Update(absl::InvalidArgumentError(
+      errors_.Add(absl::InvalidArgumentError(
           absl::StrCat("unknown flag --", absl::CHexEscape(name),
                        UnknownNameHint(name, spell, {"check-config", "help", "version"}))));
     }
   }
-  if (help || version) {
-    const std::string text =
-        help ? FormatHelp(help_) : absl::StrCat(help_.program, " ", BuildDescription(), "\n");
+  if (help || short_help || version) {
+    const std::string text = help ? FormatHelp(help_)
+                             : short_help
+                                 ? FormatShortHelp(help_)
+                                 : absl::StrCat(help_.program, " ", BuildDescription(), "\n");
     std::fputs(text.c_str(), stdout);
     return FlagsOutcome::kExit;
   }
-  if (!status.ok()) return status;
   return check_config ? FlagsOutcome::kCheckConfig : FlagsOutcome::kRun;
 }
 
-absl::StatusOr<Flags::Settings> Flags::ParseEnvironment(const Values& environment,
-                                                        const std::string& prefix) {
+Flags::Settings Flags::ParseEnvironment(const Values& environment, const std::string& prefix) {
   Settings settings;
   if (prefix.empty()) return settings;
   const bool is_foreign = prefix == foreign_.environment_prefix;
@@ -398,7 +407,7 @@ absl::StatusOr<Flags::Settings> Flags::ParseEnvironment(const Values& environmen
     const std::string spelling = absl::AsciiStrToLower(absl::StrReplaceAll(suffix, {{"_", "-"}}));
     const std::string name = ResolveName(spelling);
     if (!name.empty() && variable == VariableNameOf(prefix, spelling)) {
-      RETURN_IF_ERROR(AddSetting(name, {value, variable}, settings));
+      errors_.Add(AddSetting(name, {value, variable}, settings));
     } else if (IsKubernetesServiceVariable(variable, value)) {
       continue;
     } else if (is_foreign) {
@@ -408,14 +417,14 @@ absl::StatusOr<Flags::Settings> Flags::ParseEnvironment(const Values& environmen
       const auto spell = [&prefix](const std::string& flag) {
         return VariableNameOf(prefix, flag);
       };
-      return absl::InvalidArgumentError(absl::StrCat("unknown environment variable ", variable,
-                                                     UnknownNameHint(spelling, spell)));
+      errors_.Add(absl::InvalidArgumentError(absl::StrCat("unknown environment variable ", variable,
+                                                          UnknownNameHint(spelling, spell))));
     }
   }
   return settings;
 }
 
-absl::StatusOr<Flags::Settings> Flags::ParseFile() const {
+absl::StatusOr<Flags::Settings> Flags::ParseFile() {
   const std::string source = "--config-file " + config_file_;
   const auto text = ReadConfigText(config_file_);
   if (!text.ok()) return FileError(source, text.status().message());
@@ -423,7 +432,7 @@ absl::StatusOr<Flags::Settings> Flags::ParseFile() const {
 }
 
 absl::StatusOr<Flags::Settings> Flags::ParseFileText(absl::string_view text,
-                                                     absl::string_view source) const {
+                                                     absl::string_view source) {
   const auto file = ParseConfigFile(text, structured_flags_);
   if (!file.ok()) return FileError(source, file.status().message());
   Settings settings;
@@ -433,13 +442,15 @@ absl::StatusOr<Flags::Settings> Flags::ParseFileText(absl::string_view text,
     const std::string name =
         ResolveName(file_key == foreign_.file_keys.end() ? entry.key : file_key->second);
     if (name.empty() || name == "config-file") {
-      return FileError(
+      errors_.Add(FileError(
           source,
           absl::StrCat("unknown ", key,
-                       UnknownNameHint(entry.key, [](const std::string& flag) { return flag; })));
+                       UnknownNameHint(entry.key, [](const std::string& flag) { return flag; }))));
+      continue;
     }
     if (entry.is_list && flags_.contains(name) && !HasType<std::string>(name)) {
-      return FileError(source, absl::StrCat(key, " must not be a list"));
+      errors_.Add(FileError(source, absl::StrCat(key, " must not be a list")));
+      continue;
     }
     Setting setting{entry.value, absl::StrCat(source, ": ", key)};
     if (file->is_yaml && IsSwitch(name)) setting.value = YamlBoolText(setting.value);
@@ -447,16 +458,17 @@ absl::StatusOr<Flags::Settings> Flags::ParseFileText(absl::string_view text,
         foreign_.nanosecond_flags.contains(name) && absl::SimpleAtoi(setting.value, &number)) {
       // A JSON file counts in milliseconds, but such a large number suggests a file for etcd.
       if (!file->is_yaml && number >= 1'000'000'000) {
-        return FileError(source, absl::StrCat(key, " is ambiguous; add a unit, as in \"5s\""));
+        errors_.Add(
+            FileError(source, absl::StrCat(key, " is ambiguous; add a unit, as in \"5s\"")));
       }
       if (file->is_yaml) setting.value += "ns";
     }
-    RETURN_IF_ERROR(AddSetting(name, setting, settings));
+    errors_.Add(AddSetting(name, setting, settings));
   }
   return settings;
 }
 
-absl::Status Flags::Apply(const Settings& settings) {
+void Flags::Apply(const Settings& settings) {
   for (const auto& [name, setting] : settings) {
     settings_[name] = setting;
     const auto flag = flags_.find(name);
@@ -467,14 +479,13 @@ absl::Status Flags::Apply(const Settings& settings) {
       for (const absl::string_view path : absl::StrSplit(setting.value, ','))
         status.Update(CheckLocalPath(path));
     }
-    if (!status.ok()) return WithSource(setting, status);
+    errors_.Add(WithSource(setting, status));
   }
-  return absl::OkStatus();
 }
 
 std::string Flags::UnknownNameHint(absl::string_view name,
                                    absl::FunctionRef<std::string(const std::string&)> spell,
-                                   std::vector<std::string> extra_names) const {
+                                   std::vector<std::string> extra_names) {
   std::vector<std::string> names = std::move(extra_names);
   for (const auto& entry : flags_) names.push_back(entry.first);
   if (spell("config-file") == "config-file") std::erase(names, "config-file");  // Not a key.
@@ -483,8 +494,9 @@ std::string Flags::UnknownNameHint(absl::string_view name,
   // The name itself is a match if it is valid only in another source, such as "config-file".
   const bool suggest = similar && spell(*similar) != name;
   for (std::string& allowed : names) allowed = spell(allowed);
-  return absl::StrCat(suggest ? absl::StrCat(" (did you mean ", spell(*similar), "?)") : "",
-                      "; allowed: ", absl::StrJoin(names, ", "));
+  return absl::StrCat(
+      suggest ? absl::StrCat(" (did you mean ", spell(*similar), "?)") : "",
+      std::exchange(has_listed_names_, true) ? "" : "; allowed: " + absl::StrJoin(names, ", "));
 }
 
 std::map<std::string, std::string> ProcessEnvironment() {

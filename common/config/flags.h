@@ -60,6 +60,19 @@ absl::Status SetFlagValue(absl::string_view text, const std::vector<std::string>
 // Returns the current value, formatted for --help.
 std::string FlagValueText(FlagTarget target);
 
+// Collects the errors of a configuration, so that one start reports all of them.
+class ConfigErrors {
+ public:
+  // Returns whether `status` is OK.
+  bool Add(const absl::Status& status);
+  // Returns OK, or the code of the first error and one line for each error.
+  const absl::Status& status() const { return status_; }
+
+ private:
+  absl::Status status_;
+  int count_ = 0;
+};
+
 enum class FlagsOutcome {
   kRun,          // Run the program.
   kCheckConfig,  // Finish validating the configuration, print OK, and exit with status 0.
@@ -129,7 +142,8 @@ class Flags {
   absl::Status ParseText(absl::string_view text, absl::string_view source);
 
   // Parses all sources. `environment` maps variable names to values. Production code passes
-  // ProcessEnvironment().
+  // ProcessEnvironment(). After an error, the valid settings have been applied, unless the file
+  // could not be read.
   absl::StatusOr<FlagsOutcome> Parse(int argc, const char* const* argv, const Values& environment);
 
   // Returns the setting that took effect in Parse(), or null if no source set the flag.
@@ -160,20 +174,19 @@ class Flags {
   bool HasType(const std::string& name) const;
   bool IsSwitch(const std::string& name) const;
 
-  absl::StatusOr<FlagsOutcome> ParseCommandLine(int argc, const char* const* argv,
-                                                Settings& settings) const;
-  absl::StatusOr<FlagsOutcome> ParseOtherArguments(const std::vector<std::string>& arguments) const;
-  absl::StatusOr<Settings> ParseEnvironment(const Values& environment, const std::string& prefix);
-  absl::StatusOr<Settings> ParseFile() const;
-  absl::StatusOr<Settings> ParseFileText(absl::string_view text, absl::string_view source) const;
-  absl::Status CheckFileOverrides(const Settings& file, const Settings& foreign_variables,
-                                  const Settings& command_line);
-  absl::Status Apply(const Settings& settings);
+  FlagsOutcome ParseCommandLine(int argc, const char* const* argv, Settings& settings);
+  FlagsOutcome ParseOtherArguments(const std::vector<std::string>& arguments);
+  Settings ParseEnvironment(const Values& environment, const std::string& prefix);
+  absl::StatusOr<Settings> ParseFile();
+  absl::StatusOr<Settings> ParseFileText(absl::string_view text, absl::string_view source);
+  void CheckFileOverrides(const Settings& file, const Settings& foreign_variables,
+                          const Settings& command_line);
+  void Apply(const Settings& settings);
   // Returns the end of the error message for the unknown flag `name`: a suggestion and the allowed
   // names. `spell` converts a flag name to the form that the source of the setting uses.
   std::string UnknownNameHint(absl::string_view name,
                               absl::FunctionRef<std::string(const std::string&)> spell,
-                              std::vector<std::string> extra_names = {}) const;
+                              std::vector<std::string> extra_names = {});
 
   ProgramHelp help_;
   std::string current_group_ = "General";
@@ -184,6 +197,8 @@ class Flags {
   std::set<std::string> structured_flags_;
   std::set<std::string> overridden_file_keys_;
   std::vector<std::string> warnings_;
+  ConfigErrors errors_;
+  bool has_listed_names_ = false;
 };
 
 std::map<std::string, std::string> ProcessEnvironment();

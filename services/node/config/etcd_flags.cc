@@ -46,7 +46,7 @@ constexpr EtcdFlag kEtcdFlags[] = {
     {"snapshot-count", kImplemented},
     {"quota-backend-bytes", kImplemented, "0 means no limit instead of 2 GiB"},
     {"max-txn-ops", kImplemented},
-    {"max-request-bytes", kImplemented, "At most 10 MiB"},
+    {"max-request-bytes", kImplemented, "A value above 10 MiB is lowered to that, with a warning"},
     {"watch-progress-notify-interval", kImplemented},
     {"feature-gates", kImplemented},
     {"initial-election-tick-advance", kNoEffect,
@@ -159,11 +159,9 @@ constexpr EtcdFlag kEtcdFlags[] = {
     {"log-format", kImplemented, "The default is text, for which console is another name"},
     {"log-outputs", kImplemented, "default and systemd/journal mean stderr"},
     {"metrics", kImplemented, "The default is extensive"},
-    {"logger", kRejected, "zap is the only value that etcd accepts; see --log-format", "zap"},
-    {"enable-log-rotation", kRejected,
-     "Synod does not rotate log files, so the disk would fill up; log to stderr, or use logrotate "
-     "with copytruncate",
-     "false"},
+    {"logger", kNoEffect, "see --log-format", "zap"},
+    {"enable-log-rotation", kNoEffect,
+     "Synod does not rotate log files; log to stderr, or use logrotate with copytruncate", "false"},
     {"log-rotation-config-json", kNoEffect, "it applies only to --enable-log-rotation"},
     {"warning-apply-duration", kImplemented, kSlowLog},
     {"warning-unary-request-duration", kImplemented, kSlowLog},
@@ -228,6 +226,14 @@ constexpr EtcdFlag kEtcdFlags[] = {
     {"experimental-warning-apply-duration", kAlias, "warning-apply-duration"},
     {"experimental-warning-unary-request-duration", kAlias, "warning-unary-request-duration"},
     {"experimental-watch-progress-notify-interval", kAlias, "watch-progress-notify-interval"},
+
+    // Settings of etcd 3.3 and 3.4 that remain in many files, where later releases ignore them.
+    {"ca-file", kRejected, "use --trusted-ca-file and --client-cert-auth"},
+    {"peer-ca-file", kRejected, "use --peer-trusted-ca-file and --peer-client-cert-auth"},
+    {"debug", kNoEffect, "see --log-level", "false"},
+    {"log-output", kNoEffect, "see --log-outputs", "default"},
+    {"log-package-levels", kNoEffect, "see --log-level"},
+    {"experimental-backend-bbolt-freelist-type", kNoEffect, kNoBolt},
 
     // Flags of etcd 0.4 and of test builds, which etcd parses as switches.
     {"cluster-active-size", kNoEffect, kObsolete, "false"},
@@ -337,10 +343,11 @@ std::map<std::string, std::string> EtcdFileKeys() {
   std::map<std::string, std::string> keys = {
       {"experimental-snapshot-catch-up-entries", "snapshot-catchup-entries"},
       {"peer-transport-security.skip-client-san-verification", "peer-skip-client-san-verification"},
+      {"peer-transport-security.peer-client-cert-auth", "peer-client-cert-auth"},
       {"socket-options.reuse-address", "socket-reuse-address"},
       {"socket-options.reuse-port", "socket-reuse-port"}};
   for (const std::string key : {"cert-file", "key-file", "client-cert-file", "client-key-file",
-                                "client-cert-auth", "trusted-ca-file", "auto-tls"}) {
+                                "client-cert-auth", "trusted-ca-file", "auto-tls", "ca-file"}) {
     keys["client-transport-security." + key] = key;
     keys["peer-transport-security." + key] = "peer-" + key;
   }
@@ -388,15 +395,18 @@ ForeignSyntax EtcdSyntax() {
 
 absl::StatusOr<FeatureGates> CheckEtcdFlags(const Flags& flags,
                                             std::vector<std::string>& warnings) {
-  ASSIGN_OR_RETURN(const GateSettings gates, FindGates(flags));
+  ConfigErrors errors;
+  const absl::StatusOr<GateSettings> found = FindGates(flags);
+  const GateSettings gates = errors.Add(found.status()) ? *found : GateSettings();
   for (const auto& [name, setting] : gates) {
-    RETURN_IF_ERROR(CheckSetting(*FindEtcdFlag(name), setting, warnings));
+    errors.Add(CheckSetting(*FindEtcdFlag(name), setting, warnings));
   }
   for (const EtcdFlag& flag : EtcdFlagTable()) {
     const Flags::Setting* const setting = flags.Find(std::string(flag.name));
     if (setting == nullptr || flag.support == Support::kAlias) continue;
-    RETURN_IF_ERROR(CheckSetting(flag, *setting, warnings));
+    errors.Add(CheckSetting(flag, *setting, warnings));
   }
+  RETURN_IF_ERROR(errors.status());
   const auto is_enabled = [&](absl::string_view name) {
     return gates.contains(name) && gates.at(name).value == "true";
   };

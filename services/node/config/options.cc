@@ -244,6 +244,9 @@ void DefineMemberFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
             "not count");
   flags.Add("strict-reconfig-check", &options.strict_reconfig_check,
             "Reject membership changes that could cause a loss of quorum");
+  flags.Add("quorum-stop-timeout", &options.quorum_stop_timeout,
+            "Maximum time for which a stopping voter keeps running if the remaining voters would "
+            "lose their quorum without it");
   flags.Add("auto-finalize-delay", &options.auto_finalize_delay,
             "Time after all members have been upgraded until the cluster version is raised, which "
             "rules out a rollback; 0 waits for 'synodctl cluster-version finalize'");
@@ -573,7 +576,9 @@ absl::Status ParseAutoTlsFlags(RawOptions& raw, NodeOptions& options) {
 absl::Status ParseTlsFlags(const RawOptions& raw, NodeOptions& options) {
   const ListenUrls& urls = options.listen;
   const bool serves_tls = AnyUsesTls(urls.client) || AnyUsesTls(urls.metrics);
-  RETURN_IF_ERROR(raw.client_tls.Check(serves_tls ? "--listen-client-urls has an https URL" : ""));
+  const char* const tls_reason = AnyUsesTls(urls.client) ? "--listen-client-urls has an https URL"
+                                                         : "--listen-metrics-urls has an https URL";
+  RETURN_IF_ERROR(raw.client_tls.Check(serves_tls ? tls_reason : ""));
   if (!serves_tls && !raw.client_tls.files.empty()) {
     return FlagError("listen-client-urls", "must include an https URL when --cert-file is set");
   }
@@ -677,39 +682,42 @@ absl::Status ValidateStorageSizes(const NodeOptions& options) {
   return absl::OkStatus();
 }
 
-absl::Status ValidateAndClampNumericOptions(NodeOptions& options) {
+void ValidateAndClampNumericOptions(NodeOptions& options, ConfigErrors& errors) {
   if (options.heartbeat_interval < absl::Milliseconds(1)) {
-    return FlagError("heartbeat-interval", "must be at least 1ms");
+    errors.Add(FlagError("heartbeat-interval", "must be at least 1ms"));
   }
   // The election timeout has the same lower and upper bounds as in etcd.
   if (options.election_timeout < 5 * options.heartbeat_interval) {
-    return FlagError("election-timeout",
-                     absl::StrCat("must be at least five times --heartbeat-interval, i.e. ",
-                                  absl::FormatDuration(5 * options.heartbeat_interval)));
+    errors.Add(FlagError("election-timeout",
+                         absl::StrCat("must be at least five times --heartbeat-interval, i.e. ",
+                                      absl::FormatDuration(5 * options.heartbeat_interval))));
   }
   if (options.election_timeout > absl::Seconds(50)) {
-    return FlagError("election-timeout", "must be at most 50s");
+    errors.Add(FlagError("election-timeout", "must be at most 50s"));
   }
   constexpr int kLearnersLimit = 64;  // Leaves room for the voters in a paxos::Configuration.
   if (options.max_learners < 0 || options.max_learners > kLearnersLimit) {
-    return FlagError("max-learners", absl::StrCat("must be from 0 to ", kLearnersLimit));
+    errors.Add(FlagError("max-learners", absl::StrCat("must be from 0 to ", kLearnersLimit)));
   }
-  if (options.snapshot_count < 1) return FlagError("snapshot-count", "must be at least 1");
+  if (options.snapshot_count < 1) errors.Add(FlagError("snapshot-count", "must be at least 1"));
   options.quota_backend_bytes = std::max<int64_t>(0, options.quota_backend_bytes);
   // As in etcd, an interval below the minimum is silently raised to the minimum.
   options.watch_progress_notify_interval =
       std::max(options.watch_progress_notify_interval, absl::Milliseconds(100));
-  if (options.auth_token_ttl < 1) return FlagError("auth-token-ttl", "must be at least 1");
+  if (options.auth_token_ttl < 1) errors.Add(FlagError("auth-token-ttl", "must be at least 1"));
   if (options.bcrypt_cost < api::kMinPasswordCost || options.bcrypt_cost > api::kMaxPasswordCost) {
-    return FlagError("bcrypt-cost", absl::StrCat("must be from ", api::kMinPasswordCost, " to ",
-                                                 api::kMaxPasswordCost));
+    errors.Add(FlagError("bcrypt-cost", absl::StrCat("must be from ", api::kMinPasswordCost, " to ",
+                                                     api::kMaxPasswordCost)));
   }
-  if (options.max_txn_ops < 1) return FlagError("max-txn-ops", "must be at least 1");
-  if (options.max_request_bytes < 1 || options.max_request_bytes > kRequestBytesLimit) {
-    return FlagError("max-request-bytes",
-                     absl::StrCat("must be from 1 to ", FormatByteSize(kRequestBytesLimit)));
+  if (options.max_txn_ops < 1) errors.Add(FlagError("max-txn-ops", "must be at least 1"));
+  if (options.max_request_bytes < 1)
+    errors.Add(FlagError("max-request-bytes", "must be at least 1"));
+  if (options.max_request_bytes > kRequestBytesLimit) {
+    options.max_request_bytes = kRequestBytesLimit;
+    options.warnings.push_back(absl::StrCat("--max-request-bytes is lowered to its maximum, ",
+                                            FormatByteSize(kRequestBytesLimit),
+                                            "; larger requests are rejected"));
   }
-  return absl::OkStatus();
 }
 
 absl::Status CheckCanListenOn(const ServerUrl& url) {
@@ -732,7 +740,10 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
   ParsedOptions parsed;
   NodeOptions& options = parsed.options;
   DefineFlags(flags, options, raw);
-  ASSIGN_OR_RETURN(parsed.outcome, flags.Parse(argc, argv, environment));
+  const absl::StatusOr<FlagsOutcome> outcome = flags.Parse(argc, argv, environment);
+  ConfigErrors errors;
+  if (!errors.Add(outcome.status()) && flags.settings().empty()) return errors.status();
+  parsed.outcome = outcome.value_or(FlagsOutcome::kRun);
   if (parsed.outcome == FlagsOutcome::kExit) return parsed;
 
   if (options.name.empty()) return FlagError("name", "must not be empty");
@@ -742,16 +753,19 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
   options.log = raw.log.ToOptions();
   options.slow_request_threshold = raw.log.SlowRequestThreshold(flags);
   options.extensive_metrics = raw.metrics == "extensive";
-  RETURN_IF_ERROR(ParseEtcdFlags(flags, options));
-  RETURN_IF_ERROR(ParseListenerFlags(raw, options));
-  RETURN_IF_ERROR(ParseClusterFlags(raw, options));
-  RETURN_IF_ERROR(ParseAutoTlsFlags(raw, options));
-  RETURN_IF_ERROR(ParseTlsFlags(raw, options));
-  RETURN_IF_ERROR(ParseShardTlsFlags(raw.shard_tls, options));
-  RETURN_IF_ERROR(ValidateAutoJoinFlags(options));
-  RETURN_IF_ERROR(ParseRetentionFlags(raw, options));
-  RETURN_IF_ERROR(ValidateStorageSizes(options));
-  RETURN_IF_ERROR(ValidateAndClampNumericOptions(options));
+  errors.Add(ParseEtcdFlags(flags, options));
+  // A step is skipped if it needs the result of one that has failed.
+  if (errors.Add(ParseListenerFlags(raw, options))) {
+    const bool has_members = errors.Add(ParseClusterFlags(raw, options));
+    const bool has_tls =
+        errors.Add(ParseAutoTlsFlags(raw, options)) && errors.Add(ParseTlsFlags(raw, options));
+    if (has_tls) errors.Add(ParseShardTlsFlags(raw.shard_tls, options));
+    if (has_tls && has_members) errors.Add(ValidateAutoJoinFlags(options));
+  }
+  errors.Add(ParseRetentionFlags(raw, options));
+  errors.Add(ValidateStorageSizes(options));
+  ValidateAndClampNumericOptions(options, errors);
+  RETURN_IF_ERROR(errors.status());
   return parsed;
 }
 

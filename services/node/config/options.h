@@ -116,6 +116,8 @@ struct NodeOptions {
   int max_learners = 1;
   bool strict_reconfig_check = true;  // See cluster/membership/membership_rules.h.
 
+  absl::Duration quorum_stop_timeout;  // See Node::WaitUntilDispensable().
+
   absl::Duration heartbeat_interval = absl::Milliseconds(100);
 
   // Maximum time that a follower waits for the leader before starting an election. The actual
@@ -189,7 +191,7 @@ struct ParsedOptions {
 
 // Parses the flags, the environment (SYNOD_NODE_* and ETCD_*) and the configuration file. Returns
 // InvalidArgument for unknown, malformed or conflicting options, and for etcd flags that Synod does
-// not support. The error message is one line and says how to fix the problem.
+// not support. The message has one line per problem, which says how to fix it.
 absl::StatusOr<ParsedOptions> ParseNodeOptions(
     int argc, const char* const* argv, const std::map<std::string, std::string>& environment);
 

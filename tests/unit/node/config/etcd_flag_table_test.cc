@@ -26,7 +26,7 @@ using ::testing::HasSubstr;
 // Maps each of etcd's flags and feature gates to the releases that have it.
 std::map<std::string, std::vector<std::string>> ReadEtcdReleases() {
   std::map<std::string, std::vector<std::string>> releases;
-  for (const std::string release : {"3.5", "3.6", "3.7"}) {
+  for (const std::string release : {"older", "3.5", "3.6", "3.7"}) {
     const std::string text = testing::ReadFile(
         SYNOD_SOURCE_DIR "/tests/unit/node/config/etcd_flags/etcd-" + release + ".txt");
     for (const absl::string_view line : absl::StrSplit(text, '\n', absl::SkipEmpty())) {
