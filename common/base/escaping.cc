@@ -43,6 +43,14 @@ std::string PercentDecode(absl::string_view text) {
   return out;
 }
 
+std::string EscapeForDisplay(absl::string_view bytes) {
+  std::string text;
+  for (const char& c : bytes) {
+    text += c == '"' || c == '\'' ? std::string(1, c) : absl::CHexEscape({&c, 1});
+  }
+  return text;
+}
+
 std::string QuoteForShell(absl::string_view bytes) {
   const auto is_plain = [](char c) {
     return absl::ascii_isalnum(c) || absl::StrContains("/._-:@+,=", c);

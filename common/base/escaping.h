@@ -15,6 +15,10 @@ std::string PercentEncode(absl::string_view text);
 // Decodes all %XX escapes. Invalid escape sequences are left unchanged.
 std::string PercentDecode(absl::string_view text);
 
+// Returns printable ASCII for display. Unlike absl::CHexEscape(), every escape has exactly two
+// digits, so the characters after it stay readable. Quotes are not escaped.
+std::string EscapeForDisplay(absl::string_view bytes);
+
 // Returns a word of printable ASCII that the shell expands to `bytes`. The word uses Bash's $'...'
 // only if `bytes` is not printable.
 std::string QuoteForShell(absl::string_view bytes);

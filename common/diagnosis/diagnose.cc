@@ -87,6 +87,11 @@ void CheckReplicatedState(const Roster& roster, std::vector<Finding>& findings) 
                         "history growing without compaction", DurationOf(*history),
                         absl::StrFormat("%.0f revisions are retained", history->value())});
   }
+  for (const Condition& condition : source->Conditions(Condition::STALE_ARCHIVE)) {
+    findings.push_back({Kind::kStaleArchive, Severity::kWarning, "",
+                        "backup agent stopped or stalled", absl::Seconds(condition.value()),
+                        "recent changes may not be archived"});
+  }
   for (const Condition& condition : source->Conditions(Condition::STALE_BACKUP)) {
     findings.push_back(
         {Kind::kStaleBackup, Severity::kWarning, "", "backup overdue", DurationOf(condition),
@@ -546,12 +551,25 @@ cluster::v1::Diagnosis Diagnose(const Evidence& evidence) {
                         "cannot update the list of backends", std::nullopt,
                         evidence.discovery_error});
   }
+  for (const auto& [route, error] : evidence.failing_routes) {
+    // Any client can call a path that has no route.
+    findings.push_back(
+        {Kind::kRouteFailing, route.empty() ? Severity::kWarning : Severity::kDegraded, "",
+         route.empty() ? "calls match no route" : "all calls fail for route " + route, std::nullopt,
+         "the last error was " + error});
+  }
   if (!evidence.generic) {
     const Roster roster = BuildRoster(evidence);
     CheckCluster(evidence, roster, findings);
     return Summarize(std::move(findings), HealthySummary(roster));
   }
-  if (std::ranges::none_of(evidence.observations, IsInRotation)) {
+  if (evidence.observations.empty() && evidence.discovery_error.empty() &&
+      !evidence.registry_prefix.empty()) {
+    findings.push_back({Kind::kRegistryEmpty, Severity::kCritical, "", "no backend is registered",
+                        std::nullopt,
+                        absl::StrCat("no key that starts with \"", evidence.registry_prefix,
+                                     "\" holds an address")});
+  } else if (std::ranges::none_of(evidence.observations, IsInRotation)) {
     findings.push_back(TotalOutage(evidence, "no backend in rotation"));
   }
   CheckGenericBackends(evidence, findings);

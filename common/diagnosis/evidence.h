@@ -51,6 +51,10 @@ struct Evidence {
   std::string discovery_error = {};
   // The conditions of programs that are not members, such as a balancer, keyed by display name.
   std::map<std::string, std::vector<cluster::v1::Condition>> other_conditions = {};
+  // The last error of each route whose recent calls have all failed, keyed by the route. The empty
+  // key stands for the calls that match no route.
+  std::map<std::string, std::string> failing_routes = {};
+  std::string registry_prefix = {};  // The keys that list the addresses, if any.
 };
 
 }  // namespace synod::diagnosis

@@ -102,9 +102,18 @@ constexpr KindInfo kKinds[] = {
     {Kind::kStaleBackup, "stale_backup",
      "Run 'synodctl snapshot save' and check the backup schedule. If another tool takes the "
      "backups, set --max-backup-age=0."},
+    {Kind::kStaleArchive, "stale_archive",
+     "Start 'synodctl backup run', or read its log. If you no longer use it, run 'synodctl backup "
+     "detach'."},
     {Kind::kDiscoveryFailing, "discovery_failing",
      "Check the DNS name, or the registry and the permission to read it. The last known backends "
-     "stay in use."},
+     "stay in use, unless the name no longer exists."},
+    {Kind::kRegistryEmpty, "registry_empty",
+     "Register the backends under that prefix. For keys that start with a slash, write four "
+     "slashes, as in etcd:////services/a."},
+    {Kind::kRouteFailing, "route_failing",
+     "Compare the path with the names in the routes and with the pool's services. Behind an "
+     "ingress, set backend-authority."},
     {Kind::kBackendDrained, "backend_drained",
      "Run 'synodctl lb undrain' when the maintenance is complete."},
     {Kind::kUnusedAddress, "unused_address",
