@@ -41,6 +41,7 @@ absl::StatusOr<PoolSet::Pool> PoolSet::Prepare(const PoolOptions& options,
   }
   control.monitor.health_check.metadata[kBalancerIdKey] = options_.proxy.balancer_id;
   pool.tls.server_name = access.tls_server_name;
+  pool.tls.authority = access.authority;
   pool.tls.has_client_certificate = !options.tls.certificate.empty();
   if (control.seeds.registry)
     control.registry = Find(prepared, control.seeds.registry->pool)->control;
@@ -55,6 +56,14 @@ absl::StatusOr<PoolSet::Pool> PoolSet::Prepare(const PoolOptions& options,
       conditions = diagnosis::CertificateConditions(certificates_.expiries(), clock_->Wall());
     for (const auto& condition : traffic->Conditions()) conditions.push_back(condition);
     return conditions;
+  };
+  control.failing_routes = [this, name = control.pool, is_first = prepared.empty()] {
+    std::map<std::string, std::string> errors;
+    for (const RouteResult& result : RouteResults()) {
+      if (result.is_failing && (result.pool.empty() ? is_first : result.pool == name))
+        errors[result.pool.empty() ? "" : result.route] = result.last_error;
+    }
+    return errors;
   };
   control.shard_conditions = [this](const std::string& name) {
     return ShardTraffic(name)->Conditions();
@@ -112,10 +121,10 @@ absl::Status PoolSet::Configure(const std::vector<PoolOptions>& pools, const Rou
   RETURN_IF_ERROR(AwaitNewPools(next));
   RETURN_IF_ERROR(CheckHandover(next, routes));
 
-  routes_ = routes;
   const PoolOptions* const data_pool = FindDataPool(routes, pools);
   data_pool_ = options_.console_data.enabled && data_pool != nullptr ? data_pool->control.pool : "";
   absl::ReleasableMutexLock lock(&mutex_);
+  routes_ = routes;
   const std::vector<Pool> previous = std::exchange(pools_, std::move(next));
   lock.Release();  // The steps below wait for other threads, which must not delay Sources().
   if (proxy_ == nullptr) return absl::OkStatus();
@@ -197,7 +206,13 @@ StateSource PoolSet::MakeSource(const std::shared_ptr<Control>& control,
           .console_controls = options_.console_controls,
           .control = control.get(),
           .reload_failed = reload_failed_,
-          .console_data = options_.console_data.enabled};
+          .console_data = options_.console_data.enabled,
+          .routes = [this] { return RouteResults(); }};
+}
+
+std::vector<RouteResult> PoolSet::RouteResults() const {
+  const absl::MutexLock lock(&mutex_);
+  return routes_.Results(clock_->Monotonic());
 }
 
 std::vector<StateSource> PoolSet::Sources() const {

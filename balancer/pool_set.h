@@ -59,6 +59,7 @@ class PoolSet {
   // Fails if a working route would move to new pools that cannot serve it.
   absl::Status CheckHandover(const std::vector<Pool>& pools, const RouteTable& routes) const;
   void PublishViews();
+  std::vector<RouteResult> RouteResults() const;  // Thread-safe.
   StateSource MakeSource(const std::shared_ptr<Control>& control,
                          const std::shared_ptr<TrafficHistory>& traffic) const;
   // Returns the history of a shard's pool, which is created on first use. Thread-safe.
@@ -76,7 +77,8 @@ class PoolSet {
   mutable absl::Mutex shard_traffic_mutex_;
   mutable std::map<std::string, std::shared_ptr<TrafficHistory>> shard_traffic_
       ABSL_GUARDED_BY(shard_traffic_mutex_);
-  mutable absl::Mutex mutex_;  // Held to change `pools_`, and to read it in Sources().
+  // Held to change `routes_` and `pools_`, and to read them on other threads.
+  mutable absl::Mutex mutex_;
   std::vector<Pool> pools_;
 };
 

@@ -94,6 +94,10 @@ std::string ExplainShare(const View& view, const Backend& backend, const ProxyCo
   return absl::StrJoin(reasons, "; ");
 }
 
+std::string ShardLabel(const View& view) {
+  return view.shards.empty() ? view.shard : etcd::kRootShard;
+}
+
 // Returns the backend's fraction of the recent calls.
 double ShareOf(const Backend& backend, const TrafficSample& recent) {
   const double total = recent.total.calls_per_second;
@@ -260,6 +264,16 @@ void FillState(const StateSource& source, v1::State* state) {
   state->set_release(BuildRelease());
   state->set_commit(BuildCommit());
   state->set_pool(view.pool);
+  state->set_shard(ShardLabel(view));
+  for (const RouteResult& result : source.routes()) {
+    if (!result.pool.empty() && result.pool != view.pool) continue;
+    v1::RouteResult& route = *state->add_routes();
+    route.set_route(result.route);
+    route.set_pool(result.pool);
+    route.set_calls(result.calls);
+    route.set_errors(result.errors);
+    route.set_last_error(result.last_error);
+  }
   state->set_policy(view.policy);
   state->set_generic(view.generic);
   const absl::string_view routing = WriteRoutingName(view.write_routing);
@@ -272,7 +286,9 @@ void FillState(const StateSource& source, v1::State* state) {
     v1::Backend* backend_proto = state->add_backends();
     backend_proto->set_name(backend.name);
     backend_proto->set_address(backend.address);
-    const absl::string_view state_name = backend.StateName();
+    const absl::string_view state_name = view.HasStopped() && backend.state == BackendState::kReady
+                                             ? "stopped"
+                                             : backend.StateName();
     backend_proto->set_state(state_name.data(), state_name.size());
     if (!view.generic) backend_proto->set_role(std::string(BackendRoleName(backend.role)));
     backend_proto->set_zone(backend.zone);
@@ -341,10 +357,25 @@ std::string StateJson(const StateSource& source, const std::vector<StateSource>&
         {"connections_closed_for_abuse_total", counters.connections.closed_for_abuse_total}}},
       {"backends", std::move(backends)},
   };
-  for (const StateSource& pool : pools)
-    state["pools"].push_back(
-        {{"name", pool.view()->pool}, {"verdict", pool.diagnosis().verdict()}});
-  state["proxy"].update(TrafficJson(recent.total, view.generic));
+  std::vector<const TrafficHistory*> histories = {source.traffic};
+  for (const StateSource& pool : pools) {
+    const std::shared_ptr<const View> other = pool.view();
+    state["pools"].push_back({{"name", other->pool},
+                              {"shard", ShardLabel(*other)},
+                              {"verdict", pool.diagnosis().verdict()}});
+    if (std::ranges::count(view.shards, other->pool, &View::pool) > 0)
+      histories.push_back(pool.traffic);
+  }
+  state["routes"] = nlohmann::json::array();
+  for (const auto& [route, pool, calls, errors, last_error, is_failing] : source.routes()) {
+    state["routes"].push_back({{"route", route},
+                               {"pool", pool},
+                               {"calls", calls},
+                               {"errors", errors},
+                               {"last_error", last_error},
+                               {"is_failing", is_failing}});
+  }
+  state["proxy"].update(TrafficJson(TrafficHistory::RecentTotal(histories), view.generic));
   if (!view.shards.empty()) state["sharding"] = ShardingJson(view, pools);
   if (view.generic) RemoveClusterFields(state);
   return Serialize(state, /*indent=*/2);

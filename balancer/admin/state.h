@@ -30,6 +30,8 @@ struct StateSource {
   Control* control = nullptr;
   bool reload_failed = false;  // The last reload was rejected.
   bool console_data = false;
+  // The routes of all pools.
+  std::function<std::vector<RouteResult>()> routes = [] { return std::vector<RouteResult>(); };
 };
 
 // Returns the sources of all pools, of which there is at least one. The first pool is the one to

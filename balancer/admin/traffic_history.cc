@@ -117,6 +117,21 @@ TrafficSample TrafficHistory::Recent() const {
   return SummarizeSince(update_time_ - kRecentPeriod);
 }
 
+Traffic TrafficHistory::RecentTotal(const std::vector<const TrafficHistory*>& histories) {
+  CallCountsByMethod total;
+  absl::Duration period;
+  for (const TrafficHistory* history : histories) {
+    const absl::MutexLock lock(&history->mutex_);
+    for (const Increment& increment : history->increments_) {
+      period = std::max(period, history->update_time_ - increment.start_time);
+      for (const auto& [name, by_method] : increment.by_backend) {
+        for (const auto& [id, counts] : by_method) total[id] += counts;
+      }
+    }
+  }
+  return ToTraffic(total, period);
+}
+
 std::vector<TrafficSample> TrafficHistory::samples() const {
   const absl::MutexLock lock(&mutex_);
   return {samples_.begin(), samples_.end()};

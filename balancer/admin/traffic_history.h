@@ -67,6 +67,8 @@ class TrafficHistory {
 
   // Returns the traffic of the last kRecentPeriod.
   TrafficSample Recent() const;
+  // Returns the combined traffic of that period for several shards.
+  static Traffic RecentTotal(const std::vector<const TrafficHistory*>& histories);
 
   // Returns one sample per kSampleInterval, oldest first.
   std::vector<TrafficSample> samples() const;

@@ -38,6 +38,7 @@ struct FlagValues {
   bool socket_reuse_port = false;
   std::string advertise_client_urls;
   absl::Duration retry_max_wait = absl::Seconds(15);
+  absl::Duration max_connection_age;
   int64_t retry_max_request_bytes = 16 << 20;
   int64_t retry_memory_bytes = 256 << 20;
   int retry_budget = 10;
@@ -103,6 +104,7 @@ absl::Status ApplyFailoverFlags(const FlagValues& values, ProxyOptions& options)
   options.share_port = values.socket_reuse_port;
   options.forward_client_names = values.client_tls.client_cert_auth;
   options.max_wait = values.retry_max_wait;
+  options.max_connection_age = values.max_connection_age;
   options.replay_buffer_bytes = static_cast<size_t>(values.retry_max_request_bytes);
   options.retry_memory_bytes = static_cast<size_t>(values.retry_memory_bytes);
   options.retry_budget.max_tokens = values.retry_budget;
@@ -258,6 +260,9 @@ void AddFlags(Flags& flags, FlagValues* values) {
             "Comma-separated IP addresses or CIDR ranges of clients whose x-forwarded-for and "
             "x-forwarded-client-cert headers are passed on");
   flags.Add("threads", &values->threads, "Number of proxy worker threads; 0 means one per core");
+  flags.Add("max-connection-age", &values->max_connection_age,
+            "Time after which a gRPC client is asked to open a new connection, which may reach "
+            "another balancer; its running calls continue; 0s means never");
   flags.Add("drain-timeout", &values->drain_timeout,
             "Maximum time to wait for in-flight calls after SIGTERM");
   flags.Add("socket-reuse-port", &values->socket_reuse_port,

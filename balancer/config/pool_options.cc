@@ -153,6 +153,12 @@ absl::StatusOr<PoolOptions> ParsePool(const std::string& name, const PoolFlagVal
 
   BackendAccess& access = control.monitor.access;
   access.tls_server_name = values.backend_tls_server_name;
+  access.authority = values.backend_authority;
+  const absl::StatusOr<HostPort> authority = ParseHostPort(access.authority);
+  if (!access.authority.empty() && !authority.ok() && !IsPlainName(access.authority))
+    return absl::InvalidArgumentError("--backend-authority must be HOST or HOST:PORT");
+  if (access.tls_server_name.empty())
+    access.tls_server_name = authority.ok() ? authority->host : access.authority;
   if (access.tls_server_name.empty() && control.seeds.dns_target)
     access.tls_server_name = control.seeds.dns_target->host;
   if (!values.backend_user.empty()) {
@@ -228,6 +234,9 @@ void AddPoolFlags(Flags& flags, PoolFlagValues* values) {
   flags.Add("generic", &values->generic,
             "Proxy any gRPC service: disable member discovery and route all calls according to "
             "--policy");
+  flags.Add("backend-authority=HOST", &values->backend_authority,
+            "Value of :authority in calls and health checks, for backends behind an ingress "
+            "(default: the client's value)");
   flags.Add("backend-user=NAME:PASSWORD", &values->backend_user,
             "Credentials (NAME:PASSWORD) for member discovery when authentication is enabled. "
             "The user needs no permissions, except to read a registry. "
@@ -245,8 +254,8 @@ void AddPoolFlags(Flags& flags, PoolFlagValues* values) {
   flags.Add("backend-key-file=FILE", &values->backend_tls.key,
             "PEM file with the private key for --backend-cert-file");
   flags.Add("backend-tls-server-name=NAME", &values->backend_tls_server_name,
-            "Name in the certificates of backends that have an IP address (default: the name in "
-            "dns:///, or the address)");
+            "Name in the certificates of backends that have an IP address (default: "
+            "--backend-authority, the name in dns:///, or the address)");
 }
 
 bool IsPoolFlag(const std::string& name) {

@@ -35,6 +35,7 @@ struct PoolFlagValues {
   std::string health_check_metadata;
   TlsFiles backend_tls;
   std::string backend_tls_server_name;
+  std::string backend_authority;
 };
 
 // Defines the flags of a pool. `values` must outlive `flags`.

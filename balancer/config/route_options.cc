@@ -183,7 +183,8 @@ class RouteParser {
 
   absl::StatusOr<RouteRule> ParseRule(const Field& route) const {
     RETURN_IF_ERROR(
-        route.CheckMap({"name", "pool", "split", "timeout", "retryPolicy", "hedgingPolicy"}));
+        route.CheckMap({"name", "pool", "split", "timeout", "retryPolicy", "hedgingPolicy",
+                        "waitForReady", "maxRequestMessageBytes", "maxResponseMessageBytes"}));
     for (const auto& [a, b] :
          {std::pair("pool", "split"), std::pair("retryPolicy", "hedgingPolicy")}) {
       if (route[a].exists() && route[b].exists())
@@ -207,7 +208,24 @@ class RouteParser {
             "does not apply to a Synod cluster, whose calls are always retried safely");
       ASSIGN_OR_RETURN(rule.repeat, parse(route[key]));
     }
+    RETURN_IF_ERROR(ParseCallLimits(route, rule));
     return rule;
+  }
+
+  absl::Status ParseCallLimits(const Field& route, RouteRule& rule) const {
+    if (const Field wait = route["waitForReady"];
+        wait.exists() && !absl::SimpleAtob(wait.Text(), &rule.wait_for_ready.emplace()))
+      return wait.Expected("true or false");
+    for (const auto& [key, limit] :
+         {std::pair("maxRequestMessageBytes", &rule.max_request_bytes),
+          std::pair("maxResponseMessageBytes", &rule.max_response_bytes)}) {
+      if (!route[key].exists()) continue;
+      if (clusters_.contains(rule.targets.front().pool))
+        return route[key].Error("does not apply to a Synod cluster, whose nodes have the limits");
+      ASSIGN_OR_RETURN(const int64_t bytes, route[key].Integer(0, UINT32_MAX));
+      *limit = static_cast<uint32_t>(bytes);
+    }
+    return absl::OkStatus();
   }
 
   absl::Status AddRule(const Field& name, const RouteRule& rule) {

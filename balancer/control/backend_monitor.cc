@@ -424,6 +424,7 @@ std::shared_ptr<grpc::Channel> BackendAccess::Connect(const std::string& address
   if (credentials != nullptr && !tls_server_name.empty()) {
     arguments.SetSslTargetNameOverride(TlsServerName(address, tls_server_name));
   }
+  if (!authority.empty()) arguments.SetString(GRPC_ARG_DEFAULT_AUTHORITY, authority);
   // Keep the backoff short so that a restarted node is detected within a second. Use a local
   // subchannel pool so that two monitors of the same node use separate connections and fail
   // independently.

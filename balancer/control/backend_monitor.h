@@ -40,6 +40,7 @@ struct BackendAccess {
   // If `user` is not empty, the balancer authenticates whenever a node requires it.
   std::string user = {};
   std::string password = {};
+  std::string authority = {};  // See BackendTls::authority.
 };
 
 struct HealthCheckOptions {

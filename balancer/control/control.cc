@@ -28,6 +28,8 @@ namespace synod::balancer {
 namespace {
 
 constexpr absl::Duration kVerdictCheckInterval = absl::Milliseconds(500);
+// Limits the lookups that failing backends cause.
+constexpr absl::Duration kMinResolveInterval = absl::Milliseconds(500);
 
 class LoopControl final : public Control {
  public:
@@ -83,9 +85,12 @@ class LoopControl final : public Control {
     diagnosis::Evidence evidence = evidence_;
     const std::shared_ptr<const View> current = latest_view_;
     evidence.discovery_error = discovery_error_;
+    if (options_.seeds.registry) evidence.registry_prefix = options_.seeds.registry->prefix;
     const auto own_conditions = options_.own_conditions;
+    const auto failing_routes = options_.failing_routes;
     lock.Release();  // The callback and the shards take locks of their own.
     if (own_conditions) evidence.other_conditions["the balancer"] = own_conditions();
+    if (failing_routes && current->shard.empty()) evidence.failing_routes = failing_routes();
     cluster::v1::Diagnosis own = diagnosis::Diagnose(evidence);
     if (!current->shard_map_error.empty()) diagnosis::AddUnreadableShardMap("the balancer", own);
     if (current->shards.empty()) return own;
@@ -233,7 +238,7 @@ class LoopControl final : public Control {
     if (options_.settings.weights == previous.settings.weights)
       desired_.settings.weights = current.weights;
     if (options_.seeds.Source().empty()) desired_.seeds = options_.seeds.addresses;
-    next_resolve_time_ = MonotonicTime::InfinitePast();
+    last_resolve_time_ = MonotonicTime::InfinitePast();
     discovery_error_.clear();
     // Destroying a monitor or the watcher waits for its callbacks, which take the mutex.
     lock.Release();
@@ -245,6 +250,18 @@ class LoopControl final : public Control {
     return generation;
   }
 
+  // Returns whether a backend is unreachable, or has failed a call since the last check.
+  bool MayHaveLostBackend() {
+    if (previous_view_ == nullptr) return false;
+    bool is_missing = previous_view_->ReadyVoterCount() == 0;
+    uint64_t failures = 0;
+    for (const Backend& backend : previous_view_->backends) {
+      is_missing |= backend.is_unreachable;
+      failures += backend.stats->failures_total;
+    }
+    return std::exchange(checked_failures_, failures) != failures || is_missing;
+  }
+
   // Keeps the seeds in line with the DNS name or the registry. Both are read on other threads.
   void DiscoverSeeds(MonotonicTime now) {
     const std::string source = options_.seeds.Source();
@@ -254,7 +271,10 @@ class LoopControl final : public Control {
           [this, source](const auto& addresses) { OnDiscovered(source, addresses); });
     }
     const absl::MutexLock lock(&mutex_);
-    if (!options_.seeds.dns_target || now < next_resolve_time_) return;
+    if (!options_.seeds.dns_target) return;
+    const absl::Duration age = now - last_resolve_time_;
+    if (age < options_.resolve_interval && (age < kMinResolveInterval || !MayHaveLostBackend()))
+      return;
     // Post() fails while the previous lookup is still pending.
     resolver_.Post([this, source, resolve = options_.resolve, name = *options_.seeds.dns_target] {
       absl::StatusOr<std::vector<std::string>> addresses = resolve(name);
@@ -270,12 +290,16 @@ class LoopControl final : public Control {
     ApplyChangeAndWake([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
       if (source != options_.seeds.Source()) return;
       // The interval starts now, because a lookup can take longer than the interval itself.
-      next_resolve_time_ = clock_->Monotonic() + options_.resolve_interval;
+      last_resolve_time_ = clock_->Monotonic();
       const std::string error =
           addresses.ok() ? "" : absl::StrCat(source, ": ", addresses.status().message());
       if (discovery_error_ != error && !addresses.ok())
         log_->Warn("failed to resolve backends").With("error", error);
       discovery_error_ = error;
+      // The addresses of a name that no longer exists may be reused. Only nodes prove their
+      // identity.
+      if (options_.generic && options_.seeds.dns_target && absl::IsNotFound(addresses.status()))
+        desired_.seeds.clear();
       if (!addresses.ok()) return;
       const std::set<std::string> sorted_addresses(addresses->begin(), addresses->end());
       desired_.seeds.assign(sorted_addresses.begin(), sorted_addresses.end());
@@ -395,6 +419,7 @@ class LoopControl final : public Control {
   std::string verdict_;
   MonotonicTime verdict_check_time_ = clock_->Monotonic();
   bool was_publishing_ = false;
+  uint64_t checked_failures_ = 0;
 
   mutable absl::Mutex mutex_;
   mutable SteadyCondVar step_done_;                    // Signaled after each iteration.
@@ -403,7 +428,7 @@ class LoopControl final : public Control {
   std::optional<ControlOptions> pending_options_ ABSL_GUARDED_BY(mutex_);
   std::string discovery_error_ ABSL_GUARDED_BY(mutex_);
   ClusterUuid uuid_to_adopt_ ABSL_GUARDED_BY(mutex_);  // Cluster to adopt in the next iteration.
-  MonotonicTime next_resolve_time_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfinitePast();
+  MonotonicTime last_resolve_time_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfinitePast();
   PublishCallback publish_callback_ ABSL_GUARDED_BY(mutex_);
   uint64_t desired_generation_ ABSL_GUARDED_BY(mutex_) = 0;
   uint64_t processed_generation_ ABSL_GUARDED_BY(mutex_) = 0;
@@ -420,9 +445,12 @@ class LoopControl final : public Control {
 }  // namespace
 
 absl::StatusOr<std::vector<std::string>> SystemResolve(const HostPort& name) {
-  ASSIGN_OR_RETURN(const auto addresses, Resolve(name.ToString(), /*numeric_only=*/false));
+  bool is_unknown_name = false;
+  const auto addresses = Resolve(name.ToString(), /*numeric_only=*/false, &is_unknown_name);
+  if (is_unknown_name) return absl::NotFoundError(addresses.status().message());
+  RETURN_IF_ERROR(addresses.status());
   std::vector<std::string> result;
-  for (const SocketAddress& address : addresses) result.push_back(address.ToString());
+  for (const SocketAddress& address : *addresses) result.push_back(address.ToString());
   return result;
 }
 

@@ -48,6 +48,7 @@ struct ControlOptions {
   ResolveFunction resolve = SystemResolve;
   // Returns the balancer's own conditions, for Diagnose(). Must be thread-safe. May be null.
   std::function<std::vector<cluster::v1::Condition>()> own_conditions = {};
+  std::function<std::map<std::string, std::string>()> failing_routes = {};  // See Evidence.
   // Like `own_conditions`, but for the pool of a shard. The argument is the name of that pool.
   std::function<std::vector<cluster::v1::Condition>(const std::string&)> shard_conditions = {};
   // Set only for the pool of a shard other than the root (see shard_controls.h).

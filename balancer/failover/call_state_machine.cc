@@ -143,8 +143,11 @@ void CallStateMachine::Start() {
       return StartInSession();
     }
   }
-  StartAttempt(
-      retry_state_.Pick(context_->router, headers_.Get(":path"), Now(), hash_key(), method_id_));
+  Route route =
+      retry_state_.Pick(context_->router, headers_.Get(":path"), Now(), hash_key(), method_id_);
+  const bool is_pool_exhausted = route.backend == nullptr || retry_state_.has_tried_all_backends();
+  if (is_pool_exhausted && !retry_state_.maybe_executed() && SwitchPool()) return Start();
+  StartAttempt(std::move(route));
 }
 
 void CallStateMachine::StartAttempt(Route route) {

@@ -288,6 +288,8 @@ class CallStateMachine : protected Http2Stream {
   virtual std::unique_ptr<ShardSelector> MakeShardSelector() = 0;
   // Called before context() changes to `next`.
   virtual void OnLeaveContext(CallContext& /*next*/) {}
+  // Moves the call to another pool of its route. Returns false if none is ready.
+  virtual bool SwitchPool() { return false; }
 
   void OnTimer();
   void OnConnected();

@@ -15,22 +15,24 @@ namespace synod::balancer {
 
 class MessageCounter {
  public:
-  void Add(absl::string_view bytes) {
-    while (!bytes.empty() && count_ < kMaxCount) {
+  // Returns false as soon as a message announces more than `max_bytes`, which must not change.
+  bool Add(absl::string_view bytes, uint32_t max_bytes = UINT32_MAX) {
+    while (!bytes.empty() && (count_ < kMaxCount || max_bytes != UINT32_MAX)) {
       if (remaining_length_bytes_ > 0) {
         remaining_body_bytes_ = remaining_body_bytes_ << 8 | static_cast<uint8_t>(bytes.front());
-        --remaining_length_bytes_;
+        if (--remaining_length_bytes_ == 0 && remaining_body_bytes_ > max_bytes) return false;
         bytes.remove_prefix(1);
       } else if (remaining_body_bytes_ > 0) {
         const size_t size = std::min<size_t>(remaining_body_bytes_, bytes.size());
         remaining_body_bytes_ -= static_cast<uint32_t>(size);
         bytes.remove_prefix(size);
       } else {  // The compression flag starts a message.
-        ++count_;
+        if (count_ < kMaxCount) ++count_;
         remaining_length_bytes_ = sizeof(uint32_t);
         bytes.remove_prefix(1);
       }
     }
+    return true;
   }
 
   // Returns the number of messages that have started, or kMaxCount if there are more.

@@ -59,7 +59,8 @@ RetryState::RetryState(const RetryRules& rules, MonotonicTime now)
 }
 
 void RetryState::ResetLimits(MonotonicTime now) {
-  wait_deadline_ = std::min(last_useful_time_, now + rules_.max_wait);
+  wait_deadline_ =
+      std::min(last_useful_time_, now + std::max(rules_.max_wait, rules_.max_backend_wait));
   backoff_.Reset();
   attempt_count_ = 0;
   consecutive_internal_errors_ = 0;

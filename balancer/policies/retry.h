@@ -93,6 +93,8 @@ struct RetryRules {
   absl::Duration max_wait{};
   absl::Duration timeout = absl::InfiniteDuration();  // The client's timeout.
   absl::Duration crash_threshold = kSuspectedCrashThreshold;
+  // How long a call to a generic pool may wait for a backend that accepts it.
+  absl::Duration max_backend_wait{};
 };
 
 // Retry state of one call.
@@ -154,6 +156,8 @@ class RetryState {
   // Resets the limits on attempts and on waiting. A stream may outlive any number of backends, so
   // each failure after a healthy period counts as the first one.
   void ResetLimits(MonotonicTime now);
+  // Ends the waiting of a generic call whose pool will get no more backends.
+  void StopWaiting() { wait_deadline_ = MonotonicTime::InfinitePast(); }
 
   // Records that the backend did not know the write's session. Returns true if the write may be
   // sent again in a new session. That is safe only if no earlier attempt may have been executed.

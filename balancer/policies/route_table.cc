@@ -1,11 +1,14 @@
 #include "balancer/policies/route_table.h"
 
+#include <algorithm>
+
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 
 namespace synod::balancer {
 
-bool RouteTable::Add(absl::string_view service, absl::string_view method, const RouteRule& rule) {
+bool RouteTable::Add(absl::string_view service, absl::string_view method, RouteRule rule) {
+  for (RouteRule::Target& target : rule.targets) target.stats = std::make_shared<RouteStats>();
   if (service.empty()) {
     if (default_rule_) return false;
     default_rule_ = rule;
@@ -44,6 +47,21 @@ std::vector<std::pair<const RouteRule*, const RouteRule*>> RouteTable::MatchRule
     if (const RouteRule* own = FindNamed(path)) pairs.emplace_back(own, &rule);
   }
   return pairs;
+}
+
+std::vector<RouteResult> RouteTable::Results(MonotonicTime now) const {
+  std::vector<RouteResult> results;
+  const auto add = [&](const std::string& name, const RouteRule& rule) {
+    for (const RouteRule::Target& target : rule.targets)
+      results.push_back(target.stats->Read(name, target.pool, now));
+  };
+  for (const auto& [path, rule] : named_rules_)
+    add(path.substr(1) + (path.ends_with('/') ? "*" : ""), rule);
+  std::ranges::stable_sort(results, {}, &RouteResult::route);
+  if (default_rule_) add("*", *default_rule_);
+  results.push_back(unmatched_stats_->Read("(no route)", "", now));
+  if (results.back().calls == 0) results.pop_back();
+  return results;
 }
 
 }  // namespace synod::balancer

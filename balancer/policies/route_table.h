@@ -1,12 +1,13 @@
 // Maps the path of a call to a pool of backends, a timeout, and a retry or hedging policy.
 //
 // Source: grpc/grpc-proto, grpc/service_config/service_config.proto, MethodConfig.
-// Thread safety: these are plain value types.
+// Thread safety: these are value types, except that the copies of a table share its statistics.
 #ifndef SYNOD_BALANCER_POLICIES_ROUTE_TABLE_H_
 #define SYNOD_BALANCER_POLICIES_ROUTE_TABLE_H_
 
 #include <bitset>
 #include <cstdint>
+#include <memory>
 #include <optional>
 #include <set>
 #include <string>
@@ -15,6 +16,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
+#include "balancer/policies/route_stats.h"
 #include "balancer/view/completed_calls.h"
 
 namespace synod::balancer {
@@ -33,18 +35,24 @@ struct RepeatPolicy {
 struct RouteRule {
   struct Target {
     std::string pool;
-    uint32_t weight = 1;  // Positive.
+    uint32_t weight = 1;                     // Positive.
+    std::shared_ptr<RouteStats> stats = {};  // Set by RouteTable::Add().
   };
   std::vector<Target> targets;  // Never empty.
   absl::Duration timeout = absl::InfiniteDuration();
   std::optional<RepeatPolicy> repeat = {};
+  // The remaining fields apply only to generic pools. If `wait_for_ready` is unset, calls wait only
+  // at the start of an outage.
+  std::optional<bool> wait_for_ready = {};
+  uint32_t max_request_bytes = UINT32_MAX;  // Per message.
+  uint32_t max_response_bytes = UINT32_MAX;
 };
 
 class RouteTable {
  public:
   // Adds the rule for a method, for a whole service if `method` is empty, or for all other calls if
   // `service` is empty too. Returns false if there already is such a rule.
-  bool Add(absl::string_view service, absl::string_view method, const RouteRule& rule);
+  bool Add(absl::string_view service, absl::string_view method, RouteRule rule);
 
   // Returns the rule for the method in `path` (/package.Service/Method), or else for its service,
   // or else null.
@@ -60,7 +68,12 @@ class RouteTable {
   // Returns the pools that receive any calls.
   const std::set<std::string>& pools() const { return pools_; }
 
+  RouteStats& unmatched_stats() const { return *unmatched_stats_; }
+  // Returns one entry per route and pool in order, and one for any calls that matched no route.
+  std::vector<RouteResult> Results(MonotonicTime now) const;
+
  private:
+  std::shared_ptr<RouteStats> unmatched_stats_ = std::make_shared<RouteStats>();
   absl::flat_hash_map<std::string, RouteRule> named_rules_;  // By /Service/Method or /Service/.
   std::optional<RouteRule> default_rule_;
   std::set<std::string> pools_;

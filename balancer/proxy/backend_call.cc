@@ -1,6 +1,7 @@
 #include "balancer/proxy/backend_call.h"
 
 #include "absl/strings/str_cat.h"
+#include "common/etcd/metadata.h"
 
 namespace synod::balancer {
 
@@ -31,6 +32,37 @@ void BackendCall::OnLeaveContext(CallContext& next) {
   std::vector<BackendCall*>& calls = static_cast<PoolContext&>(next).backend_calls;
   index_ = calls.size();
   calls.push_back(this);
+}
+
+// The number of switches is limited, because several pools can appear ready and yet be down.
+bool BackendCall::SwitchPool() {
+  if (rule_ == nullptr) return false;
+  const std::vector<RouteRule::Target>& targets = rule_->targets;
+  const size_t current =
+      std::ranges::find(targets, pool().view->pool, &RouteRule::Target::pool) - targets.begin();
+  for (size_t i = 1; i < targets.size() && pool_switches_ < 2 * targets.size(); ++i) {
+    PoolContext* const next = worker_.FindPool(targets[(current + i) % targets.size()].pool);
+    if (next == nullptr || !next->view->generic || next->view->ReadyVoterCount() == 0) continue;
+    ++pool_switches_;
+    set_method_id(MethodId::kOther);  // Each pool numbers its own methods.
+    if (next->connections.tls().has_client_certificate)
+      request_headers().SetOrAdd(etcd::kForwardedKey, "1");
+    EnterShard(*next);
+    return true;
+  }
+  return false;
+}
+
+bool BackendCall::SendRequest() {
+  const std::string& authority = pool().connections.tls().authority;
+  if (authority.empty()) return connection_->Submit(request_headers(), this);
+  // Another pool may need the original. Pseudo-headers must come first.
+  HeaderList headers;
+  headers.Add(":authority", authority);
+  HeaderList others = request_headers();
+  others.RemoveIf([](absl::string_view name) { return name == ":authority" || name == "host"; });
+  headers.Append(others);
+  return connection_->Submit(headers, this);
 }
 
 // Half of the memory and half of the client's streams are kept for the shards that are available.

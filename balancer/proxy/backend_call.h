@@ -31,6 +31,8 @@ class BackendCall final : public CallStateMachine, private ConnectionPool::Waite
   // Lets the backend send more of the response. `unread_bytes` is the amount that the client has
   // yet to read, which keeps occupying the flow-control window.
   void ReleaseResponseWindow(size_t unread_bytes);
+  // Allows the call to continue in the other pools of `rule`, which must outlive the call.
+  void set_rule(const RouteRule* rule) { rule_ = rule; }
   // Returns the response bytes of the current attempt: in total, and those that occupy the window.
   uint64_t received_bytes() const { return received_bytes_; }
   size_t unreleased_bytes() const { return unreleased_bytes_; }
@@ -62,10 +64,11 @@ class BackendCall final : public CallStateMachine, private ConnectionPool::Waite
   void Connect() override {
     pool().connections.RequestStream(*route().backend, traffic_class(), this);
   }
-  bool SendRequest() override { return connection_->Submit(request_headers(), this); }
+  bool SendRequest() override;
   void ReleaseStream(State state, uint32_t reset_code) override;
   std::unique_ptr<ShardSelector> MakeShardSelector() override { return MakeShardRouter(this); }
   void OnLeaveContext(CallContext& next) override;
+  bool SwitchPool() override;
   bool HasRoomToWait() const override;
   void OnData(absl::string_view bytes) override;
   void OnHeadersTooLarge() override;
@@ -96,6 +99,8 @@ class BackendCall final : public CallStateMachine, private ConnectionPool::Waite
   MonotonicTime first_data_time_;
   uint64_t received_bytes_ = 0;
   size_t unreleased_bytes_ = 0;  // Response bytes that occupy the flow-control window.
+  const RouteRule* rule_ = nullptr;
+  size_t pool_switches_ = 0;
 };
 
 }  // namespace synod::balancer

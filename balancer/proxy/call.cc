@@ -16,6 +16,7 @@
 namespace synod::balancer {
 namespace {
 
+constexpr int kMaxProxyHops = 16;
 // A call may keep this much for a retry without using the retry memory.
 constexpr size_t kUnchargedRetryBytes = 128 << 10;
 // The amount is lower for generic calls, which include uploads that stall for a long time.
@@ -53,13 +54,16 @@ Call::Call(const Args& args)
       client_connection_(args.client),
       client_session_(&args.client->session()),
       is_grpc_(args.is_grpc),
-      route_timeout_(args.timeout),
+      rule_(args.rule),
       retry_memory_(&worker_.retry_memory, client_state_.id()) {
   ++worker_.counters.total;
   ++worker_.counters.open;
+  ++pool_.client_call_count;
+  first_backend_call_.set_rule(rule_.get());
 }
 
 Call::~Call() {
+  --pool_.client_call_count;
   const bool timed_out = backend_call_->IsPastDeadline();
   if (!is_completion_recorded_)
     RecordCompletion(timed_out ? absl::StatusCode::kDeadlineExceeded
@@ -73,6 +77,7 @@ BackendCall* Call::AddBackendCall() {
   BackendCall::Owner* const owner = this;
   more_backend_calls_.push_back(std::make_unique<BackendCall>(&pool_, client_connection_, method_,
                                                               owner, backend_call_->start_time()));
+  more_backend_calls_.back()->set_rule(rule_.get());
   return more_backend_calls_.back().get();
 }
 
@@ -101,11 +106,16 @@ void Call::OnHeaders(HeaderList&& headers, bool end_stream) {
                  "use the client URLs of the shard's members"});
   }
   client_state_.PrepareRequest(pool_, method_, is_grpc_, headers);
-  if (route_timeout_ != absl::InfiniteDuration()) ApplyRouteTimeout(headers);
+  if (pool_.view->generic && std::ranges::count(headers.Get("via"), ',') >= kMaxProxyHops) {
+    return Fail({absl::StatusCode::kFailedPrecondition, "the call has passed too many proxies",
+                 "remove the backends that lead back to this balancer"});
+  }
+  if (rule_->timeout != absl::InfiniteDuration()) ApplyRouteTimeout(headers);
   RetryRules rules = ChooseRetryRules(
       method_, headers, pool_.hides_failures() ? worker_.options.max_wait : absl::ZeroDuration());
   rules.crash_threshold = worker_.options.crash_threshold;
   if (pool_.view->generic && is_grpc_) {
+    rules.max_backend_wait = pool_.MaxBackendWait(*rule_);
     backend_call_->set_method_id(pool_.stats->generic_methods.Find(
         headers.Get(":path"), /*exists=*/false, pool_.generic_method_cache));
   }
@@ -137,18 +147,24 @@ void Call::StartClusterCall() {
 // Passes the timeout to the backend and also starts a timer, because a backend that hangs would not
 // enforce the timeout.
 void Call::ApplyRouteTimeout(HeaderList& headers) {
-  if (route_timeout_ <
+  if (rule_->timeout <
       ParseGrpcTimeout(headers.Get("grpc-timeout")).value_or(absl::InfiniteDuration()))
-    headers.SetOrAdd("grpc-timeout", FormatGrpcTimeout(route_timeout_), /*never_index=*/true);
-  timeout_timer_ = worker_.loop.AddTimer(route_timeout_, [this] { OnRouteTimeout(); });
+    headers.SetOrAdd("grpc-timeout", FormatGrpcTimeout(rule_->timeout), /*never_index=*/true);
+  timeout_timer_ = worker_.loop.AddTimer(rule_->timeout, [this] { OnRouteTimeout(); });
 }
 
 void Call::OnRouteTimeout() {
   if (phase_ >= Phase::kComplete) return;
   backend_call_->OnLimit(Limit::kRouteTimeout);
   Fail({.code = absl::StatusCode::kDeadlineExceeded,
-        .reason = absl::StrCat("the route's timeout of ", absl::FormatDuration(route_timeout_),
+        .reason = absl::StrCat("the route's timeout of ", absl::FormatDuration(rule_->timeout),
                                " expired")});
+}
+
+void Call::FailOversizedMessage(absl::string_view key, uint32_t max_bytes) {
+  Fail({.code = absl::StatusCode::kResourceExhausted,
+        .reason = absl::StrCat("a message exceeds the route's ", key, " of ", max_bytes),
+        .advice = "use smaller messages"});
 }
 
 void Call::OnData(absl::string_view bytes) {
@@ -157,6 +173,14 @@ void Call::OnData(absl::string_view bytes) {
   client_state_.queued_request_bytes += bytes.size();
   if (received_bytes_ > kInitialWindowBytes) worker_.windows.NarrowIfBacklogged(client_state_);
   if (discarding_request_) return ReleaseRequestWindow(0);
+  const uint32_t max_bytes = rule_->max_request_bytes;
+  // Some servers accept messages under any content type, so any other body counts as one message.
+  if (max_bytes != UINT32_MAX &&
+      (is_grpc_ ? !request_messages_.Add(bytes, max_bytes) : received_bytes_ > max_bytes)) {
+    backend_call_->OnLimit(Limit::kRequestSize);
+    FailOversizedMessage("maxRequestMessageBytes", max_bytes);
+    return DiscardRemainingRequest();
+  }
   OnRequestData(bytes);
 }
 
@@ -209,6 +233,13 @@ void Call::EndResponse(HeaderList trailers) {
   body.End(std::move(trailers));
   client_session_->Resume(this);
   OnFinished();
+}
+
+bool Call::CountResponseMessages(absl::string_view bytes) {
+  if (response_messages_.Add(bytes, is_grpc_ ? rule_->max_response_bytes : UINT32_MAX)) return true;
+  backend_call_->OnLimit(Limit::kResponseSize);
+  FailOversizedMessage("maxResponseMessageBytes", rule_->max_response_bytes);
+  return false;
 }
 
 void Call::OnResponseBodyChanged() {
@@ -313,7 +344,7 @@ void Call::OnBackendDone(const CallFailure* failure) {
   // A gRPC server resets the stream when the timeout expires, which the client would report as
   // CANCELLED.
   if (failure->reset_code == NGHTTP2_CANCEL &&
-      backend_call_->retry_state().rules().timeout >= route_timeout_ &&
+      backend_call_->retry_state().rules().timeout >= rule_->timeout &&
       backend_call_->IsPastDeadline())
     return OnRouteTimeout();
   discarding_request_ = true;
@@ -425,15 +456,30 @@ void Call::ResetStream(uint32_t reset_code) {
   client_session_->Reset(this, reset_code);
 }
 
+// A node explains its own errors, and any client can provoke them. Of its calls, only those with an
+// unknown method suggest a wrong route. Synod's tools probe every endpoint for a cluster view.
+void Call::RecordRouteResult(absl::StatusCode code) {
+  if (code == absl::StatusCode::kCancelled) return;
+  auto target = rule_->targets.begin();
+  while (target + 1 != rule_->targets.end() && target->pool != backend_call_->pool().view->pool)
+    ++target;
+  if (code == absl::StatusCode::kOk) return target->stats->RecordSuccess();
+  const absl::string_view path = backend_call_->request_headers().Get(":path");
+  if (IsMethod(etcd::FindMethod(path), etcd::Method::kWatchView)) return;
+  target->stats->RecordError(code, path, is_grpc_ && !is_cluster_method(), worker_.loop.now());
+}
+
 void Call::RecordCompletion(absl::StatusCode code) {
   if (std::exchange(is_completion_recorded_, true)) return;
+  RecordRouteResult(code);
+  PoolContext& pool = backend_call_->pool();
   MethodId method = backend_call_->method_id();
   if (method == MethodId::kOther && pool_.view->generic && is_grpc_) {
     // Without a gRPC status, the data may have been an HTTP error page.
     const bool exists = code == absl::StatusCode::kOk ||
                         (response_messages_.count() > 0 && code != absl::StatusCode::kUnknown);
-    method = pool_.stats->generic_methods.Find(backend_call_->request_headers().Get(":path"),
-                                               exists, pool_.generic_method_cache);
+    method = pool.stats->generic_methods.Find(backend_call_->request_headers().Get(":path"), exists,
+                                              pool.generic_method_cache);
   }
   if (code == absl::StatusCode::kOk && backend_call_->received_bytes() > kInitialWindowBytes)
     client_state_.RecordLargeResponse(method, backend_call_->received_bytes());
@@ -441,7 +487,7 @@ void Call::RecordCompletion(absl::StatusCode code) {
   std::optional<absl::Duration> latency;
   if (IsTimed(code)) latency = worker_.loop.now() - *request_end_time_;
   const Backend* const backend = backend_call_->route().backend;
-  (backend != nullptr ? backend->stats->completed : pool_.stats->unrouted_calls)
+  (backend != nullptr ? backend->stats->completed : pool.stats->unrouted_calls)
       .Record(method, code, latency);
 
   if (worker_.options.access_log == nullptr) return;

@@ -38,7 +38,7 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
     ServerConnection* client;
     const etcd::MethodInfo* method;  // Null if the method is unknown.
     bool is_grpc;  // The client expects errors as a gRPC status rather than an HTTP status.
-    absl::Duration timeout;  // From the route.
+    std::shared_ptr<const RouteRule> rule;
   };
   explicit Call(const Args& args);
   ~Call() override;
@@ -77,8 +77,9 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   // Sends the data that has been added to response_body(), unless the response is being held.
   void OnResponseBodyChanged();
   // Counts the messages in the next bytes of the response. For an unknown method, the count is the
-  // only way to distinguish a stream from a unary call.
-  void CountResponseMessages(absl::string_view bytes) { response_messages_.Add(bytes); }
+  // only way to distinguish a stream from a unary call. Fails the call and returns false if a
+  // message exceeds the route's limit.
+  bool CountResponseMessages(absl::string_view bytes);
 
   // Charges the current size of the buffers to the memory limits, and returns flow-control credit
   // for the bytes that have been forwarded. Until then, a change to a buffer has neither effect.
@@ -139,6 +140,8 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   std::string AddErrorHeaders(const CallFailure& failure, HeaderList& headers) const;
   void ApplyRouteTimeout(HeaderList& headers);
   void OnRouteTimeout();
+  void FailOversizedMessage(absl::string_view key, uint32_t max_bytes);
+  void RecordRouteResult(absl::StatusCode code);
   void UpdateRequestWindow();
   void DiscardRemainingRequest();
   void ReleaseRequestWindow(size_t unsent_bytes);
@@ -155,7 +158,7 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   ServerConnection* const client_connection_;
   HttpSession* const client_session_;
   const bool is_grpc_;
-  const absl::Duration route_timeout_;
+  const std::shared_ptr<const RouteRule> rule_;
   std::optional<EventLoop::TimerId> timeout_timer_;
   MemoryShare retry_memory_;
   Phase phase_ = Phase::kAwaitingResponse;
@@ -166,6 +169,7 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   bool is_draining_ = false;
   uint64_t received_bytes_ = 0;
   uint64_t sent_bytes_ = 0;
+  MessageCounter request_messages_;   // Used only if the route limits their size.
   MessageCounter response_messages_;  // Unused if is_cluster_method().
   MonotonicTime last_send_time_;
   size_t unreleased_request_bytes_ = 0;  // Request bytes that occupy the flow-control window.

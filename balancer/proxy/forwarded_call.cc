@@ -17,9 +17,9 @@
 namespace synod::balancer {
 namespace {
 
-// Moves an ORCA report (gRFC A51) from `trailers` to `slot`. A client would mistake the report for
-// the load of the balancer.
-void TakeLoadReport(HeaderList& trailers, LoadReportSlot& slot) {
+// Records an ORCA report (gRFC A51). The client receives it too, unless the policy depends on it.
+void TakeLoadReport(HeaderList& trailers, const Route& route) {
+  LoadReportSlot& slot = route.backend->stats->load_report;
   static constexpr absl::string_view kKey = "endpoint-load-metrics-bin";
   const absl::string_view encoded = trailers.Get(kKey);
   if (encoded.empty()) return;
@@ -30,7 +30,8 @@ void TakeLoadReport(HeaderList& trailers, LoadReportSlot& slot) {
               report.application_utilization() > 0 ? report.application_utilization()
                                                    : report.cpu_utilization()});
   }
-  trailers.RemoveIf([](absl::string_view name) { return name == kKey; });
+  if (route.view->policy == "weighted" && route.view->static_weights.empty())
+    trailers.RemoveIf([](absl::string_view name) { return name == kKey; });
 }
 
 }  // namespace
@@ -76,7 +77,8 @@ void ForwardedCall::RequireRevision() {
 // Recomputes the minimum revision, which must not depend on the previous shard, because that shard
 // may be down.
 void ForwardedCall::OnShardChanged() {
-  if (retries_by_replay()) return;  // A replay needs the revision of its origin.
+  // A replay needs the revision of its origin.
+  if (!is_cluster_method() || retries_by_replay()) return;
   HeaderList& headers = backend_call_->request_headers();
   headers.RemoveIf([](absl::string_view name) { return name == etcd::kMinRevisionKey; });
   if (!client_min_revision_.empty())
@@ -158,8 +160,7 @@ void ForwardedCall::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
     return;
   }
   if (is_cluster_method() && !headers.Get(kOriginKey).empty()) TakeOrigin(headers, end_stream);
-  if (end_stream && !is_cluster_method())
-    TakeLoadReport(headers, backend_call_->route().backend->stats->load_report);
+  if (end_stream && !is_cluster_method()) TakeLoadReport(headers, backend_call_->route());
   if (end_stream || !HoldsResponse()) return Commit(headers, end_stream);
   if (is_long_lived()) TakeQueueEntry(headers);
   held_headers_ = std::move(headers);
@@ -186,7 +187,7 @@ void ForwardedCall::OnResponseData(absl::string_view bytes) {
     }
   }
   if (response_started()) queued_key_.reset();  // See Commit().
-  if (!is_cluster_method()) CountResponseMessages(bytes);
+  if (!is_cluster_method() && !CountResponseMessages(bytes)) return;
 
   // Hold the response, so that the call can still be retried, until it is too large to hold.
   if (!response_started() && response_body().unsent_size() == 0) ReserveHeldResponse(bytes);
@@ -206,7 +207,7 @@ void ForwardedCall::OnResponseEnd(HeaderList&& trailers) {
   if (is_cluster_method()) {
     client_state_.RecordRevision(pool_, backend_call_->route().view->cluster_uuid, trailers);
   } else {
-    TakeLoadReport(trailers, backend_call_->route().backend->stats->load_report);
+    TakeLoadReport(trailers, backend_call_->route());
   }
   if (!response_started()) {
     Commit(held_headers_, /*end_stream=*/false);

@@ -35,6 +35,7 @@ HttpServerOptions ServerOptions(const ProxyOptions& options) {
   server.max_misuses_per_second = options.max_resets_per_second;
   server.max_control_frames_per_second = options.max_control_frames_per_second;
   server.ping_interval = options.client_ping_interval;
+  server.max_connection_age = options.max_connection_age;
   server.header_timeout = options.header_timeout;
   return server;
 }

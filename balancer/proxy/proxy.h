@@ -90,6 +90,7 @@ struct ProxyOptions {
   // How long a call may wait for the cluster to recover. If zero, the proxy also does not use
   // sessions, resume streams or move calls.
   absl::Duration max_wait = absl::ZeroDuration();
+  absl::Duration max_connection_age = absl::ZeroDuration();   // See HttpServerOptions.
   absl::Duration crash_threshold = kSuspectedCrashThreshold;  // See retry.h.
   // When a backend becomes ready, its share of the streams moves to it over this period.
   absl::Duration rebalance_period = absl::Seconds(10);
@@ -119,6 +120,8 @@ struct BackendTls {
   // If true, each call gets a `synod-forwarded` header, so that nodes do not treat the balancer's
   // certificate as the client's identity.
   bool has_client_certificate = false;
+  // If not empty, replaces the :authority of each call, even without TLS.
+  std::string authority = {};
 };
 
 struct Routing {

@@ -20,6 +20,7 @@ namespace {
 
 constexpr absl::Duration kSweepInterval = absl::Milliseconds(250);
 constexpr size_t kMaxLocalRequestBytes = 16 << 10;
+constexpr absl::Duration kBackendRestartTime = absl::Seconds(5);
 
 // Every proxied call holds a shared_ptr to the view, a snapshot of the backends and routing
 // settings (view/view.h). Each worker gets its own copy of the view, so that workers do not contend
@@ -80,6 +81,7 @@ PoolContext::PoolContext(ProxyWorker* owner, const View& initial_view,
 void PoolContext::SetView(const View& new_view, const BackendTls& tls) {
   const std::shared_ptr<const View> previous = std::exchange(view, CopyViewForWorker(new_view));
   router.SetView(view);
+  if (previous->ReadyVoterCount() > 0) last_ready_time = worker.loop.now();
   SetShardViews(tls, /*is_new_map=*/view->shard_map != previous->shard_map);
   if (view->cluster_uuid != previous->cluster_uuid) sessions.CancelUnawaitedRequests();
   connections.SetTls(tls);
@@ -134,15 +136,27 @@ void PoolContext::Sweep() {
 
 bool PoolContext::SweepRemoved() {
   sessions.CancelUnawaitedRequests();
+  for (BackendCall* call : backend_calls) {
+    if (view->generic) call->retry_state().StopWaiting();
+  }
   if (backend_calls.empty()) connections.RetireAll();
   connections.FreeRetired();
-  bool is_unused = backend_calls.empty() && connections.empty();
+  bool is_unused = client_call_count == 0 && backend_calls.empty() && connections.empty();
   for (const auto& pool : shard_pools) is_unused &= pool->SweepRemoved();
   return is_unused;
 }
 
 bool PoolContext::hides_failures() const {
   return worker.options.max_wait > absl::ZeroDuration() && !view->cluster_uuid.empty();
+}
+
+// A call does not say whether its client uses wait-for-ready. By default, calls therefore outlast a
+// restart or a DNS lookup, and fail at once during a longer outage.
+absl::Duration PoolContext::MaxBackendWait(const RouteRule& rule) const {
+  if (rule.wait_for_ready.has_value())
+    return *rule.wait_for_ready ? absl::InfiniteDuration() : absl::ZeroDuration();
+  const absl::Duration limit = std::min(worker.options.max_wait, kBackendRestartTime);
+  return view->ReadyVoterCount() > 0 ? limit : last_ready_time + limit - worker.loop.now();
 }
 
 ProxyWorker::ProxyWorker(EventLoop* event_loop, const Shared& shared, uint64_t seed)
@@ -159,7 +173,7 @@ ProxyWorker::ProxyWorker(EventLoop* event_loop, const Shared& shared, uint64_t s
 }
 
 void ProxyWorker::SetRouting(const Routing& routing, const PoolStatsMap& stats) {
-  routes_ = routing.routes;
+  routes_ = std::make_shared<RouteTable>(routing.routes);
   auto previous = std::exchange(pools_, {});
   for (const auto& [view, tls] : routing.pools) {
     std::unique_ptr<PoolContext>& pool = pools_[view->pool] = std::move(previous[view->pool]);
@@ -218,7 +232,7 @@ bool ProxyWorker::MayGoToGenericPool(absl::string_view path, const RouteRule& ru
   static constexpr absl::string_view kClusterPrefixes[] = {
       "/etcdserverpb.", "/v3",           "/synod.cluster.",  "/synod.sharding.",
       "/synod.store.",  "/grpc.health.", "/grpc.reflection."};
-  return &rule != routes_.default_rule() || !HasClusterPool() ||
+  return &rule != routes_->default_rule() || !HasClusterPool() ||
          std::ranges::none_of(kClusterPrefixes, has_prefix);
 }
 
@@ -232,17 +246,21 @@ std::unique_ptr<Exchange> ProxyWorker::Begin(const HeaderList& headers, ServerCo
   if (IsOwnHealthCheck(options, headers))
     return MakeLocalCall(this, /*method=*/nullptr, is_grpc, {headers, client, local_call_limits_});
 
-  if (const RouteRule* const rule = FindRule(routes_, path, method, is_grpc)) {
+  if (const RouteRule* const rule = FindRule(*routes_, path, method, is_grpc)) {
     PoolContext& pool = ChoosePool(*rule);
     if (!pool.view->generic) {
       // On the JSON gateway's paths, nodes respond with JSON regardless of the content type.
       const bool responds_in_grpc = is_grpc && !etcd::IsGatewayPath(path);
-      return MakeClusterCall({pool, client, method, responds_in_grpc, rule->timeout});
+      return MakeClusterCall({pool, client, method, responds_in_grpc, {routes_, rule}});
     }
     if (MayGoToGenericPool(path, *rule))
-      return MakeGenericCall({pool, client, /*method=*/nullptr, is_grpc, rule->timeout}, *rule);
+      return MakeGenericCall({pool, client, /*method=*/nullptr, is_grpc, {routes_, rule}}, *rule);
   }
   // No pool takes the call, so the balancer serves or rejects it.
+  if (is_grpc && !SpansPools(method)) {
+    routes_->unmatched_stats().RecordError(absl::StatusCode::kUnimplemented, path,
+                                           /*may_be_misrouted=*/method == nullptr, loop.now());
+  }
   return MakeLocalCall(this, method, is_grpc, {headers, client, local_call_limits_});
 }
 

@@ -56,13 +56,18 @@ struct PoolContext : CallContext {
   // Returns true if calls wait for a leader, writes get sessions, and streams are resumed. All of
   // that requires the backends to be nodes of a known cluster.
   bool hides_failures() const;
+  // Returns RetryRules::max_backend_wait for a new call.
+  absl::Duration MaxBackendWait(const RouteRule& rule) const;
 
   ProxyWorker& worker;
   const std::shared_ptr<PoolStats> stats;
   GenericMethods::Cache generic_method_cache;
   RetryBudget hedging_budget;  // See repeatable_call.h.
   ConnectionPool connections;
-  std::vector<BackendCall*> backend_calls;                // Maintained by BackendCall.
+  std::vector<BackendCall*> backend_calls;  // Maintained by BackendCall.
+  size_t client_call_count = 0;  // Includes the calls that have moved on to another pool.
+  // When the view last had a ready backend. Meaningful only while it has none.
+  MonotonicTime last_ready_time = MonotonicTime::InfinitePast();
   std::vector<std::unique_ptr<PoolContext>> shard_pools;  // Includes removed shards.
   SessionBroker sessions{this};  // Owns calls, so it must be destroyed first.
 
@@ -83,7 +88,7 @@ class ProxyWorker final : public HttpService {
 
   // See Proxy::SetRouting(). `stats` has an entry for each pool.
   void SetRouting(const Routing& routing, const PoolStatsMap& stats);
-  const RouteTable& routes() const { return routes_; }
+  const RouteTable& routes() const { return *routes_; }
   PoolContext* FindPool(const std::string& name) const;  // Returns null if there is none.
   bool HasClusterPool() const;                           // Whether any pool is a Synod cluster.
 
@@ -106,7 +111,7 @@ class ProxyWorker final : public HttpService {
   const GrpcServerLimits local_call_limits_;
   // Every ClientState holds a reference, so the use count follows the number of client connections.
   const std::shared_ptr<const void> client_counter_ = std::make_shared<char>();
-  RouteTable routes_;
+  std::shared_ptr<const RouteTable> routes_ = std::make_shared<RouteTable>();
   absl::flat_hash_map<std::string, std::unique_ptr<PoolContext>> pools_;
   std::vector<std::unique_ptr<PoolContext>> removed_pools_;
 };

@@ -139,13 +139,15 @@ std::string SocketAddress::ToString() const {
                       port);
 }
 
-absl::StatusOr<std::vector<SocketAddress>> Resolve(absl::string_view host_port, bool numeric_only) {
+absl::StatusOr<std::vector<SocketAddress>> Resolve(absl::string_view host_port, bool numeric_only,
+                                                   bool* is_unknown_name) {
   ASSIGN_OR_RETURN(const HostPort name, ParseHostPort(host_port));
   addrinfo hints{};
   hints.ai_socktype = SOCK_STREAM;
   hints.ai_flags = AI_NUMERICSERV | (numeric_only ? AI_NUMERICHOST : 0);
   addrinfo* found = nullptr;
   const int error = getaddrinfo(name.host.c_str(), absl::StrCat(name.port).c_str(), &hints, &found);
+  if (is_unknown_name != nullptr) *is_unknown_name = error == EAI_NONAME || error == EAI_NODATA;
   if (error != 0) {
     return absl::UnavailableError(
         absl::StrCat("cannot resolve ", name.host, ": ", gai_strerror(error)));

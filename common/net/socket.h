@@ -28,7 +28,10 @@ SocketAddress UnixSocketAddress(const std::string& path);
 // Returns all addresses of `host:port` or `[v6]:port` in the system's order of preference. May
 // block in the system resolver. If `numeric_only` is set, rejects host names and never blocks.
 // Returns InvalidArgument for a malformed address and Unavailable if the name cannot be resolved.
-absl::StatusOr<std::vector<SocketAddress>> Resolve(absl::string_view host_port, bool numeric_only);
+// Sets `*is_unknown_name`, unless null, to whether the resolver has denied that there are
+// addresses.
+absl::StatusOr<std::vector<SocketAddress>> Resolve(absl::string_view host_port, bool numeric_only,
+                                                   bool* is_unknown_name = nullptr);
 
 // Returns the name that the server's certificate must match. This is normally the host part of
 // `host_port`. If the host is an IP address that came from a DNS lookup, pass the DNS name as

@@ -5,6 +5,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/random.h"
 #include "common/http/server/endpoint_exchange.h"
 #include "common/net/socket.h"
 
@@ -77,7 +78,18 @@ ServerConnection::ServerConnection(EventLoop* loop, std::unique_ptr<Transport> t
       misuse_limiter_(kBurstSeconds * options.max_misuses_per_second,
                       options.max_misuses_per_second, loop->now()),
       control_frame_limiter_(kBurstSeconds * options.max_control_frames_per_second,
-                             options.max_control_frames_per_second, loop->now()) {}
+                             options.max_control_frames_per_second, loop->now()) {
+  if (options.max_connection_age > absl::ZeroDuration()) ScheduleRetirement();
+}
+
+void ServerConnection::ScheduleRetirement() {
+  const auto percent = static_cast<int64_t>(90 + RandomNumber() % 21);
+  drain_timer_ = loop_->AddTimer(options_.max_connection_age * percent / 100, [this] {
+    if (http1_ != nullptr) return;  // Closing the connection could race with a request.
+    if (session_->awaiting_preface()) return ScheduleRetirement();
+    AnnounceClose();
+  });
+}
 
 std::string ServerConnection::local_address() const {
   return LocalAddress(fd_);
@@ -141,11 +153,23 @@ void ServerConnection::Start() {
 }
 
 void ServerConnection::Drain() {
+  if (!std::exchange(is_shutting_down_, true) && drain_state_ == DrainState::kFinal)
+    DrainExchanges();
+  AnnounceClose();
+}
+
+void ServerConnection::DrainExchanges() {
+  // Iterate in reverse, as in Abort().
+  for (size_t i = exchanges_.size(); i > 0; --i) exchanges_[i - 1]->OnDrain();
+}
+
+void ServerConnection::AnnounceClose() {
   if (drain_state_ != DrainState::kNotStarted || session().closed()) return;
   drain_state_ = DrainState::kAnnounced;
   session_->SubmitShutdownNotice();
   // HTTP/1.1 has no GOAWAY, so there is no acknowledgment to wait for.
   const absl::Duration delay = http1_ == nullptr ? kFinalGoawayDelay : absl::ZeroDuration();
+  loop_->CancelTimer(drain_timer_);
   drain_timer_ = loop_->AddTimer(delay, [this] { FinishDrain(); });
 }
 
@@ -154,8 +178,7 @@ void ServerConnection::FinishDrain() {
   drain_state_ = DrainState::kFinal;
   if (session_->awaiting_preface()) return session_->Close("server is shutting down");
   session_->SubmitGoaway();
-  // Iterate in reverse, as in Abort().
-  for (size_t i = exchanges_.size(); i > 0; --i) exchanges_[i - 1]->OnDrain();
+  if (is_shutting_down_) DrainExchanges();
   if (http1_ != nullptr) return http1_->Drain();
   loop_->ScheduleFlush(this);
 }

@@ -198,6 +198,9 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   bool UpdateCharge(size_t& charge, size_t bytes);
   void SetCharge(size_t& charge, size_t bytes);
   void FinishDrain();
+  void AnnounceClose();
+  void DrainExchanges();
+  void ScheduleRetirement();  // See HttpServerOptions::max_connection_age.
   // Logs that the connection is being closed for client misbehavior, and notifies the owner. Only
   // the first call has any effect. `limit` is nullopt for a protocol error.
   void RecordAbuse(std::optional<Limit> limit, absl::string_view reason);
@@ -226,6 +229,7 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   size_t charged_bytes_ = 0;
   MonotonicTime last_used_time_;
   DrainState drain_state_ = DrainState::kNotStarted;
+  bool is_shutting_down_ = false;   // False if the connection drains only because of its age.
   bool settings_received_ = false;  // The client's SETTINGS frame has arrived.
   bool abuse_recorded_ = false;
   bool session_ended_ = false;

@@ -76,6 +76,10 @@ struct HttpServerOptions {
   // round trip while it receives data, so each DATA or HEADERS frame to the client allows one more.
   int max_control_frames_per_second = 100;
 
+  // After this time, plus or minus 10%, an HTTP/2 connection accepts no new calls and closes when
+  // its calls have ended (gRFC A9, with an unlimited grace period). Zero disables the limit.
+  absl::Duration max_connection_age = absl::ZeroDuration();
+
   // The timeouts below are checked once every header_timeout.
   // A client that has been silent for ping_interval is sent a PING and must respond within
   // ping_timeout. The defaults are etcd's.

@@ -1,0 +1,44 @@
+#include "balancer/policies/route_stats.h"
+
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "common/base/escaping.h"
+
+namespace synod::balancer {
+namespace {
+
+constexpr size_t kMaxReportedPathBytes = 200;
+// A route that has worked is failing only once its errors span kMinFailingTime, because a busy
+// service can return many legitimate errors in a row.
+constexpr uint64_t kMinFailingCalls = 3;
+constexpr absl::Duration kMinFailingTime = absl::Seconds(3);
+constexpr absl::Duration kFailingRouteMemory = absl::Minutes(5);
+
+}  // namespace
+
+void RouteStats::RecordError(absl::StatusCode code, absl::string_view path, bool may_be_misrouted,
+                             MonotonicTime now) {
+  calls_.Add(1);
+  const absl::MutexLock lock(&mutex_);
+  ++errors_;
+  last_code_ = code;
+  last_path_ = std::string(path.substr(0, kMaxReportedPathBytes));
+  if (!may_be_misrouted) return;
+  if (++consecutive_errors_ == 1) first_error_time_ = now;
+  last_error_time_ = now;
+}
+
+RouteResult RouteStats::Read(std::string route, std::string pool, MonotonicTime now) const {
+  const absl::MutexLock lock(&mutex_);
+  RouteResult result = {std::move(route), std::move(pool), calls_.Sum(), errors_};
+  if (errors_ == 0) return result;
+  result.last_error =
+      absl::StrCat(absl::StatusCodeToString(last_code_), " for ", EscapeForDisplay(last_path_));
+  result.is_failing =
+      consecutive_errors_ >= kMinFailingCalls && now - last_error_time_ < kFailingRouteMemory &&
+      (errors_ == result.calls || last_error_time_ - first_error_time_ >= kMinFailingTime);
+  return result;
+}
+
+}  // namespace synod::balancer

@@ -1,0 +1,54 @@
+// The results of the calls that one route has sent to one pool, as their clients saw them. Unlike
+// the statistics of a backend, they include the errors that do not indicate a faulty server.
+//
+// Thread-safe. A successful call writes to no shared cache line, unless it follows a failure.
+#ifndef SYNOD_BALANCER_POLICIES_ROUTE_STATS_H_
+#define SYNOD_BALANCER_POLICIES_ROUTE_STATS_H_
+
+#include <atomic>
+#include <cstdint>
+#include <string>
+
+#include "absl/status/status.h"
+#include "absl/synchronization/mutex.h"
+#include "balancer/view/sharded_counter.h"
+#include "common/base/monotonic_time.h"
+
+namespace synod::balancer {
+
+// A snapshot for display.
+struct RouteResult {
+  std::string route;  // SERVICE/METHOD, SERVICE/*, or * for all other calls.
+  std::string pool;   // Empty for the calls that match no route.
+  uint64_t calls = 0;
+  uint64_t errors = 0;
+  std::string last_error = {};  // A status code and a path.
+  bool is_failing = false;      // All recent calls have failed.
+};
+
+class RouteStats {
+ public:
+  // A failure counts toward RouteResult::is_failing only if `may_be_misrouted`.
+  void RecordError(absl::StatusCode code, absl::string_view path, bool may_be_misrouted,
+                   MonotonicTime now);
+  void RecordSuccess() {
+    calls_.Add(1);
+    if (consecutive_errors_.load(std::memory_order_relaxed) != 0) consecutive_errors_ = 0;
+  }
+  RouteResult Read(std::string route, std::string pool, MonotonicTime now) const;
+
+ private:
+  ShardedCounter calls_;
+  std::atomic<uint64_t> consecutive_errors_ = 0;
+  mutable absl::Mutex mutex_;
+  uint64_t errors_ ABSL_GUARDED_BY(mutex_) = 0;
+  absl::StatusCode last_code_ ABSL_GUARDED_BY(mutex_) = {};
+  std::string last_path_ ABSL_GUARDED_BY(mutex_);
+  // The first and the last of the consecutive errors.
+  MonotonicTime first_error_time_ ABSL_GUARDED_BY(mutex_);
+  MonotonicTime last_error_time_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace synod::balancer
+
+#endif  // SYNOD_BALANCER_POLICIES_ROUTE_STATS_H_
