@@ -3,7 +3,8 @@ set(files
   backends.js charts.js controls.js dom.js format.js icon.svg index.html main.js overview.js
   page.css panels.css shards.js time_chart.js topology.js
   data/api.js data/bytes.js data/data.css data/diff.js data/growth.js data/index.html data/keys.js
-  data/leases.js data/load.js data/main.js data/treemap.js data/versions.js data/widgets.js)
+  data/leases.js data/load.js data/main.js data/protobuf.js data/treemap.js data/versions.js
+  data/widgets.js)
 set(source ${CMAKE_CURRENT_BINARY_DIR}/files.cc)
 add_custom_command(OUTPUT ${source}
   COMMAND ${CMAKE_COMMAND} "-DFILES=${files}" -DOUTPUT=${source} -P embed.cmake

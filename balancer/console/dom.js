@@ -47,3 +47,11 @@ function update(current, desired) {
   for (const { name, value } of desired.attributes) current.setAttribute(name, value);
   render(current, ...desired.childNodes);
 }
+
+// Each column is a label and a function that returns the cell for an item.
+export function renderTable(table, columns, items) {
+  render(table,
+    html("thead", {}, html("tr", {}, columns.map(([label]) => html("th", {}, label)))),
+    html("tbody", {}, items.map(item => html("tr", {},
+      columns.map(([label, cell]) => html("td", { "data-label": label }, cell(item)))))));
+}

@@ -5,7 +5,7 @@ import { renderCharts } from "./charts.js";
 import { installControls, renderControls } from "./controls.js";
 import { badge, byId, html, render } from "./dom.js";
 import { compareNames, formatDateTime } from "./format.js";
-import { renderDiagnosis, renderSummary, renderTimeline } from "./overview.js";
+import { renderDiagnosis, renderRoutes, renderSummary, renderTimeline } from "./overview.js";
 import { renderShards } from "./shards.js";
 import { renderTopology } from "./topology.js";
 
@@ -42,9 +42,9 @@ async function refresh() {
 
 function renderPools() {
   byId("pools").hidden = state.pools.length < 2;
-  render(byId("pools"), state.pools.map(({ name, verdict }) => html("a", {
+  render(byId("pools"), state.pools.map(({ name, shard, verdict }) => html("a", {
     href: `?${new URLSearchParams({ pool: name })}`, "aria-current": name === state.pool,
-  }, name, " ", badge(verdict))));
+  }, shard && name.split("/")[0] === "default" ? shard : name, " ", badge(verdict))));
 }
 
 function renderPage() {
@@ -57,6 +57,7 @@ function renderPage() {
   renderDiagnosis(state.diagnosis);
   renderShards(state);
   renderSummary(state);
+  renderRoutes(state);
   renderTopology(state);
   renderControls(state);
   renderBackends(state);

@@ -1,6 +1,6 @@
-// The verdict, the row of key figures and the timeline.
+// The verdict, the row of key figures, the routes and the timeline.
 
-import { badge, byId, html, note, render, strong } from "./dom.js";
+import { badge, byId, html, note, render, renderTable, strong } from "./dom.js";
 import {
   displayState, formatCount, formatDateTime, formatLatency, formatPercent, formatRate, pluralize,
 } from "./format.js";
@@ -30,14 +30,15 @@ function latencyFigure(label, p50, p99) {
 }
 
 export function renderSummary(state) {
-  const { backends, generic, leader, proxy } = state;
+  const { generic, leader, proxy, sharding } = state;
+  const backends = sharding?.shards.flatMap(shard => shard.backends) ?? state.backends;
   const ready = backends.filter(backend => displayState(state, backend) === "ready").length;
   const down = backends.filter(backend => backend.state === "down").length;
   const errorShare = proxy.errors_per_second / proxy.calls_per_second || 0;
   render(byId("summary"),
     figure("Backends ready", `${ready} of ${backends.length}`, `${down || "none"} down`,
       down > 0 || ready === 0),
-    !generic && figure("Leader", leader || "None",
+    !generic && figure(sharding ? "Leader of the root" : "Leader", leader || "None",
       `${leader ? "" : "last "}ballot ${state.leader_ballot_round}`, !leader),
     figure("Calls per second", formatRate(proxy.calls_per_second),
       `${formatCount(proxy.streams_open)} open, ` +
@@ -47,6 +48,17 @@ export function renderSummary(state) {
     !generic && latencyFigure("Write latency", proxy.write_latency_us, proxy.write_latency_p99_us),
     figure("Errors per second", formatRate(proxy.errors_per_second),
       `${formatPercent(errorShare)} of calls`, errorShare >= 0.01));
+}
+
+export function renderRoutes({ routes, generic }) {
+  byId("routes-panel").hidden = routes.length < 2 && !generic;
+  renderTable(byId("routes"), [
+    ["Route", r => [html("code", {}, r.route), " ", r.is_failing && badge("failing", "critical")]],
+    ["Pool", r => r.pool],
+    ["Calls", r => formatCount(r.calls)],
+    ["Errors", r => formatCount(r.errors)],
+    ["Last error", r => note(r.last_error)],
+  ], routes);
 }
 
 export function renderTimeline(events) {

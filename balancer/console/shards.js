@@ -1,6 +1,6 @@
 // The shards of a sharded cluster, their ranges, and the latest move.
 
-import { badge, byId, html, note, render, strong } from "./dom.js";
+import { badge, byId, html, note, render, renderTable, strong } from "./dom.js";
 import { formatBytes, formatCount, formatLatency, formatRate } from "./format.js";
 
 const MOVE_TONES = { running: "info", completed: "healthy", aborted: "warning" };
@@ -59,10 +59,7 @@ export function renderShards({ sharding }) {
     ["Write p50", s => formatLatency(s.write_latency_us)],
   ];
   render(byId("shards-note"),
-    `Map version ${sharding.map_version}. The other panels describe the root.`);
+    `Map version ${sharding.map_version}. The panels below the totals describe the root.`);
   render(byId("move"), sharding.move && describeMove(sharding.move));
-  render(byId("shards"),
-    html("thead", {}, html("tr", {}, columns.map(([label]) => html("th", {}, label)))),
-    html("tbody", {}, sharding.shards.map(shard => html("tr", {},
-      columns.map(([label, cell]) => html("td", { "data-label": label }, cell(shard)))))));
+  renderTable(byId("shards"), columns, sharding.shards);
 }

@@ -108,7 +108,7 @@ class DataPageTest(PageTestCase):
         self.synodctl(f"snapshot save {self.cluster.directory}/backup.db")
         self.browser.open(self.balancer.metrics_url)
         self.click("#data-link:not([hidden])")
-        self.expect("#summary", r"Keys 250 .* Last backup \d+ \w+ ago revision 5 .* five minutes")
+        self.expect("#summary", r"Keys 250 .* Last backup \d+ \w+ ago revision 5 .* every minute")
 
         self.browser.evaluate("document.querySelector('#tree summary').focus()")
         self.browser.press(_RIGHT)
@@ -168,6 +168,29 @@ class DataPageTest(PageTestCase):
         self.check_page("untrusted", width=360)
         self.browser.type("#find-text", r"\xff" + _ENTER)
         self.expect("#tree", r"^\\xff\S+ 1.5 MB$")
+
+    def test_shows_protobuf_values_as_trees(self):
+        def field(number, *parts):
+            contents = b"".join(parts)
+            return bytes([number << 3 | 2, len(contents)]) + contents
+
+        def pod(image):
+            metadata = field(1, field(1, b"web"), field(3, b"shop"))
+            return b"k8s\0" + field(1, field(1, b"v1"), field(2, b"Pod")) + field(
+                2, metadata, field(2, field(2, field(2, image))))
+        self.start("--console-data")
+        for key, values in (("pod", (pod(b"web:1"), pod(b"<iframe>"))),
+                            ("plain", (b"\x08\x01", b"\x08\x96\x01"))):
+            for value in values:
+                self.balancer.put(key, value)
+        self.open_page()
+        self.follow("#tree", "plain")
+        self.expect("#value ins", "^1: 150$")
+        self.browser.type("#find-text", "pod" + _ENTER)
+        self.expect("#object", r"Pod shop/web \(v1\)")
+        self.expect("#value del", '^2: "web:1"$')
+        self.expect("#value ins", '^2: "<iframe>"$')
+        self.check_page("protobuf")
 
     def test_diff_transforms_random_values_with_fewest_edits(self):
         self.start()

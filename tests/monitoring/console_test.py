@@ -75,6 +75,17 @@ class ConsoleTest(PageTestCase):
         self.expect("#move", "1 of 1 keys")
         self.expect("#shards", r"/<iframe>\\xff")
         self.expect("#timeline", "Move completed: /pods from root to s1")
+        self.expect("#pools", "^root .* s1 ")
+        self.expect("#summary", "Backends ready 2 of 2")
+
+        def total_includes_shard():
+            self.cluster.balancer.call("kv/range", {"key": encode("/pods/a")})
+            load = self.cluster.synodctl("get", "/pods/a")
+            self.assertEqual(load.returncode, 0, load.stderr)
+            state = self.state()
+            root_rate = sum(backend["calls_per_second"] for backend in state["backends"])
+            return state["proxy"]["calls_per_second"] > 1.2 * root_rate > 0
+        wait_for("the calls of s1 in the total", total_includes_shard)
         self.check_page("shards")
         shard.kill()
         self.expect("#verdict", "^Critical.*s1")
@@ -151,6 +162,20 @@ class ConsoleTest(PageTestCase):
         self.assertIn("--console-controls", body)
         for path in "/", "/history", "/console/main.js":
             self.assertEqual(request(f"http://{self.address}{path}")[0], 404)
+
+    def test_lists_routes_and_their_errors(self):
+        self.start(["n1"], "--generic")
+        self.cluster.synodctl("auth", "status")
+        self.expect("#routes tbody", r"^\* default [1-9]\d* 0$")
+
+        def shows_failing_route():
+            self.cluster.synodctl("get", "key", "--rev=1000")
+            return "failing" in self.browser.text("#routes")
+        wait_for("the failing route", shows_failing_route)
+        self.expect("#routes", "OUT_OF_RANGE for /etcdserverpb.KV/Range")
+        self.expect("#verdict", r"^Degraded: all calls fail for route \*")
+        self.check_page("routes")
+        self.check_page("routes-phone", width=360)
 
     def apply(self, expected_event):
         self.browser.click("#dialog-apply")

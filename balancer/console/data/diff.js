@@ -1,6 +1,7 @@
 // Compares two values (see bytes.js) row by row, in time linear in their size plus a fixed budget.
 
 import { escapeBytes, isText, toHex } from "./bytes.js";
+import { formatProtobuf } from "./protobuf.js";
 
 const MAX_EDITS = 1000;
 const MAX_COMPARISONS = 5_000_000;
@@ -20,8 +21,10 @@ function isJson(bytes) {
 
 // Returns the formats that can show all of `values`, starting with the best.
 export function formatsFor(values) {
+  const present = values.filter(Boolean);
+  if (present.length > 0 && present.every(formatProtobuf)) return ["Protobuf", "Hex", "Text"];
   if (!values.every(isText)) return ["Hex", "Text"];
-  return values.filter(Boolean).every(isJson) ? ["JSON", "Text", "Hex"] : ["Text", "Hex"];
+  return present.every(isJson) ? ["JSON", "Text", "Hex"] : ["Text", "Hex"];
 }
 
 // Changes only whitespace. JSON.stringify() would round large numbers and drop duplicate names.
@@ -104,7 +107,8 @@ export class Diff {
   // If `before` is null, the rows are those of `after`. `format` must be one of formatsFor().
   constructor(before, after, format) {
     this.#isHex = format === "Hex";
-    if (format === "JSON") [before, after] = [before && indentJson(before), indentJson(after)];
+    const expand = { JSON: indentJson, Protobuf: formatProtobuf }[format];
+    if (expand) [before, after] = [before && expand(before), after && expand(after)];
     this.isUnchanged = before === after;
     if (before === null || this.isUnchanged) {
       const side = splitRows(after, this.#isHex);

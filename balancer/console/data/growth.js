@@ -68,7 +68,7 @@ function backupFigure({ error, response }) {
   const time = Number(response.backup_time_ms);
   return figure("Last backup", `${formatDuration(Date.now() - time)} ago`, [
     `revision ${formatCount(BigInt(response.backup_revision ?? 0))} at ${formatDateTime(time)}`,
-    html("div", {}, "A continuous backup reports every five minutes"),
+    html("div", {}, "A continuous backup reports every minute"),
   ]);
 }
 

@@ -89,10 +89,12 @@ function renderTotals(usage) {
     `Stripes show history · revision ${formatCount(usage.revision)} at ${formatTime(Date.now())}`);
 }
 
-// A null prefix selects the first level that has several children.
-export function showPrefix(prefix) {
+// A null prefix selects the first level that has several children. If the prefix is a key, and no
+// other key starts with it, calls `onOnlyKey`.
+export function showPrefix(prefix, onOnlyKey) {
   renderPath(prefix ?? "");
   renderTotals(null);
+  byId("data").classList.remove("one-key");
   load(byId("tree"), () => []);
   load(byId("treemap"), async signal => {
     const usage = await (prefix === null ? fetchFirstBranch(signal) : fetchUsage(prefix, signal));
@@ -100,6 +102,11 @@ export function showPrefix(prefix) {
     renderPath(usage.prefix);
     renderTotals(usage);
     showTree(usage);
+    const [first, second] = usage.children;
+    if (first?.kind === "key" && first.path === prefix && !second) {
+      byId("data").classList.add("one-key");
+      onOnlyKey();
+    }
     return usage.total.bytes > 0 ? treemapTiles(usage, byId("treemap")) : note("No keys");
   });
 }

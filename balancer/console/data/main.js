@@ -21,7 +21,7 @@ let lastLink = null;
 
 function showSelection() {
   const { prefix = null, key = null } = history.state?.user === viewer.user ? history.state : {};
-  if (prefix !== shown.prefix) showPrefix(prefix);
+  if (prefix !== shown.prefix) showPrefix(prefix, () => showKey(shown.key = prefix));
   if (key !== shown.key) showKey(key);
   shown = { prefix, key };
 }

@@ -5,6 +5,7 @@ import { formatBytes, formatDateTime } from "../format.js";
 import { call } from "./api.js";
 import { Diff, formatsFor } from "./diff.js";
 import { leaseText } from "./leases.js";
+import { describeObject } from "./protobuf.js";
 import { button, keyText, link, load, paginate, paginateItems, replace } from "./widgets.js";
 
 const VERSIONS_PER_PAGE = 50;
@@ -30,7 +31,9 @@ function showDiff(container, before, after, format) {
     const { kind, label, text } = diff.row(index);
     return html("div", { class: kind, "data-label": label }, html(ROW_TAGS[kind], {}, text));
   });
+  const object = describeObject(after || before || "");
   replace(container,
+    object && html("p", { id: "object" }, keyText(object)),
     diff.isUnchanged && note(before === after ? "The values are equal." : "Only spacing differs."),
     diff.isCoarse && note("There are too many changes to match, so they appear as one block."),
     diff.rowCount > 0 ? rows : note("The value is empty."));
