@@ -77,6 +77,9 @@ struct CallEnvironment {
   FairPool trace_pool;     // Collects the times of a traced write from the other members.
 
   const SystemClock clock;
+  absl::Time ClusterTime() const {
+    return options.cluster_clock != nullptr ? options.cluster_clock->Wall() : clock.Wall();
+  }
   const std::shared_ptr<const TokenProvider> tokens;  // Issues and verifies auth tokens.
   const Logins logins{tokens.get(), backend, options.logger};
 };

@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "absl/time/time.h"
+#include "common/base/clock.h"
 #include "common/grpc/message_reader.h"
 #include "common/http/server/endpoints.h"
 #include "common/http/server/origin_policy.h"
@@ -118,6 +119,8 @@ struct ClientServerOptions {
 
   // Issues and verifies auth tokens. If null, simple tokens with the default TTL are used.
   std::shared_ptr<const TokenProvider> tokens;
+  // The time on which the members agree. If null, the local clock is used.
+  const Clock* cluster_clock = nullptr;
   // If true, a client without a token is authenticated by the common name of its certificate.
   bool cert_common_name_auth = false;
   // The common names of the balancers that may vouch for the certificates of their clients.

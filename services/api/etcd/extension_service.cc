@@ -101,13 +101,14 @@ class RecordBackupCall final
   void Begin() override { reader().Authorize(/*linearizable=*/true); }
 
   void OnAuthorized() override {
-    if (request_.revision() <= 0) {
+    if (request_.revision() < (request_.is_continuous() ? 0 : 1)) {
       return Fail(absl::InvalidArgumentError(absl::StrCat(
           "synod: invalid backup revision ", request_.revision(), "; must be positive")));
     }
     writer().Submit(
-        kv::RecordBackupRequest{{.unix_time_ms = absl::ToUnixMillis(environment().clock.Wall()),
-                                 .revision = request_.revision()}});
+        kv::RecordBackupRequest{{.unix_time_ms = absl::ToUnixMillis(environment().ClusterTime()),
+                                 .revision = request_.revision()},
+                                request_.is_continuous()});
   }
 
   void OnApplied(kv::Result result) override { Complete(result.revision); }

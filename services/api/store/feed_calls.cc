@@ -44,7 +44,7 @@ class ChangesCall final
  private:
   // The first part of a client's continuation.
   struct Backlog {
-    kv::Revision revision;  // All shards have reached it.
+    kv::Revision revision;  // The involved shards have reached it.
     Slot root_slot;  // Includes all shards and leases that the changes through `revision` involve.
   };
 
@@ -75,25 +75,41 @@ class ChangesCall final
     return true;
   }
 
+  kv::RequiredAccess RequiredAccess() const override {
+    return request_.has_filter() ? ReadAccessTo(request_.filter().prefix())
+                                 : StoreCall::RequiredAccess();
+  }
+
+  shardpb::ShardMap InvolvedShards(const kv::ReadView& view) const {
+    return kv::ShardsWithChanges(view, request_.filter().prefix(),
+                                 request_.has_from() ? request_.from().revision() : INT64_MAX);
+  }
+
   void OnAuthorized() override {
-    *map_.mutable_shards() = ShardMapOf(*backend().View()).shards();
+    map_ = InvolvedShards(*backend().View());
     if (backlog_) return OnAligned(backlog_->revision);
-    Align({}, [this](kv::Revision revision) { OnAligned(revision); });
+    std::vector<std::string> shards;
+    for (const shardpb::Shard& shard : map_.shards()) shards.push_back(shard.name());
+    Align(std::move(shards), [this](kv::Revision revision) { OnAligned(revision); });
   }
 
   void OnAligned(kv::Revision revision) {
+    if (const kv::Revision last = request_.filter().last_revision(); last > 0)
+      revision = std::min(revision, last);
     response_.set_current_revision(revision);
-    response_.set_time_ms(absl::ToUnixMillis(environment().clock.Wall()));
+    response_.set_time_ms(absl::ToUnixMillis(environment().ClusterTime()));
     const storepb::ChangeCursor& from = request_.from();
     if (from.revision() > revision - (from.continuation().empty() ? 0 : 1))
       return Fail(ToStatus(kv::Error::kFutureRevision));
     if (!request_.has_from() || from.revision() == revision) {
       response_.mutable_to()->set_revision(revision);
-      return reader().Start(/*linearizable=*/false, ReadKind::kRange);
+      return OnPages({});
     }
     shardpb::Request request;
     shardpb::ChangePageRequest& page = *request.mutable_change_page();
     *page.mutable_from() = from;
+    page.set_omit_kept_values(request_.omit_kept_values());
+    if (request_.has_filter()) *page.mutable_filter() = request_.filter();
     // Stop one revision short of the end of a backlog, because only a new alignment may report that
     // the client has caught up.
     page.set_last_revision(backlog_ ? revision - 1 : revision);
@@ -109,6 +125,7 @@ class ChangesCall final
       const auto& page = pages_.emplace_back(std::move(*response.mutable_change_page()));
       if (!page.has_to() || !kv::IsValidCursor(page.to()) ||
           page.changes_size() != page.sub_revisions_size() ||
+          page.changes_size() != page.keeps_value_size() ||
           page.changes_size() != page.earliest_times_ms_size() ||
           page.changes_size() != page.latest_times_ms_size()) {
         return Fail(absl::InternalError("synod: a shard sent a malformed response"));
@@ -116,18 +133,25 @@ class ChangesCall final
     }
     // The view must be newer than the alignment. See Backlog::root_slot.
     ResetDeadline();
-    reader().Start(/*linearizable=*/!backlog_ && pages_.size() > 1, ReadKind::kRange);
+    reader().Start(/*linearizable=*/!backlog_ && kv::IsSharded(backend().View()->shard_state()),
+                   ReadKind::kRange);
   }
 
   void Read(const kv::ReadView& view) override {
-    if (auto pages = std::exchange(pages_, {}); !pages.empty()) {
-      if (!kv::HasShardsOf(map_, ShardMapOf(view))) return loop().Post([this] { Restart(); });
+    std::vector<shardpb::ChangePage> pages = std::exchange(pages_, {});
+    if (!kv::HasShardsOf(map_, InvolvedShards(view))) {
+      response_.Clear();
+      return loop().Post([this] { Restart(); });
+    }
+    if (!pages.empty()) {
       if (kv::MayLackShardHistory(view, request_.from().revision()))
         return Fail(ToStatus(kv::Error::kCompacted));
       kv::MergeChangePages(std::move(pages), page_bytes(), response_);
       if (response_.to().revision() < response_.current_revision())
         AddToCursor(backlog_.value_or(Backlog{response_.current_revision(), view.applied()}));
     }
+    response_.set_compact_revision(std::max<kv::Revision>(view.compact_revision(), 0));
+    if (request_.has_filter()) return Respond(response_, view.revision());
     if (const kv::Error error = SetLeases(view); error != kv::Error::kNone)
       return reader().FailOrRestart(error);
     if (const kv::Error error = CheckHistory(view); error != kv::Error::kNone)
@@ -136,6 +160,10 @@ class ChangesCall final
     response_.set_auth_digest(request_.auth_digest());
     if (!backlog_ || request_.auth_digest().empty())
       SetAuth(view.auth());  // The view may be stale.
+    const shardpb::ShardMap& map = ShardMapOf(view);
+    response_.set_shard_map_version(std::max(map.version(), request_.shard_map_version()));
+    if (map.version() > request_.shard_map_version())
+      response_.set_shard_map(map.SerializeAsString());
     Respond(response_, view.revision());
   }
 
@@ -187,7 +215,7 @@ class ChangesCall final
 
   bool has_parsed_cursor_ = false;
   std::optional<Backlog> backlog_;
-  shardpb::ShardMap map_;  // Has only the shards, as of before the alignment.
+  shardpb::ShardMap map_;  // InvolvedShards() before the alignment.
   std::vector<shardpb::ChangePage> pages_;
 };
 

@@ -189,15 +189,10 @@ class RevisionAtCall final
   using UnaryCall::UnaryCall;
 
  private:
-  kv::RequiredAccess RequiredAccess() const override {
-    const std::string nul(1, '\0');  // The lowest key, and the end of an unbounded range.
-    return kv::RequiredAccessFor(
-        kv::RangeRequest{.key = std::max(request_.prefix(), nul),
-                         .range_end = std::max(etcd::PrefixEnd(request_.prefix()), nul)});
-  }
+  kv::RequiredAccess RequiredAccess() const override { return ReadAccessTo(request_.prefix()); }
 
   void OnAuthorized() override {
-    now_ms_ = absl::ToUnixMillis(environment().clock.Wall());
+    now_ms_ = absl::ToUnixMillis(environment().ClusterTime());
     if (request_.time_ms() > now_ms_ + kMaxClientClockLeadMs) {
       return Fail(absl::InvalidArgumentError(
           absl::StrCat("synod: ", FormatUtcMillis(request_.time_ms()),

@@ -25,6 +25,12 @@ struct StoreCall::Round {
   absl::Status error{};
 };
 
+kv::RequiredAccess StoreCall::ReadAccessTo(const std::string& prefix) {
+  const std::string nul(1, '\0');  // The lowest key, and the end of an unbounded range.
+  return kv::RequiredAccessFor(kv::RangeRequest{
+      .key = std::max(prefix, nul), .range_end = std::max(etcd::PrefixEnd(prefix), nul)});
+}
+
 void StoreCall::ReadFromShards(Requests requests, std::function<void(Responses)> done,
                                std::optional<absl::Duration> timeout) {
   if (requests.empty()) return done({});

@@ -41,6 +41,8 @@ class StoreCall : public Call {
 
   void Begin() override { reader().Authorize(/*linearizable=*/true); }
 
+  static kv::RequiredAccess ReadAccessTo(const std::string& prefix);
+
   // Has each shard run its StoreReader, in parallel, and passes all responses to `done`. Any error
   // fails the call instead, except that StaleMapError() leads to Restart(). `timeout` replaces the
   // server's request timeout.

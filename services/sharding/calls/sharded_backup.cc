@@ -54,7 +54,8 @@ void ShardedBackup::Open() {
       builder_.emplace(
           etcd_snapshot::SortedRecords::Options{.dir = dir, .reserve_bytes = reserve_bytes},
           options_.exact_revision ? nullptr : root_view_.get());
-      const absl::Status status = builder_->AddClusterUuid(call_.backend().Status().cluster_uuid);
+      absl::Status status = builder_->AddClusterUuid(call_.backend().Status().cluster_uuid);
+      status.Update(builder_->AddShardMap(api::ShardMapOf(*root_view_).SerializeAsString()));
       ContinueOnLoop(status.ok() ? builder_->AddLeasesAndAuth(*root_view_) : status);
     });
   };

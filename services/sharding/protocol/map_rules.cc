@@ -43,7 +43,8 @@ absl::Status CheckHistoryCompacted(const Range& range, kv::Revision compact_revi
   return RuleViolation("shard ", range.other(), " holds the history of ",
                        QuotePrefix(range.prefix()), " through revision ", range.final_revision(),
                        "; wait for a later compaction, or run 'synodctl compaction ",
-                       range.final_revision() + 1, "'");
+                       range.final_revision() + 1,
+                       "', after which no key of any shard can be undone to an earlier revision");
 }
 
 // The code is Aborted because a purge ends without an operator, so the caller can simply retry.

@@ -256,6 +256,10 @@ absl::StatusOr<std::string> ReadClusterUuid(const BoltFile& backup) {
   return FindValue(backup, kMetaBucket, kClusterUuidKey);
 }
 
+absl::StatusOr<std::string> ReadShardMap(const BoltFile& backup) {
+  return FindValue(backup, kMetaBucket, kShardMapKey);
+}
+
 absl::StatusOr<kv::AuthStore> ReadAuthStore(const BoltFile& backup) {
   StoredAuth stored;
   RETURN_IF_ERROR(ReadBucket(backup, kAuthBucket, stored.auth));

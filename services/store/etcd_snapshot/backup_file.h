@@ -62,6 +62,8 @@ absl::StatusOr<kv::Revision> ReadCompactRevision(const BoltFile& backup);
 
 // Returns the UUID of the cluster that wrote the backup, or an empty string if it is not recorded.
 absl::StatusOr<std::string> ReadClusterUuid(const BoltFile& backup);
+// Likewise for its encoded synod.sharding.v1.ShardMap.
+absl::StatusOr<std::string> ReadShardMap(const BoltFile& backup);
 
 // Returns the users and roles.
 absl::StatusOr<kv::AuthStore> ReadAuthStore(const BoltFile& backup);

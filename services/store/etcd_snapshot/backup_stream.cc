@@ -158,6 +158,10 @@ absl::Status BackupBuilder::AddClusterUuid(ClusterUuid cluster) {
   return cluster ? Add(kMeta, kClusterUuidKey, cluster.ToString()) : absl::OkStatus();
 }
 
+absl::Status BackupBuilder::AddShardMap(absl::string_view map) {
+  return map.empty() ? absl::OkStatus() : Add(kMeta, kShardMapKey, map);
+}
+
 absl::Status BackupBuilder::CheckDamage(DamagedValues damaged_values) const {
   if (skipped_keys_.empty() || damaged_values == DamagedValues::kSkip) return absl::OkStatus();
   return absl::DataLossError(

@@ -112,6 +112,8 @@ class BackupBuilder {
   absl::Status AddLeasesAndAuth(const kv::ReadView& root);
   // Records the origin of the backup, unless `cluster` is nil. At most one call is allowed.
   absl::Status AddClusterUuid(ClusterUuid cluster);
+  // Likewise for the encoded shard map, unless it is empty. A restore only displays it.
+  absl::Status AddShardMap(absl::string_view map);
 
   // Returns DataLoss if keys have been skipped and `damaged_values` does not allow that.
   absl::Status CheckDamage(DamagedValues damaged_values) const;

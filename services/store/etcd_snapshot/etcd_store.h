@@ -41,6 +41,7 @@ inline constexpr char kFinishedCompactionKey[] = "finishedCompactRev";
 inline constexpr char kScheduledCompactionKey[] = "scheduledCompactRev";
 inline constexpr char kStorageVersionKey[] = "storageVersion";
 inline constexpr char kClusterUuidKey[] = "synodClusterUuid";  // etcd ignores this key.
+inline constexpr char kShardMapKey[] = "synodShardMap";        // Likewise.
 inline constexpr char kAuthEnabledKey[] = "authEnabled";
 
 struct RevisionKey {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <limits>
 #include <memory>
+#include <set>
 #include <string>
 #include <utility>
 
@@ -40,6 +41,14 @@ FeedCursor ToFeedCursor(const FeedPoint& point) {
   return cursor;
 }
 
+// Advances `point` past any key without `prefix`, which a cursor must not reveal.
+FeedPoint SkipOtherKeys(const FeedPoint& point, absl::string_view prefix) {
+  const auto& [position, key] = point;
+  if (key.empty() || absl::StartsWith(key, prefix)) return point;
+  return key < prefix ? FeedPoint{position, prefix}
+                      : FeedPoint{{position.revision, position.sub + 1}, ""};
+}
+
 // Approximates the memory that a change occupies, which exceeds its encoded size.
 size_t MemoryOfChange(const mvccpb::KeyValue& change) {
   return sizeof(change) + 2 * sizeof(std::string) + change.key().size() + change.value().size();
@@ -47,28 +56,36 @@ size_t MemoryOfChange(const mvccpb::KeyValue& change) {
 
 class ChangePageFiller final : public ChangeReader {
  public:
-  ChangePageFiller(size_t max_bytes, shardpb::ChangePage& page)
-      : max_bytes_(max_bytes), page_(page) {}
+  ChangePageFiller(const shardpb::ChangePageRequest& request, shardpb::ChangePage& page)
+      : request_(request), prefix_(request.filter().prefix()), page_(page) {}
 
-  Interest InterestIn(Revision, absl::string_view, bool) override {
-    return bytes_ > max_bytes_ ? Interest::kStop : Interest::kChange;
+  Interest InterestIn(Revision, absl::string_view key, bool) override {
+    if (bytes_ > request_.max_bytes()) return Interest::kStop;
+    if (absl::StartsWith(key, prefix_)) return Interest::kChange;
+    bytes_ += sizeof(mvccpb::KeyValue) + key.size();  // Bounds the work for other keys.
+    return Interest::kNone;
   }
+  Span KeysOfInterest() const override { return {prefix_, etcd::PrefixEnd(prefix_)}; }
+  bool WantsValues() const override { return !request_.has_filter(); }
+  bool WantsKeptValues() const override { return !request_.omit_kept_values(); }
   bool StopsBeforeBucket() override { return ++bucket_count_ > kMaxBucketsPerChangePage; }
 
   void OnChange(const Change& change) override {
     mvccpb::KeyValue& out = *page_.add_changes();
     out.set_key(std::string(change.kv.key));
-    out.set_value(std::string(change.kv.value));
+    if (WantsValues() && !change.is_value_omitted) out.set_value(std::string(change.kv.value));
     out.set_create_revision(change.kv.create_revision);
     out.set_mod_revision(change.kv.mod_revision);
     out.set_version(change.kv.version);
     out.set_lease(change.kv.lease);
     page_.add_sub_revisions(change.version.position.sub);
+    page_.add_keeps_value(change.is_value_omitted);
     bytes_ += MemoryOfChange(out);
   }
 
  private:
-  const size_t max_bytes_;
+  const shardpb::ChangePageRequest& request_;
+  const std::string& prefix_;
   shardpb::ChangePage& page_;
   size_t bytes_ = 0;
   int bucket_count_ = 0;
@@ -116,6 +133,13 @@ absl::Status AddTimesToPage(const Versions& versions, shardpb::ChangePage& page)
   return absl::OkStatus();
 }
 
+Revision LastFinalRevision(const shardpb::ShardMap& map) {
+  Revision final_revision = map.final_revision();
+  for (const shardpb::Range& range : map.ranges())
+    final_revision = std::max(final_revision, range.final_revision());
+  return final_revision;
+}
+
 void AddFeedMark(Revision revision, int64_t time_ms, store::v1::ChangesResponse& response) {
   if (time_ms == 0) return;
   store::v1::TimeMark& mark = *response.add_marks();
@@ -141,12 +165,13 @@ ReadResult<shardpb::ChangePage> ReadChangePage(const ReadView& view,
   const FeedPoint from = ToFeedPoint(request.from());
   shardpb::ChangePage page;
   const Error error = source->ReadVersions(limits, [&](const Versions& versions) -> absl::Status {
-    ChangePageFiller filler(request.max_bytes(), page);
+    ChangePageFiller filler(request, page);
     ASSIGN_OR_RETURN(const ChangeCursor end,
                      WalkChanges(versions, {from.first, std::string(from.second)},
                                  std::min(request.last_revision(), source->revision()),
                                  source->compact_revision(), filler));
-    *page.mutable_to() = ToFeedCursor({end.position, end.key});
+    *page.mutable_to() =
+        ToFeedCursor(SkipOtherKeys({end.position, end.key}, request.filter().prefix()));
     return AddTimesToPage(versions, page);
   });
   if (error != Error::kNone) return {error, {}};
@@ -160,6 +185,7 @@ void MergeChangePages(std::vector<shardpb::ChangePage> pages, size_t max_bytes,
     mvccpb::KeyValue* change;
     int64_t earliest_ms;
     int64_t latest_ms;
+    bool keeps_value;
   };
   SYNOD_CHECK(!pages.empty());
   std::vector<Entry> entries;
@@ -176,7 +202,8 @@ void MergeChangePages(std::vector<shardpb::ChangePage> pages, size_t max_bytes,
           {{{change->mod_revision(), page.sub_revisions(i)}, change->key()},
            change,
            page.earliest_times_ms(i),
-           page.latest_times_ms(i) != 0 ? page.latest_times_ms(i) : response.time_ms()});
+           page.latest_times_ms(i) != 0 ? page.latest_times_ms(i) : response.time_ms(),
+           page.keeps_value(i)});
     }
     std::ranges::inplace_merge(entries, entries.end() - page.changes_size(), std::less(),
                                &Entry::point);
@@ -185,7 +212,7 @@ void MergeChangePages(std::vector<shardpb::ChangePage> pages, size_t max_bytes,
   // The time of a revision comes only from the shards that changed keys in it. Another shard may
   // have been down, and may have reached the revision much later through an alignment.
   int64_t reached_ms = 0;
-  for (const auto& [point, change, earliest_ms, latest_ms] : entries) {
+  for (const auto& [point, change, earliest_ms, latest_ms, keeps_value] : entries) {
     if (bytes > max_bytes) end = std::min(end, point);
     if (point >= end) break;
     bytes += MemoryOfChange(*change);
@@ -193,6 +220,8 @@ void MergeChangePages(std::vector<shardpb::ChangePage> pages, size_t max_bytes,
       response.add_shared_revisions(point.first.revision);
     response.add_changes()->Swap(change);
     response.add_earliest_times_ms(earliest_ms);
+    response.add_latest_times_ms(latest_ms);
+    response.add_keeps_value(keeps_value);
     if (latest_ms > reached_ms) AddFeedMark(point.first.revision - 1, reached_ms, response);
     reached_ms = std::max(reached_ms, latest_ms);
   }
@@ -214,6 +243,29 @@ ReadResult<Revision> FindFirstChange(const ReadView& view, absl::string_view pre
   return {error, first};
 }
 
+shardpb::ShardMap ShardsWithChanges(const ReadView& root, const std::string& prefix,
+                                    Revision after) {
+  shardpb::ShardMap result;
+  if (root.shard_state() == nullptr) return result;
+  const shardpb::ShardMap& map = root.shard_state()->map();
+  std::set<absl::string_view> names = {etcd::kRootShard};
+  for (const etcd::ShardSegment& segment :
+       etcd::SplitAtRanges(map, prefix, etcd::PrefixEnd(prefix))) {
+    const shardpb::Range* const range = segment.range;
+    if (range == nullptr) continue;
+    names.insert(range->owner());
+    // The destination of a move may reuse the revisions after the freeze unless it is aligned.
+    if (range == etcd::FindMovingRange(map) || after < range->final_revision())
+      names.insert(range->other());
+  }
+  // After a compaction, the map no longer says who owned a range before.
+  const bool needs_all = after < std::min(root.compact_revision(), LastFinalRevision(map));
+  for (const shardpb::Shard& shard : map.shards()) {
+    if (needs_all || names.contains(shard.name())) *result.add_shards() = shard;
+  }
+  return result;
+}
+
 bool HasShardsOf(const shardpb::ShardMap& map, const shardpb::ShardMap& other) {
   return std::all_of(other.shards().begin(), other.shards().end(), [&](const auto& shard) {
     const shardpb::Shard* const found = etcd::FindShard(map, shard.name());
@@ -226,10 +278,7 @@ bool HasShardsOf(const shardpb::ShardMap& map, const shardpb::ShardMap& other) {
 bool MayLackShardHistory(const ReadView& root, Revision revision) {
   if (root.shard_state() == nullptr || revision >= root.compact_revision()) return false;
   const shardpb::ShardMap& map = root.shard_state()->map();
-  Revision final_revision = map.final_revision();
-  for (const shardpb::Range& range : map.ranges())
-    final_revision = std::max(final_revision, range.final_revision());
-  if (revision >= final_revision) return false;
+  if (revision >= LastFinalRevision(map)) return false;
   // The map before the compaction lists all shards with such changes, unless a later move has given
   // keys to another shard.
   const std::shared_ptr<const ReadView> older = RewindCompactions(root, revision, 0);

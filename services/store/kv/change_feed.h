@@ -33,10 +33,10 @@ ReadResult<shardpb::ChangePage> ReadChangePage(const ReadView& view,
                                                const shardpb::ChangePageRequest& request,
                                                ReadLimits limits);
 
-// Sets `changes`, `to`, `marks`, `earliest_times_ms` and `shared_revisions` of `response` from the
+// Sets `changes`, their attributes, `to`, `marks` and `shared_revisions` of `response` from the
 // pages that all shards have returned for one request. The result ends with the page that ends
 // first, or after about `max_bytes`. Preconditions: `response` has its `time_ms`, `pages` is not
-// empty, and each change has a sub-revision and both times.
+// empty, and each change has all of its attributes.
 void MergeChangePages(std::vector<shardpb::ChangePage> pages, size_t max_bytes,
                       store::v1::ChangesResponse& response);
 
@@ -44,6 +44,11 @@ void MergeChangePages(std::vector<shardpb::ChangePage> pages, size_t max_bytes,
 // or 0. Reads no values. Precondition: `view` has the history after `after`.
 ReadResult<Revision> FindFirstChange(const ReadView& view, absl::string_view prefix, Revision after,
                                      Revision through, ReadLimits limits);
+
+// Returns a map that has only the root and the shards that may change keys with `prefix` after the
+// revision `after`. The other shards may be down without stopping a reader.
+shardpb::ShardMap ShardsWithChanges(const ReadView& root, const std::string& prefix,
+                                    Revision after);
 
 // Returns true if `map` has every shard of `other`.
 bool HasShardsOf(const shardpb::ShardMap& map, const shardpb::ShardMap& other);

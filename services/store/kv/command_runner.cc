@@ -260,7 +260,9 @@ absl::StatusOr<Result> CommandRunner::Handle(const RaiseClusterVersionRequest& r
 // clock cannot hide later ones.
 absl::StatusOr<Result> CommandRunner::Handle(const RecordBackupRequest& request) {
   if (request.backup.revision > state_.revision) return Reject(Error::kFutureRevision);
-  writes_.PutMeta(kLastBackupKey, EncodeBackupRecord(request.backup));
+  const std::string record = EncodeBackupRecord(request.backup);
+  if (request.is_continuous) writes_.PutMeta(kLastArchiveKey, record);
+  if (request.backup.revision != 0) writes_.PutMeta(kLastBackupKey, record);
   return MakeResult(RecordBackupResponse());
 }
 

@@ -33,13 +33,14 @@ ReadResult<int64_t> FindLoginExpiry(const ReadView& view, absl::string_view user
   return {Error::kNone, *expiry};
 }
 
-ReadResult<BackupRecord> LastBackup(const ReadView& view) {
+ReadResult<BackupRecord> LastBackup(const ReadView& view, BackupKind kind) {
+  const char* const key = kind == BackupKind::kAny ? kLastBackupKey : kLastArchiveKey;
   std::string bytes;
-  const absl::StatusOr<bool> found = view.versions().GetMeta(kLastBackupKey, &bytes);
+  const absl::StatusOr<bool> found = view.versions().GetMeta(key, &bytes);
   if (!found.ok()) return {view.ToReadError(found.status()), {}};
   BackupRecord backup;
   if (*found && !DecodeBackupRecord(bytes, &backup))
-    return {view.ToReadError(CorruptRecordError("backup record", kLastBackupKey)), {}};
+    return {view.ToReadError(CorruptRecordError("backup record", key)), {}};
   return {Error::kNone, backup};
 }
 

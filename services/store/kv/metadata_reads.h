@@ -23,7 +23,8 @@ ReadResult<int64_t> FindLoginExpiry(const ReadView& view, absl::string_view user
                                     int64_t signed_expiry);
 
 // Returns the backup that was reported last, or an empty record if there is none.
-ReadResult<BackupRecord> LastBackup(const ReadView& view);
+enum class BackupKind { kAny, kContinuous };
+ReadResult<BackupRecord> LastBackup(const ReadView& view, BackupKind kind = BackupKind::kAny);
 
 // Returns roughly how many records of deleted keys a scan of `range` steps over on this replica.
 // Does not read from the engine.

@@ -97,6 +97,15 @@ class RestrictedUserTest : public ::testing::TestWithParam<int> {
   Client user_{UserEndpoint()};
 };
 
+TEST_P(RestrictedUserTest, HistoryOfPrefixRequiresPermissionToReadAllOfIt) {
+  WriteHiddenKeys();
+  const testing::ProcessResult own = Ctl({"history", "/app/mine/", "--prefix"});
+  EXPECT_THAT(own.output, ::testing::ContainsRegex("CHANGES\n[^\n]*mine/b\n[^\n]*mine/a\nTo "))
+      << own.error;
+  for (const char* prefix : {"", "/app/mine", "/app/inbox/"})
+    EXPECT_THAT(Ctl({"history", prefix, "--prefix"}).error, HasSubstr("permission denied"));
+}
+
 TEST_P(RestrictedUserTest, ResponsesDoNotDependOnOtherKeys) {
   ASSERT_EQ(store::v1::Size::descriptor()->file()->service(0)->method_count(), 6)
       << "cover the new method here";

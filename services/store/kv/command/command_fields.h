@@ -264,6 +264,7 @@ template <class Codec>
 void Fields(Codec& codec, Of<Codec, RecordBackupRequest>& request) {
   codec.Number(request.backup.unix_time_ms);
   codec.Number(request.backup.revision);
+  codec.Bool(request.is_continuous);
 }
 
 template <class Codec>

@@ -386,6 +386,7 @@ struct BackupRecord {
 // Replaces the record of the last backup.
 struct RecordBackupRequest {
   BackupRecord backup{};
+  bool is_continuous = false;  // also replaces the agent's record, which a revision of 0 clears
 };
 
 struct RecordBackupResponse {};

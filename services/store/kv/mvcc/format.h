@@ -20,6 +20,7 @@
 //             "kv.dedup." ...          -> the deduplication table (dedup/records.h)
 //             "kv.configurations"      -> cluster membership (StateMachine::configurations)
 //             "kv.last_backup"         -> time and revision of the last backup
+//             "kv.last_archive"        -> the same for the backup agent
 //             "kv.logins." user        -> extended logins (auth/logins.h)
 //             "kv.shard"               -> sharding state (shard/shard_record.h)
 //             "kv.fence." number       -> a slot (shard/grant_fences.h)
@@ -65,6 +66,7 @@ inline constexpr char kAuthKey[] = "kv.rights";
 inline constexpr char kLeaseStateKey[] = "kv.lease_state";
 inline constexpr char kConfigurationsKey[] = "kv.configurations";
 inline constexpr char kLastBackupKey[] = "kv.last_backup";
+inline constexpr char kLastArchiveKey[] = "kv.last_archive";
 inline constexpr char kShardStateKey[] = "kv.shard";
 
 // One version of a key: either the value written by a put or the tombstone left by a delete.

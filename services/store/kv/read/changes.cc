@@ -34,6 +34,10 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
     Change change;
     if (record.kind == HistoryRecord::Kind::kDelete) {
       change = MakeDeletion(position, key);
+    } else if (KeepsValue(position, record) && !reader_.WantsKeptValues()) {
+      change = {.version = *record.written, .is_value_omitted = true};
+      change.version.position = position;
+      change.kv = ViewOf(key, change.version);
     } else if (!ReadPut(position, key, record, change)) {
       return status_.ok() || SkipLostValue(key);
     }
@@ -53,6 +57,13 @@ class ChangeWalker {  // Turns history records (mvcc/format.h) into changes for 
     return {.deleted = true,
             .kv = {.key = key, .mod_revision = position.revision},
             .version = {.position = position}};
+  }
+
+  // A put with `ignore_value` refers to the stored value instead of copying it.
+  static bool KeepsValue(Position position, const HistoryRecord& put) {
+    return put.replaced && !put.written->value_address.empty() &&
+           put.written->value_address == put.replaced->version.value_address &&
+           put.replaced->version.mod_revision() < position.revision;
   }
 
   // Moves the value of `version` to `buffer`, and returns a view of the result.

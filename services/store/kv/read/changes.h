@@ -25,6 +25,7 @@ struct Change {
   KeyValueView kv{};                      // only `key` and `mod_revision` are set for a delete
   std::optional<KeyValueView> prev_kv{};  // the key's previous version, if requested
   Version version{};                      // the stored form of `kv`; a tombstone for a delete
+  bool is_value_omitted = false;          // see ChangeReader::WantsKeptValues()
 };
 
 // A point in the history, immediately before the change to `key` at `position`. It identifies where
@@ -54,6 +55,8 @@ class ChangeReader {
 
   // Returns false if the reader fetches the values of puts by itself, through Change::version.
   virtual bool WantsValues() const { return true; }
+  // Returns false if the reader needs no value that a put has kept from an earlier revision.
+  virtual bool WantsKeptValues() const { return true; }
 
   // Called before visiting the keys in [lower, upper) that a bulk delete (mvcc/buckets.h) removed.
   // An empty `upper` means no bound. Returning false skips these keys without reading them.
