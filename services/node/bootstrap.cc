@@ -107,6 +107,12 @@ std::optional<cluster::Identity> InitialIdentity(const NodeOptions& options) {
                                  options.initial_cluster_token);
 }
 
+// The cluster ID lacks the part that depends on the restored data.
+cluster::Identity RestoredIdentity(const NodeOptions& options) {
+  return cluster::DeriveIdentity(options.name, options.initial_cluster,
+                                 cluster::RestoredClusterToken(options.initial_cluster_token));
+}
+
 NodeIdentity InitialMemberIdentity(const cluster::Identity& identity) {
   return {identity.cluster, identity.self, cluster::InitialConfiguration(identity), {}};
 }
@@ -124,9 +130,7 @@ NodeIdentity StoredIdentity(const NodeOptions& options, const storage::LogIdenti
   if (stored.node == initial->self && stored.cluster == initial->cluster) {
     return InitialMemberIdentity(*initial);
   }
-  const cluster::Identity restored =
-      cluster::DeriveIdentity(options.name, options.initial_cluster,
-                              cluster::RestoredClusterToken(options.initial_cluster_token));
+  const cluster::Identity restored = RestoredIdentity(options);
   if (stored.node == restored.self &&
       cluster::IsRestoredClusterId(stored.cluster, restored.cluster)) {
     identity.initial_configuration = cluster::InitialConfiguration(restored);
@@ -250,12 +254,14 @@ absl::Status SendJoinRequest(const JoinDecision::Request& request, const std::st
   return absl::UnavailableError(errors);
 }
 
+// `initial_identity` is the cluster that the node may bootstrap.
 absl::StatusOr<NodeIdentity> BootstrapOrJoin(const NodeOptions& options,
+                                             std::optional<cluster::Identity> initial_identity,
                                              const AutoBootstrapDeps& deps) {
   // Each process picks a new ID and creates at most one log under it.
   cluster::JoinInputs inputs{.self = {NodeId(std::max<uint64_t>(1, RandomNumber())), options.name,
                                       LocalPeerUrls(options), options.auto_join.read_replica},
-                             .initial_identity = InitialIdentity(options)};
+                             .initial_identity = std::move(initial_identity)};
   EmptyPeerPort peer_port(deps);
   RETURN_IF_ERROR(peer_port.Listen(options, inputs.initial_identity));
   const MonotonicTime may_bootstrap_at = deps.clock->Monotonic() + kMinListenTime;
@@ -307,6 +313,30 @@ absl::Status PrepareEmptyDataDir(storage::Env* env, const NodeOptions& options) 
   }
   if (status.ok()) return status;
   return absl::PermissionDeniedError(absl::StrCat("--data-dir ", path, ": ", status.message()));
+}
+
+// The restore may have run only because the live cluster was unreachable. In that case, the node
+// joins that cluster and moves the restored data aside.
+absl::StatusOr<NodeIdentity> UseRestoreOrJoin(storage::Env* env, const NodeOptions& options,
+                                              const NodeIdentity& restored,
+                                              const AutoBootstrapDeps& deps) {
+  const std::string& path = options.data_dir;
+  const std::string marker = absl::StrCat(path, "/", datadir::kUnusedRestoreFile);
+  const absl::StatusOr<ClusterUuid> uuid = datadir::ReadClusterUuid(env, path);
+  if (!restored.restored || !uuid.ok() || *uuid || access(marker.c_str(), F_OK) != 0)
+    return restored;
+  cluster::Identity founder = RestoredIdentity(options);
+  founder.cluster = restored.cluster;
+  ASSIGN_OR_RETURN(const NodeIdentity identity, BootstrapOrJoin(options, founder, deps));
+  if (identity.running_cluster) {
+    deps.logger->Warn("ignoring the restored data, because the cluster is running");
+    RETURN_IF_ERROR(datadir::RetireMember(env, path));
+    RETURN_IF_ERROR(datadir::ClearRemoved(env, path));
+    RETURN_IF_ERROR(PrepareEmptyDataDir(env, options));
+  }
+  RETURN_IF_ERROR(env->Remove(marker));
+  RETURN_IF_ERROR(env->SyncDir(path));
+  return identity.running_cluster ? identity : restored;
 }
 
 // Returns OK if the member was not removed or may join again. Otherwise blocks until shutdown.
@@ -444,6 +474,36 @@ absl::Status CheckDataDirOwner(const NodeOptions& options, const NodeIdentity& i
   return absl::OkStatus();
 }
 
+absl::StatusOr<std::string> FindRunningMember(const NodeOptions& options) {
+  const SystemClock clock;
+  Logger logger({.level = LogLevel::kError}, &clock);
+  NodeOptions client = options;
+  client.peer_client_tls = SuppliedTlsFiles(options.peer_client_tls, options);
+  ASSIGN_OR_RETURN(const auto tls, LoadPeerClientTls(client, &logger, &clock));
+  for (const cluster::SeedReport& seed : QuerySeeds(options, options.initial_cluster, tls.get())) {
+    if (seed.result.ok() && seed.result->cluster_uuid) return seed.name;
+  }
+  return "";
+}
+
+bool IsNeededForQuorum(const NodeOptions& options, TlsContext* tls, NodeId self,
+                       const std::vector<cluster::Member>& members) {
+  std::vector<ClusterMember> others;
+  bool is_voter = false;
+  for (const cluster::Member& member : members) {
+    if (member.non_voting) continue;
+    is_voter |= member.id == self;
+    if (member.id != self)
+      others.push_back({member.name, cluster::ParsePeerUrls(member.peer_urls)});
+  }
+  if (!is_voter) return false;
+  const auto staying =
+      std::ranges::count_if(QuerySeeds(options, others, tls), [](const cluster::SeedReport& seed) {
+        return seed.result.ok() && seed.result->cluster_uuid;
+      });
+  return staying > 0 && 2 * staying <= std::ssize(others) + 1;
+}
+
 absl::Status WaitForCluster(const AutoBootstrapDeps& deps,
                             absl::FunctionRef<absl::Status()> attempt) {
   absl::Status logged_reason;
@@ -474,11 +534,13 @@ absl::StatusOr<NodeIdentity> AutoBootstrap(const NodeOptions& options,
   const std::string& path = options.data_dir;
   RETURN_IF_ERROR(IdleIfRemoved(env, options, deps));
   if (!absl::IsNotFound(storage::ReadIdentity(env, datadir::LogDirOf(path)).status())) {
-    return Bootstrap(options,
-                     NetworkJoinCallbacks(deps.clock, deps.stop_requested, deps.client_tls));
+    ASSIGN_OR_RETURN(
+        const NodeIdentity stored,
+        Bootstrap(options, NetworkJoinCallbacks(deps.clock, deps.stop_requested, deps.client_tls)));
+    return UseRestoreOrJoin(env, options, stored, deps);
   }
   RETURN_IF_ERROR(PrepareEmptyDataDir(env, options));
-  return BootstrapOrJoin(options, deps);
+  return BootstrapOrJoin(options, InitialIdentity(options), deps);
 }
 
 absl::StatusOr<bool> RetireIfRemoved(const NodeOptions& options, const AutoBootstrapDeps& deps,

@@ -6,6 +6,7 @@
 //   empty           auto      waits until the node can bootstrap or join a cluster
 //                             (cluster/membership/join_decision.h)
 //   initialized     any       the stored member
+//   just restored   auto      as for "empty"; the restored data is used only for a bootstrap
 //   removed         auto      as for "empty" if --instance-id has changed; otherwise waits for
 //                             shutdown, so that a restart does not undo the member's removal
 //
@@ -119,6 +120,16 @@ struct AutoBootstrapDeps {
 // All other errors are local, such as a port in use. An unavailable peer is never an error.
 absl::StatusOr<NodeIdentity> AutoBootstrap(const NodeOptions& options,
                                            const AutoBootstrapDeps& deps);
+
+// Returns the name of another member of --initial-cluster that is running in an established
+// cluster, or an empty string if none responds. Fails only if the TLS files are invalid.
+absl::StatusOr<std::string> FindRunningMember(const NodeOptions& options);
+
+// Returns whether the voter `self` must keep running for the quorum of the voters that are not
+// stopping. It need not if all of them are. A stopping member must fail discovery before it calls
+// this function, so that two members never count on each other.
+bool IsNeededForQuorum(const NodeOptions& options, TlsContext* tls, NodeId self,
+                       const std::vector<cluster::Member>& members);
 
 // Runs `attempt` with backoff for as long as it returns Unavailable, and logs those errors as the
 // reason for waiting. Returns the first other result, or Cancelled on shutdown.

@@ -99,6 +99,11 @@ std::vector<Condition> ConditionTracker::Update(const HealthSample& sample) {
                         sample.storage.has_backup ? absl::ToDoubleSeconds(age) : 0));
     }
   }
+  constexpr absl::Duration kMaxArchiveAge = absl::Minutes(3);  // The agent reports every minute.
+  if (const absl::Duration age = sample.storage.archive_age; age > kMaxArchiveAge) {
+    conditions.push_back(
+        MakeCondition(Condition::STALE_ARCHIVE, age - kMaxArchiveAge, absl::ToDoubleSeconds(age)));
+  }
   for (const auto& [key, entry] : entries_) {
     if (!entry.is_active || sample.time > entry.visible_until) continue;
     conditions.push_back(MakeCondition(key.first, sample.time - entry.start_time, entry.value));

@@ -54,6 +54,7 @@ struct StorageSample {
   // The time of the last backup, or of the cluster's creation if `has_backup` is false. Unset if
   // the cluster cannot record backups yet.
   std::optional<absl::Time> backup_time = {};
+  absl::Duration archive_age = {};  // Since the backup agent's last report. 0 without an agent.
   bool has_backup = false;
   int64_t revision = 0;  // 0 if unknown, or if another shard controls compaction.
   int64_t compact_revision = 0;

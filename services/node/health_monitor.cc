@@ -164,7 +164,7 @@ absl::Duration HealthMonitor::Poll() {
   const auto is_own_vote = [&](const cluster::Member& member) {
     return member.id == status.self && !member.non_voting;
   };
-  cluster_clock_.Update(
+  deps_.cluster_clock->Update(
       sample.peers, std::ranges::any_of(status.members, is_own_vote),
       static_cast<size_t>(std::ranges::count(status.members, false, &cluster::Member::non_voting)));
   if (const NodeId successor = handover_.Update(sample, status.is_leader)) {
@@ -222,6 +222,10 @@ void HealthMonitor::SampleStorage(
     sample.has_backup = backup.response.unix_time_ms != 0;
     sample.backup_time = sample.has_backup ? absl::FromUnixMillis(backup.response.unix_time_ms)
                                            : uuid.generated_at();
+  }
+  if (const kv::BackupRecord archive = kv::LastBackup(*state, kv::BackupKind::kContinuous).response;
+      archive.revision != 0) {
+    sample.archive_age = deps_.cluster_clock->Wall() - absl::FromUnixMillis(archive.unix_time_ms);
   }
   if (volume.total_bytes > 0) free_bytes_gauge_.Set(static_cast<double>(volume.free_bytes));
   const absl::MutexLock lock(&mutex_);

@@ -84,6 +84,7 @@ class HealthMonitor {
     std::function<ShardSample()> sharding;
     Logger* logger;
     const Clock* clock;
+    ClusterClock* cluster_clock;  // Poll() adjusts it.
   };
 
   HealthMonitor(const ConditionTracker::Limits& limits, Deps deps);
@@ -103,10 +104,6 @@ class HealthMonitor {
   // Returns the conditions as of the last Poll().
   std::vector<Condition> conditions() const;
 
-  // Returns a clock whose wall time is the median of the voters' clocks. All members therefore
-  // agree on the expiry of a token, even if one of their clocks is wrong.
-  const Clock& cluster_clock() const { return cluster_clock_; }
-
   // Appends the database sizes that SampleStorage() has measured.
   void AppendSizeHistory(cluster::v1::GrowthResponse& response) const;
 
@@ -115,7 +112,6 @@ class HealthMonitor {
 
   const Deps deps_;
   const absl::Duration stall_timeout_;
-  ClusterClock cluster_clock_{deps_.clock};
   StallHandover handover_;
   ConditionTracker tracker_;
   PeerProber prober_;

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
 #include "common/base/clock.h"
 #include "common/base/status_macros.h"
@@ -55,7 +56,8 @@ constexpr absl::Duration kErrorResponseGracePeriod = absl::Milliseconds(500);
 constexpr absl::Duration kExitTimeout = absl::Seconds(8);
 
 int Fail(absl::string_view reason) {
-  const std::string line = absl::StrCat("synod-node: ", reason, "\n");
+  const std::string line =
+      absl::StrCat("synod-node: ", absl::StrReplaceAll(reason, {{"\n", "\nsynod-node: "}}), "\n");
   std::fwrite(line.data(), 1, line.size(), stderr);
   return 1;
 }
@@ -134,6 +136,7 @@ Node::Callbacks MakeNodeCallbacks(StopSignals* signals, const CertificateMonitor
 // still pending after the grace period are failed explicitly, so that clients get an etcd error
 // rather than a generic gRPC error.
 void StopServing(api::ClientServer& client_server, Node& node) {
+  node.WaitUntilDispensable();
   node.Resign();
   Event done;
   std::thread watchdog([&] {
@@ -308,9 +311,10 @@ absl::Status Serve(const Process& process, Node& node) {
   const NodeOptions& options = process.options;
   ASSIGN_OR_RETURN(auto tokens, api::TokenProvider::Create(options.auth_token,
                                                            absl::Seconds(options.auth_token_ttl),
-                                                           &node.health().cluster_clock()));
+                                                           &node.cluster_clock()));
   api::ClientServerOptions client_options = MakeClientServerOptions(options);
   client_options.tokens = std::move(tokens);
+  client_options.cluster_clock = &node.cluster_clock();
   client_options.http_endpoints = MakeEndpoints(process, NodeEndpoints(&node));
   client_options.tls = process.client_tls;
   client_options.observer = node.call_observer();
@@ -384,7 +388,7 @@ int Run(const NodeOptions& options, StopSignals& signals) {
     if (!tls.ok()) return Fail(tls.status().message());
     process.client_tls = *std::move(tls);
   }
-  signals.SetGracePeriod(options.election_timeout + kExitTimeout);
+  signals.SetGracePeriod(options.quorum_stop_timeout + options.election_timeout + kExitTimeout);
   auto node = StartNode(process);
   if (absl::IsCancelled(node.status())) {
     log.Info("stopped").With("reason", node.status().message());

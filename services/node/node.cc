@@ -6,6 +6,7 @@
 
 #include "absl/status/status.h"
 #include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
 #include "common/base/cluster_uuid.h"
 #include "common/base/ids.h"
 #include "common/base/random.h"
@@ -423,7 +424,8 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
       options,
       cluster::LocalMember::Deps{&*threads_, data_dir_->log(), data_dir_->state(),
                                  data_dir_->state_storage(), &membership_, &status_cache_,
-                                 peer_endpoint_->client(), &metrics_.group, logger_, clock_},
+                                 peer_endpoint_->client(), &metrics_.group, logger_,
+                                 &cluster_clock_},
       cluster::LocalMember::Callbacks{
           fatal, [this] { return MeasureLoad(); }, RandomNumber,
           std::bind_front(&PeerEndpoint::FetchValue, peer_endpoint_.get()),
@@ -460,14 +462,14 @@ void Node::StartHealthMonitor(const Callbacks& callbacks) {
   const bool has_auto_compaction =
       options_.retention_period > absl::ZeroDuration() || options_.retention_revisions > 0;
   shard_monitor_.emplace(member_.get(), &shard_transport_);
-  health_.emplace(
-      ConditionTracker::Limits{options_.heartbeat_interval, disk_budget_.reserve_bytes,
-                               static_cast<uint64_t>(options_.quota_backend_bytes),
-                               options_.max_backup_age, has_auto_compaction,
-                               kStallTimeoutFactor * options_.election_timeout},
-      HealthMonitor::Deps{member_.get(), peer_endpoint_->transport(), &metrics_.registry,
-                          [this] { return ReadActivityTotals(metrics_); }, callbacks.certificates,
-                          [this] { return shard_monitor_->Poll(); }, logger_, clock_});
+  health_.emplace(ConditionTracker::Limits{options_.heartbeat_interval, disk_budget_.reserve_bytes,
+                                           static_cast<uint64_t>(options_.quota_backend_bytes),
+                                           options_.max_backup_age, has_auto_compaction,
+                                           kStallTimeoutFactor * options_.election_timeout},
+                  HealthMonitor::Deps{
+                      member_.get(), peer_endpoint_->transport(), &metrics_.registry,
+                      [this] { return ReadActivityTotals(metrics_); }, callbacks.certificates,
+                      [this] { return shard_monitor_->Poll(); }, logger_, clock_, &cluster_clock_});
   health_worker_ = threads_->New(group::WorkerKind::kMaintenance);
   health_worker_->Start([this] { return health_->Poll(); });
 }
@@ -530,6 +532,25 @@ Node::~Node() {
   RecordClusterFiles();
   if (auto status = data_dir_->state()->Get()->engine->Flush(); !status.ok()) {
     logger_->Error("cannot flush the database").With("error", status.message());
+  }
+}
+
+void Node::WaitUntilDispensable() {
+  if (options_.quorum_stop_timeout == absl::ZeroDuration()) return;
+  membership_.StopDiscovery();
+  const auto tls = LoadPeerClientTls(options_, logger_, clock_).value_or(nullptr);
+  const MonotonicTime start = clock_->Monotonic();
+  MonotonicTime last_leader_time = start;
+  for (MonotonicTime now = start; now < start + options_.quorum_stop_timeout;
+       now = clock_->Monotonic()) {
+    const cluster::NodeStatus status = member_->Status();
+    if (status.leader) last_leader_time = now;
+    const bool is_quorum_lost = now - last_leader_time > 5 * options_.election_timeout;
+    if (is_quorum_lost || membership_.removed() ||
+        !IsNeededForQuorum(options_, tls.get(), status.self, status.members))
+      return;
+    if (now == start) logger_->Warn("delaying the shutdown, because the quorum needs this member");
+    absl::SleepFor(options_.heartbeat_interval);
   }
 }
 

@@ -70,6 +70,10 @@ class Node {
   // most one election timeout.
   void Resign();
 
+  // Begins a shutdown. Blocks for up to --quorum-stop-timeout while the other voters would lose
+  // their quorum without this member, so that there is time to remove it.
+  void WaitUntilDispensable();
+
   // Fails all pending and future client requests with kStopped.
   void RejectClients();
 
@@ -79,6 +83,8 @@ class Node {
   // Returns the observer that api::ClientServer uses to record RPC metrics.
   api::CallObserver* call_observer() { return &metrics_.calls; }
   PeerEndpoint& peer_endpoint() { return *peer_endpoint_; }
+  // Dates tokens, writes and backups, so that one wrong clock affects none of them.
+  const Clock& cluster_clock() const { return cluster_clock_; }
 
  private:
   Node(const NodeOptions& options, const NodeIdentity& identity,
@@ -100,6 +106,7 @@ class Node {
   const storage::DiskBudget disk_budget_;
   Logger* const logger_;
   const Clock* const clock_;
+  ClusterClock cluster_clock_{clock_};
 
   // The order matters, because later fields use earlier ones.
   const std::unique_ptr<datadir::DataDir> data_dir_;

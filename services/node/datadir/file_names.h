@@ -27,6 +27,9 @@ inline constexpr char kStagedLogDir[] = "staged-log";
 // Holds the new files once that recovery is committed.
 inline constexpr char kCommittedRecoveryDir[] = "committed-recovery";
 
+// Present after a restore for --initial-cluster-state=auto, until the node first uses that data.
+inline constexpr char kUnusedRestoreFile[] = "unused-restore";
+
 inline std::string LogDirOf(const std::string& data_dir) {
   return data_dir + "/" + kLogDir;
 }

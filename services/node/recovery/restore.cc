@@ -96,17 +96,6 @@ absl::StatusOr<std::string> RestoreDataDir(const etcd_snapshot::BoltFile& backup
   return dir;
 }
 
-absl::StatusOr<bool> HoldsMember(const std::string& dir) {
-  if (std::error_code ignored; std::filesystem::exists(dir + "/log/identity", ignored)) return true;
-  const absl::Status status = CheckDataDirEmpty(dir);
-  if (status.ok()) return false;
-  if (!absl::IsFailedPrecondition(status)) return status;
-  return absl::FailedPreconditionError(absl::StrCat(
-      dir,
-      " is neither empty nor the directory of a member; if a restore was interrupted, delete "
-      "the directory and try again"));
-}
-
 absl::Status CheckDataDirEmpty(const std::string& dir) {
   auto entries = storage::Env::Posix()->List(dir);
   if (absl::IsNotFound(entries.status())) return absl::OkStatus();

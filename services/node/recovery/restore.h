@@ -50,10 +50,6 @@ struct RestoreOptions {
 absl::StatusOr<std::string> RestoreDataDir(const etcd_snapshot::BoltFile& backup,
                                            const RestoreOptions& options);
 
-// Returns true if `dir` is the data directory of a member, and false if it is empty or missing.
-// Returns FailedPrecondition for any other contents, such as those of an interrupted restore.
-absl::StatusOr<bool> HoldsMember(const std::string& dir);
-
 // Returns FailedPrecondition if `dir` exists and is not empty, or the error from listing it.
 absl::Status CheckDataDirEmpty(const std::string& dir);
 

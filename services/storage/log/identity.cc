@@ -126,7 +126,8 @@ absl::Status CheckIdentity(Env* env, const std::string& dir, const LogIdentity& 
   if (*actual == expected) return absl::OkStatus();
   return absl::FailedPreconditionError(absl::StrFormat(
       "%s: directory belongs to node %x of cluster %x, expected node %x of cluster %x; check "
-      "--data-dir, --name and the --initial-cluster flags; a member added at runtime requires "
+      "--data-dir, --name and the --initial-cluster flags, including the token, which must be "
+      "those of any restore; a member added at runtime requires "
       "--initial-cluster-state=existing",
       IdentityPath(dir), actual->node.value(), actual->cluster.value(), expected.node.value(),
       expected.cluster.value()));

@@ -53,8 +53,8 @@ std::string BootstrapObstacle(const SeedReport& report, const std::optional<Iden
   if (report.result->cluster_uuid) return "the member that responded does not advertise this URL";
   if (!identity) return "has not bootstrapped the cluster yet";
   if (report.result->cluster != identity->cluster) {
-    return "has a different --initial-cluster or --initial-cluster-token, or was restored from a "
-           "backup";
+    return "has a different --initial-cluster or --initial-cluster-token, or was not restored from "
+           "the same backup";
   }
   if (!IsIntendedSeed(report, identity->members)) return "another node responded";
   if (report.result->knows_caller) {

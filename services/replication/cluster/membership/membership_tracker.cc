@@ -92,6 +92,7 @@ absl::StatusOr<JoinResult> MembershipTracker::HandleJoin(
 
 absl::StatusOr<DiscoveryResult> MembershipTracker::HandleDiscover(
     const std::vector<std::string>& peer_urls) const {
+  if (!is_discoverable_) return absl::UnavailableError("the member is stopping");
   const paxos::ConfigurationHistory configurations = members_.Get();
   if (configurations.empty()) {
     return absl::UnavailableError("this node has no membership information yet");

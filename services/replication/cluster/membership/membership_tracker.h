@@ -90,8 +90,9 @@ class MembershipTracker {
   absl::StatusOr<JoinResult> HandleJoin(const std::vector<std::string>& peer_urls) const;
 
   // Describes this member and its cluster to a node that has `peer_urls` and no data. Returns
-  // Unavailable if this member does not know the membership yet.
+  // Unavailable if this member does not know the membership yet, or after StopDiscovery().
   absl::StatusOr<DiscoveryResult> HandleDiscover(const std::vector<std::string>& peer_urls) const;
+  void StopDiscovery() { is_discoverable_ = false; }
 
   // Returns true if this member is going to be a voter but has not been promoted yet.
   bool AwaitsPromotion() const;
@@ -125,6 +126,7 @@ class MembershipTracker {
   AppliedMembers members_;
   std::atomic<bool> removal_handled_{false};
   std::atomic<bool> removed_{false};
+  std::atomic<bool> is_discoverable_{true};
   std::atomic<bool> conflict_reported_{false};  // on_wiped or on_duplicate_cluster has run.
 };
 
