@@ -18,10 +18,8 @@ absl::StatusOr<std::vector<Catalog>> FindCatalogs(ObjectStore& store,
   }
   ASSIGN_OR_RETURN(std::vector<Catalog> catalogs, Catalog::LoadAll(store, cluster));
   if (!catalogs.empty()) return catalogs;
-  return absl::NotFoundError(
-      cluster
-          ? "the location has no archive of cluster " + cluster_uuid
-          : "the location has no archive; specify the same location as for 'synodctl backup run'");
+  return absl::NotFoundError(cluster ? "the location has no archive of cluster " + cluster_uuid
+                                     : "the location has no archive; check its path");
 }
 
 // Presents the parts of a base as one file. A walk over a snapshot is sequential, except that it
@@ -80,11 +78,23 @@ absl::StatusOr<std::string> ArchiveReader::Read(const Object& object) {
   return contents;
 }
 
+void ArchiveReader::ReportProgress(absl::Span<const absl::Span<const Object>> objects,
+                                   ProgressCallback callback) {
+  on_progress_ = std::move(callback);
+  remaining_bytes_ = 0;
+  for (const absl::Span<const Object> series : objects) {
+    for (const Object& object : series) remaining_bytes_ += static_cast<uint64_t>(object.bytes);
+  }
+}
+
 absl::Status ArchiveReader::NoteResult(const Object& object, absl::Status status) {
+  const uint64_t bytes = std::min(static_cast<uint64_t>(object.bytes), remaining_bytes_);
+  if (on_progress_) on_progress_(bytes, remaining_bytes_ -= bytes);
   if (absl::IsDataLoss(status)) {
     catalog_.MarkDamaged(object, status.message());
     damage_.push_back({object, std::string(status.message())});
   }
+  if (absl::IsPermissionDenied(status)) denied_ = object;
   return status;
 }
 

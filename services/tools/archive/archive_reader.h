@@ -7,6 +7,8 @@
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -36,6 +38,12 @@ class ArchiveReader {
   ArchiveReader(ObjectStore* store, Catalog* catalog, absl::Span<const Identity> identities)
       : store_(*store), catalog_(*catalog), identities_(identities) {}
 
+  // From now on, calls `callback` after each object, expecting that all of `objects` will be read.
+  // The sizes are measured before compression. `callback` may be empty.
+  using ProgressCallback = std::function<void(uint64_t bytes, uint64_t remaining_bytes)>;
+  void ReportProgress(absl::Span<const absl::Span<const Object>> objects,
+                      ProgressCallback callback);
+
   // Visits the records of `segments` in order.
   using RecordVisitor = absl::FunctionRef<absl::Status(const Record&)>;
   absl::Status ReadSegments(absl::Span<const Object> segments, RecordVisitor visit);
@@ -54,6 +62,8 @@ class ArchiveReader {
 
   // Returns the damage that this reader has found.
   const std::vector<Damage>& damage() const { return damage_; }
+  // Returns and forgets the last object that needed another key or permission.
+  std::optional<Object> TakeDenied() { return std::exchange(denied_, std::nullopt); }
   // Returns how many reads found an unencrypted object even though there are identities.
   int64_t unencrypted_reads() const { return unencrypted_reads_; }
 
@@ -68,6 +78,9 @@ class ArchiveReader {
   Catalog& catalog_;
   const absl::Span<const Identity> identities_;
   std::vector<Damage> damage_;
+  std::optional<Object> denied_;
+  ProgressCallback on_progress_;
+  uint64_t remaining_bytes_ = 0;
   std::atomic<int64_t> unencrypted_reads_ = 0;
 };
 

@@ -204,6 +204,7 @@ std::vector<std::string> Catalog::Problems() const {
     if (!is_expired)
       problems.insert(problems.end(), series.problems.begin(), series.problems.end());
   }
+  std::erase(problems, "");
   return problems;
 }
 

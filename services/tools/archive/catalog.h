@@ -92,8 +92,8 @@ class Catalog {
   // Returns the usable objects of each base or each run, ordered by their first revisions.
   std::vector<absl::Span<const Object>> Usable(bool (Series::*has_type)() const) const;
 
-  // Excludes `object` from later plans. `problem` must name it. Returns false if its series is
-  // unknown.
+  // Excludes `object` from later plans. `problem` must name it, or be empty if the object is
+  // intact. Returns false if its series is unknown.
   bool MarkDamaged(const Object& object, absl::string_view problem);
   // Describes any divergence, and the missing and damaged objects that a base could use.
   std::vector<std::string> Problems() const;

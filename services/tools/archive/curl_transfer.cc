@@ -53,6 +53,12 @@ absl::StatusOr<CurlTransfer::Result> CurlTransfer::Run() {
   return std::move(result_);
 }
 
+std::string CurlTransfer::Header(const char* name) const {
+  curl_header* header = nullptr;
+  return curl_easy_header(curl_, name, 0, CURLH_HEADER, -1, &header) == CURLHE_OK ? header->value
+                                                                                  : "";
+}
+
 void CurlTransfer::CheckOption(CURLoption option, CURLcode code) {
   if (code == CURLE_OK) return;
   status_ = absl::InternalError(absl::StrCat("libcurl rejects option ", static_cast<int>(option),

@@ -47,6 +47,8 @@ class CurlTransfer {
   // Network, TLS and HTTP errors are part of the result, because their remedy depends on the
   // caller.
   absl::StatusOr<Result> Run();
+  // Returns a header of the response, or an empty string.
+  std::string Header(const char* name) const;
 
  private:
   void CheckOption(CURLoption option, CURLcode code);

@@ -90,12 +90,17 @@ std::string DivergenceMarkerName(ClusterUuid cluster) {
   return cluster.ToString() + "/diverged";
 }
 
+const kv::KeyValueView* PairOf(const Record& record) {
+  const auto* const kept = std::get_if<KeptValue>(&record);
+  return kept != nullptr ? &kept->pair : std::get_if<kv::KeyValueView>(&record);
+}
+
 void AppendRecord(const Record& record, std::string& out) {
   const auto append_numbers = [&](std::initializer_list<int64_t> numbers) {
     for (const int64_t number : numbers) AppendFixed(out, static_cast<uint64_t>(number));
   };
   AppendFixed(out, static_cast<uint8_t>(record.index()));
-  if (const auto* pair = std::get_if<kv::KeyValueView>(&record)) {
+  if (const auto* pair = PairOf(record)) {
     AppendBytes(out, pair->key);
     AppendBytes(out, pair->value);
     append_numbers({pair->create_revision, pair->mod_revision, pair->version, pair->lease});
@@ -110,6 +115,8 @@ void AppendRecord(const Record& record, std::string& out) {
     AppendFixed(out, static_cast<uint8_t>(earliest->is_final));
   } else if (const auto* shared = std::get_if<SharedRevision>(&record)) {
     append_numbers({shared->revision});
+  } else if (const auto* map = std::get_if<ShardMapRecord>(&record)) {
+    AppendBytes(out, map->encoded);
   }
 }
 
@@ -118,10 +125,13 @@ std::optional<Record> ReadRecord(ByteReader& input) {
   const auto if_complete = [&](const Record& record) {
     return input.ok() ? std::optional(record) : std::nullopt;
   };
+  const auto pair = [&] {
+    return kv::KeyValueView{input.ReadBytes(), input.ReadBytes(), number(),
+                            number(),          number(),          number()};
+  };
   switch (input.ReadFixed<uint8_t>()) {
     case 0:
-      return if_complete(kv::KeyValueView{input.ReadBytes(), input.ReadBytes(), number(), number(),
-                                          number(), number()});
+      return if_complete(pair());
     case 1:
       return if_complete(LeaseRecord{number(), number()});
     case 2:
@@ -132,6 +142,10 @@ std::optional<Record> ReadRecord(ByteReader& input) {
       return if_complete(EarliestTime{number(), input.ReadFixed<uint8_t>() != 0});
     case 5:
       return if_complete(SharedRevision{number()});
+    case 6:
+      return if_complete(KeptValue{pair()});
+    case 7:
+      return if_complete(ShardMapRecord{input.ReadBytes()});
     default:
       return std::nullopt;
   }

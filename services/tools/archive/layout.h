@@ -101,9 +101,21 @@ struct AuthRecord {
   absl::string_view encoded;  // See kv::AuthStore::Encode().
 };
 
+// A put that has kept the value of the key's previous version. `pair.value` is empty.
+struct KeptValue {
+  kv::KeyValueView pair;
+};
+
+struct ShardMapRecord {
+  absl::string_view encoded;  // A synod.sharding.v1.ShardMap.
+};
+
 // A key with version 0 is a deletion. The order of the alternatives is part of the format.
-using Record =
-    std::variant<kv::KeyValueView, LeaseRecord, AuthRecord, Mark, EarliestTime, SharedRevision>;
+using Record = std::variant<kv::KeyValueView, LeaseRecord, AuthRecord, Mark, EarliestTime,
+                            SharedRevision, KeptValue, ShardMapRecord>;
+
+// Returns null unless `record` changes a key.
+const kv::KeyValueView* PairOf(const Record& record);
 
 void AppendRecord(const Record& record, std::string& out);
 // Returns nothing if the input is malformed. The strings point into the input.

@@ -19,7 +19,9 @@ absl::StatusOr<std::unique_ptr<ObjectStore>> OpenObjectStore(const std::string& 
                                                              const S3Options& options) {
   if (absl::StartsWith(location, kS3Scheme)) {
     ASSIGN_OR_RETURN(S3Config config, ResolveS3Config(location, options));
-    RETURN_IF_ERROR(LoadS3Credentials().status());
+    // A transient failure is left to the retries of the first request.
+    const absl::Status status = config.credentials->Get().status();
+    if (!absl::IsUnavailable(status)) RETURN_IF_ERROR(status);
     return NewS3Store(std::move(config));
   }
   if (location.empty() || !CheckLocalPath(location).ok()) {

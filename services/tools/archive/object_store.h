@@ -58,7 +58,7 @@ class ObjectStore {
   virtual void Cancel() = 0;
 };
 
-// Each empty string is replaced by the environment variable in its comment.
+// Each empty string is replaced by the AWS_* variables in its comment, or else by the AWS profile.
 struct S3Options {
   std::string endpoint = {};  // AWS_ENDPOINT_URL_S3, then AWS_ENDPOINT_URL, then Amazon S3.
   std::string region = {};    // AWS_REGION, then AWS_DEFAULT_REGION, then us-east-1.
@@ -68,6 +68,9 @@ struct S3Options {
   bool virtual_host = false;
   // An attempt fails if it transfers nothing for this long. Its total time is unlimited.
   absl::Duration stall_timeout = absl::Seconds(15);
+  // Server-side encryption of new objects. Empty strings select the bucket's default.
+  std::string sse = {};
+  std::string sse_kms_key_id = {};
 };
 
 // Opens `location`, which is s3://BUCKET[/PREFIX] or the path of a directory, without accessing it.

@@ -28,7 +28,9 @@ class VersionMerger {
   explicit VersionMerger(const std::string& temp_dir) : records_({.dir = temp_dir}) {}
 
   // If two versions have the same revision, the one that is added later is newer.
-  absl::Status Add(kv::KeyValueView pair) {
+  // Precondition: `record` changes a key.
+  absl::Status Add(const Record& record) {
+    kv::KeyValueView pair = *PairOf(record);
     // The escaped and terminated key has the order of the key, regardless of what follows it.
     std::string sort_key = absl::StrReplaceAll(pair.key, {{kZero, kEscapedZero}});
     sort_key.append(2, '\0');
@@ -37,7 +39,8 @@ class VersionMerger {
     AppendBigEndian(sort_key, ~count_++);
     pair.key = "";
     encoded_.clear();
-    AppendRecord(pair, encoded_);
+    AppendRecord(std::holds_alternative<KeptValue>(record) ? KeptValue{pair} : Record(pair),
+                 encoded_);
     return records_.Add(sort_key, encoded_);
   }
 
@@ -46,19 +49,26 @@ class VersionMerger {
     RETURN_IF_ERROR(records_.FinishAdding());
     etcd_snapshot::SortedRecords::Reader reader(records_);
     std::string previous;
+    std::optional<kv::KeyValueView> newest;  // The version of `previous`, until its value is found.
+    const absl::Status incomplete = absl::DataLossError("the archive lacks the value of a key");
     while (true) {
       ASSIGN_OR_RETURN(const bool has_record, reader.Next());
-      if (!has_record) return absl::OkStatus();
+      if (!has_record) return newest ? incomplete : absl::OkStatus();
       const absl::string_view escaped = reader.key().substr(0, reader.key().size() - kSuffixBytes);
-      if (escaped == previous) continue;
-      previous.assign(escaped.data(), escaped.size());
+      if (escaped == previous && !newest) continue;
       ByteReader input(reader.value());
-      std::optional<Record> record = ReadRecord(input);
-      auto* const pair = record ? std::get_if<kv::KeyValueView>(&*record) : nullptr;
+      const std::optional<Record> record = ReadRecord(input);
+      const kv::KeyValueView* const pair = record ? PairOf(*record) : nullptr;
       if (pair == nullptr) return absl::DataLossError("cannot read back a temporary file");
+      if (newest && (escaped != previous || pair->version == 0)) return incomplete;
+      previous.assign(escaped.data(), escaped.size());
+      if (!newest) newest = *pair;
+      if (std::holds_alternative<KeptValue>(*record)) continue;
       const std::string key = absl::StrReplaceAll(escaped, {{kEscapedZero, kZero}});
-      pair->key = key;
-      if (pair->version != 0) RETURN_IF_ERROR(visit(*pair));
+      newest->key = key;
+      newest->value = pair->value;
+      if (newest->version != 0) RETURN_IF_ERROR(visit(*newest));
+      newest.reset();
     }
   }
 
@@ -231,7 +241,7 @@ absl::StatusOr<ResolvedTarget> ResolveTarget(const Catalog& catalog, ArchiveRead
   } else if (catalog.HasUnknownEnd()) {
     return absl::DataLossError(
         absl::StrCat("cannot identify the newest state, because a head is damaged (see 'synodctl "
-                     "backup list'); choose a state with --revision; still restorable: ",
+                     "backup list'); choose a state with --rev; still restorable: ",
                      catalog.DescribeWindows()));
   } else {
     target = ResolveNewest(catalog);
@@ -291,7 +301,7 @@ class OmittedWriteFinder {
     if (const auto* earliest = std::get_if<EarliestTime>(&record)) {
       earliest_ms_ = earliest->time_ms != 0 ? earliest->time_ms : mark_.time_ms;
       is_done_ |= earliest->is_final && earliest->time_ms >= requested_ms_;
-    } else if (const auto* pair = std::get_if<kv::KeyValueView>(&record)) {
+    } else if (const auto* pair = PairOf(record)) {
       if (pair->mod_revision > scanned_ && IsInSpan(span_, pair->key))
         Add(pair->mod_revision, earliest_ms_);
     }
@@ -331,11 +341,35 @@ absl::StatusOr<bool> IsUnordered(const Catalog& catalog, ArchiveReader& reader,
   return is_unordered;
 }
 
-// Calls `read` with a plan for the target, and again with another plan whenever it finds damage.
+// Keeps only the cluster that was running at the target, if each cluster began after its
+// predecessor had ended, and above its revisions, as it does after a restore. A rehearsal beside a
+// running cluster does not, nor does a cluster that started empty.
+void SelectSuccessor(const RestoreOptions& options, std::vector<Catalog>& catalogs) {
+  size_t selected = 0;
+  for (size_t i = 1; i < catalogs.size(); ++i) {
+    const std::vector<Window> windows = catalogs[i].Windows();
+    const std::vector<Window> earlier = catalogs[i - 1].Windows();
+    if (windows.empty()) return;
+    const Mark start = windows.front().first;
+    if (start.revision < catalogs[i - 1].NewestRevision() + *options.successor_gap ||
+        (!earlier.empty() && start.time_ms < earlier.back().last.time_ms))
+      return;
+    const bool is_too_new = options.time
+                                ? absl::ToUnixMillis(*options.time) < start.time_ms
+                                : options.revision != 0 && options.revision < start.revision;
+    if (!is_too_new) selected = i;
+  }
+  catalogs = {std::move(catalogs[selected])};
+}
+
+// Calls `read` with a plan for the target, and again with another plan whenever it finds damage
+// or lacks a key.
 absl::StatusOr<RestorePoint> ReadTarget(
     ObjectStore& store, const RestoreOptions& options, const kv::Span& span,
     absl::FunctionRef<absl::Status(ArchiveReader&, const ResolvedTarget&)> read) {
   ASSIGN_OR_RETURN(std::vector<Catalog> catalogs, FindCatalogs(store, options.cluster_uuid));
+  const bool has_several_clusters = catalogs.size() > 1;
+  if (options.successor_gap) SelectSuccessor(options, catalogs);
   if (catalogs.size() > 1) {
     std::string message = "the location holds several clusters, so --cluster-uuid is required";
     for (const Catalog& other : catalogs)
@@ -353,17 +387,29 @@ absl::StatusOr<RestorePoint> ReadTarget(
     if (options.revision != 0) {
       ASSIGN_OR_RETURN(point.is_unordered, IsUnordered(catalog, reader, options.revision));
     }
+    std::vector<absl::Span<const Object>> objects = target.plan.runs;
+    objects.push_back(target.plan.base);
+    reader.ReportProgress(objects, options.on_progress);
     RETURN_IF_ERROR(read(reader, target));
     for (const std::string& problem : catalog.Problems())
       point.problems.push_back("the archive is damaged: " + problem);
+    if (has_several_clusters)
+      point.problems.emplace_back("the archive has other clusters, which --cluster-uuid selects");
     if (reader.unencrypted_reads() > 0)
       point.problems.emplace_back("some of the objects that were read are not encrypted");
     return point;
   };
+  absl::Status first_denial;
   while (true) {
     const size_t known_damage = reader.damage().size();
     absl::StatusOr<RestorePoint> point = attempt();
-    if (point.ok() || reader.damage().size() == known_damage) return point;
+    if (point.ok()) return point;
+    // During a rotation, two agents store the same changes for different keys.
+    if (const std::optional<Object> denied = reader.TakeDenied()) {
+      first_denial.Update(point.status());
+      if (catalog.MarkDamaged(*denied, /*problem=*/"")) continue;
+    }
+    if (reader.damage().size() == known_damage) return first_denial.ok() ? point : first_denial;
   }
 }
 
@@ -380,7 +426,7 @@ absl::Status ReplayRuns(ArchiveReader& reader, const ResolvedTarget& target,
       if (const auto* mark = std::get_if<Mark>(&record)) {
         is_past_sample |= mark->revision >= plan.revision && mark->time_ms >= target.sample_ms;
       }
-      const auto* pair = std::get_if<kv::KeyValueView>(&record);
+      const auto* pair = PairOf(record);
       const bool is_needed = pair == nullptr
                                  ? !is_past_sample
                                  : pair->mod_revision > reached && pair->mod_revision <= through;
@@ -407,6 +453,7 @@ class Exporter {
   absl::Status Run(ArchiveReader& reader, const ResolvedTarget& target) {
     ASSIGN_OR_RETURN(const etcd_snapshot::BoltFile base, reader.OpenBase(target.plan.base));
     ASSIGN_OR_RETURN(auth_, etcd_snapshot::ReadAuthStore(base));
+    ASSIGN_OR_RETURN(shard_map_, etcd_snapshot::ReadShardMap(base));
     // The runs are read before the keys of the base, because they fill `may_have_changed_`.
     RETURN_IF_ERROR(ReplayRuns(reader, target, [&](const Record& record, bool is_last_run) {
       return AddRecord(record, is_last_run ? Source::kSample : Source::kEarlierRun);
@@ -421,6 +468,7 @@ class Exporter {
     RETURN_IF_ERROR(
         versions_.Finish([&](const kv::KeyValueView& pair) { return AddLiveKey(pair); }));
     RETURN_IF_ERROR(leases_.Finish(builder_));
+    RETURN_IF_ERROR(builder_.AddShardMap(shard_map_));
     return builder_.AddAuth(auth_);
   }
 
@@ -433,11 +481,13 @@ class Exporter {
   }
 
   absl::Status AddRecord(const Record& record, Source source) {
-    if (const auto* pair = std::get_if<kv::KeyValueView>(&record)) {
+    if (const auto* pair = PairOf(record)) {
       may_have_changed_[FilterBit(pair->key)] = true;
-      return versions_.Add(*pair);
+      return versions_.Add(record);
     }
     if (const auto* lease = std::get_if<LeaseRecord>(&record)) return leases_.Add(*lease, source);
+    if (const auto* map = std::get_if<ShardMapRecord>(&record))
+      shard_map_ = std::string(map->encoded);
     if (const auto* auth = std::get_if<AuthRecord>(&record)) {
       auth_ = kv::AuthStore();
       if (!auth_.Decode(auth->encoded))
@@ -455,6 +505,7 @@ class Exporter {
   VersionMerger versions_;
   LeaseMerger leases_;
   kv::AuthStore auth_;
+  std::string shard_map_;
   // A Bloom filter that lets the unchanged keys of the base bypass `versions_`. This saves a
   // temporary copy of most of the store.
   std::vector<bool> may_have_changed_ = std::vector<bool>(kFilterBits);
@@ -471,15 +522,13 @@ absl::StatusOr<RestorePoint> ReadKeys(ObjectStore& store, const RestoreOptions& 
                                       const kv::Span& span, KeyVisitor visit) {
   return ReadTarget(store, options, span, [&](ArchiveReader& reader, const ResolvedTarget& target) {
     VersionMerger versions(options.temp_dir);
-    const auto add = [&](const kv::KeyValueView& pair) {
-      return IsInSpan(span, pair.key) ? versions.Add(pair) : absl::OkStatus();
+    const auto add = [&](const Record& record, bool /*is_last_run*/ = false) {
+      const kv::KeyValueView* const pair = PairOf(record);
+      return pair != nullptr && IsInSpan(span, pair->key) ? versions.Add(record) : absl::OkStatus();
     };
     ASSIGN_OR_RETURN(const etcd_snapshot::BoltFile base, reader.OpenBase(target.plan.base));
     RETURN_IF_ERROR(etcd_snapshot::WalkVersions(base, add));
-    RETURN_IF_ERROR(ReplayRuns(reader, target, [&](const Record& record, bool /*is_last_run*/) {
-      const auto* pair = std::get_if<kv::KeyValueView>(&record);
-      return pair != nullptr ? add(*pair) : absl::OkStatus();
-    }));
+    RETURN_IF_ERROR(ReplayRuns(reader, target, add));
     return versions.Finish(visit);
   });
 }

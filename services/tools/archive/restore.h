@@ -26,6 +26,7 @@
 #include "services/store/etcd_snapshot/bolt_file.h"
 #include "services/store/kv/model/key_range.h"
 #include "services/store/kv/model/types.h"
+#include "services/tools/archive/archive_reader.h"
 #include "services/tools/archive/keys.h"
 #include "services/tools/archive/object_store.h"
 
@@ -41,6 +42,10 @@ struct RestoreOptions {
   std::string temp_dir = {};  // Must exist.
   // Makes Export() give the snapshot the newest revision instead of that of the target.
   bool raise_revision = false;
+  // If set, a cluster whose revisions begin this far above those of the previous cluster counts as
+  // its continuation, so that `cluster_uuid` is not needed.
+  std::optional<kv::Revision> successor_gap = {};
+  ArchiveReader::ProgressCallback on_progress = {};
 };
 
 // Describes the state that was restored.

@@ -5,11 +5,14 @@
 #ifndef SYNOD_SERVICES_TOOLS_ARCHIVE_S3_CONFIG_H_
 #define SYNOD_SERVICES_TOOLS_ARCHIVE_S3_CONFIG_H_
 
+#include <map>
+#include <memory>
 #include <string>
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
+#include "services/tools/archive/aws_credentials.h"
 #include "services/tools/archive/object_store.h"
 
 namespace synod::archive {
@@ -23,6 +26,8 @@ struct S3Config {
   std::string region;
   std::string ca_file;  // If empty, libcurl's default applies.
   absl::Duration stall_timeout;
+  std::map<std::string, std::string> encryption_headers;  // Sent when an object is created.
+  std::shared_ptr<AwsCredentialChain> credentials;
 };
 
 // Returns SSL_CERT_FILE, or else the path of the system's CA bundle, or else an empty string.
@@ -30,16 +35,6 @@ std::string FindSystemCaBundle();
 
 // `location` is s3://BUCKET[/PREFIX]. Returns InvalidArgument if any input is malformed.
 absl::StatusOr<S3Config> ResolveS3Config(absl::string_view location, const S3Options& options);
-
-struct S3Credentials {
-  std::string access_key_id;
-  std::string secret_access_key;
-  std::string session_token;  // May be empty.
-};
-
-// Reads the credentials from the environment, or else from the shared credentials file. Nothing is
-// cached, so a replaced file takes effect at once. Returns FailedPrecondition on any error.
-absl::StatusOr<S3Credentials> LoadS3Credentials();
 
 }  // namespace synod::archive
 

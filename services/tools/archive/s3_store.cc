@@ -2,28 +2,23 @@
 
 #include <netinet/in.h>
 #include <netinet/tcp.h>
-#include <openssl/evp.h>
-#include <openssl/hmac.h>
 
-#include <boost/property_tree/xml_parser.hpp>
 #include <chrono>
 #include <map>
-#include <sstream>
 #include <utility>
 #include <vector>
 
-#include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_format.h"
-#include "absl/strings/str_split.h"
+#include "absl/strings/strip.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/clock.h"
 #include "common/base/backoff.h"
 #include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
+#include "services/tools/archive/aws_request.h"
 #include "services/tools/archive/curl_transfer.h"
 
 namespace synod::archive {
@@ -31,44 +26,10 @@ namespace {
 
 constexpr int kMaxS3Attempts = 4;
 constexpr size_t kMaxXmlBytes = 8 << 20;  // A page lists up to 1,000 keys of up to 1,024 bytes.
+constexpr uint64_t kFilePartBytes = 16 << 20;
+constexpr uint64_t kMaxFileParts = 10'000;
 constexpr size_t kMaxErrorBodyBytes = 16 << 10;
 constexpr size_t kMaxErrorTextBytes = 300;
-
-using XmlTree = boost::property_tree::ptree;
-
-// Returns an empty tree if `text` is not XML.
-XmlTree ParseXml(const std::string& text) {
-  XmlTree tree;
-  std::istringstream stream(text);
-  try {
-    boost::property_tree::read_xml(stream, tree);
-  } catch (const boost::property_tree::xml_parser_error&) {
-    tree.clear();
-  }
-  return tree;
-}
-
-// Returns the canonical encoding of Signature Version 4.
-std::string UriEncode(absl::string_view text, bool keep_slashes = false) {
-  std::string encoded;
-  for (const char c : text) {
-    const bool is_unreserved = absl::ascii_isalnum(c) || absl::StrContains("-_.~", c);
-    if (is_unreserved || (keep_slashes && c == '/')) {
-      encoded += c;
-    } else {
-      absl::StrAppendFormat(&encoded, "%%%02X", static_cast<uint8_t>(c));
-    }
-  }
-  return encoded;
-}
-
-// Returns an empty string if the system's policy disables the algorithm.
-std::string PayloadDigest(const EVP_MD* algorithm, absl::string_view payload) {
-  unsigned char digest[EVP_MAX_MD_SIZE];
-  unsigned int size = 0;
-  if (EVP_Digest(payload.data(), payload.size(), digest, &size, algorithm, nullptr) != 1) return "";
-  return {digest, digest + size};
-}
 
 absl::Status CurlError(CURLcode code, const std::string& text) {
   switch (code) {
@@ -101,93 +62,42 @@ absl::Status S3ResponseError(long status, const std::string& body) {
   if (code == "RequestTimeTooSkewed")
     return absl::FailedPreconditionError(text + "; set the clock");
   if (status == 401 || status == 403 || code == "ExpiredToken" || code == "InvalidToken") {
-    return absl::PermissionDeniedError(text + "; check the S3 credentials and their permissions");
+    return absl::PermissionDeniedError(text +
+                                       "; check the S3 credentials and their permissions, and "
+                                       "whether the bucket requires --s3-sse");
   }
   return absl::FailedPreconditionError(text + "; check --s3-endpoint and --s3-region");
 }
 
-struct S3Request {
-  std::string method;
-  std::string url;  // In the canonical encoding, with sorted query parameters.
-  absl::string_view body = {};
-  size_t max_response_bytes = kMaxXmlBytes;
+struct S3Response {
+  std::string body;
+  std::string etag;
+  std::string content_range;
 };
-
-std::string HexSha256(absl::string_view text) {
-  return absl::BytesToHexString(PayloadDigest(EVP_sha256(), text));
-}
-
-std::string HmacSha256(absl::string_view key, absl::string_view text) {
-  unsigned char mac[EVP_MAX_MD_SIZE];
-  unsigned int size = 0;
-  HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()),
-       reinterpret_cast<const unsigned char*>(text.data()), text.size(), mac, &size);
-  return {mac, mac + size};
-}
-
-// Implements Signature Version 4 (Amazon S3 API Reference, "Signature Calculations for the
-// Authorization Header"). CURLOPT_AWS_SIGV4 is not used, because libcurl 8.14 computes a wrong
-// signature if the query contains an encoded '+', which continuation tokens may.
-std::map<std::string, std::string> SignedHeaders(const S3Request& request,
-                                                 const std::string& region,
-                                                 const S3Credentials& credentials) {
-  using Halves = std::pair<std::string, std::string>;
-  const auto [scheme, address] = Halves(absl::StrSplit(request.url, absl::MaxSplits("://", 1)));
-  const auto [host, target] = Halves(absl::StrSplit(address, absl::MaxSplits('/', 1)));
-  const auto [path, query] = Halves(absl::StrSplit(target, '?'));
-  const std::string time = absl::FormatTime("%Y%m%dT%H%M%SZ", absl::Now(), absl::UTCTimeZone());
-  const std::string body_hash = HexSha256(request.body);
-  std::map<std::string, std::string> headers = {
-      {"host", host},
-      {"x-amz-content-sha256", body_hash},
-      {"x-amz-date", time},
-      {"x-amz-security-token", credentials.session_token}};
-  if (request.method == "PUT") {  // Buckets with Object Lock require this header.
-    headers["content-md5"] = absl::Base64Escape(PayloadDigest(EVP_md5(), request.body));
-  }
-  std::erase_if(headers, [](const auto& header) { return header.second.empty(); });
-
-  std::string canonical = absl::StrCat(request.method, "\n/", path, "\n", query, "\n");
-  std::string names;
-  for (const auto& [name, value] : headers) {
-    absl::StrAppend(&canonical, name, ":", value, "\n");
-    absl::StrAppend(&names, names.empty() ? "" : ";", name);
-  }
-  absl::StrAppend(&canonical, "\n", names, "\n", body_hash);
-  const std::string scope =
-      absl::StrCat(time.substr(0, time.find('T')), "/", region, "/s3/aws4_request");
-  std::string key = "AWS4" + credentials.secret_access_key;
-  for (const absl::string_view part : absl::StrSplit(scope, '/')) key = HmacSha256(key, part);
-  const std::string signature = HmacSha256(
-      key, absl::StrCat("AWS4-HMAC-SHA256\n", time, "\n", scope, "\n", HexSha256(canonical)));
-  headers["authorization"] =
-      absl::StrCat("AWS4-HMAC-SHA256 Credential=", credentials.access_key_id, "/", scope,
-                   ", SignedHeaders=", names, ", Signature=", absl::BytesToHexString(signature));
-  return headers;
-}
 
 // One attempt of a request.
 class S3Transfer {
  public:
-  S3Transfer(const S3Config& config, const S3Request& request, const Event& cancelled)
+  S3Transfer(const S3Config& config, const AwsRequest& request, const Event& cancelled)
       : config_(config), request_(request), cancelled_(cancelled) {}
 
-  // Returns the body of a successful response.
-  absl::StatusOr<std::string> Run(CURL* curl) {
+  absl::StatusOr<S3Response> Run(CURL* curl, size_t max_response_bytes) {
     if (cancelled_.HasBeenNotified()) return absl::CancelledError("canceled");
-    ASSIGN_OR_RETURN(const S3Credentials credentials, LoadS3Credentials());
-    CurlTransfer transfer(curl, request_.url, config_.ca_file, request_.max_response_bytes);
+    ASSIGN_OR_RETURN(const AwsCredentials credentials, config_.credentials->Get());
+    CurlTransfer transfer(curl, request_.url, config_.ca_file, max_response_bytes);
     SetOptions(credentials, transfer);
     last_progress_ = std::chrono::steady_clock::now();
     ASSIGN_OR_RETURN(CurlTransfer::Result result, transfer.Run());
     RETURN_IF_ERROR(error_);
     if (result.code != CURLE_OK) return CurlError(result.code, result.error);
-    if (result.http_status / 100 != 2) return S3ResponseError(result.http_status, result.body);
-    return std::move(result.body);
+    if (result.http_status / 100 != 2)
+      return S3ResponseError(result.http_status, credentials.Redact(result.body));
+    return S3Response{std::move(result.body), transfer.Header("etag"),
+                      transfer.Header("content-range")};
   }
 
  private:
-  void SetOptions(const S3Credentials& credentials, CurlTransfer& transfer) {
+  void SetOptions(const AwsCredentials& credentials, CurlTransfer& transfer) {
     transfer.Set(CURLOPT_SOCKOPTFUNCTION, OnSocket);
     transfer.Set(CURLOPT_READFUNCTION, OnSend);
     transfer.Set(CURLOPT_READDATA, this);
@@ -195,11 +105,11 @@ class S3Transfer {
     transfer.Set(CURLOPT_XFERINFODATA, this);
     transfer.Set(CURLOPT_NOPROGRESS, 0L);
     transfer.Set(CURLOPT_CUSTOMREQUEST, request_.method.c_str());
-    if (request_.method == "PUT") {
+    if (request_.method == "PUT" || request_.method == "POST") {
       transfer.Set(CURLOPT_UPLOAD, 1L);
       transfer.Set(CURLOPT_INFILESIZE_LARGE, static_cast<curl_off_t>(request_.body.size()));
     }
-    for (const auto& [name, value] : SignedHeaders(request_, config_.region, credentials))
+    for (const auto& [name, value] : SignedHeaders(request_, config_.region, "s3", credentials))
       transfer.Append(CURLOPT_HTTPHEADER, absl::StrCat(name, ": ", value));
   }
 
@@ -236,7 +146,7 @@ class S3Transfer {
   }
 
   const S3Config& config_;
-  const S3Request& request_;
+  const AwsRequest& request_;
   const Event& cancelled_;
   size_t sent_bytes_ = 0;
   curl_off_t transferred_bytes_ = 0;
@@ -250,14 +160,15 @@ class S3Store final : public ObjectStore {
 
   absl::Status Put(const std::string& name, absl::string_view contents) override {
     RETURN_IF_ERROR(ValidateObject(name, contents.size()));
-    return Annotate("write", name, Send({"PUT", UrlOf(name), contents}).status());
+    return Annotate("write", name,
+                    Send({"PUT", UrlOf(name), contents, config_.encryption_headers}).status());
   }
 
   absl::StatusOr<std::string> Get(const std::string& name) override {
     RETURN_IF_ERROR(ValidateObject(name));
-    absl::StatusOr<std::string> contents = Send({"GET", UrlOf(name), "", kMaxObjectBytes});
-    RETURN_IF_ERROR(Annotate("read", name, contents.status()));
-    return contents;
+    absl::StatusOr<S3Response> response = Send({"GET", UrlOf(name)}, kMaxObjectBytes);
+    RETURN_IF_ERROR(Annotate("read", name, response.status()));
+    return std::move(response->body);
   }
 
   absl::Status List(const std::string& prefix, Visitor visit) override {
@@ -279,6 +190,39 @@ class S3Store final : public ObjectStore {
 
   void Cancel() override { cancelled_.Notify(); }
 
+  // These two methods transfer the object whose key is the prefix itself.
+  absl::Status Download(FileSink sink) {
+    std::string etag;  // Detects a replacement during the download.
+    for (uint64_t offset = 0, size = 1; offset < size;) {
+      const std::string range = absl::StrCat("bytes=", offset, "-", offset + kFilePartBytes - 1);
+      ASSIGN_OR_RETURN(const S3Response part,
+                       Send({"GET", FileUrl(), "", {{"range", range}}}, kFilePartBytes));
+      if (offset > 0 && part.etag != etag) return absl::AbortedError("the object was replaced");
+      etag = part.etag;
+      offset += part.body.size();
+      if (!absl::SimpleAtoi(part.content_range.substr(part.content_range.find('/') + 1), &size))
+        size = offset;
+      if (part.body.empty() || offset > size) return absl::DataLossError("invalid Content-Range");
+      RETURN_IF_ERROR(sink(part.body, size - offset));
+    }
+    return absl::OkStatus();
+  }
+
+  absl::Status Upload(uint64_t size, FileSource read) {
+    if (size <= kFilePartBytes) {
+      ASSIGN_OR_RETURN(const std::string contents, read(0, size));
+      return Send({"PUT", FileUrl(), contents, config_.encryption_headers}).status();
+    }
+    ASSIGN_OR_RETURN(const S3Response created,
+                     Send({"POST", FileUrl() + "?uploads=", "", config_.encryption_headers}));
+    const std::string id = ParseXml(created.body).get("InitiateMultipartUploadResult.UploadId", "");
+    if (id.empty()) return absl::UnimplementedError("the server lacks multipart uploads");
+    const std::string upload = "uploadId=" + UriEncode(id);
+    const absl::Status status = UploadParts(upload, size, read);
+    if (!status.ok()) Send({"DELETE", FileUrl() + "?" + upload}).IgnoreError();
+    return status;
+  }
+
  private:
   struct ListPage {
     std::vector<ObjectInfo> objects;
@@ -287,6 +231,27 @@ class S3Store final : public ObjectStore {
 
   std::string UrlOf(const std::string& name) const {
     return config_.bucket_url + "/" + UriEncode(config_.prefix + name, /*keep_slashes=*/true);
+  }
+
+  std::string FileUrl() const { return std::string(absl::StripSuffix(UrlOf(""), "/")); }
+
+  absl::Status UploadParts(const std::string& upload, uint64_t size, FileSource read) {
+    const uint64_t part_bytes = std::max(kFilePartBytes, size / kMaxFileParts + 1);
+    std::string parts;
+    for (uint64_t offset = 0, number = 1; offset < size; offset += part_bytes, ++number) {
+      ASSIGN_OR_RETURN(const std::string part, read(offset, part_bytes));
+      ASSIGN_OR_RETURN(
+          const S3Response stored,
+          Send({"PUT", absl::StrCat(FileUrl(), "?partNumber=", number, "&", upload), part}));
+      absl::StrAppend(&parts, "<Part><PartNumber>", number, "</PartNumber><ETag>", stored.etag,
+                      "</ETag></Part>");
+    }
+    const std::string list = "<CompleteMultipartUpload>" + parts + "</CompleteMultipartUpload>";
+    ASSIGN_OR_RETURN(const S3Response completed, Send({"POST", FileUrl() + "?" + upload, list}));
+    // This request can fail after the server has sent the status 200.
+    const XmlTree result = ParseXml(completed.body);
+    if (!result.empty() && result.count("Error") == 0) return absl::OkStatus();
+    return S3ResponseError(500, completed.body);
   }
 
   absl::Status Annotate(const char* verb, const std::string& name,
@@ -301,11 +266,11 @@ class S3Store final : public ObjectStore {
         absl::StrCat(config_.bucket_url, "/?",
                      token.empty() ? "" : "continuation-token=" + UriEncode(token) + "&",
                      "list-type=2&prefix=", UriEncode(key_prefix));
-    ASSIGN_OR_RETURN(const std::string body, Send({"GET", url}));
+    ASSIGN_OR_RETURN(const S3Response response, Send({"GET", url}));
     // An incomplete listing must never pass as complete, or a restore would omit recent changes.
     const absl::Status invalid = absl::FailedPreconditionError(
         "the response is not a valid ListObjectsV2 result; check --s3-endpoint");
-    const XmlTree xml = ParseXml(body);
+    const XmlTree xml = ParseXml(response.body);
     const auto result = xml.get_child_optional("ListBucketResult");
     if (!result) return invalid;
     ListPage page;
@@ -328,12 +293,17 @@ class S3Store final : public ObjectStore {
   }
 
   // All requests are idempotent, so every transient failure can be retried.
-  absl::StatusOr<std::string> Send(const S3Request& request) {
+  absl::StatusOr<S3Response> Send(const AwsRequest& request,
+                                  size_t max_response_bytes = kMaxXmlBytes) {
     CurlHandle curl = TakeHandle();
-    absl::StatusOr<std::string> response;
+    absl::StatusOr<S3Response> response;
     Backoff backoff(absl::Milliseconds(200), absl::Seconds(1));
     for (int attempt = 1;; ++attempt) {
-      response = S3Transfer(config_, request, cancelled_).Run(curl.get());
+      response = S3Transfer(config_, request, cancelled_).Run(curl.get(), max_response_bytes);
+      // Credentials can be revoked, or expire early if the local clock is behind.
+      const bool has_new_chance = absl::IsPermissionDenied(response.status()) && attempt == 1 &&
+                                  config_.credentials->Invalidate();
+      if (has_new_chance) continue;
       if (!absl::IsUnavailable(response.status()) || attempt == kMaxS3Attempts) break;
       cancelled_.WaitWithTimeout(backoff.Next());
     }
@@ -360,6 +330,14 @@ class S3Store final : public ObjectStore {
 
 std::unique_ptr<ObjectStore> NewS3Store(S3Config config) {
   return std::make_unique<S3Store>(std::move(config));
+}
+
+absl::Status DownloadS3File(S3Config config, FileSink sink) {
+  return S3Store(std::move(config)).Download(sink);
+}
+
+absl::Status UploadS3File(S3Config config, uint64_t size, FileSource read) {
+  return S3Store(std::move(config)).Upload(size, read);
 }
 
 }  // namespace synod::archive

@@ -7,6 +7,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/tools/archive/object_store.h"
+#include "services/tools/archive/s3_store.h"
 #include "tests/e2e/support/s3_server.h"
 #include "tests/support/process/scoped_environment.h"
 
@@ -65,6 +66,23 @@ TEST_F(S3Test, SignsUnusualPrefixesInBothAddressingStyles) {
 TEST_F(S3Test, StoresSmallestAndLargestObject) {
   ExpectRoundTrip(*Open("sizes"), "");
   ExpectRoundTrip(*Open("sizes"), std::string(archive::kMaxObjectBytes, 'x'));
+}
+
+TEST_F(S3Test, TransfersFileInParts) {
+  std::string contents;
+  for (int i = 0; contents.size() < (35 << 20); ++i) absl::StrAppend(&contents, i, " ");
+  const archive::S3Config config =
+      archive::ResolveS3Config(server_->Location("a+b.db"), {}).value();
+  const auto read = [&](uint64_t offset, size_t bytes) { return contents.substr(offset, bytes); };
+  ASSERT_EQ(archive::UploadS3File(config, contents.size(), read), absl::OkStatus());
+  std::string copy;
+  const auto append = [&](absl::string_view part, uint64_t remaining_bytes) {
+    absl::StrAppend(&copy, part);
+    EXPECT_EQ(copy.size() + remaining_bytes, contents.size());
+    return absl::OkStatus();
+  };
+  ASSERT_EQ(archive::DownloadS3File(config, append), absl::OkStatus());
+  EXPECT_TRUE(copy == contents);
 }
 
 TEST_F(S3Test, ListsMoreThanOnePageOfConcurrentlyWrittenObjects) {

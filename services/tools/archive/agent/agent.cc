@@ -15,8 +15,8 @@ namespace {
 
 constexpr absl::Duration kMaxPollInterval = absl::Milliseconds(200);
 constexpr absl::Duration kDelayAfterFailure = absl::Milliseconds(500);
-constexpr absl::Duration kMaxFinalReadTime = absl::Seconds(5);
-constexpr absl::Duration kMaxReadyLag = absl::Minutes(1);
+// A stopping agent retries its last read, and then its last upload, for this long.
+constexpr absl::Duration kMaxFinalStepTime = absl::Seconds(8);
 
 bool IndicatesMisconfiguration(const absl::Status& status) {
   return absl::IsInvalidArgument(status) || absl::IsNotFound(status) ||
@@ -28,7 +28,7 @@ bool IndicatesMisconfiguration(const absl::Status& status) {
 
 Agent::Agent(const AgentEnvironment* environment)
     : environment_(*environment),
-      start_ms_(environment->NowMillis()),
+      start_time_(environment->clock.Monotonic()),
       poll_interval_(std::min(kMaxPollInterval, environment->options.upload_interval)),
       journal_(environment),
       tailer_(environment, &journal_),
@@ -40,6 +40,11 @@ absl::Status Agent::Run(absl::FunctionRef<bool(absl::Duration)> wait_for_stop) {
   uploader.Start(
       [&] { return RunStep(upload_, [&] { return journal_.Upload(/*flush=*/false); }); });
   maintainer.Start([&] { return RunStep(base_, [&] { return maintainer_.Step(); }); });
+  ThreadWorker reporter;
+  reporter.Start([&] {
+    if (!is_stopping_) maintainer_.ReportProgress();
+    return poll_interval_;
+  });
   Tail(wait_for_stop);
   LogProgress("stopping");
   bool is_behind = false;
@@ -53,6 +58,7 @@ absl::Status Agent::Run(absl::FunctionRef<bool(absl::Duration)> wait_for_stop) {
   environment_.source.CancelSnapshots();
   environment_.store.Cancel();
   maintainer.Stop();
+  reporter.Stop();
   if (!status.ok() || !is_behind) return status;
   return absl::AbortedError(absl::StrCat("the archive may lack the changes after revision ",
                                          progress().uploaded.revision,
@@ -79,18 +85,12 @@ void Agent::Tail(absl::FunctionRef<bool(absl::Duration)> wait_for_stop) {
 
 bool Agent::ReadRemainingChanges() {
   tailer_.RequestFullSample();
-  const MonotonicTime deadline = environment_.clock.Monotonic() + kMaxFinalReadTime;
-  // The first failure may only mean that one endpoint is down.
-  for (int failures = 0; failures < 2 && environment_.clock.Monotonic() < deadline;) {
+  const MonotonicTime deadline = environment_.clock.Monotonic() + kMaxFinalStepTime;
+  while (environment_.clock.Monotonic() < deadline && fatal_error().ok()) {
     const absl::StatusOr<Tailer::State> state = tailer_.Poll();
     NoteResult(read_, state.status());
-    if (!state.ok()) {
-      ++failures;
-    } else if (*state == Tailer::State::kCaughtUp) {
-      return true;
-    } else if (*state == Tailer::State::kBufferFull) {
-      absl::SleepFor(poll_interval_);
-    }
+    if (state.ok() && *state == Tailer::State::kCaughtUp) return true;
+    if (!state.ok() || *state == Tailer::State::kBufferFull) absl::SleepFor(poll_interval_);
   }
   return false;
 }
@@ -106,9 +106,13 @@ absl::Duration Agent::RunStep(Operation& operation,
 }
 
 absl::Status Agent::Flush() {
+  const MonotonicTime deadline = environment_.clock.Monotonic() + kMaxFinalStepTime;
   while (true) {
-    ASSIGN_OR_RETURN(const bool has_uploaded, journal_.Upload(/*flush=*/true));
-    if (!has_uploaded) return absl::OkStatus();
+    const absl::StatusOr<bool> has_uploaded = journal_.Upload(/*flush=*/true);
+    if (has_uploaded.value_or(false)) continue;
+    if (!absl::IsUnavailable(has_uploaded.status()) || environment_.clock.Monotonic() >= deadline)
+      return has_uploaded.status();
+    absl::SleepFor(poll_interval_);
   }
 }
 
@@ -149,8 +153,8 @@ absl::Status Agent::fatal_error() const {
 
 absl::Duration Agent::Lag() const {
   const int64_t restorable_ms = progress().restorable.time_ms;
-  return absl::Milliseconds(environment_.NowMillis() -
-                            (restorable_ms != 0 ? restorable_ms : start_ms_));
+  if (restorable_ms == 0) return environment_.clock.Monotonic() - start_time_;
+  return absl::Milliseconds(std::max<int64_t>(0, environment_.NowMillis() - restorable_ms));
 }
 
 HttpResponse Agent::Metrics() const {
@@ -190,8 +194,7 @@ std::map<std::string, HttpHandler> Agent::HttpHandlers() const {
   const auto readiness = [this](const HttpQuery&) -> HttpResponse {
     if (!progress().has_base) return {.status = 503, .body = "waiting for a base\n"};
     const absl::Duration lag = Lag();
-    if (lag <= std::max(kMaxReadyLag, 2 * environment_.options.upload_interval))
-      return {.body = "ok\n"};
+    if (lag <= environment_.options.max_lag()) return {.body = "ok\n"};
     return {.status = 503, .body = absl::StrCat("lagging by ", absl::FormatDuration(lag), "\n")};
   };
   return {{"/metrics", [this](const HttpQuery&) { return Metrics(); }},

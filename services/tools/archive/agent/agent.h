@@ -68,7 +68,7 @@ class Agent {
   HttpResponse Metrics() const;
 
   const AgentEnvironment& environment_;
-  const int64_t start_ms_;
+  const MonotonicTime start_time_;
   const absl::Duration poll_interval_;
   Journal journal_;
   Tailer tailer_;

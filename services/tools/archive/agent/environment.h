@@ -2,9 +2,12 @@
 #ifndef SYNOD_SERVICES_TOOLS_ARCHIVE_AGENT_ENVIRONMENT_H_
 #define SYNOD_SERVICES_TOOLS_ARCHIVE_AGENT_ENVIRONMENT_H_
 
+#include <algorithm>
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -52,8 +55,9 @@ inline store::v1::ChangesRequest RollbackProbe(Mark history_mark) {
 }
 
 struct AgentOptions {
-  std::vector<Recipient> recipients = {};  // If empty, the objects are not encrypted.
-  absl::Duration retention = absl::Hours(7 * 24);
+  std::vector<Recipient> recipients = {};        // If empty, the objects are not encrypted.
+  std::optional<absl::Duration> retention = {};  // If unset, the archive's policy decides.
+  bool change_policy = false;                    // The two settings above replace that policy.
   absl::Duration base_interval = absl::Hours(24);
   absl::Duration upload_interval = absl::Seconds(5);
 
@@ -65,6 +69,8 @@ struct AgentOptions {
 
   // The longest time between two segments of an idle cluster.
   absl::Duration max_idle_interval() const { return 60 * upload_interval; }
+  // A working agent stays within this distance of the present.
+  absl::Duration max_lag() const { return std::max(absl::Minutes(1), 2 * upload_interval); }
 };
 
 // The dependencies that the parts of the agent share. The referenced objects must outlive the
@@ -76,8 +82,13 @@ struct AgentEnvironment {
   const Clock& clock;
   Logger& logger;
   std::function<uint64_t()> random = RandomNumber;
+  mutable std::atomic<int64_t> cluster_clock_lead_ms = 0;
 
-  int64_t NowMillis() const { return absl::ToUnixMillis(clock.Wall()); }
+  // Returns the time on the cluster's clock, which all times in the archive use.
+  int64_t NowMillis() const { return absl::ToUnixMillis(clock.Wall()) + cluster_clock_lead_ms; }
+  void SetClusterTime(int64_t time_ms) const {
+    cluster_clock_lead_ms = time_ms - absl::ToUnixMillis(clock.Wall());
+  }
   SeriesId NewSeriesId() const {
     return {NowMillis(), static_cast<int64_t>(random() % kNonceLimit)};
   }

@@ -6,6 +6,7 @@
 
 #include "common/base/status_macros.h"
 #include "services/tools/archive/agent/base_writer.h"
+#include "services/tools/archive/agent/policy.h"
 #include "services/tools/archive/envelope.h"
 #include "services/tools/archive/object_io.h"
 
@@ -16,10 +17,8 @@ constexpr absl::Duration kArchiveCheckInterval = absl::Minutes(10);
 constexpr absl::Duration kLossProbeInterval = absl::Seconds(30);
 // Each attempt reads a whole base. SynodArchiveMaintenanceFailing depends on this value.
 constexpr absl::Duration kRetentionRetryDelay = absl::Minutes(30);
-// Each report is a write and a line in the audit log.
-constexpr absl::Duration kReportInterval = absl::Minutes(5);
-// The cluster records the time of the report, so an older state is not reported.
-constexpr absl::Duration kMaxReportedLag = absl::Minutes(1);
+// Each report is a write and a line in the audit log. The members warn after three missed ones.
+constexpr absl::Duration kReportInterval = absl::Minutes(1);
 // Only the runs of this period are compared with the cluster, whose older time marks are sparse.
 constexpr absl::Duration kRecentRunPeriod = absl::Hours(1);
 // Another agent may still be writing a younger base.
@@ -49,10 +48,9 @@ std::optional<Plan> PlanIfIntact(const Catalog& catalog, const Progress& progres
 }  // namespace
 
 absl::StatusOr<bool> Maintainer::Step() {
-  ReportProgress();
   const AgentOptions& options = environment_.options;
   const Clock& clock = environment_.clock;
-  if (ProbeForLoss()) next_check_ = clock.Monotonic();
+  if (ProbeArchive()) next_check_ = clock.Monotonic();
   const Progress progress = journal_.progress();
   const bool is_due =
       clock.Monotonic() >= next_check_ || progress.chain != checked_.chain ||
@@ -60,7 +58,6 @@ absl::StatusOr<bool> Maintainer::Step() {
   // The tailer's first records confirm that the cluster continues the archive.
   const bool has_records = progress.uploaded_bytes > 0 || progress.buffered_bytes > 0;
   if (!has_records || !is_due || clock.Monotonic() < earliest_check_) return false;
-  if (progress.cluster != checked_.cluster) next_report_ = MonotonicTime();
   checked_ = progress;
   const absl::StatusOr<bool> took_base = Check(progress);
   if (took_base.ok() && !*took_base) {
@@ -76,11 +73,13 @@ absl::StatusOr<bool> Maintainer::Step() {
   return true;
 }
 
-bool Maintainer::ProbeForLoss() {
+bool Maintainer::ProbeArchive() {
   const MonotonicTime now = environment_.clock.Monotonic();
   if (now < next_probe_) return false;
   next_probe_ = now + kLossProbeInterval;
   // The uploads and the next check report an outage of the store.
+  if (!sentinels_.empty() && absl::IsAlreadyExists(FollowPolicy(environment_, retention_).status()))
+    return true;
   return std::ranges::any_of(sentinels_, [&](const std::string& name) {
     return !HasObject(environment_.store, name).value_or(true);
   });
@@ -90,6 +89,7 @@ absl::StatusOr<bool> Maintainer::Check(const Progress& progress) {
   Logger& logger = environment_.logger;
   ASSIGN_OR_RETURN(Catalog catalog, Catalog::Load(environment_.store, progress.cluster));
   RETURN_IF_ERROR(CheckForCopies(catalog));
+  ASSIGN_OR_RETURN(retention_, FollowPolicy(environment_, retention_));
   RecheckDamage(catalog);
   std::erase_if(next_to_scrub_,
                 [&](const auto& entry) { return !catalog.series().contains(entry.first); });
@@ -156,7 +156,7 @@ bool Maintainer::HasForeignRun(const Catalog& catalog) const {
       return std::nullopt;
     return !present->was_rolled_back();
   };
-  const int64_t recent_ms = absl::ToUnixMillis(environment_.clock.Wall() - kRecentRunPeriod);
+  const int64_t recent_ms = environment_.NowMillis() - absl::ToInt64Milliseconds(kRecentRunPeriod);
   std::set<Mark> marks;
   for (const auto& [id, series] : catalog.series()) {
     if (series.is_run() && series.written_end().time_ms >= recent_ms)
@@ -209,7 +209,6 @@ absl::StatusOr<bool> Maintainer::Verify(Catalog& catalog, absl::Span<const Objec
 absl::StatusOr<std::optional<absl::string_view>> Maintainer::FindBaseReason(const Plan& plan) {
   const AgentOptions& options = environment_.options;
   const Object& manifest = plan.base.back();
-  // This check runs only once, or two agents with different recipients would take turns forever.
   if (!has_checked_recipients_) {
     const absl::StatusOr<EnvelopeInfo> info = CheckObject(environment_.store, manifest);
     if (absl::IsDataLoss(info.status())) return "broken chain";
@@ -223,7 +222,7 @@ absl::StatusOr<std::optional<absl::string_view>> Maintainer::FindBaseReason(cons
   // An idle cluster needs a base only so that old segments can expire.
   const absl::Duration max_age = plan.revision > manifest.to_revision
                                      ? options.base_interval
-                                     : std::max(options.base_interval, options.retention);
+                                     : std::max(options.base_interval, retention_);
   if (absl::Milliseconds(environment_.NowMillis() - manifest.last_ms) >= max_age) return "age";
 
   int64_t base_bytes = 0;
@@ -252,7 +251,7 @@ void Maintainer::ApplyRetention(Catalog& catalog) {
 absl::Status Maintainer::DeleteExpired(Catalog& catalog) {
   const auto cutoffs_at = [&](int64_t time_ms) -> Catalog::Cutoffs {
     const absl::Time now = absl::FromUnixMillis(time_ms);
-    return {.retention = now - environment_.options.retention,
+    return {.retention = now - retention_,
             .run = now - 2 * environment_.options.max_idle_interval(),
             .orphan = now - kMinOrphanAge};
   };
@@ -261,7 +260,7 @@ absl::Status Maintainer::DeleteExpired(Catalog& catalog) {
   ASSIGN_OR_RETURN(const auto present, environment_.source.Changes({}));
   if (present.cluster_uuid() != catalog.cluster().ToString()) return absl::OkStatus();
   const Catalog::Cutoffs cutoffs =
-      cutoffs_at(std::min(environment_.NowMillis(), present.time_ms()));
+      cutoffs_at(std::min(absl::ToUnixMillis(environment_.clock.Wall()), present.time_ms()));
   // The base that replaces the expired objects was last read a whole retention period ago. If it is
   // damaged, its predecessor takes its place.
   for (bool is_intact = false; !is_intact;) {
@@ -282,7 +281,8 @@ void Maintainer::ReportProgress() {
   const Progress progress = journal_.progress();
   const MonotonicTime now = environment_.clock.Monotonic();
   if (now < next_report_ || !progress.has_base ||
-      absl::Milliseconds(environment_.NowMillis() - progress.uploaded.time_ms) > kMaxReportedLag) {
+      absl::Milliseconds(environment_.NowMillis() - progress.uploaded.time_ms) >
+          environment_.options.max_lag()) {
     return;
   }
   next_report_ = now + kReportInterval;

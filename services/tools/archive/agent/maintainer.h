@@ -32,13 +32,18 @@ class Maintainer {
   // Failed work becomes due again after a delay. Returns AlreadyExists if the archive has diverged.
   absl::StatusOr<bool> Step();
 
+  // Records the archived revision in the cluster if a report is due and the archive is up to date.
+  // May run concurrently with Step(), so that a long base does not delay it.
+  void ReportProgress();
+
   // Returns the Unix time of the newest usable base, or 0.
   int64_t last_base_ms() const { return last_base_ms_; }
   uint64_t retention_failures() const { return retention_failures_; }
 
  private:
-  // Returns whether one of `sentinels_` has disappeared. Limits its own rate.
-  bool ProbeForLoss();
+  // Returns whether one of `sentinels_` has disappeared, or the recipients have changed. Limits its
+  // own rate.
+  bool ProbeArchive();
   // Verifies the archive, applies the retention, and takes a base if one is needed. Returns whether
   // it took a base.
   absl::StatusOr<bool> Check(const Progress& progress);
@@ -58,12 +63,11 @@ class Maintainer {
   // base.
   void ApplyRetention(Catalog& catalog);
   absl::Status DeleteExpired(Catalog& catalog);
-  // Records the archived revision in the cluster, whose members export it as a metric.
-  void ReportProgress();
 
   const AgentEnvironment& environment_;
   Journal& journal_;
 
+  absl::Duration retention_ = environment_.options.retention.value_or(absl::InfiniteDuration());
   Progress checked_;  // The progress before the last check.
   MonotonicTime next_check_;
   MonotonicTime earliest_check_;  // Enforces `backoff_` even if a check is due.

@@ -7,6 +7,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
+#include "services/tools/archive/agent/policy.h"
 #include "services/tools/archive/object_io.h"
 
 namespace synod::archive {
@@ -28,27 +29,6 @@ absl::Status RolledBackError() {
       "location");
 }
 
-// Fails if the archive is encrypted, so that a forgotten --recipient cannot expose the data.
-// Examines the newest series whose last object is readable. Also fails if the archive has a base,
-// but no such series.
-absl::Status CheckUnencrypted(ObjectStore& store, const Catalog& catalog) {
-  absl::Status first_error;
-  for (auto entry = catalog.series().rbegin(); entry != catalog.series().rend(); ++entry) {
-    if (entry->second.objects.empty()) continue;
-    const absl::StatusOr<EnvelopeInfo> info = CheckObject(store, entry->second.objects.back());
-    first_error.Update(info.status());
-    if (absl::IsDataLoss(info.status())) continue;
-    if (!info.ok() || info->recipients.empty()) return info.status();
-    return absl::FailedPreconditionError(
-        "the archive is encrypted; pass --recipient, or use a new location for unencrypted "
-        "backups");
-  }
-  if (first_error.ok() || catalog.Windows().empty()) return absl::OkStatus();
-  return absl::FailedPreconditionError(
-      absl::StrCat("cannot determine whether the archive is encrypted: ", first_error.message(),
-                   "; pass --recipient, or use a new location"));
-}
-
 }  // namespace
 
 absl::StatusOr<Tailer::State> Tailer::Poll() {
@@ -57,7 +37,7 @@ absl::StatusOr<Tailer::State> Tailer::Poll() {
     return State::kBufferFull;
   // The leases are read first, so that the page confirms which cluster they came from.
   ASSIGN_OR_RETURN(const LeaseSample sample, SampleLeases());
-  const int64_t call_ms = environment_.NowMillis();
+  const MonotonicTime call_time = environment_.clock.Monotonic();
   const auto page = environment_.source.Changes(request_);
   if (!page.ok() || page->cluster_uuid() != cluster_.ToString()) {
     const int64_t chain = journal_.progress().chain;
@@ -67,8 +47,14 @@ absl::StatusOr<Tailer::State> Tailer::Poll() {
                      : page.status();
   }
   if (page->was_rolled_back()) return CloseArchive();
-  const int64_t now_ms = environment_.NowMillis();
-  if (now_ms < last_mark_ms_) {  // The times in a run never decrease.
+  const absl::Duration call_duration = environment_.clock.Monotonic() - call_time;
+  const int64_t call_ms =
+      page->time_ms() - absl::ToInt64Milliseconds(absl::Ceil(call_duration, absl::Milliseconds(1)));
+  environment_.SetClusterTime(page->time_ms());
+  // The times in a run never decrease, although each call may reach a member with another clock.
+  int64_t now_ms = std::max(page->time_ms(), last_mark_ms_);
+  if (absl::Milliseconds(now_ms - page->time_ms()) > kMaxMemberClockSkew) {
+    now_ms = page->time_ms();
     journal_.RequestNewRun();
     last_mark_ms_ = now_ms;
     caught_up_ms_ = 0;
@@ -123,7 +109,6 @@ absl::Status Tailer::Resume(ClusterUuid cluster, kv::Revision current) {
   std::optional<Mark> archived;
   Mark history_mark;
   for (const Catalog& catalog : catalogs) {
-    if (environment_.options.recipients.empty()) RETURN_IF_ERROR(CheckUnencrypted(store, catalog));
     if (catalog.cluster() == cluster) {
       if (catalog.has_diverged()) return DivergedError();
       ASSIGN_OR_RETURN(archived, FindResumePoint(catalog));
@@ -133,6 +118,7 @@ absl::Status Tailer::Resume(ClusterUuid cluster, kv::Revision current) {
           .With("cluster", catalog.cluster().ToString());
     }
   }
+  if (!cluster_) RETURN_IF_ERROR(EstablishPolicy(environment_, catalogs));
   history_mark_ = history_mark;
   BeginChain(cluster, archived ? archived->revision : current);
   if (archived) last_mark_ms_ = archived->time_ms;
@@ -159,6 +145,8 @@ absl::StatusOr<std::optional<Mark>> Tailer::FindResumePoint(const Catalog& catal
 void Tailer::BeginChain(ClusterUuid cluster, kv::Revision revision) {
   cluster_ = cluster;
   request_ = RollbackProbe(history_mark_);
+  request_.set_omit_kept_values(true);
+  shard_map_.clear();
   request_.mutable_from()->set_revision(revision);
   leases_.clear();
   last_mark_ms_ = 0;
@@ -206,7 +194,10 @@ void Tailer::AppendPage(const store::v1::ChangesResponse& page, const LeaseSampl
   if (!page.auth_store().empty()) auth_store_ = page.auth_store();
   if (begins_run || !page.auth_store().empty())
     AppendRecord(AuthRecord{auth_store_}, batch.records);
-  AppendChanges(page, now_ms, batch.records);
+  if (!page.shard_map().empty()) shard_map_ = page.shard_map();
+  if (!shard_map_.empty() && (begins_run || !page.shard_map().empty()))
+    AppendRecord(ShardMapRecord{shard_map_}, batch.records);
+  AppendChanges(page, batch.records);
   if (HasCaughtUp(page)) caught_up_ms_ = std::min(call_ms, now_ms);
   batch.to_revision = page.to().revision();
   batch.has_changes = !batch.records.empty() || batch.to_revision != request_.from().revision();
@@ -215,11 +206,11 @@ void Tailer::AppendPage(const store::v1::ChangesResponse& page, const LeaseSampl
   *request_.mutable_from() = page.to();
   *request_.mutable_history_mark() = page.history_mark();
   request_.set_auth_digest(page.auth_digest());
+  request_.set_shard_map_version(page.shard_map_version());
   needs_full_sample_ = false;
 }
 
-void Tailer::AppendChanges(const store::v1::ChangesResponse& page, int64_t now_ms,
-                           std::string& records) const {
+void Tailer::AppendChanges(const store::v1::ChangesResponse& page, std::string& records) const {
   for (const int64_t revision : page.shared_revisions())
     AppendRecord(SharedRevision{revision}, records);
   std::optional<int64_t> recorded_ms;
@@ -228,13 +219,14 @@ void Tailer::AppendChanges(const store::v1::ChangesResponse& page, int64_t now_m
     int64_t earliest_ms = caught_up_ms_;
     // A time in the future comes from a clock that was ahead.
     if (cluster_ms != 0 && absl::Milliseconds(cluster_ms - page.time_ms()) <= kMaxMemberClockSkew)
-      earliest_ms = std::max(earliest_ms, cluster_ms + (now_ms - page.time_ms()));
+      earliest_ms = std::max(earliest_ms, cluster_ms);
     if (recorded_ms != earliest_ms) AppendRecord(EarliestTime{earliest_ms}, records);
     recorded_ms = earliest_ms;
     const mvccpb::KeyValue& change = page.changes(i);
-    AppendRecord(kv::KeyValueView{change.key(), change.value(), change.create_revision(),
-                                  change.mod_revision(), change.version(), change.lease()},
-                 records);
+    const kv::KeyValueView pair{change.key(),          change.value(),   change.create_revision(),
+                                change.mod_revision(), change.version(), change.lease()};
+    const bool keeps_value = i < page.keeps_value_size() && page.keeps_value(i);
+    AppendRecord(keeps_value ? Record(KeptValue{pair}) : Record(pair), records);
   }
 }
 
@@ -272,11 +264,9 @@ void Tailer::AppendMarks(const store::v1::ChangesResponse& page, int64_t now_ms,
     AppendRecord(Mark{revision, last_mark_ms_}, batch.records);
   };
   const absl::Duration unmarked = absl::Milliseconds(now_ms - last_mark_ms_);
-  // The cluster's time index fills in the periods that the agent did not observe. Its times are
-  // converted to the agent's clock.
+  // The cluster's time index fills in the periods that the agent did not observe.
   if (!HasCaughtUp(page) || unmarked > 2 * kIdleMarkInterval) {
-    for (const store::v1::TimeMark& mark : page.marks())
-      append(mark.revision(), mark.time_ms() + (now_ms - page.time_ms()));
+    for (const store::v1::TimeMark& mark : page.marks()) append(mark.revision(), mark.time_ms());
   }
   const bool needs_mark = batch.has_changes || needs_full_sample_ || unmarked >= kIdleMarkInterval;
   if (HasCaughtUp(page) && needs_mark) {

@@ -27,7 +27,7 @@ class Tailer {
 
   // Reads one page of changes. The first call resumes from the archive. Returns AlreadyExists if
   // the cluster has lost revisions without changing its UUID, so that continuing would mix two
-  // histories. Returns FailedPrecondition if the archive is encrypted and there are no recipients.
+  // histories. Returns FailedPrecondition if the options contradict the archive's policy.
   // After any other error, the call can be repeated.
   absl::StatusOr<State> Poll();
 
@@ -60,12 +60,11 @@ class Tailer {
   void BeginChain(ClusterUuid cluster, kv::Revision revision);
   // Returns an empty range if the rate limit does not allow a read.
   absl::StatusOr<LeaseSample> SampleLeases() const;
-  // `page` was requested at `call_ms`, and arrived at `now_ms`.
+  // `page` was requested after `call_ms`, and has no write after `now_ms`.
   void AppendPage(const store::v1::ChangesResponse& page, const LeaseSample& sample,
                   bool begins_run, int64_t call_ms, int64_t now_ms);
   // Appends the changes of `page`, with the earliest time at which each may have happened.
-  void AppendChanges(const store::v1::ChangesResponse& page, int64_t now_ms,
-                     std::string& records) const;
+  void AppendChanges(const store::v1::ChangesResponse& page, std::string& records) const;
   // Updates `leases_`, and appends the differences to `records`.
   void MergeLeases(const store::v1::ChangesResponse& page, const LeaseSample& sample,
                    std::string& records);
@@ -80,6 +79,7 @@ class Tailer {
   // The state as of the last record in the journal.
   LeaseTtls leases_;
   std::string auth_store_;
+  std::string shard_map_;
   int64_t last_mark_ms_ = 0;
   int64_t caught_up_ms_ = 0;  // The journal has all writes before this time.
 

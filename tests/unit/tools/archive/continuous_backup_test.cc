@@ -409,7 +409,7 @@ TEST_F(ContinuousBackupTest, RetentionRemovesOrphansButKeepsWindowAndForeignFile
   EXPECT_THAT(store_.Names("foreign"), SizeIs(2));
   EXPECT_THAT(store_.Names("/manifests/"), SizeIs(4));
   EXPECT_EQ(SegmentWith(3), "none");
-  EXPECT_EQ(RestoreError({.time = clock_.Wall() - options_.retention}), "OK");
+  EXPECT_EQ(RestoreError({.time = clock_.Wall() - *options_.retention}), "OK");
 
   // Only the agent's clock jumps.
   clock_.Advance(absl::Hours(100));
@@ -419,7 +419,7 @@ TEST_F(ContinuousBackupTest, RetentionRemovesOrphansButKeepsWindowAndForeignFile
 }
 
 TEST_F(ContinuousBackupTest, NewClusterNeitherExpiresNorShadowsOldOne) {
-  options_.base_interval = options_.retention = absl::Minutes(1);
+  options_.retention = options_.base_interval = absl::Minutes(1);
   WriteRevisions(3);
   const std::string old_uuid = cluster_.uuid.ToString();
   const std::string old_keys = ModelKeys(4);
@@ -520,7 +520,7 @@ TEST_F(ContinuousBackupTest, OldRunWhoseTimeMarkWasDiscardedIsNotDivergence) {
 }
 
 TEST_F(ContinuousBackupTest, UnreadableObjectIsDamageAndExpires) {
-  options_.base_interval = options_.retention = absl::Hours(1);
+  options_.retention = options_.base_interval = absl::Hours(1);
   for (const char* kind : {"/heads/", "/changes/", "/parts/", "/manifests/"}) {
     WriteRevisions(2);
     const std::string name = store_.Names(kind).back();
@@ -565,7 +565,7 @@ TEST_F(ContinuousBackupTest, RetentionKeepsPredecessorOfDamagedBase) {
     WriteRevisions(2);
     if (hour == 1) store_.objects[store_.Names("/parts/").back()].back() ^= 1;
   }
-  EXPECT_EQ(RestoreError({.time = clock_.Wall() - options_.retention}), "OK");
+  EXPECT_EQ(RestoreError({.time = clock_.Wall() - *options_.retention}), "OK");
 }
 
 TEST_F(ContinuousBackupTest, NeverDropsEncryptionAndReportsUnencryptedObjects) {
@@ -744,7 +744,7 @@ TEST_P(RandomBackupTest, ExportsEqualModelDespiteFaults) {
   EXPECT_THAT(catalog.Problems(), IsEmpty());
   EXPECT_TRUE(compacts_ || catalog.Gaps().empty()) << catalog.DescribeWindows();
   EXPECT_LE(absl::FromUnixMillis(catalog.Windows().at(0).first.time_ms),
-            clock_.Wall() - options_.retention);
+            clock_.Wall() - *options_.retention);
   for (const Window& window : catalog.Windows()) {
     for (int i = 0; i < 5; ++i) CheckWindow(window);
   }

@@ -96,9 +96,10 @@ TEST_F(S3StoreTest, ChoosesAddressingStyle) {
 }
 
 TEST_F(S3StoreTest, RejectsMalformedSettingsWithoutRepeatingSecrets) {
+  environment_.Set("AWS_EC2_METADATA_DISABLED", "true");
   SetCredentials("[default]\nhunter2\n");
   for (const absl::Status& status :
-       {LoadS3Credentials().status(), ResolveS3Config("s3://id:hunter2@a", {}).status(),
+       {OpenObjectStore("s3://a", {}).status(), ResolveS3Config("s3://id:hunter2@a", {}).status(),
         ResolveS3Config("s3://a/../b", {}).status(),
         ResolveS3Config("s3://a", {.endpoint = "https://id:hunter2@host"}).status(),
         ResolveS3Config("s3://a", {.endpoint = "host:1"}).status()}) {
@@ -134,7 +135,7 @@ TEST_F(S3StoreTest, ExplainsPermanentErrors) {
               "<Error><Code>ExpiredToken</Code><Message>\x1b[m</Message>"
               "<Token-0>hunter2</Token-0></Error>"),
       "PERMISSION_DENIED: cannot read s3://bucket/p/a: HTTP 400 ExpiredToken (\\x1b[m); check "
-      "the S3 credentials and their permissions");
+      "the S3 credentials and their permissions, and whether the bucket requires --s3-sse");
 }
 
 TEST_F(S3StoreTest, ContinuesAfterEmptyPageButNeverAcceptsIncompleteListing) {
@@ -177,7 +178,7 @@ TEST_F(S3StoreTest, RejectsIncompleteOrMalformedCredentials) {
   for (const auto& [id, secret] : {std::pair{"id", ""}, {"", "secret"}, {"id\r\nx: y", "secret"}}) {
     environment_.Set("AWS_ACCESS_KEY_ID", id);
     environment_.Set("AWS_SECRET_ACCESS_KEY", secret);
-    EXPECT_EQ(LoadS3Credentials().status().code(), absl::StatusCode::kFailedPrecondition)
+    EXPECT_EQ(OpenObjectStore("s3://a", {}).status().code(), absl::StatusCode::kFailedPrecondition)
         << id << "/" << secret;
   }
 }
