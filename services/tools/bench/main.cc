@@ -172,7 +172,7 @@ void DefineFlags(Flags& flags, Settings& settings) {
   flags.BeginGroup("Connections");
   flags.Add("endpoints=HOST:PORT,...", &settings.endpoints,
             "Comma-separated host:port list; connections are assigned round-robin");
-  flags.Add("trusted-ca-file=FILE", &load.trusted_ca_file,
+  flags.Add("cacert=FILE", &load.trusted_ca_file,
             "PEM file with the CA that signed the server certificates; enables TLS");
   flags.Add("connections", &load.connections, "Total number of HTTP/2 connections");
   flags.Add("in-flight", &load.in_flight_per_connection,
@@ -212,7 +212,8 @@ void DefineFlags(Flags& flags, Settings& settings) {
             "Write all --keys keys before the measurement, even for a read-only workload");
 
   flags.BeginGroup("Output");
-  flags.AddChoice("format", &settings.format, {"text", "json"}, "Output format");
+  flags.AddChoice("write-out", &settings.format, {"simple", "text", "json"},
+                  "Output format; also -w");
   flags.Add("json=FILE", &settings.json_path, "Write the results to this file as JSON");
   flags.Add("svg=FILE", &settings.svg_path,
             "Write an SVG plot of latency percentiles to this file");
@@ -229,8 +230,10 @@ void DefineFlags(Flags& flags, Settings& settings) {
 int Main(int argc, char** argv) {
   DisableDeadlockDetection();
   Settings settings;
+  ForeignSyntax syntax;
+  syntax.aliases = {{"w", "write-out"}, {"format", "write-out"}, {"trusted-ca-file", "cacert"}};
   Flags flags("synod-bench", "SYNOD_BENCH",
-              "Load generator and benchmark for an etcd v3 KV service.");
+              "Load generator and benchmark for an etcd v3 KV service.", syntax);
   AddExamples(flags);
   DefineFlags(flags, settings);
   const auto outcome = flags.Parse(argc, argv, ProcessEnvironment());

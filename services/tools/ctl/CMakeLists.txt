@@ -3,15 +3,17 @@
 #   program.h   parses the command line and runs one command
 #   cli/        help, examples, flag types and usage errors
 #   commands/   the flags and the implementation of each command
-#   backup/     the `backup` commands
+#   backup/     the commands `backup` and `restore`
 #   store/      the commands `du`, `history` and `undo`
 #   client/     connections, authentication and retries
 #   output/     JSON, tables and progress
 synod_library(ctl PROFILE unoptimized
   SOURCES
     backup/backup_commands.cc
+    backup/backup_source.cc
     backup/cluster_source.cc
     backup/keygen_command.cc
+    backup/restore_command.cc
     cli/archive_flags.cc
     cli/flag_types.cc
     cli/help.cc
@@ -57,9 +59,11 @@ synod_library(ctl PROFILE unoptimized
     output/shards.cc
     output/table.cc
     output/terminal.cc
+    output/value_text.cc
     program.cc
     store/du_command.cc
     store/history_command.cc
+    store/prefix_history.cc
     store/undo_client.cc
     store/undo_command.cc
     store/undo_report.cc
@@ -68,7 +72,7 @@ synod_library(ctl PROFILE unoptimized
     absl::status absl::statusor absl::strings absl::time synod::stubs
   PRIVATE_DEPS
     synod::archive
-    synod::etcd_snapshot synod::grpc_credentials synod::migration synod::recovery
+    synod::etcd_snapshot synod::grpc_credentials synod::migration synod::node synod::recovery
     synod::storage synod::undo
     absl::str_format CLI11::CLI11 nlohmann_json::nlohmann_json)
 # Most files in commands/ include CLI11, which is header-only and slow to compile, so this library

@@ -2,16 +2,19 @@
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
+#include <cstdlib>
 #include <iostream>
 #include <memory>
 #include <string>
 #include <utility>
 #include <vector>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "common/base/version.h"
 #include "common/etcd/etcd_version.h"
+#include "common/process/stop_signals.h"
 #include "services/tools/ctl/cli/flag_types.h"
 #include "services/tools/ctl/cli/help.h"
 #include "services/tools/ctl/cli/parse_error.h"
@@ -78,6 +81,32 @@ void AddGlobalFlags(CLI::App& app, GlobalFlags& flags) {
       ->capture_default_str();
 }
 
+// Makes etcdctl's variables the defaults, so that both tools reach the same cluster. They are
+// ignored if synodctl has endpoints of its own, which must not receive another cluster's
+// credentials.
+void ImportEtcdctlVariables(absl::Span<const char* const> words) {
+  const auto is_set = [&](const char* variable, absl::string_view flag) {
+    return std::getenv(variable) != nullptr ||
+           std::ranges::any_of(words, [&](auto word) { return absl::StartsWith(word, flag); });
+  };
+  if (is_set("SYNODCTL_ENDPOINTS", "--endpoints")) return;
+  const bool has_login = is_set("SYNODCTL_USER", "--user") || is_set("SYNODCTL_PASSWORD", "--pass");
+  for (const std::string name : {"ENDPOINTS", "CACERT", "CERT", "KEY", "USER", "PASSWORD",
+                                 "DIAL_TIMEOUT", "COMMAND_TIMEOUT"}) {
+    const char* const value = std::getenv(("ETCDCTL_" + name).c_str());
+    if (value == nullptr || (has_login && (name == "USER" || name == "PASSWORD"))) continue;
+    setenv(("SYNODCTL_" + name).c_str(), value, /*replace=*/0);
+  }
+}
+
+// Keeps a pod alive after its init containers have done the work. The image has no shell.
+ExitCode PauseUntilStopped() {
+  StopSignals& signals = StopSignals::Install("synodctl");
+  signals.SetGracePeriod(absl::Seconds(1));
+  while (signals.Wait(absl::Hours(1)) != StopSignals::Request::kStop) continue;
+  return kOk;
+}
+
 ExitCode PrintVersion(const Session& session) {
   const std::string api_version = absl::StrCat(kEtcdMajor, ".", kEtcdMinor);
   ResultPrinter(session.json())
@@ -108,16 +137,18 @@ void AddHelpCommand(CLI::App& app, Action& action) {
   });
 }
 
-// The lock and watch commands take a child command to run after "--". For those two commands, this
-// function removes "--" and the child command from `words` and returns the child command. The child
-// command must be hidden from CLI11, which would parse an argument such as "[a,b]" as a list.
+// The lock and watch commands take a child command to run after "--", and restore takes the flags
+// of a node. For those commands, this function removes "--" and the child command from `words` and
+// returns the child command. The child command must be hidden from CLI11, which would parse an
+// argument such as "[a,b]" as a list.
 std::vector<std::string> ExtractChildCommand(const CLI::App& app,
                                              absl::Span<const char* const>& words) {
   const auto separator = std::find(words.begin(), words.end(), absl::string_view("--"));
   const auto synodctl_words = words.first(static_cast<size_t>(separator - words.begin()));
   const CLI::App* command = FindCommand(app, synodctl_words.subspan(1));
   if (separator == words.end() || command == nullptr) return {};
-  if (command->get_name() != "lock" && command->get_name() != "watch") return {};
+  const std::string path = CommandPath(*command);
+  if (path != "synodctl lock" && path != "synodctl watch" && path != "synodctl restore") return {};
   std::vector<std::string> child_command(separator + 1, words.end());
   words = synodctl_words;
   return child_command;
@@ -177,6 +208,7 @@ ExitCode Run(int argc, const char* const* argv) {
   AddMaintenanceCommands(app, action);
   AddSnapshotCommands(app, action);
   AddBackupCommands(app, action);
+  AddRestoreCommand(app, child_command, action);
   AddUndoCommand(app, action);
   AddRecoverCommand(app, action);
   AddAuthCommands(app, action);
@@ -196,15 +228,19 @@ ExitCode Run(int argc, const char* const* argv) {
     PrintCompletions(app, words.subspan(2));
     return kOk;
   }
+  if (words.size() == 2 && words[1] == absl::string_view("__pause")) return PauseUntilStopped();
   if (words.size() <= 1) {
     std::cout << FormatHelp(app);
     return kOk;
   }
   child_command = ExtractChildCommand(app, words);
+  ImportEtcdctlVariables(words);
   try {
     app.parse(static_cast<int>(words.size()), words.data());
   } catch (const CLI::CallForHelp&) {
-    std::cout << FormatHelp(ParsedCommand(app));
+    const bool is_short =
+        std::find(words.begin(), words.end(), absl::string_view("-h")) != words.end();
+    std::cout << (is_short ? FormatShortHelp(ParsedCommand(app)) : FormatHelp(ParsedCommand(app)));
     return kOk;
   } catch (const CLI::CallForVersion& version) {
     std::cout << version.what() << "\n";

@@ -313,17 +313,10 @@ TEST_F(AutoJoinTest, MemberWithDestroyedTokenRejectsJoins) {
   EXPECT_TRUE(AwaitReady({2}));
 }
 
-TEST_F(AutoJoinTest, PruneWithoutQuorumSucceedsOnlyOnRequest) {
+TEST_F(AutoJoinTest, PruneFailsWithoutQuorum) {
   ASSERT_NO_FATAL_FAILURE(Bootstrap());
-  ASSERT_NO_FATAL_FAILURE(StartBalancer());
   for (const int node : {2, 3}) process(node).Kill();
   EXPECT_EQ(Ctl(1, {"member", "prune", "--keep=n1,n2,n3", "--timeout=1ms"}).exit_code, 2);
-  const testing::ProcessResult result =
-      Ctl(kBalancer, {"member", "prune", "--keep=n1,n2,n3", "--allow-no-quorum"});
-  EXPECT_EQ(result.exit_code, 0) << result.error;
-  EXPECT_THAT(result.error, HasSubstr("no quorum responded"));
-  EXPECT_EQ(
-      Ctl(1, {"member", "prune", "--keep=n1", "--allow-no-quorum", "--timeout=1ms"}).exit_code, 2);
 }
 
 TEST_F(AutoJoinTest, MovesDataAsideOnlyAfterTwoVotersConfirmRemoval) {

@@ -159,19 +159,6 @@ TEST(ShardOperationsTest, MaintenanceReachesShardThroughBalancerAndRoot) {
   }
 }
 
-TEST(ShardOperationsTest, PruneSkipsStoppedShardOnlyIfNoQuorumIsAllowed) {
-  ShardedCluster cluster;
-  cluster.shard("s1").KillNode(1);
-  const std::string prune = "--shard=s1 --dial-timeout=1s member prune --keep=n1 --timeout=1ms";
-  EXPECT_EQ(TryOperate(cluster.root(), prune).exit_code, 2);
-  testing::ProcessResult result;
-  EXPECT_TRUE(testing::Await(kTimeout, [&] {
-    result = TryOperate(cluster.root(), prune + " --allow-no-quorum");
-    return result.exit_code == 0;
-  }));
-  EXPECT_THAT(result.error, HasSubstr("shard s1 did not respond"));
-}
-
 TEST(ShardOperationsTest, RollingRestartDuringMoveFailsNoWrite) {
   ShardedCluster cluster({.cluster = {.nodes = 3}});
   ASSERT_TRUE(cluster.Move("written/0", "s1"));

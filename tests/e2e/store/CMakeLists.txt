@@ -11,4 +11,4 @@ synod_e2e_test(archive_faults_test DEPS synod::archive synod::etcd_snapshot LOAD
 synod_e2e_test(encrypted_snapshot_test FAST *.RestoresOnlyIntactFile*)
 synod_e2e_test(s3_test DEPS synod::archive LABELS clients)
 synod_e2e_test(backup_commands_test DEPS synod::etcd_snapshot
-  FAST *.RepeatedRestore* *.FlushesEncryptedShards*)
+  FAST *.FlushesEncryptedShards*)

@@ -68,26 +68,6 @@ class BackupCommandsTest : public ::testing::Test {
   std::optional<testing::Process> agent_;
 };
 
-// The Helm chart runs these commands whenever the restored member's pod starts.
-TEST_F(BackupCommandsTest, RepeatedRestoreKeepsDataAndNeedsNoBackup) {
-  Cluster cluster({.nodes = 1});
-  ASSERT_TRUE(StartAgent(cluster.CtlCommand(Program("synodctl"), 0, {"backup", "run"})));
-  ASSERT_EQ(StopAgent(), 0);
-  const std::string data_dir = directory_ / "data";
-  for (const char* expected : {"Restored into", "nothing was restored"}) {
-    EXPECT_EQ(Backup({"export", archive_, file_, "--if-empty=" + data_dir}).exit_code, 0);
-    const auto result = testing::RunToCompletion(
-        {{Program("synodctl"), "snapshot", "restore", file_, "--data-dir", data_dir, "--if-empty"}},
-        kTimeout);
-    EXPECT_EQ(result.exit_code, 0) << result.error;
-    EXPECT_THAT(result.output, HasSubstr(expected));
-    for (const std::string& backup : {archive_, file_}) std::filesystem::remove_all(backup);
-  }
-  std::filesystem::remove_all(data_dir + "/log");  // As after an interrupted restore.
-  EXPECT_THAT(Backup({"export", archive_, file_, "--if-empty=" + data_dir}).error,
-              HasSubstr("neither empty nor the directory of a member"));
-}
-
 TEST_F(BackupCommandsTest, FailsOnSigtermIfNewestChangesAreUnreadable) {
   Cluster cluster({.nodes = 1});
   ASSERT_TRUE(StartAgent(cluster.CtlCommand(Program("synodctl"), 0, {"backup", "run"})));

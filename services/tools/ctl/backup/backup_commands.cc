@@ -1,5 +1,5 @@
-// The `backup` commands, which write and read a continuous backup. Only `backup run` connects to a
-// cluster.
+// The `backup` commands, which write and read a continuous backup. Only `run` and `detach` connect
+// to a cluster.
 #include <CLI/CLI.hpp>
 #include <iostream>
 #include <memory>
@@ -14,10 +14,12 @@
 #include "common/process/stop_signals.h"
 #include "services/node/recovery/restore.h"
 #include "services/tools/archive/agent/agent.h"
+#include "services/tools/archive/agent/policy.h"
 #include "services/tools/archive/archive_reader.h"
 #include "services/tools/archive/envelope.h"
 #include "services/tools/archive/restore.h"
 #include "services/tools/archive/snapshot_file.h"
+#include "services/tools/ctl/backup/backup_source.h"
 #include "services/tools/ctl/backup/cluster_source.h"
 #include "services/tools/ctl/cli/archive_flags.h"
 #include "services/tools/ctl/cli/flag_types.h"
@@ -39,10 +41,10 @@ struct BackupArguments {
   std::string location;
   archive::S3Options s3;
   archive::AgentOptions agent;
+  absl::Duration retention;  // Zero if the flag is not set.
   std::string listen_metrics;
   archive::RestoreOptions restore;
   std::string file;
-  std::string if_empty;
   std::vector<archive::Recipient> file_recipients;
 };
 
@@ -126,6 +128,8 @@ absl::Status ListBackups(const Session& session, const BackupArguments& argument
                    archive::FindCatalogs(*store, arguments.restore.cluster_uuid));
   ResultPrinter result(session.json());
   for (const archive::Catalog& catalog : catalogs) PrintCatalog(catalog, result);
+  if (const auto policy = archive::ReadPolicy(*store); policy.ok())
+    result.Add({{"policy", policy->ToString()}}, "Policy: " + policy->ToString() + "\n");
   return absl::OkStatus();
 }
 
@@ -137,7 +141,12 @@ absl::Status VerifyBackups(const Session& session, const BackupArguments& argume
   int64_t unencrypted = 0;
   for (archive::Catalog& catalog : catalogs) {
     archive::ArchiveReader reader(store.get(), &catalog, arguments.restore.identities);
-    RETURN_IF_ERROR(WithProgress("Verifying the archive", [&] { return reader.VerifyAll(); }));
+    ProgressMeter progress("Verifying the archive");
+    std::vector<absl::Span<const archive::Object>> objects;
+    for (const auto& [id, series] : catalog.series()) objects.emplace_back(series.objects);
+    reader.ReportProgress(objects, std::bind_front(&ProgressMeter::Add, &progress));
+    RETURN_IF_ERROR(reader.VerifyAll());
+    progress.Stop();
     unencrypted += reader.unencrypted_reads();
     PrintCatalog(catalog, result);
     if (const std::vector<std::string> problems = catalog.Problems(); !problems.empty()) {
@@ -160,51 +169,15 @@ absl::Status VerifyBackups(const Session& session, const BackupArguments& argume
   return absl::OkStatus();
 }
 
-absl::Status WriteExport(etcd_snapshot::BackupStream& stream,
-                         absl::Span<const archive::Recipient> recipients, AtomicFileWriter& file) {
-  ProgressMeter progress("Writing the snapshot");
-  std::optional<archive::EnvelopeWriter> envelope;
-  if (!recipients.empty()) {
-    envelope.emplace(archive::kSnapshotEnvelopeName, recipients,
-                     [&](absl::string_view bytes) { return file.Write(bytes); });
-  }
-  RETURN_IF_ERROR(file.Create());
-  while (true) {
-    ASSIGN_OR_RETURN(const std::string chunk, stream.Next());
-    if (chunk.empty()) break;
-    RETURN_IF_ERROR(envelope ? envelope->Write(chunk) : file.Write(chunk));
-    progress.Add(chunk.size(), stream.bytes_left());
-  }
-  if (envelope) RETURN_IF_ERROR(envelope->Finish());
-  return file.Finish();
-}
-
 absl::Status ExportBackup(const Session& session, const BackupArguments& arguments) {
-  if (!arguments.if_empty.empty()) {
-    ASSIGN_OR_RETURN(const bool holds_member, recovery::HoldsMember(arguments.if_empty));
-    if (holds_member) {
-      ResultPrinter(session.json())
-          .Add({{"skipped", true}},
-               arguments.if_empty + " already holds a member; nothing was exported\n");
-      return absl::OkStatus();
-    }
-  }
-  ASSIGN_OR_RETURN(const auto store, archive::OpenObjectStore(arguments.location, arguments.s3));
   if (arguments.file == "-")
     return absl::InvalidArgumentError("cannot export to stdout; specify a file");
-  RETURN_IF_ERROR(AtomicFileWriter(arguments.file).Create());  // Fails before the download.
-  AtomicFileWriter file(arguments.file);
-  archive::RestoreOptions options = arguments.restore;
-  if (options.temp_dir.empty()) options.temp_dir = file.directory();
-  ASSIGN_OR_RETURN(const auto snapshot, WithProgress("Reading the archive", [&] {
-                     return archive::Export(*store, options);
-                   }));
-  RETURN_IF_ERROR(WriteExport(*snapshot.stream, arguments.file_recipients, file));
+  AtomicFileWriter file(arguments.file, arguments.s3);
+  const archive::RestoreOptions& options = arguments.restore;
+  const BackupSource source = {arguments.location, arguments.s3, options};
+  ASSIGN_OR_RETURN(const auto snapshot, source.Export(arguments.file_recipients, file));
 
   const archive::RestorePoint& point = snapshot.point;
-  for (const std::string& problem : point.problems) {
-    std::cerr << "Warning: the export is complete, but " << ToSingleLine(problem) << "\n";
-  }
   ResultPrinter result(session.json());
   if (point.is_unordered)
     WarnOfUnorderedRevision(point.revision, "use --time to include it", result);
@@ -217,7 +190,7 @@ absl::Status ExportBackup(const Session& session, const BackupArguments& argumen
     result.Add({{"time", time}}, "This is the state at " + time + "\n");
     if (options.time) {
       WarnIfTimeIsUncertain({point.revision, *point.time, point.uncertain_revision}, *options.time,
-                            "--revision", result);
+                            "--rev", result);
     }
   }
   const int64_t min_bump = snapshot.newest_revision - snapshot.stream->revision() + 1;
@@ -235,8 +208,11 @@ absl::Status ExportBackup(const Session& session, const BackupArguments& argumen
 void AddBackupRunFlags(CLI::App& command, BackupArguments& arguments) {
   archive::AgentOptions& options = arguments.agent;
   AddRecipientFlag(command, options.recipients);
-  AddDurationFlag(command, "--retention", options.retention,
-                  "How long each state remains restorable");
+  AddDurationFlag(command, "--retention", arguments.retention,
+                  "How long each state remains restorable")
+      ->default_str("the archive's, initially 7d");
+  command.add_flag("--change-policy", options.change_policy,
+                   "Replace the archive's retention and recipients with the given ones");
   AddDurationFlag(command, "--base-interval", options.base_interval,
                   "Time between full copies of the store");
   AddDurationFlag(command, "--upload-interval", options.upload_interval,
@@ -252,23 +228,13 @@ void AddBackupRunFlags(CLI::App& command, BackupArguments& arguments) {
 
 void AddBackupExportFlags(CLI::App& command, BackupArguments& arguments) {
   archive::RestoreOptions& options = arguments.restore;
-  command.add_option("file", arguments.file, "Snapshot file to write")
-      ->type_name("FILE")
+  command.add_option("file", arguments.file, "Snapshot to write: a file or s3://BUCKET/FILE")
+      ->type_name("BACKUP")
       ->required();
-  auto* revision = command
-                       .add_option("--revision,--to-revision", options.revision,
-                                   "Revision to export (default: the newest)")
-                       ->check(CLI::Range(int64_t{1}, int64_t{1} << 60).description(""));
-  AddTimeFlag(command, "--time,--to-time", options.time,
-              "Time to export, such as '10m ago', 14:05 or 2026-03-01T14:05:00Z")
-      ->excludes(revision);
+  AddTargetFlags(command, options);
   command
       .add_option("--temp-dir", options.temp_dir,
                   "Directory for temporary files (default: that of the file)")
-      ->type_name("DIR");
-  command
-      .add_option("--if-empty", arguments.if_empty,
-                  "Succeed without exporting if this data directory holds a member")
       ->type_name("DIR");
   command.add_flag("--raise-revision", options.raise_revision,
                    "Give the snapshot the highest revision of any cluster in the archive");
@@ -307,6 +273,7 @@ void AddBackupCommands(CLI::App& app, Action& action) {
   auto* run = add("run", "Copies all changes to an archive until it is stopped");
   AddBackupRunFlags(*run, *arguments);
   run->callback([=, &action] {
+    if (run->count("--retention") > 0) arguments->agent.retention = arguments->retention;
     StopSignals& signals = StopSignals::Install("synodctl");  // Before the session starts threads.
     action = [=, &signals](const Session& session) {
       return exit_code(RunBackupAgent(session, *arguments, signals));
@@ -319,6 +286,13 @@ void AddBackupCommands(CLI::App& app, Action& action) {
   AddBackupExportFlags(
       *add_reader("export", "Writes a snapshot of any archived revision or time", ExportBackup),
       *arguments);
+  SetAction(group->add_subcommand("detach", "Ends the cluster's warning about a stopped agent"),
+            action, [=](const Session& session) {
+              const absl::Status status = ClusterSource(&session).RecordBackup(/*revision=*/0);
+              if (status.ok())
+                ResultPrinter(session.json()).Add(Json::object(), "No backup agent is expected\n");
+              return exit_code(status);
+            });
   AddKeygenCommand(*group, action);
 }
 

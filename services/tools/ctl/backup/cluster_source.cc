@@ -38,6 +38,7 @@ absl::StatusOr<store::v1::ListLeasesResponse> ClusterSource::ListLeases(
 absl::Status ClusterSource::RecordBackup(kv::Revision revision) {
   cluster::v1::RecordBackupRequest request;
   request.set_revision(revision);
+  request.set_is_continuous(true);
   return CallWithFailover<cluster::v1::Cluster>(&cluster::v1::Cluster::Stub::RecordBackup, request)
       .status();
 }

@@ -8,6 +8,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/tools/archive/envelope.h"
+#include "services/tools/ctl/cli/flag_types.h"
 
 namespace synod::ctl {
 
@@ -28,20 +29,24 @@ void AddRecipientFlag(CLI::App& command, std::vector<archive::Recipient>& recipi
       ->check(parse);
 }
 
+std::string ReadIdentityFile(const std::string& path, std::vector<archive::Identity>& identities) {
+  constexpr std::streamsize kMaxKeyFileBytes = 1 << 20;
+  if (archive::Identity::ParseFile(path).ok()) return "expected the key's file, not the key";
+  std::string text(kMaxKeyFileBytes, '\0');
+  std::ifstream file(path);  // May be a pipe.
+  file.read(text.data(), kMaxKeyFileBytes);
+  if (file.good()) return path + " is too large for a key file";
+  if (!file.eof()) return absl::StrCat("cannot read ", path, ": ", std::strerror(errno));
+  text.resize(static_cast<size_t>(file.gcount()));
+  const auto parsed = archive::Identity::ParseFile(text);
+  if (!parsed.ok()) return absl::StrCat(path, ": ", parsed.status().message());
+  identities.insert(identities.end(), parsed->begin(), parsed->end());
+  return "";
+}
+
 void AddIdentityFlag(CLI::App& command, std::vector<archive::Identity>& identities) {
   const auto parse = [&identities](const std::string& path) -> std::string {
-    constexpr std::streamsize kMaxKeyFileBytes = 1 << 20;
-    if (archive::Identity::ParseFile(path).ok()) return "expected the key's file, not the key";
-    std::string text(kMaxKeyFileBytes, '\0');
-    std::ifstream file(path);  // May be a pipe.
-    file.read(text.data(), kMaxKeyFileBytes);
-    if (file.good()) return path + " is too large for a key file";
-    if (!file.eof()) return absl::StrCat("cannot read ", path, ": ", std::strerror(errno));
-    text.resize(static_cast<size_t>(file.gcount()));
-    const auto parsed = archive::Identity::ParseFile(text);
-    if (!parsed.ok()) return absl::StrCat(path, ": ", parsed.status().message());
-    identities.insert(identities.end(), parsed->begin(), parsed->end());
-    return "";
+    return ReadIdentityFile(path, identities);
   };
   command.add_option("--identity")
       ->description("Decrypt with this key file from 'backup keygen' (may be repeated)")
@@ -50,12 +55,21 @@ void AddIdentityFlag(CLI::App& command, std::vector<archive::Identity>& identiti
       ->check(parse);
 }
 
+void AddTargetFlags(CLI::App& command, archive::RestoreOptions& options) {
+  auto* revision =
+      command
+          .add_option(kRevisionFlag, options.revision, "Archived revision (default: the newest)")
+          ->check(CLI::Range(int64_t{1}, int64_t{1} << 60).description(""));
+  AddTimeFlag(command, kTimeFlag, options.time,
+              "Archived time, such as '10m ago', 14:05 or 2026-03-01T14:05:00Z")
+      ->excludes(revision);
+}
+
 void AddS3Flags(CLI::App& command, archive::S3Options& options) {
   command
-      .add_option(
-          "--s3-endpoint", options.endpoint,
-          "S3-compatible server (default: $AWS_ENDPOINT_URL, or Amazon S3). Credentials come "
-          "from $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY, or from ~/.aws/credentials")
+      .add_option("--s3-endpoint", options.endpoint,
+                  "S3-compatible server (default: $AWS_ENDPOINT_URL, or Amazon S3). Credentials "
+                  "are found as by the AWS CLI")
       ->type_name("URL");
   command
       .add_option("--s3-region", options.region,
@@ -67,6 +81,15 @@ void AddS3Flags(CLI::App& command, archive::S3Options& options) {
       ->type_name("FILE");
   command.add_flag("--s3-virtual-host", options.virtual_host,
                    "Put the bucket into the endpoint's host name instead of its path");
+  command
+      .add_option("--s3-sse", options.sse,
+                  "Server-side encryption of new objects: AES256, aws:kms or aws:kms:dsse")
+      ->type_name("NAME")
+      ->check(CLI::IsMember({"AES256", "aws:kms", "aws:kms:dsse"}).description(""));
+  command
+      .add_option("--s3-sse-kms-key-id", options.sse_kms_key_id,
+                  "KMS key for that encryption; implies --s3-sse=aws:kms")
+      ->type_name("ID");
 }
 
 }  // namespace synod::ctl

@@ -7,6 +7,7 @@
 
 #include "services/tools/archive/keys.h"
 #include "services/tools/archive/object_store.h"
+#include "services/tools/archive/restore.h"
 
 namespace CLI {
 class App;
@@ -20,7 +21,13 @@ void AddRecipientFlag(CLI::App& command, std::vector<archive::Recipient>& recipi
 // Adds --identity=FILE, which may be repeated.
 void AddIdentityFlag(CLI::App& command, std::vector<archive::Identity>& identities);
 
-// Adds --s3-endpoint, --s3-region, --s3-cacert and --s3-virtual-host.
+// Appends the keys in a file of `backup keygen`. Returns an error message, or an empty string.
+std::string ReadIdentityFile(const std::string& path, std::vector<archive::Identity>& identities);
+
+// Adds --rev and --time, which select a state in an archive.
+void AddTargetFlags(CLI::App& command, archive::RestoreOptions& options);
+
+// Adds the flags that begin with --s3-.
 void AddS3Flags(CLI::App& command, archive::S3Options& options);
 
 }  // namespace synod::ctl

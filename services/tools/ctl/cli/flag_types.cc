@@ -57,13 +57,15 @@ CLI::Option* AddTimeFlag(CLI::App& command, const std::string& name,
 }
 
 void RejectUrlsAsPaths(CLI::App& command) {
-  const auto check = [](const std::string& path) {
-    return std::string(CheckLocalPath(path).message());
-  };
   for (CLI::Option* const option : command.get_options()) {
     const std::string type = option->get_type_name();
+    const auto check = [type](const std::string& path) {
+      return type == "BACKUP" && path.starts_with("s3://")
+                 ? ""
+                 : std::string(CheckLocalPath(path).message());
+    };
     // Unlike check(), transform() runs before the validators that open the file.
-    if (type == "FILE" || type == "DIR" || type == "PATH")
+    if (type == "FILE" || type == "DIR" || type == "PATH" || type == "BACKUP")
       option->transform(CLI::Validator(check, /*validator_desc=*/""));
   }
   for (CLI::App* const subcommand : command.get_subcommands(/*filter=*/nullptr))

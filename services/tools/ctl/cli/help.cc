@@ -118,6 +118,10 @@ constexpr Example kExamples[] = {
     {"lb adopt", "Switch to a cluster that was restored from a backup",
      "synodctl lb adopt 3f2b8c1e-7a54-4d09-b6e3-91c0d5a8f742"},
     {"history", "Find out when a key was changed or deleted", "synodctl history /config/color"},
+    {"history", "Find out what happened under a prefix, and how to undo it",
+     "synodctl history /jobs/ --prefix"},
+    {"history", "Show how each version of a Kubernetes object differs",
+     "synodctl history /registry/pods/default/web --diff"},
     {"history", "Print all versions with their whole values",
      "synodctl history /config/color --limit=0 -w json"},
     {"compaction", "Discard the history before revision 42", "synodctl compaction 42"},
@@ -140,6 +144,11 @@ constexpr Example kExamples[] = {
      "synodctl backup export s3://backups/synod backup.db --identity=backup.key"},
     {"backup export", "Export the state of 10 minutes ago",
      "synodctl backup export /mnt/backups/synod backup.db --time=10m"},
+    {"backup detach", "Retire the agent after stopping it", "synodctl backup detach"},
+    {"restore", "Restore this member from a continuous backup",
+     "synodctl restore s3://backups/synod --config-file=/etc/synod/node.json"},
+    {"restore", "Restore a snapshot, unless the member has data or can join",
+     "synodctl restore backup.db --config-file=/etc/synod/node.json --if-empty"},
     {"snapshot save", "Save a backup to a file", "synodctl snapshot save backup.db"},
     {"snapshot save", "Save a timestamped backup, and keep the last seven",
      "synodctl snapshot save --dir=/var/backups/synod --keep=7"},
@@ -227,7 +236,7 @@ constexpr CommandGroup kCommandGroups[] = {
     {"Troubleshooting commands", "doctor top du endpoint paxos alarm"},
     {"Cluster management commands",
      "member move-leader shard lb compaction defrag cluster-version downgrade"},
-    {"Backup and recovery commands", "undo backup snapshot recover migrate"},
+    {"Backup and recovery commands", "undo backup restore snapshot recover migrate"},
     {"Access control commands", "auth user role"},
 };
 
@@ -387,6 +396,36 @@ std::string FormatHelp(const CLI::App& command) {
   if (!is_root)
     help += "Run 'synodctl --help' for global flags, such as --endpoints and -w json.\n";
   return help;
+}
+
+std::string FormatShortHelp(const CLI::App& command) {
+  constexpr size_t kScreenWidth = 80;
+  constexpr int kMaxBodyLines = 20;
+  const auto wrap = [](const std::string& text) {
+    return absl::StrJoin(WrapWords(text, kScreenWidth - 2), "\n  ") + "\n";
+  };
+  std::string help =
+      wrap(command.get_description() + ".") + "\n" + wrap("Usage: " + UsageOf(command));
+  std::string names;
+  if (command.get_parent() == nullptr) {
+    for (const CommandGroup& group : kCommandGroups)
+      names += wrap(absl::StrCat(absl::StripSuffix(group.heading, " commands"), ": ", group.names));
+  } else {
+    for (const CLI::App* subcommand : command.get_subcommands({}))
+      names += " " + subcommand->get_name();
+    if (!names.empty()) names = wrap("Commands:" + names);
+  }
+  std::string flags;
+  for (const CLI::Option* flag : FlagsOf(command)) flags += " " + flag->get_name();
+  if (!names.empty()) help += "\n" + names;
+  if (!flags.empty()) help += "\n" + wrap("Flags:" + flags);
+  for (const Example& example : ExamplesOf(command)) {
+    const std::string longer = absl::StrCat(
+        help, "\n  # ", example.description, "\n  ",
+        absl::StrJoin(WrapWords(example.command_line, kScreenWidth - 6), " \\\n    "), "\n");
+    if (std::ranges::count(longer, '\n') <= kMaxBodyLines) help = longer;
+  }
+  return help + "\nRun '" + CommandPath(command) + " --help' for details.\n";
 }
 
 Json HelpToJson(const CLI::App& command) {

@@ -18,6 +18,9 @@ std::string CommandPath(const CLI::App& command);
 // Returns the description, usage, subcommands, examples, arguments and flags of `command`.
 std::string FormatHelp(const CLI::App& command);
 
+// Returns a summary of FormatHelp() that fits on a screen of 80 by 24 characters.
+std::string FormatShortHelp(const CLI::App& command);
+
 // Returns the same information as FormatHelp(), for `command` and all commands below it.
 Json HelpToJson(const CLI::App& command);
 

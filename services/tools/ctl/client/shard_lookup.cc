@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <future>
 #include <iostream>
+#include <tuple>
 #include <utility>
 
 #include "absl/strings/ascii.h"
@@ -10,6 +11,8 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "common/base/status_macros.h"
+#include "common/diagnosis/diagnose.h"
+#include "common/diagnosis/shards.h"
 #include "common/etcd/shard_map.h"
 #include "services/tools/ctl/client/survey.h"
 
@@ -90,6 +93,48 @@ absl::StatusOr<Session> SelectShard(const Session& session, const std::string& n
     endpoints.emplace_back(absl::StripPrefix(url, "http://"));
   }
   return session.ForShard(name, std::move(endpoints));
+}
+
+cluster::v1::Diagnosis ShardSurvey::Diagnose(const diagnosis::Evidence& root) const {
+  if (others.empty()) return diagnosis::Diagnose(root);
+  std::map<std::string, cluster::v1::Diagnosis> results;
+  for (const auto& [name, evidence] : others) {
+    const std::string error(evidence.status().message());
+    const diagnosis::Finding unchecked = {diagnosis::Kind::kMembersUnchecked,
+                                          diagnosis::Severity::kDegraded,
+                                          "",
+                                          "members not checked",
+                                          std::nullopt,
+                                          error};
+    results[name] =
+        evidence.ok() ? diagnosis::Diagnose(*evidence) : diagnosis::Summarize({unchecked}, "");
+  }
+  return diagnosis::DiagnoseShards(diagnosis::Diagnose(root), results, root_view.shard_map(),
+                                   &root_view.shard_report());
+}
+
+ShardSurvey SurveyShards(const Session& session, diagnosis::Evidence& root) {
+  const auto rank = [](const cluster::v1::View* view) {
+    return std::tuple(view->shard_name() == etcd::kRootShard, view->has_shard_report(),
+                      view->shard_map().version(), !view->shard_name().empty());
+  };
+  ShardSurvey survey;
+  for (const diagnosis::Observation& observation : root.observations) {
+    const cluster::v1::View* const view = observation.current_view();
+    if (view != nullptr && rank(view) > rank(&survey.root_view)) survey.root_view = *view;
+  }
+  std::map<std::string, std::future<absl::StatusOr<diagnosis::Evidence>>> pending;
+  for (const std::string& name : OtherShards(survey.root_view)) {
+    pending[name] = std::async(std::launch::async, [&session, name] {
+      const absl::StatusOr<Session> shard = SelectShard(session, name);
+      return shard.ok() ? Survey(&*shard).Run() : shard.status();
+    });
+  }
+  for (auto& [name, result] : pending) survey.others[name] = result.get();
+  std::erase_if(root.observations, [&](const diagnosis::Observation& observation) {
+    return observation.view != nullptr && pending.contains(observation.view->shard_name());
+  });
+  return survey;
 }
 
 }  // namespace synod::ctl

@@ -5,12 +5,15 @@
 #ifndef SYNOD_SERVICES_TOOLS_CTL_CLIENT_SHARD_LOOKUP_H_
 #define SYNOD_SERVICES_TOOLS_CTL_CLIENT_SHARD_LOOKUP_H_
 
+#include <map>
 #include <string>
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "common/diagnosis/evidence.h"
 #include "services/tools/ctl/client/session.h"
 #include "synod/cluster/v1/cluster.pb.h"
+#include "synod/cluster/v1/diagnosis.pb.h"
 
 namespace synod::ctl {
 
@@ -33,6 +36,18 @@ std::vector<std::string> BalancersWithoutCredentials(const Session& session,
 // If there are none, its endpoints are the URLs in the shard map. Returns NotFound if the map has
 // no such shard.
 absl::StatusOr<Session> SelectShard(const Session& session, const std::string& name);
+
+struct ShardSurvey {
+  cluster::v1::View root_view;  // The view that knows the most about the shards.
+  std::map<std::string, absl::StatusOr<diagnosis::Evidence>> others;  // By name.
+
+  // Returns one verdict for the `root` and all other shards.
+  cluster::v1::Diagnosis Diagnose(const diagnosis::Evidence& root) const;
+};
+
+// Surveys the other shards that `root` knows concurrently. Removes their members from `root`, where
+// they would look like a split brain.
+ShardSurvey SurveyShards(const Session& session, diagnosis::Evidence& root);
 
 }  // namespace synod::ctl
 

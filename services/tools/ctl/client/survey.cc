@@ -96,7 +96,8 @@ absl::StatusOr<cluster::v1::View> FetchView(
     context->TryCancel();
     return view;
   }
-  return ToAbslStatus(reader->Finish());
+  RETURN_IF_ERROR(ToAbslStatus(reader->Finish()));
+  return absl::UnimplementedError("the server sent no cluster view");
 }
 
 absl::StatusOr<cluster::v1::View> FetchFullestView(

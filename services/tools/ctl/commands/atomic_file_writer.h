@@ -9,12 +9,14 @@
 
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
+#include "services/tools/archive/object_store.h"
 
 namespace synod::ctl {
 
 class AtomicFileWriter {
  public:
-  explicit AtomicFileWriter(std::string path);
+  // If `path` is an S3 URL, the temporary file is in TemporaryDirectory(), and Finish() uploads it.
+  explicit AtomicFileWriter(std::string path, archive::S3Options s3 = {});
   // Removes the temporary file unless Finish() has renamed it.
   ~AtomicFileWriter();
   AtomicFileWriter(const AtomicFileWriter&) = delete;
@@ -31,13 +33,15 @@ class AtomicFileWriter {
   absl::Status FinishAs(const std::string& path);
 
   const std::string& temp_path() const { return temp_path_; }
-  std::string directory() const;  // The directory that holds both files.
+  std::string directory() const;  // The directory that holds the temporary file.
 
  private:
+  absl::Status Upload(const std::string& url) const;
   absl::Status IoError(absl::string_view operation) const;
 
   const std::string path_;
   const std::string temp_path_;
+  const archive::S3Options s3_;
   int fd_ = -1;
 };
 

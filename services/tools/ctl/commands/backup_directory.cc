@@ -3,12 +3,14 @@
 #include <algorithm>
 #include <filesystem>
 #include <regex>
+#include <set>
 #include <system_error>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "common/base/status_macros.h"
 #include "services/storage/env.h"
+#include "services/tools/ctl/backup/backup_source.h"
 
 namespace synod::ctl {
 namespace {
@@ -27,15 +29,42 @@ std::string ClusterSuffix(ClusterUuid cluster) {
 
 }  // namespace
 
-absl::StatusOr<BackupDirectory> BackupDirectory::Open(const std::string& path) {
+absl::StatusOr<BackupDirectory> BackupDirectory::Open(const std::string& path,
+                                                      const archive::S3Options& s3) {
+  BackupDirectory directory(path);
+  if (IsS3Url(path)) {
+    ASSIGN_OR_RETURN(directory.bucket_, archive::OpenObjectStore(path, s3));
+    return directory;
+  }
   storage::Env* const env = storage::Env::Posix();
   RETURN_IF_ERROR(env->CreateDirs(path));
   ASSIGN_OR_RETURN(DirectoryLock lock, DirectoryLock::Acquire(path));
-  BackupDirectory directory(path, std::move(lock));
+  directory.lock_.emplace(std::move(lock));
   ASSIGN_OR_RETURN(const auto partial_files,
                    directory.List(absl::StrCat(kTimePattern, kPartialFilePattern)));
   for (const std::string& file : partial_files) RETURN_IF_ERROR(env->Remove(file));
   return directory;
+}
+
+absl::StatusOr<std::string> BackupDirectory::SelectNewest(std::vector<std::string> names,
+                                                          const std::string& cluster_uuid) {
+  const std::regex pattern(absl::StrCat(kTimePattern, R"((?:-([0-9a-f]{8}))?\.db)"));
+  std::ranges::sort(names);
+  std::set<std::string> clusters;
+  std::string newest;
+  for (const std::string& name : names) {
+    std::smatch match;
+    if (!std::regex_match(name, match, pattern)) continue;
+    if (!cluster_uuid.empty() && !(match[1].matched && cluster_uuid.ends_with(match.str(1))))
+      continue;
+    clusters.insert(match.str(1));
+    newest = name;
+  }
+  if (clusters.size() <= 1) return newest;
+  return absl::FailedPreconditionError(
+      "the directory has snapshots of several clusters; add --cluster-uuid, or name a file such "
+      "as " +
+      newest);
 }
 
 std::string BackupDirectory::PathFor(absl::Time time, ClusterUuid cluster) const {
@@ -54,19 +83,31 @@ absl::StatusOr<std::vector<std::string>> BackupDirectory::Prune(
                    List(absl::StrCat(kTimePattern, ClusterSuffix(cluster), R"(\.db)")));
   keep -= std::erase(backups, new_backup);
   backups.resize(backups.size() - std::min(backups.size(), keep));
-  for (const std::string& file : backups) RETURN_IF_ERROR(storage::Env::Posix()->Remove(file));
+  for (const std::filesystem::path file : backups) {
+    RETURN_IF_ERROR(bucket_ ? bucket_->Delete(file.filename())
+                            : storage::Env::Posix()->Remove(file));
+  }
   return backups;
 }
 
 absl::StatusOr<std::vector<std::string>> BackupDirectory::List(const std::string& pattern) const {
-  ASSIGN_OR_RETURN(const auto names, storage::Env::Posix()->List(path_));
+  std::vector<std::string> names;
+  if (bucket_) {
+    RETURN_IF_ERROR(bucket_->List("synod-", [&](const archive::ObjectInfo& object) {
+      names.push_back(object.name);
+      return absl::OkStatus();
+    }));
+    std::ranges::sort(names);
+  } else {
+    ASSIGN_OR_RETURN(names, storage::Env::Posix()->List(path_));
+  }
   const std::regex regex(pattern);
   std::vector<std::string> paths;
   for (const std::string& name : names) {
     if (!std::regex_match(name, regex)) continue;
     const std::filesystem::path path = std::filesystem::path(path_) / name;
     std::error_code ignored;
-    if (is_regular_file(symlink_status(path, ignored))) paths.push_back(path);
+    if (bucket_ || is_regular_file(symlink_status(path, ignored))) paths.push_back(path);
   }
   return paths;
 }

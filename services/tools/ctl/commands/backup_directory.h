@@ -1,13 +1,16 @@
 // A directory of timestamped backups, named like synod-20260102T030405.678Z-1a2b3c4d.db. The last
 // part is the end of the cluster UUID. Only backups of the same cluster replace each other, so that
 // an empty cluster that was created by accident cannot displace the backups of a lost one. Files
-// with other names are never touched. The directory is locked for the lifetime of the object.
+// with other names are never touched. It may be an S3 prefix. A local directory is locked for the
+// lifetime of the object.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_TOOLS_CTL_COMMANDS_BACKUP_DIRECTORY_H_
 #define SYNOD_SERVICES_TOOLS_CTL_COMMANDS_BACKUP_DIRECTORY_H_
 
 #include <cstddef>
+#include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -16,6 +19,7 @@
 #include "absl/time/time.h"
 #include "common/base/cluster_uuid.h"
 #include "common/process/directory_lock.h"
+#include "services/tools/archive/object_store.h"
 
 namespace synod::ctl {
 
@@ -23,7 +27,13 @@ class BackupDirectory {
  public:
   // Creates the directory if necessary, locks it, and removes the partial files of interrupted
   // backups. Returns FailedPrecondition if another backup is using the directory.
-  static absl::StatusOr<BackupDirectory> Open(const std::string& path);
+  static absl::StatusOr<BackupDirectory> Open(const std::string& path,
+                                              const archive::S3Options& s3 = {});
+
+  // Returns the newest of the `names` that are backups, or an empty string. Returns
+  // FailedPrecondition if they are of several clusters and `cluster_uuid` is empty.
+  static absl::StatusOr<std::string> SelectNewest(std::vector<std::string> names,
+                                                  const std::string& cluster_uuid);
 
   // Returns the path for a backup that starts at `time`. `cluster` is nil if the server is etcd.
   std::string PathFor(absl::Time time, ClusterUuid cluster) const;
@@ -39,13 +49,14 @@ class BackupDirectory {
                                                  const std::string& new_backup) const;
 
  private:
-  BackupDirectory(std::string path, DirectoryLock lock)
-      : path_(std::move(path)), lock_(std::move(lock)) {}
+  explicit BackupDirectory(std::string path) : path_(std::move(path)) {}
   // Returns the paths of the regular files whose names match `pattern`, oldest first.
   absl::StatusOr<std::vector<std::string>> List(const std::string& pattern) const;
 
   std::string path_;
-  DirectoryLock lock_;
+  // Exactly one of these two is set.
+  std::optional<DirectoryLock> lock_;
+  std::unique_ptr<archive::ObjectStore> bucket_;
 };
 
 }  // namespace synod::ctl

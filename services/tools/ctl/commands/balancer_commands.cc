@@ -1,5 +1,6 @@
 // The lb commands, which call the balancer's admin service.
 #include <CLI/CLI.hpp>
+#include <algorithm>
 #include <iostream>
 #include <memory>
 #include <string>
@@ -27,7 +28,7 @@ using PoolFlag = std::shared_ptr<std::string>;
 
 // `p99_us` is zero if there were no recent calls, or if the balancer is too old to measure latency.
 std::string FormatLatency(double p50_us, double p99_us) {
-  return p99_us == 0 ? "-" : absl::StrFormat("%.2f/%.2f ms", p50_us / 1000, p99_us / 1000);
+  return p99_us == 0 ? "" : absl::StrFormat("%.2f/%.2f ms", p50_us / 1000, p99_us / 1000);
 }
 
 std::string BackendLabel(const balancer::v1::Backend& backend) {
@@ -51,36 +52,52 @@ void PrintPool(const State& state) {
   int ready_count = 0;
   bool has_weights = false;
   std::vector<Row> rows;
+  std::string reasons;
   for (const auto& backend : state.backends()) {
     ready_count += backend.state() == "ready";
     has_weights = has_weights || backend.has_weight();
-    rows.push_back({BackendLabel(backend), backend.address(), backend.state(),
-                    backend.has_weight() ? absl::StrCat(backend.weight()) : "-",
+    rows.push_back({BackendLabel(backend),
+                    backend.address() == backend.name() ? "" : backend.address(), backend.state(),
+                    backend.has_weight() ? absl::StrCat(backend.weight()) : "",
                     absl::StrCat(backend.calls_in_flight()), absl::StrCat(backend.calls_total()),
                     absl::StrCat(backend.failures_total()),
                     FormatLatency(backend.read_latency_us(), backend.read_latency_p99_us()),
                     FormatLatency(backend.write_latency_us(), backend.write_latency_p99_us()),
-                    absl::StrFormat("%.1f%%", 100 * backend.share()),
-                    backend.reason().empty() ? backend.share_reason() : backend.reason()});
+                    absl::StrFormat("%.1f%%", 100 * backend.share())});
+    const std::string& reason =
+        backend.reason().empty() ? backend.share_reason() : backend.reason();
+    if (!reason.empty()) absl::StrAppend(&reasons, backend.name(), ": ", reason, "\n");
   }
   std::cout << ready_count << " of " << state.backends_size() << " backends ready\n";
   if (has_weights && state.policy() != "weighted" && state.policy() != "least_request") {
     std::cout << "weights have no effect: only the weighted and least_request policies use them\n";
   }
-  std::cout << FormatTable({"BACKEND", "ADDRESS", "STATE", "WEIGHT", "IN FLIGHT", "CALLS",
-                            "FAILURES", "READ P50/P99", "WRITE P50/P99", "SHARE", "REASON"},
-                           rows);
+  std::cout << FormatColumns({"BACKEND", "ADDRESS", "STATE", "WEIGHT", "OPEN", "CALLS", "FAILURES",
+                              "READ P50/P99", "WRITE P50/P99", "SHARE"},
+                             rows)
+            << reasons;
 }
 
 void PrintState(const State& state, bool with_diagnosis) {
   const bool is_named = state.other_pools_size() > 0 || state.pool() != "default";
+  std::vector<Row> routes;
   for (int i = 0; i <= state.other_pools_size(); ++i) {
     const State& pool = i == 0 ? state : state.other_pools(i - 1);
-    if (is_named) std::cout << (i == 0 ? "" : "\n") << "pool " << pool.pool() << "\n";
+    if (is_named)
+      std::cout << (i == 0 ? "" : "\n") << "pool " << pool.pool()
+                << (pool.shard().empty() ? "" : " (shard " + pool.shard() + ")") << "\n";
     if (with_diagnosis && pool.has_diagnosis())
       std::cout << FormatDiagnosis(pool.diagnosis()) << (is_named ? "" : "\n");
     PrintPool(pool);
+    for (const auto& route : pool.routes()) {
+      if (route.pool().empty() && i > 0) continue;
+      routes.push_back({route.route(), route.pool(), absl::StrCat(route.calls()),
+                        absl::StrCat(route.errors()), route.last_error()});
+    }
   }
+  std::ranges::sort(routes);
+  if (with_diagnosis && !routes.empty())
+    std::cout << "\n" << FormatColumns({"ROUTE", "POOL", "CALLS", "ERRORS", "LAST ERROR"}, routes);
 }
 
 template <class Request>

@@ -16,6 +16,7 @@
 #include "etcd/cluster.grpc.pb.h"
 #include "etcd/kv.grpc.pb.h"
 #include "etcd/maintenance.grpc.pb.h"
+#include "services/tools/ctl/cli/flag_types.h"
 #include "services/tools/ctl/client/survey.h"
 #include "services/tools/ctl/client/unary_call.h"
 #include "services/tools/ctl/commands/commands.h"
@@ -236,7 +237,8 @@ void AddClusterCommands(CLI::App& app, Action& action) {
       ->callback([with_cluster_flag, &action] { action = with_cluster_flag(EndpointHealth); });
   auto* hashkv = endpoint->add_subcommand("hashkv", "Prints the KV history hash of each endpoint");
   const auto revision = std::make_shared<int64_t>(0);
-  hashkv->add_option("--rev", *revision, "Maximum revision to hash (default: latest revision)");
+  hashkv->add_option(kRevisionFlag, *revision,
+                     "Maximum revision to hash (default: latest revision)");
   hashkv->callback([with_cluster_flag, revision, &action] {
     action = with_cluster_flag(
         [revision](const Session& session) { return EndpointHashKv(session, *revision); });

@@ -50,8 +50,10 @@ void AddClusterCommands(CLI::App& app, Action& action);
 void AddMaintenanceCommands(CLI::App& app, Action& action);
 // Adds `snapshot {save,status,restore}` and `migrate`.
 void AddSnapshotCommands(CLI::App& app, Action& action);
-// Adds `backup {run,list,verify,export}`, and calls AddKeygenCommand().
+// Adds `backup {run,list,verify,export,detach}`, and calls AddKeygenCommand().
 void AddBackupCommands(CLI::App& app, Action& action);
+// Adds `restore`. `node_flags` is like `program` for AddWatchCommand().
+void AddRestoreCommand(CLI::App& app, const std::vector<std::string>& node_flags, Action& action);
 // Adds `keygen` to the `backup` command.
 void AddKeygenCommand(CLI::App& backup, Action& action);
 // Adds `history`.

@@ -82,6 +82,11 @@ void PrintCompletions(const CLI::App& app, absl::Span<const char* const> words) 
   words.remove_suffix(1);
   const CLI::App* current = FindCommand(app, words);
   if (current == nullptr || absl::c_linear_search(words, absl::string_view("--"))) return;
+  if (current->get_name() == "policy") {
+    for (const char* policy :
+         {"performance", "round_robin", "random", "weighted", "least_request", "ring_hash"})
+      print_match(policy, "Balancing policy");
+  }
   for (const CLI::App* command : current->get_subcommands({})) {
     print_match(command->get_name(), command->get_description());
   }
@@ -89,7 +94,7 @@ void PrintCompletions(const CLI::App& app, absl::Span<const char* const> words) 
   std::map<std::string, std::string> flags;
   for (; current != nullptr; current = current->get_parent()) {
     for (const CLI::Option* flag : current->get_options()) {
-      for (const std::string& name : flag->get_lnames()) flags[name] = flag->get_description();
+      if (!flag->get_lnames().empty()) flags[flag->get_lnames().front()] = flag->get_description();
     }
   }
   for (const auto& [name, description] : flags) print_match(absl::StrCat("--", name), description);

@@ -2,10 +2,10 @@
 
 #include <algorithm>
 
-#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
+#include "common/base/escaping.h"
 #include "services/tools/ctl/output/table.h"
 #include "services/tools/ctl/output/terminal.h"
 
@@ -29,7 +29,7 @@ std::string FormatLoadRates(const LoadEntry& entry) {
 
 std::string FormatLoadOwners(const LoadEntry& entry) {
   if (entry.shards_size() > 2) return absl::StrCat(entry.shards_size(), " shards");
-  return absl::CHexEscape(absl::StrJoin(entry.shards(), ","));
+  return EscapeForDisplay(absl::StrJoin(entry.shards(), ","));
 }
 
 Json LoadRatesToJson(const LoadEntry& entry) {
@@ -49,7 +49,7 @@ std::vector<std::string> FormatFrame(const LoadSample& sample, const FrameOption
       absl::FormatDuration(absl::Milliseconds(load.window_ms())));
   if (!load.missing().empty()) {
     absl::StrAppend(&heading, "; not included (unreachable): ",
-                    absl::CHexEscape(absl::StrJoin(load.missing(), ", ")));
+                    EscapeForDisplay(absl::StrJoin(load.missing(), ", ")));
   }
   std::vector<std::string> lines = WrapWords(heading, options.width);
 
@@ -70,7 +70,7 @@ std::vector<std::string> FormatFrame(const LoadSample& sample, const FrameOption
   const char* const unnamed =
       sample.by == LoadRequest::PREFIX ? "(no common prefix)" : "(anonymous)";
   for (const LoadEntry& entry : load.entries()) {
-    const std::string name = entry.name().empty() ? unnamed : absl::CHexEscape(entry.name());
+    const std::string name = entry.name().empty() ? unnamed : EscapeForDisplay(entry.name());
     add_row(FormatLoadRates(entry), FormatLoadOwners(entry),
             std::string(2 * entry.level(), ' ') + name);
   }
@@ -82,7 +82,7 @@ Json SampleToJson(const LoadSample& sample) {
   Json entries = Json::array();
   for (const LoadEntry& entry : load.entries()) {
     Json& item = entries.emplace_back();
-    item["name"] = absl::CHexEscape(entry.name());
+    item["name"] = EscapeForDisplay(entry.name());
     item.update(LoadRatesToJson(entry));
     if (sample.by != LoadRequest::PREFIX) continue;
     item["prefix"] = absl::Base64Escape(entry.name());

@@ -41,7 +41,6 @@ struct MemberArguments {
   bool learner = false;
   std::string keep;
   bool ignore_missing = false;
-  bool allow_no_quorum = false;
   absl::Duration timeout = absl::Minutes(2);
 };
 
@@ -154,31 +153,10 @@ absl::StatusOr<std::vector<pb::Member>> SelectMembersToPrune(const pb::MemberLis
   return selected;
 }
 
-bool IsUnresponsive(const absl::Status& status) {
-  return absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status);
-}
-
-// Returns why --allow-no-quorum lets the command succeed, or an empty string if it does not.
-std::string ReasonToSkipPrune(const Session& session,
-                              const absl::StatusOr<std::shared_ptr<grpc::Channel>>& channel,
-                              const MemberArguments& arguments) {
-  const auto list = Call<pb::Cluster>(session, channel, &pb::Cluster::Stub::MemberList, {});
-  if (!list.ok()) {
-    // The deployment that runs this command may be about to start the shard's members again.
-    const bool is_root = session.shard().empty() || session.shard() == etcd::kRootShard;
-    if (is_root || !IsUnresponsive(list.status())) return "";
-    return absl::StrCat("shard ", session.shard(), " did not respond; skipping the shard");
-  }
-  const auto selected = SelectMembersToPrune(*list, arguments);
-  if (!selected.ok() || !selected->empty()) return "";
-  return "no quorum responded; the endpoint's list has no member to remove";
-}
-
 struct PruneStep {
   std::optional<pb::Member> removed = {};
   uint64_t cluster_id = 0;
   size_t remaining = 0;  // Number of members that still have to be removed.
-  std::string warning = {};
 };
 
 // Removes one member that is not in --keep, if there is one.
@@ -188,12 +166,7 @@ absl::StatusOr<PruneStep> PruneOneMember(const Session& session, const MemberArg
   list_request.set_linearizable(true);
   const auto list =
       Call<pb::Cluster>(session, channel, &pb::Cluster::Stub::MemberList, list_request);
-  if (!list.ok()) {
-    if (!arguments.allow_no_quorum || !IsUnresponsive(list.status())) return list.status();
-    const std::string reason = ReasonToSkipPrune(session, channel, arguments);
-    if (reason.empty()) return list.status();
-    return PruneStep{.warning = reason};
-  }
+  RETURN_IF_ERROR(list.status());
   ASSIGN_OR_RETURN(auto selected, SelectMembersToPrune(*list, arguments));
   if (selected.empty()) return PruneStep();
   ASSIGN_OR_RETURN(const auto status,
@@ -249,7 +222,6 @@ ExitCode MemberPrune(const Session& session, const MemberArguments& arguments) {
   while (true) {
     const absl::StatusOr<PruneStep> step = WithProgress("Removing a member", prune_with_retries);
     if (!step.ok()) return Session::Fail(step.status());
-    if (!step->warning.empty()) std::cerr << "Warning: " << step->warning << "\n";
     if (const auto& member = step->removed) {
       result.Append("removed", {{"ID", member->id()}, {"name", member->name()}},
                     absl::StrCat("Member ", Hex(member->id()),
@@ -330,8 +302,6 @@ void AddMemberCommands(CLI::App& app, CLI::App& member, Action& action) {
       ->required();
   prune->add_flag("--ignore-missing", arguments->ignore_missing,
                   "Accept names in --keep that are not members, and an unknown --shard");
-  prune->add_flag("--allow-no-quorum", arguments->allow_no_quorum,
-                  "Without a quorum, succeed if the endpoint's list has no member to remove");
   AddDurationFlag(*prune, "--timeout", arguments->timeout,
                   "How long to retry while the cluster is unavailable or rejects a removal");
   AddCommand(app, action, "move-leader", "Transfers leadership to another member", arguments,

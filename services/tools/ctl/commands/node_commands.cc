@@ -8,7 +8,6 @@
 #include <map>
 #include <memory>
 #include <string>
-#include <tuple>
 #include <vector>
 
 #include "absl/strings/str_cat.h"
@@ -121,53 +120,14 @@ cluster::v1::Diagnosis DiagnoseEndpoints(const Session& session,
       results, {}, [](const auto& result) { return diagnosis::ParseSeverity(result.verdict()); });
 }
 
-absl::StatusOr<cluster::v1::Diagnosis> ExamineShard(const Session& session) {
-  ASSIGN_OR_RETURN(const auto evidence, Survey(&session).Run());
-  return diagnosis::Diagnose(evidence);
-}
-
-// Examines the other shards in `root_view` concurrently, and adds the results to `root`.
-cluster::v1::Diagnosis ExamineOtherShards(const Session& session,
-                                          const cluster::v1::View& root_view,
-                                          const cluster::v1::Diagnosis& root) {
-  WarnIfShardsAreHidden(root_view);
-  std::map<std::string, std::future<cluster::v1::Diagnosis>> pending;
-  for (const std::string& name : OtherShards(root_view)) {
-    pending[name] = std::async(std::launch::async, [&session, name] {
-      const absl::StatusOr<Session> shard = SelectShard(session, name);
-      const auto result = shard.ok() ? ExamineShard(*shard) : shard.status();
-      if (result.ok()) return *result;
-      return diagnosis::Summarize(
-          {{diagnosis::Kind::kMembersUnchecked, diagnosis::Severity::kDegraded, "",
-            "members not checked", std::nullopt, std::string(result.status().message())}},
-          "");
-    });
-  }
-  if (pending.empty()) return root;
-  std::map<std::string, cluster::v1::Diagnosis> shards;
-  for (auto& [name, result] : pending) shards[name] = result.get();
-  return diagnosis::DiagnoseShards(root, shards, root_view.shard_map(), &root_view.shard_report());
-}
-
 absl::StatusOr<cluster::v1::Diagnosis> ExamineCluster(const Session& session) {
   ASSIGN_OR_RETURN(auto evidence, Survey(&session).Run());
-  const auto rank = [](const cluster::v1::View* view) {
-    return std::tuple(view->shard_name() == etcd::kRootShard, view->has_shard_report(),
-                      view->shard_map().version(), !view->shard_name().empty());
-  };
-  cluster::v1::View root_view;
-  for (const diagnosis::Observation& observation : evidence.observations) {
-    const cluster::v1::View* const view = observation.current_view();
-    if (view != nullptr && rank(view) > rank(&root_view)) root_view = *view;
-  }
-  // The endpoints may include members of other shards, which are not a sign of a split brain.
-  const std::vector<std::string> others = OtherShards(root_view);
-  std::erase_if(evidence.observations, [&](const diagnosis::Observation& observation) {
-    return observation.view != nullptr &&
-           std::ranges::count(others, observation.view->shard_name()) > 0;
-  });
-  auto result = ExamineOtherShards(session, root_view, diagnosis::Diagnose(evidence));
-  if (!others.empty() || (root_view.has_restriction() && !root_view.shard_name().empty())) {
+  if (!session.shard().empty()) return diagnosis::Diagnose(evidence);
+  const ShardSurvey shards = SurveyShards(session, evidence);
+  const cluster::v1::View& root_view = shards.root_view;
+  WarnIfShardsAreHidden(root_view);
+  cluster::v1::Diagnosis result = shards.Diagnose(evidence);
+  if (!shards.others.empty() || (root_view.has_restriction() && !root_view.shard_name().empty())) {
     for (const std::string& endpoint :
          BalancersWithoutCredentials(session, ResponsiveEndpoints(session, evidence))) {
       diagnosis::AddUnreadableShardMap("balancer " + endpoint, result);
@@ -179,8 +139,7 @@ absl::StatusOr<cluster::v1::Diagnosis> ExamineCluster(const Session& session) {
 // A warning is not a failure by default, so that a script can wait for each step of a rolling
 // upgrade.
 ExitCode Doctor(const Session& session, bool is_strict) {
-  const auto examination =
-      session.shard().empty() ? ExamineCluster(session) : ExamineShard(session);
+  const auto examination = ExamineCluster(session);
   if (!examination.ok()) return Session::Fail(examination.status());
   const cluster::v1::Diagnosis& result = *examination;
   std::cout << (session.json() ? ToJson(result) + "\n" : FormatDiagnosis(result));

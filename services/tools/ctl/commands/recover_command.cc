@@ -20,6 +20,7 @@
 #include "services/node/recovery/new_cluster.h"
 #include "services/node/recovery/shard_copies.h"
 #include "services/storage/env.h"
+#include "services/tools/ctl/cli/archive_flags.h"
 #include "services/tools/ctl/commands/atomic_file_writer.h"
 #include "services/tools/ctl/commands/commands.h"
 #include "services/tools/ctl/output/json.h"
@@ -32,6 +33,7 @@ struct RecoverArguments {
   std::vector<std::string> source_dirs;
   std::vector<std::string> lost_shards;
   std::string snapshot;
+  archive::S3Options s3;
   recovery::NewMember member;
   bool skip_damaged_values = false;
   bool dry_run = false;
@@ -118,11 +120,11 @@ absl::Status FinishDryRun(const std::string& target, ResultPrinter& result) {
 
 absl::Status RecoverToSnapshot(const RecoverArguments& arguments, ResultPrinter& result) {
   const std::string& path = arguments.snapshot;
+  AtomicFileWriter file(path, arguments.s3);
   for (const std::string& source : arguments.source_dirs) {
     RETURN_IF_ERROR(CheckOutsideSource(path, source));
     RETURN_IF_ERROR(CheckOutsideSource(path, datadir::LogDirOf(source)));  // May be a link.
   }
-  AtomicFileWriter file(path);
   RETURN_IF_ERROR(file.Create());
   ASSIGN_OR_RETURN(const auto survivor,
                    OpenSurvivorAndPrintReport(arguments, file.directory(), result));
@@ -239,10 +241,12 @@ void AddRecoverCommand(CLI::App& app, Action& action) {
   auto* shard_only = command->add_flag_callback(
       "--shard-only", [arguments] { arguments->lost_shards.push_back(recovery::kAllOtherShards); },
       "Write only the keys that this directory's shard owns, for use with undo --from");
-  auto* snapshot =
-      command->add_option("--snapshot", arguments->snapshot, "Write the data to this snapshot file")
-          ->type_name("FILE")
-          ->check(check_path);
+  auto* snapshot = command
+                       ->add_option("--snapshot", arguments->snapshot,
+                                    "Write the data to this file or s3://BUCKET/FILE")
+                       ->type_name("BACKUP")
+                       ->check(check_path);
+  AddS3Flags(*command, arguments->s3);
   shard_only->needs(snapshot)->excludes("--lost-shard");
   auto* data_dir = command
                        ->add_option("--data-dir", member.data_dir,

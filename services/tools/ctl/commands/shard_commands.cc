@@ -306,6 +306,7 @@ absl::StatusOr<shardpb::CheckMoveResponse> ObserveClients(const Session& session
   ASSIGN_OR_RETURN(auto result, client.Call(&Shards::Stub::CheckMove, request, arguments.timeout));
   for (absl::Duration observed; observed < arguments.observe;) {
     const MonotonicTime start = clock.Monotonic();
+    client.progress().SetRemainingTime(arguments.observe - observed);
     absl::SleepFor(std::min(arguments.observe - observed, absl::Seconds(1)));
     ASSIGN_OR_RETURN(auto latest,
                      client.Call(&Shards::Stub::CheckMove, request, arguments.timeout));
@@ -359,6 +360,7 @@ void NoteShardErrors(const shardpb::Move& move, const shardpb::Report& report,
 absl::StatusOr<shardpb::ShardMap> FollowMove(ShardAdminClient& client, shardpb::ShardMap map) {
   const shardpb::Move move = map.move();
   std::map<std::string, std::string> shard_errors;
+  const MonotonicTime start = SystemClock().Monotonic();
   while (map.move().id() == move.id() && map.move().state() == shardpb::Move::RUNNING) {
     if (!map.move().error().empty()) client.progress().Note("Retrying: " + map.move().error());
     absl::SleepFor(kMovePollInterval);
@@ -374,6 +376,13 @@ absl::StatusOr<shardpb::ShardMap> FollowMove(ShardAdminClient& client, shardpb::
       NoteShardErrors(move, list->report(), shard_errors, client.progress());
     if (const shardpb::Range* range = etcd::FindRange(map, move.prefix())) {
       client.progress().SetLabel(DescribeRange(*range, list->report()));
+      const absl::Duration elapsed = SystemClock().Monotonic() - start;
+      const auto copied = static_cast<double>(list->report().copied_keys());
+      const absl::Duration copy_time =
+          copied == 0 ? elapsed
+                      : elapsed * (static_cast<double>(list->report().total_keys()) / copied);
+      client.progress().SetRemainingTime(
+          std::max(copy_time, absl::Milliseconds(move.force() ? 0 : move.observe_ms())) - elapsed);
     }
   }
   return map;
@@ -411,7 +420,8 @@ ExitCode ShardMove(const Session& session, const ShardArguments& arguments) {
   const shardpb::Move move = map->move();
   if (move.observe_ms() > 0 && !move.force()) {
     client.progress().Note("Copying, and observing clients for at least " +
-                           absl::FormatDuration(absl::Milliseconds(move.observe_ms())));
+                           absl::FormatDuration(absl::Milliseconds(move.observe_ms())) +
+                           " (see --observe)");
   }
   map = FollowMove(client, *map);
   client.progress().Stop();

@@ -6,6 +6,7 @@
 #include <cerrno>
 #include <csignal>
 #include <cstring>
+#include <filesystem>
 #include <functional>
 #include <iostream>
 #include <limits>
@@ -30,6 +31,7 @@
 #include "services/store/etcd_snapshot/backup_file.h"
 #include "services/tools/archive/envelope.h"
 #include "services/tools/archive/snapshot_file.h"
+#include "services/tools/ctl/backup/backup_source.h"
 #include "services/tools/ctl/cli/archive_flags.h"
 #include "services/tools/ctl/cli/flag_types.h"
 #include "services/tools/ctl/client/resolve_time.h"
@@ -64,6 +66,7 @@ struct SaveArguments {
   bool force = false;
   bool skip_damaged_values = false;
   std::vector<archive::Recipient> recipients;
+  archive::S3Options s3;
 };
 
 enum class Consistency { kLinearizable, kAllowStale };
@@ -216,7 +219,10 @@ absl::StatusOr<Download> DownloadAndEncrypt(const Session& session, const SaveAr
 // verified.
 absl::Status VerifyBackup(const std::string& path, bool is_encrypted) {
   ProgressMeter progress("Verifying the snapshot");
-  const auto on_read = [&](uint64_t bytes) { progress.Add(bytes); };
+  std::error_code ignored;
+  progress.Add(0, std::filesystem::file_size(path, ignored));
+  const uint64_t passes = is_encrypted ? 1 : static_cast<uint64_t>(SnapshotPasses::kStatus);
+  const auto on_read = [&](uint64_t bytes) { progress.Add(bytes / passes); };
   absl::Status status;
   if (is_encrypted) {
     status = archive::VerifyEncryptedSnapshot(path, on_read);
@@ -237,7 +243,7 @@ absl::Status ExplainSaveError(const absl::Status& status) {
 
 absl::StatusOr<Download> SaveToFile(const Session& session, const SaveArguments& arguments,
                                     const std::string& path) {
-  AtomicFileWriter file(path);
+  AtomicFileWriter file(path, arguments.s3);
   const SnapshotSink sink = {.restart = [&] { return file.Create(); },
                              .write = [&](absl::string_view bytes) { return file.Write(bytes); }};
   auto download = DownloadAndEncrypt(session, arguments, sink);
@@ -317,7 +323,7 @@ absl::StatusOr<ClusterUuid> FetchClusterUuid(const Session& session) {
 
 absl::Status SaveToDirectory(const Session& session, const SaveArguments& arguments,
                              ResultPrinter& result) {
-  ASSIGN_OR_RETURN(const auto directory, BackupDirectory::Open(arguments.dir));
+  ASSIGN_OR_RETURN(const auto directory, BackupDirectory::Open(arguments.dir, arguments.s3));
   ASSIGN_OR_RETURN(const ClusterUuid uuid, FetchClusterUuid(session));
   const auto prune = [&](const std::string& new_backup) {
     if (arguments.keep == 0) return absl::OkStatus();
@@ -352,7 +358,7 @@ ExitCode SaveSnapshot(const Session& session, SaveArguments arguments) {
     const std::string time = FormatTimeText(resolved->time);
     result.Add({{"time", time}},
                absl::StrCat("Revision ", arguments.revision, " as of ", time, "\n"));
-    WarnIfTimeIsUncertain(*resolved, *arguments.time, "--revision", result);
+    WarnIfTimeIsUncertain(*resolved, *arguments.time, "--rev", result);
   } else if (arguments.revision > 0) {
     // The snapshot needs the same permissions, shards and history, so it reports any failure.
     if (IsRevisionUnordered(session, arguments.revision).value_or(false))
@@ -365,10 +371,8 @@ ExitCode SaveSnapshot(const Session& session, SaveArguments arguments) {
 }
 
 struct SnapshotArguments {
-  std::string file;
-  std::vector<archive::Identity> identities;
+  BackupSource source;
   bool skip_hash_check = false;
-  bool if_empty = false;
   RestoreOptions restore = {.bump_revision = recovery::kDefaultRevisionBump};
 };
 
@@ -395,18 +399,28 @@ constexpr NodeFlag kNodeFlags[] = {
     {"--initial-advertise-peer-urls", "URLS", &RestoreOptions::initial_advertise_peer_urls},
 };
 
-ExitCode FailWithFileError(const SnapshotArguments& arguments, const absl::Status& status) {
-  return Session::Fail({status.code(), absl::StrCat(arguments.file, ": ", status.message())});
+absl::StatusOr<etcd_snapshot::BoltFile> FindAndOpenSnapshot(const BackupSource& source,
+                                                            etcd_snapshot::HashCheck check,
+                                                            SnapshotPasses passes,
+                                                            ProgressMeter& progress) {
+  ASSIGN_OR_RETURN(const std::string snapshot, source.FindSnapshot());
+  if (!snapshot.empty()) return source.OpenSnapshot(snapshot, check, passes, progress);
+  return absl::NotFoundError(
+      source.location +
+      " has no snapshot; for an archive, use 'synodctl backup list' or 'synodctl restore'");
 }
 
 ExitCode PrintSnapshotStatus(const Session& session, const SnapshotArguments& arguments) {
-  ProgressMeter progress("Reading " + arguments.file);
-  const auto file = archive::OpenSnapshotFile(arguments.file, arguments.identities,
-                                              etcd_snapshot::HashCheck::kIfPresent,
-                                              [&](uint64_t bytes) { progress.Add(bytes); });
+  const std::string& location = arguments.source.location;
+  ProgressMeter progress("Reading " + location);
+  const auto file = FindAndOpenSnapshot(arguments.source, etcd_snapshot::HashCheck::kIfPresent,
+                                        SnapshotPasses::kStatus, progress);
   const auto info = file.ok() ? etcd_snapshot::GetBackupStatus(*file) : file.status();
   progress.Stop();
-  if (!info.ok()) return FailWithFileError(arguments, info.status());
+  if (!file.ok()) return Session::Fail(file.status());
+  if (!info.ok())
+    return Session::Fail(
+        {info.status().code(), absl::StrCat(location, ": ", info.status().message())});
   const Row row = {absl::StrCat(absl::Hex(info->hash)), absl::StrCat(info->revision),
                    absl::StrCat(info->key_count), FormatBytes(info->size_bytes), info->version};
   if (session.json()) {
@@ -433,47 +447,22 @@ std::string FormatNodeFlags(const RestoreOptions& options) {
   return absl::StrJoin(flags, " ");
 }
 
-// Alarms are not imported, so this warning is the only sign that the data may be wrong.
-void WarnOfCorruptAlarms(const etcd_snapshot::BoltFile& database) {
-  const absl::StatusOr<std::vector<NodeId>> members = migration::CorruptMembers(database);
-  if (!members.ok()) {
-    std::cerr << "Warning: cannot read the alarms: " << members.status().message() << "\n";
-    return;
-  }
-  for (const NodeId member : *members) {
-    std::cerr << "Warning: etcd had a CORRUPT alarm"
-              << (member ? " for member " + HexId(member) : "")
-              << "; make sure that this data comes from an intact member\n";
-  }
-}
-
 ExitCode RestoreSnapshot(const Session& session, const SnapshotArguments& arguments) {
   if (arguments.restore.bump_revision < 0) {
     return Session::FailInput(absl::InvalidArgumentError("--bump-revision must be at least 0"));
-  }
-  if (arguments.if_empty) {
-    const std::string& data_dir = arguments.restore.data_dir;
-    const absl::StatusOr<bool> holds_member = recovery::HoldsMember(data_dir);
-    if (!holds_member.ok()) return Session::Fail(holds_member.status());
-    if (*holds_member) {
-      ResultPrinter(session.json())
-          .Add({{"skipped", true}}, data_dir + " already holds a member; nothing was restored\n");
-      return kOk;
-    }
   }
   if (arguments.restore.bump_revision == 0) {
     std::cerr << "Warning: with --bump-revision=0, clients cannot detect the restore; restart "
                  "those that watch or cache keys\n";
   }
-  ProgressMeter progress("Reading " + arguments.file);
+  ProgressMeter progress("Restoring " + arguments.source.location);
   const auto check = arguments.skip_hash_check ? etcd_snapshot::HashCheck::kSkipped
                                                : etcd_snapshot::HashCheck::kRequired;
-  const auto file = archive::OpenSnapshotFile(arguments.file, arguments.identities, check,
-                                              [&](uint64_t bytes) { progress.Add(bytes); });
+  const auto file =
+      FindAndOpenSnapshot(arguments.source, check, SnapshotPasses::kRestore, progress);
   SetPrivateUmask();
   const auto dir = file.ok() ? recovery::RestoreDataDir(*file, arguments.restore) : file.status();
   progress.Stop();
-  if (!file.ok()) return FailWithFileError(arguments, file.status());
   if (!dir.ok()) return Session::Fail(dir.status());
   WarnOfCorruptAlarms(*file);
   const std::string node_flags = FormatNodeFlags(arguments.restore);
@@ -589,11 +578,13 @@ void AddSnapshotSaveCommand(CLI::App& snapshot, Action& action) {
   const auto arguments = std::make_shared<SaveArguments>();
   auto* command = snapshot.add_subcommand("save", "Saves a snapshot to a file or to stdout");
   command->footer("--command-timeout does not apply to the download.");
-  command->add_option("file", arguments->file, "Snapshot file, or - for stdout")->type_name("FILE");
+  command->add_option("file", arguments->file, "A file, s3://BUCKET/FILE, or - for stdout")
+      ->type_name("BACKUP");
   auto* dir = command
                   ->add_option("--dir", arguments->dir,
-                               "Instead of a file: save and verify a timestamped snapshot here")
-                  ->type_name("DIR");
+                               "Instead of a file: save and verify a timestamped snapshot in this "
+                               "directory or s3://BUCKET/PREFIX")
+                  ->type_name("BACKUP");
   command
       ->add_option("--keep", arguments->keep,
                    "Number of snapshots to keep in --dir; older ones are deleted (default: all)")
@@ -605,11 +596,11 @@ void AddSnapshotSaveCommand(CLI::App& snapshot, Action& action) {
   // In --dir, an old revision would displace a newer backup.
   auto* revision =
       command
-          ->add_option("--revision", arguments->revision,
+          ->add_option(kRevisionFlag, arguments->revision,
                        "Save the keys as of this uncompacted revision")
           ->check(CLI::Range(int64_t{1}, std::numeric_limits<int64_t>::max()).description(""))
           ->excludes(dir, force);
-  AddTimeFlag(*command, "--time", arguments->time, "Save the keys as of this time")
+  AddTimeFlag(*command, kTimeFlag, arguments->time, "Save the keys as of this time")
       ->excludes(dir, force, revision);
   AddRecipientFlag(*command, arguments->recipients);
   // In --dir, incomplete backups would displace the ones that still contain the lost values.
@@ -617,6 +608,7 @@ void AddSnapshotSaveCommand(CLI::App& snapshot, Action& action) {
       ->add_flag("--skip-damaged-values", arguments->skip_damaged_values,
                  "Omit and list the keys and key ranges that are damaged and cannot be repaired")
       ->excludes(dir);
+  AddS3Flags(*command, arguments->s3);
   SetAction(command, action,
             [arguments](const Session& session) { return SaveSnapshot(session, *arguments); });
 }
@@ -633,8 +625,13 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
     SetAction(subcommand, action, [arguments, command](const Session& session) {
       return command(session, *arguments);
     });
-    subcommand->add_option("file", arguments->file, "Snapshot file")->type_name("FILE")->required();
-    AddIdentityFlag(*subcommand, arguments->identities);
+    subcommand
+        ->add_option("file", arguments->source.location,
+                     "A snapshot, or a directory whose newest one is used; local or in S3")
+        ->type_name("BACKUP")
+        ->required();
+    AddIdentityFlag(*subcommand, arguments->source.options.identities);
+    AddS3Flags(*subcommand, arguments->source.s3);
     return subcommand;
   };
   AddSnapshotSaveCommand(*snapshot, action);
@@ -645,10 +642,6 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
       "Restores an etcd or Synod snapshot into the data directory of a new cluster member",
       RestoreSnapshot);
   AddNodeFlags(*restore, arguments->restore);
-  restore
-      ->add_flag("--if-empty", arguments->if_empty,
-                 "Succeed without restoring if the data directory holds a member")
-      ->needs("--data-dir");
   restore->add_flag(
       "--skip-hash-check", arguments->skip_hash_check,
       "Skip the integrity hash check (required for a file copied from a data directory)");

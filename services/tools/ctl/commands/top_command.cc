@@ -21,6 +21,7 @@
 #include "common/base/status_macros.h"
 #include "etcd/maintenance.grpc.pb.h"
 #include "services/tools/ctl/cli/flag_types.h"
+#include "services/tools/ctl/client/shard_lookup.h"
 #include "services/tools/ctl/client/store_call.h"
 #include "services/tools/ctl/client/survey.h"
 #include "services/tools/ctl/commands/commands.h"
@@ -61,8 +62,15 @@ class ClusterSampler {
     due_ = clock_.Monotonic() + interval_;
     // Running members respond at the start of a survey. The remainder is spent on timeouts.
     const absl::Time time = absl::Now();
-    ASSIGN_OR_RETURN(const auto evidence, survey_.Run());
+    ASSIGN_OR_RETURN(auto evidence, survey_.Run());
+    const auto shards = session_.shard().empty() ? SurveyShards(session_, evidence) : ShardSurvey();
     last_ = BuildSample(evidence, time, last_);
+    last_.diagnosis = shards.Diagnose(evidence);
+    for (const auto& [name, other] : shards.others) {
+      if (!other.ok()) continue;
+      for (const MemberSample& member : BuildSample(*other, time, {}).members)
+        last_.members.emplace_back(member).name.insert(0, name + "/");
+    }
     std::vector<std::future<void>> requests;
     for (MemberSample& member : last_.members) {
       if (!member.responded) continue;

@@ -2,6 +2,7 @@
 
 #include <unistd.h>
 
+#include <algorithm>
 #include <iostream>
 
 #include "absl/strings/str_cat.h"
@@ -24,6 +25,18 @@ void ProgressMeter::SetLabel(std::string label) {
   label_ = std::move(label);
 }
 
+std::string ProgressMeter::Restart(std::string label) {
+  absl::MutexLock lock(&mutex_);
+  start_ = SystemClock().Monotonic();
+  done_bytes_ = total_bytes_ = 0;
+  return std::exchange(label_, std::move(label));
+}
+
+void ProgressMeter::SetRemainingTime(absl::Duration duration) {
+  absl::MutexLock lock(&mutex_);
+  end_ = SystemClock().Monotonic() + duration;
+}
+
 void ProgressMeter::Note(absl::string_view text) {
   if (last_note_ == text) return;
   last_note_ = std::string(text);
@@ -40,10 +53,13 @@ void ProgressMeter::Stop() {
 absl::Duration ProgressMeter::Draw() {
   constexpr absl::Duration kInitialDelay = absl::Milliseconds(500);  // Quick operations are silent.
   constexpr absl::Duration kRedrawInterval = absl::Milliseconds(200);
+  absl::MutexLock lock(&mutex_);
   const absl::Duration elapsed = SystemClock().Monotonic() - start_;
   if (elapsed < kInitialDelay) return kInitialDelay - elapsed;
-  absl::MutexLock lock(&mutex_);
-  const std::string line = ToSingleLine(FormatProgress(label_, done_bytes_, total_bytes_, elapsed));
+  const absl::Duration left = end_ - start_ - elapsed;
+  const std::string line = ToSingleLine(
+      left > absl::ZeroDuration() ? FormatProgress(label_, 0, 0, left) + " left"
+                                  : FormatProgress(label_, done_bytes_, total_bytes_, elapsed));
   // A line that wraps could not be redrawn.
   std::cerr << kEraseLine + line.substr(0, GetTerminalSize(STDERR_FILENO).columns - 1);
   is_drawn_ = true;
@@ -53,6 +69,7 @@ absl::Duration ProgressMeter::Draw() {
 std::string FormatProgress(absl::string_view label, uint64_t done_bytes, uint64_t total_bytes,
                            absl::Duration elapsed) {
   std::string line = absl::StrCat(label, ": ");
+  if (total_bytes > 0) done_bytes = std::min(done_bytes, total_bytes);
   if (done_bytes > 0 && elapsed > absl::ZeroDuration()) {
     line += FormatBytes(done_bytes);
     if (total_bytes >= done_bytes) {
@@ -61,6 +78,11 @@ std::string FormatProgress(absl::string_view label, uint64_t done_bytes, uint64_
     }
     const double rate = static_cast<double>(done_bytes) / absl::ToDoubleSeconds(elapsed);
     absl::StrAppend(&line, ", ", FormatBytes(static_cast<uint64_t>(rate)), "/s, ");
+    if (total_bytes > done_bytes) {
+      const absl::Duration left =
+          absl::Seconds(static_cast<double>(total_bytes - done_bytes) / rate);
+      return line + absl::FormatDuration(absl::Ceil(left, absl::Seconds(1))) + " left";
+    }
   }
   return line + absl::FormatDuration(absl::Ceil(elapsed, absl::Seconds(1)));
 }

@@ -25,9 +25,13 @@ class ProgressMeter {
   explicit ProgressMeter(std::string label);
   ~ProgressMeter() { Stop(); }
 
-  // Counts `bytes` as processed. `remaining_bytes` is 0 if the total is unknown.
+  // Counts `bytes` as processed. `remaining_bytes` is 0 if the total is unknown or unchanged.
   void Add(uint64_t bytes, uint64_t remaining_bytes = 0);
   void SetLabel(std::string label);
+  // Shows a countdown instead of the elapsed time until `duration` has passed.
+  void SetRemainingTime(absl::Duration duration);
+  // Begins another step with its own counts and time. Returns the previous label.
+  std::string Restart(std::string label);
   // Prints a permanent line to stderr, even without a terminal, unless it repeats the last one.
   void Note(absl::string_view text);
   // Erases the line. May be called more than once.
@@ -37,8 +41,9 @@ class ProgressMeter {
   // Returns the delay until the next call.
   absl::Duration Draw();
 
-  const MonotonicTime start_ = SystemClock().Monotonic();
   absl::Mutex mutex_;  // Also serializes the output.
+  MonotonicTime start_ ABSL_GUARDED_BY(mutex_) = SystemClock().Monotonic();
+  MonotonicTime end_ ABSL_GUARDED_BY(mutex_) = start_;
   std::string label_ ABSL_GUARDED_BY(mutex_);
   bool is_drawn_ ABSL_GUARDED_BY(mutex_) = false;
   std::string last_note_;
@@ -54,7 +59,8 @@ auto WithProgress(std::string label, Operation operation) {
   return operation();
 }
 
-// Returns a line such as "Downloading: 50 MB of 200 MB (25%), 10 MB/s, 5s". Omits sizes that are 0.
+// Returns a line such as "Downloading: 50 MB of 200 MB (25%), 10 MB/s, 15s left". Without a total,
+// it ends with the elapsed time.
 std::string FormatProgress(absl::string_view label, uint64_t done_bytes, uint64_t total_bytes,
                            absl::Duration elapsed);
 

@@ -3,9 +3,9 @@
 #include <algorithm>
 #include <vector>
 
-#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "common/base/escaping.h"
 #include "services/tools/ctl/output/table.h"
 #include "services/tools/ctl/output/terminal.h"
 
@@ -66,7 +66,7 @@ std::string FormatShardList(const shardpb::ListShardsResponse& list) {
   int64_t required_compaction = 0;
   for (const shardpb::Range& range : list.map().ranges()) {
     ranges.push_back(
-        {absl::CHexEscape(range.prefix()), range.owner(), DescribeRange(range, list.report())});
+        {EscapeForDisplay(range.prefix()), range.owner(), DescribeRange(range, list.report())});
     if (range.phase() != shardpb::Range::MOVED) continue;
     required_compaction = std::max(required_compaction, range.final_revision() + 1);
   }
@@ -74,11 +74,13 @@ std::string FormatShardList(const shardpb::ListShardsResponse& list) {
   // While a shard has an error, that history may be the last readable copy of its keys.
   if (notes.empty() && required_compaction > list.report().compact_revision()) {
     absl::StrAppend(&notes, "To discard that history now, run 'synodctl compaction ",
-                    required_compaction, "'. The range can then move again.\n");
+                    required_compaction,
+                    "'. The range can then move again.\nThat also ends undo to earlier revisions, "
+                    "for all keys.\n");
   }
   const shardpb::Move& move = list.map().move();
   if (!move.error().empty() && move.state() != shardpb::Move::COMPLETED) {
-    absl::StrAppend(&notes, "The move of ", absl::CHexEscape(move.prefix()), " to ",
+    absl::StrAppend(&notes, "The move of ", EscapeForDisplay(move.prefix()), " to ",
                     move.destination());
     absl::StrAppend(
         &notes, move.state() == shardpb::Move::RUNNING ? " is being retried: " : " was aborted: ",
@@ -91,12 +93,12 @@ std::string FormatShardList(const shardpb::ListShardsResponse& list) {
 std::string FormatConflicts(const shardpb::CheckMoveResponse& response) {
   std::vector<Row> rows;
   for (const shardpb::Conflict& conflict : response.conflicts()) {
-    std::string keys = absl::CHexEscape(conflict.key());
+    std::string keys = EscapeForDisplay(conflict.key());
     if (!conflict.range_end().empty()) {
-      keys = absl::StrCat("[", keys, ", ", absl::CHexEscape(conflict.range_end()), ")");
+      keys = absl::StrCat("[", keys, ", ", EscapeForDisplay(conflict.range_end()), ")");
     }
     const bool spans = conflict.kind() == shardpb::Conflict::SPANS_BOUNDARY;
-    rows.push_back({ToSingleLine(conflict.address()), absl::CHexEscape(conflict.user()),
+    rows.push_back({ToSingleLine(conflict.address()), EscapeForDisplay(conflict.user()),
                     ToSingleLine(conflict.method()), keys, absl::StrCat(conflict.count()),
                     spans ? "spans the boundary" : "bypasses the balancer"});
   }

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cmath>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 
@@ -39,6 +40,22 @@ std::string FormatTable(const Row& header, const std::vector<Row>& rows) {
       BorderLine(widths) + FormatTableRow(header, widths, true) + BorderLine(widths);
   for (const Row& row : rows) table += FormatTableRow(row, widths, false);
   return table + BorderLine(widths);
+}
+
+std::string FormatColumns(const Row& header, const std::vector<Row>& rows) {
+  std::vector<std::string> lines(rows.size() + 1);
+  for (size_t column = 0, end = 0; column < header.size(); ++column) {
+    if (std::ranges::all_of(rows, [&](const Row& row) { return row[column].empty(); })) continue;
+    for (size_t i = 0, start = end; i < lines.size(); ++i) {
+      lines[i].resize(start, ' ');
+      lines[i] += (i == 0 ? header : rows[i - 1])[column];
+      end = std::max(end, lines[i].size() + 2);
+    }
+  }
+  std::string text;
+  for (const std::string& line : lines)
+    absl::StrAppend(&text, absl::StripTrailingAsciiWhitespace(line), "\n");
+  return rows.empty() ? "" : text;
 }
 
 std::string FormatBytes(uint64_t bytes) {

@@ -14,6 +14,9 @@ using Row = std::vector<std::string>;
 // many cells as `header`.
 std::string FormatTable(const Row& header, const std::vector<Row>& rows);
 
+// Like FormatTable(), but narrower: left-aligned, without borders, and without empty columns.
+std::string FormatColumns(const Row& header, const std::vector<Row>& rows);
+
 // Formats a size in SI units, such as "2.1 GB".
 std::string FormatBytes(uint64_t bytes);
 

@@ -6,10 +6,10 @@
 #include <optional>
 #include <string>
 
-#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
+#include "common/base/escaping.h"
 #include "services/tools/ctl/client/store_call.h"
 #include "services/tools/ctl/commands/commands.h"
 #include "services/tools/ctl/output/table.h"
@@ -18,8 +18,8 @@
 namespace synod::ctl {
 namespace {
 
-// Without a prefix, the command descends through the levels that have only one child, such as "/".
-// Each level costs another scan, so the descent is limited.
+// Without a prefix, the command descends into an only child, and into a leading delimiter, which
+// says nothing about a key. Each level costs another scan, so the descent is limited.
 constexpr int kMaxSkippedDuLevels = 3;
 constexpr int64_t kMaxRescannedKeys = 250'000;
 
@@ -39,11 +39,11 @@ void PrintUsageOfChildren(const store::v1::UsageResponse& usage) {
   std::vector<Row> rows = {{"KEYS", "LIVE", "HISTORY", "SHARD", "PREFIX"}};
   size_t shard_width = 0;
   for (const auto& child : usage.children()) {
-    const std::string shards = absl::CHexEscape(absl::StrJoin(child.shards(), ","));
+    const std::string shards = EscapeForDisplay(absl::StrJoin(child.shards(), ","));
     if (!shards.empty()) shard_width = std::max({shard_width, shards.size(), rows[0][3].size()});
     rows.push_back(
         UsageRow(child.size(), shards,
-                 absl::CHexEscape(child.prefix()) + (child.is_truncated() ? "..." : "")));
+                 EscapeForDisplay(child.prefix()) + (child.is_truncated() ? "..." : "")));
   }
   const int64_t omitted = usage.omitted_children();
   rows.push_back(
@@ -58,8 +58,20 @@ void PrintUsageOfChildren(const store::v1::UsageResponse& usage) {
   if (usage.is_restricted()) std::cerr << "Note: only the keys that you may read are counted\n";
 }
 
-bool HasOnlyOnePrefix(const store::v1::UsageResponse& usage) {
-  return usage.children_size() == 1 && usage.omitted_children() == 0 && !usage.children(0).is_key();
+// Replaces the child at `index` with its own children.
+void ExpandChild(store::v1::UsageResponse& usage, int index, const store::v1::UsageResponse& inner,
+                 int limit) {
+  auto& children = *usage.mutable_children();
+  children.DeleteSubrange(index, 1);
+  children.MergeFrom(inner.children());
+  std::stable_sort(children.pointer_begin(), children.pointer_end(),
+                   [](const auto* a, const auto* b) {
+                     return a->size().live_bytes() + a->size().history_bytes() >
+                            b->size().live_bytes() + b->size().history_bytes();
+                   });
+  const int surplus = std::max(children.size() - limit, 0);
+  children.DeleteSubrange(children.size() - surplus, surplus);
+  usage.set_omitted_children(usage.omitted_children() + inner.omitted_children() + surplus);
 }
 
 ExitCode ShowUsageOfChildren(const Session& session, const DuFlags& flags) {
@@ -68,13 +80,22 @@ ExitCode ShowUsageOfChildren(const Session& session, const DuFlags& flags) {
   request.set_delimiter(flags.delimiter);
   request.set_limit(flags.limit);
   const auto channel = session.Connect();
-  for (int level = 0;; ++level) {
-    const auto response = CallStore(session, channel, &store::v1::Store::Stub::Usage, request);
-    if (flags.prefix || level == kMaxSkippedDuLevels || !response.ok() ||
-        !HasOnlyOnePrefix(*response) || response->total().keys() > kMaxRescannedKeys)
-      return PrintResponse(session, response, PrintUsageOfChildren);
-    request.set_prefix(response->children(0).prefix());
+  auto usage = CallStore(session, channel, &store::v1::Store::Stub::Usage, request);
+  for (int level = 0; !flags.prefix && usage.ok() && level < kMaxSkippedDuLevels; ++level) {
+    const auto& children = usage->children();
+    const bool is_only_child = children.size() == 1 && usage->omitted_children() == 0 &&
+                               usage->total().keys() <= kMaxRescannedKeys;
+    const auto child = std::find_if(children.begin(), children.end(), [&](const auto& entry) {
+      return !entry.is_key() && (is_only_child || entry.prefix() == flags.delimiter);
+    });
+    if (child == children.end()) break;
+    request.set_prefix(child->prefix());
+    const auto inner = CallStore(session, channel, &store::v1::Store::Stub::Usage, request);
+    if (!inner.ok()) return Session::Fail(inner.status());
+    ExpandChild(*usage, static_cast<int>(child - children.begin()), *inner,
+                static_cast<int>(flags.limit));
   }
+  return PrintResponse(session, usage, PrintUsageOfChildren);
 }
 
 }  // namespace

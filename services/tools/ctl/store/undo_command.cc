@@ -21,7 +21,7 @@
 #include "common/etcd/shard_map.h"
 #include "services/store/etcd_snapshot/backup_file.h"
 #include "services/tools/archive/restore.h"
-#include "services/tools/archive/snapshot_file.h"
+#include "services/tools/ctl/backup/backup_source.h"
 #include "services/tools/ctl/cli/archive_flags.h"
 #include "services/tools/ctl/cli/flag_types.h"
 #include "services/tools/ctl/client/resolve_time.h"
@@ -29,6 +29,7 @@
 #include "services/tools/ctl/commands/commands.h"
 #include "services/tools/ctl/output/progress_meter.h"
 #include "services/tools/ctl/output/terminal.h"
+#include "services/tools/ctl/output/value_text.h"
 #include "services/tools/ctl/store/undo_client.h"
 #include "services/tools/ctl/store/undo_report.h"
 #include "services/tools/undo/apply.h"
@@ -48,22 +49,20 @@ struct UndoArguments {
   bool exact = false;
   archive::RestoreOptions target;  // Its revision and time apply to all sources.
   std::string from;
+  std::string snapshot;  // The snapshot that `from` refers to, if any.
   archive::S3Options s3;
   bool only_deleted = false;
   bool allow_unordered = false;
   std::string save_plan;
   std::string plan;
   bool list = false;
+  bool diff = false;
   bool apply = false;
   undo::ApplyOptions apply_options;
 
   kv::Span keys() const { return UndoSpan(*prefix, exact); }
 
-  bool IsFromSnapshot() const {
-    std::error_code ignored;
-    return !from.empty() && CheckLocalPath(from).ok() &&
-           !std::filesystem::is_directory(from, ignored);
-  }
+  bool IsFromSnapshot() const { return !snapshot.empty(); }
 
   // Returns a usage error that the parser cannot detect, if there is one.
   std::optional<std::string> FindProblem() const {
@@ -71,9 +70,10 @@ struct UndoArguments {
     if (!prefix) return "a prefix or --plan is required";
     if (exact && prefix->empty()) return "--exact requires a key that is not empty";
     if (IsFromSnapshot() && target.time)
-      return absl::StrCat("--to-time requires an archive, but ", from, " is not a directory");
+      return absl::StrCat("--to-time requires an archive, but ", from, " is not one");
     if (!IsFromSnapshot() && !target.time && target.revision == 0)
-      return "--to-revision or --to-time is required, unless --from is a snapshot file";
+      return "--to-revision or --to-time is required, unless --from is a snapshot file; see "
+             "'synodctl history PREFIX --prefix'";
     if (std::error_code ignored; std::filesystem::exists(save_plan, ignored))
       return save_plan + " already exists; use it with --plan, or choose another file";
     return std::nullopt;
@@ -111,6 +111,10 @@ class UndoCommand {
     if (arguments_.plan.empty()) RETURN_IF_ERROR(SavePlan());
     auto plan = WithProgress("Verifying the plan", [this] { return undo::PlanFile::Open(path_); });
     if (!plan.ok()) return Session::FailInput(plan.status());
+    if (arguments_.diff) {
+      RETURN_IF_ERROR(Connect().status());
+      report_.set_differ(std::bind_front(&UndoCommand::DiffWithCurrentValue, this));
+    }
     RETURN_IF_ERROR(report_.PrintPlan(*plan, arguments_.apply_options));
     if (arguments_.plan.empty())
       CheckOrderAcrossShards(UndoSpan(plan->info().prefix, plan->info().is_exact));
@@ -153,6 +157,13 @@ class UndoCommand {
     return AddUndoAdvice(view.status(), "; undo requires a Synod cluster");
   }
 
+  std::string DiffWithCurrentValue(const undo::Change& change) {
+    UndoClient::Scan scan(&client_, UndoSpan(change.key, /*is_exact=*/true), /*revision=*/0);
+    const absl::StatusOr<const mvccpb::KeyValue*> current = scan.Next();
+    if (!current.ok()) return "    (" + ToSingleLine(current.status().message()) + ")\n";
+    return FormatValueDiff(*current != nullptr ? (*current)->value() : "", change.value);
+  }
+
   absl::Status SavePlan() {
     const std::string& prefix = *arguments_.prefix;
     ASSIGN_OR_RETURN(const cluster::v1::View view, Connect());
@@ -164,7 +175,7 @@ class UndoCommand {
 
     ProgressMeter progress("Comparing");
     undo::PlanWriter writer([&](absl::string_view bytes) {
-      progress.Add(bytes.size());
+      if (arguments_.from.empty()) progress.Add(bytes.size());
       return file.Write(bytes);
     });
     UndoClient::Scan current(&client_, arguments_.keys(), /*revision=*/0);
@@ -174,7 +185,7 @@ class UndoCommand {
         &writer);
     ASSIGN_OR_RETURN(const archive::RestorePoint target,
                      arguments_.from.empty() ? ReadHistory(start_revision, planner)
-                                             : ReadBackup(file.directory(), planner));
+                                             : ReadBackup(file.directory(), planner, progress));
     RETURN_IF_ERROR(planner.Finish());
     ASSIGN_OR_RETURN(const int64_t revision, client_.CurrentRevision(arguments_.keys()));
     RETURN_IF_ERROR(
@@ -248,6 +259,14 @@ class UndoCommand {
     }
     if (arguments_.target.time) {
       const auto resolved = ResolveTargetTime();
+      if (absl::IsOutOfRange(resolved.status()) && !client_.IsCompacted(arguments_.keys(), 1)) {
+        doubt_ = {absl::StrCat("the cluster is younger than that, so the plan returns to its empty "
+                               "start; to choose a later point, run: synodctl history ",
+                               QuoteForShell(*arguments_.prefix), " --prefix"),
+                  "the time is before the start of the cluster;"};
+        target.revision = 1;
+        return target;
+      }
       if (absl::IsOutOfRange(resolved.status()))
         return AddUndoAdvice(resolved.status(), kUndoFromBackupAdvice);
       RETURN_IF_ERROR(resolved.status());
@@ -268,10 +287,12 @@ class UndoCommand {
   }
 
   absl::StatusOr<archive::RestorePoint> ReadBackup(const std::string& temp_dir,
-                                                   undo::Planner& planner) const {
+                                                   undo::Planner& planner,
+                                                   ProgressMeter& progress) const {
     const std::string& from = arguments_.from;
     archive::RestoreOptions options = arguments_.target;
     options.temp_dir = temp_dir;
+    options.on_progress = std::bind_front(&ProgressMeter::Add, &progress);
     const kv::Span span = arguments_.keys();
     mvccpb::KeyValue pair;
     const auto visit = [&](const kv::KeyValueView& view) {
@@ -284,10 +305,10 @@ class UndoCommand {
       ASSIGN_OR_RETURN(const auto store, archive::OpenObjectStore(from, arguments_.s3));
       return archive::ReadKeys(*store, options, span, visit);
     }
-    const auto snapshot = archive::OpenSnapshotFile(
-        from, options.identities, etcd_snapshot::HashCheck::kIfPresent, [](uint64_t) {});
-    if (!snapshot.ok())
-      return absl::InvalidArgumentError(absl::StrCat(from, ": ", snapshot.status().message()));
+    const auto snapshot = BackupSource{from, arguments_.s3, options}.OpenSnapshot(
+        arguments_.snapshot, etcd_snapshot::HashCheck::kIfPresent, SnapshotPasses::kReadKeys,
+        progress);
+    if (!snapshot.ok()) return absl::InvalidArgumentError(snapshot.status().message());
     archive::RestorePoint target;
     ASSIGN_OR_RETURN(target.cluster_uuid, etcd_snapshot::ReadClusterUuid(*snapshot));
     ASSIGN_OR_RETURN(target.revision,
@@ -389,14 +410,17 @@ void AddUndoPlanningFlags(CLI::App& command, UndoArguments& arguments) {
       "Prefix of the keys (\"\" for all keys)");
   command.add_flag("--exact", arguments.exact,
                    "Select only this key, not all keys that start with it");
-  auto* revision =
-      command.add_option("--to-revision", arguments.target.revision, "Revision to return to")
-          ->check(CLI::Range(int64_t{1}, INT64_MAX).description(""));
-  AddTimeFlag(command, "--to-time", arguments.target.time, "Time to return to")->excludes(revision);
-  auto* from =
-      command.add_option("--from", arguments.from,
-                         "Take the keys from a snapshot file or an archive (a directory or "
-                         "s3://BUCKET/PREFIX) instead of the history");
+  command.add_flag("--prefix")->description("Select all keys with the prefix (the default)");
+  command.get_option("--exact")->excludes("--prefix");
+  auto* revision = command
+                       .add_option("--to-revision,--rev,--revision", arguments.target.revision,
+                                   "Revision to return to")
+                       ->check(CLI::Range(int64_t{1}, INT64_MAX).description(""));
+  AddTimeFlag(command, "--to-time,--time", arguments.target.time, "Time to return to")
+      ->excludes(revision);
+  auto* from = command.add_option(
+      "--from", arguments.from,
+      "Take the keys from a snapshot or an archive, local or in S3, instead of the history");
   from->type_name("BACKUP");
   command
       .add_option("--cluster-uuid", arguments.target.cluster_uuid,
@@ -424,6 +448,8 @@ void AddUndoCommand(CLI::App& app, Action& action) {
       ->excludes("prefix", "--exact", "--to-revision", "--to-time", "--from", "--only-deleted",
                  "--save-plan");
   command->add_flag("--list", arguments->list, "List all keys instead of a sample");
+  command->add_flag("--diff", arguments->diff,
+                    "Show how the value of each listed key would change");
   command->add_flag("--apply", arguments->apply, "Write the changes instead of only printing them");
   command->add_flag("--include-leased", arguments->apply_options.include_leased,
                     "Also change keys with a live lease, which can break locks and elections");
@@ -436,6 +462,12 @@ void AddUndoCommand(CLI::App& app, Action& action) {
   AddIdentityFlag(*command, arguments->target.identities);
   AddS3Flags(*command, arguments->s3);
   SetAction(command, action, [arguments](const Session& session) {
+    if (!arguments->from.empty()) {
+      const auto snapshot =
+          BackupSource{arguments->from, arguments->s3, arguments->target}.FindSnapshot();
+      if (!snapshot.ok()) return Session::Fail(snapshot.status());
+      arguments->snapshot = *snapshot;
+    }
     if (const auto problem = arguments->FindProblem()) return Session::FailUsage(*problem);
     const absl::StatusOr<ExitCode> code = UndoCommand(&session, arguments.get()).Run();
     return code.ok() ? *code : Session::Fail(code.status());

@@ -109,9 +109,11 @@ void UndoReport::PrintOutcomes() {
 
 void UndoReport::AddKey(const undo::Change& change, const char* label, int64_t ordinal) {
   if (!list_all_ && ordinal > kSampledKeysPerLabel) return;
+  const std::string diff = differ_ ? differ_(change) : "";
   const std::string line =
-      absl::StrFormat("  %-8s %s%s\n", label, QuoteForShell(change.key), LeaseNote(change));
+      absl::StrFormat("  %-8s %s%s\n%s", label, QuoteForShell(change.key), LeaseNote(change), diff);
   Json item = {{"type", label}, {"key", absl::Base64Escape(change.key)}};
+  if (differ_) item["diff"] = diff;
   if (change.lease_ended) item["lease_ended"] = true;
   if (list_all_) {
     std::cout << (json_ ? FormatJson(item) + "\n" : line);

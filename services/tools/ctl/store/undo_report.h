@@ -5,6 +5,7 @@
 #define SYNOD_SERVICES_TOOLS_CTL_STORE_UNDO_REPORT_H_
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <string>
 
@@ -21,6 +22,10 @@ class UndoReport {
   // With `list_all`, every key is printed at once, as a line of text or JSON. Otherwise, the
   // summaries contain a sample of each kind of change and of each reason for skipping a key.
   UndoReport(bool json, bool list_all) : json_(json), list_all_(list_all), printer_(json) {}
+
+  // `differ` returns the lines to show below each key.
+  using Differ = std::function<std::string(const undo::Change&)>;
+  void set_differ(Differ differ) { differ_ = std::move(differ); }
 
   // Prints what applying `plan` with `options` would do. Returns the errors of PlanFile::Walk().
   absl::Status PrintPlan(undo::PlanFile& plan, const undo::ApplyOptions& options);
@@ -43,6 +48,7 @@ class UndoReport {
   const bool json_;
   const bool list_all_;
   ResultPrinter printer_;
+  Differ differ_;
   int64_t planned_keys_ = 0;
   uint64_t planned_bytes_ = 0;
   int64_t skipped_keys_ = 0;

@@ -1,0 +1,289 @@
+// `restore` prepares one member's data directory from any backup, using the member's own
+// configuration. The directory changes atomically, so the command can run before every start.
+#include <unistd.h>
+
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <filesystem>
+#include <iostream>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "common/base/escaping.h"
+#include "common/base/status_macros.h"
+#include "common/base/time_text.h"
+#include "common/etcd/shard_map.h"
+#include "common/process/directory_lock.h"
+#include "common/process/private_files.h"
+#include "services/node/bootstrap.h"
+#include "services/node/datadir/cluster_files.h"
+#include "services/node/datadir/file_names.h"
+#include "services/node/datadir/wal_dir.h"
+#include "services/node/etcd_data_dir.h"
+#include "services/node/recovery/restore.h"
+#include "services/storage/durable_file.h"
+#include "services/storage/log/identity.h"
+#include "services/tools/ctl/backup/backup_source.h"
+#include "services/tools/ctl/cli/archive_flags.h"
+#include "services/tools/ctl/client/resolve_time.h"
+#include "services/tools/ctl/commands/commands.h"
+
+namespace synod::ctl {
+namespace {
+
+struct RestoreArguments {
+  BackupSource source;
+  std::vector<std::string> identity_files;  // Need not exist unless there is something to restore.
+  std::string config_file;
+  std::vector<std::string> node_flags;
+  bool if_empty = false;
+  bool is_time_relative = false;
+  int64_t bump_revision = recovery::kDefaultRevisionBump;
+};
+
+absl::StatusOr<node::NodeOptions> LoadMemberOptions(const RestoreArguments& arguments) {
+  const std::string config_flag = "--config-file=" + arguments.config_file;
+  std::vector<const char*> argv = {"synod-node"};
+  if (!arguments.config_file.empty()) argv.push_back(config_flag.c_str());
+  for (const std::string& flag : arguments.node_flags) argv.push_back(flag.c_str());
+  ASSIGN_OR_RETURN(
+      const node::ParsedOptions parsed,
+      node::ParseNodeOptions(static_cast<int>(argv.size()), argv.data(), ProcessEnvironment()));
+  if (parsed.outcome != FlagsOutcome::kRun ||
+      (argv.size() == 1 && parsed.options.name == kDefaultMemberName)) {
+    return absl::InvalidArgumentError(
+        "the member's configuration is required; pass --config-file, or its flags after --");
+  }
+  RETURN_IF_ERROR(node::CheckNotEtcdDataDir(parsed.options));
+  return parsed.options;
+}
+
+// Any remnant of a member counts, because only the node can tell whether it is usable.
+absl::StatusOr<bool> HasMemberData(const std::string& dir) {
+  storage::Env* const env = storage::Env::Posix();
+  const auto names = env->List(dir);
+  if (absl::IsNotFound(names.status())) return false;
+  RETURN_IF_ERROR(names.status());
+  return !absl::IsNotFound(storage::ReadIdentity(env, datadir::LogDirOf(dir)).status()) ||
+         !datadir::CheckNotRemoved(env, dir).ok() || recovery::IsBeingReplaced(dir) ||
+         std::ranges::any_of(*names, [](const std::string& name) {
+           return name == datadir::kPreRecoveryDir ||
+                  (datadir::IsMemberData(name) && name != datadir::kLogDir);
+         });
+}
+
+// Returns why the member needs no restore, or an empty string if it needs one.
+absl::StatusOr<std::string> FindReasonToSkipRestore(const node::NodeOptions& member,
+                                                    bool if_empty) {
+  ASSIGN_OR_RETURN(const bool has_data, HasMemberData(member.data_dir));
+  if (has_data) {
+    const std::string reason = member.data_dir + " already holds a member";
+    if (if_empty) return reason;
+    return absl::FailedPreconditionError(
+        reason + "; to replace it, stop all members and move their data directories aside");
+  }
+  const bool is_listed = member.unlisted_peer_urls.empty();
+  if (if_empty && (member.join_existing || !is_listed))
+    return member.name + " is not an initial member, so it will join the other members";
+  if (!is_listed) return absl::InvalidArgumentError(member.name + " is not in --initial-cluster");
+  // A restored cluster starts only with all of its members, so this one has lost its data since.
+  ASSIGN_OR_RETURN(const std::string running, node::FindRunningMember(member));
+  if (running.empty()) return "";
+  const std::string reason = "the cluster is running at " + running;
+  if (if_empty && member.auto_join.enabled)
+    return absl::StrCat(reason, ", so ", member.name, " will join it");
+  return absl::FailedPreconditionError(absl::StrCat(
+      reason, "; to restore it, stop all members first; if only ", member.name,
+      " has lost its data, replace that member instead (see docs/operating/membership.md)"));
+}
+
+// Returns the location of the snapshot to restore. An archive is exported to `work_dir`.
+absl::StatusOr<std::string> FindOrExportSnapshot(const BackupSource& source,
+                                                 const std::string& work_dir,
+                                                 ResultPrinter& result) {
+  ASSIGN_OR_RETURN(const std::string snapshot, source.FindSnapshot());
+  if (!snapshot.empty()) {
+    if (source.options.revision != 0 || source.options.time)
+      return absl::InvalidArgumentError("--rev and --time require an archive, unlike " + snapshot);
+    result.Add({{"snapshot", snapshot}},
+               snapshot == source.location ? "" : "Using " + snapshot + "\n");
+    return snapshot;
+  }
+  const std::string path = work_dir + "/export.db";
+  AtomicFileWriter file(path);
+  ASSIGN_OR_RETURN(const archive::ExportedSnapshot exported, source.Export({}, file));
+  const archive::RestorePoint& point = exported.point;
+  result.Add({{"revision", point.revision}, {"cluster_uuid", point.cluster_uuid}},
+             absl::StrCat("Using revision ", point.revision, " of cluster ", point.cluster_uuid,
+                          point.time ? ", as of " + FormatTimeText(*point.time) : "", "\n"));
+  if (point.is_unordered)
+    WarnOfUnorderedRevision(point.revision, "use --time to include it", result);
+  if (source.options.time && point.time) {
+    WarnIfTimeIsUncertain({point.revision, *point.time, point.uncertain_revision},
+                          *source.options.time, "--rev", result);
+  }
+  return path;
+}
+
+recovery::RestoreOptions RestoreOptionsOf(const node::NodeOptions& member) {
+  std::vector<std::string> entries;
+  for (const ClusterMember& peer : member.initial_cluster) {
+    for (const Url& url : peer.peer_urls) entries.push_back(peer.name + "=" + url.ToString());
+  }
+  return {.name = member.name,
+          .initial_cluster = absl::StrJoin(entries, ","),
+          .initial_advertise_peer_urls = absl::StrJoin(node::LocalPeerUrls(member), ","),
+          .initial_cluster_token = member.initial_cluster_token};
+}
+
+absl::Status InstallRestoredFiles(const std::string& new_dir, const node::NodeOptions& member) {
+  storage::Env* const env = storage::Env::Posix();
+  const std::string& dir = member.data_dir;
+  if (!member.wal_dir.empty()) RETURN_IF_ERROR(datadir::LinkWalDir(dir, member.wal_dir));
+  if (member.auto_join.enabled)
+    RETURN_IF_ERROR(storage::WriteDurably(env, dir, datadir::kUnusedRestoreFile, ""));
+  RETURN_IF_ERROR(recovery::ReplaceDataDir(env, new_dir, dir));
+  // There were no old files to keep.
+  RETURN_IF_ERROR(recovery::RemoveTree(
+      env, absl::StrCat(datadir::LogDirOf(dir), "/", datadir::kPreRecoveryDir)));
+  return recovery::RemoveTree(env, absl::StrCat(dir, "/", datadir::kPreRecoveryDir));
+}
+
+void PrintShardCommands(const std::string& encoded_map, ResultPrinter& result) {
+  shardpb::ShardMap map;
+  if (!map.ParseFromString(encoded_map) || !etcd::HasShards(map)) return;
+  result.Add(Json::object(),
+             "This cluster has the keys of all shards. To bring back the shards, start their "
+             "members with\nempty data directories, and run:\n");
+  const auto print = [&](const auto&... words) {
+    const std::string command = absl::StrCat("synodctl shard ", words...);
+    result.Append("shard_commands", command, "  " + command + "\n");
+  };
+  for (const shardpb::Shard& shard : map.shards()) {
+    if (shard.name() == etcd::kRootShard) continue;
+    print("add ", QuoteForShell(shard.name()),
+          " --shard-endpoints=", QuoteForShell(absl::StrJoin(shard.client_urls(), ",")));
+  }
+  for (const shardpb::Range& range : map.ranges()) {
+    if (range.owner() == etcd::kRootShard) continue;
+    print("move ", QuoteForShell(range.prefix()), " --to=", QuoteForShell(range.owner()),
+          " --observe=0");
+  }
+}
+
+absl::Status FillDataDir(const RestoreArguments& arguments, const node::NodeOptions& member,
+                         ResultPrinter& result) {
+  storage::Env* const env = storage::Env::Posix();
+  const std::string& dir = member.data_dir;
+  RETURN_IF_ERROR(env->CreateDirs(dir));
+  ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(dir));
+  if (HasMemberData(dir).value_or(true))
+    return absl::AbortedError("another process has filled " + dir);
+  RETURN_IF_ERROR(recovery::FinishReplacement(env, dir));  // Cleans up after an interruption.
+  ASSIGN_OR_RETURN(const auto work_dir, recovery::WorkDirectory::Create(dir));
+
+  BackupSource source = arguments.source;
+  source.options.temp_dir = work_dir->path();
+  source.options.raise_revision = arguments.bump_revision > 0;
+  source.options.successor_gap = recovery::kDefaultRevisionBump / 2;
+  ASSIGN_OR_RETURN(const std::string snapshot,
+                   FindOrExportSnapshot(source, work_dir->path(), result));
+  ProgressMeter progress("Restoring");
+  ASSIGN_OR_RETURN(const auto file,
+                   source.OpenSnapshot(snapshot, etcd_snapshot::HashCheck::kRequired,
+                                       SnapshotPasses::kRestore, progress));
+  ASSIGN_OR_RETURN(const std::string origin, etcd_snapshot::ReadClusterUuid(file));
+  if (const std::string& wanted = source.options.cluster_uuid;
+      !wanted.empty() && ClusterUuid::Parse(origin) != ClusterUuid::Parse(wanted))
+    return absl::FailedPreconditionError(snapshot + " is not from the cluster in --cluster-uuid");
+  ASSIGN_OR_RETURN(const std::string shard_map, etcd_snapshot::ReadShardMap(file));
+  recovery::RestoreOptions options = RestoreOptionsOf(member);
+  options.data_dir = work_dir->path() + "/new";
+  options.bump_revision = arguments.bump_revision;
+  RETURN_IF_ERROR(recovery::RestoreDataDir(file, options).status());
+  RETURN_IF_ERROR(InstallRestoredFiles(options.data_dir, member));
+  progress.Stop();
+
+  WarnOfCorruptAlarms(file);
+  ASSIGN_OR_RETURN(const auto identity, storage::ReadIdentity(env, datadir::LogDirOf(dir)));
+  result.Add({{"data_dir", dir}, {"cluster_id", HexId(identity.cluster)}},
+             absl::StrCat("Restored ", member.name, " into ", dir, " with cluster ID ",
+                          HexId(identity.cluster), "\n",
+                          member.initial_cluster.size() == 1
+                              ? ""
+                              : "The cluster starts once all members have been restored with that "
+                                "ID and are running\n"));
+  PrintShardCommands(shard_map, result);
+  return absl::OkStatus();
+}
+
+ExitCode RestoreMember(const Session& session, RestoreArguments arguments) {
+  const absl::StatusOr<node::NodeOptions> member = LoadMemberOptions(arguments);
+  if (!member.ok()) return Session::FailInput(member.status());
+  if (arguments.is_time_relative && member->initial_cluster.size() > 1)
+    return Session::FailUsage("--time must be absolute, so that all members get the same state");
+  const absl::StatusOr<std::string> reason = FindReasonToSkipRestore(*member, arguments.if_empty);
+  if (!reason.ok()) return Session::Fail(reason.status());
+  ResultPrinter result(session.json());
+  if (!reason->empty()) {
+    result.Add({{"skipped", true}}, "Nothing was restored, because " + *reason + "\n");
+    return kOk;
+  }
+  for (const std::string& path : arguments.identity_files) {
+    const std::string error = ReadIdentityFile(path, arguments.source.options.identities);
+    if (!error.empty()) return Session::FailUsage("--identity: " + error);
+  }
+  SetPrivateUmask();
+  const bool has_directory = access(member->data_dir.c_str(), F_OK) == 0;
+  const absl::Status status = FillDataDir(arguments, *member, result);
+  if (status.ok()) return kOk;
+  if (!has_directory) rmdir(member->data_dir.c_str());
+  return Session::Fail(status);
+}
+
+}  // namespace
+
+void AddRestoreCommand(CLI::App& app, const std::vector<std::string>& node_flags, Action& action) {
+  const auto arguments = std::make_shared<RestoreArguments>();
+  BackupSource& source = arguments->source;
+  auto* command = app.add_subcommand("restore", "Prepares a member's data directory from a backup");
+  command->footer(
+      "Run it on every member while all of them are stopped. It reads the configuration as "
+      "synod-node does, including its variables and any of its flags after --.");
+  command
+      ->add_option("source", source.location,
+                   "A snapshot, a directory of snapshots or an archive; local or in S3")
+      ->type_name("BACKUP")
+      ->required();
+  command->add_option("--config-file", arguments->config_file, "The member's configuration")
+      ->type_name("FILE");
+  command->add_flag("--if-empty", arguments->if_empty,
+                    "Succeed without restoring if the member has data or can join its cluster");
+  AddTargetFlags(*command, source.options);
+  command
+      ->add_option("--cluster-uuid", source.options.cluster_uuid,
+                   "Cluster to use if the source holds unrelated ones")
+      ->type_name("UUID");
+  command
+      ->add_option("--identity", arguments->identity_files,
+                   "Decrypt with this key file from 'backup keygen' (may be repeated)")
+      ->type_name("FILE")
+      ->allow_extra_args(false);
+  command
+      ->add_option("--bump-revision", arguments->bump_revision,
+                   "Amount to add to the highest revision in the source")
+      ->check(CLI::Range(int64_t{0}, int64_t{1} << 60).description(""))
+      ->capture_default_str();
+  AddS3Flags(*command, source.s3);
+  SetAction(command, action, [arguments, command, &node_flags](const Session& session) {
+    arguments->node_flags = node_flags;
+    for (const std::string& time : command->get_option("--time")->results())
+      arguments->is_time_relative = time.find_first_of(":-") == std::string::npos;
+    return RestoreMember(session, *arguments);
+  });
+}
+
+}  // namespace synod::ctl

@@ -1,0 +1,59 @@
+#include "services/tools/ctl/output/value_text.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <random>
+
+#include "absl/strings/ascii.h"
+#include "common/base/escaping.h"
+
+namespace synod::ctl {
+namespace {
+
+std::string ShortField(int number, const std::string& bytes) {
+  return std::string{static_cast<char>(number << 3 | 2), static_cast<char>(bytes.size())} + bytes;
+}
+
+TEST(ValueTextTest, ShowsKubernetesObjectWithKindAndName) {
+  const std::string metadata = ShortField(1, "web") + ShortField(3, "shop") + "\x38\x07";
+  const std::string value = std::string("k8s\0", 4) +
+                            ShortField(1, ShortField(1, "v1") + ShortField(2, "Pod")) +
+                            ShortField(2, ShortField(1, metadata));
+  EXPECT_THAT(ValueLines(value),
+              ::testing::ElementsAre("Pod shop/web (v1)", "  1:", "    1: \"web\"",
+                                     "    3: \"shop\"", "    7: 7"));
+  EXPECT_EQ(SummarizeValue(value, ""), "Pod shop/web (v1)");
+}
+
+TEST(ValueTextTest, SummaryShowsWhereLongValuesDiffer) {
+  const std::string padding(100, '.');
+  EXPECT_THAT(SummarizeValue(padding + "new" + padding, padding + "old" + padding),
+              ::testing::HasSubstr("new"));
+}
+
+TEST(ValueTextTest, DiffHasOnlyChangedLinesAndTheirNeighbors) {
+  EXPECT_EQ(FormatValueDiff("[1,2,3,4]", "[1,2,3,5]"),
+            "      ...\n        2,\n        3,\n    -   4\n    +   5\n      ]\n");
+}
+
+TEST(ValueTextTest, EscapeLeavesFollowingDigitsReadable) {
+  EXPECT_EQ(EscapeForDisplay(std::string(1, '\0') + "f10"), "\\x00f10");
+}
+
+TEST(ValueTextTest, ArbitraryValuesGivePrintableText) {
+  std::mt19937 random(1);
+  const auto make_value = [&] {
+    std::string value(random() % 12, '\0');
+    for (char& c : value) c = "\n\n\na\x01\x08\x1b\xff"[random() % 8];
+    return value;
+  };
+  std::string text = FormatValueDiff("", std::string(100'000, '[') + std::string(100'000, ']'));
+  for (int i = 0; i < 20'000; ++i)
+    text += FormatValueDiff(make_value(), make_value()) + SummarizeValue(make_value(), "");
+  std::erase(text, '\n');
+  EXPECT_TRUE(std::ranges::all_of(text, absl::ascii_isprint));
+}
+
+}  // namespace
+}  // namespace synod::ctl
