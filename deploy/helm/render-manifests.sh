@@ -4,7 +4,7 @@
 #   deploy/helm/render-manifests.sh > deploy/kubernetes/synod.yaml
 set -euo pipefail
 echo "# Generated from deploy/helm/synod by deploy/helm/render-manifests.sh. Do not edit."
-# The spare Services allow `kubectl scale` to add two voters. Helm releases differ in the blank
+# The reconciler would remove the voters that `kubectl scale` adds. Helm releases differ in the blank
 # lines that they print.
-helm template synod "$(dirname "${BASH_SOURCE[0]}")/synod" --namespace synod --no-hooks \
-  --kube-version 1.34.0 --set nodes.spareServices=2 | sed '/^# Source: /d; /^$/d'
+helm template synod "$(dirname "${BASH_SOURCE[0]}")/synod" --namespace synod \
+  --kube-version 1.34.0 --set reconciler.enabled=false | sed '/^# Source: /d; /^ *$/d'

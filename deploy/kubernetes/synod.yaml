@@ -8,9 +8,9 @@ metadata:
   name: synod-node
   namespace: synod
   labels:
-    app.kubernetes.io/name: synod
-    app.kubernetes.io/instance: synod
     app.kubernetes.io/component: node
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
 spec:
   podSelector: &members
     matchLabels:
@@ -44,9 +44,9 @@ metadata:
   name: synod-balancer
   namespace: synod
   labels:
-    app.kubernetes.io/name: synod
-    app.kubernetes.io/instance: synod
     app.kubernetes.io/component: balancer
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
 spec:
   podSelector:
     matchLabels:
@@ -70,9 +70,9 @@ metadata:
   name: synod-balancer
   namespace: synod
   labels:
-    app.kubernetes.io/name: synod
-    app.kubernetes.io/instance: synod
     app.kubernetes.io/component: balancer
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
@@ -88,9 +88,9 @@ metadata:
   name: synod-node
   namespace: synod
   labels:
-    app.kubernetes.io/name: synod
-    app.kubernetes.io/instance: synod
     app.kubernetes.io/component: node
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
 spec:
   maxUnavailable: 1
   # A pod that is not ready must not block the repair of its machine.
@@ -109,9 +109,9 @@ metadata:
   name: synod-seeds
   namespace: synod
   labels:
-    app.kubernetes.io/name: synod
-    app.kubernetes.io/instance: synod
     app.kubernetes.io/component: node
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
 data:
   initial-cluster: synod-node-0=http://synod-node-0.synod.svc:2380,synod-node-1=http://synod-node-1.synod.svc:2380,synod-node-2=http://synod-node-2.synod.svc:2380
 ---
@@ -121,9 +121,9 @@ metadata:
   name: synod
   namespace: synod
   labels:
-    app.kubernetes.io/name: synod
-    app.kubernetes.io/instance: synod
     app.kubernetes.io/component: balancer
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
 spec:
   type: ClusterIP
   selector:
@@ -139,9 +139,9 @@ metadata:
   name: synod-node
   namespace: synod
   labels:
-    app.kubernetes.io/name: synod
-    app.kubernetes.io/instance: synod
     app.kubernetes.io/component: node
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -158,9 +158,9 @@ metadata:
   name: synod-node-0
   namespace: synod
   labels:
-    app.kubernetes.io/name: synod
-    app.kubernetes.io/instance: synod
     app.kubernetes.io/component: node
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
 spec:
   # This address outlives the pod, so cached DNS records stay valid. Members must reach each other
   # before they are ready, because readiness requires a quorum.
@@ -177,9 +177,9 @@ metadata:
   name: synod-node-1
   namespace: synod
   labels:
-    app.kubernetes.io/name: synod
-    app.kubernetes.io/instance: synod
     app.kubernetes.io/component: node
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
 spec:
   # This address outlives the pod, so cached DNS records stay valid. Members must reach each other
   # before they are ready, because readiness requires a quorum.
@@ -196,9 +196,9 @@ metadata:
   name: synod-node-2
   namespace: synod
   labels:
-    app.kubernetes.io/name: synod
-    app.kubernetes.io/instance: synod
     app.kubernetes.io/component: node
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
 spec:
   # This address outlives the pod, so cached DNS records stay valid. Members must reach each other
   # before they are ready, because readiness requires a quorum.
@@ -215,9 +215,9 @@ metadata:
   name: synod-node-3
   namespace: synod
   labels:
-    app.kubernetes.io/name: synod
-    app.kubernetes.io/instance: synod
     app.kubernetes.io/component: node
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
 spec:
   # This address outlives the pod, so cached DNS records stay valid. Members must reach each other
   # before they are ready, because readiness requires a quorum.
@@ -234,9 +234,9 @@ metadata:
   name: synod-node-4
   namespace: synod
   labels:
-    app.kubernetes.io/name: synod
-    app.kubernetes.io/instance: synod
     app.kubernetes.io/component: node
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
 spec:
   # This address outlives the pod, so cached DNS records stay valid. Members must reach each other
   # before they are ready, because readiness requires a quorum.
@@ -247,15 +247,53 @@ spec:
     - { name: client, port: 2379, targetPort: client }
     - { name: peer, port: 2380, targetPort: peer }
 ---
+apiVersion: v1
+kind: Service
+metadata:
+  name: synod-node-5
+  namespace: synod
+  labels:
+    app.kubernetes.io/component: node
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
+spec:
+  # This address outlives the pod, so cached DNS records stay valid. Members must reach each other
+  # before they are ready, because readiness requires a quorum.
+  publishNotReadyAddresses: true
+  selector:
+    statefulset.kubernetes.io/pod-name: synod-node-5
+  ports:
+    - { name: client, port: 2379, targetPort: client }
+    - { name: peer, port: 2380, targetPort: peer }
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: synod-node-6
+  namespace: synod
+  labels:
+    app.kubernetes.io/component: node
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
+spec:
+  # This address outlives the pod, so cached DNS records stay valid. Members must reach each other
+  # before they are ready, because readiness requires a quorum.
+  publishNotReadyAddresses: true
+  selector:
+    statefulset.kubernetes.io/pod-name: synod-node-6
+  ports:
+    - { name: client, port: 2379, targetPort: client }
+    - { name: peer, port: 2380, targetPort: peer }
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: synod-balancer
   namespace: synod
   labels:
-    app.kubernetes.io/name: synod
-    app.kubernetes.io/instance: synod
     app.kubernetes.io/component: balancer
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
 spec:
   replicas: 2
   strategy:
@@ -268,9 +306,9 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: synod
-        app.kubernetes.io/instance: synod
         app.kubernetes.io/component: balancer
+        app.kubernetes.io/instance: synod
+        app.kubernetes.io/name: synod
     spec:
       automountServiceAccountToken: false
       # Service links would add SYNOD_* variables, which the programs reject as unknown settings.
@@ -361,9 +399,9 @@ metadata:
   name: synod-node
   namespace: synod
   labels:
-    app.kubernetes.io/name: synod
-    app.kubernetes.io/instance: synod
     app.kubernetes.io/component: node
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
 spec:
   serviceName: synod-node
   replicas: 3
@@ -384,9 +422,9 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: synod
-        app.kubernetes.io/instance: synod
         app.kubernetes.io/component: node
+        app.kubernetes.io/instance: synod
+        app.kubernetes.io/name: synod
     spec:
       automountServiceAccountToken: false
       # Service links would add SYNOD_* variables, which the programs reject as unknown settings.
@@ -494,6 +532,8 @@ spec:
           helm.sh/resource-policy: keep
           argocd.argoproj.io/sync-options: Prune=false,Delete=false
           kustomize.toolkit.fluxcd.io/prune: disabled
+          # The cluster stores its peer URLs, so this immutable field blocks a change of tls.enabled.
+          synod/peer-scheme: http
       spec:
         accessModes: [ReadWriteOnce]
         resources:

@@ -65,13 +65,13 @@ expect_valid_flags() {
   "$programs/$3" "${flags[@]}" --check-config > "$work/error" 2>&1 || fail "$(cat "$work/error")"
 }
 
-# expect_valid_command VALUES TEMPLATE GROUP COMMAND: synodctl accepts the container's arguments.
+# expect_valid_command VALUES TEMPLATE COMMAND...: synodctl accepts the container's arguments.
 # The invalid endpoint stops it right after it has parsed them.
 expect_valid_command() {
   local arguments output
-  mapfile -t arguments < <(render "$1" "$2" | sed -nE "s|/etc/synod/identity|$work|; s/\"//g
-    /command: .synodctl, $3, $4/,/(env|volumeMounts):/s/^ *- //p")
-  output=$("$programs/synodctl" --endpoints=parsed "$3" "$4" "${arguments[@]}" 2>&1 || true)
+  mapfile -t arguments < <(render "$1" "$2" | sed -nE "s/\"//g
+    /command: .synodctl, $3/,/(env|volumeMounts):/s/^ *- //p")
+  output=$("$programs/synodctl" --endpoints=parsed "${@:3}" "${arguments[@]}" 2>&1 || true)
   [[ $output = *parsed* ]] || fail "$output"
 }
 
@@ -111,15 +111,15 @@ recipient=synod-public-$(printf '%072d' 0)
 agent="backupAgent.enabled=true,backup.recipients={$recipient}"
 s3=$(printf 'backupAgent.s3.%s,' url=s3://a/b endpoint=https://c region=d virtualHost=true \
   credentialsSecret=e caSecret=f)'backupAgent.extraEnv[0].name=HTTPS_PROXY'
-from_archive=nodes.replicas=1,restore.fromArchive=true,restore.identitySecret=g
+from_archive=nodes.replicas=1,restore.source=/var/backups/synod/archive,restore.identitySecret=g
+from_file=nodes.replicas=1,restore.source=/var/backups/synod/snapshots/a.db
 helm lint --quiet --strict --kube-version 1.34.0 $chart --set "$everything,$agent,$s3,$from_archive"
 expect_claims_kept "$everything,$agent,$shards"
 expect_claims_kept "$everything,$agent,$from_archive"
-expect_claims_kept nodes.replicas=1,restore.file=a.db
 expect "$from_archive,$shards" shards 0 initContainers
 expect "$from_archive,readReplicas.replicas=1" replica 0 initContainers
 expect "$from_archive,$agent" backup-agent 1 podAffinity
-expect nodes.replicas=1,restore.file=a.db,backup.enabled=true backup 1 podAffinity 0 first-backup
+expect "$from_file,backup.enabled=true" backup 2 podAffinity
 expect "$agent,$shards" backup-agent 1 "kind: Deployment" 2 synod-archive 1 "resource-policy: keep" \
   1 "--recipient=$recipient" 0 AWS_
 expect "$agent,backupAgent.existingClaim=mine" backup-agent 1 "claimName: mine" 1 "kind: "
@@ -128,22 +128,20 @@ expect "$everything,$agent,$s3,$from_archive" backup-agent 0 VolumeClaim 4 --s3-
 expect "$everything,$agent" backup 2 "--recipient=$recipient"
 expect "$everything,$agent" monitoring 1 "port: http-backup" 1 "replacement: synod-backup-agent"
 expect "$agent" network-policy 3 "kind: NetworkPolicy" 1 "port: http-backup"
-expect "$from_archive,restore.revision=3000000001,nodes.storage.className=fast" node \
-  1 --revision=3000000001 1 "claimName: synod-archive" 2 "storageClassName: fast" 1 60Gi \
-  1 --raise-revision 2 --if-empty
-expect nodes.replicas=1,restore.file=a.db,restore.identitySecret=g node 0 export 1 --if-empty \
-  1 --identity= 1 "secretName: g" 1 "claimName: synod-backup" 1 --bump-revision=1000000000
+expect "$from_archive,restore.revision=3000000001" node 1 --rev=3000000001 1 --if-empty \
+  1 "claimName: synod-archive" 1 --identity= 1 "secretName: g"
+expect "$from_file" node 1 "claimName: synod-backup" 1 --bump-revision=1000000000
+expect restore.source=s3://a/b node 1 initContainers 0 volumes: 2 --initial-cluster-token=synod
+expect "$agent,backupAgent.s3.url=s3://a,backupAgent.s3.sse=AES256" backup-agent 0 AWS_ 0 volumes: \
+  1 --s3-sse=AES256 0 --retention
 expect_rejected "backup.recipients={${recipient/public/secret}}" recipients
-expect_rejected "$agent,backupAgent.s3.url=s3://a" "requires a credentialsSecret"
 expect_rejected "$agent,backupAgent.s3.endpoint=https://a" "requires a url"
-expect_rejected restore.time=10m "require restore.fromArchive"
-expect_rejected "$from_archive,restore.file=a.db" "only one of"
+expect_rejected restore.time=10m time # Each voter would restore another state.
 if [ -n "$programs" ]; then
   expect_valid_command "$agent,$s3" backup-agent backup run
-  expect_valid_command "$from_archive,$s3,restore.time=2026-03-01T14:05:00Z" node backup export
+  expect_valid_command "$from_archive,$s3,restore.time=2026-03-01T14:05:00Z" node restore
   expect_valid_command "$from_archive,restore.revision=1,restore.clusterUuid=$(
-    cat /proc/sys/kernel/random/uuid)" node backup export
-  expect_valid_command "$from_archive" node snapshot restore
+    cat /proc/sys/kernel/random/uuid)" node restore
 fi
 
 expect_rejected balancer.pools.a.policy=random backends
@@ -158,7 +156,7 @@ expect_rejected tls.enabled=yes enabled
 expect_rejected tls.certManager.enabled=true "requires tls.enabled"
 expect_rejected backup.keep=0 keep
 expect_rejected backup.schedule=hourly schedule
-expect_rejected restore.file=backup.db "requires nodes.replicas=1"
+expect_rejected "$from_file,nodes.replicas=3" "only one machine"
 expect_rejected 'ipFamilies={ipv6}' ipFamilies
 expect_rejected monitoring.podMonitor.nodeJob=etcd nodeJob
 expect_rejected "$everything,monitoring.rules.disabled={SynodTypo}" "unknown alerts: SynodTypo"
@@ -177,18 +175,17 @@ expect_rejected 'shards[0].name=s-0' name
 expect_rejected "$shards,shards[1].replicas=2" replicas
 expect_rejected "$shards,shards[1].name=s1" "lists s1 twice"
 expect "$everything,$shards,shards[1].onePerMachine=false,nodes.storage.className=fast" shards \
-  2 "kind: StatefulSet" 6 "kind: Service" 1 PodDisruptionBudget 1 podAntiAffinity 1 7Gi \
+  2 "kind: StatefulSet" 16 "kind: Service" 1 PodDisruptionBudget 1 podAntiAffinity 1 7Gi \
   2 "storageClassName: fast" 1 token=synod-shard-s1 2 synod-shard-s1-seeds 0 synod-node-0 \
-  1 --shard-endpoints=https://synod-shard-s2-0.synod.svc:2379 2 SYNODCTL_PASSWORD 0 pre-upgrade
+  23 "resource-policy: keep" # All 21 objects and both claims.
 expect "$shards" network-policy 4 "kind: NetworkPolicy" 1 "values: [shard-s1]"
-expect "$shards" prune 3 "kind: Job" 1 --shard=s2 1 --keep=synod-shard-s2-0 0 pre-upgrade
+expect "$everything,$shards" reconciler 1 --shard=s2 1 --keep=synod-shard-s2-0 5 SYNODCTL_PASSWORD \
+  3 "kind: Deployment" 1 --shard-endpoints=https://synod-shard-s2-0.synod.svc:2379
 expect "$everything,$shards" monitoring 2 "targetLabel: shard"
 
-expect nodes.replicas=1,readReplicas.replicas=1 prune 1 --keep=synod-node-0,synod-replica-0
-expect jobs.alwaysPrune=false prune 0 pre-upgrade
-expect jobs.alwaysPrune=true prune 1 pre-upgrade
+expect nodes.replicas=1,readReplicas.replicas=1 reconciler 1 --keep=synod-node-0,synod-replica-0
 expect nodes.replicas=1 node 0 PodDisruptionBudget 0 podAntiAffinity
-expect "$everything" node 1 podAntiAffinity 6 "kind: Service"
+expect "$everything" node 1 podAntiAffinity 8 "kind: Service"
 expect "$everything" balancer 1 HorizontalPodAutoscaler 0 " replicas:"
 expect "$everything" backup 1 "kind: CronJob" 2 "secretName: synod-admin-tls" 2 SYNODCTL_PASSWORD
 expect backup.enabled=true,backup.existingClaim=mine backup 1 "claimName: mine" 1 "kind: "
@@ -196,31 +193,39 @@ expect tls.enabled=true,tls.secrets.peer=mine node 1 "secretName: mine" 0 synod-
 expect "$everything" certificates 6 "kind: Certificate" 2 "isCA: true" 1 '"name":"synod-peer-ca"'
 issuers=tls.certManager.clientIssuerRef.name=one,tls.certManager.peerIssuerRef.name=two
 expect "$everything,$issuers" certificates 0 "kind: Issuer" 3 '"name":"one"' 1 '"name":"two"'
-expect 'ipFamilies={IPv6},ipFamilyPolicy=SingleStack' node 4 'ipFamilies: ["IPv6"]' 4 SingleStack
+expect 'ipFamilies={IPv6},ipFamilyPolicy=SingleStack' node 8 'ipFamilies: ["IPv6"]' 8 SingleStack
 expect 'ipFamilies={IPv6}' balancer 1 'ipFamilies: ["IPv6"]'
 
-# In this copy of the chart, the hooks look up the cluster's objects in the values.
-cp -rL $chart "$work/chart"
-rm "$work/chart/values.schema.json"
-sed -Ei 's/lookup "[^"]+" "(\w+)" \S+ (\S+)/dig "\1" (\2 | default "all") dict $.Values.live/' \
-  "$work"/chart/templates/{prune,shards}.yaml
-cat >> "$work/chart/values.yaml" << EOF
-live:
-  StatefulSet:
-    synod-node: { spec: { replicas: 3 } }
-    synod-shard-s2: { spec: { replicas: 3 } }
-    all:
-      items:
-        - metadata: { name: synod-node, labels: { app.kubernetes.io/instance: synod } }
-        - metadata: { name: synod-shard-s2, labels: { app.kubernetes.io/instance: synod } }
-        - metadata: { name: synod-shard-node, labels: { app.kubernetes.io/instance: synod-shard } }
-        - metadata: { name: unlabeled }
+# The output must depend only on the values, and must need no hooks.
+! grep -rnE 'lookup |\.Release\.(Is|Revision)|/hook|Capabilities' $chart/templates ||
+  fail "the chart would behave differently under helm template"
+job_name() { render "backup.enabled=true,$1" backup | grep -E 'name: synod-backup-[0-9a-f]+$'; }
+[ "$(job_name image.tag=a)" != "$(job_name image.tag=b)" ] || fail "a sync would change a Job"
+
+anti=nodes.affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution
+conventional=fullnameOverride=kv,commonLabels.team=a,serviceAccount.create=true
+conventional+=",image.digest=sha256:ab,image.tag=t,global.imageRegistry=r,nodes.podLabels.tier=b"
+conventional+=",nodes.extraEnv[0].name=EXTRA,${anti}[0].topologyKey=rack,nodes.onePerMachine=true"
+expect "$conventional" node 11 "team: a" 1 "tier: b" 1 "serviceAccountName: kv" 1 "name: EXTRA" \
+  1 "image: r/synod:t@sha256:ab" 1 "topologyKey: rack" 2 "kubernetes.io/hostname" 0 synod-node-0
+expect "$conventional,balancer.serviceAccountName=default" balancer 1 "serviceAccountName: default"
+expect global.storageClass=fast,image.tag=123,nameOverride=myKv node 1 "storageClassName: fast" \
+  1 "image: synod:123" 1 "serviceName: synod-mykv-node"
+expect "$conventional,serviceAccount.annotations.role=x" service-account 1 " name: kv" 1 "role: x"
+
+mkdir -p "$work/parent/charts"
+cp -rL $chart "$work/parent/charts"
+cat > "$work/parent/Chart.yaml" << EOF
+apiVersion: v2
+name: parent
+version: 1.0.0
+dependencies:
+  - { name: synod, version: "*", alias: a, condition: a.enabled }
+  - { name: synod, version: "*", alias: b, condition: b.enabled }
 EOF
-chart=$work/chart expect nodes.replicas=1 prune 1 pre-upgrade 0 no-quorum
-chart=$work/chart expect nodes.replicas=5 prune 0 pre-upgrade
-chart=$work/chart expect "nodes.replicas=5,$shards" prune 1 pre-upgrade
-chart=$work/chart expect "$shards" shards 0 pre-upgrade
-chart=$work/chart expect shards=null shards 1 pre-upgrade 1 synod-remove-s2 0 discard-data
+subchart_nodes() { chart=$work/parent render "$1" | sed -n 's/^  serviceName: //p' | xargs; }
+[ "$(subchart_nodes a.enabled=true,b.monitoring.rules.enabled=true)" = "synod-a-node synod-b-node" ] &&
+  [ "$(subchart_nodes a.enabled=false)" = synod-b-node ] || fail "the subcharts are wrong"
 
 alerts=$(grep -c 'alert: ' deploy/monitoring/alerts.yaml)
 expect "$everything" monitoring "$alerts" "alert: " 2 'replacement: "synod/synod"' \

@@ -122,11 +122,11 @@ has_unused_claims() {
   [ "$unused" = "$*" ]
 }
 
-# start_clients tls|password
+# start_clients tls|password|anonymous
 start_clients() {
   local arguments='"https://synod.synod.svc:2379", /tls' environment=
+  [ "$1" = tls ] || arguments='"http://synod.synod.svc:2379"'
   if [ "$1" = password ]; then
-    arguments='"http://synod.synod.svc:2379"'
     environment="{ name: USERNAME, value: root }, { name: PASSWORD, value: $ROOT_PASSWORD }"
   fi
   kubectl create -f - << END

@@ -9,6 +9,7 @@
 #   lab.sh power-off NAME   disconnects a machine without warning and kills its processes
 #   lab.sh power-on NAME    starts a machine again
 #   lab.sh hub COMMAND...   runs a command on the hub, for example kubectl or helm
+#   lab.sh daemon NAME COMMAND...  runs a server on the hub until `down`
 #   lab.sh down             stops everything and removes the namespaces, cgroups and volumes
 #
 # SYNOD_LAB_DIR   work directory (default: build/kubernetes); machines load images/*.tar from it
@@ -62,6 +63,8 @@ start_daemon() {
     >> "$run/log/$1.log" 2>&1 < /dev/null &
   echo $! > "$run/pid/$1"
 }
+
+daemon() { start_daemon "$1" hub "${@:2}"; }
 
 # Kills a daemon's process group, unless its process ID has been reused.
 stop_daemon() {
@@ -361,7 +364,7 @@ down() {
 
 [ "$(id -u)" = 0 ] || fail "must be run as root"
 case ${1:-} in
-  install | image | up | power-off | power-on | hub | down) "${1//-/_}" "${@:2}" ;;
+  install | image | up | power-off | power-on | hub | daemon | down) "${1//-/_}" "${@:2}" ;;
   enter-machine | run-machine | recycle-volumes) "${1//-/_}" "${@:2}" ;; # Started by this script.
   *) sed -n '2,/^set/{/^#/s/^# \{0,1\}//p}' "$self" >&2 && exit 1 ;;
 esac

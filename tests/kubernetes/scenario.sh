@@ -18,6 +18,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 export SYNOD_LAB_DIR=${SYNOD_LAB_DIR:-$PWD/build/kubernetes}
 export SYNOD_BIN_DIR=${SYNOD_BIN_DIR:-$PWD/build/release/bin}
 source tests/kubernetes/functions.sh
+source tests/kubernetes/rendered.sh
 source tests/kubernetes/shards.sh
 
 steps=(
@@ -27,6 +28,8 @@ steps=(
   power-cut lose-quorum recover restore archive down
   # The same installation with a shard.
   up install shards shard-backup down
+  # No Helm release, and a bucket.
+  up rendered rendered-restore down
   # One machine, IPv6 only, no TLS, and authentication by password.
   up-ipv6 services development manifests down
 )
@@ -37,6 +40,7 @@ step_build() {
   [ -x "$SYNOD_BIN_DIR/synod-node" ] ||
     fail "run: deploy/build.sh release programs"
   lab install
+  tests/clients/install.sh python
   CGO_ENABLED=0 go -C tests/clients/go build -o "$SYNOD_LAB_DIR/availability" ./availability
   lab image availability "$SYNOD_LAB_DIR/availability"
   CGO_ENABLED=0 go -C examples/generic/services build -o "$SYNOD_LAB_DIR/services" .
@@ -288,7 +292,8 @@ step_development() {
   guide "Use passwords without TLS" 1
   guide "Enable authentication" 1
   start_clients password
-  ! set_values tls.enabled=true || fail "the chart allowed a change of tls.enabled"
+  ! helm template synod deploy/helm/synod --set tls.enabled=true |
+    kubectl apply --dry-run=server -f - &> /dev/null || fail "tls.enabled can be changed"
   set_values nodes.replicas=3,backup.enabled=true,balancer.autoscaling.enabled=true
   expect_members 3 0
   set_values nodes.replicas=1

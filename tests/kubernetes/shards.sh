@@ -23,11 +23,11 @@ compact_moved_history() {
   synodctl compaction "$revision"
 }
 
-expect_removal_refused() {
+expect_shard_outlives_entry() {
   local before
   before=$(pod_column metadata.uid shard-s1)
-  ! set_shards '[]' || fail "Helm removed a shard that holds data"
-  kubectl logs job/synod-remove-s1 | grep '^Error: .*app' || fail "the Job did not name the range"
+  set_shards '[]'
+  check_clients
   [ "$(pod_column metadata.uid shard-s1)" = "$before" ] || fail "the shard's pods have changed"
 }
 
@@ -40,7 +40,7 @@ step_shards() {
   shard_guide 2
   shard_map_matches '.ranges[0].owner == "s1"' || fail "s1 does not own the range"
   check_clients
-  expect_removal_refused
+  expect_shard_outlives_entry
 
   set_shards '[{"name": "s1", "replicas": 1}]'
   await 120 shard_has_voters 1
@@ -49,7 +49,6 @@ step_shards() {
   compact_moved_history
   synodctl shard move app --to=root --observe=5s
   check_clients
-  expect_removal_refused # The shard still holds the range's history.
   compact_moved_history
   shard_guide 3 4
   shard_map_matches '.shards | length == 1' || fail "s1 is still in the shard map"

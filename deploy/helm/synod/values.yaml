@@ -1,12 +1,35 @@
 # values.schema.json rejects unknown keys and values that are out of range.
 
+# For the `condition` of a parent chart. This chart ignores it.
+enabled: true
+
+# Replace the chart's name, or the whole prefix of the objects' names. Cannot be changed later.
+nameOverride: ""
+fullnameOverride: ""
+# Added to all objects. The labels are also added to the pods.
+commonLabels: {}
+commonAnnotations: {}
+
 image:
+  # global.imageRegistry takes precedence.
+  registry: ""
   repository: synod
   # Defaults to the chart's appVersion.
   tag: ""
+  # sha256:..., which takes precedence over the tag.
+  digest: ""
   pullPolicy: IfNotPresent
-  # Names of Secrets with registry credentials.
+  # Secrets with registry credentials. imagePullSecrets and global.imagePullSecrets add to them.
   pullSecrets: []
+imagePullSecrets: []
+
+# The account of all pods, which needs no Kubernetes permissions. It can carry a cloud role for the
+# bucket, with annotations such as { eks.amazonaws.com/role-arn: ARN }.
+serviceAccount:
+  create: false
+  # The default is the prefix of the names if `create` is true, and otherwise the default account.
+  name: ""
+  annotations: {}
 
 # The voting members.
 nodes:
@@ -15,8 +38,6 @@ nodes:
   # Voters are always spread evenly over the schedulable machines. If this is true, a voter stays
   # pending instead of sharing a machine with another voter. Recommended for production.
   onePerMachine: false
-  # Every pod needs a Service of its own. Spare Services allow scaling up without Helm.
-  spareServices: 0
   # Cannot be changed after installation. An empty class name selects the default class.
   storage: { size: 20Gi, className: "" }
   resources:
@@ -24,7 +45,14 @@ nodes:
     limits: { memory: 2Gi }
   # Additional flags for synod-node, such as --auto-compaction-retention=1h.
   extraArgs: []
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  # Replaces the default spread over machines and zones.
+  topologySpreadConstraints: []
+  podLabels: {}
   podAnnotations: {}
+  affinity: {}
   priorityClassName: ""
   nodeSelector: {}
   tolerations: []
@@ -38,7 +66,11 @@ readReplicas:
     requests: { cpu: 250m, memory: 512Mi }
     limits: { memory: 2Gi }
   extraArgs: []
+  extraEnv: []
+  topologySpreadConstraints: []
+  podLabels: {}
   podAnnotations: {}
+  affinity: {}
   priorityClassName: ""
   nodeSelector: {}
   tolerations: []
@@ -46,7 +78,7 @@ readReplicas:
 # Additional clusters that can take over key ranges (docs/operating/sharding.md), such as
 # [{ name: events, storage: { size: 50Gi } }]. At most 15. A name has up to 12 lowercase letters and
 # digits. An entry accepts the keys of `nodes` and defaults to their values, except that `replicas`
-# defaults to 3. Removing an entry fails while the shard holds keys or history.
+# defaults to 3. A shard keeps running after its entry is gone, until you delete its objects.
 shards: []
 
 balancer:
@@ -64,6 +96,10 @@ balancer:
   secrets: []
   # Worker threads per pod. 0 starts one for each core of the machine.
   threads: 2
+  # Makes clients reconnect after this time, such as 10m, so that new pods get a share of them.
+  maxConnectionAge: ""
+  # Overrides serviceAccount, so that the pods that face the clients get no role for the bucket.
+  serviceAccountName: ""
   # Requires the resource metrics API (metrics-server).
   autoscaling:
     enabled: false
@@ -80,7 +116,11 @@ balancer:
     limits: { memory: 512Mi }
   # Additional flags for synod-balancer.
   extraArgs: []
+  extraEnv: []
+  topologySpreadConstraints: []
+  podLabels: {}
   podAnnotations: {}
+  affinity: {}
   priorityClassName: ""
   nodeSelector: {}
   tolerations: []
@@ -131,8 +171,10 @@ backup:
 # Continuous backup of all shards to an archive in a bucket or on a volume.
 backupAgent:
   enabled: false
-  # How far back a restore can go.
-  retention: 168h
+  # How far back a restore can go, such as 30d. The default is that of the archive, initially 7d.
+  retention: ""
+  # Required to change the retention or backup.recipients of an existing archive.
+  changePolicy: false
   # Time between full copies of the data.
   baseInterval: 24h
   s3:
@@ -145,9 +187,13 @@ backupAgent:
     virtualHost: false
     # A Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or with the key
     # `credentials` in the format of ~/.aws/credentials. The latter can change without a restart.
+    # If empty, the role of serviceAccount or of the machine is used.
     credentialsSecret: ""
     # A Secret with the key ca.crt, for a server with a private CA.
     caSecret: ""
+    # Server-side encryption: AES256, aws:kms or aws:kms:dsse, and optionally a KMS key.
+    sse: ""
+    sseKmsKeyId: ""
   # As under `backup`, if there is no bucket. The volume is kept when the release is uninstalled.
   existingClaim: ""
   storage: { size: 100Gi, className: "" }
@@ -158,7 +204,9 @@ backupAgent:
   extraArgs: []
   # Additional variables for accessing the archive, such as [{ name: HTTPS_PROXY, value: URL }].
   extraEnv: []
+  podLabels: {}
   podAnnotations: {}
+  affinity: {}
   priorityClassName: ""
   nodeSelector: {}
   # Replaces the agent soon after its machine fails. Kubernetes' default is five minutes.
@@ -166,35 +214,36 @@ backupAgent:
     - { key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 10 }
     - { key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 10 }
 
-# Creates the cluster from a backup. Requires nodes.replicas=1, and has no effect if that
-# member's volume holds data.
+# Creates the cluster from a backup if no voter has data. An archive can stay set as the source.
+# Remove values that select one fixed state, or a later loss of all volumes returns to it.
 restore:
-  # The name of a file that a scheduled backup has written to the backup volume.
-  file: ""
-  # Restores from the archive that backupAgent describes, instead of from a file.
-  fromArchive: false
+  # An archive or a snapshot in a bucket, which is accessed as backupAgent.s3 says. Or, on the
+  # volumes above, /var/backups/synod/archive or /var/backups/synod/snapshots/FILE.
+  source: ""
   # The archived revision, or a time such as "2026-03-01T14:05:00Z". The default is the newest state.
   revision: 0
   time: ""
-  # Required if the archive holds several clusters, as it does after a restore.
+  # Required if the archive holds unrelated clusters.
   clusterUuid: ""
-  # Size of a temporary volume for restoring from the archive. Allow three times the data.
-  scratchSize: 60Gi
   # For an encrypted file or archive, a Secret with the key file under the key backup.key.
   identitySecret: ""
   # Added to the file's revision, or to the highest revision of any cluster in the archive. The sum
   # must exceed every revision that clients have seen. 0 keeps the restored revision.
   bumpRevision: 1000000000
 
-# The pods that take backups, remove members, and add and remove shards.
+# Removes the members that the values no longer list, and adds the shards.
+reconciler:
+  enabled: true
+  # Time for one attempt of a step. Removing a voter takes about 4 s per gigabyte. A stopping voter
+  # waits this long if the quorum needs it. Changing the value restarts the nodes.
+  timeoutSeconds: 120
+
+# The pods of the reconciler and of the scheduled backups.
 jobs:
-  # Runs the Job that removes members before every upgrade, not only if Helm sees that a StatefulSet
-  # shrinks. Set it after the installation if you deploy with `helm template`, as Argo CD does.
-  alwaysPrune: false
-  # Time for one attempt of that Job, which needs about 4 s per gigabyte and voter.
-  pruneTimeoutSeconds: 120
-  # Time for a new shard to start, or for a removed shard to finish erasing its former ranges.
-  shardTimeoutSeconds: 300
+  extraEnv: []
+  podLabels: {}
+  podAnnotations: {}
+  affinity: {}
   resources:
     requests: { cpu: 50m, memory: 64Mi }
     limits: { memory: 512Mi }

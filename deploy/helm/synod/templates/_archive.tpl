@@ -1,5 +1,5 @@
 {{/*
-The parts of a pod that accesses the archive of the backup agent. Each template takes the root
+The parts of a pod that accesses backups, as backupAgent says. Each template takes the root
 context, and all but the first return the items of a list.
 */}}
 
@@ -7,17 +7,19 @@ context, and all but the first return the items of a list.
 {{- .Values.backupAgent.existingClaim | default (printf "%s-archive" (include "synod.name" .)) -}}
 {{- end -}}
 
-{{- define "synod.archiveArgs" -}}
+{{- define "synod.s3Args" -}}
 {{- $s3 := .Values.backupAgent.s3 -}}
-{{- if and (not $s3.url) (or $s3.endpoint $s3.credentialsSecret) -}}
-{{- fail "backupAgent.s3 requires a url, such as s3://BUCKET/PREFIX" -}}
-{{- end -}}
-- {{ $s3.url | default "/var/backups/synod/archive" | quote }}
 {{- with $s3.endpoint }}
 - {{ print "--s3-endpoint=" . | quote }}
 {{- end }}
 {{- with $s3.region }}
 - --s3-region={{ . }}
+{{- end }}
+{{- with $s3.sse }}
+- --s3-sse={{ . }}
+{{- end }}
+{{- with $s3.sseKmsKeyId }}
+- {{ print "--s3-sse-kms-key-id=" . | quote }}
 {{- end }}
 {{- if $s3.virtualHost }}
 - --s3-virtual-host
@@ -28,7 +30,7 @@ context, and all but the first return the items of a list.
 {{- end -}}
 
 {{/* The credentials file is read only if the Secret lacks the variables. */}}
-{{- define "synod.archiveEnv" -}}
+{{- define "synod.s3Env" -}}
 {{- with .Values.backupAgent.s3.credentialsSecret -}}
 - { name: AWS_SHARED_CREDENTIALS_FILE, value: /etc/synod/s3/credentials }
 {{- $secret := . }}
@@ -42,30 +44,23 @@ context, and all but the first return the items of a list.
 {{- end }}
 {{- end -}}
 
-{{- define "synod.archiveMounts" -}}
-{{- if .Values.backupAgent.s3.url -}}
+{{- define "synod.s3Mounts" -}}
+{{- if .Values.backupAgent.s3.credentialsSecret }}
 - { name: s3, mountPath: /etc/synod/s3, readOnly: true }
-{{- else -}}
-- { name: archive, mountPath: /var/backups/synod }
 {{- end }}
 {{- if .Values.backupAgent.s3.caSecret }}
 - { name: s3-ca, mountPath: /etc/synod/s3-ca, readOnly: true }
 {{- end }}
 {{- end -}}
 
-{{- define "synod.archiveVolumes" -}}
-{{- $s3 := .Values.backupAgent.s3 -}}
-{{- if $s3.url -}}
+{{/* The Secrets are optional, so that a voter with data starts without them. */}}
+{{- define "synod.s3Volumes" -}}
+{{- with .Values.backupAgent.s3.credentialsSecret }}
 - name: s3
-  secret:
-    secretName: {{ $s3.credentialsSecret | required "backupAgent.s3 requires a credentialsSecret" }}
-    defaultMode: 288 # 0440
-{{- else -}}
-- name: archive
-  persistentVolumeClaim: { claimName: {{ include "synod.archiveClaim" . }} }
+  secret: { secretName: {{ . }}, defaultMode: 288, optional: true } # 0440
 {{- end }}
-{{- with $s3.caSecret }}
+{{- with .Values.backupAgent.s3.caSecret }}
 - name: s3-ca
-  secret: { secretName: {{ . }}, items: [{ key: ca.crt, path: ca.crt }] }
+  secret: { secretName: {{ . }}, items: [{ key: ca.crt, path: ca.crt }], optional: true }
 {{- end }}
 {{- end -}}

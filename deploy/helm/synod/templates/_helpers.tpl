@@ -4,9 +4,11 @@ Templates that take a list expect the root context as its first element.
 
 {{/* The name of the client Service, and the prefix of all other names. */}}
 {{- define "synod.name" -}}
-{{- $name := ternary .Release.Name (printf "%s-synod" .Release.Name) (contains "synod" .Release.Name) -}}
+{{- $chart := .Values.nameOverride | default .Chart.Name -}}
+{{- $name := ternary .Release.Name (printf "%s-%s" .Release.Name $chart) (contains $chart .Release.Name) -}}
+{{- $name = .Values.fullnameOverride | default $name | lower -}}
 {{- if gt (len $name) 32 -}}
-{{- fail (printf "the name %s is longer than 32 characters; use a shorter release name" $name) -}}
+{{- fail (printf "the name %s is longer than 32 characters; set fullnameOverride" $name) -}}
 {{- end -}}
 {{- $name -}}
 {{- end -}}
@@ -16,7 +18,7 @@ Templates that take a list expect the root context as its first element.
 {{- end -}}
 
 {{- define "synod.releaseLabels" -}}
-app.kubernetes.io/name: synod
+app.kubernetes.io/name: {{ .Values.nameOverride | default .Chart.Name }}
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end -}}
 
@@ -26,13 +28,45 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 app.kubernetes.io/component: {{ last . }}
 {{- end -}}
 
-{{/* (list $ COMPONENT NAME_SUFFIX) */}}
+{{/*
+(list $ COMPONENT NAME_SUFFIX [ANNOTATIONS]). No sync deletes the objects of a shard, because only
+the cluster knows whether the shard still holds keys.
+*/}}
 {{- define "synod.metadata" -}}
 {{- $ := first . -}}
-name: {{ include "synod.name" $ }}{{ last . }}
+{{- $annotations := merge dict (index (append . dict) 3) $.Values.commonAnnotations -}}
+{{- if hasPrefix "shard-" (index . 1) -}}
+{{- $annotations = merge (include "synod.keep" $ | fromYaml) $annotations -}}
+{{- end -}}
+name: {{ include "synod.name" $ }}{{ index . 2 }}
 namespace: {{ $.Release.Namespace }}
 labels:
-  {{- include "synod.labels" (initial .) | nindent 2 }}
+  {{- merge (include "synod.labels" (list $ (index . 1)) | fromYaml) $.Values.commonLabels | toYaml | nindent 2 }}
+{{- with $annotations }}
+annotations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end -}}
+
+{{/* (list $ COMPONENT VALUES) */}}
+{{- define "synod.podMetadata" -}}
+{{- $ := first . -}}
+labels:
+  {{- merge (include "synod.labels" (initial .) | fromYaml) ((last .).podLabels | default dict) $.Values.commonLabels | toYaml | nindent 2 }}
+{{- with (last .).podAnnotations }}
+annotations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end -}}
+
+{{/* Empty for the namespace's default account. */}}
+{{- define "synod.serviceAccount" -}}
+{{- .Values.serviceAccount.name | default (ternary (include "synod.name" .) "" .Values.serviceAccount.create) -}}
+{{- end -}}
+
+{{/* (LIST). The items of a list of values, each on a new line, or nothing. */}}
+{{- define "synod.items" -}}
+{{- with . }}{{ toYaml . }}{{ end -}}
 {{- end -}}
 
 {{/* (list $ ROLE). The name of the Secret that holds the certificate for ROLE. */}}
@@ -74,23 +108,23 @@ labels:
 {{- end -}}
 
 {{/*
-The annotations of every claim that holds data. They keep Helm, Argo CD and Flux from deleting a
-claim that has the release's labels but is no longer among its manifests.
+The annotations of every object that holds data. They keep Helm, Argo CD and Flux from deleting an
+object that has the release's labels but is no longer among its manifests.
 */}}
-{{- define "synod.keepClaim" -}}
+{{- define "synod.keep" -}}
 helm.sh/resource-policy: keep
 argocd.argoproj.io/sync-options: Prune=false,Delete=false
 kustomize.toolkit.fluxcd.io/prune: disabled
 {{- end -}}
 
-{{/* The spec of a PersistentVolumeClaim, given a `storage` value. */}}
+{{/* (list $ STORAGE). The spec of a PersistentVolumeClaim. */}}
 {{- define "synod.claimSpec" -}}
 accessModes: [ReadWriteOnce]
-{{- with .className }}
+{{- with (last .).className | default ((first .).Values.global).storageClass }}
 storageClassName: {{ . }}
 {{- end }}
 resources:
-  requests: { storage: {{ .size }} }
+  requests: { storage: {{ (last .).size }} }
 {{- end -}}
 
 {{- define "synod.ipFamilies" -}}
@@ -110,13 +144,16 @@ automountServiceAccountToken: false
 enableServiceLinks: false
 securityContext:
   {{- toYaml $.Values.podSecurityContext | nindent 2 }}
-{{- with $.Values.image.pullSecrets }}
+{{- with (last .).serviceAccountName | default (include "synod.serviceAccount" $) }}
+serviceAccountName: {{ . }}
+{{- end }}
+{{- with concat $.Values.image.pullSecrets $.Values.imagePullSecrets (($.Values.global).imagePullSecrets | default list) }}
 imagePullSecrets:
   {{- range . }}
-  - name: {{ . }}
+  - name: {{ if kindIs "map" . }}{{ .name }}{{ else }}{{ . }}{{ end }}
   {{- end }}
 {{- end }}
-{{- range $field, $value := pick (last .) "priorityClassName" "nodeSelector" "tolerations" }}
+{{- range $field, $value := pick (last .) "priorityClassName" "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" }}
 {{- if $value }}
 {{ toYaml (dict $field $value) }}
 {{- end }}
@@ -126,7 +163,9 @@ imagePullSecrets:
 {{/* (list $ VALUES). The fields that all containers share. */}}
 {{- define "synod.container" -}}
 {{- $ := first . -}}
-image: {{ $.Values.image.repository }}:{{ $.Values.image.tag | default $.Chart.AppVersion }}
+{{- $image := $.Values.image -}}
+image: {{ with ($.Values.global).imageRegistry | default $image.registry }}{{ . }}/{{ end -}}
+  {{ $image.repository }}:{{ $image.tag | default $.Chart.AppVersion }}{{ with $image.digest }}@{{ . }}{{ end }}
 imagePullPolicy: {{ $.Values.image.pullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError
 resources:
@@ -157,48 +196,22 @@ topologySpreadConstraints:
   {{- end }}
 {{- end -}}
 
-{{/*
-(list $ COMPONENT ARGS CLAIMS). The template of a pod that runs synodctl as an administrator. CLAIMS
-maps the names of PersistentVolumeClaims to mount paths.
-*/}}
-{{- define "synod.jobTemplate" -}}
+{{/* (list $ NAME ARGS MOUNTS). A container that runs synodctl as an administrator. */}}
+{{- define "synod.adminContainer" -}}
 {{- $ := first . -}}
-{{- $component := index . 1 -}}
-{{- $claims := last . -}}
-{{- $values := $.Values.jobs -}}
-metadata:
-  labels:
-    {{- include "synod.labels" (list $ $component) | nindent 4 }}
-spec:
-  restartPolicy: Never
-  {{- if and $claims $.Values.restore.file (include "synod.isRestoring" $) }}
-  {{- include "synod.podSpecBesideRestore" $ | nindent 2 }}
-  {{- else }}
-  {{- include "synod.podSpec" (list $ $values) | nindent 2 }}
+- name: {{ index . 1 }}
+  {{- include "synod.container" (list $ $.Values.jobs) | nindent 2 }}
+  command: [synodctl]
+  args:
+    {{- toYaml (index . 2) | nindent 4 }}
+  env:
+    {{- include "synod.adminEnv" $ | nindent 4 }}
+    {{- include "synod.items" $.Values.jobs.extraEnv | nindent 4 }}
+  {{- $mounts := last . }}
+  {{- if $.Values.tls.enabled }}
+  {{- $mounts = append $mounts (dict "name" "admin-tls" "mountPath" "/etc/synod/tls" "readOnly" true) }}
   {{- end }}
-  containers:
-    - name: {{ $component }}
-      {{- include "synod.container" (list $ $values) | nindent 6 }}
-      command: [synodctl]
-      args:
-        {{- toYaml (index . 2) | nindent 8 }}
-      env:
-        {{- include "synod.adminEnv" $ | nindent 8 }}
-  {{- if or $claims $.Values.tls.enabled }}
-      volumeMounts:
-        {{- range $claim, $path := $claims }}
-        - { name: {{ replace "." "-" $claim }}, mountPath: {{ $path }} }
-        {{- end }}
-        {{- if $.Values.tls.enabled }}
-        - { name: admin-tls, mountPath: /etc/synod/tls, readOnly: true }
-        {{- end }}
-  volumes:
-    {{- range $claim, $_ := $claims }}
-    - name: {{ replace "." "-" $claim }}
-      persistentVolumeClaim: { claimName: {{ $claim }} }
-    {{- end }}
-    {{- if $.Values.tls.enabled }}
-    {{- include "synod.tlsVolume" (list $ "admin") | nindent 4 }}
-    {{- end }}
+  {{- with $mounts }}
+  volumeMounts: {{ toJson . }}
   {{- end }}
 {{- end -}}

@@ -35,6 +35,81 @@ data:
   initial-cluster: {{ join "," $members }}
 {{- end -}}
 
+{{/* (list $ COMPONENT VALUES). These three lists configure a node, and also its restore. */}}
+{{- define "synod.nodeArgs" -}}
+{{- $ := first . -}}
+{{- $component := index . 1 -}}
+{{- $values := last . -}}
+{{- $prefix := include "synod.name" $ -}}
+{{- $cluster := print $prefix (include "synod.clusterSuffix" $component) -}}
+{{- $scheme := include "synod.scheme" $ -}}
+- --name=$(POD_NAME)
+- --data-dir=/var/lib/synod/data
+- --listen-client-urls={{ $scheme }}://0.0.0.0:2379
+- --advertise-client-urls={{ $scheme }}://$(POD_NAME).$(POD_NAMESPACE).svc:2379
+- --listen-peer-urls={{ $scheme }}://0.0.0.0:2380
+- --initial-advertise-peer-urls={{ $scheme }}://$(POD_NAME).$(POD_NAMESPACE).svc:2380
+- --listen-metrics-urls=http://0.0.0.0:2381
+- --initial-cluster=$(INITIAL_CLUSTER)
+- --initial-cluster-state=auto
+- --initial-cluster-token={{ $cluster }}
+- --allow-auto-join
+# A removed member stays idle until its pod is replaced, and then joins again.
+- --instance-id=$(POD_UID)
+- --max-learners=16
+{{- if $.Values.reconciler.enabled }}
+# When several voters stop at once, the quorum lasts until the reconciler has removed them.
+- --quorum-stop-timeout={{ int $.Values.reconciler.timeoutSeconds }}s
+{{- end }}
+{{- if eq $component "replica" }}
+- --read-replica
+{{- end }}
+{{- if $.Values.tls.enabled }}
+- --cert-file=/etc/synod/tls/tls.crt
+- --key-file=/etc/synod/tls/tls.key
+- --trusted-ca-file=/etc/synod/tls/ca.crt
+- --client-cert-auth
+- {{ printf "--trusted-balancer-cn=%s" $.Values.tls.commonNames.balancer | quote }}
+- --peer-cert-file=/etc/synod/peer-tls/tls.crt
+- --peer-key-file=/etc/synod/peer-tls/tls.key
+- --peer-trusted-ca-file=/etc/synod/peer-tls/ca.crt
+- --peer-client-cert-auth
+- {{ printf "--peer-cert-allowed-cn=%s" $.Values.tls.commonNames.peer | quote }}
+{{- end }}
+{{- range $values.extraArgs }}
+- {{ quote . }}
+{{- end }}
+{{- end -}}
+
+{{- define "synod.nodeEnv" -}}
+{{- $ := first . -}}
+{{- $component := index . 1 -}}
+{{- $values := last . -}}
+{{- $prefix := include "synod.name" $ -}}
+{{- $cluster := print $prefix (include "synod.clusterSuffix" $component) -}}
+{{- $scheme := include "synod.scheme" $ -}}
+- { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+- { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
+- { name: POD_UID, valueFrom: { fieldRef: { fieldPath: metadata.uid } } }
+- name: INITIAL_CLUSTER
+  valueFrom: { configMapKeyRef: { name: {{ $cluster }}-seeds, key: initial-cluster } }
+# For `kubectl exec POD -- synodctl`.
+- { name: SYNODCTL_ENDPOINTS, value: "{{ $scheme }}://{{ $prefix }}.$(POD_NAMESPACE).svc:2379" }
+{{- if $.Values.tls.enabled }}
+{{ include "synod.synodctlTls" $ }}
+{{- end }}
+{{ include "synod.items" $values.extraEnv }}
+{{- end -}}
+
+{{- define "synod.nodeMounts" -}}
+- { name: data, mountPath: /var/lib/synod }
+{{- if (first .).Values.tls.enabled }}
+- { name: node-tls, mountPath: /etc/synod/tls, readOnly: true }
+- { name: peer-tls, mountPath: /etc/synod/peer-tls, readOnly: true }
+{{- end }}
+{{ include "synod.items" (last .).extraVolumeMounts }}
+{{- end -}}
+
 {{/*
 (list $ COMPONENT VALUES). The objects for the root's voters ("node"), its read replicas ("replica")
 or the voters of a shard ("shard-NAME").
@@ -45,11 +120,10 @@ or the voters of a shard ("shard-NAME").
 {{- $values := last . -}}
 {{- $prefix := include "synod.name" $ -}}
 {{- $name := printf "%s-%s" $prefix $component -}}
-{{- $cluster := print $prefix (include "synod.clusterSuffix" $component) -}}
 {{- $metadata := include "synod.metadata" (list $ $component (printf "-%s" $component)) -}}
 {{- $labels := include "synod.labels" (list $ $component) -}}
 {{- $scheme := include "synod.scheme" $ -}}
-{{- $isRestoring := and (eq $component "node") (include "synod.isRestoring" $) -}}
+{{- $isRestoring := and (eq $component "node") $.Values.restore.source -}}
 apiVersion: v1
 kind: Service
 metadata:
@@ -62,7 +136,8 @@ spec:
     {{- $labels | nindent 4 }}
   ports:
     - { name: http-metrics, port: 2381, targetPort: http-metrics }
-{{- range $ordinal := until (add $values.replicas ($values.spareServices | default 0) | int) }}
+{{- /* All seven possible voters have a Service, which must last until the member is removed. */}}
+{{- range $ordinal := until (ternary (int $values.replicas) 7 (eq $component "replica")) }}
 ---
 apiVersion: v1
 kind: Service
@@ -115,77 +190,32 @@ spec:
       {{- $labels | nindent 6 }}
   template:
     metadata:
-      labels:
-        {{- $labels | nindent 8 }}
-      {{- with $values.podAnnotations }}
-      annotations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+      {{- include "synod.podMetadata" (list $ $component $values) | nindent 6 }}
     spec:
-      {{- include "synod.podSpec" (list $ $values) | nindent 6 }}
-      {{- include "synod.topologySpread" (list $ $component) | nindent 6 }}
+      {{- $pod := deepCopy $values }}
       {{- if $values.onePerMachine }}
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels:
-                  {{- $labels | nindent 18 }}
+      {{- $required := "requiredDuringSchedulingIgnoredDuringExecution" }}
+      {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (fromYaml $labels)) }}
+      {{- $terms := append (dig "affinity" "podAntiAffinity" $required list $pod) $term }}
+      {{- $pod = mergeOverwrite $pod (dict "affinity" (dict "podAntiAffinity" (dict $required $terms))) }}
       {{- end }}
-      terminationGracePeriodSeconds: 30
+      {{- include "synod.podSpec" (list $ $pod) | nindent 6 }}
+      {{- if not $values.topologySpreadConstraints }}
+      {{- include "synod.topologySpread" (list $ $component) | nindent 6 }}
+      {{- end }}
+      terminationGracePeriodSeconds: {{ add 30 (ternary $.Values.reconciler.timeoutSeconds 0 $.Values.reconciler.enabled) }}
       {{- if $isRestoring }}
       initContainers:
-        {{- include "synod.restoreContainers" $ | trim | nindent 8 }}
+        {{- include "synod.restoreContainer" . | nindent 8 }}
       {{- end }}
       containers:
         - name: node
           {{- include "synod.container" (list $ $values) | nindent 10 }}
           command: [synod-node]
           args:
-            - --name=$(POD_NAME)
-            - --data-dir=/var/lib/synod/data
-            - --listen-client-urls={{ $scheme }}://0.0.0.0:2379
-            - --advertise-client-urls={{ $scheme }}://$(POD_NAME).$(POD_NAMESPACE).svc:2379
-            - --listen-peer-urls={{ $scheme }}://0.0.0.0:2380
-            - --initial-advertise-peer-urls={{ $scheme }}://$(POD_NAME).$(POD_NAMESPACE).svc:2380
-            - --listen-metrics-urls=http://0.0.0.0:2381
-            - --initial-cluster=$(INITIAL_CLUSTER)
-            - --initial-cluster-state=auto
-            - --initial-cluster-token={{ $cluster }}
-            - --allow-auto-join
-            # A removed member stays idle until its pod is replaced, and then joins again.
-            - --instance-id=$(POD_UID)
-            - --max-learners=16
-            {{- if eq $component "replica" }}
-            - --read-replica
-            {{- end }}
-            {{- if $.Values.tls.enabled }}
-            - --cert-file=/etc/synod/tls/tls.crt
-            - --key-file=/etc/synod/tls/tls.key
-            - --trusted-ca-file=/etc/synod/tls/ca.crt
-            - --client-cert-auth
-            - {{ printf "--trusted-balancer-cn=%s" $.Values.tls.commonNames.balancer | quote }}
-            - --peer-cert-file=/etc/synod/peer-tls/tls.crt
-            - --peer-key-file=/etc/synod/peer-tls/tls.key
-            - --peer-trusted-ca-file=/etc/synod/peer-tls/ca.crt
-            - --peer-client-cert-auth
-            - {{ printf "--peer-cert-allowed-cn=%s" $.Values.tls.commonNames.peer | quote }}
-            {{- end }}
-            {{- range $values.extraArgs }}
-            - {{ quote . }}
-            {{- end }}
+            {{- include "synod.nodeArgs" . | nindent 12 }}
           env:
-            - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
-            - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
-            - { name: POD_UID, valueFrom: { fieldRef: { fieldPath: metadata.uid } } }
-            - name: INITIAL_CLUSTER
-              valueFrom: { configMapKeyRef: { name: {{ $cluster }}-seeds, key: initial-cluster } }
-            # For `kubectl exec POD -- synodctl`.
-            - { name: SYNODCTL_ENDPOINTS, value: "{{ $scheme }}://{{ $prefix }}.$(POD_NAMESPACE).svc:2379" }
-            {{- if $.Values.tls.enabled }}
-            {{- include "synod.synodctlTls" $ | nindent 12 }}
-            {{- end }}
+            {{- include "synod.nodeEnv" . | nindent 12 }}
           ports:
             - { name: client, containerPort: 2379 }
             - { name: peer, containerPort: 2380 }
@@ -208,16 +238,14 @@ spec:
             timeoutSeconds: 3
             failureThreshold: 5
           volumeMounts:
-            - { name: data, mountPath: /var/lib/synod }
-      {{- if $.Values.tls.enabled }}
-            - { name: node-tls, mountPath: /etc/synod/tls, readOnly: true }
-            - { name: peer-tls, mountPath: /etc/synod/peer-tls, readOnly: true }
-      {{- end }}
-      {{- if or $isRestoring $.Values.tls.enabled }}
+            {{- include "synod.nodeMounts" . | nindent 12 }}
+      {{- $restoreVolumes := and $isRestoring (include "synod.restoreVolumes" $ | trim) }}
+      {{- if or $restoreVolumes $.Values.tls.enabled $values.extraVolumes }}
       volumes:
+        {{- include "synod.items" $values.extraVolumes | nindent 8 }}
       {{- end }}
-      {{- if $isRestoring }}
-        {{- include "synod.restoreVolumes" $ | trim | nindent 8 }}
+      {{- with $restoreVolumes }}
+        {{- . | nindent 8 }}
       {{- end }}
       {{- if $.Values.tls.enabled }}
         {{- include "synod.tlsVolume" (list $ "node") | nindent 8 }}
@@ -231,7 +259,9 @@ spec:
         labels:
           {{- $labels | nindent 10 }}
         annotations:
-          {{- include "synod.keepClaim" $ | nindent 10 }}
+          {{- include "synod.keep" $ | nindent 10 }}
+          # The cluster stores its peer URLs, so this immutable field blocks a change of tls.enabled.
+          synod/peer-scheme: {{ $scheme }}
       spec:
-        {{- include "synod.claimSpec" $values.storage | nindent 8 }}
+        {{- include "synod.claimSpec" (list $ $values.storage) | nindent 8 }}
 {{- end -}}

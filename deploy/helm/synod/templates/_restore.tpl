@@ -1,50 +1,33 @@
 {{/*
-The parts of the first voter's pod that fill an empty volume from a backup. They are not hooks,
-because Argo CD repeats and deletes hooks with every sync. Each template takes the root context.
+The init container that fills an empty volume from restore.source. `synodctl restore` and the node
+decide whether that is needed, so the value can stay set.
 */}}
 
-{{/* Validates the values, and returns a nonempty string if the first voter restores a backup. */}}
-{{- define "synod.isRestoring" -}}
-{{- $values := .Values.restore -}}
-{{- if and (not $values.fromArchive) (or $values.revision $values.time $values.clusterUuid) -}}
-{{- fail "restore.revision, restore.time and restore.clusterUuid require restore.fromArchive" -}}
+{{/* The claim that holds the source. Empty for a bucket, or if there is no source. */}}
+{{- define "synod.restoreClaim" -}}
+{{- $source := .Values.restore.source -}}
+{{- if hasPrefix "/" $source -}}
+{{- $isArchive := hasPrefix "/var/backups/synod/archive" $source -}}
+{{- if and (gt (int .Values.nodes.replicas) 1) (not (ternary .Values.backupAgent .Values.backup $isArchive).existingClaim) -}}
+{{- fail "only one machine can mount the chart's backup volume; restore with nodes.replicas=1, from a bucket, or from an existingClaim that is ReadWriteMany" -}}
 {{- end -}}
-{{- if or (and $values.file $values.fromArchive) (and $values.revision $values.time) -}}
-{{- fail "set only one of restore.file and restore.fromArchive, and of restore.revision and restore.time" -}}
-{{- end -}}
-{{- if or $values.file $values.fromArchive -}}
-{{- $claim := printf "data-%s-node-0" (include "synod.name" .) -}}
-{{- if and .Release.IsInstall (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $claim) -}}
-{{- fail (printf "cannot restore, because the claim %s exists; delete the claims of all members first" $claim) -}}
-{{- end -}}
-{{- /* One of several voters must join the others if it loses its volume. */ -}}
-{{- if eq (int .Values.nodes.replicas) 1 -}}
-true
-{{- else if .Release.IsInstall -}}
-{{- fail "a restore requires nodes.replicas=1; afterward, remove the restore values and add the other voters" -}}
-{{- end -}}
+{{- include (ternary "synod.archiveClaim" "synod.backupClaim" $isArchive) . -}}
 {{- end -}}
 {{- end -}}
 
-{{- define "synod.restoreContainers" -}}
-{{- $values := .Values.restore -}}
-{{- $name := include "synod.name" . -}}
-{{- $pod := printf "%s-node-0" $name -}}
-{{- $url := printf "%s://%s.%s.svc:2380" (include "synod.scheme" .) $pod .Release.Namespace -}}
-{{- $file := ternary "/input/export.db" (print "/input/snapshots/" $values.file) $values.fromArchive -}}
-{{- if $values.fromArchive }}
-- name: export
-  {{- include "synod.container" (list $ .Values.nodes) | nindent 2 }}
-  command: [synodctl, backup, export]
+{{/* (list $ COMPONENT VALUES) */}}
+{{- define "synod.restoreContainer" -}}
+{{- $ := first . -}}
+{{- $values := $.Values.restore -}}
+- name: restore
+  {{- include "synod.container" (list $ (last .)) | nindent 2 }}
+  command: [synodctl, restore]
   args:
-    {{- include "synod.archiveArgs" . | nindent 4 }}
-    - {{ $file }}
-    - --if-empty=/var/lib/synod/data
-    {{- if $values.bumpRevision }}
-    - --raise-revision
-    {{- end }}
+    - {{ quote $values.source }}
+    - --if-empty
+    - --bump-revision={{ int64 $values.bumpRevision }}
     {{- with $values.revision }}
-    - --revision={{ int64 . }}
+    - --rev={{ int64 . }}
     {{- end }}
     {{- with $values.time }}
     - {{ print "--time=" . | quote }}
@@ -55,70 +38,44 @@ true
     {{- if $values.identitySecret }}
     - --identity=/etc/synod/identity/backup.key
     {{- end }}
-  {{- with include "synod.archiveEnv" . }}
+    {{- include "synod.s3Args" $ | nindent 4 }}
+    - --
+    {{- include "synod.nodeArgs" . | nindent 4 }}
   env:
-    {{- . | nindent 4 }}
-  {{- end }}
+    {{- include "synod.nodeEnv" . | nindent 4 }}
+    {{- include "synod.s3Env" $ | nindent 4 }}
   volumeMounts:
-    {{- include "synod.archiveMounts" . | nindent 4 }}
-    - { name: data, mountPath: /var/lib/synod, readOnly: true }
-    - { name: input, mountPath: /input }
-    {{- if $values.identitySecret }}
-    - { name: identity, mountPath: /etc/synod/identity, readOnly: true }
+    {{- include "synod.nodeMounts" . | nindent 4 }}
+    {{- include "synod.s3Mounts" $ | nindent 4 }}
+    {{- if include "synod.restoreClaim" $ }}
+    - { name: backup, mountPath: /var/backups/synod, readOnly: true }
     {{- end }}
-{{- end }}
-- name: restore
-  {{- include "synod.container" (list $ .Values.nodes) | nindent 2 }}
-  command: [synodctl, snapshot, restore]
-  args:
-    - {{ quote $file }}
-    - --data-dir=/var/lib/synod/data
-    - --if-empty
-    - --name=$(POD_NAME)
-    - --initial-cluster={{ $pod }}={{ $url }}
-    - --initial-advertise-peer-urls={{ $url }}
-    - --initial-cluster-token={{ $name }}
-    - --bump-revision={{ int64 $values.bumpRevision }}
-    {{- if $values.identitySecret }}
-    - --identity=/etc/synod/identity/backup.key
-    {{- end }}
-  env:
-    # Any other pod, as after `kubectl scale`, fails before it writes to its volume.
-    - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
-  volumeMounts:
-    - { name: data, mountPath: /var/lib/synod }
-    - { name: input, mountPath: /input }
     {{- if $values.identitySecret }}
     - { name: identity, mountPath: /etc/synod/identity, readOnly: true }
     {{- end }}
 {{- end -}}
 
 {{- define "synod.restoreVolumes" -}}
-{{- $values := .Values.restore -}}
-{{- if $values.fromArchive }}
-{{ include "synod.archiveVolumes" . }}
-# The export is not encrypted, so it gets the same storage class as the members' data.
-- name: input
-  ephemeral:
-    volumeClaimTemplate:
-      spec:
-        {{- include "synod.claimSpec" (merge (dict "size" $values.scratchSize) .Values.nodes.storage) | nindent 8 }}
-{{- else }}
-- name: input
-  persistentVolumeClaim: { claimName: {{ include "synod.backupClaim" . }} }
+{{ include "synod.s3Volumes" . }}
+{{- with include "synod.restoreClaim" . }}
+- name: backup
+  persistentVolumeClaim: { claimName: {{ . }} }
 {{- end }}
-{{- with $values.identitySecret }}
+{{- with .Values.restore.identitySecret }}
+# The secret key needs to be in the cluster only during a restore.
 - name: identity
-  secret: { secretName: {{ . }}, defaultMode: 288 } # 0440
+  secret: { secretName: {{ . }}, defaultMode: 288, optional: true } # 0440
 {{- end }}
 {{- end -}}
 
 {{/*
-Replaces synod.podSpec in a pod that shares a claim with the restore. Only one machine can mount
-that claim.
+(list $ VALUES CLAIM). Like synod.podSpec, but keeps the pod on the machine of a voter that mounts
+the same claim for a restore.
 */}}
-{{- define "synod.podSpecBesideRestore" -}}
-{{ include "synod.podSpec" (list $ $.Values.nodes) }}
+{{- define "synod.podSpecWithClaim" -}}
+{{- $ := first . -}}
+{{- if eq (include "synod.restoreClaim" $) (last .) -}}
+{{ include "synod.podSpec" (list $ (omit $.Values.nodes "affinity" "topologySpreadConstraints")) }}
 affinity:
   podAffinity:
     requiredDuringSchedulingIgnoredDuringExecution:
@@ -126,4 +83,7 @@ affinity:
         labelSelector:
           matchLabels:
             {{- include "synod.labels" (list $ "node") | nindent 12 }}
+{{- else -}}
+{{ include "synod.podSpec" (initial .) }}
+{{- end -}}
 {{- end -}}

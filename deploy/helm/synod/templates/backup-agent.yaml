@@ -1,6 +1,9 @@
 {{- if .Values.backupAgent.enabled -}}
 {{- $values := .Values.backupAgent -}}
 {{- $labels := include "synod.labels" (list $ "backup-agent") -}}
+{{- if and (not $values.s3.url) (or $values.s3.endpoint $values.s3.credentialsSecret) (not (hasPrefix "s3:" .Values.restore.source)) -}}
+{{- fail "backupAgent.s3 requires a url, such as s3://BUCKET/PREFIX" -}}
+{{- end -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -14,25 +17,22 @@ spec:
       {{- $labels | nindent 6 }}
   template:
     metadata:
-      labels:
-        {{- $labels | nindent 8 }}
-      {{- with $values.podAnnotations }}
-      annotations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+      {{- include "synod.podMetadata" (list $ "backup-agent" $values) | nindent 6 }}
     spec:
-      {{- if and (not $values.s3.url) .Values.restore.fromArchive (include "synod.isRestoring" .) }}
-      {{- include "synod.podSpecBesideRestore" . | nindent 6 }}
-      {{- else }}
-      {{- include "synod.podSpec" (list $ $values) | nindent 6 }}
-      {{- end }}
+      {{- include "synod.podSpecWithClaim" (list $ $values (include "synod.archiveClaim" .)) | nindent 6 }}
       containers:
         - name: backup-agent
           {{- include "synod.container" (list $ $values) | nindent 10 }}
           command: [synodctl, backup, run]
           args:
-            {{- include "synod.archiveArgs" . | nindent 12 }}
-            - --retention={{ $values.retention }}
+            - {{ $values.s3.url | default "/var/backups/synod/archive" | quote }}
+            {{- include "synod.s3Args" . | nindent 12 }}
+            {{- with $values.retention }}
+            - --retention={{ . }}
+            {{- end }}
+            {{- if $values.changePolicy }}
+            - --change-policy
+            {{- end }}
             - --base-interval={{ $values.baseInterval }}
             - --listen-metrics=0.0.0.0:2384
             {{- range .Values.backup.recipients }}
@@ -43,7 +43,7 @@ spec:
             {{- end }}
           env:
             {{- include "synod.adminEnv" . | nindent 12 }}
-            {{- include "synod.archiveEnv" . | nindent 12 }}
+            {{- include "synod.s3Env" . | nindent 12 }}
           ports:
             - { name: http-backup, containerPort: 2384 }
           livenessProbe:
@@ -56,25 +56,34 @@ spec:
             httpGet: { path: /readyz, port: http-backup }
             periodSeconds: 5
             timeoutSeconds: 5
+      {{- if or (not $values.s3.url) (include "synod.s3Volumes" .) .Values.tls.enabled $values.extraVolumes }}
           volumeMounts:
-            {{- include "synod.archiveMounts" . | nindent 12 }}
+            {{- include "synod.s3Mounts" . | nindent 12 }}
+            {{- include "synod.items" $values.extraVolumeMounts | nindent 12 }}
+            {{- if not $values.s3.url }}
+            - { name: archive, mountPath: /var/backups/synod }
+            {{- end }}
             {{- if .Values.tls.enabled }}
             - { name: admin-tls, mountPath: /etc/synod/tls, readOnly: true }
             {{- end }}
       volumes:
-        {{- include "synod.archiveVolumes" . | nindent 8 }}
+        {{- include "synod.s3Volumes" . | nindent 8 }}
+        {{- include "synod.items" $values.extraVolumes | nindent 8 }}
+        {{- if not $values.s3.url }}
+        - name: archive
+          persistentVolumeClaim: { claimName: {{ include "synod.archiveClaim" . }} }
+        {{- end }}
         {{- if .Values.tls.enabled }}
         {{- include "synod.tlsVolume" (list $ "admin") | nindent 8 }}
         {{- end }}
+      {{- end }}
 {{- if not (or $values.s3.url $values.existingClaim) }}
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  {{- include "synod.metadata" (list $ "backup-agent" "-archive") | nindent 2 }}
-  annotations:
-    {{- include "synod.keepClaim" $ | nindent 4 }}
+  {{- include "synod.metadata" (list $ "backup-agent" "-archive" (include "synod.keep" . | fromYaml)) | nindent 2 }}
 spec:
-  {{- include "synod.claimSpec" $values.storage | nindent 2 }}
+  {{- include "synod.claimSpec" (list $ $values.storage) | nindent 2 }}
 {{- end }}
 {{- end }}

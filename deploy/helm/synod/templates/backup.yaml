@@ -1,9 +1,25 @@
+{{- define "synod.backupPod" -}}
+{{- $claim := include "synod.backupClaim" . -}}
+{{- $args := list "snapshot" "save" "--dir=/var/backups/synod/snapshots" (printf "--keep=%d" (int .Values.backup.keep)) -}}
+{{- range .Values.backup.recipients }}{{ $args = append $args (print "--recipient=" .) }}{{ end -}}
+metadata:
+  {{- include "synod.podMetadata" (list $ "backup" .Values.jobs) | nindent 2 }}
+spec:
+  restartPolicy: Never
+  {{- include "synod.podSpecWithClaim" (list $ .Values.jobs $claim) | nindent 2 }}
+  containers:
+    {{- include "synod.adminContainer" (list $ "backup" $args (list (dict "name" "backup" "mountPath" "/var/backups/synod"))) | nindent 4 }}
+  volumes:
+    - name: backup
+      persistentVolumeClaim: { claimName: {{ $claim }} }
+    {{- if .Values.tls.enabled }}
+    {{- include "synod.tlsVolume" (list $ "admin") | nindent 4 }}
+    {{- end }}
+{{- end -}}
+
 {{- if .Values.backup.enabled -}}
 {{- $values := .Values.backup -}}
-{{- $claim := include "synod.backupClaim" . -}}
-{{- $args := list "snapshot" "save" "--dir=/var/backups/synod/snapshots" (printf "--keep=%d" (int $values.keep)) -}}
-{{- range $values.recipients }}{{ $args = append $args (print "--recipient=" .) }}{{ end -}}
-{{- $template := include "synod.jobTemplate" (list $ "backup" $args (dict $claim "/var/backups/synod")) -}}
+{{- $template := include "synod.backupPod" . -}}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -24,24 +40,19 @@ spec:
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  {{- include "synod.metadata" (list $ "backup" "-backup") | nindent 2 }}
-  annotations:
-    {{- include "synod.keepClaim" $ | nindent 4 }}
+  {{- include "synod.metadata" (list $ "backup" "-backup" (include "synod.keep" . | fromYaml)) | nindent 2 }}
 spec:
-  {{- include "synod.claimSpec" $values.storage | nindent 2 }}
-{{- $phase := lookup "v1" "PersistentVolumeClaim" .Release.Namespace $claim | dig "status" "phase" "" }}
-{{- if and (ne $phase "Bound") (not .Values.restore.file) }}
+  {{- include "synod.claimSpec" (list $ $values.storage) | nindent 2 }}
 ---
-# Takes the first backup at once. Many storage classes bind a claim only when a pod uses it, so
-# `helm --wait` would otherwise wait for the first scheduled backup.
+# Takes a backup at once, because many storage classes bind a claim only when a pod uses it. A Job's
+# pod cannot change, so its name depends on the pod.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  {{- include "synod.metadata" (list $ "backup" (printf "-first-backup-%d" .Release.Revision)) | nindent 2 }}
+  {{- include "synod.metadata" (list $ "backup" (print "-backup-" (sha256sum $template | trunc 8))) | nindent 2 }}
 spec:
   activeDeadlineSeconds: {{ int $values.timeoutSeconds }}
   template:
     {{- $template | nindent 4 }}
-{{- end }}
 {{- end }}
 {{- end }}

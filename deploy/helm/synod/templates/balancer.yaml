@@ -10,11 +10,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  {{- include "synod.metadata" (list $ "balancer" "") | nindent 2 }}
-  {{- with $values.service.annotations }}
-  annotations:
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
+  {{- include "synod.metadata" (list $ "balancer" "" $values.service.annotations) | nindent 2 }}
 spec:
   type: {{ $values.service.type }}
   {{- include "synod.ipFamilies" $ }}
@@ -74,15 +70,12 @@ spec:
       {{- $labels | nindent 6 }}
   template:
     metadata:
-      labels:
-        {{- $labels | nindent 8 }}
-      {{- with $values.podAnnotations }}
-      annotations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+      {{- include "synod.podMetadata" (list $ "balancer" $values) | nindent 6 }}
     spec:
       {{- include "synod.podSpec" (list $ $values) | nindent 6 }}
+      {{- if not $values.topologySpreadConstraints }}
       {{- include "synod.topologySpread" (list $ "balancer") | nindent 6 }}
+      {{- end }}
       terminationGracePeriodSeconds: 30
       containers:
         - name: balancer
@@ -100,6 +93,9 @@ spec:
             - {{ printf "--routes=%s" (toJson .) | quote }}
             {{- end }}
             - --threads={{ $values.threads }}
+            {{- with $values.maxConnectionAge }}
+            - --max-connection-age={{ . }}
+            {{- end }}
             - --admin-listen=0.0.0.0:2381
             {{- if $values.consoleData }}
             {{- if and .Values.tls.enabled (not .Values.auth.balancerSecret) }}
@@ -132,6 +128,7 @@ spec:
             - name: SYNOD_BALANCER_BACKEND_USER
               value: $(BACKEND_USERNAME):$(BACKEND_PASSWORD)
             {{- end }}
+            {{- include "synod.items" $values.extraEnv | nindent 12 }}
           ports:
             - { name: grpc, containerPort: 2379 }
             - { name: http-admin, containerPort: 2381 }
