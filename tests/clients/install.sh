@@ -32,7 +32,7 @@ install_go() {
   cd go
   go build -o "$1/etcd_client" .
   go build -o "$1/etcd_client-3.5.0" -modfile=client-3.5.0.mod .
-  go build -o "$1" ./apiload ./availability ./compatibility
+  go build -o "$1" ./apiload ./availability ./backend ./compatibility
   go build -o "$1/etcd" go.etcd.io/etcd/server/v3
   go build -o "$1/etcdctl" go.etcd.io/etcd/etcdctl/v3
   go build -o "$1/etcdutl" go.etcd.io/etcd/etcdutl/v3
