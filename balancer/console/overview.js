@@ -51,14 +51,15 @@ export function renderSummary(state) {
 }
 
 export function renderRoutes({ routes, generic }) {
-  byId("routes-panel").hidden = routes.length < 2 && !generic;
+  const isTrivial = routes.length < 2 && !generic;
+  byId("routes-panel").hidden = isTrivial;
   renderTable(byId("routes"), [
     ["Route", r => [html("code", {}, r.route), " ", r.is_failing && badge("failing", "critical")]],
     ["Pool", r => r.pool],
     ["Calls", r => formatCount(r.calls)],
     ["Errors", r => formatCount(r.errors)],
     ["Last error", r => note(r.last_error)],
-  ], routes);
+  ], isTrivial ? [] : routes);
 }
 
 export function renderTimeline(events) {

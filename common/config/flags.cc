@@ -244,6 +244,8 @@ void Flags::AddChoice(absl::string_view name, FlagTarget value,
 
 absl::StatusOr<FlagsOutcome> Flags::Parse(int argc, const char* const* argv,
                                           const Values& environment) {
+  errors_ = {};
+  has_listed_names_ = false;
   Settings command_line;
   const FlagsOutcome outcome = ParseCommandLine(argc, argv, command_line);
   if (outcome == FlagsOutcome::kExit) return outcome;

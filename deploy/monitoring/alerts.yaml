@@ -312,6 +312,9 @@ groups:
             synod_backup_agent_lag_seconds{job=~"synod-backup-agent.*"} < 60
             and synod_backup_agent_revision{job=~"synod-backup-agent.*"} > 0
           )
+          or on (cluster) group by (cluster) (
+            synod_condition_duration_seconds{job=~"synod-node.*", condition="stale_archive"} > 0
+          )
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -56,8 +56,10 @@ constexpr absl::Duration kErrorResponseGracePeriod = absl::Milliseconds(500);
 constexpr absl::Duration kExitTimeout = absl::Seconds(8);
 
 int Fail(absl::string_view reason) {
-  const std::string line =
-      absl::StrCat("synod-node: ", absl::StrReplaceAll(reason, {{"\n", "\nsynod-node: "}}), "\n");
+  // Each line is another error, unless it is indented.
+  const std::string line = absl::StrCat(
+      "synod-node: ", absl::StrReplaceAll(reason, {{"\n ", "\n "}, {"\n", "\nsynod-node: "}}),
+      "\n");
   std::fwrite(line.data(), 1, line.size(), stderr);
   return 1;
 }

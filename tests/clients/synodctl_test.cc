@@ -179,6 +179,9 @@ class SynodctlJsonTest : public ::testing::Test {
     CheckEventually("backup export", archive + " " + dir_ / "exported.db");
     Check("backup list", archive);
     Check("backup verify", archive);
+    Check("backup detach");
+    testing::WriteFile(dir_ / "node.json", R"({"data-dir": ")" + dir_ / "member" + "\"}");
+    Check("restore", archive + " --config-file=" + dir_ / "node.json");
   }
 
   Cluster cluster_{ClusterOptions()};

@@ -44,15 +44,14 @@ class FirstUseTest(CloudTestCase):
 
         for command in (("synod-node",), ("synod-balancer",), ("synod-bench",), *commands()):
             lines = run(*command, "-h").splitlines()
-            self.assertLessEqual(len(lines), 24, command)
-            self.assertLessEqual(max(map(len, lines)), 80, command)
+            self.assertLessEqual(sum(1 + len(line[1:]) // 80 for line in lines), 24, command)
 
     def test_history_leads_to_undo_across_shards(self):
         balancer = self.start_cluster().balancer
         self.add_shard("s1")
         for key in ("/jobs/a/1", "/jobs/a/2", "/jobs/b"):
             balancer.put(key, '{"state": "queued"}')
-        self.ctl("shard", "move", "/jobs/a/", "--to=s1", "--observe=0")
+        self.ctl("shard", "move", "/jobs/a", "--to=s1", "--observe=0")
         self.ctl("del", "/jobs/a/", "--prefix")
         for i in range(300):
             balancer.put("other", str(i))

@@ -146,6 +146,7 @@ class MemberRestoreTest(CloudTestCase):
         agent = self.start_agent(self.archive)
         shard = self.add_shard("s1").nodes[0]
         self.ctl("shard", "move", "key", "--to=s1", "--observe=0")
+        self.ctl("shard", "move", "/jobs/", "--to=s1", "--force")
         self.put("key", "value")
         self.ctl("snapshot", "save", self.snapshot)
         agent.stop()

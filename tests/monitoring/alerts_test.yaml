@@ -568,6 +568,18 @@ tests:
           - { labels: '{alertname="SynodArchiveLagging", cluster="dead"}', value: 1 }
           - { labels: '{alertname="SynodArchiveLagging", cluster="unscheduled"}', value: 1 }
 
+  - name: members report an agent that Prometheus does not scrape
+    interval: 1m
+    input_series:
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="stale_archive"}
+        values: 0+60x10
+    promql_expr_test:
+      - eval_time: 8m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodArchiveLagging", cluster="a"}', value: 1 }
+
   - name: only persistent failures of archive maintenance fire
     interval: 1m
     input_series:

@@ -94,7 +94,7 @@ absl::Status ArchiveReader::NoteResult(const Object& object, absl::Status status
     catalog_.MarkDamaged(object, status.message());
     damage_.push_back({object, std::string(status.message())});
   }
-  if (absl::IsPermissionDenied(status)) denied_ = object;
+  if (absl::IsFailedPrecondition(status)) denied_ = object;
   return status;
 }
 

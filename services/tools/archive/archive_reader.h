@@ -62,7 +62,7 @@ class ArchiveReader {
 
   // Returns the damage that this reader has found.
   const std::vector<Damage>& damage() const { return damage_; }
-  // Returns and forgets the last object that needed another key or permission.
+  // Returns and forgets the last object that could not be read with these identities.
   std::optional<Object> TakeDenied() { return std::exchange(denied_, std::nullopt); }
   // Returns how many reads found an unencrypted object even though there are identities.
   int64_t unencrypted_reads() const { return unencrypted_reads_; }

@@ -10,7 +10,6 @@
 synod_library(ctl PROFILE unoptimized
   SOURCES
     backup/backup_commands.cc
-    backup/backup_source.cc
     backup/cluster_source.cc
     backup/keygen_command.cc
     backup/restore_command.cc
@@ -31,6 +30,7 @@ synod_library(ctl PROFILE unoptimized
     commands/atomic_file_writer.cc
     commands/auth_commands.cc
     commands/backup_directory.cc
+    commands/backup_source.cc
     commands/balancer_commands.cc
     commands/child_program.cc
     commands/cluster_commands.cc

@@ -24,7 +24,8 @@ using ::testing::AllOf;
 using ::testing::HasSubstr;
 
 std::filesystem::path LastEntry(const std::filesystem::path& directory) {
-  const std::set<std::filesystem::path> entries(std::filesystem::directory_iterator(directory), {});
+  std::set<std::filesystem::path> entries(std::filesystem::directory_iterator(directory), {});
+  entries.erase(directory / "policy");
   return entries.empty() ? "" : *entries.rbegin();
 }
 

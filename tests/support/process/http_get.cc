@@ -9,9 +9,10 @@
 namespace synod::testing {
 
 HttpGetResult HttpGet(const std::string& address, const std::string& path) {
-  // curl prints the three-digit status code after the body.
-  const std::string command =
-      absl::StrCat("curl -s -m 2 -w '%{http_code}' 'http://", address, path, "'");
+  // curl prints the three-digit status code after the body. Only a stall is a timeout, because a
+  // large body takes seconds on a busy machine.
+  const std::string command = absl::StrCat(
+      "curl -s --connect-timeout 2 -y 2 -w '%{http_code}' 'http://", address, path, "'");
   std::FILE* const curl = popen(command.c_str(), "r");
   if (curl == nullptr) return {};
   std::string output;

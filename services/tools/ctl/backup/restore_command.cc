@@ -26,9 +26,9 @@
 #include "services/node/recovery/restore.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/log/identity.h"
-#include "services/tools/ctl/backup/backup_source.h"
 #include "services/tools/ctl/cli/archive_flags.h"
 #include "services/tools/ctl/client/resolve_time.h"
+#include "services/tools/ctl/commands/backup_source.h"
 #include "services/tools/ctl/commands/commands.h"
 
 namespace synod::ctl {
@@ -170,7 +170,7 @@ void PrintShardCommands(const std::string& encoded_map, ResultPrinter& result) {
   for (const shardpb::Range& range : map.ranges()) {
     if (range.owner() == etcd::kRootShard) continue;
     print("move ", QuoteForShell(range.prefix()), " --to=", QuoteForShell(range.owner()),
-          " --observe=0");
+          range.prefix().ends_with('/') ? " --force" : " --observe=0");
   }
 }
 

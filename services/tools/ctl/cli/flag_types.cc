@@ -60,9 +60,9 @@ void RejectUrlsAsPaths(CLI::App& command) {
   for (CLI::Option* const option : command.get_options()) {
     const std::string type = option->get_type_name();
     const auto check = [type](const std::string& path) {
-      return type == "BACKUP" && path.starts_with("s3://")
-                 ? ""
-                 : std::string(CheckLocalPath(path).message());
+      const std::string error(CheckLocalPath(path).message());
+      if (type != "BACKUP" || error.empty()) return error;
+      return path.starts_with("s3://") ? "" : error + "; for a bucket, use s3://";
     };
     // Unlike check(), transform() runs before the validators that open the file.
     if (type == "FILE" || type == "DIR" || type == "PATH" || type == "BACKUP")

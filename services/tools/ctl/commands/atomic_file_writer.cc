@@ -14,7 +14,7 @@
 #include "common/base/status_macros.h"
 #include "services/storage/env.h"
 #include "services/tools/archive/s3_store.h"
-#include "services/tools/ctl/backup/backup_source.h"
+#include "services/tools/ctl/commands/backup_source.h"
 #include "services/tools/ctl/output/progress_meter.h"
 
 namespace synod::ctl {

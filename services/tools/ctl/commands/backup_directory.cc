@@ -10,7 +10,7 @@
 #include "absl/strings/strip.h"
 #include "common/base/status_macros.h"
 #include "services/storage/env.h"
-#include "services/tools/ctl/backup/backup_source.h"
+#include "services/tools/ctl/commands/backup_source.h"
 
 namespace synod::ctl {
 namespace {

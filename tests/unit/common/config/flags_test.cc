@@ -191,7 +191,7 @@ TEST_F(FlagsTest, HelpShowsGroupsTypesDefaultsAndExamples) {
   flags_.Add("odd", AsSize{&odd_bytes}, std::string(70, 'x'));
   flags_.AddExample("Run", "--fill --name=" + std::string(60, 'n'));
   ::testing::internal::CaptureStdout();
-  EXPECT_EQ(*Parse({"--round=1", "--unknown", "-h"}), FlagsOutcome::kExit);
+  EXPECT_EQ(*Parse({"--round=1", "--unknown", "--help"}), FlagsOutcome::kExit);
   const std::string output = ::testing::internal::GetCapturedStdout();
   EXPECT_THAT(output, HasSubstr("Examples:\n  # Run\n  synod-test --fill \\\n    --name=nnn"));
   EXPECT_THAT(output, HasSubstr("  --name NAME\n"));

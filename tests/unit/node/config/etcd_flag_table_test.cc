@@ -4,6 +4,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <filesystem>
 #include <map>
 #include <string>
 #include <vector>
@@ -137,7 +138,7 @@ TEST(EtcdFlagTableTest, DocumentIsUpToDate) {
   ASSERT_NE(marker, std::string::npos);
   const std::string expected = document.substr(0, marker + marker_line.size()) + GenerateTables();
   if (document == expected) return;
-  const std::string regenerated = ::testing::TempDir() + "etcd-flags.md";
+  const std::string regenerated = std::filesystem::absolute("etcd-flags.md");  // Outlasts the test.
   testing::WriteFile(regenerated, expected);
   FAIL() << "the document is out of date; run: cp " << regenerated << " " << path;
 }

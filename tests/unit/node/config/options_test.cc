@@ -165,7 +165,7 @@ TEST(NodeOptionsTest, ErrorMessageNamesInvalidFlag) {
       {{"--snapshot-count=0"}, "--snapshot-count: must be at least 1"},
       {{"--max-learners=-1"}, "--max-learners: must be from 0 to 64"},
       {{"--max-txn-ops=0"}, "--max-txn-ops: must be at least 1"},
-      {{"--max-request-bytes=-1"}, "--max-request-bytes: must be from 1 to"},
+      {{"--max-request-bytes=-1"}, "--max-request-bytes: must be at least 1"},
       {{"--auto-compaction-mode=never"}, "--auto-compaction-mode: \"never\" is not one of"},
       {{"--auto-compaction-retention=-1"},
        "--auto-compaction-retention: \"-1\" is not a number of hours"},

@@ -65,6 +65,7 @@ class ContinuousBackupTest : public ::testing::Test {
           continue;
         while (agent->journal.Upload(/*flush=*/false).value_or(false)) continue;
         agent->maintainer.Step().IgnoreError();
+        agent->maintainer.ReportProgress();
       }
     }
   }
@@ -200,7 +201,7 @@ TEST_F(ContinuousBackupTest, IdleClusterWritesLittleAndItsTimesResolve) {
   Run(3600);
   EXPECT_LE(store_.Names("/changes/").size(), 20u);
   EXPECT_THAT(store_.Names("/manifests/"), SizeIs(1));
-  EXPECT_THAT(cluster_.reports, SizeIs(13));
+  EXPECT_THAT(cluster_.reports, SizeIs(61));
   EXPECT_EQ(agents_[0]->journal.progress().restorable.time_ms, environment_.NowMillis());
   ExpectCurrentState({.time = clock_.Wall() - absl::Minutes(6)});
   EXPECT_THAT(RestoreError({.time = clock_.Wall() + absl::Seconds(1)}),
@@ -390,6 +391,7 @@ TEST_F(ContinuousBackupTest, ResumesWithoutKeyAndTakesBaseForNewRecipient) {
   EXPECT_THAT(RestoreError({.identities = {second}}),
               AllOf(HasSubstr("FAILED_PRECONDITION"), HasSubstr("/manifests/")));
   options_.recipients = {second.recipient()};
+  options_.change_policy = true;
   Restart();
   WriteRevisions(2);
   ExpectCurrentState({.identities = {second}});
@@ -412,10 +414,11 @@ TEST_F(ContinuousBackupTest, RetentionRemovesOrphansButKeepsWindowAndForeignFile
   EXPECT_EQ(RestoreError({.time = clock_.Wall() - *options_.retention}), "OK");
 
   // Only the agent's clock jumps.
+  const std::vector<std::string> manifests = store_.Names("/manifests/");
   clock_.Advance(absl::Hours(100));
   cluster_.clock_offset = -absl::Hours(100);
   WriteRevisions(1);
-  EXPECT_THAT(store_.Names("/manifests/"), SizeIs(5));
+  EXPECT_EQ(store_.Names("/manifests/"), manifests);
 }
 
 TEST_F(ContinuousBackupTest, NewClusterNeitherExpiresNorShadowsOldOne) {
@@ -572,6 +575,7 @@ TEST_F(ContinuousBackupTest, NeverDropsEncryptionAndReportsUnencryptedObjects) {
   const Identity key = Identity::Generate();
   WriteRevisions(2);
   options_.recipients = {key.recipient()};
+  options_.change_policy = true;
   Restart();
   WriteRevisions(2);
   EXPECT_THAT(Restore({.identities = {key}}).value().point.problems, IsEmpty());
@@ -586,6 +590,7 @@ TEST_F(ContinuousBackupTest, KeepsEncryptionIfOnlyHeadsAreReadable) {
   options_.recipients = {Identity::Generate().recipient()};
   Restart();
   WriteRevisions(2);
+  store_.objects.erase("policy");
   for (const auto& [name, contents] : store_.objects) {
     if (name.find("/heads/") == std::string::npos) store_.unreadable.insert(name);
   }
@@ -599,7 +604,7 @@ TEST_F(ContinuousBackupTest, DamagedNewestHeadRequiresTarget) {
   const std::string last = store_.Names("/changes/").back();
   store_.objects.erase(last);
   store_.objects[Object::Parse(last)->Head().Name()].resize(10);
-  EXPECT_THAT(RestoreError(), HasSubstr("--revision"));
+  EXPECT_THAT(RestoreError(), HasSubstr("--rev;"));
   ExpectRevision(3);
 }
 

@@ -70,12 +70,18 @@ TEST(CommandLineTest, EveryFlagHasSpecificType) {
 
 TEST(CommandLineTest, PathsRejectUrls) {
   for (const std::string command :
-       {"snapshot save ", "snapshot save --dir=", "snapshot status ", "snapshot restore ",
-        "snapshot restore a.db --data-dir=", "snapshot status a.db --identity=", "backup keygen ",
-        "backup export archive ", "backup export archive a.db --temp-dir=", "migrate ",
-        "migrate etcd --data-dir=", "recover ", "recover n1 --snapshot=", "recover n1 --data-dir=",
-        "undo / --save-plan=", "undo --plan=", "get a --password-file="}) {
+       {"snapshot restore a.db --data-dir=", "snapshot status a.db --identity=", "backup keygen ",
+        "backup export archive a.db --temp-dir=", "migrate ", "migrate etcd --data-dir=",
+        "recover ", "recover n1 --data-dir=", "restore a.db --config-file=", "undo / --save-plan=",
+        "undo --plan=", "get a --password-file="}) {
     EXPECT_THAT(ParseOnly(command + "s3://bucket/x").output, HasSubstr("not a URL")) << command;
+  }
+  for (const std::string command :
+       {"snapshot save ", "snapshot save --dir=", "snapshot status ", "snapshot restore ",
+        "backup export archive ", "recover n1 --snapshot=", "restore "}) {
+    EXPECT_THAT(ParseOnly(command + "s3://bucket/x").output, HasSubstr("parsed-successfully"))
+        << command;
+    EXPECT_THAT(ParseOnly(command + "gs://bucket/x").output, HasSubstr("not a URL")) << command;
   }
   const std::string save = "snapshot save --dir=";
   for (const char* url :
@@ -169,7 +175,7 @@ TEST(ProgressTest, OmitsUnknownSizes) {
   EXPECT_EQ(FormatProgress("Saving", 0, 0, elapsed), "Saving: 5s");
   EXPECT_EQ(FormatProgress("Saving", 50'000, 0, elapsed), "Saving: 50 kB, 10 kB/s, 5s");
   EXPECT_EQ(FormatProgress("Saving", 50'000, 200'000, elapsed),
-            "Saving: 50 kB of 200 kB (25%), 10 kB/s, 5s");
+            "Saving: 50 kB of 200 kB (25%), 10 kB/s, 15s left");
 }
 
 TEST(AtomicFileWriterTest, OverlappingWriterDoesNotReplaceBackupWithPartialFile) {

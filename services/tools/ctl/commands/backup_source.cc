@@ -1,4 +1,4 @@
-#include "services/tools/ctl/backup/backup_source.h"
+#include "services/tools/ctl/commands/backup_source.h"
 
 #include <algorithm>
 #include <filesystem>

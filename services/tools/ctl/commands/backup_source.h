@@ -2,8 +2,8 @@
 // and is either local or in S3.
 //
 // The functions are thread-safe and block.
-#ifndef SYNOD_SERVICES_TOOLS_CTL_BACKUP_BACKUP_SOURCE_H_
-#define SYNOD_SERVICES_TOOLS_CTL_BACKUP_BACKUP_SOURCE_H_
+#ifndef SYNOD_SERVICES_TOOLS_CTL_COMMANDS_BACKUP_SOURCE_H_
+#define SYNOD_SERVICES_TOOLS_CTL_COMMANDS_BACKUP_SOURCE_H_
 
 #include <string>
 
@@ -51,4 +51,4 @@ struct BackupSource {
 
 }  // namespace synod::ctl
 
-#endif  // SYNOD_SERVICES_TOOLS_CTL_BACKUP_BACKUP_SOURCE_H_
+#endif  // SYNOD_SERVICES_TOOLS_CTL_COMMANDS_BACKUP_SOURCE_H_
