@@ -574,6 +574,10 @@ tests:
       - series: synod_condition_duration_seconds{
           job="synod-node", cluster="a", instance="n1", condition="stale_archive"}
         values: 0+60x10
+      - series: up{job="synod-node", cluster="a", instance="n1"}
+        values: 1x10
+      - series: etcd_server_has_leader{job="synod-node", cluster="a", instance="n1"}
+        values: 1x10
     promql_expr_test:
       - eval_time: 8m
         expr: *firing

@@ -75,7 +75,14 @@ absl::StatusOr<std::string> ArchiveReader::Read(const Object& object) {
   EnvelopeInfo info;
   absl::StatusOr<std::string> contents = ReadObject(store_, object, identities_, &info);
   if (contents.ok() && !identities_.empty() && info.recipients.empty()) ++unencrypted_reads_;
+  const absl::MutexLock lock(&mutex_);
+  if (absl::IsFailedPrecondition(contents.status())) denied_ = object;
   return contents;
+}
+
+std::optional<Object> ArchiveReader::TakeDenied() {
+  const absl::MutexLock lock(&mutex_);
+  return std::exchange(denied_, std::nullopt);
 }
 
 void ArchiveReader::ReportProgress(absl::Span<const absl::Span<const Object>> objects,
@@ -94,7 +101,6 @@ absl::Status ArchiveReader::NoteResult(const Object& object, absl::Status status
     catalog_.MarkDamaged(object, status.message());
     damage_.push_back({object, std::string(status.message())});
   }
-  if (absl::IsFailedPrecondition(status)) denied_ = object;
   return status;
 }
 

@@ -15,6 +15,7 @@
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/statusor.h"
+#include "absl/synchronization/mutex.h"
 #include "absl/types/span.h"
 #include "services/store/etcd_snapshot/bolt_file.h"
 #include "services/tools/archive/catalog.h"
@@ -63,7 +64,7 @@ class ArchiveReader {
   // Returns the damage that this reader has found.
   const std::vector<Damage>& damage() const { return damage_; }
   // Returns and forgets the last object that could not be read with these identities.
-  std::optional<Object> TakeDenied() { return std::exchange(denied_, std::nullopt); }
+  std::optional<Object> TakeDenied();
   // Returns how many reads found an unencrypted object even though there are identities.
   int64_t unencrypted_reads() const { return unencrypted_reads_; }
 
@@ -78,7 +79,8 @@ class ArchiveReader {
   Catalog& catalog_;
   const absl::Span<const Identity> identities_;
   std::vector<Damage> damage_;
-  std::optional<Object> denied_;
+  absl::Mutex mutex_;
+  std::optional<Object> denied_ ABSL_GUARDED_BY(mutex_);
   ProgressCallback on_progress_;
   uint64_t remaining_bytes_ = 0;
   std::atomic<int64_t> unencrypted_reads_ = 0;
