@@ -160,7 +160,7 @@ class ChangingBackendsTest(CloudTestCase):
             canary.stop()
             (self.directory / "canary.test").unlink()
             wait_for("the lookup", lambda: "127.0.0.2" not in self.status())
-            self.start_backend(2, "stranger")
+            self.start_backend(2, "unrelated")
             self.assertEqual({self.call() for _ in range(200)}, {"stable"})
         self.assertEqual(set(results), {"stable", "canary"})
 

@@ -108,7 +108,7 @@ FoundCredentials CredentialsFromJson(const std::string& text, absl::string_view 
   return CredentialsFromTree(tree, source);
 }
 
-// Of an error response, only the code is reported, because the message may repeat a token.
+// Reports only the code of an error response, because the message may repeat a token.
 absl::StatusOr<std::string> CallProvider(const AwsRequest& request, absl::string_view source,
                                          const ChainOptions& options, absl::Duration timeout) {
   const CurlHandle curl = NewCurlHandle();
