@@ -241,7 +241,9 @@ step_restore() {
   local BACKUP
   BACKUP=$(basename "$(backup_files)")
   guide "Uninstall" 1
-  helm install synod deploy/helm/synod -f "$guide_home/synod-values.yaml" --wait > /dev/null
+  # A new backup would replace the one to restore.
+  helm install synod deploy/helm/synod -f "$guide_home/synod-values.yaml" --wait \
+    --set backup.enabled=false > /dev/null
   expect_members 3 1
   expect_value app/in-backup no
   guide "Uninstall" 1 2
