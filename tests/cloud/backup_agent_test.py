@@ -3,6 +3,7 @@
 import datetime
 import json
 import os
+import re
 import signal
 
 from cloud_test_case import BUILD, CloudTestCase, main
@@ -112,7 +113,8 @@ class BackupAgentTest(CloudTestCase):
         self.cluster.balancer.kill()
         revision = int(node.put("key", "value")["header"]["revision"])
         agent.send_signal(signal.SIGTERM)
-        wait_for("the shutdown", lambda: "stopping" in agent.log_path.read_text())
+        wait_for("a failed reconnection", lambda: re.search(
+            r"(?s)stopping.*operation=read error=.cannot connect", agent.log_path.read_text()))
         self.cluster.balancer.start()
         self.await_archived(self.archive, revision)
 

@@ -341,6 +341,19 @@ absl::StatusOr<bool> IsUnordered(const Catalog& catalog, ArchiveReader& reader,
   return is_unordered;
 }
 
+// Returns the time until which a cluster may have run without a trace in the archive. The agent of
+// an idle cluster doubles the duration of each segment.
+int64_t LatestEndMillis(const Catalog& catalog) {
+  int64_t end_ms = 0;
+  for (const auto& [id, series] : catalog.series()) {
+    const Object& last = series.newest;
+    const int64_t idle_ms =
+        last.from_revision == last.to_revision ? last.last_ms - last.first_ms : 0;
+    end_ms = std::max(end_ms, last.last_ms + 2 * idle_ms);
+  }
+  return end_ms;
+}
+
 // Keeps only the cluster that was running at the target, if each cluster began after its
 // predecessor had ended, and above its revisions, as it does after a restore. A rehearsal beside a
 // running cluster does not, nor does a cluster that started empty.
@@ -348,11 +361,10 @@ void SelectSuccessor(const RestoreOptions& options, std::vector<Catalog>& catalo
   size_t selected = 0;
   for (size_t i = 1; i < catalogs.size(); ++i) {
     const std::vector<Window> windows = catalogs[i].Windows();
-    const std::vector<Window> earlier = catalogs[i - 1].Windows();
     if (windows.empty()) return;
     const Mark start = windows.front().first;
     if (start.revision < catalogs[i - 1].NewestRevision() + *options.successor_gap ||
-        (!earlier.empty() && start.time_ms < earlier.back().last.time_ms))
+        start.time_ms < LatestEndMillis(catalogs[i - 1]))
       return;
     const bool is_too_new = options.time
                                 ? absl::ToUnixMillis(*options.time) < start.time_ms

@@ -138,8 +138,8 @@ void AddHelpCommand(CLI::App& app, Action& action) {
 }
 
 // The lock and watch commands take a child command to run after "--", and restore takes the flags
-// of a node. For those commands, this function removes "--" and the child command from `words` and
-// returns the child command. The child command must be hidden from CLI11, which would parse an
+// of a node there. This function removes "--" and the child command from `words`, and returns the
+// child command. The child command must be hidden from CLI11, which would parse an
 // argument such as "[a,b]" as a list.
 std::vector<std::string> ExtractChildCommand(const CLI::App& app,
                                              absl::Span<const char* const>& words) {

@@ -434,6 +434,25 @@ TEST_F(ContinuousBackupTest, NewClusterNeitherExpiresNorShadowsOldOne) {
   ExpectCurrentState({.cluster_uuid = cluster_.uuid.ToString()});
 }
 
+TEST_F(ContinuousBackupTest, RejectsSuccessorThatMayHaveRunBesideIdleCluster) {
+  WriteRevisions(1);
+  Run(1000);
+  cluster_.uuid = {2, 2};
+  Restart();
+  WriteRevisions(1);
+  EXPECT_THAT(RestoreError({.successor_gap = 0}), HasSubstr("--cluster-uuid"));
+}
+
+TEST_F(ContinuousBackupTest, SelectsSuccessorOfClusterThatMissedAnUpload) {
+  WriteRevisions(1);
+  Run(1000);
+  clock_.Advance(2 * options_.max_idle_interval());
+  cluster_.uuid = {2, 2};
+  Restart();
+  WriteRevisions(1);
+  ExpectCurrentState({.successor_gap = 0});
+}
+
 TEST_F(ContinuousBackupTest, RejectsClusterThatLostRevisions) {
   WriteRevisions(3);
   cluster_.history.resize(3);
