@@ -239,7 +239,8 @@ step_recover() {
 
 step_restore() {
   local BACKUP
-  BACKUP=$(basename "$(backup_files)")
+  # The recovered cluster has taken a backup of its own.
+  BACKUP=$(basename "$(backup_files | sort | sed -n 1p)")
   guide "Uninstall" 1
   # A new backup would replace the one to restore.
   helm install synod deploy/helm/synod -f "$guide_home/synod-values.yaml" --wait \
