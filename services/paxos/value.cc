@@ -1,11 +1,10 @@
 #include "services/paxos/value.h"
 
-#include <xxhash.h>
-
 #include <utility>
 
 #include "common/base/bytes.h"
 #include "common/base/check.h"
+#include "common/base/xxh3.h"
 
 namespace synod::paxos {
 namespace {

@@ -2,7 +2,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
-#include "services/storage/xxh3.h"
+#include "common/base/xxh3.h"
 
 namespace synod::storage {
 namespace {

@@ -6,9 +6,9 @@
 #include "common/base/bytes.h"
 #include "common/base/check.h"
 #include "common/base/status_macros.h"
+#include "common/base/xxh3.h"
 #include "services/storage/log/identity.h"
 #include "services/storage/sealed.h"
-#include "services/storage/xxh3.h"
 
 namespace synod::storage {
 namespace {

@@ -8,11 +8,11 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
 #include "common/base/status_macros.h"
+#include "common/base/xxh3.h"
 #include "services/storage/engine/value_record.h"
 #include "services/storage/log/tolerant_read.h"
 #include "services/storage/media.h"
 #include "services/storage/sealed.h"
-#include "services/storage/xxh3.h"
 
 namespace synod::storage {
 namespace {

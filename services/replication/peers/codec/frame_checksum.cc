@@ -4,7 +4,7 @@
 
 #include "absl/strings/match.h"
 #include "common/base/bytes.h"
-#include "services/storage/xxh3.h"
+#include "common/base/xxh3.h"
 
 namespace synod::peers {
 namespace {

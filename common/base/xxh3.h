@@ -1,8 +1,8 @@
 // Include this header instead of <xxhash.h> to checksum bulk data. On x86-64, the library's plain
 // XXH3 functions use only SSE2. This header redirects them to variants that select AVX2 or AVX-512
 // at run time. The hash values are the same.
-#ifndef SYNOD_SERVICES_STORAGE_XXH3_H_
-#define SYNOD_SERVICES_STORAGE_XXH3_H_
+#ifndef SYNOD_COMMON_BASE_XXH3_H_
+#define SYNOD_COMMON_BASE_XXH3_H_
 
 #include <xxhash.h>
 
@@ -10,4 +10,4 @@
 #include <xxh_x86dispatch.h>
 #endif
 
-#endif  // SYNOD_SERVICES_STORAGE_XXH3_H_
+#endif  // SYNOD_COMMON_BASE_XXH3_H_
