@@ -64,7 +64,8 @@ Call::Call(const Args& args)
 
 Call::~Call() {
   --pool_.client_call_count;
-  const bool timed_out = backend_call_->IsPastDeadline();
+  const bool is_finished = phase_ == Phase::kSent && !backend_call_->is_open();
+  const bool timed_out = !is_finished && backend_call_->IsPastDeadline();
   if (!is_completion_recorded_)
     RecordCompletion(timed_out ? absl::StatusCode::kDeadlineExceeded
                                : absl::StatusCode::kCancelled);

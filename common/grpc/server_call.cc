@@ -24,8 +24,8 @@ namespace {
 const HeaderList& ResponseHeaders() {
   static const auto& headers = *new HeaderList([] {
     HeaderList list;
-    list.Add(":status", "200");
-    list.Add("content-type", "application/grpc");
+    list.AddStatic(":status", "200");
+    list.AddStatic("content-type", "application/grpc");
     return list;
   }());
   return headers;
@@ -76,8 +76,8 @@ std::string EncodeDetails(const absl::Status& status, absl::string_view text) {
 }
 
 void AddStatus(const absl::Status& status, HeaderList& trailers) {
-  trailers.Add("grpc-status", absl::StrCat(status.raw_code()));
-  if (status.ok()) return;
+  if (status.ok()) return trailers.AddStatic("grpc-status", "0");
+  trailers.AddStatic("grpc-status", absl::StrCat(status.raw_code()));
   trailers.Add(rpc::kOutcomeKey, rpc::FormatOutcome(rpc::OutcomeOf(status)));
   status.ForEachPayload([&](absl::string_view key, const absl::Cord& value) {
     if (absl::ConsumePrefix(&key, rpc::kTrailerPayloadPrefix) && !value.empty())

@@ -12,10 +12,26 @@
 #include <initializer_list>
 #include <string_view>
 
+#include "absl/strings/string_view.h"
+
 namespace synod {
 
+// A valid, lowercase field name in static storage.
+class StaticHeaderName {
+ public:
+  constexpr StaticHeaderName() = default;
+  // Implicit, so that a constant can be passed as a name.
+  consteval StaticHeaderName(const char* text)  // NOLINT(google-explicit-constructor)
+      : text_(text, std::string_view(text).size()) {}
+
+  constexpr absl::string_view text() const { return text_; }
+
+ private:
+  absl::string_view text_;
+};
+
 struct HeaderHint {
-  std::string_view name;  // Lowercase and in static storage, so that nghttp2 need not copy it.
+  StaticHeaderName name;
   // The value typically differs in every call. Indexing such a header in the HPACK table would
   // evict reusable entries, and the encoder would compare each new value with all the earlier
   // values. In a proxy, this overhead would account for a fifth of the CPU time.
@@ -31,26 +47,21 @@ class HeaderHints {
   consteval HeaderHints With(std::initializer_list<HeaderHint> hints) const {
     HeaderHints result = *this;
     for (const HeaderHint& hint : hints) {
-      if (!result.table_[IndexOf(hint.name)].name.empty()) std::abort();
-      result.table_[IndexOf(hint.name)] = hint;
+      HeaderHint& entry = result.table_[IndexOf(hint.name.text())];
+      if (!entry.name.text().empty()) std::abort();
+      entry = hint;
     }
     return result;
   }
 
-  // Returns the static copy of `name`, or null.
-  const char* FindName(std::string_view name) const {
+  // Returns null if `name` has no hint.
+  const HeaderHint* Find(absl::string_view name) const {
     const HeaderHint& hint = table_[IndexOf(name)];
-    return hint.name == name ? hint.name.data() : nullptr;
-  }
-
-  // Returns whether `name` has a hint in which `property` is set.
-  bool Has(std::string_view name, bool HeaderHint::* property) const {
-    const HeaderHint& hint = table_[IndexOf(name)];
-    return hint.*property && hint.name == name;
+    return !name.empty() && hint.name.text() == name ? &hint : nullptr;
   }
 
  private:
-  static constexpr uint8_t IndexOf(std::string_view name) {
+  static constexpr uint8_t IndexOf(absl::string_view name) {
     if (name.empty()) return 0;
     return static_cast<uint8_t>(23 * name.size() + static_cast<size_t>(name.front() + name.back()));
   }

@@ -1,83 +1,77 @@
 #include "common/http/header_list.h"
 
+#include <new>
+
 #include "common/base/check.h"
 
 namespace synod {
 namespace {
 
-// Sized for the headers of a typical gRPC call, to avoid reallocation.
-constexpr size_t kTypicalTextBytes = 384;
-constexpr size_t kTypicalFieldCount = 12;
+// The first allocation has 1 KiB, which suffices for the headers of a typical gRPC call.
+constexpr size_t kMinFields = 16;
+constexpr size_t kMinTextBytes = 384;
 
 }  // namespace
 
-// Not inlined, so that the common path of Add() stays short.
-[[gnu::noinline]] void HeaderList::ReserveTypicalSize() {
-  if (fields_.capacity() > 0) return;
-  text_ = ByteBuffer(kTypicalTextBytes);
-  fields_.reserve(kTypicalFieldCount);
+void HeaderList::CopyAndPush(absl::string_view name, absl::string_view value, int flags) {
+  if ((flags & NGHTTP2_NV_FLAG_NO_COPY_NAME) == 0) name = CopyText(name);
+  Push(name, CopyText(value), flags);
+}
+
+HeaderList::State HeaderList::Grow(size_t fields, size_t text_bytes) {
+  const State old = state_;
+  const size_t old_text_bytes = old.wire_size - WireSizeOf(0) * old.size;
+  const size_t capacity = std::max(kMinFields, 2 * size_t{old.size} + fields);
+  text_bytes = std::max(kMinTextBytes, old_text_bytes + old_text_bytes / 4 + text_bytes);
+  state_ = {.fields = static_cast<nghttp2_nv*>(
+                ::operator new(capacity * sizeof(nghttp2_nv) + text_bytes)),
+            .free_text_bytes = static_cast<uint32_t>(text_bytes),
+            .capacity = static_cast<uint32_t>(capacity)};
+  state_.free_text = reinterpret_cast<char*>(state_.fields + capacity);
+  for (const nghttp2_nv& field : absl::MakeSpan(old.fields, old.size))
+    CopyAndPush(NameOf(field), ValueOf(field), field.flags);
+  return old;
+}
+
+void HeaderList::GrowAndAdd(absl::string_view name, absl::string_view value, int flags) {
+  const State old = Grow(1, name.size() + value.size());
+  CopyAndPush(name, value, flags);
+  Free(old);
 }
 
 void HeaderList::Add(absl::string_view name, absl::string_view value, bool never_index) {
-  if (fields_.empty()) ReserveTypicalSize();
-  name_filter_ |= FilterBit(name);
-  const uint32_t name_offset = static_cast<uint32_t>(text_.size());
-  fields_.push_back({name_offset, static_cast<uint32_t>(name.size()),
-                     static_cast<uint32_t>(name_offset + name.size()),
-                     static_cast<uint32_t>(value.size()), never_index});
-  text_.append(name.data(), name.size());
-  text_.append(value.data(), value.size());
+  if (!HasRoom(name.size() + value.size())) return GrowAndAdd(name, value, IndexFlag(never_index));
+  CopyAndPush(name, value, IndexFlag(never_index));
 }
 
 void HeaderList::Append(const HeaderList& other) {
-  const uint32_t base_offset = static_cast<uint32_t>(text_.size());
-  text_.append(other.text_.data(), other.text_.size());
-  name_filter_ |= other.name_filter_;
-  for (Field field : other.fields_) {
-    field.name_offset += base_offset;
-    field.value_offset += base_offset;
-    fields_.push_back(field);
-  }
+  const size_t text_bytes = other.wire_size() - WireSizeOf(0) * other.size();
+  if (other.size() > state_.capacity - size() || text_bytes > state_.free_text_bytes)
+    Free(Grow(other.size(), text_bytes));
+  for (const nghttp2_nv& field : other.fields())
+    CopyAndPush(NameOf(field), ValueOf(field), field.flags);
 }
 
 void HeaderList::Set(absl::string_view name, absl::string_view value) {
-  for (Field& field : fields_) {
-    if (NameOf(field) != name) continue;
-    field.value_offset = static_cast<uint32_t>(text_.size());
-    field.value_size = static_cast<uint32_t>(value.size());
-    text_.append(value.data(), value.size());
-    return;
-  }
-  SYNOD_CHECK(false) << "no field " << name;
+  const State old = value.size() > state_.free_text_bytes ? Grow(0, value.size()) : State();
+  nghttp2_nv* const field = Find(name);
+  SYNOD_CHECK(field != nullptr) << "no field " << name;
+  state_.wire_size += static_cast<uint32_t>(value.size() - field->valuelen);
+  field->value = BytesOf(CopyText(value));
+  field->valuelen = value.size();
+  Free(old);
 }
 
-void HeaderList::SetOrAdd(absl::string_view name, absl::string_view value, bool never_index) {
-  if (Has(name)) return Set(name, value);
-  Add(name, value, never_index);
+void HeaderList::SetOrAdd(StaticHeaderName name, absl::string_view value, bool never_index) {
+  if (Has(name.text())) return Set(name.text(), value);
+  AddStatic(name, value, never_index);
 }
 
 void HeaderList::Clear() {
-  text_.clear();
-  fields_.clear();
-  name_filter_ = 0;
-}
-
-HeaderList::NvArray HeaderList::ToNv(const HeaderHints& hints) const {
-  NvArray nv(fields_.size());
-  nghttp2_nv* next = nv.data();
-  auto* base = reinterpret_cast<uint8_t*>(const_cast<char*>(text_.data()));
-  for (const Field& field : fields_) {
-    *next = {
-        base + field.name_offset, base + field.value_offset, field.name_size, field.value_size,
-        static_cast<uint8_t>(field.never_index ? NGHTTP2_NV_FLAG_NO_INDEX : NGHTTP2_NV_FLAG_NONE)};
-    // nghttp2 copies a name and converts it to lowercase, unless NO_COPY_NAME is set.
-    if (const char* name = hints.FindName({text_.data() + field.name_offset, field.name_size})) {
-      next->name = reinterpret_cast<uint8_t*>(const_cast<char*>(name));
-      next->flags |= NGHTTP2_NV_FLAG_NO_COPY_NAME;
-    }
-    ++next;
-  }
-  return nv;
+  char* const text = reinterpret_cast<char*>(state_.fields + state_.capacity);
+  state_.free_text_bytes += static_cast<uint32_t>(std::exchange(state_.free_text, text) - text);
+  state_.size = state_.wire_size = 0;
+  state_.name_filter = 0;
 }
 
 }  // namespace synod

@@ -3,8 +3,8 @@
 #include <sys/epoll.h>
 
 #include <algorithm>
-#include <array>
 #include <utility>
+#include <vector>
 
 #include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
@@ -47,7 +47,7 @@ void Http1Session::Start(absl::string_view initial_bytes) {
 // --- requests ------------------------------------------------------------------------------------
 
 void Http1Session::ReadSome() {
-  static thread_local std::array<char, kHttp1ReadBytes> buffer;
+  static thread_local std::vector<char> buffer(kHttp1ReadBytes);
   const IoResult result = transport_->Read(absl::MakeSpan(buffer));
   if (result.kind == IoResult::kClosed) return CloseConnection(result.error, /*by_peer=*/true);
   if (result.kind == IoResult::kWouldBlock || lingering_) return;

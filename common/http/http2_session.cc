@@ -3,7 +3,6 @@
 #include <sys/epoll.h>
 
 #include <algorithm>
-#include <array>
 #include <utility>
 
 #include "absl/strings/match.h"
@@ -61,14 +60,14 @@ struct Http2Session::Callbacks {
     Http2Session* self = Self(user_data);
     const absl::string_view header(reinterpret_cast<const char*>(name), name_size);
     const absl::string_view text(reinterpret_cast<const char*>(value), value_size);
+    const bool never_index = (flags & NGHTTP2_NV_FLAG_NO_INDEX) != 0;
     if (self->headers_too_large_ || self->headers_.wire_size() + name_size + value_size + 32 >
                                         self->options_.max_header_bytes) {
       self->DropOversizedHeader(header, text);
+    } else if (const HeaderHint* const hint = self->options_.header_hints->Find(header)) {
+      self->headers_.AddStatic(hint->name, text, never_index || hint->is_per_call);
     } else {
-      self->headers_.Add(header, text,
-                         (flags & NGHTTP2_NV_FLAG_NO_INDEX) != 0 ||
-                             self->options_.header_hints->Has({header.data(), name_size},
-                                                              &HeaderHint::is_per_call));
+      self->headers_.Add(header, text, never_index);
     }
     return 0;
   }
@@ -252,23 +251,24 @@ void Http2Session::Start() {
 // Per-call headers are not indexed (see header_hints.h), so their names would be encoded again in
 // every call. A few sections therefore do index some of them, and later sections refer to the names
 // in the HPACK table.
-HeaderList::NvArray Http2Session::PrepareHeaders(const HeaderList& headers) {
+absl::Span<const nghttp2_nv> Http2Session::PrepareHeaders(const HeaderList& headers) {
   constexpr uint32_t kSectionsPerCycle = 1024;
   constexpr uint32_t kIndexedSectionsPerCycle = 4;
-  HeaderList::NvArray nv = headers.ToNv(*options_.header_hints);
-  if (header_sections_sent_++ % kSectionsPerCycle >= kIndexedSectionsPerCycle) return nv;
-  for (size_t i = 0; i < nv.size(); ++i) {
-    const absl::string_view name = headers.name(i);
-    if (options_.header_hints->Has({name.data(), name.size()}, &HeaderHint::may_index)) {
-      nv[i].flags &= static_cast<uint8_t>(~NGHTTP2_NV_FLAG_NO_INDEX);
-    }
+  if (header_sections_sent_++ % kSectionsPerCycle >= kIndexedSectionsPerCycle)
+    return headers.fields();
+  static thread_local std::vector<nghttp2_nv> fields;
+  fields.assign(headers.fields().begin(), headers.fields().end());
+  for (size_t i = 0; i < fields.size(); ++i) {
+    const HeaderHint* const hint = options_.header_hints->Find(headers.name(i));
+    if (hint != nullptr && hint->may_index)
+      fields[i].flags &= static_cast<uint8_t>(~NGHTTP2_NV_FLAG_NO_INDEX);
   }
-  return nv;
+  return fields;
 }
 
 bool Http2Session::SubmitRequest(const HeaderList& headers, Http2Stream* stream) {
   if (closed()) return false;
-  const HeaderList::NvArray nv = PrepareHeaders(headers);
+  const absl::Span<const nghttp2_nv> nv = PrepareHeaders(headers);
   const int32_t id =
       nghttp2_submit_request(session_, nullptr, nv.data(), nv.size(),
                              stream->body.is_ended_and_empty() ? nullptr : &kBodyProvider, stream);
@@ -280,7 +280,7 @@ bool Http2Session::SubmitRequest(const HeaderList& headers, Http2Stream* stream)
 
 void Http2Session::SubmitResponse(const HeaderList& headers, Http2Stream* stream) {
   if (closed() || stream->id_ == 0) return;
-  const HeaderList::NvArray nv = PrepareHeaders(headers);
+  const absl::Span<const nghttp2_nv> nv = PrepareHeaders(headers);
   nghttp2_submit_response(session_, stream->id_, nv.data(), nv.size(),
                           stream->body.is_ended_and_empty() ? nullptr : &kBodyProvider);
   ScheduleFlush();
@@ -493,7 +493,7 @@ void Http2Session::Open() {
 void Http2Session::ReadSome() {
   if (resume_timer_) return;
   decompressed_bytes_ = 0;
-  static thread_local std::array<char, kReadBytes> buffer;
+  static thread_local std::vector<char> buffer(kReadBytes);  // Only event loops allocate it.
   for (int i = 0; i < kMaxReadsPerIteration; ++i) {
     const IoResult result = transport_->Read(absl::MakeSpan(buffer));
     if (result.kind == IoResult::kWouldBlock) break;
@@ -788,7 +788,7 @@ ssize_t Http2Session::ReadBody(int32_t id, size_t length, uint32_t* flags) {
     *flags |= NGHTTP2_DATA_FLAG_EOF;
     if (!stream->body.trailers().empty()) {
       *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
-      const HeaderList::NvArray nv = PrepareHeaders(stream->body.trailers());
+      const absl::Span<const nghttp2_nv> nv = PrepareHeaders(stream->body.trailers());
       nghttp2_submit_trailer(session_, id, nv.data(), nv.size());
     }
   }

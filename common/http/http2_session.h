@@ -194,8 +194,8 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   void Register(Http2Stream* stream, int32_t id);
   void Unregister(Http2Stream* stream);
   Http2Stream* Find(int32_t id) const;
-  // Converts a header section that is about to be sent. See HeaderList::ToNv().
-  HeaderList::NvArray PrepareHeaders(const HeaderList& headers);
+  // Returns the fields of a section that is about to be sent. Valid until the next call.
+  absl::Span<const nghttp2_nv> PrepareHeaders(const HeaderList& headers);
   void ScheduleFlush() { loop_->ScheduleFlush(this); }
 
   // Called for each field of a header section once the section has exceeded max_header_bytes.

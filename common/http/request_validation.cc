@@ -32,9 +32,17 @@ bool IsValidValue(absl::string_view value) {
   return nghttp2_check_header_value(AsBytes(value), value.size()) != 0;
 }
 
-bool IsValidRegularField(absl::string_view name, absl::string_view value) {
+bool IsPseudoHeader(absl::string_view name) {
+  return absl::StartsWith(name, ":");
+}
+
+bool IsValidRegularField(const HeaderList& headers, size_t index) {
+  const absl::string_view name = headers.name(index);
+  const absl::string_view value = headers.value(index);
   uint64_t length;
-  if (nghttp2_check_header_name(AsBytes(name), name.size()) == 0) return false;
+  if (IsPseudoHeader(name)) return false;
+  if (!headers.has_static_name(index) && nghttp2_check_header_name(AsBytes(name), name.size()) == 0)
+    return false;
   if (!IsValidValue(value) || IsHopByHopHeader(name)) return false;
   if (name == "te") return absl::EqualsIgnoreCase(value, "trailers");
   return name != "content-length" || absl::SimpleAtoi(value, &length);
@@ -81,10 +89,6 @@ struct PseudoHeaders {
   }
 };
 
-bool IsPseudoHeader(absl::string_view name) {
-  return absl::StartsWith(name, ":");
-}
-
 }  // namespace
 
 bool IsHopByHopHeader(absl::string_view name) {
@@ -99,20 +103,14 @@ bool AreValidRequestHeaders(const HeaderList& headers) {
     if (!pseudo.Add(headers.name(i), headers.value(i))) return false;
   }
   for (; i < headers.size(); ++i) {
-    if (IsPseudoHeader(headers.name(i)) ||
-        !IsValidRegularField(headers.name(i), headers.value(i))) {
-      return false;
-    }
+    if (!IsValidRegularField(headers, i)) return false;
   }
   return pseudo.IsValid();
 }
 
 bool AreValidRequestTrailers(const HeaderList& trailers) {
   for (size_t i = 0; i < trailers.size(); ++i) {
-    if (IsPseudoHeader(trailers.name(i)) ||
-        !IsValidRegularField(trailers.name(i), trailers.value(i))) {
-      return false;
-    }
+    if (!IsValidRegularField(trailers, i)) return false;
   }
   return true;
 }

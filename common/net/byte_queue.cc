@@ -21,9 +21,11 @@ void ByteQueue::Consume(size_t n) {
 // that flow control is meant to limit. A large queue must still grow in proportion to its size, or
 // filling it would take quadratic time.
 void ByteQueue::Grow(size_t needed_bytes) {
+  const size_t capacity =
+      needed_bytes + std::max(std::min(needed_bytes, max_spare_bytes_), needed_bytes / 4);
+  if (buffer_.empty() && capacity >= 2 * buffer_.capacity()) return buffer_.reserve(capacity);
   std::string new_buffer;
-  new_buffer.reserve(needed_bytes +
-                     std::max(std::min(needed_bytes, max_spare_bytes_), needed_bytes / 4));
+  new_buffer.reserve(capacity);
   new_buffer.append(buffer_, consumed_bytes_);
   buffer_.swap(new_buffer);
   consumed_bytes_ = 0;

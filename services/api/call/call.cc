@@ -221,7 +221,7 @@ void Call::OnAllSent() {
 
 void Call::CompleteWith(std::string message, kv::Revision revision) {
   HeaderList trailers;
-  trailers.Add(etcd::kRevisionKey, absl::StrCat(revision), /*never_index=*/true);
+  trailers.AddStatic(etcd::kRevisionKey, absl::AlphaNum(revision).Piece(), /*never_index=*/true);
   if (is_sharded() && revision > caller_clock().newest.revision) AddRevisionTag(revision, trailers);
   SendResponse(absl::OkStatus(), std::move(message), std::move(trailers));
 }
@@ -233,11 +233,11 @@ void Call::AddRevisionTag(kv::Revision revision, HeaderList& trailers) const {
   const std::shared_ptr<const kv::ReadView> view = backend().View();
   if (revision > view->revision()) return;
   const uint64_t tag = etcd::SignRevision(view->shard_state()->clock_key(), revision);
-  trailers.Add(etcd::kRevisionTagKey, absl::AlphaNum(tag).Piece(), /*never_index=*/true);
+  trailers.AddStatic(etcd::kRevisionTagKey, absl::AlphaNum(tag).Piece(), /*never_index=*/true);
 }
 
 void Call::SendResponse(const absl::Status& status, std::string message, HeaderList trailers) {
-  trailers.Add(etcd::kMemberKey, environment().name);
+  trailers.AddStatic(etcd::kMemberKey, environment().name);
   if (IsObserved(options(), method()) && pieces_ == nullptr) RecordLatency(status, message.size());
   const google::protobuf::Message* const request = has_begun() ? &request_message() : nullptr;
   RecordLoad(*this, {.request_bytes = request_bytes_, .response_bytes = message.size()}, request);

@@ -125,12 +125,31 @@ TEST(HeaderListTest, KeepsOrderAndReplacesFirstMatch) {
   EXPECT_EQ(headers.Get("a"), "a longer value");
   EXPECT_EQ(headers.Get("b"), "");
   EXPECT_EQ(headers.Get("c").data(), nullptr);
-  const auto name_value_pairs = headers.ToNv(kGrpcHeaderHints);
+  const auto name_value_pairs = headers.fields();
   ASSERT_EQ(name_value_pairs.size(), 3u);
   EXPECT_EQ(absl::string_view(reinterpret_cast<const char*>(name_value_pairs[2].value),
                               name_value_pairs[2].valuelen),
             "2");
   EXPECT_EQ(name_value_pairs[2].flags, NGHTTP2_NV_FLAG_NO_INDEX);
+}
+
+TEST(HeaderListTest, GrowsWithArgumentsThatPointIntoItself) {
+  HeaderList headers;
+  headers.AddStatic("first", std::string(300, 'v'));
+  for (int i = 0; i < 100; ++i) {
+    headers.Add(headers.name(0), headers.value(0));
+    headers.Set(headers.name(1), headers.value(headers.size() - 1));
+  }
+  const HeaderList copy = headers;
+  headers.Clear();
+  headers.Add("other", std::string(1000, 'x'));
+  ASSERT_EQ(copy.size(), 101u);
+  EXPECT_EQ(copy.wire_size(), 101 * (5 + 300 + 32u));
+  for (size_t i = 0; i < copy.size(); ++i) {
+    EXPECT_EQ(copy.name(i), "first");
+    EXPECT_EQ(copy.value(i), std::string(300, 'v'));
+    EXPECT_EQ(copy.has_static_name(i), i == 0);
+  }
 }
 
 TEST(TokenBucketTest, AllowsBurstThenSteadyRate) {
