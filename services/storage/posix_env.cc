@@ -104,6 +104,12 @@ class PosixDirectWriter final : public DirectWriter {
     return WriteBuffer();
   }
 
+  // Precondition: only zeros have been appended, in whole blocks. The buffer then needs no copying.
+  absl::Status AppendZeros(size_t size) {
+    size_ = size;
+    return WriteBuffer();
+  }
+
  private:
   // Writes the buffered blocks. Keeps the last block in the buffer if it is partially filled.
   absl::Status WriteBuffer() {
@@ -143,8 +149,8 @@ class PosixDirectWriter final : public DirectWriter {
 
 // Implements File::NewDirectWriter() for the file that is open as `fd`. The writer opens its own
 // descriptor. Returns null if that fails, or if `path` no longer names the same file.
-std::unique_ptr<DirectWriter> NewPosixDirectWriter(const std::string& path, int fd,
-                                                   uint64_t offset) {
+std::unique_ptr<PosixDirectWriter> NewPosixDirectWriter(const std::string& path, int fd,
+                                                        uint64_t offset) {
   // Use the same access mode, so that a file that was opened for reading stays read-only.
   const int access_mode = ::fcntl(fd, F_GETFL) & O_ACCMODE;
   const int direct_fd = ::open(path.c_str(), access_mode | O_DIRECT | O_CLOEXEC);
@@ -184,11 +190,11 @@ class PosixFile final : public File {
     const std::string zeros(static_cast<size_t>(std::min<uint64_t>(size, kZeroFillBlockBytes)),
                             '\0');
     const bool is_direct = size >= kMinDirectFillBytes && size % DirectWriter::kBlockBytes == 0;
-    const std::unique_ptr<DirectWriter> writer = is_direct ? NewDirectWriter(0) : nullptr;
+    const auto writer = is_direct ? NewPosixDirectWriter(path_, fd_, 0) : nullptr;
     for (uint64_t offset = 0; offset < size; offset += zeros.size()) {
       const absl::string_view block = absl::string_view(zeros).substr(0, size - offset);
       if (pacer != nullptr) pacer->Throttle(block.size());
-      RETURN_IF_ERROR(writer ? writer->Append({block}) : Write(offset, block));
+      RETURN_IF_ERROR(writer ? writer->AppendZeros(block.size()) : Write(offset, block));
       constexpr unsigned kWriteAndWait = SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
       // A device error must be returned now, because fdatasync will not report it again. If
       // sync_file_range is unsupported, the final Sync() does all the writeback.
@@ -322,14 +328,12 @@ class PosixEnv final : public Env {
     const int fd = ::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (fd < 0) return ErrnoError("create", path, errno);
     auto file = std::make_unique<PosixFile>(path, fd);
-    // Allocate all space up front. If the disk has too little space, fallocate fails immediately,
-    // whereas plain writes would fill the disk before failing. Filesystems without fallocate
-    // support return EOPNOTSUPP.
-    const auto length = static_cast<off_t>(size);
-    auto result = size > 0 ? TEMP_FAILURE_RETRY(::fallocate(fd, 0, 0, length)) : 0;
-    if (result != 0 && errno == EOPNOTSUPP) result = ::ftruncate(fd, length);
-    if (result != 0) {
-      const int error = errno;
+    // Allocate all space up front. If the disk has too little space, this fails immediately,
+    // whereas plain writes would fill the disk first. The C library writes zeros if the filesystem
+    // cannot allocate.
+    int error = size > 0 ? EINTR : 0;
+    while (error == EINTR) error = ::posix_fallocate(fd, 0, static_cast<off_t>(size));
+    if (error != 0) {
       ::unlink(path.c_str());
       return ErrnoError("allocate", path, error);
     }
