@@ -1,81 +1,124 @@
 #include "services/store/kv/read/state_hash.h"
 
-#include <xxhash.h>
-
-#include <memory>
+#include <algorithm>
 #include <optional>
 #include <string>
 #include <utility>
+#include <vector>
 
-#include "absl/container/flat_hash_map.h"
+#include "common/base/byte_buffer.h"
+#include "common/base/bytes.h"
 #include "common/base/status_macros.h"
+#include "common/base/xxh3.h"
 #include "services/store/kv/mvcc/format.h"
 
 namespace synod::kv {
 namespace {
 
+// Hashes a sequence of fields and versions. Each value is hashed with its index in the sequence,
+// and these hashes are summed. The values can therefore be read in the order of the value log,
+// which differs between replicas.
 class Hasher {
  public:
-  Hasher(const Versions& versions, OmittedValues* omitted) : values_(versions), omitted_(omitted) {
-    XXH3_64bits_reset(state_.get());
-  }
+  Hasher(const Versions& versions, OmittedValues* omitted) : values_(versions), omitted_(omitted) {}
 
-  void Add(int64_t number) { XXH3_64bits_update(state_.get(), &number, sizeof number); }
-  void Add(absl::string_view bytes) {
-    Add(static_cast<int64_t>(bytes.size()));
-    XXH3_64bits_update(state_.get(), bytes.data(), bytes.size());
-  }
-  absl::Status Add(absl::string_view key, Version version) {
+  void Add(int64_t number) { AppendFixed(fields_, static_cast<uint64_t>(number)); }
+  void Add(absl::string_view bytes) { AppendBytes(fields_, bytes); }
+  absl::Status Add(absl::string_view key, const Version& version) {
     Add(version.position.revision);
     Add(version.position.sub);
     Add(version.create_revision);
     Add(version.version);
     Add(version.lease);
-    const bool uses_digest = version.value_size() >= kMinDigestedBytes;
-    const ValueLocation location{version.value_address.file, version.value_address.offset};
-    if (const auto cached = digests_.find(location); uses_digest && cached != digests_.end()) {
-      Add(cached->second);
+    if (fields_.size() >= kFieldChunkBytes) HashFields();
+    const uint64_t index = version_count_++;
+    if (version.value_address.empty() || !version.value.empty()) {
+      AddValueDigest(index, DigestOf(version.value));
       return absl::OkStatus();
     }
-    if (absl::Status status = values_.Fetch(key, &version); !status.ok())
-      return IsLostValue(status) && Omit(key, version.position) ? absl::OkStatus() : status;
-    if (!uses_digest) {
-      Add(version.value);
-      return absl::OkStatus();
-    }
-    const auto digest =
-        static_cast<int64_t>(XXH3_64bits(version.value.data(), version.value.size()));
-    if (digests_.size() == kMaxCachedDigests) digests_.clear();
-    digests_.emplace(location, digest);
-    Add(digest);
-    return absl::OkStatus();
+    unread_values_.push_back({version.value_address, version.position, index,
+                              static_cast<uint32_t>(unread_keys_.size()),
+                              static_cast<uint32_t>(key.size())});
+    unread_keys_.append(key.data(), key.size());
+    const size_t unread_bytes = unread_keys_.size() + unread_values_.size() * sizeof(UnreadValue);
+    return unread_bytes < kMaxUnreadBytes ? absl::OkStatus() : ReadValues();
   }
-  uint32_t Finish() const { return static_cast<uint32_t>(XXH3_64bits_digest(state_.get())); }
+
+  absl::StatusOr<uint32_t> Finish() {
+    RETURN_IF_ERROR(ReadValues());
+    AppendFixed(fields_, value_sum_);
+    HashFields();
+    return static_cast<uint32_t>(field_hash_);
+  }
 
  private:
+  struct UnreadValue {
+    storage::ValueExtent address;
+    Position position;
+    uint64_t index;
+    uint32_t key_offset;  // in `unread_keys_`
+    uint32_t key_size;
+  };
+
+  static constexpr size_t kFieldChunkBytes = 16 << 10;
+  static constexpr size_t kMaxUnreadBytes = 8 << 20;
+  static constexpr uint32_t kMaxOmittedValues = 1000;
+
+  static uint64_t DigestOf(absl::string_view bytes) {
+    return XXH3_64bits(bytes.data(), bytes.size());
+  }
+
+  void HashFields() {
+    field_hash_ = XXH3_64bits_withSeed(fields_.data(), fields_.size(), field_hash_);
+    fields_.clear();
+  }
+
+  void AddValueDigest(uint64_t index, uint64_t digest) {
+    const uint64_t words[] = {index, digest};
+    value_sum_ += XXH3_64bits(words, sizeof words);
+  }
+
+  absl::Status ReadValues() {
+    std::ranges::sort(unread_values_, [](const UnreadValue& a, const UnreadValue& b) {
+      return a.address.file != b.address.file ? a.address.file < b.address.file
+                                              : a.address.offset < b.address.offset;
+    });
+    // Puts with `ignore_value` could otherwise make the hash read one value any number of times.
+    storage::ValueExtent digested_address;
+    uint64_t digest = 0;
+    for (const UnreadValue& unread : unread_values_) {
+      if (unread.address != digested_address) {
+        const absl::string_view key(unread_keys_.data() + unread.key_offset, unread.key_size);
+        Version version{.position = unread.position, .value_address = unread.address};
+        if (absl::Status status = values_.Fetch(key, &version); !status.ok()) {
+          if (IsLostValue(status) && Omit(key, version.position)) continue;
+          return status;
+        }
+        digested_address = unread.address;
+        digest = DigestOf(version.value);
+      }
+      AddValueDigest(unread.index, digest);
+    }
+    unread_values_.clear();
+    unread_keys_.clear();
+    return absl::OkStatus();
+  }
+
   bool Omit(absl::string_view key, Position position) {
     if (omitted_ == nullptr || omitted_->count == kMaxOmittedValues) return false;
-    if (omitted_->count++ == 0) omitted_->first_key = std::string(key);
-    const std::string id = HistoryKey(position, key);
-    omitted_->digest += XXH3_64bits(id.data(), id.size());
+    if (omitted_->count++ == 0 || key < omitted_->first_key) omitted_->first_key = std::string(key);
+    omitted_->digest += DigestOf(HistoryKey(position, key));
     return true;
   }
 
-  static constexpr uint32_t kMaxOmittedValues = 1000;
-  // A value of this size contributes its digest, which is cached. Puts with `ignore_value` could
-  // otherwise make the hash read one value any number of times.
-  static constexpr size_t kMinDigestedBytes = 16 << 10;
-  static constexpr size_t kMaxCachedDigests = 100'000;
-
-  using ValueLocation = std::pair<uint64_t, uint32_t>;  // file and offset in the value log
-
-  struct StateDeleter {
-    void operator()(XXH3_state_t* state) const { XXH3_freeState(state); }
-  };
-  const std::unique_ptr<XXH3_state_t, StateDeleter> state_{XXH3_createState()};
   ValueReader values_;
   OmittedValues* const omitted_;
-  absl::flat_hash_map<ValueLocation, int64_t> digests_;
+  ByteBuffer fields_;  // not yet included in `field_hash_`
+  uint64_t field_hash_ = 0;
+  uint64_t version_count_ = 0;
+  uint64_t value_sum_ = 0;
+  std::vector<UnreadValue> unread_values_;
+  ByteBuffer unread_keys_;
 };
 
 // Like WalkLiveKeysInSpan(), but skips the keys that imports and purges may change.
