@@ -136,7 +136,7 @@ void Buckets::Visit(absl::string_view lower, absl::string_view upper, bool skip_
   for (Location location = Locate(lower); !AtEnd(location); location = Next(location)) {
     const Bucket& bucket = At(location);
     if (!upper.empty() && *bucket.lower >= upper) break;
-    const bool should_skip = skip_dead_buckets && bucket.live_keys == 0;
+    const bool should_skip = (skip_dead_buckets ? bucket.live_keys : bucket.total_keys) == 0;
     // A segment is a run of adjacent buckets that is visited at once. A segment never crosses a
     // chunk boundary. Without that limit, a read that needs only a few keys could iterate over all
     // buckets before `visit` is first called.
@@ -251,7 +251,14 @@ void Buckets::Update(absl::string_view key, const Version* old_version,
   if (old_version != nullptr) --bucket.total_keys;
   if (new_version != nullptr) ++bucket.total_keys;
   if (is_live) ++bucket.live_keys;
+  bucket.is_newly_empty = bucket.total_keys == 0;
   Set(location, std::move(bucket));
+}
+
+void Buckets::ReleaseEmptyBuckets() {
+  for (Location location; !AtEnd(location); location = Next(location)) {
+    if (At(location).is_newly_empty) Set(location, {.lower = At(location).lower});
+  }
 }
 
 absl::Status Buckets::SplitAt(const Versions& versions, absl::string_view key) {
@@ -312,18 +319,28 @@ absl::Status Buckets::Write(const Versions& versions, uint32_t max_keys,
 // Splits and merges the buckets of one chunk, and adds the modified buckets to `batch`.
 absl::Status Buckets::RebalanceBuckets(const Versions& versions, uint32_t max_keys, size_t chunk,
                                        storage::EngineBatch& batch) {
-  const auto can_merge = [max_keys](const Bucket& a, const Bucket& b) {
+  const uint32_t max_dead_keys = std::max(max_keys / 4, uint32_t{2});
+  const auto can_merge = [&](const Bucket& a, const Bucket& b) {
     if (!a.is_dirty && !b.is_dirty) return false;
-    return !a.deletions && !b.deletions && a.total_keys + b.total_keys <= max_keys / 2;
+    // Reads skip an empty bucket, and with it the engine's tombstones for the erased keys.
+    if (a.is_newly_empty != b.is_newly_empty) return false;
+    return !a.deletions && !b.deletions && a.total_keys + b.total_keys <= max_keys / 2 &&
+           a.dead_keys() + b.dead_keys() <= max_dead_keys / 2;
   };
   std::vector<Bucket>& buckets = chunks_[chunk]->buckets;
   std::vector<Bucket> balanced_buckets;
   balanced_buckets.reserve(buckets.size());
   for (size_t i = 0; i < buckets.size(); ++i) {
     Bucket& bucket = buckets[i];
-    if (bucket.total_keys > max_keys) {
-      const SplitPoints equal_parts{.keys_per_part =
-                                        bucket.total_keys / (2 * bucket.total_keys / max_keys) + 1};
+    // Reads skip dead keys only by whole buckets. The head of a queue, for example, would otherwise
+    // come after hundreds of them.
+    const bool has_many_dead_keys = bucket.is_dirty && !bucket.deletions && bucket.live_keys > 0 &&
+                                    bucket.dead_keys() > max_dead_keys;
+    if (has_many_dead_keys || bucket.total_keys > max_keys) {
+      const SplitPoints equal_parts{
+          .keys_per_part = has_many_dead_keys
+                               ? max_dead_keys / 2
+                               : bucket.total_keys / (2 * bucket.total_keys / max_keys) + 1};
       RETURN_IF_ERROR(
           Split(versions, equal_parts, bucket, UpperBoundOf({chunk, i}), balanced_buckets));
     } else if (!balanced_buckets.empty() && can_merge(balanced_buckets.back(), bucket)) {

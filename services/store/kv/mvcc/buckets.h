@@ -61,8 +61,8 @@ class Buckets {
     absl::string_view upper;  // exclusive; empty means no bound
     const Deletions* deletions = nullptr;
   };
-  // Visits the segments that cover [lower, upper), in order, until `visit` returns false. If
-  // `skip_dead_buckets` is set, skips buckets that have no live key.
+  // Visits the segments that cover [lower, upper), in order, until `visit` returns false. Skips
+  // empty buckets, and if `skip_dead_buckets` is set, all buckets that have no live key.
   void Visit(absl::string_view lower, absl::string_view upper, bool skip_dead_buckets,
              absl::FunctionRef<bool(const Segment&)> visit) const;
 
@@ -92,6 +92,9 @@ class Buckets {
   // means that there is no version.
   void Update(absl::string_view key, const Version* old_version, const Version* new_version);
 
+  // Lets Write() merge the buckets that have become empty so far into their neighbors.
+  void ReleaseEmptyBuckets();
+
   // Creates a bucket boundary at `key`. Scans the bucket that contains `key`.
   absl::Status SplitAt(const Versions& versions, absl::string_view key);
 
@@ -105,9 +108,9 @@ class Buckets {
 
   bool has_changes() const { return has_changes_; }
 
-  // Splits buckets that have more than `max_keys` keys and merges small buckets. Then adds every
-  // bucket that has changed since the previous Write() to `batch`. An unreadable bucket is not
-  // split.
+  // Splits buckets that have more than `max_keys` keys or many dead keys, and merges small buckets.
+  // Then adds every bucket that has changed since the previous Write() to `batch`. An unreadable
+  // bucket is not split.
   absl::Status Write(const Versions& versions, uint32_t max_keys, storage::EngineBatch& batch);
 
   // Returns an immutable copy.
@@ -120,6 +123,9 @@ class Buckets {
     uint32_t live_keys = 0;
     std::shared_ptr<const Deletions> deletions{};  // null if there are none
     bool is_dirty = false;                         // modified since the last Write()
+    bool is_newly_empty = false;                   // emptied since the last ReleaseEmptyBuckets()
+
+    uint32_t dead_keys() const { return total_keys - live_keys; }
   };
   struct Totals {
     int64_t total_keys = 0;

@@ -55,8 +55,10 @@ bool Sweeper::is_defragmenting() const {
 }
 
 absl::Status Sweeper::SweepKeys(Revision compact_revision, WriteSet& writes) {
-  if (!key_pass_.in_progress && compact_revision > key_pass_.compact_revision)
+  if (!key_pass_.in_progress && compact_revision > key_pass_.compact_revision) {
     key_pass_ = {compact_revision, true, std::string(kFirstKey)};
+    writes.ReleaseEmptyBuckets();  // Otherwise, they would accumulate.
+  }
   for (int remaining_records = kSweepBatchSize; key_pass_.in_progress && remaining_records > 0;) {
     ASSIGN_OR_RETURN(key_pass_.in_progress,
                      SweepBucket(compact_revision, writes, remaining_records));

@@ -109,6 +109,8 @@ class WriteSet final : public Versions {
   void PutNewest(absl::string_view key, const Version* old_version, const NewestRecord& newest);
   void EraseNewest(absl::string_view key, const Version& old_version);
 
+  void ReleaseEmptyBuckets() { buckets_.ReleaseEmptyBuckets(); }
+
   // Deletes the live keys of the buckets in `covered` and appends a history record.
   void DeleteCoveredRange(const Buckets::CoveredRange& covered, Position position);
 

@@ -180,6 +180,29 @@ TEST_F(LargeRangesTest, CompactionFreesKeysAndBuckets) {
   EXPECT_EQ(ReadAll().count, 1);
 }
 
+TEST_F(LargeRangesTest, ReadOfQueueStartsNearItsHead) {
+  const auto first_read_key = [&] {
+    Span queue{"k/01", "k0"};
+    EXPECT_TRUE(store_.machine().View()->versions().buckets().SkipDeadBuckets(queue));
+    return queue.lower;
+  };
+  constexpr int kHead = 1500;
+  for (int i = 500; i < kHead; ++i) {
+    store_.Delete(KeyOf(i));
+    ASSERT_GE(first_read_key(), KeyOf(i - kMaxKeysPerBucket / 4));
+  }
+  ASSERT_EQ(store_.Compact(store_.revision()), Error::kNone);
+  store_.SweepAll();
+  EXPECT_GE(first_read_key(), KeyOf(kHead - kMaxKeysPerBucket / 4)) << "tombstones are skipped";
+
+  const size_t bucket_count = store_.CountRecords(Column::kMeta, "kv.bucket.");
+  store_.Put("z", "");
+  ASSERT_EQ(store_.Compact(store_.revision()), Error::kNone);
+  store_.SweepAll();
+  store_.Put("z", "");
+  EXPECT_LT(store_.CountRecords(Column::kMeta, "kv.bucket."), bucket_count);
+}
+
 TEST_F(LargeRangesTest, BulkDeleteSurvivesRestart) {
   ASSERT_TRUE(store_.engine().Flush().ok());
   store_.Delete("k/", "k0");
