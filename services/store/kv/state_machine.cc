@@ -82,7 +82,10 @@ class MvccStateMachine final : public StateMachine {
 
   absl::StatusOr<std::vector<Result>> Apply(absl::Span<const SlotCommands> slots,
                                             ResponseFilter should_keep) override {
+    size_t command_count = 0;
+    for (const SlotCommands& slot : slots) command_count += slot.commands.size();
     std::vector<Result> results;
+    results.reserve(command_count);
     while (!slots.empty()) {
       RETURN_IF_ERROR(ApplyBatch(slots, should_keep, results));
     }

@@ -140,6 +140,8 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
   CountChanges(*command_results, *deps_.metrics);
 
   // Hand the results to the waiting clients.
+  results.completed.reserve(results.completed.size() +
+                            static_cast<size_t>(std::ranges::count(has_waiter, true)));
   for (size_t i = 0; i < command_ids.size(); ++i) {
     remote_commands_ += command_ids[i].origin != options_.self;
     if (!has_waiter[i]) continue;

@@ -41,24 +41,31 @@ constexpr size_t kTypicalRecordBytes = 80;  // excluding values, keys and the sk
 
 // Every write stores a NewestRecord and a HistoryRecord, so these two use varints.
 void AppendVarints(ByteBuffer& out, auto... numbers) {
+  constexpr size_t kMaxVarintBytes = 10;
+  char bytes[kMaxVarintBytes * sizeof...(numbers)];
+  char* end = bytes;
   for (uint64_t number : {static_cast<uint64_t>(numbers)...}) {
-    for (; number >= 0x80; number >>= 7) AppendFixed(out, static_cast<uint8_t>(number | 0x80));
-    AppendFixed(out, static_cast<uint8_t>(number));
+    for (; number >= 0x80; number >>= 7) *end++ = static_cast<char>(number | 0x80);
+    *end++ = static_cast<char>(number);
   }
+  out.append(bytes, static_cast<size_t>(end - bytes));
+}
+
+[[gnu::always_inline]] inline uint64_t ReadVarint(ByteReader& reader) {
+  uint64_t number = 0;
+  for (int shift = 0; shift < 64; shift += 7) {
+    const auto byte = reader.ReadFixed<uint8_t>();
+    number |= uint64_t{byte & 0x7fu} << shift;
+    if (byte < 0x80) break;
+  }
+  return number;
 }
 
 template <class... T>
 void ReadVarints(ByteReader& reader, T&... numbers) {
-  const auto read = [&reader] {
-    uint64_t number = 0;
-    for (int shift = 0; shift < 64; shift += 7) {
-      const auto byte = reader.ReadFixed<uint8_t>();
-      number |= uint64_t{byte & 0x7fu} << shift;
-      if (byte < 0x80) break;
-    }
-    return number;
-  };
-  ((numbers = static_cast<T>(read())), ...);
+  ByteReader copy = reader;  // Stays in registers, because the numbers cannot alias it.
+  ((numbers = static_cast<T>(ReadVarint(copy))), ...);
+  reader = copy;
 }
 
 // The optional fields of a version, in order.
