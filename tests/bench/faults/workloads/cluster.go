@@ -164,10 +164,14 @@ func (c *cluster) restore() {
 	})
 }
 
-func (c *cluster) compact() {
+func (c *cluster) compactNow() {
 	admin := c.endpoint("leader", rootUser).connect()
 	defer admin.Close()
 	must(admin.Compact(admin.Ctx(), admin.revision(), clientv3.WithCompactPhysical()))
+}
+
+func (c *cluster) compact() {
+	c.compactNow()
 	if !c.etcd {
 		time.Sleep(2 * time.Second) // Synod removes the compacted keys in the background.
 	}

@@ -37,13 +37,6 @@ var (
 		objects.write(c, 0)
 		s.restore()
 	}}
-	drainedQueue = &fixture{fill: func(s *store, c client) {
-		queue := dataset{"/queue/", 20_000, 100}
-		queue.write(c, 0)
-		queue.deleteEach(c)
-		c.put("/queue/last", "")
-		s.compact()
-	}}
 	// Several members would share the disk whose reads are counted.
 	coldStore = &fixture{clusterOptions{size: 1}, func(_ *store, c client) {
 		coldObjects.write(c, 0)
@@ -66,9 +59,11 @@ var loads = []load{
 	{"count", churnedStore, throughput(1, func(c client, _ int) {
 		objects.verifyCount(int(c.list(objects.prefix, clientv3.WithCountOnly()).Count))
 	})},
-	{"first-key", drainedQueue, throughput(1, func(c client, _ int) {
-		require(len(c.get("/queue/", clientv3.WithFirstKey()...).Kvs) == 1, "the key is missing")
+	{"list-namespace", churnedStore, throughput(1, listNamespace)},
+	{"hash", churnedStore, throughput(1, func(c client, _ int) {
+		must(c.HashKV(c.Ctx(), c.Endpoints()[0], 0))
 	})},
+	{"first-key", churnedStore, firstKeyAfterCompaction},
 	{"get", smallStore, throughput(1, getSmall)},
 	{"get-1mib", smallStore, throughput(1, func(c client, _ int) { c.get("/large") })},
 	{"put", smallStore, throughput(1, putSmall)},
@@ -96,6 +91,27 @@ func listWhole(c client, _ int)   { objects.verifyCount(len(c.list(objects.prefi
 
 func listKeys(c client, _ int) {
 	objects.verifyCount(len(c.list(objects.prefix, clientv3.WithKeysOnly()).Kvs))
+}
+
+// listNamespace lists a different 1,000 objects each time.
+func listNamespace(c client, n int) {
+	prefix := strings.TrimSuffix(objects.key(n*1000), "000")
+	require(len(c.list(prefix).Kvs) == 1000, "the namespace %s is incomplete", prefix)
+}
+
+// firstKeyAfterCompaction reads the head of a queue whose other 20,000 keys were just deleted.
+func firstKeyAfterCompaction(s subject) func() float64 {
+	c := s.connect(0)
+	return func() float64 {
+		queue := dataset{fmt.Sprint("/queue/", c.revision(), "/"), 20_000, 100}
+		queue.write(c, 0)
+		queue.deleteEach(c)
+		c.put(queue.prefix+"last", "")
+		s.compactNow()
+		return timePerStep(1, func(_, _ int) {
+			require(len(c.get(queue.prefix, clientv3.WithFirstKey()...).Kvs) == 1, "the key is missing")
+		})
+	}
 }
 
 func listOldPages(s subject) func() float64 {
