@@ -3,8 +3,8 @@
 synod_library(common
   SOURCES
     base/byte_size.cc base/check.cc base/cluster_uuid.cc base/escaping.cc base/random.cc
-    base/suggestion.cc base/task_queue.cc base/thread_worker.cc base/time_text.cc base/utf8.cc
-    base/version.cc base/work_pool.cc
+    base/suggestion.cc base/task_queue.cc base/thread.cc base/thread_worker.cc base/time_text.cc
+    base/utf8.cc base/version.cc base/work_pool.cc
     config/config_file.cc config/flag_help.cc config/flags.cc
     diagnosis/diagnose.cc diagnosis/findings.cc diagnosis/roster.cc diagnosis/shards.cc
     etcd/http_responses.cc etcd/methods.cc etcd/revision_clock.cc etcd/session_write.cc

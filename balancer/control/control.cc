@@ -436,10 +436,10 @@ class LoopControl final : public Control {
   diagnosis::Evidence evidence_ ABSL_GUARDED_BY(mutex_);
 
   // The threads of the following members wake the worker, so they must be destroyed before it.
-  ThreadWorker worker_;
+  ThreadWorker worker_{"control"};
   ShardControls shards_{[this] { worker_.Wake(); }, log_, clock_};
   // Runs the DNS lookups. Declared last so that it is destroyed first.
-  WorkPool resolver_{/*threads=*/1, /*max_tasks=*/1};
+  WorkPool resolver_{"resolver", /*max_threads=*/1, /*max_tasks=*/1};
 };
 
 }  // namespace

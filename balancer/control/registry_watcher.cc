@@ -261,7 +261,7 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
   absl::Mutex mutex_;
   std::weak_ptr<grpc::ClientContext> current_context_ ABSL_GUARDED_BY(mutex_);
   std::atomic<bool> stopping_ = false;
-  ThreadWorker worker_;
+  ThreadWorker worker_{"registry"};
 };
 
 }  // namespace

@@ -15,6 +15,7 @@ constexpr int kResolverThreads = 16;  // A few lookups that hang must not block 
 
 HttpServerOptions ServerOptions(const ProxyOptions& options) {
   HttpServerOptions server;
+  server.thread_name = options.role == ListenerRole::kClients ? "proxy-loop" : "admin-loop";
   server.program = "synod-balancer";
   server.listen = {options.tls == nullptr ? options.listen : "https://" + options.listen};
   server.tls = options.tls;
@@ -53,7 +54,7 @@ Proxy::Proxy(ProxyOptions options)
     : options_(std::move(options)),
       retry_memory_(options_.retry_memory_bytes),
       // Each group of connections has at most one pending lookup.
-      resolver_(options_.role == ListenerRole::kClients ? kResolverThreads : 1,
+      resolver_("resolver", options_.role == ListenerRole::kClients ? kResolverThreads : 1,
                 /*max_tasks=*/SIZE_MAX) {}
 
 Proxy::~Proxy() {

@@ -1,5 +1,8 @@
 // A worker with a dedicated thread. Its delays use the monotonic clock.
 //
+// The thread exits while the worker has nothing to do, and Wake() starts a new one. A worker that
+// is rarely used therefore costs no thread.
+//
 // Thread safety: see Worker.
 #ifndef SYNOD_COMMON_BASE_THREAD_WORKER_H_
 #define SYNOD_COMMON_BASE_THREAD_WORKER_H_
@@ -15,6 +18,10 @@ namespace synod {
 
 class ThreadWorker final : public Worker {
  public:
+  // `name` is the name of the thread (see StartThread()). Once the worker has been woken, its
+  // thread waits for `idle_timeout` before it exits.
+  explicit ThreadWorker(const char* name, absl::Duration idle_timeout = absl::Seconds(5))
+      : name_(name), idle_timeout_(idle_timeout) {}
   // Declare a worker after the fields that its function uses, so that it stops first.
   ~ThreadWorker() override { Stop(); }
 
@@ -24,13 +31,17 @@ class ThreadWorker final : public Worker {
   void Stop() override;
 
  private:
-  void Run(const RunOnceFn& run_once);
+  void Run(bool was_woken);
 
+  const char* const name_;
+  const absl::Duration idle_timeout_;
+  RunOnceFn run_once_;
   std::atomic<bool> woken_{false};
   std::atomic<bool> stopping_{false};
-  std::mutex mutex_;  // Used only with `wake_condition_`.
+  std::mutex mutex_;  // Guards the following fields.
   std::condition_variable wake_condition_;
   std::thread thread_;
+  bool has_thread_exited_ = false;
 };
 
 }  // namespace synod

@@ -6,41 +6,44 @@
 
 namespace synod {
 
-WorkPool::WorkPool(int threads, size_t max_tasks) : max_tasks_(max_tasks) {
-  SYNOD_CHECK(threads >= 1) << "threads=" << threads;
-  for (int i = 0; i < threads; ++i) threads_.emplace_back([this] { Run(); });
+WorkPool::WorkPool(const char* name, int max_threads, size_t max_tasks)
+    : name_(name), max_threads_(static_cast<size_t>(max_threads)), max_tasks_(max_tasks) {
+  SYNOD_CHECK(max_threads >= 1) << "max_threads=" << max_threads;
 }
 
 WorkPool::~WorkPool() {
-  {
-    absl::MutexLock lock(&mutex_);
-    stopping_ = true;
-  }
-  work_available_.SignalAll();
-  for (std::thread& thread : threads_) thread.join();
+  const absl::MutexLock lock(&mutex_, absl::Condition(this, &WorkPool::IsIdle));
 }
 
 bool WorkPool::Post(std::function<void()> work) {
-  {
-    absl::MutexLock lock(&mutex_);
-    if (queue_.size() + running_tasks_ >= max_tasks_) return false;
-    queue_.push_back(std::move(work));
+  absl::ReleasableMutexLock lock(&mutex_);
+  if (task_count_ >= max_tasks_) return false;
+  ++task_count_;
+  queue_.push_back(std::move(work));
+  if (!idle_workers_.empty()) {
+    ThreadWorker* const worker = idle_workers_.back();
+    idle_workers_.pop_back();
+    lock.Release();  // The worker needs the lock as soon as it wakes.
+    worker->Wake();
+  } else if (workers_.size() < max_threads_) {
+    ThreadWorker* const worker = &workers_.emplace_back(name_);
+    worker->Start([this, worker] { return RunTasks(worker); });
   }
-  work_available_.Signal();
   return true;
 }
 
-void WorkPool::Run() {
-  for (bool ran_task = false;; ran_task = true) {
+absl::Duration WorkPool::RunTasks(ThreadWorker* worker) {
+  for (bool has_run_task = false;; has_run_task = true) {
     std::function<void()> work;
     {
-      absl::MutexLock lock(&mutex_);
-      if (ran_task) --running_tasks_;
-      while (queue_.empty() && !stopping_) work_available_.Wait(&mutex_);
-      if (queue_.empty()) return;
+      const absl::MutexLock lock(&mutex_);
+      if (has_run_task) --task_count_;
+      if (queue_.empty()) {
+        idle_workers_.push_back(worker);
+        return absl::InfiniteDuration();
+      }
       work = std::move(queue_.front());
       queue_.pop_front();
-      ++running_tasks_;
     }
     work();
   }

@@ -1,5 +1,5 @@
 // A small FIFO thread pool. It runs infrequent or slow work on behalf of threads that must not
-// block.
+// block. Its threads start when they are needed and exit when they are idle.
 //
 // Thread safety: Post() may be called from any thread.
 #ifndef SYNOD_COMMON_BASE_WORK_POOL_H_
@@ -8,18 +8,19 @@
 #include <cstddef>
 #include <deque>
 #include <functional>
-#include <thread>
 #include <vector>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
+#include "common/base/thread_worker.h"
 
 namespace synod {
 
 class WorkPool {
  public:
-  // `max_tasks` limits the total number of queued and running tasks. Precondition: threads >= 1.
-  WorkPool(int threads, size_t max_tasks);
+  // `name` is the name of the threads (see StartThread()). `max_tasks` limits the total number of
+  // queued and running tasks. Precondition: max_threads >= 1.
+  WorkPool(const char* name, int max_threads, size_t max_tasks);
   WorkPool(const WorkPool&) = delete;
   WorkPool& operator=(const WorkPool&) = delete;
 
@@ -30,15 +31,18 @@ class WorkPool {
   bool Post(std::function<void()> work);
 
  private:
-  void Run();
+  absl::Duration RunTasks(ThreadWorker* worker);
+  bool IsIdle() const ABSL_SHARED_LOCKS_REQUIRED(mutex_) { return task_count_ == 0; }
 
+  const char* const name_;
+  const size_t max_threads_;
   const size_t max_tasks_;
   absl::Mutex mutex_;
-  absl::CondVar work_available_;
   std::deque<std::function<void()>> queue_ ABSL_GUARDED_BY(mutex_);
-  size_t running_tasks_ ABSL_GUARDED_BY(mutex_) = 0;
-  bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
-  std::vector<std::thread> threads_;
+  size_t task_count_ ABSL_GUARDED_BY(mutex_) = 0;  // Queued or running.
+  // The most recently used worker is woken first, so that surplus threads can exit.
+  std::vector<ThreadWorker*> idle_workers_ ABSL_GUARDED_BY(mutex_);
+  std::deque<ThreadWorker> workers_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod

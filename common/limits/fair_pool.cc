@@ -5,8 +5,8 @@
 
 namespace synod {
 
-FairPool::FairPool(int threads, size_t max_queued)
-    : queue_slots_(max_queued), workers_(threads, std::numeric_limits<size_t>::max()) {}
+FairPool::FairPool(const char* name, int max_threads, size_t max_queued)
+    : queue_slots_(max_queued), workers_(name, max_threads, std::numeric_limits<size_t>::max()) {}
 
 bool FairPool::Post(const ClientId& client, std::function<void()> work) {
   {

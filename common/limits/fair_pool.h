@@ -22,9 +22,9 @@ namespace synod {
 
 class FairPool {
  public:
-  // `max_queued` limits the number of tasks that have not started. Precondition: threads >= 1. The
-  // destructor runs all queued tasks.
-  FairPool(int threads, size_t max_queued);
+  // `max_queued` limits the number of tasks that have not started. See WorkPool for the other
+  // arguments. The destructor runs all queued tasks.
+  FairPool(const char* name, int max_threads, size_t max_queued);
 
   // Queues `work`. If the client has used up its share of the queue, drops `work` and returns
   // false.

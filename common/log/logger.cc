@@ -1,5 +1,6 @@
 #include "common/log/logger.h"
 
+#include <pthread.h>
 #include <spdlog/async_logger.h>
 #include <spdlog/details/null_mutex.h>
 #include <spdlog/details/thread_pool.h>
@@ -196,7 +197,8 @@ Logger::Logger(LogOptions options, const Clock* clock, Sink sink, Sink audit_sin
       limiter_(options.max_lines_per_interval, options.repeat_interval),
       audit_limiter_(options.max_audit_records_per_interval, options.repeat_interval),
       routine_audit_limiter_(options.max_audit_records_per_interval, kRoutineAuditInterval),
-      pool_(std::make_shared<spdlog::details::thread_pool>(options.max_queued_lines, 1)),
+      pool_(std::make_shared<spdlog::details::thread_pool>(
+          options.max_queued_lines, 1, [] { pthread_setname_np(pthread_self(), "logger"); })),
       backend_(std::make_shared<spdlog::async_logger>(
           "", std::make_shared<FunctionSink>(std::move(sink), options.format), pool_,
           spdlog::async_overflow_policy::overrun_oldest)) {

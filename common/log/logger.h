@@ -76,7 +76,7 @@ enum class LogFormat : uint8_t { kText, kJson };
 struct LogOptions {
   LogLevel level = LogLevel::kInfo;
   LogFormat format = LogFormat::kText;
-  size_t max_queued_lines = 8192;
+  size_t max_queued_lines = 2048;
 
   // Number of lines per event and repeat_interval after which repeats are suppressed.
   int max_lines_per_interval = 10;

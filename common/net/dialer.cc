@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "common/base/check.h"
+#include "common/base/thread.h"
 
 namespace synod {
 
@@ -25,7 +26,7 @@ absl::Status NameLookup::Start(const std::string& host_port,
     });
   };
   if (pool_ == nullptr) {
-    std::thread(resolve).detach();
+    StartThread("resolver", resolve).detach();
   } else {
     // The pool's destructor runs all queued tasks. To avoid delaying shutdown, skip the lookup if
     // the loop is stopping.

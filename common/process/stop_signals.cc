@@ -13,6 +13,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/clock.h"
+#include "common/base/thread.h"
 
 namespace synod {
 namespace {
@@ -55,7 +56,7 @@ StopSignals& StopSignals::Install(absl::string_view program) {
   pthread_sigmask(SIG_BLOCK, &signals, nullptr);
   std::signal(SIGPIPE, SIG_IGN);
   auto* const instance = new StopSignals(program);
-  std::thread([instance] { instance->ReceiveSignals(); }).detach();
+  StartThread("signals", [instance] { instance->ReceiveSignals(); }).detach();
   return *instance;
 }
 

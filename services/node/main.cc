@@ -16,6 +16,7 @@
 #include "common/base/clock.h"
 #include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
+#include "common/base/thread.h"
 #include "common/base/version.h"
 #include "common/grpc/library_logging.h"
 #include "common/http/server/endpoints.h"
@@ -141,7 +142,7 @@ void StopServing(api::ClientServer& client_server, Node& node) {
   node.WaitUntilDispensable();
   node.Resign();
   Event done;
-  std::thread watchdog([&] {
+  std::thread watchdog = StartThread("shutdown", [&] {
     if (!done.WaitWithTimeout(kShutdownGracePeriod)) node.RejectClients();
   });
   client_server.Shutdown(kShutdownGracePeriod + kErrorResponseGracePeriod);

@@ -470,7 +470,7 @@ void Node::StartHealthMonitor(const Callbacks& callbacks) {
                       member_.get(), peer_endpoint_->transport(), &metrics_.registry,
                       [this] { return ReadActivityTotals(metrics_); }, callbacks.certificates,
                       [this] { return shard_monitor_->Poll(); }, logger_, clock_, &cluster_clock_});
-  health_worker_ = threads_->New(group::WorkerKind::kMaintenance);
+  health_worker_ = threads_->New(group::WorkerKind::kHealth);
   health_worker_->Start([this] { return health_->Poll(); });
 }
 

@@ -85,13 +85,21 @@ class LoopWorker final : public Worker, private EventLoop::Handler {
   std::optional<EventLoop::TimerId> timer_;
 };
 
+const char* ThreadNameOf(group::WorkerKind kind) {
+  constexpr const char* kNames[] = {"driver",      "log-writer",   "applier",    "flusher",
+                                    "catch-up",    "leader-tasks", "completion", "snapshot",
+                                    "maintenance", "repair",       "health"};
+  static_assert(std::size(kNames) == static_cast<size_t>(group::WorkerKind::kHealth) + 1);
+  return kNames[static_cast<size_t>(kind)];
+}
+
 }  // namespace
 
 std::unique_ptr<Worker> ThreadWorkerFactory::New(group::WorkerKind kind) {
   if (peer_loop_ != nullptr && kind == group::WorkerKind::kDriver) {
     return std::make_unique<LoopWorker>(peer_loop_);
   }
-  return std::make_unique<ThreadWorker>();
+  return std::make_unique<ThreadWorker>(ThreadNameOf(kind));
 }
 
 }  // namespace synod::node

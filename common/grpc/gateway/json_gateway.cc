@@ -555,7 +555,8 @@ std::unique_ptr<Exchange> AllowPreflight(ServerConnection* connection, absl::str
 
 JsonGateway::JsonGateway(const GrpcServerLimits* limits, AllowedOrigins origins)
     : origins_(std::move(origins)),
-      environment_{*limits, JsonCodec(), FairPool(kConversionThreads, kMaxQueuedConversions)} {}
+      environment_{*limits, JsonCodec(),
+                   FairPool("json", kConversionThreads, kMaxQueuedConversions)} {}
 
 std::unique_ptr<Exchange> JsonGateway::Begin(const HeaderList& headers, absl::string_view path,
                                              ServerConnection* connection,

@@ -35,7 +35,7 @@ HttpEndpoints::HttpEndpoints(std::map<std::string, HttpHandler> handlers, std::s
                              size_t max_pending_requests)
     : handlers_(std::move(handlers)),
       description_(std::move(description)),
-      pool_(kHandlerThreads, max_pending_requests) {}
+      pool_("http-handler", kHandlerThreads, max_pending_requests) {}
 
 void HttpEndpoints::Get(absl::string_view target, std::function<void(HttpResponse)> done) {
   const std::pair<absl::string_view, absl::string_view> parts =

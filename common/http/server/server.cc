@@ -20,6 +20,7 @@
 #include "absl/types/span.h"
 #include "common/base/check.h"
 #include "common/base/status_macros.h"
+#include "common/base/thread.h"
 #include "common/http/server/connection_limit.h"
 #include "common/http/server/endpoint_exchange.h"
 #include "common/limits/descriptor_budget.h"
@@ -189,7 +190,7 @@ HttpServerThread::~HttpServerThread() {
 void HttpServerThread::Start(absl::Span<const std::unique_ptr<HttpServerThread>> all_threads) {
   all_threads_ = all_threads;
   for (const auto& listener : listeners_) loop_.Add(listener->fd(), EPOLLIN, listener.get());
-  thread_ = std::thread([this] { loop_.Run(); });
+  thread_ = StartThread(options_.thread_name, [this] { loop_.Run(); });
 }
 
 void HttpServerThread::Drain(absl::Duration grace_period) {

@@ -37,6 +37,7 @@ struct HttpServerOptions {
   std::vector<std::string> listen = {};           // URLs or host:port. Port 0 picks a free port.
   std::shared_ptr<TlsContext> tls = {};           // Required for https and unixs URLs.
   int threads = 1;                                // Must be at least 1.
+  const char* thread_name = "http-loop";          // See StartThread().
   std::shared_ptr<HttpEndpoints> endpoints = {};  // Serves GET. If null, every path returns 404.
   // Logs connections that are closed because the client misbehaved. May be null.
   Logger* logger = nullptr;

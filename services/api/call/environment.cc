@@ -39,11 +39,11 @@ CallEnvironment::CallEnvironment(ClientServerOptions server_options, cluster::Ba
       large_reads({.max_bytes_per_client = options.memory.Scale(kResponseBytesPerClient),
                    .max_reads = options.memory.Scale(kMaxQueuedTasks)},
                   &response_budget),
-      range_read_pool(options.read_threads, options.memory.Scale(kMaxQueuedTasks)),
-      full_scan_pool(1, options.memory.Scale(kMaxQueuedTasks)),
+      range_read_pool("range-read", options.read_threads, options.memory.Scale(kMaxQueuedTasks)),
+      full_scan_pool("full-scan", 1, options.memory.Scale(kMaxQueuedTasks)),
       write_scheduler(backend, options.memory.Scale(kMaxWaitingWrites)),
-      password_pool(options.password_threads, options.memory.Scale(kMaxQueuedTasks)),
-      trace_pool(1, options.memory.Grow(kMaxQueuedTraces)),
+      password_pool("password", options.password_threads, options.memory.Scale(kMaxQueuedTasks)),
+      trace_pool("trace", 1, options.memory.Grow(kMaxQueuedTraces)),
       tokens(options.tokens != nullptr
                  ? options.tokens
                  : std::make_shared<const TokenProvider>(nullptr, kDefaultTokenTtl, &clock)) {

@@ -54,7 +54,8 @@ class LargeReadScheduler {
 
   struct Lane {
     std::multiset<uint64_t> principals;  // One entry per scheduled read. Guarded by `mutex_`.
-    FairPool worker{1, std::numeric_limits<size_t>::max()};  // `queue_slots_` limits its queue.
+    // `queue_slots_` limits the queue.
+    FairPool worker{"large-read", 1, std::numeric_limits<size_t>::max()};
   };
 
   // Returns the lane that `principal` is already using, or else the one with fewer reads.

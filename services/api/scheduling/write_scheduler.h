@@ -168,7 +168,7 @@ class WriteScheduler {
   absl::Mutex mutex_;
   WriteQueue queue_ ABSL_GUARDED_BY(mutex_);
   MonotonicTime next_poll_time_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfinitePast();
-  ThreadWorker worker_;
+  ThreadWorker worker_{"write-scheduler"};
 };
 
 }  // namespace synod::api

@@ -45,7 +45,7 @@ class LoadService {
   absl::Mutex mutex_;
   size_t collection_count_ ABSL_GUARDED_BY(mutex_) = 0;
   // Never full, because only the running task can outlast its collection.
-  WorkPool merge_pool_{/*threads=*/1, kMaxCollections + 1};
+  WorkPool merge_pool_{"load-merge", /*max_threads=*/1, kMaxCollections + 1};
 };
 
 }  // namespace synod::api

@@ -84,7 +84,7 @@ void StoreReads::Schedule(std::shared_ptr<Task> task) {
   {
     absl::MutexLock lock(&mutex_);
     auto& pool = task->is_long ? long_read_pool_ : pools_[task->request.kind_case()];
-    if (!pool) pool.emplace(/*threads=*/1, max_queued_reads_);
+    if (!pool) pool.emplace("store-read", /*max_threads=*/1, max_queued_reads_);
     const ClientId client{task->request.client().principal(), task->request.client().connection()};
     if (pool->Post(client, [this, task] { Run(task); })) return;
   }

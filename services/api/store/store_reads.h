@@ -70,7 +70,6 @@ class StoreReads {
   absl::Mutex mutex_;
   std::set<Task*> tasks_ ABSL_GUARDED_BY(mutex_);  // The unfinished ones.
   std::map<std::pair<std::string, Kind>, MemoryBudget> in_flight_ ABSL_GUARDED_BY(mutex_);
-  // Each thread starts with its first task.
   std::map<Kind, std::optional<FairPool>> pools_ ABSL_GUARDED_BY(mutex_);
   std::optional<FairPool> long_read_pool_ ABSL_GUARDED_BY(mutex_);
 };

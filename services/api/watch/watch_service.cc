@@ -106,7 +106,7 @@ WatchService::WatchService(CallEnvironment* environment, WatchMemory* memory)
       memory_(*memory),
       hub_(EncodeEvent, {}, &memory->watchers),
       random_(environment->self.value()),
-      thread_(1, std::numeric_limits<size_t>::max()),
+      thread_("watch", 1, std::numeric_limits<size_t>::max()),
       conflict_source_(&environment->move_conflict_detector, [this](const auto& scan) {
         thread_.Post([this, scan] { ReportWatchers(*scan); });
       }) {}

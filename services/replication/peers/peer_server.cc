@@ -421,6 +421,7 @@ class PeerServer final : public HttpService {
 
 HttpServerOptions PeerServerOptions(const PeerTransportOptions& options) {
   HttpServerOptions server;
+  server.thread_name = "consensus";  // The driver runs on this loop too.
   server.program = "synod-node";
   server.listen = options.listen;
   server.tls = options.server_tls;

@@ -48,10 +48,10 @@ paxos::v1::Response MakeProbeResponse(const PeerTransportOptions& options) {
 
 PeerService::PeerService(const PeerTransportOptions& options)
     : options_(options),
-      snapshot_pool_(/*threads=*/1, kMaxSnapshotRequests),
-      hash_pool_(/*threads=*/1, kMaxHashRequests),
-      load_pool_(/*threads=*/1, kMaxLoadRequests),
-      value_pool_(/*threads=*/1, kMaxValueRequests) {}
+      snapshot_pool_("peer-snapshot", /*max_threads=*/1, kMaxSnapshotRequests),
+      hash_pool_("peer-hash", /*max_threads=*/1, kMaxHashRequests),
+      load_pool_("peer-load", /*max_threads=*/1, kMaxLoadRequests),
+      value_pool_("peer-value", /*max_threads=*/1, kMaxValueRequests) {}
 
 void PeerService::Serve(const std::shared_ptr<IncomingCall>& call) {
   switch (call->request.body_case()) {

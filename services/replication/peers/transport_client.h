@@ -63,7 +63,7 @@ class LeaseLink {
   NodeId leader_ ABSL_GUARDED_BY(mutex_);  // Destination of the next batch.
   std::deque<PendingQuery> queue_ ABSL_GUARDED_BY(mutex_);
   bool sending_ ABSL_GUARDED_BY(mutex_) = false;
-  WorkPool thread_{/*threads=*/1, /*max_tasks=*/2};
+  WorkPool thread_{"lease-query", /*max_threads=*/1, /*max_tasks=*/2};
 };
 
 class TransportClient final : public cluster::PeerClient {
@@ -112,9 +112,11 @@ class TransportClient final : public cluster::PeerClient {
   std::optional<PeerUpdate> pending_update_ ABSL_GUARDED_BY(mutex_);
 
   // These members own threads, so they are declared last and destroyed first.
-  WorkPool update_pool_{/*threads=*/1, /*max_tasks=*/2};  // Runs ApplyPeerUpdate().
-  LeaseLink lease_link_;                                  // Forwards lease queries to the leader.
-  WorkPool call_pool_{/*threads=*/1, /*max_tasks=*/256};  // Runs membership and hash calls.
+  // Runs ApplyPeerUpdate().
+  WorkPool update_pool_{"peer-update", /*max_threads=*/1, /*max_tasks=*/2};
+  LeaseLink lease_link_;  // Forwards lease queries to the leader.
+  // Runs membership and hash calls.
+  WorkPool call_pool_{"peer-call", /*max_threads=*/1, /*max_tasks=*/256};
 };
 
 }  // namespace synod::peers

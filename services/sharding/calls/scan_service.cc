@@ -54,7 +54,7 @@ void ScanService::Start(std::shared_ptr<Task> task) {
   {
     absl::MutexLock lock(&mutex_);
     ++task_count_;
-    if (!pool_) pool_.emplace(environment_.options.read_threads, kMaxQueuedScans);
+    if (!pool_) pool_.emplace("shard-scan", environment_.options.read_threads, kMaxQueuedScans);
   }
   if (ScansNewestRevision(task->request)) return CatchUp(std::move(task));
   Schedule(std::move(task));

@@ -3,6 +3,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
+#include "common/base/thread.h"
 #include "common/base/utf8.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/methods.h"
@@ -88,7 +89,7 @@ void ShardTransport::Call(const cluster::ShardTarget& target, const shardpb::Req
   if (!loop_) {
     loop_.emplace(clock_);
     loop_->Post([this] { CloseIdleChannels(); });
-    thread_ = std::thread([this] { loop_->Run(); });
+    thread_ = StartThread("shard-loop", [this] { loop_->Run(); });
   }
   loop_->Post([this, url = target.url, lane, call = std::move(call)]() mutable {
     const absl::StatusOr<GrpcChannel*> channel = FindOrAddChannel(url, lane);

@@ -38,9 +38,9 @@ class ValueLogWorker {
   ValueLog& log_;
   const std::function<absl::Status()> flush_;
   std::atomic<bool> is_stopping_ = false;
-  ThreadWorker preloader_;
-  ThreadWorker writer_;
-  ThreadWorker remover_;
+  ThreadWorker preloader_{"value-preloader"};
+  ThreadWorker writer_{"value-writer"};
+  ThreadWorker remover_{"value-remover"};
 };
 
 }  // namespace synod::storage

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "common/base/status_macros.h"
+#include "common/base/thread.h"
 #include "services/storage/log/log_files.h"
 
 namespace synod::storage {
@@ -19,7 +20,7 @@ constexpr Pacer::Options kZeroFillPacing = {.rate_multiplier = 2, .min_bytes_per
 
 SegmentPool::SegmentPool(Env* env, SegmentPoolOptions options)
     : env_(env), options_(std::move(options)), pacer_(kZeroFillPacing), next_id_(options_.next_id) {
-  if (options_.num_spares > 0) worker_ = std::thread(&SegmentPool::WorkerLoop, this);
+  if (options_.num_spares > 0) worker_ = StartThread("segment-pool", [this] { WorkerLoop(); });
 }
 
 SegmentPool::~SegmentPool() {
@@ -165,11 +166,8 @@ absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::Prepare(uint64_t id, uint6
   ASSIGN_OR_RETURN(auto identifiers, PrepareFile(IdentifiersPath(dir, id),
                                                  IdentifierFileBytes(bytes), old_identifiers_path));
   // Allocating both files before this slow step reserves their space on most filesystems.
-  if (!recycled_id) {
-    for (File* file : {records.get(), identifiers.get()}) {
-      RETURN_IF_ERROR(file->InitializeBlocks(&pacer_));
-    }
-  }
+  // The identifiers do not need it, because no write waits for their sync.
+  if (!recycled_id) RETURN_IF_ERROR(records->InitializeBlocks(&pacer_));
   const std::string header = EncodeSegmentHeader(identity, bytes);
   RETURN_IF_ERROR(records->WriteAt(0, header));
   RETURN_IF_ERROR(records->Sync());

@@ -63,7 +63,7 @@ absl::StatusOr<std::vector<Transferred>> TransferBatch(
   std::vector<Transferred> results(objects.size(), std::string());
   std::atomic<bool> has_failed = false;
   {
-    WorkPool pool(static_cast<int>(std::min(objects.size(), kMaxConcurrentTransfers)),
+    WorkPool pool("transfer", static_cast<int>(std::min(objects.size(), kMaxConcurrentTransfers)),
                   objects.size());
     for (size_t i = 0; i < objects.size(); ++i) {
       pool.Post([&, i] {

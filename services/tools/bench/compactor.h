@@ -36,7 +36,7 @@ class Compactor {
   int64_t next_revision_ = 0;  // Revision of the next compaction.
   int64_t compacted_revision_ = 0;
   Result result_;
-  ThreadWorker worker_;
+  ThreadWorker worker_{"compactor"};
 };
 
 }  // namespace synod::bench

@@ -317,7 +317,7 @@ class BatchPipeline {
   size_t bytes_in_flight_ ABSL_GUARDED_BY(mutex_) = 0;
   absl::Status status_ ABSL_GUARDED_BY(mutex_);
   // StartBatch() bounds the queue. Must be last, because its destructor waits for the batches.
-  WorkPool pool_{kConcurrentCalls, /*max_tasks=*/SIZE_MAX};
+  WorkPool pool_{"undo", kConcurrentCalls, /*max_tasks=*/SIZE_MAX};
 };
 
 }  // namespace

@@ -72,7 +72,7 @@ absl::Status Planner::Flush() {
   absl::Status first_error;
   if (!unknown_leases.empty()) {
     std::atomic<bool> has_failed = false;
-    WorkPool pool(std::min(kConcurrentCalls, static_cast<int>(unknown_leases.size())),
+    WorkPool pool("undo", std::min(kConcurrentCalls, static_cast<int>(unknown_leases.size())),
                   unknown_leases.size());
     for (const int64_t lease : unknown_leases) {
       pool.Post([&, lease, &ended = lease_ended_[lease]] {

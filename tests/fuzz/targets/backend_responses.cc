@@ -104,7 +104,7 @@ std::string MakeClientInput() {
 }
 
 void Run(absl::string_view input) {
-  static WorkPool& resolver = *new WorkPool(1, 1);  // unused, because the address is numeric
+  static WorkPool& resolver = *new WorkPool("resolver", 1, 1);  // Unused: the address is numeric.
   static const std::string& client_input = *new std::string(MakeClientInput());
   const auto stats = std::make_shared<BackendStats>();
   const ProxyOptions options;

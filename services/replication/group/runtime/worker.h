@@ -24,6 +24,8 @@ enum class WorkerKind : uint8_t {
   kCompletion,   // Client completion callbacks.
   kSnapshot,     // Snapshot downloads and installation.
   kMaintenance,  // Slow background work, such as disk space checks and defragmentation.
+  kRepair,       // Scrubbing, and the repair of damaged data.
+  kHealth,       // Health checks.
 };
 
 class WorkerFactory {

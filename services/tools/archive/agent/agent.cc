@@ -35,12 +35,12 @@ Agent::Agent(const AgentEnvironment* environment)
       maintainer_(environment, &journal_) {}
 
 absl::Status Agent::Run(absl::FunctionRef<bool(absl::Duration)> wait_for_stop) {
-  ThreadWorker uploader;
-  ThreadWorker maintainer;
+  ThreadWorker uploader("uploader");
+  ThreadWorker maintainer("maintainer");
   uploader.Start(
       [&] { return RunStep(upload_, [&] { return journal_.Upload(/*flush=*/false); }); });
   maintainer.Start([&] { return RunStep(base_, [&] { return maintainer_.Step(); }); });
-  ThreadWorker reporter;
+  ThreadWorker reporter("reporter");
   reporter.Start([&] {
     if (!is_stopping_) maintainer_.ReportProgress();
     return poll_interval_;

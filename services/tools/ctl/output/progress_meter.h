@@ -49,7 +49,7 @@ class ProgressMeter {
   std::string last_note_;
   std::atomic<uint64_t> done_bytes_ = 0;
   std::atomic<uint64_t> total_bytes_ = 0;
-  ThreadWorker worker_;
+  ThreadWorker worker_{"progress"};
 };
 
 // Shows `label` and the elapsed time while `operation` runs. Returns the operation's result.

@@ -86,7 +86,7 @@ class FairPoolTest : public ::testing::Test {
   absl::Notification thread_blocked_;
   absl::Notification thread_released_;
   std::string execution_order_;
-  std::optional<FairPool> pool_{std::in_place, 1, 160};
+  std::optional<FairPool> pool_{std::in_place, "test", 1, 160};
 };
 
 TEST_F(FairPoolTest, RunsTasksFromOneClientInOrder) {

@@ -132,7 +132,7 @@ TEST_F(DialerTest, ConcurrentAttemptsShareOneLookup) {
 }
 
 TEST_F(DialerTest, CanceledAttemptDoesNotConnect) {
-  WorkPool pool(/*threads=*/1, /*max_tasks=*/1);
+  WorkPool pool("resolver", /*max_threads=*/1, /*max_tasks=*/1);
   CreateDialer("host:1", &pool);
   dialer_->Dial();
   dialer_->Cancel();
@@ -143,7 +143,7 @@ TEST_F(DialerTest, CanceledAttemptDoesNotConnect) {
 }
 
 TEST_F(DialerTest, CanBeDestroyedDuringLookup) {
-  WorkPool pool(/*threads=*/1, /*max_tasks=*/1);
+  WorkPool pool("resolver", /*max_threads=*/1, /*max_tasks=*/1);
   CreateDialer("host:1", &pool);
   dialer_->Dial();
   dialer_.reset();
@@ -153,7 +153,7 @@ TEST_F(DialerTest, CanBeDestroyedDuringLookup) {
 
 TEST_F(DialerTest, FailsImmediatelyWhenResolverPoolIsFull) {
   Event unblock;
-  WorkPool pool(/*threads=*/1, /*max_tasks=*/1);
+  WorkPool pool("resolver", /*max_threads=*/1, /*max_tasks=*/1);
   pool.Post([&unblock] { unblock.WaitWithTimeout(absl::InfiniteDuration()); });
   CreateDialer("host:1", &pool);
   dialer_->Dial();

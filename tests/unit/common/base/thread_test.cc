@@ -1,0 +1,88 @@
+// Tests the threads that start on demand.
+#include "common/base/thread.h"
+
+#include <pthread.h>
+
+#include <atomic>
+#include <string>
+#include <thread>
+#include <vector>
+
+#include "absl/synchronization/barrier.h"
+#include "absl/synchronization/notification.h"
+#include "common/base/thread_worker.h"
+#include "common/base/work_pool.h"
+#include "gtest/gtest.h"
+
+namespace synod {
+namespace {
+
+std::string CurrentThreadName() {
+  char name[kMaxThreadNameBytes + 1] = {};
+  pthread_getname_np(pthread_self(), name, sizeof name);
+  return name;
+}
+
+TEST(ThreadTest, LibraryThreadInheritsScopedName) {
+  const std::string original = CurrentThreadName();
+  {
+    const ScopedThreadName name("library");
+    std::thread([] { EXPECT_EQ(CurrentThreadName(), "library"); }).join();
+  }
+  EXPECT_EQ(CurrentThreadName(), original);
+}
+
+TEST(ThreadWorkerTest, IdleWorkerHasNoThreadUntilItIsWoken) {
+  struct ExitNotifier {
+    absl::Notification* exited;
+    ~ExitNotifier() { exited->Notify(); }
+  };
+  absl::Notification exited[2];
+  int thread_count = 0;
+  ThreadWorker worker("tested", /*idle_timeout=*/absl::ZeroDuration());
+  worker.Start([&] {
+    thread_local ExitNotifier notifier{&exited[thread_count++]};
+    EXPECT_EQ(CurrentThreadName(), "tested");
+    return absl::InfiniteDuration();
+  });
+  exited[0].WaitForNotification();
+  worker.Wake();
+  exited[1].WaitForNotification();
+}
+
+TEST(ThreadWorkerTest, LosesNoWakeupWhileItsThreadExits) {
+  std::atomic<int> requested = 0;
+  std::atomic<int> handled = 0;
+  ThreadWorker worker("tested", /*idle_timeout=*/absl::ZeroDuration());
+  worker.Start([&] {
+    handled = requested.load();
+    return absl::InfiniteDuration();
+  });
+  while (requested < 2000) {
+    ++requested;
+    worker.Wake();
+    while (handled != requested) std::this_thread::yield();
+  }
+}
+
+TEST(WorkPoolTest, StartsThreadsForConcurrentTasks) {
+  constexpr int kThreads = 4;
+  absl::Barrier all_running(kThreads);
+  WorkPool pool("tested", kThreads, kThreads);
+  for (int i = 0; i < kThreads; ++i) EXPECT_TRUE(pool.Post([&] { all_running.Block(); }));
+}
+
+TEST(WorkPoolTest, RejectsExcessTasksAndRunsTheOthersInOrderBeforeItEnds) {
+  absl::Notification may_start;
+  std::vector<int> order;
+  {
+    WorkPool pool("tested", /*max_threads=*/1, /*max_tasks=*/3);
+    EXPECT_TRUE(pool.Post([&] { may_start.WaitForNotification(); }));
+    for (const int i : {1, 2, 3}) EXPECT_EQ(pool.Post([&order, i] { order.push_back(i); }), i < 3);
+    may_start.Notify();
+  }
+  EXPECT_EQ(order, std::vector<int>({1, 2}));
+}
+
+}  // namespace
+}  // namespace synod
