@@ -2,7 +2,8 @@
 //
 // RocksDB deletes a key by writing a tombstone. Iterators have to skip each tombstone until a
 // compaction removes it, but RocksDB starts compactions only when enough new data has been written.
-// A queue or a lock could therefore stay slow indefinitely.
+// A queue or a lock could therefore stay slow indefinitely. The same holds for a list of keys that
+// have been overwritten.
 //
 // Thread-safe.
 #ifndef SYNOD_SERVICES_STORAGE_ENGINE_RANGE_COMPACTOR_H_
@@ -60,7 +61,7 @@ class RangeCompactor {
   absl::Mutex mutex_;
   std::array<Backlog, kNumColumns> backlogs_ ABSL_GUARDED_BY(mutex_);
   MonotonicTime pause_end_;  // Used only by the worker.
-  ThreadWorker worker_;
+  ThreadWorker worker_{"range-compactor"};
 };
 
 }  // namespace synod::storage

@@ -18,6 +18,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
 #include "common/base/status_macros.h"
+#include "common/base/thread.h"
 #include "services/storage/engine/range_compactor.h"
 #include "services/storage/engine/rocksdb_compat.h"
 #include "services/storage/engine/rocksdb_file_system.h"
@@ -39,7 +40,9 @@ using ColumnHandles = std::array<rocksdb::ColumnFamilyHandle*, kNumColumns>;
 constexpr size_t kMaxBatchReserveBytes = 2 << 20;
 // A shorter run of tombstones is not worth a compaction, because skipping it takes less time than
 // the rest of a request.
-constexpr uint64_t kMinReportedTombstones = 128;
+constexpr uint64_t kMinReportedEntries = 128;
+// Compacting the current entries between overwritten ones takes as long as several scans.
+constexpr uint64_t kEntriesPerTombstone = 8;
 
 rocksdb::Slice ToSlice(absl::string_view bytes) {
   return {bytes.data(), bytes.size()};
@@ -100,6 +103,11 @@ class RocksdbIterator final : public EngineIterator {
     options.fill_cache = !UncachedReads::is_enabled();
     it_.reset(db->NewIterator(options, handle));
   }
+  // A scan that has passed many overwritten entries asks for a compaction too.
+  ~RocksdbIterator() override {
+    if (overwritten_entries_ >= std::max(move_count_ / 2, kMinReportedEntries))
+      compactor_.OnSkipped({column_, lower_, upper_}, overwritten_entries_ / kEntriesPerTombstone);
+  }
   RocksdbIterator(const RocksdbIterator&) = delete;
   RocksdbIterator& operator=(const RocksdbIterator&) = delete;
 
@@ -113,12 +121,16 @@ class RocksdbIterator final : public EngineIterator {
 
  private:
   void Advance(auto move) {
-    const uint64_t& skipped = rocksdb::get_perf_context()->internal_delete_skipped_count;
-    const uint64_t skipped_before = skipped;
+    const uint64_t tombstones_before = counters_.internal_delete_skipped_count;
+    // Next() counts the entry that it leaves.
+    const uint64_t entries_before = counters_.internal_key_skipped_count + 1;
     (*it_.*move)();
-    if (skipped - skipped_before < kMinReportedTombstones) return;
-    compactor_.OnSkipped({column_, lower_, Valid() ? std::string(key()) : upper_},
-                         skipped - skipped_before);
+    ++move_count_;
+    overwritten_entries_ +=
+        std::max(counters_.internal_key_skipped_count, entries_before) - entries_before;
+    const uint64_t tombstones = counters_.internal_delete_skipped_count - tombstones_before;
+    if (tombstones < kMinReportedEntries) return;
+    compactor_.OnSkipped({column_, lower_, Valid() ? std::string(key()) : upper_}, tombstones);
   }
 
   RangeCompactor& compactor_;
@@ -129,6 +141,9 @@ class RocksdbIterator final : public EngineIterator {
   const rocksdb::Slice lower_slice_;
   const rocksdb::Slice upper_slice_;
   std::unique_ptr<rocksdb::Iterator> it_;
+  const rocksdb::PerfContext& counters_ = *rocksdb::get_perf_context();  // Of this thread.
+  uint64_t move_count_ = 0;
+  uint64_t overwritten_entries_ = 0;
 };
 
 // Reads the columns in the latest state, a snapshot or the on-disk state, depending on `options`.
@@ -521,10 +536,12 @@ absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOpt
   }
   std::vector<rocksdb::ColumnFamilyHandle*> column_handles;
   std::unique_ptr<rocksdb::DB> owned_db;
+  std::optional<ScopedThreadName> thread_name(std::in_place, "rocksdb:files");
   const rocksdb::Status status =
       options.is_read_only
           ? OpenDatabaseReadOnly(owned_db, database_options, options.dir, columns, &column_handles)
           : OpenDatabase(owned_db, database_options, options.dir, columns, &column_handles);
+  thread_name.reset();
   if (!status.ok()) return FromRocksdbOpen(status, options.dir);
   deps->parity->RemoveOrphans(options.dir);
   ColumnHandles handles;
