@@ -27,19 +27,20 @@ uint64_t HashOf(absl::string_view key) {
 
 // A shard stores its entries in a ring buffer, in which new entries overwrite the oldest ones. A
 // set-associative index maps hashes to entries, and evicts the oldest entry of a full set. No
-// operation allocates memory, and a lookup touches one cache line of the index.
+// entry needs an allocation, and a lookup touches one cache line of the index.
 //
 // Source: Lim et al., "MICA" (NSDI 2014), section 4.3.
 class alignas(ABSL_CACHELINE_SIZE) VersionCache::Shard {
  public:
   explicit Shard(size_t capacity_bytes)
-      : index_(std::max<size_t>(1, capacity_bytes / kBytesPerIndexSet)),
+      : index_sets_(std::max<size_t>(1, capacity_bytes / kBytesPerIndexSet)),
         ring_bytes_(std::max(kEntryAlignment, capacity_bytes - capacity_bytes / 8)),
         ring_(std::make_unique_for_overwrite<char[]>(ring_bytes_)),
         head_(2 * ring_bytes_) {}
 
   bool Find(uint64_t hash, absl::string_view key, uint64_t batch_number, std::string* bytes) {
     absl::MutexLock lock(&mutex_);
+    if (index_.empty()) return false;
     const Slot slot = SlotFor(hash);
     if (slot.tag != TagOf(hash) || AgeOf(slot) > ring_bytes_) return false;
     const Header header = HeaderOf(slot);
@@ -59,6 +60,7 @@ class alignas(ABSL_CACHELINE_SIZE) VersionCache::Shard {
     const size_t size = header.entry_size();
     if (size > ring_bytes_ / 2) return Erase(hash);
     absl::MutexLock lock(&mutex_);
+    if (index_.empty()) index_.resize(index_sets_);
     Slot& slot = SlotFor(hash);
     // Overwriting in place keeps a hot key from evicting all others. An entry that would soon be
     // evicted is moved instead.
@@ -78,6 +80,7 @@ class alignas(ABSL_CACHELINE_SIZE) VersionCache::Shard {
 
   void Erase(uint64_t hash) {
     absl::MutexLock lock(&mutex_);
+    if (index_.empty()) return;
     if (Slot& slot = SlotFor(hash); slot.tag == TagOf(hash)) slot = {};
   }
 
@@ -127,8 +130,9 @@ class alignas(ABSL_CACHELINE_SIZE) VersionCache::Shard {
     return header;
   }
 
+  const size_t index_sets_;
   absl::Mutex mutex_;
-  std::vector<IndexSet> index_ ABSL_GUARDED_BY(mutex_);
+  std::vector<IndexSet> index_ ABSL_GUARDED_BY(mutex_);  // empty until the first Insert()
   const size_t ring_bytes_;
   const std::unique_ptr<char[]> ring_;
   uint64_t head_ ABSL_GUARDED_BY(mutex_);  // grows without wrapping around
