@@ -58,6 +58,7 @@ HttpServerOptions ToHttpServerOptions(const ClientServerOptions& options) {
   server.endpoints = options.http_endpoints;
   server.logger = options.logger;
   server.allowed_hosts = options.allowed_hosts;
+  server.thread_name = "client-loop";
   server.threads = options.serving_threads;
   server.role = ListenerRole::kClients;
   server.max_connections =
@@ -91,6 +92,20 @@ void CountCalls(CallObserver& observer, GrpcMethods& methods) {
   }
 }
 
+class LoopExecutor final : public group::CompletionExecutor {
+ public:
+  explicit LoopExecutor(EventLoop* loop) : loop_(*loop) {}
+
+  void Post(std::vector<Completion> completions) override {
+    loop_.Post([batch = std::make_shared<std::vector<Completion>>(std::move(completions))] {
+      for (Completion& completion : *batch) completion();
+    });
+  }
+
+ private:
+  EventLoop& loop_;
+};
+
 // The client-facing services that run on one event loop.
 class LoopService final : public HttpService {
  public:
@@ -100,7 +115,8 @@ class LoopService final : public HttpService {
       : read_gate_(call_environment.backend, loop,
                    call_environment.options.memory.Scale(ReadGate::kMaxChargedReads)),
         revocation_monitor_(call_environment.backend, loop),
-        environment_{call_environment, *loop, read_gate_, revocation_monitor_, *shards},
+        executor_(loop),
+        environment_{call_environment, *loop, executor_, read_gate_, revocation_monitor_, *shards},
         grpc_service_(&methods_, limits),
         gateway_(*gateway) {
     const CallRegistry calls{environment_, methods_};
@@ -146,6 +162,7 @@ class LoopService final : public HttpService {
   std::string cluster_uuid_;  // Empty until the node has learned the UUID.
   ReadGate read_gate_;
   RevocationMonitor revocation_monitor_;
+  LoopExecutor executor_;
   const LoopEnvironment environment_;
   GrpcMethods methods_;
   GrpcService grpc_service_;
@@ -277,8 +294,8 @@ class GrpcClientServer final : public ClientServer {
   // Accessed only by `status_worker_`.
   MonotonicTime last_leader_seen_time_ = MonotonicTime::InfinitePast();
   std::atomic<bool> has_status_changed_{false};  // The members, leader or role may have changed.
-  ThreadWorker status_worker_;
-  ThreadWorker stall_worker_;
+  ThreadWorker status_worker_{"status"};
+  ThreadWorker stall_worker_{"stall-detector"};
 };
 
 }  // namespace

@@ -58,7 +58,7 @@ const std::vector<Rule>& Rules() {
         "services/replication/group", "services/replication/cluster/interface"}},
       {"services/replication/peers",
        {"common", "protos", "services/paxos", "services/store/kv", "services/replication/group",
-        "services/replication/cluster/interface", "services/storage/xxh3.h"}},
+        "services/replication/cluster/interface", "common/base/xxh3.h"}},
       {"services/store/etcd_snapshot",
        {"common", "protos", "services/store/kv", "services/storage/engine/engine.h"}},
       {"services/api",

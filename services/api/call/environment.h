@@ -88,6 +88,7 @@ struct CallEnvironment {
 struct LoopEnvironment {
   CallEnvironment& server;
   EventLoop& loop;
+  group::CompletionExecutor& executor;  // Completes writes on `loop`.
   ReadGate& read_gate;
   RevocationMonitor& revocation_monitor;
   ShardedCalls& sharded_calls;

@@ -318,10 +318,11 @@ void WriteSubmitter::Propose() {
   const bool is_audited = HasRangeDelete(command.request);
   const MonotonicTime deadline =
       is_audited ? deadline_.start_time() + call_.options().request_timeout : deadline_.value();
-  call_.backend().ProposeWithLateResult(
+  call_.backend().ProposeWithOptions(
       std::move(command), deadline,
       [this](group::ProposeOutcome outcome) { OnOutcome(std::move(outcome)); },
-      is_audited ? owner_.MakeLateResultHandler() : nullptr);
+      {.late_handler = is_audited ? owner_.MakeLateResultHandler() : nullptr,
+       .executor = &call_.loop_environment().executor});
 }
 
 void WriteSubmitter::FailWith(group::Failure failure) {
@@ -335,7 +336,7 @@ void WriteSubmitter::FailWithTooManyComparedKeys() {
   owner_.Fail(ToStatus(kv::Error::kAllowanceExceeded));
 }
 
-void WriteSubmitter::OnOutcome(group::ProposeOutcome outcome) {
+void WriteSubmitter::OnOutcome(group::ProposeOutcome&& outcome) {
   call_.environment().write_scheduler.Finish(write_, outcome);
   progress_ = {outcome.sequence, outcome.failure};
   const kv::Error error = outcome.result.error;

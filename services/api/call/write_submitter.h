@@ -141,7 +141,7 @@ class WriteSubmitter {
   // Returns whether the client has canceled the write. A write on behalf of this member cannot be
   // canceled, because it cleans up after a client that may have disconnected.
   bool IsCancelled() const { return call_.cancelled() && !header_.member; }
-  void OnOutcome(group::ProposeOutcome outcome);
+  void OnOutcome(group::ProposeOutcome&& outcome);
   void FailWith(group::Failure failure);
   void FailWithTooManyComparedKeys();
 

@@ -73,7 +73,7 @@ LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks cal
            std::bind_front(&LocalMember::RebuildState, this), deps.logger, deps.clock,
            callbacks_.wait, deps.log, [this](Slot slot) { group_.RepairLog(slot); },
            callbacks_.readers, callbacks_.repair_files}),
-      repair_worker_(deps.workers->New(group::WorkerKind::kMaintenance)),
+      repair_worker_(deps.workers->New(group::WorkerKind::kRepair)),
       group_(options.group,
              {deps.workers, deps.log, deps.state, this, deps.metrics, deps.logger, deps.clock},
              std::move(core), recovered),
@@ -167,13 +167,12 @@ void LocalMember::Stop() {
 
 // --- client requests ---------------------------------------------------------------------------
 
-void LocalMember::ProposeWithLateResult(kv::Command command, MonotonicTime deadline,
-                                        group::ProposeCallback done,
-                                        std::unique_ptr<group::LateResultHandler> late_handler) {
+void LocalMember::ProposeWithOptions(kv::Command command, MonotonicTime deadline,
+                                     group::ProposeCallback done, group::ProposeOptions options) {
   command.header.allowance =
       command_limits_.AllowanceFor(command.request, command.header.allowance);
   group_.Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(command.request, command.header),
-                 deadline, std::move(done), std::move(late_handler));
+                 deadline, std::move(done), std::move(options));
 }
 
 uint64_t LocalMember::AwaitReadable(MonotonicTime deadline, group::ReadCallback done) {

@@ -132,9 +132,8 @@ class LocalMember final : public Backend, private group::Host {
   absl::Duration StateStall() const;
 
   // Backend implementation.
-  void ProposeWithLateResult(kv::Command command, MonotonicTime deadline,
-                             group::ProposeCallback done,
-                             std::unique_ptr<group::LateResultHandler> late_handler) override;
+  void ProposeWithOptions(kv::Command command, MonotonicTime deadline, group::ProposeCallback done,
+                          group::ProposeOptions options) override;
   uint64_t AwaitReadable(MonotonicTime deadline, group::ReadCallback done) override;
   void QueryLease(const LeaseQuery& query, MonotonicTime deadline,
                   LeaseOutcomeCallback done) override;

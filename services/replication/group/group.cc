@@ -75,7 +75,7 @@ void Group::RejectRequests() {
 
 std::optional<paxos::CommandId> Group::Propose(paxos::CommandKind kind, std::string payload,
                                                MonotonicTime deadline, ProposeCallback done,
-                                               std::unique_ptr<LateResultHandler> late_handler) {
+                                               ProposeOptions options) {
   deps_.metrics->proposals.Increment();
   if (rejecting_requests_.load(std::memory_order_relaxed)) {
     done({Failure::kStopped, {}});
@@ -89,7 +89,7 @@ std::optional<paxos::CommandId> Group::Propose(paxos::CommandKind kind, std::str
   const auto post = [&](paxos::CommandId command) {
     return inbox_.PostCommand({command, std::move(payload), kind, checksum.WithId(command)});
   };
-  const auto id = pending_.Add(deadline, done, post, std::move(late_handler));
+  const auto id = pending_.Add(deadline, done, post, std::move(options));
   if (!id) done({Failure::kOverloaded, {}});
   return id;
 }

@@ -90,9 +90,9 @@ class Group final {
   // this replica has applied the command. If the command has not been applied by `deadline`, `done`
   // receives a failure. Returns the command ID, or nullopt if the command was rejected immediately.
   // A request that cannot be decoded is rejected with kv::Error::kUndecodable.
-  std::optional<paxos::CommandId> Propose(
-      paxos::CommandKind kind, std::string payload, MonotonicTime deadline, ProposeCallback done,
-      std::unique_ptr<LateResultHandler> late_handler = nullptr);
+  std::optional<paxos::CommandId> Propose(paxos::CommandKind kind, std::string payload,
+                                          MonotonicTime deadline, ProposeCallback done,
+                                          ProposeOptions options = {});
 
   // Runs `done` once the local state reflects all writes that had been acknowledged, by any member,
   // when this method was called. Returns the read round (see Timeline), or 0 if the read is

@@ -52,13 +52,10 @@ class Backend {
   // applied the command. If that has not happened by `deadline`, `done` receives a failure.
   // Precondition: the request is valid and within the size limit.
   void Propose(kv::Command command, MonotonicTime deadline, group::ProposeCallback done) {
-    ProposeWithLateResult(std::move(command), deadline, std::move(done), nullptr);
+    ProposeWithOptions(std::move(command), deadline, std::move(done), {});
   }
-  // Like Propose(). If the command is applied after `done` has received a failure, the result goes
-  // to `late_handler`, which may be null.
-  virtual void ProposeWithLateResult(kv::Command command, MonotonicTime deadline,
-                                     group::ProposeCallback done,
-                                     std::unique_ptr<group::LateResultHandler> late_handler) = 0;
+  virtual void ProposeWithOptions(kv::Command command, MonotonicTime deadline,
+                                  group::ProposeCallback done, group::ProposeOptions options) = 0;
 
   // Runs `done` once View() reflects every write that any member acknowledged before
   // AwaitReadable() was called. Returns the read round, for a lookup in timeline(). Unlike other

@@ -1,5 +1,5 @@
 // Runs the completion callbacks of client requests in batches on dedicated workers. These callbacks
-// encode responses, read small ranges and write to sockets. That work must not delay consensus or
+// encode large responses and read small ranges. That work must not delay consensus or
 // the state machine.
 //
 // The queue needs no size limit of its own, because admission control limits the number of requests
@@ -15,24 +15,22 @@
 #include <vector>
 
 #include "absl/base/thread_annotations.h"
-#include "absl/functional/any_invocable.h"
 #include "absl/synchronization/mutex.h"
+#include "services/replication/group/requests/outcome.h"
 #include "services/replication/group/runtime/worker.h"
 
 namespace synod::group {
 
-class CompletionPool {
+class CompletionPool final : public CompletionExecutor {
  public:
-  using Completion = absl::AnyInvocable<void()>;
-
   CompletionPool(WorkerFactory& workers, size_t worker_count);
-  ~CompletionPool() { StopWorkers(); }
+  ~CompletionPool() override { StopWorkers(); }
 
   void Start();
   // Stops the workers and runs the remaining completions on the calling thread.
   void Stop();
 
-  void Post(std::vector<Completion> completions);
+  void Post(std::vector<Completion> completions) override;
 
  private:
   absl::Duration RunOnce(size_t worker);  // Runs one batch. Returns how long the worker may sleep.

@@ -5,7 +5,10 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <memory>
+#include <vector>
 
+#include "absl/functional/any_invocable.h"
 #include "services/store/kv/model/types.h"
 
 namespace synod::group {
@@ -40,11 +43,29 @@ struct ProposeOutcome {
 using ProposeCallback = std::function<void(ProposeOutcome)>;
 using ReadCallback = std::function<void(Failure)>;
 
+// Runs callbacks on threads of its own.
+class CompletionExecutor {
+ public:
+  using Completion = absl::AnyInvocable<void()>;
+
+  virtual ~CompletionExecutor() = default;
+  // Thread-safe. Must not block.
+  virtual void Post(std::vector<Completion> completions) = 0;
+};
+
 // Receives the result of a command that this replica applies after its proposal has failed with an
 // unknown outcome. PendingTable limits how many handlers wait, and for how long.
 struct LateResultHandler {
   ProposeCallback done;  // Runs at most once, on a completion worker, and never with a failure.
   size_t bytes = 0;      // The memory that `done` holds.
+};
+
+struct ProposeOptions {
+  // Receives the result if the command is applied after the proposal has failed. May be null.
+  std::unique_ptr<LateResultHandler> late_handler{};
+  // If not null, receives the callback for a small result instead of a completion worker. That
+  // saves a thread handoff if the caller has to continue on its own thread anyway.
+  CompletionExecutor* executor = nullptr;
 };
 
 }  // namespace synod::group

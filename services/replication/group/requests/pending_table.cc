@@ -18,7 +18,7 @@ CompletionPool::Completion MakeFailedCompletion(ProposeCallback done, Failure fa
 
 std::optional<paxos::CommandId> PendingTable::Add(MonotonicTime deadline, ProposeCallback& done,
                                                   absl::FunctionRef<bool(paxos::CommandId)> post,
-                                                  std::unique_ptr<LateResultHandler> late_handler) {
+                                                  ProposeOptions options) {
   absl::MutexLock lock(&mutex_);
   const paxos::CommandId id{self_, next_sequence_};
   if (pending_.size() >= max_pending_ || !post(id)) {
@@ -26,8 +26,8 @@ std::optional<paxos::CommandId> PendingTable::Add(MonotonicTime deadline, Propos
     return std::nullopt;
   }
   ++next_sequence_;
-  pending_.emplace(id.sequence,
-                   PendingProposal{deadline, std::move(done), std::move(late_handler)});
+  pending_.emplace_hint(pending_.end(), id.sequence,
+                        PendingProposal{deadline, std::move(done), std::move(options)});
   earliest_deadline_ = std::min(earliest_deadline_, deadline);
   return id;
 }
@@ -48,8 +48,8 @@ bool PendingTable::ReserveMemory(size_t bytes) {
   return false;
 }
 
-CompletionPool::Completion PendingTable::MakeCompletion(ProposeCallback done,
-                                                        AppliedCommand applied) {
+CompletionPool::Completion PendingTable::MakeCompletion(ProposeCallback&& done,
+                                                        AppliedCommand&& applied) {
   return [this, done = std::move(done), applied = std::move(applied)]() mutable {
     done({Failure::kNone, std::move(applied.result), applied.sequence});
     reserved_bytes_.fetch_sub(applied.reserved_bytes);
@@ -57,24 +57,28 @@ CompletionPool::Completion PendingTable::MakeCompletion(ProposeCallback done,
 }
 
 void PendingTable::Resolve(std::vector<AppliedCommand> applied) {
-  std::vector<CompletionPool::Completion> completions;
-  completions.reserve(applied.size());
+  std::map<CompletionExecutor*, std::vector<CompletionPool::Completion>> completions;
   {
     absl::MutexLock lock(&mutex_);
     for (AppliedCommand& entry : applied) {
       if (auto pending = pending_.extract(entry.sequence)) {
-        completions.push_back(MakeCompletion(std::move(pending.mapped().done), std::move(entry)));
+        CompletionExecutor* executor = pending.mapped().options.executor;
+        if (executor == nullptr || entry.reserved_bytes > kMaxSmallResultBytes)
+          executor = completions_;
+        completions[executor].push_back(
+            MakeCompletion(std::move(pending.mapped().done), std::move(entry)));
       } else if (auto overdue = overdue_.extract(entry.sequence)) {
-        LateResultHandler& handler = *overdue.mapped().late_handler;
+        LateResultHandler& handler = *overdue.mapped().options.late_handler;
         overdue_bytes_ -= handler.bytes;
         SYNOD_CHECK(!overdue_.empty() || overdue_bytes_ == 0) << overdue_bytes_;
-        completions.push_back(MakeCompletion(std::move(handler.done), std::move(entry)));
+        completions[completions_].push_back(
+            MakeCompletion(std::move(handler.done), std::move(entry)));
       } else {
         reserved_bytes_.fetch_sub(entry.reserved_bytes);
       }
     }
   }
-  completions_->Post(std::move(completions));
+  for (auto& [executor, batch] : completions) executor->Post(std::move(batch));
 }
 
 template <class Predicate>
@@ -87,7 +91,7 @@ std::vector<CompletionPool::Completion> PendingTable::FailIf(Predicate predicate
       completions.push_back(
           MakeFailedCompletion(std::move(current->second.done), failure, current->first));
       auto failed = pending_.extract(current);
-      const LateResultHandler* const handler = failed.mapped().late_handler.get();
+      const LateResultHandler* const handler = failed.mapped().options.late_handler.get();
       if (handler != nullptr && overdue_bytes_ + handler->bytes <= kMaxLateHandlerBytes) {
         overdue_bytes_ += handler->bytes;
         overdue_.insert(std::move(failed));
@@ -136,7 +140,7 @@ void PendingTable::Expire(MonotonicTime now) {
   {
     absl::MutexLock lock(&mutex_);
     while (!overdue_.empty() && overdue_.begin()->second.deadline + kMaxLateResultWait <= now) {
-      overdue_bytes_ -= overdue_.begin()->second.late_handler->bytes;
+      overdue_bytes_ -= overdue_.begin()->second.options.late_handler->bytes;
       overdue_.erase(overdue_.begin());
     }
     if (now < earliest_deadline_) return;

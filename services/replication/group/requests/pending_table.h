@@ -33,6 +33,8 @@ class PendingTable {
  public:
   // Memory limit for results that have been produced but not yet delivered, in bytes.
   static constexpr size_t kMaxUndeliveredResultBytes = 128 << 20;
+  // A larger result goes to a completion worker, regardless of ProposeOptions::executor.
+  static constexpr size_t kMaxSmallResultBytes = 64 << 10;
   // Limits on the LateResultHandlers of failed proposals. The wait is measured from the deadline.
   // New handlers are dropped first, because the oldest command is the one that delays the others.
   static constexpr size_t kMaxLateHandlerBytes = 16 << 20;
@@ -52,7 +54,7 @@ class PendingTable {
   // if the table is full or `post` returns false.
   std::optional<paxos::CommandId> Add(MonotonicTime deadline, ProposeCallback& done,
                                       absl::FunctionRef<bool(paxos::CommandId)> post,
-                                      std::unique_ptr<LateResultHandler> late_handler = nullptr);
+                                      ProposeOptions options = {});
 
   // Returns, for each command, whether a local client or a LateResultHandler is waiting for its
   // result.
@@ -89,9 +91,9 @@ class PendingTable {
   struct PendingProposal {
     MonotonicTime deadline;
     ProposeCallback done;
-    std::unique_ptr<LateResultHandler> late_handler;  // May be null.
+    ProposeOptions options;
   };
-  CompletionPool::Completion MakeCompletion(ProposeCallback done, AppliedCommand applied);
+  CompletionPool::Completion MakeCompletion(ProposeCallback&& done, AppliedCommand&& applied);
   template <class Predicate>
   std::vector<CompletionPool::Completion> FailIf(Predicate predicate, Failure failure)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);

@@ -115,14 +115,13 @@ kv::Result TestNode::ApplyAtNextSlot(const kv::Command& command) {
   return results->front();
 }
 
-void TestNode::ProposeWithLateResult(kv::Command command, MonotonicTime deadline,
-                                     group::ProposeCallback done,
-                                     std::unique_ptr<group::LateResultHandler> late_handler) {
+void TestNode::ProposeWithOptions(kv::Command command, MonotonicTime deadline,
+                                  group::ProposeCallback done, group::ProposeOptions options) {
   {
     absl::MutexLock lock(&mutex_);
     last_proposal_timeout_ = deadline - Now();
-    if (late_handler != nullptr) {
-      apply_late_ = [this, command, handler = *late_handler] {
+    if (options.late_handler != nullptr) {
+      apply_late_ = [this, command, handler = *options.late_handler] {
         handler.done({group::Failure::kNone, ApplyAtNextSlot(command)});
       };
     }

@@ -84,9 +84,8 @@ class TestNode final : public cluster::Backend {
   // Applies the last proposal that had a LateResultHandler, and runs that handler.
   void ApplyLate();
 
-  void ProposeWithLateResult(kv::Command command, MonotonicTime deadline,
-                             group::ProposeCallback done,
-                             std::unique_ptr<group::LateResultHandler> late_handler) override;
+  void ProposeWithOptions(kv::Command command, MonotonicTime deadline, group::ProposeCallback done,
+                          group::ProposeOptions options) override;
   uint64_t AwaitReadable(MonotonicTime deadline, group::ReadCallback done) override;
   void QueryLease(const cluster::LeaseQuery& query, MonotonicTime deadline,
                   cluster::LeaseOutcomeCallback done) override;

@@ -20,8 +20,8 @@ class PendingTableTest : public ::testing::Test {
       EXPECT_TRUE(outcomes_.emplace(expected_sequence, std::move(outcome)).second)
           << "the proposal completed twice";
     };
-    const auto id =
-        table_.Add(deadline, done, [](paxos::CommandId) { return true; }, std::move(late_handler));
+    const auto id = table_.Add(deadline, done, [](paxos::CommandId) { return true; },
+                               {std::move(late_handler)});
     if (!id) return 0;
     EXPECT_EQ(id->origin, NodeId(7));
     EXPECT_EQ(id->sequence, expected_sequence);
@@ -48,6 +48,25 @@ class PendingTableTest : public ::testing::Test {
   std::map<uint64_t, ProposeOutcome> outcomes_;
   std::vector<uint64_t> late_;
 };
+
+TEST_F(PendingTableTest, OnlySmallResultGoesToCallersExecutor) {
+  struct InlineExecutor final : CompletionExecutor {
+    void Post(std::vector<Completion> completions) override {
+      for (Completion& completion : completions) completion();
+    }
+  } executor;
+  std::vector<uint64_t> completed;
+  for (int i = 0; i < 2; ++i) {
+    ProposeCallback done = [&](ProposeOutcome outcome) { completed.push_back(outcome.sequence); };
+    table_.Add(AtSecond(1), done, [](paxos::CommandId) { return true; }, {.executor = &executor});
+  }
+  constexpr size_t kLargeBytes = PendingTable::kMaxSmallResultBytes + 1;
+  ASSERT_TRUE(table_.ReserveMemory(kLargeBytes));
+  table_.Resolve({{100, {}, kLargeBytes}, {101, {}, 0}});
+  EXPECT_EQ(completed, std::vector<uint64_t>({101}));
+  Run();
+  EXPECT_EQ(completed, std::vector<uint64_t>({101, 100}));
+}
 
 TEST_F(PendingTableTest, LateHandlerRunsOnceAndOnlyAfterFailure) {
   table_.Resolve({{AddWithLateHandler(), {}}});
