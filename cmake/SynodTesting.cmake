@@ -1,5 +1,5 @@
 # Functions that define tests. Every test has a build target of the same name, so that tests/run.sh
-# does not have to build tests that it will not run. docs/testing.md describes the labels.
+# does not have to build tests that it will not run. docs/internals/testing.md describes the labels.
 find_package(GTest REQUIRED)
 
 # Test code is not optimized, because tests spend most of their time in production code. All of it

@@ -1,4 +1,4 @@
-// Parses the value of --routes. docs/pools.md describes the format.
+// Parses the value of --routes. docs/balancer/pools.md describes the format.
 //
 // Thread safety: the functions are pure.
 #ifndef SYNOD_BALANCER_CONFIG_ROUTE_OPTIONS_H_

@@ -72,7 +72,7 @@ struct ProxyOptions {
   // Starts a non-blocking connection to a backend and returns the socket.
   std::function<absl::StatusOr<int>(const SocketAddress&)> connect = StartConnect;
 
-  // Limits. docs/operating/limits.md describes them, and flow_window.h the use of buffer memory.
+  // Limits. docs/reference/limits.md describes them, and flow_window.h the use of buffer memory.
   size_t max_client_connections = SIZE_MAX;  // Capped by the file descriptor limit.
   uint32_t max_streams_per_client_connection = 20'000;
   size_t max_header_bytes = 64 << 10;

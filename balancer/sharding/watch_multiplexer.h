@@ -1,7 +1,7 @@
 // Serves a client's Watch stream with one backend stream for each shard that has watchers of the
 // client. The multiplexer assigns the watch IDs, follows redirects, and restores the watchers when
 // a backend stream continues on another node. It never parses events. See "Watches on a sharded
-// cluster" in docs/balancer-protocol.md.
+// cluster" in docs/internals/balancer-protocol.md.
 //
 // Invariants:
 //   - A watcher exists on at most one backend stream, and continues exactly where it left off.

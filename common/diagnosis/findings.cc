@@ -83,7 +83,7 @@ constexpr KindInfo kKinds[] = {
      "Check the kernel log and the disk's SMART data. The warning ends within 24 hours.",
      /*title_has_own_time=*/true},
     {Kind::kLimitReached, "limit_reached",
-     "Search the member's log for the limit to find the client, and see docs/operating/limits.md.",
+     "Search the member's log for the limit to find the client, and see docs/reference/limits.md.",
      /*title_has_own_time=*/true},
     {Kind::kUncompactedHistory, "uncompacted_history",
      "Set --auto-compaction-retention on all members, or run 'synodctl compaction' regularly."},

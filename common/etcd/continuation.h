@@ -1,5 +1,6 @@
 // The metadata with which a balancer vouches that an attempt continues an earlier call, so that the
-// call outlives its token as it would have on its first node. See docs/balancer-protocol.md.
+// call outlives its token as it would have on its first node. See
+// docs/internals/balancer-protocol.md.
 //
 // Thread safety: all functions are stateless.
 #ifndef SYNOD_COMMON_ETCD_CONTINUATION_H_

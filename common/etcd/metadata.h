@@ -1,6 +1,6 @@
 // The gRPC metadata keys used by clients, balancers and nodes. The keys that every gRPC server of
 // Synod uses are in common/grpc/grpc_headers.h and common/grpc/outcome.h. See
-// docs/balancer-protocol.md.
+// docs/internals/balancer-protocol.md.
 #ifndef SYNOD_COMMON_ETCD_METADATA_H_
 #define SYNOD_COMMON_ETCD_METADATA_H_
 

@@ -1,5 +1,5 @@
 // The value of kOriginKey: what another member needs to know, besides the request, in order to
-// reproduce a response byte for byte. See docs/balancer-protocol.md.
+// reproduce a response byte for byte. See docs/internals/balancer-protocol.md.
 #ifndef SYNOD_COMMON_ETCD_RESPONSE_ORIGIN_H_
 #define SYNOD_COMMON_ETCD_RESPONSE_ORIGIN_H_
 

@@ -1,6 +1,6 @@
 // Makes the revisions of all shards one Lamport clock. A balancer passes the revisions that it has
 // seen in responses along with each request, and a shard that is behind them raises its revision.
-// See "Revisions" in docs/sharding-protocol.md.
+// See "Revisions" in docs/internals/sharding-protocol.md.
 //
 // Any client can send this metadata, and must not be able to make the revision jump. A node
 // therefore signs the revisions that it reports, and accepts a revision only with its tag or after

@@ -1,5 +1,5 @@
 // Lookups in the shard map, and the redirects with which nodes steer a balancer. See
-// docs/sharding-protocol.md.
+// docs/internals/sharding-protocol.md.
 //
 // Thread safety: pure functions. Returned pointers and views refer to the map.
 #ifndef SYNOD_COMMON_ETCD_SHARD_MAP_H_

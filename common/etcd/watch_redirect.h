@@ -1,5 +1,5 @@
 // The extensions of the Watch protocol with which a balancer follows a watcher to another shard.
-// See "Watches on a sharded cluster" in docs/balancer-protocol.md.
+// See "Watches on a sharded cluster" in docs/internals/balancer-protocol.md.
 //
 // Thread safety: all functions are stateless.
 #ifndef SYNOD_COMMON_ETCD_WATCH_REDIRECT_H_

@@ -1,5 +1,5 @@
 // The limits and timeouts that can affect a client. Each time that one acts, Logger::LimitReached()
-// logs and counts it. docs/operating/limits.md describes them.
+// logs and counts it. docs/reference/limits.md describes them.
 #ifndef SYNOD_COMMON_LOG_LIMITS_H_
 #define SYNOD_COMMON_LOG_LIMITS_H_
 

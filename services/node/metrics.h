@@ -1,5 +1,5 @@
 // Prometheus metrics of a node. A metric that etcd also has uses etcd's name and labels.
-// docs/metrics.md is generated from the help strings.
+// docs/reference/metrics.md is generated from the help strings.
 //
 // Thread safety: all metrics are thread-safe.
 #ifndef SYNOD_SERVICES_NODE_METRICS_H_

@@ -238,7 +238,7 @@ class ReplicaImpl final : public Replica {
     SYNOD_CHECK(!is_leader() || OwnsBallot(election_.leader_ballot()));
   }
 
-  // Elections (docs/protocol.md, "Election").
+  // Elections (docs/internals/protocol.md, "Election").
 
   void TickElection() {
     // The election in progress may be waiting for this node's promise. Another election would have

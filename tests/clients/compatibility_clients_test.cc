@@ -26,7 +26,7 @@ namespace {
 constexpr int kCallCount = 10'000;
 constexpr int kCommandCount = 1'000;
 
-// Everything before this heading in docs/compatibility.md is written by hand.
+// Everything before this heading in docs/introduction/compatibility.md is written by hand.
 constexpr char kGeneratedSectionHeading[] = "## What the tests found\n";
 
 uint64_t Seed() {
@@ -154,7 +154,7 @@ TEST(CompatibilityTableTest, AllClientsMatchEtcd) {
   for (const char* toolchain : {"go", "java", "kubernetes", "node", "python", "rust"}) {
     if (InstallDir(toolchain).empty()) GTEST_SKIP() << toolchain << " is missing";
   }
-  std::string document = testing::ReadFile(Script("../../docs/compatibility.md"));
+  std::string document = testing::ReadFile(Script("../../docs/introduction/compatibility.md"));
   ASSERT_TRUE(absl::StrContains(document, kGeneratedSectionHeading));
   document.resize(document.find(kGeneratedSectionHeading));
   absl::StrAppend(&document, kGeneratedSectionHeading, "\n", CommandTable());

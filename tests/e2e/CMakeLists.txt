@@ -21,7 +21,7 @@ add_dependencies(synod_e2e_support faulty_resolver skewed_clock slow_disk)
 
 # synod_e2e_test(NAME [options of synod_test ...])
 # Defines the test in NAME.cc. The options add to or override those below. The default tier
-# runs only the cases in FAST, which should cover each feature once (docs/testing.md).
+# runs only the cases in FAST, which should cover each feature once (docs/internals/testing.md).
 function(synod_e2e_test name)
   if(NOT "FAST" IN_LIST ARGN)
     list(APPEND ARGN LABELS full)

@@ -1,4 +1,4 @@
-# Runs the commands in the operator's guide, one test per page (docs/testing.md).
+# Runs the commands in the operator's guide, one test per page (docs/internals/testing.md).
 file(GLOB pages CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/docs/operating/*.md)
 list(FILTER pages EXCLUDE REGEX "/install\\.md$")  # Needs real machines; see tests/package.
 foreach(page IN LISTS pages)

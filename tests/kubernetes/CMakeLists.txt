@@ -1,4 +1,4 @@
-# scenario.sh takes too long for CTest (docs/testing.md).
+# scenario.sh takes too long for CTest (docs/internals/testing.md).
 synod_command_test(chart_test
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/chart_test.sh ${CMAKE_RUNTIME_OUTPUT_DIRECTORY}
   BUILD synod-node synod-balancer synodctl LABELS tools)

@@ -1,6 +1,6 @@
 // Checks that the names in the reference documents agree with the code. The appendix of
-// docs/protocol.md lists the functions, tests and scenarios for each protocol rule, and
-// docs/balancer-protocol.md lists the metadata keys.
+// docs/internals/protocol.md lists the functions, tests and scenarios for each protocol rule, and
+// docs/internals/balancer-protocol.md lists the metadata keys.
 #include <cctype>
 #include <filesystem>
 #include <fstream>
@@ -82,14 +82,15 @@ TEST(DocumentNamesTest, FindsMetadataKeysInAnyStringLiteral) {
 }
 
 TEST(DocumentNamesTest, BalancerProtocolHasTableRowForEachMetadataKey) {
-  const std::string document = ReadFileContents(SYNOD_SOURCE_DIR "/docs/balancer-protocol.md");
+  const std::string document =
+      ReadFileContents(SYNOD_SOURCE_DIR "/docs/internals/balancer-protocol.md");
   EXPECT_THAT(SynodNamesBetween(document, "\n| `", '`'),
               ContainerEq(MetadataKeysIn(ReadProductionSources(SYNOD_SOURCE_DIR))));
 }
 
 TEST(DocumentNamesTest, RulesReferToExistingFunctionsAndTests) {
   const std::string document =
-      ReadFileContents(std::string(SYNOD_SOURCE_DIR) + "/docs/protocol.md");
+      ReadFileContents(std::string(SYNOD_SOURCE_DIR) + "/docs/internals/protocol.md");
   const size_t appendix = document.find("\n## Appendix");
   ASSERT_NE(appendix, std::string::npos);
   std::set<std::string> functions;

@@ -12,8 +12,8 @@ struct Rule {
   std::vector<std::string> allowed_includes;
 };
 
-// The layering described in docs/ARCHITECTURE.md. If several rules match a file, the rule for the
-// most specific directory applies.
+// The layering described in docs/internals/architecture.md. If several rules match a file, the rule
+// for the most specific directory applies.
 const std::vector<Rule>& Rules() {
   static const auto& rules = *new std::vector<Rule>{
       {"common", {}},

@@ -1,4 +1,4 @@
-// A node restarts with one unreadable log record (docs/protocol.md, "Lost votes"). An older record
+// A node restarts with one unreadable log record (docs/internals/protocol.md, "Lost votes"). An older record
 // of the same slot may take its place. If the slot and the ballot of the record are still known,
 // the node's promises withhold that slot. Otherwise, they report `lost_through`.
 //

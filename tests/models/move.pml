@@ -1,4 +1,4 @@
-// The moves of one range between two shards (docs/sharding-protocol.md): copy, freeze, unfreeze,
+// The moves of one range between two shards (docs/internals/sharding-protocol.md): copy, freeze, unfreeze,
 // hand-over, abort and purge, in any order that the map allows, including a move back. The range
 // has one key. copy.pml covers the pages of a longer range.
 //
@@ -21,7 +21,7 @@ mtype = {
 };
 mtype = { move_after_unfreeze, move_after_abort, move_back, purge_after_move, late_page };
 
-// The numbers refer to the invariants in docs/sharding-protocol.md.
+// The numbers refer to the invariants in docs/internals/sharding-protocol.md.
 hidden byte single_owner;    // 1, 2: At most one shard serves the key.
 hidden byte latest_value;    // 3, 6: That shard has the value of the last write.
 hidden byte revision_order;  // 4: The final revision separates the revisions of the two owners.

@@ -1,4 +1,4 @@
-// A linearizable read on the leader or on a follower, during a change of leader (docs/protocol.md,
+// A linearizable read on the leader or on a follower, during a change of leader (docs/internals/protocol.md,
 // "Reads").
 //
 // Rules: round_quorum fresh_round round_number heartbeat_check round_after_recovery

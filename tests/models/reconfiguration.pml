@@ -1,4 +1,4 @@
-// A change of the voters, together with a change of leader and a read (docs/protocol.md,
+// A change of the voters, together with a change of leader and a read (docs/internals/protocol.md,
 // "Reconfiguration"). The first leader proposes the change in slot 1, so it governs slot 3 if it
 // is chosen. The core allows any change. Most of its rules matter only if an old and a new quorum
 // can be disjoint, which would otherwise take two changes.

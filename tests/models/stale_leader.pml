@@ -1,4 +1,4 @@
-// A deposed leader catches up before it notices the new ballot (docs/protocol.md, "What a
+// A deposed leader catches up before it notices the new ballot (docs/internals/protocol.md, "What a
 // watermark proves"). Its watermark must not mislead a node that has only seen the old ballot.
 // That node is outside the new leader's quorum, so three voters are not enough. Node 3 is a
 // non-voting member.

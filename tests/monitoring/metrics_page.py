@@ -1,7 +1,7 @@
 #!/usr/bin/python3 -B
-"""Generates docs/metrics.md from the metrics of running programs.
+"""Generates docs/reference/metrics.md from the metrics of running programs.
 
-    tests/monitoring/metrics_page.py build/release/bin > docs/metrics.md
+    tests/monitoring/metrics_page.py build/release/bin > docs/reference/metrics.md
 """
 import contextlib
 import subprocess

@@ -1,4 +1,4 @@
-# Tests of the archive, the Debian package and the container image (docs/testing.md).
+# Tests of the archive, the Debian package and the container image (docs/internals/testing.md).
 synod_command_test(build_commit COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/commit.sh LABELS integration)
 
 if(SYNOD_SANITIZER OR CMAKE_BUILD_TYPE STREQUAL "Debug")

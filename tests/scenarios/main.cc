@@ -1,4 +1,4 @@
-// Runs scenario files or rewrites their expected output. See docs/testing.md.
+// Runs scenario files or rewrites their expected output. See docs/internals/testing.md.
 #include <iostream>
 #include <string>
 #include <vector>

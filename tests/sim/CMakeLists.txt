@@ -35,7 +35,7 @@ endforeach()
 synod_binary(synod-sim SOURCES main.cc
   DEPS synod::allocator synod::commit synod::next_version synod::sim synod::common)
 
-# Enumerates combinations of storage corruption on three nodes (docs/testing.md).
+# Enumerates combinations of storage corruption on three nodes (docs/internals/testing.md).
 synod_library(corruption_matrix
   SOURCES
     corruption/corruption_case.cc corruption/corruption_disk.cc corruption/corruption_matrix.cc

@@ -47,7 +47,8 @@ class Cluster {
   absl::Duration ElectionTimeout() const;
   absl::Duration MaxMessageDelay() const;
   // A promise that does not fit in one message is sent in parts. Returns the extra time that an
-  // election may take for each additional part (docs/protocol.md, "How long a new leader takes").
+  // election may take for each additional part (docs/internals/protocol.md, "How long a new leader
+  // takes").
   absl::Duration TimePerPromisePart() const;
   // Returns the time within which a healed cluster must make progress. The timeout is long enough
   // for delayed messages to arrive, a slow sync to finish, and a few elections to complete. It also
@@ -67,8 +68,9 @@ class Cluster {
   // Returns the time by which all delayed messages from the fault phase will have arrived and all
   // slow syncs will have finished.
   MonotonicTime QuiescentAt(NodeSet healed_nodes) const;
-  // Waits for a leader and checks that it was elected in time (rule L3 in docs/testing.md). Returns
-  // false if the cluster failed to bootstrap and therefore cannot elect a leader.
+  // Waits for a leader and checks that it was elected in time (rule L3 in
+  // docs/internals/testing.md). Returns false if the cluster failed to bootstrap and therefore
+  // cannot elect a leader.
   bool ExpectLeader(NodeSet healed_nodes);
   // Checks that a leader is elected (L3) and that writes succeed on every node (L1) and through
   // every balancer (L4). Returns false if the cluster failed to bootstrap and therefore cannot make

@@ -1,4 +1,4 @@
-// synod-sim: runs one deterministic cluster simulation per seed. See docs/testing.md.
+// synod-sim: runs one deterministic cluster simulation per seed. See docs/internals/testing.md.
 
 #include <chrono>
 #include <fstream>

@@ -1,5 +1,5 @@
 // The phases of a simulation run (see run.h), and the liveness and consistency checks at the end of
-// each phase. docs/testing.md explains the labels in the failure messages, such as L1.
+// each phase. docs/internals/testing.md explains the labels in the failure messages, such as L1.
 #include <algorithm>
 #include <utility>
 

@@ -50,7 +50,7 @@ struct RunResult {
   uint64_t successful_operations = 0;
   bool bootstrap_failed = false;  // If true, no quorum could form and liveness was not checked.
   // True if the election met its deadline only because it was allowed extra time for snapshot
-  // downloads or multi-message promises. See check L3 in docs/testing.md.
+  // downloads or multi-message promises. See check L3 in docs/internals/testing.md.
   bool election_time_adjusted = false;
   // Result of the linearizability search. A violation is also reported in `failure`.
   SearchOutcome search_outcome = SearchOutcome::kNotStarted;

@@ -1,5 +1,6 @@
 // Tests parsing, replaying, and shrinking of fault schedules. ScheduleOf({n}) returns the schedule
-// that seed n generates. Rule names such as A1 and L1 refer to the checks in docs/testing.md.
+// that seed n generates. Rule names such as A1 and L1 refer to the checks in
+// docs/internals/testing.md.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

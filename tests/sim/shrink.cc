@@ -22,7 +22,8 @@ Schedule WithoutRange(const Schedule& schedule, size_t first, size_t count) {
   return remaining;
 }
 
-bool IsRuleLabel(absl::string_view word) {  // Matches labels such as "O1" (see docs/testing.md).
+bool IsRuleLabel(
+    absl::string_view word) {  // Matches labels such as "O1" (see docs/internals/testing.md).
   return word.size() >= 2 && std::isupper(static_cast<unsigned char>(word[0])) != 0 &&
          std::all_of(word.begin() + 1, word.end(),
                      [](char c) { return std::isdigit(static_cast<unsigned char>(c)) != 0; });

@@ -13,8 +13,8 @@
 
 namespace synod::sim {
 
-// Extracts the label of the violated rule, such as "O1" (see docs/testing.md), from a failure
-// message. Returns an empty string if the message has no label.
+// Extracts the label of the violated rule, such as "O1" (see docs/internals/testing.md), from a
+// failure message. Returns an empty string if the message has no label.
 std::string ParseViolatedRule(absl::string_view failure);
 
 // RunInSubprocess() runs the simulation in a child process. It returns the label of the violated

@@ -77,7 +77,7 @@ void AddToTotals(SweepTotals& totals, const RunResult& result) {
 }
 
 // Distributes seeds to the threads of a sweep (one simulation run per seed) and collects their
-// results. Some seeds are run twice to verify determinism (check D1 in docs/testing.md).
+// results. Some seeds are run twice to verify determinism (check D1 in docs/internals/testing.md).
 class SweepRunner {
  public:
   SweepRunner(const SweepOptions& options, const std::function<void(const RunResult&)>& on_failure)

@@ -1,5 +1,5 @@
 // Splits an envelope into the payloads of its frames, and joins payloads with valid checksums, as
-// an attacker could. An independent implementation of the framing in docs/storage.md.
+// an attacker could. An independent implementation of the framing in docs/internals/storage.md.
 #ifndef SYNOD_TESTS_SUPPORT_ENVELOPE_FRAMES_H_
 #define SYNOD_TESTS_SUPPORT_ENVELOPE_FRAMES_H_
 

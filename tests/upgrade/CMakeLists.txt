@@ -1,4 +1,4 @@
-# Compatibility between releases (docs/testing.md).
+# Compatibility between releases (docs/internals/testing.md).
 
 # The programs of an imaginary next release. Its node consists of the same libraries, but has one
 # more cluster version.

@@ -1,4 +1,5 @@
-// The History and RevisionAt calls of the Store service. See "Time index" in docs/storage.md.
+// The History and RevisionAt calls of the Store service. See "Time index" in
+// docs/internals/storage.md.
 //
 // Thread safety: the functions are stateless.
 #ifndef SYNOD_SERVICES_API_STORE_HISTORY_CALLS_H_

@@ -1,5 +1,5 @@
 // What synod-node does with each flag and feature gate of etcd 3.5, 3.6 and 3.7. The table drives
-// both the parser and docs/operating/etcd-flags.md.
+// both the parser and docs/reference/etcd-flags.md.
 //
 // A flag may be listed as having no effect only if ignoring it cannot weaken security or put data
 // at risk. Any other flag is implemented or rejected.

@@ -735,7 +735,7 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
   RawOptions raw;
   Flags flags("synod-node", "SYNOD_NODE",
               "Runs one member of a Synod cluster and serves the etcd v3 API. Also accepts etcd's "
-              "flags, ETCD_* variables and configuration file; see docs/operating/etcd-flags.md.",
+              "flags, ETCD_* variables and configuration file; see docs/reference/etcd-flags.md.",
               EtcdSyntax());
   ParsedOptions parsed;
   NodeOptions& options = parsed.options;

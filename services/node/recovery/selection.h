@@ -3,7 +3,7 @@
 // One acceptor cannot know which of its latest votes were chosen, so recovery keeps every vote that
 // may belong to an acknowledged write. It stops at the first slot whose value is unknown, because a
 // later write must not survive without an earlier one. See "Recovery from one member" in
-// docs/protocol.md.
+// docs/internals/protocol.md.
 //
 // Thread safety: pure function.
 #ifndef SYNOD_SERVICES_NODE_RECOVERY_SELECTION_H_

@@ -1,5 +1,5 @@
 // Runs on the root's leader. Keeps the shards in sync, and takes ranges through their phases (see
-// docs/sharding-protocol.md).
+// docs/internals/sharding-protocol.md).
 //
 // Each step is derived from the map and from the shards' responses, and is committed only if the
 // map is still the same. A new leader therefore needs no other state, and a deposed one does no

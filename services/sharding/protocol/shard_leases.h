@@ -1,6 +1,6 @@
 // Connects the leases in the root with their keys in all shards. A lease's end is sent to the
 // shards at once. Such a call can be lost and skips frozen keys, so the root's leader also audits
-// the shards for keys whose grant has ended (invariant 8 in docs/sharding-protocol.md).
+// the shards for keys whose grant has ended (invariant 8 in docs/internals/sharding-protocol.md).
 //
 // Not thread-safe. Runs on LocalShard::tasks.
 #ifndef SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_LEASES_H_

@@ -1,6 +1,6 @@
 // Checks that this member's cluster is still the one that the other shards know, and stops the
 // cluster if it is not. ShardSyncer makes the remaining check, for a rollback, with every sync. See
-// "Contradictions" in docs/sharding-protocol.md.
+// "Contradictions" in docs/internals/sharding-protocol.md.
 //
 // A failed call is never evidence. Every check that gets no response is skipped.
 //

@@ -1,6 +1,6 @@
 // Corrects damaged pages of RocksDB's tables before RocksDB sees them. Each table has a *parity
 // file*, which is only a hint: if it is missing, stale or damaged, the table is read unchanged. See
-// "Table parity" in docs/storage.md.
+// "Table parity" in docs/internals/storage.md.
 //
 // Tables differ between members, so a peer cannot supply a good copy of a page.
 //

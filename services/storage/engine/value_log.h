@@ -1,6 +1,6 @@
 // The files of the value log (see engine.h). This class has no threads and no metadata of its own.
 // Its owner stores the *manifest*, which lists the files and their sizes, in the same atomic writes
-// as the references to the values. See "Value log" in docs/storage.md.
+// as the references to the values. See "Value log" in docs/internals/storage.md.
 //
 // Invariants, which the owner must maintain:
 //   1. A manifest becomes durable only after Sync() has covered the bytes that it lists.

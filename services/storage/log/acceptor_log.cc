@@ -1,5 +1,5 @@
-// The write path and bookkeeping of the acceptor log. docs/storage.md describes the manifest, the
-// segments and their identifier files. See log_recovery.cc for recovery.
+// The write path and bookkeeping of the acceptor log. docs/internals/storage.md describes the
+// manifest, the segments and their identifier files. See log_recovery.cc for recovery.
 #include "services/storage/log/acceptor_log.h"
 
 #include <algorithm>

@@ -1,5 +1,6 @@
 // The acceptor log holds the durable state of a Paxos acceptor. It is stored in preallocated,
-// zero-filled segment files that are recycled after truncation. See docs/storage.md for the format.
+// zero-filled segment files that are recycled after truncation. See docs/internals/storage.md for
+// the format.
 //
 // Unlike a Raft log, it is not a single sequence of commands. It tracks promises, accepted and
 // learned values, and the truncation point. Each record also stores a slot number called the

@@ -18,8 +18,8 @@ namespace synod::storage {
 // older release would misread the data.
 inline constexpr uint32_t kLogFormatVersion = 7;
 
-// The manifest and every record descriptor (see docs/storage.md) have a field for a Paxos group
-// number. Synod runs a single Paxos group, so this is the only valid number.
+// The manifest and every record descriptor (see docs/internals/storage.md) have a field for a Paxos
+// group number. Synod runs a single Paxos group, so this is the only valid number.
 inline constexpr uint64_t kStoredGroupNumber = 1;
 
 struct LogIdentity {

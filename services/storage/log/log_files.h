@@ -1,6 +1,6 @@
-// Names of the files in an acceptor log directory (see docs/storage.md). The identity file says
-// which cluster and node the log belongs to. Each segment has two files: the records file holds the
-// data, and the identifiers file holds a second copy of each record's metadata.
+// Names of the files in an acceptor log directory (see docs/internals/storage.md). The identity
+// file says which cluster and node the log belongs to. Each segment has two files: the records file
+// holds the data, and the identifiers file holds a second copy of each record's metadata.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_LOG_FILES_H_
 #define SYNOD_SERVICES_STORAGE_LOG_LOG_FILES_H_
 

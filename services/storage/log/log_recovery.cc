@@ -20,7 +20,7 @@ struct RecoveredSegment {
 };
 
 // The readable contents of one of a segment's two files. The records file holds the batches of
-// records. The identifiers file holds a copy of each record's metadata (docs/storage.md).
+// records. The identifiers file holds a copy of each record's metadata (docs/internals/storage.md).
 struct LoadedFile {
   std::string path;
   std::unique_ptr<File> file;   // Null if the file is missing.

@@ -5,7 +5,7 @@
 // copies are unreadable, Open() returns DataLoss and the replica must never vote again.
 //
 // Each update costs two syncs, but updates are rare (elections, segment rotation and segment
-// recycling). See docs/storage.md for the format.
+// recycling). See docs/internals/storage.md for the format.
 //
 // Thread safety: only VerifyCopy() is thread-safe.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_MANIFEST_H_

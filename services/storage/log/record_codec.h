@@ -1,5 +1,6 @@
 // Encoding of log segments. A segment consists of a file of record batches and a file of record
-// identifiers (see RecordIdentifier). All functions are pure. See docs/storage.md for the layout.
+// identifiers (see RecordIdentifier). All functions are pure. See docs/internals/storage.md for the
+// layout.
 //
 // Every checksum is XXH3-64, seeded with the location of the data (cluster, node, segment and
 // offset). The seed for a value also includes the record's kind, slot and ballot. Data therefore

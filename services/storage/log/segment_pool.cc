@@ -157,7 +157,8 @@ absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::Prepare(uint64_t id, uint6
   const SegmentIdentity identity{options_.identity.cluster, options_.identity.node, id};
   const std::string& dir = options_.dir;
   std::optional<std::string> old_records_path;
-  std::optional<std::string> old_identifiers_path;  // Record identifiers; see docs/storage.md.
+  std::optional<std::string>
+      old_identifiers_path;  // Record identifiers; see docs/internals/storage.md.
   if (recycled_id) {
     old_records_path = RecordsPath(dir, *recycled_id);
     old_identifiers_path = IdentifiersPath(dir, *recycled_id);

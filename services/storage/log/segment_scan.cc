@@ -12,7 +12,7 @@ namespace {
 
 // The record identifiers of one batch, keyed by ordinal (the record's index in the segment). An
 // identifier is a small entry in a separate file that proves that a record existed
-// (docs/storage.md).
+// (docs/internals/storage.md).
 using Identifiers = std::map<uint64_t, RecordIdentifier>;
 
 struct ScannedHeader {

@@ -5,11 +5,11 @@
 //
 // To distinguish a torn write at the end of the log from corruption, the scan follows Alagappan et
 // al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018, section 3.3. See
-// docs/storage.md for the cases. A batch is written only after the previous batch has been synced.
-// A batch's identifiers (small per-record markers in a separate file; see record_codec.h)
-// are written only after that batch has been synced. An unreadable batch therefore counts as
-// acknowledged if the scan finds one of its identifiers or the header of a later batch. Otherwise,
-// the batch counts as a write that was torn by a crash.
+// docs/internals/storage.md for the cases. A batch is written only after the previous batch has
+// been synced. A batch's identifiers (small per-record markers in a separate file; see
+// record_codec.h) are written only after that batch has been synced. An unreadable batch therefore
+// counts as acknowledged if the scan finds one of its identifiers or the header of a later batch.
+// Otherwise, the batch counts as a write that was torn by a crash.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_SEGMENT_SCAN_H_
 #define SYNOD_SERVICES_STORAGE_LOG_SEGMENT_SCAN_H_
 

@@ -1,6 +1,6 @@
 // The envelope compresses, checksums and optionally encrypts an archived object, a snapshot or the
-// plan of an undo. docs/storage.md describes the format. An envelope records the name of its
-// object, so a renamed object is detected. Encryption does not identify the writer: anyone who
+// plan of an undo. docs/internals/storage.md describes the format. An envelope records the name of
+// its object, so a renamed object is detected. Encryption does not identify the writer: anyone who
 // knows a recipient can write an envelope for it. Unencrypted envelopes can be read with or without
 // identities.
 //

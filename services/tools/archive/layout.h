@@ -1,5 +1,5 @@
-// The names of an archive's objects and the records in its segments. docs/archive-format.md
-// explains the format and its terms. Times are Unix milliseconds.
+// The names of an archive's objects and the records in its segments.
+// docs/internals/archive-format.md explains the format and its terms. Times are Unix milliseconds.
 //
 // The functions are thread-safe.
 #ifndef SYNOD_SERVICES_TOOLS_ARCHIVE_LAYOUT_H_

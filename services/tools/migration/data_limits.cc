@@ -19,7 +19,7 @@
 namespace synod::migration {
 namespace {
 
-constexpr uint64_t kStoredKeyOverheadBytes = 100;  // See docs/storage.md.
+constexpr uint64_t kStoredKeyOverheadBytes = 100;  // See docs/internals/storage.md.
 constexpr size_t kMaxPrintedKeyBytes = 80;
 
 struct LiveKey {

@@ -1,4 +1,4 @@
-// Compares the performance policy with three others on random pools. See docs/policies.md.
+// Compares the performance policy with three others on random pools. See docs/balancer/policies.md.
 //
 //   queueing-bench POOLS [FIRST_SEED]
 #include <algorithm>

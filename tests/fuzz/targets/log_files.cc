@@ -39,7 +39,7 @@ void ReadIdentity(absl::string_view bytes) {
 }
 
 // Writes `body` with a valid checksum as the first of the two manifest copies, and then opens the
-// manifest. See docs/storage.md for the format.
+// manifest. See docs/internals/storage.md for the format.
 void ReadManifest(absl::string_view body) {
   const std::array<uint64_t, 3> checksum_seed_input = {kIdentity.cluster.value(),
                                                        kIdentity.node.value(), 0};

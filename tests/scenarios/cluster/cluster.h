@@ -22,7 +22,7 @@ class Cluster {
   struct Options {
     int num_voters = 0;    // the voters are named n1, n2, ...
     bool may_vote = true;  // if true, the voters may vote without first greeting each other
-    size_t window = 0;     // the pipelining window α, in slots (see docs/protocol.md)
+    size_t window = 0;     // the pipelining window α, in slots (see docs/internals/protocol.md)
   };
 
   // Starts the voters. Precondition: the cluster has no nodes.

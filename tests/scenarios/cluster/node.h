@@ -49,7 +49,7 @@ class Node final : private group::Host {
     paxos::ConfigurationHistory initial_configuration{};  // empty for a joining node
     std::vector<NodeId> contacts{};                       // peers to contact when joining
     bool may_vote = false;  // if true, the node skips the bootstrap handshake
-    size_t window = 0;      // the pipelining window α, in slots (see docs/protocol.md)
+    size_t window = 0;      // the pipelining window α, in slots (see docs/internals/protocol.md)
     // Injects a bug: recovery acts as if unreadable records had never been written.
     bool ignore_lost_votes = false;
     // Overload thresholds (see group::Driver::Options).

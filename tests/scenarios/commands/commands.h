@@ -1,4 +1,4 @@
-// The commands available in scenario files. See docs/testing.md for usage.
+// The commands available in scenario files. See docs/internals/testing.md for usage.
 #ifndef SYNOD_TESTS_SCENARIOS_COMMANDS_COMMANDS_H_
 #define SYNOD_TESTS_SCENARIOS_COMMANDS_COMMANDS_H_
 

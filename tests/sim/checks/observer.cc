@@ -15,7 +15,8 @@ Observer::Observer(World& world, int num_nodes, int num_voters, uint64_t window)
   first.members = first.voters;
 }
 
-void Observer::FailIfError(NodeId node, std::string error) {  // Codes O1, A4, ...: docs/testing.md
+void Observer::FailIfError(NodeId node,
+                           std::string error) {  // Codes O1, A4, ...: docs/internals/testing.md
   if (error.empty()) return;
   world_.verdict.Fail(Concat("node ", node, ": ", error));
 }

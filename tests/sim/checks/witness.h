@@ -2,7 +2,8 @@
 // candidate linearization (the "witness"). The log is replayed through the reference model. Every
 // response must match the model's result at the corresponding point in the log, and the resulting
 // order must be consistent with real time. Unlike a search over all orders, the check takes
-// near-linear time. The rules below are numbered as in docs/testing.md. For W5, see linearizer.h.
+// near-linear time. The rules below are numbered as in docs/internals/testing.md. For W5, see
+// linearizer.h.
 //
 //   W1. An acknowledged write appears in the log exactly once, and a rejected write does not
 //       appear. A write with a request ID may appear more than once but takes effect only once.

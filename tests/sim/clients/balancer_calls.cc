@@ -351,9 +351,9 @@ void Balancer::AbortCalls() {
 }
 
 // Checks rule B2: a balancer must not send calls to a node that has been down for a long time
-// (docs/protocol.md, "Failure detection in the balancer"). A dead node can briefly look alive,
-// because a cluster view that it sent earlier may still arrive. Downtime is therefore measured from
-// the node's death or from the arrival of its last view, whichever is later.
+// (docs/internals/protocol.md, "Failure detection in the balancer"). A dead node can briefly look
+// alive, because a cluster view that it sent earlier may still arrive. Downtime is therefore
+// measured from the node's death or from the arrival of its last view, whichever is later.
 void Balancer::CheckBackendRecentlyAlive(size_t node_index) {
   const absl::Duration downtime = world_.loop.now() - volatile_state_->last_alive_times[node_index];
   if (downtime > balancer::BackendMonitorOptions().idle_timeout + kTickInterval) {

@@ -1,6 +1,6 @@
 // A simulated client that watches all keys. It switches between nodes, sometimes stops reading, and
 // compares the received events with the log of chosen values. It checks this invariant from
-// docs/testing.md:
+// docs/internals/testing.md:
 //
 //   W7. Every change since the start of the watch is delivered exactly once and in revision order,
 //       except for revisions reported as compacted. The changes of one revision are delivered

@@ -34,7 +34,7 @@ enum class SlotContent : uint8_t {
 enum class PromiseState : uint8_t { kIntact, kOneCopyLost, kLost };
 
 // How records are lost. For each record, a separate file holds a small marker, called the record's
-// "identifier". The marker proves that the record existed (docs/storage.md).
+// "identifier". The marker proves that the record existed (docs/internals/storage.md).
 enum class LossKind : uint8_t {
   kValue,   // A bit in the value is flipped. The batch header still identifies the record.
   kSector,  // The record's sector is zeroed. Only the identifier remains.

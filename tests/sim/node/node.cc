@@ -38,7 +38,8 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
                {[this](Slot slot, absl::Span<const kv::Result> results) {
                   std::string serialized_results;
                   bool is_complete = true;
-                  for (const kv::Result& result : results) {  // For check E2, see docs/testing.md.
+                  for (const kv::Result& result :
+                       results) {  // For check E2, see docs/internals/testing.md.
                     serialized_results += SerializeForComparison(result);
                     is_complete &= !IsResponseLost(result);
                     if (lease_checker_ != nullptr) lease_checker_->OnApplied(result);

@@ -1,5 +1,6 @@
 // Client request handling for the simulated node. The IsInjected() branches are deliberate bugs
-// that verify that the simulator's checks catch them (see "Injected bugs" in docs/testing.md).
+// that verify that the simulator's checks catch them (see "Injected bugs" in
+// docs/internals/testing.md).
 #include <utility>
 
 #include "services/store/kv/check_values.h"

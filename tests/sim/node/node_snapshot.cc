@@ -113,8 +113,8 @@ std::string Node::CorruptSnapshot(SnapshotStage stage, Damage damage, Random ran
   return storage_.disk().CorruptUnder(damage, dir, random);
 }
 
-// Checks invariant S1 (docs/testing.md): the log has been truncated up to and including the slot of
-// the installed snapshot.
+// Checks invariant S1 (docs/internals/testing.md): the log has been truncated up to and including
+// the slot of the installed snapshot.
 void Node::CheckLogTruncation() {
   const Slot truncated_through = volatile_state_->storage.log->State().truncated_through;
   if (volatile_state_->storage.state->Get()->machine->applied() >= installed_snapshot_slot_ &&

@@ -1,5 +1,6 @@
-// Checks that damage is repaired and that good copies are kept (R2, R3 in docs/testing.md). The
-// functions inspect the states of simulated nodes without repairing them.
+// Checks that damage is repaired and that good copies are kept (R2, R3 in
+// docs/internals/testing.md). The functions inspect the states of simulated nodes without repairing
+// them.
 #ifndef SYNOD_TESTS_SIM_NODE_REPAIR_CHECKS_H_
 #define SYNOD_TESTS_SIM_NODE_REPAIR_CHECKS_H_
 

@@ -1,6 +1,6 @@
 // The history of all keys of a sharded run, and the checks of what clients observe. LogChecker adds
 // each write as soon as its shard has chosen it, so a response is always checked against a history
-// that contains its cause. docs/testing.md lists the rules.
+// that contains its cause. docs/internals/testing.md lists the rules.
 //
 // Not thread-safe. Owned by a single run.
 #ifndef SYNOD_TESTS_SIM_SHARDING_KEY_HISTORY_H_

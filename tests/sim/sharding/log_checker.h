@@ -1,5 +1,5 @@
-// Checks the invariants of docs/sharding-protocol.md (H1 to H10) after every command of every
-// shard.
+// Checks the invariants of docs/internals/sharding-protocol.md (H1 to H10) after every command of
+// every shard.
 //
 // The checker keeps one additional replica of each shard, which applies each command by itself as
 // soon as it is chosen. These replicas form a consistent global state that is ahead of all nodes.

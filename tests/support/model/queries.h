@@ -16,7 +16,8 @@ RangeResponse QueryRange(const KeySpace& keys, const RangeRequest& request, Revi
 bool QueryCompare(const KeySpace& keys, const Compare& compare, Revision revision);
 
 // Returns what the comparisons of `txn` and of the nested transactions that run cost as of
-// `revision` ("Command limits" in docs/storage.md). Values through `checked_revision` are free.
+// `revision` ("Command limits" in docs/internals/storage.md). Values through `checked_revision` are
+// free.
 int64_t QueryCompareCost(const KeySpace& keys, const TxnRequest& txn, Revision revision,
                          Revision checked_revision);
 

@@ -1,5 +1,5 @@
 // The interface through which the API reaches other shards and serves their calls. See
-// docs/sharding-protocol.md.
+// docs/internals/sharding-protocol.md.
 //
 // Errors are meant for clients. If a shard does not respond by the deadline, the error is
 // Unavailable and names the shard.

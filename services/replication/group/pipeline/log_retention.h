@@ -1,5 +1,5 @@
 // Retains the log beyond its size limit for the members that are catching up, so that they do not
-// need another snapshot after the first. See "Catching up" in docs/protocol.md.
+// need another snapshot after the first. See "Catching up" in docs/internals/protocol.md.
 //
 // If a member's link is faster than the write rate, the writes during a transfer are smaller than
 // the snapshot. The log may therefore grow to twice the sum of its limit and the database size,

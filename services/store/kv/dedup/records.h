@@ -1,6 +1,7 @@
 // Defines how the deduplication table is stored in the storage engine's metadata column family.
 // Internal to this directory. See table.h for the terms "account" and "horizon", and
-// docs/storage.md for the layout. Numbers in keys are big-endian, so that keys sort numerically.
+// docs/internals/storage.md for the layout. Numbers in keys are big-endian, so that keys sort
+// numerically.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_STORE_KV_DEDUP_RECORDS_H_

@@ -3,7 +3,7 @@
 // The cluster version is part of the replicated state. It determines which commands may be
 // proposed, how the state is stored, and every limit that affects the result of a command. Replicas
 // that run different releases therefore apply a log identically, and replaying an old log gives the
-// old results. See "Cluster version" in docs/storage.md.
+// old results. See "Cluster version" in docs/internals/storage.md.
 //
 // Invariants:
 //   1. Every log starts at kInitialClusterVersion, whichever release created it.

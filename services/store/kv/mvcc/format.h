@@ -1,7 +1,7 @@
-// The encoding of the state machine's records in the engine. See "MVCC layout" in docs/storage.md.
-// The table lists the column, key, and value of each kind of record. A position consists of a
-// revision and a sub-revision. A skip path is a list of pointers that speeds up
-// historical reads (skip_path.h).
+// The encoding of the state machine's records in the engine. See "MVCC layout" in
+// docs/internals/storage.md. The table lists the column, key, and value of each kind of record. A
+// position consists of a revision and a sub-revision. A skip path is a list of pointers that speeds
+// up historical reads (skip_path.h).
 //
 //   kCurrent  key                      -> the key's newest version or tombstone, and its skip path
 //   kHistory  position, key            -> the kind of change, and the new and the replaced version

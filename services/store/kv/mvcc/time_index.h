@@ -1,4 +1,5 @@
-// A sparse index between revisions and wall-clock times. See "Time index" in docs/storage.md.
+// A sparse index between revisions and wall-clock times. See "Time index" in
+// docs/internals/storage.md.
 //
 // Each mark (TimeMark in model/types.h) holds independently of the others, so any mark may be lost,
 // delayed or erased. Marks are ordered by revision. Their times ascend unless a clock has jumped.

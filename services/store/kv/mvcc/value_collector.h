@@ -1,4 +1,4 @@
-// Garbage-collects the value log after a compaction. See "Value log" in docs/storage.md.
+// Garbage-collects the value log after a compaction. See "Value log" in docs/internals/storage.md.
 //
 // A *scan* visits every reference to the value log: first those in kCurrent, and then those in the
 // history above the compaction revision. The first scan of a pass adds up the referenced bytes of

@@ -1,5 +1,5 @@
 // Keeps a put from attaching a key to a lease that has ended (invariant 8 in
-// docs/sharding-protocol.md).
+// docs/internals/sharding-protocol.md).
 //
 // Outside the root, a member asks the root for the grant of a lease, and then proposes the put. If
 // the lease ends in between, the deletion of its keys can precede the put in the log. The shard

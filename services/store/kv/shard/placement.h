@@ -1,5 +1,6 @@
 // Decides whether a shard may serve a request. Writes are checked when they are applied, and reads
-// against the view that serves them. See invariants 1, 4 and 5 in docs/sharding-protocol.md.
+// against the view that serves them. See invariants 1, 4 and 5 in
+// docs/internals/sharding-protocol.md.
 //
 // Thread safety: pure functions.
 #ifndef SYNOD_SERVICES_STORE_KV_SHARD_PLACEMENT_H_

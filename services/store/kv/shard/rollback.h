@@ -1,5 +1,6 @@
 // Detects that a shard or the root has lost state that the other has seen, which happens if an
-// operator puts back old data directories. See "Contradictions" in docs/sharding-protocol.md.
+// operator puts back old data directories. See "Contradictions" in
+// docs/internals/sharding-protocol.md.
 //
 // Each Find function returns the evidence for an operator, or an empty string if there is none. Its
 // `state` must be linearizable, because the state of a lagging member looks rolled back too.

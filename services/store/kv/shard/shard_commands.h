@@ -1,4 +1,5 @@
-// Applies the commands of protos/synod/sharding/v1/state.proto. See docs/sharding-protocol.md.
+// Applies the commands of protos/synod/sharding/v1/state.proto. See
+// docs/internals/sharding-protocol.md.
 //
 // Not thread-safe. See mvcc/versions.h for status codes.
 #ifndef SYNOD_SERVICES_STORE_KV_SHARD_SHARD_COMMANDS_H_

@@ -4,7 +4,7 @@
 //
 // The agent runs outside the cluster and polls for logical changes. The members keep no state for
 // it, so a slow or stopped agent never delays a compaction. If a compaction overtakes the agent,
-// the archive has a gap until the next base. docs/archive-format.md defines the terms.
+// the archive has a gap until the next base. docs/internals/archive-format.md defines the terms.
 //
 // Run() must be called at most once. The HTTP handlers are thread-safe.
 #ifndef SYNOD_SERVICES_TOOLS_ARCHIVE_AGENT_AGENT_H_

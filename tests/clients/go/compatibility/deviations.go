@@ -12,7 +12,7 @@ import (
 )
 
 // This file handles the intentional differences between Synod and etcd. The deviation numbers refer
-// to the list under "Deviations" in docs/compatibility.md.
+// to the list under "Deviations" in docs/introduction/compatibility.md.
 
 // avoidDeviations keeps a request from triggering a known deviation. It adjusts either the request
 // or the contents of the stores.

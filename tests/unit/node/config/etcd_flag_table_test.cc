@@ -1,5 +1,5 @@
 // Checks the table of etcd's flags against etcd's releases, against the parser and against
-// docs/operating/etcd-flags.md.
+// docs/reference/etcd-flags.md.
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -132,7 +132,7 @@ std::string GenerateTables() {
 TEST(EtcdFlagTableTest, DocumentIsUpToDate) {
   const std::string marker_line =
       "<!-- The rest is generated from services/node/config/etcd_flags.cc by node_test. -->\n";
-  const std::string path = SYNOD_SOURCE_DIR "/docs/operating/etcd-flags.md";
+  const std::string path = SYNOD_SOURCE_DIR "/docs/reference/etcd-flags.md";
   const std::string document = testing::ReadFile(path);
   const size_t marker = document.find(marker_line);
   ASSERT_NE(marker, std::string::npos);

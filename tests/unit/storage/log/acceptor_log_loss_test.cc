@@ -3,8 +3,8 @@
 // if the log cannot tell which slots it affected. The log reports such a loss in
 // LogState::lost_through, the highest ballot that a lost vote may have had. Each segment has a
 // records file and an identifiers file. The latter holds one small entry per record, which proves
-// that the record existed (docs/storage.md). ValueOf(18) is "18" padded with dots, so a test finds
-// that value in a file by searching for "18....".
+// that the record existed (docs/internals/storage.md). ValueOf(18) is "18" padded with dots, so a
+// test finds that value in a file by searching for "18....".
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

@@ -1,7 +1,7 @@
 // Tests that Open() checks which node the directory belongs to, whether the format versions are
 // supported, and whether all files are present. Also tests how the log behaves on a full disk,
 // where it falls back on the reserve segment, an empty segment that it allocated in advance
-// (docs/storage.md).
+// (docs/internals/storage.md).
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

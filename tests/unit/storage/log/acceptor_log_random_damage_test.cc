@@ -153,7 +153,7 @@ class RandomDamageScenario {
       const bool is_reported =
           lost_vote_ballots.contains(slot) && lost_vote_ballots[slot] >= newest.ballot;
       // A lost value may go unreported only if both the last batch and its entries in the .ids file
-      // are damaged (see docs/storage.md).
+      // are damaged (see docs/internals/storage.md).
       EXPECT_TRUE(is_reported || state.lost_through == state.promised || IsInLastBatch(slot))
           << "slot " << slot << " was silently lost";
     }

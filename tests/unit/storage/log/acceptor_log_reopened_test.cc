@@ -25,7 +25,7 @@ class ReopenedSlotTest : public AcceptorLogTest {
 
   // Logs the chosen values of slots 1 to 4, and then corrupts the value of slot 2. If
   // `corrupt_header` is set, also corrupts that record's batch header and its identifier, the copy
-  // of the record's metadata in a separate file (docs/storage.md).
+  // of the record's metadata in a separate file (docs/internals/storage.md).
   void LearnAndCorrupt(bool corrupt_header) {
     Open();
     Write({Promise(3)});

@@ -1,7 +1,7 @@
 // Checks the exact bytes, including checksums, of an encoded batch, record identifier and manifest.
 // The fields are described in record_codec.h and manifest.h in services/storage/log.
 // Existing data directories contain these encodings, so a change to the expected bytes requires a
-// new format version (see docs/storage.md).
+// new format version (see docs/internals/storage.md).
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <xxhash.h>
