@@ -16,6 +16,10 @@ synod_command_test(format COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/format.sh
 
 synod_command_test(links COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/links.py LABELS lint)
 
+# Like the tests of third-party clients, this test downloads packages from PyPI.
+synod_command_test(site COMMAND ${CMAKE_SOURCE_DIR}/deploy/site/build.sh
+  LABELS clients TIMEOUT 600)
+
 if(TARGET synod_pch_optimized)
   synod_command_test(gcc
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/gcc.sh ${CMAKE_BINARY_DIR} -Wall -Wextra -Wshadow

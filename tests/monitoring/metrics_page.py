@@ -16,19 +16,19 @@ _INTRODUCTION = """\
 # Metrics
 
 Nodes and balancers serve Prometheus metrics at `/metrics`. See
-[Ports](operating/configuration.md#ports) for the addresses, and
-[deploy/monitoring](../deploy/monitoring/README.md) for alert rules and a dashboard.
+[Ports](../operating/configuration.md#ports) for the addresses, and
+[deploy/monitoring](../../deploy/monitoring/README.md) for alert rules and a dashboard.
 """
 
 _ETCD_NOTES = """\
 These metrics have etcd's names and labels, so that
-[etcd's alerts and dashboard](../deploy/monitoring/README.md#etcds-alerts-and-dashboard) work. The
+[etcd's alerts and dashboard](../../deploy/monitoring/README.md#etcds-alerts-and-dashboard) work. The
 labels `To`, `From` and `server_id` are member IDs, as `synodctl member list` prints them. Calls
 through the JSON gateway count as gRPC calls.
 """
 
 _SHARD_NOTES = """\
-These metrics exist only in a [sharded cluster](operating/sharding.md). Only the root's leader
+These metrics exist only in a [sharded cluster](../operating/sharding.md). Only the root's leader
 reports the reachability of the shards and the progress of a move.
 """
 
@@ -97,7 +97,7 @@ def render(cluster, generic_balancer):
         "## Other node metrics\n", _table(node, node.keys() - from_etcd - shared - sharding),
         "## Node metrics for shards\n", _SHARD_NOTES, _table(leader, sharding),
         "## Balancer metrics\n", _table(generic, generic.keys() - shared),
-        "The following metrics do not exist in [generic mode](generic-mode.md).\n",
+        "The following metrics do not exist in [generic mode](../balancer/generic-mode.md).\n",
         _table(balancer, balancer.keys() - generic.keys()),
         "## Metrics of both programs\n", _table(node, shared),
         "## Backup agent metrics\n",

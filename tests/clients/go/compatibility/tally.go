@@ -46,22 +46,22 @@ func printTable(comparison string, recordings []string) {
 			clients[row] = append(clients[row], filepath.Base(file))
 		}
 	}
-	printRow := func(title, row string) {
-		count, found := compared[row]
-		if !found {
+	requireCompared := func(row string) {
+		if _, found := compared[row]; !found {
 			log.Fatalf("%s was never compared", row)
 		}
-		fmt.Printf("| %s | %d | %d | %s |\n", title, count.Succeeded, count.Rejected,
-			strings.Join(clients[row], ", "))
 	}
 	for _, m := range methods {
+		requireCompared(m.name())
+		for _, option := range optionsOf(m.Input(), "") {
+			requireCompared(m.name() + " " + option)
+		}
 		if m.Index() == 0 {
 			fmt.Printf("\n### %s\n\n", m.Parent().Name())
-			fmt.Println("| method, option | matching responses | matching errors | clients |\n|---|--:|--:|---|")
+			fmt.Println("| method | matching responses | matching errors | clients |\n|---|--:|--:|---|")
 		}
-		printRow("**"+m.name()+"**", m.name())
-		for _, option := range optionsOf(m.Input(), "") {
-			printRow("`"+option+"`", m.name()+" "+option)
-		}
+		count := compared[m.name()]
+		fmt.Printf("| %s | %d | %d | %s |\n", m.name(), count.Succeeded, count.Rejected,
+			strings.Join(clients[m.name()], ", "))
 	}
 }

@@ -1,0 +1,109 @@
+# The documentation site, which build.sh builds. hooks.py adds the pages under repository/.
+site_name: Synod
+docs_dir: ../../docs
+site_dir: ../../build/site/html
+hooks: [hooks.py]
+
+strict: true
+validation:
+  absolute_links: warn
+  anchors: warn
+  omitted_files: warn
+  unrecognized_links: warn
+
+theme:
+  name: material
+  font: false # The site makes no requests to other servers.
+  custom_dir: theme
+  features: [navigation.footer, navigation.tabs, toc.integrate]
+extra_css: [site.css]
+extra_javascript: [search.js]
+
+plugins:
+  - search:
+      separator: '[\s,;=/()\[\]"]+|--' # Keeps the name of a flag together.
+
+markdown_extensions:
+  - pymdownx.superfences
+  - sane_lists
+  - toc:
+      permalink: true
+      slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}} # As on GitHub.
+
+nav:
+  - Introduction:
+      - Overview: README.md
+      - Quick start and tour: repository/README.md
+      - introduction/concepts.md
+      - guarantees.md
+      - introduction/exactly-once.md
+      - introduction/compatibility.md
+      - introduction/benchmarks.md
+      - introduction/limitations.md
+      - Examples:
+          - Overview: repository/examples/README.md
+          - Python: repository/examples/python/README.md
+          - Go: repository/examples/go/README.md
+          - C++: repository/examples/cpp/README.md
+          - grpcurl: repository/examples/grpcurl/README.md
+          - Your own gRPC service: repository/examples/generic/README.md
+          - Service registration: repository/examples/generic/services/README.md
+  - Balancer:
+      - balancer/load-balancing.md
+      - balancer/policies.md
+      - balancer/generic-mode.md
+      - balancer/pools.md
+      - balancer/console.md
+  - Operating:
+      - Overview: operating/README.md
+      - Deploy:
+          - operating/hardware.md
+          - operating/install.md
+          - operating/systemd.md
+          - operating/kubernetes.md
+          - operating/configuration.md
+          - operating/migrate.md
+      - Secure:
+          - Threat model and checklist: repository/SECURITY.md
+          - operating/tls.md
+          - operating/authentication.md
+          - operating/encryption.md
+      - Monitor:
+          - operating/monitoring.md
+          - repository/deploy/monitoring/README.md
+          - operating/logging.md
+          - operating/tracing.md
+          - operating/usage.md
+      - Back up:
+          - operating/backup.md
+          - operating/point-in-time-recovery.md
+          - operating/backup-storage.md
+      - Maintain:
+          - operating/maintenance.md
+          - operating/membership.md
+          - operating/sharding.md
+          - operating/upgrade.md
+      - Repair:
+          - operating/troubleshooting.md
+          - operating/runbooks.md
+          - operating/undo.md
+          - operating/corruption.md
+          - operating/disaster-recovery.md
+          - operating/cluster-identity.md
+  - Reference:
+      - reference/synodctl.md
+      - reference/etcd-flags.md
+      - reference/limits.md
+      - reference/metrics.md
+      - Helm chart: repository/deploy/helm/synod/README.md
+      - repository/CHANGELOG.md
+  - Internals:
+      - internals/architecture.md
+      - internals/protocol.md
+      - internals/balancer-protocol.md
+      - internals/sharding-protocol.md
+      - internals/storage.md
+      - internals/archive-format.md
+      - internals/testing.md
+      - repository/tests/models/README.md
+      - Contributing: repository/CONTRIBUTING.md
