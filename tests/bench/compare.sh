@@ -1,7 +1,7 @@
 #!/bin/bash
 # Benchmarks Synod against the latest etcd, HAProxy and nginx with the same workloads, client,
-# machine and disk, and writes docs/introduction/benchmarks.md and its plots. The systems alternate within each
-# round, so that background noise affects them equally.
+# machine and disk, and writes docs/introduction/benchmarks.md and its plots. The systems alternate
+# within each round, so that background noise affects them equally.
 #
 #   tests/bench/compare.sh [FLAG...] [SECTION...]
 #

@@ -1,6 +1,7 @@
 #!/bin/bash
 # Runs etcd's Go, Java and Python clients against a cluster while its members fail, checks what the
-# clients observed, and prints a Markdown table. See "Clients under faults" in docs/internals/testing.md.
+# clients observed, and prints a Markdown table. See "Clients under faults" in
+# docs/internals/testing.md.
 #
 #   tests/bench/faults.sh [--seconds 300] [--bin DIR] [--tls] [--token-ttl 10s] synod|etcd|haproxy...
 #

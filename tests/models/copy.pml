@@ -1,6 +1,6 @@
 // The copy of a range, page by page, while clients put and delete its keys and compact the history
-// of the source (docs/internals/sharding-protocol.md). Pages end at any key and at any revision. move.pml
-// covers the phases around the copy.
+// of the source (docs/internals/sharding-protocol.md). Pages end at any key and at any revision.
+// move.pml covers the phases around the copy.
 //
 // Rules: import_cursor changes_in_page deletions_in_page keys_at_cursor compacted_cursor
 // Rules: complete_cursor

@@ -1,6 +1,6 @@
-// A node restarts with one unreadable log record (docs/internals/protocol.md, "Lost votes"). An older record
-// of the same slot may take its place. If the slot and the ballot of the record are still known,
-// the node's promises withhold that slot. Otherwise, they report `lost_through`.
+// A node restarts with one unreadable log record (docs/internals/protocol.md, "Lost votes"). An
+// older record of the same slot may take its place. If the slot and the ballot of the record are
+// still known, the node's promises withhold that slot. Otherwise, they report `lost_through`.
 //
 // Rules: lost_vote_bound withheld_chosen uncertain_slots
 // Goals: older_vote_reappears

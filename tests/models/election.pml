@@ -1,5 +1,6 @@
 // Competing leaders, with promises that omit the votes in chosen slots and withhold the votes that
-// do not fit (docs/internals/protocol.md, "Election"). Followers learn from watermarks and from peers.
+// do not fit (docs/internals/protocol.md, "Election"). Followers learn from watermarks and from
+// peers.
 //
 // Rules: promise_check highest_vote omitted_votes withheld_votes watermark_ballot barrier_wait
 // Goals: reproposal skipped_slot gap second_promise

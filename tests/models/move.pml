@@ -1,6 +1,6 @@
-// The moves of one range between two shards (docs/internals/sharding-protocol.md): copy, freeze, unfreeze,
-// hand-over, abort and purge, in any order that the map allows, including a move back. The range
-// has one key. copy.pml covers the pages of a longer range.
+// The moves of one range between two shards (docs/internals/sharding-protocol.md): copy, freeze,
+// unfreeze, hand-over, abort and purge, in any order that the map allows, including a move back.
+// The range has one key. copy.pml covers the pages of a longer range.
 //
 // The root and each shard are linearizable state machines, and each d_step applies one command.
 // Every map and every Purge that was ever sent may arrive at any later time, repeatedly or never.

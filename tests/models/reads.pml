@@ -1,5 +1,5 @@
-// A linearizable read on the leader or on a follower, during a change of leader (docs/internals/protocol.md,
-// "Reads").
+// A linearizable read on the leader or on a follower, during a change of leader
+// (docs/internals/protocol.md, "Reads").
 //
 // Rules: round_quorum fresh_round round_number heartbeat_check round_after_recovery
 // Rules: request_promise request_after_recovery

@@ -1,6 +1,6 @@
 // Node 1 loses all votes and remembers only its promise. Its promises report `lost_through` until
-// it has caught up with a newer leader (docs/internals/protocol.md, "When lost votes become irrelevant"). The
-// first leader raises its ballot to allow that, and node 2 may then take over.
+// it has caught up with a newer leader (docs/internals/protocol.md, "When lost votes become
+// irrelevant"). The first leader raises its ballot to allow that, and node 2 may then take over.
 //
 // Rules: lost_through_bound repair_ballot repair_catch_up
 // Goals: repaired

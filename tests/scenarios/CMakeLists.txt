@@ -1,4 +1,5 @@
-# Scripted scenarios for small clusters, and the runner that checks their output (docs/internals/testing.md).
+# Scripted scenarios for small clusters, and the runner that checks their output
+# (docs/internals/testing.md).
 synod_library(scenario_format SOURCES cluster/format.cc DEPS synod::paxos)
 
 synod_library(scenarios PROFILE light

@@ -86,10 +86,11 @@ balancer:
   replicas: 2
   # performance, round_robin, random, weighted, least_request or ring_hash.
   policy: performance
-  # The console's read-only data page (docs/balancer/console.md), only for kubectl port-forward. With
-  # tls.enabled, it requires authentication, because viewers present no certificate.
+  # The console's read-only data page (docs/balancer/console.md), only for kubectl port-forward.
+  # With tls.enabled, it requires authentication, because viewers present no certificate.
   consoleData: false
-  # Other gRPC services behind the same port (docs/balancer/pools.md). The cluster is the pool "default".
+  # Other gRPC services behind the same port (docs/balancer/pools.md). The cluster is the pool
+  # "default".
   pools: {}
   routes: []
   # Secrets to mount under /etc/synod/secrets/NAME, such as the TLS files of a pool.
