@@ -1,5 +1,5 @@
 #!/usr/bin/python3 -B
-"""Measures sharded clusters on this machine. See docs/internals/sharding-protocol.md for the results.
+"""Measures sharded clusters on this machine. docs/internals/sharding-protocol.md has results.
 
   scaling    puts per second with 1, 2 and 4 shards and equal CPU limits (needs root for cgroups)
   alternate  the latency of one client that uses one shard, and of one that uses two

@@ -1,4 +1,4 @@
-"""Parses a page of the operator's guide into steps. docs/internals/testing.md describes the notation."""
+"""Parses a page of the operator's guide into steps. See docs/internals/testing.md."""
 import dataclasses
 import pathlib
 import re

@@ -2,8 +2,8 @@
 """Checks that references to files in the repository are not broken.
 
 The target of every relative link in a Markdown file must exist, and so must the heading that the
-link names. A path such as docs/internals/testing.md in any other file, for example in a comment or an error
-message, must exist too. Each index must list every page in its directory.
+link names. A path such as docs/internals/testing.md in any other file, for example in a comment or
+an error message, must exist too. Each index must list every page in its directory.
 """
 import functools
 import pathlib

@@ -111,7 +111,8 @@ class RunningClusterTest(unittest.TestCase):
 
     def test_metrics_page_is_current(self):
         self.assertEqual(
-            (ROOT / "docs/reference/metrics.md").read_text(), metrics_page.render(self.cluster, self.generic),
+            (ROOT / "docs/reference/metrics.md").read_text(),
+            metrics_page.render(self.cluster, self.generic),
             "run: tests/monitoring/metrics_page.py build/release/bin > docs/reference/metrics.md")
 
     def test_node_exports_what_etcd_mixin_reads(self):
