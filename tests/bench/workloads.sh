@@ -8,6 +8,8 @@
 #   random        seeded random workloads, relative to etcd
 #   flood         one user's latency while another user floods a method
 #   kubernetes    kube-apiserver loads and watches 1 GB of Secrets (requires micromamba)
+#   large         the highest rate and the recovery times with 1,000,000 pods (35 GB of disk)
+#   soak          the same load for an hour, through the balancer and with a backup agent
 #
 # A NAME is a pattern such as 'list-*'. --list prints a command's names, and --help prints the
 # flags. The exit code is 1 if a check fails, and 77 if a required tool is missing.
@@ -22,6 +24,7 @@ case ${1:-} in
     PATH=${SYNOD_LAB_DIR:-$root/build/kubernetes}/env/bin:$PATH
     ;;
 esac
+mkdir -p "$root/build/bench"
 go list -C "$root/tests/bench/faults" -m > /dev/null || exit 77
 go build -C "$root/tests/bench/faults" -o "$program" ./workloads
 exec "$program" "$1" --root "$root" "${@:2}"

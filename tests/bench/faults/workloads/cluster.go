@@ -212,16 +212,22 @@ func (c *cluster) endpoint(target, user string) endpoint {
 
 const memoryHeader = "Peak RSS in MB (members, balancer)"
 
-// takePeakRSS returns the peak RSS of each process in MB since the previous call. It fails if a
-// process has exited.
-func (c *cluster) takePeakRSS() (peaks []float64) {
-	var pids []int
+// pids returns the IDs of the members and the balancer.
+func (c *cluster) pids() (pids []int) {
 	for _, m := range c.Members {
 		pids = append(pids, m.Pid())
 	}
 	if !c.etcd {
 		pids = append(pids, c.balancer.Pid())
 	}
+	return pids
+}
+
+func (c *cluster) takePeakRSS() []float64 { return takePeakRSS(c.pids()) }
+
+// takePeakRSS returns the peak RSS of each process in MB since the previous call. It fails if a
+// process has exited.
+func takePeakRSS(pids []int) (peaks []float64) {
 	for _, pid := range pids {
 		peaks = append(peaks, must(measure.PeakRSS(pid))/1e6)
 		check(os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", pid), []byte("5"), 0))

@@ -28,7 +28,7 @@ var (
 	timeout   = flag.Duration("timeout", 4*time.Minute, "time limit of one workload")
 	rounds    = flag.Int("rounds", 3, "everyday, random: rounds per median")
 	duration  = flag.Duration("duration", 0,
-		"duration of a round (default: 300ms) or of a flood (default: 3s)")
+		"duration of a round (default: 300ms), a flood (3s), a rate of large (15s) or soak (1h)")
 	at = flag.String("at", "",
 		"comma-separated targets: leader, follower, balancer, etcd (default: leader,balancer)")
 
@@ -139,7 +139,8 @@ func main() {
 		return
 	}
 	commands := map[string]func(){"everyday": everyday, "reproducers": reproduce,
-		"random": random, "flood": floodMethods, "kubernetes": kubernetes}
+		"random": random, "flood": floodMethods, "kubernetes": kubernetes,
+		"large": large, "soak": soak}
 	if len(os.Args) < 2 || commands[os.Args[1]] == nil {
 		log.Fatal("unknown command; see workloads.sh --help")
 	}
