@@ -47,6 +47,10 @@ class File {
   // Reads up to `size` bytes. Returns fewer bytes only at the end of the file.
   virtual absl::StatusOr<std::string> ReadAt(uint64_t offset, size_t size) const = 0;
 
+  // Starts to load a range into the page cache, without waiting for it. Returns false if there is
+  // nothing to load, or if the system cannot tell.
+  virtual bool Prefetch(uint64_t /*offset*/, size_t /*size*/) const { return false; }
+
   // Writes every block of a file that was just returned by Env::Allocate(), so that later syncs
   // have no metadata to flush. The contents do not change. `pacer` limits the rate unless null.
   virtual absl::Status InitializeBlocks(Pacer* /*pacer*/) { return absl::OkStatus(); }
@@ -83,7 +87,7 @@ class Env {
   virtual absl::StatusOr<std::unique_ptr<File>> CreateZeroed(const std::string& path,
                                                              uint64_t size) = 0;
 
-  // Like CreateZeroed(), but may only reserve the space. Call File::InitializeBlocks() next.
+  // Like CreateZeroed(), but may only reserve the space. See File::InitializeBlocks().
   virtual absl::StatusOr<std::unique_ptr<File>> Allocate(const std::string& path, uint64_t size) {
     return CreateZeroed(path, size);
   }

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -21,6 +22,7 @@
 #include "absl/cleanup/cleanup.h"
 #include "absl/status/status.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/check.h"
 #include "common/base/status_macros.h"
 #include "services/storage/env.h"
 #include "services/storage/media.h"
@@ -37,35 +39,48 @@ bool IsSameFile(int first_fd, int second_fd) {
          first.st_dev == second.st_dev && first.st_ino == second.st_ino;
 }
 
-// A buffer that occupies one transparent huge page if the kernel provides one. The device then
-// receives a write as one contiguous range instead of one range per 4 KiB page. On a virtio disk,
-// this makes a synced write of 256 KiB a third shorter.
-class HugePageBuffer {
+// An aligned buffer that starts small, so that an idle member uses little memory, and then occupies
+// one transparent huge page if the kernel provides one. The device then receives a write as one
+// contiguous range instead of one range per 4 KiB page. On a virtio disk, this makes a synced write
+// of 256 KiB a third shorter.
+class DirectBuffer {
  public:
-  HugePageBuffer()
+  DirectBuffer()
       : mapping_(::mmap(nullptr, kMappedBytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS,
                         -1, 0)) {
     if (mapping_ == MAP_FAILED) return;
-    void* start = mapping_;
-    size_t space = kMappedBytes;
-    data_ = static_cast<char*>(std::align(kBytes, kBytes, start, space));
-    ::madvise(data_, kBytes, MADV_HUGEPAGE);  // Regular pages work too.
+    data_ = static_cast<char*>(mapping_);
+    ::madvise(data_, kInitialBytes, MADV_NOHUGEPAGE);
   }
-  ~HugePageBuffer() {
+  ~DirectBuffer() {
     if (mapping_ != MAP_FAILED) ::munmap(mapping_, kMappedBytes);
   }
-  HugePageBuffer(const HugePageBuffer&) = delete;
-  HugePageBuffer& operator=(const HugePageBuffer&) = delete;
+  DirectBuffer(const DirectBuffer&) = delete;
+  DirectBuffer& operator=(const DirectBuffer&) = delete;
 
   char* data() { return data_; }  // Null if the allocation failed.
-  size_t size() const { return kBytes; }
+  size_t size() const { return size_; }
+
+  // Moves the contents to the huge page. Returns false if they are already there.
+  bool Grow() {
+    if (size_ == kHugePageBytes) return false;
+    void* page = data_ + kInitialBytes;
+    size_t space = kMappedBytes - kInitialBytes;
+    std::align(kHugePageBytes, kHugePageBytes, page, space);
+    ::madvise(page, kHugePageBytes, MADV_HUGEPAGE);  // Regular pages work too.
+    data_ = static_cast<char*>(std::memcpy(page, data_, kInitialBytes));
+    size_ = kHugePageBytes;
+    return true;
+  }
 
  private:
-  static constexpr size_t kBytes = 2 << 20;
-  static constexpr size_t kMappedBytes = 2 * kBytes;  // Leaves room for alignment.
+  static constexpr size_t kInitialBytes = 32 << 10;
+  static constexpr size_t kHugePageBytes = 2 << 20;
+  static constexpr size_t kMappedBytes = kInitialBytes + 2 * kHugePageBytes;  // Allows alignment.
 
   void* const mapping_;
   char* data_ = nullptr;
+  size_t size_ = kInitialBytes;
 };
 
 // The O_DIRECT implementation of DirectWriter (env.h).
@@ -95,7 +110,7 @@ class PosixDirectWriter final : public DirectWriter {
   absl::Status Append(absl::Span<const absl::string_view> pieces) override {
     for (absl::string_view piece : pieces) {
       while (!piece.empty()) {
-        if (size_ == buffer_.size()) RETURN_IF_ERROR(WriteBuffer());
+        if (size_ == buffer_.size() && !buffer_.Grow()) RETURN_IF_ERROR(WriteBuffer());
         const size_t copied = piece.copy(buffer_.data() + size_, buffer_.size() - size_);
         piece.remove_prefix(copied);
         size_ += copied;
@@ -106,6 +121,8 @@ class PosixDirectWriter final : public DirectWriter {
 
   // Precondition: only zeros have been appended, in whole blocks. The buffer then needs no copying.
   absl::Status AppendZeros(size_t size) {
+    buffer_.Grow();
+    SYNOD_CHECK(size_ == 0 && size % kBlockBytes == 0 && size <= buffer_.size());
     size_ = size;
     return WriteBuffer();
   }
@@ -142,7 +159,7 @@ class PosixDirectWriter final : public DirectWriter {
 
   const std::string path_;
   const int fd_;
-  HugePageBuffer buffer_;
+  DirectBuffer buffer_;
   uint64_t offset_ = 0;  // File offset of the buffer. A multiple of kBlockBytes.
   size_t size_ = 0;      // Number of bytes in the buffer.
 };
@@ -227,6 +244,15 @@ class PosixFile final : public File {
     }
     data.resize(total_read);
     return data;
+  }
+
+  bool Prefetch(uint64_t offset, size_t size) const override {
+    const WatchedRead watched;
+    char byte;
+    const iovec probe{&byte, 1};
+    const auto start = static_cast<off_t>(offset);
+    if (::preadv2(fd_, &probe, 1, start, RWF_NOWAIT) >= 0 || errno != EAGAIN) return false;
+    return ::posix_fadvise(fd_, start, static_cast<off_t>(size), POSIX_FADV_WILLNEED) == 0;
   }
 
   // This call does not wait, so it leaves any device error for the next Sync() to report.

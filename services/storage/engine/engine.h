@@ -50,6 +50,7 @@ class EngineBatch {
 
 // Iterates over the range [lower, upper) of one column. An empty upper bound means unbounded.
 //   for (it->SeekToFirst(); it->Valid(); it->Next()) ...   // Check status() after the loop.
+// Only the thread that created an iterator may use it.
 class EngineIterator {
  public:
   virtual ~EngineIterator() = default;
@@ -74,6 +75,10 @@ class EngineReader {
   // Reads from the value log without verifying checksums. Returns fewer bytes than requested only
   // at the end of the file. Returns DataLoss if the file does not exist or is unreadable.
   virtual absl::StatusOr<std::string> ReadValues(ValueExtent extent) const = 0;
+
+  // Starts to load a part of the value log from the disk, without waiting for it. Returns false if
+  // that is not necessary or not possible.
+  virtual bool PrefetchValues(ValueExtent /*extent*/) const { return false; }
 
   // Durably restores the damaged record at `address` to its original `value`, for all readers.
   // Returns DataLoss if the record stays unreadable.

@@ -117,6 +117,11 @@ absl::StatusOr<std::string> ValueFile::Read(uint32_t offset, uint32_t size) cons
   return bytes;
 }
 
+bool ValueFile::Prefetch(uint32_t offset, uint32_t size) const {
+  const auto file = OpenForReading();
+  return file.ok() && (*file)->Prefetch(offset, size);
+}
+
 void ValueFile::Preload(uint32_t offset) const {
   const uint32_t block = offset / kBlockBytes;
   if (block >= is_preloaded_.size() || is_preloaded_[block]) return;
@@ -170,6 +175,11 @@ absl::Status ValueFile::Rewrite(ValueExtent address, absl::string_view value) co
   const UncachedReads uncached;
   ASSIGN_OR_RETURN(record, Read(address.offset, address.size));
   return ParseValueRecord(address, record).status();
+}
+
+bool PrefetchValueExtent(const ValueFiles& files, ValueExtent extent) {
+  const auto file = files.find(extent.file);
+  return file != files.end() && file->second->Prefetch(extent.offset, extent.size);
 }
 
 absl::Status RewriteValueRecord(const ValueFiles& files, ValueExtent address,

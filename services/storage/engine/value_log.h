@@ -73,6 +73,9 @@ class ValueFile {
   // See EngineReader::ReadValues().
   absl::StatusOr<std::string> Read(uint32_t offset, uint32_t size) const;
 
+  // See EngineReader::PrefetchValues().
+  bool Prefetch(uint32_t offset, uint32_t size) const;
+
   // Loads the block that contains `offset` into the page cache with one disk read. Does nothing if
   // this process has written or preloaded the block. Read() calls this method, so scattered reads
   // after a restart cost one disk read per block instead of one per value. Ignores errors.
@@ -105,8 +108,9 @@ class ValueFile {
 // An immutable set of files, by number. A file stays on disk as long as such a set contains it.
 using ValueFiles = absl::btree_map<uint64_t, std::shared_ptr<ValueFile>>;
 
-// See EngineReader::ReadValues() and RewriteValue().
+// See EngineReader::ReadValues(), PrefetchValues() and RewriteValue().
 absl::StatusOr<std::string> ReadValueExtent(const ValueFiles& files, ValueExtent extent);
+bool PrefetchValueExtent(const ValueFiles& files, ValueExtent extent);
 absl::Status RewriteValueRecord(const ValueFiles& files, ValueExtent address,
                                 absl::string_view value);
 

@@ -54,6 +54,10 @@ class CancellableVersions final : public Versions {
     return versions_.ReadValues(extent);
   }
 
+  bool PrefetchValues(storage::ValueExtent extent) const override {
+    return versions_.PrefetchValues(extent);
+  }
+
   absl::StatusOr<std::string> RepairValue(const DamagedValue& value,
                                           bool must_wait) const override {
     if (!may_repair_) return absl::CancelledError("the read needs a repair");

@@ -109,6 +109,13 @@ TEST_F(PosixEnvTest, WrittenDataIsReadableAfterReopening) {
   EXPECT_EQ(file->ReadAt(50, 1).value(), "");
 }
 
+TEST_F(PosixEnvTest, PrefetchSkipsCachedAndMissingBytes) {
+  const auto file = env_.CreateZeroed(dir_ / "f", 0).value();
+  ASSERT_TRUE(file->WriteAt(0, "abc").ok());
+  EXPECT_FALSE(file->Prefetch(0, 3));
+  EXPECT_FALSE(file->Prefetch(1 << 20, 3));
+}
+
 TEST_F(PosixEnvTest, ErrorsIncludePathAndReason) {
   const absl::Status status = env_.Open(dir_ / "absent").status();
   EXPECT_EQ(status.code(), absl::StatusCode::kNotFound);

@@ -12,7 +12,7 @@
 //
 // Bucket boundaries never affect a result, so they may differ between replicas.
 //
-// The only keys kept in memory are the buckets' lower bounds (about one key in 256).
+// The only keys kept in memory are the buckets' lower bounds (one key in 64 to 256).
 //
 // Thread safety: single writer. The result of Freeze() may be used from any thread.
 #ifndef SYNOD_SERVICES_STORE_KV_MVCC_BUCKETS_H_

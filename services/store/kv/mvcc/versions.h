@@ -53,6 +53,9 @@ class Versions {
   // Reads from the value log. See storage::EngineReader::ReadValues().
   virtual absl::StatusOr<std::string> ReadValues(storage::ValueExtent extent) const = 0;
 
+  // See storage::EngineReader::PrefetchValues().
+  virtual bool PrefetchValues(storage::ValueExtent /*extent*/) const { return false; }
+
   // Returns a good copy of a damaged value. See DamageHandler::RepairValue().
   virtual absl::StatusOr<std::string> RepairValue(const DamagedValue& value,
                                                   bool /*must_wait*/) const {
@@ -107,6 +110,9 @@ class EngineVersions final : public Versions {
   absl::Status GetHistory(Position position, absl::string_view key,
                           std::string* bytes) const override;
   absl::StatusOr<std::string> ReadValues(storage::ValueExtent extent) const override;
+  bool PrefetchValues(storage::ValueExtent extent) const override {
+    return reader_.PrefetchValues(extent);
+  }
   absl::Status WalkHistory(Position from, Position to, HistoryVisitor visit) const override;
   absl::StatusOr<bool> GetMeta(absl::string_view key, std::string* bytes) const override;
   absl::Status WalkMeta(absl::string_view lower, absl::string_view upper,

@@ -206,6 +206,55 @@ class RangeCollector {
   ValueReader values_{versions_};
 };
 
+// Reads the values of a list. Adjacent keys rarely have adjacent values, so a list whose values are
+// not in the page cache would wait for the disk once per key. When a sample is not cached, this
+// class requests the values of the following keys too, which the disk then reads concurrently.
+class ListValueReader {
+ public:
+  // At most `max_pairs` values will be fetched.
+  ListValueReader(const Versions& versions, const RangeRequest& request, ReadBound read_bound,
+                  int64_t max_pairs)
+      : versions_(versions), request_(request), read_bound_(read_bound), max_pairs_(max_pairs) {}
+
+  // See ValueReader::Fetch().
+  absl::Status Fetch(absl::string_view key, Version* version) {
+    if (!version->value_address.empty() && --values_until_sample_ <= 0 && IsInKeyOrder(request_)) {
+      values_until_sample_ = kSampleInterval;
+      if (versions_.PrefetchValues(version->value_address)) PrefetchFrom(key);
+    }
+    --max_pairs_;
+    return values_.Fetch(key, version);
+  }
+
+ private:
+  static constexpr int64_t kSampleInterval = 8;
+  static constexpr int64_t kMaxPrefetchedKeys = 256;
+  static constexpr size_t kMaxPrefetchedBytes = 4 << 20;
+
+  void PrefetchFrom(absl::string_view first_key) {
+    const int64_t max_keys = std::min(max_pairs_, kMaxPrefetchedKeys);
+    size_t bytes = 0;
+    values_until_sample_ = 0;
+    const auto prefetch = [&](absl::string_view /*key*/, const Version& version) {
+      if (!version.value_address.empty() && PassesFilters(request_, version)) {
+        versions_.PrefetchValues(version.value_address);
+        bytes += version.value_address.size;
+      }
+      return ++values_until_sample_ < max_keys && bytes < kMaxPrefetchedBytes;
+    };
+    // The list itself reports any error.
+    WalkLiveKeys(versions_, {first_key, request_.range_end}, {.read_bound = read_bound_}, prefetch)
+        .IgnoreError();
+  }
+
+  const Versions& versions_;
+  const RangeRequest& request_;
+  const ReadBound read_bound_;
+  int64_t max_pairs_;
+  int64_t values_until_sample_ = kSampleInterval;
+  ValueReader values_{versions_};
+};
+
 void AppendToIndex(absl::string_view key, Version version, std::string& index) {
   if (!version.value_address.empty()) version.value = {};
   AppendBytes(index, key);
@@ -294,7 +343,9 @@ absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const Range
 absl::StatusOr<RangeResponse> BeginRange(const Versions& versions, Revision current_revision,
                                          RequestBudget& budget, RangeSinks sinks,
                                          RangeCursor& cursor) {
-  ValueReader values(versions);
+  const RangeRequest& request = cursor.request;
+  ListValueReader values(versions, request, ReadBoundOf(request, current_revision),
+                         request.limit > 0 ? request.limit : std::numeric_limits<int64_t>::max());
   const auto emit = [&](absl::string_view key, Version& version) -> absl::Status {
     if (sinks.reads_values) {
       RETURN_IF_ERROR(values.Fetch(key, &version));
@@ -302,13 +353,13 @@ absl::StatusOr<RangeResponse> BeginRange(const Versions& versions, Revision curr
       return absl::OkStatus();
     }
     if (cursor.remaining_pairs++ == 0) cursor.next_key = std::string(key);
-    if (!IsInKeyOrder(cursor.request)) AppendToIndex(key, version, cursor.sorted_index);
+    if (!IsInKeyOrder(request)) AppendToIndex(key, version, cursor.sorted_index);
     const size_t value_bytes = version.value_size();
     version.value = {};
     sinks.size(ViewOf(key, version), value_bytes);
     return absl::OkStatus();
   };
-  return RangeCollector(versions, cursor.request, budget, RangeCollector::Charge::kSortBuffer, emit)
+  return RangeCollector(versions, request, budget, RangeCollector::Charge::kSortBuffer, emit)
       .Run(current_revision);
 }
 
@@ -318,7 +369,7 @@ absl::Status ContinueRange(const Versions& versions, Revision current_revision,
   const RangeRequest& request = cursor.request;
   const ReadBound read_bound = ReadBoundOf(request, current_revision);
   const std::string first_key = cursor.next_key;
-  ValueReader values(versions);
+  ListValueReader values(versions, request, read_bound, cursor.remaining_pairs);
   absl::Status status;
   int visited_keys = 0;
   bool wants_more = true;

@@ -5,7 +5,9 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/strings/str_cat.h"
@@ -204,7 +206,7 @@ TEST_F(RangeTest, RejectsCompactedAndFutureRevisions) {
 }
 
 // Wraps a Versions object (the interface for reading the MVCC store) and counts the history records
-// that are read through it.
+// that are read through it, and the values that would have to wait for the disk.
 class CountingVersions final : public Versions {
  public:
   explicit CountingVersions(const Versions& base) : base_(base) {}
@@ -222,7 +224,11 @@ class CountingVersions final : public Versions {
     return base_.GetHistory(position, key, bytes);
   }
   absl::StatusOr<std::string> ReadValues(storage::ValueExtent extent) const override {
+    disk_waits_ += cached_values_.emplace(extent.file, extent.offset).second;
     return base_.ReadValues(extent);
+  }
+  bool PrefetchValues(storage::ValueExtent extent) const override {
+    return cached_values_.emplace(extent.file, extent.offset).second;
   }
   absl::Status WalkHistory(Position from, Position to, HistoryVisitor visit) const override {
     return base_.WalkHistory(from, to, visit);
@@ -238,10 +244,14 @@ class CountingVersions final : public Versions {
   HistoryCache* history_cache() const override { return base_.history_cache(); }
 
   int TakeHistoryReads() const { return std::exchange(history_reads_, 0); }
+  int disk_waits() const { return disk_waits_; }
+  size_t cached_value_count() const { return cached_values_.size(); }
 
  private:
   const Versions& base_;
   mutable int history_reads_ = 0;
+  mutable int disk_waits_ = 0;
+  mutable std::set<std::pair<uint64_t, uint32_t>> cached_values_;
 };
 
 TEST(RangeCostTest, ReadingOldVersionTakesLogarithmicNumberOfLookups) {
@@ -290,6 +300,32 @@ TEST(RangeCostTest, HistoricalListLooksUpFewKeysIndividually) {
   ASSERT_TRUE(WalkLiveKeys(versions, {"k", "l"}, {ReadBoundAfter(1 + kKeys)}, visit).ok());
   EXPECT_EQ(count, kKeys);
   EXPECT_LT(versions.TakeHistoryReads(), kKeys / 2);
+}
+
+TEST(RangeCostTest, ListOfUncachedValuesRarelyWaitsForTheDisk) {
+  constexpr int kKeys = 1000;
+  constexpr int kLimit = 600;
+  Store store;
+  for (int i = kKeys; i > 0; --i) store.Put(absl::StrCat("k", kKeys + i), std::string(4096, 'v'));
+  const std::atomic<Revision> dropped_revision{-1};
+  const Buckets buckets;
+  const EngineVersions stored(store.engine(), buckets, dropped_revision, {});
+  const CountingVersions versions(stored);
+  RangeCursor cursor{.request = {.key = "k",
+                                 .range_end = "l",
+                                 .limit = kLimit,
+                                 .revision = store.revision(),
+                                 .skip_count = true}};
+  int count = 0;
+  const auto count_half = [&](const KeyValueView&) { return ++count != kLimit / 2; };
+  const auto ignore_size = [](const KeyValueView&, size_t) {};
+  RequestBudget budget(1 << 20);
+  ASSERT_TRUE(
+      BeginRange(versions, store.revision(), budget, {count_half, ignore_size}, cursor).ok());
+  ASSERT_TRUE(ContinueRange(versions, store.revision(), count_half, cursor).ok());
+  EXPECT_EQ(count, kLimit);
+  EXPECT_LT(versions.disk_waits(), kLimit / 20);
+  EXPECT_EQ(versions.cached_value_count(), kLimit);
 }
 
 // Tests that a read checks for cancellation periodically. The interval between checks is measured
