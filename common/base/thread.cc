@@ -25,13 +25,4 @@ std::thread StartThread(const char* name, std::function<void()> body) {
   return thread;
 }
 
-ScopedThreadName::ScopedThreadName(const char* name) {
-  pthread_getname_np(pthread_self(), previous_name_, sizeof previous_name_);
-  pthread_setname_np(pthread_self(), name);
-}
-
-ScopedThreadName::~ScopedThreadName() {
-  pthread_setname_np(pthread_self(), previous_name_);
-}
-
 }  // namespace synod

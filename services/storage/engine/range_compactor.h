@@ -2,8 +2,7 @@
 //
 // RocksDB deletes a key by writing a tombstone. Iterators have to skip each tombstone until a
 // compaction removes it, but RocksDB starts compactions only when enough new data has been written.
-// A queue or a lock could therefore stay slow indefinitely. The same holds for a list of keys that
-// have been overwritten.
+// A queue or a lock could therefore stay slow indefinitely.
 //
 // Thread-safe.
 #ifndef SYNOD_SERVICES_STORAGE_ENGINE_RANGE_COMPACTOR_H_

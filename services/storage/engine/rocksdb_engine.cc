@@ -40,9 +40,7 @@ using ColumnHandles = std::array<rocksdb::ColumnFamilyHandle*, kNumColumns>;
 constexpr size_t kMaxBatchReserveBytes = 2 << 20;
 // A shorter run of tombstones is not worth a compaction, because skipping it takes less time than
 // the rest of a request.
-constexpr uint64_t kMinReportedEntries = 128;
-// Compacting the current entries between overwritten ones takes as long as several scans.
-constexpr uint64_t kEntriesPerTombstone = 8;
+constexpr uint64_t kMinReportedTombstones = 128;
 
 rocksdb::Slice ToSlice(absl::string_view bytes) {
   return {bytes.data(), bytes.size()};
@@ -103,11 +101,6 @@ class RocksdbIterator final : public EngineIterator {
     options.fill_cache = !UncachedReads::is_enabled();
     it_.reset(db->NewIterator(options, handle));
   }
-  // A scan that has passed many overwritten entries asks for a compaction too.
-  ~RocksdbIterator() override {
-    if (overwritten_entries_ >= std::max(move_count_ / 2, kMinReportedEntries))
-      compactor_.OnSkipped({column_, lower_, upper_}, overwritten_entries_ / kEntriesPerTombstone);
-  }
   RocksdbIterator(const RocksdbIterator&) = delete;
   RocksdbIterator& operator=(const RocksdbIterator&) = delete;
 
@@ -121,16 +114,11 @@ class RocksdbIterator final : public EngineIterator {
 
  private:
   void Advance(auto move) {
-    const uint64_t tombstones_before = counters_.internal_delete_skipped_count;
-    // Next() counts the entry that it leaves.
-    const uint64_t entries_before = counters_.internal_key_skipped_count + 1;
+    const uint64_t skipped_before = skipped_tombstones_;
     (*it_.*move)();
-    ++move_count_;
-    overwritten_entries_ +=
-        std::max(counters_.internal_key_skipped_count, entries_before) - entries_before;
-    const uint64_t tombstones = counters_.internal_delete_skipped_count - tombstones_before;
-    if (tombstones < kMinReportedEntries) return;
-    compactor_.OnSkipped({column_, lower_, Valid() ? std::string(key()) : upper_}, tombstones);
+    const uint64_t skipped = skipped_tombstones_ - skipped_before;
+    if (skipped < kMinReportedTombstones) return;
+    compactor_.OnSkipped({column_, lower_, Valid() ? std::string(key()) : upper_}, skipped);
   }
 
   RangeCompactor& compactor_;
@@ -141,9 +129,8 @@ class RocksdbIterator final : public EngineIterator {
   const rocksdb::Slice lower_slice_;
   const rocksdb::Slice upper_slice_;
   std::unique_ptr<rocksdb::Iterator> it_;
-  const rocksdb::PerfContext& counters_ = *rocksdb::get_perf_context();  // Of this thread.
-  uint64_t move_count_ = 0;
-  uint64_t overwritten_entries_ = 0;
+  // A counter of this thread.
+  const uint64_t& skipped_tombstones_ = rocksdb::get_perf_context()->internal_delete_skipped_count;
 };
 
 // Reads the columns in the latest state, a snapshot or the on-disk state, depending on `options`.
@@ -189,6 +176,9 @@ class RocksdbSnapshot final : public EngineReader {
   }
   absl::StatusOr<std::string> ReadValues(ValueExtent extent) const override {
     return ReadValueExtent(*value_files_, extent);
+  }
+  bool PrefetchValues(ValueExtent extent) const override {
+    return PrefetchValueExtent(*value_files_, extent);
   }
   absl::Status RewriteValue(ValueExtent address, absl::string_view value) const override {
     return RewriteValueRecord(*value_files_, address, value);
@@ -513,9 +503,7 @@ absl::Status VerifyTables(const Engine& engine, const RocksdbEngineOptions& opti
   return absl::OkStatus();
 }
 
-}  // namespace
-
-absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOptions& options) {
+absl::StatusOr<std::unique_ptr<Engine>> Open(const RocksdbEngineOptions& options) {
   std::error_code error;
   std::filesystem::create_directories(options.dir, error);
   if (error) {
@@ -536,12 +524,10 @@ absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOpt
   }
   std::vector<rocksdb::ColumnFamilyHandle*> column_handles;
   std::unique_ptr<rocksdb::DB> owned_db;
-  std::optional<ScopedThreadName> thread_name(std::in_place, "rocksdb:files");
   const rocksdb::Status status =
       options.is_read_only
           ? OpenDatabaseReadOnly(owned_db, database_options, options.dir, columns, &column_handles)
           : OpenDatabase(owned_db, database_options, options.dir, columns, &column_handles);
-  thread_name.reset();
   if (!status.ok()) return FromRocksdbOpen(status, options.dir);
   deps->parity->RemoveOrphans(options.dir);
   ColumnHandles handles;
@@ -551,6 +537,15 @@ absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOpt
   RETURN_IF_ERROR(RecoverValueLog(*db, value_log));
   if (options.verify_checksums) RETURN_IF_ERROR(VerifyTables(*engine, options));
   engine->StartValueLogWorker(options.max_preload_bytes);
+  return engine;
+}
+
+}  // namespace
+
+// RocksDB does not name all of its threads. They inherit the name of the one that opens it.
+absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOptions& options) {
+  absl::StatusOr<std::unique_ptr<Engine>> engine;
+  StartThread("rocksdb", [&] { engine = Open(options); }).join();
   return engine;
 }
 

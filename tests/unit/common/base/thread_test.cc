@@ -23,15 +23,6 @@ std::string CurrentThreadName() {
   return name;
 }
 
-TEST(ThreadTest, LibraryThreadInheritsScopedName) {
-  const std::string original = CurrentThreadName();
-  {
-    const ScopedThreadName name("library");
-    std::thread([] { EXPECT_EQ(CurrentThreadName(), "library"); }).join();
-  }
-  EXPECT_EQ(CurrentThreadName(), original);
-}
-
 TEST(ThreadWorkerTest, IdleWorkerHasNoThreadUntilItIsWoken) {
   struct ExitNotifier {
     absl::Notification* exited;

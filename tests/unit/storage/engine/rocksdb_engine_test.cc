@@ -55,23 +55,6 @@ TEST_F(RocksdbEngineTest, RemovesTombstonesThatSlowDownReads) {
   while (count_skipped_tombstones() > 0) ASSERT_LT(absl::Now(), deadline);
 }
 
-TEST_F(RocksdbEngineTest, RemovesOverwrittenEntriesThatSlowDownScans) {
-  constexpr uint64_t kKeys = 5000;
-  const auto engine = OpenRocksdbEngine({.dir = dir_ / "engine"}).value();
-  const auto batch = engine->NewBatch();
-  for (uint64_t i = 0; i < 2 * kKeys; ++i) batch->Put(Column::kCurrent, absl::StrCat(i / 2), "");
-  ASSERT_TRUE(engine->Write(*batch).ok());
-  const auto count_visited_entries = [&] {
-    rocksdb::get_perf_context()->Reset();
-    const auto it = engine->NewIterator(Column::kCurrent, "", "");
-    for (it->SeekToFirst(); it->Valid();) it->Next();
-    return rocksdb::get_perf_context()->internal_key_skipped_count;
-  };
-  ASSERT_EQ(count_visited_entries(), 2 * kKeys);
-  const absl::Time deadline = absl::Now() + absl::Seconds(30);
-  while (count_visited_entries() > kKeys) ASSERT_LT(absl::Now(), deadline);
-}
-
 TEST_F(RocksdbEngineTest, VerificationReadsEveryTableUnlessCanceled) {
   constexpr int kNumTables = 3;
   for (int i = 0; i < kNumTables; ++i) {
