@@ -28,6 +28,7 @@ bool WorkPool::Post(std::function<void()> work) {
   } else if (workers_.size() < max_threads_) {
     ThreadWorker* const worker = &workers_.emplace_back(name_);
     worker->Start([this, worker] { return RunTasks(worker); });
+    worker->Wake();  // Keeps the thread for the next task.
   }
   return true;
 }

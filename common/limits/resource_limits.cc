@@ -29,7 +29,17 @@ void ApplyCpuQuota(int64_t quota, int64_t period, ResourceLimits& limits) {
   limits.cpus = static_cast<int>(std::min<int64_t>(limits.cpus, (quota - 1) / period + 1));
 }
 
+// Many threads start only under load, so a process must stay below the limit by design.
+void ApplyThreadLimit(int64_t max_threads, ResourceLimits& limits) {
+  constexpr int64_t kMaxFixedThreads = 96;
+  constexpr int64_t kMaxThreadsPerCpu = 2;
+  if (max_threads <= 0) return;
+  limits.cpus = static_cast<int>(
+      std::clamp<int64_t>((max_threads - kMaxFixedThreads) / kMaxThreadsPerCpu, 1, limits.cpus));
+}
+
 void ApplyCgroup(const fs::path& dir, ResourceLimits& limits) {
+  ApplyThreadLimit(ReadNumber(dir / "pids.max"), limits);
   ApplyCpuQuota(ReadNumber(dir / "cpu.max"), ReadNumber(dir / "cpu.max", 1), limits);
   ApplyCpuQuota(ReadNumber(dir / "cpu.cfs_quota_us"), ReadNumber(dir / "cpu.cfs_period_us"),
                 limits);

@@ -19,7 +19,7 @@ struct ResourceLimits {
   // `root` is the directory that contains proc/ and sys/. Unreadable files impose no limit.
   ResourceLimits WithinCgroup(const std::string& root) const;
 
-  int cpus = 1;  // A fractional quota is rounded up.
+  int cpus = 1;  // A fractional quota is rounded up. A low limit on threads reduces this number.
   uint64_t memory_bytes = 0;
 };
 

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/thread.h"
 #include "common/grpc/message_reader.h"
 #include "etcd/watch.pb.h"
 
@@ -77,7 +78,7 @@ Watchers::Watchers(const std::vector<Endpoint>& endpoints, TlsContext* tls,
     streams_.push_back(std::make_unique<Stream>(this, endpoint, tls));
     streams_.back()->connection()->Connect();
   }
-  thread_ = std::thread([this] { loop_.Run(); });
+  thread_ = StartThread("watchers", [this] { loop_.Run(); });
 }
 
 Watchers::~Watchers() {

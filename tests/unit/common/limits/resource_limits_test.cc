@@ -44,6 +44,12 @@ TEST(ResourceLimitsTest, ReadsCgroupV1MountedInContainer) {
               FieldsAre(1, 1000u));
 }
 
+TEST(ResourceLimitsTest, UsesFewerCpusIfThreadsAreLimited) {
+  EXPECT_EQ(LimitsWith("0::/", {{"pids.max", "1024"}}).cpus, 64);
+  EXPECT_EQ(LimitsWith("0::/", {{"pids.max", "128"}}).cpus, 16);
+  EXPECT_EQ(LimitsWith("5:pids:/", {{"pids/pids.max", "64"}}).cpus, 1);
+}
+
 TEST(ResourceLimitsTest, IgnoresAbsentAndMalformedLimits) {
   EXPECT_THAT(LimitsWith("junk\n0::/\n1:cpu:/", {{"memory.max", "max"},
                                                  {"cpu.max", "100 0"},
