@@ -204,6 +204,7 @@ Logger::Logger(LogOptions options, const Clock* clock, Sink sink, Sink audit_sin
           spdlog::async_overflow_policy::overrun_oldest)) {
   if (audit_sink == nullptr) return;
   options.format = LogFormat::kJson;
+  options.max_queued_lines *= 4;  // Losing an audit record is worse than losing a log line.
   audit_logger_ = std::make_unique<Logger>(options, clock, std::move(audit_sink));
 }
 

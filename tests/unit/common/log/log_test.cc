@@ -205,7 +205,7 @@ TEST(AuditLogTest, FailedLoginsDoNotEvictChangesWhileSinkIsBlocked) {
   LineCollector main_log;
   std::vector<std::string> records;
   {
-    Logger logger({.max_queued_lines = 16}, &clock, main_log.sink(), [&](absl::string_view line) {
+    Logger logger({.max_queued_lines = 4}, &clock, main_log.sink(), [&](absl::string_view line) {
       unblock_sink.WaitForNotification();
       records.emplace_back(line);
     });
