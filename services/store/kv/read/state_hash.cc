@@ -60,7 +60,7 @@ class Hasher {
     uint32_t key_size;
   };
 
-  static constexpr size_t kFieldChunkBytes = 16 << 10;
+  static constexpr size_t kFieldChunkBytes = 16 << 10;  // Affects the hash.
   static constexpr size_t kMaxUnreadBytes = 8 << 20;
   static constexpr uint32_t kMaxOmittedValues = 1000;
 

@@ -1,4 +1,5 @@
-// A hash of all data that clients can still read from a replica.
+// A hash of all data that clients can still read from a replica. Members compare their hashes, so
+// any change to the algorithm requires a new cluster version.
 //
 // Thread safety: stateless.
 #ifndef SYNOD_SERVICES_STORE_KV_READ_STATE_HASH_H_
