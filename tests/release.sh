@@ -6,7 +6,8 @@
 #   tests/release.sh STEP...    run these steps
 #
 #   asan          AddressSanitizer and UBSan, including real processes under faults
-#   tsan          ThreadSanitizer, including real processes under faults
+#   tsan          ThreadSanitizer, likewise, with the thread counts of 32 cores
+#   cores         the fault tests with the thread counts of 32 cores
 #   fuzz          every fuzz target for SYNOD_FUZZ_SECONDS (default: 60)
 #   tidy          clang-tidy
 #   h2spec        HTTP/2 conformance of a node and of the balancer
@@ -33,7 +34,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-steps=(asan tsan fuzz tidy h2spec etcd seeds models damage robustness backup joins upgrade
+steps=(asan tsan cores fuzz tidy h2spec etcd seeds models damage robustness backup joins upgrade
   integrations applications kubernetes debian13 conda arm64)
 logs=build/release-checks
 export CI=true # Makes tests/run.sh fail if a test is skipped.
@@ -43,14 +44,29 @@ build() {
   deploy/build.sh release "$@"
 }
 
+emulate_many_cores() {
+  deploy/packages.sh test
+  "${CXX:-c++}" -std=c++20 -O2 -shared -fPIC tests/release/many_cores.cc -o "$logs/many_cores.so"
+  export LD_PRELOAD=$PWD/$logs/many_cores.so
+}
+
 step_asan() { tests/release/sanitize.sh asan; }
-step_tsan() { tests/release/sanitize.sh tsan; }
 step_fuzz() { tests/fuzz.sh --seconds "${SYNOD_FUZZ_SECONDS:-60}"; }
 step_tidy() { tests/lint/tidy.sh; }
 step_integrations() { tests/run.sh -L '^release$'; }
 step_debian13() { tests/release/other_system.sh debian13; }
 step_arm64() { tests/release/arm64.sh; }
 step_conda() { tests/release/other_system.sh conda; }
+
+step_tsan() {
+  emulate_many_cores
+  tests/release/sanitize.sh tsan
+}
+
+step_cores() {
+  emulate_many_cores
+  tests/run.sh -L '^faults$'
+}
 
 step_upgrade() {
   tests/run.sh -R '^upgrade_'

@@ -42,7 +42,7 @@ if [ "$preset" = asan ]; then
   export UBSAN_OPTIONS="log_path=$reports/report print_stacktrace=1"
 else
   build_annotated_libraries
-  export LD_LIBRARY_PATH=$abseil/lib LD_PRELOAD=$abseil/lib/tsan_grpc.so
+  export LD_LIBRARY_PATH=$abseil/lib LD_PRELOAD="$abseil/lib/tsan_grpc.so ${LD_PRELOAD:-}"
   # Ignore memory accesses made through the sanitizer's libc interceptors. Uninstrumented libraries
   # synchronize such accesses in ways that the sanitizer cannot see.
   export TSAN_OPTIONS="log_path=$reports/report exitcode=0 ignore_interceptors_accesses=1"

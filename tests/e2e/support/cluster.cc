@@ -350,9 +350,11 @@ void Cluster::StartNode(int node_number, const std::vector<std::string>& extra_f
   }
   Append(command.argv, options_.node_flags);
   Append(command.argv, extra_flags);
+  if (const char* inherited = std::getenv("LD_PRELOAD"))
+    command.environment["LD_PRELOAD"] = inherited;
   if (options_.use_peer_hostnames) {  // Lets SetDnsFailing() break DNS; see faulty_resolver.cc.
-    command.environment = {{"LD_PRELOAD", SYNOD_FAULTY_RESOLVER},
-                           {"FAULTY_RESOLVER_FILE", TempPath("dns-fails")}};
+    command.environment["LD_PRELOAD"] += " " SYNOD_FAULTY_RESOLVER;
+    command.environment["FAULTY_RESOLVER_FILE"] = TempPath("dns-fails");
   }
   if (options_.allow_sync_delays) {  // See slow_disk.cc.
     command.environment["LD_PRELOAD"] += " " SYNOD_SLOW_DISK;
