@@ -28,7 +28,7 @@ endif()
 add_compile_options(-fstack-protector-strong -fstack-clash-protection -fno-plt
   $<IF:$<STREQUAL:$<TARGET_PROPERTY:TYPE>,MODULE_LIBRARY>,-fPIC,-fPIE>)
 add_compile_definitions(_GLIBCXX_ASSERTIONS)
-add_link_options(LINKER:-z,relro,-z,now,-z,noexecstack,--as-needed,--gc-sections)
+add_link_options(LINKER:-z,relro,-z,now,-z,noexecstack,--as-needed)
 string(APPEND CMAKE_EXE_LINKER_FLAGS " -pie")
 if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64")
   add_compile_options(-fcf-protection=full)
