@@ -7,7 +7,7 @@ synod_command_test(fault_checks_test
 synod_library(queueing SOURCES queueing/simulation.cc DEPS synod::balancer)
 synod_binary(queueing-bench SOURCES queueing/main.cc DEPS synod::queueing absl::str_format)
 
-# Microbenchmarks that are only run manually (see docs/introduction/benchmarks.md).
+# Microbenchmarks that are only run manually (see docs/internals/testing.md).
 synod_binary(log-sync-bench SOURCES micro/log_sync.cc DEPS synod::storage)
 synod_binary(kv-apply-bench
   SOURCES micro/kv_apply.cc DEPS synod::kv synod::rocksdb_engine absl::str_format)

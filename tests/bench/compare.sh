@@ -1,7 +1,7 @@
 #!/bin/bash
 # Benchmarks Synod against the latest etcd, HAProxy and nginx with the same workloads, client,
-# machine and disk, and writes docs/introduction/benchmarks.md and its plots. The systems alternate
-# within each round, so that background noise affects them equally.
+# machine and disk, and writes a report with plots. The systems alternate within each round, so that
+# background noise affects them equally.
 #
 #   tests/bench/compare.sh [FLAG...] [SECTION...]
 #
@@ -9,22 +9,17 @@
 #   typical        128b 256b 1k 4k 16k kubernetes replay: about 15 minutes and 35 GB of disk
 #   details        stalls small tls proxies watchers scaling cross-check: about 18 minutes
 #   background     Synod's put latency with and without flushes and compactions: 13 minutes
-#   soak           soak-fixed soak-full: the Kubernetes load for 30 minutes at a fixed rate and
-#                  for 45 minutes at full speed, with a compaction every minute
-#   aging          the Kubernetes load at full speed, alternating with a control cluster: 37 minutes
-#   large-store    memory, restarts and a new member with 10 GB in Synod: needs 36 GB of disk
 #
 # Flags:
 #   --baseline=DIR    also measure the gets, memory and stalls of the earlier synod-node in DIR
-#   --rate=N          updates per second in soak-fixed (default: 2000)
 #   --rounds=N        runs per workload (default: 5)
 #   --seconds=N       duration of the write workloads in "typical" (default: 3)
-#   --quick           test the scripts with tiny sizes; writes to build/bench/quick, not to docs
+#   --quick           test the scripts with tiny sizes; writes to build/bench/quick
 #   --data=DIR        where the members store data; must be on a block device (default: build/bench)
 #   --results=DIR     where each section saves its results (default: build/bench/results)
-#   --output=DIR      where to write the page (default: docs)
+#   --output=DIR      where to write the report (default: build/bench/report)
 #
-# A section replaces only its own results, and the page shows all saved results. Requires
+# A section replaces only its own results, and the report shows all saved results. Requires
 # build/release. The script installs or builds any other missing dependencies.
 set -euo pipefail
 shopt -s inherit_errexit
@@ -47,19 +42,18 @@ done
 
 typical=(128b 256b 1k 4k 16k kubernetes replay)
 details=(stalls small tls proxies watchers scaling cross-check)
-sections=() baseline='' soak_rate=2000
-data=$root/build/bench saved=$root/build/bench/results output=$root/docs
-rounds=5 long=3s short=1.5s shortest=0.7s warmup=0.3s soak_minute_ms=60000
+sections=() baseline=''
+data=$root/build/bench saved=$root/build/bench/results output=$root/build/bench/report
+rounds=5 long=3s short=1.5s shortest=0.7s warmup=0.3s minute_ms=60000
 divisor=1 # All key and event counts are divided by this number.
 if [[ " $* " == *" --quick "* ]]; then
-  rounds=1 long=0.2s short=0.1s shortest=0.1s warmup=0s soak_minute_ms=300 divisor=100
+  rounds=1 long=0.2s short=0.1s shortest=0.1s warmup=0s minute_ms=300 divisor=100
   saved=$root/build/bench/quick output=$root/build/bench/quick
 fi
 for argument in "$@"; do
   value=${argument#*=}
   case $argument in
     --baseline=*) baseline=$value ;;
-    --rate=*) soak_rate=$value ;;
     --rounds=*) rounds=$value ;;
     --seconds=*) long=${value}s ;;
     --quick) ;;
@@ -68,7 +62,6 @@ for argument in "$@"; do
     --output=*) output=$value ;;
     --help) sed -n '2,/^set/s/^# \?//p' "$0" && exit ;;
     typical) sections+=("${typical[@]}") ;;
-    soak) sections+=(soak-fixed soak-full) ;;
     details) sections+=("${details[@]}") ;;
     *)
       declare -F "section_${argument//-/_}" > /dev/null ||
@@ -132,6 +125,6 @@ for section in "${sections[@]}"; do
   [ $status = 0 ] || { log "section $section failed" && failed_sections+=("$section"); }
 done
 [ ${#failed_sections[@]} = 0 ] ||
-  fail "the page was not written; see $saved/logs and rerun: ${failed_sections[*]}"
+  fail "the report was not written; see $saved/logs and rerun: ${failed_sections[*]}"
 "$here/page.sh" "$saved" "$output"
 log "wrote $output/benchmarks.md"

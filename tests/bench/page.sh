@@ -1,8 +1,8 @@
 #!/bin/bash
 # Generates benchmarks.md and its plots from the saved results of compare.sh. Sections that have not
-# been run are omitted or shown as dashes, except that long runs are kept from the existing page.
+# been run are omitted or shown as dashes.
 #
-#   tests/bench/page.sh build/bench/results docs
+#   tests/bench/page.sh build/bench/results build/bench/report
 #
 # shellcheck disable=SC2016 # Single-quoted strings contain jq's variables.
 set -euo pipefail
@@ -46,8 +46,7 @@ introduction() {
   paragraph 'By default, the client opens 8 connections, keeps 32 calls in flight on each, and picks
     keys uniformly. Every value consists of new random bytes and cannot be compressed. Before reads
     are compared at each value size, the databases are loaded into the page cache. Latency is
-    measured from the time a call was scheduled to start. For an analysis of the bottlenecks, see
-    [ARCHITECTURE.md](ARCHITECTURE.md#performance-bottlenecks).'
+    measured from the time a call was scheduled to start.'
 }
 
 typical_loads() {
@@ -156,6 +155,7 @@ part_stalls() {
 
 part_background() {
   local rate
+  heading '## Latency by kind of background work'
   paragraph 'One Synod cluster serves puts of 256 B on 500,000 keys for six minutes at each rate,
     and the history is compacted every minute. A second counts toward a flush or a RocksDB
     compaction if that work used more than 1 ms of CPU time on all members together. A second can
@@ -172,90 +172,6 @@ part_background() {
           (.value | (length | number), (map(.p50_ms), map(.p99_ms), map(.max_ms) | spread)),
           (.value | map(select(.steal_cpu_ms == 0).p99_ms) | (length | number), spread)] | row)'
   done
-}
-
-soak_plot() { # soak_plot NAME TITLE UNIT FIELD
-  plot "soak-$1" "$2" '
-    def points($load): of($load; "synod") | map([.elapsed_seconds / 60, .'"$4"']);
-    {x: {title: "minutes"}, y: {title: "'"$3"'"}, series: [
-      {name: "fixed rate", points: points("soak-fixed-interval")},
-      {name: "full speed", points: points("soak-full-interval")}]
-      | map(select(.points != []))}'
-}
-
-soak_summary() { # soak_summary LOAD PERIODS: PERIODS is a JSON array of [start, end] in minutes.
-  [ -e "$saved/$1.jsonl" ] || return 0
-  paragraph '\(of("'"$1"'"; "synod")[0] | "At
-    \(if .rate > 0 then "\(.rate | commas) updates per second" else "full speed" end), Synod
-    completed \(.calls | commas) updates and \(.compactions) compactions, and the three watchers
-    received \(.events | commas) events. The p99 latency was \(.p99_ms | number) ms, and the slowest
-    update took \(.max_ms | number) ms. Including garbage collection, each member wrote
-    \(.disk_bytes / .put_bytes / 3 | number) bytes to disk per byte put.")'
-  table 'of("'"$1"'-interval"; "synod") | '"$2"' as $periods
-    | (["metric", ($periods[] | "minutes \(.[0]) to \(.[1])")] | header),
-      ((["updates/s", "calls_per_second"], ["p99 in ms", "p99_ms"],
-        ["highest memory use of any member, MB", "rss_mb"],
-        ["largest data directory, MB", "disk_mb"]) as [$text, $field]
-        | [$text, ($periods[] as [$from, $to] | .[6 * $from:6 * $to] | map(.[$field]) | spread)]
-        | row)'
-}
-
-part_soak() {
-  paragraph 'The load runs twice, each time on a new cluster: for 30 minutes at a fixed rate, and
-    for 45 minutes at full speed. Every minute, a compaction discards the history that is
-    more than a minute old, so the history reaches its full size after two minutes. That size is
-    proportional to the throughput. The tables and the plots are based on intervals of 10 s. They
-    include any [stalls and drift of the machine](#measurement-noise).'
-  soak_summary soak-fixed '[[3, 12], [12, 21], [21, 30]]'
-  soak_summary soak-full '[[3, 12], [12, 21], [21, 30], [30, 45]]'
-  soak_plot throughput Throughput 'updates per second' calls_per_second
-  soak_plot p99 'Update latency, p99' milliseconds p99_ms
-  soak_plot memory 'Highest memory use of any member' MB rss_mb
-  soak_plot disk 'Largest data directory' MB disk_mb
-}
-
-part_aging() {
-  paragraph 'The speed of a shared machine drifts. To separate that drift from degradation over
-    time, this run suspends the Kubernetes load every 20 s, keeping its connections and watches open.
-    During each pause, it times an arithmetic loop and then runs a new client for 3 s against an
-    otherwise idle control cluster, which compacts every 2 s. The loads differ, so only the
-    [trend of the ratio](#measurement-noise) is meaningful. Background work
-    continues during the pauses, which can hide a backlog and slow down the loop. The watches of the
-    long-running client are not checked for missing events. The long-running cluster reached revision
-    \(field("aging"; "synod"; "revision") | max | commas). Elapsed minutes exclude the pauses.'
-  table '(["metric", "minutes 0 to 10", "minutes 10 to 20", "minutes 20 to 30"] | header),
-    (["long-running cluster, updates/s", field("aging"; "synod"; "calls_per_second")],
-      ["control cluster, updates/s", field("aging"; "control"; "calls_per_second")],
-      ["ratio", ratios("aging"; "synod"; "control"; "calls_per_second")],
-      ["arithmetic loop, ms", field("aging"; "machine"; "ms")]
-      | [.[0], (.[1] | .[:30], .[30:60], .[60:] | spread)] | row)'
-  plot aging 'Throughput compared with a control cluster' '
-    def points($side): of("aging"; $side) | map([.x / 3, .calls_per_second]);
-    {x: {title: "minutes"}, y: {title: "updates per second"}, series: [
-      {name: "long-running", points: points("synod")},
-      {name: "control", points: points("control")}]}'
-}
-
-part_large_store() {
-  paragraph 'Three Synod members hold 2,500,000 keys of 4 KiB. One follower is restarted and then
-    replaced with an empty member, while the other two serve 1,000 puts and 1,000 gets per second. A
-    restart lasts from the start of the process until it serves a linearizable read. The page cache
-    is not cleared. The join also includes the promotion to voter, and is measured once.'
-  table '(["metric", "result"] | header),
-    ((["filled", "largest data directory, MB", "disk_mb"],
-      ["filled", "highest memory use of any member after the fill and gets, MB", "rss_mb"],
-      ["filled", "peak memory use during the fill and gets, MB", "peak_mb"],
-      ["joined", "peak memory use including the join, MB", "peak_mb"],
-      ["get", "linearizable gets, calls/s", "calls_per_second"],
-      ["restart-TERM", "restart after a clean shutdown, s", "seconds"],
-      ["restart-KILL", "restart after `kill -9`, s", "seconds"],
-      ["join", "join of a new member, s", "seconds"]) as [$load, $text, $field]
-      | [$text, cell("large-\($load)"; "synod"; $field)] | row)'
-  table '(["load, in intervals of 1 s", "calls/s", "p99 in ms", "failed calls"] | header),
-    ((["steady", "undisturbed"], ["TERM", "during clean restarts"],
-      ["KILL", "during restarts after `kill -9`"], ["join", "during the join"]) as [$phase, $text]
-      | "large-load-\($phase)" as $load | [$text, cell($load; "synod"; "calls_per_second", "p99_ms"),
-          (field($load; "synod"; "failed_calls") | max | commas)] | row)'
 }
 
 part_small() {
@@ -332,88 +248,6 @@ failures() {
     | .[] // "No call failed and no run reported a missing watch event."'
 }
 
-fixed_sections() {
-  cat << 'END'
-## Measurement noise
-
-The benchmarks ran on shared virtual machines, which affects the results in three ways. The figures
-in this section come from separate measurements of version 1.0.0.
-
-- **The machines stall.** Under sustained writes, one virtual disk paused for 50 to 300 ms at
-  intervals of 15 s, even with `dd` alone. In the long runs, latency rose to 300–480 ms about every
-  five minutes, on a wall-clock schedule that was independent of the cluster. In another run at
-  3,000 updates per second, four minutes of 26–54% steal time put the client 115 s behind its
-  schedule, although no call failed.
-- **CPU speed drifts.** In two 30-minute runs, throughput fell by 20% and 27%, both times after
-  about 10 million updates. That coincidence is unexplained. During the second drop, an unrelated
-  process also needed 30% more CPU time for a fixed task, and afterward a new cluster was no faster
-  than the old one. The trend per 30 minutes was −1% in the 45-minute run. Relative to a control
-  cluster, it was −3% ± 8% and −5% ± 9% in two runs (95% confidence).
-- **Ratios depend on the machine.** On a second machine, Synod served 2.2 times as many Kubernetes
-  updates as etcd instead of 2.8 times (three runs of 8 s).
-
-## Run it yourself
-
-```sh
-deploy/build.sh release
-tests/bench/compare.sh                         # the comparisons with etcd; see --help
-tests/bench/compare.sh kubernetes 4k           # repeat only these sections
-tests/bench/compare.sh background              # latency by kind of background work
-tests/bench/compare.sh soak aging large-store  # the long runs
-tests/bench/page.sh build/bench/results docs   # regenerate this page from the saved results
-build/release/bin/synod-bench --help           # run a single workload against a cluster
-```
-
-## Failover, read replicas and traffic shares
-
-`tests/bench/balancing.sh EXPERIMENT...` runs Synod behind its balancer with default timers. It
-prints medians and ranges.
-
-| Experiment | Measures |
-|---|---|
-| `failover` | The slowest write around each of 20 leader kills |
-| `stability` | Elections during ten minutes of full load |
-| `replicas` | Linearizable gets with 3 voters and 4 read replicas, each limited to 10% of a core |
-| `shares` | Each node's share of the reads under `performance`, in 2 s windows |
-
-`replicas` needs root privileges to create cgroups. Its ratio is meaningful only if the client and
-the balancer have CPU time to spare, so it prints their CPU use. It also measures puts without CPU
-limits: with no replicas, with four, and with one of the four paused.
-
-## Microbenchmarks
-
-`build/release/bin/log-sync-bench DIRECTORY` compares durable 4 KiB writes to the acceptor log with
-appends to a growing file. `build/release/bin/kv-apply-bench DIRECTORY` measures puts and reads on a
-standalone state machine. Both print a table of results.
-
-### gRPC servers
-
-`grpc-server-bench` serves a `Range` method that returns a constant value of 128 B. It uses either
-Synod's gRPC server or one of the two asynchronous APIs of the gRPC C++ library, version 1.51.1. All
-three use the same handler and jemalloc, without TLS. The library runs with its minimal filter stack
-and without channelz or Abseil's deadlock detection. Synod's server and the completion queue use one
-thread each, and the callback API manages its own threads.
-
-The table shows the server's CPU time per call in microseconds, as the median, minimum and maximum
-of 15 alternating rounds. The 256 calls share 8 connections.
-
-| calls in flight | Synod | library, completion queue | library, callbacks |
-|---|---|---|---|
-| 256 | 4.76 (2.66–8.46) | 23.9 (10.2–55.2) | 16.2 (5.99–38.2) |
-| 1 | 25.4 (19.2–40.8) | 53.4 (30.7–107) | 78.4 (30.4–183) |
-
-The library's faster API needs 3.4 times as much CPU time as Synod's server under load, and 2.1
-times as much for sequential calls. Other processes kept both cores busy, and the ranges are wide.
-Between the best rounds, the factors are 2.3 and 1.6. Newer releases of the library were not
-measured.
-
-```sh
-deploy/build.sh release grpc-server-bench synod-bench
-tests/bench/micro/grpc_server.sh 15
-```
-END
-}
-
 has_results() { compgen -G "$saved/$1*.jsonl" > /dev/null; }
 
 parts() { # parts SECTION...
@@ -423,17 +257,6 @@ parts() { # parts SECTION...
   done
 }
 
-long_run() { # long_run SECTION HEADING
-  if has_results "$1"; then
-    heading "$2"
-    paragraph 'Measured with Synod
-      \(of("run"; "machine") | map(select(.section | startswith("'"$1"'")))[0].release).'
-    parts "$1"
-  elif [ -e "$output/benchmarks.md" ]; then
-    awk -v heading="$2" '/^## / { inside = $0 == heading } inside' "$output/benchmarks.md"
-  fi
-}
-
 page=$saved/page.partial
 {
   introduction
@@ -441,13 +264,7 @@ page=$saved/page.partial
   disk_writes
   resources
   [ "$(query 'any(.side == "baseline")')" = false ] || previous_release
-  parts cross-check stalls
-  long_run background '## Latency by kind of background work'
-  long_run soak '## Long runs of the Kubernetes load'
-  long_run aging '## A long run compared with a control cluster'
-  long_run large-store '## A store of 10 GB'
-  parts small tls proxies watchers scaling
+  parts cross-check stalls background small tls proxies watchers scaling
   failures
-  fixed_sections
 } > "$page"
 mv "$page" "$output/benchmarks.md"

@@ -49,8 +49,8 @@ section_background() {
   start_filled 500000 256
   for rate in 1000 4000; do
     bench synod --operation=put "--rate=$rate" --warmup=0s \
-      "--duration=$((6 * soak_minute_ms))ms" "--compact-interval=${soak_minute_ms}ms" \
-      "--report-interval=$((soak_minute_ms / 60))ms" |
+      "--duration=$((6 * minute_ms))ms" "--compact-interval=${minute_ms}ms" \
+      "--report-interval=$((minute_ms / 60))ms" |
       add_background_cpu_time | record "background-$rate" synod 0
   done
 }

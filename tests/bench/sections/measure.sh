@@ -114,12 +114,6 @@ memory_of() {
       max["VmRSS:"], max["RssAnon:"], max["VmHWM:"] }' "${files[@]}"
 }
 
-disk_use_of() { # disk_use_of SIDE: prints the size of the largest data directory as JSON.
-  # du fails if a member deletes a file during the scan.
-  { du -s --block-size=1 "$work/$1"/m* 2> /dev/null || true; } | cut -f 1 |
-    jq -cs '{disk_mb: (max / 1e6)}'
-}
-
 timed() { # timed COMMAND...: runs COMMAND and sets $elapsed, in seconds.
   local start=${EPOCHREALTIME/[.,]/}
   "$@"

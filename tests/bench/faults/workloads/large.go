@@ -23,7 +23,11 @@ import (
 
 var startRate = flag.Int("rate", 1000, "large: the first rate of writes per second; soak: the rate")
 
-const maxP99Milliseconds = 100
+const (
+	maxP99Milliseconds      = 100
+	maxWatchLagMilliseconds = 1000
+	minPageShare            = 0.9
+)
 
 // withLargeLoad creates a store for target, and fills it.
 func withLargeLoad(target string, run func(subject, *largeLoad)) {
@@ -93,21 +97,24 @@ func diskMegabytes(dir string) (megabytes float64) {
 	return megabytes
 }
 
-// tryRate returns whether the store sustains a rate.
+// tryRate returns whether the writes, the lists and the watchers all keep up with a rate.
 func tryRate(s subject, load *largeLoad, rate int) bool {
 	totalBefore, threadsBefore := s.cpuTimes()
 	result := load.runFor(cmp.Or(*duration, compactionInterval), rate)
 	total, threads := s.cpuTimes()
 	writes := result.writes.Milliseconds
 	p99 := measure.Quantile(writes, .99)
+	pages, duePages := len(result.pages.Milliseconds), len(writes)/writesPerPage
 	printRow(s.target, fmt.Sprint(rate, " writes/s"), fmt.Sprintf(
-		"p50 %.1f ms, p99 %.0f ms, median page %.0f ms, watch lag %.0f ms, %d errors, "+
+		"p50 %.1f ms, p99 %.0f ms, %d of %d pages in %.0f ms each, watch lag %.0f ms, %d errors, "+
 			"%.0f µs of CPU time per write (%s), peak RSS %s MB, disk %.0f MB",
-		measure.Quantile(writes, .5), p99, measure.Quantile(result.pages.Milliseconds, .5),
+		measure.Quantile(writes, .5), p99, pages, duePages,
+		measure.Quantile(result.pages.Milliseconds, .5),
 		result.watchLag, len(result.errors()), (total-totalBefore)*1e6/float64(len(writes)),
 		busiestThreads(threadsBefore, threads, len(writes)), formatPeaks(s.takePeakRSS()),
 		diskMegabytes(s.DataDir(s.Members[0]))))
-	return p99 < maxP99Milliseconds && len(result.errors()) == 0
+	return p99 < maxP99Milliseconds && len(result.errors()) == 0 &&
+		result.watchLag < maxWatchLagMilliseconds && float64(pages) >= minPageShare*float64(duePages)
 }
 
 // highestRate moves in steps of 25 %. A rate has two attempts, because machines stall.
