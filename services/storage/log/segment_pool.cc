@@ -157,8 +157,7 @@ absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::Prepare(uint64_t id, uint6
   const SegmentIdentity identity{options_.identity.cluster, options_.identity.node, id};
   const std::string& dir = options_.dir;
   std::optional<std::string> old_records_path;
-  std::optional<std::string>
-      old_identifiers_path;  // Record identifiers; see docs/internals/storage.md.
+  std::optional<std::string> old_identifiers_path;
   if (recycled_id) {
     old_records_path = RecordsPath(dir, *recycled_id);
     old_identifiers_path = IdentifiersPath(dir, *recycled_id);
@@ -167,7 +166,7 @@ absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::Prepare(uint64_t id, uint6
   ASSIGN_OR_RETURN(auto identifiers, PrepareFile(IdentifiersPath(dir, id),
                                                  IdentifierFileBytes(bytes), old_identifiers_path));
   // Allocating both files before this slow step reserves their space on most filesystems.
-  // The identifiers do not need it, because no write waits for their sync.
+  // The identifiers skip it, because they are synced only when the segment is full.
   if (!recycled_id) RETURN_IF_ERROR(records->InitializeBlocks(&pacer_));
   const std::string header = EncodeSegmentHeader(identity, bytes);
   RETURN_IF_ERROR(records->WriteAt(0, header));

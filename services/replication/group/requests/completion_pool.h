@@ -1,6 +1,5 @@
 // Runs the completion callbacks of client requests in batches on dedicated workers. These callbacks
-// encode large responses and read small ranges. That work must not delay consensus or
-// the state machine.
+// encode large responses, which must not delay consensus or the state machine.
 //
 // The queue needs no size limit of its own, because admission control limits the number of requests
 // and each request has only one completion.
