@@ -34,7 +34,7 @@ std::shared_ptr<const std::string> NoOpBytes() {
 }  // namespace
 
 CommandChecksum::CommandChecksum(CommandKind kind, absl::string_view payload)
-    : hash_(XXH3_64bits(payload.data(), payload.size()) + static_cast<uint64_t>(kind)) {}
+    : hash_(Xxh3(payload) + static_cast<uint64_t>(kind)) {}
 
 uint32_t CommandChecksum::WithId(CommandId id) const {
   const uint64_t parts[] = {hash_, id.origin.value(), id.sequence};

@@ -52,7 +52,7 @@ uint64_t ParityBytes(uint64_t table_bytes) {
 }
 
 uint32_t Checksum(absl::string_view page) {
-  return static_cast<uint32_t>(XXH3_64bits(page.data(), page.size()));
+  return static_cast<uint32_t>(Xxh3(page));
 }
 
 void XorPage(const char* __restrict page, char* __restrict sum) {

@@ -10,7 +10,7 @@ namespace {
 // Returns the size and the checksum as one little-endian number. The address is not used as a seed,
 // because XXH3 derives a new secret for every seeded input of more than 240 bytes.
 uint64_t HeaderOf(ValueExtent address, absl::string_view value) {
-  const uint64_t words[] = {address.file, address.offset, XXH3_64bits(value.data(), value.size())};
+  const uint64_t words[] = {address.file, address.offset, Xxh3(value)};
   return XXH3_64bits(words, sizeof words) << 32 | value.size();
 }
 

@@ -35,11 +35,7 @@ uint64_t ValueChecksum(const SegmentIdentity& segment, const RecordDescriptor& r
       MakeSeed({kValueSeed, segment.cluster.value(), segment.node.value(), segment.id,
                 record.offset, record.length, static_cast<uint64_t>(key.kind), kStoredGroupNumber,
                 key.slot.value(), key.ballot.round, key.ballot.node.value()});
-  return XXH3_64bits_withSeed(value.data(), value.size(), seed);
-}
-
-uint64_t Checksum(absl::string_view bytes, uint64_t seed) {
-  return XXH3_64bits_withSeed(bytes.data(), bytes.size(), seed);
+  return Xxh3(value, seed);
 }
 
 void AppendDescriptor(std::string& out, const RecordDescriptor& record) {
@@ -73,8 +69,8 @@ std::optional<RecordDescriptor> ReadDescriptor(ByteReader& reader) {
 uint64_t HeaderChecksum(const SegmentIdentity& segment, uint64_t offset, absl::string_view batch,
                         size_t num_records) {
   const size_t end = kBatchHeaderBytes + num_records * kDescriptorBytes;
-  return Checksum(batch.substr(kChecksumBytes, end - kChecksumBytes),
-                  LocationSeed(kBatchSeed, segment, offset));
+  return Xxh3(batch.substr(kChecksumBytes, end - kChecksumBytes),
+              LocationSeed(kBatchSeed, segment, offset));
 }
 
 }  // namespace
@@ -191,7 +187,7 @@ std::string EncodeIdentifier(const SegmentIdentity& segment, uint64_t ordinal,
   AppendFixed(out, identifier.sequence);
   AppendFixed<uint64_t>(out, identifier.batch_offset);
   AppendDescriptor(out, identifier.record);
-  AppendFixed(out, Checksum(out, LocationSeed(kIdentifierSeed, segment, ordinal)));
+  AppendFixed(out, Xxh3(out, LocationSeed(kIdentifierSeed, segment, ordinal)));
   return out;
 }
 
@@ -208,8 +204,7 @@ std::optional<RecordIdentifier> DecodeIdentifier(const SegmentIdentity& segment,
   if (!record) return std::nullopt;
   identifier.record = *record;
   const absl::string_view body = bytes.substr(0, kIdentifierBytes - kChecksumBytes);
-  if (reader.ReadFixed<uint64_t>() !=
-      Checksum(body, LocationSeed(kIdentifierSeed, segment, ordinal))) {
+  if (reader.ReadFixed<uint64_t>() != Xxh3(body, LocationSeed(kIdentifierSeed, segment, ordinal))) {
     return std::nullopt;
   }
   return identifier;

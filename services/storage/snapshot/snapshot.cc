@@ -1,5 +1,7 @@
 #include "services/storage/snapshot/snapshot.h"
 
+#include <xxhash.h>
+
 #include <algorithm>
 #include <memory>
 #include <utility>
@@ -8,7 +10,6 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
 #include "common/base/status_macros.h"
-#include "common/base/xxh3.h"
 #include "services/storage/engine/value_record.h"
 #include "services/storage/log/tolerant_read.h"
 #include "services/storage/media.h"

@@ -13,7 +13,7 @@ constexpr absl::string_view kTag = "\x81\x05";  // Field 80, wire type 1.
 constexpr size_t kFieldBytes = kFrameHeaderBytes - kGrpcPrefixBytes;
 
 uint64_t ComputeField(absl::string_view message, uint32_t index) {
-  const uint64_t hash = XXH3_64bits(message.data() + kFieldBytes, message.size() - kFieldBytes);
+  const uint64_t hash = Xxh3({message.data() + kFieldBytes, message.size() - kFieldBytes});
   return ((hash + index) << 32) | message.size();
 }
 

@@ -33,7 +33,7 @@ class Hasher {
     if (fields_.size() >= kFieldChunkBytes) HashFields();
     const uint64_t index = version_count_++;
     if (version.value_address.empty() || !version.value.empty()) {
-      AddValueDigest(index, DigestOf(version.value));
+      AddValueDigest(index, Xxh3(version.value));
       return absl::OkStatus();
     }
     unread_values_.push_back({version.value_address, version.position, index,
@@ -64,12 +64,8 @@ class Hasher {
   static constexpr size_t kMaxUnreadBytes = 8 << 20;
   static constexpr uint32_t kMaxOmittedValues = 1000;
 
-  static uint64_t DigestOf(absl::string_view bytes) {
-    return XXH3_64bits(bytes.data(), bytes.size());
-  }
-
   void HashFields() {
-    field_hash_ = XXH3_64bits_withSeed(fields_.data(), fields_.size(), field_hash_);
+    field_hash_ = Xxh3({fields_.data(), fields_.size()}, field_hash_);
     fields_.clear();
   }
 
@@ -95,7 +91,7 @@ class Hasher {
           return status;
         }
         digested_address = unread.address;
-        digest = DigestOf(version.value);
+        digest = Xxh3(version.value);
       }
       AddValueDigest(unread.index, digest);
     }
@@ -107,7 +103,7 @@ class Hasher {
   bool Omit(absl::string_view key, Position position) {
     if (omitted_ == nullptr || omitted_->count == kMaxOmittedValues) return false;
     if (omitted_->count++ == 0 || key < omitted_->first_key) omitted_->first_key = std::string(key);
-    omitted_->digest += DigestOf(HistoryKey(position, key));
+    omitted_->digest += Xxh3(HistoryKey(position, key));
     return true;
   }
 
