@@ -219,7 +219,7 @@ class ListValueReader {
   // See ValueReader::Fetch().
   absl::Status Fetch(absl::string_view key, Version* version) {
     if (!version->value_address.empty() && --values_until_sample_ <= 0 && IsInKeyOrder(request_)) {
-      values_until_sample_ = kSampleInterval;
+      values_until_sample_ = sample_interval_ = std::min(2 * sample_interval_, kMaxSampleInterval);
       if (versions_.PrefetchValues(version->value_address)) PrefetchFrom(key);
     }
     --max_pairs_;
@@ -227,7 +227,9 @@ class ListValueReader {
   }
 
  private:
-  static constexpr int64_t kSampleInterval = 8;
+  // A sample costs as much as a read, so samples become rarer while they are cached.
+  static constexpr int64_t kMinSampleInterval = 8;
+  static constexpr int64_t kMaxSampleInterval = 64;
   static constexpr int64_t kMaxPrefetchedKeys = 256;
   static constexpr size_t kMaxPrefetchedBytes = 4 << 20;
 
@@ -235,6 +237,7 @@ class ListValueReader {
     const int64_t max_keys = std::min(max_pairs_, kMaxPrefetchedKeys);
     size_t bytes = 0;
     values_until_sample_ = 0;
+    sample_interval_ = kMinSampleInterval;
     const auto prefetch = [&](absl::string_view /*key*/, const Version& version) {
       if (!version.value_address.empty() && PassesFilters(request_, version)) {
         versions_.PrefetchValues(version.value_address);
@@ -251,7 +254,8 @@ class ListValueReader {
   const RangeRequest& request_;
   const ReadBound read_bound_;
   int64_t max_pairs_;
-  int64_t values_until_sample_ = kSampleInterval;
+  int64_t sample_interval_ = kMinSampleInterval;
+  int64_t values_until_sample_ = kMinSampleInterval;
   ValueReader values_{versions_};
 };
 
