@@ -23,8 +23,8 @@ measure_stalls() {
   start_filled "$2" "$3"
   for side in "${sides[@]}"; do
     bench "$side" --operation=put "--rate=$4" --warmup=0s \
-      "--duration=$((3 * soak_minute_ms / 2))ms" "--compact-interval=$((soak_minute_ms / 3))ms" \
-      "--report-interval=$((soak_minute_ms / 60))ms" |
+      "--duration=$((3 * minute_ms / 2))ms" "--compact-interval=$((minute_ms / 3))ms" \
+      "--report-interval=$((minute_ms / 60))ms" |
       grep elapsed_seconds | record "$1" "$side" 0
   done
   for side in "${sides[@]}"; do remove_cluster "$side"; done
@@ -36,7 +36,7 @@ measure_disk_stalls() {
   local second end start elapsed slowest
   head -c 512K /dev/urandom > "$work/block"
   for ((second = 1; second <= 90; second++)); do
-    end=$((${EPOCHREALTIME/[.,]/} + soak_minute_ms * 1000 / 60)) slowest=0
+    end=$((${EPOCHREALTIME/[.,]/} + minute_ms * 1000 / 60)) slowest=0
     while start=${EPOCHREALTIME/[.,]/} && ((start < end)); do
       dd "if=$work/block" "of=$work/appended" bs=512K oflag=append,dsync conv=notrunc status=none
       elapsed=$((${EPOCHREALTIME/[.,]/} - start))
