@@ -11,7 +11,7 @@
 #   background     Synod's put latency with and without flushes and compactions: 13 minutes
 #
 # Flags:
-#   --baseline=DIR    also measure the gets, memory and stalls of the earlier synod-node in DIR
+#   --baseline=DIR    also measure the earlier release of synod-node in DIR
 #   --rounds=N        runs per workload (default: 5)
 #   --seconds=N       duration of the write workloads in "typical" (default: 3)
 #   --quick           test the scripts with tiny sizes; writes to build/bench/quick

@@ -40,9 +40,9 @@ introduction() {
     varies, so compare only figures within one row.'
   paragraph 'The systems alternate in runs of a few seconds. A run starts only when the previous
     system is idle and the disk is synced, so work that is deferred beyond the end of a run counts
-    toward CPU time and disk writes, but not toward throughput. Unless noted otherwise, each result is the median of
-    \('"$runs"' | map(.rounds) | max) rounds, followed by the minimum and maximum. The improvement
-    factor is computed per round, and a value above 1 means that Synod did better.'
+    toward CPU time and disk writes, but not toward throughput. Unless noted otherwise, each result
+    is the median of \('"$runs"' | map(.rounds) | max) rounds, followed by the minimum and maximum.
+    The improvement factor is computed per round, and a value above 1 means that Synod did better.'
   paragraph 'By default, the client opens 8 connections, keeps 32 calls in flight on each, and picks
     keys uniformly. Every value consists of new random bytes and cannot be compressed. Before reads
     are compared at each value size, the databases are loaded into the page cache. Latency is
@@ -108,7 +108,9 @@ resources() {
 previous_release() {
   heading '### Compared with the previous release'
   table 'comparison(["synod", "baseline"]; ["this release", "previous release"];
-    (sizes | ["get-\(.[0])", "linearizable gets of \(.[1]), calls/s", "calls_per_second"]),
+    ["kubernetes", "CPU time per Kubernetes update in µs", "members_us"],
+    (sizes | ["put-\(.[0])", "CPU time per put of \(.[1]) in µs", "members_us"]),
+    (sizes | ["get-\(.[0])", "CPU time per get of \(.[1]) in µs", "members_us"]),
     (sizes | ["memory-\(.[0])", "memory with \(.[1]), MB", "rss_mb"]))'
 }
 

@@ -15,9 +15,9 @@ measure_size() {
   for side in "${sides[@]}"; do measure "$side" 0 "overwrite-$section" --operation=put; done
   warm_page_cache
   alternate measure_gets
+  alternate measure "put-$section" --operation=put "--duration=$long"
   remove_cluster baseline
   sides=(synod etcd)
-  alternate measure "put-$section" --operation=put "--duration=$long"
 }
 
 # Measures synced 256 KiB writes of random data in two ways: as appends through the page cache, and
@@ -65,17 +65,14 @@ section_16k() {
   measure_size 100000 16384
 }
 
-start_kubernetes() {
+section_kubernetes() {
   local side
+  sides=(synod etcd ${baseline:+baseline})
   dataset=("--keys=$((10000 / divisor))")
   for side in "${sides[@]}"; do
     start_cluster "$side" 3
     measure "$side" 0 kubernetes-fill --operation=kubernetes --fill=true
   done
-}
-
-section_kubernetes() {
-  start_kubernetes
   alternate measure kubernetes --operation=kubernetes "--duration=$long"
 }
 
