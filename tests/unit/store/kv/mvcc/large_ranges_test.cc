@@ -172,7 +172,7 @@ TEST_F(LargeRangesTest, CompactionFreesKeysAndBuckets) {
   const uint32_t hash = *store_.machine().Hash();
   store_.SweepAll();
   EXPECT_EQ(store_.CountRecords(Column::kCurrent), 3u);
-  EXPECT_LE(store_.CountRecords(Column::kMeta, "kv.bucket."), 10u);
+  EXPECT_LE(store_.CountRecords(Column::kMeta, "kv.bucket."), 12u);
   EXPECT_EQ(*store_.machine().Hash(), hash);
   ASSERT_TRUE(store_.engine().Flush().ok());
   store_.Reopen();

@@ -262,7 +262,7 @@ TEST(RangeCostTest, ReadingOldVersionTakesLogarithmicNumberOfLookups) {
     store.ApplyEncoded(std::vector<absl::string_view>(100, put));
   }
   const std::atomic<Revision> dropped_revision{-1};
-  const Buckets buckets;
+  const Buckets buckets = *Buckets::Load(store.engine());
   const EngineVersions stored_versions(store.engine(), buckets, dropped_revision, {});
   const CountingVersions counting_versions(stored_versions);
   const Revision latest_revision = store.revision();
@@ -288,7 +288,7 @@ TEST(RangeCostTest, HistoricalListLooksUpFewKeysIndividually) {
   Store store;
   for (int i = 0; i < 3 * kKeys; ++i) store.Put(absl::StrCat("k", i * 7 % kKeys), "v");
   const std::atomic<Revision> dropped_revision{-1};
-  const Buckets buckets;
+  const Buckets buckets = *Buckets::Load(store.engine());
   HistoryCache cache;
   const EngineVersions stored(store.engine(), buckets, dropped_revision, {.history_cache = &cache});
   const CountingVersions versions(stored);
@@ -308,7 +308,7 @@ TEST(RangeCostTest, ListOfUncachedValuesRarelyWaitsForTheDisk) {
   Store store;
   for (int i = kKeys; i > 0; --i) store.Put(absl::StrCat("k", kKeys + i), std::string(4096, 'v'));
   const std::atomic<Revision> dropped_revision{-1};
-  const Buckets buckets;
+  const Buckets buckets = *Buckets::Load(store.engine());
   const EngineVersions stored(store.engine(), buckets, dropped_revision, {});
   const CountingVersions versions(stored);
   RangeCursor cursor{.request = {.key = "k",
