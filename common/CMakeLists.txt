@@ -3,8 +3,7 @@
 synod_library(common
   SOURCES
     base/byte_size.cc base/check.cc base/cluster_uuid.cc base/escaping.cc base/random.cc
-    base/suggestion.cc base/task_queue.cc base/thread.cc base/thread_worker.cc base/time_text.cc
-    base/utf8.cc base/version.cc base/work_pool.cc
+    base/suggestion.cc base/time_text.cc base/utf8.cc base/version.cc
     config/config_file.cc config/flag_help.cc config/flags.cc
     diagnosis/diagnose.cc diagnosis/findings.cc diagnosis/roster.cc diagnosis/shards.cc
     etcd/http_responses.cc etcd/methods.cc etcd/revision_clock.cc etcd/session_write.cc
@@ -24,6 +23,7 @@ synod_library(common
     net/address_ranges.cc net/byte_queue.cc net/dialer.cc net/event_loop.cc net/initial_cluster.cc
     net/liveness.cc net/socket.cc net/transport.cc net/url.cc
     process/service_manager.cc process/stop_signals.cc
+    thread/task_queue.cc thread/thread.cc thread/thread_worker.cc thread/work_pool.cc
     tls/certificates.cc tls/peer_rules.cc tls/tls_context.cc tls/tls_files.cc
   DEPS
     synod::protos absl::flat_hash_map absl::flat_hash_set absl::function_ref absl::inlined_vector

@@ -18,11 +18,11 @@
 #include "balancer/control/shard_controls.h"
 #include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
-#include "common/base/thread_worker.h"
-#include "common/base/work_pool.h"
 #include "common/diagnosis/diagnose.h"
 #include "common/diagnosis/shards.h"
 #include "common/net/socket.h"
+#include "common/thread/thread_worker.h"
+#include "common/thread/work_pool.h"
 
 namespace synod::balancer {
 namespace {

@@ -31,9 +31,9 @@
 #include "balancer/proxy/proxy.h"
 #include "balancer/proxy/stream_shares.h"
 #include "balancer/view/view.h"
-#include "common/base/work_pool.h"
 #include "common/http/client_connection.h"
 #include "common/net/event_loop.h"
+#include "common/thread/work_pool.h"
 
 namespace synod::balancer {
 

@@ -23,13 +23,13 @@
 #include "balancer/proxy/access_log.h"
 #include "balancer/view/view.h"
 #include "common/base/clock.h"
-#include "common/base/work_pool.h"
 #include "common/http/server/server.h"
 #include "common/limits/memory_budget.h"
 #include "common/log/logger.h"
 #include "common/net/address_ranges.h"
 #include "common/net/dialer.h"
 #include "common/net/socket.h"
+#include "common/thread/work_pool.h"
 #include "common/tls/tls_context.h"
 
 namespace synod::balancer {

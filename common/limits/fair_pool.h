@@ -13,10 +13,10 @@
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
-#include "common/base/work_pool.h"
 #include "common/limits/client_id.h"
 #include "common/limits/fair_queue.h"
 #include "common/limits/fair_share.h"
+#include "common/thread/work_pool.h"
 
 namespace synod {
 

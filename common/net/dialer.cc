@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "common/base/check.h"
-#include "common/base/thread.h"
+#include "common/thread/thread.h"
 
 namespace synod {
 

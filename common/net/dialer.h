@@ -20,11 +20,11 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "common/base/work_pool.h"
 #include "common/net/event_loop.h"
 #include "common/net/socket.h"
 #include "common/net/task_scope.h"
 #include "common/net/transport.h"
+#include "common/thread/work_pool.h"
 #include "common/tls/tls_context.h"
 
 namespace synod {

@@ -13,7 +13,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/clock.h"
-#include "common/base/thread.h"
+#include "common/thread/thread.h"
 
 namespace synod {
 namespace {

@@ -8,7 +8,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "common/base/steady_wait.h"
-#include "common/base/thread_worker.h"
+#include "common/thread/thread_worker.h"
 
 namespace synod::node {
 namespace {

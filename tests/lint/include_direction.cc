@@ -21,7 +21,7 @@ const std::vector<Rule>& Rules() {
       {"common/etcd",
        {"common/base", "common/grpc", "common/http", "protos/etcd/watch.pb.h",
         "protos/synod/sharding"}},
-      {"common/net", {"common/base", "common/tls"}},
+      {"common/net", {"common/base", "common/thread", "common/tls"}},
       {"services/paxos", {"common"}},
       {"services/store/kv",
        {"common", "protos/synod/sharding", "services/storage/engine/engine.h"}},
@@ -167,7 +167,7 @@ const std::vector<std::string>& NondeterministicHeaders() {
                                     "semaphore",  "stop_token",
                                     "thread",     "time.h",
                                     "fcntl.h",    "unistd.h",
-                                    "sys/time.h", "common/base/thread_worker.h"};
+                                    "sys/time.h", "common/thread/thread_worker.h"};
   return headers;
 }
 

@@ -11,7 +11,7 @@
 #include <string>
 
 #include "absl/strings/string_view.h"
-#include "common/base/work_pool.h"
+#include "common/thread/work_pool.h"
 
 namespace synod {
 

@@ -20,13 +20,13 @@
 #include "absl/types/span.h"
 #include "common/base/check.h"
 #include "common/base/status_macros.h"
-#include "common/base/thread.h"
 #include "common/http/server/connection_limit.h"
 #include "common/http/server/endpoint_exchange.h"
 #include "common/limits/descriptor_budget.h"
 #include "common/net/socket.h"
 #include "common/net/transport.h"
 #include "common/net/url.h"
+#include "common/thread/thread.h"
 
 namespace synod {
 namespace {

@@ -17,10 +17,10 @@
 #include "absl/time/time.h"
 #include "common/base/lifetime_guard.h"
 #include "common/base/monotonic_time.h"
-#include "common/base/thread_worker.h"
 #include "common/limits/client_id.h"
 #include "common/limits/fair_queue.h"
 #include "common/limits/fair_share.h"
+#include "common/thread/thread_worker.h"
 #include "services/replication/cluster/interface/backend.h"
 
 namespace synod::api {

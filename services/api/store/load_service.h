@@ -10,7 +10,7 @@
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
-#include "common/base/work_pool.h"
+#include "common/thread/work_pool.h"
 #include "services/api/store/store_call.h"
 
 namespace synod::api {

@@ -9,7 +9,7 @@
 #include <memory>
 
 #include "absl/status/statusor.h"
-#include "common/base/work_pool.h"
+#include "common/thread/work_pool.h"
 #include "services/replication/group/pipeline/snapshot_source.h"
 #include "services/replication/peers/peer_transport.h"
 #include "synod/paxos/v1/peer.pb.h"

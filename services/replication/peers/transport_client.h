@@ -18,7 +18,7 @@
 #include "absl/time/time.h"
 #include "common/base/clock.h"
 #include "common/base/ids.h"
-#include "common/base/work_pool.h"
+#include "common/thread/work_pool.h"
 #include "services/replication/cluster/interface/lease_query.h"
 #include "services/replication/cluster/interface/peer_client.h"
 #include "services/replication/peers/peer_transport.h"

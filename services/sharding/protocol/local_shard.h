@@ -10,8 +10,8 @@
 #include <vector>
 
 #include "common/base/check.h"
-#include "common/base/task_queue.h"
 #include "common/log/logger.h"
+#include "common/thread/task_queue.h"
 #include "services/replication/cluster/interface/backend.h"
 #include "services/replication/cluster/interface/sharding.h"
 #include "services/replication/group/runtime/worker.h"

@@ -3,13 +3,13 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
-#include "common/base/thread.h"
 #include "common/base/utf8.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/methods.h"
 #include "common/grpc/message_reader.h"
 #include "common/limits/request_size.h"
 #include "common/net/url.h"
+#include "common/thread/thread.h"
 
 namespace synod::sharding {
 namespace {

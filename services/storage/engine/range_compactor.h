@@ -18,7 +18,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "common/base/monotonic_time.h"
-#include "common/base/thread_worker.h"
+#include "common/thread/thread_worker.h"
 #include "services/storage/engine/engine.h"
 
 namespace synod::storage {

@@ -18,7 +18,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
 #include "common/base/status_macros.h"
-#include "common/base/thread.h"
+#include "common/thread/thread.h"
 #include "services/storage/engine/range_compactor.h"
 #include "services/storage/engine/rocksdb_compat.h"
 #include "services/storage/engine/rocksdb_file_system.h"

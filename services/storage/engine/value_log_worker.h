@@ -15,7 +15,7 @@
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
-#include "common/base/thread_worker.h"
+#include "common/thread/thread_worker.h"
 #include "services/storage/engine/value_log.h"
 
 namespace synod::storage {

@@ -3,7 +3,7 @@
 #include <utility>
 
 #include "common/base/status_macros.h"
-#include "common/base/thread.h"
+#include "common/thread/thread.h"
 #include "services/storage/log/log_files.h"
 
 namespace synod::storage {

@@ -9,7 +9,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
-#include "common/base/work_pool.h"
+#include "common/thread/work_pool.h"
 
 namespace synod::archive {
 namespace {

@@ -11,7 +11,7 @@
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
-#include "common/base/thread_worker.h"
+#include "common/thread/thread_worker.h"
 #include "services/tools/bench/client.h"
 
 namespace synod::bench {

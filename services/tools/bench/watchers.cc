@@ -5,8 +5,8 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "common/base/thread.h"
 #include "common/grpc/message_reader.h"
+#include "common/thread/thread.h"
 #include "etcd/watch.pb.h"
 
 namespace synod::bench {

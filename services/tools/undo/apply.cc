@@ -11,7 +11,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/types/span.h"
 #include "common/base/status_macros.h"
-#include "common/base/work_pool.h"
+#include "common/thread/work_pool.h"
 
 namespace synod::undo {
 namespace {

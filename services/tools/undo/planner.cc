@@ -4,7 +4,7 @@
 #include <atomic>
 
 #include "common/base/status_macros.h"
-#include "common/base/work_pool.h"
+#include "common/thread/work_pool.h"
 
 namespace synod::undo {
 namespace {

@@ -1,4 +1,4 @@
-// The source of a member's workers (common/base/worker.h). A node supplies threads
+// The source of a member's workers (common/thread/worker.h). A node supplies threads
 // (node/threads.h), and the simulator supplies events in virtual time.
 #ifndef SYNOD_SERVICES_REPLICATION_GROUP_RUNTIME_WORKER_H_
 #define SYNOD_SERVICES_REPLICATION_GROUP_RUNTIME_WORKER_H_
@@ -9,7 +9,7 @@
 
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
-#include "common/base/worker.h"
+#include "common/thread/worker.h"
 
 namespace synod::group {
 

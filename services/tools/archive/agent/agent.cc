@@ -6,9 +6,9 @@
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "common/base/status_macros.h"
-#include "common/base/thread_worker.h"
 #include "common/metrics/instruments.h"
 #include "common/metrics/metrics_endpoint.h"
+#include "common/thread/thread_worker.h"
 
 namespace synod::archive {
 namespace {

@@ -16,7 +16,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/base/clock.h"
-#include "common/base/thread_worker.h"
+#include "common/thread/thread_worker.h"
 
 namespace synod::ctl {
 

@@ -16,7 +16,7 @@
 #include "common/base/backoff.h"
 #include "common/base/clock.h"
 #include "common/base/steady_wait.h"
-#include "common/base/work_pool.h"
+#include "common/thread/work_pool.h"
 
 namespace synod {
 namespace {

@@ -2,8 +2,8 @@
 // block. Its threads start when they are needed and exit when they are idle.
 //
 // Thread safety: Post() may be called from any thread.
-#ifndef SYNOD_COMMON_BASE_WORK_POOL_H_
-#define SYNOD_COMMON_BASE_WORK_POOL_H_
+#ifndef SYNOD_COMMON_THREAD_WORK_POOL_H_
+#define SYNOD_COMMON_THREAD_WORK_POOL_H_
 
 #include <cstddef>
 #include <deque>
@@ -12,7 +12,7 @@
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
-#include "common/base/thread_worker.h"
+#include "common/thread/thread_worker.h"
 
 namespace synod {
 
@@ -47,4 +47,4 @@ class WorkPool {
 
 }  // namespace synod
 
-#endif  // SYNOD_COMMON_BASE_WORK_POOL_H_
+#endif  // SYNOD_COMMON_THREAD_WORK_POOL_H_

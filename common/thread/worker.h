@@ -3,8 +3,8 @@
 //
 // In production, a worker has its own thread (thread_worker.h). The simulator runs the same
 // components as events in virtual time.
-#ifndef SYNOD_COMMON_BASE_WORKER_H_
-#define SYNOD_COMMON_BASE_WORKER_H_
+#ifndef SYNOD_COMMON_THREAD_WORKER_H_
+#define SYNOD_COMMON_THREAD_WORKER_H_
 
 #include <functional>
 
@@ -36,4 +36,4 @@ class Worker {
 
 }  // namespace synod
 
-#endif  // SYNOD_COMMON_BASE_WORKER_H_
+#endif  // SYNOD_COMMON_THREAD_WORKER_H_

@@ -1,4 +1,4 @@
-#include "common/base/work_pool.h"
+#include "common/thread/work_pool.h"
 
 #include <utility>
 

@@ -1,4 +1,4 @@
-#include "common/base/task_queue.h"
+#include "common/thread/task_queue.h"
 
 namespace synod {
 

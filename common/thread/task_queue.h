@@ -1,8 +1,8 @@
 // Runs functions on a worker, one at a time and in the order of their due times.
 //
 // Thread safety: thread-safe, except that Start() and Stop() must not be called concurrently.
-#ifndef SYNOD_COMMON_BASE_TASK_QUEUE_H_
-#define SYNOD_COMMON_BASE_TASK_QUEUE_H_
+#ifndef SYNOD_COMMON_THREAD_TASK_QUEUE_H_
+#define SYNOD_COMMON_THREAD_TASK_QUEUE_H_
 
 #include <functional>
 #include <map>
@@ -11,7 +11,7 @@
 
 #include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
-#include "common/base/worker.h"
+#include "common/thread/worker.h"
 
 namespace synod {
 
@@ -61,4 +61,4 @@ class TaskQueue {
 
 }  // namespace synod
 
-#endif  // SYNOD_COMMON_BASE_TASK_QUEUE_H_
+#endif  // SYNOD_COMMON_THREAD_TASK_QUEUE_H_

@@ -1,6 +1,6 @@
 // Named threads.
-#ifndef SYNOD_COMMON_BASE_THREAD_H_
-#define SYNOD_COMMON_BASE_THREAD_H_
+#ifndef SYNOD_COMMON_THREAD_THREAD_H_
+#define SYNOD_COMMON_THREAD_THREAD_H_
 
 #include <cstddef>
 #include <functional>
@@ -17,4 +17,4 @@ std::thread StartThread(const char* name, std::function<void()> body);
 
 }  // namespace synod
 
-#endif  // SYNOD_COMMON_BASE_THREAD_H_
+#endif  // SYNOD_COMMON_THREAD_THREAD_H_

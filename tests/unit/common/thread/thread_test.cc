@@ -1,5 +1,5 @@
 // Tests the threads that start on demand.
-#include "common/base/thread.h"
+#include "common/thread/thread.h"
 
 #include <pthread.h>
 
@@ -10,8 +10,8 @@
 
 #include "absl/synchronization/barrier.h"
 #include "absl/synchronization/notification.h"
-#include "common/base/thread_worker.h"
-#include "common/base/work_pool.h"
+#include "common/thread/thread_worker.h"
+#include "common/thread/work_pool.h"
 #include "gtest/gtest.h"
 
 namespace synod {

@@ -4,15 +4,15 @@
 // is rarely used therefore costs no thread.
 //
 // Thread safety: see Worker.
-#ifndef SYNOD_COMMON_BASE_THREAD_WORKER_H_
-#define SYNOD_COMMON_BASE_THREAD_WORKER_H_
+#ifndef SYNOD_COMMON_THREAD_THREAD_WORKER_H_
+#define SYNOD_COMMON_THREAD_THREAD_WORKER_H_
 
 #include <atomic>
 #include <condition_variable>
 #include <mutex>
 #include <thread>
 
-#include "common/base/worker.h"
+#include "common/thread/worker.h"
 
 namespace synod {
 
@@ -46,4 +46,4 @@ class ThreadWorker final : public Worker {
 
 }  // namespace synod
 
-#endif  // SYNOD_COMMON_BASE_THREAD_WORKER_H_
+#endif  // SYNOD_COMMON_THREAD_THREAD_WORKER_H_

@@ -1,4 +1,4 @@
-#include "common/base/thread.h"
+#include "common/thread/thread.h"
 
 #include <pthread.h>
 

@@ -1,8 +1,8 @@
-#include "common/base/thread_worker.h"
+#include "common/thread/thread_worker.h"
 
 #include <utility>
 
-#include "common/base/thread.h"
+#include "common/thread/thread.h"
 
 namespace synod {
 
