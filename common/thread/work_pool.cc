@@ -38,7 +38,11 @@ absl::Duration WorkPool::RunTasks(ThreadWorker* worker) {
     std::function<void()> work;
     {
       const absl::MutexLock lock(&mutex_);
-      if (has_run_task) --task_count_;
+      if (has_run_task) {
+        --task_count_;
+      } else {
+        std::erase(idle_workers_, worker);  // A worker can run without having been chosen.
+      }
       if (queue_.empty()) {
         idle_workers_.push_back(worker);
         return absl::InfiniteDuration();

@@ -63,6 +63,26 @@ TEST(WorkPoolTest, StartsThreadsForConcurrentTasks) {
   for (int i = 0; i < kThreads; ++i) EXPECT_TRUE(pool.Post([&] { all_running.Block(); }));
 }
 
+// A worker can be woken when there is no task. It must still count as only one idle worker.
+TEST(WorkPoolTest, TaskDoesNotWaitBehindAnotherWhileAThreadIsAvailable) {
+  for (int round = 0; round < 2000; ++round) {
+    absl::Notification first_has_run;
+    absl::Notification last_has_run;
+    std::atomic<bool> ran_concurrently = false;
+    {
+      WorkPool pool("tested", /*max_threads=*/2, /*max_tasks=*/3);
+      pool.Post([&] { first_has_run.Notify(); });
+      first_has_run.WaitForNotification();
+      for (int i = 0; i < round % 8; ++i) std::this_thread::yield();
+      pool.Post([&] {
+        ran_concurrently = last_has_run.WaitForNotificationWithTimeout(absl::Seconds(30));
+      });
+      pool.Post([&] { last_has_run.Notify(); });
+    }
+    ASSERT_TRUE(ran_concurrently) << "round " << round;
+  }
+}
+
 TEST(WorkPoolTest, RejectsExcessTasksAndRunsTheOthersInOrderBeforeItEnds) {
   absl::Notification may_start;
   std::vector<int> order;
