@@ -212,9 +212,15 @@ class RangeCollector {
 class ListValueReader {
  public:
   // At most `max_pairs` values will be fetched.
-  ListValueReader(const Versions& versions, const RangeRequest& request, ReadBound read_bound,
+  ListValueReader(const Versions& versions, RangeCursor& cursor, ReadBound read_bound,
                   int64_t max_pairs)
-      : versions_(versions), request_(request), read_bound_(read_bound), max_pairs_(max_pairs) {}
+      : versions_(versions),
+        request_(cursor.request),
+        read_bound_(read_bound),
+        max_pairs_(max_pairs),
+        values_until_sample_(cursor.values_until_sample) {
+    if (values_until_sample_ == 0) values_until_sample_ = kMinSampleInterval;
+  }
 
   // See ValueReader::Fetch().
   absl::Status Fetch(absl::string_view key, Version* version) {
@@ -255,7 +261,7 @@ class ListValueReader {
   const ReadBound read_bound_;
   int64_t max_pairs_;
   int64_t sample_interval_ = kMinSampleInterval;
-  int64_t values_until_sample_ = kMinSampleInterval;
+  int64_t& values_until_sample_;
   ValueReader values_{versions_};
 };
 
@@ -348,7 +354,7 @@ absl::StatusOr<RangeResponse> BeginRange(const Versions& versions, Revision curr
                                          RequestBudget& budget, RangeSinks sinks,
                                          RangeCursor& cursor) {
   const RangeRequest& request = cursor.request;
-  ListValueReader values(versions, request, ReadBoundOf(request, current_revision),
+  ListValueReader values(versions, cursor, ReadBoundOf(request, current_revision),
                          request.limit > 0 ? request.limit : std::numeric_limits<int64_t>::max());
   const auto emit = [&](absl::string_view key, Version& version) -> absl::Status {
     if (sinks.reads_values) {
@@ -373,7 +379,7 @@ absl::Status ContinueRange(const Versions& versions, Revision current_revision,
   const RangeRequest& request = cursor.request;
   const ReadBound read_bound = ReadBoundOf(request, current_revision);
   const std::string first_key = cursor.next_key;
-  ListValueReader values(versions, request, read_bound, cursor.remaining_pairs);
+  ListValueReader values(versions, cursor, read_bound, cursor.remaining_pairs);
   absl::Status status;
   int visited_keys = 0;
   bool wants_more = true;

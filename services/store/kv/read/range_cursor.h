@@ -26,6 +26,8 @@ struct RangeCursor {
   // Must be set to continue on a newer view, in which garbage collection may have moved values.
   bool has_changed_view = false;
   std::string lost_key{};  // See ReadLimits.
+  // The number of values to read before checking again whether values are in the page cache.
+  int64_t values_until_sample = 0;
 };
 
 // Receives the pairs of a range in order. The arguments are valid only during the call.
