@@ -293,7 +293,8 @@ bool HasSameRouting(const View& a, const View& b) {
     return std::tie(v.leader_index, v.leader_confirmed, v.leader_ballot_round, v.cluster_id,
                     v.cluster_uuid, v.policy, v.hash_metadata_key, v.write_routing, v.zone,
                     v.slow_start, v.generic, v.long_lived_methods, v.voucher, v.is_starting,
-                    v.shard_map, v.shards, v.shard_map_error, v.lacks_credentials);
+                    v.shard_map, v.shards, v.shard_map_error, v.lacks_credentials, v.alarms,
+                    v.members_without_address);
   };
   return fields(a) == fields(b) &&
          std::equal(a.backends.begin(), a.backends.end(), b.backends.begin(), b.backends.end(),

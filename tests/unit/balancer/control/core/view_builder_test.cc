@@ -297,6 +297,9 @@ TEST_F(ViewBuilderTest, RoutingComparisonIgnoresAppliedSlotAndQuorumContactAge) 
   inputs_.desired.settings.policy = "random";
   EXPECT_FALSE(HasSameRouting(before, Build()));
   inputs_.desired.settings = {};
+  observed(1).view->alarms = {"STOPPED"};  // Logins must then go to another shard.
+  EXPECT_FALSE(HasSameRouting(before, Build()));
+  observed(1).view->alarms = {};
   observed(1).health = Health::kNotServing;
   EXPECT_FALSE(HasSameRouting(before, Build()));
 }
