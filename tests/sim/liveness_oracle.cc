@@ -72,10 +72,20 @@ bool LivenessOracle::IsWaitingForSnapshots(NodeSet healed_nodes) const {
   return is_any_voter_fetching && num_ready_voters < voters.size() / 2 + 1;
 }
 
+bool LivenessOracle::IsStranded(const Node& node) const {
+  bool is_behind = false;
+  for (const auto& peer : nodes_) {
+    if (!MustConverge(*peer) || !peer->HasJoined() || peer->applied() <= node.applied()) continue;
+    if (!peer->NeedsNewState() || peer->truncated_through() <= node.applied()) return false;
+    is_behind = true;
+  }
+  return is_behind;
+}
+
 bool LivenessOracle::CanRegainState(const Node& node) const {
   return std::ranges::any_of(nodes_, [&](const auto& peer) {
     return MustConverge(*peer) && peer->HasJoined() && IsHealthyVoter(peer->id()) &&
-           !peer->NeedsNewState() &&
+           !peer->NeedsNewState() && !IsStranded(*peer) &&
            peer->applied() >= std::max(node.applied(), node.truncated_through());
   });
 }

@@ -65,6 +65,10 @@ class LivenessOracle {
   bool CanRegainState(const Node& node) const;
 
  private:
+  // Returns true if `node` is behind and can never catch up, because every member that is ahead
+  // has a damaged state and has truncated the slots that `node` needs.
+  bool IsStranded(const Node& node) const;
+
   const Observer& observer_;
   const std::vector<std::unique_ptr<Node>>& nodes_;
   const NodeSet& faulty_disks_;
