@@ -21,6 +21,8 @@ constexpr absl::Duration kAlignmentTimeout =
     absl::Seconds(1);  // For a shard that does not respond.
 constexpr char kReaderName[] = "reader";
 
+}  // namespace
+
 // One connection, over gRPC or JSON. The methods return nullopt or false if the call fails.
 class AppConnection {
  public:
@@ -130,6 +132,8 @@ struct BalancerConnections {
   AppConnection second;
   AppConnection reader;
 };
+
+namespace {
 
 std::string UndoPrefix(const std::string& prefix) {
   return prefix + "undo/";
@@ -248,8 +252,9 @@ class Applications::Round {
     const bool is_used = random_.Chance(0.7)
                              ? here_.reader.Put(ReaderKey(other_prefix_), *lease).has_value()
                              : here_.reader.Revoke(*lease);
-    if (is_used)
+    if (is_used) {
       EXPECT_NE(here_.first.LeaseOf(lock), lease) << "a reader used the lease of " << lock;
+    }
     return true;
   }
 

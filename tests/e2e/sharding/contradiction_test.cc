@@ -158,7 +158,9 @@ TEST_P(RootRollbackTest, RootStopsAndShardContinues) {
 
   root.SwapDataWithCopy();
   // Without a map, the root learns of its shard only when that calls.
-  if (GetParam() == CopyTime::kBeforeFirstShard) ASSERT_TRUE(AwaitStop(root.endpoint(1), "/app/k"));
+  if (GetParam() == CopyTime::kBeforeFirstShard) {
+    ASSERT_TRUE(AwaitStop(root.endpoint(1), "/app/k"));
+  }
   EXPECT_THAT(ValueOrError(root.endpoint(1), "/app/k"), IsRolledBack());
   ExpectDiagnosis(cluster, "stopped because its data has been rolled back");
   // The root may have old users or an old token key, so logins must avoid it although it responds.
