@@ -66,6 +66,12 @@ void CheckReplicatedState(const Roster& roster, std::vector<Finding>& findings) 
     const std::optional<Condition> condition = roster.Oldest(condition_kind);
     const RosterEntry* const owner = condition ? roster.Find(condition->peer_id()) : nullptr;
     std::string detail = owner ? "raised for " + owner->name : "";
+    if (owner != nullptr && kind == Kind::kCorruptAlarm) {
+      for (const uint64_t id : source->view()->diverged_members()) {
+        const RosterEntry* const other = roster.Find(id);
+        if (other != nullptr && other != owner) absl::StrAppend(&detail, ", ", other->name);
+      }
+    }
     if (!owner && condition && condition->peer_id() != 0) {
       detail =
           absl::StrCat("raised for ", absl::Hex(condition->peer_id()), ", which is not a member");

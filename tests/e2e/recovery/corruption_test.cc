@@ -94,7 +94,10 @@ TEST_P(RolledBackVoterTest, MemberWithForgottenWritesRaisesAlarm) {
     output =
         testing::RunToCompletion(cluster.CtlCommand(Program("synodctl"), 3, {"doctor"}), kTimeout)
             .output;
-    return output.find("raised for n1") != std::string::npos;
+    // The leader names the other side. Node 1 may win the election that its return causes.
+    return absl::StrContains(output, "raised for n1") ||
+           absl::StrContains(output, "raised for n2, n3") ||
+           absl::StrContains(output, "raised for n3, n2");
   })) << output;
   EXPECT_EQ(CodeAndMessage(client.Put("k", "", kTimeout)), "15 etcdserver: corrupt cluster");
   EXPECT_TRUE(testing::Await(kTimeout, [&] {

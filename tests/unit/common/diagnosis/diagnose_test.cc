@@ -263,6 +263,13 @@ TEST_P(DiagnoseTest, NamesAlarmOwnerThatIsNotMember) {
             GetParam() ? "" : "raised for abc, which is not a member");
 }
 
+TEST_P(DiagnoseTest, NamesEveryMemberWithCorruptAlarm) {
+  views_[1].add_alarms("CORRUPT");
+  for (const int id : {2, 3}) views_[1].add_diverged_members(id);
+  Report(1, Condition::CORRUPT_ALARM, 0, 3);
+  EXPECT_EQ(Result().problems(0).detail(), GetParam() ? "" : "raised for n3, n2");
+}
+
 TEST_P(DiagnoseTest, NamesEachLimitAndReportsHistoryOnce) {
   Report(2, Condition::LIMIT_REACHED, 3).set_limit("connections");
   Report(2, Condition::LIMIT_REACHED, 1).set_limit("header_size");
