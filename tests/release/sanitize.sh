@@ -46,6 +46,8 @@ else
   # Ignore memory accesses made through the sanitizer's libc interceptors. Uninstrumented libraries
   # synchronize such accesses in ways that the sanitizer cannot see.
   export TSAN_OPTIONS="log_path=$reports/report exitcode=0 ignore_interceptors_accesses=1"
+  # An idle worker's thread is joined later, so it remains if a node exits without a shutdown.
+  TSAN_OPTIONS+=" report_thread_leaks=0"
   TSAN_OPTIONS+=" suppressions=$PWD/tests/release/tsan.supp"
 fi
 
