@@ -40,6 +40,9 @@ uint64_t TagAfter(absl::string_view key) {
 uint64_t TagOf(Entry entry) {
   return TagAfter(KeyOf(rocksdb::GetLengthPrefixedSlice(entry)));
 }
+rocksdb::SequenceNumber SequenceOf(Entry entry) {
+  return TagOf(entry) >> 8;  // The low byte is the type of the write.
+}
 Entry OlderEntry(Entry entry) {
   return LoadUnaligned<Entry>(entry - sizeof(Entry));
 }
@@ -71,6 +74,10 @@ struct MemtableIndex {
   Tree tree ABSL_GUARDED_BY(mutex);
 };
 
+// The iterator that this thread is creating sees all writes up to this sequence number. RocksDB
+// does not pass that to a memtable. Zero is below all writes, because a flush needs every entry.
+thread_local rocksdb::SequenceNumber new_iterator_sequence = 0;
+
 // An insert invalidates the tree's iterators, so this class copies a window of elements and
 // searches again when it has passed them. It may miss newer entries, which its snapshot would hide
 // anyway.
@@ -95,6 +102,7 @@ class BtreeIterator : public rocksdb::MemTableRep::Iterator {
   }
 
   void Next() override {
+    if (SequenceOf(entry_) <= visible_sequence_) return NextKey();  // It hides the older entries.
     entry_ = OlderEntry(entry_);
     if (entry_ == nullptr) return NextKey();
     if (++overwritten_count_ == kEntriesPerCallback) {
@@ -176,6 +184,7 @@ class BtreeIterator : public rocksdb::MemTableRep::Iterator {
   }
 
   const MemtableIndex& index_;
+  const rocksdb::SequenceNumber visible_sequence_ = new_iterator_sequence;
   std::array<Element, kMaxWindow> window_;
   size_t window_size_ = 0;
   size_t position_ = 0;
@@ -300,6 +309,16 @@ class BtreeMemtableFactory final : public rocksdb::MemTableRepFactory {
 std::shared_ptr<rocksdb::MemTableRepFactory> NewBtreeMemtableFactory(
     OverwrittenEntriesCallback on_overwritten_entries) {
   return std::make_shared<BtreeMemtableFactory>(std::move(on_overwritten_entries));
+}
+
+std::unique_ptr<rocksdb::Iterator> NewSkippingIterator(rocksdb::DB& db,
+                                                       const rocksdb::ReadOptions& options,
+                                                       rocksdb::ColumnFamilyHandle* column) {
+  new_iterator_sequence = options.snapshot != nullptr ? options.snapshot->GetSequenceNumber()
+                                                      : db.GetLatestSequenceNumber();
+  std::unique_ptr<rocksdb::Iterator> it(db.NewIterator(options, column));
+  new_iterator_sequence = 0;
+  return it;
 }
 
 }  // namespace synod::storage

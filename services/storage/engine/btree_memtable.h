@@ -10,6 +10,7 @@
 #ifndef SYNOD_SERVICES_STORAGE_ENGINE_BTREE_MEMTABLE_H_
 #define SYNOD_SERVICES_STORAGE_ENGINE_BTREE_MEMTABLE_H_
 
+#include <rocksdb/db.h>
 #include <rocksdb/memtablerep.h>
 
 #include <cstdint>
@@ -25,6 +26,12 @@ using OverwrittenEntriesCallback = std::function<void(uint64_t count)>;
 
 std::shared_ptr<rocksdb::MemTableRepFactory> NewBtreeMemtableFactory(
     OverwrittenEntriesCallback on_overwritten_entries);
+
+// Like db.NewIterator(), but the iterator passes the overwritten entries of a key in a B-tree
+// memtable in one step. The column must not have merge operands.
+std::unique_ptr<rocksdb::Iterator> NewSkippingIterator(rocksdb::DB& db,
+                                                       const rocksdb::ReadOptions& options,
+                                                       rocksdb::ColumnFamilyHandle* column);
 
 }  // namespace synod::storage
 

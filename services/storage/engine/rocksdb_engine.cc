@@ -19,6 +19,7 @@
 #include "absl/synchronization/mutex.h"
 #include "common/base/status_macros.h"
 #include "common/thread/thread.h"
+#include "services/storage/engine/btree_memtable.h"
 #include "services/storage/engine/range_compactor.h"
 #include "services/storage/engine/rocksdb_compat.h"
 #include "services/storage/engine/rocksdb_file_system.h"
@@ -99,7 +100,7 @@ class RocksdbIterator final : public EngineIterator {
     if (!lower_.empty()) options.iterate_lower_bound = &lower_slice_;
     if (!upper_.empty()) options.iterate_upper_bound = &upper_slice_;
     options.fill_cache = !UncachedReads::is_enabled();
-    it_.reset(db->NewIterator(options, handle));
+    it_ = NewSkippingIterator(*db, options, handle);
   }
   RocksdbIterator(const RocksdbIterator&) = delete;
   RocksdbIterator& operator=(const RocksdbIterator&) = delete;

@@ -17,15 +17,21 @@
 namespace synod::storage {
 namespace {
 
-// Returns the result of every read. Iterators and snapshots stay open during later writes.
-std::vector<std::string> RunRandomOperations(std::shared_ptr<rocksdb::MemTableRepFactory> factory) {
-  const testing::TempDir dir;
+std::unique_ptr<rocksdb::DB> OpenWithMemtable(
+    const std::string& dir, std::shared_ptr<rocksdb::MemTableRepFactory> factory) {
   rocksdb::Options options;
   options.create_if_missing = true;
   options.allow_concurrent_memtable_write = false;
   options.memtable_factory = std::move(factory);
   std::unique_ptr<rocksdb::DB> db;
-  SYNOD_CHECK(OpenDatabase(db, options, dir.path()).ok());
+  SYNOD_CHECK(OpenDatabase(db, options, dir).ok());
+  return db;
+}
+
+// Returns the result of every read. Iterators and snapshots stay open during later writes.
+std::vector<std::string> RunRandomOperations(std::shared_ptr<rocksdb::MemTableRepFactory> factory) {
+  const testing::TempDir dir;
+  const std::unique_ptr<rocksdb::DB> db = OpenWithMemtable(dir.path(), std::move(factory));
   rocksdb::ReadOptions at_snapshot;
   std::unique_ptr<rocksdb::Iterator> it;
   Random random(1);
@@ -36,7 +42,10 @@ std::vector<std::string> RunRandomOperations(std::shared_ptr<rocksdb::MemTableRe
   std::vector<std::string> results;
   for (int i = 0; i < 20'000; ++i) {
     if (i % 500 == 0) db->ReleaseSnapshot(std::exchange(at_snapshot.snapshot, db->GetSnapshot()));
-    if (i % 70 == 0) it.reset(db->NewIterator(at_snapshot));
+    if (i % 70 == 0) {
+      it = NewSkippingIterator(*db, random.Chance(0.7) ? at_snapshot : rocksdb::ReadOptions(),
+                               db->DefaultColumnFamily());
+    }
     if (i % 5000 == 4999) SYNOD_CHECK(db->Flush({}).ok());
     const std::string key = random_key();
     SYNOD_CHECK(
@@ -59,6 +68,23 @@ std::vector<std::string> RunRandomOperations(std::shared_ptr<rocksdb::MemTableRe
 TEST(BtreeMemtableTest, BehavesLikeSkipList) {
   EXPECT_EQ(RunRandomOperations(NewBtreeMemtableFactory([](uint64_t) {})),
             RunRandomOperations(std::make_shared<rocksdb::SkipListFactory>()));
+}
+
+TEST(BtreeMemtableTest, ScanDoesNotVisitOverwrittenEntries) {
+  const testing::TempDir dir;
+  uint64_t visited_entries = 0;
+  const std::unique_ptr<rocksdb::DB> db = OpenWithMemtable(
+      dir.path(), NewBtreeMemtableFactory([&](uint64_t count) { visited_entries += count; }));
+  for (int i = 0; i < 20'000; ++i) ASSERT_TRUE(db->Put({}, std::to_string(i % 2000), "v").ok());
+  const auto count_keys = [](std::unique_ptr<rocksdb::Iterator> it) {
+    int count = 0;
+    for (it->SeekToFirst(); it->Valid(); it->Next()) ++count;
+    return count;
+  };
+  EXPECT_EQ(count_keys(NewSkippingIterator(*db, {}, db->DefaultColumnFamily())), 2000);
+  EXPECT_EQ(visited_entries, 0u);
+  EXPECT_EQ(count_keys(std::unique_ptr<rocksdb::Iterator>(db->NewIterator({}))), 2000);
+  EXPECT_GT(visited_entries, 0u);
 }
 
 }  // namespace
