@@ -200,9 +200,14 @@ void GrpcCall::Respond(std::string messages, std::optional<HeaderList> trailers)
     unsent_bytes_at_wait_start_ = unsent_size() + messages.size();
     bytes_written_at_wait_start_ = session_->bytes_written();
   }
-  if (trailers_sent_ && stalled_reader_budget_ == nullptr &&
-      unsent_bytes_at_wait_start_ >= kMinChargedResponseBytes)
-    slow_client_timer_.Monitor(limits_.response_budget);
+  if (stalled_reader_budget_ == nullptr &&
+      unsent_bytes_at_wait_start_ >= kMinChargedResponseBytes) {
+    if (trailers_sent_) {
+      slow_client_timer_.Monitor(limits_.response_budget);
+    } else if (AwaitsWholeRequest() && !slow_client_timer_.is_monitoring()) {
+      slow_client_timer_.Monitor(UnreadMessagesBudget());
+    }
+  }
   if (!headers_sent_ && !messages.empty() && !origin_.empty()) {
     HeaderList metadata;
     metadata.Add(kOriginKey, origin_, /*never_index=*/true);
@@ -236,6 +241,9 @@ void GrpcCall::AbortWithStatus(const absl::Status& status, HeaderList trailers) 
 
 SlowClientTimer::Transfer GrpcCall::PendingTransfer() const {
   if (stalled_reader_budget_ != nullptr) return {.budget = stalled_reader_budget_};
+  // A response that is sent in parts may be of any size, so its reader only has to make progress.
+  if (!trailers_sent_ && half_closed_ && AwaitsWholeRequest() && unsent_size() > 0)
+    return {.budget = UnreadMessagesBudget(), .exempt = !HasReaderPaused()};
   if (!trailers_sent_) {
     if (half_closed_ || request_memory_.charged_bytes() == 0) return {};
     return {.budget = limits_.request_budget, .bytes = request_memory_.charged_bytes()};
@@ -251,7 +259,7 @@ SlowClientTimer::Transfer GrpcCall::PendingTransfer() const {
 }
 
 void GrpcCall::EvictSlowClient() {
-  const bool is_reader = trailers_sent_ || stalled_reader_budget_ != nullptr;
+  const bool is_reader = trailers_sent_ || half_closed_ || stalled_reader_budget_ != nullptr;
   RecordLimit(is_reader ? Limit::kSlowReader : Limit::kSlowSender);
   if (!is_reader) return AbortWithStatus(limits_.out_of_memory_error);
   AbandonResponse();
@@ -266,6 +274,11 @@ void GrpcCall::AbandonResponse() {
   // Clients report REFUSED_STREAM as UNAVAILABLE and repeat the call. They report PROTOCOL_ERROR as
   // INTERNAL, and unlike INTERNAL_ERROR, it does not make a balancer blame this server.
   session_->Reset(this, IsWrite() ? NGHTTP2_PROTOCOL_ERROR : NGHTTP2_REFUSED_STREAM);
+}
+
+bool GrpcCall::HasReaderPaused() const {
+  const absl::Duration since_last_send = connection_->loop().now() - last_send_time_;
+  return std::min(slow_client_timer_.elapsed(), since_last_send) >= kMinReaderPause;
 }
 
 void GrpcCall::OnReaderStalled() {
@@ -345,9 +358,7 @@ void GrpcCall::CheckStall(absl::Duration stall_timeout) {
   const absl::Duration transfer_timeout = TransferTimeout(bytes, stall_timeout);
   if (stream_closed_) return;
   const bool has_timed_out = slow_client_timer_.elapsed() >= transfer_timeout;
-  const bool is_paused_stream =
-      !trailers_sent_ && std::min(slow_client_timer_.elapsed(),
-                                  connection_->loop().now() - last_send_time_) >= kMinReaderPause;
+  const bool is_paused_stream = !trailers_sent_ && HasReaderPaused();
   const bool awaits_reader = trailers_sent_ || unsent_size() > 0;
   if (awaits_reader && (has_timed_out || is_paused_stream)) OnReaderStalled();
   if (has_timed_out && !trailers_sent_ && is_receiving_request) {

@@ -233,10 +233,11 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   void OnSendComplete() final;
   void OnClose(const StreamEnd& end) final;
 
-  // SlowClientTimer::Delegate implementation. Before the trailers are submitted, PendingTransfer()
-  // describes the request. Afterward, it describes the response.
+  // SlowClientTimer::Delegate implementation. PendingTransfer() describes the request until that
+  // is complete or the trailers are submitted. Afterward, it describes the response.
   SlowClientTimer::Transfer PendingTransfer() const final;
   void EvictSlowClient() final;
+  bool HasReaderPaused() const;
   void OnReaderStalled();
   void AbandonResponse();
   const absl::Status& OutOfMemoryError() const;  // Also records the limit.

@@ -115,6 +115,22 @@ class LargeResponseCall final : public GrpcCall {
   void OnCancel() override { Finish(absl::CancelledError()); }
 };
 
+// Sends a large message that is charged to `budget`, and does not finish.
+class ChunkCall final : public GrpcCall {
+ public:
+  ChunkCall(const GrpcCallArgs& args, const MemoryBudget* budget)
+      : GrpcCall(args), budget_(budget) {}
+
+ private:
+  bool AwaitsWholeRequest() const override { return true; }
+  void OnMessage(absl::string_view) override {}
+  void OnHalfClose() override { Send(Frame(std::string(500'000, 'x'))); }
+  const MemoryBudget* UnreadMessagesBudget() const override { return budget_; }
+  void OnCancel() override { Finish(absl::CancelledError()); }
+
+  const MemoryBudget* const budget_;
+};
+
 class GrpcServiceTest : public ::testing::Test {
  protected:
   GrpcServiceTest() {
@@ -132,6 +148,9 @@ class GrpcServiceTest : public ::testing::Test {
     };
     methods_["/test/Large"] = [](const GrpcCallArgs& args) {
       return std::make_unique<LargeResponseCall>(args);
+    };
+    methods_["/test/Chunk"] = [this](const GrpcCallArgs& args) {
+      return std::make_unique<ChunkCall>(args, &memory_budget_);
     };
     methods_["/test/Fail"] = [](const GrpcCallArgs& args) {
       return std::make_unique<FailWithDetailsCall>(args);

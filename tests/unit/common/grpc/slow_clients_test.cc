@@ -120,6 +120,29 @@ TEST_F(SlowClientsTest, EvictsSlowClientsUnderMemoryPressure) {
   EXPECT_TRUE(reader->stream(unread_stream_id).reset_code.has_value());
 }
 
+TEST_F(SlowClientsTest, UnfinishedResponseIsEvictedWithinSecondsOnlyIfItsReaderPauses) {
+  const auto paused = RawPeer::Connect(port(), {.auto_window_update = false});
+  const auto slow = RawPeer::Connect(port(), {.auto_window_update = false});
+  const int32_t paused_id = paused->Request(RequestHeaders("/test/Chunk"), Frame(""));
+  const int32_t slow_id = slow->Request(RequestHeaders("/test/Chunk"), Frame(""));
+  ASSERT_TRUE(RunUntil({paused.get(), slow.get()}, [&] {
+    return paused->stream(paused_id).data.size() == NGHTTP2_INITIAL_WINDOW_SIZE &&
+           slow->stream(slow_id).data.size() == NGHTTP2_INITIAL_WINDOW_SIZE;
+  }));
+  for (int second = 0; second < 4; ++second) {
+    const size_t received = slow->stream(slow_id).data.size();
+    slow->Consume(slow_id, 50'000);
+    ASSERT_TRUE(
+        RunUntil({slow.get()}, [&] { return slow->stream(slow_id).data.size() > received; }));
+    ASSERT_TRUE(test::SyncWithServer(*slow));
+    EXPECT_FALSE(MemoryShare(&memory_budget_, ClientId{}).Resize(2 << 20));
+    clock_.Advance(absl::Seconds(1));
+    ASSERT_TRUE(test::SyncWithServer(*paused) && test::SyncWithServer(*slow));
+  }
+  EXPECT_TRUE(paused->stream(paused_id).reset_code.has_value());
+  EXPECT_FALSE(slow->stream(slow_id).reset_code.has_value());
+}
+
 TEST_F(SlowClientsTest, UnreadResponseTimesOutRegardlessOfSize) {
   const auto reader = RawPeer::Connect(port(), {.auto_window_update = false});
   const int32_t id = reader->Request(RequestHeaders("/test/Large"), Frame(""));
