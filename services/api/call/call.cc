@@ -132,6 +132,8 @@ bool Call::ReserveResponseMemory(size_t bytes) {
   // A small read must not block. It restarts as a large read, which waits for the client.
   if (reader_.is_small() && !environment().large_reads.HasCapacity(client())) return false;
   if (reader_.kind() != ReadKind::kLarge) return response_memory_.Resize(bytes);
+  if (response_memory_.Resize(response_memory_.charged_bytes() + bytes)) return true;
+  RecordLimit(Limit::kUnreadResponses);
   return response_memory_.Await(bytes, [this] { return reader_.IsAbandoned(); });
 }
 

@@ -130,8 +130,12 @@ kv::Error KvResponse::FinishPlan() {
 }
 
 size_t KvResponse::memory_bytes() const {
-  size_t bytes =
-      max_pair_bytes_ == 0 ? 0 : kMaxOverlapBytes + kResponsePieceBytes + max_pair_bytes_;
+  size_t bytes = 0;
+  if (max_pair_bytes_ > 0 && !segments_.empty()) {
+    // The encoded bytes become the next piece, so they and the later pieces share their memory.
+    const size_t piece_bytes = kMaxOverlapBytes + kResponsePieceBytes + max_pair_bytes_;
+    bytes = piece_bytes - std::min(piece_bytes, segments_.front().bytes.size());
+  }
   for (const Segment& segment : segments_)
     bytes += sizeof segment + segment.bytes.size() + segment.cursor.sorted_index.size();
   return bytes;

@@ -2,6 +2,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <deque>
 #include <string>
 #include <vector>
 
@@ -339,6 +340,23 @@ TEST_F(LargeListLimitsTest, CountsReadThatWaitsForUnreadResponses) {
     }));
   }
   EXPECT_EQ(Hits(Limit::kUnreadResponses), 1u);
+}
+
+TEST_F(LargeListLimitsTest, CountsReadThatWaitsForMemoryOfOtherConnections) {
+  etcdserverpb::RangeRequest request;
+  request.set_key("0");
+  request.set_range_end("a");
+  std::deque<RawClient> clients;
+  while (Hits(Limit::kUnreadResponses) == 0) {
+    RawClient& client = clients.emplace_back(server_->ports().front(), "",
+                                             test::RawOptions{.auto_window_update = false});
+    const int32_t id = client.Start(Method::kRange, GrpcFrame(request));
+    ASSERT_TRUE(client.Await([&] {
+      return !client.stream(id).Header(":status").empty() || Hits(Limit::kUnreadResponses) > 0;
+    }));
+    ASSERT_EQ(Hits(Limit::kSlowReader), 0u);
+  }
+  EXPECT_GT(clients.size(), 5u);
 }
 
 TEST_F(NodeLimitsTest, RevokesLeaseWithHundredsOfKeysInOneWrite) {
