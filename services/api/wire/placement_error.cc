@@ -45,7 +45,8 @@ absl::Status PlacementError(const kv::Placement& placement, kv::Revision next_re
     return RejectWithRedirect(
         absl::FailedPreconditionError(absl::StrCat(
             "synod: the request spans shards: shard ", placement.shard, " serves ", keys,
-            ", but not the request's other keys; split the request at that boundary")),
+            ", but not the request's other keys; only reads in key order can span shards, so "
+            "split the request at that boundary")),
         std::nullopt);
   }
   etcd::ShardRedirect redirect{.map_version = placement.map_version, .revision = next_revision};

@@ -59,6 +59,7 @@ TEST_F(ShardCallsTest, RejectsCallsThatMissOrSpanTheOwner) {
   auto by_value = RangeOf("/", "0");
   by_value.set_sort_target(etcdserverpb::RangeRequest::VALUE);
   EXPECT_THAT(Try(client, kRange, by_value), names_boundary);
+  EXPECT_THAT(Try(client, kRange, by_value), FailsWith(grpc::FAILED_PRECONDITION, "in key order"));
   EXPECT_EQ(CountKeys(client, "/"), 2);
 }
 
