@@ -34,7 +34,13 @@ namespace synod::api {
 
 // Divides --buffer-memory-bytes among the uses of memory that clients control.
 struct BufferMemory {
+  static constexpr size_t kMinBytes = 256 << 20;
   static constexpr size_t kDefaultBytes = 960 << 20;
+
+  // Returns the default for a process that may use `limit_bytes` of memory.
+  static BufferMemory Within(uint64_t limit_bytes) {
+    return {std::clamp<size_t>(limit_bytes / 2, kMinBytes, kDefaultBytes)};
+  }
 
   size_t requests() const { return total_bytes / 15 * 2; }
   // gRPC responses, JSON responses and watch events each have this much.

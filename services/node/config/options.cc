@@ -288,8 +288,9 @@ void DefineStorageFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
 void DefineServingFlags(Flags& flags, NodeOptions& options) {
   flags.BeginGroup("Client requests");
   flags.Add("max-request-bytes", AsSize{&options.max_request_bytes}, "Maximum client request size");
-  flags.Add("buffer-memory-bytes", AsSize{&options.buffer_memory_bytes},
-            "Maximum memory for requests, responses and watches; also scales the request queues");
+  flags.Add("buffer-memory-bytes", AsSizeOrAuto{&options.buffer_memory_bytes},
+            "Maximum memory for requests, responses and watches; also scales the request queues; "
+            "auto is half of the memory limit, from 256 MiB (the minimum) to 960 MiB");
   flags.Add("max-txn-ops", &options.max_txn_ops,
             "Maximum number of operations permitted in a transaction");
   flags.Add("max-concurrent-streams", &options.max_concurrent_streams,
@@ -433,14 +434,19 @@ absl::Status CheckCommandLimits(const NodeOptions& options) {
   return absl::OkStatus();
 }
 
+absl::Status CheckSizeOrAuto(const char* flag, std::optional<int64_t> bytes, int64_t min_bytes) {
+  if (bytes.value_or(min_bytes) >= min_bytes) return absl::OkStatus();
+  return FlagError(flag, absl::StrCat("must be at least ", FormatByteSize(min_bytes), ", or auto"));
+}
+
 absl::Status ParseListenerFlags(const RawOptions& raw, NodeOptions& options) {
   ASSIGN_OR_RETURN(options.listen, raw.listeners.Parse(options.enable_gateway, options.warnings));
   constexpr int64_t kStreamsLimit = std::numeric_limits<uint32_t>::max();
   if (options.max_concurrent_streams < 0 || options.max_concurrent_streams > kStreamsLimit) {
     return FlagError("max-concurrent-streams", absl::StrCat("must be from 0 to ", kStreamsLimit));
   }
-  if (options.buffer_memory_bytes < 256 << 20)
-    return FlagError("buffer-memory-bytes", "must be at least 256MiB");
+  RETURN_IF_ERROR(CheckSizeOrAuto("buffer-memory-bytes", options.buffer_memory_bytes,
+                                  api::BufferMemory::kMinBytes));
   RETURN_IF_ERROR(CheckProtocolLimits(options.protocol));
   RETURN_IF_ERROR(CheckCommandLimits(options));
   // For these flags, zero means no limit.
@@ -660,16 +666,10 @@ absl::Status ParseRetentionFlags(const RawOptions& raw, NodeOptions& options) {
 }
 
 absl::Status ValidateStorageSizes(const NodeOptions& options) {
-  if (options.disk_reserve_bytes.value_or(0) < 0) {
-    return FlagError("disk-reserve-bytes", "must be at least 0, or auto");
-  }
-  // The limit must be at least the size of two log segments, because truncation removes only whole
-  // segments.
+  RETURN_IF_ERROR(CheckSizeOrAuto("disk-reserve-bytes", options.disk_reserve_bytes, 0));
+  // The limit must cover two log segments, because truncation removes only whole segments.
   constexpr int64_t kMinLogBytes = 2 * storage::kLargeSegmentBytes;
-  if (options.max_log_bytes.value_or(kMinLogBytes) < kMinLogBytes) {
-    return FlagError("max-log-bytes",
-                     absl::StrCat("must be at least ", FormatByteSize(kMinLogBytes), ", or auto"));
-  }
+  RETURN_IF_ERROR(CheckSizeOrAuto("max-log-bytes", options.max_log_bytes, kMinLogBytes));
   if (!options.storage_memory_bytes) return absl::OkStatus();
   const uint64_t memory_limit = ResourceLimits::ForProcess().memory_bytes;
   if (std::cmp_less(*options.storage_memory_bytes, datadir::kMinStorageMemoryBytes) ||

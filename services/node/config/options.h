@@ -14,6 +14,7 @@
 #include "absl/time/time.h"
 #include "common/config/flags.h"
 #include "common/limits/request_size.h"
+#include "common/limits/resource_limits.h"
 #include "common/log/logger.h"
 #include "common/net/initial_cluster.h"
 #include "common/net/url.h"
@@ -66,7 +67,10 @@ struct SelfSignedCertificate {
 inline constexpr absl::Duration kDefaultCorruptCheckTime = absl::Hours(12);
 
 struct NodeOptions {
-  api::BufferMemory buffer_memory() const { return {static_cast<size_t>(buffer_memory_bytes)}; }
+  api::BufferMemory buffer_memory() const {
+    if (buffer_memory_bytes) return {static_cast<size_t>(*buffer_memory_bytes)};
+    return api::BufferMemory::Within(ResourceLimits::ForProcess().memory_bytes);
+  }
 
   std::string name = kDefaultMemberName;
   std::string data_dir;
@@ -74,7 +78,7 @@ struct NodeOptions {
 
   ListenUrls listen;
   bool enable_gateway = true;  // Whether the client URLs serve the JSON gateway.
-  int64_t buffer_memory_bytes = api::BufferMemory::kDefaultBytes;
+  std::optional<int64_t> buffer_memory_bytes;
   int64_t max_concurrent_streams = 0;  // See api::ClientServerOptions.
   absl::Duration scrub_interval = absl::Hours(24);
   absl::Duration max_read_duration = absl::Minutes(1);

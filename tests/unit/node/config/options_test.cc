@@ -25,6 +25,16 @@ TEST(StateSizesTest, DividesQuarterOfMemoryLimit) {
   EXPECT_THAT(sizes_for(64'000), ::testing::FieldsAre(64u << 20, 16u << 20, 16u << 20, _, _, _, _));
 }
 
+TEST(BufferMemoryTest, DefaultIsHalfOfMemoryLimit) {
+  const auto mib_for = [](uint64_t limit_mib) {
+    return api::BufferMemory::Within(limit_mib << 20).total_bytes >> 20;
+  };
+  EXPECT_EQ(mib_for(128), 256u);
+  EXPECT_EQ(mib_for(1024), 512u);
+  EXPECT_EQ(mib_for(64'000), 960u);
+  EXPECT_EQ(Parse({"--buffer-memory-bytes=2GiB"})->options.buffer_memory().total_bytes, 2u << 30);
+}
+
 TEST(NodeOptionsTest, DefaultsMatchEtcd) {
   const auto parsed = Parse({});
   ASSERT_TRUE(parsed.ok()) << parsed.status();
@@ -119,7 +129,8 @@ TEST(NodeOptionsTest, ErrorMessageNamesInvalidFlag) {
     const char* expected_error;
   } cases[] = {
       {{"--name", ""}, "--name: must not be empty"},
-      {{"--disk-reserve-bytes=-1"}, "--disk-reserve-bytes: must be at least 0, or auto"},
+      {{"--disk-reserve-bytes=-1"}, "--disk-reserve-bytes: must be at least 0 B, or auto"},
+      {{"--buffer-memory-bytes=1MiB"}, "--buffer-memory-bytes: must be at least 256 MiB, or auto"},
       {{"--storage-memory-bytes=1MiB"}, "--storage-memory-bytes: must be between 16 MiB and"},
       {{"--storage-memory-bytes=1000TiB"}, "--storage-memory-bytes: must be between 16 MiB and"},
       {{"--corrupt-check-time=-1s"}, "--corrupt-check-time: \"-1s\" is a negative duration"},
