@@ -39,8 +39,9 @@ class BackendCall final : public CallStateMachine, private ConnectionPool::Waite
 
   // Returns how long the attempt waited for its first data, or infinity if it is still waiting.
   absl::Duration first_data_delay() const {
-    return received_bytes_ == 0 ? absl::InfiniteDuration()
-                                : first_data_time_ - attempt_start_time();
+    // Until an attempt has a connection, these fields describe the previous one.
+    const bool has_data = received_bytes_ > 0 && first_data_time_ >= attempt_start_time();
+    return has_data ? first_data_time_ - attempt_start_time() : absl::InfiniteDuration();
   }
 
   // See HttpSession::SendCredit() and SetWindow(). Both return 0 unless is_open().
