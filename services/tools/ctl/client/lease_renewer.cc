@@ -43,8 +43,9 @@ absl::StatusOr<pb::LeaseKeepAliveResponse> LeaseRenewer::Renew() {
   auto response = SendKeepAlive(session_, channel, lease_);
   last_renewal_failed_ = !response.ok();
   if (response.ok()) {
-    expiry_ = send_time + absl::Seconds(response->ttl());
     if (response->ttl() > 0) ttl_ = absl::Seconds(response->ttl());
+    absl::MutexLock lock(&mutex_);
+    expiry_ = send_time + absl::Seconds(response->ttl());
   } else {
     endpoint_index_ = (endpoint_index_ + 1) % session_.endpoints().size();
   }
@@ -54,6 +55,11 @@ absl::StatusOr<pb::LeaseKeepAliveResponse> LeaseRenewer::Renew() {
 absl::Duration LeaseRenewer::NextRenewalDelay() const {
   const absl::Duration interval = ttl_ / 3;
   return last_renewal_failed_ ? std::min(interval, kRetryInterval) : interval;
+}
+
+bool LeaseRenewer::MayHaveExpired() const {
+  absl::MutexLock lock(&mutex_);
+  return clock_.Monotonic() >= expiry_;
 }
 
 }  // namespace synod::ctl

@@ -6,11 +6,12 @@
 #ifndef SYNOD_SERVICES_TOOLS_CTL_CLIENT_LEASE_RENEWER_H_
 #define SYNOD_SERVICES_TOOLS_CTL_CLIENT_LEASE_RENEWER_H_
 
-#include <atomic>
 #include <cstddef>
 #include <cstdint>
 
+#include "absl/base/thread_annotations.h"
 #include "absl/status/statusor.h"
+#include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/base/clock.h"
 #include "etcd/lease.pb.h"
@@ -33,14 +34,15 @@ class LeaseRenewer {
 
   // Returns true if the TTL has elapsed since the lease was granted or last renewed successfully.
   // Unlike the other methods, may be called while another thread is renewing the lease.
-  bool MayHaveExpired() const { return clock_.Monotonic() >= expiry_.load(); }
+  bool MayHaveExpired() const;
 
  private:
   const Session& session_;
   const int64_t lease_;
   const SystemClock clock_;
   absl::Duration ttl_;
-  std::atomic<MonotonicTime> expiry_;
+  mutable absl::Mutex mutex_;
+  MonotonicTime expiry_ ABSL_GUARDED_BY(mutex_);
   size_t endpoint_index_ = 0;  // The endpoint to try first.
   bool last_renewal_failed_ = false;
 };
