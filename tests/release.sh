@@ -26,7 +26,8 @@
 #                 and moves between shards under a kube-apiserver
 #   applications  Patroni, Traefik and SeaweedFS through leader kills, restarts, moves and an undo
 #   kubernetes    the operator's guide on a real Kubernetes, and a control plane on Synod
-#   debian13      up.sh and the tests that need only Debian, in a bare Debian 13 root
+#   debian12      the README's two commands in a bare Debian 12 root, with their durations
+#   debian13      likewise for Debian 13, and then the other tests that need only Debian
 #   conda         up.sh and the quick tests as an ordinary user, with libraries from conda-forge
 #   arm64         the quick tests on emulated arm64, and a cluster of arm64 and amd64 members
 #
@@ -35,7 +36,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 steps=(asan tsan cores fuzz tidy h2spec etcd seeds models damage robustness backup joins upgrade
-  integrations applications kubernetes debian13 conda arm64)
+  integrations applications kubernetes debian12 debian13 conda arm64)
 logs=build/release-checks
 export CI=true # Makes tests/run.sh fail if a test is skipped.
 
@@ -54,6 +55,7 @@ step_asan() { tests/release/sanitize.sh asan; }
 step_fuzz() { tests/fuzz.sh --seconds "${SYNOD_FUZZ_SECONDS:-60}"; }
 step_tidy() { tests/lint/tidy.sh; }
 step_integrations() { tests/run.sh -L '^release$'; }
+step_debian12() { tests/release/other_system.sh debian12; }
 step_debian13() { tests/release/other_system.sh debian13; }
 step_arm64() { tests/release/arm64.sh; }
 step_conda() { tests/release/other_system.sh conda; }

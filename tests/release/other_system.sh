@@ -1,22 +1,26 @@
 #!/bin/bash
-# Runs the README's two commands on the committed sources, in a bare Debian 13 root. Requires root.
+# Runs the README's two commands on the committed sources, in a bare Debian root, and prints how
+# long each takes. Requires root.
 #
-#   other_system.sh debian13    as root, with Debian's packages; also runs faults and guides
+#   other_system.sh debian12    as root, with Debian's packages
+#   other_system.sh debian13    likewise; then also runs the fault tests and the guides
 #   other_system.sh conda       as an ordinary user who has only micromamba; runs the quick tests
 #
 # After a failure, the root remains in build/systems for inspection.
 source "$(dirname "${BASH_SOURCE[0]}")/../package/common.sh"
 
+suite=trixie user=root tier='' more_tests=''
 case ${1:-} in
-  debian13) user=root tier="-L '^(unit|integration|sim|e2e)$' -LE clients" ;;
+  debian12) suite=bookworm ;;
+  debian13) more_tests="tests/run.sh -L '^(unit|integration|sim|e2e)$' -L '^full$' -LE clients" ;;
   conda) user=tester tier=--quick ;;
-  *) fail "usage: other_system.sh debian13|conda" ;;
+  *) fail "usage: other_system.sh debian12|debian13|conda" ;;
 esac
 require_root
 "$source_dir/deploy/packages.sh" package
 
 root=$source_dir/build/systems/$1
-create_root trixie "$root"
+create_root "$suite" "$root"
 git -C "$source_dir" archive --prefix=synod/ HEAD | tar -x -C "$root/srv"
 if [ "$1" = conda ]; then
   micromamba=$(type -P micromamba) || fail "micromamba is not installed"
@@ -29,7 +33,10 @@ fi
 run_in_root "$root" "$user" "
   cd /srv/synod
   export CI=true SYNOD_WERROR=ON
-  SYNOD_PORT=2179 deploy/local/up.sh
+  TIMEFORMAT='deploy/local/up.sh took %0R s'
+  time SYNOD_PORT=2179 deploy/local/up.sh
   deploy/local/down.sh --wipe
-  tests/run.sh $tier"
+  TIMEFORMAT='tests/run.sh took %0R s'
+  time tests/run.sh $tier
+  $more_tests"
 rm -rf --one-file-system "$root"
