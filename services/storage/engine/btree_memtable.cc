@@ -1,6 +1,7 @@
 #include "services/storage/engine/btree_memtable.h"
 
 #include <endian.h>
+#include <rocksdb/version.h>
 
 #include <algorithm>
 #include <array>
@@ -8,6 +9,7 @@
 #include <cstring>
 #include <deque>
 #include <iterator>
+#include <string>
 #include <utility>
 
 #include "absl/base/optimization.h"
@@ -317,6 +319,11 @@ std::unique_ptr<rocksdb::Iterator> NewSkippingIterator(rocksdb::DB& db,
   new_iterator_sequence = options.snapshot != nullptr ? options.snapshot->GetSequenceNumber()
                                                       : db.GetLatestSequenceNumber();
   std::unique_ptr<rocksdb::Iterator> it(db.NewIterator(options, column));
+  if constexpr (ROCKSDB_MAJOR >= 11) {
+    // These releases create the iterators of the memtables on first use, which includes this query.
+    std::string unused;
+    it->GetProperty("rocksdb.iterator.is-key-pinned", &unused).PermitUncheckedError();
+  }
   new_iterator_sequence = 0;
   return it;
 }
