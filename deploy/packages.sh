@@ -74,6 +74,7 @@ test_packages=(
   "procps                      used by those commands"
   "jq                          used by those commands"
   "xz-utils                    unpacks the data directories of earlier releases"
+  "tzdata                      time zones for the tests of time parsing"
 )
 
 # The packages in a *_unpacked list are unpacked under build/third_party instead of being installed.
