@@ -405,8 +405,9 @@ class UndoCommand {
 
 // Adds the arguments that determine the contents of a new plan.
 void AddUndoPlanningFlags(CLI::App& command, UndoArguments& arguments) {
+  // Not "prefix": CLI11 2.4 rejects a positional argument that has the name of a flag.
   command.add_option_function<std::string>(
-      "prefix", [&arguments](const std::string& prefix) { arguments.prefix = prefix; },
+      "PREFIX", [&arguments](const std::string& prefix) { arguments.prefix = prefix; },
       "Prefix of the keys (\"\" for all keys)");
   command.add_flag("--exact", arguments.exact,
                    "Select only this key, not all keys that start with it");
@@ -445,7 +446,7 @@ void AddUndoCommand(CLI::App& app, Action& action) {
   AddUndoPlanningFlags(*command, *arguments);
   command->add_option("--plan", arguments->plan, "Use a saved plan instead of making a new one")
       ->type_name("FILE")
-      ->excludes("prefix", "--exact", "--to-revision", "--to-time", "--from", "--only-deleted",
+      ->excludes("PREFIX", "--exact", "--to-revision", "--to-time", "--from", "--only-deleted",
                  "--save-plan");
   command->add_flag("--list", arguments->list, "List all keys instead of a sample");
   command->add_flag("--diff", arguments->diff,
