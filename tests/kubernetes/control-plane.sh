@@ -196,6 +196,12 @@ has_relisted() {
   ! diff "$work/initial-cache-lists" "$work/cache-lists"
 }
 
+# caches_have_reached REVISION
+caches_have_reached() {
+  api /metrics | awk -v revision="$1" '/^apiserver_watch_cache_resource_version/ {
+    ++count; if ($2 < revision) { print; ++behind } } END { exit !count || behind }'
+}
+
 has_scheduled_pods() {
   [ "$(kubectl get pods --field-selector=spec.nodeName=worker -o name | wc -l)" = "$1" ]
 }
@@ -324,7 +330,7 @@ force_relist() {
 }
 
 main() {
-  local old_revision old_revision_time
+  local old_revision
   rm -rf "$work"
   mkdir -p "$work"
   create_machines
@@ -332,12 +338,12 @@ main() {
   echo "synod-node" $(manifest_flags 1 etcd)
   start_control_plane
   check startup
-  old_revision=$(advance_revision) old_revision_time=$SECONDS
+  old_revision=$(advance_revision)
   kill_leaders
   # The API server compacts only every five minutes, so compact in its place. The watches of idle
-  # resources can then resume only if they have received a progress notification, which kubeadm
-  # requests every 5 s.
-  while ((SECONDS < old_revision_time + 15)); do sleep 1; done
+  # resources can then resume only if they have received a progress notification. Wait for two,
+  # because the two caches of a resource share one metric.
+  for _ in 1 2; do await "progress notifications" caches_have_reached "$(advance_revision)"; done
   ctl 127.0.0.1 compaction "$old_revision" > /dev/null
   restart_balancer
   force_relist
