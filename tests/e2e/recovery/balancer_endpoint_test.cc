@@ -118,11 +118,7 @@ grpc::Status WriteUntil(const Endpoint& endpoint, const std::string& key,
                         const std::atomic<bool>& stop, std::atomic<int64_t>& writes) {
   Client client(endpoint);
   for (; !stop; ++writes) {
-    grpc::Status status = client.Put(key, "value", kStepTimeout);
-    // gRPC fails a call that is about to be sent when a GOAWAY arrives. By default, it then repeats
-    // the call transparently, but `client` has all retries disabled.
-    if (status.error_message() == "GOAWAY received")
-      status = client.Put(key, "value", kStepTimeout);
+    grpc::Status status = RepeatIfUnsent([&] { return client.Put(key, "value", kStepTimeout); });
     if (!status.ok()) return status;
   }
   return grpc::Status::OK;
@@ -133,15 +129,16 @@ grpc::Status WriteUntil(const Endpoint& endpoint, const std::string& key,
 int WatchUntilLastKey(const Endpoint& endpoint, std::atomic<int64_t>& revision) {
   Client client(endpoint);
   bool is_done = false;
+  const auto on_response = [&](const auto& response) {
+    for (const mvccpb::Event& event : response.events()) {
+      EXPECT_EQ(event.kv().mod_revision(), revision++);
+      is_done = event.kv().key() == "load/last";
+    }
+    return !is_done;
+  };
   for (int streams = 1;; ++streams) {
-    const grpc::Status status =
-        client.Watch("load/", revision, 4 * kStepTimeout, [&](const auto& response) {
-          for (const mvccpb::Event& event : response.events()) {
-            EXPECT_EQ(event.kv().mod_revision(), revision++);
-            is_done = event.kv().key() == "load/last";
-          }
-          return !is_done;
-        });
+    const grpc::Status status = RepeatIfUnsent(
+        [&] { return client.Watch("load/", revision, 4 * kStepTimeout, on_response); });
     if (is_done) return streams;
     EXPECT_EQ(status.error_code(), grpc::StatusCode::UNAVAILABLE) << StatusText(status);
     if (status.error_code() != grpc::StatusCode::UNAVAILABLE || streams == 10) return streams;

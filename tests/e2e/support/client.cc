@@ -241,4 +241,9 @@ grpc::Status Client::Alarm(etcdserverpb::AlarmRequest::AlarmAction action, uint6
   return Call(&etcdserverpb::Maintenance::Stub::Alarm, request, {timeout}, response);
 }
 
+grpc::Status RepeatIfUnsent(absl::FunctionRef<grpc::Status()> call) {
+  const grpc::Status status = call();
+  return status.error_message() == "GOAWAY received" ? call() : status;
+}
+
 }  // namespace synod::e2e

@@ -145,6 +145,10 @@ class Client {
   std::string token_ ABSL_GUARDED_BY(mutex_);
 };
 
+// Runs `call`, and runs it again if gRPC did not send it because a GOAWAY had just arrived. gRPC
+// does this by default, but Client has all retries disabled.
+grpc::Status RepeatIfUnsent(absl::FunctionRef<grpc::Status()> call);
+
 }  // namespace synod::e2e
 
 #endif  // SYNOD_TESTS_E2E_SUPPORT_CLIENT_H_

@@ -48,10 +48,9 @@ void WriteLoad::RunWriter(int writer) {
 }
 
 void WriteLoad::PutNewKey(Client& client, int writer, const std::string& key) {
-  grpc::Status status = client.Put(key, "value of " + key, write_timeout_);
-  // gRPC did not send the call, and would repeat it by default. Verify() detects a duplicate.
-  if (status.error_message() == "GOAWAY received")
-    status = client.Put(key, "value of " + key, write_timeout_);
+  // Verify() detects a duplicate.
+  const grpc::Status status =
+      RepeatIfUnsent([&] { return client.Put(key, "value of " + key, write_timeout_); });
   // Avoid spinning while the server is down.
   if (!status.ok()) absl::SleepFor(absl::Milliseconds(10));
   absl::MutexLock lock(&mutex_);
