@@ -1,5 +1,7 @@
 // The get, put, del, txn and compaction commands. Flags and output match etcdctl.
 #include <CLI/CLI.hpp>
+#include <cerrno>
+#include <cstdio>
 #include <functional>
 #include <iostream>
 #include <iterator>
@@ -208,6 +210,7 @@ absl::StatusOr<PutRequest> MakePutRequest(const PutFlags& flags) {
     request.set_value(*flags.value);
   } else if (!flags.ignore_value) {
     request.set_value(std::string(std::istreambuf_iterator<char>(std::cin), {}));
+    if (std::ferror(stdin) != 0) return absl::ErrnoToStatus(errno, "cannot read the value");
   }
   char* end = nullptr;
   request.set_lease(static_cast<int64_t>(std::strtoull(flags.lease.c_str(), &end, 16)));
@@ -262,10 +265,12 @@ void AddDelCommand(CLI::App& app, Action& action) {
 void AddTxnCommand(CLI::App& app, Action& action) {
   auto* command = app.add_subcommand("txn", "Runs a transaction read from stdin");
   command->footer(
-      "The input has three sections, separated by empty lines: "
-      "comparisons, success requests and failure requests.");
+      "The input has three sections, each of which ends at one empty line: comparisons, success "
+      "requests and failure requests. Put a key or value with spaces in single or double quotes.");
   SetAction(command, action, [](const Session& session) {
-    const absl::StatusOr<TxnRequest> request = ReadTxn(std::cin);
+    const absl::StatusOr<std::string> script = ReadTxnScript(fileno(stdin));
+    if (!script.ok()) return Session::FailInput(script.status());
+    const absl::StatusOr<TxnRequest> request = ParseTxnScript(*script);
     if (!request.ok()) return Session::FailInput(request.status());
     return CallKv(session, &KV::Stub::Txn, *request,
                   [](const TxnResponse& response) { Print(response); });

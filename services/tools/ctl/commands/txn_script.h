@@ -7,13 +7,14 @@
 //   put "key" "value"       requests to run if all conditions hold
 //   get key --prefix
 //
-//   del key                 requests to run otherwise
+//   del 'my key'            requests to run otherwise
+//
+// Double quotes allow C escape sequences, and single quotes keep their contents unchanged.
 #ifndef SYNOD_SERVICES_TOOLS_CTL_COMMANDS_TXN_SCRIPT_H_
 #define SYNOD_SERVICES_TOOLS_CTL_COMMANDS_TXN_SCRIPT_H_
 
-#include <istream>
+#include <cstddef>
 #include <string>
-#include <vector>
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
@@ -24,12 +25,14 @@ class TxnRequest;
 
 namespace synod::ctl {
 
-// Parses a transaction. On a syntax error, returns InvalidArgument with the offending line in the
-// message.
-absl::StatusOr<etcdserverpb::TxnRequest> ReadTxn(std::istream& input);
+inline constexpr size_t kMaxTxnScriptBytes = size_t{64} << 20;
 
-// Splits `line` at whitespace. A double-quoted word may contain whitespace and C escape sequences.
-absl::StatusOr<std::vector<std::string>> SplitWords(absl::string_view line);
+// Reads `fd` to its end, or a terminal to the end of the third section. Fails if a read fails,
+// because a partial script is a different transaction, or if the script exceeds the limit.
+absl::StatusOr<std::string> ReadTxnScript(int fd);
+
+// Returns InvalidArgument with the offending line if the script is malformed or ambiguous.
+absl::StatusOr<etcdserverpb::TxnRequest> ParseTxnScript(absl::string_view script);
 
 // Returns the start of the key range that `prefix` covers. For an empty prefix, this is the
 // smallest possible key.
