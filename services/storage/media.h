@@ -11,6 +11,7 @@
 
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
+#include "common/base/io_error.h"
 #include "services/storage/env.h"
 
 namespace synod::storage {
@@ -20,6 +21,12 @@ inline constexpr size_t kPageBytes = DirectWriter::kBlockBytes;
 // Returns the number of pages that `bytes` occupy.
 constexpr uint64_t PageCount(uint64_t bytes) {
   return (bytes + kPageBytes - 1) / kPageBytes;
+}
+
+// Returns whether a read has found wrong bytes or may have hit a bad sector. A verified copy may
+// then replace the data. Any other error says nothing about the data.
+inline bool IsCorruptOrUnreadable(const absl::Status& status) {
+  return absl::IsDataLoss(status) || IsDeviceError(status);
 }
 
 // For the lifetime of the object, the calling thread's reads through Env::Posix() and the engine

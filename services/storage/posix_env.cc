@@ -23,6 +23,7 @@
 #include "absl/status/status.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/storage/env.h"
 #include "services/storage/media.h"
@@ -140,7 +141,7 @@ class PosixDirectWriter final : public DirectWriter {
         done += static_cast<size_t>(written);
       } else if (const int error = errno;
                  error != EINTR && !(error == EINVAL && DisableDirectIo())) {
-        return absl::ErrnoToStatus(error, absl::StrCat("write ", path_));
+        return IoError(error, absl::StrCat("write ", path_));
       }
     }
     const size_t full_block_bytes = size_ / kBlockBytes * kBlockBytes;
@@ -185,7 +186,7 @@ constexpr uint64_t kMinDirectFillBytes = 16 << 20;
 constexpr uint64_t kReadAheadBytes = 256 << 10;
 
 absl::Status ErrnoError(absl::string_view operation, absl::string_view path, int error) {
-  return absl::ErrnoToStatus(error, absl::StrCat(operation, " ", path));
+  return IoError(error, absl::StrCat(operation, " ", path));
 }
 
 class PosixFile final : public File {
@@ -291,7 +292,8 @@ class PosixFile final : public File {
     const size_t padding = -reinterpret_cast<uintptr_t>(buffer.data()) % kPageBytes;
     const ssize_t count = TEMP_FAILURE_RETRY(
         ::pread(fd, &buffer[padding], length, static_cast<off_t>(offset - skipped)));
-    if (count < 0 && errno == EIO) return ErrnoError("read", path_, EIO);
+    if (count < 0 && ClassifyErrno(errno) == IoErrorClass::kDevice)
+      return ErrnoError("read", path_, errno);
     if (count < 0) return std::nullopt;
     buffer.resize(padding + std::min(static_cast<size_t>(count), skipped + size));
     buffer.erase(0, padding + skipped);

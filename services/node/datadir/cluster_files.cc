@@ -17,6 +17,7 @@
 #include "services/node/datadir/file_names.h"
 #include "services/node/datadir/wal_dir.h"
 #include "services/storage/durable_file.h"
+#include "services/storage/media.h"
 #include "services/storage/sealed.h"
 #include "services/storage/snapshot/state_directories.h"
 
@@ -143,7 +144,9 @@ absl::StatusOr<int> RepairClusterFiles(storage::Env* env, const std::string& dat
     const std::string bytes = storage::Seal(magic, text);
     const auto stored = storage::ReadWholeFile(env, absl::StrCat(dir, "/", name));
     // A lack of file descriptors is not evidence of damage.
-    if (absl::IsResourceExhausted(stored.status())) return stored.status();
+    if (!stored.ok() && !storage::IsCorruptOrUnreadable(stored.status()) &&
+        !absl::IsNotFound(stored.status()))
+      return stored.status();
     if (stored.ok() && *stored == bytes) return absl::OkStatus();
     ++count;
     return storage::WriteDurably(env, dir, name, bytes);

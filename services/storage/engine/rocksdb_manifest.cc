@@ -6,6 +6,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/storage/durable_file.h"
 
@@ -140,8 +141,11 @@ absl::Status SalvageRocksdbMetadata(const std::string& dir) {
 absl::Status VerifyRocksdbMetadata(const std::string& dir, const RocksdbMetadata& metadata) {
   for (const std::string& name : metadata.names) {
     const absl::StatusOr<std::string> contents = ReadWholeFile(Env::Posix(), dir + name);
-    if (absl::IsResourceExhausted(contents.status())) return contents.status();
-    if (!contents.ok()) return absl::DataLossError(contents.status().message());
+    if (IsDeviceError(contents.status()) || absl::IsNotFound(contents.status())) {
+      return WithIoErrorClass(absl::DataLossError(contents.status().message()),
+                              IoErrorClassOf(contents.status()));
+    }
+    RETURN_IF_ERROR(contents.status());
     if (name.starts_with("/MANIFEST-") && IntactPrefixBytes(*contents) < metadata.manifest_bytes)
       return CorruptMetadataError(dir + name);
     if (name != "/CURRENT") continue;

@@ -35,8 +35,8 @@ struct RocksdbMetadata {
   uint64_t manifest_bytes = 0;     // Excludes a record that is being written.
 };
 
-// Returns DataLoss if one of these files in `dir` is missing, unreadable or damaged, and
-// ResourceExhausted if the process cannot open more files.
+// Returns DataLoss if one of these files in `dir` is missing, unreadable or damaged. Other
+// errors, such as a lack of descriptors, say nothing about the files.
 absl::Status VerifyRocksdbMetadata(const std::string& dir, const RocksdbMetadata& metadata);
 
 }  // namespace synod::storage

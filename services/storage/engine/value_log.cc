@@ -7,16 +7,18 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/storage/media.h"
 
 namespace synod::storage {
 namespace {
 
-// A lack of descriptors or memory does not mean that the file is damaged.
+// Makes a missing or unreadable file count as damage, which a verified copy may replace.
 absl::Status ToReadError(const absl::Status& status) {
-  if (absl::IsResourceExhausted(status)) return status;
-  return absl::DataLossError(absl::StrCat("engine: ", status.message()));
+  if (!IsCorruptOrUnreadable(status) && !absl::IsNotFound(status)) return status;
+  return WithIoErrorClass(absl::DataLossError(absl::StrCat("engine: ", status.message())),
+                          IoErrorClassOf(status));
 }
 
 absl::Status MissingFileError(absl::string_view name) {

@@ -12,9 +12,11 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "common/base/format.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/log/log_files.h"
+#include "services/storage/media.h"
 
 namespace synod::storage {
 namespace {
@@ -78,8 +80,9 @@ absl::StatusOr<LogIdentity> ReadIdentityFile(Env* env, const std::string& path) 
   return absl::DataLossError(absl::StrCat(path, ": damaged"));
 }
 
-bool HasManifestAndSegment(Env* env, const std::string& dir) {
-  const std::vector<std::string> names = env->List(dir).value_or(std::vector<std::string>());
+// Returns NotFound if the directory does not exist.
+absl::StatusOr<bool> HasManifestAndSegment(Env* env, const std::string& dir) {
+  ASSIGN_OR_RETURN(const std::vector<std::string> names, env->List(dir));
   return std::ranges::any_of(names,
                              [](const auto& name) { return name.starts_with("manifest-"); }) &&
          std::ranges::any_of(names,
@@ -97,10 +100,14 @@ absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir) {
   if (identity.ok() || absl::IsFailedPrecondition(identity.status())) return identity;
   // Ignore the copy if the log is gone. A program or an operator that does not know the copy may
   // leave it behind when erasing a log.
-  if (absl::IsNotFound(identity.status()) && !HasManifestAndSegment(env, dir)) return identity;
+  if (absl::IsNotFound(identity.status())) {
+    ASSIGN_OR_RETURN(const bool has_log, HasManifestAndSegment(env, dir));
+    if (!has_log) return identity;
+  }
   // A copy from another log is harmless, because the manifest's checksums depend on the identity.
   auto copy = ReadIdentityFile(env, absl::StrCat(dir, "/", kIdentityCopyFileName));
-  return copy.ok() || absl::IsFailedPrecondition(copy.status()) ? copy : identity;
+  // The identity is lost only if both files are known to be corrupt or missing.
+  return absl::IsDataLoss(copy.status()) || absl::IsNotFound(copy.status()) ? identity : copy;
 }
 
 absl::StatusOr<bool> RepairIdentity(Env* env, const std::string& dir, const LogIdentity& identity) {
@@ -108,7 +115,10 @@ absl::StatusOr<bool> RepairIdentity(Env* env, const std::string& dir, const LogI
   for (const absl::string_view name : {kIdentityFileName, kIdentityCopyFileName}) {
     const auto stored = ReadIdentityFile(env, absl::StrCat(dir, "/", name));
     if (stored.ok() && *stored == identity) continue;
-    if (absl::IsResourceExhausted(stored.status())) return stored.status();
+    if (!stored.ok() && !IsCorruptOrUnreadable(stored.status()) &&
+        !absl::IsNotFound(stored.status())) {
+      return stored.status();
+    }
     was_damaged |= name == kIdentityFileName || !absl::IsNotFound(stored.status());
     RETURN_IF_ERROR(WriteDurably(env, dir, name, Encode(identity)));
   }

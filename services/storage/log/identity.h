@@ -35,6 +35,7 @@ absl::Status WriteIdentity(Env* env, const std::string& dir, const LogIdentity& 
 // Returns the identity of the directory. The copy replaces a missing identity file only if the
 // remainder of the log exists. Returns NotFound if there is no identity, FailedPrecondition if the
 // file has a different format version, and DataLoss if both the file and its copy are corrupt.
+// After any other error, the identity is unknown.
 absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir);
 
 // Returns OK if the directory belongs to `expected`, and FailedPrecondition if it belongs to

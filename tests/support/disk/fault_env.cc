@@ -4,6 +4,7 @@
 #include <initializer_list>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/io_error.h"
 
 namespace synod::storage {
 namespace {
@@ -238,7 +239,7 @@ absl::StatusOr<std::string> FaultEnv::Read(FileNumber file, uint64_t offset, siz
     if (found == visible.faults.end()) continue;
     const SectorFault fault = found->second;
     if (fault.kind == SectorFault::Kind::kUnreadable) {
-      return absl::DataLossError("input/output error");
+      return IoError(EIO, "read");
     }
     if (fault.kind != SectorFault::Kind::kMisread) continue;
     const std::string misread_bytes = contents.substr(

@@ -11,6 +11,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/storage/engine/rocksdb_engine.h"
 #include "services/storage/engine/rocksdb_manifest.h"
@@ -55,7 +56,7 @@ struct BadSectorEnv final : Env {
     absl::StatusOr<std::string> ReadAt(uint64_t offset, size_t size) const override {
       const auto page = env.bad_pages.lower_bound(offset / kPageBytes);
       if (page != env.bad_pages.end() && *page < PageCount(offset + size))
-        return absl::ErrnoToStatus(EIO, "read");
+        return IoError(EIO, "read");
       return file->ReadAt(offset, size);
     }
     absl::Status Sync() override { return file->Sync(); }
