@@ -9,17 +9,23 @@
 #include <system_error>
 
 #include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
+#include "common/base/clock.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/node/datadir/cluster_files.h"
 #include "services/node/datadir/file_names.h"
 #include "services/node/datadir/wal_dir.h"
 #include "services/replication/cluster/snapshot/state_recovery.h"
 #include "services/storage/log/identity.h"
+#include "services/storage/log/log_recovery.h"
 #include "services/storage/snapshot/snapshot.h"
 #include "services/storage/snapshot/state_directories.h"
 
 namespace synod::datadir {
 namespace {
+
+constexpr absl::Duration kLogRetryInterval = absl::Milliseconds(200);
 
 absl::Status DataDirError(absl::StatusCode code, const std::string& path,
                           absl::string_view problem) {
@@ -142,15 +148,34 @@ absl::Status DataDir::Load() {
   return absl::OkStatus();
 }
 
+// A member that skips records cannot help to elect a leader, so a short outage is worth the wait.
+absl::Status DataDir::OpenLog(const storage::AcceptorLogOptions& log_options) {
+  const SystemClock clock;
+  const MonotonicTime deadline = clock.Monotonic() + options_.retry_period;
+  auto log = storage::OpenAcceptorLog(options_.env, log_options, storage::OnReadError::kFail);
+  if (IsDeviceError(log.status()))
+    warnings_.push_back(
+        absl::StrCat("the log was opened again after an error: ", log.status().message()));
+  while (IsDeviceError(log.status()) && clock.Monotonic() < deadline) {
+    if (options_.stop_requested()) return absl::CancelledError("the node is shutting down");
+    absl::SleepFor(kLogRetryInterval);
+    log = storage::OpenAcceptorLog(options_.env, log_options, storage::OnReadError::kFail);
+  }
+  const bool is_unreadable = IsDeviceError(log.status());
+  if (is_unreadable) log = storage::AcceptorLog::Open(options_.env, log_options);
+  ASSIGN_OR_RETURN(log_, std::move(log));
+  for (const std::string& location : log_->damage())
+    warnings_.push_back((is_unreadable ? "log unreadable: " : "log corrupt: ") + location);
+  return absl::OkStatus();
+}
+
 absl::Status DataDir::LoadLog() {
   storage::AcceptorLogOptions log_options = options_.log;
   log_options.dir = LogDirOf(options_.path);
   log_options.cluster = options_.cluster;
   log_options.node = options_.self;
   log_options.new_incarnation = options_.new_incarnation;
-  ASSIGN_OR_RETURN(log_, storage::AcceptorLog::Open(options_.env, log_options));
-  for (const std::string& location : log_->damage())
-    warnings_.push_back("log corrupt: " + location);
+  RETURN_IF_ERROR(OpenLog(log_options));
   const absl::StatusOr<bool> was_damaged =
       storage::RepairIdentity(options_.env, log_options.dir, {options_.cluster, options_.self});
   if (!was_damaged.ok()) {  // A node must be able to start on a full disk.

@@ -16,6 +16,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "absl/time/time.h"
 #include "common/base/cluster_uuid.h"
 #include "common/base/ids.h"
 #include "common/process/directory_lock.h"
@@ -55,6 +56,8 @@ class DataDir {
     storage::Env* env = storage::Env::Posix();
     storage::AcceptorLogOptions log = {};  // Segment options. Open() sets the other fields.
     StateSizes state_sizes{};
+    // How long to retry the log after a device error, before its unreadable records are skipped.
+    absl::Duration retry_period = absl::Seconds(5);
   };
 
   // Opens and locks the directory. Errors:
@@ -117,6 +120,7 @@ class DataDir {
         state_store_(options_.env, options_.path, options_.state_sizes) {}
   absl::Status Load();
   absl::Status LoadLog();
+  absl::Status OpenLog(const storage::AcceptorLogOptions& log_options);
   absl::Status LoadState();
   absl::Status OpenState();
   bool LacksState() const;

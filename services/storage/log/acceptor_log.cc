@@ -13,6 +13,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/storage/log/log_recovery.h"
 #include "services/storage/log/record_codec.h"
@@ -28,6 +29,9 @@ constexpr uint64_t kMinSegmentBytes = 16 << 10;
 constexpr uint64_t kSegmentAlignmentBytes = 4096;
 
 constexpr size_t kManifestCopies = 2;
+
+// A read of a bad sector can block for seconds, so only every nth call of Repair() tries one.
+constexpr uint64_t kRepairsPerReread = 8;
 
 using Segments = std::deque<std::shared_ptr<Segment>>;
 
@@ -72,6 +76,8 @@ class SegmentedLog final : public AcceptorLog {
         manifest_(std::move(recovered.manifest)),
         acceptor_(manifest_->state().acceptor),
         next_sequence_(recovered.next_sequence),
+        unread_batches_(std::move(recovered.unread_batches)),
+        unreadable_sectors_(std::move(recovered.unreadable_sectors)),
         pool_(env, {options.dir,
                     {options.cluster, options.node},
                     options.segment_bytes,
@@ -123,6 +129,8 @@ class SegmentedLog final : public AcceptorLog {
   absl::Status Truncate(Slot slot, TruncationKind kind);
   ManifestState NextManifest() const;
 
+  absl::Status MarkRepaired();
+  absl::Status CheckStillUnreadable();
   absl::Status RepairMetadata();
   void RecordMetadataRepair(const absl::Status& damage);
   void RecordSegmentDamage(uint64_t id, absl::string_view description) const;
@@ -150,6 +158,9 @@ class SegmentedLog final : public AcceptorLog {
   uint64_t next_sequence_;  // Sequence number of the next batch.
   // Whether the last Sync() left records unwritten because the disk was full.
   bool awaiting_space_ = false;
+  std::optional<UnreadBatches> unread_batches_;
+  const std::vector<UnreadableSector> unreadable_sectors_;
+  uint64_t repair_count_ = 0;
   SegmentPool pool_;
 
   // Only the log writer thread modifies these fields. It must hold the mutex to do so, but may read
@@ -185,6 +196,7 @@ LogState SegmentedLog::State() const {
   state.may_vote = durable_acceptor.may_vote;
   state.incarnations = durable_acceptor.incarnations;
   if (!durable_acceptor.repaired) state.lost_through = durable_acceptor.lost_through;
+  if (unread_batches_) state.lost_through = unread_batches_->promised;
   absl::MutexLock lock(&mutex_);
   state.chosen_hint = index_.chosen_hint();
   state.truncated_through = index_.truncated_through();
@@ -239,8 +251,19 @@ absl::Status SegmentedLog::SyncPending() {
   if (!status.ok()) return status;
   // Persist the `repaired` flag last. The flag says that votes lost to corruption no longer matter,
   // which is true only once the learned values that replace them are durable.
-  if (std::exchange(has_pending_repaired_record_, false)) acceptor_.repaired = true;
-  return StoreAcceptorState();
+  return std::exchange(has_pending_repaired_record_, false) ? MarkRepaired() : absl::OkStatus();
+}
+
+// The unread batches have now been replaced, so they may count as lost and their segments may go.
+absl::Status SegmentedLog::MarkRepaired() {
+  acceptor_.repaired = true;
+  if (!unread_batches_) return StoreAcceptorState();
+  acceptor_.lost_through = unread_batches_->promised;
+  ManifestState next_manifest = NextManifest();
+  for (const SequenceRange& range : unread_batches_->sequences.ranges())
+    next_manifest.lost_batches.Add(range);
+  unread_batches_.reset();
+  return manifest_->Store(std::move(next_manifest));
 }
 
 // Writes `acceptor_` to the manifest if it has changed, for example because a higher ballot was
@@ -298,6 +321,7 @@ absl::Status SegmentedLog::Truncate(Slot slot, TruncationKind kind) {
     // Free segments oldest first. Never free the last segment, which is still being written.
     for (size_t i = 0; i + 1 < segments_.size(); ++i) {
       if (segments_[i]->highest_slot() > index_.truncated_through()) break;
+      if (unread_batches_ && segments_[i]->id() >= unread_batches_->first_segment) break;
       obsolete_segments.push_back(segments_[i]);
     }
     if (kind == TruncationKind::kDurable || !obsolete_segments.empty()) {
@@ -345,7 +369,8 @@ absl::StatusOr<std::vector<paxos::AcceptedValue>> SegmentedLog::ReadValues(Slot 
   }
   std::vector<paxos::AcceptedValue> values;
   const absl::Status status = ReadPinnedRecords(records, values);
-  if (!status.ok()) RecordSegmentDamage(records[values.size()].second->id(), status.message());
+  if (IsCorruptOrUnreadable(status))
+    RecordSegmentDamage(records[values.size()].second->id(), status.message());
   if (status.ok() || !values.empty()) return values;
   // The record was corrupted after Open(), or its segment was recycled during this read.
   return unavailable_error(status.message());
@@ -423,7 +448,7 @@ absl::StatusOr<uint64_t> SegmentedLog::Scrub(LogScrubCursor& cursor) const {
     ++cursor.segment;
     cursor.ordinal = 0;
   }
-  if (!absl::IsDataLoss(bytes.status())) return bytes;
+  if (!IsCorruptOrUnreadable(bytes.status())) return bytes;
   RecordSegmentDamage(segment->id(), bytes.status().message());
   return uint64_t{0};
 }
@@ -461,7 +486,7 @@ absl::Status SegmentedLog::RepairMetadata() {
     const absl::Status damage = manifest_->VerifyCopy(env_, dir_, file);
     if (!absl::IsDataLoss(damage)) continue;
     const absl::Status status = manifest_->RewriteCopy(env_, dir_, file);
-    if (absl::IsResourceExhausted(status)) {
+    if (absl::IsResourceExhausted(status) || IoErrorClassOf(status) == IoErrorClass::kResources) {
       is_metadata_suspect_ = true;
       continue;
     }
@@ -471,8 +496,23 @@ absl::Status SegmentedLog::RepairMetadata() {
   return absl::OkStatus();
 }
 
+// If the error has affected a majority, no peer can supply the missing records. Only a new recovery
+// can return them to the consensus layer.
+absl::Status SegmentedLog::CheckStillUnreadable() {
+  if (unreadable_sectors_.empty() || ++repair_count_ % kRepairsPerReread != 0)
+    return absl::OkStatus();
+  if (!unread_batches_ && State().unknown_votes.empty()) return absl::OkStatus();
+  const UnreadableSector& sector =
+      unreadable_sectors_[repair_count_ / kRepairsPerReread % unreadable_sectors_.size()];
+  const auto file = env_->OpenForReading(sector.path);
+  if (!file.ok() || !(*file)->ReadAt(sector.offset, kSectorBytes).ok()) return absl::OkStatus();
+  return absl::UnavailableError(absl::StrCat(
+      sector.path, " is readable again after an I/O error; restart the node to load its records"));
+}
+
 absl::Status SegmentedLog::Repair() {
   RETURN_IF_ERROR(LatchedError());
+  RETURN_IF_ERROR(LatchError(CheckStillUnreadable()));
   if (is_metadata_suspect_.exchange(false)) RETURN_IF_ERROR(LatchError(RepairMetadata()));
   bool must_rotate;
   {
@@ -493,6 +533,12 @@ absl::Status SegmentedLog::Repair() {
 
 absl::StatusOr<std::unique_ptr<AcceptorLog>> AcceptorLog::Open(Env* env,
                                                                AcceptorLogOptions options) {
+  return OpenAcceptorLog(env, options, OnReadError::kSkip);
+}
+
+absl::StatusOr<std::unique_ptr<AcceptorLog>> OpenAcceptorLog(Env* env,
+                                                             const AcceptorLogOptions& options,
+                                                             OnReadError on_read_error) {
   if (options.segment_bytes < kMinSegmentBytes || options.segment_bytes > kMaxSegmentBytes ||
       options.segment_bytes % kSegmentAlignmentBytes != 0 || options.spare_segments < 0) {
     return absl::InvalidArgumentError(absl::StrCat(
@@ -502,7 +548,7 @@ absl::StatusOr<std::unique_ptr<AcceptorLog>> AcceptorLog::Open(Env* env,
         ", and spare_segments must not be negative"));
   }
   ASSIGN_OR_RETURN(auto recovered, RecoverLog(env, options.dir, {options.cluster, options.node},
-                                              options.new_incarnation));
+                                              options.new_incarnation, on_read_error));
   auto log = std::make_unique<SegmentedLog>(env, options, std::move(recovered));
   RETURN_IF_ERROR(log->Start());
   return log;

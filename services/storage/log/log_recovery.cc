@@ -13,23 +13,31 @@
 namespace synod::storage {
 namespace {
 
+// If read errors hide the end of the last segment, the next segment skips this many sequence
+// numbers, which is more than a segment can use. The gap marks the former as *open-ended*: it may
+// hold more batches than were known when it was closed.
+constexpr uint64_t kOpenEndGap = uint64_t{1} << 32;
+static_assert(kOpenEndGap > kMaxSegmentBytes / kSectorBytes);
+
 struct RecoveredSegment {
   std::shared_ptr<Segment> segment;
   SegmentScan scan;
   std::vector<std::string> damage;  // One description per corrupt region.
+  std::vector<UnreadableSector> unreadable_sectors;
+  bool is_end_recorded = false;  // Whether the manifest gives the exact number of batches.
 };
 
 // The readable contents of one of a segment's two files. The records file holds the batches of
 // records. The identifiers file holds a copy of each record's metadata (docs/internals/storage.md).
 struct LoadedFile {
   std::string path;
-  std::unique_ptr<File> file;   // Null if the file is missing.
-  std::string bytes;            // Unreadable bytes are replaced with zeros.
-  uint64_t unreadable_end = 0;  // End offset of the last unreadable range, or 0 if there is none.
+  std::unique_ptr<File> file;  // Null if the file is missing.
+  std::string bytes;           // Unreadable bytes are replaced with zeros.
+  std::vector<UnreadableRange> unreadable_ranges;
   std::vector<std::string> damage;  // One message for each problem found.
 };
 
-absl::StatusOr<LoadedFile> ReadFile(Env* env, std::string path) {
+absl::StatusOr<LoadedFile> ReadFile(Env* env, std::string path, OnReadError on_read_error) {
   LoadedFile loaded_file;
   loaded_file.path = std::move(path);
   auto file = env->Open(loaded_file.path);
@@ -38,14 +46,20 @@ absl::StatusOr<LoadedFile> ReadFile(Env* env, std::string path) {
     return loaded_file;
   }
   if (!file.ok()) return file.status();
-  ASSIGN_OR_RETURN(const uint64_t size, (*file)->Size());
-  TolerantReadResult read = ReadTolerantly(**file, 0, std::min(size, kMaxSegmentBytes));
   loaded_file.file = *std::move(file);
+  ASSIGN_OR_RETURN(uint64_t size, loaded_file.file->Size());
+  size = std::min(size, kMaxSegmentBytes);
+  if (on_read_error == OnReadError::kFail) {
+    ASSIGN_OR_RETURN(loaded_file.bytes, loaded_file.file->ReadAt(0, size));
+    return loaded_file;
+  }
+  ASSIGN_OR_RETURN(TolerantReadResult read, ReadTolerantly(*loaded_file.file, 0, size));
   loaded_file.bytes = std::move(read.bytes);
-  for (const UnreadableRange& range : read.unreadable_ranges) {
-    loaded_file.unreadable_end = range.end;
+  loaded_file.unreadable_ranges = std::move(read.unreadable_ranges);
+  for (const UnreadableRange& range : loaded_file.unreadable_ranges) {
     loaded_file.damage.push_back(absl::StrCat(loaded_file.path, ": offset ", range.first, ": ",
-                                              range.end - range.first, " bytes cannot be read"));
+                                              range.end - range.first, " bytes cannot be read (",
+                                              read.error.message(), ")"));
   }
   return loaded_file;
 }
@@ -67,24 +81,27 @@ std::string FormatDamage(const std::string& path, const SegmentDamage& damage) {
 }
 
 // Recovers the segment that holds the batches [first_sequence, end_sequence). `end_sequence` is
-// nullopt for the last segment of the log. If batches may be missing from the end of the last
-// segment, the result's `scan.batches` ends with a placeholder entry for them. `lost_batches` lists
-// the batches that an earlier recovery reported as lost.
+// nullopt for the last segment of the log. If batches may be missing from the end of the last or
+// an open-ended segment, the result's `scan.batches` ends with a placeholder entry for them.
+// `lost_batches` lists the batches that an earlier recovery reported as lost.
 //
-// Missing, truncated, unreadable and overwritten files are reported as damage in the result. An
-// error is returned only for problems that the operator can fix, such as missing permissions or
-// file descriptor exhaustion.
+// Missing, truncated and overwritten files, and skipped sectors, are reported as damage in the
+// result. Every other failure is returned as an error.
 absl::StatusOr<RecoveredSegment> RecoverSegment(Env* env, const std::string& dir,
                                                 const SegmentIdentity& identity,
                                                 uint64_t first_sequence,
                                                 std::optional<uint64_t> end_sequence,
-                                                const SequenceRanges& lost_batches) {
-  ASSIGN_OR_RETURN(auto records, ReadFile(env, RecordsPath(dir, identity.id)));
-  ASSIGN_OR_RETURN(auto identifiers, ReadFile(env, IdentifiersPath(dir, identity.id)));
+                                                const SequenceRanges& lost_batches,
+                                                OnReadError on_read_error) {
+  ASSIGN_OR_RETURN(auto records, ReadFile(env, RecordsPath(dir, identity.id), on_read_error));
+  ASSIGN_OR_RETURN(auto identifiers,
+                   ReadFile(env, IdentifiersPath(dir, identity.id), on_read_error));
   const auto stored_segment_bytes = DecodeSegmentHeader(records.path, identity, records.bytes);
   if (absl::IsFailedPrecondition(stored_segment_bytes.status()))
     return stored_segment_bytes.status();
-  if (records.file != nullptr && !stored_segment_bytes.ok()) {
+  const bool is_header_unreadable =
+      !records.unreadable_ranges.empty() && records.unreadable_ranges.front().first == 0;
+  if (records.file != nullptr && !stored_segment_bytes.ok() && !is_header_unreadable) {
     records.damage.push_back(absl::StrCat(records.path, ": offset 0: corrupt segment header"));
   }
   if (stored_segment_bytes.ok()) {
@@ -93,11 +110,16 @@ absl::StatusOr<RecoveredSegment> RecoverSegment(Env* env, const std::string& dir
   }
 
   RecoveredSegment result;
+  const bool is_open_ended = end_sequence && *end_sequence - first_sequence >= kOpenEndGap;
+  result.is_end_recorded = end_sequence && !is_open_ended;
   result.scan =
-      ScanSegment(identity, first_sequence, end_sequence, records.bytes, identifiers.bytes);
+      ScanSegment(identity, first_sequence, result.is_end_recorded ? end_sequence : std::nullopt,
+                  records.bytes, identifiers.bytes);
   for (const LoadedFile* loaded_file : {&records, &identifiers}) {
     result.damage.insert(result.damage.end(), loaded_file->damage.begin(),
                          loaded_file->damage.end());
+    for (const UnreadableRange& range : loaded_file->unreadable_ranges)
+      result.unreadable_sectors.push_back({loaded_file->path, range.first});
   }
   for (const SegmentDamage& damage : result.scan.damage) {
     result.damage.push_back(FormatDamage(records.path, damage));
@@ -107,14 +129,27 @@ absl::StatusOr<RecoveredSegment> RecoverSegment(Env* env, const std::string& dir
   // acknowledged. However, corruption can destroy all traces of an acknowledged batch. If that may
   // have happened, report the next batch as lost.
   const uint64_t first_unknown_sequence = result.scan.next_sequence;
+  const bool is_tail_unreadable = !records.unreadable_ranges.empty() &&
+                                  records.unreadable_ranges.back().end > result.scan.known_data_end;
+  // A damaged segment is not synced, so its last batch is safe only if the manifest records it.
+  const bool is_open_end_uncertain =
+      is_open_ended &&
+      (first_unknown_sequence < *end_sequence - kOpenEndGap || !result.damage.empty());
   const bool tail_may_be_lost =
       !stored_segment_bytes.ok() || records.bytes.size() != *stored_segment_bytes ||
-      records.unreadable_end > result.scan.known_data_end || !identifiers.damage.empty() ||
+      is_tail_unreadable || !identifiers.damage.empty() || is_open_end_uncertain ||
       lost_batches.Contains({first_unknown_sequence, first_unknown_sequence + 1});
-  if (!end_sequence && tail_may_be_lost) {
-    do {
-      ++result.scan.next_sequence;
-    } while (lost_batches.Contains({result.scan.next_sequence, result.scan.next_sequence + 1}));
+  if (!result.is_end_recorded && tail_may_be_lost) {
+    uint64_t& end = result.scan.next_sequence;
+    if (is_open_ended) {
+      end = *end_sequence;
+    } else if (!result.unreadable_sectors.empty()) {
+      end += kOpenEndGap;
+    } else {
+      do {
+        ++end;
+      } while (lost_batches.Contains({end, end + 1}));
+    }
     result.scan.batches.push_back({{first_unknown_sequence, result.scan.next_sequence}, false, {}});
     result.damage.push_back(
         absl::StrCat(records.path, ": offset ", result.scan.known_data_end,
@@ -168,14 +203,21 @@ absl::Status RemoveOrphanFiles(Env* env, const std::string& dir, const ManifestS
 // the readable records, identifies lost votes, and detects lost batches whose contents are unknown.
 // A newly detected lost batch is recorded in the manifest. Such a batch may have held votes at any
 // ballot up to the promised one, so `lost_through` (the highest ballot at which an unidentified
-// vote may be missing) is raised to the promised ballot.
+// vote may be missing) is raised to the promised ballot. The batches that are missing from a
+// segment with read errors go to `log.unread_batches` instead.
 //
 // Fails with DataLoss if a record's ballot exceeds the promised ballot, which means that the
 // manifest is older than the segments.
 class LogReplayer {
  public:
-  LogReplayer(Env* env, const std::string& dir, const LogIdentity& identity, RecoveredLog& log)
-      : env_(env), dir_(dir), identity_(identity), log_(log), manifest_(log.manifest->state()) {}
+  LogReplayer(Env* env, const std::string& dir, const LogIdentity& identity,
+              OnReadError on_read_error, RecoveredLog& log)
+      : env_(env),
+        dir_(dir),
+        identity_(identity),
+        on_read_error_(on_read_error),
+        log_(log),
+        manifest_(log.manifest->state()) {}
 
   absl::Status Run() {
     log_.index.TruncateThrough(manifest_.acceptor.truncated_through);
@@ -189,7 +231,7 @@ class LogReplayer {
           absl::StrCat("and ", num_damage_lines_ - kMaxDamageLines, " more corrupt regions"));
     }
     RETURN_IF_ERROR(PersistLosses());
-    return RewriteTail();
+    return RewriteTails();
   }
 
  private:
@@ -198,26 +240,31 @@ class LogReplayer {
     std::optional<uint64_t> end_sequence;
     if (segment_index + 1 < manifest_.segments.size())
       end_sequence = manifest_.segments[segment_index + 1].first_sequence;
-    ASSIGN_OR_RETURN(auto recovered,
-                     RecoverSegment(env_, dir_, {identity_.cluster, identity_.node, entry.id},
-                                    entry.first_sequence, end_sequence, manifest_.lost_batches));
+    ASSIGN_OR_RETURN(
+        auto recovered,
+        RecoverSegment(env_, dir_, {identity_.cluster, identity_.node, entry.id},
+                       entry.first_sequence, end_sequence, manifest_.lost_batches, on_read_error_));
     for (const ScannedBatch& batch : recovered.scan.batches) {
+      // Record the loss first, because the surviving records of this batch may be newer than the
+      // lost ones.
+      if (!batch.complete)
+        RecordLoss(entry.id, batch.sequences, !recovered.unreadable_sectors.empty());
       RETURN_IF_ERROR(ReplayBatch(entry.id, batch));
     }
     for (std::string& line : recovered.damage) {
       if (++num_damage_lines_ <= kMaxDamageLines) log_.damage.push_back(std::move(line));
     }
-    log_.segments.push_back(std::move(recovered.segment));
+    log_.unreadable_sectors.insert(log_.unreadable_sectors.end(),
+                                   recovered.unreadable_sectors.begin(),
+                                   recovered.unreadable_sectors.end());
+    log_.segments.push_back(recovered.segment);
     log_.next_sequence = recovered.scan.next_sequence;
     log_.next_segment_id = std::max(log_.next_segment_id, entry.id + 1);
-    last_segment_scan_ = std::move(recovered.scan);
+    if (!recovered.is_end_recorded) open_segments_.push_back(std::move(recovered));
     return absl::OkStatus();
   }
 
   absl::Status ReplayBatch(uint64_t segment, const ScannedBatch& batch) {
-    // Call RecordLoss() first, because the surviving records of this batch may be newer than the
-    // lost ones.
-    if (!batch.complete) RecordLoss(batch.sequences);
     for (const ScannedRecord& record : batch.records) {
       RETURN_IF_ERROR(CheckPromise(record.descriptor.key));
       if (record.intact) {
@@ -229,11 +276,18 @@ class LogReplayer {
     return absl::OkStatus();
   }
 
-  void RecordLoss(const SequenceRange& range) {
-    const bool already_recorded = manifest_.lost_batches.Contains(range);
-    if (!already_recorded) new_losses_.push_back(range);
+  void RecordLoss(uint64_t segment, const SequenceRange& range, bool has_read_errors) {
     const AcceptorManifest& acceptor = manifest_.acceptor;
+    const bool already_recorded = manifest_.lost_batches.Contains(range);
     log_.index.MarkSuspectVotesLost(already_recorded ? acceptor.lost_through : acceptor.promised);
+    if (already_recorded) return;
+    // A log without a promise holds no votes, so no repair would ever release its segments.
+    if (!has_read_errors || !acceptor.promised) {
+      new_losses_.push_back(range);
+      return;
+    }
+    if (!log_.unread_batches) log_.unread_batches = UnreadBatches{segment, {}, acceptor.promised};
+    log_.unread_batches->sequences.Add(range);
   }
 
   // A record is written only after a promise for its ballot is durable.
@@ -258,7 +312,9 @@ class LogReplayer {
     // Treat slots that have no record as lost. This applies even if the segment with the lost
     // batches has been freed. Those batches may have held records for slots that are not truncated
     // yet.
-    if (manifest_.acceptor.lost_through || !manifest_.lost_batches.ranges().empty()) {
+    if (log_.unread_batches) {
+      log_.index.MarkGapsLost(log_.unread_batches->promised);
+    } else if (manifest_.acceptor.lost_through || !manifest_.lost_batches.ranges().empty()) {
       log_.index.MarkGapsLost(manifest_.acceptor.lost_through);
     }
     return absl::OkStatus();
@@ -267,32 +323,36 @@ class LogReplayer {
   // Rewrites and syncs the last batch, because that batch may exist only in the page cache. A
   // corrupt segment is not rewritten. If its last batch is lost later, recovery detects the loss
   // from the gap in the sequence numbers.
-  absl::Status RewriteTail() {
-    if (log_.segments.empty() || log_.segments.back()->damaged()) return absl::OkStatus();
-    return log_.segments.back()->RewriteTail(last_segment_scan_);
+  absl::Status RewriteTails() {
+    for (const RecoveredSegment& open : open_segments_) {
+      if (!open.segment->damaged()) RETURN_IF_ERROR(open.segment->RewriteTail(open.scan));
+    }
+    return absl::OkStatus();
   }
 
   Env* const env_;
   const std::string& dir_;
   const LogIdentity& identity_;
+  const OnReadError on_read_error_;
   RecoveredLog& log_;
   const ManifestState& manifest_;
   std::vector<SequenceRange> new_losses_;
   size_t num_damage_lines_ = 0;
-  SegmentScan last_segment_scan_;
+  std::vector<RecoveredSegment> open_segments_;  // The last segment and the open-ended ones.
 };
 
 }  // namespace
 
 absl::StatusOr<RecoveredLog> RecoverLog(Env* env, const std::string& dir,
-                                        const LogIdentity& identity, uint64_t new_incarnation) {
+                                        const LogIdentity& identity, uint64_t new_incarnation,
+                                        OnReadError on_read_error) {
   absl::Status identity_status = CheckIdentity(env, dir, identity);  // Must precede any write.
   if (absl::IsNotFound(identity_status))
     identity_status = CreateLog(env, dir, identity, new_incarnation);
   if (!identity_status.ok()) return identity_status;
   RecoveredLog log;
-  ASSIGN_OR_RETURN(log.manifest, Manifest::Open(env, dir, identity));
-  RETURN_IF_ERROR(LogReplayer(env, dir, identity, log).Run());
+  ASSIGN_OR_RETURN(log.manifest, Manifest::Open(env, dir, identity, on_read_error));
+  RETURN_IF_ERROR(LogReplayer(env, dir, identity, on_read_error, log).Run());
   RETURN_IF_ERROR(RemoveOrphanFiles(env, dir, log.manifest->state()));
   return log;
 }

@@ -7,6 +7,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/storage/log/log_files.h"
 #include "services/storage/sealed.h"
@@ -162,22 +163,28 @@ absl::Status Manifest::Create(Env* env, const std::string& dir, const LogIdentit
 }
 
 absl::StatusOr<std::unique_ptr<Manifest>> Manifest::Open(Env* env, const std::string& dir,
-                                                         const LogIdentity& identity) {
+                                                         const LogIdentity& identity,
+                                                         OnReadError on_read_error) {
+  absl::Status read_error;
   std::array<std::optional<ManifestCopy>, 2> copies;
   std::unique_ptr<Manifest> manifest(new Manifest(identity));
   for (size_t copy = 0; copy < kCopySuffixes.size(); ++copy) {
     ASSIGN_OR_RETURN(auto file, OpenCopy(env, dir, copy));
     ASSIGN_OR_RETURN(const uint64_t size, file->Size());
-    // Treat an unreadable copy as corrupt.
     const auto bytes = file->ReadAt(0, size);
+    if (!bytes.ok() && (on_read_error == OnReadError::kFail || !IsDeviceError(bytes.status())))
+      return bytes.status();
+    read_error.Update(bytes.status());
     auto decoded =
-        DecodeManifest(ManifestPath(dir, kCopySuffixes[copy]), bytes.value_or(""), identity, copy);
+        bytes.ok() ? DecodeManifest(ManifestPath(dir, kCopySuffixes[copy]), *bytes, identity, copy)
+                   : bytes.status();
     if (absl::IsFailedPrecondition(decoded.status())) return decoded.status();
     manifest->damage_at_open_.Update(decoded.status());
     if (decoded.ok()) copies[copy] = *std::move(decoded);
     manifest->files_[copy] = std::move(file);
   }
   if (!copies[0] && !copies[1]) {
+    RETURN_IF_ERROR(read_error);
     return absl::DataLossError(absl::StrCat(
         ManifestPath(dir, 'a'), " and ", ManifestPath(dir, 'b'),
         ": both copies of this node's promises are damaged, so it must not vote again; remove the "
@@ -208,9 +215,11 @@ absl::Status Manifest::VerifyCopy(Env* env, const std::string& dir, size_t copy)
   if (absl::IsNotFound(file.status())) return absl::DataLossError(path + ": the file is missing");
   RETURN_IF_ERROR(file.status());
   ASSIGN_OR_RETURN(const uint64_t size, (*file)->Size());
-  if (DecodeManifest(path, (*file)->ReadAt(0, size).value_or(""), identity_, copy).ok())
-    return absl::OkStatus();
-  return absl::DataLossError(path + ": corrupt or unreadable");
+  const auto bytes = (*file)->ReadAt(0, size);
+  if (IsDeviceError(bytes.status())) return absl::DataLossError(bytes.status().message());
+  RETURN_IF_ERROR(bytes.status());
+  if (DecodeManifest(path, *bytes, identity_, copy).ok()) return absl::OkStatus();
+  return absl::DataLossError(path + ": corrupt");
 }
 
 absl::Status Manifest::RewriteCopy(Env* env, const std::string& dir, size_t copy) {

@@ -2,7 +2,7 @@
 // contents are the promised ballot and the list of log segments. The manifest is stored in two
 // copies, which are written and synced one after the other. At most one copy is being modified at
 // any time, so a crash cannot corrupt both. The manifest also survives bit rot in one copy. If both
-// copies are unreadable, Open() returns DataLoss and the replica must never vote again.
+// copies are corrupt, Open() returns DataLoss and the replica must never vote again.
 //
 // Each update costs two syncs, but updates are rare (elections, segment rotation and segment
 // recycling). See docs/internals/storage.md for the format.
@@ -25,6 +25,7 @@
 #include "services/storage/env.h"
 #include "services/storage/log/identity.h"
 #include "services/storage/log/sequence_ranges.h"
+#include "services/storage/log/tolerant_read.h"
 
 namespace synod::storage {
 
@@ -66,11 +67,12 @@ class Manifest {
   static absl::Status Create(Env* env, const std::string& dir, const LogIdentity& identity,
                              uint64_t incarnation);
 
-  // Reads both copies, selects the newer intact one and rewrites both. Returns DataLoss if neither
-  // copy is intact, and FailedPrecondition if either has a different format or an unsupported Paxos
-  // group number.
-  static absl::StatusOr<std::unique_ptr<Manifest>> Open(Env* env, const std::string& dir,
-                                                        const LogIdentity& identity);
+  // Reads both copies, selects the newer intact one and rewrites both. Returns DataLoss if both
+  // copies are corrupt or missing, and FailedPrecondition if either has a different format or an
+  // unsupported Paxos group number. An unreadable copy is skipped only if the other one is intact.
+  static absl::StatusOr<std::unique_ptr<Manifest>> Open(
+      Env* env, const std::string& dir, const LogIdentity& identity,
+      OnReadError on_read_error = OnReadError::kSkip);
 
   const ManifestState& state() const { return state_; }
 
@@ -79,7 +81,7 @@ class Manifest {
   absl::Status Store(ManifestState state);
 
   // Reads copy 0 or 1. Returns DataLoss if the copy is missing, corrupt or unreadable, which a
-  // concurrent Store() can also cause. Returns another error if the file cannot be opened.
+  // concurrent Store() can also cause. Returns another error if the file cannot be checked.
   absl::Status VerifyCopy(Env* env, const std::string& dir, size_t copy) const;
 
   // Writes the current state to one copy, and recreates its file if necessary.

@@ -7,6 +7,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/storage/log/log_files.h"
 #include "services/storage/log/tolerant_read.h"
@@ -24,8 +25,7 @@ absl::Status UnreadableRecordError(const std::string& path, const RecordDescript
 }
 
 absl::Status CorruptionError(const std::string& path, uint64_t offset, absl::string_view part) {
-  return absl::DataLossError(
-      absl::StrCat(path, ": offset ", offset, ": corrupt or unreadable ", part));
+  return absl::DataLossError(absl::StrCat(path, ": offset ", offset, ": corrupt ", part));
 }
 
 // Opens the file by name, because an open handle would hide that the file is gone.
@@ -143,12 +143,11 @@ absl::StatusOr<paxos::Value> Segment::ReadValue(const RecordDescriptor& record) 
   const std::string path = RecordsPath(dir_, id());
   // Substitute zeros for unreadable sectors, as the startup scan does. If those sectors contained
   // only zeros anyway, the checksum still matches.
-  TolerantReadResult read = ReadTolerantly(*records_file_, record.offset, record.length);
+  ASSIGN_OR_RETURN(TolerantReadResult read,
+                   ReadTolerantly(*records_file_, record.offset, record.length));
   if (!IsValueIntact(identity_, record, read.bytes)) {
-    return UnreadableRecordError(path, record,
-                                 read.unreadable_ranges.empty()
-                                     ? "the value does not match its checksum"
-                                     : "input/output error");
+    RETURN_IF_ERROR(read.error);
+    return UnreadableRecordError(path, record, "the value does not match its checksum");
   }
   auto value = paxos::Value::Parse(std::move(read.bytes));
   if (!value.ok()) return UnreadableRecordError(path, record, value.status().message());
@@ -160,8 +159,8 @@ class Segment::BufferedReader {
  public:
   explicit BufferedReader(const File* file) : file_(*file) {}
 
-  // Returns no bytes after an error. The result is valid until the next call.
-  absl::string_view Read(uint64_t offset, size_t size) {
+  // The result is valid until the next call.
+  absl::StatusOr<absl::string_view> Read(uint64_t offset, size_t size) {
     if (offset < start_ || offset + size > start_ + buffer_.size()) {
       absl::StatusOr<std::string> bytes = file_.ReadAt(offset, std::max(size, min_read_bytes_));
       // Retry without the readahead, because the unreadable sector may hold no record.
@@ -169,7 +168,7 @@ class Segment::BufferedReader {
         if (min_read_bytes_ > size) bytes = file_.ReadAt(offset, size);
         min_read_bytes_ = 0;
       }
-      buffer_ = std::move(bytes).value_or("");
+      ASSIGN_OR_RETURN(buffer_, std::move(bytes));
       start_ = offset;
     }
     return absl::string_view(buffer_).substr(offset - start_, size);
@@ -187,7 +186,8 @@ absl::StatusOr<uint64_t> Segment::Verify(Env* env, uint64_t& ordinal) const {
   ASSIGN_OR_RETURN(const auto records, OpenWithSize(env, path, bytes_));
   ASSIGN_OR_RETURN(const auto identifiers,
                    OpenWithSize(env, IdentifiersPath(dir_, id()), IdentifierFileBytes(bytes_)));
-  if (!DecodeSegmentHeader(path, identity_, records->ReadAt(0, kSectorBytes).value_or("")).ok())
+  ASSIGN_OR_RETURN(const std::string header, records->ReadAt(0, kSectorBytes));
+  if (!DecodeSegmentHeader(path, identity_, header).ok())
     return CorruptionError(path, 0, "segment header");
   uint64_t bytes = 0;
   const uint64_t end_ordinal = num_records_;  // The buffers may predate later records.
@@ -211,14 +211,15 @@ absl::StatusOr<BatchHeader> Segment::VerifyBatch(BufferedReader& records,
   uint64_t end = 0;
   for (uint64_t i = 0, count = 1; i < count; ++i) {
     const uint64_t offset = (ordinal + i) * kIdentifierBytes;
+    ASSIGN_OR_RETURN(const absl::string_view bytes, identifiers.Read(offset, kIdentifierBytes));
     const std::optional<RecordIdentifier> identifier =
-        DecodeIdentifier(identity_, ordinal + i, identifiers.Read(offset, kIdentifierBytes));
+        DecodeIdentifier(identity_, ordinal + i, bytes);
     if (!identifier) return CorruptionError(IdentifiersPath(dir_, id()), offset, "identifier");
     start = identifier->batch_offset;
     end = uint64_t{identifier->record.offset} + identifier->record.length;
     if (i == 0) count = (identifier->record.offset - start - kBatchHeaderBytes) / kDescriptorBytes;
   }
-  const absl::string_view batch = records.Read(start, end - start);
+  ASSIGN_OR_RETURN(const absl::string_view batch, records.Read(start, end - start));
   std::optional<BatchHeader> header = DecodeBatchHeaderAt(identity_, start, batch);
   if (!header) return CorruptionError(RecordsPath(dir_, id()), start, "batch");
   for (const RecordDescriptor& record : header->records) {

@@ -61,12 +61,12 @@ class Segment {
   // yet, because recovery may have read it from the page cache.
   absl::Status RewriteTail(const SegmentScan& scan);
 
-  // Reads a record's value. Returns DataLoss if verification fails.
+  // Reads a record's value. Returns DataLoss if verification fails, or the error of the read.
   absl::StatusOr<paxos::Value> ReadValue(const RecordDescriptor& record) const;
 
   // Verifies a few megabytes of both files, starting with the batch whose first record has the
   // index `ordinal`, and advances `ordinal`. Returns the number of bytes verified. Returns DataLoss
-  // if a file is missing, corrupt or unreadable, and another error if a file cannot be opened.
+  // if a file is missing or corrupt, and otherwise the error of the call that has failed.
   absl::StatusOr<uint64_t> Verify(Env* env, uint64_t& ordinal) const;
 
   // Returns the highest slot of any record in this segment, including unreadable records.

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "common/base/io_error.h"
 #include "services/storage/log/record_codec.h"
 
 namespace synod::storage {
@@ -9,12 +10,11 @@ namespace {
 
 constexpr uint64_t kChunkBytes = 1 << 20;
 
-// Appends up to `size` bytes read at `offset` to `out`. Returns false on a read error.
-bool ReadAndAppend(const File& file, uint64_t offset, uint64_t size, std::string& out) {
+// Appends up to `size` bytes read at `offset` to `out`.
+absl::Status ReadAndAppend(const File& file, uint64_t offset, uint64_t size, std::string& out) {
   const auto read = file.ReadAt(offset, size);
-  if (!read.ok()) return false;
-  out += *read;
-  return true;
+  if (read.ok()) out += *read;
+  return read.status();
 }
 
 void AppendUnreadableRange(uint64_t offset, uint64_t size, TolerantReadResult& out) {
@@ -28,20 +28,25 @@ void AppendUnreadableRange(uint64_t offset, uint64_t size, TolerantReadResult& o
 
 }  // namespace
 
-TolerantReadResult ReadTolerantly(const File& file, uint64_t offset, uint64_t size) {
+absl::StatusOr<TolerantReadResult> ReadTolerantly(const File& file, uint64_t offset,
+                                                  uint64_t size) {
   TolerantReadResult out;
   out.bytes.reserve(size);
   const uint64_t end = offset + size;
   for (uint64_t chunk_start = offset, chunk_end; chunk_start < end; chunk_start = chunk_end) {
     chunk_end = std::min(chunk_start + kChunkBytes, end);
-    if (ReadAndAppend(file, chunk_start, chunk_end - chunk_start, out.bytes)) {
+    if (ReadAndAppend(file, chunk_start, chunk_end - chunk_start, out.bytes).ok()) {
       if (offset + out.bytes.size() < chunk_end) break;  // End of file.
       continue;
     }
     for (uint64_t sector_start = chunk_start, sector_end; sector_start < chunk_end;
          sector_start = sector_end) {
       sector_end = std::min<uint64_t>((sector_start / kSectorBytes + 1) * kSectorBytes, chunk_end);
-      if (!ReadAndAppend(file, sector_start, sector_end - sector_start, out.bytes)) {
+      const absl::Status status =
+          ReadAndAppend(file, sector_start, sector_end - sector_start, out.bytes);
+      if (!status.ok()) {
+        if (!IsDeviceError(status)) return status;
+        out.error.Update(status);
         AppendUnreadableRange(sector_start, sector_end - sector_start, out);
       }
       if (offset + out.bytes.size() < sector_end) return out;

@@ -9,6 +9,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/storage/engine/value_record.h"
 #include "services/storage/log/tolerant_read.h"
@@ -118,10 +119,10 @@ absl::StatusOr<std::string> ReadSnapshotChunk(Env* env, const std::string& dir,
   const std::string path = absl::StrCat(dir, "/", entry.name);
   ASSIGN_OR_RETURN(const auto file, env->Open(path));
   auto chunk = file->ReadAt(offset, size);
-  if (!chunk.ok() && !HasFileChecksum(entry.name)) {
+  if (IsDeviceError(chunk.status()) && !HasFileChecksum(entry.name)) {
     // Nothing rewrites a bad sector that holds only dead values. The receiver repairs live ones.
     const UncachedReads uncached;
-    TolerantReadResult read = ReadTolerantly(*file, offset, size);
+    ASSIGN_OR_RETURN(TolerantReadResult read, ReadTolerantly(*file, offset, size));
     uint64_t lost_bytes = 0;
     for (const UnreadableRange& range : read.unreadable_ranges)
       lost_bytes += range.end - range.first;

@@ -15,6 +15,7 @@ synod_e2e_test(interrupted_responses_test
 synod_e2e_test(leader_failover_test LOAD core LABELS faults)
 synod_e2e_test(log_bound_test LOAD machine LABELS faults)
 synod_e2e_test(peer_links_test LABELS faults)
+synod_e2e_test(read_errors_test LABELS faults)
 synod_e2e_test(reconfiguration_test
   DEPS synod::test_stubs LABELS faults FAST *.WipedMember*/Plain)
 synod_e2e_test(lost_values_test LABELS faults)

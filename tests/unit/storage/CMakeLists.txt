@@ -23,8 +23,8 @@ synod_test(storage_log_test
 
 synod_test(storage_damage_test
   SOURCES log/acceptor_log_damage_test.cc log/acceptor_log_loss_test.cc
-          log/acceptor_log_random_damage_test.cc log/segment_scan_test.cc
-          log/sequence_ranges_test.cc
+          log/acceptor_log_random_damage_test.cc log/acceptor_log_read_error_test.cc
+          log/segment_scan_test.cc log/sequence_ranges_test.cc
   DEPS synod::fault_env synod::storage
   SLOW *.EveryBitFlip* AcceptorLogRandomDamageTest.* LABELS integration)
 
