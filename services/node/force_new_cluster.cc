@@ -1,8 +1,7 @@
 #include "services/node/force_new_cluster.h"
 
-#include <unistd.h>
-
 #include <algorithm>
+#include <filesystem>
 #include <future>
 #include <string>
 #include <utility>
@@ -10,6 +9,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "common/net/liveness.h"
 #include "common/process/directory_lock.h"
@@ -23,8 +23,9 @@
 namespace synod::node {
 namespace {
 
-bool HasRecoveredMarker(const std::string& data_dir) {
-  return access(recovery::RecoveredMarkerPath(data_dir).c_str(), F_OK) == 0;
+absl::StatusOr<bool> HasRecoveredMarker(const std::string& data_dir) {
+  ASSIGN_OR_RETURN(const auto type, recovery::FileTypeOf(recovery::RecoveredMarkerPath(data_dir)));
+  return type != std::filesystem::file_type::not_found;
 }
 
 // A running voter may be part of a quorum, or may have recovered a cluster of its own. In both
@@ -88,14 +89,20 @@ absl::Status ForceNewCluster(const NodeOptions& options,
   return absl::OkStatus();
 }
 
-absl::Status LockAndRecover(const NodeOptions& options, const std::function<bool()>& stop_requested,
-                            Logger* logger) {
+absl::Status RecoverIfNeeded(const NodeOptions& options,
+                             const std::function<bool()>& stop_requested, Logger* logger) {
   storage::Env* const env = storage::Env::Posix();
   const std::string& dir = options.data_dir;
+  ASSIGN_OR_RETURN(const bool is_unfinished, recovery::HasUnfinishedReplacement(dir));
+  ASSIGN_OR_RETURN(const bool has_marker, HasRecoveredMarker(dir));
+  if (!options.force_new_cluster && !is_unfinished && !has_marker) return absl::OkStatus();
+
   ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(dir, datadir::kLogDir));
-  if (recovery::IsBeingReplaced(dir)) logger->Warn("completing an interrupted recovery");
+  ASSIGN_OR_RETURN(const bool is_being_replaced, recovery::IsBeingReplaced(dir));
+  if (is_being_replaced) logger->Warn("completing an interrupted recovery");
   RETURN_IF_ERROR(recovery::FinishReplacement(env, dir));
-  if (!HasRecoveredMarker(dir)) {
+  ASSIGN_OR_RETURN(const bool is_recovered, HasRecoveredMarker(dir));
+  if (!is_recovered) {
     return options.force_new_cluster ? ForceNewCluster(options, stop_requested, logger)
                                      : absl::OkStatus();
   }
@@ -113,13 +120,9 @@ absl::Status LockAndRecover(const NodeOptions& options, const std::function<bool
 
 absl::Status RecoverDataDirIfForced(const NodeOptions& options,
                                     const std::function<bool()>& stop_requested, Logger* logger) {
-  if (!options.force_new_cluster && !HasRecoveredMarker(options.data_dir) &&
-      !recovery::HasUnfinishedReplacement(options.data_dir)) {
-    return absl::OkStatus();
-  }
-  const absl::Status status = LockAndRecover(options, stop_requested, logger);
+  const absl::Status status = RecoverIfNeeded(options, stop_requested, logger);
   const char* const flag = options.force_new_cluster ? "--force-new-cluster: " : "--data-dir ";
-  return {status.code(), absl::StrCat(flag, status.message())};
+  return WithMessage(status, absl::StrCat(flag, status.message()));
 }
 
 }  // namespace synod::node

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/node/datadir/cluster_files.h"
 #include "services/node/datadir/file_names.h"
@@ -25,8 +26,12 @@ bool IsWorkDirectory(const std::string& name) {
   return name.starts_with(WorkDirectory::kNamePrefix);
 }
 
-std::vector<std::string> ListIfReadable(const std::string& dir) {
-  return storage::Env::Posix()->List(dir).value_or(std::vector<std::string>());
+// Returns no names if `dir` does not exist or is not a directory.
+absl::StatusOr<std::vector<std::string>> ListIfDirectory(const std::string& dir) {
+  auto names = storage::Env::Posix()->List(dir);
+  if (absl::IsNotFound(names.status()) || absl::IsFailedPrecondition(names.status()))
+    return std::vector<std::string>();
+  return names;
 }
 
 // Durably moves the entry `name` from one directory to another.
@@ -37,9 +42,9 @@ absl::Status MoveEntry(storage::Env* env, const std::string& name, const std::st
   return env->SyncDir(from_dir);
 }
 
-bool HasLinkedLog(const std::string& dir) {
-  std::error_code ignored;
-  return fs::is_symlink(datadir::LogDirOf(dir), ignored);
+absl::StatusOr<bool> HasLinkedLog(const std::string& dir) {
+  ASSIGN_OR_RETURN(const fs::file_type type, FileTypeOf(datadir::LogDirOf(dir)));
+  return type == fs::file_type::symlink;
 }
 
 std::string StagedLogPath(const std::string& dir) {
@@ -57,7 +62,7 @@ absl::Status StageLog(storage::Env* env, const std::string& new_dir, const std::
   std::error_code error;
   for (const std::string& name : names) {
     fs::copy_file(source / name, staged / name, error);
-    if (error) return absl::ErrnoToStatus(error.value(), "cannot write to " + staged.string());
+    if (error) return IoError(error.value(), "cannot write to " + staged.string());
     ASSIGN_OR_RETURN(const auto file, env->Open(staged / name));
     RETURN_IF_ERROR(file->Sync());
   }
@@ -65,7 +70,7 @@ absl::Status StageLog(storage::Env* env, const std::string& new_dir, const std::
   RETURN_IF_ERROR(RemoveTree(env, source));
   const fs::path target = fs::canonical(datadir::LogDirOf(data_dir), error);
   if (!error) fs::create_directory_symlink(target, source, error);
-  if (error) return absl::ErrnoToStatus(error.value(), "cannot create " + source.string());
+  if (error) return IoError(error.value(), "cannot create " + source.string());
   return env->SyncDir(new_dir);
 }
 
@@ -82,7 +87,8 @@ absl::Status MoveStagedLog(storage::Env* env, const std::string& committed_dir) 
 }
 
 absl::Status MoveOldFilesAside(storage::Env* env, const std::string& data_dir) {
-  if (HasLinkedLog(data_dir)) {
+  ASSIGN_OR_RETURN(const bool is_linked, HasLinkedLog(data_dir));
+  if (is_linked) {
     RETURN_IF_ERROR(env->List(StagedLogPath(data_dir)).status());  // The device must be mounted.
     RETURN_IF_ERROR(datadir::MoveLinkedLogAside(env, data_dir, datadir::kPreRecoveryDir));
   }
@@ -110,7 +116,8 @@ absl::Status MoveCommittedFiles(storage::Env* env, const std::string& data_dir) 
     RETURN_IF_ERROR(MoveEntry(env, storage::kStateDirs[0], committed_dir, data_dir));
   }
   if (std::ranges::count(*pending, datadir::kLogDir) > 0) {
-    if (HasLinkedLog(committed_dir)) RETURN_IF_ERROR(MoveStagedLog(env, committed_dir));
+    ASSIGN_OR_RETURN(const bool is_linked, HasLinkedLog(committed_dir));
+    if (is_linked) RETURN_IF_ERROR(MoveStagedLog(env, committed_dir));
     RETURN_IF_ERROR(MoveEntry(env, datadir::kLogDir, committed_dir, data_dir));
   }
   RETURN_IF_ERROR(env->Remove(committed_dir));
@@ -122,7 +129,7 @@ absl::Status MoveCommittedFiles(storage::Env* env, const std::string& data_dir) 
 absl::StatusOr<std::unique_ptr<WorkDirectory>> WorkDirectory::Create(const std::string& parent) {
   std::string path = absl::StrCat(parent, "/", kNamePrefix, "XXXXXX");
   if (mkdtemp(path.data()) == nullptr) {
-    return absl::ErrnoToStatus(errno, absl::StrCat("cannot create a directory in ", parent));
+    return IoError(errno, absl::StrCat("cannot create a directory in ", parent));
   }
   return std::unique_ptr<WorkDirectory>(new WorkDirectory(std::move(path)));
 }
@@ -131,12 +138,19 @@ WorkDirectory::~WorkDirectory() {
   RemoveTree(storage::Env::Posix(), path_).IgnoreError();
 }
 
+absl::StatusOr<fs::file_type> FileTypeOf(const std::string& path) {
+  std::error_code error;
+  const fs::file_type type = fs::symlink_status(path, error).type();
+  if (type == fs::file_type::none) return IoError(error.value(), "stat " + path);
+  return type;
+}
+
 absl::Status RemoveTree(storage::Env* env, const std::string& path) {
   const absl::Status status = env->Remove(path);
   if (absl::IsNotFound(status)) return absl::OkStatus();
   if (!absl::IsFailedPrecondition(status)) return status;  // The code for a nonempty directory.
   const auto names = env->List(path);
-  if (!names.ok()) return status;
+  if (!names.ok()) return names.status();
   for (const std::string& name : *names) {
     RETURN_IF_ERROR(RemoveTree(env, absl::StrCat(path, "/", name)));
   }
@@ -145,23 +159,26 @@ absl::Status RemoveTree(storage::Env* env, const std::string& path) {
 
 absl::Status CheckReplaceable(const std::string& data_dir) {
   const std::string log_dir = datadir::LogDirOf(data_dir);
-  if (!HasLinkedLog(data_dir)) {
+  ASSIGN_OR_RETURN(const fs::file_type log_type, FileTypeOf(log_dir));
+  if (log_type == fs::file_type::not_found) return absl::OkStatus();
+  if (log_type != fs::file_type::symlink) {
     struct stat root{};
     struct stat log{};
-    if (stat(data_dir.c_str(), &root) != 0 || stat(log_dir.c_str(), &log) != 0 ||
-        log.st_dev == root.st_dev) {
-      return absl::OkStatus();
-    }
+    if (stat(data_dir.c_str(), &root) != 0 || stat(log_dir.c_str(), &log) != 0)
+      return IoError(errno, "stat " + log_dir);
+    if (log.st_dev == root.st_dev) return absl::OkStatus();
     return absl::FailedPreconditionError(log_dir +
                                          " is a mount point; use `synodctl recover` instead");
   }
+
   RETURN_IF_ERROR(datadir::ClaimLinkedLog(data_dir));
   const std::string old_log = absl::StrCat(log_dir, "/", datadir::kPreRecoveryDir);
+  ASSIGN_OR_RETURN(const fs::file_type old_log_type, FileTypeOf(old_log));
+  if (old_log_type == fs::file_type::not_found) return absl::OkStatus();
+  // An error counts as a difference, which keeps the old log.
   std::error_code ignored;
-  if (!fs::exists(old_log, ignored) ||
-      fs::equivalent(old_log, datadir::FindMovedLog(data_dir, datadir::kPreRecoveryDir), ignored)) {
+  if (fs::equivalent(old_log, datadir::FindMovedLog(data_dir, datadir::kPreRecoveryDir), ignored))
     return absl::OkStatus();
-  }
   return absl::FailedPreconditionError(
       old_log + " holds the log from before an earlier recovery; move or delete it");
 }
@@ -169,7 +186,8 @@ absl::Status CheckReplaceable(const std::string& data_dir) {
 absl::Status ReplaceDataDir(storage::Env* env, const std::string& new_dir,
                             const std::string& data_dir) {
   RETURN_IF_ERROR(CheckReplaceable(data_dir));
-  if (HasLinkedLog(data_dir)) {
+  ASSIGN_OR_RETURN(const bool is_linked, HasLinkedLog(data_dir));
+  if (is_linked) {
     if (absl::Status status = StageLog(env, new_dir, data_dir); !status.ok()) {
       RemoveTree(env, StagedLogPath(data_dir)).IgnoreError();
       return status;
@@ -179,12 +197,16 @@ absl::Status ReplaceDataDir(storage::Env* env, const std::string& new_dir,
   RETURN_IF_ERROR(RemoveTree(env, absl::StrCat(data_dir, "/", datadir::kPreRecoveryDir)));
   RETURN_IF_ERROR(
       env->Rename(new_dir, absl::StrCat(data_dir, "/", datadir::kCommittedRecoveryDir)));
-  return MoveCommittedFiles(env, data_dir);
+  const absl::Status status = MoveCommittedFiles(env, data_dir);
+  return WithMessage(
+      status, absl::StrCat(status.message(), "; the new data is complete, and synod-node moves it ",
+                           "into place when it starts"));
 }
 
 absl::Status FinishReplacement(storage::Env* env, const std::string& data_dir) {
   ASSIGN_OR_RETURN(const auto names, env->List(data_dir));
-  if (HasLinkedLog(data_dir) && std::ranges::count(names, datadir::kCommittedRecoveryDir) == 0) {
+  ASSIGN_OR_RETURN(const bool is_linked, HasLinkedLog(data_dir));
+  if (is_linked && std::ranges::count(names, datadir::kCommittedRecoveryDir) == 0) {
     RETURN_IF_ERROR(datadir::ClaimLinkedLog(data_dir));
     RETURN_IF_ERROR(RemoveTree(env, StagedLogPath(data_dir)));
   }
@@ -195,13 +217,15 @@ absl::Status FinishReplacement(storage::Env* env, const std::string& data_dir) {
   return MoveCommittedFiles(env, data_dir);
 }
 
-bool IsBeingReplaced(const std::string& data_dir) {
-  return std::ranges::count(ListIfReadable(data_dir), datadir::kCommittedRecoveryDir) > 0;
+absl::StatusOr<bool> IsBeingReplaced(const std::string& data_dir) {
+  ASSIGN_OR_RETURN(const auto names, ListIfDirectory(data_dir));
+  return std::ranges::count(names, datadir::kCommittedRecoveryDir) > 0;
 }
 
-bool HasUnfinishedReplacement(const std::string& data_dir) {
-  return IsBeingReplaced(data_dir) ||
-         std::ranges::any_of(ListIfReadable(data_dir), IsWorkDirectory);
+absl::StatusOr<bool> HasUnfinishedReplacement(const std::string& data_dir) {
+  ASSIGN_OR_RETURN(const auto names, ListIfDirectory(data_dir));
+  return std::ranges::count(names, datadir::kCommittedRecoveryDir) > 0 ||
+         std::ranges::any_of(names, IsWorkDirectory);
 }
 
 }  // namespace synod::recovery

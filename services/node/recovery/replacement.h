@@ -5,10 +5,11 @@
 // (datadir/wal_dir.h) stays on its device, where the new files are staged before the commit.
 //
 // Thread safety: stateless. The caller must hold the lock on the data directory, except for the
-// two predicates.
+// functions that only read.
 #ifndef SYNOD_SERVICES_NODE_RECOVERY_REPLACEMENT_H_
 #define SYNOD_SERVICES_NODE_RECOVERY_REPLACEMENT_H_
 
+#include <filesystem>
 #include <memory>
 #include <string>
 #include <utility>
@@ -41,6 +42,10 @@ class WorkDirectory {
   const std::string path_;
 };
 
+// Returns the type of `path` without following a link. Only a file that is known not to exist has
+// the type `not_found`.
+absl::StatusOr<std::filesystem::file_type> FileTypeOf(const std::string& path);
+
 // Removes a file, or a directory with all of its contents. Does not follow symbolic links. Returns
 // OK if `path` does not exist.
 absl::Status RemoveTree(storage::Env* env, const std::string& path);
@@ -60,9 +65,9 @@ absl::Status ReplaceDataDir(storage::Env* env, const std::string& new_dir,
 absl::Status FinishReplacement(storage::Env* env, const std::string& data_dir);
 
 // Returns whether a replacement was committed but not completed. Such a directory must not be used.
-bool IsBeingReplaced(const std::string& data_dir);
+absl::StatusOr<bool> IsBeingReplaced(const std::string& data_dir);
 // Returns whether FinishReplacement() has anything to do.
-bool HasUnfinishedReplacement(const std::string& data_dir);
+absl::StatusOr<bool> HasUnfinishedReplacement(const std::string& data_dir);
 
 }  // namespace synod::recovery
 

@@ -16,6 +16,7 @@
 
 #include "absl/status/statusor.h"
 #include "common/base/cluster_uuid.h"
+#include "common/process/directory_lock.h"
 #include "services/node/recovery/replacement.h"
 #include "services/store/etcd_snapshot/bolt_file.h"
 
@@ -45,13 +46,17 @@ struct RestoreOptions {
 };
 
 // Restores `backup` and returns the path of the data directory. Invalid options cause the same
-// errors as in synod-node. Returns FailedPrecondition if the directory is not empty. If the backup
-// cannot be imported, the directory is left empty.
+// errors as in synod-node. Returns FailedPrecondition if the directory is not empty. After an error
+// or a crash, the call can be repeated.
 absl::StatusOr<std::string> RestoreDataDir(const etcd_snapshot::BoltFile& backup,
                                            const RestoreOptions& options);
 
-// Returns FailedPrecondition if `dir` exists and is not empty, or the error from listing it.
+// Returns FailedPrecondition if `dir` exists and is not empty, or the error from listing it. The
+// remnants of an interrupted restore or recovery do not count.
 absl::Status CheckDataDirEmpty(const std::string& dir);
+
+// Creates `dir` if necessary, locks it, checks that it is empty, and removes such remnants.
+absl::StatusOr<DirectoryLock> LockEmptyDataDir(const std::string& dir);
 
 // For dry runs. Checks that `dir` is empty, and creates a temporary directory in `dir` or in its
 // closest existing ancestor. This needs the same volume and permissions as filling `dir`.

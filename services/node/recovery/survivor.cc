@@ -10,6 +10,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/node/datadir/cluster_files.h"
 #include "services/node/datadir/file_names.h"
@@ -18,10 +19,12 @@
 #include "services/replication/cluster/interface/peer_info.h"
 #include "services/replication/cluster/membership/member_attributes.h"
 #include "services/replication/cluster/snapshot/state_recovery.h"
+#include "services/storage/durable_file.h"
 #include "services/storage/engine/rocksdb_manifest.h"
 #include "services/storage/engine/value_record.h"
 #include "services/storage/env.h"
 #include "services/storage/log/identity.h"
+#include "services/storage/media.h"
 #include "services/storage/snapshot/state_directories.h"
 #include "services/store/kv/alarms.h"
 #include "services/store/kv/mvcc/damage.h"
@@ -105,36 +108,42 @@ namespace fs = std::filesystem;
 // Copies the file or directory `from`, if it exists. The engine never modifies the SST, parity and
 // value log files that it finds when it is opened, so symbolic links can stand in for them.
 // Deleting such a file from the copy removes only the link. An unreadable file is omitted and added
-// to `problems`, because opening the copy shows whether the file is needed.
+// to `read_errors`, because opening the copy shows whether the file is needed.
 absl::Status CopyState(const fs::path& from, const fs::path& to,
-                       std::vector<std::string>& problems) {
+                       std::vector<absl::Status>& read_errors) {
+  storage::Env* const env = storage::Env::Posix();
   std::error_code error;
-  const fs::file_status file_status = fs::status(from, error);
-  if (file_status.type() == fs::file_type::not_found) return absl::OkStatus();
-  if (fs::is_directory(file_status)) {
-    ASSIGN_OR_RETURN(const auto names, storage::Env::Posix()->List(from));
-    RETURN_IF_ERROR(storage::Env::Posix()->CreateDirs(to));
+  const fs::file_type type = fs::status(from, error).type();
+  if (type == fs::file_type::not_found) return absl::OkStatus();
+  if (error) return IoError(error.value(), "stat " + from.string());
+  if (type == fs::file_type::directory) {
+    ASSIGN_OR_RETURN(const auto names, env->List(from));
+    RETURN_IF_ERROR(env->CreateDirs(to));
     for (const std::string& name : names)
-      RETURN_IF_ERROR(CopyState(from / name, to / name, problems));
+      RETURN_IF_ERROR(CopyState(from / name, to / name, read_errors));
     return absl::OkStatus();
   }
   if (from.extension() == ".sst" || from.extension() == ".parity" ||
       absl::StartsWith(from.filename().string(), storage::kValueFilePrefix)) {
     const fs::path target = fs::absolute(from, error);
     if (!error) fs::create_symlink(target, to, error);
-  } else if (fs::copy_file(from, to, error)) {
-    fs::permissions(to, fs::perms::owner_read | fs::perms::owner_write, error);
+    return IoError(error.value(), "cannot create " + to.string());
   }
-  absl::Status status =
-      absl::ErrnoToStatus(error.value(), absl::StrCat("cannot copy ", from.string()));
-  // Return the errors that are not damage, because the operator can fix them without losing data.
-  // After any other error, treat the file as missing.
-  if (status.ok() || absl::IsResourceExhausted(status) || absl::IsPermissionDenied(status) ||
-      absl::IsUnimplemented(status))
-    return status;
-  problems.emplace_back(status.message());
-  fs::remove(to, error);  // A partial MANIFEST would describe an older database.
-  return error ? status : absl::OkStatus();
+  if (from.filename().string().starts_with("LOG")) return absl::OkStatus();  // RocksDB's messages.
+
+  // Read and write separately, because only a failed read can mean that the file is damaged.
+  absl::StatusOr<std::string> contents = absl::DataLossError("it is not a regular file");
+  if (type == fs::file_type::regular) contents = storage::ReadWholeFile(env, from);
+  if (IsDeviceError(contents.status())) contents = storage::ReadWholeFile(env, from);
+  if (contents.ok()) {
+    ASSIGN_OR_RETURN(const auto file, env->CreateZeroed(to, 0));
+    return file->WriteAt(0, *contents);
+  }
+  if (!storage::IsCorruptOrUnreadable(contents.status())) return contents.status();
+  read_errors.push_back(
+      WithMessage(contents.status(),
+                  absl::StrCat("cannot copy ", from.string(), ": ", contents.status().message())));
+  return absl::OkStatus();
 }
 
 // Returns the newest membership in the state or in the selected values, if there is any.
@@ -160,38 +169,6 @@ void ReportMembers(const paxos::Configuration& configuration, Report& report) {
   }
 }
 
-// Handles the logged transactions that compare or sort a damaged value. A node would wait for a
-// copy from a peer. A recovery has no replica to agree with, so it may substitute zeros, which are
-// never stored. The handler is installed in `machine` for the lifetime of the object.
-class ReplayDamageHandler final : public kv::DamageHandler {
- public:
-  ReplayDamageHandler(kv::StateMachine& machine, bool may_substitute, Report& report)
-      : machine_(machine), may_substitute_(may_substitute), report_(report) {
-    machine_.SetDamageHandler(this);
-  }
-  ~ReplayDamageHandler() override { machine_.SetDamageHandler(nullptr); }
-
-  absl::StatusOr<std::string> RepairValue(const kv::DamagedValue& value,
-                                          const storage::EngineReader&, bool must_wait) override {
-    if (!must_wait) return kv::LostValueError(value);
-    std::string problem = absl::StrCat("a logged transaction depends on the damaged value of key ",
-                                       etcd_snapshot::FormatKeyList({.keys = {value.id.key}}),
-                                       " and may take the wrong branch");
-    if (!may_substitute_) return absl::DataLossError(problem);
-    if (std::ranges::count(report_.problems, problem) == 0) {
-      report_.problems.push_back(std::move(problem));
-    }
-    return std::string(value.address.size - storage::kValueHeaderBytes, '\0');
-  }
-
-  void OnReadError(const absl::Status&) override {}  // The reader handles the error.
-
- private:
-  kv::StateMachine& machine_;
-  const bool may_substitute_;
-  Report& report_;
-};
-
 // A membership change has no commands, so it is applied like a no-op. After an error, the views of
 // `machine` still show the previous slot.
 absl::Status ApplyValue(const paxos::ChosenValue& value, kv::StateMachine& machine) {
@@ -204,6 +181,32 @@ absl::Status ApplyValue(const paxos::ChosenValue& value, kv::StateMachine& machi
 }
 
 }  // namespace
+
+// Records why reads fail, and handles the logged transactions that compare or sort a damaged value.
+// A node would wait for a copy from a peer. A recovery has no replica to agree with, so it may
+// substitute zeros, which are never stored.
+class Survivor::DamageRecorder final : public kv::DamageHandler {
+ public:
+  explicit DamageRecorder(Survivor& survivor) : survivor_(survivor) {}
+
+  absl::StatusOr<std::string> RepairValue(const kv::DamagedValue& value,
+                                          const storage::EngineReader&, bool must_wait) override {
+    OnReadError(value.cause);
+    if (!must_wait) return kv::LostValueError(value);
+    std::string problem = absl::StrCat("a logged transaction depends on the damaged value of key ",
+                                       etcd_snapshot::FormatKeyList({.keys = {value.id.key}}),
+                                       " and may take the wrong branch");
+    if (!survivor_.options_.skip_damaged_values) return absl::DataLossError(problem);
+    std::vector<std::string>& problems = survivor_.report_.problems;
+    if (std::ranges::count(problems, problem) == 0) problems.push_back(std::move(problem));
+    return std::string(value.address.size - storage::kValueHeaderBytes, '\0');
+  }
+
+  void OnReadError(const absl::Status& error) override { survivor_.RecordReadError(error); }
+
+ private:
+  Survivor& survivor_;
+};
 
 std::vector<std::string> FormatSummary(const Report& report) {
   std::string accepted = "none";
@@ -244,18 +247,41 @@ std::vector<std::string> FormatWarnings(const Report& report) {
 absl::StatusOr<std::unique_ptr<Survivor>> Survivor::Open(Options options) {
   ASSIGN_OR_RETURN(auto work_dir, WorkDirectory::Create(options.work_parent_dir));
   std::unique_ptr<Survivor> survivor(new Survivor(std::move(options), std::move(work_dir)));
-  if (const absl::Status status = survivor->Load(); !status.ok()) {
-    return absl::Status(status.code(), absl::StrCat("cannot recover ", survivor->options_.data_dir,
-                                                    ": ", status.message()));
+  if (const absl::Status status = survivor->Explain(survivor->Load()); !status.ok()) {
+    return WithMessage(status, absl::StrCat("cannot recover ", survivor->options_.data_dir, ": ",
+                                            status.message()));
   }
   return survivor;
 }
 
 Survivor::Survivor(Options options, std::unique_ptr<WorkDirectory> work_dir)
-    : options_(std::move(options)), work_dir_(std::move(work_dir)) {}
+    : options_(std::move(options)),
+      work_dir_(std::move(work_dir)),
+      damage_recorder_(std::make_unique<DamageRecorder>(*this)) {}
+
+Survivor::~Survivor() = default;
+
+void Survivor::RecordReadError(const absl::Status& error) {
+  const bool is_damage =
+      (absl::IsDataLoss(error) && !IsDeviceError(error)) || kv::IsLostValue(error);
+  // An error that no damage explains is the one to report, because it ends the recovery.
+  if (!is_damage && (read_error_.ok() || !storage::IsCorruptOrUnreadable(error)))
+    read_error_ = error;
+}
+
+absl::Status Survivor::Explain(const absl::Status& status) const {
+  if (!absl::IsDataLoss(status)) return status;
+  absl::Status cause = read_error_;
+  for (const std::unique_ptr<Survivor>& shard : other_shards_) cause.Update(shard->read_error_);
+  if (cause.ok()) return status;
+  if (!storage::IsCorruptOrUnreadable(cause)) return cause;
+  return WithMessage(cause, absl::StrCat(cause.message(),
+                                         "; try again; if the error persists: ", status.message()));
+}
 
 absl::Status Survivor::Load() {
-  if (IsBeingReplaced(options_.data_dir)) {
+  ASSIGN_OR_RETURN(const bool is_being_replaced, IsBeingReplaced(options_.data_dir));
+  if (is_being_replaced) {
     return absl::FailedPreconditionError(
         "an earlier recovery of this directory was interrupted; start synod-node to complete it");
   }
@@ -269,7 +295,7 @@ absl::Status Survivor::Load() {
   if (!identity.ok()) return identity.status();
   report_.cluster = identity->cluster;
   const auto token = datadir::ReadClusterToken(ReadOnlyEnv(), options_.data_dir);
-  if (!token.ok()) report_.problems.emplace_back(token.status().message());
+  if (!token.ok()) RETURN_IF_ERROR(SkipSmallFile(token.status()));
   report_.cluster_token = token.value_or(std::string(cluster::kLostClusterToken));
   report_.self.id = identity->node;
   ASSIGN_OR_RETURN(const auto log,
@@ -281,6 +307,7 @@ absl::Status Survivor::Load() {
     report_.problems.push_back("log corrupt: " + location);
   }
   RETURN_IF_ERROR(OpenState(*log));
+  state_->machine->SetDamageHandler(damage_recorder_.get());
 
   const Slot truncated_through = log->State().truncated_through;
   const Slot applied = std::max(state_->machine->applied(), truncated_through);
@@ -293,7 +320,12 @@ absl::Status Survivor::Load() {
   if (const auto configuration = FindNewestConfiguration(*state_->machine, selection)) {
     ReportMembers(*configuration, report_);
   }
-  ASSIGN_OR_RETURN(const std::string lost_slots, Replay(selection, truncated_through));
+  ASSIGN_OR_RETURN(std::string lost_slots, Replay(selection, truncated_through));
+  if (report_.gap == Gap::kCorrupt) {
+    lost_slots = absl::StrCat("cannot read the log from slot ", report_.last.slot.next().value(),
+                              " on, which holds all writes after revision ", report_.last.revision,
+                              log->damage().empty() ? "" : " (" + log->damage().front() + ")");
+  }
   report_.revision = report_.last.revision;
   absl::Status verified;
   if (const auto view = state_->machine->View(); kv::IsSharded(view->shard_state())) {
@@ -312,12 +344,33 @@ absl::Status Survivor::Load() {
     report_.problems.push_back(lost_slots);
   }
   const bool has_losses = !lost_slots.empty() || !report_.skipped.empty();
-  if (has_losses && !truncated_through && log->damage().empty()) {
+  if (has_losses && !truncated_through && log->damage().empty() && report_.gap != Gap::kCorrupt) {
     report_.problems.emplace_back(
         "the log is complete, so it can rebuild what is damaged; recover a copy of this directory "
         "from which all entries named state* have been removed");
+    if (absl::IsDataLoss(verified))
+      return WithMessage(verified, absl::StrCat(verified.message(), "; ", report_.problems.back()));
   }
   return verified;
+}
+
+absl::Status Survivor::SkipSmallFile(const absl::Status& error) {
+  if (!absl::IsDataLoss(error) && !(IsDeviceError(error) && options_.skip_damaged_values)) {
+    return WithMessage(
+        error,
+        absl::StrCat(error.message(), IsDeviceError(error)
+                                          ? "; if the error persists, use --skip-damaged-values"
+                                          : ""));
+  }
+  report_.problems.emplace_back(error.message());
+  return absl::OkStatus();
+}
+
+absl::StatusOr<ClusterUuid> Survivor::ReadUuid() {
+  const absl::StatusOr<ClusterUuid> uuid =
+      datadir::ReadClusterUuid(ReadOnlyEnv(), options_.data_dir);
+  if (!uuid.ok()) RETURN_IF_ERROR(SkipSmallFile(uuid.status()));
+  return uuid.value_or(ClusterUuid());
 }
 
 absl::Status Survivor::Verify() {
@@ -325,6 +378,12 @@ absl::Status Survivor::Verify() {
   etcd_snapshot::BackupBuilder builder(/*options=*/std::nullopt, view.get());
   RETURN_IF_ERROR(AddContents(builder));
   report_.skipped = std::move(builder.skipped_keys());
+  if (!report_.skipped.empty()) {
+    // An empty store would look like a successful recovery to a script, and to the clients.
+    if (builder.key_count() == 0)
+      return absl::DataLossError("no key is readable; use another member or a backup");
+    if (!read_error_.ok()) report_.problems.emplace_back(read_error_.message());
+  }
   if (builder.keys_without_lease() > 0) {
     report_.problems.push_back(absl::StrCat("omitted keys whose leases have ended or are lost: ",
                                             builder.keys_without_lease()));
@@ -349,7 +408,7 @@ absl::StatusOr<std::unique_ptr<Survivor>> Survivor::MergeShards(
   for (const std::unique_ptr<Survivor>& member : members) {
     const std::string& dir = member->options_.data_dir;
     const Report& report = member->report_;
-    const ClusterUuid uuid = datadir::ReadClusterUuid(ReadOnlyEnv(), dir).value_or(ClusterUuid());
+    ASSIGN_OR_RETURN(const ClusterUuid uuid, member->ReadUuid());
     const std::shared_ptr<const kv::ReadView> view = member->state_->machine->View();
     directories.push_back(
         {dir, uuid ? uuid.ToString() : "", std::nullopt, report.revision, report.last.slot});
@@ -370,7 +429,7 @@ absl::StatusOr<std::unique_ptr<Survivor>> Survivor::MergeShards(
   root->report_.problems = std::move(problems);
   root->report_.revision =
       std::ranges::max_element(directories, {}, &ShardDirectory::revision)->revision;
-  RETURN_IF_ERROR(root->Verify());
+  RETURN_IF_ERROR(root->Explain(root->Verify()));
   return root;
 }
 
@@ -380,14 +439,23 @@ absl::Status Survivor::CopyStates() {
     const bool is_quarantined = absl::StartsWith(name, datadir::kQuarantinePrefix);
     if (!is_quarantined && std::ranges::count(storage::kStateEntries, name) == 0) continue;
     const fs::path copy = fs::path(work_dir_->path()) / name;
-    absl::Status status = CopyState(fs::path(options_.data_dir) / name, copy, report_.problems);
-    if (std::error_code ignored; status.ok() && fs::is_directory(copy, ignored)) {
-      status = storage::SalvageRocksdbMetadata(copy);
+    std::vector<absl::Status> read_errors;
+    absl::Status status = CopyState(fs::path(options_.data_dir) / name, copy, read_errors);
+    if (status.ok()) {
+      ASSIGN_OR_RETURN(const fs::file_type type, FileTypeOf(copy));
+      if (type == fs::file_type::directory) status = storage::SalvageRocksdbMetadata(copy);
     }
-    if (status.ok()) continue;
-    // Report an unreadable quarantined state and continue, because most recoveries do not need it.
-    if (!is_quarantined) return status;
-    report_.problems.emplace_back(status.message());
+    if (!status.ok()) {
+      // Report an unreadable quarantined state and continue, because most recoveries do not need
+      // it. A partial copy could describe an older database.
+      if (!is_quarantined || !storage::IsCorruptOrUnreadable(status)) return status;
+      RETURN_IF_ERROR(RemoveTree(storage::Env::Posix(), copy));
+      read_errors.push_back(status);
+    }
+    for (const absl::Status& error : read_errors) {
+      RecordReadError(error);
+      report_.problems.emplace_back(error.message());
+    }
   }
   return absl::OkStatus();
 }
@@ -403,8 +471,7 @@ absl::Status Survivor::OpenState(storage::AcceptorLog& log) {
   const Slot applied = state_->machine->applied();
   const Slot truncated_through = log.State().truncated_through;
   if (applied < truncated_through) {
-    const ClusterUuid uuid =
-        datadir::ReadClusterUuid(ReadOnlyEnv(), options_.data_dir).value_or(ClusterUuid());
+    ASSIGN_OR_RETURN(const ClusterUuid uuid, ReadUuid());
     state_ = uuid ? store.OpenQuarantined(uuid) : nullptr;
     // The UUIDs cannot be compared if log/cluster-uuid is lost, or if the state has not been
     // flushed since its restore.
@@ -438,7 +505,6 @@ absl::Status Survivor::OpenState(storage::AcceptorLog& log) {
 
 absl::StatusOr<std::string> Survivor::Replay(const Selection& selection, Slot truncated_through) {
   kv::StateMachine& machine = *state_->machine;
-  ReplayDamageHandler damage_handler(machine, options_.skip_damaged_values, report_);
   absl::Status damage;
   if (machine.applied() < truncated_through) {
     damage =
@@ -485,14 +551,14 @@ absl::Status Survivor::WriteSnapshot(
   const std::shared_ptr<const kv::ReadView> view = state_->machine->View();
   etcd_snapshot::BackupBuilder builder(etcd_snapshot::SortedRecords::Options{work_dir_->path()},
                                        view.get());
-  RETURN_IF_ERROR(AddContents(builder));  // Fails on any damage that must not be skipped.
+  RETURN_IF_ERROR(Explain(AddContents(builder)));  // Fails on damage that must not be skipped.
   ASSIGN_OR_RETURN(const auto stream,
                    builder.Finish(report_.revision, etcd_snapshot::DamagedValues::kSkip,
                                   options_.stop_requested));
   if (stream->skipped_keys() != report_.skipped) {
-    return absl::DataLossError(
+    return Explain(absl::DataLossError(
         "the set of damaged values changed during the recovery; copy the data directory to another "
-        "disk and recover the copy");
+        "disk and recover the copy"));
   }
   while (true) {
     const absl::StatusOr<std::string> chunk = stream->Next();

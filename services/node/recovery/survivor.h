@@ -83,8 +83,9 @@ class Survivor {
   // Reads the data directory, including every record that WriteSnapshot() needs. If it belongs to a
   // shard, the keys are left to MergeShards(), which must precede WriteSnapshot(). Errors:
   //   - FailedPrecondition: it is not a data directory, holds no data, or has a newer format.
-  //   - DataLoss: the log is unusable, the database is lost and the log cannot rebuild it, or a
-  //     record is damaged and may not be skipped.
+  //   - DataLoss: the log is unusable, the database is lost and the log cannot rebuild it, a
+  //     record is damaged and may not be skipped, or no key is left.
+  //   - The error of a failed system call. Only what a device cannot read may be skipped.
   //   - Cancelled: shutdown was requested.
   static absl::StatusOr<std::unique_ptr<Survivor>> Open(Options options);
 
@@ -93,6 +94,8 @@ class Survivor {
   // (shard_copies.h). Precondition: `members` is not empty.
   static absl::StatusOr<std::unique_ptr<Survivor>> MergeShards(
       std::vector<std::unique_ptr<Survivor>> members, const std::vector<std::string>& lost_shards);
+
+  ~Survivor();
 
   const Report& report() const { return report_; }
 
@@ -107,8 +110,18 @@ class Survivor {
     kv::Span keys;
   };
 
+  class DamageRecorder;
+
   Survivor(Options options, std::unique_ptr<WorkDirectory> work_dir);
   absl::Status Load();
+  // Remembers the error of a read, unless it has found wrong bytes.
+  void RecordReadError(const absl::Status& error);
+  // Replaces a claim of damage with the failed read that has led to it, if there is one.
+  absl::Status Explain(const absl::Status& status) const;
+  // Reports `error` as a problem if the recovery may continue without the file, or returns it.
+  absl::Status SkipSmallFile(const absl::Status& error);
+  // Returns nil if the UUID is not recorded or is damaged.
+  absl::StatusOr<ClusterUuid> ReadUuid();
   // Reads everything that the snapshot will contain, and reports what it will omit.
   absl::Status Verify();
   absl::Status AddContents(etcd_snapshot::BackupBuilder& builder) const;
@@ -121,6 +134,8 @@ class Survivor {
 
   const Options options_;
   const std::unique_ptr<WorkDirectory> work_dir_;
+  const std::unique_ptr<DamageRecorder> damage_recorder_;  // Installed in `state_`.
+  absl::Status read_error_;
   std::shared_ptr<group::State> state_;  // Stored in `work_dir_`.
   Report report_;
   std::vector<std::unique_ptr<Survivor>> other_shards_;  // Keeps the members in `parts_` alive.

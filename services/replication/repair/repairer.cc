@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "common/base/check.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/storage/media.h"
 #include "services/store/kv/alarms.h"
@@ -168,6 +169,10 @@ void Repairer::RecordRepair(const kv::DamagedValue& value, const absl::Status& r
 // --- the whole state -----------------------------------------------------------------------------
 
 void Repairer::OnReadError(const absl::Status& error) {
+  if (IoErrorClassOf(error) != IoErrorClass::kNone && !storage::IsCorruptOrUnreadable(error)) {
+    deps_.logger->Error("a read failed").With("error", error.message());
+    return;
+  }
   deps_.logger->Error("a read found corrupt or unreadable data").With("error", error.message());
   // The error may be transient or provoked by a request, so only a verification may conclude that
   // the state must be discarded.

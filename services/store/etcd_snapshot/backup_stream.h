@@ -125,6 +125,7 @@ class BackupBuilder {
 
   // The keys that are missing because of damage. A caller of AddKey() must add its own.
   kv::SkippedKeys& skipped_keys() { return skipped_keys_; }
+  int64_t key_count() const { return key_count_; }
   int64_t keys_without_lease() const { return keys_without_lease_; }
 
  private:

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "common/base/io_error.h"
 #include "services/store/kv/mvcc/format.h"
 
 namespace synod::kv {
@@ -21,7 +22,8 @@ ReadResult<ChangeCursor> ReadView::Changes(const ChangeCursor& from, ChangeReade
 
 Error ReadView::ToReadError(const absl::Status& status) const {
   DamageHandler* const handler = contents_.versions->damage_handler();
-  if (handler != nullptr && absl::IsDataLoss(status)) handler->OnReadError(status);
+  const bool has_failed = absl::IsDataLoss(status) || IoErrorClassOf(status) != IoErrorClass::kNone;
+  if (handler != nullptr && has_failed) handler->OnReadError(status);
   if (absl::IsOutOfRange(status)) return Error::kCompacted;
   return absl::IsCancelled(status) ? Error::kCancelled : Error::kUnreadable;
 }

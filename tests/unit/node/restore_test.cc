@@ -112,6 +112,19 @@ TEST_F(RestoreTest, RequiresEmptyDataDir) {
   EXPECT_THAT(Restore(0).message(), HasSubstr("is not empty"));
 }
 
+TEST_F(RestoreTest, ReplacesRemnantsOfInterruptedRestoreButNoOtherState) {
+  DefineCluster(1);
+  const std::filesystem::path dir = options_[0].data_dir;
+  ASSERT_TRUE(Restore(0).ok());
+  std::filesystem::remove_all(dir / "log");
+  EXPECT_THAT(Restore(0).message(), HasSubstr("is not empty"));
+
+  std::filesystem::create_directory(dir / "log.tmp");
+  ASSERT_EQ(Restore(0), absl::OkStatus());
+  ASSERT_NO_FATAL_FAILURE(Start(0));
+  EXPECT_EQ(Get(0, "k"), "saved");
+}
+
 TEST_F(RestoreTest, CorruptBackupLeavesDataDirEmpty) {
   DefineCluster(1);
   const size_t leaf_offset = size_t{6} * 4096;  // First page after the user and role pages.

@@ -4,6 +4,7 @@
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
+#include <cerrno>
 #include <filesystem>
 #include <iostream>
 #include <memory>
@@ -13,6 +14,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "common/base/escaping.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "common/base/time_text.h"
 #include "common/etcd/shard_map.h"
@@ -67,12 +69,20 @@ absl::StatusOr<bool> HasMemberData(const std::string& dir) {
   const auto names = env->List(dir);
   if (absl::IsNotFound(names.status())) return false;
   RETURN_IF_ERROR(names.status());
-  return !absl::IsNotFound(storage::ReadIdentity(env, datadir::LogDirOf(dir)).status()) ||
-         !datadir::CheckNotRemoved(env, dir).ok() || recovery::IsBeingReplaced(dir) ||
-         std::ranges::any_of(*names, [](const std::string& name) {
-           return name == datadir::kPreRecoveryDir ||
-                  (datadir::IsMemberData(name) && name != datadir::kLogDir);
-         });
+  // A failed call proves nothing, and --if-empty must not succeed because of one.
+  const auto proves_member = [](const absl::Status& status) -> absl::StatusOr<bool> {
+    if (absl::IsNotFound(status)) return false;
+    if (IoErrorClassOf(status) != IoErrorClass::kNone) return status;
+    return true;
+  };
+  const auto is_member_data = [](const std::string& name) {
+    return name == datadir::kPreRecoveryDir || name == datadir::kCommittedRecoveryDir ||
+           (datadir::IsMemberData(name) && name != datadir::kLogDir);
+  };
+  if (std::ranges::any_of(*names, is_member_data)) return true;
+  if (const absl::Status removal = datadir::CheckNotRemoved(env, dir); !removal.ok())
+    return proves_member(removal);
+  return proves_member(storage::ReadIdentity(env, datadir::LogDirOf(dir)).status());
 }
 
 // Returns why the member needs no restore, or an empty string if it needs one.
@@ -180,8 +190,8 @@ absl::Status FillDataDir(const RestoreArguments& arguments, const node::NodeOpti
   const std::string& dir = member.data_dir;
   RETURN_IF_ERROR(env->CreateDirs(dir));
   ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(dir));
-  if (HasMemberData(dir).value_or(true))
-    return absl::AbortedError("another process has filled " + dir);
+  ASSIGN_OR_RETURN(const bool has_data, HasMemberData(dir));
+  if (has_data) return absl::AbortedError("another process has filled " + dir);
   RETURN_IF_ERROR(recovery::FinishReplacement(env, dir));  // Cleans up after an interruption.
   ASSIGN_OR_RETURN(const auto work_dir, recovery::WorkDirectory::Create(dir));
 
@@ -237,10 +247,10 @@ ExitCode RestoreMember(const Session& session, RestoreArguments arguments) {
     if (!error.empty()) return Session::FailUsage("--identity: " + error);
   }
   SetPrivateUmask();
-  const bool has_directory = access(member->data_dir.c_str(), F_OK) == 0;
+  const bool is_new_directory = access(member->data_dir.c_str(), F_OK) != 0 && errno == ENOENT;
   const absl::Status status = FillDataDir(arguments, *member, result);
   if (status.ok()) return kOk;
-  if (!has_directory) rmdir(member->data_dir.c_str());
+  if (is_new_directory) rmdir(member->data_dir.c_str());
   return Session::Fail(status);
 }
 

@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/io_error.h"
 #include "common/base/random.h"
 #include "common/base/status_macros.h"
 #include "services/storage/env.h"
@@ -20,12 +21,15 @@
 namespace synod::ctl {
 namespace {
 
-// Returns false if another writer has replaced the file that `fd` was opened as.
-bool IsSameFile(int fd, const std::string& path) {
+// Returns Aborted if another writer has replaced the file that `fd` was opened as.
+absl::Status CheckSameFile(int fd, const std::string& path) {
   struct stat opened{};
   struct stat named{};
-  return fstat(fd, &opened) == 0 && stat(path.c_str(), &named) == 0 &&
-         opened.st_ino == named.st_ino;
+  const bool exists = fstat(fd, &opened) == 0 && stat(path.c_str(), &named) == 0;
+  if (!exists && errno != ENOENT) return IoError(errno, "cannot stat " + path);
+  if (exists && opened.st_ino == named.st_ino) return absl::OkStatus();
+  return absl::AbortedError(path +
+                            " was replaced by another process; run one command per file at a time");
 }
 
 }  // namespace
@@ -39,7 +43,7 @@ AtomicFileWriter::AtomicFileWriter(std::string path, archive::S3Options s3)
 
 AtomicFileWriter::~AtomicFileWriter() {
   if (fd_ < 0) return;
-  if (IsSameFile(fd_, temp_path_)) unlink(temp_path_.c_str());
+  if (CheckSameFile(fd_, temp_path_).ok()) unlink(temp_path_.c_str());
   close(fd_);
 }
 
@@ -52,7 +56,9 @@ absl::Status AtomicFileWriter::Create() {
         absl::StrCat(path_, " exists and is not a regular file; choose another path"));
   }
   if (fd_ >= 0) close(fd_);
-  unlink(temp_path_.c_str());  // A leftover file might be readable by other users.
+  fd_ = -1;
+  // A leftover file might be readable by other users.
+  if (unlink(temp_path_.c_str()) != 0 && errno != ENOENT) return IoError("create");
   fd_ = open(temp_path_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
   return fd_ >= 0 ? absl::OkStatus() : IoError("create");
 }
@@ -70,10 +76,7 @@ absl::Status AtomicFileWriter::Write(absl::string_view bytes) {
 absl::Status AtomicFileWriter::FinishAs(const std::string& path) {
   if (IsS3Url(path)) return Upload(path);
   if (fsync(fd_) != 0) return IoError("sync");
-  if (!IsSameFile(fd_, temp_path_)) {
-    return absl::AbortedError(
-        temp_path_ + " was replaced by another process; run one command per file at a time");
-  }
+  RETURN_IF_ERROR(CheckSameFile(fd_, temp_path_));
   if (std::rename(temp_path_.c_str(), path.c_str()) != 0) return IoError("rename");
   close(std::exchange(fd_, -1));
   // The rename is not durable until the directory is synced.

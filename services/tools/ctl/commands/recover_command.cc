@@ -13,13 +13,13 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "common/process/directory_lock.h"
 #include "common/process/private_files.h"
 #include "services/node/datadir/file_names.h"
 #include "services/node/recovery/new_cluster.h"
 #include "services/node/recovery/shard_copies.h"
-#include "services/storage/env.h"
 #include "services/tools/ctl/cli/archive_flags.h"
 #include "services/tools/ctl/commands/atomic_file_writer.h"
 #include "services/tools/ctl/commands/commands.h"
@@ -42,10 +42,13 @@ struct RecoverArguments {
 // Returns an error if `output` is `source_dir` or is inside it.
 absl::Status CheckOutsideSource(const std::string& output, const std::string& source_dir) {
   namespace fs = std::filesystem;
-  std::error_code error;  // An inaccessible path is reported when it is used.
+  std::error_code error;
   const fs::path source = fs::canonical(source_dir, error);
-  if (error) return absl::OkStatus();
-  const fs::path target = fs::weakly_canonical(fs::absolute(output, error), error);
+  if (error == std::errc::no_such_file_or_directory) return absl::OkStatus();
+  if (error) return IoError(error.value(), source_dir);
+  fs::path target = fs::absolute(output, error);
+  if (!error) target = fs::weakly_canonical(target, error);
+  if (error) return IoError(error.value(), output);
   if (std::ranges::mismatch(source, target).in1 != source.end()) return absl::OkStatus();
   return absl::InvalidArgumentError(
       absl::StrCat(output, " is inside ", source_dir, ", which is never modified; choose another ",
@@ -137,7 +140,6 @@ absl::Status RecoverToSnapshot(const RecoverArguments& arguments, ResultPrinter&
 }
 
 absl::Status RecoverToDataDir(const RecoverArguments& arguments, ResultPrinter& result) {
-  storage::Env* const env = storage::Env::Posix();
   recovery::NewMember member = arguments.member;
   // A dry run takes every step in a temporary directory, to which `dir` then refers.
   const std::string& dir = member.data_dir;
@@ -150,9 +152,7 @@ absl::Status RecoverToDataDir(const RecoverArguments& arguments, ResultPrinter& 
     ASSIGN_OR_RETURN(trial_dir, recovery::CreateTrialDataDir(dir));
     member.data_dir = trial_dir->path();
   }
-  RETURN_IF_ERROR(env->CreateDirs(dir));
-  ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(dir));
-  RETURN_IF_ERROR(recovery::CheckDataDirEmpty(dir));
+  ASSIGN_OR_RETURN(const DirectoryLock lock, recovery::LockEmptyDataDir(dir));
 
   ASSIGN_OR_RETURN(auto survivor, OpenSurvivorAndPrintReport(arguments, dir, result));
   const recovery::Report report = survivor->report();
@@ -257,7 +257,7 @@ void AddRecoverCommand(CLI::App& app, Action& action) {
   auto* dry_run = command->add_flag("--dry-run", arguments->dry_run,
                                     "Verify the data and the target, but keep no result");
   command->add_flag("--skip-damaged-values", arguments->skip_damaged_values,
-                    "Omit and list damaged keys, and the log slots that depend on them");
+                    "Omit and list damaged keys, and the writes from a damaged log slot on");
   command->add_option("--name", member.name, "Name of the new member (default: unchanged)")
       ->type_name("NAME")
       ->needs(data_dir);

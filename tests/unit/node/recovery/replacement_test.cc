@@ -80,8 +80,8 @@ TEST(ReplaceDataDirTest, LeavesOldOrNewContentsAfterCrashAtAnyStep) {
     InterruptedEnv env(limit);
     const bool is_complete = ReplaceDataDir(&env, dir / "synod-recovery-1/new", dir.path()).ok();
     const bool is_committed = !std::filesystem::exists(dir / "synod-recovery-1/new");
-    EXPECT_EQ(IsBeingReplaced(dir.path()), is_committed && !is_complete);
-    EXPECT_TRUE(HasUnfinishedReplacement(dir.path()));
+    EXPECT_EQ(IsBeingReplaced(dir.path()).value(), is_committed && !is_complete);
+    EXPECT_TRUE(HasUnfinishedReplacement(dir.path()).value());
 
     // The restarts crash too, each one step later than the last.
     for (int restart_limit = 0;; ++restart_limit) {
@@ -91,7 +91,7 @@ TEST(ReplaceDataDirTest, LeavesOldOrNewContentsAfterCrashAtAnyStep) {
     }
     if (!is_committed) std::filesystem::remove_all(dir / "pre-recovery");
     EXPECT_EQ(ReadFiles(dir.path()), is_committed ? replaced_files : old_files);
-    EXPECT_FALSE(HasUnfinishedReplacement(dir.path()));
+    EXPECT_FALSE(HasUnfinishedReplacement(dir.path()).value());
     if (is_complete) break;
   }
 }
@@ -131,7 +131,7 @@ TEST_F(LinkedLogTest, MatchesStateAfterCrashAtAnyStep) {
     ASSERT_LT(limit, 100);
     Reset();
     const bool is_complete = Replace(data_, limit).ok();
-    const bool is_committed = is_complete || IsBeingReplaced(data_);
+    const bool is_committed = is_complete || IsBeingReplaced(data_).value();
     InterruptedEnv env(1000);
     ASSERT_EQ(FinishReplacement(&env, data_), absl::OkStatus());
     EXPECT_TRUE(std::filesystem::equivalent(data_ + "/log", wal_));

@@ -159,6 +159,7 @@ TEST_F(SurvivorTest, GuessesComparisonWithoutOutcomeOnlyOnRequest) {
   ASSERT_TRUE(state->engine->Flush().ok());
   state.reset();
   std::fstream(dir_ / ("state/" + storage::ValueFileName(1))) << "damaged record";
+  Vote(3, kOldBallot, Put(3), 2);
   EXPECT_THAT(Recover().status().ToString(), HasSubstr("wrong branch"));
   EXPECT_THAT(Recover(/*skip_damaged_values=*/true).value().problems,
               Contains(HasSubstr("wrong branch")));
@@ -200,7 +201,7 @@ TEST_F(SurvivorTest, DropsVotesOfDeposedLeader) {
   EXPECT_EQ(RecoveredPuts(), Slots({1, 9}));
 }
 
-TEST_F(SurvivorTest, StopsAtCorruptRecord) {
+TEST_F(SurvivorTest, DropsSlotsFromCorruptRecordOnlyOnRequest) {
   VoteForPutsThrough(4);
   log_.reset();
   for (auto [path, bytes] : ReadDataDir()) {
@@ -209,7 +210,9 @@ TEST_F(SurvivorTest, StopsAtCorruptRecord) {
     bytes[offset] ^= 1;
     testing::WriteFile(path, bytes);
   }
-  const Report report = Recover().value();
+  EXPECT_THAT(Recover().status().ToString(),
+              ::testing::AllOf(HasSubstr("from slot 3"), HasSubstr("use --skip-damaged-values")));
+  const Report report = Recover(/*skip_damaged_values=*/true).value();
   EXPECT_EQ(report.gap, Gap::kCorrupt);
   EXPECT_THAT(report.problems, Contains(HasSubstr("log corrupt")));
   EXPECT_EQ(RecoveredPuts(), Slots({1, 2}));
@@ -223,7 +226,7 @@ TEST_F(SurvivorTest, RebuildsCorruptStateFromCompleteLog) {
   EXPECT_EQ(RecoveredPuts(), Slots({1, 2, 3}));
 }
 
-TEST_F(SurvivorTest, PointsToCompleteLogIfKeysAreSkipped) {
+TEST_F(SurvivorTest, NeverSkipsEveryKeyAndPointsToCompleteLog) {
   const std::string value(1000, 'v');
   const std::string command = kv::EncodeCommand(kv::PutRequest{.key = "large", .value = value});
   auto state = datadir::RocksdbStateStore(env_, dir_.path()).Open(dir_ / "state").value();
@@ -236,6 +239,10 @@ TEST_F(SurvivorTest, PointsToCompleteLogIfKeysAreSkipped) {
   bytes.at(bytes.find(value)) ^= 1;
   testing::WriteFile(path, bytes);
 
+  EXPECT_THAT(Recover(/*skip_damaged_values=*/true).status().ToString(),
+              ::testing::AllOf(HasSubstr("no key is readable"), HasSubstr("the log is complete")));
+  log_ = storage::AcceptorLog::Open(env_, {dir_ / "log", kCluster, kSelf, 64 << 10, 0}).value();
+  Vote(2, kOldBallot, Put(2), 1);
   EXPECT_THAT(Recover(/*skip_damaged_values=*/true).value().problems,
               Contains(HasSubstr("the log is complete")));
   fs::remove_all(dir_ / "state");
