@@ -73,6 +73,7 @@ test_packages=(
   "mount                       creates the file systems of those commands"
   "procps                      used by those commands"
   "jq                          used by those commands"
+  "libseccomp2                 lets tests/syscalls fail system calls"
   "xz-utils                    unpacks the data directories of earlier releases"
   "tzdata                      time zones for the tests of time parsing"
 )

@@ -17,6 +17,7 @@
 #   models        exhaustive checks of the protocol models with Spin
 #   damage        200 random corruptions of any file under load, with TLS and authentication, and
 #                 a flip of each bit at the start of a peer connection
+#   syscalls      a failure of each distinct file operation of nodes, restores and recoveries
 #   robustness    random actions and partial failures for SYNOD_E2E_SECONDS (default: 1800)
 #   backup        continuous backup to S3 under faults, also for SYNOD_E2E_SECONDS, and a restore
 #   joins         joins under load over slow and distant links, with up to 490 MB of data
@@ -35,8 +36,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-steps=(asan tsan cores fuzz tidy h2spec etcd seeds models damage robustness backup joins upgrade
-  integrations applications kubernetes debian12 debian13 conda arm64)
+steps=(asan tsan cores fuzz tidy h2spec etcd seeds models damage syscalls robustness backup joins
+  upgrade integrations applications kubernetes debian12 debian13 conda arm64)
 logs=build/release-checks
 export CI=true # Makes tests/run.sh fail if a test is skipped.
 
@@ -102,6 +103,12 @@ step_damage() {
   SYNOD_E2E_CORRUPTIONS=200 build/release/tests/e2e_tests damaged_files_test.cc
 }
 
+step_syscalls() {
+  build synod-node synodctl
+  rm -rf "$logs/syscalls"
+  tests/syscalls/sweep.py build/release/bin --logs "$logs/syscalls"
+}
+
 step_robustness() {
   build robustness_test
   SYNOD_E2E_SECONDS=${SYNOD_E2E_SECONDS:-1800} build/release/tests/e2e_tests robustness_test.cc
@@ -147,6 +154,7 @@ for step; do
   status=$?
   if [ "$status" = 0 ]; then
     echo "passed in $SECONDS s"
+    [ "$step" != syscalls ] || tail -n 1 "$logs/$step.log" | sed 's/^/    /'
   else
     failed=$((failed + 1))
     echo "FAILED after $SECONDS s; see $logs/$step.log"

@@ -13,6 +13,7 @@ import collections
 import dataclasses
 import itertools
 import multiprocessing
+import operator
 import os
 import pathlib
 import random
@@ -26,13 +27,14 @@ from scenarios import SCENARIOS, prepare_images
 from trial import Case, Trial, Violation, isolate
 
 SKIPPED = 77
+OPERATION_OF = operator.attrgetter("scenario", "operation", "kind")
 
 
 @dataclasses.dataclass
 class Result:
     case: Case | None
     calls: dict
-    was_reached: bool
+    failed_calls: int  # In the process with the most.
     violation: str | None
     logs: str
 
@@ -54,15 +56,38 @@ class Runner:
             except (Violation, subprocess.TimeoutExpired) as error:
                 violation = str(error)
         logs = "".join(f"--- {name}\n{text}" for name, text in trial.outputs().items())
-        return Result(case, dict(trial.calls), bool(trial.victims), violation, logs)
+        return Result(case, dict(trial.calls) if case is None else {},
+                      max(trial.victims.values(), default=0), violation, logs)
 
     @classmethod
     def run_case(cls, case):
         result = cls.run(case.scenario, case)
         # The number of calls can depend on timing.
-        if not result.was_reached and not result.violation and case.call > 1:
+        if not result.failed_calls and not result.violation and case.call > 1:
             return cls.run_case(dataclasses.replace(case, call=1))
         return result
+
+    @classmethod
+    def run_durations(cls, cases):
+        """Runs a case, or the lasting and then the single fault at the same call."""
+        first = cls.run_case(cases[0])
+        if len(cases) == 1:
+            return [first]
+        if first.failed_calls == 1:  # No process has repeated the call, so both runs are the same.
+            return [first, dataclasses.replace(
+                first, case=dataclasses.replace(first.case, duration=cases[1].duration))]
+        return [first, cls.run_case(cases[1])]
+
+
+def group_by(cases, key):
+    groups = collections.defaultdict(list)
+    for case in cases:
+        groups[key(case)].append(case)
+    return list(groups.values())
+
+
+def interleave(groups):
+    return list(filter(None, itertools.chain.from_iterable(itertools.zip_longest(*groups))))
 
 
 def list_cases(scenario, operation, kind, counts, seed):
@@ -94,12 +119,13 @@ def discover_cases(pool, seed):
 
 
 def sample_cases(cases, count, seed):
-    """Takes cases from all scenarios in turn. One more case does not change the other choices."""
-    by_scenario = collections.defaultdict(list)
-    for case in sorted(cases, key=lambda case: random.Random(f"{seed} {case}").random()):
-        by_scenario[case.scenario].append(case)
-    rounds = itertools.zip_longest(*by_scenario.values())
-    return list(filter(None, itertools.chain.from_iterable(rounds)))[:count]
+    """Takes cases from all scenarios in turn, and repeats no operation before each has a case."""
+    # Unlike after a shuffle, one more case does not change the order of the others.
+    cases = sorted(cases, key=lambda case: random.Random(f"{seed} {case}").random())
+    sample = []
+    for one_per_operation in itertools.zip_longest(*group_by(cases, OPERATION_OF)):
+        sample += interleave(group_by(filter(None, one_per_operation), lambda case: case.scenario))
+    return sample[:count]
 
 
 def parse_arguments():
@@ -114,7 +140,7 @@ def parse_arguments():
     parser.add_argument("--verbose", action="store_true", help="also print the cases that pass")
     parser.add_argument("--logs", type=pathlib.Path, help="directory for the logs of failed cases")
     parser.add_argument("--timeout", type=int, default=60, help="seconds to wait for each step")
-    parser.add_argument("--jobs", type=int, default=4 * len(os.sched_getaffinity(0)))
+    parser.add_argument("--jobs", type=int, default=6 * len(os.sched_getaffinity(0)))
     return parser.parse_args()
 
 
@@ -139,7 +165,10 @@ def main():
             print(*cases, sep="\n")
             return 0
         failed = unreached = 0
-        for result in pool.imap_unordered(Runner.run_case, cases):
+        groups = group_by(sorted(cases, key=lambda case: case.duration == "once"),
+                          lambda case: dataclasses.replace(case, duration=""))
+        results = pool.imap_unordered(Runner.run_durations, groups)
+        for result in itertools.chain.from_iterable(results):
             if len(cases) == 1:
                 print(result.logs)
             if result.violation and options.logs:
@@ -148,12 +177,12 @@ def main():
             if result.violation:
                 failed += 1
                 print(f"FAILED {result.case} {result.violation}", flush=True)
-            elif not result.was_reached:
+            elif not result.failed_calls:
                 unreached += 1
                 print(f"not reached {result.case}", flush=True)
             elif options.verbose:
                 print(f"passed {result.case}", flush=True)
-    operations = {(case.scenario, case.operation, case.kind) for case in cases}
+    operations = set(map(OPERATION_OF, cases))
     print(f"{len(cases)} cases of {len(operations)} operations with seed {options.seed}: {failed} "
           f"failed, {unreached} not reached, {time.monotonic() - start_time:.0f} s")
     return 1 if failed or unreached == len(cases) else 0

@@ -30,7 +30,7 @@ import injector
 VOLUME = pathlib.Path("/dev/shm")
 DATA = VOLUME / "data"  # Faults affect only the files in this directory.
 MEMBERS = ("n1", "n2", "n3")
-FAULT_SECONDS = 1  # Five election timeouts.
+FAULT_SECONDS = 1  # Five election timeouts. The time that a node takes to start does not count.
 POLL_SECONDS = 0.02
 
 # Substitutions that turn a path into a kind of file.
@@ -40,9 +40,13 @@ KIND_RULES = [
     (r"^wal", "member/log"),
     (r"(?<=manifest)-[ab]|(?<=identity)-copy|(?<=backup)-\w{6}", ""),
     (r"[0-9a-f]{16}|(?<!state-)\d+", "N"),
+    # The scenario `snapshot-restore` has each of these files, outside of a temporary directory.
+    (r"^(work/new/(state|log\.tmp))/.*", r"\1/any"),
     # One loop links, copies or moves all files of these directories.
-    (r"(-pinned|staged-log|log/pre-recovery|committed-recovery/log|snapshots/[^/]+)/.*", r"\1/any"),
+    (r"(-pinned|-log|log/pre-recovery|-recovery/log|new/log|snapshots/[^/]+)/.*", r"\1/any"),
 ]
+# The results of these operations only tune RocksDB, so the kind of file does not matter.
+HINTS = ("fstatfs", "prefetch")
 
 DAMAGE_CLAIM = re.compile(r"corrupt(?!-check)|damaged(?!-values)|data.?loss|"
                           r"(?<!connection )(?<!alone are )\blost\b|"
@@ -66,7 +70,10 @@ def isolate():
         raise OSError(ctypes.get_errno(), "cannot create namespaces")
     subprocess.run(["mount", "--make-rprivate", "/"], check=True)
     # A small volume selects the smallest log segments.
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1500m", "sweep", VOLUME], check=True)
+    mount = ["mount", "-t", "tmpfs", "sweep", VOLUME, "-o"]
+    if subprocess.run([*mount, "size=1500m,huge=within_size"], capture_output=True,
+                      check=False).returncode:
+        subprocess.run([*mount, "size=1500m"], check=True)  # Slower, but needs no huge pages.
     with socket.socket() as control:
         fcntl.ioctl(control, set_interface_flags, struct.pack("16sH22x", b"lo", up))
 
@@ -167,7 +174,8 @@ class Trial:
         self.acknowledged = {}
         self.expects_damage = False  # Whether the scenario really damages files.
         self.calls = collections.defaultdict(collections.Counter)  # By operation, then process.
-        self.victims = {}  # The time of each process's first failed call.
+        self.victims = collections.Counter()  # The number of failed calls of each process.
+        self._fault_time = None  # The time from which FAULT_SECONDS count.
         self._processes = {}
         self._commands = {}
         self._wrong_exits = []
@@ -209,26 +217,37 @@ class Trial:
                 if operation != "mkdir" or not re.search(self._first_directory, kind):
                     return 0
                 self._first_directory = None
+            if operation in HINTS:
+                kind = "any"
             counts = self.calls[operation, kind]
             counts[process] += 1
             case = self.case
             if case is None or (operation, kind) != (case.operation, case.kind):
                 return 0
             if process in self.victims:
-                return case.error if case.duration == "lasting" else 0
-            if counts[process] < case.call or (case.scope == "one" and self.victims):
+                if case.duration == "once":
+                    return 0
+            elif counts[process] < case.call or (case.scope == "one" and self.victims):
                 return 0
-            self.victims[process] = time.monotonic()
-            self._log(process, "(the fault begins)")
+            else:
+                self._fault_time = time.monotonic()
+                self._log(process, "(the fault begins)")
+            self.victims[process] += 1
             return case.error
+
+    def _is_starting(self, name):
+        return self.is_running(name) and " serving " not in self.output(name)
 
     def _check_time(self, deadline, description):
         with self._lock:
-            victims = dict(self.victims) if self._is_in_phase else {}
+            victims = list(self.victims) if self._is_in_phase else []
         if victims:
-            affected = victims if self.case.scope == "one" else self._processes
+            affected = victims if self.case.scope == "one" else list(self._processes)
+            # The fault outlasts the retries of a starting node, so that the node has to act on it.
+            if any(map(self._is_starting, victims)):
+                self._fault_time = time.monotonic()
             if (not any(map(self.is_running, affected))
-                    or time.monotonic() > max(victims.values()) + FAULT_SECONDS):
+                    or time.monotonic() > self._fault_time + FAULT_SECONDS):
                 raise FaultEnded
         if time.monotonic() > deadline:
             raise Violation(f"timed out waiting for {description}")
