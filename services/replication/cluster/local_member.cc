@@ -283,6 +283,8 @@ void LocalMember::OnResults(absl::Span<const kv::Result> results) {
 
 void LocalMember::OnApplied() {
   apply_hook_.Call();
+  if (next_configuration_slot_ && group_.applier().applied().next() >= next_configuration_slot_)
+    ConnectToMembers(deps_.membership->members().Get());
 }
 
 void LocalMember::OnConfigurationChanged(const paxos::ConfigurationHistory& configurations) {
@@ -298,7 +300,12 @@ void LocalMember::PublishMembers(const paxos::ConfigurationHistory& configuratio
 }
 
 void LocalMember::ConnectToMembers(const paxos::ConfigurationHistory& configurations) {
-  deps_.peers->SetPeers(deps_.membership->PeersOf(configurations), VersionOf(configurations));
+  const Slot applied = deps_.state->Get()->machine->applied();
+  const Slot effective_from =
+      configurations.empty() ? Slot() : configurations.latest().effective_from;
+  next_configuration_slot_ = effective_from > applied.next() ? effective_from : Slot();
+  deps_.peers->SetPeers(deps_.membership->PeersOf(configurations, applied),
+                        VersionOf(configurations));
 }
 
 void LocalMember::FetchSnapshot(const paxos::SnapshotFetch& request) {

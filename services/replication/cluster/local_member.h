@@ -201,6 +201,8 @@ class LocalMember final : public Backend, private group::Host {
   const Deps deps_;
   const Callbacks callbacks_;
   Hook apply_hook_;  // Holds the callback passed to SetApplyCallback().
+  // The slot in which a pending membership change takes effect. Used only while applying slots.
+  Slot next_configuration_slot_;
   repair::Repairer repairer_;
   std::unique_ptr<Worker> repair_worker_;
   group::Group group_;

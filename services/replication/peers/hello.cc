@@ -1,5 +1,7 @@
 #include "services/replication/peers/hello.h"
 
+#include <optional>
+
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
 #include "services/replication/peers/codec/peer_codec.h"
@@ -19,13 +21,17 @@ absl::Status HelloRejectedError(const PeerTransportOptions& options, const Reaso
                                                     " rejected the connection: ", reason...));
 }
 
+cluster::PeerIdentity IdentityOf(const paxos::v1::Hello& hello) {
+  return {ClusterUuid::Parse(hello.cluster_uuid()).value_or(ClusterUuid()), hello.incarnation(),
+          hello.receiver_incarnation()};
+}
+
 absl::Status CheckHelloIdentity(const PeerTransportOptions& options,
                                 const paxos::v1::Hello& hello) {
   const NodeId sender(hello.from());
   const std::optional<ClusterUuid> uuid = ClusterUuid::Parse(hello.cluster_uuid());
   if (!uuid) return absl::InvalidArgumentError("the Hello has a malformed cluster UUID");
-  if (!options.accept_identity(sender,
-                               {*uuid, hello.incarnation(), hello.receiver_incarnation()})) {
+  if (!options.accept_identity(sender, IdentityOf(hello))) {
     const auto describe = [](ClusterUuid id) { return id ? id.ToString() : "not chosen yet"; };
     return HelloRejectedError(
         options,
@@ -104,15 +110,23 @@ absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::He
   return CheckClusterVersion(options, hello.max_cluster_version());
 }
 
-absl::Status UnknownPeerError(const PeerTransportOptions& options,
-                              std::optional<uint64_t> configuration_version,
-                              const paxos::v1::Hello& hello) {
-  if (!configuration_version) return absl::UnavailableError("the peer is starting or stopping");
-  if (hello.configuration_version() < *configuration_version) {
-    // NotFound makes the sender shut down. A proxy or firewall cannot cause such a shutdown by
-    // accident, because the sender treats any non-gRPC response as Unavailable.
-    return absl::NotFoundError(
-        absl::StrCat("node ", SenderName(hello), " has been removed from the cluster"));
+absl::Status AdmitSender(const PeerTransportOptions& options, const paxos::v1::Hello& hello,
+                         PeerAdmission& admission) {
+  const NodeId sender(hello.from());
+  switch (
+      admission.Admit({options.self, options.configuration_version(), options.identity_for(sender)},
+                      {sender, hello.configuration_version(), IdentityOf(hello)})) {
+    case PeerAdmission::Verdict::kAdmitted:
+      return absl::OkStatus();
+    case PeerAdmission::Verdict::kNotReady:
+      return absl::UnavailableError("the peer is starting or stopping");
+    case PeerAdmission::Verdict::kRemoved:
+      // NotFound makes the sender shut down. A proxy or firewall cannot cause such a shutdown by
+      // accident, because the sender treats any non-gRPC response as Unavailable.
+      return absl::NotFoundError(
+          absl::StrCat("node ", SenderName(hello), " has been removed from the cluster"));
+    case PeerAdmission::Verdict::kUnknown:
+      break;
   }
   return HelloRejectedError(options, "node ", SenderName(hello), " is not a known member");
 }

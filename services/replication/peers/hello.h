@@ -7,11 +7,11 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <optional>
 #include <string>
 
 #include "absl/status/status.h"
 #include "common/base/ids.h"
+#include "services/replication/peers/peer_admission.h"
 #include "services/replication/peers/peer_transport.h"
 #include "synod/paxos/v1/peer.pb.h"
 
@@ -40,13 +40,11 @@ cluster::PeerMetadata MetadataOf(const paxos::v1::Hello& hello);
 // Both sides of a connection run this check.
 absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::Hello& hello);
 
-// Returns the error to send in response to a hello from an unknown peer. If the peer's member list
-// is older than this node's, the error is NotFound. It tells the peer that it has been removed from
-// the cluster, and the peer then shuts down. `configuration_version` is the version of this node's
-// member list, or nullopt while this node is starting or stopping.
-absl::Status UnknownPeerError(const PeerTransportOptions& options,
-                              std::optional<uint64_t> configuration_version,
-                              const paxos::v1::Hello& hello);
+// Asks `admission` whether the sender of `hello`, which has passed CheckHello(), may connect. If
+// not, returns the error to send in response. NotFound tells the sender that it has been removed
+// from the cluster, and the sender then shuts down.
+absl::Status AdmitSender(const PeerTransportOptions& options, const paxos::v1::Hello& hello,
+                         PeerAdmission& admission);
 
 // Returns the name of the sender for use in error messages, or its ID if it has sent no name.
 std::string SenderName(const paxos::v1::Hello& hello);

@@ -49,9 +49,8 @@ class LoopPeerTransport final : public PeerTransport {
   void SetPeers(cluster::PeerUrls peers, uint64_t configuration_version) override {
     SYNOD_CHECK(!peers.contains(options_.self)) << "self=" << options_.self;
     RunOnLoop([&] {
-      configuration_version_ = configuration_version;
-      for (auto& [peer, link] : ReplaceLinks(peers)) RetireLink(std::move(link));
-      for (auto& [peer, urls] : peers) FindLink(peer)->SetUrls(std::move(urls));
+      admission_.SetMembers(std::move(peers), configuration_version);
+      UpdateLinks();
     });
   }
 
@@ -118,8 +117,15 @@ class LoopPeerTransport final : public PeerTransport {
   }
 
   absl::StatusOr<PeerLink*> FindLinkForHello(const paxos::v1::Hello& hello) {
-    if (PeerLink* link = FindLink(NodeId(hello.from()))) return link;
-    return UnknownPeerError(options_, configuration_version_, hello);
+    RETURN_IF_ERROR(AdmitSender(options_, hello, admission_));
+    const NodeId sender(hello.from());
+    if (FindLink(sender) == nullptr) UpdateLinks();
+    return FindLink(sender);
+  }
+
+  void UpdateLinks() {
+    for (auto& [peer, link] : ReplaceLinks(admission_.peers())) RetireLink(std::move(link));
+    for (const auto& [peer, urls] : admission_.peers()) FindLink(peer)->SetUrls(urls);
   }
 
   // Keeps or creates a link for each of `peers`. Removes and returns all other links.
@@ -154,9 +160,7 @@ class LoopPeerTransport final : public PeerTransport {
   }
 
   void CloseLinks() {
-    // Clear the configuration version first. Otherwise a peer that connects during shutdown could
-    // be told that it has been removed from the cluster.
-    configuration_version_.reset();
+    admission_ = PeerAdmission();  // Rejects the peers that connect during the shutdown.
     const absl::Status reason = absl::UnavailableError("the peer has shut down");
     for (auto& [peer, link] : ReplaceLinks({})) DeleteLink(std::move(link), reason);
     for (auto& link : std::exchange(retired_links_, {})) DeleteLink(std::move(link), reason);
@@ -176,7 +180,7 @@ class LoopPeerTransport final : public PeerTransport {
   std::atomic<uint64_t> next_call_id_{1};
 
   // Accessed only on the event loop.
-  std::optional<uint64_t> configuration_version_;
+  PeerAdmission admission_;
   std::vector<std::unique_ptr<PeerLink>> retired_links_;
 
   // Only the event loop modifies `links_`. Other threads use a link only while they hold the mutex.

@@ -202,8 +202,9 @@ class PeerTransport {
 
   // Replaces the set of peers. `configuration_version` identifies the cluster configuration that
   // `peers` comes from. `peers` must not contain this node. A connection stays open even if the
-  // peer's URLs change. A peer without URLs is not dialed but may connect. This method blocks until
-  // the new set is in effect, so it must not be called from a callback.
+  // peer's URLs change. A peer without URLs is not dialed but may connect, and so may a member of a
+  // newer configuration (see peer_admission.h). This method blocks until the new set is in effect,
+  // so it must not be called from a callback.
   virtual void SetPeers(cluster::PeerUrls peers, uint64_t configuration_version) = 0;
 
   // Sends the messages without blocking. Messages to unknown peers are dropped.

@@ -38,12 +38,16 @@ void MembershipTracker::UpdateLoggedNames(const paxos::ConfigurationHistory& con
   deps_.logger->member_names().Update(names);
 }
 
-PeerUrls MembershipTracker::PeersOf(const paxos::ConfigurationHistory& configurations) const {
+PeerUrls MembershipTracker::PeersOf(const paxos::ConfigurationHistory& configurations,
+                                    Slot applied) const {
   PeerUrls peers = configurations.empty() ? options_.join_peers : PeerUrlsOf(configurations);
   peers.erase(options_.self);
   if (configurations.empty()) return peers;
   for (auto& [peer, urls] : peers) {
-    if (!configurations.latest().configuration->Contains(peer)) urls.clear();
+    if (!configurations.latest().configuration->Contains(peer) &&
+        !configurations.IsVoterAfterSlot(peer, applied)) {
+      urls.clear();
+    }
   }
   return peers;
 }

@@ -67,9 +67,10 @@ class MembershipTracker {
   absl::Status Update(const paxos::ConfigurationHistory& configurations);
 
   // Returns the other members that this member must connect to. Until a configuration has been
-  // applied, returns the members from the join response. A recently removed member is included
-  // without URLs. It is never dialed, but it can connect to finish voting and learn of its removal.
-  PeerUrls PeersOf(const paxos::ConfigurationHistory& configurations) const;
+  // applied, returns the members from the join response. A removed voter is dialed as long as it
+  // votes in a slot above `applied`, because it may know none of the running members. After that, a
+  // recently removed member is included without URLs, so that it can still learn of its removal.
+  PeerUrls PeersOf(const paxos::ConfigurationHistory& configurations, Slot applied) const;
 
   // Returns whether `peer` belongs to this cluster. May run `on_wiped` or `on_duplicate_cluster`.
   bool AcceptIdentity(NodeId peer, const PeerIdentity& remote);

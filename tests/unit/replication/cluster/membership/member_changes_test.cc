@@ -277,11 +277,14 @@ TEST_F(MemberChangesTest, FloodOfJoinsLeavesRoomForOtherChanges) {
   for (const group::ReadCallback& done : pending_reads) done(Failure::kStopped);
 }
 
-TEST_F(MemberChangesTest, RemovedMemberMayConnectButIsNotDialed) {
+TEST_F(MemberChangesTest, RemovedVoterIsDialedOnlyWhileItStillVotes) {
   clock_.Advance(5 * kTestElectionTimeout);
   ASSERT_EQ(Change(RemoveMember{NodeId(3)}).rejection, MemberRejection::kNone);
   const MembershipTracker tracker({ClusterId(1), kSelf}, {&status_cache_, &log_, &clock_}, {});
-  EXPECT_EQ(tracker.PeersOf(members_.Get()),
+  const Slot last_vote(members_.Get().latest().effective_from.value() - 1);
+  EXPECT_EQ(tracker.PeersOf(members_.Get(), Slot(last_vote.value() - 1)).at(NodeId(3)),
+            *ParseUrlList(PeerUrlOf(3)));
+  EXPECT_EQ(tracker.PeersOf(members_.Get(), last_vote),
             (PeerUrls{{NodeId(2), *ParseUrlList(PeerUrlOf(2))}, {NodeId(3), {}}}));
 }
 
