@@ -56,6 +56,7 @@ struct DiscoveryRound {
   std::optional<cluster::JoinResult> newest_result;
   std::set<std::string> cluster_uuids;  // Clusters that have this node as a member.
   bool member_not_found = false;        // At least one member returned NotFound.
+  bool has_failed_call = false;
   absl::Status last_error = absl::UnavailableError("--initial-cluster lists no other member");
 };
 
@@ -88,6 +89,7 @@ DiscoveryRound QueryAllMembers(const NodeOptions& options, const JoinCallbacks& 
     } else if (absl::IsNotFound(result.status())) {
       round.member_not_found = true;
     } else {
+      round.has_failed_call = true;
       round.last_error =
           absl::Status(result.status().code(),
                        absl::StrCat(member->name, " at ", member->peer_urls.front().ToString(),
@@ -297,7 +299,8 @@ absl::StatusOr<NodeIdentity> BootstrapOrJoin(const NodeOptions& options,
 // cluster's membership.
 absl::Status PrepareEmptyDataDir(storage::Env* env, const NodeOptions& options) {
   const std::string& path = options.data_dir;
-  if (!datadir::CheckLogNotLost(env, path).ok()) {
+  if (absl::Status status = datadir::CheckLogNotLost(env, path); !status.ok()) {
+    if (!absl::IsDataLoss(status)) return status;
     return absl::DataLossError(absl::StrCat(
         "--data-dir ", path,
         " has a state but no log. If the log was moved, move it back; never restore it from a "
@@ -322,9 +325,14 @@ absl::StatusOr<NodeIdentity> UseRestoreOrJoin(storage::Env* env, const NodeOptio
                                               const AutoBootstrapDeps& deps) {
   const std::string& path = options.data_dir;
   const std::string marker = absl::StrCat(path, "/", datadir::kUnusedRestoreFile);
-  const absl::StatusOr<ClusterUuid> uuid = datadir::ReadClusterUuid(env, path);
-  if (!restored.restored || !uuid.ok() || *uuid || access(marker.c_str(), F_OK) != 0)
-    return restored;
+  if (!restored.restored) return restored;
+  // Using the restored data founds a cluster, so a failed call must not skip the check.
+  if (access(marker.c_str(), F_OK) != 0) {
+    if (errno == ENOENT) return restored;
+    return absl::ErrnoToStatus(errno, marker);
+  }
+  ASSIGN_OR_RETURN(const ClusterUuid uuid, datadir::ReadClusterUuid(env, path));
+  if (uuid) return restored;
   cluster::Identity founder = RestoredIdentity(options);
   founder.cluster = restored.cluster;
   ASSIGN_OR_RETURN(const NodeIdentity identity, BootstrapOrJoin(options, founder, deps));
@@ -344,7 +352,7 @@ absl::Status IdleIfRemoved(storage::Env* env, const NodeOptions& options,
                            const AutoBootstrapDeps& deps) {
   const std::string& path = options.data_dir;
   const absl::Status removal = datadir::CheckNotRemoved(env, path);
-  if (removal.ok()) return removal;
+  if (!absl::IsFailedPrecondition(removal)) return removal;
   // The previous process may have been stopped before it had moved everything.
   RETURN_IF_ERROR(datadir::RetireMember(env, path));
   std::string reason(removal.message());
@@ -409,8 +417,11 @@ absl::StatusOr<RunningCluster> DiscoverCluster(const NodeOptions& options,
     if (round.member_not_found) {
       return absl::FailedPreconditionError(absl::StrCat(
           "the cluster has no member with the peer URLs ", absl::StrJoin(local_urls, ","),
-          ": run `etcdctl member add ", options.name, " --peer-urls=",
-          absl::StrJoin(local_urls, ","), "` first, or correct --initial-cluster"));
+          ": run `etcdctl member add ", options.name,
+          " --peer-urls=", absl::StrJoin(local_urls, ","), "` first, or correct --initial-cluster",
+          round.has_failed_call ? absl::StrCat("; the members that responded may be outdated, and ",
+                                               round.last_error.message())
+                                : ""));
     }
     if (absl::IsFailedPrecondition(round.last_error)) return round.last_error;
     if (callbacks.stop_requested())
@@ -444,8 +455,11 @@ absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCal
         running_cluster.cluster, running_cluster.self, {}, std::move(running_cluster)};
   }
   // If the directory is corrupt or belongs to another member, DataDir::Open() reports the error.
-  if (initial_identity) return InitialMemberIdentity(*initial_identity);
-  return stored.status();
+  // After any other error, it might find the directory empty and found a cluster.
+  if (initial_identity && (may_bootstrap || absl::IsDataLoss(stored.status())))
+    return InitialMemberIdentity(*initial_identity);
+  return absl::Status(stored.status().code(), absl::StrCat("--data-dir ", options.data_dir, ": ",
+                                                           stored.status().message()));
 }
 
 absl::Status CheckDataDirOwner(const NodeOptions& options, const NodeIdentity& identity,

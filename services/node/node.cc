@@ -90,7 +90,7 @@ std::string ResolveClusterToken(const NodeOptions& options, const NodeIdentity& 
     token = candidate;
     if (token != cluster::kLostClusterToken) break;
   }
-  if (token.empty()) {
+  if (token.empty() || (!recorded.ok() && token == cluster::kLostClusterToken)) {
     if (recorded.ok()) return options.initial_cluster_token;
     token = std::string(cluster::kLostClusterToken);  // Keep the files, which may become readable.
   } else if (const auto status = datadir::WriteClusterToken(env, options.data_dir, token);
@@ -131,28 +131,33 @@ std::string RecoveryCommand(const std::string& data_dir) {
 // this is needed only if the member has its log but no database.
 absl::StatusOr<RunningCluster> RediscoverCluster(const NodeOptions& options,
                                                  const JoinCallbacks& callbacks,
-                                                 const NodeIdentity& identity, ClusterUuid uuid) {
+                                                 const cluster::FormerMember& member) {
   NodeOptions with_known_peers = options;
   for (const Url& url :
        cluster::ParsePeerUrls(datadir::ReadPeerUrls(storage::Env::Posix(), options.data_dir))) {
     with_known_peers.initial_cluster.push_back({"the member", {url}});
   }
-  const auto is_self = [&](const ClusterMember& member) { return member.name == options.name; };
+  const auto is_self = [&](const ClusterMember& seed) { return seed.name == options.name; };
   if (std::ranges::all_of(with_known_peers.initial_cluster, is_self)) {
     return absl::DataLossError(
         "this member has no usable database and knows no other member; list the other members in "
         "--initial-cluster, or save the readable keys with: " +
         RecoveryCommand(options.data_dir));
   }
-  auto discovered = DiscoverCluster(with_known_peers, callbacks, uuid);
+  auto discovered = DiscoverCluster(with_known_peers, callbacks, member.cluster_uuid);
+  if (discovered.ok() && (discovered->cluster != member.cluster ||
+                          (discovered->self != member.id &&
+                           discovered->configuration_version <= member.configuration_version))) {
+    discovered = absl::UnavailableError(
+        "the members that responded are outdated or belong to another cluster");
+  }
   if (absl::IsUnavailable(discovered.status())) {
     return absl::UnavailableError(absl::StrCat(
         "this member has no database and must fetch one from a peer, but ",
         discovered.status().message(),
         "; if the membership has changed, list the current members in --initial-cluster"));
   }
-  if (discovered.ok() &&
-      (discovered->cluster != identity.cluster || discovered->self != identity.self)) {
+  if (discovered.ok() && discovered->self != member.id) {
     return absl::FailedPreconditionError(
         absl::StrCat("--data-dir ", options.data_dir,
                      " belongs to a member that is no longer in the cluster; start this node with "
@@ -189,15 +194,18 @@ absl::StatusOr<RunningCluster> FetchMembers(const NodeOptions& options,
                                             const AutoBootstrapDeps& deps,
                                             const NodeIdentity& identity,
                                             std::unique_ptr<datadir::DataDir>& data_dir) {
-  const ClusterUuid uuid = data_dir->cluster_uuid();
+  // A member that joined has installed a snapshot that lists it. An older configuration that lacks
+  // the member comes from a peer that has missed the join.
+  const cluster::FormerMember member{identity.cluster, data_dir->cluster_uuid(), identity.self,
+                                     data_dir->log()->State().truncated_through.value()};
   JoinCallbacks callbacks = NetworkJoinCallbacks(deps.clock, deps.stop_requested, deps.client_tls);
   std::optional<RunningCluster> last_known = LastKnownCluster(identity, *data_dir);
   if (!options.auto_join.enabled && !last_known)
-    return RediscoverCluster(options, callbacks, identity, uuid);
+    return RediscoverCluster(options, callbacks, member);
   callbacks.wait_for_retry = [] { return false; };  // WaitForCluster() retries instead.
   absl::StatusOr<RunningCluster> discovered;
   const absl::Status status = WaitForCluster(deps, [&] {
-    discovered = RediscoverCluster(options, callbacks, identity, uuid);
+    discovered = RediscoverCluster(options, callbacks, member);
     if (discovered.ok() || !last_known) return discovered.status();
     // Fall back to the last known cluster, because the other members may also have lost their
     // states. A running member can report that.
@@ -208,8 +216,7 @@ absl::StatusOr<RunningCluster> FetchMembers(const NodeOptions& options,
   if (status.ok()) return discovered;
   if (!absl::IsFailedPrecondition(status) || !options.auto_join.enabled) return status;
   data_dir.reset();
-  ASSIGN_OR_RETURN(const bool retired,
-                   RetireIfRemoved(options, deps, {identity.cluster, uuid, identity.self}, {}));
+  ASSIGN_OR_RETURN(const bool retired, RetireIfRemoved(options, deps, member, {}));
   return retired ? absl::CancelledError("member removed from cluster") : status;
 }
 

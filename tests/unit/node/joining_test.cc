@@ -1,6 +1,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <filesystem>
 #include <map>
 #include <string>
 #include <utility>
@@ -153,6 +154,7 @@ TEST_F(JoiningTest, ErrorForNonMemberSuggestsMemberAdd) {
   EXPECT_EQ(status.code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_THAT(std::string(status.message()),
               HasSubstr("member add c --peer-urls=http://c:1,http://c:2"));
+  EXPECT_THAT(std::string(status.message()), HasSubstr("may be outdated, and a at http://a:1"));
   EXPECT_EQ(retries_left_, 3) << "the node must not retry";
 }
 
@@ -219,6 +221,12 @@ TEST_F(JoiningTest, FailsImmediatelyIfDataDirHasStateButNoLog) {
   ASSERT_TRUE(storage::Env::Posix()->CreateDirs(options_.data_dir + "/state").ok());
   EXPECT_TRUE(absl::IsDataLoss(RunBootstrap().status()));
   EXPECT_THAT(contacted_addresses_, IsEmpty());
+}
+
+TEST_F(JoiningTest, UnreadableDataDirDoesNotMakeJoiningNodeAnInitialMember) {
+  ASSERT_TRUE(storage::Env::Posix()->CreateDirs(options_.data_dir).ok());
+  std::filesystem::create_symlink("log", options_.data_dir + "/log");  // Causes ELOOP.
+  EXPECT_THAT(std::string(RunBootstrap().status().message()), HasSubstr("symbolic links"));
 }
 
 TEST_F(JoiningTest, UsesIdentityStoredInDataDir) {
