@@ -270,7 +270,7 @@ absl::Status RunInitialCheck(Backend& backend, PeerClient& peers, Logger& logger
         .With("key", local.omitted.first_key);
   }
   size_t agreeing = is_voter ? 1 : 0;
-  std::vector<NodeId> disagreeing;
+  std::map<uint32_t, std::vector<NodeId>> disagreeing;  // By hash.
   for (const NodeId peer : other_voters) {
     const auto hash = AwaitResult<absl::StatusOr<kv::HashResponse>>(
         [&](auto done) { peers.FetchHash({peer, local.revision, is_cancelled}, done); });
@@ -282,7 +282,7 @@ absl::Status RunInitialCheck(Backend& backend, PeerClient& peers, Logger& logger
                                     : hash.status().message());
     } else if (hash->hash != local.hash) {
       logger.Error("initial corruption check: hash mismatch").With("member", peer);
-      disagreeing.push_back(peer);
+      disagreeing[hash->hash].push_back(peer);
     } else if (2 * ++agreeing > voter_count) {
       logger.Info("initial corruption check: this member agrees with a majority")
           .With("agreeing", agreeing)
@@ -295,11 +295,16 @@ absl::Status RunInitialCheck(Backend& backend, PeerClient& peers, Logger& logger
     logger.Warn("initial corruption check is incomplete; too few voters provided a hash");
     return absl::OkStatus();
   }
+  const bool is_outvoted = std::ranges::any_of(
+      disagreeing, [&](const auto& entry) { return 2 * entry.second.size() > voter_count; });
   return absl::DataLossError(absl::StrCat(
       "the initial corruption check found that this member's data differs from that of member ",
-      logger.member_names().NameOf(disagreeing.front()), " at revision ", local.revision,
-      "; replace this member (synodctl member remove and member add), or start it without "
-      "InitialCorruptCheck to inspect it"));
+      logger.member_names().NameOf(disagreeing.begin()->second.front()), " at revision ",
+      local.revision,
+      is_outvoted ? "; replace this member (synodctl member remove and member add)"
+                  : "; no majority shows which one is right, so keep the data of both; start the "
+                    "other voters and restart this member",
+      ", or start it without InitialCorruptCheck to inspect it"));
 }
 
 }  // namespace synod::cluster

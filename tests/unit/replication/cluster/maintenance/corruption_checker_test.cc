@@ -13,6 +13,7 @@
 #include "services/store/kv/alarms.h"
 #include "services/store/kv/command/command.h"
 #include "services/store/kv/repair_reads.h"
+#include "tests/unit/api/support/test_node.h"
 #include "tests/unit/replication/group/empty_state.h"
 #include "tests/unit/replication/group/group_harness.h"
 
@@ -81,6 +82,49 @@ TEST(FindDivergentMembersTest, ComparesOnlyHashesWithSameCompactRevision) {
   EXPECT_THAT(FindDivergentMembers({Hash(1, 7, 3), Hash(2, 8, 4), Hash(3, 8, 4)}, 3), IsEmpty());
   EXPECT_THAT(FindDivergentMembers({Hash(1, 7, 3), Hash(2, 8, 4), Hash(3, 9, 4)}, 3),
               ElementsAre(NodeId(2), NodeId(3)));
+}
+
+// Peers that report the same wrong hash, except for `silent_peer`.
+class DisagreeingPeers final : public PeerClient {
+ public:
+  DisagreeingPeers(const Backend* backend, NodeId silent_peer)
+      : backend_(*backend), silent_peer_(silent_peer) {}
+
+  void FetchHash(HashQuery query, HashCallback done) override {
+    if (query.member == silent_peer_) return done(absl::UnavailableError("connection lost"));
+    kv::HashResponse hash =
+        kv::HashStore(*backend_.View(), query.revision, {[] { return false; }}).response;
+    ++hash.hash;
+    done(hash);
+  }
+  void SetPeers(PeerUrls, uint64_t) override {}
+  void Send(std::vector<paxos::Message>) override {}
+  void ForwardMemberChange(NodeId, MemberChange, MonotonicTime, ForwardedChangeCallback) override {}
+  void ForwardLeaseQuery(NodeId, const LeaseQuery&, LeaseResultCallback) override {}
+  std::unique_ptr<SnapshotStream> OpenSnapshot(NodeId, const SnapshotRequest&,
+                                               std::function<void()>) override {
+    return nullptr;
+  }
+
+ private:
+  const Backend& backend_;
+  const NodeId silent_peer_;
+};
+
+TEST(InitialCheckTest, AdvisesReplacementOnlyIfMajorityDisagrees) {
+  api::TestNode node;
+  node.Apply(kv::PutRequest{.key = "k", .value = "v"});
+  node.SetMembers({{node.Status().self, "a", {}, {}, false},
+                   {NodeId(2), "b", {}, {}, false},
+                   {NodeId(3), "c", {}, {}, false}});
+  const SystemClock clock;
+  Logger logger({}, &clock, [](absl::string_view) {});
+  const auto check = [&](NodeId silent_peer) {
+    DisagreeingPeers peers(&node, silent_peer);
+    return std::string(RunInitialCheck(node, peers, logger, [] { return false; }).message());
+  };
+  EXPECT_THAT(check(NodeId()), ::testing::HasSubstr("replace this member"));
+  EXPECT_THAT(check(NodeId(3)), ::testing::HasSubstr("keep the data of both"));
 }
 
 constexpr absl::Duration kCheckInterval = absl::Minutes(1);
