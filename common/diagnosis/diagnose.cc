@@ -483,6 +483,12 @@ void CheckMember(const RosterEntry& member, const Roster& roster, const VoterCen
                  member.observation ? member.observation->duration : std::nullopt,
                  DescribeFailure(member.observation) + "; the other members report no lost peer");
     case MemberState::kDown:
+      // Client URLs are sent in the handshake, which a running member may have failed.
+      if (member.observation == nullptr) {
+        return add(Kind::kMemberDown, " down or unreachable", Downtime(member, roster),
+                   "not checked, because no member has connected to it and received its client "
+                   "URLs; the members' logs show the connection errors");
+      }
       return add(Kind::kMemberDown, " down", Downtime(member, roster),
                  DescribeFailure(member.observation));
   }

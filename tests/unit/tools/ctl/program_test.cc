@@ -348,7 +348,7 @@ TEST_F(DoctorTest, ReportsMemberWithoutClientUrls) {
   const Outcome outcome = RunDoctor();
   EXPECT_EQ(outcome.code, kUnhealthy);
   EXPECT_THAT(outcome.output,
-              HasSubstr("n3 down\n  Detail: the member has not published its client URLs"));
+              HasSubstr("n3 down or unreachable\n  Detail: not checked, because no member"));
 }
 
 TEST_F(DoctorTest, MergesClientUrlsFromAllEndpoints) {
