@@ -32,12 +32,15 @@ void MakeSessionsScarce(RunOptions& options) {
 
 RunOptions DrawOptions(uint64_t seed, Random random) {
   RunOptions options = DrawRunOptions(std::move(random));
+  MaybeAddLongOutage(seed, options);
   MaybeAddBalancers(seed, options);
   MaybeAddApplierStalls(seed, options);
+  ConfigureIdentity(seed, options.node);
   ConfigureFailover(seed, options.node);
   options.node.finalize_delay = DrawFinalizeDelay(seed);
   if (ShouldInjectDamage(seed)) AddRepairFaults(seed, options);
   if (options.node.expects_damage && ShouldDamageAllNodes(seed)) AddSharedDamage(seed, options);
+  MaybeAddReadErrors(seed, options);
   // The checks of repairs expect every read of a value to use the value log.
   options.node.has_production_sizes =
       !options.node.expects_damage && ShouldUseProductionSizes(seed);

@@ -1,6 +1,7 @@
 #include "tests/sim/liveness_oracle.h"
 
 #include <algorithm>
+#include <functional>
 #include <utility>
 
 namespace synod::sim {
@@ -19,11 +20,15 @@ std::vector<uint64_t> LivenessOracle::HealthyVoters() const {
   return ids;
 }
 
-NodeSet LivenessOracle::DrawHealthyMajority(Random& random) const {
+NodeSet LivenessOracle::DrawHealthyMajority(Random& random, NodeId absent_node) const {
   std::vector<uint64_t> ids = HealthyVoters();
   const size_t majority_size = observer_.latest_epoch().voters.size() / 2 + 1;
   if (!observer_.IsMembershipSettled() || ids.size() < majority_size) return kAllNodes;
   for (size_t i = ids.size(); i > 1; --i) std::swap(ids[i - 1], ids[random.Below(i)]);
+  if (absent_node) {
+    std::ranges::sort(ids, std::greater(),
+                      [&](uint64_t id) { return std::pair(NodeId(id) == absent_node, id); });
+  }
   NodeSet selected_nodes = 0;
   for (size_t i = 0; i < majority_size; ++i) {
     selected_nodes |= NodeSet{1} << ids[i];

@@ -38,7 +38,8 @@ class LivenessOracle {
   // Returns a random majority that can make progress without the other nodes. Returns kAllNodes if
   // a majority might not be enough, for example because a configuration change is in progress or
   // because a node with a new log is not yet allowed to vote (paxos/incarnations.h).
-  NodeSet DrawHealthyMajority(Random& random) const;
+  // If `absent_node` is set, prefers that node and the newest members, which it may not know.
+  NodeSet DrawHealthyMajority(Random& random, NodeId absent_node) const;
 
   bool IsMember(const Node& node) const;
   // Returns true if the node must eventually apply every chosen slot.

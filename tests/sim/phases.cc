@@ -25,6 +25,9 @@ constexpr double kMaxMessageDelayRatio = 0.25;
 // Covers the scrub interval and the repairer's pauses between attempts.
 constexpr absl::Duration kRepairTimeout = absl::Seconds(90);
 
+// A node notices within this time that its log is readable again, and restarts.
+constexpr absl::Duration kRereadTimeout = absl::Seconds(10);
+
 // A lagging member may wait a minute after the rejected snapshot of a damaged peer.
 constexpr absl::Duration kRebuildTimeout = absl::Minutes(3);
 
@@ -39,9 +42,11 @@ void Cluster::Simulate() {
   nemesis_.Start(options_.schedule);
   RunFor(options_.fault_phase_duration);
   // Any member may be the only intact one.
-  const NodeSet healed_nodes =
-      options_.damages_all_nodes ? kAllNodes : oracle_.DrawHealthyMajority(random_);
+  const NodeSet healed_nodes = options_.damages_all_nodes
+                                   ? kAllNodes
+                                   : oracle_.DrawHealthyMajority(random_, options_.absent_node);
   HealMajority(healed_nodes);
+  if (options_.has_read_errors) RunFor(kRereadTimeout);
   if ((!options_.damages_all_nodes || ExpectNewStates()) && ExpectProgress(healed_nodes)) {
     HealAll();
     ExpectConvergence();

@@ -267,10 +267,10 @@ void Observer::OnDelivered(NodeId node, const paxos::ChosenValue& chosen) {
   CheckChosen(node, chosen.slot, chosen.value, "delivered");
 }
 
-std::optional<Slot> Observer::MemberSince(NodeId node) const {
+std::optional<Observer::Epoch> Observer::FirstEpochOf(NodeId node) const {
   for (const Epoch& epoch : epochs_) {
     if (std::find(epoch.members.begin(), epoch.members.end(), node) != epoch.members.end()) {
-      return epoch.chosen_at;
+      return epoch;
     }
   }
   return std::nullopt;

@@ -93,9 +93,9 @@ class Observer {
   bool IsChosen(const paxos::CommandId& command) const {
     return chosen_slot_by_command_.contains(command);
   }
-  // Returns the `chosen_at` slot of the earliest configuration that includes the node, or nullopt
-  // if the node has never been a member.
-  std::optional<Slot> MemberSince(NodeId node) const;
+  // Returns the earliest configuration that includes the node, or nullopt if the node has never
+  // been a member.
+  std::optional<Epoch> FirstEpochOf(NodeId node) const;
   const Epoch& latest_epoch() const { return epochs_.back(); }
   // Returns true if any configuration includes the node as a voting or non-voting member.
   bool WasMember(NodeId node) const;

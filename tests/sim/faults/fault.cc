@@ -14,14 +14,15 @@ namespace {
 
 // Indexed by Fault. See fault.h for what each fault does.
 constexpr std::array<const char*, kNumFaults> kFaultNames = {
-    "kill",           "power-loss",    "blackout",      "pause",         "clock-jump",
-    "slow-disk",      "disk-errors",   "disk-full",     "damage",        "wipe",
-    "lose-engine",    "add-member",    "promote",       "remove-member", "transfer",
-    "partition",      "one-way-cut",   "partial-cut",   "isolate",       "bridge",
-    "chain",          "clog",          "swizzle",       "storm",         "balancer-crash",
-    "balancer-stall", "stale-views",   "damage-state",  "crash-install", "damage-snapshot",
-    "stall-apply",    "damage-values", "damage-each",   "damage-others", "damage-all",
-    "damage-table",   "damage-tables", "isolate-shard", "no-space",      "stale-map"};
+    "kill",           "power-loss",    "blackout",     "pause",         "clock-jump",
+    "slow-disk",      "disk-errors",   "disk-full",    "damage",        "wipe",
+    "lose-engine",    "add-member",    "promote",      "remove-member", "transfer",
+    "partition",      "one-way-cut",   "partial-cut",  "isolate",       "bridge",
+    "chain",          "clog",          "swizzle",      "storm",         "balancer-crash",
+    "balancer-stall", "stale-views",   "damage-state", "crash-install", "damage-snapshot",
+    "stall-apply",    "damage-values", "damage-each",  "damage-others", "damage-all",
+    "damage-table",   "damage-tables", "read-errors",  "shared-reads",  "isolate-shard",
+    "no-space",       "stale-map"};
 
 bool NeedsFaultyDisk(Fault fault) {
   return (fault >= Fault::kDamageLog && fault <= Fault::kLoseEngine) ||

@@ -65,6 +65,9 @@ enum class Fault {
   kDamageTable,  // A table, or values that cannot be rewritten. The node needs a new state.
   // Damage that may leave no node intact.
   kDamageEveryTable,  // A different key or history record on every node.
+  // Reads fail for a while, but no data is damaged. The nodes may restart in the meantime.
+  kReadErrors,        // On one node.
+  kSharedReadErrors,  // On several nodes, and often on all.
   // Sharded runs only (sharding/shard_nemesis.h).
   kIsolateShard,  // Cuts one or both directions between a shard and all other shards.
   kNoSpace,       // A shard has a NOSPACE alarm.

@@ -156,6 +156,10 @@ void Nemesis::Inject(const PlannedFault& fault) {  // fault.h describes each kin
     case Fault::kDamageEveryTable:
       DamageEveryTable(nodes_, Random(fault.seed));
       break;
+    case Fault::kReadErrors:
+    case Fault::kSharedReadErrors:
+      InjectReadErrors(fault);
+      break;
     case Fault::kCrashDuringInstall:
     case Fault::kDamageSnapshot:
       ArmSnapshotFault(*node, fault);
@@ -259,6 +263,26 @@ void Nemesis::InjectDiskFault(Node& node, const PlannedFault& fault) {
       if (!node.may_vote()) break;
       node.WipeStateEngine();
       schedule_restart();
+  }
+}
+
+void Nemesis::InjectReadErrors(const PlannedFault& fault) {
+  Random random(fault.seed);
+  constexpr std::array kProbabilities = {1.0, 1.0, 0.5, 0.1};
+  const ReadErrors errors{.in_log_segments = random.Chance(0.8),
+                          .in_log_metadata = random.Chance(0.3),
+                          .in_state = random.Chance(0.5),
+                          .probability = kProbabilities[random.Below(kProbabilities.size())]};
+  const double other_node_probability =
+      fault.fault == Fault::kReadErrors ? 0 : (random.Chance(0.6) ? 1 : 0.5);
+  const bool restarts = random.Chance(0.6);
+  for (const auto& node : nodes_) {
+    if (node->id() != fault.node && !random.Chance(other_node_probability)) continue;
+    node->SetReadErrors(errors);
+    After(fault.duration, [&target = *node] { target.SetReadErrors({}); });
+    if (!restarts) continue;
+    const absl::Duration downtime = fault.duration * random.NextDouble();
+    Crash(*node, downtime, random.Chance(0.3));
   }
 }
 
@@ -371,6 +395,7 @@ void Nemesis::Heal(uint64_t nodes_to_restart) {
   for (const auto& node : nodes_) {
     node->SetDiskSlowdown(1);
     node->SetDiskErrorMode(Disk::ErrorMode::kNone);
+    node->SetReadErrors({});
     node->OnFaultsEnded();
     node->Resume();
     if ((nodes_to_restart >> node->id().value() & 1) != 0) node->Restart();

@@ -41,6 +41,7 @@ class Nemesis {
  private:
   void ArmSnapshotFault(Node& node, const PlannedFault& fault);  // Fires during a later transfer.
   void InjectDiskFault(Node& node, const PlannedFault& fault);
+  void InjectReadErrors(const PlannedFault& fault);
   void InjectRepairFault(Node& node, const PlannedFault& fault);
   void InjectLinkFault(const PlannedFault& fault);
   void InjectAdminOperation(const PlannedFault& fault);

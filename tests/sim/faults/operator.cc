@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "services/replication/cluster/membership/member_attributes.h"
 #include "tests/sim/world/format.h"
 
 namespace synod::sim {
@@ -89,13 +90,15 @@ void Operator::AddMember(Random random) {
     nodes_[i]->Start();
   }
   const Node& spare = *nodes_[last_spare];
+  const std::vector<std::string> urls = {Concat("http://n", spare.id(), ":1")};
   if (options_.propose_directly) {
-    members.push_back({spare.id(), false, 0, {}});  // Joins as a non-voter.
+    members.push_back(
+        {spare.id(), /*voter=*/false, 0, cluster::MemberAttributes{"", urls, false}.Encode()});
     return leader->ProposeConfiguration(paxos::Configuration(std::move(members)));
   }
   ++num_pending_additions_;
-  RequestChange(cluster::AddMember{{Concat("http://n", spare.id(), ":1")}, random.Chance(0.3)},
-                random, [this] { --num_pending_additions_; });
+  RequestChange(cluster::AddMember{urls, random.Chance(0.3)}, random,
+                [this] { --num_pending_additions_; });
 }
 
 void Operator::PromoteMember(Random random) {

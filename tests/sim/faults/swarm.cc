@@ -194,6 +194,41 @@ void MaybeAddApplierStalls(uint64_t seed, RunOptions& options) {
   MergeIntoSchedule(stalls, options.schedule);
 }
 
+void MaybeAddLongOutage(uint64_t seed, RunOptions& options) {
+  constexpr uint64_t kSalt = 0x0a7a6e;
+  Random random(seed ^ kSalt);
+  if (options.num_nodes < 3 || options.num_nodes > 5) return;
+  if (!random.Chance(options.num_nodes == 3 ? 0.3 : 0.1)) return;
+  options.num_spares = static_cast<int>(random.Between(3, 4));  // At least as many as before.
+  // The check rejects new members while one of three voters is down, unless they join by
+  // themselves.
+  options.node.strict_reconfig_check = false;
+  do {
+    options.absent_node = NodeId(random.Between(1, static_cast<uint64_t>(options.num_nodes)));
+  } while ((options.faulty_disks >> options.absent_node.value() & 1) != 0);
+  // The other nodes may all be needed for a quorum, so many faults would prevent every change.
+  std::erase_if(options.schedule, [&](const PlannedFault&) { return random.Chance(0.75); });
+  MergeIntoSchedule({{DrawBetween(random, absl::Milliseconds(500), absl::Seconds(3)),
+                      random.Chance(0.5) ? Fault::kKill : Fault::kIsolate,
+                      options.fault_phase_duration, options.absent_node, NodeId()}},
+                    options.schedule);
+  for (const Fault fault : {Fault::kAddMember, Fault::kPromote, Fault::kRemoveMember}) {
+    const ScheduleOptions faults{
+        .allowed_faults = uint64_t{1} << static_cast<int>(fault),
+        .num_nodes = options.num_nodes,
+        .mean_interval = (fault == Fault::kRemoveMember ? 10 : 1) *
+                         DrawBetween(random, absl::Milliseconds(300), absl::Seconds(2)),
+        .length = options.fault_phase_duration};
+    MergeIntoSchedule(DrawSchedule(faults, random.Fork()), options.schedule);
+  }
+}
+
+void ConfigureIdentity(uint64_t seed, NodeOptions& node) {
+  constexpr uint64_t kSalt = 0x1de27;
+  node.replica.candidate_uuid = ClusterUuid(0, 1);
+  node.knows_uuid_at_start = Random(seed ^ kSalt).Chance(0.5);
+}
+
 void ConfigureFailover(uint64_t seed, NodeOptions& node) {
   constexpr uint64_t kSalt = 0xfa110;
   Random random(seed ^ kSalt);
@@ -249,6 +284,21 @@ void AddSharedDamage(uint64_t seed, RunOptions& options) {
   faults.allowed_faults = uint64_t{1} << kFirstSharedFault;
   faults.mean_interval = DrawBetween(random, absl::Seconds(2), absl::Seconds(8));
   faults.num_nodes = options.num_nodes;
+  MergeIntoSchedule(DrawSchedule(faults, random.Fork()), options.schedule);
+}
+
+void MaybeAddReadErrors(uint64_t seed, RunOptions& options) {
+  constexpr uint64_t kSalt = 0x2eade22;
+  Random random(seed ^ kSalt);
+  if (!random.Chance(0.2)) return;
+  options.has_read_errors = true;
+  options.node.scrub_interval = absl::Seconds(OneOf<int>(random, std::array{2, 5}));
+  ScheduleOptions faults;
+  faults.length = options.fault_phase_duration;
+  faults.allowed_faults = random.Between(1, 3) << static_cast<int>(Fault::kReadErrors);
+  faults.mean_interval = DrawBetween(random, absl::Seconds(1), absl::Seconds(8));
+  faults.mean_duration = DrawBetween(random, absl::Milliseconds(100), absl::Seconds(3));
+  faults.num_nodes = options.num_nodes + options.num_spares;
   MergeIntoSchedule(DrawSchedule(faults, random.Fork()), options.schedule);
 }
 

@@ -22,6 +22,8 @@ struct RunOptions {
   int num_spares = 0;         // Number of nodes that may join later.
   uint64_t faulty_disks = 0;  // Bit set of the nodes that may lose data. Always a minority.
   bool damages_all_nodes = false;
+  bool has_read_errors = false;
+  NodeId absent_node;  // See MaybeAddLongOutage().
   int num_clients = 4;
   int num_balancers = 0;  // If zero, clients connect directly to the nodes.
   NodeOptions node;       // Shared by all nodes, except for the ID, voters and clock drift.
@@ -45,6 +47,12 @@ void MaybeAddBalancers(uint64_t seed, RunOptions& options);
 // fault phase.
 void MaybeAddApplierStalls(uint64_t seed, RunOptions& options);
 
+// For some seeds, keeps one node down for most of the run while the membership changes often.
+void MaybeAddLongOutage(uint64_t seed, RunOptions& options);
+
+// Chooses the cluster UUID, and whether the nodes know it from the start.
+void ConfigureIdentity(uint64_t seed, NodeOptions& node);
+
 // Chooses how often nodes are notified of dead or unreachable peers.
 void ConfigureFailover(uint64_t seed, NodeOptions& node);
 
@@ -63,6 +71,9 @@ bool ShouldDamageAllNodes(uint64_t seed);
 
 // Adds faults that damage the tables of all nodes.
 void AddSharedDamage(uint64_t seed, RunOptions& options);
+
+// For some seeds, adds read errors on any number of nodes, and enables the scrubber.
+void MaybeAddReadErrors(uint64_t seed, RunOptions& options);
 
 // Makes snapshots frequent and slow, so that the log sometimes overtakes a download.
 void MakeSnapshotsSlow(NodeOptions& node);

@@ -18,6 +18,7 @@ enum class Bug {
   kReportDurableBeforeSync,
   kIgnoreSyncs,
   kIgnoreDirectorySyncs,
+  kReadErrorAsZeros,
   kDropPromiseRecords,
   kDropLearnedRecords,
   kForgetPromise,
@@ -71,6 +72,8 @@ enum class Bug {
   kLoseWakeUps,
   kReleaseBeforeSync,
   kReadOldView,
+  // Connections between members.
+  kRejectNewerMembers,
   // Snapshots.
   kInstallOlderSnapshot,
   kInstallSnapshotBeforeSync,

@@ -61,6 +61,7 @@ class FaultyEngine::Reader final : public storage::EngineReader {
   }
 
   absl::StatusOr<std::string> ReadValues(ValueExtent extent) const override {
+    RETURN_IF_ERROR(engine_.DrawReadError());
     ASSIGN_OR_RETURN(std::string bytes, base_->ReadValues(extent));
     const auto& flipped = engine_.flipped_bytes_;
     const auto end = flipped.lower_bound({extent.file, extent.offset + bytes.size()});
@@ -113,6 +114,10 @@ void FaultyEngine::CopyUnmarked(storage::MemoryDisk& disk, const std::string& fr
   storage::MemoryImage image = disk.Load(from);
   image[kMetaTree].Erase(kCorruptMarkKey);
   disk.Store(to, std::move(image));
+}
+
+absl::Status FaultyEngine::DrawReadError() const {
+  return device_ == nullptr ? absl::OkStatus() : device_->DrawReadError(dir_);
 }
 
 void FaultyEngine::LoadDamage() {
@@ -233,6 +238,7 @@ absl::Status FaultyEngine::Checkpoint(const std::string& dir) {
 }
 
 absl::StatusOr<uint64_t> FaultyEngine::VerifyTable(const std::string&) const {
+  RETURN_IF_ERROR(DrawReadError());
   if (has_damaged_table()) return DamagedTableError();
   return SizeBytes();
 }

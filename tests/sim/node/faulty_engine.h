@@ -18,6 +18,7 @@
 #include "services/replication/group/pipeline/applied_state.h"
 #include "services/storage/engine/engine.h"
 #include "services/store/kv/mvcc/damage.h"
+#include "tests/sim/world/disk.h"
 #include "tests/sim/world/world.h"
 #include "tests/support/memory_disk.h"
 
@@ -51,6 +52,8 @@ class FaultyEngine final : public storage::Engine {
   // Reverts DamageValue().
   void RestoreValue(ValueExtent address) const;
   void set_rewrite_mode(RewriteMode mode) { rewrite_mode_ = mode; }  // Lasts until a restart.
+  // Subjects reads of values and the verification of the table to the read errors of `device`.
+  void set_device(Disk* device) { device_ = device; }
 
   bool IsDamaged(ValueExtent address) const;
   bool has_damaged_table() const { return damaged_key_.has_value(); }
@@ -93,6 +96,8 @@ class FaultyEngine final : public storage::Engine {
 
   bool HasDamageIn(Column column) const { return damaged_key_ && column == damaged_column_; }
 
+  absl::Status DrawReadError() const;
+
   // The damage is recorded in the durable image, under keys that the state machine does not use.
   void LoadDamage();
   void SaveDamage() const;
@@ -105,6 +110,7 @@ class FaultyEngine final : public storage::Engine {
   std::optional<std::string> damaged_key_;
   Column damaged_column_ = Column::kCurrent;
   RewriteMode rewrite_mode_ = RewriteMode::kSucceed;
+  Disk* device_ = nullptr;
 };
 
 }  // namespace synod::sim

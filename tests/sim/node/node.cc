@@ -33,7 +33,7 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
       disk_random_(random.Fork()),
       process_(world.loop),
       storage_({options_.replica.self, options_.voters, options_.segment_bytes, options_.dedup,
-                options_.has_production_sizes, &clock_, options_.bug},
+                options_.has_production_sizes, options_.expects_damage, &clock_, options_.bug},
                random.Fork(), world,
                {[this](Slot slot, absl::Span<const kv::Result> results) {
                   std::string serialized_results;
@@ -81,6 +81,7 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
   });
   if (IsInjected(Bug::kIgnoreSyncs)) storage_.disk().IgnoreFileSyncs();
   if (IsInjected(Bug::kIgnoreDirectorySyncs)) storage_.disk().IgnoreDirectorySyncs();
+  if (IsInjected(Bug::kReadErrorAsZeros)) storage_.disk().HideSegmentReadErrors();
 }
 
 Node::~Node() = default;
@@ -88,6 +89,7 @@ Node::~Node() = default;
 void Node::Start() {
   if (volatile_state_) CleanUpProcess();
   process_.Start();
+  earlier_failed_reads_ = storage_.disk().num_failed_reads();
   coverage_tracker_.OnStarted(id());
   world_.Record(id(), "start", {{"boot", process_.boot_id()}});
   Recover();
@@ -117,8 +119,8 @@ void Node::Join() {  // The second phase of startup: starts taking part in the c
   storage_.disk().Settle();
   // Wait until this node has been added to the cluster. A real node keeps sending join requests in
   // the meantime (services/node/bootstrap.h).
-  const std::optional<Slot> member_since = observer_.MemberSince(id());
-  if (!member_since) return process_.After(options_.tick_interval, [this] { Join(); });
+  const std::optional<Observer::Epoch> first_epoch = observer_.FirstEpochOf(id());
+  if (!first_epoch) return process_.After(options_.tick_interval, [this] { Join(); });
   VolatileState& volatile_state = *volatile_state_;
   paxos::RecoveredState recovered = std::move(volatile_state.storage.recovered);
   world_.Record(id(), "recover", {{"applied", recovered.applied.value()}},
@@ -129,6 +131,7 @@ void Node::Join() {  // The second phase of startup: starts taking part in the c
   }
   observer_.OnRecovered(id(), recovered, !volatile_state.storage.log->damage().empty());
   CheckLogTruncation();
+  CheckLostVotes(recovered);
   InjectRecoveryBugs(recovered);
   if (!recovered.lost_votes.empty()) world_.coverage.Hit(CoveragePoint::kLostVotesInKnownSlots);
   if (recovered.lost_through) world_.coverage.Hit(CoveragePoint::kLostVotesInUnknownSlots);
@@ -136,7 +139,7 @@ void Node::Join() {  // The second phase of startup: starts taking part in the c
     world_.coverage.Hit(CoveragePoint::kUnreadableLogOpened);
   if (log_damage_.contains(Damage::kMisdirected) && log_damage_.contains(Damage::kMisread))
     world_.coverage.Hit(CoveragePoint::kMisreadAfterMisdirectedWrite);
-  CreateMembershipTracker(recovered.configurations.empty() ? member_since->value() + 1 : 0);
+  CreateMembershipTracker(recovered, *first_epoch);
   CreateLocalMember(std::move(recovered));
   coverage_tracker_.OnJoined(id());
   world_.Record(id(), "join", {{"applied", applied().value()}});
@@ -144,28 +147,67 @@ void Node::Join() {  // The second phase of startup: starts taking part in the c
   volatile_state.member->Start();
   if (IsInjected(Bug::kCompareLostValue)) CompareZerosForDamagedValues();
   StartSnapshotStore();
-  ConnectToPeers();
+  AnnounceStart();
   SampleHealth();
 }
 
-void Node::CreateMembershipTracker(uint64_t join_version) {
+// Checks rule A6 (docs/internals/testing.md): a read error that has passed costs no vote.
+void Node::CheckLostVotes(const paxos::RecoveredState& recovered) {
+  if (log_corrupted() || (recovered.lost_votes.empty() && !recovered.lost_through)) return;
+  if (!HasReadFailed())
+    return world_.verdict.Fail(Concat("A6: node ", id(), " lost votes although its log is intact"));
+  volatile_state_->has_unread_votes = true;
+  world_.coverage.Hit(CoveragePoint::kStartedWithUnreadVotes);
+  const auto num_affected = std::ranges::count_if(nodes_, [](const auto& node) {
+    return node->running() && node->volatile_state_ && node->volatile_state_->has_unread_votes;
+  });
+  if (2 * num_affected > std::ssize(observer_.latest_epoch().voters))
+    world_.coverage.Hit(CoveragePoint::kMajorityHasUnreadVotes);
+}
+
+void Node::CreateMembershipTracker(const paxos::RecoveredState& recovered,
+                                   const Observer::Epoch& first_epoch) {
+  cluster::MembershipTracker::Options options{
+      .cluster = kCluster,
+      .self = id(),
+      .identity = {.uuid = recorded_uuid_,
+                   .incarnation = recovered.incarnation,
+                   .peer_incarnations = recovered.incarnations,
+                   .bootstrap_members = {options_.voters.begin(), options_.voters.end()}}};
+  if (options_.knows_uuid_at_start || recovered.configurations.empty())
+    options.identity.uuid = options_.replica.candidate_uuid;
+  if (recovered.configurations.empty()) {
+    // The oldest response that a request to join could have received.
+    options.join_version = first_epoch.chosen_at.value() + 1;
+    for (const std::vector<NodeId>& peers : {first_epoch.members, recovered.contacts}) {
+      for (const NodeId peer : peers) options.join_peers[peer] = {Url()};
+    }
+  }
   cluster::NodeStatus status;
   status.cluster = kCluster;
   status.self = id();
   volatile_state_->status_cache = std::make_unique<cluster::StatusCache>(std::move(status));
-  const auto retire = [this](CoveragePoint reason) {
+  const auto retire = [this](CoveragePoint reason, bool is_true) {
+    if (!is_true)
+      world_.verdict.Fail(Concat("S3: node ", id(), " wrongly concluded: ", NameOf(reason)));
     world_.coverage.Hit(reason);
     Retire();
   };
   volatile_state_->membership = std::make_unique<cluster::MembershipTracker>(
-      cluster::MembershipTracker::Options{
-          .cluster = kCluster, .self = id(), .join_version = join_version},
+      std::move(options),
       cluster::MembershipTracker::Deps{volatile_state_->status_cache.get(),
                                        &testing::NullTelemetry::ForThisThread().logger, &clock_},
       cluster::MembershipTracker::Callbacks{
-          .on_removed = [retire] { retire(CoveragePoint::kMemberRemoved); },
-          .on_wiped = [retire] { retire(CoveragePoint::kWipedNodeStopped); },
-          .on_duplicate_cluster = nullptr});
+          .on_removed =
+              [this, retire] {
+                retire(CoveragePoint::kMemberRemoved,
+                       std::ranges::count(observer_.latest_epoch().members, id()) == 0);
+              },
+          .on_wiped = [this, retire] { retire(CoveragePoint::kWipedNodeStopped, wiped_); },
+          .on_duplicate_cluster =
+              [this, retire](NodeId, ClusterUuid) {
+                retire(CoveragePoint::kWipedNodeStopped, wiped_);
+              }});
 }
 
 void Node::CreateLocalMember(paxos::RecoveredState recovered) {
@@ -195,6 +237,7 @@ void Node::CreateLocalMember(paxos::RecoveredState recovered) {
       .scrub_interval =
           IsInjected(Bug::kNeverScrub) ? absl::ZeroDuration() : options_.scrub_interval,
       .finalize_delay = options_.finalize_delay};
+  options.strict_reconfig_check = options_.strict_reconfig_check;
   options.group.applier.self = id();
   options.group.applier.window = options_.replica.window;
   group::Group::Recovered group_state{recovered.votes_discarded_through, recovered.configurations};
@@ -262,6 +305,7 @@ void Node::Wipe() {
   storage_.Wipe();
   observer_.OnWiped(id());
   installed_snapshot_slot_ = Slot();
+  recorded_uuid_ = ClusterUuid();
   wiped_ = true;
 }
 
@@ -288,15 +332,16 @@ void Node::CleanUpProcess() {
   volatile_state_.reset();
 }
 
-// The state engine is in memory, so disk errors can affect only the log and snapshots. Any other
-// fatal error fails the run, unless damage to the state explains it.
+// The state engine is in memory, so failed writes can affect only the log and snapshots. Any other
+// fatal error fails the run, unless a failed read or damage to the state explains it.
 void Node::OnFatalError(absl::string_view operation, const absl::Status& error) {
   if (HasJoined() && volatile_state_->is_applier_blocked && kv::IsLostValue(error)) return;
   if (HasJoined() && absl::IsDataLoss(error) && has_damage()) {
     world_.coverage.Hit(CoveragePoint::kDamagedStateDiscarded);
     return ExitAndRestart();
   }
-  if (absl::StrContains(operation, "acceptor log") || absl::StrContains(operation, "snapshot")) {
+  if (HasReadFailed() || absl::StrContains(operation, "acceptor log") ||
+      absl::StrContains(operation, "snapshot")) {
     return OnStorageError(error);
   }
   world_.verdict.Fail(
@@ -306,6 +351,11 @@ void Node::OnFatalError(absl::string_view operation, const absl::Status& error) 
 // Stops the process, because a replica must not retry a failed write (acceptor_log.h). If the
 // simulator did not inject the error, also fails the simulation run.
 void Node::OnStorageError(const absl::Status& status) {
+  if (HasReadFailed()) {
+    world_.Record(id(), "fail", {}, status.ToString());
+    world_.coverage.Hit(CoveragePoint::kExitedAfterFailedRead);
+    return ExitAndRestart();
+  }
   if (!storage_.disk().injects_errors()) {
     world_.verdict.Fail(Concat("S2: node ", id(), " stopped: ", status.ToString()));
   }

@@ -20,6 +20,7 @@
 #include "services/paxos/replica.h"
 #include "services/replication/cluster/local_member.h"
 #include "services/replication/group/pipeline/snapshot_store.h"
+#include "services/replication/peers/peer_admission.h"
 #include "services/store/kv/command/command.h"
 #include "services/store/watch/hub.h"
 #include "tests/sim/checks/coverage_tracker.h"
@@ -122,6 +123,9 @@ class Node final : private cluster::PeerClient {
   // Makes disk operations fail until the error mode is cleared. The process exits on the first
   // error.
   void SetDiskErrorMode(Disk::ErrorMode mode) { storage_.disk().SetErrorMode(mode); }
+
+  // Values and tables are affected only if NodeOptions::expects_damage is set.
+  void SetReadErrors(ReadErrors errors) { storage_.disk().SetReadErrors(errors); }
 
   // Reverts the damage to the values of which no reachable member has a good copy. This takes the
   // place of an operator who restores a backup. Requires HasJoined().
@@ -252,11 +256,15 @@ class Node final : private cluster::PeerClient {
     std::shared_ptr<cluster::ShardClient> shard_client;  // Holds callbacks of `member`.
     paxos::Replica* core = nullptr;                      // Owned by `member`.
     std::unique_ptr<group::SnapshotStore> snapshots;
+    peers::PeerAdmission admission;
+    std::set<NodeId> linked_peers;  // The peers with which a handshake has succeeded.
+    bool is_dial_scheduled = false;
     InstallProgress install;
     watch::Hub watch_hub = MakeWatchHub();
     bool is_watch_hub_scheduled = false;
     bool has_watch_failed = false;  // The hub does not run until the stream is closed.
     bool is_applier_blocked = false;
+    bool has_unread_votes = false;
     node::StallHandover handover{node::ConditionTracker::Limits().stall_timeout};
   };
   // A request to another node. `handler` runs on the callee, and `done` runs on the caller.
@@ -291,9 +299,13 @@ class Node final : private cluster::PeerClient {
   // Startup and shutdown (node.cc).
   void Recover();
   void Join();  // Runs after Recover(). Makes HasJoined() true.
-  void CreateMembershipTracker(uint64_t join_version);
+  void CreateMembershipTracker(const paxos::RecoveredState& recovered,
+                               const Observer::Epoch& first_epoch);
   void CreateLocalMember(paxos::RecoveredState recovered);
   uint64_t NextUnusedMemberId() const;
+  void CheckLostVotes(const paxos::RecoveredState& recovered);
+  // Returns true if an injected read error has affected the current process.
+  bool HasReadFailed() const { return storage_.disk().num_failed_reads() > earlier_failed_reads_; }
   void Exit();
   void CleanUpProcess();
   void ScheduleCleanup();
@@ -310,14 +322,22 @@ class Node final : private cluster::PeerClient {
 
   // Communication with other nodes (node_peers.cc).
   std::vector<std::string> ClientUrls() const;
-  void ConnectToPeers();
+  bool IsLinkedTo(NodeId peer) const {
+    return HasJoined() && volatile_state_->linked_peers.contains(peer);
+  }
+  void AnnounceStart();  // Makes the running nodes drop their old connections and dial again.
+  void ScheduleDial(absl::Duration delay);
+  void DialPeers();
+  peers::PeerAdmission::Party HelloFor(NodeId peer) const;
+  void ShakeHands(Node& callee);
   void OnPeerConnected(NodeId peer);
+  void OnPeerDisconnected(NodeId peer);
   void CloseConnections();  // Called when the process dies but its machine keeps running.
   void Receive(paxos::Message message);
   template <class Result>
   void CallPeer(PeerCall<Result> call);
   absl::StatusOr<kv::HashResponse> HashStore(kv::Revision revision) const;
-  void SetPeers(cluster::PeerUrls, uint64_t) override {}
+  void SetPeers(cluster::PeerUrls peers, uint64_t configuration_version) override;
   void Send(std::vector<paxos::Message> messages) override;
   void ForwardMemberChange(NodeId leader, cluster::MemberChange change, MonotonicTime deadline,
                            cluster::ForwardedChangeCallback done) override;
@@ -377,12 +397,15 @@ class Node final : private cluster::PeerClient {
   Random repair_random_;
   Random watch_random_{id().value()};
   Random allowance_random_{id().value()};
+  Random dial_random_{id().value()};
+  ClusterUuid recorded_uuid_;  // Survives everything but Wipe().
   absl::Duration request_timeout_;
   double disk_slowdown_ = 1;
   MonotonicTime disk_busy_until_;
   MonotonicTime apply_stalled_since_;
   MonotonicTime apply_stalled_until_;
   MonotonicTime restart_time_;
+  uint64_t earlier_failed_reads_ = 0;  // Before the start of the current process.
   bool have_faults_ended_ = false;
   bool may_vote_ = false;
   bool retired_ = false;

@@ -56,6 +56,10 @@ struct NodeOptions {
   uint64_t max_log_bytes = 1 << 30;
   size_t reject_commands_backlog_bytes = 32 << 20;
   size_t drop_messages_backlog_bytes = 128 << 20;
+  // If true, even a wiped node has the cluster UUID. It then passes the handshake, and only the
+  // Paxos core keeps it from voting.
+  bool knows_uuid_at_start = false;
+  bool strict_reconfig_check = true;
   // Probability that the node is notified of a peer that has died or has become unreachable.
   double peer_down_probability = 0;
   SnapshotOptions snapshot;

@@ -13,24 +13,84 @@ std::vector<std::string> Node::ClientUrls() const {
   return {ClientUrlOf(options_.shard, id())};
 }
 
-// Simulates the handshake with every running node. A simulated connection stays up until one of the
-// two nodes restarts. Apart from MaybeReportPeerDown(), the only sign that a peer is unreachable is
-// therefore that it stops responding.
-void Node::ConnectToPeers() {
+void Node::SetPeers(cluster::PeerUrls peers, uint64_t configuration_version) {
+  VolatileState& state = *volatile_state_;
+  recorded_uuid_ = state.membership->identity().uuid();
+  state.admission.SetMembers(std::move(peers), configuration_version);
+  for (const auto& peer : nodes_) {
+    if (!IsLinkedTo(peer->id()) || state.admission.peers().contains(peer->id())) continue;
+    OnPeerDisconnected(peer->id());
+    if (peer->HasJoined()) peer->OnPeerDisconnected(id());
+  }
+  ScheduleDial(absl::ZeroDuration());
+}
+
+void Node::AnnounceStart() {
   volatile_state_->status_cache->SetPeerMetadata(id(), {"", ClientUrls()});
   for (const auto& peer : nodes_) {
-    if (peer.get() == this || !peer->HasJoined()) continue;
-    OnPeerConnected(peer->id());
-    peer->OnPeerConnected(id());
+    if (peer.get() != this && peer->HasJoined()) peer->OnPeerDisconnected(id());
   }
 }
 
+void Node::ScheduleDial(absl::Duration delay) {
+  if (std::exchange(volatile_state_->is_dial_scheduled, true)) return;
+  After(delay, [this] { DialPeers(); });
+}
+
+// A peer that is down is dialed again once it calls AnnounceStart().
+void Node::DialPeers() {
+  volatile_state_->is_dial_scheduled = false;
+  for (const auto& [peer_id, urls] : volatile_state_->admission.peers()) {
+    Node& peer = NodeOf(peer_id);
+    if (urls.empty() || IsLinkedTo(peer_id) || !peer.HasJoined()) continue;
+    if (!peer.paused() && network_.TryRoundTrip(id(), peer_id, election_timeout(), dial_random_))
+      ShakeHands(peer);
+    if (!running()) return;
+    if (!IsLinkedTo(peer_id)) ScheduleDial(options_.tick_interval / 2);
+  }
+}
+
+peers::PeerAdmission::Party Node::HelloFor(NodeId peer) const {
+  const cluster::MembershipTracker& membership = *volatile_state_->membership;
+  return {id(), membership.members().version(), membership.identity().IdentityFor(peer)};
+}
+
+// Runs the checks of a real handshake in the same order. A simulated connection then stays up until
+// one of the two nodes restarts or no longer admits the other. Apart from MaybeReportPeerDown(),
+// the only sign that a peer is unreachable is therefore that it stops responding.
+void Node::ShakeHands(Node& callee) {
+  using Verdict = peers::PeerAdmission::Verdict;
+  cluster::MembershipTracker& membership = *volatile_state_->membership;
+  VolatileState& remote = *callee.volatile_state_;
+  peers::PeerAdmission::Party hello = HelloFor(callee.id());
+  const peers::PeerAdmission::Party response = callee.HelloFor(id());
+  if (!remote.membership->AcceptIdentity(id(), hello.identity)) return;
+  if (IsInjected(Bug::kRejectNewerMembers)) hello.identity = {};
+  const bool was_known = remote.admission.peers().contains(id());
+  const Verdict verdict = remote.admission.Admit(response, hello);
+  if (verdict == Verdict::kRemoved) {
+    world_.coverage.Hit(CoveragePoint::kRemovalReportedByPeer);
+    return membership.OnLinkChanged(callee.id(), absl::NotFoundError("removed"));
+  }
+  if (verdict != Verdict::kAdmitted || !membership.AcceptIdentity(callee.id(), response.identity))
+    return;
+  if (!was_known) world_.coverage.Hit(CoveragePoint::kNewerMemberAdmitted);
+  world_.Record(id(), "connect", {{"peer", callee.id().value()}});
+  OnPeerConnected(callee.id());
+  callee.OnPeerConnected(id());
+}
+
 void Node::OnPeerConnected(NodeId peer) {
-  volatile_state_->membership->OnLinkChanged(peer,
-                                             absl::UnavailableError("the peer has restarted"));
+  volatile_state_->linked_peers.insert(peer);
   volatile_state_->membership->OnLinkChanged(peer, absl::OkStatus());
   volatile_state_->status_cache->SetPeerMetadata(peer,
                                                  {Concat("n", peer), NodeOf(peer).ClientUrls()});
+}
+
+void Node::OnPeerDisconnected(NodeId peer) {
+  if (volatile_state_->linked_peers.erase(peer) > 0)
+    volatile_state_->membership->OnLinkChanged(peer, absl::UnavailableError("connection lost"));
+  ScheduleDial(absl::ZeroDuration());
 }
 
 void Node::CloseConnections() {
@@ -49,7 +109,7 @@ void Node::MaybeReportPeerDown(NodeId peer) {
 }
 
 void Node::Receive(paxos::Message message) {
-  if (!HasJoined()) return;  // Still recovering.
+  if (!IsLinkedTo(message.from)) return;
   std::vector<paxos::Message> messages;
   messages.push_back(std::move(message));
   replica_group().Receive(std::move(messages));
@@ -60,7 +120,7 @@ void Node::Send(std::vector<paxos::Message> messages) {
     if (options_.bug != Bug::kNone) message = InjectMessageBugs(std::move(message));
     observer_.OnSend(message, process_.boot_id());
     coverage_tracker_.OnSend(message);
-    network_.Send(message);  // Paxos messages only. Peer RPCs use SendBulk().
+    if (IsLinkedTo(message.to)) network_.Send(message);  // Peer RPCs use SendBulk() instead.
   }
 }
 
@@ -72,6 +132,7 @@ void Node::CallPeer(PeerCall<Result> call) {
   };
   After(call.timeout, [finish, result = call.timeout_result] { finish(result); });
 
+  if (!IsLinkedTo(call.callee)) return;
   Node& callee = NodeOf(call.callee);
   const auto respond = [this, &callee, caller_boot_id = boot_id(), finish](Result result) {
     network_.SendBulk(callee.id(), id(), [this, caller_boot_id, finish, result] {
@@ -119,6 +180,8 @@ void Node::ForwardLeaseQuery(NodeId leader, const cluster::LeaseQuery& query,
 
 void Node::FetchHash(cluster::HashQuery query, cluster::HashCallback done) {
   After(options_.hash_latency, [this, query = std::move(query), done = std::move(done)] {
+    if (query.member != id() && !IsLinkedTo(query.member))
+      return done(absl::FailedPreconditionError("there is no connection to the member"));
     done(NodeOf(query.member).HashStore(query.revision));
   });
 }
@@ -149,7 +212,9 @@ std::unique_ptr<cluster::SnapshotStream> Node::OpenSnapshot(NodeId sender,
   return StartSnapshotTransfer(
       {world_, network_, options_.snapshot, peer.snapshot_random_, sender, peer.process_, id(),
        process_,
-       [&peer] { return peer.HasJoined() ? peer.volatile_state_->snapshots.get() : nullptr; },
+       [this, &peer] {
+         return peer.IsLinkedTo(id()) ? peer.volatile_state_->snapshots.get() : nullptr;
+       },
        [&peer] { peer.RunSnapshotHook(SnapshotStage::kSent); }},
       request, std::move(on_ready));
 }

@@ -44,7 +44,7 @@ bool Node::NeedsNewState() const {
 }
 
 bool Node::CanCall(const Node& peer, absl::Duration timeout) {
-  return peer.HasJoined() && !peer.paused() &&
+  return peer.IsLinkedTo(id()) && !peer.paused() &&
          network_.TryRoundTrip(id(), peer.id(), timeout, repair_random_);
 }
 

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "absl/cleanup/cleanup.h"
 #include "common/base/status_macros.h"
 #include "services/replication/cluster/membership/identity.h"
 #include "services/replication/cluster/snapshot/state_recovery.h"
@@ -101,8 +102,15 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::Open(const std::strin
 
 absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenState(const std::string& dir,
                                                                      bool is_read_only) {
+  // The in-memory engine takes every failed read of its files for damage, so the whole attempt to
+  // open it counts as one read.
+  RETURN_IF_ERROR(disk_.DrawReadError(dir));
+  const absl::Cleanup resume_errors = [this, errors = disk_.SetReadErrors({})] {
+    disk_.SetReadErrors(errors);
+  };
   auto engine = FaultyEngine::Open(world_, engine_disk_, dir);
   if (!engine.ok()) return engine.status();
+  if (options_.expects_damage) (*engine)->set_device(&disk_);
   if (options_.bug == Bug::kSkipRewrite)
     (*engine)->set_rewrite_mode(FaultyEngine::RewriteMode::kIgnore);
   kv::StateMachine::Options options{
@@ -129,11 +137,11 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenVerified(const st
   auto state = Open(dir);
   if (state.ok() && FaultyEngine::Of(**state).has_damaged_table())
     state = absl::DataLossError("the snapshot has a damaged table");
-  if (!state.ok()) {
+  if (absl::IsDataLoss(state.status())) {
     coverage_.Hit(CoveragePoint::kCorruptSnapshotRejected);
     ++num_corrupt_snapshots_;
-    return state;
   }
+  if (!state.ok()) return state;
   if (!ListDamagedValues(**state).empty()) coverage_.Hit(CoveragePoint::kSnapshotHadDamagedValue);
   if (options_.bug == Bug::kInstallDamagedValues) {
     FaultyEngine& engine = FaultyEngine::Of(**state);

@@ -30,9 +30,6 @@
 namespace synod::sim {
 
 inline constexpr ClusterId kCluster{1};
-inline constexpr char kLogDir[] = "log";
-
-inline constexpr char kDataDir[] = "data";  // Holds the state directories and snapshots.
 
 // The storage objects that exist only while the simulated process is alive. The order of the fields
 // matters, because they are destroyed in reverse order.
@@ -51,6 +48,7 @@ class NodeStorage final : private cluster::StateStore {
     uint64_t segment_bytes = 64 << 10;
     kv::DedupLimits dedup{};
     bool has_production_sizes = false;  // See NodeOptions.
+    bool expects_damage = false;        // Likewise.
     const Clock* clock = nullptr;
     Bug bug = Bug::kNone;
   };
@@ -88,6 +86,7 @@ class NodeStorage final : private cluster::StateStore {
   std::shared_ptr<group::State> verified_state() const { return verified_state_.lock(); }
 
   Disk& disk() { return disk_; }
+  const Disk& disk() const { return disk_; }
   // Returns the durable data of the in-memory engine. Used to implement injected bugs.
   storage::MemoryDisk& engine_disk() { return *engine_disk_; }
 

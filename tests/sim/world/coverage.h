@@ -159,6 +159,16 @@ enum class CoveragePoint {
   kUnverifiedRemovalRejected,
   kNoIntactVoter,
 
+  // Read errors that pass.
+  kReadFailed,
+  kStartedWithUnreadVotes,
+  kMajorityHasUnreadVotes,
+  kExitedAfterFailedRead,
+
+  // Connections between members.
+  kNewerMemberAdmitted,  // A node admits a member that its configuration does not list yet.
+  kRemovalReportedByPeer,
+
   kAllowanceExceeded,
   kAllowanceExceededWithRequestId,
   kAllowanceExceededInSession,
