@@ -230,7 +230,7 @@ bench_tls=()
 if [ -d "$tls" ]; then
   scheme=https
   ca_flags=(--cacert "$tls/ca.crt")
-  bench_tls=("--trusted-ca-file=$tls/ca.crt")
+  bench_tls=("--cacert=$tls/ca.crt")
 fi
 
 original_policy=$(balancer_state policy)

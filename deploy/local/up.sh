@@ -220,7 +220,7 @@ print_next_steps() {
   fi
   if [ "$scheme" = https ]; then
     printf '  export {ETCDCTL,SYNODCTL}_CACERT=%q\n' "$tls/ca.crt"
-    bench+=' --trusted-ca-file="$ETCDCTL_CACERT"'
+    bench+=' --cacert="$ETCDCTL_CACERT"'
   fi
   [ "$shards" = 1 ] || echo "  synodctl shard move greeting --to=s1 --observe=0 && synodctl shard list"
   cat << TRY

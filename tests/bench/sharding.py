@@ -86,7 +86,7 @@ class Shards(contextlib.ExitStack):
 
     def start_load(self, *flags):
         command = [self.programs / "synod-bench", f"--endpoints={self.balancer.client_address}"]
-        load = subprocess.Popen([*command, "--format=json", *flags], stdout=subprocess.PIPE)
+        load = subprocess.Popen([*command, "--write-out=json", *flags], stdout=subprocess.PIPE)
         self.callback(load.kill)
         return load
 

@@ -224,8 +224,8 @@ std::string AdviseOnLateTarget(const Catalog& catalog, const RestoreOptions& opt
                                     : options.revision > end.revision;
   if (!is_late) return "";
   return absl::StrCat(
-      "; the target may not be uploaded yet, so try again later, or use --to-revision=",
-      end.revision, " for the newest archived state");
+      "; the target may not be uploaded yet, so try again later, or select revision ", end.revision,
+      ", the newest archived state");
 }
 
 absl::StatusOr<ResolvedTarget> ResolveTarget(const Catalog& catalog, ArchiveReader& reader,

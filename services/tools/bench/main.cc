@@ -231,7 +231,7 @@ int Main(int argc, char** argv) {
   DisableDeadlockDetection();
   Settings settings;
   ForeignSyntax syntax;
-  syntax.aliases = {{"w", "write-out"}, {"format", "write-out"}, {"trusted-ca-file", "cacert"}};
+  syntax.aliases = {{"w", "write-out"}};
   Flags flags("synod-bench", "SYNOD_BENCH",
               "Load generator and benchmark for an etcd v3 KV service.", syntax);
   AddExamples(flags);

@@ -19,7 +19,7 @@ measure() (
   read -r -t 30 port <&3
   "$bin/synod-bench" --endpoints="127.0.0.1:$port" --processes=$pid --operation=get --fill=false \
     --value-bytes=128 --connections="$2" --in-flight="$3" --warmup=500ms --duration=2s \
-    --format=json |
+    --write-out=json |
     jq --arg side "$1" --argjson load $(($2 * $3)) '{$side, $load, us: .cpu_us_per_call[]}'
 )
 

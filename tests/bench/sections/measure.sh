@@ -30,7 +30,7 @@ bench() {
   shift
   "$bin/synod-bench" "--endpoints=${addresses[$side]}" "${client_flags[@]}" "${dataset[@]}" \
     "--processes=$(comma_separated "${members[$cluster]}" "${proxies[$side]:-}")" "--disk=$work" \
-    --fill=false "--seed=$RANDOM" "--warmup=$warmup" "--duration=$short" --format=json "$@"
+    --fill=false "--seed=$RANDOM" "--warmup=$warmup" "--duration=$short" --write-out=json "$@"
 }
 
 settle() { # settle SIDE: waits for the side's deferred work.

@@ -63,7 +63,7 @@ TEST_F(TlsTest, ServesTlsAndRotatesCertificatesWithoutErrors) {
   // the key file has been replaced but before the certificate file has. Meanwhile, synod-bench
   // keeps its existing connections open.
   const auto puts_result = Run(absl::StrCat(
-      "{ build/release/bin/synod-bench --trusted-ca-file=build/local/tls/ca.crt",
+      "{ build/release/bin/synod-bench --cacert=build/local/tls/ca.crt",
       " --endpoints=127.0.0.1:", cluster_.port(),
       " --operation=put --keys=100 --rate=500 --duration=3s > load 2>&1 & }; load=$!; ",
       "for i in {1..40}; do build/release/bin/synodctl ", ca_flag,
@@ -192,9 +192,9 @@ TEST_F(TlsTest, CheckConfigFlagReportsBadFilesAndCipherSuites) {
 // Both 127.0.0.1 and 0.0.0.0 reach this machine, but the certificate lists only 127.0.0.1.
 TEST_F(TlsTest, RejectsServerHostnameMismatch) {
   const auto run_bench = [&](const std::string& host) {
-    return Run(absl::StrCat(
-        "build/release/bin/synod-bench --trusted-ca-file=build/local/tls/ca.crt ",
-        "--keys=1 --warmup=0s --duration=100ms --endpoints=", host, ":", cluster_.port(1)));
+    return Run(absl::StrCat("build/release/bin/synod-bench --cacert=build/local/tls/ca.crt ",
+                            "--keys=1 --warmup=0s --duration=100ms --endpoints=", host, ":",
+                            cluster_.port(1)));
   };
   EXPECT_EQ(run_bench("127.0.0.1").exit_code, 0);
   EXPECT_THAT(run_bench("0.0.0.0").error, HasSubstr("mismatch"));

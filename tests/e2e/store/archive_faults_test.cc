@@ -207,7 +207,7 @@ class ArchiveFaultsTest : public ::testing::Test {
 
   void CheckExport(int64_t revision, const KeyDescriptions& expected) {
     SCOPED_TRACE(absl::StrCat("revision ", revision));
-    const auto result = Backup("export", {file_, absl::StrCat("--revision=", revision)});
+    const auto result = Backup("export", {file_, absl::StrCat("--rev=", revision)});
     ASSERT_EQ(result.exit_code, 0) << result.error;
     const SnapshotContents contents = ReadSnapshotContents(file_);
     ASSERT_EQ(contents.keys, expected);

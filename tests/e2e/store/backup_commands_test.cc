@@ -109,7 +109,7 @@ TEST_F(BackupCommandsTest, FlushesEncryptedShardsOnSigtermAfterTokenBecameInvali
   const kv::AuthStore auth = etcd_snapshot::ReadAuthStore(snapshot.value()).value();
   EXPECT_TRUE(auth.enabled() && auth.roles().contains("late"));
 
-  const std::string revision = absl::StrCat("--to-revision=", earlier.header().revision());
+  const std::string revision = absl::StrCat("--rev=", earlier.header().revision());
   EXPECT_THAT(
       Backup({"export", archive_, file_, "--identity=" + key, revision, "-w", "json"}).output,
       HasSubstr(R"("min_revision_bump":2)"));

@@ -55,7 +55,7 @@ http_request() { # http_request HOST:PORT/PATH CURL_FLAG...: sends a request to 
 enable_tls() { # Enables TLS for all clusters and clients started afterward.
   tls=$work/tls
   "$root/deploy/local/certificates.sh" "$tls" server
-  client_flags=("--trusted-ca-file=$tls/ca.crt")
+  client_flags=("--cacert=$tls/ca.crt")
 }
 
 # start_member SIDE NUMBER CLUSTER STATE: starts the member mNUMBER and sets $pid and $address.

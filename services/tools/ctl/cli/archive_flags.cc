@@ -57,10 +57,9 @@ void AddIdentityFlag(CLI::App& command, std::vector<archive::Identity>& identiti
 
 void AddTargetFlags(CLI::App& command, archive::RestoreOptions& options) {
   auto* revision =
-      command
-          .add_option(kRevisionFlag, options.revision, "Archived revision (default: the newest)")
+      command.add_option("--rev", options.revision, "Archived revision (default: the newest)")
           ->check(CLI::Range(int64_t{1}, int64_t{1} << 60).description(""));
-  AddTimeFlag(command, kTimeFlag, options.time,
+  AddTimeFlag(command, "--time", options.time,
               "Archived time, such as '10m ago', 14:05 or 2026-03-01T14:05:00Z")
       ->excludes(revision);
 }

@@ -16,10 +16,6 @@ class Option;
 
 namespace synod::ctl {
 
-// The names of the flags that select a point in the history. The help shows the first name.
-inline constexpr char kRevisionFlag[] = "--rev,--revision,--to-revision";
-inline constexpr char kTimeFlag[] = "--time,--to-time";
-
 // Adds a flag that takes a duration, such as 500ms. It must be positive unless `allow_zero` is set.
 // `value` holds the default and must outlive `command`.
 CLI::Option* AddDurationFlag(CLI::App& command, const std::string& name, absl::Duration& value,

@@ -237,8 +237,7 @@ void AddClusterCommands(CLI::App& app, Action& action) {
       ->callback([with_cluster_flag, &action] { action = with_cluster_flag(EndpointHealth); });
   auto* hashkv = endpoint->add_subcommand("hashkv", "Prints the KV history hash of each endpoint");
   const auto revision = std::make_shared<int64_t>(0);
-  hashkv->add_option(kRevisionFlag, *revision,
-                     "Maximum revision to hash (default: latest revision)");
+  hashkv->add_option("--rev", *revision, "Maximum revision to hash (default: latest revision)");
   hashkv->callback([with_cluster_flag, revision, &action] {
     action = with_cluster_flag(
         [revision](const Session& session) { return EndpointHashKv(session, *revision); });

@@ -160,8 +160,7 @@ void AddGetCommand(CLI::App& app, Action& action) {
   const auto flags = std::make_shared<GetFlags>();
   flags->range.AddTo(*command, "range_end");
   command->add_option("--limit", flags->limit, "Maximum number of results");
-  command->add_option(kRevisionFlag, flags->revision,
-                      "Revision to read at (default: latest revision)");
+  command->add_option("--rev", flags->revision, "Revision to read at (default: latest revision)");
   command->add_option("--order", flags->order, "Sort order of the results")
       ->transform(CLI::IsMember({"ASCEND", "DESCEND"}, CLI::ignore_case));
   command->add_option("--sort-by", flags->sort_by, "Field to sort by")

@@ -596,11 +596,11 @@ void AddSnapshotSaveCommand(CLI::App& snapshot, Action& action) {
   // In --dir, an old revision would displace a newer backup.
   auto* revision =
       command
-          ->add_option(kRevisionFlag, arguments->revision,
+          ->add_option("--rev,--revision", arguments->revision,
                        "Save the keys as of this uncompacted revision")
           ->check(CLI::Range(int64_t{1}, std::numeric_limits<int64_t>::max()).description(""))
           ->excludes(dir, force);
-  AddTimeFlag(*command, kTimeFlag, arguments->time, "Save the keys as of this time")
+  AddTimeFlag(*command, "--time", arguments->time, "Save the keys as of this time")
       ->excludes(dir, force, revision);
   AddRecipientFlag(*command, arguments->recipients);
   // In --dir, incomplete backups would displace the ones that still contain the lost values.

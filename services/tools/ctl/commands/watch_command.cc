@@ -190,7 +190,7 @@ void AddWatchCommand(CLI::App& app, const std::vector<std::string>& program, Act
   auto* end = command->add_option("range_end", flags->end, "End of the key range (exclusive)");
   command->add_flag("--prefix", flags->prefix, "Watch all keys with the given prefix")
       ->excludes(end);
-  command->add_option("--rev,--revision", flags->revision, "Revision to start watching from");
+  command->add_option("--rev", flags->revision, "Revision to start watching from");
   command->add_flag("--prev-kv", flags->prev_kv,
                     "Also print the previous key-value pair of each event");
   command->add_flag("--progress-notify", flags->progress_notify,

@@ -119,7 +119,7 @@ void AddHistoryCommand(CLI::App& app, Action& action) {
   command->add_flag("--prefix", flags->prefix, "List the changes of all keys that start with KEY");
   command->add_flag("--diff", flags->diff, "Show the oldest value, and how each later one differs")
       ->excludes("--prefix");
-  command->add_option(kRevisionFlag, flags->revision,
+  command->add_option("--rev", flags->revision,
                       "Newest revision to list (default: latest revision)");
   command->add_option("--limit", flags->limit, "Maximum number of versions, or 0 for all")
       ->capture_default_str();

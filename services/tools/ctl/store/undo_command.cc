@@ -413,12 +413,10 @@ void AddUndoPlanningFlags(CLI::App& command, UndoArguments& arguments) {
                    "Select only this key, not all keys that start with it");
   command.add_flag("--prefix")->description("Select all keys with the prefix (the default)");
   command.get_option("--exact")->excludes("--prefix");
-  auto* revision = command
-                       .add_option("--to-revision,--rev,--revision", arguments.target.revision,
-                                   "Revision to return to")
-                       ->check(CLI::Range(int64_t{1}, INT64_MAX).description(""));
-  AddTimeFlag(command, "--to-time,--time", arguments.target.time, "Time to return to")
-      ->excludes(revision);
+  auto* revision =
+      command.add_option("--to-revision", arguments.target.revision, "Revision to return to")
+          ->check(CLI::Range(int64_t{1}, INT64_MAX).description(""));
+  AddTimeFlag(command, "--to-time", arguments.target.time, "Time to return to")->excludes(revision);
   auto* from = command.add_option(
       "--from", arguments.from,
       "Take the keys from a snapshot or an archive, local or in S3, instead of the history");
