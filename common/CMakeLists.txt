@@ -2,9 +2,9 @@
 # same templates again. tests/lint enforces the dependencies between its directories.
 synod_library(common
   SOURCES
-    base/byte_size.cc base/check.cc base/cluster_uuid.cc base/escaping.cc base/random.cc
-    base/suggestion.cc base/time_text.cc base/utf8.cc base/version.cc
-    config/config_file.cc config/flag_help.cc config/flags.cc
+    base/byte_size.cc base/check.cc base/cluster_uuid.cc base/escaping.cc base/parse.cc
+    base/random.cc base/suggestion.cc base/time_text.cc base/utf8.cc base/version.cc
+    config/config_file.cc config/flag_help.cc config/flags.cc config/user_file.cc
     diagnosis/diagnose.cc diagnosis/findings.cc diagnosis/roster.cc diagnosis/shards.cc
     etcd/http_responses.cc etcd/methods.cc etcd/revision_clock.cc etcd/session_write.cc
     etcd/shard_map.cc

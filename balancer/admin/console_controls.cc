@@ -5,6 +5,7 @@
 #include <string>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/parse.h"
 #include "common/grpc/gateway/gateway_errors.h"
 #include "common/http/server/endpoint_exchange.h"
 

@@ -4,9 +4,11 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/ascii.h"
-#include "absl/strings/str_split.h"
 #include "balancer/policies/policy.h"
+#include "common/base/escaping.h"
+#include "common/base/parse.h"
 #include "common/base/status_macros.h"
+#include "common/config/config_file.h"
 #include "common/tls/tls_context.h"
 
 namespace synod::balancer {
@@ -102,9 +104,8 @@ void AddHealthCheckFlags(Flags& flags, PoolFlagValues* values) {
 
 absl::StatusOr<HealthCheckOptions> ParseHealthCheck(const PoolFlagValues& values) {
   HealthCheckOptions check = values.health_check;
-  for (const absl::string_view item :
-       absl::StrSplit(values.health_check_metadata, ',', absl::SkipEmpty())) {
-    const std::pair<std::string, std::string> entry = absl::StrSplit(item, absl::MaxSplits('=', 1));
+  for (const std::string& item : SplitList(values.health_check_metadata)) {
+    const std::pair<std::string, std::string> entry = SplitAssignment(item);
     if (!IsPlainName(entry.first) || entry.second.empty() ||
         !std::ranges::all_of(entry.second, absl::ascii_isprint)) {
       return absl::InvalidArgumentError(
@@ -178,6 +179,10 @@ nlohmann::json NormalizePool(const nlohmann::json& pool) {
   nlohmann::json result = has_base ? NormalizePool(pool["<<"]) : nlohmann::json::object();
   for (const auto& [key, value] : pool.items()) {
     if (has_base && key == "<<") continue;
+    if (value.is_null()) {  // As at the top level, a YAML key without a value is not set.
+      result.erase(key);
+      continue;
+    }
     result[key] = value.is_object() ? nlohmann::json::array() : value;
     if (!value.is_object()) continue;
     for (const auto& [name, element] : value.items())
@@ -189,7 +194,7 @@ nlohmann::json NormalizePool(const nlohmann::json& pool) {
 
 absl::StatusOr<PoolOptions> ParseNamedPool(const std::string& name, const nlohmann::json& json,
                                            const TlsPolicy& tls_policy) {
-  const std::string key = "pools." + name;
+  const std::string key = "pools." + EscapeForDisplay(name);
   if (!IsPlainName(name) || name == kDefaultPool) {
     return absl::InvalidArgumentError(key +
                                       ": a name consists of letters, digits and \"-_.\", and "
@@ -276,8 +281,10 @@ absl::Status WithPoolName(absl::string_view pool, const absl::Status& status) {
 absl::StatusOr<std::vector<PoolOptions>> ParsePools(const PoolFlagValues& default_pool,
                                                     const std::string& json,
                                                     const TlsPolicy& tls_policy) {
-  const auto named_pools =
-      nlohmann::json::parse(json.empty() ? "{}" : json, nullptr, /*allow_exceptions=*/false);
+  const absl::StatusOr<nlohmann::json> document = ParseJsonDocument(json.empty() ? "{}" : json);
+  if (!document.ok())
+    return absl::InvalidArgumentError(absl::StrCat("pools: ", document.status().message()));
+  const nlohmann::json& named_pools = *document;
   if (!named_pools.is_object())
     return absl::InvalidArgumentError("pools: must be a map from names to settings");
   std::vector<PoolOptions> pools;

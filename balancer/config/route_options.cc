@@ -8,8 +8,10 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_join.h"
-#include "common/base/duration_text.h"
+#include "common/base/escaping.h"
+#include "common/base/parse.h"
 #include "common/base/status_macros.h"
+#include "common/config/config_file.h"
 
 namespace synod::balancer {
 namespace {
@@ -27,7 +29,7 @@ class Field {
 
   Field operator[](const std::string& key) const {
     return {exists() && value_->contains(key) ? &value_->at(key) : nullptr,
-            absl::StrCat(path_, ".", key)};
+            absl::StrCat(path_, ".", EscapeForDisplay(key))};
   }
 
   absl::Status Error(absl::string_view problem) const {
@@ -62,16 +64,13 @@ class Field {
   }
 
   absl::StatusOr<int64_t> Integer(int64_t min, int64_t max) const {
-    int64_t number = 0;
-    if (absl::SimpleAtoi(Text(), &number) && number >= min && number <= max) return number;
+    if (const auto number = ParseInteger(Text(), min, max); number.ok()) return *number;
     return Expected(absl::StrCat("an integer from ", min, " to ", max));
   }
 
   absl::StatusOr<absl::Duration> Duration(absl::Duration min = absl::Nanoseconds(1)) const {
-    absl::Duration duration;
-    if (ParseDurationText(Text(), &duration) && duration >= min &&
-        duration != absl::InfiniteDuration())
-      return duration;
+    if (const auto duration = ParseDuration(Text()); duration.ok() && *duration >= min)
+      return *duration;
     return Expected("a positive duration such as \"0.5s\"");
   }
 
@@ -161,7 +160,7 @@ class RouteParser {
   absl::Status CheckPool(const Field& field, const std::string& name) const {
     if (pools_.contains(name)) return absl::OkStatus();
     return field.Error(
-        absl::StrCat(name.empty() ? "is missing" : absl::StrCat("unknown pool \"", name, "\""),
+        absl::StrCat(name.empty() ? "is missing" : "unknown pool " + QuoteValue(name),
                      "; valid pools: ", absl::StrJoin(pools_, ", ")));
   }
 
@@ -213,16 +212,19 @@ class RouteParser {
   }
 
   absl::Status ParseCallLimits(const Field& route, RouteRule& rule) const {
-    if (const Field wait = route["waitForReady"];
-        wait.exists() && !absl::SimpleAtob(wait.Text(), &rule.wait_for_ready.emplace()))
-      return wait.Expected("true or false");
+    if (const Field wait = route["waitForReady"]; wait.exists()) {
+      const absl::StatusOr<bool> value = ParseBool(wait.Text());
+      if (!value.ok()) return wait.Expected("true or false");
+      rule.wait_for_ready = *value;
+    }
     for (const auto& [key, limit] :
          {std::pair("maxRequestMessageBytes", &rule.max_request_bytes),
           std::pair("maxResponseMessageBytes", &rule.max_response_bytes)}) {
       if (!route[key].exists()) continue;
       if (clusters_.contains(rule.targets.front().pool))
         return route[key].Error("does not apply to a Synod cluster, whose nodes have the limits");
-      ASSIGN_OR_RETURN(const int64_t bytes, route[key].Integer(0, UINT32_MAX));
+      const int64_t bytes = ParseSize(route[key].Text()).value_or(-1);
+      if (bytes < 0 || bytes > UINT32_MAX) return route[key].Expected("a size of less than 4GiB");
       *limit = static_cast<uint32_t>(bytes);
     }
     return absl::OkStatus();
@@ -254,10 +256,10 @@ class RouteParser {
 
 absl::StatusOr<RouteTable> ParseRoutes(const std::string& json,
                                        const std::vector<PoolOptions>& pools) {
-  const auto routes =
-      nlohmann::json::parse(json.empty() ? "[]" : json, nullptr, /*allow_exceptions=*/false);
-  if (routes.is_discarded()) return absl::InvalidArgumentError("routes: must be a list");
-  return RouteParser(pools).Parse(Field(&routes, "routes"));
+  const absl::StatusOr<nlohmann::json> routes = ParseJsonDocument(json.empty() ? "[]" : json);
+  if (!routes.ok())
+    return absl::InvalidArgumentError(absl::StrCat("routes: ", routes.status().message()));
+  return RouteParser(pools).Parse(Field(&*routes, "routes"));
 }
 
 const PoolOptions* FindDataPool(const RouteTable& routes, const std::vector<PoolOptions>& pools) {

@@ -1,14 +1,10 @@
 #include "common/base/time_text.h"
 
-#include <cstdint>
-#include <optional>
-
 #include "absl/strings/ascii.h"
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
 #include "absl/strings/strip.h"
-#include "common/base/duration_text.h"
+#include "common/base/parse.h"
 
 namespace synod {
 namespace {
@@ -23,27 +19,15 @@ bool ParseDateAndTime(absl::string_view text, absl::string_view offset_format, a
 
 }  // namespace
 
-std::optional<absl::Duration> ParseDurationWithDays(absl::string_view text) {
-  if (text.empty()) return std::nullopt;
-  uint32_t days = 0;
-  if (const size_t end = text.find('d'); end != text.npos) {
-    if (!absl::SimpleAtoi(text.substr(0, end), &days)) return std::nullopt;
-    text.remove_prefix(end + 1);
-  }
-  absl::Duration rest;
-  if (!text.empty() && !ParseDurationText(text, &rest)) return std::nullopt;
-  if (rest < absl::ZeroDuration() || rest == absl::InfiniteDuration()) return std::nullopt;
-  return days * absl::Hours(24) + rest;
-}
-
 absl::StatusOr<absl::Time> ParseTimeText(absl::string_view text, absl::Time now,
                                          absl::TimeZone zone) {
+  text = absl::StripAsciiWhitespace(text);
   const absl::Status malformed =
-      absl::InvalidArgumentError(absl::StrCat("\"", text,
-                                              "\" is not a time, such as \"10m ago\", 14:05, "
+      absl::InvalidArgumentError(absl::StrCat(QuoteValue(text),
+                                              " is not a time, such as \"10m ago\", 14:05, "
                                               "\"2026-03-01 14:05\" or 2026-03-01T14:05:00Z"));
   if (text.empty() || !absl::ascii_isdigit(text.front())) return malformed;
-  if (const auto age = ParseDurationWithDays(absl::StripSuffix(text, " ago"))) return now - *age;
+  if (const auto age = ParseDuration(absl::StripSuffix(text, " ago")); age.ok()) return now - *age;
 
   const std::string dated = absl::StrReplaceAll(text, {{" ", "T"}, {",", "."}});
   absl::Time time;

@@ -4,7 +4,6 @@
 #ifndef SYNOD_COMMON_BASE_TIME_TEXT_H_
 #define SYNOD_COMMON_BASE_TIME_TEXT_H_
 
-#include <optional>
 #include <string>
 
 #include "absl/status/statusor.h"
@@ -12,9 +11,6 @@
 #include "absl/time/time.h"
 
 namespace synod {
-
-// Parses a finite, non-negative duration that may start with whole days, such as 90s, 30d or 1d12h.
-std::optional<absl::Duration> ParseDurationWithDays(absl::string_view text);
 
 // Parses a time in one of these forms, in which the seconds are optional:
 //   2026-03-01T14:05:00.25+01:00   RFC 3339

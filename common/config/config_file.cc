@@ -2,6 +2,7 @@
 
 #include <yaml.h>
 
+#include <algorithm>
 #include <map>
 #include <nlohmann/json.hpp>
 #include <optional>
@@ -9,13 +10,12 @@
 #include <utility>
 
 #include "absl/strings/ascii.h"
-#include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "common/base/check.h"
+#include "common/base/parse.h"
 #include "common/base/status_macros.h"
 
 namespace synod {
@@ -27,36 +27,58 @@ using Json = nlohmann::json;
 constexpr int kMaxDepth = 8;
 
 std::string QuoteKey(absl::string_view key) {
-  return absl::StrCat("key \"", absl::CHexEscape(key), "\"");
+  return "key " + QuoteValue(key);
 }
 
-absl::StatusOr<Json> ParseJson(absl::string_view text) {
-  absl::Status status;
-  std::vector<std::set<std::string>> open_maps;  // The keys seen so far in each enclosing map.
-  const auto check_event = [&](int depth, Json::parse_event_t event, Json& parsed) {
-    if (depth > kMaxDepth) status.Update(absl::InvalidArgumentError("is nested too deeply"));
-    if (!status.ok()) return false;
-    if (event == Json::parse_event_t::object_start) open_maps.emplace_back();
-    if (event == Json::parse_event_t::object_end) open_maps.pop_back();
-    if (event == Json::parse_event_t::key) {
-      const std::string key = parsed.get<std::string>();
-      if (!open_maps.back().insert(key).second) {
-        status = absl::InvalidArgumentError("duplicate " + QuoteKey(key));
-      }
-    }
-    return true;
-  };
-  try {
-    Json document = Json::parse(text, check_event, true, /*ignore_comments=*/true);
-    if (!status.ok()) return status;
-    return absl::StatusOr<Json>(absl::in_place, std::move(document));
-  } catch (const Json::exception& error) {
-    // Strip the library's prefix from "[json.exception.parse_error.101] parse error at line 1 ...".
-    const std::pair<absl::string_view, absl::string_view> parts =
-        absl::StrSplit(error.what(), absl::MaxSplits("] ", 1));
-    return absl::InvalidArgumentError(parts.second);
+// Checks the syntax, the depth and the keys of JSON text before a value is built from it. Stops at
+// the first problem.
+class JsonChecker final : public Json::json_sax_t {
+ public:
+  const absl::Status& status() const { return status_; }
+
+  bool start_object(size_t /*size*/) override { return Open(); }
+  bool start_array(size_t /*size*/) override { return Open(); }
+  bool end_object() override { return Close(); }
+  bool end_array() override { return Close(); }
+  bool key(std::string& name) override {
+    return keys_.back().insert(name).second || Fail("duplicate " + QuoteKey(name));
   }
-}
+  bool parse_error(size_t /*position*/, const std::string& /*token*/,
+                   const Json::exception& error) override {
+    // Strip the library's prefix from "[json.exception.parse_error.101] parse error at line 1 ...",
+    // and the text that it quotes, which may be long or secret.
+    absl::string_view message = error.what();
+    message.remove_prefix(message.find(' ') + 1);
+    return Fail(
+        message.substr(0, std::min(message.find("; last read"), message.find(" parsing '"))));
+  }
+
+  bool null() override { return true; }
+  bool boolean(bool /*value*/) override { return true; }
+  bool number_integer(int64_t /*value*/) override { return true; }
+  bool number_unsigned(uint64_t /*value*/) override { return true; }
+  bool number_float(double /*value*/, const std::string& /*text*/) override { return true; }
+  bool string(std::string& /*value*/) override { return true; }
+  bool binary(Json::binary_t& /*value*/) override { return true; }
+
+ private:
+  bool Open() {
+    keys_.emplace_back();
+    return keys_.size() <= kMaxDepth ||
+           Fail(absl::StrCat("is nested too deeply; the limit is ", kMaxDepth, " levels"));
+  }
+  bool Close() {
+    keys_.pop_back();
+    return true;
+  }
+  bool Fail(absl::string_view problem) {
+    status_ = absl::InvalidArgumentError(problem);
+    return false;
+  }
+
+  std::vector<std::set<std::string>> keys_;  // The keys seen so far in each enclosing value.
+  absl::Status status_;
+};
 
 // Converts a YAML document to a JSON value in which every scalar is a string or null. It reads
 // parser events instead of loading the document, so that it can stop as soon as the input is too
@@ -159,6 +181,7 @@ class YamlReader {
   }
 
   Json ReadMap(int depth) {
+    const bool is_in_braces = event_.data.mapping_start.style == YAML_FLOW_MAPPING_STYLE;
     Json map = Json::object();
     while (Next() && event_.type != YAML_MAPPING_END_EVENT) {
       const Json key = ReadValue(depth + 1);
@@ -167,6 +190,11 @@ class YamlReader {
       } else if (const std::string name = key.get<std::string>(); map.contains(name)) {
         Fail("duplicate " + QuoteKey(name));
       } else if (Next()) {
+        // In braces, YAML reads "a:b" and "a=b" as a key without a value, which would set nothing.
+        if (is_in_braces && event_.type == YAML_SCALAR_EVENT && event_.data.scalar.length == 0 &&
+            event_.data.scalar.style == YAML_PLAIN_SCALAR_STYLE) {
+          Fail(QuoteKey(name) + " has no value; write KEY: VALUE, with a space after the colon");
+        }
         map[name] = ReadValue(depth + 1);
       }
     }
@@ -204,6 +232,17 @@ absl::Status AddEntry(const std::string& key, const Json& value, ConfigFile& fil
 
 }  // namespace
 
+absl::StatusOr<Json> ParseJsonDocument(absl::string_view text) {
+  if (text.size() > kMaxConfigFileBytes) return absl::InvalidArgumentError("is larger than 1 MiB");
+  JsonChecker checker;
+  if (!Json::sax_parse(text, &checker, Json::input_format_t::json, /*strict=*/true,
+                       /*ignore_comments=*/true)) {
+    return checker.status();
+  }
+  return absl::StatusOr<Json>(absl::in_place, Json::parse(text, nullptr, /*allow_exceptions=*/false,
+                                                          /*ignore_comments=*/true));
+}
+
 absl::StatusOr<ConfigFile> ParseConfigFile(absl::string_view text,
                                            const std::set<std::string>& structured_keys) {
   if (text.size() > kMaxConfigFileBytes) return absl::InvalidArgumentError("is larger than 1 MiB");
@@ -213,7 +252,8 @@ absl::StatusOr<ConfigFile> ParseConfigFile(absl::string_view text,
   if (start.empty()) return absl::InvalidArgumentError("is empty");
   ConfigFile file;
   file.is_yaml = start.front() != '{' && start.front() != '/';
-  ASSIGN_OR_RETURN(const Json document, file.is_yaml ? YamlReader(text).Read() : ParseJson(text));
+  ASSIGN_OR_RETURN(const Json document,
+                   file.is_yaml ? YamlReader(text).Read() : ParseJsonDocument(text));
   if (!document.is_object()) {
     return absl::InvalidArgumentError(
         "is not a JSON object or a YAML map of flag names and values");

@@ -1,14 +1,15 @@
-// Parses the text of a --config-file. This header is an implementation detail of flags.h.
+// Parses the text of a --config-file, and other JSON documents that people write.
 //
 // A file whose first non-blank character is "{" or "/" is JSON, which may contain comments. Any
 // other file is YAML. Both formats have the same structure: a map whose values are scalars, lists
 // of scalars, or sections. A section is a map whose values are scalars or lists of scalars.
 //
-// Thread safety: ParseConfigFile() is a pure function.
+// Thread safety: all functions are pure.
 #ifndef SYNOD_COMMON_CONFIG_CONFIG_FILE_H_
 #define SYNOD_COMMON_CONFIG_CONFIG_FILE_H_
 
 #include <cstddef>
+#include <nlohmann/json_fwd.hpp>
 #include <set>
 #include <string>
 #include <vector>
@@ -32,6 +33,10 @@ struct ConfigFile {
   // As in etcd, a YAML key without a value is not set, so it has no entry.
   std::vector<Entry> entries;
 };
+
+// Parses JSON text, which may contain comments. Returns InvalidArgument for a syntax error, a
+// duplicate key, more than eight levels of nesting, or text that exceeds kMaxConfigFileBytes.
+absl::StatusOr<nlohmann::json> ParseJsonDocument(absl::string_view text);
 
 // Returns InvalidArgument for a syntax error, a duplicate key, a different structure, or text that
 // exceeds kMaxConfigFileBytes. The message does not name the file.

@@ -60,8 +60,8 @@ std::string FormatSyntaxNotes(const ProgramHelp& help) {
     return std::ranges::any_of(
         help.flags, [type](const FlagHelp& flag) { return absl::StartsWith(flag.type, type); });
   };
-  if (uses_type("DURATION"))
-    notes += " A DURATION is written as 100ms, 1.5s or 2h, or as a number of milliseconds.";
+  if (uses_type("DURATION")) notes += " A DURATION needs a unit, as in 100ms, 1.5s, 2h or 7d.";
+  if (uses_type("MS")) notes += " MS is a number of milliseconds.";
   if (uses_type("SIZE")) notes += " A SIZE is written as 8GiB or 500MB, or as a number of bytes.";
   return Wrap(notes);
 }

@@ -4,13 +4,11 @@
 
 #include <algorithm>
 #include <cstdio>
-#include <filesystem>
-#include <fstream>
+#include <limits>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
@@ -18,12 +16,14 @@
 #include "absl/strings/strip.h"
 #include "common/base/byte_size.h"
 #include "common/base/check.h"
-#include "common/base/duration_text.h"
+#include "common/base/escaping.h"
 #include "common/base/local_path.h"
+#include "common/base/parse.h"
 #include "common/base/status_macros.h"
 #include "common/base/suggestion.h"
 #include "common/base/version.h"
 #include "common/config/config_file.h"
+#include "common/config/user_file.h"
 
 namespace synod {
 namespace {
@@ -34,56 +34,32 @@ absl::Status Parse(absl::string_view text, std::string* value) {
 }
 
 absl::Status Parse(absl::string_view text, bool* value) {
-  // These are the spellings that Go accepts.
-  if (text == "true" || text == "True" || text == "TRUE" || text == "t" || text == "T" ||
-      text == "1") {
-    *value = true;
-  } else if (text == "false" || text == "False" || text == "FALSE" || text == "f" || text == "F" ||
-             text == "0") {
-    *value = false;
-  } else {
-    return absl::InvalidArgumentError("is not true or false");
-  }
+  ASSIGN_OR_RETURN(*value, ParseBool(text));
   return absl::OkStatus();
 }
 
 template <class Integer>
 absl::Status Parse(absl::string_view text, Integer* value) {
-  Integer parsed = 0;
-  if (!absl::SimpleAtoi(text, &parsed)) {
-    return absl::InvalidArgumentError(
-        absl::StrCat("is not a valid ", sizeof(Integer) * 8, "-bit integer"));
-  }
-  *value = parsed;
+  using Limits = std::numeric_limits<Integer>;
+  ASSIGN_OR_RETURN(const int64_t number, ParseInteger(text, Limits::min(), Limits::max()));
+  *value = static_cast<Integer>(number);
   return absl::OkStatus();
 }
 
 absl::Status Parse(absl::string_view text, absl::Duration* value) {
-  absl::Duration parsed;
-  if (int64_t milliseconds = 0; absl::SimpleAtoi(text, &milliseconds)) {
-    parsed = absl::Milliseconds(milliseconds);
-  } else if (!ParseDurationText(text, &parsed)) {
-    return absl::InvalidArgumentError(
-        "is not a duration; use 1.5s, 100ms, or a number of milliseconds");
-  }
-  if (parsed < absl::ZeroDuration()) {
-    return absl::InvalidArgumentError("is a negative duration");
-  }
-  *value = parsed;
+  ASSIGN_OR_RETURN(*value, ParseDuration(text));
   return absl::OkStatus();
 }
 
 absl::Status Parse(absl::string_view text, AsSize size) {
-  // A bare number may be negative, because etcd's --quota-backend-bytes gives that a meaning.
-  if (Parse(text, size.bytes).ok()) return absl::OkStatus();
-  const absl::StatusOr<uint64_t> bytes = ParseByteSize(text);
-  if (bytes.ok()) *size.bytes = static_cast<int64_t>(*bytes);
-  return bytes.status();
+  ASSIGN_OR_RETURN(*size.bytes, ParseSize(text));
+  return absl::OkStatus();
 }
 
 absl::Status Parse(absl::string_view text, AsSizeOrAuto size) {
   std::optional<int64_t> bytes;
-  if (text != "auto") RETURN_IF_ERROR(Parse(text, AsSize{&bytes.emplace()}));
+  if (absl::StripAsciiWhitespace(text) != "auto")
+    RETURN_IF_ERROR(Parse(text, AsSize{&bytes.emplace()}));
   *size.bytes = bytes;
   return absl::OkStatus();
 }
@@ -116,21 +92,6 @@ constexpr std::pair<const char*, const char*> kActionFlags[] = {
     {"version", "Print the version and exit"},
     {"help", "Print this help and exit; -h prints a summary"},
 };
-
-// Reads at most one byte more than ParseConfigFile() accepts.
-absl::StatusOr<std::string> ReadConfigText(const std::string& path) {
-  std::error_code error;
-  if (std::filesystem::is_directory(path, error)) {
-    return absl::InvalidArgumentError("is a directory; expected a file");
-  }
-  std::ifstream file(path, std::ios::binary);
-  std::string text(kMaxConfigFileBytes + 1, '\0');
-  if (!file || file.read(text.data(), static_cast<std::streamsize>(text.size())).bad()) {
-    return absl::InvalidArgumentError("cannot be read; check the path and its permissions");
-  }
-  text.resize(static_cast<size_t>(file.gcount()));
-  return text;
-}
 
 // Returns the name in "--name", "-name" or "--name=value", or an empty string for other arguments.
 std::string FlagNameOf(absl::string_view argument) {
@@ -172,17 +133,14 @@ absl::Status FileError(absl::string_view source, absl::string_view problem) {
 // Prefixes an error from SetFlagValue() with the source and the value of `setting`.
 absl::Status WithSource(const Flags::Setting& setting, const absl::Status& status) {
   if (status.ok()) return status;
-  return absl::InvalidArgumentError(absl::StrCat(
-      setting.source, ": \"", absl::CHexEscape(setting.value), "\" ", status.message()));
+  return absl::InvalidArgumentError(
+      absl::StrCat(setting.source, ": ", QuoteValue(setting.value), " ", status.message()));
 }
 
-// Translates the additional spellings of booleans in YAML 1.1, which is the version that etcd
-// reads.
-std::string YamlBoolText(const std::string& text) {
-  const std::string word = absl::AsciiStrToLower(text);
-  if (word == "yes" || word == "y" || word == "on") return "true";
-  if (word == "no" || word == "n" || word == "off") return "false";
-  return text;
+// Appends `unit` to a bare number.
+std::string WithDefaultUnit(const std::string& text, absl::string_view unit) {
+  const absl::StatusOr<int64_t> number = ParseInteger(text);
+  return number.ok() ? absl::StrCat(*number, unit) : text;
 }
 
 // Returns the name of the type for --help, such as "DURATION", or an empty string for a switch.
@@ -196,6 +154,7 @@ std::string FlagTypeName(FlagTarget target) {
 
 absl::Status SetFlagValue(absl::string_view text, const std::vector<std::string>& allowed,
                           FlagTarget target) {
+  if (!allowed.empty()) text = absl::StripAsciiWhitespace(text);
   const std::string with_underscores = absl::StrReplaceAll(text, {{"-", "_"}});
   if (std::ranges::count(allowed, with_underscores) > 0) text = with_underscores;
   if (!allowed.empty() && std::find(allowed.begin(), allowed.end(), text) == allowed.end()) {
@@ -377,9 +336,8 @@ FlagsOutcome Flags::ParseOtherArguments(const std::vector<std::string>& argument
       errors_.Add(WithSource({value, "--" + name}, SetFlagValue(value, {}, action->second)));
     } else if (name.empty()) {
       if (has_listed_names_) continue;  // It may be the value of an unknown flag.
-      errors_.Add(absl::InvalidArgumentError(absl::StrCat("unexpected argument \"",
-                                                          absl::CHexEscape(argument),
-                                                          "\"; flags have the form --name=value")));
+      errors_.Add(absl::InvalidArgumentError(absl::StrCat(
+          "unexpected argument ", QuoteValue(argument), "; flags have the form --name=value")));
     } else {
       // The value is left out because it may be a secret.
       const auto spell = [](const std::string& flag) { return "--" + flag; };
@@ -414,12 +372,14 @@ Flags::Settings Flags::ParseEnvironment(const Values& environment, const std::st
       continue;
     } else if (is_foreign) {
       // The value is left out because it may be a secret.
-      warnings_.push_back(absl::StrCat("ignoring unknown environment variable ", variable));
+      warnings_.push_back(
+          absl::StrCat("ignoring unknown environment variable ", EscapeForDisplay(variable)));
     } else {
       const auto spell = [&prefix](const std::string& flag) {
         return VariableNameOf(prefix, flag);
       };
-      errors_.Add(absl::InvalidArgumentError(absl::StrCat("unknown environment variable ", variable,
+      errors_.Add(absl::InvalidArgumentError(absl::StrCat("unknown environment variable ",
+                                                          EscapeForDisplay(variable),
                                                           UnknownNameHint(spelling, spell))));
     }
   }
@@ -427,8 +387,8 @@ Flags::Settings Flags::ParseEnvironment(const Values& environment, const std::st
 }
 
 absl::StatusOr<Flags::Settings> Flags::ParseFile() {
-  const std::string source = "--config-file " + config_file_;
-  const auto text = ReadConfigText(config_file_);
+  const std::string source = "--config-file " + QuoteForShell(config_file_);
+  const auto text = ReadUserFile(config_file_);
   if (!text.ok()) return FileError(source, text.status().message());
   return ParseFileText(*text, source);
 }
@@ -439,7 +399,7 @@ absl::StatusOr<Flags::Settings> Flags::ParseFileText(absl::string_view text,
   if (!file.ok()) return FileError(source, file.status().message());
   Settings settings;
   for (const ConfigFile::Entry& entry : file->entries) {
-    const std::string key = absl::StrCat("key \"", absl::CHexEscape(entry.key), "\"");
+    const std::string key = "key " + QuoteValue(entry.key);
     const auto file_key = foreign_.file_keys.find(entry.key);
     const std::string name =
         ResolveName(file_key == foreign_.file_keys.end() ? entry.key : file_key->second);
@@ -455,15 +415,8 @@ absl::StatusOr<Flags::Settings> Flags::ParseFileText(absl::string_view text,
       continue;
     }
     Setting setting{entry.value, absl::StrCat(source, ": ", key)};
-    if (file->is_yaml && IsSwitch(name)) setting.value = YamlBoolText(setting.value);
-    if (int64_t number = 0;
-        foreign_.nanosecond_flags.contains(name) && absl::SimpleAtoi(setting.value, &number)) {
-      // A JSON file counts in milliseconds, but such a large number suggests a file for etcd.
-      if (!file->is_yaml && number >= 1'000'000'000) {
-        errors_.Add(
-            FileError(source, absl::StrCat(key, " is ambiguous; add a unit, as in \"5s\"")));
-      }
-      if (file->is_yaml) setting.value += "ns";
+    if (file->is_yaml && foreign_.nanosecond_flags.contains(name)) {
+      setting.value = WithDefaultUnit(setting.value, "ns");
     }
     errors_.Add(AddSetting(name, setting, settings));
   }
@@ -475,11 +428,13 @@ void Flags::Apply(const Settings& settings) {
     settings_[name] = setting;
     const auto flag = flags_.find(name);
     if (flag == flags_.end()) continue;  // A foreign flag.
+    const bool is_in_milliseconds =
+        std::ranges::find(help_.flags, name, &FlagHelp::name)->type == "MS|DURATION";
     absl::Status status =
-        SetFlagValue(setting.value, flag->second.allowed_values, flag->second.target);
+        SetFlagValue(is_in_milliseconds ? WithDefaultUnit(setting.value, "ms") : setting.value,
+                     flag->second.allowed_values, flag->second.target);
     if (flag->second.is_path) {
-      for (const absl::string_view path : absl::StrSplit(setting.value, ','))
-        status.Update(CheckLocalPath(path));
+      for (const std::string& path : SplitList(setting.value)) status.Update(CheckLocalPath(path));
     }
     errors_.Add(WithSource(setting, status));
   }

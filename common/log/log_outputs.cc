@@ -7,9 +7,8 @@
 #include <set>
 #include <vector>
 
-#include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_split.h"
+#include "common/base/parse.h"
 
 namespace synod {
 
@@ -19,8 +18,7 @@ Logger::Sink StderrSink() {
 
 absl::StatusOr<Logger::Sink> OpenLogOutputs(absl::string_view flag, absl::string_view outputs) {
   std::set<std::string> names;
-  for (absl::string_view name : absl::StrSplit(outputs, ',', absl::SkipWhitespace())) {
-    name = absl::StripAsciiWhitespace(name);
+  for (const std::string& name : SplitList(outputs)) {
     names.emplace(name == "default" || name == "systemd/journal" ? "stderr" : name);
   }
   if (names.empty()) names.insert("stderr");

@@ -7,10 +7,9 @@
 #include <string>
 
 #include "absl/strings/match.h"
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
+#include "common/base/parse.h"
 
 namespace synod {
 namespace {
@@ -31,18 +30,18 @@ std::optional<absl::uint128> ParseIpAddress(absl::string_view host) {
 
 absl::StatusOr<AddressRanges> AddressRanges::Parse(absl::string_view list) {
   AddressRanges result;
-  for (const absl::string_view item : absl::StrSplit(list, ',', absl::SkipEmpty())) {
+  for (const std::string& item : SplitList(list)) {
     const size_t slash = item.find('/');
-    const auto address = ParseIpAddress(absl::StripAsciiWhitespace(item.substr(0, slash)));
+    const auto address = ParseIpAddress(item.substr(0, slash));
     const int width = absl::StrContains(item, ':') ? 128 : 32;
-    int bits = width;
-    const bool is_numeric = slash == item.npos || absl::SimpleAtoi(item.substr(slash + 1), &bits);
-    if (!address || !is_numeric || bits < 0 || bits > width) {
+    const auto bits = slash == item.npos ? absl::StatusOr<int64_t>(width)
+                                         : ParseInteger(item.substr(slash + 1), /*min=*/0, width);
+    if (!address || !bits.ok()) {
       return absl::InvalidArgumentError(
-          absl::StrCat("\"", item, "\" is not an IP address or a range such as 10.0.0.0/8"));
+          absl::StrCat(QuoteValue(item), " is not an IP address or a range such as 10.0.0.0/8"));
     }
-    result.ranges_.push_back(
-        {*address, width - bits == 128 ? 0 : absl::Uint128Max() << (width - bits)});
+    const int host_bits = width - static_cast<int>(*bits);
+    result.ranges_.push_back({*address, host_bits == 128 ? 0 : absl::Uint128Max() << host_bits});
   }
   return result;
 }

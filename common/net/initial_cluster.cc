@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "common/base/escaping.h"
 
 namespace synod {
 namespace {
@@ -24,6 +25,9 @@ std::string DefaultDataDir(absl::string_view name) {
 }
 
 absl::StatusOr<std::vector<ClusterMember>> ParseInitialCluster(const InitialClusterFlags& flags) {
+  if (const absl::Status status = CheckMemberName(flags.name); !status.ok()) {
+    return absl::InvalidArgumentError(absl::StrCat("--name: ", status.message()));
+  }
   const bool has_advertised_urls = !flags.initial_advertise_peer_urls.empty();
   auto urls = ParseUrlList(has_advertised_urls ? flags.initial_advertise_peer_urls
                                                : flags.listen_peer_urls);
@@ -36,11 +40,15 @@ absl::StatusOr<std::vector<ClusterMember>> ParseInitialCluster(const InitialClus
   }
   auto members = ParseCluster(flags.initial_cluster);
   if (!members.ok()) return InitialClusterError(members.status().message());
+  if (!flags.is_joining && members->size() > kMaxInitialMembers) {
+    return InitialClusterError(absl::StrCat("lists ", members->size(), " members; the limit is ",
+                                            kMaxInitialMembers, " voters"));
+  }
   const auto self =
       std::find_if(members->begin(), members->end(),
                    [&](const ClusterMember& member) { return member.name == flags.name; });
   if (self == members->end()) {
-    return InitialClusterError(absl::StrCat("has no entry for --name=", flags.name));
+    return InitialClusterError(absl::StrCat("has no entry for --name=", QuoteForShell(flags.name)));
   }
   if (has_advertised_urls && !std::is_permutation(urls->begin(), urls->end(),
                                                   self->peer_urls.begin(), self->peer_urls.end())) {

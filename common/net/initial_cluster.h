@@ -19,6 +19,9 @@ inline constexpr char kDefaultMemberName[] = "default";
 inline constexpr char kDefaultClusterToken[] = "etcd-cluster";
 inline constexpr char kDefaultPeerUrl[] = "http://localhost:2380";
 
+// All members of a new cluster vote, so this is the limit on the voters of a configuration.
+inline constexpr size_t kMaxInitialMembers = 63;
+
 // Returns the default value of --data-dir for the member named `name`.
 std::string DefaultDataDir(absl::string_view name);
 
@@ -31,6 +34,8 @@ struct InitialClusterFlags {
   // `initial_cluster` is empty too.
   absl::string_view initial_advertise_peer_urls = {};
   absl::string_view listen_peer_urls = kDefaultPeerUrl;
+  // True for --initial-cluster-state=existing, with which the list may include learners.
+  bool is_joining = false;
 };
 
 // Returns the members of the initial cluster, including the member named `flags.name`. Returns

@@ -10,14 +10,16 @@
 #include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_split.h"
+#include "absl/strings/strip.h"
+#include "common/base/parse.h"
 #include "common/base/status_macros.h"
+#include "common/base/utf8.h"
 
 namespace synod {
 namespace {
 
 absl::Status InvalidAddress(absl::string_view text, absl::string_view problem) {
-  return absl::InvalidArgumentError(absl::StrCat("\"", text, "\" ", problem));
+  return absl::InvalidArgumentError(absl::StrCat(QuoteValue(text), " ", problem));
 }
 
 bool IsHostCharacter(char c) {
@@ -41,6 +43,25 @@ bool IsIpv6Address(absl::string_view host) {
 
 bool IsWildcardAddress(absl::string_view host) {
   return host == "0.0.0.0" || host == "::";
+}
+
+// Returns the items of a list of URLs or members, which must not be empty.
+absl::StatusOr<std::vector<std::string>> SplitUrlList(absl::string_view text) {
+  constexpr size_t kMaxListedUrls = 2048;  // 128 members with 16 URLs each.
+  std::vector<std::string> items = SplitList(text);
+  if (items.empty()) return InvalidAddress(text, "is not a URL; expected http://host:port");
+  if (items.size() <= kMaxListedUrls) return items;
+  return absl::InvalidArgumentError(
+      absl::StrCat("the list has ", items.size(), " URLs; the limit is ", kMaxListedUrls));
+}
+
+// Unicode's second block of control characters, U+0080 to U+009F, also affects terminals.
+bool HasControlCharacter(absl::string_view utf8) {
+  const auto is_second_block = [](unsigned char a, unsigned char b) {
+    return a == 0xc2 && b < 0xa0;
+  };
+  return std::ranges::any_of(utf8, absl::ascii_iscntrl) ||
+         std::ranges::adjacent_find(utf8, is_second_block) != utf8.end();
 }
 
 bool AddressesConflict(const HostPort& a, const HostPort& b) {
@@ -105,6 +126,7 @@ std::string Url::ToString() const {
 }
 
 absl::StatusOr<Url> ParseUrl(absl::string_view text) {
+  text = absl::StripAsciiWhitespace(text);
   const size_t separator = text.find("://");
   if (separator == absl::string_view::npos) {
     return InvalidAddress(text, "is not a URL; expected http://host:port");
@@ -113,11 +135,11 @@ absl::StatusOr<Url> ParseUrl(absl::string_view text) {
     return InvalidAddress(text, "is a Unix domain socket; expected http://host:port");
   }
   Url url;
-  url.scheme = std::string(text.substr(0, separator));
+  url.scheme = absl::AsciiStrToLower(text.substr(0, separator));
   if (url.scheme != "http" && url.scheme != "https") {
     return InvalidAddress(text, "has a scheme other than http and https");
   }
-  const absl::string_view host_port = text.substr(separator + 3);
+  const absl::string_view host_port = absl::StripSuffix(text.substr(separator + 3), "/");
   if (host_port.find_first_of("/?#@") != absl::string_view::npos) {
     return InvalidAddress(text,
                           "must not contain a path, query, or user; expected http://host:port");
@@ -131,8 +153,9 @@ absl::StatusOr<Url> ParseUrl(absl::string_view text) {
 
 absl::StatusOr<std::vector<Url>> ParseUrlList(absl::string_view text) {
   std::vector<Url> urls;
-  for (const absl::string_view part : absl::StrSplit(text, ',')) {
-    ASSIGN_OR_RETURN(Url url, ParseUrl(absl::StripAsciiWhitespace(part)));
+  ASSIGN_OR_RETURN(const std::vector<std::string> items, SplitUrlList(text));
+  for (const std::string& item : items) {
+    ASSIGN_OR_RETURN(Url url, ParseUrl(item));
     urls.push_back(std::move(url));
   }
   return urls;
@@ -144,10 +167,11 @@ std::string ServerUrl::ToString() const {
 }
 
 bool HasUnixScheme(absl::string_view text) {
-  return absl::StartsWith(text, "unix:") || absl::StartsWith(text, "unixs:");
+  return absl::StartsWithIgnoreCase(text, "unix:") || absl::StartsWithIgnoreCase(text, "unixs:");
 }
 
 absl::StatusOr<ServerUrl> ParseServerUrl(absl::string_view text) {
+  text = absl::StripAsciiWhitespace(text);
   if (!HasUnixScheme(text)) {
     ASSIGN_OR_RETURN(const Url url, ParseUrl(text));
     return ServerUrl{.tls = url.scheme == "https", .address = url.address};
@@ -160,13 +184,26 @@ absl::StatusOr<ServerUrl> ParseServerUrl(absl::string_view text) {
     return InvalidAddress(
         text, absl::StrCat("must have a socket path of 1 to ", kMaxPathBytes, " printable bytes"));
   }
-  return ServerUrl{.tls = absl::StartsWith(text, "unixs:"), .socket_path = std::string(path)};
+  return ServerUrl{.tls = absl::StartsWithIgnoreCase(text, "unixs:"),
+                   .socket_path = std::string(path)};
+}
+
+absl::StatusOr<ServerUrl> ParseEndpoint(absl::string_view text, bool tls) {
+  text = absl::StripAsciiWhitespace(text);
+  if (!HasUnixScheme(text) && !absl::StrContains(text, "://")) {
+    ASSIGN_OR_RETURN(HostPort address, ParseHostPort(absl::StripSuffix(text, "/")));
+    return ServerUrl{.tls = tls, .address = std::move(address)};
+  }
+  ASSIGN_OR_RETURN(ServerUrl url, ParseServerUrl(text));
+  if (url.is_unix()) url.tls |= tls;  // As in etcdctl.
+  return url;
 }
 
 absl::StatusOr<std::vector<ServerUrl>> ParseServerUrlList(absl::string_view text) {
   std::vector<ServerUrl> urls;
-  for (const absl::string_view part : absl::StrSplit(text, ',')) {
-    ASSIGN_OR_RETURN(ServerUrl url, ParseServerUrl(absl::StripAsciiWhitespace(part)));
+  ASSIGN_OR_RETURN(const std::vector<std::string> items, SplitUrlList(text));
+  for (const std::string& item : items) {
+    ASSIGN_OR_RETURN(ServerUrl url, ParseServerUrl(item));
     if (std::find(urls.begin(), urls.end(), url) == urls.end()) urls.push_back(std::move(url));
   }
   return urls;
@@ -192,23 +229,39 @@ absl::StatusOr<std::vector<std::string>> NormalizePeerUrls(const std::vector<std
   return std::vector<std::string>(urls.begin(), urls.end());
 }
 
+absl::Status CheckMemberName(absl::string_view name) {
+  constexpr size_t kMaxNameBytes = 255;
+  if (name.empty()) return absl::InvalidArgumentError("must not be empty");
+  if (name.size() > kMaxNameBytes) {
+    return InvalidAddress(name, absl::StrCat("is longer than ", kMaxNameBytes, " bytes"));
+  }
+  if (!IsUtf8(name)) return InvalidAddress(name, "is not valid UTF-8");
+  if (HasControlCharacter(name)) return InvalidAddress(name, "contains a control character");
+  if (name.find_first_of(",=") != absl::string_view::npos) {
+    return InvalidAddress(name, "contains a comma or an equal sign");
+  }
+  if (absl::StripAsciiWhitespace(name) != name) {
+    return InvalidAddress(name, "starts or ends with a space");
+  }
+  return absl::OkStatus();
+}
+
 absl::StatusOr<std::vector<ClusterMember>> ParseCluster(absl::string_view text) {
   std::vector<ClusterMember> members;
   std::set<std::string> seen_urls;
-  for (const absl::string_view part : absl::StrSplit(text, ',')) {
-    const std::pair<absl::string_view, absl::string_view> pair =
-        absl::StrSplit(part, absl::MaxSplits('=', 1));
-    const auto& [name, address] = pair;
+  ASSIGN_OR_RETURN(const std::vector<std::string> items, SplitUrlList(text));
+  for (const std::string& item : items) {
+    const auto [name, address] = SplitAssignment(item);
     if (name.empty() || address.empty()) {
-      return InvalidAddress(part, "is not a valid member; expected name=http://host:port");
+      return InvalidAddress(item, "is not a valid member; expected name=http://host:port");
     }
-    ASSIGN_OR_RETURN(Url url, ParseUrl(absl::StripAsciiWhitespace(address)));
+    RETURN_IF_ERROR(CheckMemberName(name));
+    ASSIGN_OR_RETURN(Url url, ParseUrl(address));
     if (!seen_urls.insert(url.ToString()).second)
       return InvalidAddress(address, "is listed more than once");
-    auto member = std::find_if(members.begin(), members.end(),
-                               [n = name](const ClusterMember& m) { return m.name == n; });
+    auto member = std::ranges::find(members, name, &ClusterMember::name);
     if (member == members.end()) {
-      member = members.insert(member, ClusterMember{std::string(name), {}});
+      member = members.insert(member, ClusterMember{name, {}});
     }
     member->peer_urls.push_back(std::move(url));
   }

@@ -52,10 +52,11 @@ struct Url {
   friend bool operator==(const Url&, const Url&) = default;
 };
 
-// Parses scheme://host:port. The URL must not contain a path, query, or user.
+// Parses scheme://host:port. The URL must not contain a path, query, or user. White space around
+// it, the case of the scheme and a trailing slash are ignored.
 absl::StatusOr<Url> ParseUrl(absl::string_view text);
 
-// Parses one or more comma-separated URLs. Spaces around a URL are ignored.
+// Parses one or more comma-separated URLs.
 absl::StatusOr<std::vector<Url>> ParseUrlList(absl::string_view text);
 
 // A URL on which a server listens or at which a client reaches it. Unlike a Url, it may name a Unix
@@ -76,6 +77,10 @@ struct ServerUrl {
 // directory.
 absl::StatusOr<ServerUrl> ParseServerUrl(absl::string_view text);
 
+// Parses an address that a client connects to: a server URL, or host:port. `tls` applies unless the
+// scheme is http or https.
+absl::StatusOr<ServerUrl> ParseEndpoint(absl::string_view text, bool tls);
+
 // Parses one or more comma-separated server URLs and drops duplicates.
 absl::StatusOr<std::vector<ServerUrl>> ParseServerUrlList(absl::string_view text);
 
@@ -86,6 +91,10 @@ bool HasUnixScheme(absl::string_view text);
 // form, sorted and deduplicated. There must be 1 to 16 URLs of at most 512 bytes each, and no port
 // may be 0.
 absl::StatusOr<std::vector<std::string>> NormalizePeerUrls(const std::vector<std::string>& texts);
+
+// Checks that `name` is safe to print and can be an item of a list: 1 to 255 bytes of UTF-8 without
+// control characters, commas, equal signs or surrounding spaces.
+absl::Status CheckMemberName(absl::string_view name);
 
 struct ClusterMember {
   std::string name;

@@ -14,9 +14,9 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "common/base/check.h"
+#include "common/base/parse.h"
 
 namespace synod {
 namespace {
@@ -113,8 +113,8 @@ int RulesExDataIndex() {
 
 absl::Status InstallPeerRules(SSL_CTX* context, const TlsFiles& files) {
   auto rules = std::make_unique<PeerRules>();
-  rules->common_names = absl::StrSplit(files.allowed_common_names, ',', absl::SkipEmpty());
-  rules->hostnames = absl::StrSplit(files.allowed_hostnames, ',', absl::SkipEmpty());
+  rules->common_names = SplitList(files.allowed_common_names);
+  rules->hostnames = SplitList(files.allowed_hostnames);
   const bool parsed = files.crl.empty() || ReadCrl(files.crl, *rules);
   ERR_clear_error();
   if (!parsed) {

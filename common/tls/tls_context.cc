@@ -14,9 +14,9 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_split.h"
 #include "absl/synchronization/mutex.h"
 #include "common/base/check.h"
+#include "common/base/parse.h"
 #include "common/base/status_macros.h"
 #include "common/tls/peer_rules.h"
 
@@ -65,8 +65,7 @@ absl::Status ApplyPolicy(SSL_CTX* context, const TlsPolicy& policy) {
     SSL_CTX_set_max_proto_version(context, TLS1_2_VERSION);
   }
   std::string ciphers;
-  for (const absl::string_view suite :
-       absl::StrSplit(policy.cipher_suites, ',', absl::SkipEmpty())) {
+  for (const std::string& suite : SplitList(policy.cipher_suites)) {
     // Go, and therefore etcd, also accepts the ChaCha20 suite names without the hash suffix.
     const std::string name =
         absl::StrCat(suite, absl::EndsWith(suite, "_POLY1305") ? "_SHA256" : "");

@@ -15,6 +15,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/clock.h"
 #include "common/base/backoff.h"
+#include "common/base/escaping.h"
 #include "common/base/random.h"
 #include "common/base/status_macros.h"
 #include "common/process/service_manager.h"
@@ -32,6 +33,8 @@ namespace synod::node {
 namespace {
 
 using cluster::JoinDecision;
+
+static_assert(kMaxInitialMembers == paxos::Configuration::kMaxVoters);
 
 // Timeout of a single join request.
 constexpr absl::Duration kJoinCallTimeout = absl::Seconds(3);
@@ -417,8 +420,8 @@ absl::StatusOr<RunningCluster> DiscoverCluster(const NodeOptions& options,
     if (round.member_not_found) {
       return absl::FailedPreconditionError(absl::StrCat(
           "the cluster has no member with the peer URLs ", absl::StrJoin(local_urls, ","),
-          ": run `etcdctl member add ", options.name,
-          " --peer-urls=", absl::StrJoin(local_urls, ","), "` first, or correct --initial-cluster",
+          ": run `etcdctl member add ", QuoteForShell(options.name), " --peer-urls=",
+          QuoteForShell(absl::StrJoin(local_urls, ",")), "` first, or correct --initial-cluster",
           round.has_failed_call ? absl::StrCat("; the members that responded may be outdated, and ",
                                                round.last_error.message())
                                 : ""));

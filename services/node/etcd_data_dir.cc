@@ -89,18 +89,18 @@ absl::Status CheckNotEtcdDataDir(const NodeOptions& options) {
   std::string problem =
       absl::StrCat(etcd_dir, " is an etcd data directory, which Synod cannot open");
   if (HasEntry(new_dir, datadir::kLogDir)) {
-    return absl::FailedPreconditionError(
-        absl::StrCat(problem, "; it has already been migrated, so set --data-dir=", new_dir));
+    return absl::FailedPreconditionError(absl::StrCat(
+        problem, "; it has already been migrated, so set --data-dir=", QuoteForShell(new_dir)));
   }
   if (HasEntry(etcd_dir, datadir::kLogDir)) {
     absl::StrAppend(&problem,
                     " (it also holds a Synod store without etcd's data; to keep that store "
                     "instead, move member/ elsewhere)");
   }
-  return absl::FailedPreconditionError(absl::StrCat(
-      problem, "; stop etcd, run this command, and start the node with --data-dir=", new_dir,
-      options.wal_dir.empty() ? "" : " and without --wal-dir", ":\n  ",
-      MigrationCommand(options, etcd_dir, new_dir)));
+  return absl::FailedPreconditionError(
+      absl::StrCat(problem, "; stop etcd, run this command, and start the node with --data-dir=",
+                   QuoteForShell(new_dir), options.wal_dir.empty() ? "" : " and without --wal-dir",
+                   ":\n  ", MigrationCommand(options, etcd_dir, new_dir)));
 }
 
 }  // namespace synod::node

@@ -12,8 +12,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
-#include "absl/strings/str_split.h"
 #include "common/base/clock.h"
+#include "common/base/parse.h"
 #include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
 #include "common/base/version.h"
@@ -155,8 +155,7 @@ api::ClientServerOptions MakeClientServerOptions(const NodeOptions& options) {
   api::ClientServerOptions client_options;
   client_options.cert_common_name_auth = options.client_cert_auth;
   client_options.trusted_proxies = *AddressRanges::Parse(options.trusted_proxies);
-  client_options.trusted_balancer_names =
-      absl::StrSplit(options.trusted_balancer_names, ',', absl::SkipEmpty());
+  client_options.trusted_balancer_names = SplitList(options.trusted_balancer_names);
   client_options.password_cost = options.bcrypt_cost;
   client_options.password_threads = std::max(1, ResourceLimits::ForProcess().cpus / 2);
   client_options.allowed_hosts = AllowedHosts(options.host_whitelist);

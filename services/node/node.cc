@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "common/base/cluster_uuid.h"
+#include "common/base/escaping.h"
 #include "common/base/ids.h"
 #include "common/base/random.h"
 #include "common/base/status_macros.h"
@@ -124,7 +125,8 @@ datadir::DataDir::Options MakeDataDirOptions(const NodeOptions& options,
 }
 
 std::string RecoveryCommand(const std::string& data_dir) {
-  return absl::StrCat("synodctl recover ", data_dir, " --snapshot FILE --skip-damaged-values");
+  return absl::StrCat("synodctl recover ", QuoteForShell(data_dir),
+                      " --snapshot FILE --skip-damaged-values");
 }
 
 // Fetches the member list from the running cluster. The list is normally stored in the database, so

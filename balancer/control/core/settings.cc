@@ -5,19 +5,18 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "balancer/policies/policy.h"
+#include "common/base/parse.h"
 #include "common/base/status_macros.h"
 #include "common/base/utf8.h"
 
 namespace synod::balancer {
 namespace {
 
-constexpr uint32_t kMaxWeight = 1000;
 constexpr absl::string_view kDnsScheme = "dns:///";
 constexpr absl::string_view kRegistryScheme = "etcd://";
 
@@ -37,6 +36,7 @@ std::string Seeds::Source() const {
 }
 
 absl::StatusOr<Seeds> ParseSeeds(absl::string_view text) {
+  text = absl::StripAsciiWhitespace(text);
   Seeds seeds;  // The backends from which the balancer discovers the cluster.
   if (absl::StartsWith(text, kDnsScheme)) {
     ASSIGN_OR_RETURN(seeds.dns_target, ParseBackendAddress(absl::StripPrefix(text, kDnsScheme)));
@@ -49,8 +49,10 @@ absl::StatusOr<Seeds> ParseSeeds(absl::string_view text) {
     seeds.registry = {parts.first, absl::StrCat(absl::StripSuffix(parts.second, "/"), "/")};
     return seeds;
   }
-  for (const absl::string_view item : absl::StrSplit(text, ',')) {
-    auto address = ParseBackendAddress(absl::StripAsciiWhitespace(item));
+  std::vector<std::string> items = SplitList(text);
+  if (items.empty()) items.emplace_back(text);  // Causes the error below.
+  for (const std::string& item : items) {
+    auto address = ParseBackendAddress(item);
     if (!address.ok()) {
       return absl::InvalidArgumentError(
           absl::StrCat(address.status().message(),
@@ -66,44 +68,20 @@ absl::StatusOr<Seeds> ParseSeeds(absl::string_view text) {
   return seeds;
 }
 
-absl::StatusOr<WeightMap> ParseWeights(absl::string_view text) {
-  WeightMap weights;
-  if (absl::StripAsciiWhitespace(text).empty()) return weights;
-  for (const absl::string_view item : absl::StrSplit(text, ',')) {
-    // Split at the last '=', so that the name may contain that character.
-    const size_t equals_pos = item.rfind('=');
-    uint32_t weight = 0;
-    const absl::string_view name = absl::StripAsciiWhitespace(item.substr(0, equals_pos));
-    if (equals_pos == absl::string_view::npos || name.empty() ||
-        !absl::SimpleAtoi(item.substr(equals_pos + 1), &weight) || weight > kMaxWeight) {
-      return absl::InvalidArgumentError(absl::StrCat(
-          "\"", item, "\" is not a valid weight; expected name=N,name=N with N between 0 and ",
-          kMaxWeight));
-    }
-    if (!weights.emplace(std::string(name), weight).second) {
-      return absl::InvalidArgumentError(absl::StrCat("duplicate weight for \"", name, "\""));
-    }
-  }
-  return weights;
-}
-
 std::string FormatWeights(const WeightMap& weights) {
   return absl::StrJoin(weights, ",", absl::PairFormatter("="));
 }
 
 absl::StatusOr<ZoneMap> ParseZones(absl::string_view text) {
   ZoneMap zones;
-  if (absl::StripAsciiWhitespace(text).empty()) return zones;
-  for (const absl::string_view item : absl::StrSplit(text, ',')) {
-    const size_t equals_pos = item.rfind('=');
-    const absl::string_view name = absl::StripAsciiWhitespace(item.substr(0, equals_pos));
-    const absl::string_view zone = absl::StripAsciiWhitespace(item.substr(equals_pos + 1));
-    if (equals_pos == absl::string_view::npos || name.empty() || zone.empty() || !IsUtf8(zone)) {
+  for (const std::string& item : SplitList(text)) {
+    const auto [name, zone] = SplitAssignment(item);
+    if (name.empty() || zone.empty() || !IsUtf8(zone)) {
       return absl::InvalidArgumentError(
-          absl::StrCat("\"", item, "\" is not a valid zone; expected name=ZONE,name=ZONE"));
+          absl::StrCat(QuoteValue(item), " is not a valid zone; expected name=ZONE,name=ZONE"));
     }
-    if (!zones.emplace(std::string(name), std::string(zone)).second) {
-      return absl::InvalidArgumentError(absl::StrCat("duplicate zone for \"", name, "\""));
+    if (!zones.emplace(name, zone).second) {
+      return absl::InvalidArgumentError("duplicate zone for " + QuoteValue(name));
     }
   }
   return zones;
@@ -125,8 +103,8 @@ absl::Status CheckWeightNames(const WeightMap& weights,
   for (const auto& [name, weight] : weights) {
     if (std::find(valid_names.begin(), valid_names.end(), name) != valid_names.end()) continue;
     return absl::InvalidArgumentError(
-        absl::StrCat("cannot set a weight for unknown backend \"", name,
-                     "\"; valid backends: ", absl::StrJoin(valid_names, ", ")));
+        absl::StrCat("cannot set a weight for unknown backend ", QuoteValue(name),
+                     "; valid backends: ", absl::StrJoin(valid_names, ", ")));
   }
   return absl::OkStatus();
 }

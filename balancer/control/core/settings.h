@@ -56,9 +56,7 @@ struct Seeds {
 // Parses "host:port,host:port", "dns:///name:port" or "etcd://[POOL]/PREFIX".
 absl::StatusOr<Seeds> ParseSeeds(absl::string_view text);
 
-// Parses "n1=5,n2=3". An empty string yields no weights. Weights are limited to 1000 to keep the
-// round-robin cycle short.
-absl::StatusOr<WeightMap> ParseWeights(absl::string_view text);
+// The inverse of ParseWeights() in common/base/parse.h.
 std::string FormatWeights(const WeightMap& weights);
 
 // Parses "n1=a,n2=b". An empty string yields no zones.

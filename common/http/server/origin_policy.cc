@@ -4,11 +4,10 @@
 
 #include <algorithm>
 
-#include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
+#include "common/base/parse.h"
 
 namespace synod {
 namespace {
@@ -29,8 +28,8 @@ bool ContainsIgnoringCase(const std::vector<std::string>& list, absl::string_vie
 }  // namespace
 
 AllowedHosts::AllowedHosts(absl::string_view list) {
-  for (const absl::string_view host : absl::StrSplit(list, ',', absl::SkipWhitespace())) {
-    hosts_.emplace_back(WithoutPort(absl::StripAsciiWhitespace(host)));
+  for (const std::string& host : SplitList(list)) {
+    hosts_.emplace_back(WithoutPort(host));
   }
   if (ContainsIgnoringCase(hosts_, "*")) hosts_.clear();
 }
@@ -52,8 +51,8 @@ bool AllowedHosts::RulesOutRebinding(const HeaderList& request) const {
 }
 
 AllowedOrigins::AllowedOrigins(absl::string_view list) {
-  for (const absl::string_view origin : absl::StrSplit(list, ',', absl::SkipWhitespace())) {
-    origins_.emplace_back(absl::StripSuffix(absl::StripAsciiWhitespace(origin), "/"));
+  for (const std::string& origin : SplitList(list)) {
+    origins_.emplace_back(absl::StripSuffix(origin, "/"));
   }
 }
 

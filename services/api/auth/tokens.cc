@@ -8,7 +8,6 @@
 #include <openssl/rsa.h>
 
 #include <algorithm>
-#include <fstream>
 #include <iterator>
 #include <map>
 #include <nlohmann/json.hpp>
@@ -19,8 +18,9 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "common/base/check.h"
-#include "common/base/duration_text.h"
+#include "common/base/parse.h"
 #include "common/base/status_macros.h"
+#include "common/config/user_file.h"
 
 namespace synod::api {
 namespace {
@@ -146,9 +146,9 @@ absl::Status FileError(const std::string& path, absl::string_view reason) {
 }
 
 absl::StatusOr<std::string> ReadFile(const std::string& path) {
-  std::ifstream file(path, std::ios::binary);
-  std::string bytes((std::istreambuf_iterator<char>(file)), std::istreambuf_iterator<char>());
-  if (!file.is_open() || bytes.empty()) return FileError(path, "file is unreadable or empty");
+  absl::StatusOr<std::string> bytes = ReadUserFile(path);
+  if (!bytes.ok()) return FileError(path, bytes.status().message());
+  if (bytes->empty()) return FileError(path, "is empty");
   return bytes;
 }
 
@@ -202,7 +202,8 @@ json DecodeJwtSegment(absl::string_view segment) {
   std::string text;
   if (!absl::WebSafeBase64Unescape(segment, &text)) return json::object();
   json claims = json::parse(text, nullptr, /*allow_exceptions=*/false);
-  return claims.is_object() ? claims : json::object();
+  // A copy would recurse through the nesting, which the caller controls.
+  return claims.is_object() ? std::move(claims) : json::object();
 }
 
 // Returns whether `claim` is a nonnegative number that fits in an int64_t.
@@ -274,8 +275,10 @@ std::string NewTokenKey() {
 absl::StatusOr<std::shared_ptr<const TokenProvider>> TokenProvider::Create(absl::string_view option,
                                                                            absl::Duration ttl,
                                                                            const Clock* clock) {
-  if (option == "simple") return std::make_shared<const TokenProvider>(nullptr, ttl, clock);
-  const std::vector<std::string> parts = absl::StrSplit(option, ',');
+  std::vector<std::string> parts = SplitList(option);
+  if (parts.empty()) parts.emplace_back();
+  if (parts == std::vector<std::string>{"simple"})
+    return std::make_shared<const TokenProvider>(nullptr, ttl, clock);
   if (parts.front() != "jwt") {
     return OptionError(
         absl::StrCat("invalid token type '", parts.front(), "'; must be simple or jwt"));
@@ -283,8 +286,7 @@ absl::StatusOr<std::shared_ptr<const TokenProvider>> TokenProvider::Create(absl:
   std::map<std::string, std::string> values = {
       {"sign-method", ""}, {"pub-key", ""}, {"priv-key", ""}, {"ttl", ""}};
   for (size_t i = 1; i < parts.size(); ++i) {
-    const std::pair<std::string, std::string> pair =
-        absl::StrSplit(parts[i], absl::MaxSplits('=', 1));
+    const std::pair<std::string, std::string> pair = SplitAssignment(parts[i]);
     const auto value = values.find(pair.first);
     if (value == values.end() || !value->second.empty() || pair.second.empty()) {
       return OptionError(
@@ -293,9 +295,10 @@ absl::StatusOr<std::shared_ptr<const TokenProvider>> TokenProvider::Create(absl:
     }
     value->second = pair.second;
   }
-  absl::Duration lifetime = kDefaultJwtTtl;
-  if (!values["ttl"].empty() &&
-      (!ParseDurationText(values["ttl"], &lifetime) || lifetime <= absl::ZeroDuration())) {
+  const absl::Duration lifetime = values["ttl"].empty()
+                                      ? kDefaultJwtTtl
+                                      : ParseDuration(values["ttl"]).value_or(absl::ZeroDuration());
+  if (lifetime == absl::ZeroDuration()) {
     return OptionError(absl::StrCat("invalid ttl '", values["ttl"],
                                     "'; must be a positive duration such as 5m or 30s"));
   }

@@ -3,11 +3,9 @@
 #include <map>
 #include <utility>
 
-#include "absl/strings/ascii.h"
-#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "absl/strings/str_split.h"
+#include "common/base/parse.h"
 #include "common/base/status_macros.h"
 
 namespace synod::node {
@@ -267,8 +265,8 @@ const EtcdFlag* AliasedGate(const EtcdFlag& flag) {
 absl::Status NormalizeBool(Flags::Setting& setting) {
   bool value = false;
   if (const absl::Status status = SetFlagValue(setting.value, {}, &value); !status.ok()) {
-    return absl::InvalidArgumentError(absl::StrCat(
-        setting.source, ": \"", absl::CHexEscape(setting.value), "\" ", status.message()));
+    return absl::InvalidArgumentError(
+        absl::StrCat(setting.source, ": ", QuoteValue(setting.value), " ", status.message()));
   }
   setting.value = FlagValueText(&value);
   return absl::OkStatus();
@@ -296,21 +294,18 @@ absl::Status UnknownGateError(const Flags::Setting& list, absl::string_view name
   for (const EtcdFlag& flag : EtcdFlagTable()) {
     if (flag.is_gate()) allowed.push_back(flag.name);
   }
-  return absl::InvalidArgumentError(absl::StrCat(list.source, ": unknown feature gate \"",
-                                                 absl::CHexEscape(name),
-                                                 "\"; allowed: ", absl::StrJoin(allowed, ", ")));
+  return absl::InvalidArgumentError(absl::StrCat(list.source, ": unknown feature gate ",
+                                                 QuoteValue(name),
+                                                 "; allowed: ", absl::StrJoin(allowed, ", ")));
 }
 
 // Parses a list of the form Name=true,Name=false.
 absl::Status ParseGateList(const Flags::Setting& list, GateSettings& gates) {
-  for (const absl::string_view item : absl::StrSplit(list.value, ',', absl::SkipWhitespace())) {
-    const std::pair<absl::string_view, absl::string_view> parts =
-        absl::StrSplit(item, absl::MaxSplits('=', 1));
-    const absl::string_view name = absl::StripAsciiWhitespace(parts.first);
+  for (const std::string& item : SplitList(list.value)) {
+    const auto [name, value] = SplitAssignment(item);
     const EtcdFlag* const gate = FindEtcdFlag(name);
     if (gate == nullptr || !gate->is_gate()) return UnknownGateError(list, name);
-    Flags::Setting setting{std::string(absl::StripAsciiWhitespace(parts.second)),
-                           absl::StrCat(list.source, ": ", name)};
+    Flags::Setting setting{value, absl::StrCat(list.source, ": ", name)};
     RETURN_IF_ERROR(NormalizeBool(setting));
     gates[gate->name] = std::move(setting);
   }

@@ -9,11 +9,11 @@
 #include <utility>
 
 #include "absl/status/status.h"
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "common/base/byte_size.h"
-#include "common/base/duration_text.h"
+#include "common/base/escaping.h"
+#include "common/base/parse.h"
 #include "common/base/status_macros.h"
 #include "common/limits/resource_limits.h"
 #include "common/log/log_outputs.h"
@@ -235,9 +235,9 @@ void DefineMemberFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
             "With --force-new-cluster, omit and log damaged keys and the slots that need them");
 
   flags.BeginGroup("Consensus and membership");
-  flags.Add("heartbeat-interval", &options.heartbeat_interval,
+  flags.Add("heartbeat-interval=MS|DURATION", &options.heartbeat_interval,
             "Interval between leader heartbeats");
-  flags.Add("election-timeout", &options.election_timeout,
+  flags.Add("election-timeout=MS|DURATION", &options.election_timeout,
             "Maximum time without a heartbeat before a follower starts an election");
   flags.Add("max-learners", &options.max_learners,
             "Maximum number of learners (read replicas); members that await automatic promotion do "
@@ -472,7 +472,8 @@ absl::Status ParseClusterFlags(const RawOptions& raw, NodeOptions& options) {
   InitialClusterFlags flags{.name = options.name,
                             .initial_cluster = raw.initial_cluster,
                             .initial_advertise_peer_urls = raw.initial_advertise_peer_urls,
-                            .listen_peer_urls = default_peer_urls};
+                            .listen_peer_urls = default_peer_urls,
+                            .is_joining = options.join_existing};
   auto members = ParseInitialCluster(flags);
   if (members.ok()) {
     options.initial_cluster = *std::move(members);
@@ -496,7 +497,7 @@ absl::Status ParseClusterFlags(const RawOptions& raw, NodeOptions& options) {
       return FlagError(
           "initial-advertise-peer-urls",
           absl::StrCat("is required because --initial-cluster has no entry for --name=",
-                       options.name));
+                       QuoteForShell(options.name)));
     }
   }
   options.initial_cluster = *std::move(seeds);
@@ -646,23 +647,19 @@ absl::Status ParseShardTlsFlags(const TlsFiles& flags, NodeOptions& options) {
 absl::Status ParseRetentionFlags(const RawOptions& raw, NodeOptions& options) {
   const std::string& text = raw.auto_compaction_retention;
   const bool is_revision_mode = raw.auto_compaction_mode == "revision";
-  int64_t number = 0;
-  if (absl::SimpleAtoi(text, &number) && number >= 0) {
-    if (is_revision_mode) {
-      options.retention_revisions = number;
-    } else {
-      options.retention_period = absl::Hours(number);
-    }
-    return absl::OkStatus();
+  const absl::StatusOr<int64_t> number = ParseInteger(text, /*min=*/0);
+  const auto period = number.ok() ? absl::Hours(*number) : ParseDuration(text);
+  if (is_revision_mode && number.ok()) {
+    options.retention_revisions = *number;
+  } else if (!is_revision_mode && period.ok()) {
+    options.retention_period = *period;
+  } else {
+    return FlagError(
+        "auto-compaction-retention",
+        absl::StrCat(QuoteValue(text), " is not a number of ",
+                     is_revision_mode ? "revisions" : "hours or a duration such as 30m"));
   }
-  const bool is_valid_duration = !is_revision_mode &&
-                                 ParseDurationText(text, &options.retention_period) &&
-                                 options.retention_period >= absl::ZeroDuration();
-  if (is_valid_duration) return absl::OkStatus();
-  return FlagError(
-      "auto-compaction-retention",
-      absl::StrCat("\"", text, "\" is not a number of ",
-                   is_revision_mode ? "revisions" : "hours or a duration such as 30m"));
+  return absl::OkStatus();
 }
 
 absl::Status ValidateStorageSizes(const NodeOptions& options) {
@@ -746,7 +743,8 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
   parsed.outcome = outcome.value_or(FlagsOutcome::kRun);
   if (parsed.outcome == FlagsOutcome::kExit) return parsed;
 
-  if (options.name.empty()) return FlagError("name", "must not be empty");
+  if (const absl::Status status = CheckMemberName(options.name); !status.ok())
+    return FlagError("name", status.message());
   if (options.data_dir.empty()) options.data_dir = DefaultDataDir(options.name);
   options.join_existing = raw.initial_cluster_state == "existing";
   options.auto_join.enabled = raw.initial_cluster_state == "auto";

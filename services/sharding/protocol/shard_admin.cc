@@ -116,7 +116,11 @@ void ShardAdmin::AddShard(const shardpb::AddShardRequest& request, MonotonicTime
         absl::StrCat("synod: a shard needs 1 to ", kMaxShardEndpoints, " endpoints")));
   shardpb::Shard shard;
   shard.set_name(request.name());
-  *shard.mutable_endpoints() = request.endpoints();
+  for (const std::string& text : request.endpoints()) {
+    // The map holds the canonical form, which every release can read.
+    const absl::StatusOr<Url> url = ParseUrl(text);
+    shard.add_endpoints(url.ok() ? url->ToString() : text);
+  }
   absl::Status status = CheckShardName(shard.name());
   status.Update(CheckShardUrls(shard, CurrentMap().shards(0)));
   if (!status.ok()) return done(status);

@@ -9,10 +9,11 @@
 #include <iostream>
 #include <string>
 
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_split.h"
+#include "common/base/parse.h"
+#include "common/base/status_macros.h"
 #include "common/config/flags.h"
+#include "common/net/url.h"
 #include "common/process/deadlock_detection.h"
 #include "services/tools/bench/load.h"
 #include "services/tools/bench/plot.h"
@@ -69,7 +70,17 @@ absl::Status ValidateNumericFlags(const LoadOptions& load) {
 
 absl::Status ResolveSettings(const Flags& flags, Settings& settings) {
   LoadOptions& load = settings.load;
-  load.endpoints = absl::StrSplit(settings.endpoints, ',', absl::SkipEmpty());
+  const bool tls = !load.trusted_ca_file.empty();
+  load.endpoints.clear();
+  for (const std::string& text : SplitList(settings.endpoints)) {
+    ASSIGN_OR_RETURN(const ServerUrl url, ParseEndpoint(text, tls));
+    if (url.is_unix() || url.tls != tls) {
+      return absl::InvalidArgumentError(absl::StrCat(
+          "--endpoints: ", QuoteValue(text), " must be host:port or an ",
+          tls ? "https URL, because --cacert is set" : "http URL, unless --cacert is set"));
+    }
+    load.endpoints.push_back(url.address.ToString());
+  }
   if (load.endpoints.empty()) return absl::InvalidArgumentError("--endpoints is empty");
   load.rate = settings.rate;
   if (settings.operation == "mixed") {
@@ -91,10 +102,12 @@ absl::Status ResolveSettings(const Flags& flags, Settings& settings) {
   if (settings.report_interval > absl::ZeroDuration()) {
     load.progress_interval = settings.report_interval;
   }
-  for (const absl::string_view text : absl::StrSplit(settings.pid_list, ',', absl::SkipEmpty())) {
-    if (!absl::SimpleAtoi(text, &load.pids.emplace_back())) {
+  for (const std::string& text : SplitList(settings.pid_list)) {
+    const absl::StatusOr<int64_t> pid = ParseInteger(text, /*min=*/1, INT32_MAX);
+    if (!pid.ok()) {
       return absl::InvalidArgumentError(absl::StrCat("--processes: '", text, "' is not a number"));
     }
+    load.pids.push_back(static_cast<int>(*pid));
   }
   load.threads = std::min(load.threads, load.connections);
   return ValidateNumericFlags(load);

@@ -6,8 +6,8 @@
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
+#include "common/base/parse.h"
 #include "common/grpc/message_reader.h"
 #include "etcd/kv.pb.h"
 
@@ -78,12 +78,12 @@ absl::string_view PathOf(Operation operation) {
 
 absl::StatusOr<std::vector<WeightedOperation>> ParseMix(absl::string_view text) {
   std::vector<WeightedOperation> mix;
-  for (const absl::string_view part : absl::StrSplit(text, ',', absl::SkipEmpty())) {
-    const std::vector<absl::string_view> words = absl::StrSplit(part, absl::MaxSplits('=', 1));
-    const auto name = std::find(kOperationNames.begin(), kOperationNames.end(), words[0]);
+  for (const std::string& part : SplitList(text)) {
+    const auto [word, weight_text] = SplitAssignment(part);
+    const auto name = std::find(kOperationNames.begin(), kOperationNames.end(), word);
     double weight = 1;
     const bool is_weight_valid =
-        words.size() == 1 || (absl::SimpleAtod(words[1], &weight) && weight > 0);
+        word == part || (absl::SimpleAtod(weight_text, &weight) && weight > 0);
     if (name == kOperationNames.end() || !is_weight_valid) {
       return absl::InvalidArgumentError(
           absl::StrCat("invalid operation '", part, "'; expected put, get, serializable-get, ",

@@ -222,7 +222,7 @@ ExitCode Run(int argc, const char* const* argv) {
   AddTopCommand(app, action);
   AddHelpCommand(app, action);
   AddCompletionCommand(app, action);
-  RejectUrlsAsPaths(app);
+  UseCommonReaders(app);
   absl::Span<const char* const> words(argv, static_cast<size_t>(argc));
   if (words.size() > 2 && words[1] == absl::string_view("__complete")) {
     PrintCompletions(app, words.subspan(2));

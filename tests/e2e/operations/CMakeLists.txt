@@ -9,3 +9,6 @@ synod_e2e_test(slow_join_test LOAD core)
 synod_e2e_test(disaster_recovery_test FAST *.RecoverKeepsAuth*)
 synod_e2e_test(etcd_config_test
   SOURCES tracing_test.cc FAST *.FormsTlsClusterFromYaml)
+synod_command_test(typed_input_test
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/typed_input_test.py ${CMAKE_BINARY_DIR}
+  BUILD synod-node synod-balancer synodctl LABELS e2e LOAD light)

@@ -1,12 +1,10 @@
 #include "services/tools/ctl/cli/archive_flags.h"
 
 #include <CLI/CLI.hpp>
-#include <cerrno>
-#include <cstring>
-#include <fstream>
 #include <string>
 
 #include "absl/strings/str_cat.h"
+#include "common/config/user_file.h"
 #include "services/tools/archive/envelope.h"
 #include "services/tools/ctl/cli/flag_types.h"
 
@@ -30,15 +28,10 @@ void AddRecipientFlag(CLI::App& command, std::vector<archive::Recipient>& recipi
 }
 
 std::string ReadIdentityFile(const std::string& path, std::vector<archive::Identity>& identities) {
-  constexpr std::streamsize kMaxKeyFileBytes = 1 << 20;
   if (archive::Identity::ParseFile(path).ok()) return "expected the key's file, not the key";
-  std::string text(kMaxKeyFileBytes, '\0');
-  std::ifstream file(path);  // May be a pipe.
-  file.read(text.data(), kMaxKeyFileBytes);
-  if (file.good()) return path + " is too large for a key file";
-  if (!file.eof()) return absl::StrCat("cannot read ", path, ": ", std::strerror(errno));
-  text.resize(static_cast<size_t>(file.gcount()));
-  const auto parsed = archive::Identity::ParseFile(text);
+  const absl::StatusOr<std::string> text = ReadUserTextFile(path);
+  if (!text.ok()) return absl::StrCat(path, " ", text.status().message());
+  const auto parsed = archive::Identity::ParseFile(*text);
   if (!parsed.ok()) return absl::StrCat(path, ": ", parsed.status().message());
   identities.insert(identities.end(), parsed->begin(), parsed->end());
   return "";

@@ -2,25 +2,41 @@
 
 #include <CLI/CLI.hpp>
 
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "common/base/byte_size.h"
 #include "common/base/local_path.h"
+#include "common/base/parse.h"
 #include "common/base/time_text.h"
 
 namespace synod::ctl {
+namespace {
+
+// Rewrites a value in the one form that CLI11 converts correctly. It would read 010 as octal, and
+// any positive number as true.
+template <class T>
+CLI::Validator CanonicalValue(absl::StatusOr<T> (*parse)(absl::string_view)) {
+  const auto rewrite = [parse](std::string& text) -> std::string {
+    const absl::StatusOr<T> value = parse(text);
+    if (!value.ok()) return absl::StrCat(QuoteValue(text), " ", value.status().message());
+    text = absl::StrCat(*value);
+    return "";
+  };
+  return {rewrite, /*validator_desc=*/""};
+}
+
+}  // namespace
 
 CLI::Option* AddDurationFlag(CLI::App& command, const std::string& name, absl::Duration& value,
                              const std::string& description, bool allow_zero) {
   const auto parse = [&value, allow_zero](const std::string& text) -> std::string {
-    const std::optional<absl::Duration> parsed = ParseDurationWithDays(text);
-    if (parsed && (allow_zero || *parsed > absl::ZeroDuration())) {
-      value = *parsed;
-      return "";
+    const absl::StatusOr<absl::Duration> parsed = ParseDuration(text);
+    if (!parsed.ok()) return absl::StrCat(QuoteValue(text), " ", parsed.status().message());
+    if (!allow_zero && *parsed == absl::ZeroDuration()) {
+      return QuoteValue(text) + " is not a positive duration";
     }
-    return absl::StrCat("\"", text, "\" is not a ", allow_zero ? "non-negative" : "positive",
-                        " duration, such as 500ms, 5s or 2m");
+    value = *parsed;
+    return "";
   };
   return command.add_option(name)
       ->description(description)
@@ -32,10 +48,9 @@ CLI::Option* AddDurationFlag(CLI::App& command, const std::string& name, absl::D
 CLI::Option* AddSizeFlag(CLI::App& command, const std::string& name, int64_t& bytes,
                          const std::string& description) {
   const auto parse = [&bytes](const std::string& text) -> std::string {
-    if (absl::SimpleAtoi(text, &bytes)) return "";
-    const absl::StatusOr<uint64_t> size = ParseByteSize(text);
-    if (!size.ok()) return absl::StrCat("\"", text, "\" ", size.status().message());
-    bytes = static_cast<int64_t>(*size);
+    const absl::StatusOr<int64_t> size = ParseSize(text);
+    if (!size.ok()) return absl::StrCat(QuoteValue(text), " ", size.status().message());
+    bytes = *size;
     return "";
   };
   return command.add_option(name)
@@ -56,9 +71,16 @@ CLI::Option* AddTimeFlag(CLI::App& command, const std::string& name,
   return command.add_option(name)->description(description)->type_name("TIME")->check(parse);
 }
 
-void RejectUrlsAsPaths(CLI::App& command) {
+void UseCommonReaders(CLI::App& command) {
   for (CLI::Option* const option : command.get_options()) {
     const std::string type = option->get_type_name();
+    const std::string base_type = type.substr(0, type.find(':'));  // Omits the validators.
+    if (base_type == "INT" || base_type == "UINT" || base_type == "SECONDS") {
+      option->transform(CanonicalValue(+[](absl::string_view text) { return ParseInteger(text); }));
+    } else if (option->get_expected_min() == 0 && option->nonpositional()) {
+      option->transform(CanonicalValue(&ParseBool));
+    }
+
     const auto check = [type](const std::string& path) {
       const std::string error(CheckLocalPath(path).message());
       if (type != "BACKUP" || error.empty()) return error;
@@ -69,7 +91,7 @@ void RejectUrlsAsPaths(CLI::App& command) {
       option->transform(CLI::Validator(check, /*validator_desc=*/""));
   }
   for (CLI::App* const subcommand : command.get_subcommands(/*filter=*/nullptr))
-    RejectUrlsAsPaths(*subcommand);
+    UseCommonReaders(*subcommand);
 }
 
 }  // namespace synod::ctl

@@ -1,5 +1,5 @@
-// Flags whose values have a unit or are paths. An invalid value is a parse error that names the
-// flag.
+// Connects flags to the readers that all programs share. An invalid value is a parse error that
+// names the flag.
 #ifndef SYNOD_SERVICES_TOOLS_CTL_CLI_FLAG_TYPES_H_
 #define SYNOD_SERVICES_TOOLS_CTL_CLI_FLAG_TYPES_H_
 
@@ -31,9 +31,10 @@ CLI::Option* AddSizeFlag(CLI::App& command, const std::string& name, int64_t& by
 CLI::Option* AddTimeFlag(CLI::App& command, const std::string& name,
                          std::optional<absl::Time>& value, const std::string& description);
 
-// Makes the flags and arguments of the types FILE, DIR and PATH reject URLs, in `command` and its
-// subcommands. Must be called after they have been added.
-void RejectUrlsAsPaths(CLI::App& command);
+// Makes the integers and switches of `command` and its subcommands use the readers in
+// common/base/parse.h, and the types FILE, DIR and PATH reject URLs. Must be called after all flags
+// and arguments have been added.
+void UseCommonReaders(CLI::App& command);
 
 }  // namespace synod::ctl
 

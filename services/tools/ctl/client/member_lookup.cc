@@ -3,16 +3,16 @@
 #include <algorithm>
 #include <vector>
 
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "common/base/parse.h"
 
 namespace synod::ctl {
 
 absl::StatusOr<uint64_t> FindMemberId(const etcdserverpb::MemberListResponse& list,
                                       const std::string& name_or_id) {
-  uint64_t id = 0;
-  const bool is_id = absl::SimpleHexAtoi(name_or_id, &id) && id != 0;
+  const uint64_t id = ParseHexId(name_or_id).value_or(0);
+  const bool is_id = id != 0;
   std::vector<uint64_t> matches;
   std::vector<std::string> labels;
   for (const etcdserverpb::Member& member : list.members()) {

@@ -1,4 +1,4 @@
-// Reads passwords from a file, or from a prompt with terminal echo disabled.
+// Reads passwords from a prompt with terminal echo disabled.
 #ifndef SYNOD_SERVICES_TOOLS_CTL_CLIENT_PASSWORD_H_
 #define SYNOD_SERVICES_TOOLS_CTL_CLIENT_PASSWORD_H_
 
@@ -10,10 +10,6 @@ namespace synod::ctl {
 
 // Reads a password from the terminal, or from stdin if there is no terminal.
 std::string ReadPassword(const std::string& prompt);
-
-// Returns the first line of the file, without the line ending. Returns InvalidArgument if that line
-// is unreadable, empty or longer than 4096 bytes.
-absl::StatusOr<std::string> ReadPasswordFile(const std::string& path);
 
 // Prompts for the password twice, like etcdctl. Returns InvalidArgument if the password is empty or
 // the two entries differ.

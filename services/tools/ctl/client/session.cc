@@ -6,10 +6,11 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "absl/time/clock.h"
+#include "common/base/parse.h"
 #include "common/base/status_macros.h"
+#include "common/config/user_file.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/shard_map.h"
 #include "common/grpc/credentials.h"
@@ -32,33 +33,24 @@ constexpr absl::string_view kTlsScheme = "https://";
 
 // Normalizes an endpoint to host:port, prefixed with https:// if it uses TLS. A Unix domain
 // socket is normalized to a unix or unixs URL.
-absl::StatusOr<std::string> ParseEndpoint(absl::string_view text, bool tls) {
-  if (HasUnixScheme(text)) {
-    ASSIGN_OR_RETURN(ServerUrl url, ParseServerUrl(text));
-    url.tls |= tls;  // As in etcdctl, the TLS flags also apply to a unix URL.
-    return url.ToString();
-  }
-  // Like etcd's clients, accept a URL in addition to host:port.
-  if (absl::ConsumePrefix(&text, kTlsScheme)) {
-    tls = true;
-  } else if (absl::ConsumePrefix(&text, "http://")) {
-    tls = false;
-  }
-  ASSIGN_OR_RETURN(const HostPort address, ParseHostPort(text));
-  return absl::StrCat(tls ? kTlsScheme : "", address.ToString());
+absl::StatusOr<std::string> NormalizeEndpoint(absl::string_view text, bool tls) {
+  ASSIGN_OR_RETURN(const ServerUrl url, ParseEndpoint(text, tls));
+  return url.is_unix() || url.tls ? url.ToString() : url.address.ToString();
 }
 
 // Parses a comma-separated list whose entries are endpoints or have the form dns:///name:port.
 absl::StatusOr<std::vector<AdminEndpoint>> ParseAdminEndpoints(absl::string_view list, bool tls) {
   std::vector<AdminEndpoint> admins;
-  for (absl::string_view text : absl::StrSplit(list, ',')) {
+  for (const std::string& item : SplitList(list)) {
+    absl::string_view text = item;
     AdminEndpoint& admin = admins.emplace_back();
     if (absl::ConsumePrefix(&text, "dns:///")) {
       ASSIGN_OR_RETURN(const HostPort address, ParseHostPort(text));
       admin.dns_name = address.host;
     }
-    ASSIGN_OR_RETURN(admin.endpoint, ParseEndpoint(text, tls));
+    ASSIGN_OR_RETURN(admin.endpoint, NormalizeEndpoint(text, tls));
   }
+  if (admins.empty()) return absl::InvalidArgumentError("--admin is empty; expected host:port");
   return admins;
 }
 
@@ -118,8 +110,8 @@ absl::StatusOr<Session> Session::Make(const GlobalFlags& flags) {
   }
   session.tls_files_ = flags.tls;
   session.tls_credentials_ = ChannelCredentials(flags.tls);
-  for (const absl::string_view text : absl::StrSplit(flags.endpoints, ',', absl::SkipEmpty())) {
-    ASSIGN_OR_RETURN(std::string endpoint, ParseEndpoint(text, tls));
+  for (const std::string& text : SplitList(flags.endpoints)) {
+    ASSIGN_OR_RETURN(std::string endpoint, NormalizeEndpoint(text, tls));
     session.endpoints_.push_back(std::move(endpoint));
   }
   if (session.endpoints_.empty()) {
@@ -135,7 +127,12 @@ absl::StatusOr<Session> Session::Make(const GlobalFlags& flags) {
     if (!flags.password.empty()) {
       return absl::InvalidArgumentError("--password and --password-file are mutually exclusive");
     }
-    ASSIGN_OR_RETURN(session.password_, ReadPasswordFile(flags.password_file));
+    const absl::StatusOr<std::string> password = ReadSecretFile(flags.password_file);
+    if (!password.ok()) {
+      return absl::InvalidArgumentError(
+          absl::StrCat("--password-file ", flags.password_file, ": ", password.status().message()));
+    }
+    session.password_ = *password;
   } else if (flags.password.empty() && !flags.user.empty()) {
     const size_t colon = flags.user.find(':');
     session.user_ = flags.user.substr(0, colon);

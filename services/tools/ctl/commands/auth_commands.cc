@@ -7,6 +7,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
+#include "common/config/user_file.h"
 #include "etcd/auth.grpc.pb.h"
 #include "services/tools/ctl/client/password.h"
 #include "services/tools/ctl/client/unary_call.h"
@@ -183,12 +184,13 @@ struct UserFlags {
 };
 using UserCommand = ExitCode (*)(const Session&, const UserFlags&);
 
-// Prompts for a new password, or reads one word from stdin in non-interactive mode.
+// Prompts for a new password, or reads one line from stdin in non-interactive mode.
 absl::StatusOr<std::string> ObtainNewPassword(const UserFlags& flags) {
   if (flags.interactive) return ReadNewPassword(flags.name);
-  std::string password;
-  std::cin >> password;
-  return password;
+  const absl::StatusOr<std::string> password = ReadSecret(std::cin);
+  if (password.ok()) return *password;
+  return absl::InvalidArgumentError(
+      absl::StrCat("cannot read the password: the input ", password.status().message()));
 }
 
 ExitCode AddUser(const Session& session, const UserFlags& flags) {
@@ -336,7 +338,7 @@ void AddUserCommands(CLI::App& app, Action& action) {
   for (CLI::App* command : {add, passwd}) {
     command->add_flag(
         "--interactive", flags->interactive,
-        "Prompt for the password (default); with --interactive=false, read it from stdin");
+        "Prompt for the password (default); with --interactive=false, read one line from stdin");
   }
   add_command("delete", "Deletes a user", DeleteUser);
   add_command("get", "Prints the roles of a user", GetUser)

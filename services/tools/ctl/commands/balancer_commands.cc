@@ -7,11 +7,11 @@
 #include <type_traits>
 #include <vector>
 
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
-#include "absl/strings/str_split.h"
+#include "common/base/parse.h"
+#include "common/base/status_macros.h"
 #include "common/grpc/outcome.h"
 #include "services/tools/ctl/client/unary_call.h"
 #include "services/tools/ctl/commands/commands.h"
@@ -158,19 +158,10 @@ ExitCode CallAdmin(const Session& session, const std::string& pool,
   return exit_code;
 }
 
-absl::StatusOr<balancer::v1::SetWeightsRequest> ParseWeights(const std::string& text) {
+absl::StatusOr<balancer::v1::SetWeightsRequest> MakeWeightsRequest(const std::string& text) {
   balancer::v1::SetWeightsRequest request;
-  for (const absl::string_view part : absl::StrSplit(text, ',', absl::SkipEmpty())) {
-    const std::vector<std::string> fields = absl::StrSplit(part, '=');
-    uint32_t weight = 0;
-    if (fields.size() != 2 || fields[0].empty() || !absl::SimpleAtoi(fields[1], &weight)) {
-      return absl::InvalidArgumentError(
-          absl::StrCat("invalid weight \"", part, "\"; expected NAME=WEIGHT, such as n1=5"));
-    }
-    if (!request.mutable_weights()->insert({fields[0], weight}).second) {
-      return absl::InvalidArgumentError(absl::StrCat("duplicate weight for \"", fields[0], "\""));
-    }
-  }
+  ASSIGN_OR_RETURN(const auto weights, ParseWeights(text));
+  request.mutable_weights()->insert(weights.begin(), weights.end());
   return request;
 }
 
@@ -232,7 +223,7 @@ void AddBalancerCommands(CLI::App& app, Action& action) {
       ->add_option("weights", *weights, "Comma-separated NAME=WEIGHT pairs, such as n1=5,n2=3,n3=1")
       ->required();
   SetAction(set_weights, action, [pool, weights](const Session& session) {
-    const auto request = ParseWeights(*weights);
+    const auto request = MakeWeightsRequest(*weights);
     if (!request.ok()) return Session::FailInput(request.status());
     return CallAdmin(session, *pool, &Admin::Stub::SetWeights, *request);
   });

@@ -11,6 +11,8 @@
 
 #include "absl/functional/function_ref.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/parse.h"
+#include "common/base/status_macros.h"
 #include "etcd/kv.grpc.pb.h"
 #include "services/tools/ctl/cli/flag_types.h"
 #include "services/tools/ctl/client/unary_call.h"
@@ -202,21 +204,34 @@ struct PutFlags {
   bool ignore_lease = false;
 };
 
+// The limit is far above that of a node. It only ends an endless input before memory runs out.
+absl::StatusOr<std::string> ReadValueFromStdin() {
+  constexpr size_t kMaxValueBytes = size_t{64} << 20;
+  std::string value;
+  std::string buffer(size_t{64} << 10, '\0');
+  while (const size_t size = std::fread(buffer.data(), 1, buffer.size(), stdin)) {
+    value.append(buffer, 0, size);
+    if (value.size() > kMaxValueBytes)
+      return absl::InvalidArgumentError("the value on stdin exceeds the limit of 64 MiB");
+  }
+  if (std::ferror(stdin) != 0) return absl::ErrnoToStatus(errno, "cannot read the value");
+  return value;
+}
+
 absl::StatusOr<PutRequest> MakePutRequest(const PutFlags& flags) {
   PutRequest request;
   request.set_key(flags.key);
   if (flags.value) {
     request.set_value(*flags.value);
   } else if (!flags.ignore_value) {
-    request.set_value(std::string(std::istreambuf_iterator<char>(std::cin), {}));
-    if (std::ferror(stdin) != 0) return absl::ErrnoToStatus(errno, "cannot read the value");
+    ASSIGN_OR_RETURN(*request.mutable_value(), ReadValueFromStdin());
   }
-  char* end = nullptr;
-  request.set_lease(static_cast<int64_t>(std::strtoull(flags.lease.c_str(), &end, 16)));
-  if (*end != '\0') {
+  const absl::StatusOr<uint64_t> lease = ParseHexId(flags.lease);
+  if (!lease.ok()) {
     return absl::InvalidArgumentError(
-        absl::StrCat("--lease: \"", flags.lease, "\" is not a hexadecimal lease ID"));
+        absl::StrCat("--lease: ", QuoteValue(flags.lease), " is not a hexadecimal lease ID"));
   }
+  request.set_lease(static_cast<int64_t>(*lease));
   request.set_prev_kv(flags.prev_kv);
   request.set_ignore_value(flags.ignore_value);
   request.set_ignore_lease(flags.ignore_lease);

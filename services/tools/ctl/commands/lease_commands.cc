@@ -7,11 +7,11 @@
 #include <string>
 
 #include "absl/strings/escaping.h"
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
 #include "absl/time/clock.h"
+#include "common/base/parse.h"
 #include "etcd/lease.grpc.pb.h"
 #include "services/tools/ctl/client/lease_renewer.h"
 #include "services/tools/ctl/client/unary_call.h"
@@ -47,9 +47,9 @@ CLI::App* AddLeaseIdCommand(CLI::App& lease, Action& action, const std::string& 
   const auto id_text = std::make_shared<std::string>();
   command->add_option("lease", *id_text, "Lease ID in hexadecimal")->required();
   SetAction(command, action, [id_text, run](const Session& session) {
-    int64_t id = 0;
-    if (absl::SimpleHexAtoi(*id_text, &id)) return run(session, id);
-    return Session::FailUsage(absl::StrCat("\"", *id_text, "\" is not a hexadecimal lease ID"));
+    const absl::StatusOr<uint64_t> id = ParseHexId(*id_text);
+    if (id.ok()) return run(session, static_cast<int64_t>(*id));
+    return Session::FailUsage(QuoteValue(*id_text) + " is not a hexadecimal lease ID");
   });
   return command;
 }

@@ -12,12 +12,14 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
-#include "absl/strings/str_split.h"
 #include "absl/time/clock.h"
 #include "common/base/clock.h"
+#include "common/base/escaping.h"
+#include "common/base/parse.h"
 #include "common/base/status_macros.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/shard_map.h"
+#include "common/net/url.h"
 #include "etcd/cluster.grpc.pb.h"
 #include "etcd/maintenance.grpc.pb.h"
 #include "services/tools/ctl/cli/flag_types.h"
@@ -72,8 +74,8 @@ void PrintStartupFlags(const MemberArguments& arguments, const pb::MemberAddResp
   std::cout << "Member " << Hex(response.member().id()) << " added to cluster "
             << Hex(response.header().cluster_id()) << "\n\n"
             << "Start the new member with an empty data directory and these flags:\n"
-            << "  --name=" << name << " --initial-cluster-state=existing \\\n"
-            << "  --initial-cluster=" << absl::StrJoin(cluster, ",") << "\n";
+            << "  --name=" << QuoteForShell(name) << " --initial-cluster-state=existing \\\n"
+            << "  --initial-cluster=" << QuoteForShell(absl::StrJoin(cluster, ",")) << "\n";
   if (!response.member().islearner()) return;
   std::cout << "The member is a learner until "
             << (arguments.learner ? "it is promoted with 'synodctl member promote'.\n"
@@ -82,12 +84,17 @@ void PrintStartupFlags(const MemberArguments& arguments, const pb::MemberAddResp
 
 template <class Request>
 void AddPeerUrls(const MemberArguments& arguments, Request& request) {
-  for (const absl::string_view url : absl::StrSplit(arguments.peer_urls, ',')) {
-    request.add_peerurls(std::string(url));
+  for (const std::string& text : SplitList(arguments.peer_urls)) {
+    // A member of another release may accept only the canonical form. It reports an invalid URL.
+    const absl::StatusOr<Url> url = ParseUrl(text);
+    request.add_peerurls(url.ok() ? url->ToString() : text);
   }
 }
 
 ExitCode MemberAdd(const Session& session, const MemberArguments& arguments) {
+  if (const absl::Status status = CheckMemberName(arguments.name); !status.ok()) {
+    return Session::FailUsage(absl::StrCat("name: ", status.message()));
+  }
   pb::MemberAddRequest request;
   AddPeerUrls(arguments, request);
   request.set_islearner(arguments.learner);
@@ -132,7 +139,7 @@ ExitCode MemberPromote(const Session& session, const MemberArguments& arguments)
 // a mistake.
 absl::StatusOr<std::vector<pb::Member>> SelectMembersToPrune(const pb::MemberListResponse& list,
                                                              const MemberArguments& arguments) {
-  const std::vector<std::string> keep = absl::StrSplit(arguments.keep, ',', absl::SkipEmpty());
+  const std::vector<std::string> keep = SplitList(arguments.keep);
   std::vector<std::string> missing = keep;
   std::vector<pb::Member> selected;
   bool keeps_voter = false;

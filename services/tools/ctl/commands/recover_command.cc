@@ -13,6 +13,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "common/base/escaping.h"
 #include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "common/process/directory_lock.h"
@@ -176,10 +177,11 @@ absl::Status RecoverToDataDir(const RecoverArguments& arguments, ResultPrinter& 
                             {"data_dir", dir},
                             {"peer_urls", member.peer_urls}};
   result.Add({{"new_cluster", new_cluster}},
-             absl::StrCat("Created cluster ", uuid.ToString(), " at revision ", revision,
-                          ". Start its only member with:\n  synod-node --name=", member.name,
-                          " --data-dir=", dir, " --initial-advertise-peer-urls=", member.peer_urls,
-                          " ...\n"));
+             absl::StrCat(
+                 "Created cluster ", uuid.ToString(), " at revision ", revision,
+                 ". Start its only member with:\n  synod-node --name=", QuoteForShell(member.name),
+                 " --data-dir=", QuoteForShell(dir),
+                 " --initial-advertise-peer-urls=", QuoteForShell(member.peer_urls), " ...\n"));
   return absl::OkStatus();
 }
 

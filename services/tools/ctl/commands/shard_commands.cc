@@ -18,10 +18,10 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "absl/strings/str_split.h"
 #include "absl/time/clock.h"
 #include "common/base/clock.h"
 #include "common/base/escaping.h"
+#include "common/base/parse.h"
 #include "common/base/status_macros.h"
 #include "common/base/utf8.h"
 #include "common/etcd/metadata.h"
@@ -120,9 +120,10 @@ ExitCode PrintMapChange(const Session& session, const absl::StatusOr<shardpb::Sh
 ExitCode ShardAdd(const Session& session, const ShardArguments& arguments) {
   shardpb::AddShardRequest request;
   request.set_name(arguments.name);
-  const char* const scheme = session.uses_tls() ? "https://" : "http://";
-  for (const absl::string_view url : absl::StrSplit(arguments.endpoints, ',', absl::SkipEmpty())) {
-    request.add_endpoints(absl::StrCat(absl::StrContains(url, "://") ? "" : scheme, url));
+  for (const std::string& text : SplitList(arguments.endpoints)) {
+    const absl::StatusOr<ServerUrl> url = ParseEndpoint(text, session.uses_tls());
+    if (!url.ok()) return Session::FailInput(url.status());
+    request.add_endpoints(url->ToString());
   }
   const auto map = ShardAdminClient(&session, "Adding the shard")
                        .Call(&Shards::Stub::AddShard, request, arguments.timeout);
@@ -351,8 +352,9 @@ void NoteShardErrors(const shardpb::Move& move, const shardpb::Report& report,
     progress.Note(shard.error().empty()
                       ? absl::StrCat("Shard ", shard.name(), " is reachable again")
                       : absl::StrCat("Waiting for shard ", shard.name(), ": ", shard.error(),
-                                     "; to stop the move, run 'synodctl shard abort ",
-                                     absl::CHexEscape(move.prefix()), "'"));
+                                     "; to stop the move, run: synodctl shard abort ",
+                                     move.prefix().starts_with('-') ? "-- " : "",
+                                     QuoteForShell(move.prefix())));
   }
 }
 

@@ -19,6 +19,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/time/clock.h"
+#include "common/base/escaping.h"
 #include "common/base/sha256.h"
 #include "common/base/status_macros.h"
 #include "common/base/time_text.h"
@@ -442,7 +443,7 @@ std::string FormatNodeFlags(const RestoreOptions& options) {
   std::vector<std::string> flags;
   for (const NodeFlag& flag : kNodeFlags) {
     const std::string& value = options.*flag.value;
-    if (!value.empty()) flags.push_back(absl::StrCat(flag.name, "=", value));
+    if (!value.empty()) flags.push_back(absl::StrCat(flag.name, "=", QuoteForShell(value)));
   }
   return absl::StrJoin(flags, " ");
 }

@@ -12,11 +12,11 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "common/base/escaping.h"
+#include "common/base/parse.h"
 #include "common/base/status_macros.h"
 #include "common/etcd/shard_map.h"
 #include "etcd/kv.pb.h"
@@ -138,10 +138,10 @@ absl::StatusOr<Compare> ParseCompare(absl::string_view rest) {
     return compare;
   }
 
-  int64_t number = 0;
   const bool is_lease = target.text == "lease";
-  const bool is_number = is_lease ? absl::SimpleHexAtoi(operand.text, &number)
-                                  : absl::SimpleAtoi(operand.text, &number);
+  const absl::StatusOr<int64_t> parsed =
+      is_lease ? absl::StatusOr<int64_t>(ParseHexId(operand.text)) : ParseInteger(operand.text);
+  const int64_t number = parsed.value_or(0);
   if (target.text == "mod" || target.text == "m") {
     compare.set_target(Compare::MOD);
     compare.set_mod_revision(number);
@@ -157,7 +157,7 @@ absl::StatusOr<Compare> ParseCompare(absl::string_view rest) {
   } else {
     return usage;
   }
-  if (!is_number) {
+  if (!parsed.ok()) {
     return absl::InvalidArgumentError(is_lease ? "the operand is not a hexadecimal lease ID"
                                                : "the operand is not a number");
   }

@@ -121,9 +121,9 @@ TEST_F(FlagsTest, IgnoresServiceVariablesOfKubernetes) {
   EXPECT_THAT(ParseError({}, {{"SYNOD_TEST_PORT", "2379"}}), HasSubstr("unknown environment"));
 }
 
-TEST_F(FlagsTest, UnitlessDurationIsMilliseconds) {
-  ASSERT_TRUE(Parse({"--election-timeout=250"}).ok());
-  EXPECT_EQ(timeout_, absl::Milliseconds(250));
+TEST_F(FlagsTest, DurationNeedsUnit) {
+  EXPECT_EQ(ParseError({"--election-timeout=250"}),
+            "--election-timeout: \"250\" has no unit; add ms, s, m, h or d");
 }
 
 TEST_F(FlagsTest, LastValueOfRepeatedFlagWins) {
@@ -236,8 +236,8 @@ TEST_F(FlagsTest, IgnoresEnvironmentVariablesWithOtherPrefix) {
 }
 
 TEST_F(FlagsTest, InvalidValueErrorMentionsSource) {
-  EXPECT_THAT(ParseError({"--threads=many"}), HasSubstr("--threads: \"many\" is not a valid"));
-  EXPECT_THAT(ParseError({"--threads=5000000000"}), HasSubstr("32-bit integer"));
+  EXPECT_THAT(ParseError({"--threads=many"}), HasSubstr("--threads: \"many\" is not an integer"));
+  EXPECT_THAT(ParseError({"--threads=5000000000"}), HasSubstr("is not in the range"));
   EXPECT_THAT(ParseError({"--verbose=perhaps"}), HasSubstr("not true or false"));
   EXPECT_THAT(ParseError({"--election-timeout=soon"}), HasSubstr("is not a duration"));
   EXPECT_THAT(ParseError({"--election-timeout=-1s"}), HasSubstr("negative"));

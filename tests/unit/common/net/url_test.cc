@@ -56,7 +56,7 @@ TEST(UrlTest, DescribesParseErrors) {
       {"http://a:1/path", "must not contain a path, query, or user"},
       {"http://user@a:1", "must not contain a path, query, or user"},
       {"http://a", "has no port"},
-      {"http://a:1,", "is not a URL"},
+      {" , ", "is not a URL"},
       {"", "is not a URL"},
   };
   for (const auto& [text, expected_error] : cases) {

@@ -120,8 +120,7 @@ TEST_F(EtcdFlagsTest, NumbersInYamlHaveTheUnitsOfEtcd) {
   EXPECT_EQ(options->corrupt_check_time, absl::ZeroDuration());
   EXPECT_EQ(options->keepalive_interval, absl::Seconds(30));
   EXPECT_EQ(options->election_timeout, absl::Milliseconds(2500));
-  EXPECT_EQ(Parse({File(R"({"corrupt-check-time": 5000})")})->corrupt_check_time, absl::Seconds(5));
-  EXPECT_THAT(Error({File(R"({"corrupt-check-time": 5000000000})")}), HasSubstr("is ambiguous"));
+  EXPECT_THAT(Error({File(R"({"corrupt-check-time": 5000})")}), HasSubstr("has no unit"));
 }
 
 // The file has the unusual settings of etcd's sample configuration.

@@ -115,11 +115,11 @@ TEST(CommandLineTest, ReportsEachMistakeInOneLine) {
       {"cluster-version finalze", "unknown command \"finalze\" for cluster-version; did you"},
       {"put a b c\nd", "unexpected argument \"c d\""},
       {"put", "key is required; see 'synodctl put --help'"},
-      {"get a --limit=ten", "--limit: invalid value \"ten\""},
+      {"get a --limit=ten", "--limit: \"ten\" is not an integer"},
       {"get a --limit", "--limit requires exactly one value"},
       {"get a -w yaml", "--write-out: yaml is not one of {simple,json,table}"},
       {"get a --prefix --from-key", "--prefix cannot be combined with --from-key"},
-      {"get a --dial-timeout=5", "--dial-timeout: \"5\" is not a positive duration"},
+      {"get a --dial-timeout=5", "--dial-timeout: \"5\" has no unit"},
       {"migrate a --quota-backend-bytes=8XB", "--quota-backend-bytes: \"8XB\" is not a size"},
       {"recover a --snapshot=-", "--snapshot: cannot write to stdout"},
   };

@@ -123,8 +123,8 @@ TEST(ShardCommandsTest, MovePrintsErrorsOfItsShardsOncePerChange) {
                                           {"map { ranges { prefix: '/a' owner: 's2' } }"}});
   EXPECT_EQ(outcome.output,
             "Moved /a from s1 to s2\nKeys with the prefix /a: 7\n"
-            "Waiting for shard s1: timed out; to stop the move, run 'synodctl shard abort /a'\n"
-            "Waiting for shard s2: refused; to stop the move, run 'synodctl shard abort /a'\n"
+            "Waiting for shard s1: timed out; to stop the move, run: synodctl shard abort /a\n"
+            "Waiting for shard s2: refused; to stop the move, run: synodctl shard abort /a\n"
             "Shard s2 is reachable again\n");
 }
 

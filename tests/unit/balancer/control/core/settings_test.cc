@@ -1,5 +1,6 @@
 #include "balancer/control/core/settings.h"
 
+#include "common/base/parse.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 
