@@ -5,8 +5,8 @@
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: synod-node
-  namespace: synod
+  name: "synod-node"
+  namespace: "synod"
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: synod
@@ -14,8 +14,8 @@ metadata:
 spec:
   podSelector: &members
     matchLabels:
-      app.kubernetes.io/name: synod
-      app.kubernetes.io/instance: synod
+      app.kubernetes.io/name: "synod"
+      app.kubernetes.io/instance: "synod"
     matchExpressions:
       - { key: app.kubernetes.io/component, operator: In, values: [node, replica] }
   policyTypes: [Ingress]
@@ -27,8 +27,8 @@ spec:
     - from:
         - podSelector:
             matchLabels:
-              app.kubernetes.io/name: synod
-              app.kubernetes.io/instance: synod
+              app.kubernetes.io/name: "synod"
+              app.kubernetes.io/instance: "synod"
       ports:
         - { protocol: TCP, port: client }
     - from:
@@ -41,8 +41,8 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: synod-balancer
-  namespace: synod
+  name: "synod-balancer"
+  namespace: "synod"
   labels:
     app.kubernetes.io/component: balancer
     app.kubernetes.io/instance: synod
@@ -50,13 +50,17 @@ metadata:
 spec:
   podSelector:
     matchLabels:
-      app.kubernetes.io/name: synod
-      app.kubernetes.io/instance: synod
+      app.kubernetes.io/name: "synod"
+      app.kubernetes.io/instance: "synod"
       app.kubernetes.io/component: balancer
   policyTypes: [Ingress]
   ingress:
     - ports:
         - { protocol: TCP, port: grpc }
+      from:
+        - podSelector: {}
+        - namespaceSelector:
+            matchLabels: { synod.synod/client: "true" }
     - from:
         - namespaceSelector:
             matchLabels:
@@ -67,8 +71,8 @@ spec:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: synod-balancer
-  namespace: synod
+  name: "synod-balancer"
+  namespace: "synod"
   labels:
     app.kubernetes.io/component: balancer
     app.kubernetes.io/instance: synod
@@ -78,15 +82,15 @@ spec:
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
-      app.kubernetes.io/name: synod
-      app.kubernetes.io/instance: synod
+      app.kubernetes.io/name: "synod"
+      app.kubernetes.io/instance: "synod"
       app.kubernetes.io/component: balancer
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: synod-node
-  namespace: synod
+  name: "synod-node"
+  namespace: "synod"
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: synod
@@ -97,17 +101,28 @@ spec:
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
-      app.kubernetes.io/name: synod
-      app.kubernetes.io/instance: synod
+      app.kubernetes.io/name: "synod"
+      app.kubernetes.io/instance: "synod"
       app.kubernetes.io/component: node
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: "synod-recorder"
+  namespace: "synod"
+  labels:
+    app.kubernetes.io/component: recorder
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
+automountServiceAccountToken: false
 ---
 # Nodes read this list when they start. It is not part of the pod templates, so that changing the
 # number of voters does not restart any node.
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: synod-seeds
-  namespace: synod
+  name: "synod-seeds"
+  namespace: "synod"
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: synod
@@ -115,11 +130,43 @@ metadata:
 data:
   initial-cluster: synod-node-0=http://synod-node-0.synod.svc:2380,synod-node-1=http://synod-node-1.synod.svc:2380,synod-node-2=http://synod-node-2.synod.svc:2380
 ---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: "synod-recorder"
+  namespace: "synod"
+  labels:
+    app.kubernetes.io/component: recorder
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
+rules:
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    resourceNames: ["synod-node"]
+    verbs: [get]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: ["synod-seeds"]
+    verbs: [get, patch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: "synod-recorder"
+  namespace: "synod"
+  labels:
+    app.kubernetes.io/component: recorder
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: synod-recorder }
+subjects:
+  - { kind: ServiceAccount, name: synod-recorder, namespace: "synod" }
+---
 apiVersion: v1
 kind: Service
 metadata:
-  name: synod
-  namespace: synod
+  name: "synod"
+  namespace: "synod"
   labels:
     app.kubernetes.io/component: balancer
     app.kubernetes.io/instance: synod
@@ -127,8 +174,8 @@ metadata:
 spec:
   type: ClusterIP
   selector:
-    app.kubernetes.io/name: synod
-    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: "synod"
+    app.kubernetes.io/instance: "synod"
     app.kubernetes.io/component: balancer
   ports:
     - { name: grpc, port: 2379, targetPort: grpc }
@@ -136,8 +183,8 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: synod-node
-  namespace: synod
+  name: "synod-node"
+  namespace: "synod"
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: synod
@@ -146,8 +193,8 @@ spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    app.kubernetes.io/name: synod
-    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: "synod"
+    app.kubernetes.io/instance: "synod"
     app.kubernetes.io/component: node
   ports:
     - { name: http-metrics, port: 2381, targetPort: http-metrics }
@@ -155,8 +202,8 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: synod-node-0
-  namespace: synod
+  name: "synod-node-0"
+  namespace: "synod"
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: synod
@@ -174,8 +221,8 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: synod-node-1
-  namespace: synod
+  name: "synod-node-1"
+  namespace: "synod"
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: synod
@@ -193,8 +240,8 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: synod-node-2
-  namespace: synod
+  name: "synod-node-2"
+  namespace: "synod"
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: synod
@@ -212,8 +259,8 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: synod-node-3
-  namespace: synod
+  name: "synod-node-3"
+  namespace: "synod"
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: synod
@@ -231,8 +278,8 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: synod-node-4
-  namespace: synod
+  name: "synod-node-4"
+  namespace: "synod"
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: synod
@@ -250,8 +297,8 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: synod-node-5
-  namespace: synod
+  name: "synod-node-5"
+  namespace: "synod"
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: synod
@@ -269,8 +316,8 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: synod-node-6
-  namespace: synod
+  name: "synod-node-6"
+  namespace: "synod"
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: synod
@@ -288,8 +335,8 @@ spec:
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: synod-balancer
-  namespace: synod
+  name: "synod-balancer"
+  namespace: "synod"
   labels:
     app.kubernetes.io/component: balancer
     app.kubernetes.io/instance: synod
@@ -300,8 +347,8 @@ spec:
     rollingUpdate: { maxUnavailable: 0, maxSurge: 1 }
   selector:
     matchLabels:
-      app.kubernetes.io/name: synod
-      app.kubernetes.io/instance: synod
+      app.kubernetes.io/name: "synod"
+      app.kubernetes.io/instance: "synod"
       app.kubernetes.io/component: balancer
   template:
     metadata:
@@ -329,8 +376,8 @@ spec:
           matchLabelKeys: [pod-template-hash]
           labelSelector:
             matchLabels:
-              app.kubernetes.io/name: synod
-              app.kubernetes.io/instance: synod
+              app.kubernetes.io/name: "synod"
+              app.kubernetes.io/instance: "synod"
               app.kubernetes.io/component: balancer
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
@@ -339,13 +386,13 @@ spec:
           matchLabelKeys: [pod-template-hash]
           labelSelector:
             matchLabels:
-              app.kubernetes.io/name: synod
-              app.kubernetes.io/instance: synod
+              app.kubernetes.io/name: "synod"
+              app.kubernetes.io/instance: "synod"
               app.kubernetes.io/component: balancer
       terminationGracePeriodSeconds: 30
       containers:
         - name: balancer
-          image: synod:2.0.0
+          image: "synod:2.0.0"
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
@@ -394,10 +441,98 @@ spec:
             failureThreshold: 5
 ---
 apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: "synod-recorder"
+  namespace: "synod"
+  labels:
+    app.kubernetes.io/component: recorder
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
+spec:
+  replicas: 1
+  strategy: { type: Recreate }
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: "synod"
+      app.kubernetes.io/instance: "synod"
+      app.kubernetes.io/component: recorder
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/component: recorder
+        app.kubernetes.io/instance: synod
+        app.kubernetes.io/name: synod
+    spec:
+      automountServiceAccountToken: false
+      # Service links would add SYNOD_* variables, which the programs reject as unknown settings.
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
+      serviceAccountName: "synod-recorder"
+      terminationGracePeriodSeconds: 1
+      containers:
+        - name: keep
+          image: "synod:2.0.0"
+          imagePullPolicy: IfNotPresent
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            limits:
+              memory: 512Mi
+            requests:
+              cpu: 50m
+              memory: 64Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          command: [synodctl, __record-bootstrap]
+          args:
+            - --namespace=synod
+            - --clusters=synod-node=synod-seeds
+            - --once=false
+          volumeMounts:
+            - { name: account, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true }
+      initContainers:
+        - name: record
+          image: "synod:2.0.0"
+          imagePullPolicy: IfNotPresent
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            limits:
+              memory: 512Mi
+            requests:
+              cpu: 50m
+              memory: 64Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          command: [synodctl, __record-bootstrap]
+          args:
+            - --namespace=synod
+            - --clusters=synod-node=synod-seeds
+            - --once=true
+          volumeMounts:
+            - { name: account, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true }
+      volumes:
+        - name: account
+          projected:
+            sources:
+              - serviceAccountToken: { path: token }
+              - configMap: { name: kube-root-ca.crt }
+---
+apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: synod-node
-  namespace: synod
+  name: "synod-node"
+  namespace: "synod"
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: synod
@@ -416,8 +551,8 @@ spec:
   persistentVolumeClaimRetentionPolicy: { whenScaled: Retain, whenDeleted: Retain }
   selector:
     matchLabels:
-      app.kubernetes.io/name: synod
-      app.kubernetes.io/instance: synod
+      app.kubernetes.io/name: "synod"
+      app.kubernetes.io/instance: "synod"
       app.kubernetes.io/component: node
   template:
     metadata:
@@ -444,8 +579,8 @@ spec:
           nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels:
-              app.kubernetes.io/name: synod
-              app.kubernetes.io/instance: synod
+              app.kubernetes.io/name: "synod"
+              app.kubernetes.io/instance: "synod"
               app.kubernetes.io/component: node
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
@@ -453,13 +588,13 @@ spec:
           nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels:
-              app.kubernetes.io/name: synod
-              app.kubernetes.io/instance: synod
+              app.kubernetes.io/name: "synod"
+              app.kubernetes.io/instance: "synod"
               app.kubernetes.io/component: node
       terminationGracePeriodSeconds: 30
       containers:
         - name: node
-          image: synod:2.0.0
+          image: "synod:2.0.0"
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
@@ -494,6 +629,9 @@ spec:
             - { name: POD_UID, valueFrom: { fieldRef: { fieldPath: metadata.uid } } }
             - name: INITIAL_CLUSTER
               valueFrom: { configMapKeyRef: { name: synod-seeds, key: initial-cluster } }
+            # The recorder adds this key once the cluster exists.
+            - name: SYNOD_NODE_ALLOW_BOOTSTRAP
+              valueFrom: { configMapKeyRef: { name: synod-seeds, key: allow-bootstrap, optional: true } }
             # For `kubectl exec POD -- synodctl`.
             - { name: SYNODCTL_ENDPOINTS, value: "http://synod.$(POD_NAMESPACE).svc:2379" }
           ports:
@@ -525,8 +663,8 @@ spec:
       metadata:
         name: data
         labels:
-          app.kubernetes.io/name: synod
-          app.kubernetes.io/instance: synod
+          app.kubernetes.io/name: "synod"
+          app.kubernetes.io/instance: "synod"
           app.kubernetes.io/component: node
         annotations:
           helm.sh/resource-policy: keep

@@ -262,7 +262,7 @@ absl::Status SendJoinRequest(const JoinDecision::Request& request, const std::st
 // `initial_identity` is the cluster that the node may bootstrap.
 absl::StatusOr<NodeIdentity> BootstrapOrJoin(const NodeOptions& options,
                                              std::optional<cluster::Identity> initial_identity,
-                                             const AutoBootstrapDeps& deps) {
+                                             bool allow_bootstrap, const AutoBootstrapDeps& deps) {
   // Each process picks a new ID and creates at most one log under it.
   cluster::JoinInputs inputs{.self = {NodeId(std::max<uint64_t>(1, RandomNumber())), options.name,
                                       LocalPeerUrls(options), options.auto_join.read_replica},
@@ -288,6 +288,12 @@ absl::StatusOr<NodeIdentity> BootstrapOrJoin(const NodeOptions& options,
           .With("member_id", HexId(joined->member));
       identity = JoinedIdentity(*joined);
       return absl::OkStatus();
+    }
+    if (!allow_bootstrap) {
+      return absl::UnavailableError(
+          "no member has data, and --allow-bootstrap is false; bring back the volumes, restore a "
+          "backup, or allow an empty cluster (on Kubernetes, see \"Recover from the loss of all "
+          "volumes\" in docs/operating/kubernetes.md)");
     }
     if (!may_bootstrap)
       return absl::UnavailableError("listening for members of an existing cluster");
@@ -338,7 +344,8 @@ absl::StatusOr<NodeIdentity> UseRestoreOrJoin(storage::Env* env, const NodeOptio
   if (uuid) return restored;
   cluster::Identity founder = RestoredIdentity(options);
   founder.cluster = restored.cluster;
-  ASSIGN_OR_RETURN(const NodeIdentity identity, BootstrapOrJoin(options, founder, deps));
+  ASSIGN_OR_RETURN(const NodeIdentity identity,
+                   BootstrapOrJoin(options, founder, /*allow_bootstrap=*/true, deps));
   if (identity.running_cluster) {
     deps.logger->Warn("ignoring the restored data, because the cluster is running");
     RETURN_IF_ERROR(datadir::RetireMember(env, path));
@@ -557,7 +564,8 @@ absl::StatusOr<NodeIdentity> AutoBootstrap(const NodeOptions& options,
     return UseRestoreOrJoin(env, options, stored, deps);
   }
   RETURN_IF_ERROR(PrepareEmptyDataDir(env, options));
-  return BootstrapOrJoin(options, InitialIdentity(options), deps);
+  return BootstrapOrJoin(options, InitialIdentity(options), options.auto_join.allow_bootstrap,
+                         deps);
 }
 
 absl::StatusOr<bool> RetireIfRemoved(const NodeOptions& options, const AutoBootstrapDeps& deps,

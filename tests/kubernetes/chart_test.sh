@@ -122,15 +122,15 @@ expect "$from_archive,$agent" backup-agent 1 podAffinity
 expect "$from_file,backup.enabled=true" backup 2 podAffinity
 expect "$agent,$shards" backup-agent 1 "kind: Deployment" 2 synod-archive 1 "resource-policy: keep" \
   1 "--recipient=$recipient" 0 AWS_
-expect "$agent,backupAgent.existingClaim=mine" backup-agent 1 "claimName: mine" 1 "kind: "
+expect "$agent,backupAgent.existingClaim=mine" backup-agent 1 'claimName: "mine"' 1 "kind: "
 expect "$everything,$agent,$s3,$from_archive" backup-agent 0 VolumeClaim 4 --s3- 0 identity \
-  1 "secretName: synod-admin-tls" 1 SYNODCTL_PASSWORD 1 "name: e, key: AWS_SECRET_ACCESS_KEY"
+  1 'secretName: "synod-admin-tls"' 1 SYNODCTL_PASSWORD 1 'name: "e", key: AWS_SECRET_ACCESS_KEY'
 expect "$everything,$agent" backup 2 "--recipient=$recipient"
 expect "$everything,$agent" monitoring 1 "port: http-backup" 1 "replacement: synod-backup-agent"
 expect "$agent" network-policy 3 "kind: NetworkPolicy" 1 "port: http-backup"
 expect "$from_archive,restore.revision=3000000001" node 1 --rev=3000000001 1 --if-empty \
-  1 "claimName: synod-archive" 1 --identity= 1 "secretName: g"
-expect "$from_file" node 1 "claimName: synod-backup" 1 --bump-revision=1000000000
+  1 'claimName: "synod-archive"' 1 --identity= 1 'secretName: "g"'
+expect "$from_file" node 1 'claimName: "synod-backup"' 1 --bump-revision=1000000000
 expect restore.source=s3://a/b node 1 initContainers 0 volumes: 2 --initial-cluster-token=synod
 expect "$agent,backupAgent.s3.url=s3://a,backupAgent.s3.sse=AES256" backup-agent 0 AWS_ 0 volumes: \
   1 --s3-sse=AES256 0 --retention
@@ -176,7 +176,7 @@ expect_rejected "$shards,shards[1].replicas=2" replicas
 expect_rejected "$shards,shards[1].name=s1" "lists s1 twice"
 expect "$everything,$shards,shards[1].onePerMachine=false,nodes.storage.className=fast" shards \
   2 "kind: StatefulSet" 16 "kind: Service" 1 PodDisruptionBudget 1 podAntiAffinity 1 7Gi \
-  2 "storageClassName: fast" 1 token=synod-shard-s1 2 synod-shard-s1-seeds 0 synod-node-0 \
+  2 'storageClassName: "fast"' 1 token=synod-shard-s1 3 synod-shard-s1-seeds 0 synod-node-0 \
   23 "resource-policy: keep" # All 21 objects and both claims.
 expect "$shards" network-policy 4 "kind: NetworkPolicy" 1 "values: [shard-s1]"
 expect "$everything,$shards" reconciler 1 --shard=s2 1 --keep=synod-shard-s2-0 5 SYNODCTL_PASSWORD \
@@ -187,30 +187,65 @@ expect nodes.replicas=1,readReplicas.replicas=1 reconciler 1 --keep=synod-node-0
 expect nodes.replicas=1 node 0 PodDisruptionBudget 0 podAntiAffinity
 expect "$everything" node 1 podAntiAffinity 8 "kind: Service"
 expect "$everything" balancer 1 HorizontalPodAutoscaler 0 " replicas:"
-expect "$everything" backup 1 "kind: CronJob" 2 "secretName: synod-admin-tls" 2 SYNODCTL_PASSWORD
-expect backup.enabled=true,backup.existingClaim=mine backup 1 "claimName: mine" 1 "kind: "
-expect tls.enabled=true,tls.secrets.peer=mine node 1 "secretName: mine" 0 synod-peer-tls
+expect "$everything" backup 1 "kind: CronJob" 2 'secretName: "synod-admin-tls"' 2 SYNODCTL_PASSWORD
+expect backup.enabled=true,backup.existingClaim=mine backup 1 'claimName: "mine"' 1 "kind: "
+expect tls.enabled=true,tls.secrets.peer=mine node 1 'secretName: "mine"' 0 synod-peer-tls
 expect "$everything" certificates 6 "kind: Certificate" 2 "isCA: true" 1 '"name":"synod-peer-ca"'
 issuers=tls.certManager.clientIssuerRef.name=one,tls.certManager.peerIssuerRef.name=two
 expect "$everything,$issuers" certificates 0 "kind: Issuer" 3 '"name":"one"' 1 '"name":"two"'
 expect 'ipFamilies={IPv6},ipFamilyPolicy=SingleStack' node 8 'ipFamilies: ["IPv6"]' 8 SingleStack
 expect 'ipFamilies={IPv6}' balancer 1 'ipFamilies: ["IPv6"]'
 
+# By default, only the release's namespace and labeled namespaces reach the balancers.
+expect fullnameOverride=kv network-policy 1 "podSelector: {}" 1 '{ kv.synod/client: "true" }'
+expect "$everything" network-policy 0 "podSelector: {}" 0 /client 1 "cidr: ::/0"
+expect_rejected balancer.service.type=LoadBalancer "requires networkPolicy.clients"
+
+# Every cluster is recorded, and no sync can reset the record.
+expect "$shards" recorder 2 --clusters=synod-node=synod-seeds,synod-shard-s1=synod-shard-s1-seeds, \
+  1 '["synod-seeds","synod-shard-s1-seeds","synod-shard-s2-seeds"]' 1 --once=true 1 --once=false
+expect "$shards" shards 1 "synod-shard-s2-seeds, key: allow-bootstrap, optional: true"
+expect "$shards" node 1 "synod-seeds, key: allow-bootstrap, optional: true"
+expect "$shards" seeds 0 allow-bootstrap
+
+# Names stay text, even if YAML would read them as numbers or booleans.
+cat > "$work/text.yaml" << EOF
+nameOverride: "1e3"
+fullnameOverride: "on"
+image: { tag: 20270105, pullSecrets: ["1234"] }
+imagePullSecrets: [{ name: "no" }]
+global: { storageClass: "1234" }
+serviceAccount: { create: true, name: "no" }
+shards: [{ name: "no" }]
+auth: { adminSecret: "1234", balancerSecret: "no" }
+tls: { enabled: true, certManager: { enabled: true }, secrets: { peer: "1234" } }
+backup: { enabled: true, existingClaim: "1234" }
+backupAgent: { enabled: true, existingClaim: "no" }
+restore: { source: /var/backups/synod/archive, identitySecret: "1234" }
+monitoring: { podMonitor: { enabled: true }, rules: { enabled: true }, dashboard: { enabled: true } }
+EOF
+helm template no $chart --namespace 1234 --kube-version 1.34.0 -f "$work/text.yaml" \
+  --set-string 'backupAgent.s3.caSecret=no,backupAgent.s3.credentialsSecret=1234' \
+  --set backupAgent.s3.url=s3://a > "$work/text"
+! grep -E '(: |- )(no|on|1234|1e3|1000)( ?[,}]|$)|(ame|namespace|instance): (true|false)|e\+07' \
+  "$work/text" || fail "these values are not text"
+grep -qF 'image: "synod:20270105"' "$work/text" || fail "the tag has changed"
+
 # The output must depend only on the values, and must need no hooks.
 ! grep -rnE 'lookup |\.Release\.(Is|Revision)|/hook|Capabilities' $chart/templates ||
   fail "the chart would behave differently under helm template"
-job_name() { render "backup.enabled=true,$1" backup | grep -E 'name: synod-backup-[0-9a-f]+$'; }
+job_name() { render "backup.enabled=true,$1" backup | grep -E 'name: "synod-backup-[0-9a-f]+"$'; }
 [ "$(job_name image.tag=a)" != "$(job_name image.tag=b)" ] || fail "a sync would change a Job"
 
 anti=nodes.affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution
 conventional=fullnameOverride=kv,commonLabels.team=a,serviceAccount.create=true
 conventional+=",image.digest=sha256:ab,image.tag=t,global.imageRegistry=r,nodes.podLabels.tier=b"
 conventional+=",nodes.extraEnv[0].name=EXTRA,${anti}[0].topologyKey=rack,nodes.onePerMachine=true"
-expect "$conventional" node 11 "team: a" 1 "tier: b" 1 "serviceAccountName: kv" 1 "name: EXTRA" \
-  1 "image: r/synod:t@sha256:ab" 1 "topologyKey: rack" 2 "kubernetes.io/hostname" 0 synod-node-0
-expect "$conventional,balancer.serviceAccountName=default" balancer 1 "serviceAccountName: default"
-expect global.storageClass=fast,image.tag=123,nameOverride=myKv node 1 "storageClassName: fast" \
-  1 "image: synod:123" 1 "serviceName: synod-mykv-node"
+expect "$conventional" node 11 "team: a" 1 "tier: b" 1 'serviceAccountName: "kv"' 1 "name: EXTRA" \
+  1 'image: "r/synod:t@sha256:ab"' 1 "topologyKey: rack" 2 "kubernetes.io/hostname" 0 synod-node-0
+expect "$conventional,balancer.serviceAccountName=default" balancer 1 'serviceAccountName: "default"'
+expect global.storageClass=fast,image.tag=123,nameOverride=myKv node 1 'storageClassName: "fast"' \
+  1 'image: "synod:123"' 1 "serviceName: synod-mykv-node"
 expect "$conventional,serviceAccount.annotations.role=x" service-account 1 " name: kv" 1 "role: x"
 
 mkdir -p "$work/parent/charts"

@@ -60,6 +60,7 @@ step_down() { lab down; }
 step_install() {
   guide "Install" 1 2
   expect_members 3 0
+  guide "Admit clients" 1
   guide "Enable authentication" 1
   guide "Check the cluster" 1
   start_clients tls

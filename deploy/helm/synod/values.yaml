@@ -14,7 +14,7 @@ image:
   # global.imageRegistry takes precedence.
   registry: ""
   repository: synod
-  # Defaults to the chart's appVersion.
+  # Defaults to the chart's appVersion. Quote a tag such as "2.0" or "0123", which YAML would change.
   tag: ""
   # sha256:..., which takes precedence over the tag.
   digest: ""
@@ -23,8 +23,8 @@ image:
   pullSecrets: []
 imagePullSecrets: []
 
-# The account of all pods, which needs no Kubernetes permissions. It can carry a cloud role for the
-# bucket, with annotations such as { eks.amazonaws.com/role-arn: ARN }.
+# The account of all pods but the recorder. It needs no Kubernetes permissions. It can carry a cloud
+# role for the bucket, with annotations such as { eks.amazonaws.com/role-arn: ARN }.
 serviceAccount:
   create: false
   # The default is the prefix of the names if `create` is true, and otherwise the default account.
@@ -239,7 +239,12 @@ reconciler:
   # waits this long if the quorum needs it. Changing the value restarts the nodes.
   timeoutSeconds: 120
 
-# The pods of the reconciler and of the scheduled backups.
+# Records that the cluster exists, so that pods that have all lost their volumes wait for a restore
+# instead of starting an empty cluster. Its Role covers only the release's StatefulSets and seeds.
+recorder:
+  enabled: true
+
+# The pods of the reconciler, the recorder and the scheduled backups.
 jobs:
   extraEnv: []
   podLabels: {}
@@ -283,7 +288,8 @@ monitoring:
 
 networkPolicy:
   enabled: true
-  # NetworkPolicy peers that may connect to the balancers. An empty list allows all.
+  # NetworkPolicy peers that may connect to the balancers. An empty list allows the namespace of the
+  # release, and the namespaces with the label NAME.NAMESPACE/client=true.
   clients: []
   # NetworkPolicy peers that may read metrics. An empty list allows none.
   monitoring:

@@ -45,7 +45,8 @@ struct AutoJoinOptions {
   bool enabled = false;       // --initial-cluster-state=auto
   bool read_replica = false;  // Join as a member that stays non-voting.
   bool allow_others = false;  // --allow-auto-join
-  std::string instance_id;    // Empty if not set.
+  bool allow_bootstrap = true;
+  std::string instance_id;  // Empty if not set.
   absl::Duration removed_data_retention = absl::Hours(7 * 24);
 };
 

@@ -5,6 +5,7 @@
 #   commands/   the flags and the implementation of each command
 #   backup/     the commands `backup` and `restore`
 #   store/      the commands `du`, `history` and `undo`
+#   kubernetes/ the command that keeps the Helm chart from bootstrapping a cluster twice
 #   client/     connections, authentication and retries
 #   output/     JSON, tables and progress
 synod_library(ctl PROFILE unoptimized
@@ -53,6 +54,7 @@ synod_library(ctl PROFILE unoptimized
     commands/top_command.cc
     commands/txn_script.cc
     commands/watch_command.cc
+    kubernetes/bootstrap_recorder.cc
     output/diagnosis.cc
     output/json.cc
     output/progress_meter.cc

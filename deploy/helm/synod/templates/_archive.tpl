@@ -36,7 +36,7 @@ context, and all but the first return the items of a list.
 {{- $secret := . }}
 {{- range list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" "AWS_SESSION_TOKEN" }}
 - name: {{ . }}
-  valueFrom: { secretKeyRef: { name: {{ $secret }}, key: {{ . }}, optional: true } }
+  valueFrom: { secretKeyRef: { name: {{ quote $secret }}, key: {{ . }}, optional: true } }
 {{- end }}
 {{- end }}
 {{- with .Values.backupAgent.extraEnv }}
@@ -57,10 +57,10 @@ context, and all but the first return the items of a list.
 {{- define "synod.s3Volumes" -}}
 {{- with .Values.backupAgent.s3.credentialsSecret }}
 - name: s3
-  secret: { secretName: {{ . }}, defaultMode: 288, optional: true } # 0440
+  secret: { secretName: {{ quote . }}, defaultMode: 288, optional: true } # 0440
 {{- end }}
 {{- with .Values.backupAgent.s3.caSecret }}
 - name: s3-ca
-  secret: { secretName: {{ . }}, items: [{ key: ca.crt, path: ca.crt }], optional: true }
+  secret: { secretName: {{ quote . }}, items: [{ key: ca.crt, path: ca.crt }], optional: true }
 {{- end }}
 {{- end -}}

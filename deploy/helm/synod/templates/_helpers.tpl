@@ -1,5 +1,6 @@
 {{/*
-Templates that take a list expect the root context as its first element.
+Templates that take a list expect the root context as its first element. A name that fills a whole
+field must be quoted, or YAML reads 1234 as a number and no as a boolean.
 */}}
 
 {{/* The name of the client Service, and the prefix of all other names. */}}
@@ -13,13 +14,18 @@ Templates that take a list expect the root context as its first element.
 {{- $name -}}
 {{- end -}}
 
+{{/* The label with which a namespace gets access to the balancers. */}}
+{{- define "synod.clientLabel" -}}
+{{ include "synod.name" . }}.{{ .Release.Namespace }}/client
+{{- end -}}
+
 {{- define "synod.scheme" -}}
 {{- ternary "https" "http" .Values.tls.enabled -}}
 {{- end -}}
 
 {{- define "synod.releaseLabels" -}}
-app.kubernetes.io/name: {{ .Values.nameOverride | default .Chart.Name }}
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/name: {{ .Values.nameOverride | default .Chart.Name | quote }}
+app.kubernetes.io/instance: {{ quote .Release.Name }}
 {{- end -}}
 
 {{/* (list $ COMPONENT). These labels are also selectors, so they must never change. */}}
@@ -38,8 +44,8 @@ the cluster knows whether the shard still holds keys.
 {{- if hasPrefix "shard-" (index . 1) -}}
 {{- $annotations = merge (include "synod.keep" $ | fromYaml) $annotations -}}
 {{- end -}}
-name: {{ include "synod.name" $ }}{{ index . 2 }}
-namespace: {{ $.Release.Namespace }}
+name: {{ print (include "synod.name" $) (index . 2) | quote }}
+namespace: {{ quote $.Release.Namespace }}
 labels:
   {{- merge (include "synod.labels" (list $ (index . 1)) | fromYaml) $.Values.commonLabels | toYaml | nindent 2 }}
 {{- with $annotations }}
@@ -78,7 +84,7 @@ annotations:
 {{/* (list $ ROLE). A volume with the certificate for ROLE. */}}
 {{- define "synod.tlsVolume" -}}
 - name: {{ last . }}-tls
-  secret: { secretName: {{ include "synod.tlsSecret" . }}, defaultMode: 288 } # 0440
+  secret: { secretName: {{ include "synod.tlsSecret" . | quote }}, defaultMode: 288 } # 0440
 {{- end -}}
 
 {{- define "synod.synodctlTls" -}}
@@ -97,9 +103,9 @@ annotations:
 {{- end }}
 {{- with $.Values.auth.adminSecret }}
 - name: SYNODCTL_USER
-  valueFrom: { secretKeyRef: { name: {{ . }}, key: username } }
+  valueFrom: { secretKeyRef: { name: {{ quote . }}, key: username } }
 - name: SYNODCTL_PASSWORD
-  valueFrom: { secretKeyRef: { name: {{ . }}, key: password } }
+  valueFrom: { secretKeyRef: { name: {{ quote . }}, key: password } }
 {{- end }}
 {{- end -}}
 
@@ -121,7 +127,7 @@ kustomize.toolkit.fluxcd.io/prune: disabled
 {{- define "synod.claimSpec" -}}
 accessModes: [ReadWriteOnce]
 {{- with (last .).className | default ((first .).Values.global).storageClass }}
-storageClassName: {{ . }}
+storageClassName: {{ quote . }}
 {{- end }}
 resources:
   requests: { storage: {{ (last .).size }} }
@@ -145,12 +151,12 @@ enableServiceLinks: false
 securityContext:
   {{- toYaml $.Values.podSecurityContext | nindent 2 }}
 {{- with (last .).serviceAccountName | default (include "synod.serviceAccount" $) }}
-serviceAccountName: {{ . }}
+serviceAccountName: {{ quote . }}
 {{- end }}
 {{- with concat $.Values.image.pullSecrets $.Values.imagePullSecrets (($.Values.global).imagePullSecrets | default list) }}
 imagePullSecrets:
   {{- range . }}
-  - name: {{ if kindIs "map" . }}{{ .name }}{{ else }}{{ . }}{{ end }}
+  - name: {{ if kindIs "map" . }}{{ quote .name }}{{ else }}{{ quote . }}{{ end }}
   {{- end }}
 {{- end }}
 {{- range $field, $value := pick (last .) "priorityClassName" "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" }}
@@ -164,8 +170,10 @@ imagePullSecrets:
 {{- define "synod.container" -}}
 {{- $ := first . -}}
 {{- $image := $.Values.image -}}
-image: {{ with ($.Values.global).imageRegistry | default $image.registry }}{{ . }}/{{ end -}}
-  {{ $image.repository }}:{{ $image.tag | default $.Chart.AppVersion }}{{ with $image.digest }}@{{ . }}{{ end }}
+{{- /* Helm reads an unquoted tag such as 20270105 as a float, which prints with an exponent. */ -}}
+{{- $tag := ternary (int64 $image.tag) $image.tag (kindIs "float64" $image.tag) | default $.Chart.AppVersion -}}
+image: "{{ with ($.Values.global).imageRegistry | default $image.registry }}{{ . }}/{{ end -}}
+  {{ $image.repository }}:{{ $tag }}{{ with $image.digest }}@{{ . }}{{ end }}"
 imagePullPolicy: {{ $.Values.image.pullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError
 resources:

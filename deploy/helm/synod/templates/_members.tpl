@@ -93,6 +93,9 @@ data:
 - { name: POD_UID, valueFrom: { fieldRef: { fieldPath: metadata.uid } } }
 - name: INITIAL_CLUSTER
   valueFrom: { configMapKeyRef: { name: {{ $cluster }}-seeds, key: initial-cluster } }
+# The recorder adds this key once the cluster exists.
+- name: SYNOD_NODE_ALLOW_BOOTSTRAP
+  valueFrom: { configMapKeyRef: { name: {{ $cluster }}-seeds, key: allow-bootstrap, optional: true } }
 # For `kubectl exec POD -- synodctl`.
 - { name: SYNODCTL_ENDPOINTS, value: "{{ $scheme }}://{{ $prefix }}.$(POD_NAMESPACE).svc:2379" }
 {{- if $.Values.tls.enabled }}

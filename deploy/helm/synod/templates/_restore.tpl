@@ -59,12 +59,12 @@ decide whether that is needed, so the value can stay set.
 {{ include "synod.s3Volumes" . }}
 {{- with include "synod.restoreClaim" . }}
 - name: backup
-  persistentVolumeClaim: { claimName: {{ . }} }
+  persistentVolumeClaim: { claimName: {{ quote . }} }
 {{- end }}
 {{- with .Values.restore.identitySecret }}
 # The secret key needs to be in the cluster only during a restore.
 - name: identity
-  secret: { secretName: {{ . }}, defaultMode: 288, optional: true } # 0440
+  secret: { secretName: {{ quote . }}, defaultMode: 288, optional: true } # 0440
 {{- end }}
 {{- end -}}
 

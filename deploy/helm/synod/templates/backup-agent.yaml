@@ -71,7 +71,7 @@ spec:
         {{- include "synod.items" $values.extraVolumes | nindent 8 }}
         {{- if not $values.s3.url }}
         - name: archive
-          persistentVolumeClaim: { claimName: {{ include "synod.archiveClaim" . }} }
+          persistentVolumeClaim: { claimName: {{ include "synod.archiveClaim" . | quote }} }
         {{- end }}
         {{- if .Values.tls.enabled }}
         {{- include "synod.tlsVolume" (list $ "admin") | nindent 8 }}

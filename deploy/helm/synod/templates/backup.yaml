@@ -11,7 +11,7 @@ spec:
     {{- include "synod.adminContainer" (list $ "backup" $args (list (dict "name" "backup" "mountPath" "/var/backups/synod"))) | nindent 4 }}
   volumes:
     - name: backup
-      persistentVolumeClaim: { claimName: {{ $claim }} }
+      persistentVolumeClaim: { claimName: {{ quote $claim }} }
     {{- if .Values.tls.enabled }}
     {{- include "synod.tlsVolume" (list $ "admin") | nindent 4 }}
     {{- end }}

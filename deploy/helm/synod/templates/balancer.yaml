@@ -122,9 +122,9 @@ spec:
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
             {{- with .Values.auth.balancerSecret }}
             - name: BACKEND_USERNAME
-              valueFrom: { secretKeyRef: { name: {{ . }}, key: username } }
+              valueFrom: { secretKeyRef: { name: {{ quote . }}, key: username } }
             - name: BACKEND_PASSWORD
-              valueFrom: { secretKeyRef: { name: {{ . }}, key: password } }
+              valueFrom: { secretKeyRef: { name: {{ quote . }}, key: password } }
             - name: SYNOD_BALANCER_BACKEND_USER
               value: $(BACKEND_USERNAME):$(BACKEND_PASSWORD)
             {{- end }}

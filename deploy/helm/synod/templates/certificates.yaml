@@ -51,7 +51,7 @@ kind: Certificate
 metadata:
   {{- include "synod.metadata" (list $ "tls" (printf "-%s" $role)) | nindent 2 }}
 spec:
-  secretName: {{ include "synod.tlsSecret" (list $ $role) }}
+  secretName: {{ include "synod.tlsSecret" (list $ $role) | quote }}
   commonName: {{ quote $commonName }}
   {{- with get $dnsNames $role }}
   dnsNames: {{ toJson . }}

@@ -48,13 +48,20 @@ spec:
   ingress:
     - ports:
         - { protocol: TCP, port: grpc }
-      {{- with $values.clients }}
       from:
+        {{- with $values.clients }}
         - podSelector:
             matchLabels:
               {{- $labels | nindent 14 }}
         {{- toYaml . | nindent 8 }}
-      {{- end }}
+        {{- else }}
+        {{- if ne .Values.balancer.service.type "ClusterIP" }}
+        {{- fail "balancer.service.type requires networkPolicy.clients to admit the clients outside Kubernetes, as in [{ ipBlock: { cidr: 10.0.0.0/8 } }]" }}
+        {{- end }}
+        - podSelector: {}
+        - namespaceSelector:
+            matchLabels: { {{ include "synod.clientLabel" $ }}: "true" }
+        {{- end }}
     {{- with $values.monitoring }}
     - from:
         {{- toYaml . | nindent 8 }}
