@@ -451,12 +451,15 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
           [this] { RecordClusterFiles(); }},
       paxos::Replica::New(std::move(replica_options), std::move(recovered)),
       std::move(group_state));
-  const auto has_stopped = [](const std::string& text) {
+  const auto has_stopped = [is_confirmed = options_.confirm_root_moved](const std::string& text) {
+    if (is_confirmed) return true;
     const absl::StatusOr<Url> url = ParseUrl(text);
     return !url.ok() || ProbeLiveness(url->address).get() == Liveness::kStopped;
   };
   member_->AttachSharding(std::make_unique<sharding::ShardMember>(
-      sharding::ShardOptions{.has_stopped = has_stopped}, status.self,
+      sharding::ShardOptions{.has_stopped = has_stopped,
+                             .member_secret = absl::StrCat(data_dir_->log()->incarnation())},
+      status.self,
       sharding::LocalShard::Deps{member_.get(), &*threads_, logger_, clock_,
                                  std::bind_front(std::move(fatal), "joining the other shards")},
       &shard_transport_, [this] { status_cache_.NotifyChange(); }));

@@ -162,7 +162,7 @@ void ShardAdmin::Join(shardpb::Shard shard, MonotonicTime deadline, MapCallback 
     *command.mutable_change_map()->mutable_map() = map;
     command.mutable_change_map()->set_secret(NewSecret(local_.options));
     command.mutable_change_map()->set_clock_key(NewSecret(local_.options));
-    command.mutable_change_map()->set_token_key_proof(ProveTokenKey(local_.View()));
+    command.mutable_change_map()->set_token_key_proof(ProveShardOfRoot(local_));
     return local_.Commit(command, deadline,
                          OrFail(done, [=, this](bool) { Join(shard, deadline, done); }));
   }

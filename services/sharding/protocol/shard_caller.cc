@@ -36,7 +36,8 @@ bool MaySucceedOnAnotherMember(const absl::Status& status) {
 // Returns true for the errors of a server that is not a node, such as etcd or a web server. At the
 // address of a known member, such a server says nothing about the shard.
 bool IsFromForeignServer(const absl::Status& status) {
-  return absl::IsUnimplemented(status) || absl::IsUnknown(status);
+  return absl::IsUnimplemented(status) || absl::IsUnknown(status) || absl::IsNotFound(status) ||
+         absl::IsPermissionDenied(status);
 }
 
 // Returns whether `request` may go to another member while an attempt is still in progress.

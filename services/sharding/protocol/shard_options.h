@@ -28,6 +28,8 @@ struct ShardOptions {
   std::function<uint64_t()> random = RandomNumber;  // Generates secrets and nonces.
   // Returns whether no server is running at a URL. May block.
   std::function<bool(const std::string&)> has_stopped = [](const std::string&) { return true; };
+  // A random value that is as old as the member's data directory, and that no client can read.
+  std::string member_secret{};
 };
 
 }  // namespace synod::sharding

@@ -1,11 +1,15 @@
 #include "services/sharding/protocol/shard_verifier.h"
 
 #include <algorithm>
+#include <functional>
+#include <map>
 #include <memory>
 #include <utility>
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/strings/str_split.h"
 #include "services/sharding/protocol/map_rules.h"
 #include "services/store/kv/shard/rollback.h"
 
@@ -13,8 +17,6 @@ namespace synod::sharding {
 namespace {
 
 constexpr absl::Duration kIdentifyTimeout = absl::Seconds(1);
-// After this time, a silent original is taken to be a lost machine.
-constexpr absl::Duration kMaxWaitForOriginal = absl::Minutes(1);
 
 // Returns the URLs of this member's own shard, or none if there is no other shard.
 std::vector<std::string> RecordedUrlsOf(const ShardView& view) {
@@ -29,11 +31,45 @@ void WarnOfSkippedCheck(Logger& logger, absl::string_view shard) {
       .With("shard", shard);
 }
 
+// Returns a proof of each secret that a cluster has before its first shard.
+std::vector<std::string> ProofsOf(const ShardView& view, const ShardOptions& options) {
+  std::vector<std::string> proofs;
+  for (const std::string& secret : {view.store->auth().token_key(), options.member_secret}) {
+    if (!secret.empty()) proofs.push_back(DeriveShardSecret(secret, "any shard"));
+  }
+  return proofs;
+}
+
+bool ContainsAnyProof(absl::string_view list, const std::vector<std::string>& proofs) {
+  for (const absl::string_view given : absl::StrSplit(list, ',')) {
+    if (std::ranges::any_of(proofs, std::bind_front(SecretsMatch, given))) return true;
+  }
+  return false;
+}
+
+// Returns the evidence that the root of `map` has been replaced, or an empty string. `identities`
+// are the responses from `urls`. The address of a dead member can pass to any other node, so a
+// replacement must hold most of the URLs, and cannot be one of the shards.
+std::string FindReplacement(const shardpb::ShardMap& map, const std::vector<std::string>& urls,
+                            const std::vector<absl::StatusOr<shardpb::Identity>>& identities) {
+  std::map<std::string, std::vector<std::string>> urls_by_uuid;
+  for (size_t i = 0; i < urls.size(); ++i) {
+    if (identities[i].ok() && ClusterUuid::Parse(identities[i]->uuid()))
+      urls_by_uuid[identities[i]->uuid()].push_back(urls[i]);
+  }
+  if (urls_by_uuid.contains(map.shards(0).uuid())) return "";
+  for (const shardpb::Shard& shard : map.shards()) urls_by_uuid.erase(shard.uuid());
+  for (const auto& [uuid, held_urls] : urls_by_uuid) {
+    if (2 * held_urls.size() > urls.size())
+      return absl::StrCat("cluster ", uuid, " responds at ", absl::StrJoin(held_urls, ", "));
+  }
+  return "";
+}
+
 }  // namespace
 
-std::string ProveTokenKey(const ShardView& view) {
-  const std::string& key = view.store->auth().token_key();
-  return key.empty() ? "" : DeriveShardSecret(key, "any shard");
+std::string ProveShardOfRoot(const LocalShard& local) {
+  return absl::StrJoin(ProofsOf(local.View(), local.options), ",");
 }
 
 void ShardVerifier::VerifyStart(MonotonicTime deadline, ShardCallback<bool> done) {
@@ -94,14 +130,17 @@ void ShardVerifier::FindOriginal(const shardpb::Shard& own_shard, ShardCallback<
 }
 
 // None of the root's recorded URLs responds, including this member's own. If the original is only
-// paused, this member would take the shards from it.
+// paused or cut off, this member would take the shards from it and expire its leases. No length of
+// silence rules that out.
 void ShardVerifier::AwaitSilentOriginal(const shardpb::Shard& root, ShardCallback<bool> done) {
-  if (is_reached_by_shard_ || local_.Now() >= start_time_ + kMaxWaitForOriginal) return done(true);
+  if (is_reached_by_shard_) return done(true);
   local_.disk_tasks.Post([this, root, done = local_.tasks.Bind(std::move(done))] {
     for (const std::string& url : root.client_urls()) {
       if (local_.options.has_stopped(url)) continue;
       local_.logger
-          .Warn("waiting for a response from the root's URL, because this member may be a copy")
+          .Warn(
+              "waiting for a response from the root's URL, because this member may be a copy; "
+              "if the root has moved here, restart with --confirm-root-moved")
           .With("url", url);
       return done(ShardUnavailableError(root.name()));
     }
@@ -119,12 +158,13 @@ void ShardVerifier::VerifyWithRoot(bool is_starting, std::function<void()> done)
   verify.set_map_version(view.map().version());
   verify.set_token_key_proof(view.state().token_key_proof());
   verify.set_is_starting(is_starting);
-  const auto on_response = [=, this, root = view.map().shards(0), version = view.map().version()](
-                               const absl::StatusOr<shardpb::Response>& response) {
-    if (!response.ok() && is_starting) WarnOfSkippedCheck(local_.logger, root.name());
-    if (!response.ok()) return FindNewRoot(root, done);
+  const auto on_response = [=, this,
+                            map = view.map()](const absl::StatusOr<shardpb::Response>& response) {
+    if (!response.ok() && is_starting) WarnOfSkippedCheck(local_.logger, etcd::kRootShard);
+    if (!response.ok()) return FindNewRoot(map, done);
     if (response->verify().is_removed())
-      return local_.CommitStop(shardpb::Stop::REMOVED, "the root does not list it", version, done);
+      return local_.CommitStop(shardpb::Stop::REMOVED, "the root does not list it", map.version(),
+                               done);
     if (!is_starting) return done();
     // The root's sync may have stopped the shard through another member.
     local_.Read(local_.Now() + kShardProbeTimeout, [done](const auto&) { done(); });
@@ -133,19 +173,15 @@ void ShardVerifier::VerifyWithRoot(bool is_starting, std::function<void()> done)
                on_response);
 }
 
-void ShardVerifier::FindNewRoot(const shardpb::Shard& root, std::function<void()> done) {
+void ShardVerifier::FindNewRoot(const shardpb::ShardMap& map, std::function<void()> done) {
+  const shardpb::Shard& root = map.shards(0);
   const std::vector<std::string> urls = etcd::UrlsOf(root);
   const auto ask = [&](size_t i, ShardCallback<shardpb::Identity> asked) {
     caller_.Identify(root.name(), urls[i], /*uuid=*/"", local_.Now() + kIdentifyTimeout,
                      std::move(asked));
   };
   RunAll<shardpb::Identity>(urls.size(), ask, [=, this](const auto& identities) {
-    std::string evidence;
-    for (size_t i = 0; i < urls.size(); ++i) {
-      if (!identities[i].ok() || !ClusterUuid::Parse(identities[i]->uuid())) continue;
-      if (identities[i]->uuid() == root.uuid()) return done();
-      evidence = absl::StrCat("cluster ", identities[i]->uuid(), " responds at ", urls[i]);
-    }
+    std::string evidence = FindReplacement(map, urls, identities);
     if (evidence.empty()) return done();
     local_.CommitStop(shardpb::Stop::ROOT_REPLACED, std::move(evidence), /*map_version=*/0, done);
   });
@@ -163,12 +199,11 @@ void ShardVerifier::ServeAfterRead(const ShardView& view,
                                    const cluster::ShardCredentials& credentials,
                                    const shardpb::VerifyRequest& request, MonotonicTime deadline,
                                    ShardCallback<shardpb::Response> done) {
-  // Without authentication, any client could also erase the data or lock out all other clients.
+  // A root that has been rolled back to before its first shard has only older secrets.
   const std::string& secret = view.state().secret();
   const bool is_authentic =
       !secret.empty() ? SecretsMatch(credentials.secret, DeriveShardSecret(secret, request.uuid()))
-                      : !view.store->auth().enabled() ||
-                            SecretsMatch(request.token_key_proof(), ProveTokenKey(view));
+                      : ContainsAnyProof(request.token_key_proof(), ProofsOf(view, local_.options));
   if (!view.is_root() || !is_authentic || !CheckShardName(credentials.caller).ok())
     return done(absl::UnauthenticatedError("synod: the call requires the credentials of a shard"));
 

@@ -2,7 +2,8 @@
 // cluster if it is not. ShardSyncer makes the remaining check, for a rollback, with every sync. See
 // "Contradictions" in docs/internals/sharding-protocol.md.
 //
-// A failed call is never evidence. Every check that gets no response is skipped.
+// A failed call is never evidence. A check that gets no response is skipped, except that a root
+// waits while it may be a copy.
 //
 // Not thread-safe. Runs on LocalShard::tasks.
 #ifndef SYNOD_SERVICES_SHARDING_PROTOCOL_SHARD_VERIFIER_H_
@@ -15,8 +16,9 @@
 
 namespace synod::sharding {
 
-// Returns VerifyRequest.token_key_proof for the current key, or an empty string if there is none.
-std::string ProveTokenKey(const ShardView& view);
+// Returns the VerifyRequest.token_key_proof of a cluster that is becoming a root. It derives from
+// secrets that earlier copies of the cluster have too: the token key and this member's own secret.
+std::string ProveShardOfRoot(const LocalShard& local);
 
 class ShardVerifier {
  public:
@@ -41,8 +43,8 @@ class ShardVerifier {
   // Fails and exits if another process has this member's ID at one of the cluster's URLs.
   void FindOriginal(const shardpb::Shard& own_shard, ShardCallback<bool> done);
   void AwaitSilentOriginal(const shardpb::Shard& root, ShardCallback<bool> done);
-  // Stops the shard if the only nodes at the root's URLs belong to another cluster.
-  void FindNewRoot(const shardpb::Shard& root, std::function<void()> done);
+  // Stops the shard if another cluster has taken the place of the root of `map`.
+  void FindNewRoot(const shardpb::ShardMap& map, std::function<void()> done);
   void ServeAfterRead(const ShardView& view, const cluster::ShardCredentials& credentials,
                       const shardpb::VerifyRequest& request, MonotonicTime deadline,
                       ShardCallback<shardpb::Response> done);
@@ -53,7 +55,6 @@ class ShardVerifier {
   LocalShard& local_;
   ShardCaller& caller_;
   ShardSyncer& syncer_;
-  const MonotonicTime start_time_ = local_.Now();
   // Proves that this process is at a URL of the root, even if it cannot reach that URL itself.
   bool is_reached_by_shard_ = false;
 };

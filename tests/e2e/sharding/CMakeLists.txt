@@ -1,6 +1,6 @@
 # End-to-end tests of sharded clusters.
 synod_e2e_test(shard_admin_test)
-synod_e2e_test(shard_security_test)
+synod_e2e_test(shard_security_test FAST *.AnonymousCallCannotStop*)
 synod_e2e_test(shard_operations_test FAST *.ShardTakesRange*)
 synod_e2e_test(shard_balancer_test)
 synod_e2e_test(spanning_reads_test FAST *.SmallResponses*)

@@ -1,7 +1,13 @@
 // Tests that a shard stops if an operator's mistake makes it contradict the others, and the ways to
 // get its keys back.
+#include <netinet/in.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <cerrno>
 #include <csignal>
 #include <filesystem>
+#include <optional>
 #include <string>
 #include <thread>
 #include <vector>
@@ -51,6 +57,33 @@ void ExpectDiagnosis(const ShardedCluster& cluster, const std::string& text) {
   EXPECT_EQ(result.exit_code, 5);
   EXPECT_THAT(result.output, HasSubstr("disaster-recovery.md"));
 }
+
+// Listens on a loopback port, and fills the backlog with a connection of its own.
+class FullListener {
+ public:
+  explicit FullListener(int port) {
+    const int enabled = 1;
+    setsockopt(listener_, SOL_SOCKET, SO_REUSEADDR, &enabled, sizeof(enabled));
+    sockaddr_in address{};
+    address.sin_family = AF_INET;
+    address.sin_port = htons(static_cast<uint16_t>(port));
+    address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
+    const auto* const generic = reinterpret_cast<const sockaddr*>(&address);
+    EXPECT_EQ(bind(listener_, generic, sizeof(address)), 0);
+    EXPECT_EQ(listen(listener_, 0), 0);
+    EXPECT_TRUE(connect(client_, generic, sizeof(address)) == 0 || errno == EINPROGRESS);
+  }
+  FullListener(const FullListener&) = delete;
+  FullListener& operator=(const FullListener&) = delete;
+  ~FullListener() {
+    close(client_);
+    close(listener_);
+  }
+
+ private:
+  const int listener_ = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  const int client_ = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+};
 
 TEST(ContradictionTest, ShardStopsAfterRollback) {
   ShardedCluster cluster;
@@ -241,6 +274,29 @@ TEST_P(CopyOfRootTest, ExitsAndOriginalContinues) {
 
 INSTANTIATE_TEST_SUITE_P(Members, CopyOfRootTest, ::testing::Values(1, 3));
 
+TEST(ContradictionTest, OperatorConfirmsThatRootHasMovedFromSilentAddress) {
+  ShardedCluster cluster;
+  Cluster& root = cluster.root();
+  ASSERT_TRUE(cluster.Move("/app", "s1"));
+  root.KillNode(1);
+  const std::string old_address = root.node_address(1);
+  const FullListener listener(std::stoi(old_address.substr(old_address.find(':') + 1)));
+
+  const std::string address = testing::Loopback(testing::FreePorts(1)[0]);
+  const testing::TempDir directory;
+  const testing::Process moved(
+      {{Program("synod-node"), "--name=n1", "--data-dir=" + root.data_dir(1),
+        "--listen-client-urls=http://" + address, "--listen-peer-urls=" + root.peer_url(1),
+        "--initial-advertise-peer-urls=" + root.peer_url(1),
+        "--initial-cluster=n1=" + root.peer_url(1), "--initial-cluster-token=e2e",
+        "--confirm-root-moved"}},
+      directory / "moved.log");
+  Endpoint endpoint = root.endpoint(1);
+  endpoint.address = address;
+  EXPECT_TRUE(
+      testing::Await(kTimeout, [&] { return ValueOrError(endpoint, "/root") == "missing"; }));
+}
+
 TEST(ContradictionTest, OldShardStopsOnceRootHasBeenRestored) {
   ShardedCluster cluster;
   Cluster& root = cluster.root();
@@ -271,6 +327,42 @@ TEST(ContradictionTest, ShardResumesWhenItsRootReturns) {
   ASSERT_TRUE(AwaitStop(shard, "/app/k"));
   cluster.root().SwapDataWithCopy();
   EXPECT_TRUE(testing::Await(kTimeout, [&] { return ValueOrError(shard, "/app/k") == "value"; }));
+}
+
+class ReusedRootAddressTest : public ::testing::TestWithParam<int> {};
+
+// The root is down. Its first address passes to the shard, and its second to an unrelated cluster.
+TEST_P(ReusedRootAddressTest, ShardKeepsServing) {
+  ShardedCluster cluster({.cluster = {.nodes = GetParam()}, .shard_nodes = 1});
+  Cluster& root = cluster.root();
+  Cluster& shard = cluster.shard("s1");
+  const Cluster& unrelated = cluster.StartShard("unrelated");
+  ASSERT_TRUE(cluster.Move("/app", "s1"));
+  RevisionOfPut(cluster.client(), "/app/k", "value");
+  for (const int node : root.members()) root.KillNode(node);
+  const auto port_of = [](const std::string& address) {
+    return std::stoi(address.substr(address.find(':') + 1));
+  };
+  const testing::DelayProxy first(port_of(root.node_address(1)), port_of(shard.node_address(1)));
+  std::optional<testing::DelayProxy> second;
+  if (GetParam() > 1)
+    second.emplace(port_of(root.node_address(2)), port_of(unrelated.node_address(1)));
+
+  // A member that starts completes a check of the root's addresses before it serves.
+  shard.KillNode(1);
+  shard.StartNode(1);
+  EXPECT_EQ(ValueOrError(shard.endpoint(1), "/app/k"), "value");
+}
+
+INSTANTIATE_TEST_SUITE_P(RootMembers, ReusedRootAddressTest, ::testing::Values(1, 3));
+
+TEST(ContradictionTest, RootWithoutAuthenticationStopsAfterRollbackToBeforeFirstShard) {
+  ShardedCluster cluster({.cluster = {.nodes = 3}, .shard_nodes = 1, .add_shards = false});
+  cluster.root().CopyData();
+  ASSERT_TRUE(cluster.AddShard("s1").ok());
+  ASSERT_TRUE(cluster.Move("/app", "s1"));
+  cluster.root().SwapDataWithCopy();
+  EXPECT_TRUE(AwaitStop(cluster.root().endpoint(1), "/app/k"));
 }
 
 TEST(ContradictionTest, ForeignServerIsNoShardAndNoEvidence) {

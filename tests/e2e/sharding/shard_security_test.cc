@@ -122,6 +122,17 @@ TEST_F(ShardSecurityTest, NoUserCanCallAShard) {
       Code::PERMISSION_DENIED);
 }
 
+TEST_F(ShardSecurityTest, AnonymousCallCannotStopUnshardedCluster) {
+  const Cluster cluster({.nodes = 1});
+  shardpb::Request request;
+  request.mutable_verify()->set_map_version(1);
+  for (const char* proof : {"", "guess"}) {
+    request.mutable_verify()->set_token_key_proof(proof);
+    EXPECT_EQ(CallPeer(cluster.endpoint(1), request, From("x", proof)), Code::UNAUTHENTICATED);
+  }
+  EXPECT_EQ(CodeAndMessage(Client(cluster.endpoint(1)).Put("key", "value", kTimeout)), "0 ");
+}
+
 TEST_F(ShardSecurityTest, SecretWorksOnlyBetweenItsShardAndTheRoot) {
   ShardedCluster cluster(
       {.shards = 2, .cluster = {.nodes = 1, .node_flags = {"--log-level=debug"}}});

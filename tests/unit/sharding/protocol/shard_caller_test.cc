@@ -43,8 +43,10 @@ class ShardCallerTest : public ::testing::Test, private cluster::ShardClient {
   testing::ManualWorkers workers_{&clock_};
   testing::NullTelemetry telemetry_;
   api::TestNode node_;
-  LocalShard local_{
-      {}, NodeId(1), {&node_, &workers_, &telemetry_.logger, &clock_, /*exit=*/nullptr}};
+  bool has_stopped_ = true;
+  LocalShard local_{{.has_stopped = [this](const std::string&) { return has_stopped_; }},
+                    NodeId(1),
+                    {&node_, &workers_, &telemetry_.logger, &clock_, /*exit=*/nullptr}};
   cluster::Sharding::Handler serve_locally_;
   ShardCaller caller_{&local_, this, std::ref(serve_locally_)};
   std::deque<Attempt> attempts_;
@@ -67,6 +69,21 @@ TEST_F(ShardCallerTest, HedgesAroundASilentMemberAndThenAvoidsIt) {
   EXPECT_THAT(results_, ::testing::ElementsAre(absl::OkStatus()));
   StartCall();
   EXPECT_EQ(attempts_.back().url, "b");
+}
+
+TEST_F(ShardCallerTest, ErrorOfForeignServerIsNoResponseOfTheShard) {
+  shardpb::Shard shard;
+  shard.set_name("s1");
+  shard.set_uuid(ClusterUuid(2, 2).ToString());
+  shard.add_client_urls("a");
+  for (const absl::Status& error : {absl::NotFoundError("x"), absl::PermissionDeniedError("x")}) {
+    results_.clear();
+    caller_.CallCluster(shard, {}, local_.Now() + absl::Seconds(1),
+                        [this](const auto& response) { results_.push_back(response.status()); });
+    attempts_.back().respond(error);
+    RunFor(absl::Seconds(2));
+    EXPECT_THAT(results_, ::testing::ElementsAre(ShardUnavailableError("s1", "x")));
+  }
 }
 
 TEST_F(ShardCallerTest, RootRejectsShardOfRelease1) {
@@ -197,6 +214,18 @@ TEST_F(ReplayingRootTest, LooksForItsOriginalBeforeCallingShards) {
   RunFor();
   ASSERT_EQ(attempts_.size(), 1);
   EXPECT_EQ(attempts_[0].url, etcd::kRootShard);
+}
+
+TEST_F(ReplayingRootTest, KeepsWaitingWhileItsOriginalIsSilent) {
+  node_.Apply(AddShard("s1"));
+  local_.disk_tasks.Start();
+  has_stopped_ = false;
+  clock_.Advance(absl::Hours(24));
+  verifier_.VerifyStart(local_.Now() + absl::Seconds(5),
+                        [this](const auto& result) { results_.push_back(result.status()); });
+  RunFor(absl::Seconds(2));
+  EXPECT_THAT(results_, ::testing::ElementsAre(ShardUnavailableError(etcd::kRootShard)));
+  for (const Attempt& attempt : attempts_) EXPECT_EQ(attempt.url, etcd::kRootShard);
 }
 
 TEST_F(ShardCallerTest, AlignmentWithShortDeadlineSkipsOnlyDeadShard) {
