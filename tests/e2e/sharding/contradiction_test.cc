@@ -421,6 +421,19 @@ TEST(ContradictionTest, ShardThatAcceptsConnectionsIsDiscardedOnlyByForce) {
   EXPECT_TRUE(AwaitStop(shard.endpoint(1), "/app/k"));
 }
 
+TEST(ContradictionTest, ShardThatCannotBeProbedIsDiscardedOnlyByForce) {
+  ShardedCluster cluster;
+  Cluster& shard = cluster.shard("s1");
+  ASSERT_TRUE(cluster.Move("/app", "s1"));
+  shard.KillNode(1);
+  // A listener with a full backlog drops connection attempts, like a network partition.
+  const std::string address = shard.node_address(1);
+  const FullListener listener(std::stoi(address.substr(address.find(':') + 1)));
+  EXPECT_THAT(cluster.Ctl({"shard", "remove", "s1", "--discard-data"}).error,
+              HasSubstr(shard.client_url(1) + " cannot be reached; add --force"));
+  EXPECT_EQ(cluster.Map().shards_size(), 2);
+}
+
 // These are the steps of docs/operating/disaster-recovery.md.
 TEST(ContradictionTest, DiscardedShardIsRestoredFromBackupOrFromItsDisk) {
   ShardedCluster cluster({.shards = 2});

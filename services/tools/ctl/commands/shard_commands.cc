@@ -163,8 +163,11 @@ absl::Status CheckMembersStopped(const shardpb::Shard& shard) {
           "shard ", shard.name(), " may still be running, because ", url,
           " accepts connections; stop that member, or add --force if it is another server"));
     }
-    if (liveness == Liveness::kUnknown)
-      std::cerr << "Warning: cannot tell whether the member at " << url << " has stopped\n";
+    if (liveness == Liveness::kUnknown) {
+      return absl::FailedPreconditionError(
+          absl::StrCat("shard ", shard.name(), " may still be running, because ", url,
+                       " cannot be reached; add --force if you know that this member has stopped"));
+    }
   }
   return absl::OkStatus();
 }
@@ -492,7 +495,9 @@ void AddShardCommands(CLI::App& app, Action& action) {
       "Remove a shard that has stopped permanently. Its keys are lost, and the history "
       "of all shards is compacted");
   remove->add_flag("--dry-run", arguments->dry_run, "Only show what would be lost")->needs(discard);
-  remove->add_flag("--force", arguments->force, "Proceed if another server has a member's address")
+  remove
+      ->add_flag("--force", arguments->force,
+                 "Proceed if a member's address is unreachable or belongs to another server")
       ->needs(discard);
   remove->add_flag("--ignore-missing", arguments->ignore_missing,
                    "Succeed if there is no such shard");
