@@ -85,9 +85,8 @@ class ShardedCalls {
                                  const etcdserverpb::RangeRequest& request) = 0;
 
   // Returns a task that checks that the client may read the keys of `grant` in all shards, and
-  // stores them in `keys`. If `keys` is null, the task checks that the client may delete them
-  // instead. It must be started in the root, after a linearizable read. `done` runs on the event
-  // loop, and receives OK or the error for the client.
+  // stores them in `keys`. It must be started in the root, after a linearizable read. `done` runs
+  // on the event loop, and receives OK or the error for the client.
   virtual std::unique_ptr<Task> NewLeaseKeyWalk(const Call& call, kv::LeaseGrantId grant,
                                                 LeaseKeys* keys,
                                                 std::function<void(absl::Status)> done) = 0;

@@ -66,9 +66,6 @@ class WriteSubmitter {
   // writes are exempt from permission checks.
   void ActAsMember() { header_.member = call_.environment().self; }
 
-  // Keeps a revocation from ending any other grant of its lease (kv::CommandHeader::lease_grants).
-  void RequireGrant(kv::LeaseGrantId grant) { header_.lease_grants = {grant}; }
-
   // Proposes `request`, unless an alarm blocks it or the caller lacks permission. The local state
   // may be stale, so a failed check is repeated after a linearizable read. The write is rejected
   // only if the check fails again. Must be called on the event loop.

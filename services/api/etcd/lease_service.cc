@@ -55,7 +55,8 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
   using UnaryCall::UnaryCall;
 
   void Begin() override {
-    if (is_sharded()) return reader().Start(/*linearizable=*/true);
+    // The current users and map decide which shards must check the permissions on the keys.
+    if (is_sharded()) return reader().Authorize(/*linearizable=*/true);
     Propose();
   }
 
@@ -63,37 +64,23 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
   // The request names no grant, because a retry with the same request ID must be identical.
   void Propose() { writer().Submit(kv::LeaseRevokeRequest{request_.id()}); }
 
-  // Checks the permissions on the keys in other shards, which the state machine cannot see. A
-  // missing lease is left to the log, which may hold the result of an earlier attempt.
-  void Read(const kv::ReadView& view) override {
-    const auto [error, lease] = kv::FindLease(view, request_.id());
-    if (error != kv::Error::kNone) return reader().FailOrRestart(error);
-    const bool may_write_all_keys =
-        authorizer()
-            .Authorize(kv::RequiredAccessFor(kv::AdminAction()), view, [] { return false; })
-            .ok();
-    if (!may_write_all_keys) writer().RequireGrant({request_.id(), lease ? lease->grant_id : 0});
-    if (!lease || may_write_all_keys) return PostToLoop([this] { Propose(); });
-    const auto done = [this](const absl::Status& status) {
-      if (!status.ok()) return Fail(status);
-      ResetDeadline();
-      Propose();
-    };
-    walk_ = sharded_calls().NewLeaseKeyWalk(*this, {lease->id, lease->grant_id}, /*keys=*/nullptr,
-                                            done);
-    walk_->Start();
+  void OnAuthorized() override {
+    PostToLoop([this] { Propose(); });
   }
   kv::RequiredAccess RequiredAccess() const override {
     return {.level = kv::RequiredAccess::Level::kAuthenticated};
   }
 
   void EndInAllShards(kv::LeaseGrantId grant, kv::Revision revision) {
-    if (!kv::IsSharded(backend().View()->shard_state())) return Reply(revision);
+    const std::shared_ptr<const kv::ReadView> view = backend().View();
+    if (!kv::IsSharded(view->shard_state())) return Reply(revision);
     const auto done = [this](const absl::StatusOr<kv::Revision>& ended) {
       if (!ended.ok()) return Fail(ShardWaitError(*this, ended.status(), ChangeState::kCommitted));
       Reply(*ended);
     };
-    backend().sharding()->EndLease(grant, deadline().value(), OnLoopOf(*this, done));
+    backend().sharding()->EndLease(grant,
+                                   UserToCheckInShards(*view, authorizer().admitted_principal()),
+                                   deadline().value(), OnLoopOf(*this, done));
   }
 
   void OnApplied(kv::Result result) override {
@@ -118,7 +105,6 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
   }
 
   bool is_partly_revoked_ = false;
-  std::unique_ptr<ShardedCalls::Task> walk_;
 };
 
 class LeaseTimeToLiveCall final

@@ -22,13 +22,17 @@ namespace {
 
 // What a write may need from other shards.
 struct ShardDependencies {
-  std::vector<int64_t> leases;  // The leases of its puts, sorted and without duplicates.
+  std::vector<int64_t> leases;  // The leases that it uses, sorted and without duplicates.
   kv::Revision revision = 0;    // The highest revision of its ranges and its request ID.
 };
 
 struct ShardDependencyCollector {
   void operator()(const kv::PutRequest& put) {
     if (put.lease != 0) found.leases.push_back(put.lease);
+  }
+  void operator()(const kv::LeaseRevokeRequest& revocation) {
+    // A request that names a grant continues a revocation that has been checked.
+    if (revocation.grant_id == 0) found.leases.push_back(revocation.id);
   }
   void operator()(const kv::RangeRequest& range) {
     found.revision = std::max(found.revision, range.revision);

@@ -40,7 +40,7 @@ void LeaseKeyWalk::Start() {
     if (std::ranges::count(remaining_shards_, range.owner()) == 0)
       remaining_shards_.push_back(range.owner());
   }
-  if (result_ != nullptr) *result_ = {};
+  *result_ = {};
   RequestPage("");
 }
 
@@ -80,12 +80,11 @@ void LeaseKeyWalk::OnPage(const absl::StatusOr<shardpb::Response>& response) {
 }
 
 absl::Status LeaseKeyWalk::AddKeys(const shardpb::LeaseKeysResponse& page) {
-  const auto type = is_revocation() ? kv::PermissionType::kWrite : kv::PermissionType::kRead;
   kv::RequiredAccess access{.level = kv::RequiredAccess::Level::kAuthenticated};
-  for (const std::string& key : page.keys()) access.keys.push_back({type, kv::SpanOf({key, {}})});
+  for (const std::string& key : page.keys())
+    access.keys.push_back({kv::PermissionType::kRead, kv::SpanOf({key, {}})});
   RETURN_IF_ERROR(
       call_.authorizer().Authorize(access, *call_.backend().View(), [] { return false; }));
-  if (is_revocation()) return absl::OkStatus();
   for (const std::string& key : page.keys()) result_->bytes += LeaseKeyBytes(key);
   if (const size_t max_bytes = call_.options().memory.one_read() / 2; result_->bytes > max_bytes) {
     call_.RecordLimit(Limit::kResponseSize);
@@ -100,8 +99,7 @@ absl::Status LeaseKeyWalk::AddKeys(const shardpb::LeaseKeysResponse& page) {
 }
 
 void LeaseKeyWalk::FailBecauseOfShard(const absl::Status& cause) {
-  Finish(api::ShardWaitError(
-      call_, cause, is_revocation() ? api::ChangeState::kNotCommitted : api::ChangeState::kNone));
+  Finish(api::ShardWaitError(call_, cause, api::ChangeState::kNone));
 }
 
 void LeaseKeyWalk::Finish(const absl::Status& status) {

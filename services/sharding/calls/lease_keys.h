@@ -26,7 +26,6 @@ class LeaseKeyWalk final : public api::ShardedCalls::Task {
   void Start() override;
 
  private:
-  bool is_revocation() const { return result_ == nullptr; }
   void RequestPage(const std::string& first_key);
   void OnPage(const absl::StatusOr<shardpb::Response>& response);
   absl::Status AddKeys(const shardpb::LeaseKeysResponse& page);

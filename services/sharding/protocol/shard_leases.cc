@@ -12,6 +12,8 @@ namespace {
 constexpr int kAuditPagesPerInterval = 4;
 // Puts and renewals wait for this check, and must survive the outage of an unrelated shard.
 constexpr absl::Duration kMaxLeaseAccessWait = absl::Milliseconds(500);
+// How long a revocation waits for a shard in which its user has no keys.
+constexpr absl::Duration kMaxLeaseEndWait = absl::Seconds(1);
 
 // The part of a CheckLeasesRequest that goes to one shard.
 struct AccessQuery {
@@ -34,8 +36,22 @@ std::set<std::string> OwnersOfForbiddenKeys(const ShardView& view, const std::st
   return owners;
 }
 
+// Returns false if `shard` is not the root, and owns no key that the user `name` may write.
+bool MayHaveKeysOf(const ShardView& view, const std::string& name, const std::string& shard) {
+  const kv::User* const user = name.empty() ? nullptr : view.store->auth().FindUser(name);
+  if (user == nullptr || shard == etcd::kRootShard) return true;
+  return std::ranges::any_of(view.map().ranges(), [&](const shardpb::Range& range) {
+    const kv::Span span{range.prefix(), etcd::PrefixEnd(range.prefix())};
+    return range.owner() == shard && !user->writable_keys.Within(span, /*limit=*/1).empty();
+  });
+}
+
+bool IsUnreachable(const absl::Status& status) {
+  return absl::IsUnavailable(status) || absl::IsDataLoss(status);
+}
+
 // Without a response, the user who granted the lease is allowed. Otherwise, the outage of any
-// shard would end all leases.
+// shard would end all leases. That user may revoke the lease too, which only anticipates an expiry.
 void MergeAccess(const std::string& shard, const AccessQuery& query,
                  const absl::StatusOr<shardpb::Response>& response,
                  shardpb::CheckLeasesResponse& merged) {
@@ -162,7 +178,7 @@ void ShardLeases::ServeCheck(const shardpb::CheckLeasesRequest& request,
 }
 
 // Each key has exactly one owner in a map, so responses for the same map cover all keys.
-void ShardLeases::End(kv::LeaseGrantId grant, MonotonicTime deadline,
+void ShardLeases::End(kv::LeaseGrantId grant, const std::string& user, MonotonicTime deadline,
                       ShardCallback<kv::Revision> done) {
   const ShardView view = local_.View();
   if (view.store->shard_state() == nullptr) return done(view.store->revision());
@@ -170,7 +186,20 @@ void ShardLeases::End(kv::LeaseGrantId grant, MonotonicTime deadline,
   const auto send = [&](size_t i, ShardCallback<shardpb::EndLeasesResponse> ended) {
     const auto call = std::bind_front(&ShardLeases::SendEnd, this, owners[i]);
     const auto batcher = endings_.try_emplace(owners[i], &local_, owners[i], call).first;
-    batcher->second.Add(grant, deadline, std::move(ended));
+    if (MayHaveKeysOf(view, user, owners[i]))
+      return batcher->second.Add(grant, deadline, std::move(ended));
+    // Keys that other users have attached in an unreachable shard are left to the audit.
+    const auto skip_if_unreachable = [ended, version = view.map().version()](const auto& result) {
+      if (!IsUnreachable(result.status())) return ended(result);
+      shardpb::EndLeasesResponse skipped;
+      skipped.set_is_complete(true);
+      skipped.set_map_version(version);
+      ended(skipped);
+    };
+    const MonotonicTime halfway = local_.Now() + (deadline - local_.Now()) / 2;
+    batcher->second.Add(grant,
+                        std::min(halfway, caller_.BriefDeadline(owners[i], kMaxLeaseEndWait)),
+                        skip_if_unreachable);
   };
   RunAll<shardpb::EndLeasesResponse>(
       owners.size(), send,
@@ -179,8 +208,7 @@ void ShardLeases::End(kv::LeaseGrantId grant, MonotonicTime deadline,
         bool is_complete = true;
         kv::Revision revision = 0;
         for (const auto& result : results) {
-          if (absl::IsUnavailable(result.status()) || absl::IsDataLoss(result.status()))
-            return done(result.status());
+          if (IsUnreachable(result.status())) return done(result.status());
           is_complete &= result.ok() && result->is_complete() && result->map_version() == version;
           if (result.ok()) revision = std::max(revision, result->revision());
         }
@@ -189,7 +217,7 @@ void ShardLeases::End(kv::LeaseGrantId grant, MonotonicTime deadline,
         // move.
         if (local_.Now() + 2 * kShardRetryDelay >= deadline)
           return done(absl::UnavailableError("synod: a range with keys of the lease is moving"));
-        local_.tasks.RunAfter(kShardRetryDelay, [=, this] { End(grant, deadline, done); });
+        local_.tasks.RunAfter(kShardRetryDelay, [=, this] { End(grant, user, deadline, done); });
       });
 }
 

@@ -23,7 +23,8 @@ class ShardLeases {
   // See Sharding::CheckLeases() and Sharding::EndLease().
   void Check(const std::vector<int64_t>& leases, const std::string& user, MonotonicTime deadline,
              ShardCallback<std::vector<kv::LeaseGrantId>> done);
-  void End(kv::LeaseGrantId grant, MonotonicTime deadline, ShardCallback<kv::Revision> done);
+  void End(kv::LeaseGrantId grant, const std::string& user, MonotonicTime deadline,
+           ShardCallback<kv::Revision> done);
 
   // Serves the other side of Check() in the root. Precondition: a linearizable read has just
   // completed.

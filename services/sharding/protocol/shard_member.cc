@@ -107,7 +107,7 @@ void ShardMember::OnResults(absl::Span<const kv::Result> results) {
     // No client waits for an expiry, so the leader ends the lease in the shards. A failure can be
     // ignored, because the audit will find the keys.
     local_.tasks.Post([this, grant = kv::LeaseGrantId{revocation->id, revocation->grant_id}] {
-      leases_.End(grant, local_.Now() + kBatchCallTimeout, [](const auto&) {});
+      leases_.End(grant, /*user=*/"", local_.Now() + kBatchCallTimeout, [](const auto&) {});
     });
   }
 }
@@ -353,10 +353,10 @@ void ShardMember::PrepareCompaction(kv::Revision revision, MonotonicTime deadlin
             std::bind_front(&ShardSyncer::PrepareCompaction, &syncer_, revision, deadline));
 }
 
-void ShardMember::EndLease(kv::LeaseGrantId grant, MonotonicTime deadline,
+void ShardMember::EndLease(kv::LeaseGrantId grant, std::string user, MonotonicTime deadline,
                            ShardCallback<kv::Revision> done) {
   RunInRoot(deadline, std::move(done), [=, this](ShardCallback<kv::Revision> complete) {
-    leases_.End(grant, deadline, OrFail(complete, [=, this](kv::Revision revision) {
+    leases_.End(grant, user, deadline, OrFail(complete, [=, this](kv::Revision revision) {
                   server_.RaiseRevision(revision, deadline, [=](const absl::Status& status) {
                     status.ok() ? complete(revision) : complete(status);
                   });

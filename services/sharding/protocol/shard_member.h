@@ -64,7 +64,7 @@ class ShardMember final : public cluster::ShardingLayer {
   void Sync(MonotonicTime deadline, StatusCallback done) override;
   void PrepareCompaction(kv::Revision revision, MonotonicTime deadline,
                          StatusCallback done) override;
-  void EndLease(kv::LeaseGrantId grant, MonotonicTime deadline,
+  void EndLease(kv::LeaseGrantId grant, std::string user, MonotonicTime deadline,
                 ShardCallback<kv::Revision> done) override;
   void AddShard(shardpb::AddShardRequest request, MonotonicTime deadline,
                 ShardCallback<shardpb::ShardMap> done) override;

@@ -80,8 +80,8 @@ TEST(ShardUsersTest, OnlyOwnerUsesLeaseWhileAnotherShardIsDown) {
   EXPECT_THAT(Try(other, kPut, PutOf("/other", "", 1), {absl::Seconds(10)}),
               FailsWith(grpc::UNAVAILABLE, "shard s1 is unavailable"));
   EXPECT_EQ(Try(owner, kPut, PutOf("/owner", "", 1)), "0 ");
-  // A revocation could delete the keys of other users, so it needs the check.
-  EXPECT_FALSE(owner.LeaseRevoke(1, absl::Seconds(2)).ok());
+  EXPECT_THAT(CodeAndMessage(other.LeaseRevoke(1, absl::Seconds(10))),
+              FailsWith(grpc::UNAVAILABLE, "not committed"));
   EXPECT_EQ(TryRenewal(owner, 1), "0 ");
 }
 
@@ -100,22 +100,19 @@ TEST(ShardUsersTest, SlowShardStillChecksOwnerOfLease) {
 TEST(ShardUsersTest, RevocationSparesLaterLeaseWithSameId) {
   ShardedCluster cluster({.cluster = {.nodes = 1, .security = {.auth = true}}});
   ASSERT_TRUE(cluster.Move("/a", "s1"));
-  Client other(AddUserWithPrefix(cluster, "other", "/other"));
+  Client owner(AddUserWithPrefix(cluster, "owner", "/owner"));
   Client root(cluster.root().endpoint(1));
-  ASSERT_TRUE(root.LeaseGrant(1, 600, kTimeout).ok());
+  ASSERT_TRUE(owner.LeaseGrant(1, 600, kTimeout).ok());
   cluster.shard("s1").KillNode(1);
-  std::jthread revocation([&] {
-    EXPECT_EQ(CodeAndMessage(other.LeaseRevoke(1, kTimeout)),
-              "5 etcdserver: requested lease not found");
-  });
+  std::jthread revocation([&] { owner.LeaseRevoke(1, kTimeout); });
   ASSERT_TRUE(testing::Await(kTimeout, [&] {
     return absl::StrContains(testing::HttpGet(cluster.root().metrics_address(1), "/metrics").body,
-                             R"(kind="lease_keys")");
+                             R"(kind="lease_access")");
   }));
-  const std::jthread replacement([&] { root.LeaseRevoke(1, kTimeout); });  // Also waits for s1.
+  root.LeaseRevoke(1, absl::Milliseconds(200));  // Takes effect, but then waits for s1.
   ASSERT_TRUE(testing::Await(kTimeout, [&] { return root.LeaseGrant(1, 600, kTimeout).ok(); }));
-  cluster.shard("s1").StartNode(1);
   revocation.join();
+  cluster.shard("s1").StartNode(1);
   EXPECT_EQ(Do(root, kTimeToLive, KeysOf(1)).grantedttl(), 600);
 }
 

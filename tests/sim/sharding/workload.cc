@@ -224,7 +224,8 @@ void Workload::Revoke(Node& node, int64_t id) {
     const int64_t grant_id = response != nullptr ? response->grant_id : 0;
     world_.root().lease_checker.FinishRevocation(id, grant_id);
     if (grant_id == 0) return;
-    node.member().sharding()->EndLease({id, grant_id}, world_.loop.now() + kOperationTimeout,
+    node.member().sharding()->EndLease({id, grant_id}, /*user=*/"",
+                                       world_.loop.now() + kOperationTimeout,
                                        [this, grant_id](const absl::StatusOr<kv::Revision>& ended) {
                                          if (ended.ok())
                                            world_.checker.OnRevocationCompleted(grant_id);

@@ -82,8 +82,9 @@ class Sharding {
   virtual void PrepareCompaction(kv::Revision revision, MonotonicTime deadline,
                                  StatusCallback done) = 0;
   // Waits until the keys of `grant`, which the root has revoked, are deleted in all shards.
-  // Returns a revision of this member that includes the deletions.
-  virtual void EndLease(kv::LeaseGrantId grant, MonotonicTime deadline,
+  // Returns a revision of this member that includes the deletions. Unless `user` is empty, skips an
+  // unreachable shard in which that user may write no key.
+  virtual void EndLease(kv::LeaseGrantId grant, std::string user, MonotonicTime deadline,
                         ShardCallback<kv::Revision> done) = 0;
 
   // See protos/synod/sharding/v1/admin.proto.

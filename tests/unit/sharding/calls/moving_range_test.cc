@@ -75,7 +75,7 @@ class ScriptedSharding final : public cluster::Sharding {
   void PrepareCompaction(kv::Revision, MonotonicTime, StatusCallback done) override {
     done(Unreachable());
   }
-  void EndLease(kv::LeaseGrantId, MonotonicTime,
+  void EndLease(kv::LeaseGrantId, std::string, MonotonicTime,
                 cluster::ShardCallback<kv::Revision> done) override {
     done(Unreachable());
   }
