@@ -62,8 +62,9 @@ class ShardedCalls {
 
   // Adds the caller's clock to `header`, and returns true if `request` needs nothing from other
   // shards. Otherwise, waits for the revisions that it names, checks its leases, and adds their
-  // grants to `header`. It then either runs `resume` on the event loop or fails the call. The
-  // caller must not access the call after a false result.
+  // grants to `header`. A change of users or roles waits for a response from every shard. The
+  // method then either runs `resume` on the event loop or fails the call. The caller must not
+  // access the call after a false result.
   virtual bool PrepareWrite(Call& call, const kv::Request& request, kv::CommandHeader& header,
                             std::function<void()> resume) = 0;
 

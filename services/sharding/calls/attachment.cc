@@ -78,6 +78,16 @@ void CheckLeases(api::Call& call, std::vector<int64_t> leases, const std::string
                                          api::OnLoopOf(call, std::move(done)));
 }
 
+// A shard that missed a change of users or roles would keep serving with the old ones, so the
+// change is proposed only if all shards respond.
+void RequireAllShards(api::Call& call, const std::function<void()>& resume) {
+  const auto done = [&call, resume](const absl::Status& status) {
+    if (status.ok()) return resume();
+    call.Fail(api::ShardWaitError(call, status, api::ChangeState::kNotCommitted));
+  };
+  call.backend().sharding()->Sync(call.deadline().value(), api::OnLoopOf(call, done));
+}
+
 // Lowers `revision` to what `placed` allows. Returns false if it has failed or restarted the read.
 bool ApplyPlacement(api::Call& call, const absl::StatusOr<PlacedRead>& placed,
                     kv::Revision& revision) {
@@ -123,10 +133,12 @@ class Attachment final : public api::ShardedCalls {
                                  ? ""
                                  : api::UserToCheckInShards(*view, header.principal);
     if (call.is_in_root() && user.empty()) needs.leases.clear();
-    if (needs.leases.empty() && !is_behind()) return true;
-    const auto proceed = [&call, &header, resume, user,
+    const bool changes_auth = std::holds_alternative<kv::AuthRequest>(request);
+    if (needs.leases.empty() && !changes_auth && !is_behind()) return true;
+    const auto proceed = [&call, &header, resume, user, changes_auth,
                           leases = std::move(needs.leases)](group::Failure failure) {
       if (failure != group::Failure::kNone) return call.FailWith(failure);
+      if (changes_auth) return RequireAllShards(call, resume);
       CheckLeases(call, leases, user, header, resume);
     };
     const auto align_if_behind = [&call, revision, is_behind, proceed](group::Failure failure) {

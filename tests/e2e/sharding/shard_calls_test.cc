@@ -170,15 +170,11 @@ TEST_F(ShardCallsTest, ReportsCommittedChangesWhileShardIsDown) {
   cluster.shard("s1").KillNode(1);
   etcdserverpb::LeaseRevokeRequest revocation;
   revocation.set_id(1);
-  etcdserverpb::AuthRoleAddRequest role;
-  role.set_name("role");
   const auto revoke = [&] {
     return Try(client, &etcdserverpb::Lease::Stub::LeaseRevoke, revocation, {kTimeout, "1/x"});
   };
   std::future<std::string> changes[] = {
       std::async(std::launch::async, revoke),
-      std::async(std::launch::async,
-                 [&] { return Try(client, &etcdserverpb::Auth::Stub::RoleAdd, role); }),
       std::async(std::launch::async, [&] { return CodeAndMessage(client.Compact(1, kTimeout)); })};
   Do(client, kPut, PutOf("/b", "", 2));
   EXPECT_THAT(Try(client, kTimeToLive, KeysOf(2)), FailsWith(grpc::UNAVAILABLE, "shard s1"));

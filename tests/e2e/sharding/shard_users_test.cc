@@ -1,4 +1,6 @@
 // Users, permissions and tokens on a sharded cluster.
+#include <csignal>
+#include <future>
 #include <memory>
 #include <string>
 #include <thread>
@@ -83,6 +85,78 @@ TEST(ShardUsersTest, OnlyOwnerUsesLeaseWhileAnotherShardIsDown) {
   EXPECT_THAT(CodeAndMessage(other.LeaseRevoke(1, absl::Seconds(10))),
               FailsWith(grpc::UNAVAILABLE, "not committed"));
   EXPECT_EQ(TryRenewal(owner, 1), "0 ");
+}
+
+TEST(ShardUsersTest, OwnerRevokesLeaseWhileUnrelatedShardIsDown) {
+  ShardedCluster cluster({.cluster = {.nodes = 1, .security = {.auth = true}}});
+  ASSERT_TRUE(cluster.Move("/a", "s1"));
+  Client in_root(AddUserWithPrefix(cluster, "in-root", "/owner"));
+  Client in_shard(AddUserWithPrefix(cluster, "in-shard", "/a"));
+  ASSERT_TRUE(in_root.LeaseGrant(1, 600, kTimeout).ok());
+  Do(in_root, kPut, PutOf("/owner", "", 1));
+  ASSERT_TRUE(in_shard.LeaseGrant(2, 600, kTimeout).ok());
+  Do(in_shard, kPut, PutOf("/a/k", "", 2));
+  cluster.shard("s1").KillNode(1);
+
+  EXPECT_EQ(CodeAndMessage(in_root.LeaseRevoke(1, absl::Seconds(20))), "0 ");
+  EXPECT_EQ(CountKeys(in_root, "/owner"), 0);
+  // Success would claim that the key in the shard is gone.
+  EXPECT_THAT(CodeAndMessage(in_shard.LeaseRevoke(2, absl::Seconds(20))),
+              FailsWith(grpc::UNAVAILABLE, "the change is committed"));
+  cluster.shard("s1").StartNode(1);
+  EXPECT_TRUE(testing::Await(kTimeout, [&] { return CountKeys(in_shard, "/a") == 0; }));
+}
+
+// Runs `commands` concurrently while s1 is paused, and expects each to be rejected.
+void ExpectRejectedWhileShardIsSilent(ShardedCluster& cluster,
+                                      const std::vector<std::vector<std::string>>& commands) {
+  cluster.shard("s1").process(1).Signal(SIGSTOP);
+  std::vector<std::future<testing::ProcessResult>> results;
+  for (const std::vector<std::string>& command : commands)
+    results.push_back(std::async(std::launch::async, [&] { return cluster.Ctl(command); }));
+  for (auto& result : results) {
+    EXPECT_THAT(result.get().error,
+                ::testing::AllOf(HasSubstr("shard s1 is unavailable"), HasSubstr("not committed")));
+  }
+  cluster.shard("s1").process(1).Signal(SIGCONT);
+}
+
+TEST(ShardUsersTest, AuthenticationIsNotEnabledWhileShardIsSilent) {
+  ShardedCluster cluster;
+  ASSERT_TRUE(cluster.Move("/a", "s1"));
+  RunShardedCtl(cluster, {"user", "add", "root:secret"});
+  RunShardedCtl(cluster, {"role", "add", "root"});
+  RunShardedCtl(cluster, {"user", "grant-role", "root", "root"});
+  ExpectRejectedWhileShardIsSilent(cluster, {{"auth", "enable"}});
+  EXPECT_FALSE(Do(cluster.client(), &etcdserverpb::Auth::Stub::AuthStatus, {}).enabled());
+
+  RunShardedCtl(cluster, {"auth", "enable"});
+  Client anonymous(cluster.shard("s1").endpoint(1));
+  EXPECT_THAT(Try(anonymous, kPut, PutOf("/a/k")), HasSubstr("user name is empty"));
+}
+
+TEST(ShardUsersTest, UsersAndRolesDoNotChangeWhileShardIsSilent) {
+  ShardedCluster cluster({.cluster = {.nodes = 1, .security = {.auth = true}}});
+  ASSERT_TRUE(cluster.Move("/a", "s1"));
+  AddUserWithPrefix(cluster, "alice", "/a");
+  const auto auth_revision = [&] {
+    return Do(cluster.client(), &etcdserverpb::Auth::Stub::AuthStatus, {}).authrevision();
+  };
+  const uint64_t before = auth_revision();
+  etcdserverpb::AuthUserChangePasswordRequest password;
+  password.set_name("alice");
+  password.set_password("new");
+  cluster.shard("s1").process(1).Signal(SIGSTOP);
+  auto change = std::async(std::launch::async, [&] {
+    return Try(cluster.client(), &etcdserverpb::Auth::Stub::UserChangePassword, password,
+               {absl::Seconds(3)});
+  });
+  ExpectRejectedWhileShardIsSilent(cluster,
+                                   {{"role", "revoke-permission", "alice", "/a", "--prefix"},
+                                    {"user", "revoke-role", "alice", "alice"},
+                                    {"user", "delete", "alice"}});
+  EXPECT_NE(change.get(), "0 ");
+  EXPECT_EQ(auth_revision(), before);
 }
 
 TEST(ShardUsersTest, SlowShardStillChecksOwnerOfLease) {
