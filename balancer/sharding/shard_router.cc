@@ -145,11 +145,9 @@ class ShardRouter final : public ShardSelector {
     call_.Start();
   }
 
-  // Any call to another shard may need the root. In the root, only a write to keys is sure to need
-  // no other shard.
+  // Even a put waits for all shards, which must reach its revision.
   bool MayAwaitOtherShard() const override {
-    if (&call_.context() != &root()) return root().view->ConfirmedLeader() == nullptr;
-    if (call_.is_write() && IsRoutedByKey(method())) return false;
+    if (root().view->ConfirmedLeader() == nullptr) return true;
     return std::ranges::any_of(root().shards, [](const auto& entry) {
       return entry.second->view->ConfirmedLeader() == nullptr;
     });

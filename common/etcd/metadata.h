@@ -65,6 +65,9 @@ inline constexpr char kGuardedPutKey[] = "synod-guarded-put";
 inline constexpr char kMapVersionKey[] = "synod-map-version";
 // Set by a balancer in a sharded cluster to the revisions that it has seen (revision_clock.h).
 inline constexpr char kClockKey[] = "synod-clock";
+// If this is "false", a write in a sharded cluster is acknowledged before the other shards have
+// reached its revision.
+inline constexpr char kAlignWritesKey[] = "synod-align-writes";
 // Makes a balancer send a membership or maintenance call to the shard with this name.
 inline constexpr char kShardKey[] = "synod-shard";
 // The credentials of a call between shards (cluster::ShardCredentials). kClusterKey names the

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "common/base/backoff.h"
+#include "common/etcd/metadata.h"
 #include "common/grpc/outcome.h"
 #include "services/api/wire/error_table.h"
 
@@ -83,6 +84,23 @@ void AwaitRevision(const AdmittedCall& call, kv::Revision revision, MonotonicTim
                    std::function<void(RevisionWait)> done) {
   AwaitRevision(call.backend(), call.caller_clock(), revision, deadline,
                 OnLoopOf(call, std::move(done)));
+}
+
+// A range that moves later starts above the revision of its source.
+bool MustAlignWrite(const AdmittedCall& call) {
+  return call.is_sharded() && call.Metadata(etcd::kAlignWritesKey) != "false" &&
+         !ShardMapOf(*call.backend().View()).ranges().empty();
+}
+
+void AlignWrite(const AdmittedCall& call, std::function<void(const absl::Status&)> done) {
+  auto on_aligned = [&call,
+                     done = std::move(done)](const absl::StatusOr<cluster::Alignment>& result) {
+    done(result.ok() ? absl::OkStatus()
+                     : ShardWaitError(call, result.status(), ChangeState::kCommitted));
+  };
+  // The client's deadline does not apply, because a short one would skip a healthy shard.
+  const MonotonicTime deadline = call.backend().Now() + call.options().request_timeout;
+  call.backend().sharding()->AlignReachable(deadline, OnLoopOf(call, std::move(on_aligned)));
 }
 
 std::string UserToCheckInShards(const kv::ReadView& view, const kv::Principal& principal) {

@@ -61,6 +61,12 @@ void AwaitRevision(cluster::Backend& backend, const etcd::CallerClock& clock, kv
 void AwaitRevision(const AdmittedCall& call, kv::Revision revision, MonotonicTime deadline,
                    std::function<void(RevisionWait)> done);
 
+// Returns whether a write of keys, which `call` has applied, needs AlignWrite().
+bool MustAlignWrite(const AdmittedCall& call);
+// Waits until the reachable shards have reached the revision of that write, so that every later
+// write gets a higher one. `done` receives OK or the error for the client.
+void AlignWrite(const AdmittedCall& call, std::function<void(const absl::Status&)> done);
+
 // Returns the user whose permissions on a lease's keys in other shards must be checked, or an empty
 // string if `principal` may write all keys or no key is outside the root.
 std::string UserToCheckInShards(const kv::ReadView& view, const kv::Principal& principal);

@@ -14,6 +14,7 @@
 #include "common/base/status_macros.h"
 #include "common/etcd/metadata.h"
 #include "services/api/call/call_audit.h"
+#include "services/api/call/shard_waits.h"
 #include "services/api/wire/error_table.h"
 #include "services/store/kv/auth/access.h"
 #include "services/store/kv/check_values.h"
@@ -45,6 +46,12 @@ bool HasRangeDelete(const RequestOrOperation& request) {
   const auto* txn = std::get_if<kv::TxnRequest>(&request);
   return txn != nullptr && (std::ranges::any_of(txn->success, HasRangeDelete<kv::Operation>) ||
                             std::ranges::any_of(txn->failure, HasRangeDelete<kv::Operation>));
+}
+
+bool IsKeyResponse(const kv::Response& response) {
+  return std::holds_alternative<kv::PutResponse>(response) ||
+         std::holds_alternative<kv::DeleteRangeResponse>(response) ||
+         std::holds_alternative<kv::TxnResponse>(response);
 }
 
 }  // namespace
@@ -130,8 +137,7 @@ void WriteSubmitter::RejectUnlessApplied(kv::Error rejection) {
   if (result && HasTakenEffect(error)) owner_.OnExecuted(*result);
   if (error != kv::Error::kNone)
     return owner_.Fail(result ? WriteError(*result, header_.session.has_value()) : ToStatus(error));
-  has_written_ = true;
-  owner_.OnApplied(*std::move(result));
+  Acknowledge(*std::move(result));
 }
 
 absl::Status WriteSubmitter::Precheck() {
@@ -359,8 +365,19 @@ void WriteSubmitter::OnOutcome(group::ProposeOutcome&& outcome) {
   if (error == kv::Error::kResponseDropped) call_.RecordLimit(Limit::kResponseDropped);
   if (error == kv::Error::kAuthStoreTooLarge) call_.RecordLimit(Limit::kAuthSize);
   if (error != kv::Error::kNone) return owner_.Fail(WriteError(outcome.result, is_in_session));
+  Acknowledge(std::move(outcome.result));
+}
+
+void WriteSubmitter::Acknowledge(kv::Result&& result) {
   has_written_ = true;
-  owner_.OnApplied(std::move(outcome.result));
+  // No client receives the revision of a write on behalf of this member.
+  if (!IsKeyResponse(result.response) || header_.member || !MustAlignWrite(call_))
+    return owner_.OnApplied(std::move(result));
+  auto done = [this,
+               held = std::make_shared<kv::Result>(std::move(result))](const absl::Status& status) {
+    status.ok() ? owner_.OnApplied(std::move(*held)) : owner_.Fail(status);
+  };
+  AlignWrite(call_, std::move(done));
 }
 
 }  // namespace synod::api

@@ -139,6 +139,8 @@ class WriteSubmitter {
   // canceled, because it cleans up after a client that may have disconnected.
   bool IsCancelled() const { return call_.cancelled() && !header_.member; }
   void OnOutcome(group::ProposeOutcome&& outcome);
+  // Passes the result of a successful write to the owner, once the other shards are aligned to it.
+  void Acknowledge(kv::Result&& result);
   void FailWith(group::Failure failure);
   void FailWithTooManyComparedKeys();
 

@@ -76,7 +76,10 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
     if (!kv::IsSharded(view->shard_state())) return Reply(revision);
     const auto done = [this](const absl::StatusOr<kv::Revision>& ended) {
       if (!ended.ok()) return Fail(ShardWaitError(*this, ended.status(), ChangeState::kCommitted));
-      Reply(*ended);
+      if (!MustAlignWrite(*this)) return Reply(*ended);
+      AlignWrite(*this, [this, last = *ended](const absl::Status& status) {
+        status.ok() ? Reply(last) : Fail(status);
+      });
     };
     backend().sharding()->EndLease(grant,
                                    UserToCheckInShards(*view, authorizer().admitted_principal()),

@@ -151,12 +151,24 @@ void ShardCaller::Identify(const std::string& shard, const std::string& url,
 
 MonotonicTime ShardCaller::BriefDeadline(const std::string& name, absl::Duration max_wait) const {
   const MonotonicTime now = local_.Now();
-  if (const auto round_trip = round_trips_.find(name); round_trip != round_trips_.end())
-    max_wait += std::min(2 * round_trip->second, kMaxShardRoundTrip);
+  max_wait = WithRoundTrips(name, max_wait);
   const auto silence = silences_.find(name);
   if (silence == silences_.end() || now - silence->second.last_attempt_time > kSilenceLifetime)
     return now + max_wait;
   return std::max(now + kMinBriefWait, silence->second.first_attempt_time + max_wait);
+}
+
+bool ShardCaller::HasTimedOut(const std::string& name, absl::Duration max_wait) const {
+  const MonotonicTime now = local_.Now();
+  const auto silence = silences_.find(name);
+  return silence != silences_.end() && now - silence->second.last_attempt_time <= kHedgeDelay &&
+         now >= silence->second.first_attempt_time + WithRoundTrips(name, max_wait);
+}
+
+absl::Duration ShardCaller::WithRoundTrips(const std::string& name, absl::Duration wait) const {
+  const auto round_trip = round_trips_.find(name);
+  if (round_trip == round_trips_.end()) return wait;
+  return wait + std::min(2 * round_trip->second, kMaxShardRoundTrip);
 }
 
 void ShardCaller::CallBriefly(const std::string& name, shardpb::Request request,

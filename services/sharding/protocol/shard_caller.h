@@ -59,6 +59,10 @@ class ShardCaller {
   // shard is back.
   MonotonicTime BriefDeadline(const std::string& name, absl::Duration max_wait) const;
 
+  // Returns whether the shard has been silent beyond that deadline, and is still being called. A
+  // caller that may skip the shard then need not wait at all.
+  bool HasTimedOut(const std::string& name, absl::Duration max_wait) const;
+
   // Like Call(), but fails at BriefDeadline(). The attempts continue for a while, so that the
   // response of a slow shard ends its silence.
   void CallBriefly(const std::string& name, shardpb::Request request, absl::Duration max_wait,
@@ -75,6 +79,8 @@ class ShardCaller {
     MonotonicTime last_attempt_time;
   };
 
+  // Extends `wait` for a shard that is slow to reach.
+  absl::Duration WithRoundTrips(const std::string& name, absl::Duration wait) const;
   void StartAttempt(const std::shared_ptr<PendingCall>& call);
   void ScheduleAttempt(const std::shared_ptr<PendingCall>& call, absl::Duration delay);
   void Finish(PendingCall& call, absl::StatusOr<shardpb::Response> result);

@@ -208,11 +208,16 @@ void ShardSyncer::SyncBriefly(
     std::function<void(std::vector<absl::StatusOr<shardpb::Status>>)> done) {
   const MonotonicTime brief_deadline = local_.Now() + (deadline - local_.Now()) / 3;
   const auto sync = [&](size_t i, ShardCallback<shardpb::Status> synced) {
+    const std::string& name = names[i];
+    if (name == etcd::kRootShard) return Sync(name, revision, deadline, std::move(synced));
     const MonotonicTime end =
-        names[i] == etcd::kRootShard
-            ? deadline
-            : std::min(brief_deadline, caller_.BriefDeadline(names[i], kMaxBriefSyncWait));
-    Sync(names[i], revision, end, std::move(synced));
+        std::min(brief_deadline, caller_.BriefDeadline(name, kMaxBriefSyncWait));
+    if (!caller_.HasTimedOut(name, kMaxBriefSyncWait))
+      return Sync(name, revision, end, std::move(synced));
+    // Writes wait for alignments, so a dead shard must cost them only one timeout. This sync ends
+    // the silence when the shard is back.
+    Sync(name, revision, end, [](const auto&) {});
+    synced(ShardUnavailableError(name));
   };
   RunAll<shardpb::Status>(names.size(), sync, std::move(done));
 }
@@ -266,7 +271,9 @@ void ShardSyncer::AlignInRoot(MonotonicTime deadline, ShardCallback<cluster::Ali
       if (statuses[i].ok() && statuses[i]->revision() < alignment.revision)
         lagging.push_back(names[i]);
     }
-    SyncBriefly(lagging, alignment.revision, deadline, [=](const auto& raised) mutable {
+    SyncBriefly(lagging, alignment.revision, deadline, [=, this](const auto& raised) mutable {
+      // A range may have left its source before that was raised.
+      if (local_.View().map().version() != version) return AlignInRoot(deadline, done);
       for (size_t i = 0; i < lagging.size(); ++i) {
         if (!raised[i].ok() && lagging[i] == etcd::kRootShard) return done(raised[i].status());
         alignment.is_complete &= raised[i].ok();
@@ -280,17 +287,26 @@ void ShardSyncer::AlignInRoot(MonotonicTime deadline, ShardCallback<cluster::Ali
 void ShardSyncer::AlignThroughRoot(ShardCallback<cluster::Alignment> done) {
   shardpb::Request request;
   request.mutable_align()->set_only_reachable(true);
+  const absl::Duration max_wait = 2 * kMaxBriefSyncWait;  // The root may wait for another shard.
+  if (caller_.HasTimedOut(etcd::kRootShard, max_wait)) {
+    // One call at a time is enough to notice that the root is back.
+    if (!std::exchange(is_probing_root_, true)) {
+      caller_.Call(etcd::kRootShard, std::move(request), local_.Now() + kBatchCallTimeout,
+                   [this](const auto&) { is_probing_root_ = false; });
+    }
+    return done(cluster::Alignment());
+  }
   const auto on_response = [=, this](const absl::StatusOr<shardpb::Response>& response) {
     if (!response.ok()) return done(cluster::Alignment());
-    // Catch up with a linearizable read, because another member of this shard may have received
-    // the Sync.
+    const cluster::Alignment alignment{response->align().revision(),
+                                       !response->align().is_incomplete()};
+    if (local_.View().store->revision() >= alignment.revision) return done(alignment);
+    // Catch up with a linearizable read, because another member of this shard has received the
+    // Sync.
     local_.Read(local_.Now() + kBatchCallTimeout,
-                OrFail(done, [done, align = response->align()](const ShardView&) {
-                  done(cluster::Alignment{align.revision(), !align.is_incomplete()});
-                }));
+                OrFail(done, [done, alignment](const ShardView&) { done(alignment); }));
   };
-  // The root needs time to give up on another shard.
-  caller_.CallBriefly(etcd::kRootShard, std::move(request), 2 * kMaxBriefSyncWait, on_response);
+  caller_.CallBriefly(etcd::kRootShard, std::move(request), max_wait, on_response);
 }
 
 void ShardSyncer::PrepareCompaction(kv::Revision revision, MonotonicTime deadline,

@@ -86,6 +86,7 @@ class ShardSyncer {
   std::map<std::string, Contact> contacts_;  // Keyed by UUID, because a name can be reused.
   std::map<std::string, CallBatcher<kv::Revision, shardpb::Status>> batchers_;  // Keyed by name.
   CallBatcher<std::monostate, cluster::Alignment> alignments_;
+  bool is_probing_root_ = false;
 };
 
 }  // namespace synod::sharding

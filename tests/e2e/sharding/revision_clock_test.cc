@@ -1,4 +1,5 @@
 // Tests that applications can use the revisions of all shards as one clock.
+#include <array>
 #include <csignal>
 #include <filesystem>
 #include <functional>
@@ -6,10 +7,12 @@
 #include <thread>
 #include <vector>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "tests/e2e/sharding/calls.h"
 #include "tests/support/await.h"
+#include "tests/support/process/http_get.h"
 
 namespace synod::e2e::calls {
 namespace {
@@ -24,10 +27,26 @@ class RevisionClockTest : public ::testing::Test {
     EXPECT_TRUE(cluster_.Move("/app", "s1"));
   }
 
+  // Returns the revision of a write that does not wait for the other shards.
+  template <class Request, class Response>
+  static int64_t WriteUnaligned(Client& client,
+                                UnaryMethod<etcdserverpb::KV::Stub, Request, Response> method,
+                                const Request& request) {
+    etcdserverpb::KV::Stub stub(client.channel());
+    Response response;
+    const grpc::Status status =
+        client.RunWithContext({kTimeout}, [&](grpc::ClientContext& context) {
+          context.AddMetadata("synod-align-writes", "false");
+          return (stub.*method)(&context, request, &response);
+        });
+    EXPECT_EQ(CodeAndMessage(status), "0 ");
+    return response.header().revision();
+  }
+
   // Puts `key` several times, which takes its shard ahead of the others. Returns the last revision.
   static int64_t RunAhead(Client& client, const std::string& key) {
-    for (int i = 0; i < 4; ++i) RevisionOfPut(client, key);
-    return RevisionOfPut(client, key);
+    for (int i = 0; i < 4; ++i) WriteUnaligned(client, kPut, PutOf(key));
+    return WriteUnaligned(client, kPut, PutOf(key));
   }
 
   // Watches `key` from `revision`, runs `write` after the confirmation, and returns the revision of
@@ -72,6 +91,59 @@ TEST_F(RevisionClockTest, WritesThroughOneBalancerGetIncreasingRevisions) {
     const int64_t in_shard = RunAhead(client_, "/app/k");
     ASSERT_GT(RevisionOfPut(other_client_, "/root"), in_shard);
   }
+}
+
+TEST_F(RevisionClockTest, AlternatingWritesThroughTwoBalancersRiseAndReachWatchers) {
+  constexpr int kWrites = 1000;
+  Client second(cluster_.root().StartOtherBalancer());
+  const std::array<Client*, 2> clients = {&client_, &second};
+  const std::array<std::string, 2> keys = {"/root", "/app/k"};
+  int64_t previous = RevisionOfPut(second, keys[1]);
+  for (size_t i = 0; i < kWrites; ++i) {
+    const int64_t revision = RevisionOfPut(*clients[i % 2], keys[i % 2]);
+    ASSERT_GT(revision, previous) << "write " << i;
+    // The watcher uses the writer's balancer, so that the balancers share no revisions.
+    ASSERT_EQ(FirstEvent(*clients[i % 2], keys[i % 2], previous + 1, [] {}), revision);
+    previous = revision;
+  }
+}
+
+TEST_F(RevisionClockTest, EveryKindOfWriteRaisesAllShards) {
+  ASSERT_TRUE(cluster_.Move("/other", "s2"));
+  Client observer(cluster_.shard("s2").endpoint(1));
+  RevisionOfPut(observer, "/other");
+  const auto expect_covered = [&](const auto& response) {
+    EXPECT_GE(RevisionOfGet(observer, "/other"), response.header().revision())
+        << response.GetTypeName();
+  };
+  for (int64_t lease = 1; lease <= kClockRounds; ++lease) {
+    ASSERT_TRUE(root_client_.LeaseGrant(lease, 600, kTimeout).ok());
+    expect_covered(Do(shard_client_, kPut, PutOf("/app/leased", "", lease)));
+    etcdserverpb::TxnRequest txn;
+    *txn.add_success()->mutable_request_put() = PutOf("/app/k");
+    expect_covered(Do(shard_client_, kTxn, txn));
+    etcdserverpb::DeleteRangeRequest deletion;
+    deletion.set_key("/app/k");
+    expect_covered(Do(shard_client_, &etcdserverpb::KV::Stub::DeleteRange, deletion));
+    etcdserverpb::LeaseRevokeRequest revocation;
+    revocation.set_id(lease);
+    expect_covered(Do(root_client_, &etcdserverpb::Lease::Stub::LeaseRevoke, revocation));
+  }
+}
+
+TEST(UnalignedWritesTest, BalancerFlagSkipsAlignment) {
+  ShardedCluster cluster({.cluster = {.nodes = 1, .balancer_flags = {"--align-writes=false"}}});
+  ASSERT_TRUE(cluster.Move("/app", "s1"));
+  const auto has_aligned = [&] {
+    return absl::StrContains(
+        testing::HttpGet(cluster.shard("s1").metrics_address(1), "/metrics").body,
+        R"(kind="align")");
+  };
+  RevisionOfPut(cluster.client(), "/app/k");
+  EXPECT_FALSE(has_aligned());
+  Client direct(cluster.shard("s1").endpoint(1));
+  RevisionOfPut(direct, "/app/k");
+  EXPECT_TRUE(has_aligned());
 }
 
 TEST_F(RevisionClockTest, JsonWritesGetIncreasingRevisions) {
@@ -205,11 +277,11 @@ class UndoAcrossShardsTest : public RevisionClockTest {
   int64_t WriteOrdersAndMakeMistake(Client& orders_client, Client& config_client) {
     RevisionOfPut(config_client, "/a/config");
     RevisionOfGet(client_, "absent");
-    for (int i = 0; i < kOrders; ++i) RevisionOfPut(orders_client, absl::StrCat("/app/order/", i));
+    for (int i = 0; i < kOrders; ++i)
+      WriteUnaligned(orders_client, kPut, PutOf(absl::StrCat("/app/order/", i)));
     etcdserverpb::DeleteRangeRequest deletion;
     deletion.set_key("/a/config");
-    return Do(config_client, &etcdserverpb::KV::Stub::DeleteRange, deletion).header().revision() -
-           1;
+    return WriteUnaligned(config_client, &etcdserverpb::KV::Stub::DeleteRange, deletion) - 1;
   }
 
   testing::ProcessResult Undo(int64_t revision) {
@@ -242,7 +314,7 @@ TEST_F(UndoAcrossShardsTest, DoesNotApplyIfOrderIsUnknown) {
   int64_t revision = 0;
   ASSERT_TRUE(testing::Await(kTimeout, [&] {
     revision = WriteOrdersAndMakeMistake(shard_client_, root_client_);
-    return RevisionOfPut(shard_client_, "/app/order/0") > revision + 2;
+    return WriteUnaligned(shard_client_, kPut, PutOf("/app/order/0")) > revision + 2;
   }));
   const testing::ProcessResult result = Undo(revision);
   EXPECT_EQ(result.exit_code, 3);

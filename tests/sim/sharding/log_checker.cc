@@ -175,6 +175,8 @@ void LogChecker::CheckWrite(Replica& replica, const std::shared_ptr<KeyOperation
   if (old_revision < operation.clock_revision)
     Fail(replica, "H10",
          Concat("executes operation ", operation.id, " below its balancer's clock"));
+  if (old_revision < operation.aligned_revision)
+    Fail(replica, "H10", Concat("executes operation ", operation.id, " below an earlier write"));
   if (operation.result)
     Fail(replica, "H7", Concat("repeats operation ", operation.id, " of shard ", operation.shard));
   const auto* const put = std::get_if<kv::PutRequest>(&*operation.write);

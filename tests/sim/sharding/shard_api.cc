@@ -71,6 +71,24 @@ bool InjectWriteBugs(const NodeCall& call, kv::CommandHeader& header) {
 
 void ServeAdmittedCall(const SharedNodeCall& call);
 
+void AlignAndRespond(const SharedNodeCall& call, WriteReply reply) {
+  const auto view = call->node.member().View();
+  if (view->shard_state() == nullptr || view->shard_state()->map().ranges().empty())
+    return call->respond(absl::OkStatus(), std::move(reply));
+  call->node.member().sharding()->AlignReachable(
+      DeadlineOf(*call), [call, reply](const absl::StatusOr<cluster::Alignment>& alignment) {
+        if (!alignment.ok()) {
+          return call->respond(
+              api::OtherShardError(alignment.status(), api::ChangeState::kCommitted),
+              WriteReply{Outcome::kAmbiguous, {}});
+        }
+        ShardedWorld& world = call->world;
+        if (alignment->is_complete || !world.has_faults)
+          world.aligned_revision = std::max(world.aligned_revision, reply.result.revision);
+        call->respond(absl::OkStatus(), reply);
+      });
+}
+
 void ProposeWrite(const SharedNodeCall& call, std::vector<kv::LeaseGrantId> grants,
                   Slot lease_check_slot) {
   kv::CommandHeader header{.request_id = call->operation->request_id,
@@ -86,6 +104,7 @@ void ProposeWrite(const SharedNodeCall& call, std::vector<kv::LeaseGrantId> gran
     const absl::Status status = reply.failure != group::Failure::kNone
                                     ? api::ToStatus(reply.failure)
                                     : api::WriteError(reply.result, is_in_session);
+    if (status.ok() && call->operation->is_aligned) return AlignAndRespond(call, std::move(reply));
     call->respond(status, std::move(reply));
   };
   const auto record_attempt = [call](paxos::CommandId id) {

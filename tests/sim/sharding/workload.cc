@@ -33,7 +33,8 @@ Workload::Workload(ShardedWorld& world,
       lease_fraction_(0.3 * static_cast<double>(random_.Below(3))),
       request_id_fraction_(0.25 * static_cast<double>(random_.Below(3))),
       delete_fraction_(random_.Chance(0.5) ? 0.03 : 0.15),
-      has_clocks_(random_.Chance(0.7)) {}
+      has_clocks_(random_.Chance(0.7)),
+      aligns_writes_(random_.Chance(0.6)) {}
 
 void Workload::Start() {
   Step();
@@ -142,6 +143,8 @@ void Workload::Begin(KeyOperation operation, ShardBalancer& balancer) {
   operation.start_time = world_.loop.now();
   operation.min_revision = world_.history.AcknowledgedRevision(operation.keys);
   if (has_clocks_) operation.clock_revision = newest_revisions_[&balancer];
+  operation.is_aligned = aligns_writes_;
+  operation.aligned_revision = world_.aligned_revision;
   world_.Record(NodeId(), operation.write ? "write" : "read",
                 {{"operation", operation.id},
                  {"keys", operation.keys.to_ullong(),

@@ -51,6 +51,7 @@ class Workload {
   const double request_id_fraction_;
   const double delete_fraction_;
   const bool has_clocks_;  // If false, the writes behave as if each had its own balancer.
+  const bool aligns_writes_;
   std::map<const ShardBalancer*, kv::Revision> newest_revisions_;
   bool is_active_ = true;
   int num_pending_ = 0;

@@ -69,8 +69,8 @@ class Sharding {
   virtual void Align(std::vector<std::string> shards, MonotonicTime deadline,
                      ShardCallback<kv::Revision> done) = 0;
   // Like Align() for the shards that have a range, but skips a shard that does not respond within
-  // a second, or sooner if it has already been silent or `deadline` is near. Fails only if this
-  // member's own shard does. Concurrent calls are batched.
+  // a second, or sooner if `deadline` is near. Later calls skip that shard at once, until it
+  // responds. Fails only if this member's own shard does. Concurrent calls are batched.
   virtual void AlignReachable(MonotonicTime deadline, ShardCallback<Alignment> done) = 0;
 
   // The remaining methods fail with FailedPrecondition unless this member belongs to the root.

@@ -39,6 +39,20 @@ class ShardCallerTest : public ::testing::Test, private cluster::ShardClient {
       clock_.Advance(absl::Milliseconds(10));
   }
 
+  // Makes this member's cluster the shard s1.
+  void JoinRoot() {
+    shardpb::Command command;
+    shardpb::Join& join = *command.mutable_join();
+    join.set_name("s1");
+    join.set_secret("secret");
+    join.mutable_map()->set_version(1);
+    shardpb::Shard& root = *join.mutable_map()->add_shards();
+    root.set_name(etcd::kRootShard);
+    root.set_uuid(ClusterUuid(2, 2).ToString());
+    root.add_client_urls("a");
+    node_.Apply(kv::ShardRequest{command.SerializeAsString()});
+  }
+
   testing::ManualClock clock_;
   testing::ManualWorkers workers_{&clock_};
   testing::NullTelemetry telemetry_;
@@ -153,16 +167,7 @@ TEST_F(ShardCallerTest, NamesTheShardAndTheCauseAtTheDeadline) {
 }
 
 TEST_F(ShardCallerTest, LateResponseEndsSilenceOfSlowShard) {
-  shardpb::Command command;
-  shardpb::Join& join = *command.mutable_join();
-  join.set_name("s1");
-  join.set_secret("secret");
-  join.mutable_map()->set_version(1);
-  shardpb::Shard& root = *join.mutable_map()->add_shards();
-  root.set_name(etcd::kRootShard);
-  root.set_uuid(ClusterUuid(2, 2).ToString());
-  root.add_client_urls("a");
-  node_.Apply(kv::ShardRequest{command.SerializeAsString()});
+  JoinRoot();
   const auto succeeds_with_delay = [&](absl::Duration delay) {
     caller_.CallBriefly(etcd::kRootShard, {}, absl::Seconds(1),
                         [this](const auto& response) { results_.push_back(response.status()); });
@@ -174,6 +179,31 @@ TEST_F(ShardCallerTest, LateResponseEndsSilenceOfSlowShard) {
   EXPECT_FALSE(succeeds_with_delay(absl::Seconds(4)));
   EXPECT_FALSE(succeeds_with_delay(absl::Milliseconds(300)));
   EXPECT_TRUE(succeeds_with_delay(absl::Milliseconds(300)));
+}
+
+TEST_F(ShardCallerTest, SilentRootDelaysOnlyTheFirstAlignment) {
+  JoinRoot();
+  ShardSyncer syncer(&local_, &caller_);
+  const auto align = [&] {
+    syncer.AlignReachable(local_.Now() + absl::Seconds(7), [this](const auto& alignment) {
+      results_.push_back(alignment.status());
+    });
+    RunFor(absl::Milliseconds(20));
+  };
+  align();
+  EXPECT_THAT(results_, ::testing::IsEmpty());
+  RunFor(absl::Seconds(2));
+  for (size_t count = 1; count < 500; ++count) {
+    ASSERT_THAT(results_, ::testing::SizeIs(count));
+    align();
+  }
+  EXPECT_LT(attempts_.size(), 10);
+
+  attempts_.back().respond(shardpb::Response());
+  RunFor();
+  results_.clear();
+  align();
+  EXPECT_THAT(results_, ::testing::IsEmpty());
 }
 
 // A member of the root that starts its checks before it has replayed the addition of a shard.
@@ -267,6 +297,19 @@ TEST_F(ShardCallerTest, AlignmentWithShortDeadlineSkipsOnlyDeadShard) {
   }
   EXPECT_EQ(results_[0], absl::OkStatus());
   EXPECT_EQ(root_revision, 50);
+
+  // After its timeout, the dead shard no longer delays alignments.
+  syncer.Sync("dead", /*revision=*/0, local_.Now() + absl::Seconds(5), [](const auto&) {});
+  RunFor(absl::Seconds(1));
+  syncer.AlignReachable(local_.Now() + absl::Seconds(7),
+                        [this](const auto& alignment) { results_.push_back(alignment.status()); });
+  for (int round = 0; round < 3; ++round) {
+    RunFor();
+    for (const Attempt& attempt : std::exchange(attempts_, {})) {
+      if (attempt.url == "live") attempt.respond(status_at(50));
+    }
+  }
+  EXPECT_THAT(results_, ::testing::ElementsAre(absl::OkStatus(), absl::OkStatus()));
 }
 
 // Otherwise, a flood of empty gets would make those of other clients skip their alignment.
