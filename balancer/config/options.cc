@@ -36,6 +36,7 @@ struct FlagValues {
   int threads = 0;
   absl::Duration drain_timeout = absl::Seconds(10);
   bool socket_reuse_port = false;
+  bool align_writes = true;
   std::string advertise_client_urls;
   absl::Duration retry_max_wait = absl::Seconds(15);
   absl::Duration max_connection_age;
@@ -104,6 +105,7 @@ absl::Status ApplyFailoverFlags(const FlagValues& values, ProxyOptions& options)
   options.share_port = values.socket_reuse_port;
   options.forward_client_names = values.client_tls.client_cert_auth;
   options.max_wait = values.retry_max_wait;
+  options.align_writes = values.align_writes;
   options.max_connection_age = values.max_connection_age;
   options.replay_buffer_bytes = static_cast<size_t>(values.retry_max_request_bytes);
   options.retry_memory_bytes = static_cast<size_t>(values.retry_memory_bytes);
@@ -259,6 +261,9 @@ void AddFlags(Flags& flags, FlagValues* values) {
   flags.Add("trusted-proxies=LIST", &values->trusted_proxies,
             "Comma-separated IP addresses or CIDR ranges of clients whose x-forwarded-for and "
             "x-forwarded-client-cert headers are passed on");
+  flags.Add("align-writes", &values->align_writes,
+            "Acknowledge a write only after all shards have reached its revision; disable this "
+            "only if no client compares revisions across shards");
   flags.Add("threads", &values->threads, "Number of proxy worker threads; 0 means one per core");
   flags.Add("max-connection-age", &values->max_connection_age,
             "Time after which a gRPC client is asked to open a new connection, which may reach "

@@ -65,6 +65,8 @@ void ForwardedCall::RequireRevision() {
     backend_call_->request_headers().SetOrAdd(
         etcd::kClockKey, etcd::FormatCallerClock(client_state_.ClockFor(pool_)),
         /*never_index=*/true);
+    if (!worker_.options.align_writes)
+      backend_call_->request_headers().SetOrAdd(etcd::kAlignWritesKey, "false");
   }
   using enum etcd::Method;
   if (method_->method != kRange && method_->method != kRangeStream && method_->method != kTxn)

@@ -49,6 +49,7 @@ struct ProxyOptions {
   AddressRanges trusted_proxies = {};
   // If true, the common name in a client's certificate is passed on as the client's user name.
   bool forward_client_names = false;
+  bool align_writes = true;  // If false, every call to a sharded cluster has etcd::kAlignWritesKey.
   // If true, every call carries the client's address and the common name in its certificate as
   // percent-encoded metadata, which the client cannot forge.
   bool identify_callers = false;

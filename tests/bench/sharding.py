@@ -44,9 +44,10 @@ def summarize(values, digits=0):
 class Shards(contextlib.ExitStack):
     """A root with a balancer, and the shards that add() starts."""
 
-    def __init__(self, programs):
+    def __init__(self, programs, balancer_flags=()):
         super().__init__()
         self.programs = programs
+        self.balancer_flags = balancer_flags
         self.clusters = []
 
     @property
@@ -60,6 +61,7 @@ class Shards(contextlib.ExitStack):
         for node in cluster.nodes:
             node.flags.append("--quota-backend-bytes=16GiB")
         if name == "root":
+            cluster.balancer.flags.extend(self.balancer_flags)
             return cluster.start()
         for node in cluster.nodes:
             node.start()
@@ -120,8 +122,9 @@ def cpu_shares(processes, seconds):
 def measure_scaling(options):
     counts = (1, 2, 4)
     rates = {count: [] for count in counts}
+    flags = ["--align-writes=false"] if options.unaligned else []
     for count in counts * options.rounds:
-        with Shards(options.programs) as shards:
+        with Shards(options.programs, flags) as shards:
             for _ in range(count):
                 shards.add_with_range()
             shards.limit_cpu(options.cpu_share)
@@ -238,6 +241,8 @@ def main():
     parser.add_argument("--seconds", type=int, default=10, help="duration of one measurement")
     parser.add_argument("--rounds", type=int, default=5, help="scaling, alternate: runs per case")
     parser.add_argument("--cpu-share", type=float, default=0.08, help="scaling: cores per node")
+    parser.add_argument("--unaligned", action="store_true",
+                        help="scaling: run the balancer with --align-writes=false")
     parser.add_argument("--svg", type=pathlib.Path, help="scaling: file for the chart")
     parser.add_argument("--megabytes", type=int, default=2000, help="move: size of the range")
     parser.add_argument("--value-bytes", type=int, default=4096, help="move: size of a value")
