@@ -66,7 +66,10 @@ HttpResponse ReadinessResponse(const std::vector<StateSource>& pools, bool drain
 // Reports whether the cluster can serve linearizable reads, or serializable reads if the query has
 // serializable=true. The format matches a node's /health response.
 HttpResponse ClusterHealthResponse(const View& view, const HttpQuery& query) {
-  return MakeHealthResponse(query, view.alarms, [&](bool serializable) -> std::string {
+  std::vector<std::string> alarms = view.alarms;
+  for (const auto& shard : view.shards)
+    std::ranges::copy(shard->alarms, std::back_inserter(alarms));
+  return MakeHealthResponse(query, alarms, [&](bool serializable) -> std::string {
     if (std::none_of(view.backends.begin(), view.backends.end(), CanServe)) {
       return view.generic ? "NO BACKEND AVAILABLE" : "NO NODE AVAILABLE";
     }

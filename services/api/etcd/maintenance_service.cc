@@ -9,6 +9,7 @@
 #include <variant>
 #include <vector>
 
+#include "absl/algorithm/container.h"
 #include "absl/base/thread_annotations.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
@@ -112,6 +113,9 @@ class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse>
 // As in etcd, the member ID is not validated, so a caller may activate or deactivate an alarm for
 // any member. GET returns the alarms of all members. Deactivating an inactive alarm returns an
 // empty response.
+//
+// Through a balancer, a call that names no shard also covers the other shards. The root knows only
+// the types of their alarms, so it lists them with member ID 0, and cannot deactivate them.
 class AlarmCall final : public UnaryCall<pb::AlarmRequest, pb::AlarmResponse> {
  public:
   using UnaryCall::UnaryCall;
@@ -153,7 +157,60 @@ class AlarmCall final : public UnaryCall<pb::AlarmRequest, pb::AlarmResponse> {
 
   void ReplyWith(const kv::AlarmResponse& alarms, kv::Revision revision) {
     for (const kv::Alarm& alarm : alarms.alarms) FillAlarm(alarm, *response_.add_alarms());
-    Reply(revision);
+    const bool is_get = request_.action() == pb::AlarmRequest::GET;
+    const bool concerns_shards = is_get || (request_.action() == pb::AlarmRequest::DEACTIVATE &&
+                                            request_.memberid() == 0 && alarms.alarms.empty());
+    if (!concerns_shards || !CoversAllShards()) return Reply(revision);
+    const auto done = [=, this](const absl::StatusOr<shardpb::ListShardsResponse>& list) {
+      absl::Status status = list.status();
+      if (status.ok())
+        status = is_get ? AddAlarmsOf(list->report()) : RejectAlarmsOf(list->report());
+      if (status.ok()) return Reply(revision);
+      Fail(absl::IsUnavailable(status) ? ShardWaitError(*this, status, ChangeState::kNone)
+                                       : status);
+    };
+    backend().sharding()->ListShards({}, deadline().value(), OnLoopOf(*this, done));
+  }
+
+  // A stopped root calls no other shard.
+  bool CoversAllShards() const {
+    return is_sharded() && is_in_root() && is_balanced() && Metadata(etcd::kShardKey).empty() &&
+           !kv::HasStopped(backend().View()->shard_state());
+  }
+
+  // Returns whether `shard` is not the root, and has a requested alarm of type `alarm`. etcd has no
+  // type for a stop, and CORRUPT is the closest.
+  bool HasAlarm(const shardpb::Report::ShardState& shard, pb::AlarmType alarm) const {
+    if (shard.name() == etcd::kRootShard) return false;
+    if (request_.alarm() != pb::NONE && request_.alarm() != alarm) return false;
+    return (alarm == pb::CORRUPT && shard.has_stop()) ||
+           absl::c_linear_search(shard.alarms(), pb::AlarmType_Name(alarm));
+  }
+
+  // Fails if the list would be empty although a shard has not responded.
+  absl::Status AddAlarmsOf(const shardpb::Report& report) {
+    for (const pb::AlarmType alarm : {pb::NOSPACE, pb::CORRUPT}) {
+      if (absl::c_any_of(report.shards(),
+                         [&](const auto& shard) { return HasAlarm(shard, alarm); }))
+        response_.add_alarms()->set_alarm(alarm);
+    }
+    for (const shardpb::Report::ShardState& shard : report.shards()) {
+      if (!response_.alarms().empty() || shard.error().empty() || shard.has_stop()) continue;
+      return absl::UnavailableError(absl::StrCat("synod: shard ", shard.name(),
+                                                 " is unavailable, so its alarms are unknown"));
+    }
+    return absl::OkStatus();
+  }
+
+  absl::Status RejectAlarmsOf(const shardpb::Report& report) const {
+    for (const shardpb::Report::ShardState& shard : report.shards()) {
+      if (!HasAlarm(shard, request_.alarm())) continue;
+      if (shard.has_stop()) return etcd::ShardStoppedError(shard.name(), shard.stop());
+      return absl::FailedPreconditionError(
+          absl::StrCat("synod: the alarm belongs to shard ", shard.name(),
+                       "; run 'synodctl --shard=", shard.name(), " alarm disarm'"));
+    }
+    return absl::OkStatus();
   }
 };
 

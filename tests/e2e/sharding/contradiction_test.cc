@@ -105,6 +105,9 @@ TEST(ContradictionTest, ShardStopsAfterRollback) {
   ExpectDiagnosis(cluster, "shard s1: stopped because its data has been rolled back");
   EXPECT_THAT(cluster.Ctl({"alarm", "list"}).output, HasSubstr("alarm:STOPPED shard:s1"));
   EXPECT_NE(cluster.Ctl({"alarm", "disarm"}).exit_code, 0);
+  const auto alarms = Do(cluster.client(), &etcdserverpb::Maintenance::Stub::Alarm, {}).alarms();
+  ASSERT_EQ(alarms.size(), 1);
+  EXPECT_EQ(alarms[0].alarm(), etcdserverpb::CORRUPT);
   EXPECT_NE(cluster.Ctl({"--shard=s1", "endpoint", "health"}).exit_code, 0);
   EXPECT_EQ(testing::HttpGet(shard.metrics_address(1), "/health").status, 503);
   std::string backup;

@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "tests/e2e/sharding/calls.h"
 #include "tests/support/await.h"
+#include "tests/support/process/http_get.h"
 
 namespace synod::e2e::calls {
 namespace {
@@ -186,6 +187,33 @@ TEST_F(ShardCallsTest, ReportsCommittedChangesWhileShardIsDown) {
   cluster.shard("s1").StartNode(1);
   ASSERT_TRUE(testing::Await(kTimeout, [&] { return revoke() == "0 "; }));
   EXPECT_EQ(CountKeys(shard, "/a"), 0);
+}
+
+TEST_F(ShardCallsTest, BalancerReportsAlarmsOfAllShards) {
+  using etcdserverpb::AlarmRequest;
+  constexpr auto kAlarm = &etcdserverpb::Maintenance::Stub::Alarm;
+  const auto await_health = [&](const std::string& query, int status) {
+    return testing::Await(kTimeout, [&] {
+      return testing::HttpGet(cluster.root().admin_address(), "/health" + query).status == status;
+    });
+  };
+  ASSERT_TRUE(
+      shard.Alarm(AlarmRequest::ACTIVATE, 7, etcdserverpb::NOSPACE, kTimeout, nullptr).ok());
+  const auto alarms = Do(client, kAlarm, {}).alarms();
+  ASSERT_EQ(alarms.size(), 1);
+  EXPECT_EQ(alarms[0].alarm(), etcdserverpb::NOSPACE);
+  EXPECT_TRUE(Do(root, kAlarm, {}).alarms().empty());
+  EXPECT_TRUE(await_health("", 503));
+  EXPECT_TRUE(await_health("?exclude=NOSPACE", 200));
+  EXPECT_THAT(CodeAndMessage(client.Alarm(AlarmRequest::DEACTIVATE, alarms[0].memberid(),
+                                          etcdserverpb::NOSPACE, kTimeout, nullptr)),
+              FailsWith(grpc::FAILED_PRECONDITION, "synodctl --shard=s1 alarm disarm"));
+
+  RunShardedCtl(cluster, {"alarm", "disarm"});
+  EXPECT_TRUE(Do(client, kAlarm, {}).alarms().empty());
+  EXPECT_TRUE(await_health("", 200));
+  cluster.shard("s1").KillNode(1);
+  EXPECT_THAT(Try(client, kAlarm, {}), FailsWith(grpc::UNAVAILABLE, "its alarms are unknown"));
 }
 
 TEST_F(ShardCallsTest, FullShardBlocksOnlyItsOwnPuts) {

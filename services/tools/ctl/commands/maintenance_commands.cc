@@ -75,7 +75,8 @@ std::map<std::string, shardpb::Stop> FindStops(const Session& session,
 // because an empty list must mean that no alarm is blocking writes.
 ExitCode RunAlarmCommand(const Session& session, AlarmOperation operation) {
   const auto channel = session.Connect();
-  AlarmResult response = channel.ok() ? operation(session, *channel) : channel.status();
+  AlarmResult response =
+      channel.ok() ? operation(session.NamingShard(), *channel) : channel.status();
   if (!response.ok()) return Session::Fail(response.status());
   std::string text;
   for (const auto& alarm : response->alarms()) text += FormatAlarm(alarm) + "\n";
