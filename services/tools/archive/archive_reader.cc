@@ -76,13 +76,13 @@ absl::StatusOr<std::string> ArchiveReader::Read(const Object& object) {
   absl::StatusOr<std::string> contents = ReadObject(store_, object, identities_, &info);
   if (contents.ok() && !identities_.empty() && info.recipients.empty()) ++unencrypted_reads_;
   const absl::MutexLock lock(&mutex_);
-  if (absl::IsFailedPrecondition(contents.status())) denied_ = object;
+  if (!contents.ok() && !absl::IsDataLoss(contents.status())) unread_ = object;
   return contents;
 }
 
-std::optional<Object> ArchiveReader::TakeDenied() {
+std::optional<Object> ArchiveReader::TakeUnread() {
   const absl::MutexLock lock(&mutex_);
-  return std::exchange(denied_, std::nullopt);
+  return std::exchange(unread_, std::nullopt);
 }
 
 void ArchiveReader::ReportProgress(absl::Span<const absl::Span<const Object>> objects,

@@ -63,8 +63,9 @@ class ArchiveReader {
 
   // Returns the damage that this reader has found.
   const std::vector<Damage>& damage() const { return damage_; }
-  // Returns and forgets the last object that could not be read with these identities.
-  std::optional<Object> TakeDenied();
+  // Returns and forgets the last object that could not be read because of a missing key or a failed
+  // request.
+  std::optional<Object> TakeUnread();
   // Returns how many reads found an unencrypted object even though there are identities.
   int64_t unencrypted_reads() const { return unencrypted_reads_; }
 
@@ -80,7 +81,7 @@ class ArchiveReader {
   const absl::Span<const Identity> identities_;
   std::vector<Damage> damage_;
   absl::Mutex mutex_;
-  std::optional<Object> denied_ ABSL_GUARDED_BY(mutex_);
+  std::optional<Object> unread_ ABSL_GUARDED_BY(mutex_);
   ProgressCallback on_progress_;
   uint64_t remaining_bytes_ = 0;
   std::atomic<int64_t> unencrypted_reads_ = 0;

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "absl/synchronization/mutex.h"
 #include "common/base/status_macros.h"
 #include "common/base/time_text.h"
 #include "services/tools/archive/object_io.h"
@@ -120,9 +121,24 @@ absl::Status Catalog::ReadHeads(ObjectStore& store) {
   for (const auto& [id, series] : series_) {
     if (series.has_head()) heads.push_back(series.newest.Head());
   }
-  const auto read = [&](const Object& head) { return ReadObject(store, head, /*identities=*/{}); };
+  // One unreadable head must not make the whole archive unusable.
+  absl::Mutex mutex;
+  std::map<SeriesId, absl::Status> errors;
+  const auto read = [&](const Object& head) -> Transferred {
+    Transferred text = ReadObject(store, head, /*identities=*/{});
+    if (text.ok() || absl::IsDataLoss(text.status()) || absl::IsCancelled(text.status()))
+      return text;
+    const absl::MutexLock lock(&mutex);
+    errors[head.series] = text.status();
+    return std::string();
+  };
   return TransferEach(heads, read, [&](const Object& head, const Transferred& text) {
     Series& series = series_[head.series];
+    if (const auto error = errors.find(head.series); error != errors.end()) {
+      series.head = Series::HeadState::kUnreadable;
+      read_errors_.push_back(error->second);
+      return absl::OkStatus();
+    }
     const auto contents = text.ok() ? HeadContents::Parse(*text) : std::nullopt;
     if (contents && contents->newest.Head().Name() == head.Name()) {
       RaiseNewest(series, contents->newest);
@@ -277,11 +293,11 @@ kv::Revision Catalog::NewestRevision() const {
   return revision;
 }
 
-bool Catalog::HasUnknownEnd() const {
+bool Catalog::HasUnknownEnd(Series::HeadState state) const {
   bool is_unknown = false;
   Mark doubtful_end;
   for (const auto& [id, series] : series_) {
-    if (series.head == Series::HeadState::kDamaged && !series.is_base()) {
+    if (series.head == state && !series.is_base()) {
       is_unknown = true;
       doubtful_end = std::max(doubtful_end, series.written_end());
     } else if (series.is_run() && series.written_end() >= doubtful_end) {

@@ -23,7 +23,7 @@ namespace synod::archive {
 
 // A base or a run.
 struct Series {
-  enum class HeadState : uint8_t { kAbsent, kPresent, kDamaged };
+  enum class HeadState : uint8_t { kAbsent, kPresent, kDamaged, kUnreadable };
 
   std::vector<Object> objects;  // The listed objects except the head, ordered by index.
   HeadState head = HeadState::kAbsent;
@@ -92,11 +92,13 @@ class Catalog {
   // Returns the usable objects of each base or each run, ordered by their first revisions.
   std::vector<absl::Span<const Object>> Usable(bool (Series::*has_type)() const) const;
 
-  // Excludes `object` from later plans. `problem` must name it, or be empty if the object is
-  // intact. Returns false if its series is unknown.
+  // Excludes `object` from later plans. `problem` must name it, or be empty if the object may
+  // be intact. Returns false if its series is unknown.
   bool MarkDamaged(const Object& object, absl::string_view problem);
   // Describes any divergence, and the missing and damaged objects that a base could use.
   std::vector<std::string> Problems() const;
+  // Returns the errors of the heads that could not be read, oldest first. They are not damage.
+  const std::vector<absl::Status>& read_errors() const { return read_errors_; }
 
   // Return the restorable ranges and the unrestorable ranges, each in ascending order.
   std::vector<Window> Windows() const;
@@ -105,8 +107,8 @@ class Catalog {
   std::string DescribeWindows() const;
   // Returns the highest revision that was written, even if it cannot be restored.
   kv::Revision NewestRevision() const;
-  // Returns whether a damaged head may conceal the loss of the newest objects.
-  bool HasUnknownEnd() const;
+  // Returns whether a head in `state` may conceal the loss of the newest objects.
+  bool HasUnknownEnd(Series::HeadState state) const;
 
   // Returns nothing if no window contains `revision`.
   std::optional<Plan> PlanFor(kv::Revision revision) const;
@@ -137,6 +139,7 @@ class Catalog {
   Mark history_mark_;
   bool has_diverged_ = false;
   std::map<SeriesId, Series> series_;
+  std::vector<absl::Status> read_errors_;
 };
 
 }  // namespace synod::archive

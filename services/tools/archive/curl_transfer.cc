@@ -69,7 +69,8 @@ size_t CurlTransfer::OnReceive(char* buffer, size_t size, size_t count, void* tr
   auto& self = *static_cast<CurlTransfer*>(transfer);
   const size_t limit = self.max_body_bytes_;
   if (self.result_.body.size() + size * count > limit) {
-    self.status_ = absl::DataLossError(absl::StrCat("the response exceeds ", limit, " bytes"));
+    self.status_ =
+        absl::ResourceExhaustedError(absl::StrCat("the response exceeds ", limit, " bytes"));
     return 0;
   }
   self.result_.body.append(buffer, size * count);

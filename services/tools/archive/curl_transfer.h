@@ -43,9 +43,9 @@ class CurlTransfer {
   // Appends to an option whose value is a list. A transfer supports only one such option.
   void Append(CURLoption option, const std::string& entry);
 
-  // Sends the request. Must be called at most once. Returns DataLoss if the body exceeds its limit.
-  // Network, TLS and HTTP errors are part of the result, because their remedy depends on the
-  // caller.
+  // Sends the request. Must be called at most once. Returns ResourceExhausted if the body exceeds
+  // its limit. Network, TLS and HTTP errors are part of the result, because their remedy depends on
+  // the caller.
   absl::StatusOr<Result> Run();
   // Returns a header of the response, or an empty string.
   std::string Header(const char* name) const;

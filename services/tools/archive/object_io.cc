@@ -2,9 +2,7 @@
 
 #include <algorithm>
 #include <atomic>
-#include <functional>
 #include <iterator>
-#include <set>
 #include <vector>
 
 #include "absl/strings/str_cat.h"
@@ -16,36 +14,17 @@ namespace {
 
 constexpr size_t kMaxHeadBytes = 1024;
 constexpr size_t kMaxConcurrentTransfers = 32;
-constexpr int kMaxReadAttempts = 3;
-constexpr size_t kMaxProbedHeads = 8;
 constexpr size_t kMaxBatchObjects = 1024;
 constexpr int64_t kMaxBatchBytes = 16 << 20;
 
-// Returns whether the store can serve an object other than `object`. Tries the newest heads,
-// because heads are small.
-bool CanReadOtherObject(ObjectStore& store, const Object& object) {
-  std::set<std::string, std::greater<>> heads;
-  const absl::Status listed = store.List(object.Head().Directory(), [&](const ObjectInfo& head) {
-    if (head.name != object.Name()) heads.insert(head.name);
-    if (heads.size() > kMaxProbedHeads) heads.erase(std::prev(heads.end()));
-    return absl::OkStatus();
-  });
-  return listed.ok() &&
-         std::ranges::any_of(heads, [&](const std::string& name) { return store.Get(name).ok(); });
-}
-
-// A bad sector and an outage cause the same errors. The object counts as damaged only if other
-// objects are readable, so that a restore bypasses a bad sector but reports an outage.
 absl::StatusOr<std::string> GetEnvelope(ObjectStore& store, const Object& object) {
   const std::string name = object.Name();
-  for (int attempt = 1;; ++attempt) {
-    absl::StatusOr<std::string> envelope = store.Get(name);
-    const absl::Status& status = envelope.status();
-    if (absl::IsNotFound(status)) return absl::DataLossError(name + " is missing");
-    if (status.ok() || absl::IsDataLoss(status) || !CanReadOtherObject(store, object))
-      return envelope;
-    if (attempt == kMaxReadAttempts) return absl::DataLossError(status.message());
-  }
+  absl::StatusOr<std::string> envelope = store.Get(name);
+  const absl::Status& status = envelope.status();
+  if (absl::IsNotFound(status)) return absl::DataLossError(name + " is missing");
+  // Callers take that code for a missing key.
+  if (absl::IsFailedPrecondition(status)) return absl::UnknownError(status.message());
+  return envelope;
 }
 
 absl::Status WithObjectName(const std::string& name, const absl::Status& status) {

@@ -27,8 +27,8 @@ absl::Status WriteObject(ObjectStore& store, const Object& object, absl::string_
 absl::Status WriteHead(ObjectStore& store, const HeadContents& head);
 
 // Returns the contents of an object, and fills `info` unless it is null. Returns DataLoss if the
-// object is missing or damaged, or if reads of it keep failing while those of another succeed.
-// Returns FailedPrecondition if no identity decrypts it.
+// object is missing or damaged, and FailedPrecondition if no identity decrypts it. Any other code
+// is a failed request, which says nothing about the object.
 absl::StatusOr<std::string> ReadObject(ObjectStore& store, const Object& object,
                                        absl::Span<const Identity> identities,
                                        EnvelopeInfo* info = nullptr);

@@ -42,7 +42,7 @@ class ObjectStore {
   // invalid or `contents` exceeds kMaxObjectBytes.
   virtual absl::Status Put(const std::string& name, absl::string_view contents) = 0;
 
-  // Returns DataLoss if the object exceeds kMaxObjectBytes.
+  // Fails if the object exceeds kMaxObjectBytes.
   virtual absl::StatusOr<std::string> Get(const std::string& name) = 0;
 
   // Visits the objects whose names start with `prefix`, in no particular order. Only one page of

@@ -238,7 +238,12 @@ absl::StatusOr<ResolvedTarget> ResolveTarget(const Catalog& catalog, ArchiveRead
   } else if (options.revision != 0) {
     target = ResolveRevision(catalog, options.revision);
     description = absl::StrCat("revision ", options.revision);
-  } else if (catalog.HasUnknownEnd()) {
+  } else if (catalog.HasUnknownEnd(Series::HeadState::kUnreadable)) {
+    const absl::Status& error = catalog.read_errors().back();
+    return absl::Status(error.code(),
+                        absl::StrCat("cannot identify the newest state: ", error.message(),
+                                     "; try again, or choose a state with --rev"));
+  } else if (catalog.HasUnknownEnd(Series::HeadState::kDamaged)) {
     return absl::DataLossError(
         absl::StrCat("cannot identify the newest state, because a head is damaged (see 'synodctl "
                      "backup list'); choose a state with --rev; still restorable: ",
@@ -374,8 +379,8 @@ void SelectSuccessor(const RestoreOptions& options, std::vector<Catalog>& catalo
   catalogs = {std::move(catalogs[selected])};
 }
 
-// Calls `read` with a plan for the target, and again with another plan whenever it finds damage
-// or lacks a key.
+// Calls `read` with a plan for the target, and again with another plan whenever it finds damage,
+// lacks a key or cannot read an object.
 absl::StatusOr<RestorePoint> ReadTarget(
     ObjectStore& store, const RestoreOptions& options, const kv::Span& span,
     absl::FunctionRef<absl::Status(ArchiveReader&, const ResolvedTarget&)> read) {
@@ -390,6 +395,7 @@ absl::StatusOr<RestorePoint> ReadTarget(
   }
   Catalog& catalog = catalogs.front();
   ArchiveReader reader(&store, &catalog, options.identities);
+  absl::Status first_failure;  // The error of the first object that was not damaged.
   const auto attempt = [&]() -> absl::StatusOr<RestorePoint> {
     ASSIGN_OR_RETURN(ResolvedTarget target, ResolveTarget(catalog, reader, options));
     target.cluster = catalog.cluster();
@@ -405,23 +411,25 @@ absl::StatusOr<RestorePoint> ReadTarget(
     RETURN_IF_ERROR(read(reader, target));
     for (const std::string& problem : catalog.Problems())
       point.problems.push_back("the archive is damaged: " + problem);
+    if (!first_failure.ok() && !absl::IsFailedPrecondition(first_failure))
+      point.problems.push_back(absl::StrCat("an object was bypassed: ", first_failure.message()));
     if (has_several_clusters)
       point.problems.emplace_back("the archive has other clusters, which --cluster-uuid selects");
     if (reader.unencrypted_reads() > 0)
       point.problems.emplace_back("some of the objects that were read are not encrypted");
     return point;
   };
-  absl::Status first_denial;
   while (true) {
     const size_t known_damage = reader.damage().size();
     absl::StatusOr<RestorePoint> point = attempt();
     if (point.ok()) return point;
-    // During a rotation, two agents store the same changes for different keys.
-    if (const std::optional<Object> denied = reader.TakeDenied()) {
-      first_denial.Update(point.status());
-      if (catalog.MarkDamaged(*denied, /*problem=*/"")) continue;
+    // Other objects may have the same changes. For example, two agents store them for different
+    // keys during a rotation.
+    if (const std::optional<Object> unread = reader.TakeUnread()) {
+      first_failure.Update(point.status());
+      if (catalog.MarkDamaged(*unread, /*problem=*/"")) continue;
     }
-    if (reader.damage().size() == known_damage) return first_denial.ok() ? point : first_denial;
+    if (reader.damage().size() == known_damage) return first_failure.ok() ? point : first_failure;
   }
 }
 

@@ -1,13 +1,13 @@
 // Reconstructs the store at a past revision from an archive. Memory use is independent of the
 // amount of data, apart from about 20 bytes per lease. Temporary files are unlinked on creation.
 //
-// Every object is read and verified before the first result is produced. A damaged object is
-// bypassed if the archive has the same data elsewhere. The error codes are:
+// Every object is read and verified before the first result is produced. A damaged or unreadable
+// object is bypassed if the archive has the same data elsewhere. The error codes are:
 //   NotFound            The location has no archive of the cluster.
 //   OutOfRange          The archive does not cover the target.
 //   DataLoss            The target cannot be restored, and objects are damaged or missing.
 //   FailedPrecondition  The key is missing or wrong, or the cluster is ambiguous.
-// Errors of the ObjectStore are returned unchanged.
+// Any other code is a failed request to the ObjectStore.
 //
 // The functions are thread-safe and block.
 #ifndef SYNOD_SERVICES_TOOLS_ARCHIVE_RESTORE_H_

@@ -53,6 +53,11 @@ absl::Status S3ResponseError(long status, const std::string& body) {
   text = absl::CHexEscape(text.substr(0, kMaxErrorTextBytes));
   if (code == "NoSuchKey") return absl::NotFoundError(text);
   if (code == "NoSuchBucket") return absl::FailedPreconditionError(text + "; create the bucket");
+  if (code == "InvalidObjectState") {
+    return absl::AbortedError(text +
+                              "; restore the object from its archival storage class, and exclude "
+                              "the backups from lifecycle transitions to that class");
+  }
   const bool is_server_fault = status >= 500 && status != 501;
   const bool is_busy = status == 429 || code == "OperationAborted";
   const bool is_timeout = status == 408 || code == "RequestTimeout";
@@ -202,7 +207,7 @@ class S3Store final : public ObjectStore {
       offset += part.body.size();
       if (!absl::SimpleAtoi(part.content_range.substr(part.content_range.find('/') + 1), &size))
         size = offset;
-      if (part.body.empty() || offset > size) return absl::DataLossError("invalid Content-Range");
+      if (part.body.empty() || offset > size) return absl::UnknownError("invalid Content-Range");
       RETURN_IF_ERROR(sink(part.body, size - offset));
     }
     return absl::OkStatus();

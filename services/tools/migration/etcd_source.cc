@@ -7,6 +7,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <cstring>
 #include <filesystem>
 #include <fstream>
 #include <nlohmann/json.hpp>
@@ -54,8 +55,11 @@ class WalScanner {
   absl::Status ScanFile(const std::string& path) {
     std::ifstream file(path, std::ios::binary);
     if (!file) return absl::ErrnoToStatus(errno, absl::StrCat("cannot open ", path));
-    const absl::Status malformed =
-        absl::DataLossError(absl::StrCat(path, " has a torn or corrupt record"));
+    const auto failure = [&] {
+      if (file.bad())
+        return absl::UnknownError(absl::StrCat("cannot read ", path, ": ", std::strerror(errno)));
+      return absl::DataLossError(absl::StrCat(path, " has a torn or corrupt record"));
+    };
     std::string bytes;
     const auto read = [&](uint64_t size) {
       bytes.resize(size);
@@ -68,10 +72,10 @@ class WalScanner {
       walpb::Record record;
       if (length > kMaxWalRecordBytes || !read(length) || !record.ParseFromString(bytes) ||
           !AddRecord(record) || !read(frame >> 56 & 7)) {
-        return malformed;
+        return failure();
       }
     }
-    return file.eof() && file.gcount() == 0 ? absl::OkStatus() : malformed;
+    return file.eof() && file.gcount() == 0 ? absl::OkStatus() : failure();
   }
 
   uint64_t unapplied_records() const { return unapplied_records_; }

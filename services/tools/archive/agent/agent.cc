@@ -192,6 +192,8 @@ HttpResponse Agent::Metrics() const {
 
 std::map<std::string, HttpHandler> Agent::HttpHandlers() const {
   const auto readiness = [this](const HttpQuery&) -> HttpResponse {
+    if (const std::string problem = maintainer_.Problem(); !problem.empty())
+      return {.status = 503, .body = problem + "\n"};
     if (!progress().has_base) return {.status = 503, .body = "waiting for a base\n"};
     const absl::Duration lag = Lag();
     if (lag <= environment_.options.max_lag()) return {.body = "ok\n"};

@@ -10,8 +10,8 @@
 namespace synod::archive {
 namespace {
 
-// Repeating a request is much cheaper than repeating the base. DataLoss includes an object that
-// is only unreadable for a while (see ReadObject()).
+// Repeating a request is much cheaper than repeating the base. DataLoss includes a new object that
+// the store does not show yet.
 absl::Status WithBaseRetries(absl::FunctionRef<absl::Status()> request) {
   constexpr int kMaxRequests = 5;
   absl::Status status = request();

@@ -54,6 +54,10 @@ inline store::v1::ChangesRequest RollbackProbe(Mark history_mark) {
   return request;
 }
 
+// A failed read is no sign of damage. The agent retries it for this long, and then continues
+// without the object.
+inline constexpr absl::Duration kMaxUnreadableTime = absl::Minutes(10);
+
 struct AgentOptions {
   std::vector<Recipient> recipients = {};        // If empty, the objects are not encrypted.
   std::optional<absl::Duration> retention = {};  // If unset, the archive's policy decides.

@@ -4,6 +4,7 @@
 #include <set>
 #include <string>
 
+#include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
 #include "services/tools/archive/agent/base_writer.h"
 #include "services/tools/archive/agent/policy.h"
@@ -69,8 +70,18 @@ absl::StatusOr<bool> Maintainer::Step() {
     next_check_ = earliest_check_ = clock.Monotonic() + backoff_.delay();
     backoff_.Increase();
   }
-  RETURN_IF_ERROR(took_base.status());
+  const absl::MutexLock lock(&mutex_);
+  check_status_ = took_base.status();
+  RETURN_IF_ERROR(check_status_);
   return true;
+}
+
+std::string Maintainer::Problem() const {
+  const absl::MutexLock lock(&mutex_);
+  if (!retention_status_.ok())
+    return absl::StrCat("the retention is failing: ", retention_status_.message());
+  if (check_status_.ok()) return "";
+  return absl::StrCat("cannot check the archive or take a base: ", check_status_.message());
 }
 
 bool Maintainer::ProbeArchive() {
@@ -94,11 +105,15 @@ absl::StatusOr<bool> Maintainer::Check(const Progress& progress) {
   std::erase_if(next_to_scrub_,
                 [&](const auto& entry) { return !catalog.series().contains(entry.first); });
   std::optional<Plan> plan = PlanIfIntact(catalog, progress);
+  absl::Status read_status;
   if (plan) {
     journal_.SetHasBase(progress.chain, true);
     last_base_ms_ = plan->base.back().last_ms;
-    RETURN_IF_ERROR(Scrub(catalog, *plan));
+    read_status = Scrub(catalog, *plan);
   }
+  const MonotonicTime now = environment_.clock.Monotonic();
+  unreadable_since_ =
+      read_status.ok() ? std::nullopt : std::optional(unreadable_since_.value_or(now));
   ApplyRetention(catalog);                 // Deleting first makes room for the base on a full disk.
   plan = PlanIfIntact(catalog, progress);  // The steps above may have found damage.
   journal_.SetHasBase(progress.chain, plan.has_value());
@@ -106,11 +121,17 @@ absl::StatusOr<bool> Maintainer::Check(const Progress& progress) {
   if (plan) {
     sentinels_ = {plan->base.front().Name(), plan->base.back().Name()};
     if (!plan->runs.empty()) sentinels_.push_back(plan->runs.back().back().Name());
-    if (catalog.HasUnknownEnd()) journal_.RequestNewRun();
+    if (catalog.HasUnknownEnd(Series::HeadState::kDamaged)) journal_.RequestNewRun();
     // Runs expire as a whole, so a run must also end when another agent takes a base.
     if (known_base_ && known_base_ != plan->base.back().series) journal_.RequestNewRun();
     known_base_ = plan->base.back().series;
-    ASSIGN_OR_RETURN(reason, FindBaseReason(*plan));
+    if (!unreadable_since_) {
+      ASSIGN_OR_RETURN(reason, FindBaseReason(*plan));
+    } else if (now - *unreadable_since_ < kMaxUnreadableTime) {
+      return read_status;
+    } else {
+      reason = "unreadable object";
+    }
   } else {
     for (const std::string& problem : catalog.Problems())
       logger.Error("the archive is damaged").With("error", problem);
@@ -125,6 +146,7 @@ absl::StatusOr<bool> Maintainer::Check(const Progress& progress) {
   journal_.SetHasBase(progress.chain, true);
   last_base_ms_ = manifest.last_ms;
   known_base_ = manifest.series;
+  unreadable_since_.reset();
   next_to_scrub_[manifest.series] = manifest.index;
   has_checked_recipients_ = true;
   return true;
@@ -241,6 +263,10 @@ absl::StatusOr<std::optional<absl::string_view>> Maintainer::FindBaseReason(cons
 void Maintainer::ApplyRetention(Catalog& catalog) {
   if (environment_.clock.Monotonic() < earliest_retention_) return;
   const absl::Status status = DeleteExpired(catalog);
+  {
+    const absl::MutexLock lock(&mutex_);
+    retention_status_ = status;
+  }
   if (status.ok() || absl::IsCancelled(status)) return;
   ++retention_failures_;
   earliest_retention_ = environment_.clock.Monotonic() +

@@ -1,7 +1,7 @@
 // Does the agent's slow work. It checks that the archive can restore what the journal has uploaded,
 // takes bases, deletes expired objects, and reports the progress to the cluster.
 //
-// Not thread-safe, except for last_base_ms() and retention_failures().
+// Not thread-safe, except for last_base_ms(), retention_failures() and Problem().
 #ifndef SYNOD_SERVICES_TOOLS_ARCHIVE_AGENT_MAINTAINER_H_
 #define SYNOD_SERVICES_TOOLS_ARCHIVE_AGENT_MAINTAINER_H_
 
@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "absl/synchronization/mutex.h"
 #include "common/base/backoff.h"
 #include "services/tools/archive/agent/environment.h"
 #include "services/tools/archive/agent/journal.h"
@@ -39,6 +40,9 @@ class Maintainer {
   // Returns the Unix time of the newest usable base, or 0.
   int64_t last_base_ms() const { return last_base_ms_; }
   uint64_t retention_failures() const { return retention_failures_; }
+  // Returns why the last check or the last attempt to delete expired objects failed, or an empty
+  // string.
+  std::string Problem() const;
 
  private:
   // Returns whether one of `sentinels_` has disappeared, or the recipients have changed. Limits its
@@ -59,7 +63,7 @@ class Maintainer {
   absl::StatusOr<bool> Verify(Catalog& catalog, absl::Span<const Object> objects);
   // Returns the reason for a new base in an intact archive, if there is one.
   absl::StatusOr<std::optional<absl::string_view>> FindBaseReason(const Plan& plan);
-  // Calls DeleteExpired(). A failure is only logged and counted, because it must not prevent a
+  // Calls DeleteExpired(). A failure is only reported, because it must not prevent a
   // base.
   void ApplyRetention(Catalog& catalog);
   absl::Status DeleteExpired(Catalog& catalog);
@@ -75,6 +79,7 @@ class Maintainer {
   MonotonicTime next_report_;
   MonotonicTime next_probe_;
   MonotonicTime earliest_retention_;
+  std::optional<MonotonicTime> unreadable_since_;  // Set while Scrub() fails.
   std::vector<std::string> sentinels_;  // An object of each kind that the newest state needs.
 
   std::optional<SeriesId> known_base_;  // The base for which the journal has begun a run.
@@ -85,6 +90,9 @@ class Maintainer {
 
   std::atomic<int64_t> last_base_ms_ = 0;
   std::atomic<uint64_t> retention_failures_ = 0;
+  mutable absl::Mutex mutex_;
+  absl::Status check_status_ ABSL_GUARDED_BY(mutex_);
+  absl::Status retention_status_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod::archive

@@ -111,6 +111,12 @@ absl::Status Tailer::Resume(ClusterUuid cluster, kv::Revision current) {
   for (const Catalog& catalog : catalogs) {
     if (catalog.cluster() == cluster) {
       if (catalog.has_diverged()) return DivergedError();
+      // The newest head has the history mark that would reveal a rollback.
+      if (catalog.HasUnknownEnd(Series::HeadState::kUnreadable)) {
+        const MonotonicTime now = environment_.clock.Monotonic();
+        if (!head_deadline_) head_deadline_ = now + kMaxUnreadableTime;
+        if (now < *head_deadline_) return catalog.read_errors().back();
+      }
       ASSIGN_OR_RETURN(archived, FindResumePoint(catalog));
       history_mark = catalog.history_mark();
     } else {
@@ -119,6 +125,7 @@ absl::Status Tailer::Resume(ClusterUuid cluster, kv::Revision current) {
     }
   }
   if (!cluster_) RETURN_IF_ERROR(EstablishPolicy(environment_, catalogs));
+  head_deadline_.reset();
   history_mark_ = history_mark;
   BeginChain(cluster, archived ? archived->revision : current);
   if (archived) last_mark_ms_ = archived->time_ms;

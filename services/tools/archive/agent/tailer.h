@@ -83,6 +83,7 @@ class Tailer {
   int64_t last_mark_ms_ = 0;
   int64_t caught_up_ms_ = 0;  // The journal has all writes before this time.
 
+  std::optional<MonotonicTime> head_deadline_;  // Until then, Resume() requires the newest head.
   bool needs_full_sample_ = true;
   uint64_t lease_cursor_ = 0;  // The next sample starts after this ID.
   MonotonicTime next_lease_sample_;

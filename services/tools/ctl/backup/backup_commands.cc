@@ -88,7 +88,8 @@ void PrintCatalog(const archive::Catalog& catalog, ResultPrinter& result) {
                {"windows", Json::array()},
                {"gaps", Json::array()},
                {"bases", Json::array()},
-               {"problems", catalog.Problems()}};
+               {"problems", catalog.Problems()},
+               {"unreadable", Json::array()}};
   for (const auto& [id, series] : catalog.series()) {
     if (!series.is_base() || series.is_broken()) continue;
     json["bases"].push_back(
@@ -119,6 +120,10 @@ void PrintCatalog(const archive::Catalog& catalog, ResultPrinter& result) {
   }
   for (const std::string& problem : catalog.Problems())
     absl::StrAppend(&text, "  Damage:     ", ToSingleLine(problem), "\n");
+  for (const absl::Status& error : catalog.read_errors()) {
+    json["unreadable"].push_back(std::string(error.message()));
+    absl::StrAppend(&text, "  Unreadable: ", ToSingleLine(error.message()), "\n");
+  }
   result.Append("clusters", json, text);
 }
 
@@ -151,6 +156,8 @@ absl::Status VerifyBackups(const Session& session, const BackupArguments& argume
     PrintCatalog(catalog, result);
     if (const std::vector<std::string> problems = catalog.Problems(); !problems.empty()) {
       verdict.Update(absl::DataLossError("the archive is damaged: " + problems.front()));
+    } else if (!catalog.read_errors().empty()) {
+      verdict.Update(catalog.read_errors().front());
     } else if (catalog.Windows().empty()) {
       verdict.Update(absl::FailedPreconditionError(
           absl::StrCat("cluster ", catalog.cluster().ToString(), " has no base yet")));

@@ -319,7 +319,10 @@ absl::StatusOr<ClusterUuid> FetchClusterUuid(const Session& session) {
   const auto view = FetchView(session, ConnectToFollower(session));
   if (absl::IsUnimplemented(view.status())) return ClusterUuid();
   if (!view.ok()) return ExplainSaveError(view.status());
-  return ClusterUuid::Parse(view->cluster_uuid()).value_or(ClusterUuid());
+  // Without the UUID, --keep would delete the backups of an earlier etcd cluster.
+  const ClusterUuid uuid = ClusterUuid::Parse(view->cluster_uuid()).value_or(ClusterUuid());
+  if (uuid) return uuid;
+  return absl::UnavailableError("the node is still starting; no backup was saved");
 }
 
 absl::Status SaveToDirectory(const Session& session, const SaveArguments& arguments,
