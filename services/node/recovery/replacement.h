@@ -16,11 +16,13 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "common/process/signal_cleanup.h"
 #include "services/storage/env.h"
 
 namespace synod::recovery {
 
-// A directory for the temporary files of a recovery. It is removed when the object is destroyed.
+// A directory for the temporary files of a recovery. It is removed when the object is destroyed,
+// or when a signal ends the process.
 //
 // Not thread-safe.
 class WorkDirectory {
@@ -40,6 +42,7 @@ class WorkDirectory {
   explicit WorkDirectory(std::string path) : path_(std::move(path)) {}
 
   const std::string path_;
+  const RemoveOnSignal cleanup_{path_};
 };
 
 // Returns the type of `path` without following a link. Only a file that is known not to exist has

@@ -3,6 +3,7 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 
+#include <atomic>
 #include <chrono>
 #include <map>
 #include <utility>
@@ -18,6 +19,7 @@
 #include "common/base/backoff.h"
 #include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
+#include "common/process/signal_cleanup.h"
 #include "services/tools/archive/aws_request.h"
 #include "services/tools/archive/curl_transfer.h"
 
@@ -83,11 +85,12 @@ struct S3Response {
 // One attempt of a request.
 class S3Transfer {
  public:
-  S3Transfer(const S3Config& config, const AwsRequest& request, const Event& cancelled)
-      : config_(config), request_(request), cancelled_(cancelled) {}
+  S3Transfer(const S3Config& config, const AwsRequest& request,
+             absl::FunctionRef<bool()> is_cancelled)
+      : config_(config), request_(request), is_cancelled_(is_cancelled) {}
 
   absl::StatusOr<S3Response> Run(CURL* curl, size_t max_response_bytes) {
-    if (cancelled_.HasBeenNotified()) return absl::CancelledError("canceled");
+    if (is_cancelled_()) return absl::CancelledError("canceled");
     ASSIGN_OR_RETURN(const AwsCredentials credentials, config_.credentials->Get());
     CurlTransfer transfer(curl, request_.url, config_.ca_file, max_response_bytes);
     SetOptions(credentials, transfer);
@@ -137,7 +140,7 @@ class S3Transfer {
   static int OnProgress(void* data, curl_off_t, curl_off_t received, curl_off_t, curl_off_t sent) {
     auto& self = *static_cast<S3Transfer*>(data);
     const auto now = std::chrono::steady_clock::now();
-    if (self.cancelled_.HasBeenNotified()) {
+    if (self.is_cancelled_()) {
       self.error_ = absl::CancelledError("canceled");
     } else if (received + sent != self.transferred_bytes_) {
       self.transferred_bytes_ = received + sent;
@@ -152,7 +155,7 @@ class S3Transfer {
 
   const S3Config& config_;
   const AwsRequest& request_;
-  const Event& cancelled_;
+  const absl::FunctionRef<bool()> is_cancelled_;
   size_t sent_bytes_ = 0;
   curl_off_t transferred_bytes_ = 0;
   std::chrono::steady_clock::time_point last_progress_;
@@ -218,12 +221,18 @@ class S3Store final : public ObjectStore {
       ASSIGN_OR_RETURN(const std::string contents, read(0, size));
       return Send({"PUT", FileUrl(), contents, config_.encryption_headers}).status();
     }
+    // The server keeps the parts of an open upload. A signal must not interrupt its creation
+    // either, because aborting it requires the ID.
+    const DelayExitOnSignal delay;
     ASSIGN_OR_RETURN(const S3Response created,
                      Send({"POST", FileUrl() + "?uploads=", "", config_.encryption_headers}));
-    const std::string id = ParseXml(created.body).get("InitiateMultipartUploadResult.UploadId", "");
+    ASSIGN_OR_RETURN(const XmlTree xml, ParseXml(created.body));
+    const std::string id = xml.get("InitiateMultipartUploadResult.UploadId", "");
     if (id.empty()) return absl::UnimplementedError("the server lacks multipart uploads");
     const std::string upload = "uploadId=" + UriEncode(id);
-    const absl::Status status = UploadParts(upload, size, read);
+    stops_on_signal_ = true;
+    absl::Status status = UploadParts(upload, size, read);
+    stops_on_signal_ = false;
     if (!status.ok()) Send({"DELETE", FileUrl() + "?" + upload}).IgnoreError();
     return status;
   }
@@ -303,8 +312,11 @@ class S3Store final : public ObjectStore {
     CurlHandle curl = TakeHandle();
     absl::StatusOr<S3Response> response;
     Backoff backoff(absl::Milliseconds(200), absl::Seconds(1));
+    const auto is_cancelled = [this] {
+      return cancelled_.HasBeenNotified() || (stops_on_signal_ && DelayExitOnSignal::HasSignal());
+    };
     for (int attempt = 1;; ++attempt) {
-      response = S3Transfer(config_, request, cancelled_).Run(curl.get(), max_response_bytes);
+      response = S3Transfer(config_, request, is_cancelled).Run(curl.get(), max_response_bytes);
       // Credentials can be revoked, or expire early if the local clock is behind.
       const bool has_new_chance = absl::IsPermissionDenied(response.status()) && attempt == 1 &&
                                   config_.credentials->Invalidate();
@@ -327,6 +339,7 @@ class S3Store final : public ObjectStore {
 
   const S3Config config_;
   Event cancelled_;
+  std::atomic<bool> stops_on_signal_ = false;
   absl::Mutex mutex_;
   std::vector<CurlHandle> idle_handles_ ABSL_GUARDED_BY(mutex_);
 };

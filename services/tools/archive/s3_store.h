@@ -15,7 +15,8 @@ std::unique_ptr<ObjectStore> NewS3Store(S3Config config);
 
 // These two functions transfer one object of any size, whose key is `config.prefix` without the
 // last slash. The prefix must not be empty. They hold one part in memory, and return the errors of
-// an ObjectStore or of the callback. An upload is atomic.
+// an ObjectStore or of the callback. An upload is atomic, and is aborted before a signal ends the
+// process.
 using FileSink = absl::FunctionRef<absl::Status(absl::string_view part, uint64_t remaining_bytes)>;
 using FileSource = absl::FunctionRef<absl::StatusOr<std::string>(uint64_t offset, size_t bytes)>;
 absl::Status DownloadS3File(S3Config config, FileSink sink);

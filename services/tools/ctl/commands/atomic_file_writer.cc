@@ -57,6 +57,7 @@ absl::Status AtomicFileWriter::Create() {
   }
   if (fd_ >= 0) close(fd_);
   fd_ = -1;
+  if (!cleanup_) cleanup_.emplace(temp_path_);
   // A leftover file might be readable by other users.
   if (unlink(temp_path_.c_str()) != 0 && errno != ENOENT) return IoError("create");
   fd_ = open(temp_path_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
@@ -79,6 +80,7 @@ absl::Status AtomicFileWriter::FinishAs(const std::string& path) {
   RETURN_IF_ERROR(CheckSameFile(fd_, temp_path_));
   if (std::rename(temp_path_.c_str(), path.c_str()) != 0) return IoError("rename");
   close(std::exchange(fd_, -1));
+  cleanup_.reset();
   // The rename is not durable until the directory is synced.
   return storage::Env::Posix()->SyncDir(directory());
 }

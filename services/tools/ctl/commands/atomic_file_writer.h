@@ -5,10 +5,12 @@
 #ifndef SYNOD_SERVICES_TOOLS_CTL_COMMANDS_ATOMIC_FILE_WRITER_H_
 #define SYNOD_SERVICES_TOOLS_CTL_COMMANDS_ATOMIC_FILE_WRITER_H_
 
+#include <optional>
 #include <string>
 
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
+#include "common/process/signal_cleanup.h"
 #include "services/tools/archive/object_store.h"
 
 namespace synod::ctl {
@@ -17,7 +19,8 @@ class AtomicFileWriter {
  public:
   // If `path` is an S3 URL, the temporary file is in TemporaryDirectory(), and Finish() uploads it.
   explicit AtomicFileWriter(std::string path, archive::S3Options s3 = {});
-  // Removes the temporary file unless Finish() has renamed it.
+  // Removes the temporary file unless Finish() has renamed it. So does a signal that ends the
+  // process.
   ~AtomicFileWriter();
   AtomicFileWriter(const AtomicFileWriter&) = delete;
   AtomicFileWriter& operator=(const AtomicFileWriter&) = delete;
@@ -43,6 +46,7 @@ class AtomicFileWriter {
   const std::string temp_path_;
   const archive::S3Options s3_;
   int fd_ = -1;
+  std::optional<RemoveOnSignal> cleanup_;
 };
 
 }  // namespace synod::ctl
