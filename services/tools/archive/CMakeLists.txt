@@ -10,4 +10,5 @@ synod_library(archive PROFILE light
   DEPS synod::etcd_snapshot synod::common synod::protos absl::btree absl::function_ref CURL::libcurl
   PRIVATE_DEPS
     synod::storage Boost::headers PkgConfig::sodium
-    PkgConfig::xxhash PkgConfig::libzstd absl::str_format absl::flat_hash_set)
+    PkgConfig::xxhash PkgConfig::libzstd absl::str_format absl::flat_hash_set
+    nlohmann_json::nlohmann_json)

@@ -1,5 +1,6 @@
 #include "services/tools/archive/aws_credentials.h"
 
+#include <arpa/inet.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <spawn.h>
@@ -12,11 +13,8 @@
 #include <cstdlib>
 #include <cstring>
 #include <fstream>
-#include <sstream>
-
-// Otherwise, Boost 1.74 warns about its own use of a deprecated header.
-#define BOOST_BIND_GLOBAL_PLACEHOLDERS
-#include <boost/property_tree/json_parser.hpp>
+#include <memory>
+#include <nlohmann/json.hpp>
 
 #include "absl/cleanup/cleanup.h"
 #include "absl/strings/ascii.h"
@@ -87,23 +85,26 @@ FoundCredentials CheckCredentials(AwsCredentials credentials, absl::string_view 
 
 FoundCredentials CredentialsFromTree(const XmlTree& tree, absl::string_view source) {
   absl::Time expiry = absl::InfiniteFuture();
-  if (const std::string text = tree.get("Expiration", "null");
-      text != "null" && !absl::ParseTime(absl::RFC3339_full, text, &expiry, nullptr)) {
+  if (const std::string text = tree.get("Expiration", "");
+      !text.empty() && !absl::ParseTime(absl::RFC3339_full, text, &expiry, nullptr)) {
     return CredentialError("the Expiration from ", source, " is not an RFC 3339 time");
   }
   const std::string token = tree.get("SessionToken", tree.get("Token", ""));
-  return CheckCredentials({tree.get("AccessKeyId", ""), tree.get("SecretAccessKey", ""),
-                           token == "null" ? "" : token, expiry},
-                          source);
+  return CheckCredentials(
+      {tree.get("AccessKeyId", ""), tree.get("SecretAccessKey", ""), token, expiry}, source);
 }
 
 FoundCredentials CredentialsFromJson(const std::string& text, absl::string_view source) {
+  bool is_too_deep = false;
+  const auto json = nlohmann::json::parse(
+      text, [&](int depth, auto&&...) { return !(is_too_deep |= depth > kMaxResponseDepth); },
+      /*allow_exceptions=*/false);
+  if (is_too_deep) return CredentialError("the output of ", source, " is nested too deeply");
+  if (!json.is_object()) return CredentialError("the output of ", source, " is not JSON");
   XmlTree tree;
-  std::istringstream stream(text);
-  try {
-    boost::property_tree::read_json(stream, tree);
-  } catch (const boost::property_tree::json_parser_error&) {
-    return CredentialError("the output of ", source, " is not JSON");
+  for (const auto& [name, value] : json.items()) {
+    if (value.is_null()) continue;
+    tree.push_back({name, XmlTree(value.is_string() ? value.get<std::string>() : value.dump())});
   }
   return CredentialsFromTree(tree, source);
 }
@@ -126,7 +127,8 @@ absl::StatusOr<std::string> CallProvider(const AwsRequest& request, absl::string
   if (result.code != CURLE_OK)
     return absl::UnavailableError(absl::StrCat(source, ": ", result.error));
   if (result.http_status == 200) return result.body;
-  const std::string code = ParseXml(result.body).get("ErrorResponse.Error.Code", "");
+  const std::string code =
+      ParseXml(result.body).value_or(XmlTree()).get("ErrorResponse.Error.Code", "");
   const std::string text = absl::StrCat(source, ": HTTP ", result.http_status,
                                         code.empty() ? "" : " ", absl::CHexEscape(code));
   const bool is_transient = result.http_status >= 500 || result.http_status == 429 ||
@@ -184,6 +186,12 @@ std::string ContainerUrl() {
 
 FoundCredentials FromContainer(const ChainOptions& options) {
   constexpr char kSource[] = "the container's credential endpoint";
+  if (!IsAllowedContainerUrl(ContainerUrl())) {
+    return CredentialError(
+        kSource,
+        " must use https://, or http:// with a loopback or link-local address; correct "
+        "AWS_CONTAINER_CREDENTIALS_FULL_URI or AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
+  }
   std::string token = EnvironmentValue("AWS_CONTAINER_AUTHORIZATION_TOKEN");
   if (const std::string path = EnvironmentValue("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
       !path.empty()) {
@@ -247,7 +255,7 @@ FoundCredentials AssumeRole(AwsProfile role, const AwsCredentials* caller,
   if (caller != nullptr) request.headers = SignedHeaders(request, options.region, "sts", *caller);
   ASSIGN_OR_RETURN(const std::string body,
                    CallProvider(request, action, options, kProviderTimeout));
-  const XmlTree response = ParseXml(body);
+  ASSIGN_OR_RETURN(const XmlTree response, ParseXml(body));
   const XmlTree none;
   return CredentialsFromTree(
       response.get_child(action + "Response." + action + "Result.Credentials", none), action);
@@ -330,6 +338,27 @@ AwsProfile ReadAwsProfile(std::string name) {
       FirstNonempty({EnvironmentValue("AWS_SHARED_CREDENTIALS_FILE"), home + "/.aws/credentials"}),
       name, profile);
   return profile;
+}
+
+bool IsAllowedContainerUrl(const std::string& url) {
+  // With any other parser, the request could go to another host than the one that was checked.
+  const std::unique_ptr<CURLU, void (*)(CURLU*)> parsed(curl_url(), curl_url_cleanup);
+  if (curl_url_set(parsed.get(), CURLUPART_URL, url.c_str(), 0) != CURLUE_OK) return false;
+  const auto part = [&](CURLUPart name) {
+    char* text = nullptr;
+    curl_url_get(parsed.get(), name, &text, 0);
+    const absl::Cleanup free_text = [&] { curl_free(text); };
+    return absl::AsciiStrToLower(absl::NullSafeStringView(text));
+  };
+  if (const std::string scheme = part(CURLUPART_SCHEME); scheme != "http") return scheme == "https";
+  const std::string host = part(CURLUPART_HOST);
+  if (host == "localhost" || host == "[fd00:ec2::23]") return true;  // EKS Pod Identity.
+  if (in_addr v4{}; inet_pton(AF_INET, host.c_str(), &v4) == 1)
+    return host.starts_with("127.") || host.starts_with("169.254.");
+  in6_addr v6{};
+  return host.starts_with('[') &&
+         inet_pton(AF_INET6, host.substr(1, host.size() - 2).c_str(), &v6) == 1 &&
+         (IN6_IS_ADDR_LOOPBACK(&v6) || IN6_IS_ADDR_LINKLOCAL(&v6));
 }
 
 std::string AwsCredentials::Redact(absl::string_view text) const {

@@ -33,6 +33,10 @@ std::string FirstNonempty(std::initializer_list<std::string> values);
 using AwsProfile = std::map<std::string, std::string>;
 AwsProfile ReadAwsProfile(std::string name = "");
 
+// Returns whether the container's token may be sent to `url`, and credentials taken from it. Plain
+// HTTP is allowed only for loopback and link-local addresses, which include those of ECS and EKS.
+bool IsAllowedContainerUrl(const std::string& url);
+
 struct AwsCredentials {
   std::string access_key_id;
   std::string secret_access_key;

@@ -3,7 +3,9 @@
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
 
+#include <algorithm>
 #include <boost/property_tree/xml_parser.hpp>
+#include <optional>
 #include <sstream>
 
 #include "absl/strings/ascii.h"
@@ -12,6 +14,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_split.h"
+#include "absl/strings/strip.h"
 #include "absl/time/clock.h"
 
 namespace synod::archive {
@@ -37,9 +40,62 @@ std::string HmacSha256(absl::string_view key, absl::string_view text) {
   return {mac, mac + size};
 }
 
+// Removes the start of `text` through the first `end`, or all of it if there is none.
+void SkipThrough(absl::string_view& text, absl::string_view end) {
+  const size_t position = text.find(end);
+  text.remove_prefix(position == absl::string_view::npos ? text.size() : position + end.size());
+}
+
+// Removes the remainder of a start tag. Returns false if the element is empty, like <a/>.
+bool SkipStartTag(absl::string_view& text) {
+  constexpr char kSpace[] = " \t\r\n";
+  // A quote starts a value only after an equals sign, and the element's name may contain both.
+  text = absl::ClippedSubstr(text, text.find_first_of(" \t\r\n/>?"));
+  while (true) {
+    text = absl::ClippedSubstr(text, text.find_first_of("=/>"));
+    if (absl::ConsumePrefix(&text, "/>")) return false;
+    if (!absl::ConsumePrefix(&text, "=")) return true;
+    text = absl::ClippedSubstr(text, text.find_first_not_of(kSpace));
+    if (text.empty()) return true;
+    const absl::string_view quote = text.substr(0, 1);
+    text.remove_prefix(1);
+    SkipThrough(text, quote);
+  }
+}
+
+// Boost's parser recurses once per level and has no limit, so this function splits the text in the
+// same way first. Returns nothing if the text has a declaration such as a DOCTYPE, as HTML does.
+std::optional<int> MeasureXmlDepth(absl::string_view text) {
+  int depth = 0;
+  int max_depth = 0;
+  for (SkipThrough(text, "<"); !text.empty(); SkipThrough(text, "<")) {
+    if (absl::ConsumePrefix(&text, "!--")) {
+      SkipThrough(text, "-->");
+    } else if (absl::ConsumePrefix(&text, "![CDATA[")) {
+      SkipThrough(text, "]]>");
+    } else if (absl::ConsumePrefix(&text, "!")) {
+      return std::nullopt;
+    } else if (absl::ConsumePrefix(&text, "?")) {
+      SkipThrough(text, "?>");
+    } else if (absl::ConsumePrefix(&text, "/")) {
+      SkipThrough(text, ">");
+      --depth;
+    } else if (SkipStartTag(text)) {
+      max_depth = std::max(max_depth, ++depth);
+    }
+  }
+  return max_depth;
+}
+
 }  // namespace
 
-XmlTree ParseXml(const std::string& text) {
+absl::StatusOr<XmlTree> ParseXml(const std::string& text) {
+  const std::optional<int> depth = MeasureXmlDepth(text);
+  if (!depth) return XmlTree();
+  if (*depth > kMaxResponseDepth) {
+    return absl::FailedPreconditionError(absl::StrCat("the response is nested too deeply (", *depth,
+                                                      " levels, limit ", kMaxResponseDepth, ")"));
+  }
   XmlTree tree;
   std::istringstream stream(text);
   try {

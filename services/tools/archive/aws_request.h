@@ -8,6 +8,7 @@
 #include <map>
 #include <string>
 
+#include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "services/tools/archive/aws_credentials.h"
 
@@ -31,8 +32,11 @@ AwsHeaders SignedHeaders(const AwsRequest& request, const std::string& region,
 
 using XmlTree = boost::property_tree::ptree;
 
-// Returns an empty tree if `text` is not XML.
-XmlTree ParseXml(const std::string& text);
+// The limit on the nesting of XML and JSON responses.
+inline constexpr int kMaxResponseDepth = 64;
+
+// Returns an empty tree if `text` is not XML, and FailedPrecondition if it is nested too deeply.
+absl::StatusOr<XmlTree> ParseXml(const std::string& text);
 
 }  // namespace synod::archive
 

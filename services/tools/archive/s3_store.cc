@@ -48,9 +48,11 @@ absl::Status CurlError(CURLcode code, const std::string& text) {
 
 // Other elements of the error document are omitted, because they may repeat the session token.
 absl::Status S3ResponseError(long status, const std::string& body) {
-  const XmlTree xml = ParseXml(body.substr(0, kMaxErrorBodyBytes));
+  const absl::StatusOr<XmlTree> parsed = ParseXml(body.substr(0, kMaxErrorBodyBytes));
+  const XmlTree xml = parsed.value_or(XmlTree());
   const std::string code = xml.get("Error.Code", "");
   std::string text = absl::StrCat("HTTP ", status);
+  if (!parsed.ok()) absl::StrAppend(&text, ": ", parsed.status().message());
   if (!code.empty()) absl::StrAppend(&text, " ", code, " (", xml.get("Error.Message", ""), ")");
   text = absl::CHexEscape(text.substr(0, kMaxErrorTextBytes));
   if (code == "NoSuchKey") return absl::NotFoundError(text);
@@ -263,7 +265,7 @@ class S3Store final : public ObjectStore {
     const std::string list = "<CompleteMultipartUpload>" + parts + "</CompleteMultipartUpload>";
     ASSIGN_OR_RETURN(const S3Response completed, Send({"POST", FileUrl() + "?" + upload, list}));
     // This request can fail after the server has sent the status 200.
-    const XmlTree result = ParseXml(completed.body);
+    ASSIGN_OR_RETURN(const XmlTree result, ParseXml(completed.body));
     if (!result.empty() && result.count("Error") == 0) return absl::OkStatus();
     return S3ResponseError(500, completed.body);
   }
@@ -284,7 +286,7 @@ class S3Store final : public ObjectStore {
     // An incomplete listing must never pass as complete, or a restore would omit recent changes.
     const absl::Status invalid = absl::FailedPreconditionError(
         "the response is not a valid ListObjectsV2 result; check --s3-endpoint");
-    const XmlTree xml = ParseXml(response.body);
+    ASSIGN_OR_RETURN(const XmlTree xml, ParseXml(response.body));
     const auto result = xml.get_child_optional("ListBucketResult");
     if (!result) return invalid;
     ListPage page;

@@ -8,6 +8,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "services/tools/archive/aws_request.h"
 #include "services/tools/archive/s3_config.h"
 #include "tests/support/process/scoped_environment.h"
 #include "tests/support/process/tcp_ports.h"
@@ -154,6 +155,44 @@ TEST_F(S3StoreTest, ContinuesAfterEmptyPageButNeverAcceptsIncompleteListing) {
 
 TEST_F(S3StoreTest, BoundsResponses) {
   EXPECT_THAT(ErrorOf(StartList(), 200, std::string(9 << 20, ' ')), HasSubstr("response exceeds"));
+}
+
+TEST_F(S3StoreTest, RejectsDeeplyNestedXml) {
+  for (const char* level : {"<a>", "<a b='/>'>", "<a><!--</a>-->", "<a><![CDATA[</a>]]>",
+                            "<a><?p </a>?>", "<a=\">", "<a \"='/>'>"}) {
+    std::string body;
+    for (int i = 0; i < 200'000; ++i) body += level;
+    EXPECT_THAT(ErrorOf(StartList(), 200, body), HasSubstr("nested too deeply")) << level;
+    EXPECT_THAT(ErrorOf(StartGet(), 400, body), HasSubstr("HTTP 400")) << level;
+  }
+}
+
+TEST(ParseXmlTest, AcceptsManySiblings) {
+  std::string text = "<?xml version=\"1.0\"?><r xmlns=\"http://a/b\">";
+  for (int i = 0; i < 100; ++i) text += "<a>x/y=z</a><b/><c d='>' /><!-- <e> -->";
+  EXPECT_EQ(ParseXml(text + "</r>").value().get_child("r").count("c"), 100U);
+}
+
+TEST_F(S3StoreTest, RejectsDeeplyNestedCredentials) {
+  testing::WriteFile(directory_ / "json", std::string(200'000, '['));
+  SetCredentials("[default]\ncredential_process = cat " + directory_ / "json");
+  EXPECT_THAT(OpenObjectStore("s3://a", {.endpoint = "http://" + testing::Loopback(port_)})
+                  .status()
+                  .ToString(),
+              HasSubstr("nested too deeply"));
+}
+
+TEST(ContainerUrlTest, AllowsPlainHttpOnlyForLoopbackAndLinkLocalAddresses) {
+  for (const char* url : {"https://example.test/c", "http://127.0.0.2:80/c", "HTTP://LocalHost/c",
+                          "http://[::1]:80/c", "http://169.254.170.2/c", "http://169.254.170.23",
+                          "http://[fd00:ec2::23]/c", "http://[fe80::1]/c"}) {
+    EXPECT_TRUE(IsAllowedContainerUrl(url)) << url;
+  }
+  for (const char* url : {"http://example.test/c", "http://10.0.0.1/c", "http://[fd00::1]/c",
+                          "http://127.0.0.1.example.test/", "http://169.254.170.2@example.test/",
+                          "http://example.test#@127.0.0.1", "example.test/c", "file:///c", ""}) {
+    EXPECT_FALSE(IsAllowedContainerUrl(url)) << url;
+  }
 }
 
 TEST_F(S3StoreTest, ReplacesStalledConnection) {
