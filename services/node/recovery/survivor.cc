@@ -535,8 +535,13 @@ absl::StatusOr<std::string> Survivor::Replay(const Selection& selection, Slot tr
   const auto alarms = kv::ListAlarms(*view, kv::AlarmType::kCorrupt);
   if (alarms.error != kv::Error::kNone) return absl::DataLossError("cannot read the alarms");
   if (std::ranges::count(alarms.response.alarms, report_.self.id, &kv::Alarm::member) > 0) {
-    report_.problems.emplace_back(
-        "this member has a CORRUPT alarm, so its data may be wrong; prefer another member");
+    // The new cluster has no alarms, so nothing would show later that its data may be wrong.
+    const std::string problem = "this member has a CORRUPT alarm, so its data may be wrong";
+    if (!options_.skip_damaged_values) {
+      return absl::FailedPreconditionError(
+          problem + "; use another member, or --skip-damaged-values to accept that");
+    }
+    report_.problems.push_back(problem);
   }
   if (damage.ok()) return std::string();
   const Slot end = selection.values.empty() ? truncated_through : selection.values.back().slot;

@@ -327,17 +327,21 @@ TEST_F(MigrationTest, MergesPermissionsForSameRange) {
   Etcdctl({"--user=ann:secret", "put", "p1", "3"});
 }
 
-TEST_F(MigrationTest, WarnsOfCorruptAlarm) {
+TEST_F(MigrationTest, RejectsDataWithCorruptAlarm) {
   ASSERT_NO_FATAL_FAILURE(StartEtcd());
   etcdserverpb::AlarmResponse response;
   ASSERT_TRUE(client_
                   ->Alarm(etcdserverpb::AlarmRequest::ACTIVATE, 0xabc, etcdserverpb::CORRUPT,
                           kMigrationTimeout, &response)
                   .ok());
+  Etcdctl({"snapshot", "save", directory_ / "etcd.db"});
   StopServer();
-  const testing::ProcessResult result = Shell(PrintedCommand());
-  EXPECT_EQ(result.exit_code, 0);
-  EXPECT_THAT(result.error, ContainsRegex("CORRUPT alarm for member 0*abc"));
+  const std::string migrate = "synodctl migrate etcd.db --data-dir=a";
+  for (const std::string& command :
+       {migrate, std::string("synodctl snapshot restore etcd.db --data-dir=b"), PrintedCommand()}) {
+    EXPECT_THAT(Rejection(command), ContainsRegex("CORRUPT alarm for member 0*abc"));
+  }
+  ExpectSuccess(migrate + " --ignore-corrupt-alarm");
 }
 
 }  // namespace

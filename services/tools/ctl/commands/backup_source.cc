@@ -69,17 +69,21 @@ std::string TemporaryDirectory() {
   return archive::FirstNonempty({archive::EnvironmentValue("TMPDIR"), "/var/tmp"});
 }
 
-void WarnOfCorruptAlarms(const etcd_snapshot::BoltFile& database) {
-  const absl::StatusOr<std::vector<NodeId>> members = migration::CorruptMembers(database);
-  if (!members.ok()) {
-    std::cerr << "Warning: cannot read the alarms: " << members.status().message() << "\n";
-    return;
+absl::Status CheckCorruptAlarms(const etcd_snapshot::BoltFile& database, bool is_ignored) {
+  ASSIGN_OR_RETURN(const std::vector<NodeId> members, migration::CorruptMembers(database));
+  if (members.empty()) return absl::OkStatus();
+  std::string problem = "etcd had a CORRUPT alarm";
+  for (const NodeId member : members) {
+    if (member)
+      absl::StrAppend(&problem, member == members[0] ? "" : " and", " for member ", HexId(member));
   }
-  for (const NodeId member : *members) {
-    std::cerr << "Warning: etcd had a CORRUPT alarm"
-              << (member ? " for member " + HexId(member) : "")
-              << "; make sure that this data comes from an intact member\n";
+  if (is_ignored) {
+    std::cerr << "Warning: " << problem << "\n";
+    return absl::OkStatus();
   }
+  return absl::FailedPreconditionError(absl::StrCat(
+      problem, ", so this data may be wrong; take it from a member that 'etcdctl endpoint hashkv' ",
+      "shows to be intact, and add ", kIgnoreCorruptAlarmFlag));
 }
 
 absl::StatusOr<std::string> BackupSource::FindSnapshot() const {

@@ -249,11 +249,13 @@ TEST_F(SurvivorTest, NeverSkipsEveryKeyAndPointsToCompleteLog) {
   EXPECT_THAT(Recover().value().skipped.keys, IsEmpty());
 }
 
-TEST_F(SurvivorTest, WarnsOfCorruptAlarm) {
+TEST_F(SurvivorTest, UsesMemberWithCorruptAlarmOnlyOnRequest) {
   const std::string alarm =
       kv::EncodeCommand(kv::AlarmRequest{.alarm = {kSelf, kv::AlarmType::kCorrupt}});
   Vote(1, kOldBallot, paxos::Value::FromCommands({{{kSelf, 1}, alarm}}), 0);
-  EXPECT_THAT(FormatWarnings(Recover().value()), Contains(HasSubstr("CORRUPT alarm")));
+  EXPECT_THAT(Recover().status().ToString(), HasSubstr("CORRUPT alarm"));
+  EXPECT_THAT(FormatWarnings(Recover(/*skip_damaged_values=*/true).value()),
+              Contains(HasSubstr("CORRUPT alarm")));
 }
 
 TEST_F(SurvivorTest, RejectsStateThatIsBehindTruncatedLog) {
