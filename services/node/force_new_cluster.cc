@@ -79,12 +79,12 @@ absl::Status ForceNewCluster(const NodeOptions& options,
     logger->Warn(line).AsTransition();
   }
   ASSIGN_OR_RETURN(
-      const ClusterUuid uuid,
+      const recovery::NewCluster created,
       recovery::CreateNewCluster(std::move(survivor),
                                  {dir, options.name, absl::StrJoin(LocalPeerUrls(options), ",")}));
   logger->Warn("created a new one-member cluster; remove --force-new-cluster")
-      .With("cluster_uuid", uuid.ToString())
-      .With("revision", report.last.revision + recovery::kDefaultRevisionBump)
+      .With("cluster_uuid", created.uuid.ToString())
+      .With("revision", created.revision)
       .With("old_data", absl::StrCat(dir, "/", datadir::kPreRecoveryDir));
   return absl::OkStatus();
 }

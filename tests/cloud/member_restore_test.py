@@ -43,6 +43,11 @@ class MemberRestoreTest(CloudTestCase):
             server.wait_until_ready()
         return output
 
+    def put_at(self, node):
+        """Returns the revision."""
+        output = self.ctl("put", "other", "v", "-wjson", f"--endpoints={node.client_address}")
+        return json.loads(output)["header"]["revision"]
+
     def expect_value(self, server, value):
         server.wait_until_ready()
         self.assertEqual(self.ctl("get", "key", f"--endpoints={server.client_address}"),
@@ -55,12 +60,38 @@ class MemberRestoreTest(CloudTestCase):
             self.start_agent(self.archive).stop()
             self.restore_cluster(cluster, self.archive)
             self.expect_value(cluster.balancer, value)
-            self.assertGreater(self.put("key", "lost"), revision + 1_000_000)
+            self.assertGreater(self.put("key", "lost"), revision + 1000)
         node = cluster.nodes[0]
         self.assertIn("already holds", self.restore(node, "s3://gone/backup", "--if-empty"))
         self.expect_error("already holds", "restore", self.archive, self.config_flag(node))
         self.wipe(node)
         self.expect_error("is running", "restore", self.archive, self.config_flag(node))
+
+    def test_second_restore_of_a_snapshot_gets_a_higher_revision(self):
+        cluster = self.start_cluster(3)
+        self.ctl("snapshot", "save", self.snapshot)
+        seen = 0
+        for _ in range(2):
+            self.restore_cluster(cluster, self.snapshot)
+            revision = self.put_at(cluster.nodes[0])
+            self.assertGreater(revision, seen)
+            seen = self.put_at(cluster.nodes[1])
+            self.assertEqual(seen, revision + 1)
+
+    def test_members_agree_although_the_archive_grows(self):
+        self.start_cluster()
+        self.start_agent(self.archive)
+        target = self.put("key", "old")
+        cluster = self.start_cluster(3)
+        self.wipe(*cluster.nodes)
+        for node in cluster.nodes:
+            newest = self.put("key", "new")
+            self.await_archived(self.archive, newest)
+            self.restore(node, self.archive, f"--rev={target}")
+            node.start()
+        for node in cluster.nodes:
+            self.expect_value(node, "old")
+        self.assertGreater(self.put_at(cluster.nodes[0]), newest)
 
     def test_member_that_lost_its_volume_joins(self):
         cluster = self.start_cluster(3, AUTO)

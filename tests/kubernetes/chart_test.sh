@@ -130,7 +130,8 @@ expect "$everything,$agent" monitoring 1 "port: http-backup" 1 "replacement: syn
 expect "$agent" network-policy 3 "kind: NetworkPolicy" 1 "port: http-backup"
 expect "$from_archive,restore.revision=3000000001" node 1 --rev=3000000001 1 --if-empty \
   1 'claimName: "synod-archive"' 1 --identity= 1 'secretName: "g"'
-expect "$from_file" node 1 'claimName: "synod-backup"' 1 --bump-revision=1000000000
+expect "$from_file" node 1 'claimName: "synod-backup"' 0 --bump-revision
+expect "$from_file,restore.bumpRevision=0" node 1 --bump-revision=0
 expect restore.source=s3://a/b node 1 initContainers 0 volumes: 2 --initial-cluster-token=synod
 expect "$agent,backupAgent.s3.url=s3://a,backupAgent.s3.sse=AES256" backup-agent 0 AWS_ 0 volumes: \
   1 --s3-sse=AES256 0 --retention

@@ -228,9 +228,9 @@ restore:
   clusterUuid: ""
   # For an encrypted file or archive, a Secret with the key file under the key backup.key.
   identitySecret: ""
-  # Added to the file's revision, or to the highest revision of any cluster in the archive. The sum
-  # must exceed every revision that clients have seen. 0 keeps the restored revision.
-  bumpRevision: 1000000000
+  # By default, the revision continues above those of all earlier clusters. A number is added to the
+  # highest revision in the source instead. 0 keeps the restored revision.
+  bumpRevision: null
 
 # Removes the members that the values no longer list, and adds the shards.
 reconciler:

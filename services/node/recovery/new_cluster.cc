@@ -26,33 +26,37 @@ absl::Status SaveSnapshot(const Survivor& survivor, const std::string& path) {
 
 }  // namespace
 
-absl::StatusOr<ClusterUuid> CreateNewCluster(std::unique_ptr<Survivor> survivor,
-                                             const NewMember& member) {
+absl::StatusOr<NewCluster> CreateNewCluster(std::unique_ptr<Survivor> survivor,
+                                            const NewMember& member) {
   storage::Env* const env = storage::Env::Posix();
   ASSIGN_OR_RETURN(const auto work_dir, WorkDirectory::Create(member.data_dir));
   const std::string snapshot_path = work_dir->path() + "/snapshot.db";
   RETURN_IF_ERROR(SaveSnapshot(*survivor, snapshot_path));
   const std::string token = survivor->report().cluster_token;
+  const int64_t revision = survivor->report().revision;
   survivor.reset();  // Frees its disk space and closes the files that may be replaced.
 
   ASSIGN_OR_RETURN(const auto snapshot,
                    etcd_snapshot::OpenBackup(snapshot_path, etcd_snapshot::HashCheck::kRequired,
                                              [](uint64_t) {}));
   const std::string new_dir = work_dir->path() + "/new";
-  const ClusterUuid uuid = ClusterUuid::Generate(SystemClock().Wall());
+  const absl::Time now = SystemClock().Wall();
+  const ClusterUuid uuid = ClusterUuid::Generate(now);
+  const int64_t bump =
+      member.bump_revision.value_or(DefaultFirstRevision(revision, now) - revision);
   // A unique token yields IDs that no old member knows, even after repeated recoveries.
   RETURN_IF_ERROR(RestoreDataDir(snapshot, {.name = member.name,
                                             .data_dir = new_dir,
                                             .initial_advertise_peer_urls = member.peer_urls,
                                             .initial_cluster_token = uuid.ToString(),
-                                            .bump_revision = member.bump_revision,
+                                            .bump_revision = bump,
                                             .cluster_uuid = uuid})
                       .status());
   RETURN_IF_ERROR(datadir::WriteClusterUuid(env, new_dir, uuid));
   RETURN_IF_ERROR(storage::WriteDurably(env, datadir::LogDirOf(new_dir), kRecoveredMarker, ""));
   if (!token.empty()) RETURN_IF_ERROR(datadir::WriteClusterToken(env, member.data_dir, token));
   RETURN_IF_ERROR(ReplaceDataDir(env, new_dir, member.data_dir));
-  return uuid;
+  return NewCluster{uuid, revision + bump};
 }
 
 std::string RecoveredMarkerPath(const std::string& data_dir) {

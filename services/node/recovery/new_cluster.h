@@ -11,6 +11,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "absl/status/statusor.h"
@@ -23,15 +24,20 @@ namespace synod::recovery {
 struct NewMember {
   std::string data_dir;  // Must exist, and the caller must hold its lock.
   std::string name;
-  std::string peer_urls;  // Comma-separated.
-  int64_t bump_revision = kDefaultRevisionBump;
+  std::string peer_urls;                      // Comma-separated.
+  std::optional<int64_t> bump_revision = {};  // See RestoreOptions.
 };
 
-// Replaces the contents of `member.data_dir` atomically (replacement.h) and returns the new UUID.
+struct NewCluster {
+  ClusterUuid uuid;
+  int64_t revision = 0;
+};
+
+// Replaces the contents of `member.data_dir` atomically (replacement.h).
 // The directory may be the survivor's own. Needs temporary space in it for two copies of the data.
 // Returns the errors of Survivor::WriteSnapshot() and RestoreDataDir().
-absl::StatusOr<ClusterUuid> CreateNewCluster(std::unique_ptr<Survivor> survivor,
-                                             const NewMember& member);
+absl::StatusOr<NewCluster> CreateNewCluster(std::unique_ptr<Survivor> survivor,
+                                            const NewMember& member);
 
 // Returns the path of the empty file that CreateNewCluster() creates along with the new log. While
 // the file exists, --force-new-cluster has no effect.

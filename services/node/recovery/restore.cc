@@ -1,5 +1,6 @@
 #include "services/node/recovery/restore.h"
 
+#include <algorithm>
 #include <filesystem>
 #include <vector>
 
@@ -16,12 +17,15 @@
 #include "services/storage/log/acceptor_log.h"
 #include "services/storage/snapshot/state_directories.h"
 #include "services/store/etcd_snapshot/backup_file.h"
+#include "services/store/kv/command/first_revision.h"
+#include "services/store/kv/state_machine.h"
 
 namespace synod::recovery {
 namespace {
 
 // The restored state is treated as the result of applying the log up to and including this slot.
 constexpr Slot kRestoredSlot{1};
+static_assert(kRestoredSlot.value() + 1 == kv::kFirstRevisionSlot.value());
 
 // Exists from before the state is created until it becomes the log. A state beside it is therefore
 // the remnant of a restore, which no node has used.
@@ -35,14 +39,50 @@ absl::Status AnnotateBackupError(const absl::Status& status) {
   return WithMessage(status, absl::StrCat("backup: ", status.message()));
 }
 
-absl::Status ImportState(const etcd_snapshot::BoltFile& backup, const std::string& dir,
-                         const etcd_snapshot::ImportOptions& options) {
+// What the new log has to contain.
+struct RestoredLog {
+  Slot applied = kRestoredSlot;
+  std::vector<paxos::Record> records = {};
+};
+
+absl::StatusOr<RestoredLog> ImportState(const etcd_snapshot::BoltFile& backup,
+                                        const std::string& dir, const RestoreOptions& options,
+                                        const cluster::Identity& identity) {
+  const paxos::ConfigurationHistory configurations(paxos::Configuration(
+      cluster::InitialConfiguration(identity).members(), options.cluster_uuid));
+  const int64_t bump = options.bump_revision.value_or(0);
   RETURN_IF_ERROR(storage::Env::Posix()->CreateDirs(dir));
   ASSIGN_OR_RETURN(auto engine, storage::OpenRocksdbEngine({dir}));
-  return AnnotateBackupError(etcd_snapshot::Import(backup, options, engine.get()));
+  RETURN_IF_ERROR(AnnotateBackupError(etcd_snapshot::Import(
+      backup,
+      {.revision_bump = bump, .applied = kRestoredSlot, .configurations = configurations.Encode()},
+      engine.get())));
+  if (options.bump_revision == 0) return RestoredLog();
+
+  ASSIGN_OR_RETURN(const auto machine, kv::StateMachine::Open(engine.get()));
+  const int64_t imported = machine->View()->revision();
+  const int64_t newest = std::max(imported - bump, options.newest_revision);
+  const int64_t first =
+      options.bump_revision ? newest + bump : DefaultFirstRevision(newest, options.now);
+  if (first == imported) return RestoredLog();
+  const std::string command = kv::EncodeFirstRevision(first);
+  if (identity.members.size() == 1) {
+    RETURN_IF_ERROR(machine->Apply({{kv::kFirstRevisionSlot, {command}}}).status());
+    RETURN_IF_ERROR(engine->Flush());
+    return RestoredLog{kv::kFirstRevisionSlot};
+  }
+  // Each member votes at a ballot of its own. No other member ever votes at that ballot, so nothing
+  // is chosen yet, and a leader may propose any of the values (Paxos Made Simple, section 2.2).
+  const paxos::AcceptedRecord vote = {
+      .slot = kv::kFirstRevisionSlot,
+      .ballot = {1, identity.self},
+      .value = paxos::Value::FromCommands({{{identity.self, RandomNumber()}, command}}),
+      .chosen_through = kRestoredSlot};
+  return RestoredLog{kRestoredSlot, {vote}};
 }
 
-absl::Status CreateLog(const std::string& dir, const cluster::Identity& identity) {
+absl::Status CreateLog(const std::string& dir, const cluster::Identity& identity,
+                       const RestoredLog& contents) {
   ASSIGN_OR_RETURN(const storage::VolumeSpace volume, storage::MeasureVolume(dir));
   ASSIGN_OR_RETURN(auto log,
                    storage::AcceptorLog::Open(
@@ -52,7 +92,10 @@ absl::Status CreateLog(const std::string& dir, const cluster::Identity& identity
                         .node = identity.self,
                         .segment_bytes = storage::DiskBudgetFor(volume.total_bytes).segment_bytes,
                         .new_incarnation = RandomNumber()}));
-  return log->TruncateThrough(kRestoredSlot, storage::TruncationKind::kDurable);
+  RETURN_IF_ERROR(log->TruncateThrough(contents.applied, storage::TruncationKind::kDurable));
+  if (contents.records.empty()) return absl::OkStatus();
+  RETURN_IF_ERROR(log->Append(contents.records));
+  return log->Sync();
 }
 
 // Removes the state first, so that it never exists without the unfinished log.
@@ -63,6 +106,16 @@ absl::Status RemovePartialRestore(storage::Env* env, const std::string& dir) {
 }
 
 }  // namespace
+
+int64_t DefaultFirstRevision(int64_t revision, absl::Time now) {
+  // Revisions stay short enough for clients that store them as floating-point numbers.
+  constexpr absl::Time kOrigin = absl::FromUnixSeconds(1'704'067'200);  // The start of 2024.
+  constexpr absl::Duration kTimePerRevision = absl::Microseconds(4);
+  constexpr int64_t kBumpWithoutClock = 1'000'000'000;
+  const int64_t by_clock = std::max<int64_t>(0, (now - kOrigin) / kTimePerRevision);
+  // The data is ahead of the clock if a clock was wrong, or after a very large bump.
+  return by_clock > revision ? by_clock : revision + kBumpWithoutClock + by_clock;
+}
 
 absl::StatusOr<std::string> RestoreDataDir(const etcd_snapshot::BoltFile& backup,
                                            const RestoreOptions& options) {
@@ -83,9 +136,7 @@ absl::StatusOr<std::string> RestoreDataDir(const etcd_snapshot::BoltFile& backup
   // Members that restored different data get different cluster IDs, so they reject each other.
   identity.cluster = cluster::RestoredClusterId(
       identity.cluster,
-      absl::StrCat(options.fingerprint.value_or(*hash), " ", options.bump_revision));
-  const paxos::ConfigurationHistory configurations(paxos::Configuration(
-      cluster::InitialConfiguration(identity).members(), options.cluster_uuid));
+      absl::StrCat(options.fingerprint.value_or(*hash), " ", options.bump_revision.value_or(-1)));
   ASSIGN_OR_RETURN(const DirectoryLock lock, LockEmptyDataDir(dir));
 
   // The log gets its name last. A node does not start with a state but no log, so a partial restore
@@ -93,12 +144,10 @@ absl::StatusOr<std::string> RestoreDataDir(const etcd_snapshot::BoltFile& backup
   const std::string log_dir = absl::StrCat(dir, "/", kUnfinishedLogDir);
   absl::Status status = env->CreateDirs(log_dir);
   if (status.ok()) {
-    status = ImportState(backup, absl::StrCat(dir, "/", storage::kStateDirs[0]),
-                         {.revision_bump = options.bump_revision,
-                          .applied = kRestoredSlot,
-                          .configurations = configurations.Encode()});
+    const absl::StatusOr<RestoredLog> log =
+        ImportState(backup, absl::StrCat(dir, "/", storage::kStateDirs[0]), options, identity);
+    status = log.ok() ? CreateLog(log_dir, identity, *log) : log.status();
   }
-  if (status.ok()) status = CreateLog(log_dir, identity);
   if (status.ok()) status = env->Rename(log_dir, datadir::LogDirOf(dir));
   if (!status.ok()) {
     // A file server may fail a rename that has taken effect.

@@ -5,6 +5,11 @@
 // member's log contains that slot. A member that joins later or loses its state must therefore
 // fetch a snapshot from another member.
 //
+// The new cluster must not repeat the revisions of any earlier one, including those of an earlier
+// restore of the same backup. Its first revision therefore comes from the clock. The members
+// restore at different times, so each one records its own revision as its vote for the second slot.
+// The first leader proposes one of these votes, as it would after any crash, before it serves.
+//
 // Thread safety: RestoreDataDir() keeps no shared state. It blocks on disk I/O.
 #ifndef SYNOD_SERVICES_NODE_RECOVERY_RESTORE_H_
 #define SYNOD_SERVICES_NODE_RECOVERY_RESTORE_H_
@@ -15,6 +20,8 @@
 #include <string>
 
 #include "absl/status/statusor.h"
+#include "absl/time/time.h"
+#include "common/base/clock.h"
 #include "common/base/cluster_uuid.h"
 #include "common/process/directory_lock.h"
 #include "services/node/recovery/replacement.h"
@@ -22,9 +29,10 @@
 
 namespace synod::recovery {
 
-// By default, a restore adds this amount to the backup's revision. The new revision should exceed
-// every revision that clients of the old cluster have seen, even if the backup is years old.
-inline constexpr int64_t kDefaultRevisionBump = 1'000'000'000;
+// Returns the first revision of a cluster that is created at `now` from data at `revision`. It
+// grows by 250,000 per second, so it exceeds every revision of an earlier cluster that wrote more
+// slowly on average. It is always greater than `revision`.
+int64_t DefaultFirstRevision(int64_t revision, absl::Time now);
 
 struct RestoreOptions {
   // The values of the synod-node flags with the same names. An empty string selects synod-node's
@@ -35,8 +43,13 @@ struct RestoreOptions {
   std::string initial_advertise_peer_urls = {};
   std::string initial_cluster_token = {};
 
-  // Amount added to the backup's revision. Must be at least 0 (etcd_snapshot/backup_file.h).
-  int64_t bump_revision = 1;
+  // Amount to add to the backup's revision, instead of using DefaultFirstRevision(). Must be at
+  // least 0 (etcd_snapshot/backup_file.h).
+  std::optional<int64_t> bump_revision = {};
+  // Takes the place of the backup's revision if it is higher, unless `bump_revision` is 0. Like
+  // `now`, it may differ between the members.
+  int64_t newest_revision = 0;
+  absl::Time now = SystemClock().Wall();
 
   // If set, identifies the data in the new cluster's ID instead of etcd_snapshot::HashRecords().
   std::optional<uint64_t> fingerprint = {};

@@ -10,6 +10,7 @@
 #include "common/base/status_macros.h"
 #include "services/store/kv/auth/access.h"
 #include "services/store/kv/auth/logins.h"
+#include "services/store/kv/command/first_revision.h"
 #include "services/store/kv/lease/leases.h"
 #include "services/store/kv/mvcc/time_index.h"
 #include "services/store/kv/shard/command_placement.h"
@@ -29,6 +30,12 @@ std::string PasswordHashOf(const AuthChange& change) {
 absl::StatusOr<Result> CommandRunner::Run(absl::string_view command) {
   absl::StatusOr<Command> decoded = DecodeCommand(command);
   if (!decoded.ok()) {
+    if (const std::optional<Revision> first = DecodeFirstRevision(command);
+        first && state_.applied.next() == kFirstRevisionSlot) {
+      state_.compact_revision = state_.revision = std::max(state_.revision, *first);
+      DedupTable::InitAfterRestore(writes_, state_.revision);
+      return MakeResult(CompactResponse());
+    }
     // If this replica skipped the command, it would silently diverge from the replicas that can
     // decode it.
     return absl::FailedPreconditionError(absl::StrCat(

@@ -15,6 +15,7 @@
 #include "common/base/format.h"
 #include "common/base/status_macros.h"
 #include "services/store/kv/alarms.h"
+#include "services/store/kv/command/first_revision.h"
 #include "services/store/kv/command_runner.h"
 #include "services/store/kv/mvcc/buckets.h"
 #include "services/store/kv/mvcc/format.h"
@@ -244,6 +245,8 @@ class MvccStateMachine final : public StateMachine {
     if (!configurations.empty()) writes.PutMeta(kConfigurationsKey, std::string(configurations));
     const int64_t previous_purges = CompletedPurges();
     const ClusterVersion previous_version = state_.cluster_version;
+    const bool follows_restore =
+        state_.applied.next() == kFirstRevisionSlot && state_.compact_revision > 0;
     auth_ = std::move(auth);
     shard_ = std::move(shard);
     RETURN_IF_ERROR(Write(writes, state));
@@ -254,9 +257,9 @@ class MvccStateMachine final : public StateMachine {
     // Follow up on the rare commands: membership changes, a shard's purges, and upgrades.
     if (!configurations.empty()) configurations_ = std::string(configurations);
     if (CompletedPurges() > previous_purges) ReclaimPurgedSpace();
-    if (state.cluster_version == previous_version) return absl::OkStatus();
+    if (state.cluster_version == previous_version && !follows_restore) return absl::OkStatus();
     // Make the new format number durable now, so that an older release rejects the data directory
-    // at startup even after a crash.
+    // at startup even after a crash. Likewise, an older release must not replay the first revision.
     return engine_.Flush();
   }
 

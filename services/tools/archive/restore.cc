@@ -368,7 +368,8 @@ void SelectSuccessor(const RestoreOptions& options, std::vector<Catalog>& catalo
     const std::vector<Window> windows = catalogs[i].Windows();
     if (windows.empty()) return;
     const Mark start = windows.front().first;
-    if (start.revision < catalogs[i - 1].NewestRevision() + *options.successor_gap ||
+    if (start.revision <
+            std::max(catalogs[i - 1].NewestRevision(), *options.min_successor_revision) ||
         start.time_ms < LatestEndMillis(catalogs[i - 1]))
       return;
     const bool is_too_new = options.time
@@ -386,7 +387,7 @@ absl::StatusOr<RestorePoint> ReadTarget(
     absl::FunctionRef<absl::Status(ArchiveReader&, const ResolvedTarget&)> read) {
   ASSIGN_OR_RETURN(std::vector<Catalog> catalogs, FindCatalogs(store, options.cluster_uuid));
   const bool has_several_clusters = catalogs.size() > 1;
-  if (options.successor_gap) SelectSuccessor(options, catalogs);
+  if (options.min_successor_revision) SelectSuccessor(options, catalogs);
   if (catalogs.size() > 1) {
     std::string message = "the location holds several clusters, so --cluster-uuid is required";
     for (const Catalog& other : catalogs)

@@ -42,9 +42,9 @@ struct RestoreOptions {
   std::string temp_dir = {};  // Must exist.
   // Makes Export() give the snapshot the newest revision instead of that of the target.
   bool raise_revision = false;
-  // If set, a cluster whose revisions begin this far above those of the previous cluster counts as
-  // its continuation, so that `cluster_uuid` is not needed.
-  std::optional<kv::Revision> successor_gap = {};
+  // If set, a cluster that begins at or above both this revision and those of the previous cluster
+  // counts as its continuation, so that `cluster_uuid` is not needed.
+  std::optional<kv::Revision> min_successor_revision = {};
   ArchiveReader::ProgressCallback on_progress = {};
 };
 

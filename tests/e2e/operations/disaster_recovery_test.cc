@@ -113,7 +113,7 @@ TEST(DisasterRecoveryTest, ForceNewClusterKeepsWritesAndGrowsAgain) {
   cluster.StartNode(1, {kForceFlag});
   const etcdserverpb::RangeResponse recovered = AwaitRead(cluster.endpoint(1), "last");
   ASSERT_THAT(recovered.kvs(), SizeIs(1));
-  EXPECT_EQ(recovered.header().revision(), old_revision + 1'000'000'000);
+  EXPECT_GT(recovered.header().revision(), old_revision + 1'000'000'000);
   EXPECT_THAT(cluster.LogOf(1), HasSubstr("acknowledged by the other members alone are lost"));
   EXPECT_THAT(MustRun(cluster, 0, {"recover", cluster.data_dir(1) + "/pre-recovery", "--dry-run"}),
               HasSubstr(absl::StrCat("revision ", old_revision)));

@@ -137,7 +137,7 @@ TEST_F(BackupCommandsTest, SurvivesDeadEndpointAndKeepsRestoredClusterApart) {
   ASSERT_TRUE(AwaitArchived(client));
   EXPECT_THAT(Backup({"export", archive_, file_}).error, HasSubstr("--cluster-uuid is required"));
   EXPECT_THAT(Backup({"export", archive_, file_, "--cluster-uuid=" + old_uuid}).output,
-              AllOf(HasSubstr("revision 2 "), HasSubstr("use --bump-revision=2000")));
+              AllOf(HasSubstr("revision 2 "), HasSubstr("the default is enough")));
   ASSERT_EQ(
       Backup({"export", archive_, file_, "--cluster-uuid=" + old_uuid, "--raise-revision"}).error,
       "");

@@ -6,6 +6,7 @@
 #include <gtest/gtest.h>
 
 #include <filesystem>
+#include <optional>
 #include <set>
 #include <string>
 
@@ -34,7 +35,7 @@ class RestoreTest : public ClusterTest {
     while ((*stream)->bytes_left() > 0) backup_ += (*stream)->Next().value();
   }
 
-  absl::Status Restore(size_t i) {
+  absl::Status Restore(size_t i, std::optional<int64_t> bump = 1000, absl::Time now = {}) {
     const NodeOptions& node = options_[i];
     const std::string cluster =
         absl::StrJoin(node.initial_cluster, ",", [](std::string* out, const ClusterMember& member) {
@@ -45,7 +46,8 @@ class RestoreTest : public ClusterTest {
                                      .data_dir = node.data_dir,
                                      .initial_cluster = cluster,
                                      .initial_advertise_peer_urls = PeerUrl(i),
-                                     .bump_revision = 1000})
+                                     .bump_revision = bump,
+                                     .now = now})
         .status();
   }
 
@@ -103,6 +105,37 @@ TEST_F(RestoreTest, EachRestoreGeneratesNewClusterUuid) {
     ASSERT_NO_FATAL_FAILURE(StartAll());
     for (size_t i = 0; i < 2; ++i) uuids.insert(AwaitClusterUuid(i));
     EXPECT_EQ(uuids.size(), restore_count);
+  }
+}
+
+TEST_F(RestoreTest, MembersThatRestoreAtDifferentTimesAgreeOnHigherRevision) {
+  DefineCluster(3);
+  absl::Time now = absl::FromUnixSeconds(1'800'000'000);
+  int64_t seen = 0;
+  for (int restore_count = 0; restore_count < 2; ++restore_count) {
+    for (size_t i = 0; i < 3; ++i) {
+      nodes_[i].reset();
+      std::filesystem::remove_all(options_[i].data_dir);
+      ASSERT_TRUE(Restore(i, /*bump=*/std::nullopt, now += absl::Seconds(1)).ok());
+    }
+    ASSERT_NO_FATAL_FAILURE(StartAll());
+    const int64_t first = MustPut(0, "new", "1");
+    EXPECT_GT(first, seen + 1000);
+    EXPECT_EQ(MustPut(1, "new", "2"), first + 1);
+    EXPECT_EQ(MustPut(2, "new", "3"), first + 2);
+    seen = first + 2;
+  }
+}
+
+TEST(DefaultFirstRevisionTest, RisesWithTimeAndExceedsDataThatIsAheadOfClock) {
+  const absl::Time now = absl::FromUnixSeconds(1'800'000'000);
+  for (const int64_t revision :
+       {int64_t{1}, recovery::DefaultFirstRevision(1, now) - 1, int64_t{1} << 50}) {
+    const int64_t first = recovery::DefaultFirstRevision(revision, now);
+    EXPECT_GT(first, revision);
+    EXPECT_EQ(recovery::DefaultFirstRevision(revision, now + absl::Seconds(1)), first + 250'000);
+    EXPECT_EQ(recovery::DefaultFirstRevision(revision, absl::UnixEpoch()),
+              revision + 1'000'000'000);
   }
 }
 

@@ -25,7 +25,9 @@ decide whether that is needed, so the value can stay set.
   args:
     - {{ quote $values.source }}
     - --if-empty
+    {{- if not (kindIs "invalid" $values.bumpRevision) }}
     - --bump-revision={{ int64 $values.bumpRevision }}
+    {{- end }}
     {{- with $values.revision }}
     - --rev={{ int64 . }}
     {{- end }}

@@ -201,11 +201,14 @@ absl::Status ExportBackup(const Session& session, const BackupArguments& argumen
     }
   }
   const int64_t min_bump = snapshot.newest_revision - snapshot.stream->revision() + 1;
-  // Clients may have seen revisions that were never archived, so the minimum needs a wide margin.
+  const absl::Time now = SystemClock().Wall();
+  const int64_t revision = snapshot.stream->revision();
+  // The archive is ahead of the default only after a wrong clock or a very large bump.
   const std::string advice =
-      min_bump < recovery::kDefaultRevisionBump / 2
+      recovery::DefaultFirstRevision(revision, now) > snapshot.newest_revision
           ? "the default is enough"
-          : absl::StrCat("use --bump-revision=", min_bump + recovery::kDefaultRevisionBump);
+          : absl::StrCat("use --bump-revision=",
+                         recovery::DefaultFirstRevision(snapshot.newest_revision, now) - revision);
   result.Add({{"newest_revision", snapshot.newest_revision}, {"min_revision_bump", min_bump}},
              absl::StrCat("'snapshot restore' must bump the revision by at least ", min_bump, "; ",
                           advice, "\n"));

@@ -8,6 +8,7 @@
 #include <filesystem>
 #include <iostream>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -36,6 +37,9 @@
 namespace synod::ctl {
 namespace {
 
+// A restored cluster starts above this revision, unlike one that started empty.
+constexpr int64_t kMinRestoredRevision = 500'000'000;
+
 struct RestoreArguments {
   BackupSource source;
   std::vector<std::string> identity_files;  // Need not exist unless there is something to restore.
@@ -43,7 +47,8 @@ struct RestoreArguments {
   std::vector<std::string> node_flags;
   bool if_empty = false;
   bool is_time_relative = false;
-  int64_t bump_revision = recovery::kDefaultRevisionBump;
+  bool ignore_corrupt_alarm = false;
+  std::optional<int64_t> bump_revision;
 };
 
 absl::StatusOr<node::NodeOptions> LoadMemberOptions(const RestoreArguments& arguments) {
@@ -110,10 +115,11 @@ absl::StatusOr<std::string> FindReasonToSkipRestore(const node::NodeOptions& mem
       " has lost its data, replace that member instead (see docs/operating/membership.md)"));
 }
 
-// Returns the location of the snapshot to restore. An archive is exported to `work_dir`.
+// Returns the location of the snapshot to restore. An archive is exported to `work_dir`, and sets
+// `newest_revision` to its highest revision.
 absl::StatusOr<std::string> FindOrExportSnapshot(const BackupSource& source,
                                                  const std::string& work_dir,
-                                                 ResultPrinter& result) {
+                                                 int64_t& newest_revision, ResultPrinter& result) {
   ASSIGN_OR_RETURN(const std::string snapshot, source.FindSnapshot());
   if (!snapshot.empty()) {
     if (source.options.revision != 0 || source.options.time)
@@ -125,6 +131,7 @@ absl::StatusOr<std::string> FindOrExportSnapshot(const BackupSource& source,
   const std::string path = work_dir + "/export.db";
   AtomicFileWriter file(path);
   ASSIGN_OR_RETURN(const archive::ExportedSnapshot exported, source.Export({}, file));
+  newest_revision = exported.newest_revision;
   const archive::RestorePoint& point = exported.point;
   result.Add({{"revision", point.revision}, {"cluster_uuid", point.cluster_uuid}},
              absl::StrCat("Using revision ", point.revision, " of cluster ", point.cluster_uuid,
@@ -132,8 +139,13 @@ absl::StatusOr<std::string> FindOrExportSnapshot(const BackupSource& source,
   if (point.is_unordered)
     WarnOfUnorderedRevision(point.revision, "use --time to include it", result);
   if (source.options.time && point.time) {
-    WarnIfTimeIsUncertain({point.revision, *point.time, point.uncertain_revision},
-                          *source.options.time, "--rev", result);
+    const ResolvedTime resolved = {point.revision, *point.time, point.uncertain_revision};
+    WarnIfTimeIsUncertain(resolved, *source.options.time, "--rev", result);
+    if (IsTimeTooUncertain(resolved, *source.options.time)) {
+      return absl::FailedPreconditionError(
+          absl::StrCat("the time is too uncertain; choose a revision from ", point.revision, " to ",
+                       point.uncertain_revision, " with --rev"));
+    }
   }
   return path;
 }
@@ -197,10 +209,10 @@ absl::Status FillDataDir(const RestoreArguments& arguments, const node::NodeOpti
 
   BackupSource source = arguments.source;
   source.options.temp_dir = work_dir->path();
-  source.options.raise_revision = arguments.bump_revision > 0;
-  source.options.successor_gap = recovery::kDefaultRevisionBump / 2;
+  source.options.min_successor_revision = kMinRestoredRevision;
+  recovery::RestoreOptions options = RestoreOptionsOf(member);
   ASSIGN_OR_RETURN(const std::string snapshot,
-                   FindOrExportSnapshot(source, work_dir->path(), result));
+                   FindOrExportSnapshot(source, work_dir->path(), options.newest_revision, result));
   ProgressMeter progress("Restoring");
   ASSIGN_OR_RETURN(const auto file,
                    source.OpenSnapshot(snapshot, etcd_snapshot::HashCheck::kRequired,
@@ -210,14 +222,13 @@ absl::Status FillDataDir(const RestoreArguments& arguments, const node::NodeOpti
       !wanted.empty() && ClusterUuid::Parse(origin) != ClusterUuid::Parse(wanted))
     return absl::FailedPreconditionError(snapshot + " is not from the cluster in --cluster-uuid");
   ASSIGN_OR_RETURN(const std::string shard_map, etcd_snapshot::ReadShardMap(file));
-  recovery::RestoreOptions options = RestoreOptionsOf(member);
+  RETURN_IF_ERROR(CheckCorruptAlarms(file, arguments.ignore_corrupt_alarm));
   options.data_dir = work_dir->path() + "/new";
   options.bump_revision = arguments.bump_revision;
   RETURN_IF_ERROR(recovery::RestoreDataDir(file, options).status());
   RETURN_IF_ERROR(InstallRestoredFiles(options.data_dir, member));
   progress.Stop();
 
-  WarnOfCorruptAlarms(file);
   ASSIGN_OR_RETURN(const auto identity, storage::ReadIdentity(env, datadir::LogDirOf(dir)));
   result.Add({{"data_dir", dir}, {"cluster_id", HexId(identity.cluster)}},
              absl::StrCat("Restored ", member.name, " into ", dir, " with cluster ID ",
@@ -282,11 +293,10 @@ void AddRestoreCommand(CLI::App& app, const std::vector<std::string>& node_flags
                    "Decrypt with this key file from 'backup keygen' (may be repeated)")
       ->type_name("FILE")
       ->allow_extra_args(false);
-  command
-      ->add_option("--bump-revision", arguments->bump_revision,
-                   "Amount to add to the highest revision in the source")
-      ->check(CLI::Range(int64_t{0}, int64_t{1} << 60).description(""))
-      ->capture_default_str();
+  command->add_option("--bump-revision", arguments->bump_revision, kBumpRevisionHelp)
+      ->check(CLI::Range(int64_t{0}, int64_t{1} << 60).description(""));
+  command->add_flag(kIgnoreCorruptAlarmFlag, arguments->ignore_corrupt_alarm,
+                    kIgnoreCorruptAlarmHelp);
   AddS3Flags(*command, source.s3);
   SetAction(command, action, [arguments, command, &node_flags](const Session& session) {
     arguments->node_flags = node_flags;

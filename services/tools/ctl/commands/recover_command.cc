@@ -166,11 +166,11 @@ absl::Status RecoverToDataDir(const RecoverArguments& arguments, ResultPrinter& 
         "the data directory does not record this member's name and peer URLs; set --name and "
         "--initial-advertise-peer-urls");
   }
-  ASSIGN_OR_RETURN(const auto uuid, WithProgress("Writing " + dir, [&] {
+  ASSIGN_OR_RETURN(const auto created, WithProgress("Writing " + dir, [&] {
                      return recovery::CreateNewCluster(std::move(survivor), member);
                    }));
   if (arguments.dry_run) return FinishDryRun(arguments.member.data_dir, result);
-  const int64_t revision = report.revision + member.bump_revision;
+  const auto [uuid, revision] = created;
   const Json new_cluster = {{"uuid", uuid.ToString()},
                             {"revision", revision},
                             {"name", member.name},
@@ -268,9 +268,7 @@ void AddRecoverCommand(CLI::App& app, Action& action) {
                    "Peer URLs of the new member (default: unchanged)")
       ->type_name("URLS")
       ->needs(data_dir);
-  command
-      ->add_option("--bump-revision", member.bump_revision, "Amount to add to the latest revision")
-      ->capture_default_str()
+  command->add_option("--bump-revision", member.bump_revision, kBumpRevisionHelp)
       ->check(CLI::Range(int64_t{1}, std::numeric_limits<int64_t>::max()))
       ->needs(data_dir);
   command->callback([=, &action] {

@@ -377,16 +377,17 @@ ExitCode SaveSnapshot(const Session& session, SaveArguments arguments) {
 struct SnapshotArguments {
   BackupSource source;
   bool skip_hash_check = false;
-  RestoreOptions restore = {.bump_revision = recovery::kDefaultRevisionBump};
+  bool ignore_corrupt_alarm = false;
+  RestoreOptions restore;
 };
 
 struct MigrateArguments {
   migration::EtcdSourceOptions source;
   migration::DataLimits limits;
-  RestoreOptions restore = {.name = kDefaultMemberName,
-                            .bump_revision = recovery::kDefaultRevisionBump};
+  RestoreOptions restore = {.name = kDefaultMemberName};
   bool dry_run = false;
   bool ignore_limits = false;
+  bool ignore_corrupt_alarm = false;
 };
 
 // A synod-node flag that `snapshot restore` and `migrate` also accept.
@@ -452,7 +453,7 @@ std::string FormatNodeFlags(const RestoreOptions& options) {
 }
 
 ExitCode RestoreSnapshot(const Session& session, const SnapshotArguments& arguments) {
-  if (arguments.restore.bump_revision < 0) {
+  if (arguments.restore.bump_revision.value_or(0) < 0) {
     return Session::FailInput(absl::InvalidArgumentError("--bump-revision must be at least 0"));
   }
   if (arguments.restore.bump_revision == 0) {
@@ -465,10 +466,11 @@ ExitCode RestoreSnapshot(const Session& session, const SnapshotArguments& argume
   const auto file =
       FindAndOpenSnapshot(arguments.source, check, SnapshotPasses::kRestore, progress);
   SetPrivateUmask();
-  const auto dir = file.ok() ? recovery::RestoreDataDir(*file, arguments.restore) : file.status();
+  const absl::Status usable =
+      file.ok() ? CheckCorruptAlarms(*file, arguments.ignore_corrupt_alarm) : file.status();
+  const auto dir = usable.ok() ? recovery::RestoreDataDir(*file, arguments.restore) : usable;
   progress.Stop();
   if (!dir.ok()) return Session::Fail(dir.status());
-  WarnOfCorruptAlarms(*file);
   const std::string node_flags = FormatNodeFlags(arguments.restore);
   ResultPrinter(session.json())
       .Add({{"data_dir", *dir}, {"node_flags", node_flags}},
@@ -518,7 +520,8 @@ ExitCode Migrate(const Session& session, MigrateArguments arguments) {
   const auto database = WithProgress("Reading " + arguments.source.path,
                                      [&] { return migration::OpenEtcdSource(arguments.source); });
   if (!database.ok()) return Session::Fail(database.status());
-  WarnOfCorruptAlarms(*database);
+  if (auto status = CheckCorruptAlarms(*database, arguments.ignore_corrupt_alarm); !status.ok())
+    return Session::Fail(status);
   if (auto status = ReportLimits(*database, arguments, result); !status.ok()) {
     return Session::Fail(status);
   }
@@ -576,6 +579,8 @@ void AddMigrateCommand(CLI::App& app, Action& action) {
   migrate->add_flag("--dry-run", arguments->dry_run, "Run the checks, but write nothing");
   migrate->add_flag("--ignore-limits", arguments->ignore_limits,
                     "Migrate even if data exceeds a limit");
+  migrate->add_flag(kIgnoreCorruptAlarmFlag, arguments->ignore_corrupt_alarm,
+                    kIgnoreCorruptAlarmHelp);
 }
 
 void AddSnapshotSaveCommand(CLI::App& snapshot, Action& action) {
@@ -649,10 +654,9 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
   restore->add_flag(
       "--skip-hash-check", arguments->skip_hash_check,
       "Skip the integrity hash check (required for a file copied from a data directory)");
-  restore
-      ->add_option("--bump-revision", arguments->restore.bump_revision,
-                   "Amount to add to the latest revision after the restore")
-      ->capture_default_str();
+  restore->add_option("--bump-revision", arguments->restore.bump_revision, kBumpRevisionHelp);
+  restore->add_flag(kIgnoreCorruptAlarmFlag, arguments->ignore_corrupt_alarm,
+                    kIgnoreCorruptAlarmHelp);
   restore->add_flag("--mark-compacted")
       ->description(
           "Ignored; accepted for etcdutl compatibility (the restored revision is always marked "
