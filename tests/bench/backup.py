@@ -84,6 +84,7 @@ class Benchmark(Shards):
         self.synodctl("del", "--prefix", prefix, "--command-timeout=10m")
         self.synodctl("compaction", str(revision + 1), "--command-timeout=10m")
         self.measure(f"undo of {10 ** digits} keys", "undo", prefix, f"--to-revision={revision}",
+                     "--prefix", "--max-txn-keys=127",
                      "--from=archive", "--apply")
         if self.read_count()[0] != count:
             raise RuntimeError("undo did not restore all keys")

@@ -103,7 +103,7 @@ class SynodctlJsonTest : public ::testing::Test {
     Check("del", "k");
     Check("du", "k");
     Check("history", "k");
-    Check("undo", "k --to-revision=2 --apply --save-plan=" + dir_ / "undo.plan");
+    Check("undo", "k --exact --to-revision=2 --apply --save-plan=" + dir_ / "undo.plan");
     Check("compaction", "2");
     const std::string lease =
         absl::StrCat(absl::Hex(Check("lease grant", "600").at("ID").get<int64_t>()));

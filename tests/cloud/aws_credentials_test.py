@@ -99,7 +99,7 @@ source_profile = process
         self.start_agent(self.location).stop()
         self.ctl("backup", "export", self.location, self.location + ".db")
         self.ctl("del", "key")
-        self.ctl("undo", "key", f"--from={self.location}.db", "--apply")
+        self.ctl("undo", "key", "--exact", f"--from={self.location}.db", "--apply")
         self.assertEqual(self.ctl("get", "key"), "key\nvalue\n")
         self.ctl("snapshot", "restore", self.location + "-daily", f"--data-dir={self.directory}/a")
         node = self.cluster.nodes[0]

@@ -90,7 +90,7 @@ class FirstUseTest(CloudTestCase):
     def test_time_before_the_cluster_only_makes_a_plan(self):
         self.start_cluster()
         self.put("key", "value")
-        undo = ("undo", "key", "--to-time=10m")
+        undo = ("undo", "key", "--exact", "--to-time=10m")
         self.assertIn("1 to delete", self.ctl(*undo, f"--save-plan={self.directory}/a"))
         self.expect_error("start of the cluster", *undo, f"--save-plan={self.directory}/b", "--apply")
         self.assertEqual(self.ctl("get", "key"), "key\nvalue\n")

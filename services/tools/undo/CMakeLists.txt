@@ -1,5 +1,6 @@
 # Plans and applies `synodctl undo`. Independent of gRPC, and optimized, unlike synod::ctl.
 synod_library(undo PROFILE light
-  SOURCES apply.cc plan_file.cc planner.cc
-  DEPS synod::archive synod::common synod::protos absl::flat_hash_map absl::function_ref
-  PRIVATE_DEPS synod::etcd_snapshot)
+  SOURCES apply.cc plan_file.cc planner.cc restore_record.cc
+  DEPS
+    synod::archive synod::common synod::protos synod::storage absl::flat_hash_map absl::function_ref
+  PRIVATE_DEPS synod::etcd_snapshot PkgConfig::xxhash)

@@ -8,23 +8,20 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/container/flat_hash_map.h"
 #include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/types/span.h"
 #include "common/base/status_macros.h"
 #include "common/thread/work_pool.h"
+#include "services/tools/undo/restore_record.h"
 
 namespace synod::undo {
 namespace {
 
 namespace pb = etcdserverpb;
 
-constexpr size_t kDefaultBatchKeys = 127;  // Nesting takes one of the default 128 operations.
 constexpr size_t kMaxBatchBytes = 256 << 10;
 constexpr size_t kMaxBytesInFlight = 8 << 20;
-
-// A client of Kubernetes resumes a watch after the revision of the last object that it received, so
-// it would miss other objects with the same revision.
-constexpr absl::string_view kKubernetesPrefix = "/registry/";
 
 // The messages of these errors are part of etcd's protocol.
 bool IsTooManyOps(const absl::Status& status) {
@@ -85,19 +82,24 @@ const mvccpb::KeyValue& PairIn(const pb::TxnResponse& txn) {
 
 struct Task {
   Change change;
-  bool guard_failed = false;  // The key has changed since the plan was made.
+  uint64_t index = 0;             // The position in the plan.
+  bool is_first_attempt = false;  // This run has set the key's entry in the RestoreRecord.
+  bool may_be_repeated = false;   // Only an earlier attempt suggests that the key has changed.
+  bool guard_failed = false;      // The key has changed since the plan was made.
   std::optional<Outcome> outcome = {};
 };
 
 // Determines the outcomes of batches, and learns the server's limits. Thread-safe.
 class BatchRunner {
  public:
-  BatchRunner(const ApplyOptions& options, int64_t plan_revision, LiveStore* store)
+  BatchRunner(const ApplyOptions& options, int64_t plan_revision, LiveStore* store,
+              RestoreRecord* record)
       : drop_ended_leases_(options.drop_ended_leases),
         check_history_(options.check_history),
         plan_revision_(plan_revision),
         store_(*store),
-        max_keys_(options.max_txn_keys > 0 ? options.max_txn_keys : kDefaultBatchKeys) {}
+        record_(*record),
+        max_keys_(options.max_txn_keys) {}
 
   bool Fits(size_t keys, size_t bytes) const {
     absl::MutexLock lock(&mutex_);
@@ -106,21 +108,39 @@ class BatchRunner {
 
   // Sets the outcome of every task, unless it returns an error. Reorders the tasks.
   absl::Status Run(absl::Span<Task> tasks) {
-    if (check_history_) RETURN_IF_ERROR(CheckHistory(tasks));
-    return RunSteps(tasks);
+    RETURN_IF_ERROR(PrepareRestores(tasks));
+    absl::Status status = RunSteps(tasks);
+    // A later run must be able to restore the keys that have certainly not been written.
+    const bool is_rejected = absl::IsResourceExhausted(status) || absl::IsPermissionDenied(status);
+    for (const Task& task : tasks) {
+      const bool is_unwritten = task.outcome ? task.outcome != Outcome::kApplied : is_rejected;
+      if (task.is_first_attempt && !task.guard_failed && is_unwritten)
+        status.Update(record_.Set(task.index, /*may_be_restored=*/false));
+    }
+    return status;
   }
 
  private:
-  // Finds the keys that were written after the plan was made. The guard of an absent key cannot
-  // detect that the key was created and deleted again.
-  absl::Status CheckHistory(absl::Span<Task> tasks) {
+  // The guard of an absent key cannot detect that the key was created and deleted again. Finds such
+  // keys, and records the attempt to restore the others.
+  absl::Status PrepareRestores(absl::Span<Task> tasks) {
     for (Task& task : tasks) {
       if (task.change.kind != Change::Kind::kRestore || !ShouldWrite(task)) continue;
-      ASSIGN_OR_RETURN(const int64_t revision,
+      ASSIGN_OR_RETURN(const bool was_attempted, record_.IsSet(task.index));
+      task.is_first_attempt = !was_attempted;
+      if (!check_history_) continue;
+      ASSIGN_OR_RETURN(const LiveStore::LastChange last,
                        store_.FindLastChange(task.change.key, /*max_revision=*/0));
-      task.guard_failed = revision > plan_revision_;
+      const bool has_changed = last.revision > plan_revision_;
+      task.may_be_repeated =
+          was_attempted && !has_changed && last.compact_revision > plan_revision_;
+      task.guard_failed = has_changed || task.may_be_repeated;
     }
-    return absl::OkStatus();
+    if (std::ranges::none_of(tasks, &Task::is_first_attempt)) return absl::OkStatus();
+    for (const Task& task : tasks) {
+      if (task.is_first_attempt) RETURN_IF_ERROR(record_.Set(task.index, /*may_be_restored=*/true));
+    }
+    return record_.Sync();
   }
 
   // Sends transactions until every task has an outcome. A task normally needs one step, which is
@@ -214,7 +234,8 @@ class BatchRunner {
       // An earlier attempt may have dropped a lease that ended after the plan was made.
       ASSIGN_OR_RETURN(matches, store_.HasLeaseEnded(task.change.lease));
     }
-    const Outcome mismatch = task.guard_failed ? Outcome::kConflict : Outcome::kLeaseEnded;
+    Outcome mismatch = task.guard_failed ? Outcome::kConflict : Outcome::kLeaseEnded;
+    if (task.may_be_repeated) mismatch = Outcome::kRepeated;
     task.outcome = matches ? Outcome::kAlreadyApplied : mismatch;
     return absl::OkStatus();
   }
@@ -239,6 +260,7 @@ class BatchRunner {
   const bool check_history_;
   const int64_t plan_revision_;
   LiveStore& store_;
+  RestoreRecord& record_;
   mutable absl::Mutex mutex_;
   size_t max_keys_ ABSL_GUARDED_BY(mutex_);
   size_t max_bytes_ ABSL_GUARDED_BY(mutex_) = kMaxBatchBytes;  // Counts keys and values.
@@ -249,10 +271,13 @@ class BatchRunner {
 class BatchPipeline {
  public:
   BatchPipeline(const ApplyOptions* options, int64_t plan_revision, LiveStore* store,
-                OutcomeCallback on_outcome)
-      : options_(*options), on_outcome_(on_outcome), runner_(*options, plan_revision, store) {}
+                RestoreRecord* record, OutcomeCallback on_outcome)
+      : options_(*options),
+        on_outcome_(on_outcome),
+        runner_(*options, plan_revision, store, record) {}
 
   absl::Status Add(Change change) {
+    const uint64_t index = next_index_++;
     if (options_.Excludes(change)) {
       absl::MutexLock lock(&mutex_);
       on_outcome_(change, Outcome::kLeased);
@@ -260,7 +285,7 @@ class BatchPipeline {
     }
     if (!batch_.empty() && !CanJoinBatch(change)) RETURN_IF_ERROR(StartBatch());
     batch_bytes_ += change.bytes();
-    batch_.push_back({std::move(change)});
+    batch_.push_back({std::move(change), index});
     return absl::OkStatus();
   }
 
@@ -273,7 +298,6 @@ class BatchPipeline {
 
  private:
   bool CanJoinBatch(const Change& change) const {
-    if (options_.max_txn_keys == 0 && absl::StartsWith(change.key, kKubernetesPrefix)) return false;
     const auto boundary = options_.boundaries.upper_bound(batch_.back().change.key);
     if (boundary != options_.boundaries.end() && *boundary <= change.key) return false;
     return runner_.Fits(batch_.size() + 1, batch_bytes_ + change.bytes());
@@ -310,6 +334,7 @@ class BatchPipeline {
   BatchRunner runner_;
   std::vector<Task> batch_;  // Not started yet.
   size_t batch_bytes_ = 0;
+  uint64_t next_index_ = 0;
 
   absl::Mutex mutex_;
   absl::CondVar batch_finished_;
@@ -324,7 +349,12 @@ class BatchPipeline {
 
 absl::Status Apply(PlanFile& plan, const ApplyOptions& options, LiveStore& store,
                    OutcomeCallback on_outcome) {
-  BatchPipeline pipeline(&options, plan.info().revision, &store, on_outcome);
+  const auto record = RestoreRecord::Open(plan);
+  if (!record.ok()) {
+    return absl::UnknownError(
+        absl::StrCat("cannot record the progress beside the plan: ", record.status().message()));
+  }
+  BatchPipeline pipeline(&options, plan.info().revision, &store, record->get(), on_outcome);
   RETURN_IF_ERROR(plan.Walk([&](Change change) { return pipeline.Add(std::move(change)); }));
   return pipeline.Finish();
 }

@@ -7,6 +7,8 @@
 //
 // An absent key has no mod_revision, so its guard also holds if the key has been created and
 // deleted again. Only the key's history shows that, and reading it is not atomic with the write.
+// Without the history, a key is restored only if no earlier run may have done so
+// (restore_record.h).
 //
 // A server does not publish its limits, so a rejected batch is split, and later batches are
 // smaller.
@@ -34,6 +36,7 @@ enum class Outcome : uint8_t {
   kLeaseEnded,
   kLeaseDenied,  // The user may not write the key or another key of its lease.
   kTooLarge,     // The change exceeds the server's --max-request-bytes.
+  kRepeated,     // The key is absent, but an earlier run may have restored it.
 };
 
 struct ApplyOptions {
@@ -41,8 +44,9 @@ struct ApplyOptions {
   bool drop_ended_leases = false;  // Writes a key without its lease instead of skipping it.
   // Restores a key only if its history has no change after the plan. Costs one call per such key.
   bool check_history = false;
-  // Limit on the keys per transaction. 0 selects a default, which is 1 for the keys of Kubernetes.
-  size_t max_txn_keys = 0;
+  // Limit on the keys per transaction, which share a revision. A client such as Kubernetes resumes
+  // a watch after the revision of the last event that it received, and would miss the other keys.
+  size_t max_txn_keys = 1;
   // No transaction combines a key below one of these keys with a key at or above it. A shard
   // boundary that is missing here costs a few rejected calls.
   std::set<std::string> boundaries = {};

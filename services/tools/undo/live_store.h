@@ -28,10 +28,14 @@ class LiveStore {
   // Returns whether the lease has expired or has been revoked. Retries after transient errors.
   virtual absl::StatusOr<bool> HasLeaseEnded(int64_t lease) = 0;
 
-  // Returns the revision of the last put or deletion of `key` through `max_revision`, where 0
-  // selects the current revision. Returns 0 if the available history has no such change. Retries
-  // after transient errors.
-  virtual absl::StatusOr<int64_t> FindLastChange(const std::string& key, int64_t max_revision) = 0;
+  // Finds the last put or deletion of `key` through `max_revision`, where 0 selects the current
+  // revision. Retries after transient errors.
+  struct LastChange {
+    int64_t revision = 0;          // 0 if the available history has no such change.
+    int64_t compact_revision = 0;  // Changes through this revision may be missing.
+  };
+  virtual absl::StatusOr<LastChange> FindLastChange(const std::string& key,
+                                                    int64_t max_revision) = 0;
 };
 
 }  // namespace synod::undo

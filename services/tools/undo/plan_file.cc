@@ -1,5 +1,7 @@
 #include "services/tools/undo/plan_file.h"
 
+#include <xxhash.h>
+
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -30,6 +32,12 @@ absl::StatusOr<std::string> ReadPayload(const archive::EnvelopeContents& content
 absl::Status InvalidPlanError(const std::string& path, absl::string_view reason) {
   return absl::InvalidArgumentError(absl::StrCat(
       path, " is not a plan of 'synodctl undo', or is damaged (", reason, "); make a new plan"));
+}
+
+// Only the envelope's own verdicts show damage. A failed read says nothing about the plan.
+absl::Status ExplainPlanError(const std::string& path, const absl::Status& error) {
+  if (!absl::IsAborted(error)) return InvalidPlanError(path, error.message());
+  return absl::UnknownError(absl::StrCat(path, ": ", error.message()));
 }
 
 }  // namespace
@@ -71,8 +79,13 @@ absl::StatusOr<PlanFile> PlanFile::Open(const std::string& path) {
   const auto file = etcd_snapshot::OpenBackupBytes(path, /*on_read=*/[](uint64_t) {});
   if (!file.ok())
     return absl::Status(file.status().code(), absl::StrCat(path, ": ", file.status().message()));
-  const auto contents = archive::OpenEnvelope(kPlanEnvelopeName, file->read, /*identities=*/{});
-  if (!contents.ok()) return InvalidPlanError(path, contents.status().message());
+  const auto read = [bytes = *file](uint64_t offset, size_t size) -> absl::StatusOr<std::string> {
+    auto data = bytes.read(offset, size);
+    if (!data.ok()) return absl::AbortedError(data.status().message());
+    return data;
+  };
+  const auto contents = archive::OpenEnvelope(kPlanEnvelopeName, read, /*identities=*/{});
+  if (!contents.ok()) return ExplainPlanError(path, contents.status());
   PlanFile plan(path, *contents);
   RETURN_IF_ERROR(plan.Walk([](const Change&) { return absl::OkStatus(); }));  // Sets `info_`.
   return plan;
@@ -80,12 +93,14 @@ absl::StatusOr<PlanFile> PlanFile::Open(const std::string& path) {
 
 absl::Status PlanFile::Walk(absl::FunctionRef<absl::Status(Change)> visit) {
   const absl::Status malformed = InvalidPlanError(path_, "malformed record");
-  for (uint64_t offset = 0;;) {
+  for (uint64_t offset = 0, digest = 0;;) {
     const absl::StatusOr<std::string> payload = ReadPayload(contents_, offset);
-    if (!payload.ok()) return InvalidPlanError(path_, payload.status().message());
+    if (!payload.ok()) return ExplainPlanError(path_, payload.status());
+    digest = XXH3_64bits_withSeed(payload->data(), payload->size(), digest);
     ByteReader reader(*payload);
     const auto type = reader.ReadFixed<uint8_t>();
     if (type == kInfoRecord) {
+      digest_ = digest;
       info_ = {.cluster_uuid = std::string(reader.ReadBytes()),
                .prefix = std::string(reader.ReadBytes()),
                .target_revision = ReadInt64(reader),

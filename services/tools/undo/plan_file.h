@@ -77,6 +77,8 @@ class PlanFile {
   static absl::StatusOr<PlanFile> Open(const std::string& path);
 
   const PlanInfo& info() const { return info_; }
+  const std::string& path() const { return path_; }
+  uint64_t digest() const { return digest_; }  // A hash of the contents.
 
   // Visits the changes in key order, and stops at the first error. Holds one change in memory.
   absl::Status Walk(absl::FunctionRef<absl::Status(Change)> visit);
@@ -88,6 +90,7 @@ class PlanFile {
   std::string path_;
   archive::EnvelopeContents contents_;
   PlanInfo info_;
+  uint64_t digest_ = 0;
 };
 
 }  // namespace synod::undo

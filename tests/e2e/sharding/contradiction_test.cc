@@ -455,7 +455,7 @@ TEST(ContradictionTest, DiscardedShardIsRestoredFromBackupOrFromItsDisk) {
   EXPECT_THAT(result.error, HasSubstr("loses all keys with the prefix /app"));
   EXPECT_THAT(result.error, HasSubstr("Shard root still has 1 key of revision"));
   const testing::TempDir directory;
-  RunShardedCtl(cluster, {"undo", "/app", "--from=" + backup, "--apply",
+  RunShardedCtl(cluster, {"undo", "/app", "--prefix", "--from=" + backup, "--apply",
                           "--save-plan=" + directory / "first.plan"});
   EXPECT_EQ(ValueOrError(cluster.endpoint(), "/app/k"), "saved");
 
@@ -465,7 +465,8 @@ TEST(ContradictionTest, DiscardedShardIsRestoredFromBackupOrFromItsDisk) {
   const std::string recovered = directory / "s1.db";
   RunShardedCtl(cluster, {"recover", shard.data_dir(1), "--shard-only", "--snapshot=" + recovered});
   const std::string plan = directory / "second.plan";
-  RunShardedCtl(cluster, {"undo", "/app", "--from=" + recovered, "--save-plan=" + plan});
+  RunShardedCtl(cluster,
+                {"undo", "/app", "--prefix", "--from=" + recovered, "--save-plan=" + plan});
   RunShardedCtl(cluster, {"undo", "--plan=" + plan, "--apply"});
   EXPECT_EQ(ValueOrError(cluster.endpoint(), "/app/k"), "newest");
 }
@@ -477,7 +478,7 @@ TEST(ContradictionTest, UndoDoesNotApplySnapshotOfAnotherCluster) {
   for (const char* key : {"/root", "/root", "/app/k"}) RevisionOfPut(cluster.client(), key, "own");
   const testing::TempDir directory;
   const testing::ProcessResult result =
-      cluster.Ctl({"undo", "/app", "--from=" + other.SaveBackup(), "--apply",
+      cluster.Ctl({"undo", "/app", "--prefix", "--from=" + other.SaveBackup(), "--apply",
                    "--save-plan=" + directory / "plan"});
   EXPECT_EQ(result.exit_code, 3);
   EXPECT_THAT(result.error, HasSubstr("another cluster"));

@@ -187,8 +187,8 @@ TEST_F(UndoCommandTest, WarnsIfPrefixChangedAroundTime) {
   Put("/a", "v");
   const std::string flag =
       "--to-time=" + absl::FormatTime(AwaitTimeOf("/a") - absl::Milliseconds(1));
-  EXPECT_THAT(Ctl({"undo", "/a", flag}), HasSubstr("between revisions 2 and 3"));
-  EXPECT_THAT(Ctl({"undo", "/b", flag}), ::testing::Not(HasSubstr("Warning")));
+  EXPECT_THAT(Ctl({"undo", "/a", "--prefix", flag}), HasSubstr("between revisions 2 and 3"));
+  EXPECT_THAT(Ctl({"undo", "/b", "--prefix", flag}), ::testing::Not(HasSubstr("Warning")));
 }
 
 TEST_F(UndoCommandTest, ExactWarnsOnlyIfItsKeyChangedAroundTime) {
@@ -199,7 +199,7 @@ TEST_F(UndoCommandTest, ExactWarnsOnlyIfItsKeyChangedAroundTime) {
   const std::string flag =
       "--to-time=" + absl::FormatTime(AwaitTimeOf("/k10") - absl::Milliseconds(1));
   Put("/k1", "new");
-  EXPECT_THAT(Ctl({"undo", "/k1", flag}), HasSubstr("between revisions 2 and 3"));
+  EXPECT_THAT(Ctl({"undo", "/k1", "--prefix", flag}), HasSubstr("between revisions 2 and 3"));
   EXPECT_THAT(Ctl({"undo", "/k10", "--exact", flag}), HasSubstr("between revisions 2 and 3"));
   EXPECT_THAT(Ctl({"undo", "/k1", "--exact", flag, "--apply"}),
               ::testing::Not(HasSubstr("Warning")));
@@ -231,9 +231,9 @@ TEST_F(UndoCommandTest, RejectsIncompleteOrContradictoryArguments) {
   endpoint_.address = "127.0.0.1:1";
   testing::WriteFile(directory_ / "file", "text");
   for (const Words& arguments :
-       {Words{"undo", "--to-revision=2"}, Words{"undo", "/a"}, Words{"undo", "/a", "--from=."},
-        Words{"undo", "/a", "--from=file", "--to-time=1m"},
-        Words{"undo", "/a", "--to-revision=2", "--save-plan=file"},
+       {Words{"undo", "--to-revision=2"}, Words{"undo", "/a/"}, Words{"undo", "/a/", "--from=."},
+        Words{"undo", "/a/", "--from=file", "--to-time=1m"},
+        Words{"undo", "/a/", "--to-revision=2", "--save-plan=file"},
         Words{"undo", "", "--exact", "--to-revision=2"}, Words{"undo", "--exact", "--plan=file"},
         Words{"undo", "/a", "--plan=file"}}) {
     Ctl(arguments, 128);
@@ -253,7 +253,7 @@ TEST_F(UndoCommandTest, AdaptsToLowLimitsAndRestoresTheLargestValue) {
   const auto before = Contents();
   const std::string target = ToNow();
   Ctl({"del", "/", "--prefix"});
-  Ctl({"undo", "", target, "--apply"});
+  Ctl({"undo", "", target, "--apply", "--max-txn-keys=127"});
   EXPECT_EQ(Contents(), before);
   EXPECT_THAT(Ctl({"undo", "", target, "--apply"}), HasSubstr("Nothing to undo"));
   EXPECT_TRUE(std::filesystem::is_empty(directory_.path()));
@@ -306,6 +306,29 @@ TEST_F(UndoCommandTest, PrintsNoRevertCommandIfNothingWasWritten) {
   const std::string result = Ctl({"undo", "--plan=plan", "--apply"}, 5);
   EXPECT_THAT(result, HasSubstr("0 applied, 1 already applied, 1 skipped"));
   EXPECT_THAT(result, ::testing::Not(HasSubstr("To undo this undo")));
+}
+
+TEST_F(UndoCommandTest, RequiresPrefixOrExactWithoutTrailingSlash) {
+  Start({.shards = 0, .cluster = {.nodes = 1}});
+  for (const char* key : {"/jobs/1", "/jobs/10"}) Put(key, "v");
+  EXPECT_THAT(Ctl({"undo", "/jobs/1", "--to-revision=2", "--apply"}, 128),
+              ::testing::AllOf(HasSubstr("--prefix"), HasSubstr("--exact")));
+  EXPECT_EQ(Contents().size(), 2);
+  EXPECT_THAT(Ctl({"undo", "/jobs/1", "--prefix", "--to-revision=2", "--apply"}),
+              HasSubstr("--to-revision=3 --prefix /jobs/1\n"));
+  EXPECT_EQ(Contents().size(), 1);
+}
+
+TEST_F(UndoCommandTest, RepeatedPlanLeavesConsumedKeysDeletedAfterCompaction) {
+  Start({.shards = 0, .cluster = {.nodes = 1}});
+  for (const char* key : {"/jobs/1", "/jobs/2"}) Put(key, "queued");
+  Ctl({"del", "/jobs/", "--prefix"});
+  Ctl({"undo", "/jobs/", "--to-revision=3", "--save-plan=plan", "--apply"});
+  EXPECT_EQ(Revision(), 6);  // Each key has its own revision.
+  Ctl({"del", "/jobs/1"});
+  Compact();
+  EXPECT_THAT(Ctl({"undo", "--plan=plan", "--apply"}, 5), HasSubstr("repeated /jobs/1\n0 applied"));
+  EXPECT_EQ(Contents().size(), 1);
 }
 
 TEST_F(UndoCommandTest, ExactSelectsOneKey) {

@@ -109,7 +109,8 @@ class Scenario(contextlib.ExitStack):
             wait_for(f"the damage to {application.name}", application.is_damaged)
             self.wait_for_operations()
             plan = application.directory / f"undo-{revision}.plan"
-            self.synodctl("undo", application.prefix, f"--to-revision={revision - 1}", "--apply",
+            self.synodctl("undo", application.prefix, "--prefix",
+                          f"--to-revision={revision - 1}", "--apply",
                           f"--save-plan={plan}", *application.undo_flags,
                           exit_code=application.undo_exit_code)
             wait_for(f"the repair of {application.name}", lambda: not application.is_damaged())

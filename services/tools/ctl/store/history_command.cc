@@ -46,7 +46,7 @@ void PrintHistoryFooter(const store::v1::HistoryResponse& last_page, uint64_t co
   std::cout << (count == 0
                     ? "The key has no versions. For the keys that start with it, add --prefix.\n"
                     : "Each write precedes its time. --diff shows the values. To select a version, "
-                      "use undo --to-revision.\n");
+                      "use undo --exact --to-revision.\n");
   if (last_page.next_revision() != 0) {
     std::cout << "For older versions, add --rev=" << last_page.next_revision() << ".\n";
   } else if (last_page.compact_revision() > 0) {

@@ -82,7 +82,8 @@ void PrintRevision(const RevisionSummary& row, bool json, ResultPrinter& result)
 }
 
 std::string SuggestUndo(const std::string& prefix, const RevisionSummary& deletion) {
-  const std::string argument = (prefix.starts_with('-') ? " -- " : " ") + QuoteForShell(prefix);
+  const std::string argument =
+      UndoPrefixFlag(prefix) + (prefix.starts_with('-') ? " -- " : " ") + QuoteForShell(prefix);
   if (deletion.deletions() == 0)
     return "To return to a revision, run: synodctl undo --to-revision=REVISION" + argument + "\n";
   return absl::StrCat("To restore the keys deleted in revision ", deletion.revision,
@@ -91,6 +92,10 @@ std::string SuggestUndo(const std::string& prefix, const RevisionSummary& deleti
 }
 
 }  // namespace
+
+std::string UndoPrefixFlag(const std::string& prefix) {
+  return prefix.empty() || prefix.ends_with('/') ? "" : " --prefix";
+}
 
 absl::Status PrintPrefixHistory(const Session& session, const std::string& prefix, int64_t newest,
                                 uint32_t limit) {

@@ -14,6 +14,10 @@ namespace synod::ctl {
 absl::Status PrintPrefixHistory(const Session& session, const std::string& prefix, int64_t newest,
                                 uint32_t limit);
 
+// Returns " --prefix" if `undo` requires that flag for `prefix`, which could also be meant as one
+// key. Otherwise, returns an empty string.
+std::string UndoPrefixFlag(const std::string& prefix);
+
 }  // namespace synod::ctl
 
 #endif  // SYNOD_SERVICES_TOOLS_CTL_STORE_PREFIX_HISTORY_H_

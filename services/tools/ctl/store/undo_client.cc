@@ -73,13 +73,16 @@ absl::StatusOr<int64_t> UndoClient::CurrentRevision(const kv::Span& keys) {
   return response.header().revision();
 }
 
-bool UndoClient::IsCompacted(const kv::Span& keys, int64_t revision) {
+absl::StatusOr<bool> UndoClient::IsCompacted(const kv::Span& keys, int64_t revision) {
   using etcdserverpb::KV;
   etcdserverpb::RangeRequest request;
   request.set_key(RangeOfSpan(keys).key());
   request.set_revision(revision);
   request.set_count_only(true);
-  return absl::IsOutOfRange(CallWithRetries<KV>(&KV::Stub::Range, request).status());
+  const absl::Status status = CallWithRetries<KV>(&KV::Stub::Range, request).status();
+  if (absl::IsOutOfRange(status)) return true;
+  RETURN_IF_ERROR(status);
+  return false;
 }
 
 absl::StatusOr<etcdserverpb::TxnResponse> UndoClient::Txn(const etcdserverpb::TxnRequest& request) {
@@ -95,7 +98,8 @@ absl::StatusOr<bool> UndoClient::HasLeaseEnded(int64_t lease) {
   return response.ttl() < 0;
 }
 
-absl::StatusOr<int64_t> UndoClient::FindLastChange(const std::string& key, int64_t max_revision) {
+absl::StatusOr<UndoClient::LastChange> UndoClient::FindLastChange(const std::string& key,
+                                                                  int64_t max_revision) {
   using store::v1::Store;
   store::v1::HistoryRequest request;
   request.set_key(key);
@@ -106,9 +110,10 @@ absl::StatusOr<int64_t> UndoClient::FindLastChange(const std::string& key, int64
   // etcd lacks the call, and the previous owner of a moved key may have compacted it.
   const bool lacks_history =
       absl::IsUnimplemented(page.status()) || absl::IsOutOfRange(page.status());
-  if (lacks_history && max_revision == 0) return 0;
+  if (lacks_history && max_revision == 0) return LastChange{.compact_revision = INT64_MAX};
   RETURN_IF_ERROR(page.status());
-  return page->versions().empty() ? 0 : page->versions(0).kv().mod_revision();
+  return LastChange{page->versions().empty() ? 0 : page->versions(0).kv().mod_revision(),
+                    page->compact_revision()};
 }
 
 absl::Status UndoClient::Retry(Session::Attempt attempt) {

@@ -36,11 +36,11 @@ class UndoClient final : public undo::LiveStore {
   // shard.
   absl::StatusOr<int64_t> CurrentRevision(const kv::Span& keys);
   // Returns whether the history of `keys` has been compacted beyond `revision`.
-  bool IsCompacted(const kv::Span& keys, int64_t revision);
+  absl::StatusOr<bool> IsCompacted(const kv::Span& keys, int64_t revision);
 
   absl::StatusOr<etcdserverpb::TxnResponse> Txn(const etcdserverpb::TxnRequest& request) override;
   absl::StatusOr<bool> HasLeaseEnded(int64_t lease) override;
-  absl::StatusOr<int64_t> FindLastChange(const std::string& key, int64_t max_revision) override;
+  absl::StatusOr<LastChange> FindLastChange(const std::string& key, int64_t max_revision) override;
 
   // Returns whether a unary call has failed in a way that leaves its effect unknown.
   bool had_unknown_outcome() const { return had_unknown_outcome_; }

@@ -30,10 +30,13 @@
 #include "services/tools/ctl/output/progress_meter.h"
 #include "services/tools/ctl/output/terminal.h"
 #include "services/tools/ctl/output/value_text.h"
+#include "services/tools/ctl/store/prefix_history.h"
 #include "services/tools/ctl/store/undo_client.h"
 #include "services/tools/ctl/store/undo_report.h"
+#include "services/tools/migration/etcd_source.h"
 #include "services/tools/undo/apply.h"
 #include "services/tools/undo/planner.h"
+#include "services/tools/undo/restore_record.h"
 
 namespace synod::ctl {
 namespace {
@@ -47,6 +50,7 @@ kv::Span UndoSpan(const std::string& prefix, bool is_exact) {
 struct UndoArguments {
   std::optional<std::string> prefix;
   bool exact = false;
+  bool is_prefix = false;
   archive::RestoreOptions target;  // Its revision and time apply to all sources.
   std::string from;
   std::string snapshot;  // The snapshot that `from` refers to, if any.
@@ -69,6 +73,11 @@ struct UndoArguments {
     if (!plan.empty()) return std::nullopt;
     if (!prefix) return "a prefix or --plan is required";
     if (exact && prefix->empty()) return "--exact requires a key that is not empty";
+    if (!exact && !is_prefix && !UndoPrefixFlag(*prefix).empty()) {
+      return absl::StrCat(QuoteForShell(*prefix),
+                          " does not end with a slash; add --exact for this key alone, or --prefix "
+                          "for all keys that start with it");
+    }
     if (IsFromSnapshot() && target.time)
       return absl::StrCat("--to-time requires an archive, but ", from, " is not one");
     if (!IsFromSnapshot() && !target.time && target.revision == 0)
@@ -110,6 +119,7 @@ class UndoCommand {
   absl::StatusOr<ExitCode> Run() {
     if (arguments_.plan.empty()) RETURN_IF_ERROR(SavePlan());
     auto plan = WithProgress("Verifying the plan", [this] { return undo::PlanFile::Open(path_); });
+    if (absl::IsUnknown(plan.status())) return plan.status();
     if (!plan.ok()) return Session::FailInput(plan.status());
     if (arguments_.diff) {
       RETURN_IF_ERROR(Connect().status());
@@ -242,10 +252,10 @@ class UndoCommand {
     ASSIGN_OR_RETURN(const ResolvedTime resolved, ResolveTime(session_, *arguments_.prefix, time));
     if (!arguments_.exact || resolved.uncertain_revision == 0) return resolved;
     // The uncertain writes may belong to other keys that start with this key.
-    ASSIGN_OR_RETURN(const int64_t last_change,
+    ASSIGN_OR_RETURN(const UndoClient::LastChange last,
                      client_.FindLastChange(*arguments_.prefix, resolved.uncertain_revision));
-    if (last_change <= resolved.revision) return ResolvedTime{resolved.revision, time};
-    return ResolvedTime{resolved.revision, resolved.time, last_change};
+    if (last.revision <= resolved.revision) return ResolvedTime{resolved.revision, time};
+    return ResolvedTime{resolved.revision, resolved.time, last.revision};
   }
 
   // This method and the next pass the target's keys to `planner`.
@@ -259,7 +269,9 @@ class UndoCommand {
     }
     if (arguments_.target.time) {
       const auto resolved = ResolveTargetTime();
-      if (absl::IsOutOfRange(resolved.status()) && !client_.IsCompacted(arguments_.keys(), 1)) {
+      if (absl::IsOutOfRange(resolved.status())) {
+        ASSIGN_OR_RETURN(const bool is_compacted, client_.IsCompacted(arguments_.keys(), 1));
+        if (is_compacted) return AddUndoAdvice(resolved.status(), kUndoFromBackupAdvice);
         doubt_ = {absl::StrCat("the cluster is younger than that, so the plan returns to its empty "
                                "start; to choose a later point, run: synodctl history ",
                                QuoteForShell(*arguments_.prefix), " --prefix"),
@@ -267,8 +279,6 @@ class UndoCommand {
         target.revision = 1;
         return target;
       }
-      if (absl::IsOutOfRange(resolved.status()))
-        return AddUndoAdvice(resolved.status(), kUndoFromBackupAdvice);
       RETURN_IF_ERROR(resolved.status());
       target.revision = resolved->revision;
       target.time = resolved->time;
@@ -288,7 +298,7 @@ class UndoCommand {
 
   absl::StatusOr<archive::RestorePoint> ReadBackup(const std::string& temp_dir,
                                                    undo::Planner& planner,
-                                                   ProgressMeter& progress) const {
+                                                   ProgressMeter& progress) {
     const std::string& from = arguments_.from;
     archive::RestoreOptions options = arguments_.target;
     options.temp_dir = temp_dir;
@@ -309,6 +319,9 @@ class UndoCommand {
         arguments_.snapshot, etcd_snapshot::HashCheck::kIfPresent, SnapshotPasses::kReadKeys,
         progress);
     if (!snapshot.ok()) return absl::InvalidArgumentError(snapshot.status().message());
+    ASSIGN_OR_RETURN(const auto corrupt_members, migration::CorruptMembers(*snapshot));
+    if (!corrupt_members.empty())
+      doubt_ = {"etcd had a CORRUPT alarm", "the snapshot may have wrong values;"};
     archive::RestorePoint target;
     ASSIGN_OR_RETURN(target.cluster_uuid, etcd_snapshot::ReadClusterUuid(*snapshot));
     ASSIGN_OR_RETURN(target.revision,
@@ -334,9 +347,9 @@ class UndoCommand {
     // A plan that this command has just made is too recent to justify a call per key.
     options.check_history = !arguments_.plan.empty() && start_revision > info.revision;
     if (options.check_history &&
-        client_.IsCompacted(UndoSpan(info.prefix, info.is_exact), info.revision)) {
-      std::cerr << "Warning: the history since the plan has been compacted, so a key that was "
-                   "written and deleted again in that time is restored too.\n";
+        client_.IsCompacted(UndoSpan(info.prefix, info.is_exact), info.revision).value_or(false)) {
+      std::cerr << "Warning: the history since the plan has been compacted, so a key that another "
+                   "client has written and deleted again in that time is restored too.\n";
     }
 
     ProgressMeter progress("Applying");
@@ -361,7 +374,7 @@ class UndoCommand {
     std::string command = "synodctl undo --plan=" + QuoteForShell(path_);
     if (options.include_leased) command += " --include-leased";
     if (options.drop_ended_leases) command += " --drop-ended-leases";
-    if (options.max_txn_keys > 0)
+    if (options.max_txn_keys > 1)
       absl::StrAppend(&command, " --max-txn-keys=", options.max_txn_keys);
     report_.printer().Add({{"plan", path_}},
                           absl::StrCat(introduction, ", run: ", command, " --apply\n"));
@@ -371,7 +384,8 @@ class UndoCommand {
     std::string text = absl::StrCat(
         "To undo this undo, run: synodctl undo --to-revision=", start_revision,
         arguments_.apply_options.include_leased ? " --include-leased" : "",
-        shard_map_.ranges().empty() ? "" : " --allow-unordered", info.is_exact ? " --exact" : "",
+        shard_map_.ranges().empty() ? "" : " --allow-unordered",
+        info.is_exact ? " --exact" : UndoPrefixFlag(info.prefix),
         absl::StartsWith(info.prefix, "-") ? " -- " : " ", QuoteForShell(info.prefix), "\n");
     if (!arguments_.plan.empty() && info.revision < start_revision) {
       absl::StrAppend(&text,
@@ -389,6 +403,7 @@ class UndoCommand {
   void RemoveUnnamedPlan() {
     const bool is_removed =
         arguments_.plan.empty() && arguments_.save_plan.empty() && std::remove(path_.c_str()) == 0;
+    if (is_removed) std::remove(undo::RestoreRecord::PathFor(path_).c_str());
     report_.printer().Add({{"plan", is_removed ? Json() : Json(path_)}}, "");
   }
 
@@ -411,7 +426,8 @@ void AddUndoPlanningFlags(CLI::App& command, UndoArguments& arguments) {
       "Prefix of the keys (\"\" for all keys)");
   command.add_flag("--exact", arguments.exact,
                    "Select only this key, not all keys that start with it");
-  command.add_flag("--prefix")->description("Select all keys with the prefix (the default)");
+  command.add_flag("--prefix", arguments.is_prefix,
+                   "Select all keys that start with it (the default if it ends with a slash)");
   command.get_option("--exact")->excludes("--prefix");
   auto* revision =
       command.add_option("--to-revision", arguments.target.revision, "Revision to return to")
@@ -455,8 +471,10 @@ void AddUndoCommand(CLI::App& app, Action& action) {
   command->add_flag("--drop-ended-leases", arguments->apply_options.drop_ended_leases,
                     "If a key's lease has ended, write the key without a lease");
   command
-      ->add_option("--max-txn-keys", arguments->apply_options.max_txn_keys,
-                   "Keys per transaction (default: 127, or 1 for Kubernetes' keys in /registry/)")
+      ->add_option(
+          "--max-txn-keys", arguments->apply_options.max_txn_keys,
+          "Keys per transaction; more are faster, but a resumed watch may miss some of them")
+      ->capture_default_str()
       ->check(CLI::Range(1, 1024));
   AddIdentityFlag(*command, arguments->target.identities);
   AddS3Flags(*command, arguments->s3);

@@ -18,8 +18,9 @@ constexpr int64_t kSampledKeysPerLabel = 5;
 
 // Indexed by undo::Change::Kind and by undo::Outcome.
 constexpr const char* kChangeLabels[] = {"restore", "revert", "delete"};
-constexpr const char* kOutcomeLabels[] = {"applied",     "already_applied", "conflict", "leased",
-                                          "lease_ended", "lease_denied",    "too_large"};
+constexpr const char* kOutcomeLabels[] = {"applied",   "already_applied", "conflict",
+                                          "leased",    "lease_ended",     "lease_denied",
+                                          "too_large", "repeated"};
 
 const char* ExplainSkipped(undo::Outcome outcome) {
   switch (outcome) {
@@ -36,6 +37,9 @@ const char* ExplainSkipped(undo::Outcome outcome) {
       return "need write permission for all keys of their lease";
     case undo::Outcome::kTooLarge:
       return "exceeded the nodes' --max-request-bytes; raise it and apply the plan again";
+    case undo::Outcome::kRepeated:
+      return "may have been restored by an earlier run and changed since, which the compacted "
+             "history no longer shows; to restore them again, delete the plan's .applied file";
   }
   return nullptr;
 }

@@ -51,7 +51,7 @@ struct LocalStore final : LiveStore {
 
   absl::StatusOr<bool> HasLeaseEnded(int64_t lease) override { return ended.contains(lease); }
 
-  absl::StatusOr<int64_t> FindLastChange(const std::string& key, int64_t max_revision) override {
+  absl::StatusOr<LastChange> FindLastChange(const std::string& key, int64_t max_revision) override {
     absl::MutexLock lock(&mutex);
     const auto view = state.machine().View();
     const kv::RevisionBounds bounds{max_revision > 0 ? max_revision : view->revision(),
@@ -64,7 +64,7 @@ struct LocalStore final : LiveStore {
       });
     };
     RETURN_IF_ERROR(api::ToStatus(view->ReadVersions({[] { return false; }}, read)));
-    return revision;
+    return LastChange{revision, view->compact_revision()};
   }
 
   absl::Status CheckSize(const google::protobuf::Message& request) const {
@@ -161,7 +161,7 @@ TEST_F(UndoTest, ReachesRandomTargetsWithAnyLimitsAndLostResponses) {
     store_.loses_responses = random.Chance(0.5);
     const auto target = static_cast<int64_t>(random.Between(1, state_.revision()));
     Plan(target);
-    Outcomes outcomes = ApplyPlan();
+    Outcomes outcomes = ApplyPlan({.max_txn_keys = 127});
     ASSERT_EQ(ContentsAt(), ContentsAt(target));
     const int64_t revision = state_.revision();
     EXPECT_EQ(ApplyPlan()[kAlreadyApplied], outcomes[kApplied] + outcomes[kAlreadyApplied]);
@@ -176,7 +176,7 @@ TEST_F(UndoTest, ConflictsOfEveryKindDoNotBlockTheirBatch) {
   for (const char* key : {"created", "updated"}) state_.Put(key, "bad");
   Plan(target);
   for (const char* key : {"created", "deleted", "updated"}) state_.Put(key, "new");
-  EXPECT_EQ(ApplyPlan(), (Outcomes{{kApplied, 1}, {kConflict, 3}}));
+  EXPECT_EQ(ApplyPlan({.max_txn_keys = 127}), (Outcomes{{kApplied, 1}, {kConflict, 3}}));
   EXPECT_EQ(store_.txn_count, 2);
   EXPECT_EQ(
       ContentsAt(),
@@ -244,11 +244,11 @@ TEST_F(UndoTest, SkipsOnlyTheKeysThatTheServerRejects) {
   store_.check_keys = [](const auto& keys) {
     return keys.contains("shared") ? absl::PermissionDeniedError("") : absl::OkStatus();
   };
-  EXPECT_EQ(ApplyPlan({.include_leased = true}),
+  EXPECT_EQ(ApplyPlan({.include_leased = true, .max_txn_keys = 127}),
             (Outcomes{{kApplied, 10}, {kLeaseDenied, 1}, {kTooLarge, 1}}));
 }
 
-TEST_F(UndoTest, SkipsKeysThatWereDeletedAgainUntilCompaction) {
+TEST_F(UndoTest, SkipsKeysThatWereDeletedAgainEvenAfterCompaction) {
   const ApplyOptions options = {.check_history = true};
   for (const char* key : {"a", "b", "c"}) state_.Put(key, "old");
   DeleteAllAndPlan();
@@ -259,7 +259,36 @@ TEST_F(UndoTest, SkipsKeysThatWereDeletedAgainUntilCompaction) {
   EXPECT_EQ(ApplyPlan(options), (Outcomes{{kAlreadyApplied, 1}, {kConflict, 2}}));
   EXPECT_EQ(ContentsAt(), (Contents{{"c", "old"}}));
   state_.Compact(state_.revision());
-  EXPECT_EQ(ApplyPlan(options), (Outcomes{{kApplied, 2}, {kAlreadyApplied, 1}}));
+  EXPECT_EQ(ApplyPlan(options), (Outcomes{{kAlreadyApplied, 1}, {kRepeated, 2}}));
+  EXPECT_EQ(ContentsAt(), (Contents{{"c", "old"}}));
+}
+
+TEST_F(UndoTest, ContinuesAfterRejectionAndCompaction) {
+  DeleteAllAndPlan(3);
+  const absl::Status full = api::ToStatus(kv::Error::kNoSpace);
+  store_.check_keys = [&](const auto&) { return full; };
+  ApplyPlan({}, full);
+  store_.check_keys = nullptr;
+  state_.Compact(state_.Put("other", "v").revision);
+  EXPECT_EQ(ApplyPlan({.check_history = true}), (Outcomes{{kApplied, 3}}));
+}
+
+TEST_F(UndoTest, RepeatsWriteWithUnknownOutcomeOnlyIfHistoryShowsThatItFailed) {
+  const absl::Status lost = absl::UnavailableError("lost");
+  for (const bool compacts : {false, true}) {
+    DeleteAllAndPlan(1);
+    store_.check_keys = [&](const auto&) { return lost; };
+    ApplyPlan({}, lost);
+    store_.check_keys = nullptr;
+    state_.Put("other", "v");
+    state_.Delete("other");
+    if (compacts) state_.Compact(state_.revision());
+    EXPECT_EQ(ApplyPlan({.check_history = true}), (Outcomes{{compacts ? kRepeated : kApplied, 1}}));
+  }
+}
+
+TEST_F(UndoTest, FailedReadOfPlanIsNotDamage) {
+  EXPECT_EQ(PlanFile::Open(directory_.path()).status().code(), absl::StatusCode::kUnknown);
 }
 
 TEST_F(UndoTest, SplitsBatchesAtKnownAndUnknownShardBoundaries) {
@@ -268,14 +297,14 @@ TEST_F(UndoTest, SplitsBatchesAtKnownAndUnknownShardBoundaries) {
     return spans ? absl::FailedPreconditionError("") : absl::OkStatus();
   };
   DeleteAllAndPlan(100);
-  EXPECT_EQ(ApplyPlan({.boundaries = {"k1033"}}), (Outcomes{{kApplied, 100}}));
+  EXPECT_EQ(ApplyPlan({.max_txn_keys = 127, .boundaries = {"k1033"}}), (Outcomes{{kApplied, 100}}));
   EXPECT_EQ(store_.txn_count, 2);
   DeleteAllAndPlan();
-  EXPECT_EQ(ApplyPlan(), (Outcomes{{kApplied, 100}}));
+  EXPECT_EQ(ApplyPlan({.max_txn_keys = 127}), (Outcomes{{kApplied, 100}}));
 }
 
-TEST_F(UndoTest, GivesEachKubernetesObjectItsOwnRevision) {
-  DeleteAllAndPlan(10, "/registry/pods/");
+TEST_F(UndoTest, GivesEachKeyItsOwnRevision) {
+  DeleteAllAndPlan(10, "/custom/pods/");
   const int64_t revision = state_.revision();
   ApplyPlan();
   EXPECT_EQ(state_.revision(), revision + 10);
