@@ -1,5 +1,5 @@
 # Tests of the programs among the services of a cloud: S3, IAM, DNS and changing backends.
-foreach(name aws_credentials backup_agent changing_backends first_use member_restore)
+foreach(name aws_credentials backup_agent changing_backends first_use interruption member_restore)
   synod_command_test(${name}_test
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/${name}_test.py ${CMAKE_BINARY_DIR}
     BUILD synod-node synod-balancer synodctl synod-bench faulty_resolver skewed_clock

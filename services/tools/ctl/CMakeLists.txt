@@ -44,9 +44,11 @@ synod_library(ctl PROFILE unoptimized
     commands/lease_commands.cc
     commands/load_frame.cc
     commands/lock_commands.cc
+    commands/lock_guard.cc
     commands/maintenance_commands.cc
     commands/member_commands.cc
     commands/node_commands.cc
+    commands/process_tree.cc
     commands/recover_command.cc
     commands/sample.cc
     commands/shard_commands.cc

@@ -285,8 +285,8 @@ class UndoAcrossShardsTest : public RevisionClockTest {
   }
 
   testing::ProcessResult Undo(int64_t revision) {
-    return cluster_.Ctl({"undo", "/a", absl::StrCat("--to-revision=", revision), "--apply",
-                         absl::StrCat("--save-plan=", directory_ / "plan", revision)});
+    return cluster_.Ctl({"undo", "/a", "--prefix", absl::StrCat("--to-revision=", revision),
+                         "--apply", absl::StrCat("--save-plan=", directory_ / "plan", revision)});
   }
 
   static constexpr int kOrders = 20;
@@ -327,7 +327,7 @@ TEST_F(UndoAcrossShardsTest, DoesNotApplyIfOrderIsUnknown) {
               ::testing::HasSubstr("order of the writes in different shards"));
   const auto warns = ::testing::HasSubstr("shards wrote independently");
   EXPECT_THAT(cluster_
-                  .Ctl({"undo", "/app", absl::StrCat("--to-revision=", revision),
+                  .Ctl({"undo", "/app", "--prefix", absl::StrCat("--to-revision=", revision),
                         "--save-plan=" + directory_ / "orders"})
                   .error,
               warns);

@@ -57,9 +57,9 @@ absl::Duration LeaseRenewer::NextRenewalDelay() const {
   return last_renewal_failed_ ? std::min(interval, kRetryInterval) : interval;
 }
 
-bool LeaseRenewer::MayHaveExpired() const {
+MonotonicTime LeaseRenewer::expiry() const {
   absl::MutexLock lock(&mutex_);
-  return clock_.Monotonic() >= expiry_;
+  return expiry_;
 }
 
 }  // namespace synod::ctl

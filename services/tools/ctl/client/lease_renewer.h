@@ -32,9 +32,10 @@ class LeaseRenewer {
   // Returns the time to wait before the next renewal: a third of the TTL, or less after a failure.
   absl::Duration NextRenewalDelay() const;
 
-  // Returns true if the TTL has elapsed since the lease was granted or last renewed successfully.
-  // Unlike the other methods, may be called while another thread is renewing the lease.
-  bool MayHaveExpired() const;
+  // The lease may expire one TTL after it was granted or last renewed successfully. Unlike the
+  // other methods, these two may be called while another thread is renewing the lease.
+  MonotonicTime expiry() const;
+  bool MayHaveExpired() const { return clock_.Monotonic() >= expiry(); }
 
  private:
   const Session& session_;

@@ -69,6 +69,7 @@ void LongRunningCommand::Run() {
       if (stopping_) return;
     }
     if (signaled) {
+      was_interrupted_ = true;
       if (info.si_code != SI_KERNEL) unshared_signal_ = info.si_signo;
       SetExitReason(ExitReason::kSignal);
     } else if (lease_ != 0) {

@@ -44,10 +44,12 @@ class LongRunningCommand {
   // Blocks until a signal arrives or the lease expires.
   ExitReason Wait();
 
-  // These two methods let the caller supervise a child process. TakeSignal() returns the last
+  // These methods let the caller supervise a child process. TakeSignal() returns the last
   // signal that has not reached the child too, as a terminal's does, or 0.
   bool MayHaveLostLease() const { return renewer_.MayHaveExpired(); }
+  MonotonicTime lease_expiry() const { return renewer_.expiry(); }
   int TakeSignal() { return unshared_signal_.exchange(0); }
+  bool was_interrupted() const { return was_interrupted_; }
 
   // Call() runs `method` without a deadline and retries it while it fails with Unavailable. Returns
   // absl::CancelledError if a signal arrives or the lease expires before the RPC completes.
@@ -71,6 +73,7 @@ class LongRunningCommand {
   const int64_t lease_;
   LeaseRenewer renewer_;  // Only `thread_` renews.
   std::atomic<int> unshared_signal_ = 0;
+  std::atomic<bool> was_interrupted_ = false;
 
   absl::Mutex mutex_;
   ExitReason exit_reason_ ABSL_GUARDED_BY(mutex_) = ExitReason::kNone;

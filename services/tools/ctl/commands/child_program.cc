@@ -11,8 +11,6 @@
 #include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "absl/time/clock.h"
-#include "common/base/backoff.h"
 
 namespace synod::ctl {
 namespace {
@@ -24,23 +22,27 @@ std::vector<char*> ToCStringArray(std::vector<std::string>& strings) {
   return pointers;
 }
 
-// Returns the wait status.
-int AwaitChild(pid_t pid, const std::function<int()>& next_signal) {
-  Backoff backoff(absl::Milliseconds(1), absl::Milliseconds(50));
-  while (true) {
-    int status = 0;
-    const pid_t result = waitpid(pid, &status, next_signal ? WNOHANG : 0);
-    if (result == pid || (result < 0 && errno != EINTR)) return status;
-    if (result < 0) continue;
-    if (const int signal = next_signal(); signal != 0) kill(pid, signal);
-    absl::SleepFor(backoff.Next());
+ChildResult RunUnguarded(absl::FunctionRef<int(pid_t&)> spawn) {
+  pid_t pid = 0;
+  ChildResult result = {.start_error = spawn(pid)};
+  if (result.start_error != 0) return result;
+  while (waitpid(pid, &result.wait_status, 0) < 0 && errno == EINTR) continue;
+  return result;
+}
+
+ExitCode ReportWaitStatus(int status) {
+  if (WIFSIGNALED(status)) {
+    return Session::Fail(absl::UnknownError(absl::StrCat("signal: ", strsignal(WTERMSIG(status)))));
   }
+  const int code = WEXITSTATUS(status);
+  if (code != 0) std::cerr << "Error: exit status " << code << "\n";
+  return static_cast<ExitCode>(code);
 }
 
 }  // namespace
 
 ExitCode RunProgram(std::vector<std::string> program, std::vector<std::string> environment,
-                    const std::function<int()>& next_signal) {
+                    const LockHolder* holder) {
   for (char** variable = environ; *variable != nullptr; ++variable) {
     const absl::string_view name_with_equals(*variable, std::strcspn(*variable, "=") + 1);
     const auto has_same_name = [name_with_equals](const std::string& entry) {
@@ -54,22 +56,19 @@ ExitCode RunProgram(std::vector<std::string> program, std::vector<std::string> e
   posix_spawnattr_init(&attributes);
   posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK);
   posix_spawnattr_setsigmask(&attributes, &empty_mask);
-  pid_t pid = 0;
-  const int error =
-      posix_spawnp(&pid, program.front().c_str(), nullptr, &attributes,
-                   ToCStringArray(program).data(), ToCStringArray(environment).data());
+  const auto spawn = [&](pid_t& pid) {
+    return posix_spawnp(&pid, program.front().c_str(), nullptr, &attributes,
+                        ToCStringArray(program).data(), ToCStringArray(environment).data());
+  };
+  const auto [error, status, has_lost_lock] =
+      holder != nullptr ? RunGuarded(spawn, *holder) : RunUnguarded(spawn);
   posix_spawnattr_destroy(&attributes);
   if (error != 0) {
     return Session::Fail(
         absl::UnknownError(absl::StrCat(program.front(), ": ", std::strerror(error))));
   }
-  const int status = AwaitChild(pid, next_signal);
-  if (WIFSIGNALED(status)) {
-    return Session::Fail(absl::UnknownError(absl::StrCat("signal: ", strsignal(WTERMSIG(status)))));
-  }
-  const int code = WEXITSTATUS(status);
-  if (code != 0) std::cerr << "Error: exit status " << code << "\n";
-  return static_cast<ExitCode>(code);
+  const ExitCode code = ReportWaitStatus(status);
+  return has_lost_lock ? Session::Fail(absl::UnknownError("session expired")) : code;
 }
 
 }  // namespace synod::ctl

@@ -2,10 +2,8 @@
 // connection settings; unlike an etcd session, it has no lease. The lease belongs to
 // LongRunningCommand.
 #include <CLI/CLI.hpp>
-#include <csignal>
 #include <iostream>
 #include <memory>
-#include <optional>
 #include <string>
 #include <vector>
 
@@ -24,7 +22,6 @@ namespace {
 namespace pb = etcdserverpb;
 
 constexpr int64_t kElectionTtlSeconds = 60;
-constexpr absl::Duration kTerminationGracePeriod = absl::Seconds(1);
 
 void Print(const Session& session, const pb::RangeResponse& response) {
   if (session.json()) {
@@ -70,19 +67,14 @@ struct LockFlags {
 // The program must not outlive the lock, so it is terminated once the lease may have expired.
 ExitCode RunUnderLock(LongRunningCommand& command, const std::vector<std::string>& program,
                       const v3lockpb::LockResponse& lock) {
-  const SystemClock clock;
-  std::optional<MonotonicTime> kill_time;
-  const auto next_signal = [&] {
-    if (kill_time) return clock.Monotonic() >= *kill_time ? SIGKILL : 0;
-    if (!command.MayHaveLostLease()) return command.TakeSignal();
-    kill_time = clock.Monotonic() + kTerminationGracePeriod;
-    return SIGTERM;
-  };
+  const LockHolder holder = {.expiry = [&] { return command.lease_expiry(); },
+                             .next_signal = [&] { return command.TakeSignal(); },
+                             .was_interrupted = [&] { return command.was_interrupted(); }};
   const ExitCode code = RunProgram(program,
                                    {absl::StrCat("ETCD_LOCK_KEY=", lock.key()),
                                     absl::StrCat("ETCD_LOCK_REV=", lock.header().revision())},
-                                   next_signal);
-  if (kill_time) return Session::Fail(absl::UnknownError("session expired"));
+                                   &holder);
+  if (code != kOk && command.MayHaveLostLease()) return code;  // The cluster may be unreachable.
   const absl::Status revoke_status = command.Revoke();
   return code != kOk || revoke_status.ok() ? code : Session::Fail(revoke_status);
 }
