@@ -8,12 +8,15 @@
 #ifndef SYNOD_COMMON_BASE_IO_ERROR_H_
 #define SYNOD_COMMON_BASE_IO_ERROR_H_
 
+#include <unistd.h>
+
 #include <cerrno>
 #include <cstdint>
 #include <string>
 #include <system_error>
 
 #include "absl/status/status.h"
+#include "absl/status/statusor.h"
 #include "absl/strings/cord.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
@@ -108,6 +111,19 @@ inline absl::Status IoError(int error, absl::string_view context) {
 
 inline bool IsDeviceError(const absl::Status& status) {
   return IoErrorClassOf(status) == IoErrorClass::kDevice;
+}
+
+// Returns whether a call has failed for lack of space or resources. It may succeed later.
+inline bool IsShortage(const absl::Status& status) {
+  return absl::IsResourceExhausted(status) || IoErrorClassOf(status) == IoErrorClass::kResources;
+}
+
+// Follows symbolic links. Returns false only if the file system says that `path` is absent.
+inline absl::StatusOr<bool> PathExists(const std::string& path) {
+  if (::access(path.c_str(), F_OK) == 0) return true;
+  const int error = errno;
+  if (error == ENOENT || error == ENOTDIR) return false;
+  return IoError(error, absl::StrCat("access ", path));
 }
 
 // Returns a status with the code and the class of `status`, and another message.

@@ -115,10 +115,8 @@ class SegmentedLog final : public AcceptorLog {
   absl::Status LatchError(absl::Status status) {
     if (status.ok()) return status;
     absl::MutexLock lock(&mutex_);
-    // The failure is permanent, so convert ResourceExhausted, which callers would retry, to
-    // Unavailable.
-    const bool is_disk_full = absl::IsResourceExhausted(status);
-    failure_.Update(is_disk_full ? absl::UnavailableError(status.message()) : status);
+    // The failure is permanent, so it must not look like a shortage, which callers wait out.
+    failure_.Update(IsShortage(status) ? absl::UnavailableError(status.message()) : status);
     return failure_;
   }
 
@@ -156,7 +154,7 @@ class SegmentedLog final : public AcceptorLog {
   bool has_pending_repaired_record_ = false;  // Appended but not yet synced.
   std::vector<LogRecord> pending_records_;
   uint64_t next_sequence_;  // Sequence number of the next batch.
-  // Whether the last Sync() left records unwritten because the disk was full.
+  // Whether the last Sync() left records unwritten for lack of space or descriptors.
   bool awaiting_space_ = false;
   std::optional<UnreadBatches> unread_batches_;
   const std::vector<UnreadableSector> unreadable_sectors_;
@@ -211,7 +209,7 @@ absl::Status SegmentedLog::Append(absl::Span<const paxos::Record> records) {
   RETURN_IF_ERROR(LatchedError());
   if (awaiting_space_) {
     return absl::ResourceExhaustedError(
-        "acceptor log: disk is full; cannot append until a sync succeeds");
+        "acceptor log: no free segment; cannot append until a sync succeeds");
   }
   for (const paxos::Record& record : records) {
     auto log_record = ToLogRecord(record);
@@ -298,7 +296,7 @@ absl::Status SegmentedLog::Rotate(size_t first_value_bytes) {
                      ? pool_.Take()
                      : pool_.TakeWithSize(large_segment_bytes_);
   if (!segment.ok()) {
-    awaiting_space_ = absl::IsResourceExhausted(segment.status());
+    awaiting_space_ = IsShortage(segment.status());
     return segment.status();
   }
   ManifestState next_manifest = NextManifest();
@@ -486,7 +484,7 @@ absl::Status SegmentedLog::RepairMetadata() {
     const absl::Status damage = manifest_->VerifyCopy(env_, dir_, file);
     if (!absl::IsDataLoss(damage)) continue;
     const absl::Status status = manifest_->RewriteCopy(env_, dir_, file);
-    if (absl::IsResourceExhausted(status) || IoErrorClassOf(status) == IoErrorClass::kResources) {
+    if (IsShortage(status)) {
       is_metadata_suspect_ = true;
       continue;
     }

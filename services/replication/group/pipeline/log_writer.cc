@@ -6,6 +6,7 @@
 #include <variant>
 
 #include "common/base/check.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 
 namespace synod::group {
@@ -114,7 +115,7 @@ absl::Duration LogWriter::Persist() {
   if (was_full) {
     if (auto status = deps_.log->Sync(); !status.ok()) return HandleSyncError(status);
     phase_ = Phase::kWriting;
-    deps_.logger->Info("disk space available; resuming acceptor log writes");
+    deps_.logger->Info("resuming acceptor log writes");
   }
   size_t records = 0;
   for (size_t i = appended_count_; i < pending_items_.size(); ++i)
@@ -145,10 +146,14 @@ absl::Status LogWriter::AppendPendingRecords() {
 }
 
 absl::Duration LogWriter::HandleSyncError(const absl::Status& status) {
-  if (!absl::IsResourceExhausted(status)) return Fail("syncing the acceptor log", status);
+  if (!IsShortage(status)) return Fail("syncing the acceptor log", status);
   if (phase_ != Phase::kDiskFull) {
     deps_.logger
-        ->Error("disk full; this member cannot vote or acknowledge writes until space is freed")
+        ->Error(
+            absl::IsResourceExhausted(status)
+                ? "disk full; this member cannot vote or acknowledge writes until space is freed"
+                : "cannot create a log segment; this member cannot vote or acknowledge writes "
+                  "until the cause ends")
         .AsTransition()
         .With("error", status.message());
   }

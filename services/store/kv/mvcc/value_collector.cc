@@ -3,6 +3,7 @@
 #include <vector>
 
 #include "common/base/check.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 
 namespace synod::kv {
@@ -171,7 +172,7 @@ absl::StatusOr<bool> ValueCollector::Visit(absl::string_view key, Version& versi
   ValueReader values(writes, ValueUse::kRead);
   Version with_value = version;
   const absl::Status status = values.Fetch(key, &with_value);
-  if (IsLostValue(status) || absl::IsResourceExhausted(status)) {
+  if (IsLostValue(status) || IsShortage(status)) {
     // Leave the file to the next pass. Failing would stop the node.
     file.is_unreadable = true;
     return false;

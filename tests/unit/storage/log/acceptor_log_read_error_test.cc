@@ -156,5 +156,21 @@ TEST_F(LogReadErrorTest, LackOfMemoryIsNotDamage) {
   EXPECT_EQ(IoErrorClassOf(Open().status()), IoErrorClass::kResources);
 }
 
+TEST_F(LogReadErrorTest, DescriptorLimitDelaysWritesAndIsNotFullDisk) {
+  const auto log = Open().value();
+  failing_.Fail(EMFILE, "create");
+  absl::Status status;
+  uint64_t slot = 100;
+  for (; status.ok(); ++slot) {
+    ASSERT_EQ(log->Append({Accepted(slot, 9, ValueOf(slot, 5000))}), absl::OkStatus());
+    status = log->Sync();
+    EXPECT_FALSE(log->low_on_space());
+  }
+  EXPECT_EQ(IoErrorClassOf(status), IoErrorClass::kResources);
+  failing_.EndFailures();
+  EXPECT_EQ(log->Sync(), absl::OkStatus());
+  EXPECT_EQ(log->ReadAbove(Slot(99)).value().size(), slot - 100);
+}
+
 }  // namespace
 }  // namespace synod::storage

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/io_error.h"
 #include "common/base/random.h"
 #include "services/storage/engine/rocksdb_engine.h"
 #include "tests/support/disk/fault_env.h"
@@ -319,7 +320,7 @@ TEST_F(ValueCollectorTest, RandomHistoriesNeitherLoseNorLeakValues) {
 TEST(ValueCollectorEngineTest, SkipsFileIfDescriptorsAreExhausted) {
   struct ExhaustedEnv : storage::FaultEnv {
     absl::StatusOr<std::unique_ptr<storage::File>> OpenForReading(const std::string&) override {
-      return absl::ResourceExhaustedError("too many open files");
+      return IoError(EMFILE, "open");
     }
   } env;
   const testing::TempDir dir;
