@@ -9,6 +9,16 @@ namespace synod::storage {
 namespace {
 
 constexpr uint64_t kChunkBytes = 1 << 20;
+// Each failed read can be slow, so a long unreadable range is probed in larger steps.
+constexpr uint64_t kLongRangeBytes = 128 << 10;
+constexpr uint64_t kLongRangeStepBytes = 64 << 10;
+
+uint64_t StepBytes(const TolerantReadResult& result, uint64_t offset) {
+  if (result.unreadable_ranges.empty()) return kSectorBytes;
+  const UnreadableRange& last = result.unreadable_ranges.back();
+  return last.end == offset && last.end - last.first >= kLongRangeBytes ? kLongRangeStepBytes
+                                                                        : kSectorBytes;
+}
 
 // Appends up to `size` bytes read at `offset` to `out`.
 absl::Status ReadAndAppend(const File& file, uint64_t offset, uint64_t size, std::string& out) {
@@ -41,7 +51,8 @@ absl::StatusOr<TolerantReadResult> ReadTolerantly(const File& file, uint64_t off
     }
     for (uint64_t sector_start = chunk_start, sector_end; sector_start < chunk_end;
          sector_start = sector_end) {
-      sector_end = std::min<uint64_t>((sector_start / kSectorBytes + 1) * kSectorBytes, chunk_end);
+      const uint64_t step = StepBytes(out, sector_start);
+      sector_end = std::min((sector_start / step + 1) * step, chunk_end);
       const absl::Status status =
           ReadAndAppend(file, sector_start, sector_end - sector_start, out.bytes);
       if (!status.ok()) {
