@@ -3,6 +3,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
 #include "common/base/check.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/sealed.h"
@@ -56,19 +57,20 @@ absl::Status StateDirectories::LoadControlFile() {
   const auto file = env_->Open(path);
   if (absl::IsNotFound(file.status())) {
     // The control file is always written before the second directory is used.
-    const auto second_dir_entries = env_->List(Path(1));
-    if (second_dir_entries.ok() && !second_dir_entries->empty()) {
-      RETURN_IF_ERROR(RepairControlFile(/*second_copy=*/""));
-    }
+    ASSIGN_OR_RETURN(const bool is_second_dir_empty, IsEmpty(1));
+    if (!is_second_dir_empty)
+      RETURN_IF_ERROR(RepairControlFile(/*second_copy=*/"", /*read_error=*/absl::OkStatus()));
   } else if (!file.ok()) {
     return file.status();
   } else {
     ASSIGN_OR_RETURN(const uint64_t size, (*file)->Size());
-    const std::string bytes = (*file)->ReadAt(0, size).value_or("");
+    const absl::StatusOr<std::string> read = (*file)->ReadAt(0, size);
+    if (!read.ok() && !IsDeviceError(read.status())) return read.status();
+    const std::string bytes = read.value_or("");
     const auto body = Unseal(path, kControlFileMagic, bytes);
     if (absl::IsFailedPrecondition(body.status())) return body.status();
     if (!body.ok()) {
-      RETURN_IF_ERROR(RepairControlFile(bytes.substr(bytes.size() / 2)));
+      RETURN_IF_ERROR(RepairControlFile(bytes.substr(bytes.size() / 2), read.status()));
     } else if (!Decode(*body, active_index_, incoming_)) {
       return ControlFileError("damaged");
     } else if (bytes != Encode(active_index_, incoming_)) {  // The second copy is damaged.
@@ -81,18 +83,24 @@ absl::Status StateDirectories::LoadControlFile() {
   return absl::OkStatus();
 }
 
-bool StateDirectories::IsEmpty(size_t index) const {
+absl::StatusOr<bool> StateDirectories::IsEmpty(size_t index) const {
   const auto names = env_->List(Path(index));
-  return names.ok() ? names->empty() : absl::IsNotFound(names.status());
+  if (absl::IsNotFound(names.status())) return true;
+  if (!names.ok()) return names.status();
+  return names->empty();
 }
 
-absl::Status StateDirectories::RepairControlFile(absl::string_view second_copy) {
+absl::Status StateDirectories::RepairControlFile(absl::string_view second_copy,
+                                                 const absl::Status& read_error) {
   const auto body = Unseal(kStateControlFile, kControlFileMagic, second_copy);
   if (!body.ok() || !Decode(*body, active_index_, incoming_)) {
     // A snapshot is only ever received next to an open state, so a sole directory is the active
     // one.
-    if (!IsEmpty(0) && !IsEmpty(1)) return ControlFileError("missing or damaged");
-    active_index_ = IsEmpty(1) ? 0 : 1;
+    ASSIGN_OR_RETURN(const bool is_first_empty, IsEmpty(0));
+    ASSIGN_OR_RETURN(const bool is_second_empty, IsEmpty(1));
+    if (!is_first_empty && !is_second_empty)
+      return read_error.ok() ? ControlFileError("missing or damaged") : read_error;
+    active_index_ = is_second_empty ? 0 : 1;
     incoming_.reset();
   }
   was_repaired_ = true;

@@ -68,9 +68,9 @@ class StateDirectories {
  private:
   StateDirectories(Env* env, std::string root) : env_(env), root_(std::move(root)) {}
   std::string Path(size_t index) const;
-  bool IsEmpty(size_t index) const;
+  absl::StatusOr<bool> IsEmpty(size_t index) const;
   absl::Status LoadControlFile();
-  absl::Status RepairControlFile(absl::string_view second_copy);
+  absl::Status RepairControlFile(absl::string_view second_copy, const absl::Status& read_error);
   absl::Status ControlFileError(absl::string_view problem) const;
   absl::Status WriteControlFile(size_t active_index, std::optional<IncomingSnapshot> incoming);
 

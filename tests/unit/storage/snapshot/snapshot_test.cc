@@ -6,17 +6,20 @@
 #include <gtest/gtest.h>
 
 #include <algorithm>
+#include <cerrno>
 #include <map>
 #include <memory>
 #include <string>
 #include <utility>
 #include <vector>
 
+#include "common/base/io_error.h"
 #include "common/base/random.h"
 #include "services/storage/engine/value_record.h"
 #include "services/storage/snapshot/snapshot_download.h"
 #include "services/storage/snapshot/state_directories.h"
 #include "tests/support/disk/fault_env.h"
+#include "tests/unit/storage/support/failing_env.h"
 #include "tests/unit/storage/support/next_format.h"
 
 namespace synod::storage {
@@ -351,6 +354,28 @@ TEST_F(SnapshotTest, RejectsMissingControlFileDuringDownload) {
   EXPECT_TRUE(absl::IsDataLoss(StateDirectories::Open(&env_, "data").status()));
   EXPECT_EQ(ReadFiles(env_, "data/state"), old_files_);
   EXPECT_EQ(ReadFiles(env_, "data/state-2"), downloaded);
+}
+
+TEST_F(SnapshotTest, KeepsStateThatCannotBeListedIfControlFileIsMissing) {
+  ASSERT_TRUE(StartNodeAndInstall(env_).ok());
+  ASSERT_TRUE(env_.Remove("data/state-control").ok());
+  FailingEnv failing(&env_);
+  int listings = 0;
+  failing.error_of = [&](const std::string& call) {
+    return call.starts_with("list") && ++listings == 1 ? EMFILE : 0;
+  };
+  EXPECT_EQ(IoErrorClassOf(StateDirectories::Open(&failing, "data").status()),
+            IoErrorClass::kResources);
+  EXPECT_EQ(ReadFiles(env_, "data/state-2"), snapshot_files_);
+}
+
+TEST_F(SnapshotTest, DoesNotAdviseDeletingStatesIfControlFileIsUnreadable) {
+  const auto dirs = StateDirectories::Open(&env_, "data").value();
+  ASSERT_TRUE(Fetch(*SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value()).ok());
+  FailingEnv failing(&env_);
+  failing.Fail(EIO, "read", "state-control");
+  EXPECT_EQ(StateDirectories::Open(&failing, "data").status(),
+            IoError(EIO, "read data/state-control"));
 }
 
 TEST_F(SnapshotTest, ResumesAfterFullDisk) {
