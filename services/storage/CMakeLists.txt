@@ -28,6 +28,7 @@ synod_library(rocksdb_engine
     engine/btree_memtable.cc engine/rocksdb_engine.cc engine/rocksdb_options.cc
     engine/rocksdb_pacing.cc engine/rocksdb_status.cc engine/value_log_manifest.cc
     engine/range_compactor.cc engine/rocksdb_manifest.cc engine/table_parity.cc engine/value_log.cc
-    engine/rocksdb_file_system.cc engine/shared_files.cc engine/value_log_worker.cc
+    engine/rocksdb_file_system.cc engine/shared_files.cc engine/shortage_waiter.cc
+    engine/value_log_worker.cc
   DEPS synod::engine synod::storage
   PRIVATE_DEPS RocksDB::rocksdb PkgConfig::xxhash)

@@ -8,6 +8,7 @@
 #include <filesystem>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/io_error.h"
 
 namespace synod::storage {
 
@@ -15,9 +16,10 @@ absl::StatusOr<VolumeSpace> MeasureVolume(const std::string& path) {
   std::filesystem::path ancestor = path;
   struct statvfs info{};
   while (statvfs(ancestor.empty() ? "." : ancestor.c_str(), &info) != 0) {
-    const bool is_unreachable = errno == ENOENT || errno == ENOTDIR || errno == EACCES;
-    if (!is_unreachable || !ancestor.has_relative_path()) {
-      return absl::ErrnoToStatus(errno, absl::StrCat(path, ": cannot get the free space"));
+    const int error = errno;
+    const bool is_absent = error == ENOENT || error == ENOTDIR;
+    if (!is_absent || !ancestor.has_relative_path()) {
+      return IoError(error, absl::StrCat(path, ": cannot get the free space"));
     }
     ancestor = ancestor.parent_path();
   }

@@ -29,6 +29,13 @@ inline bool IsCorruptOrUnreadable(const absl::Status& status) {
   return absl::IsDataLoss(status) || IsDeviceError(status);
 }
 
+// Converts the device error of a read to DataLoss, so that the data gets repaired. IsDeviceError()
+// still tells the result from verified damage. Returns any other status unchanged.
+inline absl::Status AsDamage(const absl::Status& status) {
+  if (!IsDeviceError(status)) return status;
+  return WithIoErrorClass(absl::DataLossError(status.message()), IoErrorClass::kDevice);
+}
+
 // For the lifetime of the object, the calling thread's reads through Env::Posix() and the engine
 // come from the device, and neither add nor evict cached pages. Filesystems without direct I/O
 // still use the page cache. Of nested objects, the innermost one applies.

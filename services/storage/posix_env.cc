@@ -398,10 +398,12 @@ class PosixEnv final : public Env {
       if (part.empty() || ::mkdir(prefix.c_str(), 0700) == 0) {
         if (part.empty()) continue;
         RETURN_IF_ERROR(SyncDir(parent.string()));
-      } else if (const int error = errno;
-                 error != EEXIST || !std::filesystem::is_directory(prefix)) {
-        return ErrnoError("create directory", prefix.string(), error == EEXIST ? ENOTDIR : error);
+        continue;
       }
+      struct stat info;
+      if (errno != EEXIST || ::stat(prefix.c_str(), &info) != 0)
+        return ErrnoError("create directory", prefix.native(), errno);
+      if (!S_ISDIR(info.st_mode)) return ErrnoError("create directory", prefix.native(), ENOTDIR);
     }
     return absl::OkStatus();
   }

@@ -17,6 +17,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "common/thread/thread.h"
 #include "services/storage/engine/btree_memtable.h"
@@ -28,6 +29,7 @@
 #include "services/storage/engine/rocksdb_pacing.h"
 #include "services/storage/engine/rocksdb_status.h"
 #include "services/storage/engine/shared_files.h"
+#include "services/storage/engine/shortage_waiter.h"
 #include "services/storage/engine/table_parity.h"
 #include "services/storage/engine/value_log_manifest.h"
 #include "services/storage/engine/value_log_worker.h"
@@ -228,12 +230,16 @@ class DroppedRange final : public rocksdb::CompactionFilterFactory {
 struct DatabaseDeps {
   explicit DatabaseDeps(const RocksdbEngineOptions& options)
       : value_log(ValueLogOptions(options)),
+        waiter(options.keep_waiting, options.logger),
+        file_system(std::make_shared<EngineFileSystem>(options.dir, options.table_env, &value_log,
+                                                       &waiter)),
         env(rocksdb::NewCompositeEnv(parity)),
         pacing(env.get(), options.write_buffer_bytes) {}
 
   ValueLog value_log;
-  const std::shared_ptr<ParityFileSystem> parity =
-      std::make_shared<ParityFileSystem>(NewEngineFileSystem(&value_log));
+  ShortageWaiter waiter;
+  const std::shared_ptr<EngineFileSystem> file_system;
+  const std::shared_ptr<ParityFileSystem> parity = std::make_shared<ParityFileSystem>(file_system);
   const std::unique_ptr<rocksdb::Env> env;
   bool has_restored_current = false;
   RocksdbPacing pacing;
@@ -247,6 +253,7 @@ class RocksdbEngine final : public Engine {
       : deps_(std::move(deps)), db_(std::move(db)), handles_(handles) {}
 
   ~RocksdbEngine() override {
+    deps_->waiter.set_enabled(false);
     compactor_.Stop();
     value_log_worker_.reset();
     for (rocksdb::ColumnFamilyHandle* handle : handles_) db_->DestroyColumnFamilyHandle(handle);
@@ -255,7 +262,8 @@ class RocksdbEngine final : public Engine {
   RocksdbEngine& operator=(const RocksdbEngine&) = delete;
 
   // Must be called after the value log has been recovered, and before the first write.
-  void StartValueLogWorker(uint64_t max_preload_bytes) {
+  void Start(uint64_t max_preload_bytes) {
+    deps_->waiter.set_enabled(true);
     value_log_worker_.emplace(&value_log_, [this] { return FlushGradually(); }, max_preload_bytes);
   }
 
@@ -283,7 +291,8 @@ class RocksdbEngine final : public Engine {
     last_batch_bytes_ = std::min(rocksdb_batch.batch().GetDataSize(), kMaxBatchReserveBytes);
     const ValueLogChanges& values = rocksdb_batch.values();
     const ValueExtent old_tail = value_log_.tail();
-    RETURN_IF_ERROR(value_log_.Append(values.appended_records));
+    RETURN_IF_ERROR(deps_->waiter.Await(value_log_.Append(values.appended_records),
+                                        [this] { return value_log_.WriteBlocks(); }));
     rocksdb::WriteOptions options;
     options.disableWAL = true;
     rocksdb::Status status = UpdateValueLogManifest(old_tail, values, rocksdb_batch.batch());
@@ -505,12 +514,7 @@ absl::Status VerifyTables(const Engine& engine, const RocksdbEngineOptions& opti
 }
 
 absl::StatusOr<std::unique_ptr<Engine>> Open(const RocksdbEngineOptions& options) {
-  std::error_code error;
-  std::filesystem::create_directories(options.dir, error);
-  if (error) {
-    return absl::ErrnoToStatus(error.value(),
-                               absl::StrCat("engine: create directory ", options.dir));
-  }
+  RETURN_IF_ERROR(Env::Posix()->CreateDirs(options.dir));
   ASSIGN_OR_RETURN(const bool has_restored_current, RestoreRocksdbCurrent(options.dir));
   RETURN_IF_ERROR(CheckRocksdbManifest(options.dir));
   auto deps = std::make_unique<DatabaseDeps>(options);
@@ -529,7 +533,7 @@ absl::StatusOr<std::unique_ptr<Engine>> Open(const RocksdbEngineOptions& options
       options.is_read_only
           ? OpenDatabaseReadOnly(owned_db, database_options, options.dir, columns, &column_handles)
           : OpenDatabase(owned_db, database_options, options.dir, columns, &column_handles);
-  if (!status.ok()) return FromRocksdbOpen(status, options.dir);
+  if (!status.ok()) return FromRocksdbOpen(status, deps->file_system->last_error(), options.dir);
   deps->parity->RemoveOrphans(options.dir);
   ColumnHandles handles;
   std::copy(column_handles.begin(), column_handles.end(), handles.begin());
@@ -537,7 +541,7 @@ absl::StatusOr<std::unique_ptr<Engine>> Open(const RocksdbEngineOptions& options
   auto engine = std::make_unique<RocksdbEngine>(std::move(deps), std::move(owned_db), handles);
   RETURN_IF_ERROR(RecoverValueLog(*db, value_log));
   if (options.verify_checksums) RETURN_IF_ERROR(VerifyTables(*engine, options));
-  engine->StartValueLogWorker(options.max_preload_bytes);
+  engine->Start(options.max_preload_bytes);
   return engine;
 }
 

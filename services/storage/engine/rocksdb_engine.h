@@ -19,6 +19,10 @@
 #include "services/storage/engine/engine.h"
 #include "services/storage/env.h"
 
+namespace synod {
+class Logger;
+}  // namespace synod
+
 namespace synod::storage {
 
 // Memory usage is about block_cache_bytes + 5 * write_buffer_bytes, regardless of the number of
@@ -35,7 +39,8 @@ struct RocksdbEngineOptions {
   // with a Cancelled error.
   std::function<bool()> is_cancelled = [] { return false; };
 
-  Env* value_log_env = Env::Posix();  // RocksDB does its own I/O.
+  Env* value_log_env = Env::Posix();
+  Env* table_env = Env::Posix();  // Creates RocksDB's files, which RocksDB then reads by itself.
 
   // A value log of up to this size is read into the page cache in the background after opening.
   uint64_t max_preload_bytes = 0;
@@ -44,10 +49,15 @@ struct RocksdbEngineOptions {
   bool is_read_only = false;
   // Keeps a temporary copy writable despite damaged tables. Disables automatic compactions.
   bool is_salvaging = false;
+  // While this returns true, the writes and flushes of the open engine wait for space and for
+  // descriptors. If it is null, they fail. Called from any thread.
+  std::function<bool()> keep_waiting = nullptr;
+  Logger* logger = nullptr;  // Receives those waits, and RocksDB's errors.
 };
 
 // Opens the engine. Returns FailedPrecondition if the directory is in use by another process or was
-// written by a newer release. Returns DataLoss if the stored data is corrupt.
+// written by a newer release. Returns DataLoss if the stored data is corrupt or unreadable.
+// IsDeviceError() is true in the second case.
 absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOptions& options);
 
 }  // namespace synod::storage

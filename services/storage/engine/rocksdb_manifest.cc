@@ -9,6 +9,7 @@
 #include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/storage/durable_file.h"
+#include "services/storage/media.h"
 
 namespace synod::storage {
 namespace {
@@ -93,6 +94,14 @@ absl::StatusOr<std::vector<std::string>> ListManifests(const std::string& dir) {
   return names;
 }
 
+// Returns an empty string if the file is missing.
+absl::StatusOr<std::string> ReadIfPresent(const std::string& path) {
+  absl::StatusOr<std::string> contents = ReadWholeFile(Env::Posix(), path);
+  if (absl::IsNotFound(contents.status())) return std::string();
+  if (!contents.ok()) return AsDamage(contents.status());
+  return contents;
+}
+
 absl::Status CorruptMetadataError(const std::string& path) {
   return absl::DataLossError(absl::StrCat("engine: ", path, " is corrupt"));
 }
@@ -103,7 +112,10 @@ absl::StatusOr<bool> RestoreRocksdbCurrent(const std::string& dir) {
   ASSIGN_OR_RETURN(const auto manifests, ListManifests(dir));
   if (manifests.size() != 1) return false;
   const std::string expected = manifests[0] + "\n";
-  const std::string current = ReadWholeFile(Env::Posix(), dir + "/CURRENT").value_or("");
+  // An unreadable file is replaced too, because it can have no other valid contents.
+  const absl::StatusOr<std::string> stored = ReadIfPresent(dir + "/CURRENT");
+  if (!stored.ok() && !IsDeviceError(stored.status())) return stored.status();
+  const std::string current = stored.value_or("");
   ASSIGN_OR_RETURN(const auto names, Env::Posix()->List(dir));
   // Without CURRENT, RocksDB would create an empty database in place of this one.
   const bool is_lost = current.empty() && std::ranges::any_of(names, [](const auto& name) {
@@ -116,10 +128,10 @@ absl::StatusOr<bool> RestoreRocksdbCurrent(const std::string& dir) {
 }
 
 absl::Status CheckRocksdbManifest(const std::string& dir) {
-  const std::string current = ReadWholeFile(Env::Posix(), dir + "/CURRENT").value_or("");
+  ASSIGN_OR_RETURN(const std::string current, ReadIfPresent(dir + "/CURRENT"));
   if (!current.starts_with("MANIFEST-")) return absl::OkStatus();
   const std::string path = absl::StrCat(dir, "/", current.substr(0, current.find('\n')));
-  const std::string file = ReadWholeFile(Env::Posix(), path).value_or("");
+  ASSIGN_OR_RETURN(const std::string file, ReadIfPresent(path));
   for (size_t offset = IntactPrefixBytes(file); offset < file.size(); ++offset) {
     if (IntactRecordBytes(file, offset) > 0) return CorruptMetadataError(path);
   }

@@ -18,7 +18,7 @@ namespace synod::storage {
 absl::StatusOr<bool> RestoreRocksdbCurrent(const std::string& dir);
 
 // Returns DataLoss if an intact record follows a damaged one in the MANIFEST of the closed database
-// in `dir`. Missing and unreadable files are left for RocksDB to report.
+// in `dir`. Missing files are left for RocksDB to report. A failed read returns its AsDamage().
 absl::Status CheckRocksdbManifest(const std::string& dir);
 
 // Prepares a temporary copy of a database for disaster recovery. Corrects one flipped bit in each

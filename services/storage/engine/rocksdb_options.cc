@@ -5,10 +5,14 @@
 #include <rocksdb/table.h>
 
 #include <algorithm>
+#include <array>
 #include <bit>
+#include <cstdarg>
 #include <cstdint>
+#include <cstdio>
 
 #include "common/limits/descriptor_budget.h"
+#include "common/log/logger.h"
 #include "services/storage/engine/rocksdb_compat.h"
 
 namespace synod::storage {
@@ -16,7 +20,6 @@ namespace {
 
 // One flush and one compaction. RocksdbPacing assumes that flushes do not run concurrently.
 constexpr int kMaxBackgroundJobs = 2;
-constexpr size_t kMaxInfoLogBytes = 1 << 20;
 // RocksDB rewrites its manifest at this size. The default of 1 GiB could fill a small volume.
 constexpr uint64_t kMaxManifestBytes = 4 << 20;
 constexpr size_t kBytesPerSync = 256 << 10;
@@ -29,6 +32,25 @@ constexpr size_t kMinCacheShardBytes = 16 << 20;
 constexpr int kMaxCacheShardBits = 6;
 constexpr int kNumLevels = 7;
 constexpr int kNumUncompressedLevels = 2;
+
+// Replaces RocksDB's own log file, whose writer fails an assertion after a failed write.
+class InfoLog final : public rocksdb::Logger {
+ public:
+  explicit InfoLog(synod::Logger* logger)
+      : rocksdb::Logger(rocksdb::ERROR_LEVEL), logger_(logger) {}
+
+  void Logv(const char* /*format*/, va_list /*arguments*/) override {}
+  __attribute__((format(printf, 3, 0))) void Logv(rocksdb::InfoLogLevel level, const char* format,
+                                                  va_list arguments) override {
+    if (logger_ == nullptr || level < rocksdb::ERROR_LEVEL || level > rocksdb::FATAL_LEVEL) return;
+    std::array<char, 1024> text{};
+    std::vsnprintf(text.data(), text.size(), format, arguments);
+    logger_->Warn("the database reported an error").With("error", absl::string_view(text.data()));
+  }
+
+ private:
+  synod::Logger* const logger_;
+};
 
 rocksdb::BlockBasedTableOptions TableOptions(const RocksdbEngineOptions& options) {
   rocksdb::BlockBasedTableOptions table;
@@ -101,9 +123,7 @@ rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options, rocksdb:
   database.max_open_files = static_cast<int>(MaxOpenFiles());
   LimitManifestSize(database, kMaxManifestBytes);
   database.allow_concurrent_memtable_write = false;  // The engine has only one writer.
-  database.info_log_level = rocksdb::WARN_LEVEL;
-  database.max_log_file_size = kMaxInfoLogBytes;
-  database.keep_log_file_num = 2;
+  database.info_log = std::make_shared<InfoLog>(options.logger);
   database.stats_dump_period_sec = 0;
   database.stats_persist_period_sec = 0;
   return database;

@@ -1,10 +1,9 @@
 #include "services/storage/engine/rocksdb_status.h"
 
-#include <cerrno>
-#include <cstring>
+#include <string>
 
-#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/io_error.h"
 
 namespace synod::storage {
 namespace {
@@ -31,42 +30,43 @@ absl::StatusCode ToStatusCode(const rocksdb::Status& status) {
 
 }  // namespace
 
+rocksdb::IOStatus ToRocksdb(const absl::Status& status) {
+  if (status.ok()) return rocksdb::IOStatus::OK();
+  const std::string message(status.message());
+  if (absl::IsNotFound(status)) return rocksdb::IOStatus::PathNotFound(message);
+  if (absl::IsResourceExhausted(status)) return rocksdb::IOStatus::NoSpace(message);
+  rocksdb::IOStatus error = rocksdb::IOStatus::IOError(message);
+  error.SetDataLoss(absl::IsDataLoss(status));
+  return error;
+}
+
 absl::Status FromRocksdb(const rocksdb::Status& status, absl::string_view operation) {
   if (status.ok()) return absl::OkStatus();
-  return absl::Status(ToStatusCode(status),
-                      absl::StrCat("engine: ", operation, ": ", status.ToString()));
+  const std::string message = absl::StrCat("engine: ", operation, ": ", status.ToString());
+  if (rocksdb::status_to_io_status(rocksdb::Status(status)).GetDataLoss())
+    return WithIoErrorClass(absl::DataLossError(message), IoErrorClass::kDevice);
+  return {ToStatusCode(status), message};
 }
 
 absl::Status FromRocksdbRead(const rocksdb::Status& status, absl::string_view operation) {
   absl::Status converted = FromRocksdb(status, operation);
-  const bool is_eio =
-      status.IsIOError() && absl::StrContains(status.ToString(), std::strerror(EIO));
-  return is_eio || status.IsPathNotFound() ? absl::DataLossError(converted.message()) : converted;
+  return status.IsPathNotFound() ? absl::DataLossError(converted.message()) : converted;
 }
 
-absl::Status FromRocksdbOpen(const rocksdb::Status& status, absl::string_view dir) {
-  const std::string text = status.ToString();
-  // Check whether the directory is locked. The first message below comes from the OS when another
-  // process holds the lock. The second comes from RocksDB when this process holds it.
-  if (status.IsIOError() && (absl::StrContains(text, "Resource temporarily unavailable") ||
-                             absl::StrContains(text, "lock hold by current process"))) {
-    return absl::FailedPreconditionError(absl::StrCat(
-        "engine: ", dir, " is already open; stop the process that is using it or choose ",
-        "another data directory (", text, ")"));
+absl::Status FromRocksdbOpen(const rocksdb::Status& status, const absl::Status& failed_call,
+                             absl::string_view dir) {
+  if (!failed_call.ok()) {
+    return WithMessage(failed_call,
+                       absl::StrCat("engine: open ", dir, ": ", failed_call.message()));
   }
   if (status.IsInvalidArgument()) {
     return absl::FailedPreconditionError(absl::StrCat(
         "engine: ", dir, " has an unsupported layout; use the Synod version that created it (",
-        text, ")"));
+        status.ToString(), ")"));
   }
-  const absl::Status converted = FromRocksdb(status, absl::StrCat("open ", dir));
+  const absl::Status converted = FromRocksdbRead(status, absl::StrCat("open ", dir));
   // CURRENT has no checksum, so damage can make it name a manifest that does not exist.
-  const bool is_missing = status.IsPathNotFound() || status.IsNotFound();
-  // Count only failed reads as damage, because a failed write says nothing about the stored data.
-  const bool is_unreadable =
-      absl::StrContains(text, std::strerror(EIO)) &&
-      (absl::StrContains(text, "While pread") || absl::StrContains(text, "While reading"));
-  return is_missing || is_unreadable ? absl::DataLossError(converted.message()) : converted;
+  return status.IsNotFound() ? absl::DataLossError(converted.message()) : converted;
 }
 
 }  // namespace synod::storage

@@ -8,6 +8,7 @@
 #include <system_error>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 
 namespace synod::storage {
@@ -21,7 +22,7 @@ absl::Status CheckpointValueLog(ValueLog& log, const std::string& dir) {
     std::error_code error;
     std::filesystem::create_hard_link(file->path(), path, error);
     if (error) std::filesystem::copy_file(file->path(), path, error);
-    if (error) return absl::ErrnoToStatus(error.value(), absl::StrCat("engine: create ", path));
+    if (error) return IoError(error.value(), absl::StrCat("engine: create ", path));
   }
   return absl::OkStatus();
 }

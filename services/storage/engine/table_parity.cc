@@ -170,7 +170,7 @@ class ParityFileSystem::Table {
     }
     ++count;
     const absl::Status status = Rewrite(page, original);
-    if (!status.ok() && !absl::IsResourceExhausted(status)) has_rewrite_failed_ = true;
+    if (IsCorruptOrUnreadable(status)) has_rewrite_failed_ = true;
     return original;
   }
 
@@ -245,7 +245,10 @@ class ParityFileSystem::Reader final : public rocksdb::FSRandomAccessFileOwnerWr
     const uint64_t end = std::min(offset + size, table->size());
     const uint64_t start = offset - offset % kPageBytes;
     std::string pages(std::min(PageCount(end) * kPageBytes, table->size()) - start, '\0');
-    const bool is_readable = ReadUnchanged(start, pages.size(), options, result, pages.data()).ok();
+    IOStatus status = ReadUnchanged(start, pages.size(), options, result, pages.data());
+    if (status.IsIOError() && !status.GetDataLoss())
+      return status;  // Says nothing about the pages.
+    const bool is_readable = status.ok();
     for (size_t i = 0; i < pages.size(); i += kPageBytes) {
       const uint64_t page = (start + i) / kPageBytes;
       if (is_readable && table->Matches(page, absl::string_view(pages).substr(i))) continue;
@@ -281,7 +284,7 @@ class ParityFileSystem::Reader final : public rocksdb::FSRandomAccessFileOwnerWr
     if (file == nullptr) return target()->Read(offset, size, options, result, scratch, nullptr);
     const absl::StatusOr<std::string> bytes = file->ReadAt(offset, size);
     *result = {scratch, bytes.ok() ? bytes->copy(scratch, size) : 0};
-    return bytes.ok() ? IOStatus::OK() : IOStatus::IOError(std::string(bytes.status().message()));
+    return ToRocksdb(AsDamage(bytes.status()));
   }
 
   ParityFileSystem& owner_;
@@ -313,7 +316,8 @@ void ParityFileSystem::StoreParity(const std::string& path, const std::string& c
   RemoveParity(path);
   const auto file = env_.Allocate(ParityPath(path), 0);
   if (file.ok() && (*file)->WriteAt(0, contents).ok()) LoadParity(path);
-  if (std::error_code error; !fs::exists(path, error)) RemoveParity(path);  // Deleted meanwhile.
+  if (std::error_code error; !fs::exists(path, error) && !error)
+    RemoveParity(path);  // Deleted meanwhile.
 }
 
 void ParityFileSystem::LoadParity(const std::string& path) {
@@ -339,7 +343,7 @@ void ParityFileSystem::RemoveParity(const std::string& path) {
 void ParityFileSystem::RemoveOrphans(const std::string& dir) {
   for (const std::string& name : env_.List(dir).value_or(std::vector<std::string>())) {
     const fs::path table = (fs::path(dir) / name).replace_extension(".sst");
-    if (std::error_code error; name == ParityPath(name) && !fs::exists(table, error))
+    if (std::error_code error; name == ParityPath(name) && !fs::exists(table, error) && !error)
       RemoveParity(table);
   }
 }

@@ -297,11 +297,17 @@ absl::Status ValueLog::Sync() {
     const ValueExtent extent = file->extent();
     if (!is_sealed && (extent.empty() || extent == last_synced_)) continue;
     RETURN_IF_ERROR(file->WriteUpTo(extent.size));
-    sync_status_ = file->Sync(is_sealed);
-    if (sync_status_.ok() && extent.file != last_synced_.file) {
-      sync_status_ = directory_.env->SyncDir(directory_.path);
+    absl::Status status = file->Sync(is_sealed);
+    if (status.ok() && extent.file != last_synced_.file) {
+      status = directory_.env->SyncDir(directory_.path);
+      // The directory could not be opened, so no sync has failed.
+      if (IoErrorClassOf(status) == IoErrorClass::kResources) return status;
     }
-    if (!sync_status_.ok()) return sync_status_;
+    if (!status.ok()) {
+      // The failure is permanent, so it must not look like a shortage, which callers wait out.
+      sync_status_ = IsShortage(status) ? absl::InternalError(status.message()) : status;
+      return sync_status_;
+    }
     last_synced_ = extent;
     absl::MutexLock lock(&mutex_);
     if (is_sealed) std::erase(unsynced_files_, file);

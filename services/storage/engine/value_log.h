@@ -146,7 +146,8 @@ class ValueLog {
   absl::Status Append(absl::string_view records);
   void Seal();
 
-  // Writes the complete blocks that are buffered. Can be repeated after an error.
+  // Writes the complete blocks that are buffered. Can be repeated after an error. A failed Append()
+  // has buffered its records, and this method completes it.
   absl::Status WriteBlocks();
 
   // Makes all appended bytes durable. Can be repeated after a failed write. After a failed sync,

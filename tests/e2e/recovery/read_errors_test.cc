@@ -1,4 +1,7 @@
-// Tests members that cannot read their logs at startup, although no stored byte is damaged.
+// Tests members whose reads or writes fail, although no stored byte is damaged.
+#include <fcntl.h>
+#include <unistd.h>
+
 #include <string>
 
 #include "absl/strings/match.h"
@@ -70,6 +73,51 @@ TEST_F(ReadErrorsTest, PeersRepairPermanentlyUnreadableSegment) {
   for (const int node : cluster.members()) cluster.StartNode(node);
   ASSERT_TRUE(AwaitLogText(cluster, 1, "repaired the log"));
   cluster.KillNode(2);
+  ExpectAllKeys(cluster);
+}
+
+TEST_F(ReadErrorsTest, ScrubberRepairsValueAfterMediumError) {
+  Cluster cluster(
+      {.nodes = 1, .node_flags = {"--scrub-interval=100ms"}, .allow_sync_delays = true});
+  const int probe =
+      open((cluster.data_dir(1) + "/log/identity").c_str(), O_RDONLY | O_DIRECT | O_CLOEXEC);
+  if (probe < 0) GTEST_SKIP() << "the file system has no direct I/O";
+  close(probe);
+  ASSERT_EQ(CodeAndMessage(Client(cluster.endpoint()).Put("key", std::string(1000, 'v'), kTimeout)),
+            "0 ");
+  cluster.StopNodes();  // Writes the value to its file.
+  cluster.SetDiskFault(1, "medium read values-");
+  cluster.StartNode(1);
+  EXPECT_TRUE(AwaitLogText(cluster, 1, "repaired a damaged value"));
+}
+
+class NoSpaceTest : public ReadErrorsTest, public ::testing::WithParamInterface<const char*> {};
+
+TEST_P(NoSpaceTest, MemberWaitsAndContinues) {
+  Cluster cluster({.nodes = 1, .node_flags = {"--snapshot-count=10"}, .allow_sync_delays = true});
+  cluster.SetDiskFault(1, absl::StrCat("full write ", GetParam()));
+  Client client(cluster.endpoint());
+  for (int i = 0; i < kKeys; ++i)
+    ASSERT_EQ(CodeAndMessage(client.Put(absl::StrCat("key", i), std::string(1000, 'v'), kTimeout)),
+              "0 ");
+  ASSERT_TRUE(AwaitLogText(cluster, 1, "cannot write the database; waiting"));
+  cluster.SetDiskFault(1, "");
+  ASSERT_TRUE(AwaitLogText(cluster, 1, "resumed writing the database"));
+  ExpectAllKeys(cluster);
+  cluster.StopNodes();
+}
+
+INSTANTIATE_TEST_SUITE_P(Files, NoSpaceTest, ::testing::Values("values-", ".sst"));
+
+TEST_F(ReadErrorsTest, StartOnFullDiskExitsWithTheCause) {
+  Cluster cluster({.nodes = 1, .allow_sync_delays = true});
+  ASSERT_NO_FATAL_FAILURE(WriteKeysAndKill(cluster));
+  cluster.SetDiskFault(1, "full write /state/");
+  cluster.StartNode(1);
+  EXPECT_EQ(cluster.process(1).WaitForExit(kTimeout), 1);
+  EXPECT_TRUE(AwaitLogText(cluster, 1, "No space left on device"));
+  cluster.SetDiskFault(1, "");
+  cluster.StartNode(1);
   ExpectAllKeys(cluster);
 }
 

@@ -3,10 +3,12 @@
 //
 //   (none)   A number of milliseconds, by which every call of fdatasync() is delayed.
 //   .fault   "EFFECT OPERATION WORD". The operation (read, write or sync) is affected on each file
-//            whose path contains the word. The effect "fail" returns EIO, and "block" waits until
-//            the fault is removed.
+//            whose path contains the word. The effect "fail" returns EIO, "full" returns ENOSPC,
+//            and "block" waits until the fault is removed. "medium" is a bad sector under a cached
+//            page: only direct reads fail, with ENODATA, and a write to the file ends the fault.
 //   .hit     Created by this library when the fault affects a call.
 #include <dlfcn.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -32,7 +34,10 @@ std::string EffectOn(const char* operation, int fd) {
   if (!(std::ifstream(fault_file) >> effect >> faulty_operation >> word)) return "";
   std::error_code error;
   const auto path = std::filesystem::read_symlink("/proc/self/fd/" + std::to_string(fd), error);
-  if (faulty_operation != operation || path.string().find(word) == std::string::npos) return "";
+  if (path.string().find(word) == std::string::npos) return "";
+  if (effect == "medium" && std::string(operation) == "write") unlink(fault_file.c_str());
+  if (faulty_operation != operation) return "";
+  if (effect == "medium" && (fcntl(fd, F_GETFL) & O_DIRECT) == 0) return "";
   const std::ofstream hit(std::string(file) + ".hit");
   return effect;
 }
@@ -44,8 +49,11 @@ auto CallWithFault(const char* symbol, const char* operation, int fd, Arguments.
   const int saved_errno = errno;
   std::string effect;
   while ((effect = EffectOn(operation, fd)) == "block") usleep(20'000);
-  errno = effect == "fail" ? EIO : saved_errno;
-  return effect == "fail" ? -1 : real(fd, arguments...);
+  errno = saved_errno;
+  if (effect == "fail") errno = EIO;
+  if (effect == "full") errno = ENOSPC;
+  if (effect == "medium") errno = ENODATA;
+  return effect.empty() ? real(fd, arguments...) : -1;
 }
 
 }  // namespace

@@ -107,7 +107,9 @@ TEST_F(RocksdbEngineTest, NeverShrinksTargetOfSymbolicLink) {
 
   // RocksDB truncates an obsolete SST file only if its link count is 1.
   ValueLog log(ValueLogOptions(Options()));
-  const auto env = rocksdb::NewCompositeEnv(NewEngineFileSystem(&log));
+  const ShortageWaiter waiter(nullptr, nullptr);
+  const auto env = rocksdb::NewCompositeEnv(
+      std::make_shared<EngineFileSystem>(dir_.path(), Env::Posix(), &log, &waiter));
   uint64_t count = 0;
   ASSERT_TRUE(env->NumFileLinks(original, &count).ok());
   EXPECT_EQ(count, 1);
