@@ -8,6 +8,7 @@ import dataclasses
 import os
 import re
 import shutil
+import time
 
 from trial import DATA, MEMBERS, Image, Trial, encode, identity_flags
 
@@ -85,6 +86,14 @@ def bootstrap(trial):
     with trial.phase():
         trial.start(*MEMBERS)
         trial.write(3)
+
+
+def idle(trial):
+    """Has the periodic operations, which the shorter scenarios reach only by chance."""
+    start_cluster(trial)
+    with trial.phase():
+        end_time = time.monotonic() + 1.5
+        trial.wait_for("the periodic operations", lambda: time.monotonic() > end_time)
 
 
 def write(trial):
@@ -233,11 +242,12 @@ class Scenario:
 SCENARIOS = {
     "startup": Scenario(startup, "cluster"),
     "bootstrap": Scenario(bootstrap, None, ("startup",)),
-    "write": Scenario(write, "cluster"),
+    "idle": Scenario(idle, "cluster"),
+    "write": Scenario(write, "cluster", ("idle",)),
     "new-segment": Scenario(new_segment, "full segment", ("write",)),
     "flush": Scenario(flush, "cluster", ("write",)),
     "snapshot": Scenario(install_snapshot, "cluster"),
-    "scrub": Scenario(scrub, "cluster"),
+    "scrub": Scenario(scrub, "cluster", ("idle",)),
     "repair": Scenario(repair, "cluster", ("scrub", "flush", "new-segment")),
     "shutdown": Scenario(shutdown, "cluster"),
     "snapshot-restore": Scenario(snapshot_restore, "backup"),

@@ -397,10 +397,11 @@ class Trial:
         error = self.case.error if self.case else 0
         for name, output in self.outputs().items():
             for line in output.splitlines():
-                line = re.sub(r"/\S*damaged\S*", "", line)  # A path is no claim.
+                line = re.sub(r"/\S*(damaged|DAMAGED)\S*", "", line)  # A path is no claim.
                 names_cause = os.strerror(error) in line
                 # A device that cannot read a file may indeed have damaged it.
-                may_be_damaged = self.expects_damage or (error == errno.EIO and names_cause)
+                may_be_damaged = self.expects_damage or (error == errno.EIO and (
+                    names_cause or ("condition=damaged" in line and name in self.victims)))
                 if ((DAMAGE_CLAIM.search(line) and not may_be_damaged)
                         or (SPACE_CLAIM.search(line) and error != errno.ENOSPC)
                         or (any(os.strerror(other) in line for other in OTHER_ERRORS)

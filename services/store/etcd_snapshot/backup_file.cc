@@ -13,6 +13,7 @@
 
 #include "absl/container/flat_hash_set.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/io_error.h"
 #include "common/base/sha256.h"
 #include "common/base/status_macros.h"
 #include "etcd/mvcc.pb.h"
@@ -50,7 +51,7 @@ class ReadOnlyFile {
       const ssize_t n = pread(descriptor_, data.data() + bytes_read, bytes - bytes_read,
                               static_cast<off_t>(offset + bytes_read));
       if (n < 0 && errno == EINTR) continue;
-      if (n < 0) return absl::ErrnoToStatus(errno, "cannot read file");
+      if (n < 0) return IoError(errno, "cannot read file");
       if (n == 0) break;
       bytes_read += static_cast<size_t>(n);
     }
@@ -172,10 +173,10 @@ absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check,
 
 absl::StatusOr<BackupBytes> OpenBackupBytes(const std::string& path, ReadProgressCallback on_read) {
   const int descriptor = open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (descriptor < 0) return absl::ErrnoToStatus(errno, "cannot open file");
+  if (descriptor < 0) return IoError(errno, "cannot open file");
   const auto file = std::make_shared<const ReadOnlyFile>(descriptor);
   struct stat file_stat;
-  if (fstat(descriptor, &file_stat) != 0) return absl::ErrnoToStatus(errno, "cannot stat file");
+  if (fstat(descriptor, &file_stat) != 0) return IoError(errno, "cannot stat file");
   const BoltFile::ReadAtFunction read = [file, on_read](uint64_t offset, size_t bytes) {
     absl::StatusOr<std::string> chunk = file->ReadAt(offset, bytes);
     if (chunk.ok()) on_read(chunk->size());

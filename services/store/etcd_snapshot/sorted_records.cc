@@ -12,6 +12,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 
 namespace synod::etcd_snapshot {
@@ -24,7 +25,7 @@ constexpr size_t kMinChunkBytes = 4 << 10;
 constexpr size_t kMaxChunkBytes = 256 << 10;
 
 absl::Status TempFileError(absl::string_view what, absl::string_view dir) {
-  return absl::ErrnoToStatus(errno, absl::StrCat(what, " a temporary file in ", dir));
+  return IoError(errno, absl::StrCat(what, " a temporary file in ", dir));
 }
 
 // Creates an unlinked temporary file and returns its file descriptor.
@@ -150,7 +151,8 @@ class SortedRecords::Reader::RunReader {
       const ssize_t n = pread(fd_, buffer_.data() + size, buffer_.size() - size,
                               static_cast<off_t>(file_offset_));
       if (n < 0 && errno == EINTR) continue;
-      if (n <= 0) return absl::DataLossError("cannot read back a temporary file");
+      if (n < 0) return IoError(errno, "cannot read back a temporary file");
+      if (n == 0) return absl::DataLossError("a temporary file is shorter than what was written");
       size += static_cast<size_t>(n);
       file_offset_ += static_cast<uint64_t>(n);
     }
