@@ -13,6 +13,7 @@ synod_library(common
     grpc/grpc_headers.cc grpc/message_reader.cc grpc/outcome.cc grpc/server_call.cc grpc/service.cc
     grpc/slow_clients.cc grpc/upload_throttle.cc
     http/client_connection.cc http/header_list.cc http/http1_parser.cc http/http1_session.cc
+    http/header_field_limiter.cc http/nghttp2_support.cc
     http/http2_session.cc http/request_validation.cc http/server/connection_limit.cc
     http/server/endpoint_exchange.cc http/server/endpoints.cc http/server/origin_policy.cc
     http/server/server.cc http/server/server_connection.cc http/trace_context.cc

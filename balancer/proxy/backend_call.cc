@@ -147,7 +147,7 @@ void BackendCall::OnHeadersTooLarge() {
   Fail({.code = absl::StatusCode::kInternal,
         .reason =
             absl::StrCat("headers or trailers from backend ", route().backend->NameAndAddress(),
-                         " exceed ", worker_.options.max_header_bytes, " bytes")});
+                         " exceed ", DescribeHeaderLimit(worker_.options.max_header_bytes))});
 }
 
 // Small amounts are not worth releasing, because HTTP/2 announces only larger increments.

@@ -193,8 +193,8 @@ void Call::OnEnd(HeaderList&& trailers) {
 
 void Call::OnHeadersTooLarge() {
   Fail({.code = absl::StatusCode::kResourceExhausted,
-        .reason = absl::StrCat("the request's headers exceed ", worker_.options.max_header_bytes,
-                               " bytes"),
+        .reason = absl::StrCat("the request's headers exceed ",
+                               DescribeHeaderLimit(worker_.options.max_header_bytes)),
         .advice = "send less metadata, or raise --max-header-bytes",
         .http_status = 431});
 }

@@ -9,6 +9,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
+#include "common/http/nghttp2_support.h"
 #include "common/http/request_validation.h"
 #include "common/net/socket.h"
 
@@ -32,15 +33,7 @@ constexpr int kMaxUnsentSocketBytes = 128 << 10;
 // First bytes of the HTTP/2 client connection preface.
 constexpr absl::string_view kPrefaceStart = "PRI";
 
-constexpr size_t kMaxReasonBytes = 256;
-
 }  // namespace
-
-std::string GoawayReason(const nghttp2_goaway& goaway) {
-  const absl::string_view text(reinterpret_cast<const char*>(goaway.opaque_data),
-                               std::min(goaway.opaque_data_len, kMaxReasonBytes));
-  return absl::StrCat(nghttp2_http2_strerror(goaway.error_code), " ", text);
-}
 
 // Forwards events from nghttp2's C API to the session's streams and to its owner.
 struct Http2Session::Callbacks {
@@ -61,8 +54,9 @@ struct Http2Session::Callbacks {
     const absl::string_view header(reinterpret_cast<const char*>(name), name_size);
     const absl::string_view text(reinterpret_cast<const char*>(value), value_size);
     const bool never_index = (flags & NGHTTP2_NV_FLAG_NO_INDEX) != 0;
-    if (self->headers_too_large_ || self->headers_.wire_size() + name_size + value_size + 32 >
-                                        self->options_.max_header_bytes) {
+    if (self->headers_too_large_ || std::max(name_size, value_size) >= kFieldLimitBytes ||
+        self->headers_.wire_size() + name_size + value_size + 32 >
+            self->options_.max_header_bytes) {
       self->DropOversizedHeader(header, text);
     } else if (const HeaderHint* const hint = self->options_.header_hints->Find(header)) {
       self->headers_.AddStatic(hint->name, text, never_index || hint->is_per_call);
@@ -85,7 +79,10 @@ struct Http2Session::Callbacks {
                          void* user_data) {
     Http2Session* self = Self(user_data);
     Http2Stream* stream = self->Find(id);
-    if (stream == nullptr) {
+    // Excess data must not be forwarded, because the next server might close its connection.
+    if (stream == nullptr || !stream->headers_delivered_ ||
+        size > stream->bytes_remaining_.value_or(size)) {
+      if (stream != nullptr) self->RejectMalformed(id);
       self->ReleaseConnectionWindow(size);
       return 0;
     }
@@ -195,38 +192,14 @@ Http2Session::Http2Session(EventLoop* loop, std::unique_ptr<Transport> transport
       awaiting_preface_(options.is_server),
       last_write_time_(loop->now()),
       last_read_time_(loop->now()) {
-  InitNghttp2();
+  nghttp2_session_callbacks* callbacks = Callbacks::Make();
+  session_ = NewNghttp2Session(options_.is_server, options_.max_header_bytes, callbacks, this);
+  nghttp2_session_callbacks_del(callbacks);
 }
 
 Http2Session::~Http2Session() {
   if (resume_timer_) loop_->CancelTimer(*resume_timer_);
   nghttp2_session_del(session_);
-}
-
-void Http2Session::InitNghttp2() {
-  nghttp2_option* option;
-  SYNOD_CHECK(nghttp2_option_new(&option) == 0);
-  nghttp2_option_set_no_auto_window_update(option, 1);
-  nghttp2_option_set_no_closed_streams(option, 1);
-  // Leave room for the headers that a proxy adds.
-  nghttp2_option_set_max_send_header_block_length(option, options_.max_header_bytes + (64 << 10));
-  // Effectively disable nghttp2's rate limit on stream resets. The owner counts resets itself and
-  // responds with ENHANCE_YOUR_CALM.
-  nghttp2_option_set_stream_reset_rate_limit(option, 1'000'000, 1'000'000);
-  // Exceeding nghttp2's limit on unsent acknowledgments closes the connection without a GOAWAY.
-  // Raise the limit so that the owner's rate limit triggers first.
-  nghttp2_option_set_max_outbound_ack(option, 10'000);
-  // Relax nghttp2's validation. The server does its own (request_validation.h), and the client must
-  // accept response metadata with leading or trailing whitespace.
-  nghttp2_option_set_no_http_messaging(option, options_.is_server);
-  nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(option, 1);
-  nghttp2_session_callbacks* callbacks = Callbacks::Make();
-  const int rv = options_.is_server
-                     ? nghttp2_session_server_new2(&session_, callbacks, this, option)
-                     : nghttp2_session_client_new2(&session_, callbacks, this, option);
-  SYNOD_CHECK(rv == 0) << nghttp2_strerror(rv);
-  nghttp2_session_callbacks_del(callbacks);
-  nghttp2_option_del(option);
 }
 
 void Http2Session::Start() {
@@ -279,7 +252,7 @@ bool Http2Session::SubmitRequest(const HeaderList& headers, Http2Stream* stream)
 }
 
 void Http2Session::SubmitResponse(const HeaderList& headers, Http2Stream* stream) {
-  if (closed() || stream->id_ == 0) return;
+  if (closed() || stream->id_ == 0 || RejectOversizedResponse(headers, stream->id_)) return;
   const absl::Span<const nghttp2_nv> nv = PrepareHeaders(headers);
   nghttp2_submit_response(session_, stream->id_, nv.data(), nv.size(),
                           stream->body.is_ended_and_empty() ? nullptr : &kBodyProvider);
@@ -464,7 +437,8 @@ uint64_t Http2Session::BytesAcknowledged() const {
 }
 
 absl::Duration Http2Session::PendingHeadersDuration(MonotonicTime now) const {
-  return headers_stream_id_ != 0 ? now - headers_start_time_ : absl::ZeroDuration();
+  if (headers_stream_id_ != 0) return now - headers_start_time_;
+  return field_limiter_.is_holding_payload() ? now - last_read_time_ : absl::ZeroDuration();
 }
 
 absl::Duration Http2Session::WriteBlockedDuration(MonotonicTime now) const {
@@ -512,7 +486,7 @@ void Http2Session::ReadSome() {
       }
       LimitUnsentBytes(transport_->fd(), kMaxUnsentSocketBytes);
     }
-    if (!Receive(bytes)) return;
+    if (std::string storage; !Receive(field_limiter_.Filter(bytes, storage))) return;
     if (result.bytes < buffer.size()) break;
   }
   ScheduleFlush();
@@ -698,7 +672,7 @@ int Http2Session::ReceiveFrame(const nghttp2_frame& frame) {
     ReceiveHeaders(frame);
   } else if (frame.hd.type == NGHTTP2_DATA && end_stream) {
     if (Http2Stream* stream = Find(frame.hd.stream_id)) {
-      if (stream->bytes_remaining_.value_or(0) != 0) {
+      if (!stream->headers_delivered_ || stream->bytes_remaining_.value_or(0) != 0) {
         RejectMalformed(frame.hd.stream_id);
       } else {
         stream->OnEnd(HeaderList());
@@ -719,32 +693,45 @@ int Http2Session::ReceiveFrame(const nghttp2_frame& frame) {
 }
 
 void Http2Session::ReceiveHeaders(const nghttp2_frame& frame) {
+  const int32_t id = frame.hd.stream_id;
   const bool opens_stream = frame.headers.cat == NGHTTP2_HCAT_REQUEST;
   const bool ends_stream = (frame.hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
-  if (options_.is_server && !IsWellFormed(opens_stream, ends_stream))
-    return RejectMalformed(frame.hd.stream_id);
-  Http2Stream* stream = opens_stream ? OpenStream(frame.hd.stream_id) : Find(frame.hd.stream_id);
+  Http2Stream* stream = opens_stream ? nullptr : Find(id);
+  if (!opens_stream && stream == nullptr) return;
+  const bool is_trailers = !opens_stream && stream->headers_delivered_;
+  if (!IsWellFormed(is_trailers, ends_stream)) return RejectMalformed(id);
+  if (opens_stream) stream = OpenStream(id);
   if (stream == nullptr) return;
-  if (ends_stream && stream->bytes_remaining_.value_or(0) != 0)
-    return RejectMalformed(frame.hd.stream_id);
-  const bool is_interim = !options_.is_server && absl::StartsWith(headers_.Get(":status"), "1");
-  const bool is_trailers = std::exchange(stream->headers_delivered_, !is_interim);
+  if (!options_.is_server && absl::StartsWith(headers_.Get(":status"), "1")) return;  // Interim.
+
+  stream->headers_delivered_ = true;
+  if (uint64_t length; !is_trailers && absl::SimpleAtoi(headers_.Get("content-length"), &length))
+    stream->bytes_remaining_ = length;
+  if (ends_stream && stream->bytes_remaining_.value_or(0) != 0) return RejectMalformed(id);
   if (headers_too_large_) {
     owner_->OnLimit(Limit::kHeaderSize);
     stream->OnHeadersTooLarge();
   } else if (is_trailers) {
     stream->OnEnd(std::move(headers_));
-  } else if (!is_interim) {
+  } else {
     stream->OnHeaders(std::move(headers_), ends_stream);
   }
 }
 
-// Validates the header section just received. It must either open the stream (request headers) or
-// end it (trailers).
-bool Http2Session::IsWellFormed(bool opens_stream, bool ends_stream) const {
-  if (headers_too_large_) return opens_stream || ends_stream;
-  return opens_stream ? AreValidRequestHeaders(headers_)
-                      : ends_stream && AreValidRequestTrailers(headers_);
+bool Http2Session::IsWellFormed(bool is_trailers, bool ends_stream) const {
+  if (is_trailers) return ends_stream && (headers_too_large_ || AreValidTrailers(headers_));
+  return headers_too_large_ ||
+         (options_.is_server ? AreValidRequestHeaders(headers_)
+                             : AreValidResponseHeaders(headers_, ends_stream));
+}
+
+// Some clients would close the connection, which their other calls share.
+bool Http2Session::RejectOversizedResponse(const HeaderList& headers, int32_t id) {
+  if (!options_.is_server || headers.wire_size() <= peer_max_header_bytes()) return false;
+  owner_->OnLimit(Limit::kHeaderSize);
+  nghttp2_submit_rst_stream(session_, NGHTTP2_FLAG_NONE, id, NGHTTP2_INTERNAL_ERROR);
+  ScheduleFlush();
+  return true;
 }
 
 void Http2Session::RejectMalformed(int32_t id) {
@@ -759,8 +746,6 @@ Http2Stream* Http2Session::OpenStream(int32_t id) {
     return nullptr;
   }
   Register(stream, id);
-  uint64_t length;
-  if (absl::SimpleAtoi(headers_.Get("content-length"), &length)) stream->bytes_remaining_ = length;
   nghttp2_session_set_stream_user_data(session_, id, stream);
   return stream;
 }
@@ -788,6 +773,7 @@ ssize_t Http2Session::ReadBody(int32_t id, size_t length, uint32_t* flags) {
     *flags |= NGHTTP2_DATA_FLAG_EOF;
     if (!stream->body.trailers().empty()) {
       *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
+      if (RejectOversizedResponse(stream->body.trailers(), id)) return NGHTTP2_ERR_DEFERRED;
       const absl::Span<const nghttp2_nv> nv = PrepareHeaders(stream->body.trailers());
       nghttp2_submit_trailer(session_, id, nv.data(), nv.size());
     }

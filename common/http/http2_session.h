@@ -28,6 +28,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "common/base/monotonic_time.h"
+#include "common/http/header_field_limiter.h"
 #include "common/http/http2_stream.h"
 #include "common/http/http_session.h"
 #include "common/log/limits.h"
@@ -36,9 +37,6 @@
 #include "common/net/transport.h"
 
 namespace synod {
-
-// Returns the error code and the truncated debug data of a GOAWAY frame in human-readable form.
-std::string GoawayReason(const nghttp2_goaway& goaway);
 
 struct SessionOptions {
   bool is_server = false;  // If false, this is a client whose transport is still connecting.
@@ -173,7 +171,6 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   struct Callbacks;                                  // C callbacks for nghttp2.
   static const nghttp2_data_provider kBodyProvider;  // Reads from stream->body.
 
-  void InitNghttp2();
   void End(absl::string_view reason, bool by_peer);
   void Open();  // Continues the TCP connect or the TLS handshake.
   void ReadSome();
@@ -202,8 +199,10 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   void DropOversizedHeader(absl::string_view name, absl::string_view value);
   int ReceiveFrame(const nghttp2_frame& frame);
   void ReceiveHeaders(const nghttp2_frame& frame);
-  bool IsWellFormed(bool opens_stream, bool ends_stream) const;
+  bool IsWellFormed(bool is_trailers, bool ends_stream) const;
   void RejectMalformed(int32_t id);
+  // Resets the stream and returns true if `headers` exceed the limit that the client has announced.
+  bool RejectOversizedResponse(const HeaderList& headers, int32_t id);
   Http2Stream* OpenStream(int32_t id);
   ssize_t ReadBody(int32_t id, size_t length, uint32_t* flags);
 
@@ -231,6 +230,7 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   MonotonicTime headers_start_time_;
   HeaderList headers_;  // The header section being received. Sections cannot interleave.
   bool headers_too_large_ = false;
+  HeaderFieldLimiter field_limiter_{options_.is_server};
   uint32_t header_sections_sent_ = 0;
   MonotonicTime last_read_time_;
   std::vector<Http2Stream*> streams_;

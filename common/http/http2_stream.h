@@ -136,8 +136,8 @@ class Http2Stream {
   bool reset_by_peer_ = false;
   bool end_stream_sent_ = false;  // END_STREAM was moved to the connection's output buffer.
   MonotonicTime open_time_;       // Event loop time at which the stream was opened.
-  std::optional<uint64_t>
-      bytes_remaining_;           // Content-length minus bytes received. May wrap around.
+  // Content-length minus bytes received.
+  std::optional<uint64_t> bytes_remaining_;
   bool deferred_ = false;         // nghttp2 is waiting for Resume().
   int32_t id_ = 0;                // 0 if not attached to a session.
   size_t index_ = 0;              // Index in Http2Session::streams_.

@@ -39,13 +39,23 @@ bool IsPseudoHeader(absl::string_view name) {
 bool IsValidRegularField(const HeaderList& headers, size_t index) {
   const absl::string_view name = headers.name(index);
   const absl::string_view value = headers.value(index);
-  uint64_t length;
   if (IsPseudoHeader(name)) return false;
   if (!headers.has_static_name(index) && nghttp2_check_header_name(AsBytes(name), name.size()) == 0)
     return false;
   if (!IsValidValue(value) || IsHopByHopHeader(name)) return false;
   if (name == "te") return absl::EqualsIgnoreCase(value, "trailers");
-  return name != "content-length" || absl::SimpleAtoi(value, &length);
+  if (name != "content-length") return true;
+  // The next hop might close its connection because of a sign, a space or a repeated field.
+  uint64_t length;
+  return std::ranges::all_of(value, absl::ascii_isdigit) && absl::SimpleAtoi(value, &length) &&
+         headers.Get("content-length").data() == value.data();
+}
+
+bool AreValidRegularFields(const HeaderList& headers, size_t first_index) {
+  for (size_t i = first_index; i < headers.size(); ++i) {
+    if (!IsValidRegularField(headers, i)) return false;
+  }
+  return true;
 }
 
 bool IsValidScheme(absl::string_view value) {
@@ -102,17 +112,21 @@ bool AreValidRequestHeaders(const HeaderList& headers) {
   for (; i < headers.size() && IsPseudoHeader(headers.name(i)); ++i) {
     if (!pseudo.Add(headers.name(i), headers.value(i))) return false;
   }
-  for (; i < headers.size(); ++i) {
-    if (!IsValidRegularField(headers, i)) return false;
-  }
-  return pseudo.IsValid();
+  return AreValidRegularFields(headers, i) && pseudo.IsValid();
 }
 
-bool AreValidRequestTrailers(const HeaderList& trailers) {
-  for (size_t i = 0; i < trailers.size(); ++i) {
-    if (!IsValidRegularField(trailers, i)) return false;
-  }
-  return true;
+bool AreValidResponseHeaders(const HeaderList& headers, bool ends_stream) {
+  if (headers.empty() || headers.name(0) != ":status") return false;
+  const absl::string_view status = headers.value(0);
+  if (status.size() != 3 || status[0] == '0' || !std::ranges::all_of(status, absl::ascii_isdigit))
+    return false;
+  // Another response must follow an interim one, and HTTP/2 cannot switch protocols.
+  if (status[0] == '1' && (ends_stream || status == "101")) return false;
+  return AreValidRegularFields(headers, 1);
+}
+
+bool AreValidTrailers(const HeaderList& trailers) {
+  return AreValidRegularFields(trailers, 0);
 }
 
 }  // namespace synod

@@ -1,5 +1,5 @@
-// Validates request headers and trailers according to RFC 9113, sections 8.2 and 8.3, so that
-// malformed requests are never forwarded.
+// Validates headers and trailers according to RFC 9113, sections 8.2 and 8.3, so that malformed
+// requests and responses are never forwarded.
 //
 // The checks are more lenient than nghttp2's in two ways:
 // - :authority may be missing or hold arbitrary text. gRPC clients put resolver names there
@@ -16,9 +16,10 @@
 namespace synod {
 
 bool AreValidRequestHeaders(const HeaderList& headers);
+bool AreValidResponseHeaders(const HeaderList& headers, bool ends_stream);
 // Returns whether a header is specific to one HTTP/1.1 connection and must not be forwarded.
 bool IsHopByHopHeader(absl::string_view name);
-bool AreValidRequestTrailers(const HeaderList& trailers);
+bool AreValidTrailers(const HeaderList& trailers);
 
 }  // namespace synod
 

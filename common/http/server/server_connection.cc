@@ -6,6 +6,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/random.h"
+#include "common/http/nghttp2_support.h"
 #include "common/http/server/endpoint_exchange.h"
 #include "common/net/socket.h"
 

@@ -171,6 +171,7 @@ RawPeer::RawPeer(int fd, RawOptions options) : fd_(fd), options_(std::move(optio
   nghttp2_option_set_no_auto_ping_ack(option, 1);
   nghttp2_option_set_no_http_messaging(option, 1);  // Let tests violate HTTP semantics.
   nghttp2_option_set_stream_reset_rate_limit(option, 1'000'000, 1'000'000);
+  nghttp2_option_set_max_send_header_block_length(option, 16 << 20);
   nghttp2_session_callbacks* callbacks;
   nghttp2_session_callbacks_new(&callbacks);
   nghttp2_session_callbacks_set_on_header_callback(callbacks, Callbacks::OnHeader);

@@ -39,7 +39,7 @@ TEST(RequestValidationTest, AllowsValidMetadata) {
                                {"host", "a b"},   {"x-data-bin", "/w"}, {"content-length", "0"}};
   for (const auto& [name, value] : valid_fields) {
     EXPECT_TRUE(AreValidRequestHeaders(RequestWith(name, value))) << name << ": " << value;
-    EXPECT_TRUE(AreValidRequestTrailers(MakeHeaderList({{name, value}}))) << name << ": " << value;
+    EXPECT_TRUE(AreValidTrailers(MakeHeaderList({{name, value}}))) << name << ": " << value;
   }
 }
 
@@ -66,10 +66,10 @@ TEST(RequestValidationTest, RejectsInvalidFields) {
                                  {":", "a"}};
   for (const auto& [name, value] : invalid_fields) {
     EXPECT_FALSE(AreValidRequestHeaders(RequestWith(name, value))) << name << ": " << value;
-    EXPECT_FALSE(AreValidRequestTrailers(MakeHeaderList({{name, value}}))) << name << ": " << value;
+    EXPECT_FALSE(AreValidTrailers(MakeHeaderList({{name, value}}))) << name << ": " << value;
   }
   EXPECT_FALSE(AreValidRequestHeaders(RequestWith(":authority", "a\nb")));
-  EXPECT_FALSE(AreValidRequestTrailers(MakeHeaderList({{":authority", "a"}})));
+  EXPECT_FALSE(AreValidTrailers(MakeHeaderList({{":authority", "a"}})));
 }
 
 TEST(RequestValidationTest, RequiresEachPseudoHeaderOnceBeforeRegularHeaders) {
