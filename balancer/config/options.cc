@@ -257,7 +257,7 @@ void AddFlags(Flags& flags, FlagValues* values) {
             "that clients stay behind the balancer");
   flags.Add("host-whitelist=LIST", &values->host_whitelist,
             "Comma-separated host names allowed in the Host header of plaintext HTTP requests; * "
-            "allows all");
+            "allows all, but browsers need an IP address, localhost or a listed name");
   flags.Add("trusted-proxies=LIST", &values->trusted_proxies,
             "Comma-separated IP addresses or CIDR ranges of clients whose x-forwarded-for and "
             "x-forwarded-client-cert headers are passed on");

@@ -266,7 +266,7 @@ class DataPageTest(PageTestCase):
         self.assertEqual(request(url + "/v3/store/usage")[0], 404)
         self.assertEqual(request(url + "/etcdserverpb.KV/Put", b"")[0], 405)
         self.browser.open(url.replace("127.0.0.1", "rebound.test") + "/data")
-        self.expect("#startup", "--host-whitelist")
+        self.assertIn("--host-whitelist", self.browser.evaluate("document.body.innerText"))
 
     def test_relay_is_off_by_default_and_can_be_limited_to_addresses(self):
         self.start()

@@ -25,13 +25,31 @@ bool ContainsIgnoringCase(const std::vector<std::string>& list, absl::string_vie
       list, [text](const std::string& entry) { return absl::EqualsIgnoreCase(entry, text); });
 }
 
+// A browser sends Origin with every method except GET and HEAD. A page can turn it into "null" with
+// its referrer policy. A page can change Accept-Language but cannot remove it. Some HTTP libraries
+// send that header too, but together with Sec-Fetch-Mode, which a page cannot set, and which a
+// browser sends only to loopback addresses or over TLS.
+bool MayBeFromPageOfSameOrigin(const HeaderList& request, absl::string_view method) {
+  if (method == "GET" || method == "HEAD")
+    return request.Has("accept-language") && !request.Has("sec-fetch-mode");
+  const absl::string_view origin = request.Get("origin");
+  return !origin.empty() && (origin == "null" || HasSameOrigin(request));
+}
+
 }  // namespace
+
+bool HasSameOrigin(const HeaderList& request) {
+  const absl::string_view origin = request.Get("origin");
+  return !origin.empty() &&
+         absl::EqualsIgnoreCase(
+             origin, absl::StrCat(request.Get(":scheme"), "://", request.Get(":authority")));
+}
 
 AllowedHosts::AllowedHosts(absl::string_view list) {
   for (const std::string& host : SplitList(list)) {
     hosts_.emplace_back(WithoutPort(host));
   }
-  if (ContainsIgnoringCase(hosts_, "*")) hosts_.clear();
+  allows_all_ = hosts_.empty() || ContainsIgnoringCase(hosts_, "*");
 }
 
 bool AllowedHosts::IsListedOrExempt(const HeaderList& request) const {
@@ -50,6 +68,10 @@ bool AllowedHosts::RulesOutRebinding(const HeaderList& request) const {
          inet_pton(AF_INET6, host.c_str(), &address) == 1 || ContainsIgnoringCase(hosts_, host);
 }
 
+bool AllowedHosts::MayBeRebinding(const HeaderList& request) const {
+  return MayBeFromPageOfSameOrigin(request, request.Get(":method")) && !RulesOutRebinding(request);
+}
+
 AllowedOrigins::AllowedOrigins(absl::string_view list) {
   for (const std::string& origin : SplitList(list)) {
     origins_.emplace_back(absl::StripSuffix(origin, "/"));
@@ -58,10 +80,7 @@ AllowedOrigins::AllowedOrigins(absl::string_view list) {
 
 bool AllowedOrigins::Allows(const HeaderList& request) const {
   if (!request.Has("origin")) return true;
-  const absl::string_view origin = request.Get("origin");
-  const std::string same_origin =
-      absl::StrCat(request.Get(":scheme"), "://", request.Get(":authority"));
-  return absl::EqualsIgnoreCase(origin, same_origin) || ContainsIgnoringCase(origins_, origin) ||
+  return HasSameOrigin(request) || ContainsIgnoringCase(origins_, request.Get("origin")) ||
          ContainsIgnoringCase(origins_, "*");
 }
 

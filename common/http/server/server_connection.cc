@@ -210,6 +210,12 @@ Http2Stream* ServerConnection::OnNewStream(const HeaderList& headers) {
         this, HttpResponse{.status = 421,
                            .body = "the Host header is not listed in --host-whitelist; add it "
                                    "there, or use TLS\n"});
+  } else if (options_.allowed_hosts.MayBeRebinding(headers)) {
+    exchange = std::make_unique<EndpointExchange>(
+        this, HttpResponse{.status = 421,
+                           .body = "a browser may not use this host name, because of DNS "
+                                   "rebinding; use an IP address, localhost or TLS, or list the "
+                                   "name in --host-whitelist\n"});
   } else if (options_.role == ListenerRole::kControl &&
              absl::StrContains(headers.Get("via"), kViaBalancer)) {
     exchange = std::make_unique<EndpointExchange>(

@@ -331,7 +331,7 @@ void DefineServingFlags(Flags& flags, NodeOptions& options) {
       "Comma-separated list of origins allowed to call the JSON gateway (CORS); * allows all");
   flags.Add("host-whitelist=LIST", &options.host_whitelist,
             "Comma-separated host names allowed in the Host header of plaintext HTTP requests; * "
-            "allows all");
+            "allows all, but browsers need an IP address, localhost or a listed name");
 
   flags.BeginGroup("Authentication");
   flags.Add("auth-token=OPTIONS", &options.auth_token,

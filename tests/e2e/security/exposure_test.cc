@@ -121,6 +121,26 @@ TEST(ExposureTest, GatewayRejectsCrossOriginRequests) {
   }
 }
 
+TEST(ExposureTest, HttpPortsRejectDnsRebinding) {
+  const Cluster cluster({.nodes = 1, .balancer_flags = {"--host-whitelist=*,listed.test"}});
+  const auto put = [](const std::string& address, const std::string& host) {
+    return Curl(address, "/v3/kv/put",
+                {"-d", kRequestBody, "-H", "Host: " + host, "-H", "Origin: http://" + host});
+  };
+  for (const std::string& address : cluster.endpoints())
+    EXPECT_THAT(put(address, "site.test:2379"), EndsWith("421"));
+  EXPECT_THAT(Curl(cluster.balancer_address(), "/v3/kv/range", {"-d", kRequestBody}),
+              Not(HasSubstr("kvs")));
+  EXPECT_THAT(put(cluster.balancer_address(), "listed.test:2379"), EndsWith("200"));
+
+  for (const std::string& address : {cluster.balancer_address(), cluster.admin_address(),
+                                     cluster.node_address(1), cluster.metrics_address(1)}) {
+    EXPECT_THAT(Curl(address, "/metrics", {"-H", "Host: site.test"}), EndsWith("200"));
+    EXPECT_THAT(Curl(address, "/metrics", {"-H", "Host: site.test", "-H", "Accept-Language: en"}),
+                EndsWith("421"));
+  }
+}
+
 TEST(ExposureTest, HostAndOriginAllowlistsApplyThroughBalancer) {
   const Cluster cluster(
       {.nodes = 1, .node_flags = {"--host-whitelist=good.test", "--cors=http://ui.test"}});

@@ -40,6 +40,30 @@ TEST(AllowedHostsTest, ExemptsTlsAndGrpcClientsButNotBrowsers) {
       hosts.Allows(BrowserRequest({{"content-type", "application/grpc"}, {":method", "GET"}})));
 }
 
+TEST(AllowedHostsTest, PageOfSameOriginNeedsAddressOrListedName) {
+  const auto post_from = [](const std::string& host) {
+    return BrowserRequest({{":authority", host}, {"origin", "http://" + host}});
+  };
+  for (const char* list : {"", "*", "*,listed.test"})
+    EXPECT_TRUE(AllowedHosts(list).MayBeRebinding(post_from("site.test:2379"))) << list;
+  for (const char* host : {"localhost:2379", "10.0.0.1:2379", "[::1]:2379", "listed.test"})
+    EXPECT_FALSE(AllowedHosts("*,listed.test").MayBeRebinding(post_from(host))) << host;
+}
+
+TEST(AllowedHostsTest, OnlyBrowsersAreSuspectedOfRebinding) {
+  const auto is_suspected = [](std::map<std::string, std::string> fields) {
+    fields.insert({":authority", "site.test:2379"});
+    return AllowedHosts().MayBeRebinding(BrowserRequest(fields));
+  };
+  EXPECT_TRUE(is_suspected({{":method", "GET"}, {"accept-language", ""}}));
+  EXPECT_TRUE(is_suspected({{"origin", "null"}}));
+  EXPECT_FALSE(is_suspected({{":method", "GET"}}));
+  EXPECT_FALSE(is_suspected({}));
+  EXPECT_FALSE(is_suspected({{"origin", "http://ui.test"}})) << "--cors decides";
+  EXPECT_FALSE(
+      is_suspected({{":method", "GET"}, {"accept-language", "*"}, {"sec-fetch-mode", "cors"}}));
+}
+
 TEST(AllowedOriginsTest, AllowsSameOriginAndListedOrigins) {
   const AllowedOrigins origins("https://ui.test/");
   EXPECT_TRUE(origins.Allows(BrowserRequest({})));
