@@ -1,13 +1,6 @@
 #include "common/limits/memory_budget.h"
 
-#include "absl/time/time.h"
-
 namespace synod {
-namespace {
-
-constexpr absl::Duration kCancellationPollInterval = absl::Milliseconds(20);
-
-}  // namespace
 
 bool MemoryBudget::Resize(const ClientId& client, size_t old_bytes, size_t new_bytes) {
   absl::MutexLock lock(&mutex_);
@@ -16,19 +9,7 @@ bool MemoryBudget::Resize(const ClientId& client, size_t old_bytes, size_t new_b
     const size_t held_bytes = shares_.HeldBy(client);  // See shortage_count() for the rule below.
     if (held_bytes - old_bytes <= shares_.used() - held_bytes) ++shortage_count_;
   }
-  if (new_bytes < old_bytes) memory_released_.SignalAll();
   return granted;
-}
-
-bool MemoryBudget::Await(const ClientId& client, size_t bytes,
-                         absl::FunctionRef<bool()> is_canceled) {
-  absl::MutexLock lock(&mutex_);
-  while (!shares_.Acquire(client, bytes)) {
-    ++shortage_count_;
-    if (is_canceled()) return false;
-    memory_released_.WaitWithTimeout(&mutex_, kCancellationPollInterval);
-  }
-  return true;
 }
 
 size_t MemoryBudget::used() const {

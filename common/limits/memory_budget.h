@@ -8,9 +8,7 @@
 #include <cstdint>
 
 #include "absl/base/thread_annotations.h"
-#include "absl/functional/function_ref.h"
 #include "absl/synchronization/mutex.h"
-#include "common/base/steady_wait.h"
 #include "common/limits/client_id.h"
 #include "common/limits/fair_share.h"
 
@@ -26,24 +24,19 @@ class MemoryBudget {
   // anything if the increase is denied.
   bool Resize(const ClientId& client, size_t old_bytes, size_t new_bytes);
 
-  // Blocks until an additional `bytes` bytes can be reserved for `client`, then reserves them.
-  // Returns false if `is_canceled` returns true first.
-  bool Await(const ClientId& client, size_t bytes, absl::FunctionRef<bool()> is_canceled);
-
   size_t HeldBy(const ClientId& client) const;
   size_t used() const;
 
   // Returns a counter that increases whenever memory is in short supply. It increases when a
   // reservation is denied and the other clients hold at least as much memory as the requesting
-  // client. The counter also keeps increasing while a call is blocked in Await().
+  // client.
   uint64_t shortage_count() const { return shortage_count_.load(std::memory_order_relaxed); }
 
-  // Increases shortage_count(), on behalf of a call that polls for memory instead of blocking.
+  // Increases shortage_count(), on behalf of a call that is waiting for memory.
   void ReportShortage() { ++shortage_count_; }
 
  private:
   mutable absl::Mutex mutex_;
-  SteadyCondVar memory_released_;
   FairShare shares_ ABSL_GUARDED_BY(mutex_);
   std::atomic<uint64_t> shortage_count_{0};
 };
@@ -67,14 +60,6 @@ class MemoryShare {
     if (bytes < min_charged_bytes_ || budget_ == nullptr) bytes = 0;
     if (bytes != charged_bytes_ && !budget_->Resize(client_, charged_bytes_, bytes)) return false;
     charged_bytes_ = bytes;
-    return true;
-  }
-
-  // Grows the reservation by `bytes`, blocking as MemoryBudget::Await() does. Precondition: the
-  // budget is not null.
-  bool Await(size_t bytes, absl::FunctionRef<bool()> is_canceled) {
-    if (!budget_->Await(client_, bytes, is_canceled)) return false;
-    charged_bytes_ += bytes;
     return true;
   }
 

@@ -129,12 +129,30 @@ MonotonicTime Call::BeginRootWait() {
 
 bool Call::ReserveResponseMemory(size_t bytes) {
   if (bytes < kMinChargedResponseBytes) return true;
-  // A small read must not block. It restarts as a large read, which waits for the client.
+  wanted_response_bytes_ = bytes;
+  // A small read restarts as a large read, which waits for the client.
   if (reader_.is_small() && !environment().large_reads.HasCapacity(client())) return false;
-  if (reader_.kind() != ReadKind::kLarge) return response_memory_.Resize(bytes);
-  if (response_memory_.Resize(response_memory_.charged_bytes() + bytes)) return true;
-  RecordLimit(Limit::kUnreadResponses);
-  return response_memory_.Await(bytes, [this] { return reader_.IsAbandoned(); });
+  return response_memory_.Resize(bytes);
+}
+
+// A waiting read holds no memory, so two reads never wait for each other.
+void Call::AwaitResponseMemory() {
+  ReleaseResponseMemory();
+  const auto try_reserve = [this] {
+    if (!environment().large_reads.HasCapacity(client())) return false;
+    // The response may have grown by the time the read runs again.
+    const size_t bytes = wanted_response_bytes_;
+    if (response_memory_.Resize(bytes + bytes / 8) || response_memory_.Resize(bytes)) return true;
+    response_memory_.budget()->ReportShortage();  // Evicts the slow clients.
+    return false;
+  };
+  const auto done = [this](bool is_reserved) {
+    if (is_reserved) return reader_.RestartWithMemory();
+    cancelled() ? Fail(ToStatus(kv::Error::kCancelled)) : FailWith(group::Failure::kOverloaded);
+  };
+  const MonotonicTime deadline =
+      std::min(deadline_.client_deadline(), backend().Now() + options().max_read_duration);
+  AwaitResource(*this, deadline, try_reserve, done, Limit::kUnreadResponses);
 }
 
 void Call::ReleaseResponseMemory() {
@@ -144,6 +162,7 @@ void Call::ReleaseResponseMemory() {
 }
 
 void Call::OnResponseDropped() {
+  if (reader_.kind() == ReadKind::kLarge) return PostToLoop([this] { AwaitResponseMemory(); });
   if (reader_.kind() != ReadKind::kNone) return reader_.FailOrRestart(kv::Error::kCancelled);
   RecordLimit(Limit::kResponseDropped);
   Fail(ToStatus(kv::Error::kResponseDropped));

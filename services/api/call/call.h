@@ -63,9 +63,9 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
     return kv::RequiredAccessFor(kv::AdminAction());
   }
 
-  // Reserves memory for a response. The reservation lasts until the response has been sent. Large
-  // reads block until memory is available. If this method returns false, discard the response and
-  // invoke OnResponseDropped().
+  // Reserves memory for a response, and never blocks. The reservation lasts until the response has
+  // been sent. If this method returns false, discard the response and invoke OnResponseDropped(). A
+  // read then waits for the memory without occupying a thread, and runs again.
   bool ReserveResponseMemory(size_t bytes);
   void OnResponseDropped();
 
@@ -161,11 +161,13 @@ class Call : public AdmittedCall, private ScheduledRead::Owner, private WriteSub
   void SendResponse(const absl::Status& status, std::string message, HeaderList trailers = {});
   void RecordLatency(const absl::Status& status, size_t response_bytes);
   void ReleaseResponseMemory();
+  void AwaitResponseMemory();
 
   CallDeadline deadline_;
   ScheduledRead reader_;
   WriteSubmitter writer_;
   MemoryShare response_memory_;
+  size_t wanted_response_bytes_ = 0;  // The argument of the last ReserveResponseMemory().
   std::unique_ptr<MemoryShare> root_wait_memory_;
   // Set once the first of several pieces is sent.
   std::unique_ptr<PiecewiseResponse> pieces_;

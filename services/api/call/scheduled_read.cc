@@ -75,11 +75,12 @@ bool ScheduledRead::ChooseThread() {
 void ScheduledRead::PostToPool() {
   CallEnvironment& env = call_.environment();
   FairPool& pool = kind_ == ReadKind::kFullScan ? env.full_scan_pool : env.range_read_pool;
-  if (kind_ == ReadKind::kLarge && !env.large_reads.HasCapacity(call_.client()))
+  if (kind_ == ReadKind::kLarge && !has_memory_ && !env.large_reads.HasCapacity(call_.client()))
     call_.RecordLimit(Limit::kUnreadResponses);
   const auto run = [this] { RunFrom(Stage::kExecute); };
-  const bool posted = kind_ == ReadKind::kLarge ? env.large_reads.Post(call_.client(), run)
-                                                : pool.Post(call_.client(), run);
+  const bool posted = kind_ == ReadKind::kLarge
+                          ? env.large_reads.Post(call_.client(), run, has_memory_)
+                          : pool.Post(call_.client(), run);
   if (!posted) FailWith(group::Failure::kOverloaded);
 }
 

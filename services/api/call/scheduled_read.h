@@ -5,6 +5,7 @@
 // cannot delay other clients. Every rare case is handled by starting the read again on a new view
 // (see FailOrRestart()):
 //   - A read that exceeds those limits restarts as a "large" read (scheduling/large_reads.h).
+//   - A large read that finds no memory for its response restarts once the call has reserved it.
 //   - Repair: fetching a damaged value from a peer blocks, so limits() forbids it on the event
 //     loop. The store then cancels the read, which restarts on a thread pool.
 //   - Sharding: a read that needs a revision of another shard restarts in RestartAtRevision().
@@ -70,6 +71,11 @@ class ScheduledRead {
   // Fails the call with `error`, or restarts a read that merely exceeded the limits for small
   // reads.
   void FailOrRestart(kv::Error error);
+  // Restarts a large read for which the call has reserved the response memory.
+  void RestartWithMemory() {
+    has_memory_ = true;
+    RunFrom(Stage::kChooseThread);
+  }
   void Finish() { kind_ = ReadKind::kNone; }
 
   // Restarts the read once this shard has caught up with `revision` (see AwaitRevision()). Returns
@@ -115,6 +121,7 @@ class ScheduledRead {
     is_linearizable_ = linearizable;
     kind_ = kind;
     next_step_ = next_step;
+    has_memory_ = false;
     RunFrom(Stage::kAwaitRecentState);
   }
   void RunFrom(Stage first);
@@ -146,6 +153,7 @@ class ScheduledRead {
   NextStep next_step_ = NextStep::kRead;
   bool is_linearizable_ = false;
   bool has_authorized_ = false;
+  bool has_memory_ = false;       // See RestartWithMemory().
   mutable std::string lost_key_;  // See kv::ReadLimits.
   // A call repeats a failed check after each of these waits only once, so that it cannot loop.
   bool awaited_linearizable_read_ = false;

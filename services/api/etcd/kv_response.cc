@@ -49,12 +49,13 @@ kv::RangeResponse KvResponse::AddPairs(int field, Source& source) {
   Segment& segment = OpenSegment();
   segment.cursor = {.request = *read};
   segment.field = field;
+  const size_t planned_bytes = source.saves_memory ? kResponsePieceBytes : kMaxPlannedBytes;
   const auto encode = [&](const kv::KeyValueView& pair) {
     const size_t old_size = segment.bytes.size();
     ReserveSpace(pair, segment.bytes);
     AppendKeyValue(field, pair, segment.bytes);
     remaining_bytes_ += segment.bytes.size() - old_size;
-    return remaining_bytes_ < kMaxPlannedBytes;
+    return remaining_bytes_ < planned_bytes;
   };
   const auto measure = [&](const kv::KeyValueView& pair, size_t value_bytes) {
     const size_t bytes = EncodedKeyValueSize(pair, value_bytes);
@@ -63,7 +64,7 @@ kv::RangeResponse KvResponse::AddPairs(int field, Source& source) {
   };
   auto result = source.view.BeginRange(
       segment.cursor, source.limits,
-      {.pair = encode, .size = measure, .reads_values = remaining_bytes_ < kMaxPlannedBytes});
+      {.pair = encode, .size = measure, .reads_values = remaining_bytes_ < planned_bytes});
   error_ = exceeds_grpc_limit() ? kv::Error::kResponseTooLarge : result.error;
   // Check for cancellation here. A short read does not, and a transaction can have thousands.
   if (error_ == kv::Error::kNone && !source.reads.empty() && source.limits.is_cancelled())
@@ -80,6 +81,17 @@ void KvResponse::Add(const pb::RangeResponse& message, Source& source) {
   ToProto(AddPairs(pb::RangeResponse::kKvsFieldNumber, source), summary);
   key_count_ += summary.count();
   AddBytes(summary.SerializeAsString());
+}
+
+void KvResponse::Add(const pb::RangeStreamResponse& message, Source& source) {
+  std::string& bytes = OpenSegment().bytes;
+  const size_t offset = bytes.size();
+  const size_t start = remaining_bytes_;
+  Add(message.range_response(), source);
+  const std::string prefix = MessageFieldPrefix(pb::RangeStreamResponse::kRangeResponseFieldNumber,
+                                                remaining_bytes_ - start);
+  bytes.insert(offset, prefix);
+  remaining_bytes_ += prefix.size();
 }
 
 void KvResponse::Add(const pb::PutResponse& message, Source& source) {

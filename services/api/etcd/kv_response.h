@@ -24,6 +24,8 @@ class KvResponse final : public PiecewiseResponse {
     const kv::ReadView& view;
     kv::ReadLimits limits;  // The limit on bytes applies to sorting.
     absl::Span<const kv::DeferredRead> reads;
+    // If true, the first pass encodes only one piece, because a slow client would hold all of it.
+    bool saves_memory = false;
   };
 
   // Lays out `message` with the results of the reads. Must be called once, before any other method.
@@ -51,6 +53,7 @@ class KvResponse final : public PiecewiseResponse {
   };
 
   void Add(const etcdserverpb::RangeResponse& message, Source& source);
+  void Add(const etcdserverpb::RangeStreamResponse& message, Source& source);
   void Add(const etcdserverpb::PutResponse& message, Source& source);
   void Add(const etcdserverpb::DeleteRangeResponse& message, Source& source);
   void Add(const etcdserverpb::TxnResponse& message, Source& source);

@@ -85,6 +85,15 @@ std::vector<kv::DeferredRead> DeferredReadsOf(const Response& response) {
   return reads;
 }
 
+template <class Response>
+pb::ResponseHeader* HeaderOf(Response& response) {
+  return response.mutable_header();
+}
+
+pb::ResponseHeader* HeaderOf(pb::RangeStreamResponse& response) {
+  return response.mutable_range_response()->mutable_header();
+}
+
 template <class Request, class Response>
 class KvCall : public UnaryCall<Request, Response> {
  public:
@@ -104,9 +113,12 @@ class KvCall : public UnaryCall<Request, Response> {
   // Sends `message` with the results of `reads`. Must be called from Read(), which may run again.
   void ReplyWithReads(Response message, absl::Span<const kv::DeferredRead> reads,
                       std::shared_ptr<const kv::ReadView> view, kv::Revision revision) {
-    this->FillHeader(revision, message.mutable_header());
+    this->FillHeader(revision, HeaderOf(message));
     auto response = std::make_unique<KvResponse>();
-    const kv::Error error = response->Plan(message, {*view, this->reader().limits(), reads});
+    const bool saves_memory =
+        this->environment().response_budget.used() > this->options().memory.responses() / 4;
+    const kv::Error error =
+        response->Plan(message, {*view, this->reader().limits(), reads, saves_memory});
     if (response->exceeds_grpc_limit()) {
       this->RecordLimit(Limit::kResponseSize);
       return this->Fail(ResponseTooLargeError(kMaxGrpcMessageBytes + 1));
@@ -118,7 +130,8 @@ class KvCall : public UnaryCall<Request, Response> {
         return;
     }
     if (!this->ReserveResponseMemory(response->memory_bytes())) return this->OnResponseDropped();
-    if (response->remaining_bytes() >= kMinReplayableBytes) this->AnnounceOrigin(message.header());
+    if (response->remaining_bytes() >= kMinReplayableBytes)
+      this->AnnounceOrigin(*HeaderOf(message));
     this->CompleteInPieces(std::move(response), std::move(view), revision);
   }
 
@@ -192,28 +205,31 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
 // memory use is bounded by the chunk size. All chunks are read at the same revision. The call fails
 // if that revision is compacted in the meantime. See rangeStream in etcd's
 // server/etcdserver/v3_server.go.
-class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStreamResponse> {
+//
+// An order other than that of the keys depends on the whole range, which is then sent as one chunk.
+class RangeStreamCall final : public KvCall<pb::RangeRequest, pb::RangeStreamResponse> {
  public:
-  using UnaryCall::UnaryCall;
+  using KvCall::KvCall;
 
   void Begin() override {
     range_ = FromProto(request_);
     if (const kv::Error error = kv::Validate(range_); error != kv::Error::kNone) {
       return Fail(ToStatus(error));
     }
-    const bool is_sorted_by_key =
+    const bool has_default_order =
         range_.sort_order == kv::SortOrder::kNone ||
         (range_.sort_order == kv::SortOrder::kAscend && range_.sort_target == kv::SortTarget::kKey);
-    if (!is_sorted_by_key) {
+    if (!has_default_order) {
       return Fail(absl::UnimplementedError("RangeStream does not support custom sort orders"));
     }
     if (request_.min_mod_revision() != 0 || request_.max_mod_revision() != 0 ||
         request_.min_create_revision() != 0 || request_.max_create_revision() != 0) {
       return Fail(absl::UnimplementedError("RangeStream does not support revision filters"));
     }
-    range_.sort_target = kv::SortTarget::kKey;
-    if (range_.limit > 0) remaining_keys_ = range_.limit;
-    range_.limit = std::min(kInitialChunkKeys, remaining_keys_);
+    if (is_chunked()) {
+      if (range_.limit > 0) remaining_keys_ = range_.limit;
+      range_.limit = std::min(kInitialChunkKeys, remaining_keys_);
+    }
     reader().Start(!range_.serializable || IsRoutedByNewerMap(), ReadKind::kRange);
   }
 
@@ -222,6 +238,8 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
   static constexpr size_t kMaxChunkBytes = 4 << 20;  // A single pair may be larger.
 
   kv::RequiredAccess RequiredAccess() const override { return kv::RequiredAccessFor(range_); }
+
+  bool is_chunked() const { return request_.sort_target() == pb::RangeRequest::KEY; }
 
   // A replay must produce the same chunks, so their size cannot depend on how the read is
   // scheduled.
@@ -238,7 +256,12 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
         !sharded_calls().PlaceRange(*this, view, request_, revision, gatherer_))
       return;
     if (range_.revision <= 0 && revision < view.revision()) range_.revision = revision;
-    auto chunk = ReadChunk(view, is_first_chunk);
+    if (!is_chunked()) {
+      auto read = std::make_shared<kv::RangeRequest>(range_);
+      if (read->revision <= 0) read->revision = revision;
+      return ReplyWithReads({}, {std::move(read)}, reader().view(), revision);
+    }
+    auto chunk = ReadChunk(view);
     if (chunk.error != kv::Error::kNone) return reader().FailOrRestart(chunk.error);
     if (is_first_chunk) {
       if (chunk.response.count == 0 && is_sharded() &&
@@ -254,19 +277,11 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
   }
 
   // Reads fewer keys if the chunk would be too large.
-  kv::ReadResult<kv::RangeResponse> ReadChunk(const kv::ReadView& view, bool is_first_chunk) {
+  kv::ReadResult<kv::RangeResponse> ReadChunk(const kv::ReadView& view) {
     auto chunk = view.Range(range_, ChunkLimits());
     while (chunk.error == kv::Error::kResponseTooLarge && range_.limit > 1) {
       range_.limit /= 2;
       chunk = view.Range(range_, ChunkLimits());
-    }
-    // A sort target applies only if the first chunk holds the whole range.
-    if (chunk.error == kv::Error::kNone && is_first_chunk && !chunk.response.more &&
-        request_.sort_target() != pb::RangeRequest::KEY) {
-      kv::RangeRequest sorted = range_;
-      sorted.sort_target = static_cast<kv::SortTarget>(request_.sort_target());
-      chunk.response = {};
-      chunk = view.Range(sorted, reader().limits());
     }
     return chunk;
   }

@@ -7,10 +7,13 @@
 
 namespace synod::api {
 
-bool LargeReadScheduler::Post(ClientId id, std::function<void()> read) {
+bool LargeReadScheduler::Post(ClientId id, std::function<void()> read, bool has_memory) {
   absl::MutexLock lock(&mutex_);
   if (!queue_slots_.Acquire(id)) return false;
-  clients_[id].queued_reads.push_back(std::move(read));
+  Client& client = clients_[id];
+  auto& queue = client.queued_reads;
+  queue.insert(has_memory ? queue.begin() + client.reads_with_memory++ : queue.end(),
+               std::move(read));
   ScheduleNextRead(id);
   return true;
 }
@@ -33,7 +36,8 @@ void LargeReadScheduler::ScheduleNextRead(ClientId id) {
     clients_.erase(id);
     return;
   }
-  if (!HasCapacity(id)) return;
+  if (client.reads_with_memory == 0 && !HasCapacity(id)) return;
+  if (client.reads_with_memory > 0) --client.reads_with_memory;
   client.has_scheduled_read = true;
   Lane& lane = LaneOf(id.principal);
   lane.principals.insert(id.principal);

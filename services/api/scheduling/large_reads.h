@@ -3,7 +3,7 @@
 //
 // A response counts toward its client's memory limit until the client has received it. A client
 // that has reached its limit is skipped until it receives some of its responses, so a slow client
-// does not delay the others.
+// does not delay the others. A read never waits for memory on these threads.
 //
 // Thread safety: all methods may be called from any thread.
 #ifndef SYNOD_SERVICES_API_SCHEDULING_LARGE_READS_H_
@@ -36,8 +36,9 @@ class LargeReadScheduler {
   LargeReadScheduler(const Limits& limits, const MemoryBudget* response_budget)
       : limits_(limits), response_budget_(*response_budget), queue_slots_(limits.max_reads) {}
 
-  // Queues `read` for the client. Returns false and drops `read` if the queue is full.
-  bool Post(ClientId id, std::function<void()> read);
+  // Queues `read` for the client. Returns false and drops `read` if the queue is full. A read that
+  // already `has_memory` precedes the client's other reads, and runs regardless of its limit.
+  bool Post(ClientId id, std::function<void()> read, bool has_memory = false);
 
   // Must be called when some of the client's response memory has been released.
   void OnMemoryReleased(ClientId id);
@@ -49,7 +50,8 @@ class LargeReadScheduler {
  private:
   struct Client {
     std::deque<std::function<void()>> queued_reads;
-    bool has_scheduled_read = false;  // One of the client's reads has been posted to a lane.
+    std::ptrdiff_t reads_with_memory = 0;  // They are at the front of the queue.
+    bool has_scheduled_read = false;       // One of the client's reads has been posted to a lane.
   };
 
   struct Lane {

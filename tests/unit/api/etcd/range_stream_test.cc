@@ -131,17 +131,23 @@ TEST_F(RangeStreamTest, RejectsInvalidAndUnsupportedRequests) {
             "11 etcdserver: mvcc: required revision is a future revision");
 }
 
-TEST_F(RangeStreamTest, SortsRangeThatFitsInOneChunk) {
-  harness.node.Apply(kv::PutRequest{.key = "sorted/a", .value = "2"});
-  harness.node.Apply(kv::PutRequest{.key = "sorted/b", .value = "1"});
-  pb::RangeRequest request;
-  request.set_key("sorted/");
-  request.set_range_end("sorted0");
-  request.set_sort_target(pb::RangeRequest::VALUE);
-  pb::RangeResponse response;
-  ReadAndMerge(request, &response);
-  ASSERT_EQ(response.kvs_size(), 2);
-  EXPECT_EQ(response.kvs(0).key(), "sorted/b");
+TEST_F(RangeStreamTest, SortTargetAppliesToWholeRange) {
+  PutKeys(300, 13'000);
+  harness.node.Apply(kv::PutRequest{.key = "a1000", .value = "z"});
+  for (const auto target : {pb::RangeRequest::VALUE, pb::RangeRequest::MOD}) {
+    for (const int64_t limit : {0, 25}) {
+      pb::RangeRequest request = FullRangeRequest();
+      request.set_sort_target(target);
+      request.set_limit(limit);
+      pb::RangeResponse expected;
+      pb::RangeResponse merged_response;
+      ASSERT_EQ(Text(Range(request, &expected)), "OK");
+      ASSERT_EQ(ReadAndMerge(request, &merged_response), "OK");
+      EXPECT_NE(merged_response.kvs(0).key(), "a1000");
+      EXPECT_TRUE(google::protobuf::util::MessageDifferencer::Equals(merged_response, expected))
+          << request.ShortDebugString();
+    }
+  }
 }
 
 }  // namespace
