@@ -26,7 +26,10 @@ absl::Status NameLookup::Start(const std::string& host_port,
     });
   };
   if (pool_ == nullptr) {
-    StartThread("resolver", resolve).detach();
+    std::thread thread = TryStartThread("resolver", resolve);
+    if (!thread.joinable())
+      return absl::UnavailableError("cannot start a thread for a DNS lookup; raise ulimit -u");
+    thread.detach();
   } else {
     // The pool's destructor runs all queued tasks. To avoid delaying shutdown, skip the lookup if
     // the loop is stopping.

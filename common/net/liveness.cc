@@ -29,7 +29,8 @@ Liveness ProbeAddress(const SocketAddress& address) {
 }  // namespace
 
 std::future<Liveness> ProbeLiveness(const HostPort& server) {
-  return std::async(std::launch::async, [server] {
+  // Without a free thread, the probe runs when its result is requested.
+  return std::async(std::launch::async | std::launch::deferred, [server] {
     const auto addresses = Resolve(server.ToString(), /*numeric_only=*/false);
     if (!addresses.ok()) return Liveness::kUnknown;
     Liveness liveness = Liveness::kStopped;

@@ -88,10 +88,15 @@ void StopSignals::ExitWithError(absl::string_view reason) const {
   // it. That thread avoids stdio, whose lock the logger may be holding.
   const std::string line = absl::StrCat(program_, ": ", reason, "\n");
   Event written;
-  std::thread([&] {
+  const auto write_line = [&] {
     std::ignore = write(STDERR_FILENO, line.data(), line.size());
     written.Notify();
-  }).detach();
+  };
+  const std::thread writer = TryStartThread("exit", write_line);
+  if (!writer.joinable()) {
+    alarm(1);  // Ends the process if the write blocks.
+    write_line();
+  }
   written.WaitWithTimeout(kMessageTimeout);
   _exit(EXIT_FAILURE);
 }

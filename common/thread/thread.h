@@ -12,8 +12,12 @@ inline constexpr size_t kMaxThreadNameBytes = 15;  // See pthread_setname_np(3).
 
 // Runs `body` on a new thread. Tools such as top and perf show `name`, which must be a string
 // literal of at most kMaxThreadNameBytes. Threads that a library starts from `body` inherit the
-// name. Ends the process if the system does not allow another thread.
-std::thread StartThread(const char* name, std::function<void()> body);
+// name. If the system does not allow another thread, the result is not joinable.
+std::thread TryStartThread(const char* name, std::function<void()> body);
+
+// Like TryStartThread(), but reports a shortage on standard error and waits until it ends. Must not
+// be called on an event loop or on the path of a request.
+std::thread StartThread(const char* name, const std::function<void()>& body);
 
 }  // namespace synod
 

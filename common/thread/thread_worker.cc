@@ -9,22 +9,15 @@ namespace synod {
 void ThreadWorker::Start(RunOnceFn run_once) {
   const std::lock_guard lock(mutex_);
   run_once_ = std::move(run_once);
-  thread_ = StartThread(name_, [this] { Run(/*was_woken=*/false); });
+  thread_ = StartThread(name_, [this] { Run(); });
 }
 
 void ThreadWorker::Wake() {
   if (woken_.exchange(true)) return;
-  // Once this thread has acquired the mutex, the worker has exited, is waiting on the condition
-  // variable, or is certain to see `woken_`.
-  {
-    const std::lock_guard lock(mutex_);
-    if (has_thread_exited_ && !stopping_.load()) {
-      has_thread_exited_ = false;
-      thread_.join();
-      thread_ = StartThread(name_, [this] { Run(/*was_woken=*/true); });
-      return;
-    }
-  }
+  // Once this thread has acquired the mutex, the worker is waiting on the condition variable, or is
+  // certain to see `woken_`.
+  mutex_.lock();
+  mutex_.unlock();
   // Notify without holding the mutex, because the worker often preempts this thread and would then
   // immediately block on the mutex.
   wake_condition_.notify_one();
@@ -41,20 +34,19 @@ void ThreadWorker::Stop() {
   run_once_ = nullptr;
 }
 
-void ThreadWorker::Run(bool was_woken) {
+void ThreadWorker::Run() {
+  const auto is_woken = [this] { return woken_.load() || stopping_.load(); };
   while (!stopping_.load()) {
     // Clear the flag before checking for work, so that a later Wake() causes another iteration.
-    was_woken |= woken_.exchange(false);
+    woken_.exchange(false);
     const absl::Duration wait = run_once_();
     if (wait <= absl::ZeroDuration()) continue;
-    const bool is_idle = wait == absl::InfiniteDuration();
-    const absl::Duration idle_wait = was_woken ? idle_timeout_ : absl::ZeroDuration();
     std::unique_lock lock(mutex_);
-    const bool is_woken =
-        wake_condition_.wait_for(lock, absl::ToChronoNanoseconds(is_idle ? idle_wait : wait),
-                                 [this] { return woken_.load() || stopping_.load(); });
-    has_thread_exited_ = is_idle && !is_woken;
-    if (has_thread_exited_) return;
+    if (wait == absl::InfiniteDuration()) {
+      wake_condition_.wait(lock, is_woken);
+    } else {
+      wake_condition_.wait_for(lock, absl::ToChronoNanoseconds(wait), is_woken);
+    }
   }
 }
 

@@ -1,7 +1,6 @@
 // A worker with a dedicated thread. Its delays use the monotonic clock.
 //
-// The thread exits while the worker has nothing to do, and Wake() starts a new one. A worker that
-// is rarely used therefore costs no thread.
+// The thread exists from Start() to Stop(), so a shortage of threads cannot delay or fail Wake().
 //
 // Thread safety: see Worker.
 #ifndef SYNOD_COMMON_THREAD_THREAD_WORKER_H_
@@ -18,10 +17,8 @@ namespace synod {
 
 class ThreadWorker final : public Worker {
  public:
-  // `name` is the name of the thread (see StartThread()). Once the worker has been woken, its
-  // thread waits for `idle_timeout` before it exits.
-  explicit ThreadWorker(const char* name, absl::Duration idle_timeout = absl::Seconds(5))
-      : name_(name), idle_timeout_(idle_timeout) {}
+  // `name` is the name of the thread (see StartThread()).
+  explicit ThreadWorker(const char* name) : name_(name) {}
   // Declare a worker after the fields that its function uses, so that it stops first.
   ~ThreadWorker() override { Stop(); }
 
@@ -31,17 +28,15 @@ class ThreadWorker final : public Worker {
   void Stop() override;
 
  private:
-  void Run(bool was_woken);
+  void Run();
 
   const char* const name_;
-  const absl::Duration idle_timeout_;
   RunOnceFn run_once_;
   std::atomic<bool> woken_{false};
   std::atomic<bool> stopping_{false};
   std::mutex mutex_;  // Guards the following fields.
   std::condition_variable wake_condition_;
   std::thread thread_;
-  bool has_thread_exited_ = false;
 };
 
 }  // namespace synod

@@ -1,5 +1,6 @@
 // A small FIFO thread pool. It runs infrequent or slow work on behalf of threads that must not
-// block. Its threads start when they are needed and exit when they are idle.
+// block. The constructor starts one thread. Post() adds threads as they are needed. If the system
+// allows no more, the tasks wait for the existing threads.
 //
 // Thread safety: Post() may be called from any thread.
 #ifndef SYNOD_COMMON_THREAD_WORK_POOL_H_
@@ -8,11 +9,11 @@
 #include <cstddef>
 #include <deque>
 #include <functional>
+#include <thread>
 #include <vector>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
-#include "common/thread/thread_worker.h"
 
 namespace synod {
 
@@ -31,7 +32,7 @@ class WorkPool {
   bool Post(std::function<void()> work);
 
  private:
-  absl::Duration RunTasks(ThreadWorker* worker);
+  void RunTasks();
   bool IsIdle() const ABSL_SHARED_LOCKS_REQUIRED(mutex_) { return task_count_ == 0; }
 
   const char* const name_;
@@ -40,9 +41,9 @@ class WorkPool {
   absl::Mutex mutex_;
   std::deque<std::function<void()>> queue_ ABSL_GUARDED_BY(mutex_);
   size_t task_count_ ABSL_GUARDED_BY(mutex_) = 0;  // Queued or running.
-  // The most recently used worker is woken first, so that surplus threads can exit.
-  std::vector<ThreadWorker*> idle_workers_ ABSL_GUARDED_BY(mutex_);
-  std::deque<ThreadWorker> workers_ ABSL_GUARDED_BY(mutex_);
+  bool is_stopping_ ABSL_GUARDED_BY(mutex_) = false;
+  absl::CondVar has_work_;
+  std::vector<std::thread> threads_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod

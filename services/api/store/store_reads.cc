@@ -27,7 +27,9 @@ StoreReads::StoreReads(const CallEnvironment* environment, Readers readers, size
     : environment_(*environment),
       backend_(*environment->backend),
       readers_(std::move(readers)),
-      max_queued_reads_(max_queued_reads) {
+      long_read_pool_("store-read", /*max_threads=*/1, max_queued_reads) {
+  for (const auto& [kind, reader] : readers_)
+    pools_.try_emplace(kind, "store-read", /*max_threads=*/1, max_queued_reads);
   if (backend_.sharding() == nullptr) return;
   const auto serve = [this](const shardpb::Request& request, MonotonicTime deadline, auto done) {
     Serve(request, deadline, [] { return false; }, std::move(done));
@@ -81,13 +83,9 @@ void StoreReads::Serve(shardpb::Request request, MonotonicTime deadline,
 }
 
 void StoreReads::Schedule(std::shared_ptr<Task> task) {
-  {
-    absl::MutexLock lock(&mutex_);
-    auto& pool = task->is_long ? long_read_pool_ : pools_[task->request.kind_case()];
-    if (!pool) pool.emplace("store-read", /*max_threads=*/1, max_queued_reads_);
-    const ClientId client{task->request.client().principal(), task->request.client().connection()};
-    if (pool->Post(client, [this, task] { Run(task); })) return;
-  }
+  FairPool& pool = task->is_long ? long_read_pool_ : pools_.at(task->request.kind_case());
+  const ClientId client{task->request.client().principal(), task->request.client().connection()};
+  if (pool.Post(client, [this, task] { Run(task); })) return;
   Logger::LimitReached(environment_.options.logger, Limit::kWorkQueue);
   Finish(*task, ToStatus(group::Failure::kOverloaded));
 }

@@ -66,12 +66,11 @@ class StoreReads {
   const CallEnvironment& environment_;
   cluster::Backend& backend_;
   const Readers readers_;
-  const size_t max_queued_reads_;  // Per kind of request.
   absl::Mutex mutex_;
   std::set<Task*> tasks_ ABSL_GUARDED_BY(mutex_);  // The unfinished ones.
   std::map<std::pair<std::string, Kind>, MemoryBudget> in_flight_ ABSL_GUARDED_BY(mutex_);
-  std::map<Kind, std::optional<FairPool>> pools_ ABSL_GUARDED_BY(mutex_);
-  std::optional<FairPool> long_read_pool_ ABSL_GUARDED_BY(mutex_);
+  std::map<Kind, FairPool> pools_;
+  FairPool long_read_pool_;
 };
 
 }  // namespace synod::api

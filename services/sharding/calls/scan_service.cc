@@ -23,7 +23,9 @@ bool ScansNewestRevision(const shardpb::ScanRequest& request) {
 }  // namespace
 
 ScanService::ScanService(const api::CallEnvironment* environment)
-    : environment_(*environment), backend_(*environment->backend) {
+    : environment_(*environment),
+      backend_(*environment->backend),
+      pool_("shard-scan", environment->options.read_threads, kMaxQueuedScans) {
   if (backend_.sharding() == nullptr) return;
   backend_.sharding()->SetHandler(
       shardpb::Request::kScan, cluster::Sharding::Callers::kRoot,
@@ -54,7 +56,6 @@ void ScanService::Start(std::shared_ptr<Task> task) {
   {
     absl::MutexLock lock(&mutex_);
     ++task_count_;
-    if (!pool_) pool_.emplace("shard-scan", environment_.options.read_threads, kMaxQueuedScans);
   }
   if (ScansNewestRevision(task->request)) return CatchUp(std::move(task));
   Schedule(std::move(task));
@@ -78,7 +79,7 @@ void ScanService::Schedule(std::shared_ptr<Task> task) {
   {
     absl::MutexLock lock(&mutex_);
     const ClientId client{task->client.principal(), task->client.connection()};
-    if (pool_->Post(client, [this, task] { Run(task); })) return;
+    if (pool_.Post(client, [this, task] { Run(task); })) return;
   }
   Finish(*task, absl::UnavailableError(api::ToStatus(group::Failure::kOverloaded).message()));
 }

@@ -57,7 +57,7 @@ class ScanService {
   absl::Mutex mutex_;
   int task_count_ ABSL_GUARDED_BY(mutex_) = 0;
   std::map<uint64_t, Pin> pins_ ABSL_GUARDED_BY(mutex_);  // By scan ID.
-  std::optional<FairPool> pool_ ABSL_GUARDED_BY(mutex_);
+  FairPool pool_;
 };
 
 }  // namespace synod::sharding

@@ -59,6 +59,12 @@ ShardTransport::Lane ShardTransport::LaneOf(const shardpb::Request& request, siz
   return is_page || bytes > kMaxControlRequestBytes ? Lane::kMove : Lane::kControl;
 }
 
+ShardTransport::ShardTransport(Options options, const Clock* clock)
+    : options_(std::move(options)), clock_(clock) {
+  loop_.Post([this] { CloseIdleChannels(); });
+  thread_ = StartThread("shard-loop", [this] { loop_.Run(); });
+}
+
 void ShardTransport::Call(const cluster::ShardTarget& target, const shardpb::Request& request,
                           MonotonicTime deadline, cluster::ShardCallback<shardpb::Response> done) {
   std::string frame = GrpcFrame(request);
@@ -86,12 +92,7 @@ void ShardTransport::Call(const cluster::ShardTarget& target, const shardpb::Req
     lock.Release();  // The callback takes the lock to count the call.
     return call.done(absl::UnavailableError(kTransportStopped));
   }
-  if (!loop_) {
-    loop_.emplace(clock_);
-    loop_->Post([this] { CloseIdleChannels(); });
-    thread_ = StartThread("shard-loop", [this] { loop_->Run(); });
-  }
-  loop_->Post([this, url = target.url, lane, call = std::move(call)]() mutable {
+  loop_.Post([this, url = target.url, lane, call = std::move(call)]() mutable {
     const absl::StatusOr<GrpcChannel*> channel = FindOrAddChannel(url, lane);
     if (channel.ok()) return (*channel)->Start(std::move(call));
     // Report a retryable error, because the member may have another URL that works.
@@ -107,10 +108,10 @@ void ShardTransport::Stop() {
     thread = std::move(thread_);
   }
   if (!thread.joinable()) return;
-  loop_->Post([this] {
+  loop_.Post([this] {
     for (auto& [key, channel] : std::exchange(channels_, {}))
       CloseChannel(std::move(channel), kTransportStopped);
-    loop_->Stop();
+    loop_.Stop();
   });
   thread.join();
 }
@@ -138,22 +139,22 @@ absl::StatusOr<GrpcChannel*> ShardTransport::FindOrAddChannel(const std::string&
                              .tls = uses_tls ? tls_.get() : nullptr,
                              .tls_server_name = url.address.host};
   channel = std::make_unique<GrpcChannel>(
-      &*loop_, GrpcChannelOptions{dialer, kShardConnectionOptions, kMaxShardMessageBytes});
+      &loop_, GrpcChannelOptions{dialer, kShardConnectionOptions, kMaxShardMessageBytes});
   return channel.get();
 }
 
 void ShardTransport::CloseIdleChannels() {
   for (auto& [key, channel] : channels_) {
-    if (channel->IsIdleSince(loop_->now() - options_.idle_timeout))
+    if (channel->IsIdleSince(loop_.now() - options_.idle_timeout))
       CloseChannel(std::move(channel), "the connection is idle");
   }
   std::erase_if(channels_, [](const auto& entry) { return entry.second == nullptr; });
-  loop_->AddTimer(options_.idle_timeout / 2, [this] { CloseIdleChannels(); });
+  loop_.AddTimer(options_.idle_timeout / 2, [this] { CloseIdleChannels(); });
 }
 
 void ShardTransport::CloseChannel(std::unique_ptr<GrpcChannel> channel, absl::string_view reason) {
   channel->Close(reason);
-  loop_->DeleteLater(std::move(channel));
+  loop_.DeleteLater(std::move(channel));
 }
 
 }  // namespace synod::sharding

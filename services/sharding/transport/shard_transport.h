@@ -1,5 +1,4 @@
-// Sends a node's calls to the client ports of other shards. The first call starts the transport's
-// thread, so an unsharded node has none.
+// Sends a node's calls to the client ports of other shards.
 //
 // Pages of a move, pages of reads and all other calls use separate connections, so that small calls
 // never wait behind pages. Connections share no queue or limit, and close when they are idle.
@@ -39,8 +38,7 @@ class ShardTransport final : public cluster::ShardClient {
   };
 
   // `clock` must outlive the transport.
-  ShardTransport(Options options, const Clock* clock)
-      : options_(std::move(options)), clock_(clock) {}
+  ShardTransport(Options options, const Clock* clock);
   ~ShardTransport() override { Stop(); }
 
   void Call(const cluster::ShardTarget& target, const shardpb::Request& request,
@@ -64,7 +62,7 @@ class ShardTransport final : public cluster::ShardClient {
 
   const Options options_;
   const Clock* const clock_;
-  std::optional<EventLoop> loop_;  // Set before the thread starts.
+  EventLoop loop_{clock_};
 
   // Used only on the loop.
   std::shared_ptr<TlsContext> tls_;

@@ -117,6 +117,7 @@ rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options, rocksdb:
   database.avoid_flush_during_shutdown = true;
   database.db_write_buffer_size = 3 * options.write_buffer_bytes;
   database.max_background_jobs = kMaxBackgroundJobs;
+  database.max_file_opening_threads = 1;  // RocksDB aborts if it cannot start another thread.
   // Write SST files to disk incrementally, so that a sync of the acceptor log never has to wait for
   // a whole SST file to be written.
   database.bytes_per_sync = kBytesPerSync;

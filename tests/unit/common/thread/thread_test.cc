@@ -1,4 +1,4 @@
-// Tests the threads that start on demand.
+// Tests the threads of workers and pools.
 #include "common/thread/thread.h"
 
 #include <pthread.h>
@@ -23,29 +23,12 @@ std::string CurrentThreadName() {
   return name;
 }
 
-TEST(ThreadWorkerTest, IdleWorkerHasNoThreadUntilItIsWoken) {
-  struct ExitNotifier {
-    absl::Notification* exited;
-    ~ExitNotifier() { exited->Notify(); }
-  };
-  absl::Notification exited[2];
-  int thread_count = 0;
-  ThreadWorker worker("tested", /*idle_timeout=*/absl::ZeroDuration());
-  worker.Start([&] {
-    thread_local ExitNotifier notifier{&exited[thread_count++]};
-    EXPECT_EQ(CurrentThreadName(), "tested");
-    return absl::InfiniteDuration();
-  });
-  exited[0].WaitForNotification();
-  worker.Wake();
-  exited[1].WaitForNotification();
-}
-
-TEST(ThreadWorkerTest, LosesNoWakeupWhileItsThreadExits) {
+TEST(ThreadWorkerTest, LosesNoWakeup) {
   std::atomic<int> requested = 0;
   std::atomic<int> handled = 0;
-  ThreadWorker worker("tested", /*idle_timeout=*/absl::ZeroDuration());
+  ThreadWorker worker("tested");
   worker.Start([&] {
+    EXPECT_EQ(CurrentThreadName(), "tested");
     handled = requested.load();
     return absl::InfiniteDuration();
   });
@@ -63,7 +46,6 @@ TEST(WorkPoolTest, StartsThreadsForConcurrentTasks) {
   for (int i = 0; i < kThreads; ++i) EXPECT_TRUE(pool.Post([&] { all_running.Block(); }));
 }
 
-// A worker can be woken when there is no task. It must still count as only one idle worker.
 TEST(WorkPoolTest, TaskDoesNotWaitBehindAnotherWhileAThreadIsAvailable) {
   for (int round = 0; round < 2000; ++round) {
     absl::Notification first_has_run;
