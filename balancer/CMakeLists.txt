@@ -39,6 +39,7 @@ synod_raise_inlining_limit(synod_balancer)
 synod_library(control
   SOURCES
     control/backend_monitor.cc control/control.cc control/evidence_collector.cc
+    control/fallback_address.cc
     control/from_proto.cc control/registry_watcher.cc control/shard_controls.cc control/timeline.cc
     admin/admin_actions.cc admin/admin_server.cc admin/console_controls.cc admin/console_data.cc
     admin/metrics.cc admin/state.cc admin/status_handlers.cc admin/traffic_history.cc

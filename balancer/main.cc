@@ -190,6 +190,7 @@ class Balancer {
                                                    &certificate_monitor_);
     ProxyOptions options = options_.proxy;
     options.log = &log_;
+    options.resolve = pools_.resolver();
     if (!options_.access_log_outputs.empty()) {
       ASSIGN_OR_RETURN(auto sink,
                        OpenLogOutputs("--access-log-outputs", options_.access_log_outputs));

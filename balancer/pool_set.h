@@ -44,6 +44,13 @@ class PoolSet {
   // See PoolSources. A source keeps its pool alive. The shards of a pool follow that pool.
   std::vector<StateSource> Sources() const;
 
+  // Returns a resolver for the proxies, which shares the known addresses with the monitors.
+  NameLookup::Resolver resolver() const {
+    return [addresses = addresses_](const std::string& name) {
+      return addresses->Lookup(name).addresses;
+    };
+  }
+
  private:
   struct Pool {
     PoolOptions options;
@@ -66,6 +73,7 @@ class PoolSet {
   std::shared_ptr<TrafficHistory> ShardTraffic(const std::string& pool) const;
 
   const Options& options_;
+  const std::shared_ptr<AddressMemory> addresses_ = std::make_shared<AddressMemory>();
   const CertificateMonitor& certificates_;
   Logger* const log_;
   const Clock* const clock_;

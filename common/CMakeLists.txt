@@ -22,7 +22,7 @@ synod_library(common
     log/log_outputs.cc log/logger.cc log/repeat_limiter.cc
     metrics/instruments.cc metrics/metrics_endpoint.cc
     net/address_ranges.cc net/byte_queue.cc net/dialer.cc net/event_loop.cc net/initial_cluster.cc
-    net/liveness.cc net/socket.cc net/transport.cc net/url.cc
+    net/address_memory.cc net/liveness.cc net/socket.cc net/transport.cc net/url.cc
     process/service_manager.cc process/signal_cleanup.cc process/stop_signals.cc
     thread/task_queue.cc thread/thread.cc thread/thread_worker.cc thread/work_pool.cc
     tls/certificates.cc tls/peer_rules.cc tls/tls_context.cc tls/tls_files.cc

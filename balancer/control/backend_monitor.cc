@@ -13,6 +13,7 @@
 
 #include "absl/synchronization/notification.h"
 #include "absl/time/clock.h"
+#include "balancer/control/fallback_address.h"
 #include "balancer/control/from_proto.h"
 #include "common/base/monotonic_time.h"
 #include "common/etcd/continuation.h"
@@ -105,7 +106,14 @@ class GrpcBackendMonitor final : public BackendMonitor {
         options_(options),
         generic_(generic),
         on_update_([this, forward = std::move(on_update)](const auto& change) {
-          if (cancellation_ != Cancellation::kStop) forward(change);
+          if (cancellation_ == Cancellation::kStop) return;
+          forward([&](ObservedBackend& observed) {
+            change(observed);
+            const bool was_connected = is_connected_.exchange(observed.connected);
+            // Only a node proves that it is still the same server when it returns.
+            if (generic_ && was_connected && observed.is_gone() && options_.addresses != nullptr)
+              options_.addresses->Forget(address_);
+          });
         }),
         clock_(clock) {
     health_request_.set_service(options_.health_check.service);
@@ -118,6 +126,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
 
   void Tick() override {
     const MonotonicTime now = clock_->Monotonic();
+    if (fallback_.Update(is_connected_, now)) Reconnect();
     if (generic_) return PollHealth(now);
     if (received_since_tick_.exchange(false)) last_receive_time_ = now;
     if (now - last_receive_time_ > options_.idle_timeout) {
@@ -164,9 +173,8 @@ class GrpcBackendMonitor final : public BackendMonitor {
     login_call_.reset();
     cancellation_ = Cancellation::kNone;
     // The check must time out first, or a paused backend would look like one that is gone.
-    const auto channel = generic_
-                             ? options_.access.Connect(address_, 10 * options_.health_check.timeout)
-                             : options_.access.Connect(address_);
+    const absl::Duration timeout = generic_ ? 10 * options_.health_check.timeout : absl::Seconds(1);
+    const auto channel = options_.access.Connect(address_, timeout, fallback_.address());
     cluster_stub_ = cluster::v1::Cluster::NewStub(channel);
     health_stub_ = health::Health::NewStub(channel);
     auth_stub_ = etcdserverpb::Auth::NewStub(channel);
@@ -373,6 +381,8 @@ class GrpcBackendMonitor final : public BackendMonitor {
   const bool generic_;
   const UpdateCallback on_update_;
   const Clock* const clock_;
+  FallbackAddress fallback_{address_, options_.addresses};
+  std::atomic<bool> is_connected_{false};
   std::unique_ptr<cluster::v1::Cluster::Stub> cluster_stub_;
   std::unique_ptr<health::Health::Stub> health_stub_;
   std::unique_ptr<etcdserverpb::Auth::Stub> auth_stub_;
@@ -418,13 +428,15 @@ std::unique_ptr<BackendMonitor> BackendMonitor::Start(const std::string& address
 }
 
 std::shared_ptr<grpc::Channel> BackendAccess::Connect(const std::string& address,
-                                                      absl::Duration timeout) const {
+                                                      absl::Duration timeout,
+                                                      const std::string& resolved_address) const {
   grpc::ChannelArguments arguments;
   arguments.SetMaxReceiveMessageSize(64 << 20);  // For a large registry.
-  if (credentials != nullptr && !tls_server_name.empty()) {
+  if (credentials != nullptr && (!tls_server_name.empty() || !resolved_address.empty())) {
     arguments.SetSslTargetNameOverride(TlsServerName(address, tls_server_name));
   }
-  if (!authority.empty()) arguments.SetString(GRPC_ARG_DEFAULT_AUTHORITY, authority);
+  if (!authority.empty() || !resolved_address.empty())
+    arguments.SetString(GRPC_ARG_DEFAULT_AUTHORITY, authority.empty() ? address : authority);
   // Keep the backoff short so that a restarted node is detected within a second. Use a local
   // subchannel pool so that two monitors of the same node use separate connections and fail
   // independently.
@@ -436,8 +448,9 @@ std::shared_ptr<grpc::Channel> BackendAccess::Connect(const std::string& address
   // Ignore the HTTP proxy environment variables, because forwarded calls do not use them either.
   arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
   arguments.SetInt(GRPC_ARG_SERVICE_CONFIG_DISABLE_RESOLUTION, 1);
-  return grpc::CreateCustomChannel(
-      address, credentials ? credentials : grpc::InsecureChannelCredentials(), arguments);
+  return grpc::CreateCustomChannel(resolved_address.empty() ? address : resolved_address,
+                                   credentials ? credentials : grpc::InsecureChannelCredentials(),
+                                   arguments);
 }
 
 }  // namespace synod::balancer

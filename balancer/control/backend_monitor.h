@@ -19,6 +19,7 @@
 #include "absl/time/time.h"
 #include "balancer/control/core/observed.h"
 #include "common/base/clock.h"
+#include "common/net/address_memory.h"
 
 namespace grpc {
 class Channel;
@@ -32,8 +33,10 @@ struct BackendAccess {
   bool operator==(const BackendAccess&) const = default;
 
   // Returns a channel with a connection of its own. `timeout` limits each connection attempt.
+  // If `resolved_address` is set, it is dialed instead of looking up the host of `address`.
   std::shared_ptr<grpc::Channel> Connect(const std::string& address,
-                                         absl::Duration timeout = absl::Seconds(1)) const;
+                                         absl::Duration timeout = absl::Seconds(1),
+                                         const std::string& resolved_address = "") const;
 
   std::shared_ptr<grpc::ChannelCredentials> credentials = {};  // Null disables TLS.
   std::string tls_server_name = {};                            // See BackendTls::server_name.
@@ -59,6 +62,8 @@ struct BackendMonitorOptions {
 
   BackendAccess access = {};
   HealthCheckOptions health_check = {};
+  std::string balancer_url = {};  // Announced to nodes as etcd::kBalancerUrlKey, unless empty.
+  std::shared_ptr<AddressMemory> addresses = {};            // See fallback_address.h. May be null.
   absl::Duration view_interval = absl::Milliseconds(200);   // Time between view updates.
   absl::Duration retry_interval = absl::Milliseconds(200);  // Delay before reopening a stream.
   // Must exceed five times view_interval.

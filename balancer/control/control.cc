@@ -296,10 +296,13 @@ class LoopControl final : public Control {
       if (discovery_error_ != error && !addresses.ok())
         log_->Warn("failed to resolve backends").With("error", error);
       discovery_error_ = error;
-      // The addresses of a name that no longer exists may be reused. Only nodes prove their
-      // identity.
-      if (options_.generic && options_.seeds.dns_target && absl::IsNotFound(addresses.status()))
-        desired_.seeds.clear();
+      // An outage can look like a name that no longer exists. In the latter case, another server
+      // may take over the address of a backend that has gone. Only nodes prove their identity.
+      if (options_.generic && options_.seeds.dns_target && absl::IsNotFound(addresses.status())) {
+        for (const auto& [address, backend] : observed_) {
+          if (backend.is_gone()) std::erase(desired_.seeds, address);
+        }
+      }
       if (!addresses.ok()) return;
       const std::set<std::string> sorted_addresses(addresses->begin(), addresses->end());
       desired_.seeds.assign(sorted_addresses.begin(), sorted_addresses.end());

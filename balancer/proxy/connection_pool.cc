@@ -52,6 +52,7 @@ DialerOptions BackendDialerOptions(const ProxyOptions& options, const std::strin
           .tls_server_name = TlsServerName(address, tls.server_name),
           .resolver = options.resolve,
           .resolver_pool = resolver,
+          .reuses_addresses = false,  // `resolve` knows whether the backend is still there.
           .connect = options.connect};
 }
 

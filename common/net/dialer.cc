@@ -69,8 +69,11 @@ void Dialer::OnLookupDone(const NameLookup::Result& addresses) {
 }
 
 void Dialer::FinishAttempt(const NameLookup::Result& addresses) {
-  if (!addresses.ok()) return on_dialed_(addresses.status());
-  addresses_ = *addresses;
+  if (addresses.ok()) {
+    addresses_ = *addresses;
+  } else if (addresses_.empty() || !options_.reuses_addresses) {
+    return on_dialed_(addresses.status());
+  }
   DialNextAddress();
 }
 

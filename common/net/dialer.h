@@ -73,6 +73,9 @@ struct DialerOptions {
   // The next two fields are passed to NameLookup. They are unused if the host is a numeric address.
   NameLookup::Resolver resolver = NameLookup::SystemResolver;
   WorkPool* resolver_pool = nullptr;
+  // Whether the last known addresses are dialed if a lookup fails, which does not prove that the
+  // host has moved.
+  bool reuses_addresses = true;
 
   // Starts a non-blocking connection and returns the socket.
   std::function<absl::StatusOr<int>(const SocketAddress&)> connect = StartConnect;
@@ -111,8 +114,7 @@ class Dialer {
 
  private:
   void OnLookupDone(const NameLookup::Result& addresses);
-  // Finishes one attempt. Reports the error if the lookup failed, and otherwise starts connecting
-  // to one of `addresses`.
+  // Finishes one attempt. Reports the error of the lookup if there is no address to connect to.
   void FinishAttempt(const NameLookup::Result& addresses);
 
   const DialerOptions options_;

@@ -77,6 +77,9 @@ enum class Health : uint8_t { kUnknown, kServing, kNotServing, kServiceUnknown }
 
 // The latest known state of one address.
 struct ObservedBackend {
+  // Returns true if a connection has failed. A backend that is merely silent may only be paused.
+  bool is_gone() const { return !connected && unreachable && !timed_out; }
+
   bool connected = false;
   std::string error;       // Reason why the backend is not connected.
   bool timed_out = false;  // True if the error was a timeout rather than a connection failure.

@@ -11,7 +11,9 @@ synod_test(balancer_control_core_test
 synod_test_library(test_fake_node SOURCES fake_node.cc
   DEPS synod::stubs synod::common absl::synchronization)
 synod_test(balancer_control_test
-  SOURCES backend_monitor_test.cc control_test.cc from_proto_test.cc shard_controls_test.cc
+  SOURCES
+    backend_monitor_test.cc control_test.cc fallback_address_test.cc from_proto_test.cc
+    shard_controls_test.cc
   DEPS synod::control synod::test_fake_node synod::test_support
   SLOW *ReconnectsToUnresponsive*)
 synod_test(balancer_admin_test

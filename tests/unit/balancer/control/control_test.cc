@@ -262,6 +262,29 @@ TEST_F(ControlTest, ResolvesDnsNamePeriodicallyAndIgnoresEmptyResult) {
   control_.reset();  // Stop before the resolver's captures go out of scope.
 }
 
+TEST_F(ControlTest, KeepsHealthyBackendsWhileTheirNameIsUnknown) {
+  auto nodes = StartFakeCluster(2);
+  const std::vector<std::string> addresses = {nodes[0]->address(), nodes[1]->address()};
+  std::atomic<int> lookup_count = 0;
+  ControlOptions options;
+  options.generic = true;
+  options.seeds.dns_target = HostPort{"nodes.example", 2379};
+  options.resolve_interval = absl::Milliseconds(5);
+  options.resolve = [&](const HostPort&) -> absl::StatusOr<std::vector<std::string>> {
+    if (lookup_count++ == 0) return addresses;
+    return absl::NotFoundError("Name or service not known");
+  };
+  Start({}, std::move(options));
+  EXPECT_TRUE(Await(kTimeout, [&] { return lookup_count >= 4; }));
+  EXPECT_TRUE(AwaitState(addresses[0], kReady));
+  EXPECT_TRUE(AwaitState(addresses[1], kReady));
+
+  nodes.pop_back();  // Another server could now take over this address.
+  EXPECT_TRUE(Await(kTimeout, [&] { return control_->view()->backends.size() == 1; }));
+  EXPECT_TRUE(AwaitState(addresses[0], kReady));
+  control_.reset();  // Stop before the resolver's captures go out of scope.
+}
+
 TEST_F(ControlTest, WaitsFullResolveIntervalAfterSlowDnsLookup) {
   constexpr absl::Duration kInterval = absl::Milliseconds(100);
   absl::Mutex mutex;

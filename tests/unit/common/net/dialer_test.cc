@@ -25,14 +25,16 @@ using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 
 // Uses fakes for name resolution and connect(). Every name except "unknown:1" resolves to two
-// addresses. Connecting succeeds for every address except 10.0.0.9:1.
+// addresses, but "once:1" does so only once. Connecting succeeds for every address
+// except 10.0.0.9:1.
 class DialerTest : public ::testing::Test {
  protected:
   void CreateDialer(const std::string& host_port, WorkPool* pool = nullptr) {
     DialerOptions options{.host_port = host_port, .resolver_pool = pool};
     options.resolver = [count = lookup_count_](const std::string& name) -> NameLookup::Result {
       ++*count;
-      if (name == "unknown:1") return absl::UnavailableError("no such name");
+      if (name == "unknown:1" || (name == "once:1" && *count > 1))
+        return absl::UnavailableError("no such name");
       return std::vector<SocketAddress>{Resolve("10.0.0.1:1", /*numeric_only=*/true)->front(),
                                         Resolve("10.0.0.2:1", /*numeric_only=*/true)->front()};
     };
@@ -97,6 +99,14 @@ TEST_F(DialerTest, ResolvesOnEachDialAndRotatesAddresses) {
   loop_.Run();
   EXPECT_THAT(results_, ElementsAre("10.0.0.1:1", "10.0.0.2:1", "10.0.0.1:1"));
   EXPECT_EQ(lookup_count_->load(), 3);
+}
+
+TEST_F(DialerTest, DialsLastKnownAddressesWhileLookupsFail) {
+  CreateDialer("once:1");
+  sequential_attempts_ = 3;
+  dialer_->Dial();
+  loop_.Run();
+  EXPECT_THAT(results_, ElementsAre("10.0.0.1:1", "10.0.0.2:1", "10.0.0.1:1"));
 }
 
 TEST_F(DialerTest, DialNextAddressReusesLookup) {
