@@ -40,6 +40,19 @@ std::string DescribeMissingQuorum(const View& view) {
     ++voters;
     if (!IsWorking(backend) && !backend.is_last_resort) missing.push_back(backend.name);
   }
+  // The shard map determines the cluster of a shard, so it cannot be adopted.
+  for (const Backend& backend : view.backends) {
+    const std::string& uuid = backend.cluster_uuid;
+    if (!view.shard.empty() || view.cluster_uuid.empty() || uuid.empty() ||
+        uuid == view.cluster_uuid)
+      continue;
+    const auto count = std::ranges::count(view.backends, uuid, &Backend::cluster_uuid);
+    if (static_cast<size_t>(count) <= voters / 2) continue;
+    return absl::StrCat(
+        "the nodes now form another cluster, which may lack the data and the users; "
+        "restore a backup, or accept that cluster with 'synodctl lb adopt ",
+        uuid, "'");
+  }
   if (missing.empty()) return "no quorum: the voters are reachable but have no leader";
   return absl::StrCat("no quorum: ", missing.size(), " of ", voters, " voters are unavailable (",
                       absl::StrJoin(missing, ", "), ")");

@@ -7,6 +7,12 @@
 #include "common/base/random.h"
 
 namespace synod {
+namespace {
+
+constexpr uint64_t kUuidVersionMask = 0xf000;
+constexpr uint64_t kRestoredUuidVersion = 0x8000;
+
+}  // namespace
 
 ClusterUuid ClusterUuid::Generate(absl::Time now) {
   constexpr uint64_t kVersion7 = 0x7000;
@@ -14,6 +20,15 @@ ClusterUuid ClusterUuid::Generate(absl::Time now) {
   const auto milliseconds = static_cast<uint64_t>(absl::ToUnixMillis(now));
   return {milliseconds << 16 | kVersion7 | (RandomNumber() & 0xfff),
           kVariant | RandomNumber() >> 2};
+}
+
+ClusterUuid ClusterUuid::GenerateRestored(absl::Time now) {
+  const ClusterUuid uuid = Generate(now);
+  return {(uuid.high_ & ~kUuidVersionMask) | kRestoredUuidVersion, uuid.low_};
+}
+
+bool ClusterUuid::is_restored() const {
+  return (high_ & kUuidVersionMask) == kRestoredUuidVersion;
 }
 
 std::optional<ClusterUuid> ClusterUuid::Parse(absl::string_view text) {

@@ -25,6 +25,9 @@ class ClusterUuid {
   // Returns a version 7 UUID (RFC 9562), which consists of the time in milliseconds and 74 random
   // bits.
   static ClusterUuid Generate(absl::Time now);
+  // Like Generate(), for a cluster that begins with restored or recovered data. The UUID has
+  // version 8, so that everyone who learns it can tell the cluster from one that began empty.
+  static ClusterUuid GenerateRestored(absl::Time now);
 
   // Parses the output of ToString(), ignoring case. Returns nullopt for any other text.
   static std::optional<ClusterUuid> Parse(absl::string_view text);
@@ -34,6 +37,7 @@ class ClusterUuid {
 
   // Returns the time that was passed to Generate(), truncated to milliseconds.
   absl::Time generated_at() const;
+  bool is_restored() const;  // See GenerateRestored().
 
   constexpr uint64_t high() const { return high_; }
   constexpr uint64_t low() const { return low_; }

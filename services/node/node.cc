@@ -241,9 +241,8 @@ cluster::MembershipTracker::Options MakeMembershipOptions(const NodeIdentity& id
                    .peer_incarnations = data_dir.log()->State().incarnations,
                    .restored = identity.restored}};
   // Only a restore or a recovery produces a state before the log has seen any ballot.
-  options.identity.is_newly_recovered = data_dir.cluster_uuid() &&
-                                        data_dir.state()->View()->applied() &&
-                                        !data_dir.log()->State().promised;
+  options.identity.is_newly_recovered =
+      data_dir.state()->View()->applied() && !data_dir.log()->State().promised;
   if (identity.initial_configuration) {
     const std::vector<NodeId>& voters = identity.initial_configuration->voters();
     options.identity.bootstrap_members.insert(voters.begin(), voters.end());

@@ -40,6 +40,10 @@ void UpsertMember(const NodeView& view, const std::string& address, std::vector<
 
 }  // namespace
 
+bool IsSuccessor(ClusterUuid other, ClusterUuid current) {
+  return other.is_restored() && other.generated_at() >= current.generated_at();
+}
+
 void ClusterMap::Update(const ObservedBackends& observed, const std::vector<std::string>& seeds) {
   if (selection_ == Selection::kPinned) {
     if (const ClusterUuid successor = FindSuccessorCluster(observed)) Adopt(successor);
@@ -85,13 +89,21 @@ void ClusterMap::SelectFromSeeds(const ObservedBackends& observed,
     }
   }
   for (const auto& [uuid, count] : seed_counts) {
-    if (count > seeds.size() / 2) return Adopt(uuid);
+    if (count <= seeds.size() / 2) continue;
+    const bool is_newly_bootstrapped = unpinned_uuid_ && !uuid.is_restored() &&
+                                       uuid.generated_at() > unpinned_uuid_.generated_at();
+    if (!is_newly_bootstrapped) return Adopt(uuid);
+    // If no seed remains in the earlier cluster, wait for its return or for a successor.
+    const auto earlier = seed_counts.find(unpinned_uuid_);
+    if (earlier == seed_counts.end() || earlier->second == 0) return Adopt(unpinned_uuid_);
   }
   if (seed_counts.size() > 1) {
+    const ClusterUuid unpinned_uuid = unpinned_uuid_;
     *this = ClusterMap();
+    unpinned_uuid_ = unpinned_uuid;
     selection_ = Selection::kSeedsDisagree;
   } else if (seed_counts.size() == 1 && !has_pending_seed && !seeds_disagree()) {
-    uuid_ = seed_counts.begin()->first;
+    unpinned_uuid_ = uuid_ = seed_counts.begin()->first;
   }
 }
 
@@ -103,6 +115,7 @@ ClusterUuid ClusterMap::FindSuccessorCluster(const ObservedBackends& observed) c
     const auto* replacement = FindReplacementBackend(member, observed);
     if (replacement == nullptr) continue;
     const ClusterUuid uuid = replacement->second.view->cluster_uuid;
+    if (!IsSuccessor(uuid, uuid_)) continue;
     addresses[uuid].insert(replacement->first);
     if (addresses[uuid].size() > members_.size() / 2) return uuid;
   }

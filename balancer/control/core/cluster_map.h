@@ -13,8 +13,9 @@
 // - If a majority of the seeds report the same UUID, that UUID is selected and pinned.
 // - Without a majority, a UUID is selected only after every seed has responded or failed.
 // - Once the seeds have reported two different UUIDs, selection requires a majority or Adopt().
-// - A pinned UUID changes only on Adopt() or if a successor appears (after a backup is restored).
-// - A successor is a new UUID reported by the nodes at a majority of the members' addresses.
+// - A pinned UUID changes only on Adopt(), or if the nodes at a majority of the members' addresses
+//   report a successor (see IsSuccessor()).
+// - A cluster that was bootstrapped after the selected one never replaces it without Adopt().
 //
 // Not thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_CORE_CLUSTER_MAP_H_
@@ -31,6 +32,10 @@
 #include "common/base/cluster_uuid.h"
 
 namespace synod::balancer {
+
+// Returns true if an operator has restored or recovered `other` after `current` was created. Any
+// other new cluster may be the result of lost disks, and has neither the data nor the users.
+bool IsSuccessor(ClusterUuid other, ClusterUuid current);
 
 class ClusterMap {
  public:
@@ -69,7 +74,7 @@ class ClusterMap {
   enum class Selection { kUnpinned, kSeedsDisagree, kPinned, kPermanent };
 
   void SelectFromSeeds(const ObservedBackends& observed, const std::vector<std::string>& seeds);
-  // Returns the new UUID reported by the nodes at a majority of the members' addresses, or nil.
+  // Returns the successor reported by the nodes at a majority of the members' addresses, or nil.
   ClusterUuid FindSuccessorCluster(const ObservedBackends& observed) const;
   // Returns the backend at `member`'s address if that backend belongs to a different cluster.
   // Otherwise, returns null.
@@ -82,6 +87,7 @@ class ClusterMap {
 
   Selection selection_ = Selection::kUnpinned;
   ClusterUuid uuid_;
+  ClusterUuid unpinned_uuid_;  // The first selection without a majority. Outlasts a disagreement.
   uint64_t cluster_id_ = 0;
   std::vector<Member> members_;
   // Address at which each member last responded, keyed by member ID. This may be a seed address

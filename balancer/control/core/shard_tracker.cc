@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "balancer/control/core/cluster_map.h"
 #include "common/net/url.h"
 
 namespace synod::balancer {
@@ -48,7 +49,7 @@ ClusterUuid ShardTracker::FindRoot(const ObservedBackends& observed, ClusterUuid
     for (const auto& [address, backend] : observed) {
       if (!backend.connected || !backend.view || IsOutsideRoot(*backend.view)) continue;
       if (backend.view->cluster_uuid == current) unconfirmed_root_ = {};
-      if (backend.view->cluster_uuid) other = backend.view->cluster_uuid;
+      if (IsSuccessor(backend.view->cluster_uuid, current)) other = backend.view->cluster_uuid;
     }
     if (unconfirmed_root_ && other) return other;
   }

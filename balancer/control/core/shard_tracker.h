@@ -35,8 +35,7 @@ class ShardTracker {
 
   // The root's seeds may include members of other shards, which know where the root is. Returns the
   // root to select on their evidence, or nil. `current` is the selected cluster, or nil. Until such
-  // a root has responded, any other cluster among the seeds takes precedence, because it may be its
-  // successor.
+  // a root has responded, a restored cluster among the seeds takes precedence as its successor.
   ClusterUuid FindRoot(const ObservedBackends& observed, ClusterUuid current);
   bool is_root_unconfirmed(ClusterUuid root) const { return root == unconfirmed_root_; }
   // Returns `seeds` without the members of other shards. If no remaining seed has responded, the

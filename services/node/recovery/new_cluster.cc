@@ -41,7 +41,7 @@ absl::StatusOr<NewCluster> CreateNewCluster(std::unique_ptr<Survivor> survivor,
                                              [](uint64_t) {}));
   const std::string new_dir = work_dir->path() + "/new";
   const absl::Time now = SystemClock().Wall();
-  const ClusterUuid uuid = ClusterUuid::Generate(now);
+  const ClusterUuid uuid = ClusterUuid::GenerateRestored(now);
   const int64_t bump =
       member.bump_revision.value_or(DefaultFirstRevision(revision, now) - revision);
   // A unique token yields IDs that no old member knows, even after repeated recoveries.

@@ -161,18 +161,5 @@ TEST(ClusterAdoptionTest, RestoredClusterRejectsMemberOfPreviousRestore) {
   for (const int node : {1, 2, 3}) EXPECT_TRUE(cluster.process(node).IsRunning()) << node;
 }
 
-TEST(ClusterAdoptionTest, BalancerAdoptsFullyReplacedCluster) {
-  Cluster cluster({});
-  Client balancer(cluster.balancer_address());
-  ASSERT_TRUE(balancer.Put("original", "value", kTimeout).ok());
-  for (int node = 1; node <= cluster.size(); ++node) {
-    cluster.KillNode(node);
-    std::filesystem::remove_all(cluster.data_dir(node));
-  }
-  for (int node = 1; node <= cluster.size(); ++node) cluster.StartNode(node);
-  EXPECT_TRUE(testing::Await(kTimeout, [&] { return CountKeys(balancer, "original") == 0; }));
-  EXPECT_TRUE(cluster.AwaitAllReady(kTimeout));
-}
-
 }  // namespace
 }  // namespace synod::e2e

@@ -21,6 +21,8 @@ ClusterIdentity::ClusterIdentity(Options options, const Clock* clock)
       incarnations_(options_.peer_incarnations) {}
 
 ClusterUuid ClusterIdentity::GenerateCandidateUuid() const {
+  if (options_.restored || options_.is_newly_recovered)
+    return ClusterUuid::GenerateRestored(clock_->Wall());
   return ClusterUuid::Generate(clock_->Wall());
 }
 

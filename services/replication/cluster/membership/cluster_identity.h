@@ -43,7 +43,7 @@ class ClusterIdentity {
     // The members of the first configuration. Empty if this node joined later.
     std::set<NodeId> bootstrap_members = {};
     bool restored = false;  // Whether the data directory was restored from a backup.
-    // Whether this is the first start after a recovery, which has already chosen `uuid`.
+    // Whether this is the first start after a restore or a recovery. A recovery has chosen `uuid`.
     bool is_newly_recovered = false;
   };
 

@@ -10,7 +10,7 @@ namespace {
 class ShardControlsTest : public ControlTest {
  protected:
   static constexpr char kShardUuid[] = "22222222-2222-4222-8222-222222222222";
-  static constexpr char kOtherUuid[] = "33333333-3333-4333-8333-333333333333";
+  static constexpr char kOtherUuid[] = "33333333-3333-8333-8333-333333333333";  // Restored.
 
   ShardControlsTest() {
     shard_view_.set_cluster_uuid(kShardUuid);

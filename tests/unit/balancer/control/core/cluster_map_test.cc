@@ -156,6 +156,8 @@ class ClusterSelectionTest : public ::testing::Test {
     return map_.uuid();
   }
 
+  const ClusterUuid bootstrapped_ = ClusterUuid::Generate(absl::FromUnixSeconds(10));
+  const ClusterUuid restored_ = ClusterUuid::GenerateRestored(absl::FromUnixSeconds(20));
   ClusterMap map_;
   ObservedBackends observed_;
   std::vector<std::string> seeds_ = ThreeSeeds();
@@ -196,7 +198,7 @@ TEST_F(ClusterSelectionTest, SelectsNoClusterAfterSoleReachableSeedChangesUuid) 
 TEST_F(ClusterSelectionTest, KeepsPinnedClusterWhenMinorityReportsAnotherUuid) {
   observed_ = ThreeNodes();
   EXPECT_EQ(SelectedUuid(), kUuid);
-  SetReportedUuid(1, kOtherUuid);
+  SetReportedUuid(1, restored_);
   NodeView& other_cluster_view = *observed_[AddressOfNode(1)].view;
   other_cluster_view.configuration_version = 99;
   other_cluster_view.members = {MakeMember(1)};
@@ -213,20 +215,46 @@ TEST_F(ClusterSelectionTest, MajorityOfSeedsIsNotEnoughToReplacePinnedCluster) {
   seeds_ = {AddressOfNode(1)};
   observed_ = ThreeNodes();
   EXPECT_EQ(SelectedUuid(), kUuid);
-  SetReportedUuid(1, kOtherUuid);
+  SetReportedUuid(1, restored_);
   EXPECT_EQ(SelectedUuid(), kUuid);
 }
 
-TEST_F(ClusterSelectionTest, AdoptsClusterReportedByMajorityOfMemberAddresses) {
+TEST_F(ClusterSelectionTest, AdoptsRestoredClusterReportedByMajorityOfMemberAddresses) {
   observed_ = ThreeNodes();
   EXPECT_EQ(SelectedUuid(), kUuid);
   for (const uint64_t node : {1, 2}) {
-    SetReportedUuid(node, kOtherUuid);
+    SetReportedUuid(node, restored_);
     observed_[AddressOfNode(node)].view->leader_id = 1;
     observed_[AddressOfNode(node)].view->leader_ballot = {1, 1};
   }
-  EXPECT_EQ(SelectedUuid(), kOtherUuid);
+  EXPECT_EQ(SelectedUuid(), restored_);
   EXPECT_EQ(map_.leader_id(), 1) << "the previous cluster's higher ballot must be discarded";
+}
+
+TEST_F(ClusterSelectionTest, KeepsClusterWhoseNodesWereWipedUntilTheyAreRestored) {
+  observed_ = ThreeNodes();
+  EXPECT_EQ(SelectedUuid(), kUuid);
+  for (const uint64_t node : {1, 2, 3}) SetReportedUuid(node, bootstrapped_);
+  EXPECT_EQ(SelectedUuid(), kUuid);
+  for (const uint64_t node : {1, 2, 3}) SetReportedUuid(node, restored_);
+  EXPECT_EQ(SelectedUuid(), restored_);
+}
+
+TEST_F(ClusterSelectionTest, WipedNodesDoNotReplaceClusterSelectedWithoutMajority) {
+  SetReportedUuid(1, kUuid);
+  MarkUnreachable(2);
+  MarkUnreachable(3);
+  EXPECT_EQ(SelectedUuid(), kUuid);
+  for (const uint64_t node : {2, 3, 1}) {
+    SetReportedUuid(node, bootstrapped_);
+    EXPECT_NE(SelectedUuid(), bootstrapped_);
+  }
+  for (const uint64_t node : {1, 2, 3}) SetReportedUuid(node, restored_);
+  EXPECT_EQ(SelectedUuid(), restored_);
+}
+
+TEST_F(ClusterSelectionTest, ClusterThatWasRestoredEarlierIsNotSuccessor) {
+  EXPECT_FALSE(IsSuccessor(restored_, ClusterUuid::Generate(absl::FromUnixSeconds(30))));
 }
 
 TEST_F(ClusterSelectionTest, AdoptsNewClusterEvenIfSeedsAreNotAdvertisedAddresses) {
@@ -234,8 +262,8 @@ TEST_F(ClusterSelectionTest, AdoptsNewClusterEvenIfSeedsAreNotAdvertisedAddresse
   observed_ = {{"a:1", ReachableBackend(MakeNodeView(1))},
                {"b:1", ReachableBackend(MakeNodeView(2))}};
   EXPECT_EQ(SelectedUuid(), kUuid);
-  for (auto& [address, backend] : observed_) backend.view->cluster_uuid = kOtherUuid;
-  EXPECT_EQ(SelectedUuid(), kOtherUuid);
+  for (auto& [address, backend] : observed_) backend.view->cluster_uuid = restored_;
+  EXPECT_EQ(SelectedUuid(), restored_);
 }
 
 TEST_F(ClusterSelectionTest, StaleRestrictedViewDoesNotLowerRequiredMajority) {
@@ -252,7 +280,7 @@ TEST_F(ClusterSelectionTest, StaleRestrictedViewDoesNotLowerRequiredMajority) {
   stale_view.configuration_version = 1;
   stale_view.restriction->member_count = 1;
   EXPECT_EQ(SelectedUuid(), kUuid);
-  SetReportedUuid(1, kOtherUuid);
+  SetReportedUuid(1, restored_);
   EXPECT_EQ(SelectedUuid(), kUuid);
 }
 
@@ -262,7 +290,7 @@ TEST_F(ClusterSelectionTest, SharedAddressCountsOnceTowardMajority) {
     for (Member& member : backend.view->members) member.client_addresses = {AddressOfNode(1)};
   }
   EXPECT_EQ(SelectedUuid(), kUuid);
-  SetReportedUuid(1, kOtherUuid);
+  SetReportedUuid(1, restored_);
   MarkUnreachable(2);
   MarkUnreachable(3);
   EXPECT_EQ(SelectedUuid(), kUuid);
