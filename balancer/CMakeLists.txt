@@ -21,6 +21,7 @@ synod_library(balancer
     sharding/shard_key.cc sharding/shard_route.cc sharding/shard_router.cc
     sharding/watch_multiplexer.cc
     proxy/access_log.cc proxy/backend_call.cc proxy/call.cc proxy/call_metadata.cc
+    proxy/client_urls.cc
     proxy/connection_pool.cc proxy/flow_window.cc proxy/forwarded_call.cc proxy/internal_call.cc
     proxy/local_calls.cc proxy/proxy.cc proxy/repeatable_call.cc proxy/resumable_call.cc
     proxy/session_broker.cc proxy/stream_shares.cc proxy/watch_call.cc proxy/worker.cc

@@ -26,7 +26,8 @@ const PoolSet::Pool* PoolSet::Find(const std::vector<Pool>& pools, const std::st
 }
 
 absl::StatusOr<PoolSet::Pool> PoolSet::Prepare(const PoolOptions& options,
-                                               const std::vector<Pool>& prepared) const {
+                                               const std::vector<Pool>& prepared,
+                                               bool serves_keys) const {
   Pool pool{options};
   ControlOptions& control = pool.options.control;
   BackendAccess& access = control.monitor.access;
@@ -40,6 +41,8 @@ absl::StatusOr<PoolSet::Pool> PoolSet::Prepare(const PoolOptions& options,
     access.credentials = ChannelCredentials(options.tls);
   }
   control.monitor.health_check.metadata[kBalancerIdKey] = options_.proxy.balancer_id;
+  control.monitor.addresses = addresses_;
+  if (serves_keys) control.monitor.balancer_url = options_.proxy.announced_url;
   pool.tls.server_name = access.tls_server_name;
   pool.tls.authority = access.authority;
   pool.tls.has_client_certificate = !options.tls.certificate.empty();
@@ -112,16 +115,16 @@ absl::Status PoolSet::CheckHandover(const std::vector<Pool>& pools,
 }
 
 absl::Status PoolSet::Configure(const std::vector<PoolOptions>& pools, const RouteTable& routes) {
+  const PoolOptions* const data_pool = FindDataPool(routes, pools);
   std::vector<Pool> next;
   for (const PoolOptions& options : pools) {
-    absl::StatusOr<Pool> pool = Prepare(options, next);
+    absl::StatusOr<Pool> pool = Prepare(options, next, /*serves_keys=*/&options == data_pool);
     if (!pool.ok()) return WithPoolName(options.control.pool, pool.status());
     next.push_back(*std::move(pool));
   }
   RETURN_IF_ERROR(AwaitNewPools(next));
   RETURN_IF_ERROR(CheckHandover(next, routes));
 
-  const PoolOptions* const data_pool = FindDataPool(routes, pools);
   data_pool_ = options_.console_data.enabled && data_pool != nullptr ? data_pool->control.pool : "";
   absl::ReleasableMutexLock lock(&mutex_);
   routes_ = routes;

@@ -61,7 +61,9 @@ class PoolSet {
 
   static const Pool* Find(const std::vector<Pool>& pools, const std::string& name);
   // Starts a new pool, or checks the options of an existing one without applying them.
-  absl::StatusOr<Pool> Prepare(const PoolOptions& options, const std::vector<Pool>& prepared) const;
+  // `serves_keys` is true for the pool to which the routes send etcd's clients.
+  absl::StatusOr<Pool> Prepare(const PoolOptions& options, const std::vector<Pool>& prepared,
+                               bool serves_keys) const;
   absl::Status AwaitNewPools(const std::vector<Pool>& pools) const;
   // Fails if a working route would move to new pools that cannot serve it.
   absl::Status CheckHandover(const std::vector<Pool>& pools, const RouteTable& routes) const;

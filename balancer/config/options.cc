@@ -253,8 +253,8 @@ void AddFlags(Flags& flags, FlagValues* values) {
   flags.BeginGroup("Clients");
   flags.Add("listen=HOST:PORT", &values->listen, "Address to serve clients on");
   flags.Add("advertise-client-urls=URLS", &values->advertise_client_urls,
-            "Comma-separated URLs that replace the members' client URLs in the member list, so "
-            "that clients stay behind the balancer");
+            "Comma-separated URLs that replace the members' client URLs in the member list; by "
+            "default, the URL that the client has used and the addresses of the other balancers");
   flags.Add("host-whitelist=LIST", &values->host_whitelist,
             "Comma-separated host names allowed in the Host header of plaintext HTTP requests; * "
             "allows all, but browsers need an IP address, localhost or a listed name");
@@ -373,6 +373,10 @@ absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {
   }
   options.console_controls = values.console_controls;
   options.proxy.listen = listen_address.ToString();
+  if (options.proxy.advertised_urls.empty() && listen_address.port != 0) {
+    options.proxy.announced_url =
+        Url{options.client_tls.empty() ? "http" : "https", listen_address}.ToString();
+  }
   options.proxy.threads = values.threads > 0
                               ? values.threads
                               : std::min<int>(ResourceLimits::ForProcess().cpus, kMaxThreads);

@@ -234,6 +234,8 @@ class GrpcBackendMonitor final : public BackendMonitor {
     view_stream_ = std::make_unique<Subscription<cluster::v1::View>>(
         [this](grpc::ClientContext* context, grpc::ClientReadReactor<cluster::v1::View>* reactor) {
           if (!token_.empty()) context->AddMetadata(etcd::kTokenKey, token_);
+          if (!options_.balancer_url.empty())
+            context->AddMetadata(etcd::kBalancerUrlKey, options_.balancer_url);
           cluster_stub_->async()->WatchView(context, &view_request_, reactor);
         },
         [this](const cluster::v1::View& message) {

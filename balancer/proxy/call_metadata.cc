@@ -10,6 +10,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "balancer/failover/call_state_machine.h"
+#include "balancer/proxy/client_urls.h"
 #include "balancer/proxy/worker.h"
 #include "common/base/escaping.h"
 #include "common/etcd/continuation.h"
@@ -17,7 +18,6 @@
 #include "common/etcd/queue_entry.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/http/server/server_options.h"
-#include "common/net/url.h"
 
 namespace synod::balancer {
 namespace {
@@ -30,11 +30,11 @@ bool IsReservedForBalancer(absl::string_view name) {
   absl::ConsumePrefix(&name, "grpc-metadata-");  // The JSON gateway removes this prefix.
   if (!absl::StartsWith(name, "synod-")) return false;
   return name == etcd::kSessionKey || name == etcd::kLockLeaseKey ||
-         name == etcd::kForwardedNameKey || name == etcd::kClientUrlsKey || name == kOriginKey ||
-         name == etcd::kResumeWatchKey || name == etcd::kResumeRevisionKey ||
-         name == etcd::kAlreadyQueuedKey || name == etcd::kContinuationKey ||
-         name == etcd::kWatchRedirectsKey || name == etcd::kVoucherKey ||
-         name == etcd::kMapVersionKey || name == etcd::kClockKey;
+         name == etcd::kForwardedNameKey || name == etcd::kClientUrlsKey ||
+         name == etcd::kBalancerUrlKey || name == kOriginKey || name == etcd::kResumeWatchKey ||
+         name == etcd::kResumeRevisionKey || name == etcd::kAlreadyQueuedKey ||
+         name == etcd::kContinuationKey || name == etcd::kWatchRedirectsKey ||
+         name == etcd::kVoucherKey || name == etcd::kMapVersionKey || name == etcd::kClockKey;
 }
 
 // The certificate of a proxy does not identify the proxy's clients.
@@ -126,28 +126,21 @@ void ClientState::PrepareRequest(const PoolContext& pool, const etcd::MethodInfo
     headers.SetOrAdd(kClientKey, id_header_,
                      /*never_index=*/counter_.use_count() > kMaxIndexedClients);
   }
-  if (method != nullptr && absl::StartsWith(method->path, "/etcdserverpb.Cluster/")) {
-    if (const std::string urls = ClientUrlsFor(pool, headers); !urls.empty())
-      headers.Add(etcd::kClientUrlsKey, urls);
-  }
+  // A client that names a shard, as synodctl does, wants to reach that shard's nodes.
+  if (method != nullptr && absl::StartsWith(method->path, "/etcdserverpb.Cluster/") &&
+      FindClientMetadata(headers, etcd::kShardKey).empty())
+    SetClientUrls(headers);
+  // The balancer has checked the host name. The node would check it against its own list.
+  if (!is_grpc && !pool.view->generic && HasSameOrigin(headers))
+    headers.RemoveIf([](absl::string_view name) { return name == "origin"; });
 }
 
-// A client that follows the member list must not end up at a node of a sharded cluster. Without
-// shards, gRPC clients get the nodes, because etcdctl needs them for `--cluster`. JSON clients are
-// applications such as Patroni, which would otherwise prevent the first move. A client that names
-// a shard wants to reach that shard's nodes.
-std::string ClientState::ClientUrlsFor(const PoolContext& pool, const HeaderList& headers) const {
-  if (!options_.advertised_urls.empty()) return options_.advertised_urls;
-  const bool is_json = etcd::IsGatewayPath(headers.Get(":path"));
-  if ((pool.shard_map() == nullptr && !is_json) ||
-      !FindClientMetadata(headers, etcd::kShardKey).empty())
-    return "";
-  // The client knows best under which name it reaches the balancer. Some versions of etcd's Go
-  // client send a placeholder instead.
-  absl::StatusOr<HostPort> address = ParseHostPort(headers.Get(":authority"));
-  if (!address.ok()) address = ParseHostPort(connection_.local_address());
-  if (!address.ok()) return "";
-  return absl::StrCat(connection_.uses_tls() ? "https://" : "http://", address->ToString());
+void ClientState::SetClientUrls(HeaderList& headers) const {
+  if (!options_.advertised_urls.empty())
+    return headers.Add(etcd::kClientUrlsKey, options_.advertised_urls);
+  headers.Add(etcd::kClientUrlsKey,
+              UrlsUsedByClient(headers, connection_.local_address(), connection_.uses_tls()));
+  if (!options_.announced_url.empty()) headers.Add(etcd::kBalancerUrlKey, options_.announced_url);
 }
 
 void ClientState::RecordRevision(const PoolContext& root, const std::string& cluster_uuid,

@@ -66,8 +66,8 @@ class ClientState : public std::enable_shared_from_this<ClientState> {
   };
 
   void SetForwardedHeaders(HeaderList& headers);
-  // Returns the value of kClientUrlsKey, or an empty string if the members keep their own URLs.
-  std::string ClientUrlsFor(const PoolContext& pool, const HeaderList& headers) const;
+  // Keeps a client that follows the member list behind the balancers.
+  void SetClientUrls(HeaderList& headers) const;
 
   ServerConnection& connection_;
   const ProxyOptions& options_;

@@ -54,7 +54,9 @@ struct ProxyOptions {
   // percent-encoded metadata, which the client cannot forge.
   bool identify_callers = false;
   // Comma-separated URLs that clients see in the member list instead of the nodes' client URLs.
+  // If empty, a client sees the URL that it has used, and those of the other balancers.
   std::string advertised_urls = {};
+  std::string announced_url = {};                 // The value of etcd::kBalancerUrlKey, or empty.
   bool share_port = false;                        // See HttpServerOptions::share_port.
   std::shared_ptr<HttpEndpoints> endpoints = {};  // HTTP GET endpoints on the same port.
   int threads = 1;                                // At least 1.

@@ -25,9 +25,12 @@ inline constexpr char kForwardedKey[] = "synod-forwarded";
 // Set by a balancer to the percent-encoded common name in the client's certificate. A node ignores
 // the name unless the balancer's own certificate is listed in --trusted-balancer-cn.
 inline constexpr char kForwardedNameKey[] = "synod-forwarded-name";
-// Set by a balancer to the comma-separated URLs that replace the members' client URLs in the
-// responses of the Cluster service.
+// Set by a balancer to the comma-separated URLs at which its client reaches it. The responses of
+// the Cluster service then contain these URLs once, in place of all client URLs of the members.
 inline constexpr char kClientUrlsKey[] = "synod-client-urls";
+// Set by a balancer to the URL that it listens on. On WatchView, this announces the balancer. With
+// kClientUrlsKey, it requests the URLs of the other balancers too.
+inline constexpr char kBalancerUrlKey[] = "synod-balancer-url";
 // Identifies a write within a session (see session_write.h).
 inline constexpr char kSessionKey[] = "synod-session";
 // Set by a balancer on Lock and Campaign calls. If the request names no lease, the node grants one

@@ -63,8 +63,6 @@ services:
       - --listen=0.0.0.0:2379
       - --admin-listen=0.0.0.0:2381
       - --backends=n1:2379,n2:2379,n3:2379
-      # The host cannot resolve the nodes' names, so the member list must not show them.
-      - --advertise-client-urls=http://127.0.0.1:2379
       - --policy=${SYNOD_POLICY:-performance}
     ports: ["127.0.0.1:2379:2379", "127.0.0.1:2381:2381"]
 

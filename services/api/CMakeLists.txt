@@ -19,7 +19,7 @@ synod_library(api
     auth/credentials.cc auth/logins.cc auth/passwords.cc auth/shared_logins.cc auth/tokens.cc
     call/admitted_call.cc call/authorizer.cc call/call.cc call/call_audit.cc call/call_deadline.cc
     call/call_load.cc call/environment.cc call/move_conflict_detector.cc call/scheduled_read.cc
-    call/shard_waits.cc call/write_submitter.cc
+    call/balancer_directory.cc call/shard_waits.cc call/write_submitter.cc
     etcd/auth_service.cc etcd/cluster_service.cc etcd/extension_service.cc etcd/kv_response.cc
     etcd/kv_service.cc etcd/lease_service.cc etcd/maintenance_service.cc
     locks/candidates.cc locks/lock_services.cc

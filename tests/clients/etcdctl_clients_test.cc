@@ -337,7 +337,7 @@ TEST(SynodctlTest, ListsAndDisarmsAlarms) {
 TEST(EtcdctlTest, MemberListAndEndpointStatusAreConsistent) {
   ASSERT_NE(testing::FindProgram("etcdctl"), "") << "etcdctl" << kInstallHint;
   Cluster cluster({});
-  const std::string members = RunEtcdctl(cluster.balancer_address(), {{"member", "list"}, ""});
+  const std::string members = RunEtcdctl(cluster.node_address(1), {{"member", "list"}, ""});
   std::vector<std::string> addresses;
   for (int node = 1; node <= cluster.size(); ++node) {
     addresses.push_back(cluster.node_address(node));

@@ -17,6 +17,7 @@
 #include "services/api/auth/credentials.h"
 #include "services/api/auth/logins.h"
 #include "services/api/auth/tokens.h"
+#include "services/api/call/balancer_directory.h"
 #include "services/api/call/move_conflict_detector.h"
 #include "services/api/call/server_options.h"
 #include "services/api/scheduling/large_reads.h"
@@ -52,6 +53,8 @@ struct CallEnvironment {
 
   StartupGate startup_gate;
   std::atomic<bool> stopping{false};  // Set when the server begins to shut down.
+
+  mutable BalancerDirectory balancers;  // Maintained by the ViewService.
 
   SlowRequestLog slow_requests{options.slow_request_threshold, options.logger,
                                &backend->timeline()};

@@ -3,6 +3,7 @@
 #include <type_traits>
 #include <utility>
 #include <variant>
+#include <vector>
 
 #include "absl/algorithm/container.h"
 #include "absl/strings/ascii.h"
@@ -23,33 +24,81 @@ namespace pb = etcdserverpb;
 // As in etcd, the headers of membership responses carry no revision.
 constexpr kv::Revision kNoRevision = 0;
 
-// If `balancer_urls` is a valid value of etcd::kClientUrlsKey, it replaces the member's client
-// URLs.
-void FillMember(const cluster::Member& member, absl::string_view balancer_urls, pb::Member& out) {
-  out.set_id(member.id.value());
-  out.set_name(member.name);
-  for (const std::string& url : member.peer_urls) out.add_peerurls(url);
-  if (balancer_urls.empty() || member.client_urls.empty() ||
-      !absl::c_all_of(balancer_urls, absl::ascii_isgraph)) {
-    for (const std::string& url : member.client_urls) out.add_clienturls(url);
-  } else {
-    for (const absl::string_view url : absl::StrSplit(balancer_urls, ',', absl::SkipEmpty()))
-      out.add_clienturls(std::string(url));
+// Returns the URLs that replace the members' client URLs, or none if the caller is not a balancer.
+std::vector<std::string> BalancerUrls(absl::string_view client_urls, absl::string_view listen_url,
+                                      const ServerConnection& connection,
+                                      const BalancerDirectory& directory) {
+  if (!absl::c_all_of(client_urls, absl::ascii_isgraph)) return {};
+  std::vector<std::string> urls = absl::StrSplit(client_urls, ',', absl::SkipEmpty());
+  if (urls.empty()) return urls;
+  const absl::StatusOr<Url> caller_url = ParseUrl(listen_url);
+  const absl::StatusOr<Url> client_url = ParseUrl(urls.front());
+  if (!caller_url.ok() || !client_url.ok()) return urls;
+  for (const std::string& url :
+       directory.OtherUrls({*caller_url, connection.host()}, *client_url)) {
+    if (!absl::c_linear_search(urls, url)) urls.push_back(url);
   }
-  out.set_islearner(member.non_voting);
+  return urls;
 }
 
-class MemberListCall final : public UnaryCall<pb::MemberListRequest, pb::MemberListResponse> {
+// Returns the member that is listed with the balancers' URLs. Clients ignore learners and members
+// without a name. The leader is preferred, because calls such as Status reach it at these URLs.
+NodeId MemberForBalancers(const std::vector<cluster::Member>& members, NodeId leader) {
+  NodeId chosen;
+  for (const cluster::Member& member : members) {
+    if (!member.non_voting && !member.name.empty() && (!chosen || member.id == leader))
+      chosen = member.id;
+  }
+  return chosen;
+}
+
+// Tools take each client URL for a way to one member. If every member had the balancers' URLs, they
+// would report on members that they have not reached, so the other members have no URL.
+void FillMembers(const std::vector<cluster::Member>& members, NodeId leader,
+                 const std::vector<std::string>& balancer_urls,
+                 google::protobuf::RepeatedPtrField<pb::Member>& list) {
+  const NodeId member_for_balancers = MemberForBalancers(members, leader);
+  for (const cluster::Member& member : members) {
+    pb::Member& out = *list.Add();
+    out.set_id(member.id.value());
+    out.set_name(member.name);
+    out.set_islearner(member.non_voting);
+    out.mutable_peerurls()->Assign(member.peer_urls.begin(), member.peer_urls.end());
+    if (balancer_urls.empty()) {
+      out.mutable_clienturls()->Assign(member.client_urls.begin(), member.client_urls.end());
+    } else if (member.id == member_for_balancers) {
+      out.mutable_clienturls()->Assign(balancer_urls.begin(), balancer_urls.end());
+    }
+  }
+}
+
+// A call whose response lists the members.
+template <class Request, class Response>
+class MembershipCall : public UnaryCall<Request, Response> {
  public:
-  using UnaryCall::UnaryCall;
+  using UnaryCall<Request, Response>::UnaryCall;
+
+ protected:
+  void FillResponse(const std::vector<cluster::Member>& members, NodeId leader) {
+    FillMembers(
+        members, leader,
+        BalancerUrls(this->Metadata(etcd::kClientUrlsKey), this->Metadata(etcd::kBalancerUrlKey),
+                     this->connection(), this->environment().balancers),
+        *this->response_.mutable_members());
+    this->FillHeader(kNoRevision, this->response_.mutable_header());
+  }
+};
+
+class MemberListCall final : public MembershipCall<pb::MemberListRequest, pb::MemberListResponse> {
+ public:
+  using MembershipCall::MembershipCall;
 
   void Begin() override { reader().Start(request_.linearizable()); }
 
  private:
   void Read(const kv::ReadView& view) override {
-    for (const cluster::Member& member : backend().Status().members)
-      FillMember(member, Metadata(etcd::kClientUrlsKey), *response_.add_members());
-    FillHeader(kNoRevision, response_.mutable_header());
+    const cluster::NodeStatus status = backend().Status();
+    FillResponse(status.members, status.leader);
     Complete(view.revision());
   }
   kv::RequiredAccess RequiredAccess() const override {
@@ -77,9 +126,9 @@ std::optional<cluster::MemberChange> ToMemberChange(const pb::MemberPromoteReque
 
 // Handles MemberAdd, MemberRemove, MemberUpdate and MemberPromote.
 template <class Request, class Response>
-class MemberChangeCall final : public UnaryCall<Request, Response> {
+class MemberChangeCall final : public MembershipCall<Request, Response> {
  public:
-  using UnaryCall<Request, Response>::UnaryCall;
+  using MembershipCall<Request, Response>::MembershipCall;
 
   void Begin() override {
     change_ = ToMemberChange(this->request_);
@@ -113,15 +162,12 @@ class MemberChangeCall final : public UnaryCall<Request, Response> {
         return this->Fail(absl::AbortedError("synod: " + outcome.detail));
       return this->Fail(ToStatus(outcome.rejection));
     }
-    const absl::string_view balancer_urls = this->Metadata(etcd::kClientUrlsKey);
-    for (const cluster::Member& member : outcome.members) {
-      FillMember(member, balancer_urls, *this->response_.add_members());
-      if constexpr (std::is_same_v<Response, pb::MemberAddResponse>) {
-        if (member.id == outcome.added_id)
-          FillMember(member, balancer_urls, *this->response_.mutable_member());
+    this->FillResponse(outcome.members, this->backend().Status().leader);
+    if constexpr (std::is_same_v<Response, pb::MemberAddResponse>) {
+      for (const pb::Member& member : this->response_.members()) {
+        if (member.id() == outcome.added_id.value()) *this->response_.mutable_member() = member;
       }
     }
-    this->FillHeader(kNoRevision, this->response_.mutable_header());
     this->Complete(this->backend().View()->revision());
   }
 

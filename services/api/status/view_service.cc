@@ -144,7 +144,31 @@ const wire::View& ViewService::SelectView(const Views& views, const Stream& stre
   return stream_state.authenticated ? views.full : views.restricted;
 }
 
+// Clients send their passwords to a listed URL, so an ordinary user must not be able to add one.
+void ViewService::UpdateDirectory(const Stream& stream, StreamState& stream_state,
+                                  const Views& views) const {
+  const kv::AuthStore& auth_store = views.state->auth();
+  if (!stream_state.balancer_url || views.starting ||
+      stream_state.balancer_auth_version == VersionOf(auth_store))
+    return;
+  stream_state.balancer_auth_version = VersionOf(auth_store);
+
+  bool is_trusted = !auth_store.enabled() || environment_.IsTrustedProxy(*stream.connection());
+  if (!is_trusted) {
+    const auto [error, caller] =
+        ResolvePrincipal(stream.credentials(), environment_.logins, auth_store);
+    if (error != kv::Error::kNone) stream_state.balancer_auth_version.reset();
+    const kv::User* const user = caller ? auth_store.FindUser(caller->user) : nullptr;
+    is_trusted = user != nullptr && std::ranges::any_of(user->roles, [](const std::string& role) {
+                   return role == kBalancerRole || role == kv::AuthStore::kRoot;
+                 });
+  }
+  if (!is_trusted) return environment_.balancers.Remove(&stream);
+  environment_.balancers.Add(&stream, {*stream_state.balancer_url, stream.connection()->host()});
+}
+
 void ViewService::PublishTo(Stream& stream, StreamState& stream_state, const Views& views) const {
+  UpdateDirectory(stream, stream_state, views);
   wire::View view = SelectView(views, stream, stream_state);
   const shardpb::ShardState* const shard = views.state->shard_state();
   if (shard == nullptr || view.has_restriction()) {
@@ -192,6 +216,8 @@ void ViewService::OnOpen(Stream* stream, const wire::WatchViewRequest& request) 
                                                           max_streams, "); close unused streams")));
   } else {
     StreamState& stream_state = streams_[{stream->connection(), stream}];
+    if (const auto url = ParseUrl(stream->Metadata(etcd::kBalancerUrlKey)); url.ok())
+      stream_state.balancer_url = *url;
     PublishTo(*stream, stream_state, Views(environment_));
     stream_state.host = stream->connection()->host();
     stream_state.interval = interval;
@@ -204,6 +230,7 @@ void ViewService::OnDestroyed(Stream* stream) {
   absl::MutexLock lock(&mutex_);
   const auto removed = streams_.extract({stream->connection(), stream});
   if (removed.empty()) return;
+  environment_.balancers.Remove(stream);
   const std::string& host = removed.mapped().host;
   if (--stream_count_by_host_[host] == 0) stream_count_by_host_.erase(host);
 }

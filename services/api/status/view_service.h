@@ -22,6 +22,7 @@
 #include "absl/time/time.h"
 #include "common/base/monotonic_time.h"
 #include "common/grpc/service.h"
+#include "common/net/url.h"
 #include "services/api/status/latest_stream.h"
 #include "services/replication/cluster/interface/backend.h"
 #include "synod/cluster/v1/cluster.pb.h"
@@ -72,6 +73,10 @@ class ViewService final
     // that check.
     std::optional<AuthVersion> checked_auth_version;
     bool authenticated = false;
+    // Set if the caller has announced that it is a balancer. The version is that of the auth store
+    // when the claim was last checked.
+    std::optional<Url> balancer_url;
+    std::optional<AuthVersion> balancer_auth_version;
     bool sent_while_starting = false;  // The last view was sent before startup completed.
     // The version of the shard map as of the last published view, and as of the last view that is
     // known to have been sent.
@@ -83,6 +88,8 @@ class ViewService final
   struct Views;
   const cluster::v1::View& SelectView(const Views& views, const Stream& stream,
                                       StreamState& stream_state) const;
+  // Lists the caller in CallEnvironment::balancers for as long as it may receive clients.
+  void UpdateDirectory(const Stream& stream, StreamState& stream_state, const Views& views) const;
   void PublishTo(Stream& stream, StreamState& stream_state, const Views& views) const;
 
   bool HasStream(const ServerConnection* connection) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);

@@ -1,4 +1,5 @@
 # End-to-end tests of failures and recovery.
+synod_e2e_test(behind_balancer_test FAST *.NamesEachBalancer* *.CallsFailUntilBackup*)
 synod_e2e_test(cluster_identity_test)
 synod_e2e_test(corruption_test
   DEPS synod::kv synod::rocksdb_engine LABELS faults)

@@ -79,7 +79,6 @@ TEST(OneAddressTest, MemberListOfShardedClusterNamesBalancer) {
         .members(0)
         .clienturls(0);
   };
-  EXPECT_EQ(listed_url(), cluster.root().client_url(1));
   ASSERT_TRUE(cluster.AddShard("s1").ok());
   EXPECT_EQ(listed_url(), "https://" + cluster.root().balancer_address());
   // The operator's commands still reach the nodes.

@@ -142,7 +142,7 @@ absl::StatusOr<Session> Session::Make(const GlobalFlags& flags) {
   return session;
 }
 
-absl::StatusOr<Session> Session::WithAllMembers() const {
+absl::StatusOr<Session> Session::WithAllMembers(std::vector<uint64_t>* omitted_voters) const {
   using etcdserverpb::Cluster;
   ASSIGN_OR_RETURN(const auto list,
                    Call<Cluster>(NamingShard(), Connect(), &Cluster::Stub::MemberList, {}));
@@ -151,6 +151,8 @@ absl::StatusOr<Session> Session::WithAllMembers() const {
   for (const etcdserverpb::Member& member : list.members()) {
     cluster_session.endpoints_.insert(cluster_session.endpoints_.end(), member.clienturls().begin(),
                                       member.clienturls().end());
+    if (omitted_voters != nullptr && member.clienturls().empty() && !member.islearner())
+      omitted_voters->push_back(member.id());
   }
   return cluster_session;
 }

@@ -71,14 +71,14 @@ class Session {
   static absl::StatusOr<Session> Make(const GlobalFlags& flags);
 
   // Fetches the member list and returns a copy of this session whose endpoints are the client URLs
-  // of all members.
-  absl::StatusOr<Session> WithAllMembers() const;
+  // of all members. Appends the IDs of the voters whose URLs are unknown to `omitted_voters`.
+  absl::StatusOr<Session> WithAllMembers(std::vector<uint64_t>* omitted_voters = nullptr) const;
 
   // Returns a copy of this session that uses `endpoints`, and whose contexts make a balancer select
   // the shard `name`.
   Session ForShard(std::string name, std::vector<std::string> endpoints) const;
-  // Returns a session that names its shard even if that is the root. The balancer of a sharded
-  // cluster then lists the members' own client URLs instead of its address.
+  // Returns a session that names its shard even if that is the root. A balancer
+  // then lists the members' own client URLs instead of its address.
   Session NamingShard() const;
 
   const std::string& shard() const { return shard_; }  // Empty unless set by ForShard().

@@ -207,9 +207,15 @@ std::function<Action(Action)> AddClusterFlag(CLI::App& command) {
   return [flag](Action action) -> Action {
     if (!flag->as<bool>()) return action;
     return [action](const Session& session) {
-      const absl::StatusOr<Session> cluster_session = session.WithAllMembers();
-      return cluster_session.ok() ? action(*cluster_session)
-                                  : Session::Fail(cluster_session.status());
+      std::vector<uint64_t> omitted_voters;
+      const absl::StatusOr<Session> cluster_session = session.WithAllMembers(&omitted_voters);
+      if (!cluster_session.ok()) return Session::Fail(cluster_session.status());
+      const ExitCode code = action(*cluster_session);
+      for (const uint64_t id : omitted_voters) {
+        std::cerr << "Error: skipped member " << absl::StrFormat("%x", id)
+                  << ", whose client URLs are unknown; run 'synodctl doctor'\n";
+      }
+      return code == kOk && !omitted_voters.empty() ? kError : code;
     };
   };
 }

@@ -99,7 +99,7 @@ ExitCode MemberAdd(const Session& session, const MemberArguments& arguments) {
   AddPeerUrls(arguments, request);
   request.set_islearner(arguments.learner);
   return CallAndPrint<pb::Cluster>(
-      session, &pb::Cluster::Stub::MemberAdd, request,
+      session.NamingShard(), &pb::Cluster::Stub::MemberAdd, request,
       [&](const pb::MemberAddResponse& response) { PrintStartupFlags(arguments, response); });
 }
 
@@ -115,7 +115,8 @@ ExitCode ChangeMember(const Session& session, const MemberArguments& arguments,
       std::cout << "Member " << Hex(id) << " " << verb << " cluster "
                 << Hex(response.header().cluster_id()) << "\n";
     };
-    return PrintResponse(session, Call<pb::Cluster>(session, channel, method, request), print);
+    return PrintResponse(session,
+                         Call<pb::Cluster>(session.NamingShard(), channel, method, request), print);
   });
 }
 

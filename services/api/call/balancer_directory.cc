@@ -1,0 +1,56 @@
+#include "services/api/call/balancer_directory.h"
+
+#include <cstddef>
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "absl/strings/strip.h"
+
+namespace synod::api {
+namespace {
+
+bool IsAnyHost(const std::string& host) {
+  return host == "0.0.0.0" || host == "::";
+}
+
+bool IsLoopbackHost(const std::string& host) {
+  return host == "localhost" || host == "::1" || absl::StartsWith(host, "127.");
+}
+
+}  // namespace
+
+void BalancerDirectory::Add(const void* stream, Balancer balancer) {
+  const absl::MutexLock lock(&mutex_);
+  balancers_.insert_or_assign(stream, std::move(balancer));
+}
+
+void BalancerDirectory::Remove(const void* stream) {
+  const absl::MutexLock lock(&mutex_);
+  balancers_.erase(stream);
+}
+
+std::set<std::string> BalancerDirectory::OtherUrls(const Balancer& caller,
+                                                   const Url& client_url) const {
+  constexpr size_t kMaxUrls = 16;  // A client connects to every one of them.
+
+  std::set<std::string> urls;
+  const absl::MutexLock lock(&mutex_);
+  for (const auto& [stream, other] : balancers_) {
+    if (other == caller || other.listen_url.scheme != client_url.scheme) continue;
+    Url url = other.listen_url;
+    std::string& host = url.address.host;
+    const bool shares_machine = other.source_host == caller.source_host;
+    if (shares_machine && (IsAnyHost(host) || host == caller.listen_url.address.host)) {
+      host = client_url.address.host;  // The client can reach and verify this name.
+    } else if (IsAnyHost(host)) {
+      host = std::string(absl::StripSuffix(absl::StripPrefix(other.source_host, "["), "]"));
+    }
+    if (IsLoopbackHost(host) && !(shares_machine && IsLoopbackHost(client_url.address.host)))
+      continue;
+    urls.insert(url.ToString());
+    if (urls.size() == kMaxUrls) break;
+  }
+  return urls;
+}
+
+}  // namespace synod::api
