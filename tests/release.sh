@@ -25,7 +25,8 @@
 #                 SYNOD_PREVIOUS_RELEASE if it is set, and the files of earlier releases
 #   integrations  the tests labeled "release": packages, the archive, slow third-party clients,
 #                 and moves between shards under a kube-apiserver
-#   applications  Patroni, Traefik and SeaweedFS through leader kills, restarts, moves and an undo
+#   applications  Patroni, Traefik, SeaweedFS and a Go client with auto-sync through leader kills,
+#                 frozen leaders, restarts, moves and an undo
 #   kubernetes    the operator's guide on a real Kubernetes, and a control plane on Synod
 #   debian12      the README's two commands in a bare Debian 12 root, with their durations
 #   debian13      likewise for Debian 13, and then the other tests that need only Debian

@@ -1,6 +1,6 @@
 #!/bin/bash
-# Installs Patroni, PostgreSQL, Traefik and SeaweedFS under build/, and runs scenario.py.
-# Requires Debian 12, pip, micromamba, and permission to create user namespaces.
+# Installs Patroni, PostgreSQL, Traefik and SeaweedFS under build/, builds a Go client, and runs
+# scenario.py. Requires Debian 12, Go, pip, micromamba, and permission to create user namespaces.
 #
 #   tests/release/applications/run.sh [PROGRAMS]    use this directory (default: build/release/bin)
 #
@@ -12,6 +12,7 @@ cd "$root"
 
 deploy/packages.sh applications
 tests/clients/install.sh python # Includes Patroni.
+go -C tests/clients/go build -o "$root/build/clients/autosync" ./autosync
 tests/e2e/support/install_seaweedfs.sh
 traefik=build/third_party/traefik package=traefik=3.7.1
 if [ ! -e "$traefik/$package.done" ]; then

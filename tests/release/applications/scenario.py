@@ -2,8 +2,9 @@
 
     scenario.py PROGRAMS LOG_DIRECTORY
 
-Synod runs with default flags, and the applications know only the balancer's address. The scenario
-prints one line per phase, and stops after the first phase in which an operation or a check fails.
+Synod runs with default flags, and the applications know only the addresses of balancers. The
+scenario prints one line per phase, and stops after the first phase in which an operation or a check
+fails.
 """
 import contextlib
 import pathlib
@@ -13,6 +14,7 @@ import sys
 import time
 
 from application import Client
+from auto_sync import AutoSyncClient
 from launch.cluster import Cluster, encode
 from launch.process import wait_for
 from patroni_cluster import PatroniCluster
@@ -21,6 +23,10 @@ from traefik import Traefik
 
 # The number of operations that each client must complete before the scenario takes its next step.
 OPERATIONS_PER_STEP = 8
+# Long enough for applications to have replaced their endpoints with those in the member list.
+SETTLE_SECONDS = 120
+FREEZE_SECONDS = 25
+MOVE_TIMEOUT_SECONDS = 600
 
 
 class Scenario(contextlib.ExitStack):
@@ -30,16 +36,20 @@ class Scenario(contextlib.ExitStack):
         self.shard = self.enter_context(Cluster(programs, "s1"))
         self.callback(self.save_logs, log_directory)
         self.applications = [self.enter_context(application(self.root))
-                             for application in (PatroniCluster, Traefik, SeaweedFs)]
+                             for application in (PatroniCluster, Traefik, SeaweedFs,
+                                                 AutoSyncClient)]
         self.clients = []
 
     def run(self):
         self.phase("start", self.start)
+        self.phase("run undisturbed", time.sleep, SETTLE_SECONDS)
         self.phase("kill the root's leader", self.kill_leader, self.root)
+        self.phase("freeze the root's leader", self.freeze_leader, self.root)
         self.phase("add a shard", self.add_shard)
         self.phase("move to the shard", self.move, self.shard)
         self.phase("kill the root's leader", self.kill_leader, self.root)
         self.phase("kill the shard's leader", self.kill_leader, self.shard)
+        self.phase("freeze the shard's leader", self.freeze_leader, self.shard)
         self.phase("restart all nodes", self.restart_nodes)
         self.phase("undo in the shard", self.undo)
         self.phase("compact", self.compact)
@@ -49,7 +59,7 @@ class Scenario(contextlib.ExitStack):
 
     def phase(self, name, action, *arguments):
         """Runs the action and checks all applications. The printed counts are cumulative."""
-        print(f"{time.strftime('%T')} {name:24}", end="", flush=True)
+        print(f"{time.strftime('%T')} {name:26}", end="", flush=True)
         try:
             action(*arguments)
             self.wait_for_operations()
@@ -85,6 +95,13 @@ class Scenario(contextlib.ExitStack):
         leader.start()
         leader.wait_until_ready()
 
+    def freeze_leader(self, cluster):
+        leader = cluster.leader()
+        leader.send_signal(signal.SIGSTOP)
+        time.sleep(FREEZE_SECONDS)
+        leader.send_signal(signal.SIGCONT)
+        leader.wait_until_ready()
+
     def restart_nodes(self):
         for node in self.root.nodes + self.shard.nodes:
             node.stop()
@@ -94,7 +111,7 @@ class Scenario(contextlib.ExitStack):
     def move(self, destination):
         for application in self.applications:
             self.synodctl("shard", "move", application.prefix, f"--to={destination.name}",
-                          "--observe=3s")
+                          timeout=MOVE_TIMEOUT_SECONDS)
 
     def compact(self):
         """Discards the history in the ranges' previous owner, so that they can move again."""
@@ -120,8 +137,8 @@ class Scenario(contextlib.ExitStack):
         for client, target in targets.items():
             wait_for(f"operations of {client.name}", lambda: client.operations >= target)
 
-    def synodctl(self, *arguments, exit_code=0):
-        result = self.root.synodctl(*arguments)
+    def synodctl(self, *arguments, exit_code=0, **options):
+        result = self.root.synodctl(*arguments, **options)
         transcript = f"$ synodctl {' '.join(arguments)}\n{result.stdout}{result.stderr}"
         with open(self.root.directory / "synodctl.log", "a") as log:
             log.write(transcript)

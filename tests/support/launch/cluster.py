@@ -144,8 +144,8 @@ class Cluster:
         leader = self.leader()
         return [node for node in self.nodes if node is not leader]
 
-    def synodctl(self, *arguments):
+    def synodctl(self, *arguments, timeout=TIMEOUT_SECONDS):
         """Runs synodctl against the balancer and returns the subprocess.CompletedProcess."""
         command = [self.programs / "synodctl", f"--endpoints={self.balancer.client_address}"]
         return subprocess.run([*command, *arguments], capture_output=True, text=True,
-                              timeout=TIMEOUT_SECONDS, check=False)
+                              timeout=timeout, check=False)
