@@ -12,9 +12,10 @@
 #include <csignal>
 #include <cstdlib>
 #include <cstring>
-#include <fstream>
+#include <filesystem>
 #include <memory>
 #include <nlohmann/json.hpp>
+#include <sstream>
 
 #include "absl/cleanup/cleanup.h"
 #include "absl/strings/ascii.h"
@@ -25,7 +26,9 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "absl/time/clock.h"
+#include "common/base/parse.h"
 #include "common/base/status_macros.h"
+#include "common/config/user_file.h"
 #include "services/tools/archive/aws_request.h"
 #include "services/tools/archive/curl_transfer.h"
 
@@ -47,11 +50,17 @@ absl::Status CredentialError(const Parts&... parts) {
 }
 
 // INI parsers reject these files, in which indented lines hold the settings of single services.
-void ReadProfileSection(const std::string& path, const std::string& section, AwsProfile& profile) {
-  std::ifstream file(path);
+absl::Status ReadProfileSection(const std::string& path, const std::string& section,
+                                AwsProfile& profile) {
+  // The files are optional, and a service often has no access to its home directory.
+  if (std::error_code error; !std::filesystem::is_regular_file(path, error))
+    return absl::OkStatus();
+  const absl::StatusOr<std::string> text = ReadUserTextFile(path);
+  if (!text.ok()) return CredentialError(path, " ", text.status().message());
+
   bool is_selected = false;
   size_t key_indent = std::string::npos;
-  for (std::string line; std::getline(file, line);) {
+  for (const absl::string_view line : absl::StrSplit(*text, '\n')) {
     const size_t indent = line.find_first_not_of(" \t\r");
     if (indent == std::string::npos || line[indent] == '#' || line[indent] == ';') continue;
     if (line[indent] == '[') {
@@ -59,19 +68,17 @@ void ReadProfileSection(const std::string& path, const std::string& section, Aws
       key_indent = std::string::npos;
     } else if (is_selected && indent <= key_indent) {
       key_indent = indent;
-      const std::pair<std::string, std::string> entry =
-          absl::StrSplit(line, absl::MaxSplits('=', 1));
-      profile[absl::AsciiStrToLower(absl::StripAsciiWhitespace(entry.first))] =
-          std::string(absl::StripAsciiWhitespace(entry.second));
+      const auto [key, value] = SplitAssignment(line);
+      profile[absl::AsciiStrToLower(key)] = value;
     }
   }
+  return absl::OkStatus();
 }
 
 absl::StatusOr<std::string> ReadTokenFile(const std::string& path) {
-  std::string token;
-  std::ifstream file(path);
-  if (!std::getline(file, token)) return CredentialError("cannot read a token from ", path);
-  return std::string(absl::StripAsciiWhitespace(token));
+  const absl::StatusOr<std::string> token = ReadSecretFile(path);
+  if (token.ok()) return std::string(absl::StripAsciiWhitespace(*token));
+  return CredentialError("cannot read a token from ", path, ": it ", token.status().message());
 }
 
 FoundCredentials CheckCredentials(AwsCredentials credentials, absl::string_view source) {
@@ -271,8 +278,10 @@ FoundCredentials FromProfile(AwsProfile profile, const ChainOptions& options, in
     if (source == "Environment") caller = FromEnvironment();
     if (source == "EcsContainer") caller = FromContainer(options);
     if (source == "Ec2InstanceMetadata") caller = FromInstanceMetadata(options);
-    if (profile.contains("source_profile") && depth < kMaxRoleChainLength)
-      caller = FromProfile(ReadAwsProfile(profile["source_profile"]), options, depth + 1);
+    if (profile.contains("source_profile") && depth < kMaxRoleChainLength) {
+      ASSIGN_OR_RETURN(AwsProfile source_profile, ReadAwsProfile(profile["source_profile"]));
+      caller = FromProfile(std::move(source_profile), options, depth + 1);
+    }
     if (absl::IsNotFound(caller.status()))
       return CredentialError("role_arn requires a valid source_profile or credential_source");
     return caller.ok() ? AssumeRole(profile, &*caller, options) : caller;
@@ -294,7 +303,7 @@ FoundCredentials FromProfile(AwsProfile profile, const ChainOptions& options, in
 FoundCredentials FindCredentials(const ChainOptions& options) {
   if (!(EnvironmentValue("AWS_ACCESS_KEY_ID") + EnvironmentValue("AWS_SECRET_ACCESS_KEY")).empty())
     return FromEnvironment();
-  AwsProfile profile = ReadAwsProfile();
+  ASSIGN_OR_RETURN(AwsProfile profile, ReadAwsProfile());
   if (const std::string name = EnvironmentValue("AWS_PROFILE"); !name.empty() && profile.empty())
     return CredentialError("the profile ", name, " does not exist; correct AWS_PROFILE");
   if (const std::string path = EnvironmentValue("AWS_WEB_IDENTITY_TOKEN_FILE");
@@ -326,17 +335,17 @@ std::string FirstNonempty(std::initializer_list<std::string> values) {
   return "";
 }
 
-AwsProfile ReadAwsProfile(std::string name) {
+absl::StatusOr<AwsProfile> ReadAwsProfile(std::string name) {
   name = FirstNonempty({name, EnvironmentValue("AWS_PROFILE"), "default"});
   const std::string home = EnvironmentValue("HOME");
   const std::string config =
       FirstNonempty({EnvironmentValue("AWS_CONFIG_FILE"), home + "/.aws/config"});
   AwsProfile profile;
-  if (name == "default") ReadProfileSection(config, name, profile);
-  ReadProfileSection(config, "profile " + name, profile);
-  ReadProfileSection(
+  if (name == "default") RETURN_IF_ERROR(ReadProfileSection(config, name, profile));
+  RETURN_IF_ERROR(ReadProfileSection(config, "profile " + name, profile));
+  RETURN_IF_ERROR(ReadProfileSection(
       FirstNonempty({EnvironmentValue("AWS_SHARED_CREDENTIALS_FILE"), home + "/.aws/credentials"}),
-      name, profile);
+      name, profile));
   return profile;
 }
 

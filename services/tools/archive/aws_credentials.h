@@ -29,9 +29,9 @@ std::string EnvironmentValue(const char* name);
 std::string FirstNonempty(std::initializer_list<std::string> values);
 
 // Returns the settings of a profile in ~/.aws/config and ~/.aws/credentials, or none if it does not
-// exist. An empty name selects AWS_PROFILE.
+// exist. An empty name selects AWS_PROFILE. Fails if one of the files cannot be read.
 using AwsProfile = std::map<std::string, std::string>;
-AwsProfile ReadAwsProfile(std::string name = "");
+absl::StatusOr<AwsProfile> ReadAwsProfile(std::string name = "");
 
 // Returns whether the container's token may be sent to `url`, and credentials taken from it. Plain
 // HTTP is allowed only for loopback and link-local addresses, which include those of ECS and EKS.

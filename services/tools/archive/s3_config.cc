@@ -24,10 +24,10 @@ bool IsAlphanumericOr(absl::string_view punctuation, absl::string_view text) {
 }
 
 absl::StatusOr<std::string> MakeBucketUrl(const std::string& bucket, const std::string& region,
-                                          const S3Options& options) {
+                                          const S3Options& options, AwsProfile& profile) {
   std::string endpoint =
       FirstNonempty({options.endpoint, EnvironmentValue("AWS_ENDPOINT_URL_S3"),
-                     EnvironmentValue("AWS_ENDPOINT_URL"), ReadAwsProfile()["endpoint_url"]});
+                     EnvironmentValue("AWS_ENDPOINT_URL"), profile["endpoint_url"]});
   bool virtual_host = options.virtual_host;
   if (endpoint.empty()) {
     endpoint = absl::StrCat("https://s3.", region, ".amazonaws.com",
@@ -72,15 +72,17 @@ absl::StatusOr<S3Config> ResolveS3Config(absl::string_view location, const S3Opt
     }
     absl::StrAppend(&config.prefix, segment, "/");
   }
-  config.region = FirstNonempty({options.region, EnvironmentValue("AWS_REGION"),
-                                 EnvironmentValue("AWS_DEFAULT_REGION"), ReadAwsProfile()["region"],
-                                 "us-east-1"});
+  ASSIGN_OR_RETURN(AwsProfile profile, ReadAwsProfile());
+  config.region =
+      FirstNonempty({options.region, EnvironmentValue("AWS_REGION"),
+                     EnvironmentValue("AWS_DEFAULT_REGION"), profile["region"], "us-east-1"});
   if (!IsAlphanumericOr("-_", config.region)) {
     return absl::InvalidArgumentError("the S3 region must be a name such as us-east-1");
   }
-  ASSIGN_OR_RETURN(config.bucket_url, MakeBucketUrl(config.bucket, config.region, options));
+  ASSIGN_OR_RETURN(config.bucket_url,
+                   MakeBucketUrl(config.bucket, config.region, options, profile));
   config.ca_file = FirstNonempty({options.ca_file, EnvironmentValue("AWS_CA_BUNDLE"),
-                                  ReadAwsProfile()["ca_bundle"], FindSystemCaBundle()});
+                                  profile["ca_bundle"], FindSystemCaBundle()});
   config.stall_timeout = options.stall_timeout;
   if (!std::ranges::all_of(options.sse + options.sse_kms_key_id, absl::ascii_isgraph))
     return absl::InvalidArgumentError("--s3-sse-kms-key-id must be a key's ID, alias or ARN");

@@ -35,11 +35,11 @@ class ProgramTestCase(unittest.TestCase):
         path.write_text(text, encoding="utf-8")
         return path
 
-    def run_program(self, program, *arguments, code=0, stdin=""):
+    def run_program(self, program, *arguments, code=0, stdin="", environment=None):
         """Checks the exit code, and returns all output."""
         result = subprocess.run(
             [PROGRAMS / program, *arguments], input=stdin, stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT, encoding="utf-8", errors="replace", env={},
+            stderr=subprocess.STDOUT, encoding="utf-8", errors="replace", env=environment or {},
             cwd=self.directory, timeout=TIMEOUT_SECONDS, check=False)
         self.assertEqual(result.returncode, code, result.stdout[:1000])
         return result.stdout
@@ -95,6 +95,17 @@ class ConfigurationTest(ProgramTestCase):
             flag = self.config(json.dumps({"backends": "a.test:1", key: NESTED_LISTS}))
             self.assertIn(f"{key}: is nested too deeply", self.reject("synod-balancer", flag))
 
+    def test_aws_profile_with_a_byte_order_mark_is_not_ignored(self):
+        # The invalid region stops the command before it sends a request.
+        profile = "[default]\r\nregion = not a region\r\n"
+        path = self.directory / "config"
+        environment = {"AWS_CONFIG_FILE": str(path), "AWS_EC2_METADATA_DISABLED": "true",
+                       "AWS_ENDPOINT_URL": f"http://{free_address()}"}
+        for encoding, error in (("utf-8-sig", "the S3 region must be"), ("utf-16", "UTF-16")):
+            path.write_text(profile, encoding=encoding)
+            self.assertIn(error, self.run_program("synodctl", "backup", "list", "s3://bucket",
+                                                  environment=environment, code=1))
+
 
 class ClusterTest(ProgramTestCase):
     @classmethod
@@ -141,6 +152,12 @@ class ClusterTest(ProgramTestCase):
         self.enable_authentication()
         path = self.write(BYTE_ORDER_MARK + "secret\r\n")
         self.ctl("--user=root", f"--password-file={path}", "get", "a")
+
+    def test_failed_login_names_a_space_after_the_password(self):
+        self.enable_authentication()
+        path = self.write("secret \n")
+        self.assertIn("ends with a space",
+                      self.ctl("--user=root", f"--password-file={path}", "get", "a", code=2))
 
     def test_identity_file_may_have_a_byte_order_mark(self):
         self.ctl("backup", "keygen", "key")

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <iostream>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
@@ -217,7 +218,10 @@ absl::Status Session::Authenticate(const std::shared_ptr<grpc::Channel>& channel
   // FailedPrecondition means that authentication is disabled. In that case, continue without a
   // token.
   if (!status.ok() && !absl::IsFailedPrecondition(status)) {
-    return absl::UnauthenticatedError(status.message());
+    const bool has_outer_space = absl::StripAsciiWhitespace(password_) != password_;
+    return absl::UnauthenticatedError(
+        absl::StrCat(status.message(),
+                     has_outer_space ? "; the given password starts or ends with a space" : ""));
   }
   token_->Set(response.token());
   return absl::OkStatus();
