@@ -15,6 +15,7 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 
 namespace synod {
@@ -51,10 +52,10 @@ class DirectoryLock {
 
   absl::Status Add(const std::string& path) {
     const int descriptor = open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (descriptor < 0) return absl::ErrnoToStatus(errno, path);
+    if (descriptor < 0) return IoError(errno, path);
     descriptors_.push_back(descriptor);
     if (flock(descriptor, LOCK_EX | LOCK_NB) == 0) return absl::OkStatus();
-    if (errno != EWOULDBLOCK) return absl::ErrnoToStatus(errno, path);
+    if (errno != EWOULDBLOCK) return IoError(errno, path);
     return absl::FailedPreconditionError(absl::StrCat(path, ": in use by another process"));
   }
 

@@ -16,6 +16,7 @@
 #include "absl/time/clock.h"
 #include "common/base/backoff.h"
 #include "common/base/escaping.h"
+#include "common/base/io_error.h"
 #include "common/base/random.h"
 #include "common/base/status_macros.h"
 #include "common/process/service_manager.h"
@@ -142,6 +143,14 @@ NodeIdentity StoredIdentity(const NodeOptions& options, const storage::LogIdenti
     identity.restored = true;
   }
   return identity;
+}
+
+// Returns an error if a failed call has left it unknown whether the directory has an identity.
+absl::Status CheckIdentityKnown(const absl::Status& read_status, const std::string& data_dir) {
+  if (absl::IsNotFound(read_status) || IoErrorClassOf(read_status) == IoErrorClass::kNone)
+    return absl::OkStatus();
+  return WithMessage(read_status,
+                     absl::StrCat("--data-dir ", data_dir, ": ", read_status.message()));
 }
 
 constexpr absl::Duration kDiscoveryTimeout = absl::Seconds(2);
@@ -308,8 +317,9 @@ absl::StatusOr<NodeIdentity> BootstrapOrJoin(const NodeOptions& options,
 // cluster's membership.
 absl::Status PrepareEmptyDataDir(storage::Env* env, const NodeOptions& options) {
   const std::string& path = options.data_dir;
-  if (absl::Status status = datadir::CheckLogNotLost(env, path); !status.ok()) {
-    if (!absl::IsDataLoss(status)) return status;
+  const absl::Status log_status = datadir::CheckLogNotLost(env, path);
+  if (IoErrorClassOf(log_status) != IoErrorClass::kNone) return log_status;
+  if (!log_status.ok()) {
     return absl::DataLossError(absl::StrCat(
         "--data-dir ", path,
         " has a state but no log. If the log was moved, move it back; never restore it from a "
@@ -318,13 +328,13 @@ absl::Status PrepareEmptyDataDir(storage::Env* env, const NodeOptions& options) 
   if (!options.wal_dir.empty()) RETURN_IF_ERROR(datadir::LinkWalDir(path, options.wal_dir));
   absl::Status status = env->CreateDirs(path);
   if (status.ok() && access(path.c_str(), R_OK | W_OK | X_OK) != 0) {
-    status = absl::ErrnoToStatus(errno, "cannot use the directory");
+    status = IoError(errno, "cannot use the directory");
   }
   if (status.ok() && !options.auto_join.instance_id.empty()) {
     status = datadir::WriteInstanceId(env, path, options.auto_join.instance_id);
   }
   if (status.ok()) return status;
-  return absl::PermissionDeniedError(absl::StrCat("--data-dir ", path, ": ", status.message()));
+  return WithMessage(status, absl::StrCat("--data-dir ", path, ": ", status.message()));
 }
 
 // The restore may have run only because the live cluster was unreachable. In that case, the node
@@ -335,13 +345,12 @@ absl::StatusOr<NodeIdentity> UseRestoreOrJoin(storage::Env* env, const NodeOptio
   const std::string& path = options.data_dir;
   const std::string marker = absl::StrCat(path, "/", datadir::kUnusedRestoreFile);
   if (!restored.restored) return restored;
-  // Using the restored data founds a cluster, so a failed call must not skip the check.
-  if (access(marker.c_str(), F_OK) != 0) {
-    if (errno == ENOENT) return restored;
-    return absl::ErrnoToStatus(errno, marker);
-  }
-  ASSIGN_OR_RETURN(const ClusterUuid uuid, datadir::ReadClusterUuid(env, path));
-  if (uuid) return restored;
+  ASSIGN_OR_RETURN(const bool has_marker, PathExists(marker));
+  if (!has_marker) return restored;
+  // Even a corrupt UUID shows that the restored cluster has had a leader.
+  const absl::StatusOr<ClusterUuid> uuid = datadir::ReadClusterUuid(env, path);
+  if (IoErrorClassOf(uuid.status()) != IoErrorClass::kNone) return uuid.status();
+  if (!uuid.ok() || *uuid) return restored;
   cluster::Identity founder = RestoredIdentity(options);
   founder.cluster = restored.cluster;
   ASSIGN_OR_RETURN(const NodeIdentity identity,
@@ -362,7 +371,7 @@ absl::Status IdleIfRemoved(storage::Env* env, const NodeOptions& options,
                            const AutoBootstrapDeps& deps) {
   const std::string& path = options.data_dir;
   const absl::Status removal = datadir::CheckNotRemoved(env, path);
-  if (!absl::IsFailedPrecondition(removal)) return removal;
+  if (removal.ok() || IoErrorClassOf(removal) != IoErrorClass::kNone) return removal;
   // The previous process may have been stopped before it had moved everything.
   RETURN_IF_ERROR(datadir::RetireMember(env, path));
   std::string reason(removal.message());
@@ -451,6 +460,7 @@ absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCal
   const bool may_bootstrap =
       initial_identity && !options.join_existing && !options.auto_join.enabled;
   const auto stored = storage::ReadIdentity(env, datadir::LogDirOf(options.data_dir));
+  RETURN_IF_ERROR(CheckIdentityKnown(stored.status(), options.data_dir));
   if (stored.ok()) {
     NodeIdentity identity = StoredIdentity(options, *stored);
     const absl::StatusOr<ClusterUuid> uuid = datadir::ReadClusterUuid(env, options.data_dir);
@@ -557,7 +567,9 @@ absl::StatusOr<NodeIdentity> AutoBootstrap(const NodeOptions& options,
   storage::Env* const env = storage::Env::Posix();
   const std::string& path = options.data_dir;
   RETURN_IF_ERROR(IdleIfRemoved(env, options, deps));
-  if (!absl::IsNotFound(storage::ReadIdentity(env, datadir::LogDirOf(path)).status())) {
+  const absl::Status read_status = storage::ReadIdentity(env, datadir::LogDirOf(path)).status();
+  RETURN_IF_ERROR(CheckIdentityKnown(read_status, path));
+  if (!absl::IsNotFound(read_status)) {
     ASSIGN_OR_RETURN(
         const NodeIdentity stored,
         Bootstrap(options, NetworkJoinCallbacks(deps.clock, deps.stop_requested, deps.client_tls)));

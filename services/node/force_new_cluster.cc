@@ -12,10 +12,11 @@
 #include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "common/net/liveness.h"
-#include "common/process/directory_lock.h"
 #include "services/node/bootstrap.h"
 #include "services/node/datadir/cluster_files.h"
+#include "services/node/datadir/data_dir_lock.h"
 #include "services/node/datadir/file_names.h"
+#include "services/node/datadir/file_type.h"
 #include "services/node/recovery/new_cluster.h"
 #include "services/node/recovery/replacement.h"
 #include "services/replication/cluster/membership/member_attributes.h"
@@ -24,7 +25,7 @@ namespace synod::node {
 namespace {
 
 absl::StatusOr<bool> HasRecoveredMarker(const std::string& data_dir) {
-  ASSIGN_OR_RETURN(const auto type, recovery::FileTypeOf(recovery::RecoveredMarkerPath(data_dir)));
+  ASSIGN_OR_RETURN(const auto type, datadir::FileTypeOf(recovery::RecoveredMarkerPath(data_dir)));
   return type != std::filesystem::file_type::not_found;
 }
 
@@ -97,7 +98,7 @@ absl::Status RecoverIfNeeded(const NodeOptions& options,
   ASSIGN_OR_RETURN(const bool has_marker, HasRecoveredMarker(dir));
   if (!options.force_new_cluster && !is_unfinished && !has_marker) return absl::OkStatus();
 
-  ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(dir, datadir::kLogDir));
+  ASSIGN_OR_RETURN(const datadir::DataDirLock lock, datadir::DataDirLock::Acquire(dir));
   ASSIGN_OR_RETURN(const bool is_being_replaced, recovery::IsBeingReplaced(dir));
   if (is_being_replaced) logger->Warn("completing an interrupted recovery");
   RETURN_IF_ERROR(recovery::FinishReplacement(env, dir));

@@ -91,8 +91,8 @@ std::string ResolveClusterToken(const NodeOptions& options, const NodeIdentity& 
     token = candidate;
     if (token != cluster::kLostClusterToken) break;
   }
-  if (token.empty() || (!recorded.ok() && token == cluster::kLostClusterToken)) {
-    if (recorded.ok()) return options.initial_cluster_token;
+  if (token.empty() && recorded.ok()) return options.initial_cluster_token;
+  if (!recorded.ok() && (token.empty() || token == cluster::kLostClusterToken)) {
     token = std::string(cluster::kLostClusterToken);  // Keep the files, which may become readable.
   } else if (const auto status = datadir::WriteClusterToken(env, options.data_dir, token);
              !status.ok()) {
@@ -100,14 +100,14 @@ std::string ResolveClusterToken(const NodeOptions& options, const NodeIdentity& 
   }
   if (token == cluster::kLostClusterToken)
     logger.Error(
-        "the cluster token is lost; set --initial-cluster-token to accept automatic joins");
+        "the cluster token is unknown; set --initial-cluster-token to accept automatic joins");
   return token;
 }
 
 datadir::DataDir::Options MakeDataDirOptions(const NodeOptions& options,
                                              const NodeIdentity& identity,
                                              const storage::DiskBudget& budget,
-                                             const Node::Callbacks& callbacks) {
+                                             const Node::Callbacks& callbacks, Logger* logger) {
   const uint64_t memory_bytes = options.storage_memory_bytes.value_or(
       datadir::DefaultStorageMemoryBytes(ResourceLimits::ForProcess().memory_bytes));
   datadir::DataDir::Options data_dir{.path = options.data_dir,
@@ -116,7 +116,8 @@ datadir::DataDir::Options MakeDataDirOptions(const NodeOptions& options,
                                      .initial_configuration = identity.initial_configuration,
                                      .new_incarnation = RandomNumber(),
                                      .stop_requested = callbacks.stop_requested,
-                                     .state_sizes = datadir::StateSizesFor(memory_bytes, budget)};
+                                     .state_sizes = datadir::StateSizesFor(memory_bytes, budget),
+                                     .logger = logger};
   data_dir.state_sizes.max_preload_bytes = ResourceLimits::ForProcess().memory_bytes / 4;
   data_dir.state_sizes.quota_bytes = static_cast<uint64_t>(options.quota_backend_bytes);
   data_dir.log.segment_bytes = budget.segment_bytes;
@@ -135,12 +136,13 @@ absl::StatusOr<RunningCluster> RediscoverCluster(const NodeOptions& options,
                                                  const JoinCallbacks& callbacks,
                                                  const cluster::FormerMember& member) {
   NodeOptions with_known_peers = options;
-  for (const Url& url :
-       cluster::ParsePeerUrls(datadir::ReadPeerUrls(storage::Env::Posix(), options.data_dir))) {
+  const auto peer_urls = datadir::ReadPeerUrls(storage::Env::Posix(), options.data_dir);
+  for (const Url& url : cluster::ParsePeerUrls(peer_urls.value_or(std::vector<std::string>()))) {
     with_known_peers.initial_cluster.push_back({"the member", {url}});
   }
   const auto is_self = [&](const ClusterMember& seed) { return seed.name == options.name; };
   if (std::ranges::all_of(with_known_peers.initial_cluster, is_self)) {
+    RETURN_IF_ERROR(peer_urls.status());
     return absl::DataLossError(
         "this member has no usable database and knows no other member; list the other members in "
         "--initial-cluster, or save the readable keys with: " +
@@ -323,9 +325,9 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
     RETURN_IF_ERROR(datadir::LinkWalDir(options.data_dir, options.wal_dir));
   }
   ASSIGN_OR_RETURN(const auto disk_budget, MakeDiskBudget(options));
-  ASSIGN_OR_RETURN(
-      std::unique_ptr<datadir::DataDir> data_dir,
-      datadir::DataDir::Open(MakeDataDirOptions(options, identity, disk_budget, callbacks)));
+  ASSIGN_OR_RETURN(std::unique_ptr<datadir::DataDir> data_dir,
+                   datadir::DataDir::Open(
+                       MakeDataDirOptions(options, identity, disk_budget, callbacks, logger)));
   for (const std::string& warning : data_dir->warnings()) logger->Warn(warning);
   if (data_dir->state()->View()->applied() < data_dir->log()->State().truncated_through) {
     logger->Warn("the log cannot rebuild the state; it must come from another member")

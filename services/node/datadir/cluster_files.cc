@@ -12,8 +12,9 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
-#include "common/process/directory_lock.h"
+#include "services/node/datadir/data_dir_lock.h"
 #include "services/node/datadir/file_names.h"
 #include "services/node/datadir/wal_dir.h"
 #include "services/storage/durable_file.h"
@@ -39,13 +40,13 @@ absl::StatusOr<std::string> ReadSmallFile(storage::Env* env, const std::string& 
   constexpr size_t kMaxBytes = 64 << 10;
   ASSIGN_OR_RETURN(const auto file, env->Open(path));
   auto bytes = file->ReadAt(0, kMaxBytes);
-  if (!bytes.ok()) return absl::DataLossError(bytes.status().message());
+  if (!bytes.ok()) return storage::AsDamage(bytes.status());
   return bytes;
 }
 
 absl::StatusOr<absl::Time> ModificationTime(const std::string& path) {
   struct stat info;
-  if (stat(path.c_str(), &info) != 0) return absl::ErrnoToStatus(errno, path);
+  if (stat(path.c_str(), &info) != 0) return IoError(errno, path);
   return absl::TimeFromTimespec(info.st_mtim);
 }
 
@@ -95,16 +96,21 @@ absl::Status WriteClusterUuid(storage::Env* env, const std::string& data_dir, Cl
                                storage::Seal(kUuidMagic, uuid.ToString()));
 }
 
-std::vector<std::string> ReadPeerUrls(storage::Env* env, const std::string& data_dir) {
+absl::StatusOr<std::vector<std::string>> ReadPeerUrls(storage::Env* env,
+                                                      const std::string& data_dir) {
   const std::string path = absl::StrCat(data_dir, "/log/", kPeerUrlsFile);
-  const std::string bytes = ReadSmallFile(env, path).value_or("");
-  return absl::StrSplit(storage::Unseal(path, kPeerUrlsMagic, bytes).value_or(""), '\n',
-                        absl::SkipEmpty());
+  const auto bytes = ReadSmallFile(env, path);
+  if (absl::IsNotFound(bytes.status())) return std::vector<std::string>();
+  if (!bytes.ok()) return bytes.status();
+  std::vector<std::string> urls = absl::StrSplit(
+      storage::Unseal(path, kPeerUrlsMagic, *bytes).value_or(""), '\n', absl::SkipEmpty());
+  return urls;
 }
 
 absl::Status RecordPeerUrls(storage::Env* env, const std::string& data_dir,
                             const std::vector<std::string>& urls) {
-  if (ReadPeerUrls(env, data_dir) == urls) return absl::OkStatus();
+  const auto recorded = ReadPeerUrls(env, data_dir);
+  if (recorded.ok() && *recorded == urls) return absl::OkStatus();
   return storage::WriteDurably(env, LogDirOf(data_dir), kPeerUrlsFile,
                                storage::Seal(kPeerUrlsMagic, absl::StrJoin(urls, "\n")));
 }
@@ -177,8 +183,9 @@ absl::Status CheckNotDuplicateCluster(storage::Env* env, const std::string& data
 }
 
 absl::Status RetireMember(storage::Env* env, const std::string& data_dir) {
-  ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(data_dir, kLogDir));
-  if (CheckNotRemoved(env, data_dir).ok()) {
+  ASSIGN_OR_RETURN(DataDirLock lock, DataDirLock::Acquire(data_dir));
+  ASSIGN_OR_RETURN(const bool is_marked, IsRemoved(env, data_dir));
+  if (!is_marked) {
     RETURN_IF_ERROR(storage::WriteDurably(env, data_dir, kRemovedFile,
                                           "This member was removed from its cluster. Delete this "
                                           "file to let the node join again.\n"));
@@ -198,6 +205,7 @@ absl::Status RetireMember(storage::Env* env, const std::string& data_dir) {
         env->Rename(absl::StrCat(data_dir, "/", name), absl::StrCat(target, "/", name)));
     RETURN_IF_ERROR(env->SyncDir(target));
   }
+  lock.SetKeepFiles(false);
   return env->SyncDir(data_dir);
 }
 
@@ -217,8 +225,8 @@ void ExpireRemovedData(const std::string& data_dir, absl::Time cutoff,
           .With("path", path);
       continue;
     }
-    const auto lock = DirectoryLock::Acquire(path, kLogDir);
-    if (absl::IsFailedPrecondition(lock.status())) continue;  // A recovery is reading the data.
+    const auto lock = DataDirLock::Acquire(path, DataDirLock::Mode::kExisting);
+    if (!lock.ok()) continue;  // A recovery may be reading the data.
     std::error_code error;
     const std::string linked_log = FindMovedLog(data_dir, name);
     if (!linked_log.empty()) std::filesystem::remove_all(linked_log, error);
@@ -235,13 +243,19 @@ void ExpireRemovedData(const std::string& data_dir, absl::Time cutoff,
   }
 }
 
+absl::StatusOr<bool> IsRemoved(storage::Env* env, const std::string& data_dir) {
+  const absl::Status status =
+      env->OpenForReading(absl::StrCat(data_dir, "/", kRemovedFile)).status();
+  if (status.ok() || absl::IsNotFound(status)) return status.ok();
+  return WithMessage(status, absl::StrCat("--data-dir ", data_dir, ": ", status.message()));
+}
+
 absl::Status CheckNotRemoved(storage::Env* env, const std::string& data_dir) {
-  const std::string path = absl::StrCat(data_dir, "/", kRemovedFile);
-  // DataDir::Open() reports a directory that cannot be read.
-  if (!env->Open(path).ok()) return absl::OkStatus();
+  ASSIGN_OR_RETURN(const bool is_removed, IsRemoved(env, data_dir));
+  if (!is_removed) return absl::OkStatus();
   return absl::FailedPreconditionError(
-      absl::StrCat("this member was removed from its cluster; to join again, delete ", path,
-                   " and restart the node"));
+      absl::StrCat("this member was removed from its cluster; to join again, delete ", data_dir,
+                   "/", kRemovedFile, " and restart the node"));
 }
 
 absl::Status ClearRemoved(storage::Env* env, const std::string& data_dir) {

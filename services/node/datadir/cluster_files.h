@@ -41,8 +41,9 @@ absl::StatusOr<ClusterUuid> ReadClusterUuid(storage::Env* env, const std::string
 // Writes log/cluster-uuid atomically and durably. Precondition: log/ exists.
 absl::Status WriteClusterUuid(storage::Env* env, const std::string& data_dir, ClusterUuid uuid);
 
-// Reads log/peer-urls. Returns no URLs if the file is missing, unreadable or corrupt.
-std::vector<std::string> ReadPeerUrls(storage::Env* env, const std::string& data_dir);
+// Reads log/peer-urls. Returns no URLs if the file is missing or corrupt.
+absl::StatusOr<std::vector<std::string>> ReadPeerUrls(storage::Env* env,
+                                                      const std::string& data_dir);
 
 // Writes log/peer-urls atomically and durably, unless it already holds `urls`.
 absl::Status RecordPeerUrls(storage::Env* env, const std::string& data_dir,
@@ -83,7 +84,10 @@ absl::Status RetireMember(storage::Env* env, const std::string& data_dir);
 void ExpireRemovedData(const std::string& data_dir, absl::Time cutoff,
                        std::optional<uint64_t> min_free_bytes, Logger& logger);
 
-// Returns FailedPrecondition if the `removed` file exists.
+// Returns whether the `removed` file exists.
+absl::StatusOr<bool> IsRemoved(storage::Env* env, const std::string& data_dir);
+
+// Returns FailedPrecondition if the `removed` file exists, and the errors of IsRemoved().
 absl::Status CheckNotRemoved(storage::Env* env, const std::string& data_dir);
 
 // Durably deletes the `removed` file. Precondition: RetireMember() has succeeded.

@@ -4,13 +4,10 @@
 
 #include <algorithm>
 #include <cerrno>
-#include <cstring>
 #include <filesystem>
 #include <system_error>
 
 #include "absl/strings/str_cat.h"
-#include "absl/time/clock.h"
-#include "common/base/clock.h"
 #include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/node/datadir/cluster_files.h"
@@ -25,20 +22,18 @@
 namespace synod::datadir {
 namespace {
 
-constexpr absl::Duration kLogRetryInterval = absl::Milliseconds(200);
-
-absl::Status DataDirError(absl::StatusCode code, const std::string& path,
-                          absl::string_view problem) {
-  return absl::Status(code, absl::StrCat("--data-dir ", path, ": ", problem));
+absl::Status DataDirError(const std::string& path, const absl::Status& cause) {
+  return WithMessage(cause, absl::StrCat("--data-dir ", path, ": ", cause.message()));
 }
 
-absl::StatusOr<DirectoryLock> LockDirectory(const std::string& path) {
+absl::StatusOr<DataDirLock> LockDirectory(const std::string& path) {
   if (access(path.c_str(), R_OK | W_OK | X_OK) != 0) {
-    return DataDirError(absl::StatusCode::kPermissionDenied, path, std::strerror(errno));
+    const int error = errno;
+    return IoError(error, absl::StrCat("--data-dir ", path));
   }
-  absl::StatusOr<DirectoryLock> lock = DirectoryLock::Acquire(path, kLogDir);
+  absl::StatusOr<DataDirLock> lock = DataDirLock::Acquire(path);
   if (lock.ok()) return lock;
-  return absl::Status(lock.status().code(), absl::StrCat("--data-dir ", lock.status().message()));
+  return WithMessage(lock.status(), absl::StrCat("--data-dir ", lock.status().message()));
 }
 
 // RocksDB mistakes a truncated MANIFEST for an interrupted write, and deletes the tables that it no
@@ -78,17 +73,20 @@ class PinnedState {
 // state directory but no log, the log must have been lost.
 absl::Status CheckLogNotLost(storage::Env* env, const std::string& data_dir) {
   const auto identity = storage::ReadIdentity(env, LogDirOf(data_dir));
-  if (!absl::IsNotFound(identity.status())) return absl::OkStatus();
+  if (!absl::IsNotFound(identity.status())) {
+    // The log reports a corrupt or unsupported identity when it is opened.
+    if (IoErrorClassOf(identity.status()) == IoErrorClass::kNone) return absl::OkStatus();
+    return DataDirError(data_dir, identity.status());
+  }
   for (const char* state_entry : storage::kStateEntries) {
-    if (access((data_dir + "/" + state_entry).c_str(), F_OK) != 0) continue;
-    return DataDirError(
-        absl::StatusCode::kDataLoss, data_dir,
-        absl::StrCat(
-            "log/ is missing or has no identity file, but ", state_entry,
-            " exists; this member has lost its Paxos promises and acknowledged writes. If the log "
-            "was moved, move it back; never restore it from a backup. Otherwise remove the "
-            "member (synodctl member remove), add it again (synodctl member add), and "
-            "start it with an empty data directory and --initial-cluster-state=existing"));
+    ASSIGN_OR_RETURN(const bool has_state, PathExists(data_dir + "/" + state_entry));
+    if (!has_state) continue;
+    return absl::DataLossError(absl::StrCat(
+        "--data-dir ", data_dir, ": log/ is missing or has no identity file, but ", state_entry,
+        " exists; this member has lost its Paxos promises and acknowledged writes. If the log "
+        "was moved, move it back; never restore it from a backup. Otherwise remove the "
+        "member (synodctl member remove), add it again (synodctl member add), and "
+        "start it with an empty data directory and --initial-cluster-state=existing"));
   }
   return absl::OkStatus();
 }
@@ -107,14 +105,15 @@ absl::Status CheckLogFormat(const std::string& data_dir, const std::string& wal_
 absl::StatusOr<std::unique_ptr<DataDir>> DataDir::Open(Options options) {
   const std::string path = options.path;
   if (auto create_status = options.env->CreateDirs(path); !create_status.ok()) {
-    return DataDirError(absl::StatusCode::kPermissionDenied, path, create_status.message());
+    return DataDirError(path, create_status);
   }
-  ASSIGN_OR_RETURN(DirectoryLock lock, LockDirectory(path));
+  ASSIGN_OR_RETURN(DataDirLock lock, LockDirectory(path));
   std::unique_ptr<DataDir> data_dir(new DataDir(std::move(options), std::move(lock)));
   RETURN_IF_ERROR(CheckLogNotLost(data_dir->options_.env, path));
   if (auto status = data_dir->Load(); !status.ok()) {
-    return DataDirError(status.code(), path, status.message());
+    return DataDirError(path, status);
   }
+  data_dir->lock_.SetKeepFiles(true);
   return data_dir;
 }
 
@@ -148,19 +147,16 @@ absl::Status DataDir::Load() {
   return absl::OkStatus();
 }
 
-// A member that skips records cannot help to elect a leader, so a short outage is worth the wait.
 absl::Status DataDir::OpenLog(const storage::AcceptorLogOptions& log_options) {
-  const SystemClock clock;
-  const MonotonicTime deadline = clock.Monotonic() + options_.retry_period;
-  auto log = storage::OpenAcceptorLog(options_.env, log_options, storage::OnReadError::kFail);
-  if (IsDeviceError(log.status()))
+  absl::Status first_error;
+  auto log = RetryDeviceErrors(options_.retry_period, options_.stop_requested, [&] {
+    auto opened = storage::OpenAcceptorLog(options_.env, log_options, storage::OnReadError::kFail);
+    first_error.Update(opened.status());
+    return opened;
+  });
+  if (IsDeviceError(first_error))
     warnings_.push_back(
-        absl::StrCat("the log was opened again after an error: ", log.status().message()));
-  while (IsDeviceError(log.status()) && clock.Monotonic() < deadline) {
-    if (options_.stop_requested()) return absl::CancelledError("the node is shutting down");
-    absl::SleepFor(kLogRetryInterval);
-    log = storage::OpenAcceptorLog(options_.env, log_options, storage::OnReadError::kFail);
-  }
+        absl::StrCat("the log was opened again after an error: ", first_error.message()));
   const bool is_unreadable = IsDeviceError(log.status());
   if (is_unreadable) log = storage::AcceptorLog::Open(options_.env, log_options);
   ASSIGN_OR_RETURN(log_, std::move(log));
@@ -229,7 +225,9 @@ absl::Status DataDir::OpenState() {
 }
 
 absl::Status DataDir::LoadClusterUuid(const paxos::ConfigurationHistory& configurations) {
-  const absl::StatusOr<ClusterUuid> recorded_uuid = ReadClusterUuid(options_.env, path());
+  const absl::StatusOr<ClusterUuid> recorded_uuid =
+      RetryDeviceErrors(options_.retry_period, options_.stop_requested,
+                        [this] { return ReadClusterUuid(options_.env, path()); });
   if (recorded_uuid.ok()) {
     cluster_uuid_ = *recorded_uuid;
   } else if (absl::IsDataLoss(recorded_uuid.status())) {

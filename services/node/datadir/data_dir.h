@@ -19,7 +19,8 @@
 #include "absl/time/time.h"
 #include "common/base/cluster_uuid.h"
 #include "common/base/ids.h"
-#include "common/process/directory_lock.h"
+#include "services/node/datadir/data_dir_lock.h"
+#include "services/node/datadir/device_retry.h"
 #include "services/node/datadir/rocksdb_state_store.h"
 #include "services/paxos/configuration.h"
 #include "services/paxos/record.h"
@@ -30,7 +31,8 @@
 
 namespace synod::datadir {
 
-// Returns DataLoss, with recovery instructions, if the directory has a state but no log.
+// Returns DataLoss, with recovery instructions, if the directory has a state but no log, and the
+// error of a failed call if that is unknown.
 absl::Status CheckLogNotLost(storage::Env* env, const std::string& data_dir);
 
 // Returns FailedPrecondition if either directory holds a log in a format that this release cannot
@@ -56,14 +58,15 @@ class DataDir {
     storage::Env* env = storage::Env::Posix();
     storage::AcceptorLogOptions log = {};  // Segment options. Open() sets the other fields.
     StateSizes state_sizes{};
-    // How long to retry the log after a device error, before its unreadable records are skipped.
-    absl::Duration retry_period = absl::Seconds(5);
+    // How long to retry a file after a device error, before it counts as unreadable.
+    absl::Duration retry_period = kDeviceRetryPeriod;
+    Logger* logger = nullptr;  // Receives the events of the open state.
   };
 
   // Opens and locks the directory. Errors:
   //   - FailedPrecondition: the directory is in use, belongs to another cluster or member, or has a
   //     newer format. It is left unmodified.
-  //   - PermissionDenied: the directory is not accessible.
+  //   - The error of a failed call, such as PermissionDenied (see common/base/io_error.h).
   //   - DataLoss: this node's Paxos promises cannot be recovered, or there is a state but no log.
   //   - Cancelled: shutdown was requested.
   //
@@ -114,10 +117,11 @@ class DataDir {
   uint64_t repaired_files() const { return repaired_files_; }
 
  private:
-  DataDir(Options options, DirectoryLock lock)
+  DataDir(Options options, DataDirLock lock)
       : options_(std::move(options)),
         lock_(std::move(lock)),
-        state_store_(options_.env, options_.path, options_.state_sizes) {}
+        state_store_(options_.env, options_.path, options_.state_sizes,
+                     {options_.retry_period, options_.stop_requested, options_.logger}) {}
   absl::Status Load();
   absl::Status LoadLog();
   absl::Status OpenLog(const storage::AcceptorLogOptions& log_options);
@@ -127,7 +131,7 @@ class DataDir {
   absl::Status LoadClusterUuid(const paxos::ConfigurationHistory& configurations);
 
   const Options options_;
-  const DirectoryLock lock_;
+  DataDirLock lock_;
   RocksdbStateStore state_store_;
   int recent_rebuilds_ = 0;
   uint64_t repaired_files_ = 0;

@@ -5,7 +5,7 @@
 //   state.damaged-<n>/   a corrupt database, retained for inspection and recovery
 //   snapshots/           snapshots created for other members
 //
-// cluster_files.h lists the small files.
+// cluster_files.h lists the small files, and data_dir_lock.h describes the lock files.
 #ifndef SYNOD_SERVICES_NODE_DATADIR_FILE_NAMES_H_
 #define SYNOD_SERVICES_NODE_DATADIR_FILE_NAMES_H_
 

@@ -9,11 +9,14 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "common/base/clock.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
+#include "services/node/datadir/device_retry.h"
 #include "services/node/datadir/file_names.h"
 #include "services/paxos/configuration.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/engine/rocksdb_engine.h"
+#include "services/storage/media.h"
 #include "services/storage/snapshot/snapshot.h"
 #include "services/store/kv/state_machine.h"
 
@@ -24,18 +27,28 @@ namespace {
 // inside the directory, so renaming the directory preserves the mark.
 constexpr absl::string_view kCorruptMarkerFile = "DAMAGED";
 constexpr size_t kMaxReasonBytes = 1 << 10;
+// The file starts with one of these tags. Release 2.0.0 wrote no tag, but its files contain the
+// second one if RocksDB could not read a file.
+constexpr absl::string_view kCorruptTag = "corrupt: ";
+constexpr absl::string_view kUnreadableTag = "IO error: ";
 
+// Returns the cause that MarkCorrupt() has recorded, if any.
 absl::Status CheckNotMarkedCorrupt(const std::string& dir) {
   const auto marker = storage::Env::Posix()->Open(absl::StrCat(dir, "/", kCorruptMarkerFile));
   if (absl::IsNotFound(marker.status())) return absl::OkStatus();
   if (!marker.ok()) return marker.status();
-  const auto reason = (*marker)->ReadAt(0, kMaxReasonBytes);
-  return absl::DataLossError(reason.ok() ? *reason : "the state is marked as corrupt");
+  const auto contents = (*marker)->ReadAt(0, kMaxReasonBytes);
+  if (!contents.ok()) return storage::AsDamage(contents.status());
+  absl::string_view reason = *contents;
+  if (absl::ConsumePrefix(&reason, kCorruptTag) || !absl::StrContains(reason, kUnreadableTag))
+    return absl::DataLossError(reason);
+  return WithIoErrorClass(absl::DataLossError(absl::StripPrefix(reason, kUnreadableTag)),
+                          IoErrorClass::kDevice);
 }
 
-// RocksDB's I/O errors can be transient, and shared storage reports them to all members at once.
+// A read error may end, and shared storage reports it to all members at once.
 bool IsReadError(const absl::Status& status) {
-  return absl::IsDataLoss(status) && absl::StrContains(status.message(), "IO error: ");
+  return absl::IsDataLoss(status) && IsDeviceError(status);
 }
 
 constexpr size_t kMaxQuarantinedStates = 2;
@@ -72,8 +85,8 @@ uint64_t ValueFileBytes(const StateSizes& sizes) {
   return std::min(sizes.value_file_bytes, std::max<uint64_t>(sizes.quota_bytes / 32, 1 << 20));
 }
 
-absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
-    storage::RocksdbEngineOptions options, const StateSizes& sizes) {
+absl::StatusOr<std::shared_ptr<group::State>> OpenStateOnce(storage::RocksdbEngineOptions options,
+                                                            const StateSizes& sizes) {
   options.block_cache_bytes = sizes.block_cache_bytes;
   options.write_buffer_bytes = sizes.write_buffer_bytes;
   options.max_preload_bytes = sizes.max_preload_bytes;
@@ -102,23 +115,35 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
   return state;
 }
 
+absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
+    storage::RocksdbEngineOptions options, const StateSizes& sizes, const StateRetries& retries) {
+  if (retries.stop_requested) options.keep_waiting = std::not_fn(retries.stop_requested);
+  options.logger = retries.logger;
+  return RetryDeviceErrors(
+      retries.open_period, [&] { return retries.stop_requested && retries.stop_requested(); },
+      [&] { return OpenStateOnce(options, sizes); });
+}
+
 }  // namespace
 
 absl::StatusOr<std::shared_ptr<group::State>> RocksdbStateStore::Open(const std::string& dir) {
-  auto state = OpenStateWithOptions({.dir = dir}, sizes_);
+  auto state = OpenStateWithOptions({.dir = dir}, sizes_, retries_);
   // The mark moves with the state into quarantine, where FindUnreadableState() looks for it.
-  if (IsReadError(state.status())) RETURN_IF_ERROR(MarkCorrupt(dir, state.status().message()));
+  if (IsReadError(state.status())) RETURN_IF_ERROR(MarkCorrupt(dir, state.status()));
   return state;
 }
 
 absl::StatusOr<std::shared_ptr<group::State>> RocksdbStateStore::OpenVerified(
     const std::string& dir, std::function<bool()> is_cancelled) {
   return OpenStateWithOptions(
-      {.dir = dir, .verify_checksums = true, .is_cancelled = std::move(is_cancelled)}, sizes_);
+      {.dir = dir, .verify_checksums = true, .is_cancelled = std::move(is_cancelled)}, sizes_,
+      retries_);
 }
 
-absl::Status RocksdbStateStore::MarkCorrupt(const std::string& dir, absl::string_view reason) {
-  return storage::WriteDurably(storage::Env::Posix(), dir, kCorruptMarkerFile, reason);
+absl::Status RocksdbStateStore::MarkCorrupt(const std::string& dir, const absl::Status& cause) {
+  const absl::string_view tag = IsDeviceError(cause) ? kUnreadableTag : kCorruptTag;
+  return storage::WriteDurably(storage::Env::Posix(), dir, kCorruptMarkerFile,
+                               absl::StrCat(tag, cause.message()));
 }
 
 absl::StatusOr<std::string> RocksdbStateStore::Quarantine(const std::string& dir) {

@@ -14,7 +14,9 @@
 #include <utility>
 #include <vector>
 
+#include "absl/time/time.h"
 #include "common/base/cluster_uuid.h"
+#include "common/log/logger.h"
 #include "services/replication/cluster/snapshot/state_store.h"
 #include "services/storage/disk_budget.h"
 #include "services/storage/env.h"
@@ -55,17 +57,26 @@ constexpr StateSizes StateSizesFor(uint64_t memory_bytes, const storage::DiskBud
           .disk_reserve_bytes = disk.reserve_bytes};
 }
 
+// How long a member's state tolerates failing calls. By default, every error is returned at once.
+struct StateRetries {
+  absl::Duration open_period = absl::ZeroDuration();  // How long to retry after a device error.
+  // If set, writes wait for space and descriptors until this returns true. Called from any thread.
+  std::function<bool()> stop_requested = nullptr;
+  Logger* logger = nullptr;
+};
+
 class RocksdbStateStore final : public cluster::StateStore {
  public:
   // `env` must outlive the store. The store uses `env` only for file management, such as moving and
   // deleting directories. RocksDB does its own I/O.
-  RocksdbStateStore(storage::Env* env, std::string data_dir, StateSizes sizes = {})
-      : env_(env), data_dir_(std::move(data_dir)), sizes_(sizes) {}
+  RocksdbStateStore(storage::Env* env, std::string data_dir, StateSizes sizes = {},
+                    StateRetries retries = {})
+      : env_(env), data_dir_(std::move(data_dir)), sizes_(sizes), retries_(std::move(retries)) {}
 
   absl::StatusOr<std::shared_ptr<group::State>> Open(const std::string& dir) override;
   absl::StatusOr<std::shared_ptr<group::State>> OpenVerified(
       const std::string& dir, std::function<bool()> is_cancelled) override;
-  absl::Status MarkCorrupt(const std::string& dir, absl::string_view reason) override;
+  absl::Status MarkCorrupt(const std::string& dir, const absl::Status& cause) override;
   absl::StatusOr<std::string> Quarantine(const std::string& dir) override;
   std::vector<std::string> PruneQuarantine() override;
 
@@ -86,6 +97,7 @@ class RocksdbStateStore final : public cluster::StateStore {
   storage::Env* const env_;
   const std::string data_dir_;
   const StateSizes sizes_;
+  const StateRetries retries_;
 };
 
 }  // namespace synod::datadir

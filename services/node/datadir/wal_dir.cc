@@ -1,14 +1,20 @@
 #include "services/node/datadir/wal_dir.h"
 
+#include <sys/stat.h>
+
 #include <algorithm>
+#include <cerrno>
 #include <climits>
 #include <filesystem>
 #include <system_error>
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
+#include "services/node/datadir/device_retry.h"
 #include "services/node/datadir/file_names.h"
+#include "services/node/datadir/file_type.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/env.h"
 
@@ -17,6 +23,18 @@ namespace {
 
 absl::Status WalDirError(const std::string& wal_dir, absl::string_view problem) {
   return absl::FailedPreconditionError(absl::StrCat("--wal-dir ", wal_dir, ": ", problem));
+}
+
+// Returns false if either path is absent or inaccessible to this user.
+absl::StatusOr<bool> IsSameFile(const std::string& first, const std::string& second) {
+  struct stat first_info{};
+  struct stat second_info{};
+  if (stat(first.c_str(), &first_info) == 0 && stat(second.c_str(), &second_info) == 0)
+    return first_info.st_dev == second_info.st_dev && first_info.st_ino == second_info.st_ino;
+  const int error = errno;
+  const IoErrorClass error_class = ClassifyErrno(error);
+  if (error_class != IoErrorClass::kDevice && error_class != IoErrorClass::kResources) return false;
+  return IoError(error, absl::StrCat("compare ", first, " with ", second));
 }
 
 // Also matches the temporary files from which these files are renamed.
@@ -53,9 +71,11 @@ absl::Status CheckWalDirIsUnused(const std::string& wal_dir, const std::string& 
 absl::Status LinkWalDir(const std::string& data_dir, const std::string& wal_dir) {
   namespace fs = std::filesystem;
   const std::string link = LogDirOf(data_dir);
-  std::error_code error;
-  if (fs::equivalent(link, wal_dir, error)) return absl::OkStatus();
-  if (fs::exists(fs::symlink_status(link, error))) {
+  ASSIGN_OR_RETURN(const fs::file_type link_type, FileTypeOf(link));
+  if (link_type != fs::file_type::not_found) {
+    RETURN_IF_ERROR(PathExists(wal_dir).status());
+    ASSIGN_OR_RETURN(const bool is_linked, IsSameFile(link, wal_dir));
+    if (is_linked) return absl::OkStatus();
     return WalDirError(wal_dir,
                        absl::StrCat("is not the target of the symbolic link ", link,
                                     "; to move the log, move its files to the new directory and "
@@ -66,12 +86,15 @@ absl::Status LinkWalDir(const std::string& data_dir, const std::string& wal_dir)
   if (auto status = env->CreateDirs(wal_dir); !status.ok()) {
     return WalDirError(wal_dir, status.message());
   }
-  if (fs::equivalent(link, wal_dir, error)) return absl::OkStatus();  // --wal-dir=<data-dir>/log
+  ASSIGN_OR_RETURN(const bool is_default_dir, IsSameFile(link, wal_dir));
+  if (is_default_dir) return absl::OkStatus();  // --wal-dir=<data-dir>/log
   RETURN_IF_ERROR(CheckWalDirIsUnused(wal_dir, link));
   RETURN_IF_ERROR(env->CreateDirs(data_dir));
-  if (fs::equivalent(data_dir, wal_dir, error)) {
+  ASSIGN_OR_RETURN(const bool is_data_dir, IsSameFile(data_dir, wal_dir));
+  if (is_data_dir) {
     return WalDirError(wal_dir, "is the data directory; use another directory or remove the flag");
   }
+  std::error_code error;
   const fs::path target = fs::absolute(wal_dir, error);
   if (!error) fs::create_directory_symlink(target, link, error);
   if (error)
@@ -83,15 +106,23 @@ absl::Status ClaimLinkedLog(const std::string& data_dir) {
   namespace fs = std::filesystem;
   const std::string link = LogDirOf(data_dir);
   std::error_code error;
-  if (!fs::is_symlink(link, error)) return absl::OkStatus();
+  ASSIGN_OR_RETURN(const fs::file_type link_type, FileTypeOf(link));
+  if (link_type != fs::file_type::symlink) return absl::OkStatus();
   storage::Env* const env = storage::Env::Posix();
   if (const auto file = env->Open(link + "/owner"); file.ok()) {
-    // An unreadable file is replaced, like one whose damaged contents name no directory.
-    const fs::path owner = (*file)->ReadAt(0, PATH_MAX).value_or("");
-    if (fs::equivalent(owner, data_dir, error)) return absl::OkStatus();
+    // A file that stays unreadable is replaced, like one whose damaged contents name no directory.
+    const absl::StatusOr<std::string> contents = RetryDeviceErrors(
+        kDeviceRetryPeriod, [] { return false; }, [&] { return (*file)->ReadAt(0, PATH_MAX); });
+    if (IsShortage(contents.status()) || absl::IsPermissionDenied(contents.status()))
+      return contents.status();
+    const fs::path owner = contents.value_or("");
+    ASSIGN_OR_RETURN(const bool is_owner, IsSameFile(owner, data_dir));
+    if (is_owner) return absl::OkStatus();
+    ASSIGN_OR_RETURN(const bool owner_has_link, IsSameFile(owner / kLogDir, link));
     // While --force-new-cluster moves the owner's files, its link is in kCommittedRecoveryDir.
-    if (!owner.empty() && (fs::equivalent(owner / kLogDir, link, error) ||
-                           fs::equivalent(owner / kCommittedRecoveryDir / kLogDir, link, error))) {
+    ASSIGN_OR_RETURN(const bool owner_is_recovering,
+                     IsSameFile(owner / kCommittedRecoveryDir / kLogDir, link));
+    if (!owner.empty() && (owner_has_link || owner_is_recovering)) {
       return absl::FailedPreconditionError(
           absl::StrCat(link, " links to the log of the data directory ", owner.string(),
                        "; use that directory, or delete the link ", owner.string(),
@@ -101,7 +132,7 @@ absl::Status ClaimLinkedLog(const std::string& data_dir) {
     return file.status();
   }
   const fs::path path = fs::canonical(data_dir, error);
-  if (error) return absl::ErrnoToStatus(error.value(), data_dir);
+  if (error) return IoError(error.value(), data_dir);
   return storage::WriteDurably(env, link, "owner", path.string());
 }
 
@@ -110,16 +141,17 @@ absl::Status MoveLinkedLogAside(storage::Env* env, const std::string& data_dir,
   namespace fs = std::filesystem;
   const std::string link = LogDirOf(data_dir);
   std::error_code error;
-  if (!fs::is_symlink(link, error)) return absl::OkStatus();
+  ASSIGN_OR_RETURN(const fs::file_type link_type, FileTypeOf(link));
+  if (link_type != fs::file_type::symlink) return absl::OkStatus();
   RETURN_IF_ERROR(ClaimLinkedLog(data_dir));
   const fs::path target = fs::canonical(link, error) / name;
-  if (error) return absl::ErrnoToStatus(error.value(), link);
+  if (error) return IoError(error.value(), link);
   const fs::path new_link = fs::path(data_dir) / name / kLogDir;
   RETURN_IF_ERROR(env->CreateDirs(target));
   RETURN_IF_ERROR(env->CreateDirs(new_link.parent_path()));
   if (!fs::equivalent(new_link, target, error))
     fs::create_directory_symlink(target, new_link, error);
-  if (error) return absl::ErrnoToStatus(error.value(), new_link.string());
+  if (error) return IoError(error.value(), new_link.string());
   RETURN_IF_ERROR(env->SyncDir(new_link.parent_path()));
   ASSIGN_OR_RETURN(const auto files, env->List(link));
   for (const std::string& file : files) {
@@ -137,15 +169,13 @@ std::string FindMovedLog(const std::string& data_dir, const std::string& name) {
   std::error_code error;
   const fs::path holder = fs::path(data_dir) / name;
   const fs::path log = fs::read_symlink(holder / kLogDir, error);
-  if (!log.is_absolute() || log.filename() != name || fs::is_symlink(holder, error)) return "";
-  if (const auto file = storage::Env::Posix()->Open(log.parent_path() / "owner"); file.ok()) {
-    const fs::path owner = (*file)->ReadAt(0, PATH_MAX).value_or("");
-    if (!fs::equivalent(owner, data_dir, error) &&
-        fs::equivalent(owner / name / kLogDir, log, error)) {
-      return "";
-    }
-  }
-  return log;
+  if (!log.is_absolute() || log.filename() != name || fs::is_symlink(holder, error) || error)
+    return "";
+  const auto owner = storage::ReadWholeFile(storage::Env::Posix(), log.parent_path() / "owner");
+  if (absl::IsNotFound(owner.status())) return log;
+  if (!owner.ok()) return "";
+  if (IsSameFile(*owner, data_dir).value_or(false)) return log;
+  return IsSameFile(fs::path(*owner) / name / kLogDir, log).value_or(true) ? "" : log.string();
 }
 
 absl::StatusOr<storage::VolumeSpace> MeasureVolumes(const std::string& data_dir) {

@@ -34,7 +34,8 @@ absl::Status MoveLinkedLogAside(storage::Env* env, const std::string& data_dir,
                                 const std::string& name);
 
 // Returns the directory that MoveLinkedLogAside() created for `name`. Returns an empty string if
-// there is none, or if `data_dir` is a copy and the original still links to that directory.
+// there is none, if `data_dir` is a copy and the original still links to that directory, or if a
+// failed call leaves that unknown.
 std::string FindMovedLog(const std::string& data_dir, const std::string& name);
 
 // Measures the volume of the data directory. With --wal-dir, the log may be on a second volume, and

@@ -14,6 +14,7 @@
 #include "common/base/status_macros.h"
 #include "services/node/datadir/cluster_files.h"
 #include "services/node/datadir/file_names.h"
+#include "services/node/datadir/file_type.h"
 #include "services/node/datadir/wal_dir.h"
 #include "services/storage/snapshot/state_directories.h"
 
@@ -43,7 +44,7 @@ absl::Status MoveEntry(storage::Env* env, const std::string& name, const std::st
 }
 
 absl::StatusOr<bool> HasLinkedLog(const std::string& dir) {
-  ASSIGN_OR_RETURN(const fs::file_type type, FileTypeOf(datadir::LogDirOf(dir)));
+  ASSIGN_OR_RETURN(const fs::file_type type, datadir::FileTypeOf(datadir::LogDirOf(dir)));
   return type == fs::file_type::symlink;
 }
 
@@ -138,13 +139,6 @@ WorkDirectory::~WorkDirectory() {
   RemoveTree(storage::Env::Posix(), path_).IgnoreError();
 }
 
-absl::StatusOr<fs::file_type> FileTypeOf(const std::string& path) {
-  std::error_code error;
-  const fs::file_type type = fs::symlink_status(path, error).type();
-  if (type == fs::file_type::none) return IoError(error.value(), "stat " + path);
-  return type;
-}
-
 absl::Status RemoveTree(storage::Env* env, const std::string& path) {
   const absl::Status status = env->Remove(path);
   if (absl::IsNotFound(status)) return absl::OkStatus();
@@ -159,7 +153,7 @@ absl::Status RemoveTree(storage::Env* env, const std::string& path) {
 
 absl::Status CheckReplaceable(const std::string& data_dir) {
   const std::string log_dir = datadir::LogDirOf(data_dir);
-  ASSIGN_OR_RETURN(const fs::file_type log_type, FileTypeOf(log_dir));
+  ASSIGN_OR_RETURN(const fs::file_type log_type, datadir::FileTypeOf(log_dir));
   if (log_type == fs::file_type::not_found) return absl::OkStatus();
   if (log_type != fs::file_type::symlink) {
     struct stat root{};
@@ -173,7 +167,7 @@ absl::Status CheckReplaceable(const std::string& data_dir) {
 
   RETURN_IF_ERROR(datadir::ClaimLinkedLog(data_dir));
   const std::string old_log = absl::StrCat(log_dir, "/", datadir::kPreRecoveryDir);
-  ASSIGN_OR_RETURN(const fs::file_type old_log_type, FileTypeOf(old_log));
+  ASSIGN_OR_RETURN(const fs::file_type old_log_type, datadir::FileTypeOf(old_log));
   if (old_log_type == fs::file_type::not_found) return absl::OkStatus();
   // An error counts as a difference, which keeps the old log.
   std::error_code ignored;

@@ -9,7 +9,6 @@
 #ifndef SYNOD_SERVICES_NODE_RECOVERY_REPLACEMENT_H_
 #define SYNOD_SERVICES_NODE_RECOVERY_REPLACEMENT_H_
 
-#include <filesystem>
 #include <memory>
 #include <string>
 #include <utility>
@@ -44,10 +43,6 @@ class WorkDirectory {
   const std::string path_;
   const RemoveOnSignal cleanup_{path_};
 };
-
-// Returns the type of `path` without following a link. Only a file that is known not to exist has
-// the type `not_found`.
-absl::StatusOr<std::filesystem::file_type> FileTypeOf(const std::string& path);
 
 // Removes a file, or a directory with all of its contents. Does not follow symbolic links. Returns
 // OK if `path` does not exist.

@@ -10,6 +10,7 @@
 #include "common/base/status_macros.h"
 #include "common/net/initial_cluster.h"
 #include "services/node/datadir/file_names.h"
+#include "services/node/datadir/file_type.h"
 #include "services/paxos/configuration.h"
 #include "services/replication/cluster/membership/identity.h"
 #include "services/storage/disk_budget.h"
@@ -137,7 +138,7 @@ absl::StatusOr<std::string> RestoreDataDir(const etcd_snapshot::BoltFile& backup
   identity.cluster = cluster::RestoredClusterId(
       identity.cluster,
       absl::StrCat(options.fingerprint.value_or(*hash), " ", options.bump_revision.value_or(-1)));
-  ASSIGN_OR_RETURN(const DirectoryLock lock, LockEmptyDataDir(dir));
+  ASSIGN_OR_RETURN(const datadir::DataDirLock lock, LockEmptyDataDir(dir));
 
   // The log gets its name last. A node does not start with a state but no log, so a partial restore
   // is never used.
@@ -151,7 +152,7 @@ absl::StatusOr<std::string> RestoreDataDir(const etcd_snapshot::BoltFile& backup
   if (status.ok()) status = env->Rename(log_dir, datadir::LogDirOf(dir));
   if (!status.ok()) {
     // A file server may fail a rename that has taken effect.
-    if (FileTypeOf(log_dir).value_or(std::filesystem::file_type::none) ==
+    if (datadir::FileTypeOf(log_dir).value_or(std::filesystem::file_type::none) ==
         std::filesystem::file_type::directory) {
       RemovePartialRestore(env, dir).IgnoreError();
     }
@@ -166,6 +167,7 @@ absl::Status CheckDataDirEmpty(const std::string& dir) {
   if (absl::IsNotFound(entries.status())) return absl::OkStatus();
   if (!entries.ok()) return entries.status();
   std::erase(*entries, "lost+found");  // The directory may be the root of a new file system.
+  std::erase(*entries, datadir::kLockFile);
   if (std::erase(*entries, kUnfinishedLogDir) > 0) std::erase(*entries, storage::kStateDirs[0]);
   std::erase_if(*entries, [](const std::string& name) {
     return name.starts_with(WorkDirectory::kNamePrefix);
@@ -175,11 +177,11 @@ absl::Status CheckDataDirEmpty(const std::string& dir) {
       absl::StrCat("--data-dir ", dir, " is not empty; specify a new directory"));
 }
 
-absl::StatusOr<DirectoryLock> LockEmptyDataDir(const std::string& dir) {
+absl::StatusOr<datadir::DataDirLock> LockEmptyDataDir(const std::string& dir) {
   storage::Env* const env = storage::Env::Posix();
   RETURN_IF_ERROR(env->CreateDirs(dir));
   // Without the lock, the cleanup could delete the files of another restore or of a node.
-  ASSIGN_OR_RETURN(DirectoryLock lock, DirectoryLock::Acquire(dir));
+  ASSIGN_OR_RETURN(datadir::DataDirLock lock, datadir::DataDirLock::Acquire(dir));
   RETURN_IF_ERROR(CheckDataDirEmpty(dir));
   RETURN_IF_ERROR(RemovePartialRestore(env, dir));
   RETURN_IF_ERROR(FinishReplacement(env, dir));
@@ -190,7 +192,7 @@ absl::StatusOr<std::unique_ptr<WorkDirectory>> CreateTrialDataDir(const std::str
   RETURN_IF_ERROR(CheckDataDirEmpty(dir));
   std::filesystem::path parent = dir;
   for (; parent.has_relative_path(); parent = parent.parent_path()) {
-    ASSIGN_OR_RETURN(const auto type, FileTypeOf(parent));
+    ASSIGN_OR_RETURN(const auto type, datadir::FileTypeOf(parent));
     if (type != std::filesystem::file_type::not_found) break;
   }
   return WorkDirectory::Create(parent.empty() ? "." : parent.string());

@@ -23,7 +23,7 @@
 #include "absl/time/time.h"
 #include "common/base/clock.h"
 #include "common/base/cluster_uuid.h"
-#include "common/process/directory_lock.h"
+#include "services/node/datadir/data_dir_lock.h"
 #include "services/node/recovery/replacement.h"
 #include "services/store/etcd_snapshot/bolt_file.h"
 
@@ -69,7 +69,7 @@ absl::StatusOr<std::string> RestoreDataDir(const etcd_snapshot::BoltFile& backup
 absl::Status CheckDataDirEmpty(const std::string& dir);
 
 // Creates `dir` if necessary, locks it, checks that it is empty, and removes such remnants.
-absl::StatusOr<DirectoryLock> LockEmptyDataDir(const std::string& dir);
+absl::StatusOr<datadir::DataDirLock> LockEmptyDataDir(const std::string& dir);
 
 // For dry runs. Checks that `dir` is empty, and creates a temporary directory in `dir` or in its
 // closest existing ancestor. This needs the same volume and permissions as filling `dir`.

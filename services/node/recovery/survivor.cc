@@ -14,6 +14,7 @@
 #include "common/base/status_macros.h"
 #include "services/node/datadir/cluster_files.h"
 #include "services/node/datadir/file_names.h"
+#include "services/node/datadir/file_type.h"
 #include "services/node/datadir/rocksdb_state_store.h"
 #include "services/node/recovery/shard_copies.h"
 #include "services/replication/cluster/interface/peer_info.h"
@@ -442,7 +443,7 @@ absl::Status Survivor::CopyStates() {
     std::vector<absl::Status> read_errors;
     absl::Status status = CopyState(fs::path(options_.data_dir) / name, copy, read_errors);
     if (status.ok()) {
-      ASSIGN_OR_RETURN(const fs::file_type type, FileTypeOf(copy));
+      ASSIGN_OR_RETURN(const fs::file_type type, datadir::FileTypeOf(copy));
       if (type == fs::file_type::directory) status = storage::SalvageRocksdbMetadata(copy);
     }
     if (!status.ok()) {

@@ -74,7 +74,7 @@ std::vector<std::string> FormatWarnings(const Report& report);
 class Survivor {
  public:
   struct Options {
-    std::string data_dir;  // The caller must keep it locked (common/process/directory_lock.h).
+    std::string data_dir;         // The caller must keep it locked (datadir/data_dir_lock.h).
     std::string work_parent_dir;  // An existing directory in which to create temporary files.
     std::function<bool()> stop_requested = [] { return false; };
     bool skip_damaged_values = false;

@@ -362,7 +362,7 @@ void LocalMember::RebuildState(std::shared_ptr<group::State> state, absl::Status
 }
 
 void LocalMember::MarkCorrupt(const group::State& state, const absl::Status& cause) {
-  const absl::Status status = deps_.state_storage.store->MarkCorrupt(state.dir, cause.message());
+  const absl::Status status = deps_.state_storage.store->MarkCorrupt(state.dir, cause);
   if (!status.ok())
     deps_.logger->Error("cannot mark the state as corrupt").With("error", status.message());
 }

@@ -38,7 +38,8 @@ absl::StatusOr<std::string> CopyFinder::Await(const kv::DamagedValue& value) {
     if (copy.value) return *std::move(copy.value);
     // An intact peer has applied the command and no longer has the value, so waiting is futile.
     // That peer can supply a state in which the command is already applied.
-    if (copy.applied && copy.applied >= chosen) return value.cause;
+    // The result has no error class, so that a restart rebuilds the state.
+    if (copy.applied && copy.applied >= chosen) return absl::DataLossError(value.cause.message());
   }
   return kv::LostValueError(value);
 }

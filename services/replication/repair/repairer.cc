@@ -91,10 +91,10 @@ void Repairer::RepairLog() {
   {
     absl::MutexLock lock(&mutex_);
     // Damage is reported only if it persists for two polls, because the log writer may find the
-    // records intact when it rereads them. A full disk is not damage.
+    // records intact when it rereads them. A failed call is not damage.
     const bool is_log_damaged = log_status_.needs_repair && previous.needs_repair;
-    const bool is_disk_full = absl::IsResourceExhausted(small_files_status_);
-    totals_.has_damaged_files = is_log_damaged || (!small_files_status_.ok() && !is_disk_full);
+    totals_.has_damaged_files =
+        is_log_damaged || storage::IsCorruptOrUnreadable(small_files_status_);
   }
   if (!log_status_.needs_repair) return;
   // While the state is damaged too, a rebuild or a recovery may need the whole log.
@@ -152,7 +152,10 @@ bool Repairer::IsWidespread(absl::Duration delay) {
 void Repairer::RecordRepair(const kv::DamagedValue& value, const absl::Status& rewrite_status) {
   copies_.OnFound(value.id);
   has_rewritten_value_ = true;
-  if (absl::IsDataLoss(rewrite_status)) MarkStateDamaged(rewrite_status);
+  // The class of the error is dropped, because a restart would verify only the tables and then keep
+  // the state. The rebuild waits for a verified peer.
+  if (absl::IsDataLoss(rewrite_status))
+    MarkStateDamaged(absl::DataLossError(rewrite_status.message()));
   absl::MutexLock lock(&mutex_);
   if (!rewrite_status.ok()) {
     totals_.is_disk_failing |= absl::IsDataLoss(rewrite_status);

@@ -100,7 +100,7 @@ class NodeStorage final : private cluster::StateStore {
   absl::StatusOr<std::shared_ptr<group::State>> Open(const std::string& dir) override;
   absl::StatusOr<std::shared_ptr<group::State>> OpenVerified(const std::string& dir,
                                                              std::function<bool()>) override;
-  absl::Status MarkCorrupt(const std::string& dir, absl::string_view) override {
+  absl::Status MarkCorrupt(const std::string& dir, const absl::Status&) override {
     FaultyEngine::MarkCorrupt(*engine_disk_, dir);
     return absl::OkStatus();
   }

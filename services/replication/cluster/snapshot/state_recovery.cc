@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/replication/group/recovery.h"
 #include "services/store/kv/repair_reads.h"
@@ -16,8 +17,9 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenOrReplaceActiveState(
   auto state = state_storage.store->Open(dir);
   if (!absl::IsDataLoss(state.status())) return state;
   ASSIGN_OR_RETURN(const std::string quarantine_dir, state_storage.store->Quarantine(dir));
-  warnings.push_back(absl::StrCat("the state is corrupt: ", state.status().message(),
-                                  "; it was moved to ", quarantine_dir, " and will be rebuilt"));
+  warnings.push_back(absl::StrCat(
+      IsDeviceError(state.status()) ? "the state is unreadable: " : "the state is corrupt: ",
+      state.status().message(), "; it was moved to ", quarantine_dir, " and will be rebuilt"));
   return state_storage.store->Open(dir);
 }
 
@@ -94,7 +96,12 @@ absl::StatusOr<std::shared_ptr<group::State>> RecoverState(const StateStorage& s
   absl::Status status =
       VerifyIncomingSnapshot(state_storage, verify_values, std::move(stop_requested));
   if (absl::IsDataLoss(status)) {
-    warnings.push_back(absl::StrCat("snapshot corrupt: ", status.message(), "; not installed"));
+    warnings.push_back(absl::StrCat(
+        IsDeviceError(status) ? "snapshot unreadable: " : "snapshot corrupt: ", status.message(),
+        "; not installed"));
+    // The log no longer has the snapshot's slots, so these files may be the member's only copy.
+    if (IsDeviceError(status) && !verify_values)
+      RETURN_IF_ERROR(state_storage.store->Quarantine(directories.incoming_dir()).status());
     return discard_incoming();
   }
   if (!status.ok()) return status;

@@ -36,8 +36,9 @@ class StateStore {
 
   // Durably marks the state in `dir` as corrupt, so that the next startup rebuilds it. Use this
   // when corruption is found at run time. Open() does not read every block, so it might not find
-  // the corruption by itself. After an I/O error, the state is kept if it passes a verification.
-  virtual absl::Status MarkCorrupt(const std::string& dir, absl::string_view reason) = 0;
+  // the corruption by itself. If IsDeviceError(cause), the state is kept if its tables pass a
+  // verification.
+  virtual absl::Status MarkCorrupt(const std::string& dir, const absl::Status& cause) = 0;
 
   // Durably moves the corrupt state in `dir` aside for inspection, and returns its new location.
   virtual absl::StatusOr<std::string> Quarantine(const std::string& dir) = 0;

@@ -19,10 +19,10 @@
 #include "common/base/status_macros.h"
 #include "common/base/time_text.h"
 #include "common/etcd/shard_map.h"
-#include "common/process/directory_lock.h"
 #include "common/process/private_files.h"
 #include "services/node/bootstrap.h"
 #include "services/node/datadir/cluster_files.h"
+#include "services/node/datadir/data_dir_lock.h"
 #include "services/node/datadir/file_names.h"
 #include "services/node/datadir/wal_dir.h"
 #include "services/node/etcd_data_dir.h"
@@ -201,7 +201,7 @@ absl::Status FillDataDir(const RestoreArguments& arguments, const node::NodeOpti
   storage::Env* const env = storage::Env::Posix();
   const std::string& dir = member.data_dir;
   RETURN_IF_ERROR(env->CreateDirs(dir));
-  ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(dir));
+  ASSIGN_OR_RETURN(const datadir::DataDirLock lock, datadir::DataDirLock::Acquire(dir));
   ASSIGN_OR_RETURN(const bool has_data, HasMemberData(dir));
   if (has_data) return absl::AbortedError("another process has filled " + dir);
   RETURN_IF_ERROR(recovery::FinishReplacement(env, dir));  // Cleans up after an interruption.

@@ -16,8 +16,8 @@
 #include "common/base/escaping.h"
 #include "common/base/io_error.h"
 #include "common/base/status_macros.h"
-#include "common/process/directory_lock.h"
 #include "common/process/private_files.h"
+#include "services/node/datadir/data_dir_lock.h"
 #include "services/node/datadir/file_names.h"
 #include "services/node/recovery/new_cluster.h"
 #include "services/node/recovery/shard_copies.h"
@@ -153,7 +153,7 @@ absl::Status RecoverToDataDir(const RecoverArguments& arguments, ResultPrinter& 
     ASSIGN_OR_RETURN(trial_dir, recovery::CreateTrialDataDir(dir));
     member.data_dir = trial_dir->path();
   }
-  ASSIGN_OR_RETURN(const DirectoryLock lock, recovery::LockEmptyDataDir(dir));
+  ASSIGN_OR_RETURN(const datadir::DataDirLock lock, recovery::LockEmptyDataDir(dir));
 
   ASSIGN_OR_RETURN(auto survivor, OpenSurvivorAndPrintReport(arguments, dir, result));
   const recovery::Report report = survivor->report();
@@ -195,9 +195,10 @@ absl::Status PrintRecoveryReport(const RecoverArguments& arguments, ResultPrinte
 }
 
 absl::Status LockSourcesAndRecover(const RecoverArguments& arguments, ResultPrinter& result) {
-  std::vector<DirectoryLock> locks;
+  std::vector<datadir::DataDirLock> locks;
   for (const std::string& source : arguments.source_dirs) {
-    absl::StatusOr<DirectoryLock> lock = DirectoryLock::Acquire(source, datadir::kLogDir);
+    absl::StatusOr<datadir::DataDirLock> lock =
+        datadir::DataDirLock::Acquire(source, datadir::DataDirLock::Mode::kExisting);
     if (absl::IsFailedPrecondition(lock.status())) {
       return absl::FailedPreconditionError(
           absl::StrCat(lock.status().message(), "; specify the data directory of a stopped node"));

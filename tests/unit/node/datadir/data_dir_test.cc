@@ -1,10 +1,13 @@
 // Tests for opening corrupt or incomplete data directories.
 #include "services/node/datadir/data_dir.h"
 
+#include <fcntl.h>
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
+#include <unistd.h>
 
 #include <algorithm>
+#include <cerrno>
 #include <filesystem>
 #include <fstream>
 #include <memory>
@@ -12,13 +15,17 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/io_error.h"
 #include "services/node/datadir/cluster_files.h"
 #include "services/node/datadir/rocksdb_state_store.h"
+#include "services/storage/durable_file.h"
+#include "services/storage/media.h"
 #include "services/storage/snapshot/snapshot.h"
 #include "services/storage/snapshot/snapshot_download.h"
 #include "services/store/kv/command/command.h"
 #include "tests/support/process/temp_dir.h"
 #include "tests/unit/node/corrupt_tables.h"
+#include "tests/unit/storage/support/failing_env.h"
 
 namespace synod::node {
 namespace {
@@ -69,7 +76,10 @@ class DataDirTest : public ::testing::Test {
   }
 
   static absl::Status MarkStateCorrupt(datadir::DataDir& dir, absl::string_view reason) {
-    return dir.state_storage().store->MarkCorrupt(dir.state()->Get()->dir, reason);
+    return MarkState(dir, absl::DataLossError(reason));
+  }
+  static absl::Status MarkState(datadir::DataDir& dir, const absl::Status& cause) {
+    return dir.state_storage().store->MarkCorrupt(dir.state()->Get()->dir, cause);
   }
 
   static Slot AppliedSlotOf(const datadir::DataDir& dir) {
@@ -83,7 +93,7 @@ TEST_F(DataDirTest, KeepsStateAfterTransientReadError) {
   {
     const auto data_dir = Open().value();
     Fill(*data_dir->state()->Get());
-    ASSERT_TRUE(MarkStateCorrupt(*data_dir, "engine: IO error: Input/output error").ok());
+    ASSERT_TRUE(MarkState(*data_dir, storage::AsDamage(IoError(ENODATA, "read"))).ok());
   }
   EXPECT_EQ(AppliedSlotOf(*Open().value()), Slot(10));
   EXPECT_FALSE(fs::exists(dir_ / "state/DAMAGED"));
@@ -105,7 +115,7 @@ TEST_F(DataDirTest, RetriesStateThatWasQuarantinedForReadError) {
   {
     const auto data_dir = Open().value();
     Fill(*data_dir->state()->Get());
-    ASSERT_TRUE(MarkStateCorrupt(*data_dir, "engine: IO error: Input/output error").ok());
+    ASSERT_TRUE(MarkState(*data_dir, storage::AsDamage(IoError(ENODATA, "read"))).ok());
   }
   fs::rename(dir_ / "state", dir_ / "state.damaged-1");
   EXPECT_EQ(AppliedSlotOf(*Open().value()), Slot(10));
@@ -277,6 +287,91 @@ TEST_F(DataDirTest, CanceledOpenDefersSnapshotInstallation) {
   EXPECT_THAT((*data_dir)->warnings(),
               ElementsAre(HasSubstr("installation of the snapshot at slot 10")));
   EXPECT_EQ(AppliedSlotOf(**data_dir), Slot(10));
+}
+
+TEST_F(DataDirTest, TextOfCorruptionDoesNotMakeItReadError) {
+  {
+    const auto data_dir = Open().value();
+    Fill(*data_dir->state()->Get());
+    ASSERT_EQ(MarkStateCorrupt(*data_dir, "corrupt record of key 'IO error: '"), absl::OkStatus());
+  }
+  EXPECT_EQ(AppliedSlotOf(*Open().value()), Slot());
+}
+
+TEST_F(DataDirTest, KeepsStateThatPreviousReleaseMarkedAfterReadError) {
+  Fill(*Open().value()->state()->Get());
+  std::ofstream(dir_ / "state/DAMAGED") << "engine: read: IO error: Input/output error";
+  EXPECT_EQ(AppliedSlotOf(*Open().value()), Slot(10));
+}
+
+TEST_F(DataDirTest, FailedCallIsNotTakenForAbsence) {
+  ASSERT_EQ(Open().status(), absl::OkStatus());
+  fs::remove_all(dir_ / "log");
+  std::ofstream(dir_ / "removed") << "";
+  storage::FailingEnv env(storage::Env::Posix());
+  env.Fail(EMFILE, "open");
+  EXPECT_EQ(IoErrorClassOf(datadir::CheckLogNotLost(&env, dir_.path())), IoErrorClass::kResources);
+  EXPECT_EQ(IoErrorClassOf(datadir::CheckNotRemoved(&env, dir_.path())), IoErrorClass::kResources);
+  EXPECT_EQ(IoErrorClassOf(datadir::ReadPeerUrls(&env, dir_.path()).status()),
+            IoErrorClass::kResources);
+}
+
+TEST_F(DataDirTest, PassingReadErrorDoesNotLoseClusterUuid) {
+  const ClusterUuid uuid = ClusterUuid::GenerateRestored(absl::UnixEpoch());
+  ASSERT_EQ(Open().value()->RecordClusterUuid(uuid), absl::OkStatus());
+  storage::FailingEnv env(storage::Env::Posix());
+  int reads = 0;
+  env.error_of = [&](const std::string& call) {
+    return call.starts_with("read") && call.ends_with("cluster-uuid") && ++reads == 1 ? EIO : 0;
+  };
+  datadir::DataDir::Options options{dir_.path(), kOwnCluster, kOwnNodeId, std::nullopt, 7};
+  options.env = &env;
+  EXPECT_EQ(datadir::DataDir::Open(options).value()->cluster_uuid(), uuid);
+}
+
+// The holder has only an fcntl lock, which is all that another NFS client sees of a node.
+TEST_F(DataDirTest, FileLockAloneExcludesNodeBeforeItsFirstWrite) {
+  ASSERT_EQ(Open().status(), absl::OkStatus());
+  ASSERT_EQ(Open().status(), absl::OkStatus());
+  const auto read_manifest = [&] {
+    return storage::ReadWholeFile(storage::Env::Posix(), dir_ / "log/manifest-a").value();
+  };
+  const std::string manifest = read_manifest();
+  for (const char* name : {"LOCK", "log/LOCK", "state/LOCK"}) {
+    SCOPED_TRACE(name);
+    const int holder = open((dir_ / name).c_str(), O_RDWR | O_CLOEXEC);
+    struct flock range{};
+    range.l_type = F_WRLCK;
+    ASSERT_EQ(fcntl(holder, F_OFD_SETLK, &range), 0);
+    EXPECT_THAT(std::string(Open().status().message()), HasSubstr("in use by another process"));
+    EXPECT_TRUE(absl::IsFailedPrecondition(
+        datadir::DataDirLock::Acquire(dir_.path(), datadir::DataDirLock::Mode::kExisting)
+            .status()));
+    EXPECT_TRUE(read_manifest() == manifest);
+    close(holder);
+  }
+}
+
+TEST_F(DataDirTest, ExcludesProgramsThatLockOnlyTheDirectory) {
+  {
+    const DirectoryLock other = DirectoryLock::Acquire(dir_.path()).value();
+    EXPECT_TRUE(absl::IsFailedPrecondition(Open().status()));
+  }
+  const auto data_dir = Open().value();
+  EXPECT_TRUE(absl::IsFailedPrecondition(DirectoryLock::Acquire(dir_.path()).status()));
+}
+
+TEST_F(DataDirTest, LockOfToolLeavesNoFile) {
+  ASSERT_EQ(datadir::DataDirLock::Acquire(dir_.path()).status(), absl::OkStatus());
+  EXPECT_TRUE(fs::is_empty(dir_.path()));
+}
+
+TEST_F(DataDirTest, LockOfReaderExcludesNodeWithoutCreatingFile) {
+  const auto lock =
+      datadir::DataDirLock::Acquire(dir_.path(), datadir::DataDirLock::Mode::kExisting);
+  ASSERT_EQ(lock.status(), absl::OkStatus());
+  EXPECT_TRUE(absl::IsFailedPrecondition(Open().status()));
+  EXPECT_TRUE(fs::is_empty(dir_.path()));
 }
 
 }  // namespace
