@@ -3,7 +3,7 @@ synod_test(common_test
   SOURCES
     base/byte_buffer_test.cc base/byte_size_test.cc base/cluster_uuid_test.cc base/escaping_test.cc
     base/monotonic_time_test.cc base/random_test.cc base/steady_wait_test.cc base/suggestion_test.cc
-    base/parse_test.cc base/time_text_test.cc base/utf8_test.cc
+    base/io_error_test.cc base/parse_test.cc base/time_text_test.cc base/utf8_test.cc
     limits/descriptor_budget_test.cc limits/fair_share_test.cc limits/memory_budget_test.cc
     limits/resource_limits_test.cc
     config/config_file_test.cc config/flags_test.cc log/log_test.cc tls/certificates_test.cc
