@@ -64,7 +64,9 @@ void ChangeWaitRegistry::Begin(uint64_t id, Request request, const kv::ReadView&
   wait = std::make_unique<Wait>(id, request.client, std::move(callback), this);
   for (watch::WatchRequest& watch : request.watch_requests) {
     const watch::Hub::Rejection rejection =
-        hub_.Create(wait.get(), std::move(watch), view.revision(), view.shard_state()).rejection;
+        hub_.Create(wait.get(), std::move(watch), view.revision(), view.shard_state(),
+                    view.compact_revision())
+            .rejection;
     if (rejection == watch::Hub::Rejection::kWrongShard) return End(id, absl::OkStatus());
     if (rejection != watch::Hub::Rejection::kNone)
       return End(id, ToStatus(group::Failure::kOverloaded));

@@ -1,6 +1,7 @@
 #include "services/api/watch/watch_service.h"
 
 #include <algorithm>
+#include <functional>
 #include <limits>
 #include <utility>
 #include <vector>
@@ -130,7 +131,9 @@ uint64_t WatchService::AwaitChange(ChangeWaitRegistry::Request request,
     callback(status, std::move(events));
   };
   thread_.Post([this, id, request = std::move(request), on_done = std::move(on_done)]() mutable {
-    change_waits_.Begin(id, std::move(request), *environment_.backend->View(), std::move(on_done));
+    const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
+    ResetPinnedHistoryIfUnused(*view);
+    change_waits_.Begin(id, std::move(request), *view, std::move(on_done));
     if (shut_down_) change_waits_.End(id, ToStatus(group::Failure::kStopped));
     Wake();
   });
@@ -143,10 +146,14 @@ void WatchService::CancelWait(uint64_t wait_id) {
 
 void WatchService::Poll(bool connected) {
   connected_.store(connected);
-  if (stream_and_wait_count_.load() == 0 || poll_scheduled_.exchange(true)) return;
+  // After the last stream has ended, the pinned history must still be released.
+  const bool is_idle = stream_and_wait_count_.load() == 0 && !has_watchers_.load();
+  if (is_idle || poll_scheduled_.exchange(true)) return;
   thread_.Post([this] {
     poll_scheduled_.store(false);
     connected_.load() ? SendDueProgressNotifications() : EndAllAfterLosingContact();
+    pinned_history_.Release(environment_.backend->Now(),
+                            std::bind_front(&watch::Hub::MinNextRevision, &hub_));
   });
 }
 
@@ -311,8 +318,9 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest req
   // while it was between two nodes.
   const bool needs_checkpoint = request.is_resumed && request.replayed_revision == 0 &&
                                 stream.is_resumable() && kv::IsSharded(view->shard_state());
-  const watch::Hub::CreateResult create_result =
-      hub_.Create(&stream, std::move(request), current_revision, view->shard_state());
+  ResetPinnedHistoryIfUnused(*view);
+  const watch::Hub::CreateResult create_result = hub_.Create(
+      &stream, std::move(request), current_revision, view->shard_state(), view->compact_revision());
   switch (create_result.rejection) {
     case watch::Hub::Rejection::kNone:
       break;
@@ -343,7 +351,10 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest req
 void WatchService::OnLargeRevision(uint64_t stream_id, std::unique_ptr<LargeRevision> revision) {
   StreamState& state = streams_.at(stream_id);
   state.large_revision = std::move(revision);
-  state.pinned_view = hub_view_;
+  state.pinned_view = pinned_history_.Find(state.large_revision->first_revision());
+  // A replayed response may extend beyond the pinned view.
+  if (!state.pinned_view || state.pinned_view->revision() < state.large_revision->revision())
+    state.pinned_view = hub_view_;
   state.unpin_time = environment_.backend->Now() + environment_.options.max_view_pin_time();
   Resume(*state.stream);
 }
@@ -474,6 +485,10 @@ void WatchService::SendDueProgressNotifications() {
   SendDueCheckpoints();
 }
 
+void WatchService::ResetPinnedHistoryIfUnused(const kv::ReadView& view) {
+  if (hub_.size() == 0) pinned_history_.Reset(view.compact_revision());
+}
+
 void WatchService::SendDueCheckpoints() {
   const MonotonicTime now = environment_.backend->Now();
   const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
@@ -514,10 +529,12 @@ void WatchService::RunOnce() {
   // two steps would not wake this thread.
   run_scheduled_.store(false);
   has_watchers_.store(hub_.size() > 0);
-  if (hub_.size() == 0) return;
+  if (hub_.size() == 0) return pinned_history_.Reset(/*compact_revision=*/0);
   hub_view_ = environment_.backend->View();
+  pinned_history_.Update(hub_view_,
+                         environment_.backend->Now() + environment_.options.max_view_pin_time());
   RecheckPermissions(*hub_view_);
-  const watch::Hub::RunResult run_result = hub_.RunOnce(*hub_view_);
+  const watch::Hub::RunResult run_result = hub_.RunOnce(*hub_view_, &pinned_history_);
   hub_view_.reset();
   change_waits_.CompleteTriggeredWaits();
   switch (run_result) {

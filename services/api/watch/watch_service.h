@@ -143,6 +143,8 @@ class WatchService final : private WatchStream::Owner {
   void RecheckPermissions(const kv::ReadView& view);
   void ReportWatchers(MoveConflictDetector::Scan& scan) const;
   void SendDueProgressNotifications();
+  // Must precede the creation of a watcher, which has no use for earlier compactions.
+  void ResetPinnedHistoryIfUnused(const kv::ReadView& view);
   // Tells balancers how far their idle watchers have advanced. Without checkpoints, such a watcher
   // would be resumed at an old revision, which may have been compacted.
   void SendDueCheckpoints();
@@ -155,6 +157,7 @@ class WatchService final : private WatchStream::Owner {
   const CallEnvironment& environment_;
   WatchMemory& memory_;
   watch::Hub hub_;
+  watch::PinnedHistory pinned_history_;
   ChangeWaitRegistry change_waits_{&hub_, &memory_.large_events};
   std::map<uint64_t, StreamState> streams_;
   std::shared_ptr<const kv::ReadView> hub_view_;  // Set while the hub is running.

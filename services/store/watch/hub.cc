@@ -29,7 +29,8 @@ const std::string& NulKey() {
 // Client requests.
 
 Hub::CreateResult Hub::Create(Stream* stream, WatchRequest request, kv::Revision current_revision,
-                              const shardpb::ShardState* shard_state) {
+                              const shardpb::ShardState* shard_state,
+                              kv::Revision compact_revision) {
   // This follows etcd's recvLoop() in v3rpc/watch.go and Watch() in mvcc/watcher.go.
   std::string lower = request.key.empty() ? NulKey() : request.key;
   std::string upper = request.range_end;
@@ -74,6 +75,7 @@ Hub::CreateResult Hub::Create(Stream* stream, WatchRequest request, kv::Revision
   ++stream->unsynced_watcher_count_;
   ++watcher_count_;
   AssignToGroup(watcher.get());
+  if (NeedsRevisionBelow(*watcher, compact_revision)) late_watchers_.push_back(watcher.get());
   watchers.emplace(id, std::move(watcher));
   return {Rejection::kNone, id, std::move(placement)};
 }
@@ -190,6 +192,7 @@ void Hub::Destroy(Watcher* watcher) {
   all_watchers_.back()->hub_index = watcher->hub_index;
   all_watchers_[watcher->hub_index] = all_watchers_.back();
   all_watchers_.pop_back();
+  std::erase(late_watchers_, watcher);
   if (watcher_memory_ != nullptr) {
     watcher_memory_->Resize(watcher->stream->memory_owner(), MemoryUsageOf(watcher->request), 0);
   }
@@ -238,17 +241,21 @@ void Hub::PromoteCaughtUpWatchers(Lane& lane) {
 
 // Event delivery.
 
-Hub::RunResult Hub::RunOnce(const kv::ReadView& view) {
+Hub::RunResult Hub::RunOnce(const kv::ReadView& view, const PinnedHistory* pinned) {
   current_revision_ = std::max(current_revision_, view.revision());
   const bool has_shard_state = view.shard_state() != nullptr;
   if (has_shard_state) UpdatePlacements(view);
+  for (Watcher* watcher : std::exchange(late_watchers_, {})) {
+    watcher->stream->OnCompacted(*watcher, view.compact_revision());
+    Destroy(watcher);
+  }
   if (synced_group_.size() == 0) synced_group_.SkipTo(current_revision_ + 1);
-  bool is_readable = ReadPage(synced_group_, view);
+  bool is_readable = ReadPage(synced_group_, view, pinned);
   ThrottleMostExpensiveWatchers(synced_group_);
   for (Lane* lane : {&normal_lane_, &throttled_lane_}) {
     AdmitWaitingWatchers(*lane);
     if (!is_readable || lane->unsynced.size() == 0) continue;
-    is_readable = ReadPage(lane->unsynced, view);
+    is_readable = ReadPage(lane->unsynced, view, pinned);
     if (lane == &normal_lane_) ThrottleMostExpensiveWatchers(lane->unsynced);
     PromoteCaughtUpWatchers(*lane);
   }
@@ -268,18 +275,32 @@ void Hub::ThrottleMostExpensiveWatchers(WatcherGroup& group) {
   }
 }
 
-bool Hub::ReadPage(WatcherGroup& group, const kv::ReadView& view) {
+kv::Revision Hub::MinNextRevision(kv::Revision first_readable) const {
+  kv::Revision revision = Watcher::kNever;
+  for (const Watcher* watcher : all_watchers_) {
+    if (NeedsRevisionBelow(*watcher, revision) && !NeedsRevisionBelow(*watcher, first_readable))
+      revision = NextRevisionOf(*watcher);
+  }
+  return revision;
+}
+
+bool Hub::ReadPage(WatcherGroup& group, const kv::ReadView& view, const PinnedHistory* pinned) {
+  const std::shared_ptr<const kv::ReadView> older_view =
+      pinned == nullptr ? nullptr : pinned->Find(group.next_revision());
+  const kv::ReadView& source = older_view == nullptr ? view : *older_view;
+
   // Before reading, cancel the unsynced watchers that need compacted revisions. The synced group is
   // exempt: it may briefly fall behind the compaction revision.
-  const kv::Revision compact_revision = view.compact_revision();
+  const kv::Revision first_readable = source.compact_revision();
   if (&group != &synced_group_ && !group.is_mid_revision() &&
-      group.next_revision() < compact_revision) {
-    CancelCompactedWatchers(group, compact_revision);
+      group.next_revision() < first_readable) {
+    CancelCompactedWatchers(group, first_readable, view.compact_revision());
   }
   if (group.size() == 0) return true;
-  const kv::Error error = group.Read(view);
+  const kv::Error error = group.Read(source);
   if (error == kv::Error::kCompacted) {
-    if (group.next_revision() < compact_revision) CancelCompactedWatchers(group, compact_revision);
+    if (group.next_revision() < first_readable)
+      CancelCompactedWatchers(group, first_readable, view.compact_revision());
     return true;
   }
   if (error != kv::Error::kNone) return false;
@@ -349,19 +370,24 @@ void Hub::HandleEviction(Watcher* watcher) {
   AssignToGroup(watcher);
 }
 
-void Hub::CancelCompactedWatchers(WatcherGroup& group, kv::Revision compact_revision) {
+bool Hub::NeedsRevisionBelow(const Watcher& watcher, kv::Revision revision) const {
+  const kv::Revision next_revision = NextRevisionOf(watcher);
+  if (watcher.limit.is_idle_above && next_revision > watcher.limit.max_revision) return false;
+  return next_revision < revision;
+}
+
+void Hub::CancelCompactedWatchers(WatcherGroup& group, kv::Revision first_readable,
+                                  kv::Revision compact_revision) {
   std::vector<Watcher*> compacted_watchers;
   group.VisitAll([&](Watcher* watcher) {
-    const kv::Revision next_revision = NextRevisionOf(*watcher);
-    if (watcher->limit.is_idle_above && next_revision > watcher->limit.max_revision) return;
-    if (next_revision < compact_revision) compacted_watchers.push_back(watcher);
+    if (NeedsRevisionBelow(*watcher, first_readable)) compacted_watchers.push_back(watcher);
   });
   for (Watcher* watcher : compacted_watchers) {
     watcher->stream->OnCompacted(*watcher, compact_revision);
     Destroy(watcher);
   }
   group.ClearEvents();
-  group.SkipTo(compact_revision);
+  group.SkipTo(first_readable);
 }
 
 void Hub::SendPendingProgress() {

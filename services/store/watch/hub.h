@@ -38,6 +38,7 @@
 
 #include "common/limits/memory_budget.h"
 #include "services/store/kv/model/types.h"
+#include "services/store/watch/pinned_history.h"
 #include "services/store/watch/watcher.h"
 #include "services/store/watch/watcher_group.h"
 
@@ -61,10 +62,11 @@ class Hub {
     WatcherPlacement placement{};  // Explains kWrongShard, and limits the revision of the response.
   };
   // Creates a watcher. Events are delivered to `stream` starting with the next RunOnce() call. The
-  // stream must stay alive until the watcher is canceled or Close() is called. The last two
+  // stream must stay alive until the watcher is canceled or Close() is called. The last three
   // arguments must come from one view that is not older than any view passed to RunOnce().
   CreateResult Create(Stream* stream, WatchRequest request, kv::Revision current_revision,
-                      const shardpb::ShardState* shard_state = nullptr);
+                      const shardpb::ShardState* shard_state = nullptr,
+                      kv::Revision compact_revision = 0);
 
   // Returns the highest revision of `view` that a response for the watcher may report.
   kv::Revision RevisionFor(const Stream& stream, int64_t id, const kv::ReadView& view) const;
@@ -98,11 +100,15 @@ class Hub {
 
   enum class RunResult : uint8_t { kIdle, kMore, kUnreadable };
   // Reads one page for the synced group and one for each lane. `view` must not be older than the
-  // view passed last time. Returns:
+  // view passed last time. Compacted revisions are read from `pinned`, if it has them. Returns:
   //   - kMore if there is more to read.
   //   - kIdle if there is no work until the store changes or one of the methods above is called.
   //   - kUnreadable if the store cannot be read. No further events will be delivered.
-  RunResult RunOnce(const kv::ReadView& view);
+  RunResult RunOnce(const kv::ReadView& view, const PinnedHistory* pinned = nullptr);
+
+  // Returns the lowest revision that a watcher has yet to read. Ignores the watchers that need a
+  // revision below `first_readable`, because they will be canceled. Visits all watchers.
+  kv::Revision MinNextRevision(kv::Revision first_readable) const;
 
   size_t size() const { return watcher_count_; }  // May be called from any thread.
 
@@ -135,14 +141,18 @@ class Hub {
   void Destroy(Watcher* watcher);
 
   // Returns false if the store is unreadable.
-  bool ReadPage(WatcherGroup& group, const kv::ReadView& view);
+  bool ReadPage(WatcherGroup& group, const kv::ReadView& view, const PinnedHistory* pinned);
   void Deliver(WatcherGroup& group);
   // Delivers the watcher's events from the current page. If the stream is full, marks the watcher
   // for eviction from its group instead. The watcher later resumes at the first of these events.
   void DeliverTo(Watcher* watcher, const WatcherGroup& group);
   static void DeliverLargeRevision(Watcher* watcher);
   void HandleEviction(Watcher* watcher);  // Cancels or reassigns a watcher marked for eviction.
-  void CancelCompactedWatchers(WatcherGroup& group, kv::Revision compact_revision);
+  // Cancels the watchers that need a revision below `first_readable`, which is at most
+  // `compact_revision`.
+  void CancelCompactedWatchers(WatcherGroup& group, kv::Revision first_readable,
+                               kv::Revision compact_revision);
+  bool NeedsRevisionBelow(const Watcher& watcher, kv::Revision revision) const;
 
   void ThrottleMostExpensiveWatchers(WatcherGroup& group);
   void AdmitWaitingWatchers(Lane& lane);  // Starts the lane's next unsynced group.
@@ -175,6 +185,9 @@ class Hub {
   MemoryBudget* const watcher_memory_;
 
   std::vector<Watcher*> all_watchers_;
+  // New watchers that start at a compacted revision. As in etcd, RunOnce() cancels them, even if
+  // that revision is pinned for others.
+  std::vector<Watcher*> late_watchers_;
   int64_t map_version_ = -1;           // The latest map by which all watchers have been placed.
   bool is_sharded_ = false;            // According to that map.
   bool has_leaving_watchers_ = false;  // An unblocked watcher may have a final limit.

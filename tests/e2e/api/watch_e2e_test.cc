@@ -6,11 +6,14 @@
 #include <memory>
 #include <regex>
 #include <string>
+#include <thread>
+#include <utility>
 #include <vector>
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "absl/synchronization/blocking_counter.h"
 #include "gtest/gtest.h"
 #include "tests/e2e/support/client.h"
 #include "tests/e2e/support/cluster.h"
@@ -171,6 +174,48 @@ TEST(WatchTest, MissesNoEventsAcrossNodeFailures) {
     should_pause ? cluster.process(node).Signal(SIGCONT) : cluster.StartNode(node);
     ASSERT_TRUE(cluster.AwaitAllReady(kTimeout));
   }
+}
+
+TEST(WatchCompactionTest, WatchersThatKeepUpReceiveLargeDeleteThatIsCompactedAtOnce) {
+  constexpr int kKeys = 20'000;
+  constexpr int kWatchers = 10;
+  const Cluster cluster({.node_flags = {"--max-txn-ops=2000"}});
+  Client client(cluster.endpoint());
+  etcdserverpb::TxnResponse written;
+  for (int key = 0; key < kKeys;) {
+    etcdserverpb::TxnRequest txn;
+    for (; txn.success_size() < 2000; ++key)
+      txn.add_success()->mutable_request_put()->set_key(absl::StrCat("dir/", key));
+    ASSERT_TRUE(client.Txn(txn, kTimeout, &written).ok());
+  }
+
+  absl::BlockingCounter created(kWatchers);
+  std::vector<std::jthread> watchers;
+  for (int i = 0; i < kWatchers; ++i) {
+    watchers.emplace_back([&, endpoint = cluster.endpoint(i % 4)] {
+      bool is_created = false;
+      int event_count = 0;
+      const auto on_response = [&](const etcdserverpb::WatchResponse& response) {
+        if (!std::exchange(is_created, true)) created.DecrementCount();
+        event_count += response.events_size();
+        return !response.canceled() && event_count < kKeys + 1;
+      };
+      Client(endpoint).Watch("dir/", written.header().revision() + 1, kTimeout, on_response);
+      if (!is_created) created.DecrementCount();
+      EXPECT_EQ(event_count, kKeys + 1) << endpoint.address;
+    });
+  }
+  created.Wait();
+
+  etcdserverpb::DeleteRangeRequest request;
+  request.set_key("dir/");
+  request.set_range_end("dir0");
+  etcdserverpb::DeleteRangeResponse deleted;
+  ASSERT_TRUE(
+      client.Call(&etcdserverpb::KV::Stub::DeleteRange, request, {kTimeout}, &deleted).ok());
+  EXPECT_TRUE(client.Compact(deleted.header().revision(), kTimeout).ok());
+  EXPECT_TRUE(client.Put("dir/last", "", kTimeout).ok());
+  EXPECT_TRUE(client.Compact(deleted.header().revision() + 1, kTimeout).ok());
 }
 
 }  // namespace

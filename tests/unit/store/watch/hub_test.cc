@@ -6,10 +6,12 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <functional>
 #include <string>
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "tests/support/manual_clock.h"
 #include "tests/unit/store/kv/support/store.h"
 #include "tests/unit/store/watch/recording_stream.h"
 
@@ -228,6 +230,85 @@ TEST_F(HubTest, CancelsWatchersBelowCompactRevision) {
   hub_.Resume(&stream_);
   EXPECT_THAT(RunAndTakeResponses(), ElementsAre("1: compacted 6"));
   hub_.Close(&late_stream);
+}
+
+class PinnedHistoryTest : public ::testing::Test {
+ protected:
+  static constexpr absl::Duration kPinTime = absl::Seconds(30);
+
+  void Watch(const WatchRequest& request) {
+    const auto view = store_.machine().View();
+    hub_.Create(&stream_, request, view->revision(), nullptr, view->compact_revision());
+  }
+  // Does what the watch thread does after the applier has run, and then in its next poll.
+  std::vector<std::string> Run() {
+    const auto view = store_.machine().View();
+    pinned_.Update(view, clock_.Monotonic() + kPinTime);
+    while (hub_.RunOnce(*view, &pinned_) == Hub::RunResult::kMore) continue;
+    pinned_.Release(clock_.Monotonic(), std::bind_front(&Hub::MinNextRevision, &hub_));
+    return stream_.TakeResponses();
+  }
+  void PutTwiceAndCompact() {
+    store_.Put("a", "1");
+    store_.Put("a", "2");
+    ASSERT_EQ(store_.Compact(store_.revision()), kv::Error::kNone);
+  }
+  void Unblock() {
+    stream_.capacity = 100;
+    hub_.Resume(&stream_);
+  }
+
+  testing::ManualClock clock_;
+  kv::Store store_{{.max_bucket_keys = 4, .clock = &clock_}};
+  PinnedHistory pinned_;
+  Hub hub_{EncodeText};
+  RecordingStream stream_;
+};
+
+TEST_F(PinnedHistoryTest, DeliversBulkDeleteThatIsAppliedTogetherWithItsCompaction) {
+  constexpr int kKeyCount = 10'000;
+  kv::TxnRequest puts;
+  for (int i = 0; i < kKeyCount; ++i)
+    puts.success.emplace_back(kv::PutRequest{.key = absl::StrCat("k", i), .value = "v"});
+  store_.Apply(puts);
+  Watch({.id = 1, .key = "k", .range_end = "l"});
+  const std::string deletion =
+      kv::EncodeCommand(kv::DeleteRangeRequest{.key = "k", .range_end = "l"});
+  const std::string compaction = kv::EncodeCommand(kv::CompactRequest{.revision = 3});
+  const kv::SlotCommands slots[] = {{Slot(2), {deletion}}, {Slot(3), {compaction}}};
+  ASSERT_TRUE(store_.machine().Apply(slots).ok());
+  store_.SweepAll();
+
+  EXPECT_THAT(Run(), SizeIs(1));
+  EXPECT_THAT(stream_.events_by_watcher[1], SizeIs(kKeyCount));
+  EXPECT_TRUE(pinned_.empty());
+}
+
+TEST_F(PinnedHistoryTest, ServesPausedWatcherButNotNewOne) {
+  Watch({.id = 1, .key = "a"});
+  stream_.capacity = 0;
+  PutTwiceAndCompact();
+  PutTwiceAndCompact();
+  EXPECT_THAT(Run(), IsEmpty());
+  Unblock();
+  Watch({.id = 2, .key = "a", .start_revision = 2});
+  EXPECT_THAT(Run(), Contains("2: compacted 5"));
+  EXPECT_THAT(stream_.events_by_watcher[1], SizeIs(4));
+  EXPECT_TRUE(pinned_.empty());
+}
+
+TEST_F(PinnedHistoryTest, StuckWatcherPinsHistoryOnlyOnce) {
+  Watch({.id = 1, .key = "a"});
+  stream_.capacity = 0;
+  PutTwiceAndCompact();
+  Run();
+  EXPECT_FALSE(pinned_.empty());
+  clock_.Advance(kPinTime);
+  PutTwiceAndCompact();
+  Run();
+  EXPECT_TRUE(pinned_.empty());
+  Unblock();
+  EXPECT_THAT(Run(), ElementsAre("1: compacted 5"));
 }
 
 // A single revision deletes so many keys that the hub needs several iterations to read the events.
