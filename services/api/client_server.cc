@@ -24,6 +24,7 @@
 #include "services/api/store/store_service.h"
 #include "services/api/watch/watch_service.h"
 #include "services/api/wire/error_table.h"
+#include "services/store/kv/alarms.h"
 #include "services/store/kv/shard/placement.h"
 
 namespace synod::api {
@@ -198,6 +199,7 @@ class GrpcClientServer final : public ClientServer {
   }
 
   absl::Status Start() {
+    UpdateDivergence();
     ASSIGN_OR_RETURN(server_, HttpServer::Start(ToHttpServerOptions(environment_.options), &clock_,
                                                 [this](EventLoop* loop) {
                                                   return std::make_unique<LoopService>(
@@ -242,9 +244,10 @@ class GrpcClientServer final : public ClientServer {
     const bool is_ready = ready();
     health_service_.SetServing(is_ready && is_responsive && !status.damage.is_draining &&
                                now - last_leader_seen_time_ <= server_options.leaderless_timeout);
-    // The watchers of a stopped shard get its error when they reconnect.
+    UpdateDivergence();
+    // The watchers of a stopped shard or a diverged member get its error when they reconnect.
     const bool has_stopped = kv::HasStopped(environment_.backend->View()->shard_state());
-    watch_services_.Poll(is_responsive && !has_stopped &&
+    watch_services_.Poll(is_responsive && !has_stopped && !environment_.has_diverged &&
                          now - last_leader_seen_time_ <= server_options.quorum_contact_timeout);
     sharded_calls_->Poll();
     if (CallObserver* observer = server_options.observer) {
@@ -252,6 +255,16 @@ class GrpcClientServer final : public ClientServer {
     }
     return std::min(is_ready ? kHealthPollInterval : kStartupPollInterval,
                     view_service_.Publish(/*send_to_all=*/has_status_changed_.exchange(false)));
+  }
+
+  void UpdateDivergence() {
+    const auto [error, is_named] =
+        kv::HasDiverged(*environment_.backend->View(), environment_.self);
+    if (is_named || environment_.options.is_named_by_leader()) {
+      environment_.has_diverged = true;
+    } else if (error == kv::Error::kNone) {
+      environment_.has_diverged = false;
+    }
   }
 
   // Has a worker of its own, because PublishStatus() reads the store and can block on a hung disk.

@@ -119,6 +119,8 @@ void PeerProber::OnResponse(NodeId id, const absl::StatusOr<paxos::v1::Response>
   peer.sample.chosen = Slot(probe.chosen_slot());
   peer.sample.state_stall = absl::Milliseconds(static_cast<double>(probe.stall_ms()));
   peer.sample.is_damaged = probe.is_damaged();
+  peer.sample.diverged_members.emplace(probe.diverged_members().begin(),
+                                       probe.diverged_members().end());
   peer.sample.chosen_bytes = probe.chosen_bytes();
   peer.sample.runs_other_build = probe.build() != BuildDescription();
   // Cristian's algorithm assumes that the peer read its clock halfway through the round trip.
@@ -175,6 +177,13 @@ absl::Duration HealthMonitor::Poll() {
         .With("to", successor);
     deps_.member->group().TransferLeadership(successor);
   }
+  // The leader's silence does not withdraw its report.
+  if (status.is_leader) {
+    is_named_by_leader_ = false;
+  } else if (const auto leader = sample.peers.find(status.leader);
+             leader != sample.peers.end() && leader->second.diverged_members) {
+    is_named_by_leader_ = std::ranges::count(*leader->second.diverged_members, status.self) > 0;
+  }
   std::map<NodeId, peers::PeerTraffic> traffic = deps_.transport->Traffic();
   const std::vector<NodeId> lacking_space =
       deps_.member->group().log_retention().MembersLackingSpace(sample.time);
@@ -207,6 +216,12 @@ void HealthMonitor::SampleStorage(
   next_storage_sample_time_ = now + ConditionTracker::kSampleInterval;
   const storage::VolumeSpace volume = measure_volume().value_or(storage::VolumeSpace());
   const auto state = deps_.member->View();
+  if (const auto [error, list] = kv::ListAlarms(*state, kv::AlarmType::kCorrupt);
+      error == kv::Error::kNone) {
+    std::vector<NodeId> members;
+    for (const kv::Alarm& alarm : list.alarms) members.push_back(alarm.member);
+    deps_.publish_diverged_members(std::move(members));
+  }
   // The root compacts all shards and records their backups.
   const bool is_root = kv::IsRoot(state->shard_state());
   StorageSample sample{.volume_bytes = volume.total_bytes,

@@ -13,6 +13,7 @@
 #include <prometheus/histogram.h>
 #include <prometheus/registry.h>
 
+#include <atomic>
 #include <functional>
 #include <map>
 #include <optional>
@@ -85,6 +86,8 @@ class HealthMonitor {
     Logger* logger;
     const Clock* clock;
     ClusterClock* cluster_clock;  // Poll() adjusts it.
+    // Receives the members that the CORRUPT alarms in the local state name.
+    std::function<void(std::vector<NodeId>)> publish_diverged_members;
   };
 
   HealthMonitor(const ConditionTracker::Limits& limits, Deps deps);
@@ -100,6 +103,10 @@ class HealthMonitor {
   // Returns true while an apply operation or a disk read exceeds the stall timeout. Reading the
   // store may then block indefinitely.
   bool IsStalled() const { return deps_.member->StateStall() > stall_timeout_; }
+
+  // Returns whether the leader last reported a CORRUPT alarm for this member. A member that is
+  // ahead on a different log never applies that alarm.
+  bool is_named_by_leader() const { return is_named_by_leader_.load(); }
 
   // Returns the conditions as of the last Poll().
   std::vector<Condition> conditions() const;
@@ -118,6 +125,7 @@ class HealthMonitor {
   std::map<Condition::Kind, prometheus::Gauge*> duration_gauges_;
   prometheus::Gauge& free_bytes_gauge_;
   MonotonicTime next_storage_sample_time_ = MonotonicTime::InfinitePast();
+  std::atomic<bool> is_named_by_leader_{false};
 
   mutable absl::Mutex mutex_;
   StorageSample storage_ ABSL_GUARDED_BY(mutex_);

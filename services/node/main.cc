@@ -321,6 +321,7 @@ absl::Status Serve(const Process& process, Node& node) {
   client_options.tls = process.client_tls;
   client_options.observer = node.call_observer();
   client_options.conditions = [&node] { return node.health().conditions(); };
+  client_options.is_named_by_leader = [&node] { return node.health().is_named_by_leader(); };
   client_options.append_size_history =
       std::bind_front(&HealthMonitor::AppendSizeHistory, &node.health());
   client_options.backups = {options.data_dir, node.disk_budget().backup_reserve_bytes()};

@@ -482,7 +482,8 @@ void Node::StartHealthMonitor(const Callbacks& callbacks) {
                   HealthMonitor::Deps{
                       member_.get(), peer_endpoint_->transport(), &metrics_.registry,
                       [this] { return ReadActivityTotals(metrics_); }, callbacks.certificates,
-                      [this] { return shard_monitor_->Poll(); }, logger_, clock_, &cluster_clock_});
+                      [this] { return shard_monitor_->Poll(); }, logger_, clock_, &cluster_clock_,
+                      std::bind_front(&PeerEndpoint::SetDivergedMembers, peer_endpoint_.get())});
   health_worker_ = threads_->New(group::WorkerKind::kHealth);
   health_worker_->Start([this] { return health_->Poll(); });
 }

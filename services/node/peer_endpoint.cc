@@ -125,6 +125,10 @@ void PeerEndpoint::SetRequestHandlers(peers::PeerTransportOptions& transport) {
     cluster::LocalMember* const member = member_.load();
     return member != nullptr && member->damage().is_impaired();
   };
+  transport.diverged_members = [this] {
+    const absl::MutexLock lock(&mutex_);
+    return diverged_members_;
+  };
   transport.log_digest = [this]() -> std::pair<Slot, kv::LogDigest> {
     cluster::LocalMember* const member = member_.load();
     if (member == nullptr) return {};
@@ -203,6 +207,11 @@ absl::StatusOr<cluster::ValueCopy> PeerEndpoint::FetchValue(NodeId member, const
                                                             absl::Duration timeout) {
   return peers::FetchValue({transport_.get(), member}, id, timeout,
                            [this] { return canceled_.load(); });
+}
+
+void PeerEndpoint::SetDivergedMembers(std::vector<NodeId> members) {
+  const absl::MutexLock lock(&mutex_);
+  diverged_members_ = std::move(members);
 }
 
 void PeerEndpoint::CancelCalls() {

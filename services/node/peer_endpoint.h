@@ -12,8 +12,10 @@
 
 #include <atomic>
 #include <memory>
+#include <vector>
 
 #include "absl/status/statusor.h"
+#include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
 #include "common/log/logger.h"
 #include "common/tls/tls_context.h"
@@ -71,6 +73,9 @@ class PeerEndpoint {
   // Deletes the snapshot kept for peers if it has not been used recently.
   void RemoveIdleSnapshots() { snapshots_.RemoveIdle(); }
 
+  // Sets the members that the responses to probes report as diverged. Thread-safe.
+  void SetDivergedMembers(std::vector<NodeId> members);
+
   // Returns the sketch from which the endpoint reports load to its peers.
   const std::shared_ptr<api::LoadSketch>& load_sketch() const { return load_sketch_; }
 
@@ -95,6 +100,8 @@ class PeerEndpoint {
   const std::shared_ptr<api::LoadSketch> load_sketch_;
   std::atomic<cluster::LocalMember*> member_{nullptr};  // Null unless the endpoint is serving.
   std::atomic<bool> canceled_{false};
+  absl::Mutex mutex_;
+  std::vector<NodeId> diverged_members_ ABSL_GUARDED_BY(mutex_);
   group::SnapshotStore snapshots_;
   std::unique_ptr<peers::PeerTransport> transport_;
   std::unique_ptr<peers::TransportClient> client_;

@@ -66,6 +66,17 @@ bool IsServedWhenStopped(Method method) {
          method == Method::kIdentify || method == Method::kOpenSession;
 }
 
+// Returns whether a member that a CORRUPT alarm names still serves `method`. The alarm itself
+// rejects the writes, except that a transaction may only read. The leader renews the leases.
+// Snapshots and the calls of other shards have their own checks, which a forced backup skips.
+bool IsServedWhenDiverged(Method method) {
+  if (method == Method::kTxn) return false;
+  const etcd::MethodKind kind = etcd::GetMethodInfo(method).kind;
+  return kind == etcd::MethodKind::kWrite || kind == etcd::MethodKind::kMemberLocal ||
+         IsServedWhenStopped(method) || method == Method::kLeaseKeepAlive ||
+         method == Method::kSnapshot;
+}
+
 bool IsLongLived(Method method) {
   return etcd::GetMethodInfo(method).kind == etcd::MethodKind::kStream;
 }
@@ -154,6 +165,7 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
   if (!server.startup_gate.is_open()) return AdmitWhileStarting(read_result);
   const std::shared_ptr<const kv::ReadView> view = server.backend->View();
   if (!AdmitToShard(*view, read_result)) return;
+  if (server.has_diverged && !IsServedWhenDiverged(method_)) return Reject(DivergedError());
   if (IsPublic(method_)) return Accept(/*anonymous=*/true);
   if (method_ == Method::kWatch && view->revision() < MinRevision()) {
     if (!read_result.has_value()) return RetryAfterLinearizableRead(server.options.request_timeout);

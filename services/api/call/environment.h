@@ -53,6 +53,8 @@ struct CallEnvironment {
 
   StartupGate startup_gate;
   std::atomic<bool> stopping{false};  // Set when the server begins to shut down.
+  // Set while a CORRUPT alarm names this member, whose data must then not reach a client.
+  std::atomic<bool> has_diverged{false};
 
   mutable BalancerDirectory balancers;  // Maintained by the ViewService.
 

@@ -396,7 +396,8 @@ class SnapshotCall final : public AdmittedCall {
   void AcquireBackupPermit() {
     const absl::Status auth_status = AuthorizeBackup(*backend().View());
     if (!auth_status.ok()) return End(auth_status);
-    if (!allows_stale() && kv::HasDiverged(*backend().View(), backend().Status().self).response) {
+    if (!allows_stale() && (environment().has_diverged ||
+                            kv::HasDiverged(*backend().View(), environment().self).response)) {
       return End(absl::DataLossError(
           "synod: this member has a CORRUPT alarm; back up another member, or add --force"));
     }

@@ -91,6 +91,7 @@ void StoreReads::Schedule(std::shared_ptr<Task> task) {
 }
 
 void StoreReads::Run(std::shared_ptr<Task> task) {
+  if (environment_.has_diverged) return Finish(*task, DivergedError());
   const auto is_abandoned = [&] {
     return environment_.stopping || task->is_cancelled_by_root || task->is_cancelled() ||
            backend_.Now() >= task->deadline;

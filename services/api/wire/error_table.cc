@@ -180,6 +180,13 @@ absl::Status UnreadableError(absl::string_view lost_key) {
   return NotExecuted(Reason::kInternal, {kDataLoss, message});
 }
 
+absl::Status DivergedError() {
+  return NotExecuted(Reason::kInternal,
+                     {kUnavailable,
+                      "synod: this member has a CORRUPT alarm, so its data may be wrong; use "
+                      "another member, and run 'synodctl doctor'"});
+}
+
 absl::Status UnwritableError(absl::string_view key) {
   if (key.empty()) return UnreadableError({});
   return NotExecuted(Reason::kInternal,

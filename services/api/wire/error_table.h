@@ -66,6 +66,8 @@ absl::Status ResponseDroppedError(absl::string_view cause);
 
 // The error for kv::Error::kUnreadable. `lost_key` is empty if no particular value is the cause.
 absl::Status UnreadableError(absl::string_view lost_key);
+// The error for a read from a member that a CORRUPT alarm names. Clients retry it elsewhere.
+absl::Status DivergedError();
 // The error for a write that kv::ProbeWrite() has rejected. `key` may be empty.
 absl::Status UnwritableError(absl::string_view key);
 

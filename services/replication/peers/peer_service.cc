@@ -40,6 +40,7 @@ paxos::v1::Response MakeProbeResponse(const PeerTransportOptions& options) {
   probe.set_applied_slot(applied.value());
   probe.set_latest_digest(digest.latest);
   probe.set_interval_start_digest(digest.interval_start);
+  for (const NodeId member : options.diverged_members()) probe.add_diverged_members(member.value());
   probe.set_build(BuildDescription());
   return response;
 }

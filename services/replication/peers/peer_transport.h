@@ -78,7 +78,10 @@ struct PeerTransportOptions {
 
   // Returns the value of ProbeResponse.stall_ms.
   std::function<absl::Duration()> state_stall = absl::ZeroDuration;
-  std::function<bool()> is_damaged = [] { return false; };  // See ProbeResponse.
+  std::function<bool()> is_damaged = [] { return false; };      // See ProbeResponse.
+  std::function<std::vector<NodeId>()> diverged_members = [] {  // See ProbeResponse.
+    return std::vector<NodeId>();
+  };
   // Returns the applied slot and its digest, also for probes.
   std::function<std::pair<Slot, kv::LogDigest>()> log_digest = [] {
     return std::pair<Slot, kv::LogDigest>();

@@ -94,6 +94,9 @@ void ScanService::Run(std::shared_ptr<Task> task) {
       if (request.mode() == shardpb::ScanRequest::RELEASE) pins_.erase(pin);
     }
   }
+  // A forced backup accepts any member, and a scan that has begun keeps its views.
+  if (environment_.has_diverged && views.empty() && !ScansNewestRevision(request))
+    return Finish(*task, api::DivergedError());
   // A rebuild waits for the views of the damaged state, so new pins could postpone it.
   if (request.pin() && views.empty() && backend_.Status().damage.is_draining)
     return Finish(*task, absl::UnavailableError("synod: this member is damaged"));

@@ -20,6 +20,14 @@ namespace {
 using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 
+// Returns whether `endpoint` rejects a read because a CORRUPT alarm names the member.
+bool RejectsAsDiverged(const Endpoint& endpoint, Read read) {
+  etcdserverpb::RangeResponse response;
+  return absl::StartsWith(
+      CodeAndMessage(Client(endpoint).Get("k", read, absl::Seconds(1), &response)),
+      "14 synod: this member has a CORRUPT alarm");
+}
+
 class CorruptionTest : public ::testing::Test {
  protected:
   static constexpr int kCorruptNode = 3;
@@ -99,6 +107,10 @@ TEST_P(RolledBackVoterTest, MemberWithForgottenWritesRaisesAlarm) {
            absl::StrContains(output, "raised for n2, n3") ||
            absl::StrContains(output, "raised for n3, n2");
   })) << output;
+  const int named_node = absl::StrContains(output, "raised for n1") ? 1 : 3;
+  EXPECT_TRUE(testing::Await(kTimeout, [&] {
+    return RejectsAsDiverged(cluster.endpoint(named_node), Read::kSerializable);
+  }));
   EXPECT_EQ(CodeAndMessage(client.Put("k", "", kTimeout)), "15 etcdserver: corrupt cluster");
   EXPECT_TRUE(testing::Await(kTimeout, [&] {
     return testing::HttpGet(cluster.admin_address(), "/state").body.find("has a CORRUPT alarm") !=
@@ -120,7 +132,10 @@ TEST_F(CorruptionTest, DetectsAndRepairsCorruptMember) {
 
   ASSERT_TRUE(testing::Await(kTimeout, [&] { return !MembersWithAlarms().empty(); }));
   EXPECT_THAT(MembersWithAlarms(), ElementsAre(corrupt_id));
-  EXPECT_EQ(ReadValueFromNode(kCorruptNode), "wrong");  // Written by CorruptStoredValue().
+  EXPECT_TRUE(testing::Await(kTimeout, [&] {
+    return RejectsAsDiverged(cluster.endpoint(kCorruptNode), Read::kSerializable);
+  }));
+  EXPECT_TRUE(RejectsAsDiverged(cluster.endpoint(kCorruptNode), Read::kLinearizable));
   std::string backup;
   EXPECT_THAT(Client(cluster.endpoint(kCorruptNode)).Snapshot(kTimeout, &backup).error_message(),
               ::testing::HasSubstr("has a CORRUPT alarm"));
@@ -138,12 +153,12 @@ TEST_F(CorruptionTest, DetectsAndRepairsCorruptMember) {
     std::filesystem::remove_all(cluster.data_dir(kCorruptNode) + state);
   }
   cluster.StartNode(kCorruptNode);
-  ASSERT_TRUE(testing::Await(kTimeout, [&] { return ReadValueFromNode(kCorruptNode) == "right"; }));
   etcdserverpb::AlarmResponse disarm_response;
   ASSERT_TRUE(client
                   .Alarm(etcdserverpb::AlarmRequest::DEACTIVATE, corrupt_id, etcdserverpb::CORRUPT,
                          kTimeout, &disarm_response)
                   .ok());
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return ReadValueFromNode(kCorruptNode) == "right"; }));
   EXPECT_TRUE(client.Put("k", "new", kTimeout).ok());
   const size_t passed_checks_before = PassedCheckCount();
   EXPECT_TRUE(testing::Await(kTimeout, [&] { return PassedCheckCount() > passed_checks_before; }));

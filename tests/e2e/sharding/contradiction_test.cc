@@ -119,6 +119,27 @@ TEST(ContradictionTest, ShardStopsAfterRollback) {
   EXPECT_TRUE(testing::Await(kTimeout, [&] { return cluster.Ctl({"doctor"}).exit_code == 0; }));
 }
 
+TEST(ContradictionTest, RootReadsNoKeysFromShardMemberWithCorruptAlarm) {
+  ShardedCluster cluster({.cluster = {.nodes = 1}, .shard_nodes = 1});
+  ASSERT_TRUE(cluster.Move("/app", "s1"));
+  RevisionOfPut(cluster.client(), "/app/k", "v");
+  const auto spanning_read = RangeOf("/", "0");
+  EXPECT_EQ(Try(cluster.client(), kRange, spanning_read), "0 ");
+
+  Client member(cluster.shard("s1").endpoint(1));
+  etcdserverpb::StatusResponse status;
+  ASSERT_TRUE(member.MemberStatus(kTimeout, &status).ok());
+  etcdserverpb::AlarmResponse response;
+  ASSERT_TRUE(member
+                  .Alarm(etcdserverpb::AlarmRequest::ACTIVATE, status.header().member_id(),
+                         etcdserverpb::CORRUPT, kTimeout, &response)
+                  .ok());
+  std::string result;
+  testing::Await(kTimeout,
+                 [&] { return (result = Try(cluster.client(), kRange, spanning_read)) != "0 "; });
+  EXPECT_THAT(result, HasSubstr("has a CORRUPT alarm"));
+}
+
 // The shard cannot know of the rollback while the root is down, and its writes hide the revisions
 // that it has lost.
 TEST(ContradictionTest, ShardStopsAfterRollbackDuringOutageOfRoot) {

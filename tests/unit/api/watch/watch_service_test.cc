@@ -283,6 +283,23 @@ TEST_F(WatchServiceTest, CancelsWatcherWhoseStartRevisionIsCompacted) {
   EXPECT_EQ(client.Read(), "1@4 PUT a=2 PUT a=3");
 }
 
+TEST_F(WatchServiceTest, MemberWithCorruptAlarmServesNeitherWatchesNorReads) {
+  client.Create(CreateRequestFor("a"));
+  EXPECT_EQ(client.Read(), "0@1 created");
+  Apply(kv::AlarmRequest{.action = kv::AlarmAction::kActivate,
+                         .alarm = {harness.node.Status().self, kv::AlarmType::kCorrupt}});
+  EXPECT_EQ(client.AwaitFinalStatus().substr(0, 3), "14 ");
+
+  const std::string error =
+      "14 synod: this member has a CORRUPT alarm, so its data may be wrong; use another member, "
+      "and run 'synodctl doctor'";
+  EXPECT_EQ(WatchClient(harness.channel).AwaitFinalStatus(), error);
+  EXPECT_EQ(Text(Range(PointReadRequest("a"))), error);
+  EXPECT_EQ(Text(Range(PointReadRequest("a", /*serializable=*/true))), error);
+  EXPECT_EQ(Text(Txn({})), error);
+  EXPECT_EQ(Text(Put("a", "1")), "15 etcdserver: corrupt cluster");
+}
+
 TEST_F(WatchServiceTest, SendsProgressNotificationOnRequest) {
   client.RequestProgress();  // Ignored because the stream has no watchers.
   client.Create(CreateRequestFor("a"));
