@@ -172,6 +172,7 @@ class Balancer {
                                          std::tie(options_.admin_tls, admin_tls_)}) {
       if (files.empty()) continue;
       ASSIGN_OR_RETURN(context, TlsContext::Load(TlsContext::Side::kServer, files, &clock_, &log_));
+      certificate_monitor_.Track(files, context);
     }
     return absl::OkStatus();
   }

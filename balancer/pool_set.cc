@@ -38,6 +38,7 @@ absl::StatusOr<PoolSet::Pool> PoolSet::Prepare(const PoolOptions& options,
   } else if (!options.tls.empty()) {
     ASSIGN_OR_RETURN(pool.tls.context,
                      TlsContext::Load(TlsContext::Side::kClient, options.tls, clock_, log_));
+    certificates_.Track(options.tls, pool.tls.context);
     access.credentials = ChannelCredentials(options.tls);
   }
   control.monitor.health_check.metadata[kBalancerIdKey] = options_.proxy.balancer_id;

@@ -20,8 +20,7 @@ namespace synod::balancer {
 class PoolSet {
  public:
   // The arguments must outlive the set. `options` provides the settings that never change.
-  PoolSet(const Options* options, const CertificateMonitor* certificates, Logger* log,
-          const Clock* clock)
+  PoolSet(const Options* options, CertificateMonitor* certificates, Logger* log, const Clock* clock)
       : options_(*options), certificates_(*certificates), log_(log), clock_(clock) {}
 
   // Starts, updates and stops pools to match the arguments, or returns an error and changes
@@ -76,7 +75,7 @@ class PoolSet {
 
   const Options& options_;
   const std::shared_ptr<AddressMemory> addresses_ = std::make_shared<AddressMemory>();
-  const CertificateMonitor& certificates_;
+  CertificateMonitor& certificates_;
   Logger* const log_;
   const Clock* const clock_;
   std::atomic<Proxy*> proxy_ = nullptr;

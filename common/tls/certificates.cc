@@ -2,18 +2,20 @@
 
 #include <openssl/err.h>
 #include <openssl/pem.h>
+#include <openssl/ssl.h>
 #include <openssl/x509v3.h>
 
 #include <algorithm>
 #include <ctime>
+#include <map>
 #include <memory>
 #include <optional>
+#include <tuple>
 #include <utility>
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
-#include "common/tls/tls_context.h"
 
 namespace synod {
 namespace {
@@ -46,12 +48,49 @@ std::string FormatUtcTime(absl::Time time) {
   return absl::FormatTime(kTimeFormat, time, absl::UTCTimeZone());
 }
 
-std::vector<CertificateExpiry> ReadExpiries(const TlsFlagGroup& group) {
+// The certificates that contexts use, by the option and the path from which they were loaded.
+struct LoadedCertificates {
+  using ByPath = std::map<std::string, std::vector<Certificate>>;
+
+  void Add(const TlsFiles& files, TlsContext& context) {
+    // A session without a socket has the configuration that the next connection would get.
+    const TlsSession session = context.Accept(/*fd=*/-1);
+    SSL_CTX* const loaded = SSL_get_SSL_CTX(session.get());
+    if (!files.certificate.empty()) {
+      std::vector<Certificate>& chain = chains[files.certificate];
+      Share(SSL_CTX_get0_certificate(loaded), chain);
+      STACK_OF(X509)* issuers = nullptr;
+      SSL_CTX_get0_chain_certs(loaded, &issuers);
+      for (int i = 0; i < sk_X509_num(issuers); ++i) Share(sk_X509_value(issuers, i), chain);
+    }
+    if (!files.trusted_ca.empty()) {
+      STACK_OF(X509)* const trusted = X509_STORE_get1_all_certs(SSL_CTX_get_cert_store(loaded));
+      for (int i = 0; i < sk_X509_num(trusted); ++i)
+        Share(sk_X509_value(trusted, i), cas[files.trusted_ca]);
+      sk_X509_pop_free(trusted, X509_free);
+    }
+  }
+
+  static void Share(X509* certificate, std::vector<Certificate>& list) {
+    if (X509_up_ref(certificate) == 1) list.emplace_back(certificate, X509_free);
+  }
+
+  ByPath chains;
+  ByPath cas;
+};
+
+// Reads a file of `group` only if `loaded` has no certificates from it.
+std::vector<CertificateExpiry> ReadExpiries(const TlsFlagGroup& group,
+                                            const LoadedCertificates& loaded = {}) {
   std::vector<CertificateExpiry> expiries;
-  for (const auto& [suffix, path] : {std::pair("cert-file", &group.files.certificate),
-                                     std::pair(kCaFlagSuffix, &group.files.trusted_ca)}) {
+  for (const auto& [suffix, path, by_path] :
+       {std::tuple("cert-file", &group.files.certificate, &loaded.chains),
+        std::tuple(kCaFlagSuffix, &group.files.trusted_ca, &loaded.cas)}) {
+    const auto in_use = by_path->find(*path);
+    std::vector<Certificate> stored;
+    if (in_use == by_path->end()) stored = ReadCertificates(*path);
     std::optional<CertificateExpiry> earliest;
-    for (const Certificate& certificate : ReadCertificates(*path)) {
+    for (const Certificate& certificate : in_use == by_path->end() ? stored : in_use->second) {
       const absl::Time not_after = ToTime(X509_get0_notAfter(certificate.get()));
       if (earliest && earliest->not_after <= not_after) continue;
       earliest = {group.prefix + suffix, ToTime(X509_get0_notBefore(certificate.get())), not_after};
@@ -138,10 +177,14 @@ CertificateMonitor::CertificateMonitor(std::vector<TlsFlagGroup> groups, const C
 void CertificateMonitor::SetGroups(std::vector<TlsFlagGroup> groups) {
   {
     const absl::MutexLock lock(&mutex_);
-    tracked_groups_.clear();
-    for (TlsFlagGroup& group : groups) tracked_groups_.push_back({std::move(group)});
+    groups_ = std::move(groups);
   }
   Poll();
+}
+
+void CertificateMonitor::Track(const TlsFiles& files, const std::shared_ptr<TlsContext>& context) {
+  const absl::MutexLock lock(&mutex_);
+  contexts_.push_back({files, context});
 }
 
 void CertificateMonitor::Poll() {
@@ -151,13 +194,16 @@ void CertificateMonitor::Poll() {
     log_interval_start_ = clock_->Monotonic();
   }
   const absl::Time now = clock_->Wall();
-  for (TrackedGroup& tracked_group : tracked_groups_) {
-    std::vector<CertificateExpiry> current_expiries = ReadExpiries(tracked_group.source);
-    if (current_expiries != tracked_group.expiries &&
-        TlsContext::Check(tracked_group.source.files).ok()) {
-      tracked_group.expiries = std::move(current_expiries);
-    }
-    for (const CertificateExpiry& expiry : tracked_group.expiries) {
+  std::erase_if(contexts_, [](const TrackedContext& entry) { return entry.context.expired(); });
+  LoadedCertificates loaded;
+  for (const TrackedContext& entry : contexts_) {
+    if (const auto context = entry.context.lock()) loaded.Add(entry.files, *context);
+  }
+
+  expiries_.clear();
+  for (const TlsFlagGroup& group : groups_) {
+    for (const CertificateExpiry& expiry : ReadExpiries(group, loaded)) {
+      expiries_.push_back(expiry);
       const CertificateExpiry::State state = expiry.StateAt(now);
       if (state == CertificateExpiry::State::kValid) continue;
       std::string description = expiry.Describe(now);
@@ -175,12 +221,7 @@ void CertificateMonitor::Poll() {
 
 std::vector<CertificateExpiry> CertificateMonitor::expiries() const {
   const absl::MutexLock lock(&mutex_);
-  std::vector<CertificateExpiry> all_expiries;
-  for (const TrackedGroup& tracked_group : tracked_groups_) {
-    all_expiries.insert(all_expiries.end(), tracked_group.expiries.begin(),
-                        tracked_group.expiries.end());
-  }
-  return all_expiries;
+  return expiries_;
 }
 
 }  // namespace synod

@@ -5,6 +5,8 @@
 #define SYNOD_COMMON_TLS_CERTIFICATES_H_
 
 #include <cstdint>
+#include <functional>
+#include <memory>
 #include <string>
 #include <vector>
 
@@ -15,6 +17,7 @@
 #include "absl/time/time.h"
 #include "common/base/clock.h"
 #include "common/log/logger.h"
+#include "common/tls/tls_context.h"
 #include "common/tls/tls_files.h"
 
 namespace synod {
@@ -62,7 +65,12 @@ struct TlsFlagGroup {
 absl::Status CheckExpiries(const std::vector<TlsFlagGroup>& groups, absl::Time now,
                            std::vector<std::string>& warnings);
 
-// Tracks the expiry of the certificates that a process uses.
+// Receives a context that has been loaded from `files`. See CertificateMonitor::Track().
+using TlsContextObserver =
+    std::function<void(const TlsFiles& files, const std::shared_ptr<TlsContext>& context)>;
+
+// Tracks the expiry of the certificates that a process uses. These are the certificates that its
+// contexts have loaded, which differ from the files while a reload fails.
 class CertificateMonitor {
  public:
   static constexpr absl::Duration kPollInterval = absl::Seconds(2);
@@ -73,24 +81,30 @@ class CertificateMonitor {
   // Replaces the files that are tracked, and calls Poll().
   void SetGroups(std::vector<TlsFlagGroup> groups);
 
-  // Rereads the files. If the files are inconsistent, for example during a rotation, the previous
-  // state is kept, as in TlsContext. If a certificate has expired or is about to expire, logs a
-  // message at once and repeats it hourly. Call this every kPollInterval.
+  // Reports the certificates of `context` in place of those in `files` for as long as the context
+  // exists. `context` may be null.
+  void Track(const TlsFiles& files, const std::shared_ptr<TlsContext>& context);
+
+  // Lets the contexts reload their files, and reads the files that no context uses. If a
+  // certificate has expired or is about to expire, logs a message at once and repeats it hourly.
+  // Call this every kPollInterval.
   void Poll();
 
   // Returns the validity periods as of the last Poll().
   std::vector<CertificateExpiry> expiries() const;
 
  private:
-  struct TrackedGroup {
-    TlsFlagGroup source;
-    std::vector<CertificateExpiry> expiries = {};
+  struct TrackedContext {
+    TlsFiles files;
+    std::weak_ptr<TlsContext> context;
   };
 
   const Clock* const clock_;
   Logger* const logger_;
   mutable absl::Mutex mutex_;
-  std::vector<TrackedGroup> tracked_groups_ ABSL_GUARDED_BY(mutex_);
+  std::vector<TlsFlagGroup> groups_ ABSL_GUARDED_BY(mutex_);
+  std::vector<TrackedContext> contexts_ ABSL_GUARDED_BY(mutex_);
+  std::vector<CertificateExpiry> expiries_ ABSL_GUARDED_BY(mutex_);
   // The messages logged since log_interval_start_.
   std::vector<std::string> logged_messages_ ABSL_GUARDED_BY(mutex_);
   MonotonicTime log_interval_start_ ABSL_GUARDED_BY(mutex_);

@@ -214,12 +214,14 @@ class ReloadingTlsContext final : public TlsContext {
     last_check_time_ = now;
     const FileStamps stamps = StatFiles(files_);
     if (stamps == stamps_) return context_;
-    stamps_ = stamps;
+    // A failure may end without a change of the files, so the next check tries again.
     auto reloaded = MakeContext(side_, files_);
+    const bool is_new_error = std::exchange(reload_status_, reloaded.status()) != reloaded.status();
     if (reloaded.ok()) {
+      stamps_ = stamps;
       context_ = *std::move(reloaded);
       logger_->Info("reloaded certificates").With("file", files_.certificate);
-    } else {
+    } else if (is_new_error) {
       logger_->Error("failed to reload certificates; keeping the previous ones")
           .With("error", reloaded.status().message());
     }
@@ -231,7 +233,8 @@ class ReloadingTlsContext final : public TlsContext {
   const Clock* const clock_;
   Logger* const logger_;
   absl::Mutex mutex_;
-  FileStamps stamps_ ABSL_GUARDED_BY(mutex_);  // As of the last load attempt.
+  FileStamps stamps_ ABSL_GUARDED_BY(mutex_);  // Of the files that `context_` was made from.
+  absl::Status reload_status_ ABSL_GUARDED_BY(mutex_);
   MonotonicTime last_check_time_ ABSL_GUARDED_BY(mutex_);
   SslContext context_ ABSL_GUARDED_BY(mutex_);
 };

@@ -124,7 +124,7 @@ int CheckConfig(const NodeOptions& options) {
   return 0;
 }
 
-Node::Callbacks MakeNodeCallbacks(StopSignals* signals, const CertificateMonitor* certificates) {
+Node::Callbacks MakeNodeCallbacks(StopSignals* signals, CertificateMonitor* certificates) {
   // It is not safe to keep running, or to clean up, after an error such as a failed disk sync.
   const auto fatal = [signals](absl::string_view operation, const absl::Status& reason) {
     signals->ExitWithError(absl::StrCat("stopped: ", operation, " failed: ", reason.message()));
@@ -132,7 +132,8 @@ Node::Callbacks MakeNodeCallbacks(StopSignals* signals, const CertificateMonitor
   return {.fatal = fatal,
           .on_removed = [signals] { signals->RequestStop(); },
           .stop_requested = [signals] { return signals->stop_requested(); },
-          .certificates = [certificates] { return certificates->expiries(); }};
+          .certificates = [certificates] { return certificates->expiries(); },
+          .on_tls_loaded = std::bind_front(&CertificateMonitor::Track, certificates)};
 }
 
 // Shuts down gracefully. If this node is the leader, it first transfers leadership. RPCs that are
@@ -390,6 +391,7 @@ int Run(const NodeOptions& options, StopSignals& signals) {
     auto tls = TlsContext::Load(TlsContext::Side::kServer, options.client_tls, &clock, &log);
     if (!tls.ok()) return Fail(tls.status().message());
     process.client_tls = *std::move(tls);
+    certificates.Track(options.client_tls, process.client_tls);
   }
   signals.SetGracePeriod(options.quorum_stop_timeout + options.election_timeout + kExitTimeout);
   auto node = StartNode(process);

@@ -298,10 +298,12 @@ cluster::MembershipTracker::Callbacks MakeStopCallbacks(const std::string& data_
 }
 
 sharding::ShardTransport::Options MakeShardTransportOptions(const NodeOptions& options,
-                                                            Logger* logger, const Clock* clock) {
-  const auto load_tls = [files = options.shard_tls, verifies = options.verify_shards, logger,
-                         clock]() -> absl::StatusOr<std::shared_ptr<TlsContext>> {
+                                                            Logger* logger, const Clock* clock,
+                                                            const TlsContextObserver& on_loaded) {
+  const auto load_tls = [files = options.shard_tls, verifies = options.verify_shards, on_loaded,
+                         logger, clock]() -> absl::StatusOr<std::shared_ptr<TlsContext>> {
     ASSIGN_OR_RETURN(auto tls, TlsContext::Load(TlsContext::Side::kClient, files, clock, logger));
+    on_loaded(files, tls);
     return verifies ? tls : WithoutServerVerification(tls);
   };
   return {
@@ -314,6 +316,7 @@ sharding::ShardTransport::Options MakeShardTransportOptions(const NodeOptions& o
 absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Logger* logger,
                                                   const Clock* clock, Callbacks callbacks) {
   ASSIGN_OR_RETURN(const auto client_tls, LoadPeerClientTls(options, logger, clock));
+  callbacks.on_tls_loaded(options.peer_client_tls, client_tls);
   RETURN_IF_ERROR(RecoverDataDirIfForced(options, callbacks.stop_requested, logger));
   const AutoBootstrapDeps deps{client_tls, callbacks.stop_requested, logger, clock};
   ASSIGN_OR_RETURN(
@@ -353,9 +356,10 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
       new Node(options, identity, std::move(data_dir), disk_budget, logger, clock, callbacks));
   NodeOptions peer_options = options;
   peer_options.initial_cluster_token = ResolveClusterToken(options, identity, *logger);
-  ASSIGN_OR_RETURN(node->peer_endpoint_,
-                   PeerEndpoint::Listen(peer_options, {&node->membership_, &node->status_cache_,
-                                                       client_tls, logger, clock}));
+  ASSIGN_OR_RETURN(
+      node->peer_endpoint_,
+      PeerEndpoint::Listen(peer_options, {&node->membership_, &node->status_cache_, client_tls,
+                                          callbacks.on_tls_loaded, logger, clock}));
   node->StartMember(std::move(recovered), callbacks.fatal);
   node->StartHealthMonitor(callbacks);
   node->StartMaintenance(callbacks.fatal);
@@ -378,7 +382,8 @@ Node::Node(const NodeOptions& options, const NodeIdentity& identity,
       status_cache_(MakeInitialStatus(options, identity)),
       membership_(MakeMembershipOptions(identity, *data_dir_), {&status_cache_, logger, clock},
                   MakeStopCallbacks(options.data_dir, identity.self, logger, callbacks)),
-      shard_transport_(MakeShardTransportOptions(options, logger, clock), clock) {}
+      shard_transport_(MakeShardTransportOptions(options, logger, clock, callbacks.on_tls_loaded),
+                       clock) {}
 
 void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fatal) {
   const cluster::NodeStatus status = status_cache_.Read(clock_->Monotonic());

@@ -46,6 +46,8 @@ class Node {
     std::function<std::vector<CertificateExpiry>()> certificates = [] {
       return std::vector<CertificateExpiry>();
     };
+    // Receives the contexts of the connections to members and shards. Must be thread-safe.
+    TlsContextObserver on_tls_loaded = [](const auto&, const auto&) {};
   };
 
   // Determines the node's identity (bootstrap.h), opens the data directory, listens for peers and

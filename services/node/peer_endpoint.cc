@@ -72,6 +72,7 @@ absl::StatusOr<std::unique_ptr<PeerEndpoint>> PeerEndpoint::Listen(const NodeOpt
   const cluster::NodeStatus status = deps.status_cache->Read(deps.clock->Monotonic());
   ASSIGN_OR_RETURN(peers::PeerTransportOptions transport,
                    PeerListenerOptions(options, deps.logger, deps.clock));
+  deps.on_tls_loaded(options.peer_tls, transport.server_tls);
   transport.cluster = status.cluster;
   transport.self = status.self;
   transport.client_tls = deps.client_tls;

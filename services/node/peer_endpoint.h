@@ -18,6 +18,7 @@
 #include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
 #include "common/log/logger.h"
+#include "common/tls/certificates.h"
 #include "common/tls/tls_context.h"
 #include "services/api/telemetry/load_sketch.h"
 #include "services/node/config/options.h"
@@ -44,6 +45,7 @@ class PeerEndpoint {
     cluster::MembershipTracker* membership;
     cluster::StatusCache* status_cache;
     std::shared_ptr<TlsContext> client_tls;  // Used to dial https URLs. May be null.
+    TlsContextObserver on_tls_loaded;        // Receives the context of the listener.
     Logger* logger;
     const Clock* clock;
   };

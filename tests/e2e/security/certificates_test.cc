@@ -1,4 +1,6 @@
 // Tests certificate validation and the reporting of certificate expiry in real processes.
+#include <unistd.h>
+
 #include <memory>
 #include <string>
 #include <vector>
@@ -159,6 +161,68 @@ TEST_F(CertificatesTest, RejectsRevokedCertificateWithoutRestart) {
     EXPECT_TRUE(AcceptsCertificate(port, "node")) << port;
   }
   EXPECT_TRUE(AwaitLog("node.log", "certificate revoked"));
+}
+
+// Runs a node and a balancer that obey file permissions even if the test runs as root.
+class CertificateReloadTest : public CertificatesTest {
+ protected:
+  static constexpr Port kPorts[] = {kClient, kPeer, kBalancer};
+
+  void SetUp() override {
+    MustRun(R"sh(ca root -gencrl -out crl && cp node.crt old.crt &&
+        issue root new $local_names -enddate $(at '+200 days'))sh");
+    const std::string prefix =
+        geteuid() == 0 ? "setpriv --bounding-set=-dac_override,-dac_read_search " : "";
+    const std::string flags = "--trusted-ca-file=root.crt --client-crl-file=crl ";
+    ASSERT_NO_FATAL_FAILURE(Start(
+        "node.log",
+        prefix + NodeCommand(flags + "--peer-crl-file=crl --peer-cert-allowed-cn=node,new,alice")));
+    ASSERT_NO_FATAL_FAILURE(
+        Start("balancer.log", prefix + BalancerCommand(flags + CertFlags("", "node") +
+                                                       "--backends=" + Address(kClient))));
+  }
+
+  bool Presents(Port port, const std::string& cert_name) const {
+    return Run(absl::StrCat("openssl s_client -cert new.crt -key new.key -connect ", Address(port),
+                            " < /dev/null | openssl x509 | diff - ", cert_name, ".crt"))
+               .exit_code == 0;
+  }
+  // Returns whether the metrics report the expiry of `cert_name`. Never connects to the peer port.
+  bool Reports(Port port, const std::string& cert_name) const {
+    return Run(absl::StrCat(
+                   "end=$(openssl x509 -noout -enddate -in ", cert_name, ".crt | cut -d= -f2) && ",
+                   "curl -sk --cert new.crt --key new.key https://",
+                   Address(port == kPeer ? kClient : port), "/metrics | grep -F ",
+                   "'expiry_timestamp_seconds{flag=\"", port == kPeer ? "peer-" : "",
+                   "cert-file\"}' | awk '{printf \"%.0f\", $2}' | grep -x $(date -d \"$end\" +%s)"))
+               .exit_code == 0;
+  }
+};
+
+TEST_F(CertificateReloadTest, RetriesUnreadableFiles) {
+  MustRun(R"(ca root -revoke alice.crt && ca root -gencrl -out next.crl && cp new.key next.key &&
+      chmod 0 next.key next.crl && mv next.key node.key && mv next.crl crl && cp new.crt node.crt)");
+  for (const char* log : {"node.log", "balancer.log"}) {
+    ASSERT_TRUE(testing::Await(kTimeout, [&] {
+      for (const Port port : kPorts)
+        EXPECT_TRUE(Presents(port, "old") && Reports(port, "old")) << port;
+      return absl::StrContains(testing::ReadFile(directory_ / log), "node.key: Permission denied");
+    }));
+  }
+
+  MustRun("chmod 600 node.key crl");
+  for (const Port port : kPorts) {
+    ASSERT_TRUE(testing::Await(kTimeout, [&] { return Reports(port, "new"); })) << port;
+    EXPECT_TRUE(Presents(port, "new")) << port;
+    EXPECT_FALSE(AcceptsCertificate(port, "alice")) << port;
+  }
+}
+
+TEST_F(CertificateReloadTest, IdlePortUsesTheCertificateThatIsReported) {
+  MustRun("cp new.key node.key && cp new.crt node.crt");
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return Reports(kPeer, "new"); }));
+  MustRun("chmod 0 node.key");
+  EXPECT_TRUE(Presents(kPeer, "new"));
 }
 
 TEST_F(CertificatesTest, TrustsIntermediateCaWithoutRootCertificate) {
