@@ -240,7 +240,8 @@ class GrpcClientServer final : public ClientServer {
     if (status.leader) last_leader_seen_time_ = now;
     const bool is_responsive = status.quorum_contact_age <= server_options.quorum_contact_timeout &&
                                status.stall_duration <= server_options.stall_timeout;
-    environment_.startup_gate.Probe(*environment_.backend, server_options.request_timeout);
+    if (environment_.HasClusterTime())
+      environment_.startup_gate.Probe(*environment_.backend, server_options.request_timeout);
     const bool is_ready = ready();
     health_service_.SetServing(is_ready && is_responsive && !status.damage.is_draining &&
                                now - last_leader_seen_time_ <= server_options.leaderless_timeout);

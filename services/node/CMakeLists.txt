@@ -9,7 +9,7 @@ synod_library(node
     auto_tls.cc etcd_data_dir.cc force_new_cluster.cc threads.cc
     config/etcd_flags.cc
     config/options.cc
-    condition_tracker.cc health_monitor.cc size_history.cc stall_handover.cc
+    cluster_clock.cc condition_tracker.cc health_monitor.cc size_history.cc stall_handover.cc
     shard_monitor.cc
   DEPS
     synod::api synod::cluster synod::common synod::peers synod::storage

@@ -1,53 +1,51 @@
 // A clock that follows the median of the voters' wall clocks, so that the members agree on the time
-// although a minority of their clocks is wrong.
+// although a minority of their clocks is wrong. The local clock may be the wrong one, so Wall()
+// returns cluster::kUnknownTime until it has been compared with those of the peers.
 //
 // Thread safety: thread-safe, but Update() must not be called concurrently with itself.
 #ifndef SYNOD_SERVICES_NODE_CLUSTER_CLOCK_H_
 #define SYNOD_SERVICES_NODE_CLUSTER_CLOCK_H_
 
-#include <algorithm>
 #include <atomic>
 #include <cstdint>
 #include <map>
-#include <vector>
+#include <optional>
 
 #include "common/base/clock.h"
 #include "services/node/condition_tracker.h"
+#include "services/replication/cluster/interface/cluster_time.h"
 
 namespace synod::node {
 
 class ClusterClock final : public Clock {
  public:
+  // How long a quorum whose clocks disagree waits for the other voters before it picks a time.
+  static constexpr absl::Duration kMaxUndecidedTime = absl::Seconds(1);
+
   // `local` must outlive this clock.
   explicit ClusterClock(const Clock* local) : local_(*local) {}
 
   MonotonicTime Monotonic() const override { return local_.Monotonic(); }
-  absl::Time Wall() const override { return local_.Wall() + absl::Seconds(offset_seconds_.load()); }
-
-  // `is_voter` describes this member, which `voter_count` then includes. Keeps the previous offset
-  // if the median depends on the voters that have not been measured. Of two medians, every member
-  // chooses the earlier one.
-  void Update(const std::map<NodeId, PeerSample>& peers, bool is_voter, size_t voter_count) {
-    std::vector<absl::Duration> offsets;
-    if (is_voter) offsets.push_back(absl::ZeroDuration());
-    for (const auto& [id, peer] : peers) {
-      // The error of a measurement is up to half of its round trip.
-      if (peer.is_voter && peer.round_trip > absl::ZeroDuration() && peer.round_trip <= kTolerance)
-        offsets.push_back(peer.clock_offset);
-    }
-    if (offsets.size() <= voter_count / 2 || offsets.size() > voter_count) return;
-    std::ranges::sort(offsets);
-    const size_t latest = (voter_count - 1) / 2;
-    const size_t earliest = latest - (voter_count - offsets.size());
-    if (offsets[latest] - offsets[earliest] <= kTolerance)
-      offset_seconds_ = absl::ToInt64Seconds(offsets[latest]);
+  absl::Time Wall() const override {
+    return is_known_ ? local_.Wall() + absl::Seconds(offset_seconds_.load())
+                     : cluster::kUnknownTime;
   }
+  bool is_known() const { return is_known_; }
+
+  // `is_voter` describes this member, which `voter_count` then includes. Of two medians, every
+  // member chooses the earlier one.
+  //
+  // If the median depends on the voters that have not been measured, the previous offset is kept.
+  // Without one, the clock follows a peer that knows the time, or else the median of a quorum.
+  void Update(const std::map<NodeId, PeerSample>& peers, bool is_voter, size_t voter_count);
 
  private:
-  static constexpr absl::Duration kTolerance = absl::Seconds(2);
+  void SetOffset(absl::Duration offset);
 
   const Clock& local_;
   std::atomic<int64_t> offset_seconds_{0};
+  std::atomic<bool> is_known_{false};
+  std::optional<MonotonicTime> undecided_since_;
 };
 
 }  // namespace synod::node

@@ -213,8 +213,9 @@ void ConditionTracker::ReadReplication(const HealthSample& sample, Readings& rea
     if (peer.round_trip > std::max(kMinSlowRoundTrip, limits_.heartbeat_interval)) {
       readings[{Condition::SLOW_LINK, id}] = absl::ToDoubleSeconds(peer.round_trip);
     }
-    if (absl::AbsDuration(peer.clock_offset) - peer.round_trip / 2 > kMaxClockOffset) {
-      readings[{Condition::CLOCK_SKEW, id}] = absl::ToDoubleSeconds(peer.clock_offset);
+    if (peer.clock_offset &&
+        absl::AbsDuration(*peer.clock_offset) - peer.round_trip / 2 > kMaxClockOffset) {
+      readings[{Condition::CLOCK_SKEW, id}] = absl::ToDoubleSeconds(*peer.clock_offset);
     }
   }
   // Lag is judged by time, because the number of slots in flight grows with the load.

@@ -31,8 +31,10 @@ namespace synod::node {
 struct PeerSample {
   bool is_connected = false;  // If false, the other fields have their default values.
   absl::Duration round_trip = {};
-  // How far the peer's clock is ahead. The error is at most half of `round_trip`.
-  absl::Duration clock_offset = {};
+  // How far the peer's clock is ahead, once measured. The error is at most half of `round_trip`.
+  std::optional<absl::Duration> clock_offset = {};
+  // Likewise for the peer's cluster clock (cluster_clock.h), if the peer knows the time.
+  std::optional<absl::Duration> cluster_clock_offset = {};
   Slot chosen = {};
   bool runs_other_build = false;
   bool is_voter = false;

@@ -18,6 +18,9 @@ namespace {
 
 using cluster::v1::Condition;
 
+// Clients wait until the cluster's time is known, so the peers are probed more often until then.
+constexpr absl::Duration kStartupProbeInterval = absl::Milliseconds(10);
+
 std::string ConditionName(Condition::Kind kind) {
   return absl::AsciiStrToLower(Condition::Kind_Name(kind));
 }
@@ -68,7 +71,7 @@ std::map<NodeId, PeerSample> PeerProber::Poll(const cluster::NodeStatus& status)
     if (!is_connected) peer.sample = {};
     PeerSample& sample = samples[id] = peer.sample;
     sample.is_connected = is_connected;
-    peer.clock_offset_seconds->Set(absl::ToDoubleSeconds(sample.clock_offset));
+    ExportClockOffset(id, peer);
     if (!is_connected) continue;
     sample.is_voter = voters.contains(id);
     if (peer.send_time) {
@@ -84,7 +87,8 @@ std::map<NodeId, PeerSample> PeerProber::Poll(const cluster::NodeStatus& status)
   std::erase_if(peers_, [&](const auto& entry) {
     if (samples.contains(entry.first)) return false;
     round_trips_.Remove(entry.second.round_trip_seconds);
-    clock_offsets_.Remove(entry.second.clock_offset_seconds);
+    if (entry.second.clock_offset_seconds != nullptr)
+      clock_offsets_.Remove(entry.second.clock_offset_seconds);
     return true;
   });
   return samples;
@@ -95,11 +99,19 @@ PeerProber::Peer& PeerProber::FindOrAdd(NodeId id) {
   if (is_new) {
     prometheus::Histogram::BucketBoundaries bounds;  // The same buckets as in etcd.
     for (int i = 0; i < 16; ++i) bounds.push_back(0.0001 * (1 << i));
-    const std::string label = HexId(id);
-    entry->second.round_trip_seconds = &round_trips_.Add({{"To", label}}, bounds);
-    entry->second.clock_offset_seconds = &clock_offsets_.Add({{"peer", label}});
+    entry->second.round_trip_seconds = &round_trips_.Add({{"To", HexId(id)}}, bounds);
   }
   return entry->second;
+}
+
+void PeerProber::ExportClockOffset(NodeId id, Peer& peer) {
+  prometheus::Gauge*& gauge = peer.clock_offset_seconds;
+  if (peer.sample.clock_offset) {
+    if (gauge == nullptr) gauge = &clock_offsets_.Add({{"peer", HexId(id)}});
+    gauge->Set(absl::ToDoubleSeconds(*peer.sample.clock_offset));
+  } else if (gauge != nullptr) {
+    clock_offsets_.Remove(std::exchange(gauge, nullptr));
+  }
 }
 
 void PeerProber::OnResponse(NodeId id, const absl::StatusOr<paxos::v1::Response>& response) {
@@ -124,8 +136,10 @@ void PeerProber::OnResponse(NodeId id, const absl::StatusOr<paxos::v1::Response>
   peer.sample.chosen_bytes = probe.chosen_bytes();
   peer.sample.runs_other_build = probe.build() != BuildDescription();
   // Cristian's algorithm assumes that the peer read its clock halfway through the round trip.
-  peer.sample.clock_offset =
-      absl::FromUnixMicros(probe.unix_time_us()) - (clock_->Wall() - round_trip / 2);
+  const absl::Time halfway = clock_->Wall() - round_trip / 2;
+  peer.sample.clock_offset = absl::FromUnixMicros(probe.unix_time_us()) - halfway;
+  if (probe.cluster_time_us() != 0)
+    peer.sample.cluster_clock_offset = absl::FromUnixMicros(probe.cluster_time_us()) - halfway;
   checker_->CompareLog(id, Slot(probe.applied_slot()),
                        {probe.latest_digest(), probe.interval_start_digest()});
 }
@@ -150,6 +164,24 @@ HealthMonitor::HealthMonitor(const ConditionTracker::Limits& limits, Deps deps)
 
 absl::Duration HealthMonitor::Poll() {
   const cluster::NodeStatus status = deps_.member->Status();
+  std::map<NodeId, PeerSample> peers = prober_.Poll(status);
+  const auto is_own_vote = [&](const cluster::Member& member) {
+    return member.id == status.self && !member.non_voting;
+  };
+  deps_.cluster_clock->Update(
+      peers, std::ranges::any_of(status.members, is_own_vote),
+      static_cast<size_t>(std::ranges::count(status.members, false, &cluster::Member::non_voting)));
+
+  const MonotonicTime now = deps_.clock->Monotonic();
+  if (now >= next_sample_time_) {
+    next_sample_time_ = now + ConditionTracker::kSampleInterval;
+    TakeSample(status, std::move(peers));
+  }
+  return deps_.cluster_clock->is_known() ? next_sample_time_ - now : kStartupProbeInterval;
+}
+
+void HealthMonitor::TakeSample(const cluster::NodeStatus& status,
+                               std::map<NodeId, PeerSample> peers) {
   HealthSample sample{.time = deps_.clock->Monotonic(),
                       .wall_time = deps_.clock->Wall(),
                       .has_leader = static_cast<bool>(status.leader),
@@ -159,16 +191,10 @@ absl::Duration HealthMonitor::Poll() {
                       .state_stall = deps_.member->StateStall(),
                       .damage = status.damage,
                       .totals = deps_.totals(),
-                      .peers = prober_.Poll(status),
+                      .peers = std::move(peers),
                       .certificates = deps_.certificates(),
                       .limit_counts = deps_.logger->limit_counts(),
                       .sharding = deps_.sharding()};
-  const auto is_own_vote = [&](const cluster::Member& member) {
-    return member.id == status.self && !member.non_voting;
-  };
-  deps_.cluster_clock->Update(
-      sample.peers, std::ranges::any_of(status.members, is_own_vote),
-      static_cast<size_t>(std::ranges::count(status.members, false, &cluster::Member::non_voting)));
   if (const NodeId successor = handover_.Update(sample, status.is_leader)) {
     deps_.logger
         ->Warn(status.damage.is_impaired() ? "this member is damaged; transferring leadership"
@@ -206,7 +232,6 @@ absl::Duration HealthMonitor::Poll() {
     }
     gauge->Set(static_cast<double>(longest_ms) / 1000);
   }
-  return ConditionTracker::kSampleInterval;
 }
 
 void HealthMonitor::SampleStorage(
@@ -239,7 +264,7 @@ void HealthMonitor::SampleStorage(
                                            : uuid.generated_at();
   }
   if (const kv::BackupRecord archive = kv::LastBackup(*state, kv::BackupKind::kContinuous).response;
-      archive.revision != 0) {
+      archive.revision != 0 && deps_.cluster_clock->is_known()) {
     sample.archive_age = deps_.cluster_clock->Wall() - absl::FromUnixMillis(archive.unix_time_ms);
   }
   if (volume.total_bytes > 0) free_bytes_gauge_.Set(static_cast<double>(volume.free_bytes));

@@ -54,12 +54,13 @@ class PeerProber {
  private:
   struct Peer {
     prometheus::Histogram* round_trip_seconds = nullptr;
-    prometheus::Gauge* clock_offset_seconds = nullptr;
-    std::optional<MonotonicTime> send_time;  // Set while a request is outstanding.
+    prometheus::Gauge* clock_offset_seconds = nullptr;  // Null while the offset is unknown.
+    std::optional<MonotonicTime> send_time;             // Set while a request is outstanding.
     PeerSample sample;
   };
 
   Peer& FindOrAdd(NodeId id) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void ExportClockOffset(NodeId id, Peer& peer) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void OnResponse(NodeId id, const absl::StatusOr<paxos::v1::Response>& response);
 
   peers::PeerTransport* const transport_;
@@ -92,8 +93,8 @@ class HealthMonitor {
 
   HealthMonitor(const ConditionTracker::Limits& limits, Deps deps);
 
-  // Takes a sample and returns the delay until the next one. Does not access the disk, so that it
-  // can report a hung disk.
+  // Adjusts the cluster clock, takes a sample if one is due, and returns the delay until the next
+  // call. Does not access the disk, so that it can report a hung disk.
   absl::Duration Poll();
 
   // Reads the state of the store for later calls of Poll(), unless the last sample is recent. May
@@ -115,6 +116,7 @@ class HealthMonitor {
   void AppendSizeHistory(cluster::v1::GrowthResponse& response) const;
 
  private:
+  void TakeSample(const cluster::NodeStatus& status, std::map<NodeId, PeerSample> peers);
   void LogChanges(const std::vector<Condition>& before, const std::vector<Condition>& after) const;
 
   const Deps deps_;
@@ -124,6 +126,7 @@ class HealthMonitor {
   PeerProber prober_;
   std::map<Condition::Kind, prometheus::Gauge*> duration_gauges_;
   prometheus::Gauge& free_bytes_gauge_;
+  MonotonicTime next_sample_time_ = MonotonicTime::InfinitePast();
   MonotonicTime next_storage_sample_time_ = MonotonicTime::InfinitePast();
   std::atomic<bool> is_named_by_leader_{false};
 

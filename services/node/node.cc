@@ -356,10 +356,10 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
       new Node(options, identity, std::move(data_dir), disk_budget, logger, clock, callbacks));
   NodeOptions peer_options = options;
   peer_options.initial_cluster_token = ResolveClusterToken(options, identity, *logger);
-  ASSIGN_OR_RETURN(
-      node->peer_endpoint_,
-      PeerEndpoint::Listen(peer_options, {&node->membership_, &node->status_cache_, client_tls,
-                                          callbacks.on_tls_loaded, logger, clock}));
+  ASSIGN_OR_RETURN(node->peer_endpoint_,
+                   PeerEndpoint::Listen(peer_options, {&node->membership_, &node->status_cache_,
+                                                       client_tls, callbacks.on_tls_loaded, logger,
+                                                       clock, &node->cluster_clock_}));
   node->StartMember(std::move(recovered), callbacks.fatal);
   node->StartHealthMonitor(callbacks);
   node->StartMaintenance(callbacks.fatal);

@@ -11,6 +11,7 @@
 #include "services/api/store/load_report.h"
 #include "services/node/auto_tls.h"
 #include "services/node/datadir/file_names.h"
+#include "services/replication/cluster/interface/cluster_time.h"
 #include "services/replication/cluster/maintenance/corruption_checker.h"
 #include "services/replication/peers/peer_calls.h"
 
@@ -29,6 +30,10 @@ void SetHandshakeHandlers(peers::PeerTransportOptions& transport, const PeerEndp
   transport.configuration_version = [membership] { return membership->members().version(); };
   transport.chosen_slot = [deps] {
     return deps.status_cache->Read(deps.clock->Monotonic()).chosen;
+  };
+  transport.cluster_time_us = [clock = deps.cluster_clock] {
+    const absl::Time now = clock->Wall();
+    return now == cluster::kUnknownTime ? 0 : absl::ToUnixMicros(now);
   };
   transport.identity_for = [membership](NodeId peer) {
     return membership->identity().IdentityFor(peer);

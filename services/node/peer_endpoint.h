@@ -48,6 +48,7 @@ class PeerEndpoint {
     TlsContextObserver on_tls_loaded;        // Receives the context of the listener.
     Logger* logger;
     const Clock* clock;
+    const Clock* cluster_clock;
   };
 
   // Listens on --listen-peer-urls. Fails if the port is in use or the TLS files cannot be loaded.

@@ -52,7 +52,8 @@ constexpr std::array kAllowedPaths = {
     "common/metrics/metrics_endpoint.cc",  // Also exports the start time of the process.
     "common/tls/certificates.cc",
     "services/node/main.cc",
-    "services/node/cluster_clock.h",  // Tokens expire at a time of day.
+    "services/node/cluster_clock.h",   // Tokens expire at a time of day.
+    "services/node/peer_endpoint.cc",  // Reports that time to the peers.
     // The data of a removed member expires by its modification time, across restarts.
     "services/node/bootstrap.cc",
     "services/node/node.cc",

@@ -31,6 +31,8 @@ constexpr size_t kMaxNonTxnFields = 1024;
 // a rejection reaches the client before its deadline.
 constexpr double kAdmissionTimeoutFraction = 0.8;
 
+constexpr absl::Duration kClusterTimePollInterval = absl::Milliseconds(5);
+
 // Returns whether anyone may call `method`. Credentials are ignored for these methods, because
 // clients still send their old, possibly invalid token when they request a new one.
 bool IsPublic(Method method) {
@@ -266,7 +268,8 @@ void AdmittedCall::AdmitWhileStarting(std::optional<group::Failure> read_result)
   if (!read_result.has_value()) {
     return RetryAfterLinearizableRead(server.options.quorum_contact_timeout);
   }
-  if (*read_result == group::Failure::kNone && server.startup_gate.TryOpen(backend()))
+  if (*read_result == group::Failure::kNone && server.HasClusterTime() &&
+      server.startup_gate.TryOpen(backend()))
     return TryAdmit(read_result);
   const bool has_etcd_equivalent =
       *read_result == group::Failure::kNoLeader || *read_result == group::Failure::kStopped;
@@ -279,15 +282,25 @@ void AdmittedCall::RetryAfterLinearizableRead(absl::Duration max_wait) {
       backend().Now() + std::min(max_wait, timeout() * kAdmissionTimeoutFraction);
   loop_environment_.read_gate.Await(client(), deadline, [this, deadline](group::Failure failure) {
     if (failure != group::Failure::kNone) return ResumeAdmission(failure);
-    const auto consult = [this, deadline](const absl::Status&) {
-      if (IsPublic(method_) || !kv::IsSharded(backend().View()->shard_state()))
-        return ResumeAdmission(group::Failure::kNone);
-      ConsultOtherShards(deadline, /*has_looked_up_token=*/false);
-    };
-    cluster::Sharding* const sharding = backend().sharding();
-    if (sharding == nullptr || sharding->is_verified()) return consult(absl::OkStatus());
-    sharding->AwaitVerification(deadline, OnLoopOf(*this, consult));
+    AwaitStartup(deadline);
   });
+}
+
+void AdmittedCall::AwaitStartup(MonotonicTime deadline) {
+  if (!environment().HasClusterTime()) {
+    if (backend().Now() >= deadline || environment().stopping)
+      return ResumeAdmission(group::Failure::kNone);  // The startup gate rejects the call.
+    loop().AddTimer(kClusterTimePollInterval, [this, deadline] { AwaitStartup(deadline); });
+    return;
+  }
+  const auto consult = [this, deadline](const absl::Status&) {
+    if (IsPublic(method_) || !kv::IsSharded(backend().View()->shard_state()))
+      return ResumeAdmission(group::Failure::kNone);
+    ConsultOtherShards(deadline, /*has_looked_up_token=*/false);
+  };
+  cluster::Sharding* const sharding = backend().sharding();
+  if (sharding == nullptr || sharding->is_verified()) return consult(absl::OkStatus());
+  sharding->AwaitVerification(deadline, OnLoopOf(*this, consult));
 }
 
 void AdmittedCall::ConsultOtherShards(MonotonicTime deadline, bool has_looked_up_token) {

@@ -124,7 +124,10 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   // election.
   void AdmitWhileStarting(std::optional<group::Failure> read_result);
   void RetryAfterLinearizableRead(absl::Duration max_wait);
-  // Follows that read on a sharded cluster, because the token or synod-min-revision may have come
+  // Follows that read. Waits until the member knows the cluster's time, and has compared its state
+  // with the other shards.
+  void AwaitStartup(MonotonicTime deadline);
+  // Follows that wait on a sharded cluster, because the token or synod-min-revision may have come
   // from another shard.
   void ConsultOtherShards(MonotonicTime deadline, bool has_looked_up_token);
   void ResumeAdmission(group::Failure read_result);

@@ -25,6 +25,7 @@
 #include "services/api/scheduling/write_scheduler.h"
 #include "services/api/telemetry/slow_request_log.h"
 #include "services/replication/cluster/interface/backend.h"
+#include "services/replication/cluster/interface/cluster_time.h"
 #include "services/store/kv/model/types.h"
 
 namespace synod::api {
@@ -82,6 +83,8 @@ struct CallEnvironment {
   FairPool trace_pool;     // Collects the times of a traced write from the other members.
 
   const SystemClock clock;
+  // The time is known whenever `startup_gate` is open.
+  bool HasClusterTime() const { return ClusterTime() != cluster::kUnknownTime; }
   absl::Time ClusterTime() const {
     return options.cluster_clock != nullptr ? options.cluster_clock->Wall() : clock.Wall();
   }

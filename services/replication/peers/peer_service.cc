@@ -32,6 +32,7 @@ paxos::v1::Response MakeProbeResponse(const PeerTransportOptions& options) {
   paxos::v1::Response response;
   paxos::v1::ProbeResponse& probe = *response.mutable_probe();
   probe.set_unix_time_us(absl::ToUnixMicros(SystemClock().Wall()));
+  probe.set_cluster_time_us(options.cluster_time_us());
   probe.set_chosen_slot(options.chosen_slot().value());
   probe.set_stall_ms(static_cast<uint64_t>(absl::ToInt64Milliseconds(options.state_stall())));
   probe.set_is_damaged(options.is_damaged());

@@ -91,6 +91,8 @@ struct PeerTransportOptions {
   std::function<Slot()> chosen_slot = [] { return Slot(); };
   // Returns the total size of the values chosen since startup, also for probes.
   std::function<uint64_t()> chosen_bytes = [] { return uint64_t{0}; };
+  // Returns the cluster's time in Unix microseconds, or 0 if it is unknown, also for probes.
+  std::function<int64_t()> cluster_time_us = [] { return int64_t{0}; };
 
   // Returns the identity to include in the hello message for `peer`.
   std::function<cluster::PeerIdentity(NodeId peer)> identity_for = [](NodeId) {

@@ -72,6 +72,25 @@ TEST(OneAddressTest, TokensAreValidOnMemberWithWrongClock) {
   }
 }
 
+TEST(OneAddressTest, MemberWithWrongClockAcceptsTokensFromItsFirstCall) {
+  Cluster cluster(
+      {.node_flags = {"--auth-token-ttl=300"}, .security = {.auth = true}, .skewed_node = 3});
+  const std::string token = LogIn(cluster.endpoint(1), "root");
+  const auto first_result_after_restart = [&] {
+    cluster.KillNode(3);
+    cluster.StartNode(3);
+    std::string result;
+    EXPECT_TRUE(testing::Await(kTimeout, [&] {
+      result = TryWithToken(cluster.endpoint(3), token, kRange, RangeOf("k"));
+      return !result.starts_with(absl::StrCat(grpc::StatusCode::UNAVAILABLE, " "));
+    }));
+    return result;
+  };
+  EXPECT_EQ(first_result_after_restart(), "0 ");
+  cluster.KillNode(2);  // The two remaining clocks disagree.
+  EXPECT_EQ(first_result_after_restart(), "0 ");
+}
+
 TEST(OneAddressTest, MemberListOfShardedClusterNamesBalancer) {
   ShardedCluster cluster({.cluster = {.nodes = 1, .security = {.tls = true}}, .add_shards = false});
   const auto listed_url = [&] {

@@ -15,8 +15,10 @@ class ClusterClockTest : public ::testing::Test {
             .clock_offset = absl::Seconds(offset_seconds),
             .is_voter = true};
   }
-  int64_t OffsetWith(const PeerSample& second, const PeerSample& third) {
+  // Returns nullopt if the time is unknown.
+  std::optional<int64_t> OffsetWith(const PeerSample& second, const PeerSample& third) {
     clock_.Update({{NodeId(2), second}, {NodeId(3), third}}, /*is_voter=*/true, /*voter_count=*/3);
+    if (clock_.Wall() == cluster::kUnknownTime) return std::nullopt;
     return absl::ToInt64Seconds(clock_.Wall() - local_.Wall());
   }
 
@@ -30,8 +32,37 @@ TEST_F(ClusterClockTest, FollowsMajorityOfVoters) {
 }
 
 TEST_F(ClusterClockTest, IgnoresOneWrongClockWhileAnotherVoterIsDown) {
+  ASSERT_EQ(OffsetWith(Voter(0), {}), 0);
   EXPECT_EQ(OffsetWith(Voter(600), {}), 0);
   EXPECT_EQ(OffsetWith(Voter(-600), {}), 0);
+}
+
+TEST_F(ClusterClockTest, TimeIsUnknownUntilQuorumHasBeenMeasured) {
+  const PeerSample silent{
+      .is_connected = true, .round_trip = absl::Milliseconds(1), .is_voter = true};
+  for (int i = 0; i < 2; ++i) {
+    EXPECT_EQ(OffsetWith(silent, {}), std::nullopt);
+    local_.Advance(absl::Hours(1));
+  }
+  EXPECT_EQ(OffsetWith(Voter(-600), Voter(-600)), -600);
+}
+
+TEST_F(ClusterClockTest, SoleVoterNeedsNoPeer) {
+  clock_.Update({}, /*is_voter=*/true, /*voter_count=*/1);
+  EXPECT_EQ(clock_.Wall(), local_.Wall());
+}
+
+TEST_F(ClusterClockTest, AdoptsTimeOfPeerThatHasMeasuredMissingVoter) {
+  PeerSample peer = Voter(-600);
+  peer.cluster_clock_offset = absl::Seconds(5);
+  EXPECT_EQ(OffsetWith(peer, {}), 5);
+}
+
+TEST_F(ClusterClockTest, UndecidedQuorumAgreesOnEarlierClockAfterWaiting) {
+  EXPECT_EQ(OffsetWith(Voter(-600), {}), std::nullopt);
+  local_.Advance(ClusterClock::kMaxUndecidedTime);
+  EXPECT_EQ(OffsetWith(Voter(-600), {}), -600);
+  EXPECT_EQ(OffsetWith(Voter(-600), Voter(0)), 0);
 }
 
 TEST_F(ClusterClockTest, KeepsOffsetWithoutGoodMeasurement) {

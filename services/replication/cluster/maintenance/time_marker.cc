@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "common/base/status_macros.h"
+#include "services/replication/cluster/interface/cluster_time.h"
 #include "services/store/kv/command/command.h"
 #include "services/store/kv/mvcc/time_index.h"
 
@@ -15,7 +16,8 @@ constexpr absl::Duration kMarkTimeout = absl::Seconds(10);
 }  // namespace
 
 void TimeMarker::Start(group::Group* group, const ClusterIdentity* identity) {
-  const Observation initial = Observe(*group->deps().state->View());
+  const kv::Revision initial_revision = group->deps().state->View()->revision();
+  const MonotonicTime initial_time = clock_.Monotonic();
   const auto task = [=, this](const paxos::ReplicaStatus& status, auto done) {
     const kv::CommandHeader header{.ballot_round = status.leader_ballot.round,
                                    .ballot_node = status.leader_ballot.node};
@@ -30,7 +32,10 @@ void TimeMarker::Start(group::Group* group, const ClusterIdentity* identity) {
       start_.reset();  // It may have been observed after another leader had taken over.
     }
     if (state.View()->applied() < inherited_slot_) return done();
-    if (!start_ && identity->IsNewCluster()) start_ = initial;
+    const absl::Time now = clock_.Wall();
+    if (now == kUnknownTime) return done();
+    if (!start_ && identity->IsNewCluster())
+      start_ = {initial_revision, absl::ToUnixMillis(now - (clock_.Monotonic() - initial_time))};
     const std::optional<kv::MarkTimeRequest> request = Poll(*state.View());
     if (!request) return done();
     group->Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(*request, header),
