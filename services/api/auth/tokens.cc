@@ -211,6 +211,27 @@ bool IsNonNegativeInt64(const json& claim) {
   return claim.is_number() && claim.get<double>() >= 0 && claim.get<double>() < 0x1p63;
 }
 
+// Returns whether the registered claims that are present have the types of RFC 7519, section 4.1.
+bool HasValidRegisteredClaims(const json& claims) {
+  const auto is_string = [](const json& value) { return value.is_string(); };
+  for (const auto& [name, value] : claims.get_ref<const json::object_t&>()) {
+    if ((name == "exp" || name == "nbf" || name == "iat") && !IsNonNegativeInt64(value))
+      return false;
+    if ((name == "iss" || name == "sub" || name == "jti") && !is_string(value)) return false;
+    if (name == "aud" && !is_string(value) &&
+        !(value.is_array() && std::all_of(value.begin(), value.end(), is_string))) {
+      return false;
+    }
+  }
+  return true;
+}
+
+// Precondition: HasValidRegisteredClaims(claims).
+absl::Time TimeClaim(const json& claims, const char* name, absl::Time if_absent) {
+  const auto claim = claims.find(name);
+  return claim == claims.end() ? if_absent : absl::FromUnixSeconds(claim->get<int64_t>());
+}
+
 // The result contains no period, so it differs from the signing input of every token.
 std::string VoucherSigningInput(absl::string_view name, const kv::User& user) {
   return absl::StrCat("synod voucher/", absl::WebSafeBase64Escape(name), "/",
@@ -374,13 +395,12 @@ std::optional<TokenProvider::Claims> TokenProvider::Verify(const std::string& to
   const json claims = DecodeJwtSegment(parts[1]);
   const json name = claims.value("username", json());
   const json revision = claims.value("revision", json());
-  const json expiry = claims.value("exp", json());
-  if (!name.is_string() || !IsNonNegativeInt64(revision)) return std::nullopt;
-  if (expiry.is_number() && !IsNonNegativeInt64(expiry)) return std::nullopt;
-  const Claims verified_claims{
-      {name.get<std::string>(), revision.get<uint64_t>()},
-      expiry.is_number() ? absl::FromUnixSeconds(expiry.get<int64_t>()) : absl::InfiniteFuture(),
-      key};
+  if (!name.is_string() || !IsNonNegativeInt64(revision) || !HasValidRegisteredClaims(claims))
+    return std::nullopt;
+  const Claims verified_claims{{name.get<std::string>(), revision.get<uint64_t>()},
+                               TimeClaim(claims, "nbf", absl::InfinitePast()),
+                               TimeClaim(claims, "exp", absl::InfiniteFuture()),
+                               key};
   absl::MutexLock lock(&mutex_);
   if (verified_tokens_.size() >= kMaxCachedTokens) verified_tokens_.clear();
   verified_tokens_.insert_or_assign(token, verified_claims);
@@ -391,7 +411,7 @@ std::optional<TokenProvider::Claims> TokenProvider::Authenticate(
     absl::string_view token, const kv::AuthStore& auth_store) const {
   if (!HasKey(auth_store)) return std::nullopt;
   std::optional<Claims> claims = Verify(std::string(token), auth_store);
-  if (!claims) return std::nullopt;
+  if (!claims || Now() < claims->not_before) return std::nullopt;
   const kv::User* const user = auth_store.FindUser(claims->principal.user);
   if (user == nullptr || claims->principal.revision < user->credential_revision)
     return std::nullopt;

@@ -54,9 +54,8 @@ class SigningKey {
   virtual bool Verify(absl::string_view message, absl::string_view signature) const = 0;
 };
 
-// Default time for which an unused simple token stays valid (see logins.h). etcd uses five minutes.
-// A longer time needs fewer writes to extend the tokens.
-inline constexpr absl::Duration kDefaultTokenTtl = absl::Hours(24);
+// Default time for which an unused simple token stays valid (see logins.h), as in etcd.
+inline constexpr absl::Duration kDefaultTokenTtl = absl::Minutes(5);
 
 // The users with this role may vouch for the calls of other users.
 inline constexpr char kBalancerRole[] = "synod-balancer";
@@ -99,15 +98,16 @@ class TokenProvider {
 
   struct Claims {
     kv::Principal principal;
+    absl::Time not_before;
     absl::Time expiry;
     // The key that was used to verify the token. Another thread may replace the current key at any
     // time, so cached claims are valid only while the two keys match.
     std::shared_ptr<const SigningKey> key;
   };
 
-  // Returns the claims of `token`, even if it has expired. Returns nullopt if the token is invalid
-  // or revoked. Also returns nullopt if the token's user is not in `auth_store`. This can happen to
-  // a valid token if `auth_store` is stale.
+  // Returns the claims of `token`, even if it has expired. Returns nullopt if the token is invalid,
+  // not yet valid or revoked. Also returns nullopt if the token's user is not in `auth_store`. This
+  // can happen to a valid token if `auth_store` is stale.
   std::optional<Claims> Authenticate(absl::string_view token,
                                      const kv::AuthStore& auth_store) const;
 

@@ -90,6 +90,40 @@ TEST_F(TokensTest, TokenIsInvalidAfterPasswordChangeOrUserDeletion) {
   EXPECT_FALSE(provider->Authenticate(token, modified_store));
 }
 
+class ForeignJwtTest : public TokensTest {
+ protected:
+  // Returns whether a correctly signed token with the additional `claims` is accepted.
+  bool Accepts(const std::string& claims) const {
+    const std::string input = absl::StrCat(
+        absl::WebSafeBase64Escape(R"({"alg":"HS256"})"), ".",
+        absl::WebSafeBase64Escape(absl::StrCat(R"({"username":"u","revision":9,)", claims, "}")));
+    const std::string token =
+        absl::StrCat(input, ".", absl::WebSafeBase64Escape(key_->Sign(input)));
+    return provider_.Authenticate(token, auth_store_).has_value();
+  }
+
+  const std::shared_ptr<const SigningKey> key_ = SigningKey::FromSecret("key");
+  const TokenProvider provider_{key_, absl::Minutes(5), &clock_};
+};
+
+TEST_F(ForeignJwtTest, IsRejectedBeforeItsNotBeforeTime) {
+  const std::string claim = absl::StrCat("\"nbf\":", absl::ToUnixSeconds(clock_.Wall()) + 60);
+  clock_.Advance(absl::Seconds(59));
+  EXPECT_FALSE(Accepts(claim));
+  clock_.Advance(absl::Seconds(1));
+  EXPECT_TRUE(Accepts(claim));
+}
+
+TEST_F(ForeignJwtTest, IsRejectedIfRegisteredClaimHasWrongType) {
+  EXPECT_TRUE(Accepts(R"("exp":9e9,"nbf":0,"iat":1.5,"iss":"a","sub":"b","jti":"c","aud":"d")"));
+  EXPECT_TRUE(Accepts(R"("aud":["a","b"],"other":null)"));
+  for (const char* claim : {R"("exp":"1")", R"("exp":null)", R"("exp":[1])", R"("exp":-1)",
+                            R"("nbf":"1")", R"("nbf":1e300)", R"("iat":true)", R"("iss":1)",
+                            R"("sub":{})", R"("jti":1)", R"("aud":1)", R"("aud":["a",1])"}) {
+    EXPECT_FALSE(Accepts(claim)) << claim;
+  }
+}
+
 class LoginsTest : public TokensTest {
  protected:
   LoginsTest() { node_.Apply(kv::AuthRequest{kv::AddUser{"u"}}); }
@@ -123,6 +157,15 @@ TEST_F(LoginsTest, SimpleTokenExpiresOnlyWhenUnused) {
   EXPECT_TRUE(Use(*provider, token));
   clock_.Advance(absl::Seconds(375));
   EXPECT_FALSE(Use(*provider, token));
+}
+
+TEST_F(LoginsTest, UnusedTokenLastsFiveMinutesByDefault) {
+  const TokenProvider provider(nullptr, kDefaultTokenTtl, &clock_);
+  const std::string token = provider.Sign("u", auth_store_);
+  clock_.Advance(absl::Minutes(5));
+  EXPECT_TRUE(Use(provider, token));
+  clock_.Advance(absl::Seconds(375));
+  EXPECT_FALSE(Use(provider, token));
 }
 
 TEST_F(LoginsTest, UnreadableExtensionIsAnErrorOnceTokenDependsOnIt) {
