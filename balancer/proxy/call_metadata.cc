@@ -18,6 +18,8 @@
 #include "common/etcd/queue_entry.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/http/server/server_options.h"
+#include "common/tls/peer_rules.h"
+#include "common/tls/revocation_list.h"
 
 namespace synod::balancer {
 namespace {
@@ -99,15 +101,21 @@ void ClientState::SetForwardedHeaders(HeaderList& headers) {
   AppendElement(kForwardedForKey,
                 absl::StripSuffix(absl::StripPrefix(connection_.host(), "["), "]"), headers);
   AppendElement("via", kViaBalancer, headers);
-  if (!certificate_identity_) certificate_identity_ = connection_.session().PeerIdentity();
-  if (!certificate_identity_->empty())
-    AppendElement(kForwardedCertificateKey, *certificate_identity_, headers);
+  const absl::string_view identity = SplitDescription(*certificate_identity_).identity;
+  if (!identity.empty()) AppendElement(kForwardedCertificateKey, identity, headers);
 }
 
 void ClientState::PrepareRequest(const PoolContext& pool, const etcd::MethodInfo* method,
                                  bool is_grpc, HeaderList& headers) {
   headers.RemoveIf(IsReservedForBalancer);
-  if (pool.view->generic) SetForwardedHeaders(headers);
+  if (!certificate_identity_) certificate_identity_ = connection_.session().PeerIdentity();
+  if (pool.view->generic) {
+    SetForwardedHeaders(headers);
+  } else if (!certificate_identity_->empty()) {
+    // A value that is already present is kept, because it may come from another balancer.
+    headers.Add(kForwardedSerialsKey, SplitDescription(*certificate_identity_).serials,
+                /*never_index=*/counter_.use_count() > kMaxIndexedClients);
+  }
   if (options_.identify_callers) IdentifyCaller(connection_, headers);
   if (pool.connections.tls().has_client_certificate) {
     // As in etcd, certificates do not authenticate clients of the JSON gateway.

@@ -23,6 +23,7 @@ namespace synod {
 namespace {
 
 constexpr char kClosedByPeer[] = "the peer closed the connection";
+constexpr char kPeerRevoked[] = "TLS: the peer's certificate has been revoked";
 
 // Limits on the input that is discarded before a close. A peer could otherwise keep sending.
 constexpr int kMaxDiscardingReads = 16;
@@ -83,8 +84,7 @@ std::string Transport::PeerName() const {
 }
 
 std::string Transport::PeerIdentity() const {
-  const X509* const certificate = VerifiedCertificate(tls_.get());
-  return certificate == nullptr ? "" : DescribeCertificate(certificate);
+  return VerifiedCertificate(tls_.get()) == nullptr ? "" : DescribeCertificate(tls_.get());
 }
 
 size_t Transport::UnacknowledgedBytes() const {
@@ -113,6 +113,7 @@ IoResult Transport::Read(absl::Span<char> buffer) {
 
 // Reads TLS records until the buffer has no room for another full record.
 IoResult Transport::ReadTls(absl::Span<char> buffer) {
+  if (IsPeerRevoked(tls_.get())) return {.kind = IoResult::kClosed, .error = kPeerRevoked};
   size_t bytes_read = 0;
   while (buffer.size() - bytes_read >= kMinReadBufferBytes) {
     const size_t available = std::min<size_t>(buffer.size() - bytes_read, INT_MAX);
@@ -128,6 +129,7 @@ IoResult Transport::ReadTls(absl::Span<char> buffer) {
 
 IoResult Transport::Write(absl::string_view bytes) {
   if (tls_ == nullptr) return ToIoResult(send(fd_, bytes.data(), bytes.size(), MSG_NOSIGNAL));
+  if (IsPeerRevoked(tls_.get())) return {.kind = IoResult::kClosed, .error = kPeerRevoked};
   const size_t size = std::min<size_t>(bytes.size(), INT_MAX);
   return ToTlsIoResult(SSL_write(tls_.get(), bytes.data(), static_cast<int>(size)));
 }

@@ -1,62 +1,47 @@
 #include "common/tls/peer_rules.h"
 
-#include <openssl/err.h>
-#include <openssl/pem.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
 
 #include <algorithm>
 #include <cstring>
 #include <memory>
-#include <set>
 #include <vector>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "common/base/check.h"
 #include "common/base/parse.h"
+#include "common/base/status_macros.h"
+#include "common/tls/revocation_list.h"
 
 namespace synod {
 namespace {
 
 struct PeerRules {
-  std::set<std::string> revoked_serials;
+  std::shared_ptr<RevocationList> revocations;  // May be null.
   std::vector<std::string> common_names;
   std::vector<std::string> hostnames;
 };
 
-std::string SerialBytes(const ASN1_INTEGER* serial) {
-  return {reinterpret_cast<const char*>(ASN1_STRING_get0_data(serial)),
-          static_cast<size_t>(ASN1_STRING_length(serial))};
+// Returns the serial numbers of `leaf` and of the other certificates that were presented with it.
+std::vector<std::string> SerialsOf(const X509* leaf, const STACK_OF(X509) * chain) {
+  std::vector<std::string> serials = {SerialOf(leaf)};
+  for (int i = 0; i < sk_X509_num(chain); ++i) {
+    if (sk_X509_value(chain, i) != leaf) serials.push_back(SerialOf(sk_X509_value(chain, i)));
+  }
+  return serials;
 }
 
-// Takes ownership of `crl`. Returns false if it is null.
-bool AddRevokedSerials(X509_CRL* crl, PeerRules& rules) {
-  if (crl == nullptr) return false;
-  const STACK_OF(X509_REVOKED)* const revoked = X509_CRL_get_REVOKED(crl);
-  for (int i = 0; i < sk_X509_REVOKED_num(revoked); ++i) {
-    rules.revoked_serials.insert(
-        SerialBytes(X509_REVOKED_get0_serialNumber(sk_X509_REVOKED_value(revoked, i))));
-  }
-  X509_CRL_free(crl);
-  return true;
-}
-
-// Reads any number of certificate revocation lists (CRLs) in PEM format, or a single CRL in DER
-// format. As in etcd, the file is trusted like the rest of the configuration, so neither its
-// signature nor its dates are checked.
-bool ReadCrl(const std::string& path, PeerRules& rules) {
-  const std::unique_ptr<BIO, decltype(&BIO_free)> file(BIO_new_file(path.c_str(), "rb"), BIO_free);
-  if (file == nullptr) return false;
-  bool found = false;
-  while (AddRevokedSerials(PEM_read_bio_X509_CRL(file.get(), nullptr, nullptr, nullptr), rules)) {
-    found = true;
-  }
-  if (found) return ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
-  return BIO_reset(file.get()) == 0 &&
-         AddRevokedSerials(d2i_X509_CRL_bio(file.get(), nullptr), rules);
+bool IsRevoked(const PeerRules& rules, const X509* leaf, const STACK_OF(X509) * chain) {
+  if (rules.revocations == nullptr) return false;
+  const auto revoked = rules.revocations->Current();
+  return std::ranges::any_of(SerialsOf(leaf, chain),
+                             [&](const std::string& serial) { return revoked->contains(serial); });
 }
 
 // Matches a DNS name or an IP address against the subject alternative names.
@@ -72,15 +57,8 @@ bool IsValidForHost(X509* certificate, absl::string_view name) {
 }
 
 int FindViolation(const PeerRules& rules, X509_STORE_CTX* store) {
-  const auto is_revoked = [&rules](const X509* certificate) {
-    return rules.revoked_serials.contains(SerialBytes(X509_get0_serialNumber(certificate)));
-  };
   X509* const leaf = X509_STORE_CTX_get0_cert(store);
-  if (is_revoked(leaf)) return X509_V_ERR_CERT_REVOKED;
-  const STACK_OF(X509)* const presented_chain = X509_STORE_CTX_get0_untrusted(store);
-  for (int i = 0; i < sk_X509_num(presented_chain); ++i) {
-    if (is_revoked(sk_X509_value(presented_chain, i))) return X509_V_ERR_CERT_REVOKED;
-  }
+  if (IsRevoked(rules, leaf, X509_STORE_CTX_get0_untrusted(store))) return X509_V_ERR_CERT_REVOKED;
   const auto& names = rules.common_names;
   const auto& hosts = rules.hostnames;
   if (names.empty() && hosts.empty()) return X509_V_OK;
@@ -115,15 +93,18 @@ absl::Status InstallPeerRules(SSL_CTX* context, const TlsFiles& files) {
   auto rules = std::make_unique<PeerRules>();
   rules->common_names = SplitList(files.allowed_common_names);
   rules->hostnames = SplitList(files.allowed_hostnames);
-  const bool parsed = files.crl.empty() || ReadCrl(files.crl, *rules);
-  ERR_clear_error();
-  if (!parsed) {
-    return absl::InvalidArgumentError(
-        absl::StrCat(files.crl, ": not a certificate revocation list in PEM or DER"));
-  }
+  ASSIGN_OR_RETURN(rules->revocations, RevocationList::Load(files.crl));
   SSL_CTX_set_cert_verify_callback(context, VerifyPeer, rules.get());
   SYNOD_CHECK(SSL_CTX_set_ex_data(context, RulesExDataIndex(), rules.release()) == 1);
   return absl::OkStatus();
+}
+
+bool IsPeerRevoked(const SSL* session) {
+  const auto* const rules = static_cast<const PeerRules*>(
+      SSL_CTX_get_ex_data(SSL_get_SSL_CTX(session), RulesExDataIndex()));
+  const X509* const leaf = SSL_get0_peer_certificate(session);
+  return rules != nullptr && leaf != nullptr &&
+         IsRevoked(*rules, leaf, SSL_get_peer_cert_chain(session));
 }
 
 std::string CommonNameOf(const X509* certificate) {
@@ -140,7 +121,8 @@ std::string CommonNameOf(const X509* certificate) {
   return name;
 }
 
-std::string DescribeCertificate(const X509* certificate) {
+std::string DescribeCertificate(const SSL* session) {
+  const X509* const certificate = SSL_get0_peer_certificate(session);
   unsigned char hash[EVP_MAX_MD_SIZE];
   unsigned int hash_size = 0;
   const std::unique_ptr<BIO, decltype(&BIO_free)> subject(BIO_new(BIO_s_mem()), BIO_free);
@@ -154,7 +136,8 @@ std::string DescribeCertificate(const X509* certificate) {
   const auto subject_size = static_cast<size_t>(
       BIO_ctrl(subject.get(), BIO_CTRL_INFO, 0, static_cast<void*>(&subject_data)));
   std::string text = absl::StrCat(
-      "Hash=", absl::BytesToHexString({reinterpret_cast<const char*>(hash), hash_size}),
+      absl::StrJoin(SerialsOf(certificate, SSL_get_peer_cert_chain(session)), ","),
+      " Hash=", absl::BytesToHexString({reinterpret_cast<const char*>(hash), hash_size}),
       ";Subject=\"", absl::string_view(subject_data, subject_size), "\"");
 
   const std::unique_ptr<GENERAL_NAMES, decltype(&GENERAL_NAMES_free)> names(
@@ -175,6 +158,12 @@ std::string DescribeCertificate(const X509* certificate) {
     }
   }
   return text;
+}
+
+CertificateDescription SplitDescription(absl::string_view description) {
+  const std::pair<absl::string_view, absl::string_view> parts =
+      absl::StrSplit(description, absl::MaxSplits(' ', 1));
+  return {.serials = parts.first, .identity = parts.second};
 }
 
 }  // namespace synod

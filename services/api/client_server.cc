@@ -115,7 +115,8 @@ class LoopService final : public HttpService {
               StoreReads* store_reads, LoadService* load, WatchService* watch)
       : read_gate_(call_environment.backend, loop,
                    call_environment.options.memory.Scale(ReadGate::kMaxChargedReads)),
-        revocation_monitor_(call_environment.backend, loop),
+        revocation_monitor_(call_environment.backend, loop,
+                            call_environment.options.revoked_certificates.get()),
         executor_(loop),
         environment_{call_environment, *loop, executor_, read_gate_, revocation_monitor_, *shards},
         grpc_service_(&methods_, limits),

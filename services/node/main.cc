@@ -320,6 +320,8 @@ absl::Status Serve(const Process& process, Node& node) {
   client_options.cluster_clock = &node.cluster_clock();
   client_options.http_endpoints = MakeEndpoints(process, NodeEndpoints(&node));
   client_options.tls = process.client_tls;
+  ASSIGN_OR_RETURN(client_options.revoked_certificates,
+                   RevocationList::Load(options.client_tls.crl));
   client_options.observer = node.call_observer();
   client_options.conditions = [&node] { return node.health().conditions(); };
   client_options.is_named_by_leader = [&node] { return node.health().is_named_by_leader(); };

@@ -4,6 +4,7 @@
 #include <utility>
 #include <vector>
 
+#include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 
 namespace synod::api {
@@ -33,6 +34,16 @@ bool HasCurrentCredentials(const kv::Principal& principal, const kv::AuthStore& 
   return user != nullptr && principal.revision >= user->credential_revision;
 }
 
+bool HasRevokedCertificate(const HeaderList& metadata, const RevocationList::Serials& revoked) {
+  for (size_t i = 0; i < metadata.size(); ++i) {
+    if (metadata.name(i) != kForwardedSerialsKey) continue;
+    for (const absl::string_view serial : absl::StrSplit(metadata.value(i), ',')) {
+      if (revoked.contains(serial)) return true;
+    }
+  }
+  return false;
+}
+
 void RevocationMonitor::Add(Call* call) {
   calls_.insert(call);
   if (!timer_.has_value()) SchedulePoll();
@@ -49,14 +60,23 @@ void RevocationMonitor::SchedulePoll() {
 
 void RevocationMonitor::Poll() {
   SchedulePoll();
+  if (revoked_certificates_ != nullptr) {
+    const auto revoked = revoked_certificates_->Current();
+    if (std::exchange(checked_serials_, revoked) != revoked)
+      ForEachCall([&](Call& call) { call.CheckCertificate(*revoked); });
+  }
+
   const std::shared_ptr<const kv::ReadView> view = backend_.View();
   const AuthVersion version = VersionOf(view->auth());
   if (version == checked_auth_version_) return;
   checked_auth_version_ = version;
-  if (!version.enabled) return;
+  if (version.enabled) ForEachCall([&](Call& call) { call.CheckCredentials(view->auth()); });
+}
+
+void RevocationMonitor::ForEachCall(absl::FunctionRef<void(Call&)> check) {
   // Iterate over a copy, because ending a call may remove entries from `calls_`.
   for (Call* call : std::vector<Call*>(calls_.begin(), calls_.end())) {
-    if (calls_.contains(call)) call->CheckCredentials(view->auth());
+    if (calls_.contains(call)) check(*call);
   }
 }
 

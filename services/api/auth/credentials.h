@@ -4,11 +4,15 @@
 #define SYNOD_SERVICES_API_AUTH_CREDENTIALS_H_
 
 #include <cstdint>
+#include <memory>
 #include <optional>
 
 #include "absl/container/flat_hash_set.h"
+#include "absl/functional/function_ref.h"
 #include "absl/strings/string_view.h"
+#include "common/http/header_list.h"
 #include "common/net/event_loop.h"
+#include "common/tls/revocation_list.h"
 #include "services/api/auth/logins.h"
 #include "services/replication/cluster/interface/backend.h"
 #include "services/store/kv/auth/auth_store.h"
@@ -41,6 +45,10 @@ PrincipalResult ResolvePrincipal(const Credentials& credentials, const Logins& l
 // the principal was authenticated.
 bool HasCurrentCredentials(const kv::Principal& principal, const kv::AuthStore& auth_store);
 
+// Returns whether a balancer reports in `metadata` that its client has presented one of the
+// `revoked` certificates.
+bool HasRevokedCertificate(const HeaderList& metadata, const RevocationList::Serials& revoked);
+
 // Version of the auth store. It changes with every update that could affect the result of an
 // authentication or authorization check.
 struct AuthVersion {
@@ -53,9 +61,9 @@ inline AuthVersion VersionOf(const kv::AuthStore& auth_store) {
   return {auth_store.enabled(), auth_store.revision()};
 }
 
-// Whenever users or roles change, rechecks the credentials of all long-lived calls on one event
-// loop. This ensures that even an idle stream is closed when its user is deleted or the user's
-// password changes.
+// Whenever users, roles or the revoked certificates change, rechecks the credentials of all
+// long-lived calls on one event loop. This ensures that even an idle stream is closed when its user
+// is deleted or the user's password changes.
 //
 // The monitor polls, so it detects a change only after a delay. Calls must therefore also check
 // their credentials before they send new data.
@@ -69,11 +77,15 @@ class RevocationMonitor {
     // Ends the call if its credentials are no longer valid. Precondition: authentication is enabled
     // in `auth_store`.
     virtual void CheckCredentials(const kv::AuthStore& auth_store) = 0;
+    // Ends the call if a balancer has forwarded it for the holder of a `revoked` certificate.
+    virtual void CheckCertificate(const RevocationList::Serials& revoked) = 0;
   };
 
-  // `backend` and `loop` must outlive the monitor, and the monitor must outlive its calls.
-  RevocationMonitor(const cluster::Backend* backend, EventLoop* loop)
-      : backend_(*backend), loop_(*loop) {}
+  // The arguments must outlive the monitor, and the monitor must outlive its calls.
+  // `revoked_certificates` may be null.
+  RevocationMonitor(const cluster::Backend* backend, EventLoop* loop,
+                    RevocationList* revoked_certificates = nullptr)
+      : backend_(*backend), loop_(*loop), revoked_certificates_(revoked_certificates) {}
 
   void Add(Call* call);
   // Has no effect if the call was not added.
@@ -82,12 +94,15 @@ class RevocationMonitor {
  private:
   void SchedulePoll();
   void Poll();
+  void ForEachCall(absl::FunctionRef<void(Call&)> check);
 
   const cluster::Backend& backend_;
   EventLoop& loop_;
+  RevocationList* const revoked_certificates_;
   absl::flat_hash_set<Call*> calls_;
   std::optional<EventLoop::TimerId> timer_;  // Set while there are calls.
   AuthVersion checked_auth_version_;
+  std::shared_ptr<const RevocationList::Serials> checked_serials_;
 };
 
 }  // namespace synod::api

@@ -99,6 +99,10 @@ bool HasOwnContinuation(const HeaderList& headers) {
   return !headers.Get(etcd::kForwardedKey).empty();
 }
 
+absl::Status RevokedCertificateError() {
+  return absl::PermissionDeniedError("synod: the client's certificate has been revoked");
+}
+
 }  // namespace
 
 bool IsQuorumUnavailable(group::Failure failure) {
@@ -164,6 +168,12 @@ void AdmittedCall::OnStart() {  // See admitted_call.h for how admission works.
 
 void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
   const CallEnvironment& server = loop_environment_.server;
+  if (const auto& revoked = server.options.revoked_certificates;
+      revoked != nullptr && HasRevokedCertificate(request_headers(), *revoked->Current())) {
+    if (!IsAudited(method_)) AuditCall(*this, AuditOutcome::kDenied, RevokedCertificateError());
+    return Reject(rpc::WithOutcome(RevokedCertificateError(), rpc::Reason::kRejected,
+                                   rpc::Execution::kNotExecuted));
+  }
   if (!server.startup_gate.is_open()) return AdmitWhileStarting(read_result);
   const std::shared_ptr<const kv::ReadView> view = server.backend->View();
   if (!AdmitToShard(*view, read_result)) return;
@@ -355,6 +365,10 @@ void AdmittedCall::Accept(bool anonymous) {
     if (options().max_concurrent_streams == 0) connection().AddLongLivedStream();
   }
   OnAdmitted();
+}
+
+void AdmittedCall::CheckCertificate(const RevocationList::Serials& revoked) {
+  if (HasRevokedCertificate(request_headers(), revoked)) AbortWithStatus(RevokedCertificateError());
 }
 
 void AdmittedCall::CheckCredentials(const kv::AuthStore& auth_store) {

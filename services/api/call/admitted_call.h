@@ -104,6 +104,7 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   void OnStart() final;
   size_t MaxDecodingOverhead() const final;
   void CheckCredentials(const kv::AuthStore& auth_store) final;
+  void CheckCertificate(const RevocationList::Serials& revoked) final;
 
   // Admits or rejects the call, or schedules another attempt. `read_result` is nullopt on the first
   // attempt. On a retry, it is the result of the linearizable read that the call waited for.

@@ -20,6 +20,7 @@
 #include "common/http/server/server_options.h"
 #include "common/log/logger.h"
 #include "common/net/address_ranges.h"
+#include "common/tls/revocation_list.h"
 #include "common/tls/tls_context.h"
 #include "services/api/auth/passwords.h"
 #include "services/api/auth/tokens.h"
@@ -131,6 +132,8 @@ struct ClientServerOptions {
   const Clock* cluster_clock = nullptr;
   // If true, a client without a token is authenticated by the common name of its certificate.
   bool cert_common_name_auth = false;
+  // Applies to the certificates that clients have presented to a balancer. May be null.
+  std::shared_ptr<RevocationList> revoked_certificates;
   // The common names of the balancers that may vouch for the certificates of their clients.
   std::vector<std::string> trusted_balancer_names;
   // These hosts, and the balancers above, may report the caller's address for the audit log.

@@ -45,6 +45,7 @@ class LatestValueStream final : public GrpcCall {
   ~LatestValueStream() override { owner_->OnDestroyed(this); }
 
   using GrpcCall::Metadata;
+  using GrpcCall::request_headers;
   const ServerConnection* connection() const { return connection_; }
   Credentials credentials() const {
     return {Metadata(etcd::kTokenKey), Metadata(etcd::kAuthorizationKey), certificate_name_};

@@ -128,6 +128,10 @@ ViewService::ViewService(const CallEnvironment* environment)
 const wire::View& ViewService::SelectView(const Views& views, const Stream& stream,
                                           StreamState& stream_state) const {
   stream_state.sent_while_starting = views.starting;
+  if (const auto& revoked = environment_.options.revoked_certificates;
+      revoked != nullptr && HasRevokedCertificate(stream.request_headers(), *revoked->Current())) {
+    return views.restricted;
+  }
   const Credentials credentials = stream.credentials();
   // Any verified client certificate is accepted, even if its common name is not a user name. A
   // balancer therefore does not need a user account.
