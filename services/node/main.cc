@@ -38,6 +38,7 @@
 #include "services/node/datadir/data_dir.h"
 #include "services/node/etcd_data_dir.h"
 #include "services/node/http_endpoints.h"
+#include "services/node/member_certificates.h"
 #include "services/node/node.h"
 #include "services/node/peer_endpoint.h"
 #include "services/replication/peers/peer_calls.h"
@@ -79,30 +80,21 @@ std::vector<TlsFlagGroup> TlsFlagGroupsOf(const NodeOptions& options) {
   return groups;
 }
 
-// Returns a warning if the flags allow ordinary clients to connect to the peer port. TLS is the
-// only authentication on that port, and anyone who can connect can read all data and change the
-// membership.
-std::vector<std::string> PeerPortWarnings(const NodeOptions& options) {
-  const TlsFiles& peer = options.peer_tls;
-  const bool uses_tls = AllUseTls(options.listen.peer);
-  if (!uses_tls || peer.trusted_ca.empty()) {
-    const bool expects_certificates = !peer.empty() || !options.client_tls.trusted_ca.empty();
-    if (!expects_certificates && !options.auto_join.allow_others) return {};
-    return {
-        "the peer port accepts connections without a certificate; use only https URLs in "
-        "--listen-peer-urls and set --peer-trusted-ca-file"};
-  }
-  const bool restricts_peer_names =
-      !peer.allowed_common_names.empty() || !peer.allowed_hostnames.empty();
-  if (restricts_peer_names || !IsIssuedBy(options.client_tls.trusted_ca, peer.trusted_ca))
-    return {};
-  return {
-      "client certificates are also accepted on the peer port; use separate CAs in "
-      "--trusted-ca-file and --peer-trusted-ca-file, or set --peer-cert-allowed-cn"};
+// Returns whether the peer port is open to anyone although the operator relies on certificates
+// elsewhere. That needs an explicit http peer URL or --peer-auto-tls, as during a migration to TLS.
+bool HasUnexpectedlyOpenPeerPort(const NodeOptions& options) {
+  if (AllUseTls(options.listen.peer) && !options.peer_tls.trusted_ca.empty()) return false;
+  return !options.peer_tls.empty() || !options.client_tls.trusted_ca.empty() ||
+         options.auto_join.allow_others;
 }
 
 std::vector<std::string> ConfigWarnings(const NodeOptions& options) {
-  std::vector<std::string> warnings = PeerPortWarnings(options);
+  std::vector<std::string> warnings;
+  if (HasUnexpectedlyOpenPeerPort(options)) {
+    warnings.emplace_back(
+        "the peer port accepts connections without a certificate; use only https URLs in "
+        "--listen-peer-urls and set --peer-trusted-ca-file");
+  }
   warnings.insert(warnings.end(), options.warnings.begin(), options.warnings.end());
   return warnings;
 }
@@ -414,14 +406,10 @@ int Main(int argc, char** argv) {
   StopSignals& signals = StopSignals::Install("synod-node");
   const auto parsed = ParseNodeOptions(argc, argv, ProcessEnvironment());
   if (!parsed.ok()) return Fail(parsed.status().message());
-  switch (parsed->outcome) {
-    case FlagsOutcome::kExit:
-      return 0;
-    case FlagsOutcome::kCheckConfig:
-      return CheckConfig(parsed->options);
-    case FlagsOutcome::kRun:
-      break;
-  }
+  if (parsed->outcome == FlagsOutcome::kExit) return 0;
+  if (auto status = CheckMembersAreIdentifiable(parsed->options); !status.ok())
+    return Fail(status.message());
+  if (parsed->outcome == FlagsOutcome::kCheckConfig) return CheckConfig(parsed->options);
   return Run(parsed->options, signals);
 }
 

@@ -56,15 +56,16 @@ absl::StatusOr<std::shared_ptr<TlsContext>> LoadPeerClientTls(const NodeOptions&
 }
 
 absl::StatusOr<peers::PeerTransportOptions> PeerListenerOptions(const NodeOptions& options,
-                                                                Logger* logger,
-                                                                const Clock* clock) {
+                                                                Logger* logger, const Clock* clock,
+                                                                PeerUrlSource peer_urls) {
   peers::PeerTransportOptions transport;
   transport.listen = UrlStrings(options.listen.peer);
   transport.logger = logger;
   transport.cluster_token = options.initial_cluster_token;
   if (AnyUsesTls(options.listen.peer)) {
-    ASSIGN_OR_RETURN(transport.server_tls,
+    ASSIGN_OR_RETURN(auto tls,
                      TlsContext::Load(TlsContext::Side::kServer, options.peer_tls, clock, logger));
+    transport.server_tls = AcceptOnlyMembers(std::move(tls), options, std::move(peer_urls), logger);
   } else if (!options.peer_tls.empty()) {
     logger->Warn("the peer port is not encrypted; the peer TLS files apply only to https peer URLs")
         .With("listen_peer_url", options.listen.peer.front().ToString());
@@ -75,8 +76,15 @@ absl::StatusOr<peers::PeerTransportOptions> PeerListenerOptions(const NodeOption
 absl::StatusOr<std::unique_ptr<PeerEndpoint>> PeerEndpoint::Listen(const NodeOptions& options,
                                                                    const Deps& deps) {
   const cluster::NodeStatus status = deps.status_cache->Read(deps.clock->Monotonic());
+  const auto peer_urls = [deps] {
+    const cluster::NodeStatus current = deps.status_cache->Read(deps.clock->Monotonic());
+    std::vector<std::string> urls;
+    for (const cluster::Member& member : current.members)
+      urls.insert(urls.end(), member.peer_urls.begin(), member.peer_urls.end());
+    return urls;
+  };
   ASSIGN_OR_RETURN(peers::PeerTransportOptions transport,
-                   PeerListenerOptions(options, deps.logger, deps.clock));
+                   PeerListenerOptions(options, deps.logger, deps.clock, peer_urls));
   deps.on_tls_loaded(options.peer_tls, transport.server_tls);
   transport.cluster = status.cluster;
   transport.self = status.self;

@@ -22,6 +22,7 @@
 #include "common/tls/tls_context.h"
 #include "services/api/telemetry/load_sketch.h"
 #include "services/node/config/options.h"
+#include "services/node/member_certificates.h"
 #include "services/replication/cluster/local_member.h"
 #include "services/replication/group/pipeline/snapshot_store.h"
 #include "services/replication/peers/peer_transport.h"
@@ -34,9 +35,11 @@ absl::StatusOr<std::shared_ptr<TlsContext>> LoadPeerClientTls(const NodeOptions&
                                                               Logger* logger, const Clock* clock);
 
 // Returns transport options that listen on --listen-peer-urls with the peer TLS settings. Fails if
-// the TLS files cannot be loaded. `logger` and `clock` must outlive the transport.
+// the TLS files cannot be loaded. `logger` and `clock` must outlive the transport. `peer_urls` is
+// null if the node is not a member yet.
 absl::StatusOr<peers::PeerTransportOptions> PeerListenerOptions(const NodeOptions& options,
-                                                                Logger* logger, const Clock* clock);
+                                                                Logger* logger, const Clock* clock,
+                                                                PeerUrlSource peer_urls = nullptr);
 
 class PeerEndpoint {
  public:

@@ -259,6 +259,7 @@ TEST_F(EtcdConfigTest, ServesOnEveryListener) {
       "--key-file=" + dir_ / "client/node.key",
       "--peer-cert-file=" + dir_ / "peer/node.crt",
       "--peer-key-file=" + dir_ / "peer/node.key",
+      "--peer-trusted-ca-file=" + dir_ / "peer/ca.crt",
       absl::StrCat("--listen-client-urls=", ClientUrl(0), ",http://", plain, ",unix://",
                    dir_ / "plain.sock", ",unixs://", dir_ / "localhost:0"),
       absl::StrCat("--listen-peer-urls=", PeerUrl(0), ",http://", Loopback(SparePort(1))),
@@ -276,7 +277,9 @@ TEST_F(EtcdConfigTest, ServesOnEveryListener) {
   EXPECT_EQ(get("unix://" + dir_ / "plain.sock", {}), "k\nv\n");
   EXPECT_EQ(get("unixs://" + dir_ / "localhost:0", certificates_.ClientCredentials()), "k\nv\n");
   EXPECT_NE(testing::HttpGet(Loopback(SparePort(1)), "/").status, 0);
-  EXPECT_NE(Curl({"--insecure", "--include", PeerUrl(0)}), "");
+  EXPECT_NE(Curl({"--insecure", "--include", "--cert", dir_ / "peer/node.crt", "--key",
+                  dir_ / "peer/node.key", PeerUrl(0)}),
+            "");
   const std::string metrics = Curl({"--unix-socket", dir_ / "metrics.sock", "http://x/metrics"});
   EXPECT_THAT(metrics, HasSubstr("grpc_server_handled_total"));
   EXPECT_THAT(metrics, Not(HasSubstr("grpc_server_handling_seconds")));

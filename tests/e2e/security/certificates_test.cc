@@ -91,6 +91,11 @@ class CertificatesTest : public ::testing::Test {
                         " --admin-grpc-listen=", Address(kAdminGrpc), " ", flags);
   }
 
+  std::string CtlCommand(const std::string& cert_name, Port port) const {
+    return absl::StrCat("synodctl --cacert=root.crt --cert=", cert_name, ".crt --key=", cert_name,
+                        ".key --endpoints=https://", Address(port), " ");
+  }
+
   // Starts a process and waits until it is serving.
   void Start(const std::string& log_name, const std::string& command_line) {
     processes_.push_back(std::make_unique<testing::Process>(ShellCommand("exec " + command_line),
@@ -119,8 +124,6 @@ class CertificatesTest : public ::testing::Test {
 
 TEST_F(CertificatesTest, AllowedNameFlagsKeepClientCertsOffPeerPort) {
   const std::string shared_ca_flag = "--trusted-ca-file=root.crt ";
-  EXPECT_THAT(Run(NodeCommand(shared_ca_flag + "--check-config")).error,
-              HasSubstr("warning: client certificates are also accepted on the peer port"));
   const std::string flags =
       shared_ca_flag +
       "--peer-cert-allowed-cn=other,node --client-cert-allowed-hostname=a,alice.example ";
@@ -136,6 +139,84 @@ TEST_F(CertificatesTest, AllowedNameFlagsKeepClientCertsOffPeerPort) {
   EXPECT_TRUE(AwaitLog("node.log", "none of the allowed names"));
   EXPECT_TRUE(AcceptsCertificate(kClient, "alice"));
   EXPECT_FALSE(AcceptsCertificate(kClient, "node"));
+}
+
+TEST_F(CertificatesTest, SharedCaAdmitsOnlyHostsOfMembersToPeerPort) {
+  MustRun(R"(issue root joiner subjectAltName=IP:127.0.0.2 &&
+      issue root colocated $local_names && echo extendedKeyUsage=clientAuth >> colocated.ext &&
+      ca root -notext -in colocated.csr -extfile colocated.ext -out colocated.crt)");
+  ASSERT_NO_FATAL_FAILURE(Start("node.log", NodeCommand("--trusted-ca-file=root.crt")));
+  EXPECT_TRUE(AcceptsCertificate(kPeer, "node"));
+  for (const char* client : {"alice", "colocated", "joiner"}) {
+    EXPECT_TRUE(AcceptsCertificate(kClient, client)) << client;
+    EXPECT_FALSE(AcceptsCertificate(kPeer, client)) << client;
+  }
+  ASSERT_THAT(testing::ReadFile(directory_ / "node.log"), HasSubstr("--peer-cert-allowed-cn"));
+
+  MustRun(absl::StrCat(CtlCommand("alice", kClient), "member add joiner --learner ",
+                       "--peer-urls=https://127.0.0.2:", ports_[kAdmin]));
+  EXPECT_TRUE(testing::Await(kTimeout, [&] { return AcceptsCertificate(kPeer, "joiner"); }));
+}
+
+TEST_F(CertificatesTest, RejectsPeerTlsThatCannotIdentifyMembers) {
+  const auto check = [&](const std::string& flags) {
+    const testing::ProcessResult result = Run(NodeCommand(flags + " --check-config"));
+    return absl::StrCat(result.exit_code, " ", result.error);
+  };
+  using ::testing::StartsWith;
+  EXPECT_THAT(check("--peer-trusted-ca-file="),
+              StartsWith("1 synod-node: --listen-peer-urls has an https URL, which requires "
+                         "--peer-trusted-ca-file"));
+  EXPECT_EQ(check("--trusted-ca-file=root.crt"), "0 ");
+  for (const std::string& flags :
+       {std::string("--allow-auto-join"), CertFlags("peer-client-", "alice")}) {
+    EXPECT_EQ(check(flags), "0 ");
+    EXPECT_THAT(check(flags + " --trusted-ca-file=root.crt"),
+                ::testing::ContainsRegex("^1 .*could act as a member.*--peer-cert-allowed-cn"));
+    EXPECT_EQ(check(flags + " --trusted-ca-file=root.crt --peer-cert-allowed-cn=node,alice"), "0 ");
+  }
+}
+
+TEST_F(CertificatesTest, RevocationOnNodeReachesClientsOfBalancerAndOpenStreams) {
+  MustRun("ca root -gencrl -out crl");
+  ASSERT_NO_FATAL_FAILURE(
+      Start("node.log", NodeCommand("--trusted-ca-file=root.crt --client-crl-file=crl")));
+  ASSERT_NO_FATAL_FAILURE(
+      Start("balancer.log",
+            BalancerCommand(absl::StrCat(CertFlags("", "node"), CertFlags("backend-", "node"),
+                                         "--trusted-ca-file=root.crt --backends=", Address(kClient),
+                                         " --backend-trusted-ca-file=root.crt"))));
+  const std::string put = CtlCommand("alice", kBalancer) + "put a b";
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return Run(put).exit_code == 0; }));
+  const auto curl = [&](Port port, const std::string& path) {
+    return absl::StrCat(
+        "curl -sN --noproxy '*' --cacert root.crt --cert alice.crt --key alice.key ", "https://",
+        Address(port), path, " ");
+  };
+  std::vector<std::unique_ptr<testing::Process>> watches;
+  for (const Port port : {kClient, kBalancer}) {
+    const std::string log_name = absl::StrCat("watch", port);
+    watches.push_back(std::make_unique<testing::Process>(
+        ShellCommand(absl::StrCat("exec ", curl(port, "/v3/watch"),
+                                  R"(-d '{"create_request":{"key":"YQ=="}}')")),
+        directory_ / log_name));
+    ASSERT_TRUE(AwaitLog(log_name, "created"));
+  }
+
+  MustRun("ca root -revoke alice.crt && ca root -gencrl -out new && mv new crl");
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return Run(put).exit_code != 0; }));
+  EXPECT_THAT(Run(put).error, HasSubstr("certificate has been revoked"));
+  EXPECT_THAT(Run(curl(kBalancer, "/v3/kv/range") +
+                  R"(-H 'synod-forwarded-serials: 00' -d '{"key":"YQ=="}')")
+                  .output,
+              HasSubstr("certificate has been revoked"));
+  // A direct connection is closed when it next carries data.
+  for (const auto& watch : watches) {
+    EXPECT_TRUE(testing::Await(kTimeout, [&] {
+      MustRun(CtlCommand("node", kBalancer) + "put a c");
+      return watch->WaitForExit(absl::ZeroDuration()).has_value();
+    }));
+  }
 }
 
 TEST_F(CertificatesTest, RejectsRevokedCertificateWithoutRestart) {

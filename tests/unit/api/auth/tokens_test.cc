@@ -265,7 +265,7 @@ TEST_F(TokensTest, RejectsInvalidOptions) {
       {"jwt,sign-method=RS256" + private_key, "no PEM-encoded private key for RS256"},
       {"jwt,sign-method=ES384" + private_key, "no PEM-encoded private key for ES384"},
       {"jwt,sign-method=ES256" + private_key + other_public_key, "public key does not match"},
-      {"jwt,sign-method=ES256,priv-key=/nowhere", "/nowhere: file is unreadable"},
+      {"jwt,sign-method=ES256,priv-key=/nowhere", "/nowhere: cannot be read"},
       {"jwt,sign-method=ES256,ttl=never" + private_key, "invalid ttl 'never'"},
       {"jwt,sign-method=ES256,ttl=1m,ttl=2m", "invalid option 'ttl=2m'"},
       {"jwt,key=a", "invalid option 'key=a'"},
