@@ -51,6 +51,8 @@ HINTS = ("fstatfs", "prefetch")
 DAMAGE_CLAIM = re.compile(r"corrupt(?!-check)|damaged(?!-values)|data.?loss|"
                           r"(?<!connection )(?<!alone are )\blost\b|"
                           r"must not vote|missing|does not exist|not empty|another process", re.I)
+# Paths, and the gRPC code of every failed read. The message after the code is checked.
+NO_CLAIM = re.compile(r"/\S*(damaged|DAMAGED)\S*|code=DATA_LOSS")
 SPACE_CLAIM = re.compile(r"NOSPACE|disk is full|free up space|space exceeded")
 OTHER_ERRORS = (errno.ENOENT, errno.ENOTDIR, errno.EEXIST, errno.ENOTEMPTY, errno.EBADF)
 
@@ -396,12 +398,15 @@ class Trial:
     def _check_messages(self):
         error = self.case.error if self.case else 0
         for name, output in self.outputs().items():
+            has_named_cause = False
             for line in output.splitlines():
-                line = re.sub(r"/\S*(damaged|DAMAGED)\S*", "", line)  # A path is no claim.
+                line = NO_CLAIM.sub("", line)
                 names_cause = os.strerror(error) in line
-                # A device that cannot read a file may indeed have damaged it.
+                has_named_cause |= names_cause
+                # A file that the device cannot read is repaired like a damaged one. Later lines
+                # about that repair need not repeat the error, but must not claim wrong bytes.
                 may_be_damaged = self.expects_damage or (error == errno.EIO and (
-                    names_cause or ("condition=damaged" in line and name in self.victims)))
+                    names_cause or (has_named_cause and "corrupt" not in line)))
                 if ((DAMAGE_CLAIM.search(line) and not may_be_damaged)
                         or (SPACE_CLAIM.search(line) and error != errno.ENOSPC)
                         or (any(os.strerror(other) in line for other in OTHER_ERRORS)

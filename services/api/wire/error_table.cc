@@ -173,10 +173,9 @@ absl::Status UnreadableError(absl::string_view lost_key) {
   const std::string message =
       lost_key.empty()
           ? "synod: this member cannot read its data; use another member, and run `synodctl doctor`"
-          : absl::StrCat(
-                "synod: a value of key ", QuoteDamagedKey(lost_key),
-                " is damaged, and no reachable member has a good copy; "
-                "overwrite or delete the key if it cannot be read, and compact its history");
+          : absl::StrCat("synod: a value of key ", QuoteDamagedKey(lost_key),
+                         " cannot be read, and no reachable member has a good copy; start stopped "
+                         "members, and check the logs for I/O errors before you replace the key");
   return NotExecuted(Reason::kInternal, {kDataLoss, message});
 }
 

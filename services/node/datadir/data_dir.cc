@@ -172,14 +172,14 @@ absl::Status DataDir::LoadLog() {
   log_options.node = options_.self;
   log_options.new_incarnation = options_.new_incarnation;
   RETURN_IF_ERROR(OpenLog(log_options));
-  const absl::StatusOr<bool> was_damaged =
+  const absl::StatusOr<std::string> damage =
       storage::RepairIdentity(options_.env, log_options.dir, {options_.cluster, options_.self});
-  if (!was_damaged.ok()) {  // A node must be able to start on a full disk.
+  if (!damage.ok()) {  // A node must be able to start on a full disk.
     warnings_.push_back(
-        absl::StrCat("log/identity has only one intact copy: ", was_damaged.status().message()));
-  } else if (*was_damaged) {
+        absl::StrCat("log/identity has only one intact copy: ", damage.status().message()));
+  } else if (!damage->empty()) {
     ++repaired_files_;
-    warnings_.push_back("a copy of log/identity was corrupt and has been rewritten");
+    warnings_.push_back("a copy of log/identity has been rewritten: " + *damage);
   }
   return absl::OkStatus();
 }
@@ -255,11 +255,11 @@ absl::Status DataDir::RecordClusterUuid(ClusterUuid uuid) {
 
 absl::StatusOr<int> DataDir::RepairSmallFiles(const std::vector<std::string>& peer_urls) const {
   ASSIGN_OR_RETURN(
-      const bool was_identity_damaged,
+      const std::string identity_damage,
       storage::RepairIdentity(options_.env, LogDirOf(path()), {options_.cluster, options_.self}));
   ASSIGN_OR_RETURN(const int count,
                    RepairClusterFiles(options_.env, path(), cluster_uuid_, peer_urls));
-  return count + (was_identity_damaged ? 1 : 0);
+  return count + (identity_damage.empty() ? 0 : 1);
 }
 
 }  // namespace synod::datadir

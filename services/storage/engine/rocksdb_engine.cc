@@ -233,13 +233,14 @@ struct DatabaseDeps {
         waiter(options.keep_waiting, options.logger),
         file_system(std::make_shared<EngineFileSystem>(options.dir, options.table_env, &value_log,
                                                        &waiter)),
+        parity(std::make_shared<ParityFileSystem>(file_system, Env::Posix(), options.logger)),
         env(rocksdb::NewCompositeEnv(parity)),
         pacing(env.get(), options.write_buffer_bytes) {}
 
   ValueLog value_log;
   ShortageWaiter waiter;
   const std::shared_ptr<EngineFileSystem> file_system;
-  const std::shared_ptr<ParityFileSystem> parity = std::make_shared<ParityFileSystem>(file_system);
+  const std::shared_ptr<ParityFileSystem> parity;
   const std::unique_ptr<rocksdb::Env> env;
   bool has_restored_current = false;
   RocksdbPacing pacing;

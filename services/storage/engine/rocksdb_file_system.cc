@@ -1,5 +1,7 @@
 #include "services/storage/engine/rocksdb_file_system.h"
 
+#include <unistd.h>
+
 #include <cerrno>
 #include <string>
 #include <utility>
@@ -31,8 +33,12 @@ rocksdb::IOStatus RetryableError(const absl::Status& status) {
 // Writes at explicit offsets, so that a write can be repeated after it has partly succeeded.
 class EngineFileSystem::WritableFile final : public rocksdb::FSWritableFile {
  public:
-  WritableFile(EngineFileSystem* owner, const ShortageWaiter* waiter, std::unique_ptr<File> file)
-      : owner_(*owner), waiter_(*waiter), file_(std::move(file)) {}
+  WritableFile(EngineFileSystem* owner, std::string path, std::unique_ptr<File> file, uint64_t size)
+      : owner_(*owner),
+        waiter_(owner->WaiterFor(path)),
+        path_(std::move(path)),
+        file_(std::move(file)),
+        size_(size) {}
 
   using FSWritableFile::Append;
   rocksdb::IOStatus Append(const rocksdb::Slice& data, const rocksdb::IOOptions& options,
@@ -45,6 +51,16 @@ class EngineFileSystem::WritableFile final : public rocksdb::FSWritableFile {
     status = waiter_.Await(std::move(status), write);
     if (status.ok()) size_ += data.size();
     return owner_.Report(status);
+  }
+  rocksdb::IOStatus Truncate(uint64_t size, const rocksdb::IOOptions& /*options*/,
+                             rocksdb::IODebugContext* /*debug*/) override {
+    if (size == size_) return rocksdb::IOStatus::OK();
+    if (::truncate(path_.c_str(), static_cast<off_t>(size)) != 0) {
+      const int error = errno;
+      return owner_.Report(IoError(error, absl::StrCat("truncate ", path_)));
+    }
+    size_ = size;
+    return rocksdb::IOStatus::OK();
   }
   rocksdb::IOStatus Flush(const rocksdb::IOOptions& /*options*/,
                           rocksdb::IODebugContext* /*debug*/) override {
@@ -73,8 +89,9 @@ class EngineFileSystem::WritableFile final : public rocksdb::FSWritableFile {
  private:
   EngineFileSystem& owner_;
   const ShortageWaiter& waiter_;
+  const std::string path_;
   std::unique_ptr<File> file_;
-  uint64_t size_ = 0;
+  uint64_t size_;
 };
 
 class EngineFileSystem::SequentialFile final : public rocksdb::FSSequentialFileOwnerWrapper {
@@ -179,9 +196,21 @@ rocksdb::IOStatus EngineFileSystem::NewWritableFile(const std::string& path,
       created = env_.Allocate(path, 0);
     }
     RETURN_IF_ERROR(created.status());
-    *file = std::make_unique<WritableFile>(this, &waiter, *std::move(created));
+    *file = std::make_unique<WritableFile>(this, path, *std::move(created), /*size=*/0);
     return absl::OkStatus();
   }));
+}
+
+// RocksDB's own class for writable files fails an assertion if fstatfs() fails.
+rocksdb::IOStatus EngineFileSystem::ReopenWritableFile(
+    const std::string& path, const rocksdb::FileOptions& /*options*/,
+    std::unique_ptr<rocksdb::FSWritableFile>* file, rocksdb::IODebugContext* /*debug*/) {
+  return Report([&]() -> absl::Status {
+    ASSIGN_OR_RETURN(auto opened, env_.Open(path));
+    ASSIGN_OR_RETURN(const uint64_t size, opened->Size());
+    *file = std::make_unique<WritableFile>(this, path, std::move(opened), size);
+    return absl::OkStatus();
+  }());
 }
 
 rocksdb::IOStatus EngineFileSystem::NewSequentialFile(

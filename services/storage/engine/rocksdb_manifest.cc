@@ -112,8 +112,9 @@ absl::StatusOr<bool> RestoreRocksdbCurrent(const std::string& dir) {
   ASSIGN_OR_RETURN(const auto manifests, ListManifests(dir));
   if (manifests.size() != 1) return false;
   const std::string expected = manifests[0] + "\n";
-  // An unreadable file is replaced too, because it can have no other valid contents.
-  const absl::StatusOr<std::string> stored = ReadIfPresent(dir + "/CURRENT");
+  // A file that stays unreadable is replaced too, because it can have no other valid contents.
+  absl::StatusOr<std::string> stored = ReadIfPresent(dir + "/CURRENT");
+  if (!stored.ok()) stored = ReadIfPresent(dir + "/CURRENT");
   if (!stored.ok() && !IsDeviceError(stored.status())) return stored.status();
   const std::string current = stored.value_or("");
   ASSIGN_OR_RETURN(const auto names, Env::Posix()->List(dir));

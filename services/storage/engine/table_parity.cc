@@ -249,6 +249,9 @@ class ParityFileSystem::Reader final : public rocksdb::FSRandomAccessFileOwnerWr
     if (status.IsIOError() && !status.GetDataLoss())
       return status;  // Says nothing about the pages.
     const bool is_readable = status.ok();
+    // A correction hides the error from RocksDB, so nothing else would name it.
+    if (status.IsIOError() && owner_.logger_ != nullptr)
+      owner_.logger_->Warn("cannot read a database file").With("error", status.ToString());
     for (size_t i = 0; i < pages.size(); i += kPageBytes) {
       const uint64_t page = (start + i) / kPageBytes;
       if (is_readable && table->Matches(page, absl::string_view(pages).substr(i))) continue;

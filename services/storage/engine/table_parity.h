@@ -18,6 +18,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
+#include "common/log/logger.h"
 #include "services/storage/env.h"
 
 namespace synod::storage {
@@ -26,9 +27,10 @@ namespace synod::storage {
 class ParityFileSystem final : public rocksdb::FileSystemWrapper {
  public:
   // `env` is used for corrections and uncached reads. It must access the same files as `target`.
+  // `logger` may be null.
   explicit ParityFileSystem(const std::shared_ptr<rocksdb::FileSystem>& target,
-                            Env* env = Env::Posix())
-      : FileSystemWrapper(target), env_(*env) {}
+                            Env* env = Env::Posix(), Logger* logger = nullptr)
+      : FileSystemWrapper(target), env_(*env), logger_(logger) {}
 
   // Reads and corrects a whole table, and returns the contents of a parity file for the bytes read.
   // Returns DataLoss if a page is unreadable or cannot be rewritten. Only RocksDB's checksums
@@ -66,6 +68,7 @@ class ParityFileSystem final : public rocksdb::FileSystemWrapper {
   std::shared_ptr<Table> Find(const std::string& path);  // Null if the table has no parity.
 
   Env& env_;
+  Logger* const logger_;
   std::atomic<uint64_t> corrected_pages_ = 0;
   absl::Mutex mutex_;  // Never held during I/O.
   std::map<std::string, std::shared_ptr<Table>> tables_ ABSL_GUARDED_BY(mutex_);

@@ -180,7 +180,10 @@ class SegmentedLog final : public AcceptorLog {
 absl::Status SegmentedLog::Start() {
   if (!manifest_->damage_at_open().ok()) RecordMetadataRepair(manifest_->damage_at_open());
   for (const auto& segment : segments_) {
-    if (segment->damaged()) RecordSegmentDamage(segment->id(), damage_.front());
+    if (!segment->damaged()) continue;
+    RecordSegmentDamage(segment->id(), damage_.empty()
+                                           ? "a segment was unreadable at an earlier startup"
+                                           : damage_.front());
   }
   if (segments_.empty() || segments_.back()->damaged()) return Rotate();
   pool_.Reserve();

@@ -110,8 +110,9 @@ absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir) {
   return absl::IsDataLoss(copy.status()) || absl::IsNotFound(copy.status()) ? identity : copy;
 }
 
-absl::StatusOr<bool> RepairIdentity(Env* env, const std::string& dir, const LogIdentity& identity) {
-  bool was_damaged = false;
+absl::StatusOr<std::string> RepairIdentity(Env* env, const std::string& dir,
+                                           const LogIdentity& identity) {
+  std::string damage;
   for (const absl::string_view name : {kIdentityFileName, kIdentityCopyFileName}) {
     const auto stored = ReadIdentityFile(env, absl::StrCat(dir, "/", name));
     if (stored.ok() && *stored == identity) continue;
@@ -119,10 +120,11 @@ absl::StatusOr<bool> RepairIdentity(Env* env, const std::string& dir, const LogI
         !absl::IsNotFound(stored.status())) {
       return stored.status();
     }
-    was_damaged |= name == kIdentityFileName || !absl::IsNotFound(stored.status());
+    if (name == kIdentityFileName || !absl::IsNotFound(stored.status()))
+      damage = std::string(stored.ok() ? "it names another member" : stored.status().message());
     RETURN_IF_ERROR(WriteDurably(env, dir, name, Encode(identity)));
   }
-  return was_damaged;
+  return damage;
 }
 
 absl::Status CheckIdentity(Env* env, const std::string& dir, const LogIdentity& expected) {

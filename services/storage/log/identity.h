@@ -43,8 +43,9 @@ absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir);
 absl::Status CheckIdentity(Env* env, const std::string& dir, const LogIdentity& expected);
 
 // Rewrites the identity file and its copy unless they are intact. CheckIdentity() must have
-// succeeded. Returns whether either was damaged. A missing copy is not damage.
-absl::StatusOr<bool> RepairIdentity(Env* env, const std::string& dir, const LogIdentity& identity);
+// succeeded. Returns what was wrong with them, or an empty string. A missing copy is not damage.
+absl::StatusOr<std::string> RepairIdentity(Env* env, const std::string& dir,
+                                           const LogIdentity& identity);
 
 }  // namespace synod::storage
 

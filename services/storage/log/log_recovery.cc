@@ -34,6 +34,7 @@ struct LoadedFile {
   std::unique_ptr<File> file;  // Null if the file is missing.
   std::string bytes;           // Unreadable bytes are replaced with zeros.
   std::vector<UnreadableRange> unreadable_ranges;
+  absl::Status read_error;
   std::vector<std::string> damage;  // One message for each problem found.
 };
 
@@ -56,6 +57,7 @@ absl::StatusOr<LoadedFile> ReadFile(Env* env, std::string path, OnReadError on_r
   ASSIGN_OR_RETURN(TolerantReadResult read, ReadTolerantly(*loaded_file.file, 0, size));
   loaded_file.bytes = std::move(read.bytes);
   loaded_file.unreadable_ranges = std::move(read.unreadable_ranges);
+  loaded_file.read_error = read.error;
   for (const UnreadableRange& range : loaded_file.unreadable_ranges) {
     loaded_file.damage.push_back(absl::StrCat(loaded_file.path, ": offset ", range.first, ": ",
                                               range.end - range.first, " bytes cannot be read (",
@@ -121,8 +123,13 @@ absl::StatusOr<RecoveredSegment> RecoverSegment(Env* env, const std::string& dir
     for (const UnreadableRange& range : loaded_file->unreadable_ranges)
       result.unreadable_sectors.push_back({loaded_file->path, range.first});
   }
+  // The scan cannot tell the zeros that replace unreadable bytes from corruption.
+  const absl::Status& read_error =
+      records.read_error.ok() ? identifiers.read_error : records.read_error;
+  const std::string cause =
+      read_error.ok() ? "" : absl::StrCat(" (after ", read_error.message(), ")");
   for (const SegmentDamage& damage : result.scan.damage) {
-    result.damage.push_back(FormatDamage(records.path, damage));
+    result.damage.push_back(FormatDamage(records.path, damage) + cause);
   }
 
   // The scan assumes that anything after the last known batch is a torn write that was never
@@ -139,7 +146,8 @@ absl::StatusOr<RecoveredSegment> RecoverSegment(Env* env, const std::string& dir
       !stored_segment_bytes.ok() || records.bytes.size() != *stored_segment_bytes ||
       is_tail_unreadable || !identifiers.damage.empty() || is_open_end_uncertain ||
       lost_batches.Contains({first_unknown_sequence, first_unknown_sequence + 1});
-  if (!result.is_end_recorded && tail_may_be_lost) {
+  const bool has_lost_tail = !result.is_end_recorded && tail_may_be_lost;
+  if (has_lost_tail) {
     uint64_t& end = result.scan.next_sequence;
     if (is_open_ended) {
       end = *end_sequence;
@@ -151,15 +159,18 @@ absl::StatusOr<RecoveredSegment> RecoverSegment(Env* env, const std::string& dir
       } while (lost_batches.Contains({end, end + 1}));
     }
     result.scan.batches.push_back({{first_unknown_sequence, result.scan.next_sequence}, false, {}});
-    result.damage.push_back(
-        absl::StrCat(records.path, ": offset ", result.scan.known_data_end,
-                     ": acknowledged batches may be missing after this offset"));
+    // An intact open-ended segment gets here only because an earlier read error counted as a loss.
+    if (!is_open_ended || is_open_end_uncertain) {
+      result.damage.push_back(
+          absl::StrCat(records.path, ": offset ", result.scan.known_data_end,
+                       ": acknowledged batches may be missing after this offset", cause));
+    }
   }
 
   result.segment =
       std::make_shared<Segment>(dir, identity, stored_segment_bytes.value_or(records.bytes.size()),
                                 std::move(records.file), std::move(identifiers.file));
-  result.segment->Restore(result.scan, !result.damage.empty());
+  result.segment->Restore(result.scan, has_lost_tail || !result.damage.empty());
   return result;
 }
 

@@ -100,8 +100,8 @@ TEST(ErrorTableTest, SynodErrorsSuggestRemedy) {
 TEST(ErrorTableTest, ShortensLongKeyOfDamagedValue) {
   EXPECT_EQ(UnreadableError(std::string(5000, 'k')).message(),
             "synod: a value of key \"" + std::string(512, 'k') +
-                "...\" is damaged, and no reachable member has a good copy; overwrite or delete "
-                "the key if it cannot be read, and compact its history");
+                "...\" cannot be read, and no reachable member has a good copy; start stopped "
+                "members, and check the logs for I/O errors before you replace the key");
 }
 
 }  // namespace

@@ -99,6 +99,18 @@ TEST_F(LogReadErrorTest, DeletesUnreadSegmentOnlyAfterRepair) {
   EXPECT_THAT(env_.Paths(), Not(Contains(RecordsFile(3))));
 }
 
+TEST_F(LogReadErrorTest, DoesNotReportReadErrorAsCorruption) {
+  failing_.Fail(EIO, "read", "03.log");
+  auto log = Open().value();
+  EXPECT_THAT(log->damage(), ::testing::Each(HasSubstr("Input/output error")));
+  Write(*log, {Promise(7), Repaired()});
+  log.reset();
+  failing_.EndFailures();
+  log = Open().value();
+  EXPECT_THAT(log->damage(), IsEmpty());
+  EXPECT_TRUE(log->repair_status().needs_repair);
+}
+
 TEST_F(LogReadErrorTest, DetectsLaterLossOfBatchThatWasKnownDuringTheError) {
   failing_.Fail(EIO, "read", "03.ids");
   ASSERT_EQ(Open().status(), absl::OkStatus());
