@@ -15,6 +15,10 @@ namespace {
 // The default of SETTINGS_MAX_FRAME_SIZE, which Synod never raises.
 constexpr size_t kMaxFramePayloadBytes = 16 << 10;
 
+// A sender fills all frames of a section but the last, so it has no need for many small ones.
+constexpr size_t kSmallFrameBytes = 1 << 10;
+constexpr int kMaxSmallFrames = 8;
+
 // The HPACK encoding of the length kFieldLimitBytes, for a string without Huffman coding.
 constexpr absl::string_view kLimitLengthPrefix = "\x7f\x81\xff\x03";
 static_assert(kFieldLimitBytes == 0x7f + 0x01 + (0x7f << 7) + (0x03 << 14));
@@ -92,6 +96,8 @@ void HeaderFieldLimiter::RewriteFrame(absl::string_view frame, std::string& outp
       padding_bytes = static_cast<uint8_t>(payload[0]);
     }
     if ((flags & NGHTTP2_FLAG_PRIORITY) != 0) leading_bytes += 5;
+  } else if (payload.size() < kSmallFrameBytes && ++position_.small_frames > kMaxSmallFrames) {
+    is_flooded_ = true;
   }
   // nghttp2 rejects such a frame.
   if (leading_bytes + padding_bytes > payload.size()) return absl::StrAppend(&output, frame);

@@ -8,6 +8,9 @@
 // Only a header section that spans several frames can contain such a string. For all other frames,
 // the limiter reads the frame header and copies nothing.
 //
+// A large section needs many CONTINUATION frames, so nghttp2's limit on their number is raised
+// (nghttp2_support.cc). The limiter detects a flood by the frames that carry little data instead.
+//
 // Thread safety: none.
 #ifndef SYNOD_COMMON_HTTP_HEADER_FIELD_LIMITER_H_
 #define SYNOD_COMMON_HTTP_HEADER_FIELD_LIMITER_H_
@@ -37,6 +40,9 @@ class HeaderFieldLimiter {
   // Returns true while the payload of a HEADERS or CONTINUATION frame is held back.
   bool is_holding_payload() const { return held_.size() >= kFrameHeaderBytes; }
 
+  // Returns true if the connection must end because of a CONTINUATION flood (CVE-2024-28182).
+  bool is_flooded() const { return is_flooded_; }
+
  private:
   static constexpr size_t kFrameHeaderBytes = 9;
 
@@ -47,6 +53,7 @@ class HeaderFieldLimiter {
     std::string length_prefix = {};  // The incomplete length of a string.
     size_t bytes_to_keep = 0;        // Of the current string.
     size_t bytes_to_drop = 0;        // They follow the bytes to keep.
+    int small_frames = 0;            // The small CONTINUATION frames so far.
   };
 
   void RewriteFrame(absl::string_view frame, std::string& output);
@@ -57,6 +64,7 @@ class HeaderFieldLimiter {
   size_t passing_bytes_;  // The next bytes of the input, which need no inspection.
   std::string held_;
   Position position_;
+  bool is_flooded_ = false;
 };
 
 }  // namespace synod

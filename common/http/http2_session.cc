@@ -486,22 +486,28 @@ void Http2Session::ReadSome() {
       }
       LimitUnsentBytes(transport_->fd(), kMaxUnsentSocketBytes);
     }
-    if (std::string storage; !Receive(field_limiter_.Filter(bytes, storage))) return;
+    std::string storage;
+    bytes = field_limiter_.Filter(bytes, storage);
+    if (field_limiter_.is_flooded()) return RejectInput("too many small CONTINUATION frames");
+    if (!Receive(bytes)) return;
     if (result.bytes < buffer.size()) break;
   }
   ScheduleFlush();
+}
+
+void Http2Session::RejectInput(const char* error) {
+  if (options_.is_server) {
+    Terminate(NGHTTP2_PROTOCOL_ERROR, error);  // Report the error to the client.
+  } else {
+    Close(absl::StrCat("HTTP/2: ", error));
+  }
 }
 
 bool Http2Session::Receive(absl::string_view bytes) {
   const ssize_t n = nghttp2_session_mem_recv(
       session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
   if (n < 0) {
-    const char* const error = nghttp2_strerror(static_cast<int>(n));
-    if (options_.is_server) {
-      Terminate(NGHTTP2_PROTOCOL_ERROR, error);  // Report the error to the client.
-    } else {
-      Close(absl::StrCat("HTTP/2: ", error));
-    }
+    RejectInput(nghttp2_strerror(static_cast<int>(n)));
     return false;
   }
   if (!should_yield()) return true;

@@ -176,6 +176,7 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   void ReadSome();
   // Passes `bytes` to nghttp2. Returns false if no more input may be read in this iteration.
   bool Receive(absl::string_view bytes);
+  void RejectInput(const char* error);  // Ends the connection.
   bool should_yield() const { return decompressed_bytes_ >= kMaxDecompressedBytesPerIteration; }
   bool SerializeFrames();
   bool StartNextTurn();
