@@ -93,9 +93,14 @@ void ClusterMap::SelectFromSeeds(const ObservedBackends& observed,
     const bool is_newly_bootstrapped = unpinned_uuid_ && !uuid.is_restored() &&
                                        uuid.generated_at() > unpinned_uuid_.generated_at();
     if (!is_newly_bootstrapped) return Adopt(uuid);
-    // If no seed remains in the earlier cluster, wait for its return or for a successor.
+    // If no seed remains in the earlier cluster, wait for its return or for a successor. It
+    // stays unpinned, because a pinned cluster whose members are unknown can have no successor.
     const auto earlier = seed_counts.find(unpinned_uuid_);
-    if (earlier == seed_counts.end() || earlier->second == 0) return Adopt(unpinned_uuid_);
+    if (earlier == seed_counts.end() || earlier->second == 0) {
+      uuid_ = unpinned_uuid_;
+      selection_ = Selection::kUnpinned;
+      return;
+    }
   }
   if (seed_counts.size() > 1) {
     const ClusterUuid unpinned_uuid = unpinned_uuid_;
