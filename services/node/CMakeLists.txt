@@ -9,6 +9,7 @@ synod_library(node
     member_certificates.cc
     auto_tls.cc etcd_data_dir.cc force_new_cluster.cc threads.cc
     config/etcd_flags.cc
+    config/listeners.cc
     config/options.cc
     cluster_clock.cc condition_tracker.cc health_monitor.cc size_history.cc stall_handover.cc
     shard_monitor.cc

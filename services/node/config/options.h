@@ -22,23 +22,10 @@
 #include "services/api/auth/passwords.h"
 #include "services/api/auth/tokens.h"
 #include "services/api/call/server_options.h"
+#include "services/node/config/listeners.h"
 #include "services/store/kv/command/command.h"
 
 namespace synod::node {
-
-struct ListenUrls {
-  std::vector<ServerUrl> client;
-  std::vector<ServerUrl> peer;
-  std::vector<ServerUrl> metrics;  // If empty, there is no metrics listener.
-  std::vector<ServerUrl> advertised_client;
-};
-
-bool AnyUsesTls(const std::vector<ServerUrl>& urls);
-bool AllUseTls(const std::vector<ServerUrl>& urls);
-std::vector<std::string> UrlStrings(const std::vector<ServerUrl>& urls);
-
-// Returns FailedPrecondition if the node could not listen on one of the URLs now.
-absl::Status CheckCanListenOnAll(const ListenUrls& urls);
 
 // See bootstrap.h.
 struct AutoJoinOptions {
