@@ -434,7 +434,7 @@ TEST_F(AutoJoinTest, BoundsAbandonedAndMalformedJoins) {
 
   Start(2, {{"--name", "a=b"}});
   EXPECT_EQ(process(2).WaitForExit(kTimeout), 1);
-  EXPECT_TRUE(AwaitLog(2, "correct --name"));
+  EXPECT_TRUE(AwaitLog(2, "contains a comma or an equal sign"));
 
   // These nodes crash after they have been added and before they have written anything.
   for (const int node : {2, 3, 4, 5}) {

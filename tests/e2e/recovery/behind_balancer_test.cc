@@ -35,7 +35,9 @@ testing::ProcessResult RunCtl(const Cluster& cluster, const std::vector<std::str
 }
 
 TEST(MemberListTest, NamesEachBalancerOnceAndNoNode) {
-  Cluster cluster({.nodes = 3, .security = kTlsAndAuth});
+  // With authentication, the nodes list only the balancers that they trust.
+  Cluster cluster(
+      {.nodes = 3, .node_flags = {"--trusted-balancer-cn=balancer"}, .security = kTlsAndAuth});
   const std::string url = "https://" + cluster.balancer_address();
   EXPECT_THAT(SyncedEndpoints(cluster.endpoint()), ElementsAre(url));
 

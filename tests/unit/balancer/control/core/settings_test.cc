@@ -31,7 +31,7 @@ TEST(SettingsTest, ParsesSeedAddressesAndDnsName) {
 
 TEST(SettingsTest, RejectsInvalidSeeds) {
   EXPECT_THAT(ErrorMessage(ParseSeeds("a:1,b").status()), HasSubstr("\"b\""));
-  EXPECT_THAT(ErrorMessage(ParseSeeds("a:1,,b:1").status()), HasSubstr("dns:///name:port"));
+  EXPECT_THAT(ErrorMessage(ParseSeeds(",").status()), HasSubstr("dns:///name:port"));
   EXPECT_THAT(ErrorMessage(ParseSeeds("a:0").status()), HasSubstr("must have a nonzero port"));
   EXPECT_THAT(ErrorMessage(ParseSeeds("a:1,b:1,a:1").status()),
               HasSubstr("\"a:1\" is listed twice"));
@@ -43,8 +43,7 @@ TEST(SettingsTest, ParsesWeights) {
   EXPECT_THAT(*ParseWeights("n1=5, 10.0.0.1:2379=0"),
               ElementsAre(Pair("10.0.0.1:2379", 0), Pair("n1", 5)));
   EXPECT_THAT(*ParseWeights(""), IsEmpty());
-  for (const char* text :
-       {"n1", "n1=", "=5", "n1=-1", "n1=1.5", "n1=1001", "n1=5,", "n1=99999999999"}) {
+  for (const char* text : {"n1", "n1=", "=5", "n1=-1", "n1=1.5", "n1=1001", "n1=99999999999"}) {
     EXPECT_THAT(ErrorMessage(ParseWeights(text).status()), HasSubstr("name=N")) << text;
   }
   EXPECT_THAT(ErrorMessage(ParseWeights("n1=1,n1=2").status()), HasSubstr("duplicate weight"));
@@ -60,10 +59,16 @@ TEST(SettingsTest, ParsesZones) {
   EXPECT_THAT(*ParseZones("n1=a, 10.0.0.1:2379=b"),
               ElementsAre(Pair("10.0.0.1:2379", "b"), Pair("n1", "a")));
   EXPECT_THAT(*ParseZones(""), IsEmpty());
-  for (const char* text : {"n1", "n1=", "=a", "n1=a,"}) {
+  for (const char* text : {"n1", "n1=", "=a"}) {
     EXPECT_THAT(ErrorMessage(ParseZones(text).status()), HasSubstr("name=ZONE")) << text;
   }
   EXPECT_THAT(ErrorMessage(ParseZones("n1=a,n1=b").status()), HasSubstr("duplicate zone"));
+}
+
+TEST(SettingsTest, IgnoresEmptyListItems) {
+  EXPECT_THAT(ParseSeeds("a:1,,b:1").value().addresses, ElementsAre("a:1", "b:1"));
+  EXPECT_THAT(ParseWeights("n1=5,").value(), ElementsAre(Pair("n1", 5)));
+  EXPECT_THAT(ParseZones("n1=a,").value(), ElementsAre(Pair("n1", "a")));
 }
 
 TEST(SettingsTest, ParsesRegistry) {
