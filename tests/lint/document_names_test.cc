@@ -70,7 +70,8 @@ std::set<std::string> SynodNamesBetween(const std::string& text, const std::stri
 std::set<std::string> MetadataKeysIn(const SourceTree& tree) {
   std::set<std::string> keys;
   for (const auto& [path, text] : tree) keys.merge(SynodNamesBetween(text, "\"", '"'));
-  for (const char* program : {"synod-balancer", "synod-bench", "synod-node"}) keys.erase(program);
+  for (const char* program : {"synod-balancer", "synod-bench", "synod-guard", "synod-node"})
+    keys.erase(program);
   return keys;
 }
 
@@ -105,8 +106,11 @@ TEST(DocumentNamesTest, RulesReferToExistingFunctionsAndTests) {
     tests.merge(WordsOf(cells[4]));
   }
   EXPECT_THAT(tests, SizeIs(::testing::Gt(20u)));
-  EXPECT_THAT(WordsInDirectory("services/paxos"), IsSupersetOf(functions));
+  std::set<std::string> known_functions = WordsInDirectory("services/paxos");
+  known_functions.merge(WordsInDirectory("services/replication/peers"));
+  EXPECT_THAT(known_functions, IsSupersetOf(functions));
   std::set<std::string> known_test_names = WordsInDirectory("tests/unit/paxos");
+  known_test_names.merge(WordsInDirectory("tests/unit/replication/peers"));
   for (const auto& file : std::filesystem::recursive_directory_iterator(
            std::filesystem::path(SYNOD_SOURCE_DIR) / "tests/scenarios")) {
     if (file.path().extension() == ".txt") known_test_names.merge(WordsOf(file.path().filename()));

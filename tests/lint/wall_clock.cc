@@ -43,6 +43,7 @@ constexpr std::array kAllowedPaths = {
     // Computes the age of the cluster, which must be measured across restarts.
     "services/replication/cluster/membership/cluster_identity.cc",
     "services/node/recovery/new_cluster.cc",  // A cluster UUID contains its creation time.
+    "services/node/recovery/restore.h",       // The first revision depends on the time of day.
     // The console shows the time of day of samples and events.
     "balancer/admin/state.cc",
     "balancer/control/timeline.cc",
