@@ -154,9 +154,7 @@ absl::StatusOr<RecoveredSegment> RecoverSegment(Env* env, const std::string& dir
     } else if (!result.unreadable_sectors.empty()) {
       end += kOpenEndGap;
     } else {
-      do {
-        ++end;
-      } while (lost_batches.Contains({end, end + 1}));
+      end = lost_batches.NextAbsent(end + 1);
     }
     result.scan.batches.push_back({{first_unknown_sequence, result.scan.next_sequence}, false, {}});
     // An intact open-ended segment gets here only because an earlier read error counted as a loss.

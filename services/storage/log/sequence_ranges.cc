@@ -28,6 +28,13 @@ bool SequenceRanges::Contains(SequenceRange range) const {
   });
 }
 
+uint64_t SequenceRanges::NextAbsent(uint64_t sequence) const {
+  for (const SequenceRange& range : ranges_) {
+    if (range.first <= sequence && sequence < range.end) return range.end;
+  }
+  return sequence;
+}
+
 void SequenceRanges::EraseBelow(uint64_t sequence) {
   std::vector<SequenceRange> remaining;
   for (const SequenceRange& range : ranges_) {

@@ -22,6 +22,8 @@ class SequenceRanges {
  public:
   void Add(SequenceRange range);
   bool Contains(SequenceRange range) const;
+  // Returns the lowest number that is at least `sequence` and is not in the set.
+  uint64_t NextAbsent(uint64_t sequence) const;
   void EraseBelow(uint64_t sequence);
 
   // Returns the ranges in ascending order. They are non-empty, disjoint and non-adjacent.

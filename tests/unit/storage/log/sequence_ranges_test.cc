@@ -31,6 +31,13 @@ TEST(SequenceRangesTest, MergesAdjacentAndOverlappingRanges) {
   EXPECT_THAT(ranges.ranges(), IsEmpty());
 }
 
+TEST(SequenceRangesTest, SkipsHugeRangeInOneStep) {
+  constexpr uint64_t kEnd = uint64_t{1} << 62;
+  SequenceRanges ranges;
+  ranges.Add({1, kEnd});
+  EXPECT_EQ(ranges.NextAbsent(1), kEnd);
+}
+
 TEST(SequenceRangesTest, MatchesReferenceModel) {
   Random random(1);
   for (int run = 0; run < 200; ++run) {
@@ -49,6 +56,9 @@ TEST(SequenceRangesTest, MatchesReferenceModel) {
     }
     for (uint64_t sequence = 0; sequence < 50; ++sequence) {
       EXPECT_EQ(ranges.Contains({sequence, sequence + 1}), model.contains(sequence)) << sequence;
+      uint64_t absent = sequence;
+      while (model.contains(absent)) ++absent;
+      EXPECT_EQ(ranges.NextAbsent(sequence), absent);
     }
   }
 }
