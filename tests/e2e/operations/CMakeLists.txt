@@ -5,6 +5,7 @@ synod_e2e_test(stop_signal_test)
 synod_e2e_test(auto_join_test
   SOURCES auto_cluster.cc
   DEPS synod::kv synod::peers synod::rocksdb_engine FAST *.JoinsThroughAnyUrlOfSeed)
+synod_e2e_test(missed_changes_test FAST MissedChangesTest.StaleVoterFormsQuorum*)
 synod_e2e_test(slow_join_test LOAD core)
 synod_e2e_test(disaster_recovery_test FAST *.RecoverKeepsAuth*)
 synod_e2e_test(etcd_config_test
