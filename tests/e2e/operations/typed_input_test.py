@@ -134,6 +134,7 @@ class ClusterTest(ProgramTestCase):
             revision = self.cluster.nodes[0].put("zeros", "")["header"]["revision"]
         self.assertIn(f'"mod_revision":{revision}',
                       self.ctl("get", "zeros", f"--rev=0{revision}", "-w", "json"))
+        self.assertIn("to revision 10:", self.ctl("undo", "zeros", "--exact", "--to-revision=010"))
 
     def test_value_on_stdin_has_a_limit(self):
         self.assertIn("exceeds the limit of 64 MiB",
