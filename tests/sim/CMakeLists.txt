@@ -87,9 +87,9 @@ function(synod_schedule_test bug rule seed)
     PROPERTIES PASS_REGULAR_EXPRESSION "FAILED: (node [0-9]+: )?${rule}: ")
 endfunction()
 synod_schedule_test(durable-early L3 12)
-synod_schedule_test(lowest-vote-wins O1 73)
-synod_schedule_test(reuse-ballot O6 48)
-synod_schedule_test(truncate-after-swap S1 3)
+synod_schedule_test(lowest-vote-wins O1 149)
+synod_schedule_test(reuse-ballot O6 12)
+synod_schedule_test(truncate-after-swap S1 6)
 
 # Regression test: a delayed cluster view must not make a balancer treat a dead node as alive.
 synod_sim_test(sim_schedule_late-view synod-sim --seed 765381155919 --coverage

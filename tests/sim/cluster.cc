@@ -41,6 +41,8 @@ RunOptions DrawOptions(uint64_t seed, Random random) {
   if (ShouldInjectDamage(seed)) AddRepairFaults(seed, options);
   if (options.node.expects_damage && ShouldDamageAllNodes(seed)) AddSharedDamage(seed, options);
   MaybeAddReadErrors(seed, options);
+  MaybeAddFailingWrites(seed, options);
+  MaybeAddRepeatedSnapshots(seed, options);
   // The checks of repairs expect every read of a value to use the value log.
   options.node.has_production_sizes =
       !options.node.expects_damage && ShouldUseProductionSizes(seed);

@@ -32,6 +32,7 @@ using synod::sim::RunSpec;
 using synod::sim::Schedule;
 
 constexpr int kMaxShrinkRuns = 2000;
+constexpr double kRareHitsPerRun = 0.02;
 constexpr uint64_t kMaxRandomFirstSeed = 1'000'000'000'000;
 
 int UsageError(absl::string_view message) {
@@ -133,6 +134,17 @@ int CheckCoverage(const Coverage& coverage) {
   return kExitViolation;
 }
 
+// Prints lines for regression_seeds.txt, for the points that --update would take long to reach.
+void PrintRareCoveragePoints(const synod::sim::SweepTotals& totals) {
+  for (size_t i = 0; i < synod::sim::kNumCoveragePoints; ++i) {
+    const auto point = static_cast<synod::sim::CoveragePoint>(i);
+    const double hits_per_run =
+        static_cast<double>(totals.coverage.Count(point)) / static_cast<double>(totals.runs);
+    if (hits_per_run > 0 && hits_per_run < kRareHitsPerRun)
+      std::cout << "rare: " << totals.example_seeds[i] << " " << NameOf(point) << "\n";
+  }
+}
+
 int RunSweep(const synod::sim::SweepOptions& options, bool check_coverage) {
   const auto start = std::chrono::steady_clock::now();
   const synod::sim::SweepTotals totals = synod::sim::Sweep(
@@ -141,6 +153,7 @@ int RunSweep(const synod::sim::SweepOptions& options, bool check_coverage) {
   const std::chrono::duration<double> wall_seconds = std::chrono::steady_clock::now() - start;
   PrintTotals(totals, wall_seconds.count(), options.jobs);
   if (!options.is_sharded) PrintUnshardedTotals(totals);
+  if (check_coverage && !options.is_sharded) PrintRareCoveragePoints(totals);
   if (totals.failures > 0) return kExitViolation;
   if (!check_coverage) return kExitSuccess;
   return options.is_sharded ? CheckCoverage(totals.shard_coverage) : CheckCoverage(totals.coverage);

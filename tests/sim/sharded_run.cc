@@ -175,6 +175,7 @@ void ShardedRun::Simulate() {
 
   world_.Record(NodeId(), "heal-all", {});
   nemesis_.Heal();
+  world_.is_healed = true;
   workload_.Stop();
   operator_.Stop();
   for (const auto& watch : watches_) watch->Stop();

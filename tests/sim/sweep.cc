@@ -59,6 +59,10 @@ void AddToTotals(SweepTotals& totals, const RunResult& result) {
   totals.runs_with_adjusted_election_time += result.election_time_adjusted ? 1 : 0;
   totals.simulated_time += result.simulated_time;
   totals.coverage.Add(result.coverage);
+  for (size_t i = 0; i < kNumCoveragePoints; ++i) {
+    if (result.coverage.Count(static_cast<CoveragePoint>(i)) > 0)
+      totals.example_seeds[i] = result.seed;
+  }
   totals.shard_coverage.Add(result.shard_coverage);
   if (result.timeouts_until_leader > totals.max_timeouts_until_leader) {
     totals.max_timeouts_until_leader = result.timeouts_until_leader;

@@ -3,6 +3,7 @@
 #ifndef SYNOD_TESTS_SIM_SWEEP_H_
 #define SYNOD_TESTS_SIM_SWEEP_H_
 
+#include <array>
 #include <cstdint>
 #include <functional>
 #include <string>
@@ -49,6 +50,7 @@ struct SweepTotals {
   absl::Duration simulated_time;
   absl::Duration cpu_time;  // Total CPU time of the runs, excluding repetitions.
   Coverage coverage;
+  std::array<uint64_t, kNumCoveragePoints> example_seeds = {};  // A seed that reached each point.
   ShardCoverage shard_coverage;
   double max_timeouts_until_leader = 0;  // In election timeouts; see RunResult in run.h.
   uint64_t slowest_election_seed = 0;

@@ -5,6 +5,9 @@
 #include <set>
 #include <utility>
 
+#include "services/storage/snapshot/state_directories.h"
+#include "tests/sim/world/format.h"
+
 namespace synod::sim {
 namespace {
 
@@ -206,6 +209,12 @@ void Nemesis::ArmSnapshotFault(Node& node, const PlannedFault& fault) {
   const auto damage = static_cast<Damage>(random.Below(kNumDamageKinds));
   node.SetSnapshotHook(stage, [this, &node, &fault, stage, damage, random]() mutable {
     if (!active_) return true;
+    // Only now are both state directories in use, so that recovery depends on the control file.
+    if (stage == Stage::kDownloaded && Random(random).Chance(0.3)) {
+      node.CorruptState(damage, random.Fork(), Concat(kDataDir, "/", storage::kStateControlFile));
+      Crash(node, fault.duration, random.Chance(0.3));
+      return true;
+    }
     if (node.CorruptSnapshot(stage, damage, random.Fork()).empty()) return false;
     // Crash the node so that it rereads the corrupted snapshot files when it restarts.
     if (stage == Stage::kSwapped) Crash(node, fault.duration, random.Chance(0.3));

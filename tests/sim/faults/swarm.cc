@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <array>
+#include <bit>
 
 #include "balancer/policies/policy.h"
 #include "tests/sim/world/format.h"
@@ -300,6 +301,28 @@ void MaybeAddReadErrors(uint64_t seed, RunOptions& options) {
   faults.mean_duration = DrawBetween(random, absl::Milliseconds(100), absl::Seconds(3));
   faults.num_nodes = options.num_nodes + options.num_spares;
   MergeIntoSchedule(DrawSchedule(faults, random.Fork()), options.schedule);
+}
+
+void MaybeAddFailingWrites(uint64_t seed, RunOptions& options) {
+  constexpr uint64_t kSalt = 0xfa11ed;
+  if (options.num_balancers == 0 || !Random(seed ^ kSalt).Chance(0.08)) return;
+  options.client.compaction_fraction = 0.7;  // Most of these revisions are already compacted.
+  options.client.read_fraction = 0.1;
+}
+
+void MaybeAddRepeatedSnapshots(uint64_t seed, RunOptions& options) {
+  constexpr uint64_t kSalt = 0x2e9ea7;
+  Random random(seed ^ kSalt);
+  if (options.faulty_disks == 0 || !random.Chance(0.05)) return;
+  EnableAggressiveTruncation(options.node);
+  const NodeId node(std::countr_zero(options.faulty_disks));
+  constexpr absl::Duration kOutage = absl::Seconds(1);
+  Schedule faults;
+  for (auto start = kOutage; start < options.fault_phase_duration; start += 2 * kOutage) {
+    for (const Fault fault : {Fault::kIsolate, Fault::kDamageSnapshot})
+      faults.push_back({start, fault, kOutage, node, NodeId(), random.Next()});
+  }
+  MergeIntoSchedule(faults, options.schedule);
 }
 
 void MakeSnapshotsSlow(NodeOptions& node) {

@@ -75,6 +75,12 @@ void AddSharedDamage(uint64_t seed, RunOptions& options);
 // For some seeds, adds read errors on any number of nodes, and enables the scrubber.
 void MaybeAddReadErrors(uint64_t seed, RunOptions& options);
 
+// For a few seeds with balancers, makes many writes return an error, which a session must store.
+void MaybeAddFailingWrites(uint64_t seed, RunOptions& options);
+
+// For a few seeds, makes a node with a faulty disk install one snapshot after another.
+void MaybeAddRepeatedSnapshots(uint64_t seed, RunOptions& options);
+
 // Makes snapshots frequent and slow, so that the log sometimes overtakes a download.
 void MakeSnapshotsSlow(NodeOptions& node);
 

@@ -153,9 +153,19 @@ void Node::Join() {  // The second phase of startup: starts taking part in the c
 
 // Checks rule A6 (docs/internals/testing.md): a read error that has passed costs no vote.
 void Node::CheckLostVotes(const paxos::RecoveredState& recovered) {
+  if (!HasReadFailed()) failed_reads_before_tail_sync_ = earlier_failed_reads_;
   if (log_corrupted() || (recovered.lost_votes.empty() && !recovered.lost_through)) return;
-  if (!HasReadFailed())
+  if (!HasReadFailed()) {
+    // Once the peers have replaced the unread records, the log may free their segments. It then
+    // reports every chosen slot without a record as lost, up to the ballot of that time.
+    const bool is_repaired = unread_through_ && !recovered.lost_through &&
+                             std::ranges::all_of(recovered.lost_votes, [this](const auto& vote) {
+                               return vote.bound <= unread_through_;
+                             });
+    if (is_repaired || may_have_lost_tail_) return;
     return world_.verdict.Fail(Concat("A6: node ", id(), " lost votes although its log is intact"));
+  }
+  unread_through_ = std::max(unread_through_, recovered.lost_through);
   volatile_state_->has_unread_votes = true;
   world_.coverage.Hit(CoveragePoint::kStartedWithUnreadVotes);
   const auto num_affected = std::ranges::count_if(nodes_, [](const auto& node) {
@@ -382,6 +392,8 @@ void Node::LosePower() {
   coverage_tracker_.OnDied(id());
   process_.Kill();
   storage_.disk().LosePower();
+  // Recovery does not sync a segment with read errors, so a batch that it has seen may be gone.
+  may_have_lost_tail_ |= storage_.disk().num_failed_reads() > failed_reads_before_tail_sync_;
   volatile_state_.reset();
 }
 

@@ -88,10 +88,10 @@ class Node final : private cluster::PeerClient {
   // key-value state. The node may be restarted afterward.
   void Wipe();
   void WipeStateEngine();
-  // CorruptLog() corrupts the log files, and CorruptState() corrupts the state and snapshot files.
-  // They return the location of the corruption, or an empty string if nothing was corrupted.
+  // CorruptLog() corrupts the log files, and CorruptState() corrupts a state or snapshot file at or
+  // below `root`. They return the location of the corruption, or an empty string if there is none.
   std::string CorruptLog(Damage damage, Random random);
-  std::string CorruptState(Damage damage, Random random);
+  std::string CorruptState(Damage damage, Random random, const std::string& root = kDataDir);
   // Points in a snapshot transfer at which faults can be injected. kSent is reached when a chunk is
   // sent. The receiver then downloads the snapshot, truncates its log, and swaps the state
   // directories. Each of these three steps ends with a disk sync. kDownloaded, kTruncated, and
@@ -406,6 +406,9 @@ class Node final : private cluster::PeerClient {
   MonotonicTime apply_stalled_until_;
   MonotonicTime restart_time_;
   uint64_t earlier_failed_reads_ = 0;  // Before the start of the current process.
+  paxos::Ballot unread_through_;  // The highest lost-through ballot that a read error has caused.
+  uint64_t failed_reads_before_tail_sync_ = 0;  // Before the latest start without a read error.
+  bool may_have_lost_tail_ = false;
   bool have_faults_ended_ = false;
   bool may_vote_ = false;
   bool retired_ = false;

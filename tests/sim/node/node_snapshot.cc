@@ -97,8 +97,8 @@ void Node::RunSnapshotHook(SnapshotStage stage) {
   if (!hook()) armed_hook = hook;  // A hook that returns false stays armed.
 }
 
-std::string Node::CorruptState(Damage damage, Random random) {
-  std::string location = storage_.disk().CorruptUnder(damage, kDataDir, random);
+std::string Node::CorruptState(Damage damage, Random random, const std::string& root) {
+  std::string location = storage_.disk().CorruptUnder(damage, root, random);
   state_corrupted_since_open_ =
       state_corrupted_since_open_ ||
       (!location.empty() && !absl::StartsWith(location, SnapshotsDir() + "/"));

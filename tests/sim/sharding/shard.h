@@ -57,6 +57,7 @@ class ShardedWorld : public World {
   void CountFault(MoveFault fault, const Shard& shard);
 
   const bool has_faults;
+  bool is_healed = false;
   // The highest revision of the aligned writes that nodes have acknowledged, except for those that
   // had to skip a shard because of a fault.
   kv::Revision aligned_revision = 0;

@@ -13,11 +13,14 @@ namespace synod::sim {
 namespace {
 
 constexpr absl::Duration kNodeCallTimeout = absl::Seconds(2);
+// A real node waits this long. After healing, a call may still wait for a batch whose command was
+// lost earlier, and that batch is repeated only after kBatchCallTimeout.
+constexpr absl::Duration kHealedNodeCallTimeout = absl::Seconds(7);
 
 using SharedNodeCall = std::shared_ptr<const NodeCall>;
 
 MonotonicTime DeadlineOf(const NodeCall& call) {
-  return call.world.loop.now() + kNodeCallTimeout;
+  return call.world.loop.now() + (call.world.is_healed ? kHealedNodeCallTimeout : kNodeCallTimeout);
 }
 
 void RejectCall(const NodeCall& call, const absl::Status& status) {
