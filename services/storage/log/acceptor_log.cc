@@ -157,7 +157,7 @@ class SegmentedLog final : public AcceptorLog {
   // Whether the last Sync() left records unwritten for lack of space or descriptors.
   bool awaiting_space_ = false;
   std::optional<UnreadBatches> unread_batches_;
-  const std::vector<UnreadableSector> unreadable_sectors_;
+  std::vector<UnreadableSector> unreadable_sectors_;  // Only those of `segments_`.
   uint64_t repair_count_ = 0;
   SegmentPool pool_;
 
@@ -349,6 +349,9 @@ absl::Status SegmentedLog::Truncate(Slot slot, TruncationKind kind) {
     segments_.erase(segments_.begin(),
                     segments_.begin() + static_cast<ptrdiff_t>(obsolete_segments.size()));
   }
+  std::erase_if(unreadable_sectors_, [&](const UnreadableSector& sector) {
+    return sector.segment <= obsolete_segments.back()->id();
+  });
   for (const auto& segment : obsolete_segments) pool_.Recycle(*segment);
   pool_.Reserve();
   return absl::OkStatus();

@@ -121,7 +121,7 @@ absl::StatusOr<RecoveredSegment> RecoverSegment(Env* env, const std::string& dir
     result.damage.insert(result.damage.end(), loaded_file->damage.begin(),
                          loaded_file->damage.end());
     for (const UnreadableRange& range : loaded_file->unreadable_ranges)
-      result.unreadable_sectors.push_back({loaded_file->path, range.first});
+      result.unreadable_sectors.push_back({identity.id, loaded_file->path, range.first});
   }
   // The scan cannot tell the zeros that replace unreadable bytes from corruption.
   const absl::Status& read_error =

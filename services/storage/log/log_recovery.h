@@ -35,6 +35,7 @@ struct UnreadBatches {
 
 // The start of a range that recovery could not read.
 struct UnreadableSector {
+  uint64_t segment = 0;
   std::string path;
   uint64_t offset = 0;
 };

@@ -132,6 +132,21 @@ TEST_F(LogReadErrorTest, AsksForRestartOnceMissingRecordsAreReadable) {
   EXPECT_THAT(std::string(status.message()), HasSubstr("is readable again"));
 }
 
+TEST_F(LogReadErrorTest, DoesNotWaitForSegmentThatWasFreed) {
+  failing_.error_of = [](const std::string& call) {
+    const bool is_affected = call == "read " + RecordsFile(1) || call == "read " + RecordsFile(2) ||
+                             call == "read " + IdentifiersFile(3);
+    return is_affected ? EIO : 0;
+  };
+  const auto log = Open().value();
+  ASSERT_EQ(log->TruncateThrough(Slot(21), TruncationKind::kDurable), absl::OkStatus());
+  ASSERT_THAT(env_.Paths(), Not(Contains(RecordsFile(2))));
+  failing_.EndFailures();
+  absl::Status status;
+  for (int i = 0; i < 8; ++i) status.Update(log->Repair());  // One of these calls reads a sector.
+  EXPECT_THAT(std::string(status.message()), HasSubstr("is readable again"));
+}
+
 TEST_F(LogReadErrorTest, UnreadableMetadataIsNotReportedAsLost) {
   for (const char* files : {"manifest-", "identity"}) {
     failing_.Fail(EIO, "read", files);
