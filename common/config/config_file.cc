@@ -13,6 +13,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "common/base/check.h"
 #include "common/base/parse.h"
@@ -80,12 +81,28 @@ class JsonChecker final : public Json::json_sax_t {
   absl::Status status_;
 };
 
+// The parser's errors do not name the characters that are invisible or come from pasting. Returns a
+// suffix for an error in `error_line`, which counts from 0, or an empty string.
+std::string YamlSyntaxHint(absl::string_view text, size_t error_line) {
+  size_t number = 0;
+  for (const absl::string_view line : absl::StrSplit(text, '\n')) {
+    // A key without a proper colon is noticed only in a later line.
+    if (absl::StrContains(line.substr(0, line.find('#')), "\xc2\xa0"))
+      return absl::StrCat("; line ", number + 1, " contains a non-breaking space");
+    if (number++ < error_line) continue;
+    if (absl::StrContains(line.substr(0, line.find_first_not_of(" \t")), '\t'))
+      return "; indent with spaces instead of tabs";
+    return absl::StartsWith(line, "```") ? "; remove the Markdown code fence" : "";
+  }
+  return "";
+}
+
 // Converts a YAML document to a JSON value in which every scalar is a string or null. It reads
 // parser events instead of loading the document, so that it can stop as soon as the input is too
 // deep or too large.
 class YamlReader {
  public:
-  explicit YamlReader(absl::string_view text) {
+  explicit YamlReader(absl::string_view text) : text_(text) {
     SYNOD_CHECK(yaml_parser_initialize(&parser_) == 1);
     yaml_parser_set_input_string(&parser_, reinterpret_cast<const yaml_char_t*>(text.data()),
                                  text.size());
@@ -127,7 +144,9 @@ class YamlReader {
     if (!status_.ok()) return false;
     yaml_event_delete(&event_);
     if (yaml_parser_parse(&parser_, &event_) == 1) return true;
-    FailAt(parser_.problem_mark, parser_.problem == nullptr ? "out of memory" : parser_.problem);
+    FailAt(parser_.problem_mark,
+           absl::StrCat(parser_.problem == nullptr ? "out of memory" : parser_.problem,
+                        YamlSyntaxHint(text_, parser_.problem_mark.line)));
     return false;
   }
 
@@ -201,6 +220,7 @@ class YamlReader {
     return map;
   }
 
+  const absl::string_view text_;
   yaml_parser_t parser_{};
   yaml_event_t event_{};
   absl::Status status_;

@@ -67,6 +67,12 @@ class ConfigurationTest(ProgramTestCase):
         flag = self.config("client-transport-security: {client-cert-auth:true}")
         self.assertIn('key "client-cert-auth:true" has no value', self.reject("synod-node", flag))
 
+    def test_yaml_error_names_characters_from_pasting(self):
+        for text, cause in (("client-transport-security:\n\tauto-tls: no\n", "instead of tabs"),
+                            ("name:\xa0a\ndata-dir: b\n", "line 1 contains a non-breaking space"),
+                            ("```yaml\nname: a\n```\n", "Markdown code fence")):
+            self.assertIn(cause, self.reject("synod-node", self.config(text)))
+
     def test_yaml_numbers_may_have_exponents_and_underscores(self):
         self.accept("synod-node", self.config(
             "quota-backend-bytes: 8.589934592e+09\nsnapshot-count: 10_000\n"
