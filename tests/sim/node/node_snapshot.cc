@@ -109,7 +109,8 @@ std::string Node::CorruptSnapshot(SnapshotStage stage, Damage damage, Random ran
   const storage::StateDirectories& directories = *volatile_state_->storage.directories;
   std::string dir = directories.incoming_dir();
   if (stage == SnapshotStage::kSent) dir = SnapshotsDir();
-  if (stage == SnapshotStage::kSwapped) dir = directories.active_dir();
+  if (stage == SnapshotStage::kSwapped)
+    return CorruptState(damage, random, directories.active_dir());
   return storage_.disk().CorruptUnder(damage, dir, random);
 }
 
