@@ -11,8 +11,10 @@ namespace {
 
 constexpr size_t kCommandOverheadBytes = 8 + 8 + 4 + 4;
 
+// `synodctl convert` reads logs of release 1.1.0, which set the upper four bits of the kind byte.
 Value::Kind KindOf(absl::string_view value) {
-  return static_cast<Value::Kind>(value[0]);
+  const auto byte = static_cast<uint8_t>(value[0]);
+  return static_cast<Value::Kind>(byte > 0xf0 ? byte - 0xf0 : byte);
 }
 
 CommandView ReadCommand(ByteReader& reader, uint32_t* checksum = nullptr) {

@@ -25,3 +25,9 @@ foreach(files backups directories)
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/release_1.py ${files} --programs=${CMAKE_BINARY_DIR}/bin
     BUILD synod-node synodctl LABELS e2e full)
 endforeach()
+
+foreach(data member cluster)
+  synod_command_test(upgrade_conversion_${data}
+    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/conversion.py ${data} --programs=${CMAKE_BINARY_DIR}/bin
+    BUILD synod-node synod-balancer synodctl LABELS e2e full)
+endforeach()

@@ -196,7 +196,7 @@ def _add_and_remove_shard(programs, node, work):
     node.forget_tokens()  # The removal has replaced their key.
 
 
-def _read_contents(node):
+def read_contents(node):
     """Returns everything that clients can observe, except for what depends on time."""
     store_hash = node.call("maintenance/hashkv", {})
     compacted = int(store_hash["compact_revision"])
@@ -224,7 +224,7 @@ def _read_contents(node):
 
 
 def _format_contents(node):
-    return json.dumps(_read_contents(node), indent=1, sort_keys=True) + "\n"
+    return json.dumps(read_contents(node), indent=1, sort_keys=True) + "\n"
 
 
 def _newest_version(node):

@@ -18,24 +18,24 @@ from data_directory import (ALL_KEYS, DATA, LEASE_TTL_SECONDS, PASSWORDS, CheckE
 from launch.cluster import encode
 from launch.process import TIMEOUT_SECONDS, wait_for
 
-_FILES = DATA / "release-1"
-_BACKUPS = _FILES / "backups-1.1.0.tar.xz"
+FILES = DATA / "release-1"
+_BACKUPS = FILES / "backups-1.1.0.tar.xz"
 _ARCHIVES = ("archive", "encrypted-archive")
 
 
-def _try_run(*command):
+def try_run(*command):
     return subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
 
 
-def _run(*command):
-    result = _try_run(*command)
+def run(*command):
+    result = try_run(*command)
     if result.returncode != 0:
         raise CheckError(f"{command} failed: {result.stderr}")
     return result.stdout
 
 
-def _extract(archive, directory):
-    _run("tar", "--extract", "--no-same-owner", f"--file={archive}", f"--directory={directory}")
+def extract(archive, directory):
+    run("tar", "--extract", "--no-same-owner", f"--file={archive}", f"--directory={directory}")
 
 
 def _read_contents(node):
@@ -69,13 +69,13 @@ def create(programs, work):
     ctl = programs / "synodctl"
     files = work / "backups"
     files.mkdir()
-    recipient = "--recipient=" + _run(ctl, "backup", "keygen", files / "key").strip()
+    recipient = "--recipient=" + run(ctl, "backup", "keygen", files / "key").strip()
 
     def await_archives(revision):
         for name in _ARCHIVES:
             command = [ctl, "backup", "export", files / name, work / f"{name}-{revision}.db",
                        f"--revision={revision}", *_identity_flags(files, name)]
-            wait_for(f"revision {revision} in {name}", lambda: _try_run(*command).returncode == 0)
+            wait_for(f"revision {revision} in {name}", lambda: try_run(*command).returncode == 0)
 
     with run_node(programs, work / "n1") as node:
         enable_auth(node)
@@ -91,11 +91,11 @@ def create(programs, work):
             for agent in agents:
                 agent.terminate()
                 agent.wait(TIMEOUT_SECONDS)
-        _run(*as_root, "snapshot", "save", files / "snapshot")
-        _run(*as_root, "snapshot", "save", files / "encrypted-snapshot", recipient)
+        run(*as_root, "snapshot", "save", files / "snapshot")
+        run(*as_root, "snapshot", "save", files / "encrypted-snapshot", recipient)
         (files / "contents.json").write_text(json.dumps(_read_contents(node), indent=1))
-    _run("tar", "--create", "--xz", "--numeric-owner", "--owner=0", "--group=0",
-         f"--file={_BACKUPS}", f"--directory={work}", "backups")
+    run("tar", "--create", "--xz", "--numeric-owner", "--owner=0", "--group=0",
+        f"--file={_BACKUPS}", f"--directory={work}", "backups")
 
 
 def _identity_flags(files, name):
@@ -104,17 +104,17 @@ def _identity_flags(files, name):
 
 def check_backups(programs, work):
     ctl = programs / "synodctl"
-    _extract(_BACKUPS, work)
+    extract(_BACKUPS, work)
     files = work / "backups"
     expected = json.loads((files / "contents.json").read_text())
     for name in ("snapshot", "encrypted-snapshot", *_ARCHIVES):
         source = [files / name, *_identity_flags(files, name)]
         if name in _ARCHIVES:
-            _run(ctl, "backup", "verify", *source)
-            _run(ctl, "backup", "export", *source, work / f"{name}.db")
+            run(ctl, "backup", "verify", *source)
+            run(ctl, "backup", "export", *source, work / f"{name}.db")
             source = [work / f"{name}.db"]
         with new_node(programs, work / name) as member:
-            _run(ctl, "snapshot", "restore", *source, *member.identity_flags())
+            run(ctl, "snapshot", "restore", *source, *member.identity_flags())
         with run_node(programs, work / name) as node:
             actual = _read_contents(node)
         if actual != expected:
@@ -122,7 +122,7 @@ def check_backups(programs, work):
         print(f"{name}: restored")
 
 
-def _fingerprint(directory):
+def fingerprint(directory):
     """The modification times of the directories also expose files that existed only briefly."""
     return {path: (path.lstat().st_mode, path.lstat().st_mtime_ns,
                    path.is_file() and hashlib.sha1(path.read_bytes()).digest())
@@ -130,18 +130,18 @@ def _fingerprint(directory):
 
 
 def _expect_rejections(programs, old, work, *node_flags):
-    before = _fingerprint(old)
+    before = fingerprint(old)
     with new_node(programs, old / "n1") as member:
         node = [member.program, *member.default_flags(), *node_flags]
     recover = [programs / "synodctl", "recover", old / "n1"]
     for command in (node, [*node, "--force-new-cluster"], [*node, "--initial-cluster-state=auto"],
                     [*recover, f"--snapshot={work / 'recovered.db'}"],
                     [*recover, f"--data-dir={work / 'recovered'}"]):
-        result = _try_run(*command)
-        steps = ("written by Synod 1.x", "synodctl snapshot save", "synodctl snapshot restore")
+        result = try_run(*command)
+        steps = ("written by Synod 1.x", "synodctl convert")
         if result.returncode != 1 or not all(text in result.stderr for text in steps):
             raise CheckError(f"{command} exited with status {result.returncode}: {result.stderr}")
-    if _fingerprint(old) != before:
+    if fingerprint(old) != before:
         raise CheckError(f"{old} was modified")
 
 
@@ -149,7 +149,7 @@ def check_directories(programs, work):
     for release in ("1.0.0", "1.1.0"):
         old = work / release
         old.mkdir()
-        _extract(_FILES / f"directory-{release}.tar.xz", old)
+        extract(FILES / f"directory-{release}.tar.xz", old)
         _expect_rejections(programs, old, work)
         wal = (old / "n1/log").rename(old / "wal")
         (old / "n1/log").symlink_to(wal)

@@ -188,6 +188,26 @@ absl::StatusOr<datadir::DataDirLock> LockEmptyDataDir(const std::string& dir) {
   return lock;
 }
 
+absl::Status CheckOutsideSource(const std::string& output, const std::string& source_dir) {
+  namespace fs = std::filesystem;
+  std::error_code error;
+  fs::path target = fs::absolute(output, error);
+  if (!error) target = fs::weakly_canonical(target, error);
+  if (error) return IoError(error.value(), output);
+
+  // The log directory may be a link to another place.
+  for (const std::string& dir : {source_dir, datadir::LogDirOf(source_dir)}) {
+    const fs::path source = fs::canonical(dir, error);
+    if (error == std::errc::no_such_file_or_directory) continue;
+    if (error) return IoError(error.value(), dir);
+    if (std::ranges::mismatch(source, target).in1 == source.end()) {
+      return absl::InvalidArgumentError(absl::StrCat(
+          output, " is inside ", dir, ", which is never modified; choose another path"));
+    }
+  }
+  return absl::OkStatus();
+}
+
 absl::StatusOr<std::unique_ptr<WorkDirectory>> CreateTrialDataDir(const std::string& dir) {
   RETURN_IF_ERROR(CheckDataDirEmpty(dir));
   std::filesystem::path parent = dir;

@@ -71,6 +71,9 @@ absl::Status CheckDataDirEmpty(const std::string& dir);
 // Creates `dir` if necessary, locks it, checks that it is empty, and removes such remnants.
 absl::StatusOr<datadir::DataDirLock> LockEmptyDataDir(const std::string& dir);
 
+// Returns InvalidArgument if `output` is the data directory `source_dir` or is inside it.
+absl::Status CheckOutsideSource(const std::string& output, const std::string& source_dir);
+
 // For dry runs. Checks that `dir` is empty, and creates a temporary directory in `dir` or in its
 // closest existing ancestor. This needs the same volume and permissions as filling `dir`.
 absl::StatusOr<std::unique_ptr<WorkDirectory>> CreateTrialDataDir(const std::string& dir);

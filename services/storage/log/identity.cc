@@ -28,26 +28,20 @@ constexpr absl::string_view kIdentityCopyFileName = "identity-copy";
 // line. The last line of the file holds the checksum of all preceding lines.
 constexpr absl::string_view kHeaderPrefix = "synod acceptor log\nformat ";
 
-constexpr uint32_t kLastFormatOfRelease1 = 6;
-
 absl::Status WrittenByRelease1Error(const std::string& path) {
   return absl::FailedPreconditionError(absl::StrCat(
       path,
-      ": written by Synod 1.x, whose data directories this release cannot open; nothing was "
-      "changed. Use the 1.x programs to run 'synodctl snapshot save FILE' (or, without a quorum, "
-      "'synodctl recover DIR --snapshot FILE'), and then use this release to run 'synodctl "
-      "snapshot restore FILE' with a new --data-dir for each member; see "
-      "docs/operating/upgrade.md"));
+      ": written by Synod 1.x; nothing was changed. Stop all members, and run 'synodctl convert "
+      "OLD_DIR --data-dir=NEW_DIR' for each; see docs/operating/upgrade.md"));
 }
 
 std::string ChecksumLine(absl::string_view text) {
   return absl::StrFormat("checksum %016x\n", XXH3_64bits(text.data(), text.size()));
 }
 
-std::string Encode(const LogIdentity& identity) {
-  const std::string text =
-      absl::StrFormat("%s%d\ncluster %016x\nnode %016x\n", kHeaderPrefix, kLogFormatVersion,
-                      identity.cluster.value(), identity.node.value());
+std::string Encode(const LogIdentity& identity, uint32_t format = kLogFormatVersion) {
+  const std::string text = absl::StrFormat("%s%d\ncluster %016x\nnode %016x\n", kHeaderPrefix,
+                                           format, identity.cluster.value(), identity.node.value());
   return text + ChecksumLine(text);
 }
 
@@ -56,8 +50,9 @@ bool ParseHexLine(absl::string_view line, absl::string_view name, uint64_t& valu
   return parts.first == name && absl::SimpleHexAtoi(parts.second, &value);
 }
 
-absl::StatusOr<LogIdentity> ReadIdentityFile(Env* env, const std::string& path) {
-  ASSIGN_OR_RETURN(const auto file, env->Open(path));
+absl::StatusOr<LogIdentity> ReadIdentityFile(Env* env, const std::string& path,
+                                             uint32_t expected_format = kLogFormatVersion) {
+  ASSIGN_OR_RETURN(const auto file, env->OpenForReading(path));
   ASSIGN_OR_RETURN(const std::string text, file->ReadAt(0, kMaxIdentityBytes));
   const std::vector<absl::string_view> lines = absl::StrSplit(text, '\n');
   const size_t checksum_offset = std::min(text.rfind("checksum "), text.size());
@@ -67,15 +62,16 @@ absl::StatusOr<LogIdentity> ReadIdentityFile(Env* env, const std::string& path) 
   uint32_t format = 0;
   if (is_intact && absl::ConsumePrefix(&rest, kHeaderPrefix) &&
       absl::SimpleAtoi(rest.substr(0, rest.find('\n')), &format)) {
-    if (format <= kLastFormatOfRelease1) return WrittenByRelease1Error(path);
-    RETURN_IF_ERROR(CheckFormat(path, format, kLogFormatVersion));
+    if (format != expected_format && format <= kLastLogFormatOfRelease1)
+      return WrittenByRelease1Error(path);
+    RETURN_IF_ERROR(CheckFormat(path, format, expected_format));
   }
   uint64_t cluster = 0;
   uint64_t node = 0;
   if (lines.size() >= 4 && ParseHexLine(lines[2], "cluster", cluster) &&
       ParseHexLine(lines[3], "node", node)) {
     const LogIdentity actual{ClusterId(cluster), NodeId(node)};
-    if (text == Encode(actual)) return actual;
+    if (text == Encode(actual, expected_format)) return actual;
   }
   return absl::DataLossError(absl::StrCat(path, ": damaged"));
 }
@@ -95,8 +91,8 @@ absl::Status WriteIdentity(Env* env, const std::string& dir, const LogIdentity& 
   return WriteDurably(env, dir, kIdentityFileName, Encode(identity));
 }
 
-absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir) {
-  auto identity = ReadIdentityFile(env, IdentityPath(dir));
+absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir, uint32_t format) {
+  auto identity = ReadIdentityFile(env, IdentityPath(dir), format);
   if (identity.ok() || absl::IsFailedPrecondition(identity.status())) return identity;
   // Ignore the copy if the log is gone. A program or an operator that does not know the copy may
   // leave it behind when erasing a log.
@@ -105,7 +101,7 @@ absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir) {
     if (!has_log) return identity;
   }
   // A copy from another log is harmless, because the manifest's checksums depend on the identity.
-  auto copy = ReadIdentityFile(env, absl::StrCat(dir, "/", kIdentityCopyFileName));
+  auto copy = ReadIdentityFile(env, absl::StrCat(dir, "/", kIdentityCopyFileName), format);
   // The identity is lost only if both files are known to be corrupt or missing.
   return absl::IsDataLoss(copy.status()) || absl::IsNotFound(copy.status()) ? identity : copy;
 }

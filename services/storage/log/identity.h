@@ -17,6 +17,7 @@ namespace synod::storage {
 // stored commands. The version is checked before any file is modified. Increment it whenever an
 // older release would misread the data.
 inline constexpr uint32_t kLogFormatVersion = 7;
+inline constexpr uint32_t kLastLogFormatOfRelease1 = 6;
 
 // The manifest and every record descriptor (see docs/internals/storage.md) have a field for a Paxos
 // group number. Synod runs a single Paxos group, so this is the only valid number.
@@ -34,9 +35,10 @@ absl::Status WriteIdentity(Env* env, const std::string& dir, const LogIdentity& 
 
 // Returns the identity of the directory. The copy replaces a missing identity file only if the
 // remainder of the log exists. Returns NotFound if there is no identity, FailedPrecondition if the
-// file has a different format version, and DataLoss if both the file and its copy are corrupt.
+// file has a version other than `format`, and DataLoss if both the file and its copy are corrupt.
 // After any other error, the identity is unknown.
-absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir);
+absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir,
+                                         uint32_t format = kLogFormatVersion);
 
 // Returns OK if the directory belongs to `expected`, and FailedPrecondition if it belongs to
 // another cluster or node. Other errors are the same as for ReadIdentity().

@@ -16,6 +16,7 @@
 #include "common/base/status_macros.h"
 #include "services/store/kv/alarms.h"
 #include "services/store/kv/command/command_kind.h"
+#include "services/store/kv/command/converted.h"
 #include "services/store/kv/command/first_revision.h"
 #include "services/store/kv/command_runner.h"
 #include "services/store/kv/mvcc/buckets.h"
@@ -273,10 +274,14 @@ class MvccStateMachine final : public StateMachine {
     const absl::string_view sample =
         slot.commands.empty() ? "" : slot.commands.front().substr(0, kSampleBytes);
     LogDigest& digest = state.log_digest;
+    state.applied = slot.slot;
+    if (digest.latest == kConvertedLogDigest.latest &&
+        std::ranges::all_of(slot.commands, IsConverted)) {
+      return;
+    }
     digest.latest = XXH3_64bits_withSeed(sample.data(), sample.size(),
                                          digest.latest + static_cast<uint64_t>(state.revision));
     if (slot.slot.value() % LogDigest::kIntervalSlots == 0) digest.interval_start = digest.latest;
-    state.applied = slot.slot;
   }
 
   // Runs the commands of `slot`, and appends one result for each to `results`.

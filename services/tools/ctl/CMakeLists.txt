@@ -12,6 +12,7 @@ synod_library(ctl PROFILE unoptimized
   SOURCES
     backup/backup_commands.cc
     backup/cluster_source.cc
+    backup/convert_command.cc
     backup/keygen_command.cc
     backup/restore_command.cc
     cli/archive_flags.cc
@@ -75,7 +76,7 @@ synod_library(ctl PROFILE unoptimized
     synod::common
     absl::status absl::statusor absl::strings absl::time synod::stubs
   PRIVATE_DEPS
-    synod::archive
+    synod::archive synod::conversion
     synod::etcd_snapshot synod::grpc_credentials synod::migration synod::node synod::recovery
     synod::storage synod::undo
     absl::str_format CLI11::CLI11 nlohmann_json::nlohmann_json)

@@ -212,6 +212,7 @@ ExitCode Run(int argc, const char* const* argv) {
   AddRestoreCommand(app, child_command, action);
   AddUndoCommand(app, action);
   AddRecoverCommand(app, action);
+  AddConvertCommand(app, action);
   AddAuthCommands(app, action);
   AddUserCommands(app, action);
   AddRoleCommands(app, action);

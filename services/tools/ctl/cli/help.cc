@@ -168,6 +168,8 @@ constexpr Example kExamples[] = {
     {"recover", "Show what a surviving member holds", "synodctl recover /var/lib/synod --dry-run"},
     {"recover", "Turn the member's data into a backup",
      "synodctl recover /var/lib/synod --snapshot=recovered.db"},
+    {"convert", "Convert a member of release 1.1.0",
+     "synodctl convert /var/lib/synod-1.1 --data-dir=/var/lib/synod"},
     {"migrate", "Check whether etcd's data fits into a quota",
      "synodctl migrate /var/lib/etcd --dry-run --quota-backend-bytes=8GiB"},
     {"migrate", "Migrate a one-member cluster",
@@ -236,7 +238,7 @@ constexpr CommandGroup kCommandGroups[] = {
     {"Troubleshooting commands", "doctor top du endpoint paxos alarm"},
     {"Cluster management commands",
      "member move-leader shard lb compaction defrag cluster-version downgrade"},
-    {"Backup and recovery commands", "undo backup restore snapshot recover migrate"},
+    {"Backup and recovery commands", "undo backup restore snapshot recover convert migrate"},
     {"Access control commands", "auth user role"},
 };
 

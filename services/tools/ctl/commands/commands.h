@@ -62,6 +62,9 @@ void AddHistoryCommand(CLI::App& app, Action& action);
 void AddUndoCommand(CLI::App& app, Action& action);
 // Adds `recover`.
 void AddRecoverCommand(CLI::App& app, Action& action);
+
+// Adds `convert`.
+void AddConvertCommand(CLI::App& app, Action& action);
 // Adds `auth {enable,disable,status}`.
 void AddAuthCommands(CLI::App& app, Action& action);
 // Adds `user {add,delete,get,list,passwd,grant-role,revoke-role}`.

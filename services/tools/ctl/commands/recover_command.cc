@@ -1,6 +1,5 @@
 // The `recover` command, which works on data directories and does not connect to a server.
 #include <CLI/CLI.hpp>
-#include <algorithm>
 #include <filesystem>
 #include <iostream>
 #include <limits>
@@ -14,7 +13,6 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "common/base/escaping.h"
-#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "common/process/private_files.h"
 #include "services/node/datadir/data_dir_lock.h"
@@ -39,22 +37,6 @@ struct RecoverArguments {
   bool skip_damaged_values = false;
   bool dry_run = false;
 };
-
-// Returns an error if `output` is `source_dir` or is inside it.
-absl::Status CheckOutsideSource(const std::string& output, const std::string& source_dir) {
-  namespace fs = std::filesystem;
-  std::error_code error;
-  const fs::path source = fs::canonical(source_dir, error);
-  if (error == std::errc::no_such_file_or_directory) return absl::OkStatus();
-  if (error) return IoError(error.value(), source_dir);
-  fs::path target = fs::absolute(output, error);
-  if (!error) target = fs::weakly_canonical(target, error);
-  if (error) return IoError(error.value(), output);
-  if (std::ranges::mismatch(source, target).in1 != source.end()) return absl::OkStatus();
-  return absl::InvalidArgumentError(
-      absl::StrCat(output, " is inside ", source_dir, ", which is never modified; choose another ",
-                   "path, or use synod-node --force-new-cluster to recover in place"));
-}
 
 Json RecoveryReportToJson(const recovery::Report& report) {
   Json skipped_keys = Json::array();
@@ -126,8 +108,7 @@ absl::Status RecoverToSnapshot(const RecoverArguments& arguments, ResultPrinter&
   const std::string& path = arguments.snapshot;
   AtomicFileWriter file(path, arguments.s3);
   for (const std::string& source : arguments.source_dirs) {
-    RETURN_IF_ERROR(CheckOutsideSource(path, source));
-    RETURN_IF_ERROR(CheckOutsideSource(path, datadir::LogDirOf(source)));  // May be a link.
+    RETURN_IF_ERROR(recovery::CheckOutsideSource(path, source));
   }
   RETURN_IF_ERROR(file.Create());
   ASSIGN_OR_RETURN(const auto survivor,
@@ -145,8 +126,7 @@ absl::Status RecoverToDataDir(const RecoverArguments& arguments, ResultPrinter& 
   // A dry run takes every step in a temporary directory, to which `dir` then refers.
   const std::string& dir = member.data_dir;
   for (const std::string& source : arguments.source_dirs) {
-    RETURN_IF_ERROR(CheckOutsideSource(dir, source));
-    RETURN_IF_ERROR(CheckOutsideSource(dir, datadir::LogDirOf(source)));  // May be a link.
+    RETURN_IF_ERROR(recovery::CheckOutsideSource(dir, source));
   }
   std::unique_ptr<recovery::WorkDirectory> trial_dir;
   if (arguments.dry_run) {
