@@ -102,6 +102,9 @@ full_unpacked=(
 lint_packages=(
   "${clang_packages[@]}"
   "clang-format-19             checks the formatting of C++ sources"
+  "clang-tidy-19               static analysis of C++ sources"
+  "shellcheck                  static analysis of shell scripts"
+  "python3-pip                 installs ruff and mypy"
 )
 
 debian_packages=(
@@ -130,7 +133,6 @@ package_packages=(
 
 analysis_packages=(
   "${lint_packages[@]}"
-  "clang-tidy-19               static analysis, for tests/lint/tidy.sh"
   "libclang-rt-19-dev          AddressSanitizer, UBSan and libFuzzer"
   "dpkg-dev                    unpacks Abseil's sources, for ThreadSanitizer"
   "gcovr                       coverage reports, for tests/coverage.sh"

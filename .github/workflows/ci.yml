@@ -28,7 +28,13 @@ jobs:
     env:
       CCACHE_DIR: /tmp/ccache
     steps:
+      # The linters need the history, to tell which files are new.
+      - run: |
+          apt-get update && apt-get install -y --no-install-recommends ca-certificates git
+          git config --global safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
       - uses: actions/cache@v4
         with:
           path: /tmp/ccache

@@ -16,6 +16,15 @@ synod_command_test(format COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/format.sh
 
 synod_command_test(links COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/links.py LABELS lint)
 
+set(lint_new_files ${CMAKE_CURRENT_SOURCE_DIR}/new_files.py --build=${CMAKE_BINARY_DIR})
+synod_command_test(lint_new_scripts COMMAND ${lint_new_files} shellcheck ruff mypy go-vet eslint
+  LABELS lint TIMEOUT 900)
+# clang-tidy reads the precompiled headers, which only Clang's builds can share with it.
+if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
+  synod_command_test(lint_new_cpp COMMAND ${lint_new_files} clang-tidy
+    BUILD programs synod_pch_test LABELS lint TIMEOUT 1800 LOAD machine)
+endif()
+
 # Like the tests of third-party clients, this test downloads packages from PyPI.
 synod_command_test(site COMMAND ${CMAKE_SOURCE_DIR}/deploy/site/build.sh
   LABELS clients TIMEOUT 600)
