@@ -218,7 +218,7 @@ TEST(PeerLinkTest, HungDnsLookupDoesNotBlockOtherPeersOrShutdown) {
 }
 
 TEST(PeerLinkTest, ReportsNewErrorEvenIfStatusCodeIsUnchanged) {
-  const auto lookup_succeeds = std::make_shared<std::atomic<bool>>(true);
+  const auto lookup_succeeds = std::make_shared<std::atomic<bool>>(false);
   PeerNode a(1, [&](PeerTransportOptions& options) {
     options.resolver = [=](const std::string&) -> NameLookup::Result {
       if (!lookup_succeeds->load()) return absl::UnavailableError("no such name");
@@ -226,9 +226,9 @@ TEST(PeerLinkTest, ReportsNewErrorEvenIfStatusCodeIsUnchanged) {
     };
   });
   a.transport().SetPeers({{NodeId(2), {*ParseUrl("http://b:1")}}}, 1);
-  ASSERT_TRUE(AwaitLinkError(a, NodeId(2), "Connection refused"));
-  lookup_succeeds->store(false);
-  EXPECT_TRUE(AwaitLinkError(a, NodeId(2), "no such name"));
+  ASSERT_TRUE(AwaitLinkError(a, NodeId(2), "no such name"));
+  lookup_succeeds->store(true);
+  EXPECT_TRUE(AwaitLinkError(a, NodeId(2), "Connection refused"));
   EXPECT_EQ(a.link_reports(NodeId(2)).size(), 2u);
 }
 
