@@ -135,12 +135,13 @@ void StopServing(api::ClientServer& client_server, Node& node) {
   node.WaitUntilDispensable();
   node.Resign();
   Event done;
-  std::thread watchdog = StartThread("shutdown", [&] {
+  std::thread watchdog = TryStartThread("shutdown", [&] {
     if (!done.WaitWithTimeout(kShutdownGracePeriod)) node.RejectClients();
   });
+  if (!watchdog.joinable()) node.RejectClients();  // The stop must not wait for a free thread.
   client_server.Shutdown(kShutdownGracePeriod + kErrorResponseGracePeriod);
   done.Notify();
-  watchdog.join();
+  if (watchdog.joinable()) watchdog.join();
 }
 
 // Fills in the options that can be derived from the flags alone. The caller sets the rest.
