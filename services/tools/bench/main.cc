@@ -95,7 +95,7 @@ absl::Status ResolveSettings(const Flags& flags, Settings& settings) {
     return absl::InvalidArgumentError(absl::StrCat("--operation: ", mix.status().message()));
   load.mix = *mix;
   if (Contains(load.mix, Operation::kKubernetes)) {
-    load.dataset.key_prefix = "/registry/pods/";
+    load.dataset.key_prefix = "bench/k8s/pods/";
     if (flags.Find("value-bytes") == nullptr) load.dataset.value_bytes = 4096;
     if (flags.Find("in-flight") == nullptr) load.in_flight_per_connection = 8;
   }
@@ -196,8 +196,7 @@ void DefineFlags(Flags& flags, Settings& settings) {
   flags.Add("operation=MIX", &settings.operation,
             "put, get, serializable-get, range, txn, mixed (gets and puts), kubernetes, or a "
             "weighted list such as get=8,put=1,range=1. kubernetes makes compare-and-swap updates "
-            "under /registry/pods/ and defaults to --value-bytes=4KiB --in-flight=8; never run it "
-            "against the store of a Kubernetes cluster");
+            "under bench/k8s/pods/ and defaults to --value-bytes=4KiB --in-flight=8");
   flags.Add("watchers", &load.watchers,
             "With --operation=kubernetes: number of connections that watch all keys with prev_kv "
             "and verify that no event is missing");
