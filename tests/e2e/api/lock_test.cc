@@ -143,7 +143,7 @@ TEST(LockTest, ProgramDoesNotOutliveLock) {
     return std::make_unique<Candidate>(
         Program("synodctl"), cluster.node_address(1),
         std::vector<std::string>{"lock", "--ttl=3", "l", "--", "sh", "-c",
-                                 traps + "; echo held; while sleep 0.1; do :; done"});
+                                 traps + "; exec 2>&-; echo held; while :; do sleep 0.1; done"});
   };
   const auto interrupted = lock_and_run("trap 'exit 7' INT");
   ASSERT_TRUE(interrupted->AwaitAcquired());

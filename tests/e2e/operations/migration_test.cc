@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/escaping.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "tests/e2e/support/client.h"
@@ -145,7 +146,8 @@ TEST_F(MigrationTest, NodeRejectsEtcdDirectoryAndPrintedCommandMigratesIt) {
               HasSubstr("is not empty"));
   ExpectSuccess(PrintedCommand());
   EXPECT_EQ(ListTree(etcd_dir_ + "/member"), etcd_files);
-  EXPECT_THAT(NodeError(), HasSubstr("already been migrated, so set --data-dir=" + new_dir_));
+  EXPECT_THAT(NodeError(),
+              HasSubstr("already been migrated, so set --data-dir=" + QuoteForShell(new_dir_)));
 
   ASSERT_NO_FATAL_FAILURE(StartMigratedNode({.user = "root", .password = "secret"}));
   EXPECT_EQ(Get("a"), "1");
