@@ -225,6 +225,11 @@ TEST_F(UndoCommandTest, OnlySavesPlanIfNoRevisionMatchesTime) {
   EXPECT_THAT(Ctl({"undo", "/", "--to-time=" + absl::FormatTime(time), "--apply"}, 3),
               HasSubstr("the time is too uncertain"));
   EXPECT_EQ(Contents(), contents);
+
+  // A snapshot of that time could lack as many writes.
+  EXPECT_THAT(
+      Ctl({"snapshot", "save", directory_ / "past.db", "--time=" + absl::FormatTime(time)}, 1),
+      HasSubstr("the time is too uncertain"));
 }
 
 TEST_F(UndoCommandTest, RejectsIncompleteOrContradictoryArguments) {

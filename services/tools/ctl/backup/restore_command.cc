@@ -141,11 +141,6 @@ absl::StatusOr<std::string> FindOrExportSnapshot(const BackupSource& source,
   if (source.options.time && point.time) {
     const ResolvedTime resolved = {point.revision, *point.time, point.uncertain_revision};
     WarnIfTimeIsUncertain(resolved, *source.options.time, "--rev", result);
-    if (IsTimeTooUncertain(resolved, *source.options.time)) {
-      return absl::FailedPreconditionError(
-          absl::StrCat("the time is too uncertain; choose a revision from ", point.revision, " to ",
-                       point.uncertain_revision, " with --rev"));
-    }
   }
   return path;
 }

@@ -53,6 +53,13 @@ bool IsTimeTooUncertain(const ResolvedTime& resolved, absl::Time requested) {
   return resolved.uncertain_revision != 0 && requested - resolved.time > kMaxNormalTimeUncertainty;
 }
 
+absl::Status CheckTimeUncertainty(const ResolvedTime& resolved, absl::Time requested) {
+  if (!IsTimeTooUncertain(resolved, requested)) return absl::OkStatus();
+  return absl::FailedPreconditionError(
+      absl::StrCat("the time is too uncertain; choose a revision from ", resolved.revision, " to ",
+                   resolved.uncertain_revision, " with --rev"));
+}
+
 absl::StatusOr<bool> IsRevisionUnordered(const Session& session, int64_t revision) {
   using store::v1::Store;
   store::v1::ChangesRequest request;

@@ -35,6 +35,9 @@ void WarnIfTimeIsUncertain(const ResolvedTime& resolved, absl::Time requested,
 // Returns true if the uncertainty exceeds the few seconds that any busy prefix has.
 bool IsTimeTooUncertain(const ResolvedTime& resolved, absl::Time requested);
 
+// Returns FailedPrecondition in that case. The error recommends --rev.
+absl::Status CheckTimeUncertainty(const ResolvedTime& resolved, absl::Time requested);
+
 // Returns whether the order of the shards' writes around `revision` is unknown (see
 // archive::SharedRevision). Needs the root role and all shards.
 absl::StatusOr<bool> IsRevisionUnordered(const Session& session, int64_t revision);

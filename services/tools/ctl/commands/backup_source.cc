@@ -15,6 +15,7 @@
 #include "services/tools/archive/envelope.h"
 #include "services/tools/archive/s3_store.h"
 #include "services/tools/archive/snapshot_file.h"
+#include "services/tools/ctl/client/resolve_time.h"
 #include "services/tools/ctl/commands/backup_directory.h"
 #include "services/tools/ctl/output/terminal.h"
 #include "services/tools/migration/etcd_source.h"
@@ -154,6 +155,10 @@ absl::StatusOr<archive::ExportedSnapshot> BackupSource::Export(
   target.on_progress = std::bind_front(&ProgressMeter::Add, &progress);
   ASSIGN_OR_RETURN(archive::ExportedSnapshot snapshot, archive::Export(*store, target));
   progress.Stop();
+  if (const archive::RestorePoint& point = snapshot.point; options.time && point.time) {
+    RETURN_IF_ERROR(CheckTimeUncertainty({point.revision, *point.time, point.uncertain_revision},
+                                         *options.time));
+  }
   RETURN_IF_ERROR(WriteExport(*snapshot.stream, recipients, file));
   for (const std::string& problem : snapshot.point.problems)
     std::cerr << "Warning: the export is complete, but " << ToSingleLine(problem) << "\n";

@@ -358,6 +358,8 @@ ExitCode SaveSnapshot(const Session& session, SaveArguments arguments) {
   if (arguments.time) {
     const auto resolved = ResolveTime(session, /*prefix=*/"", *arguments.time);
     if (!resolved.ok()) return Session::Fail(resolved.status());
+    if (const absl::Status status = CheckTimeUncertainty(*resolved, *arguments.time); !status.ok())
+      return Session::Fail(status);
     arguments.revision = resolved->revision;
     const std::string time = FormatTimeText(resolved->time);
     result.Add({{"time", time}},

@@ -346,8 +346,11 @@ class UndoCommand {
                      client_.CurrentRevision(UndoSpan(info.prefix, info.is_exact)));
     // A plan that this command has just made is too recent to justify a call per key.
     options.check_history = !arguments_.plan.empty() && start_revision > info.revision;
-    if (options.check_history &&
-        client_.IsCompacted(UndoSpan(info.prefix, info.is_exact), info.revision).value_or(false)) {
+    ASSIGN_OR_RETURN(const bool is_compacted,
+                     options.check_history
+                         ? client_.IsCompacted(UndoSpan(info.prefix, info.is_exact), info.revision)
+                         : false);
+    if (is_compacted) {
       std::cerr << "Warning: the history since the plan has been compacted, so a key that another "
                    "client has written and deleted again in that time is restored too.\n";
     }
