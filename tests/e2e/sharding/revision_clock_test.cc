@@ -340,7 +340,7 @@ TEST_F(UndoAcrossShardsTest, DoesNotApplyIfOrderIsUnknown) {
   ASSERT_EQ(agent.WaitForExit(kTimeout), 0);
   EXPECT_THAT(cluster_
                   .Ctl({"backup", "export", archive, directory_ / "second",
-                        absl::StrCat("--revision=", revision)})
+                        absl::StrCat("--rev=", revision)})
                   .error,
               warns);
 }
