@@ -242,9 +242,12 @@ cluster::MembershipTracker::Options MakeMembershipOptions(const NodeIdentity& id
                    .incarnation = data_dir.log()->incarnation(),
                    .peer_incarnations = data_dir.log()->State().incarnations,
                    .restored = identity.restored}};
-  // Only a restore or a recovery produces a state before the log has seen any ballot.
+  // Only a restore or a recovery produces a state before the log has seen any ballot. A restore of
+  // several members leaves a vote, but also a log that is truncated before the cluster has a UUID.
+  const storage::LogState log = data_dir.log()->State();
   options.identity.is_newly_recovered =
-      data_dir.state()->View()->applied() && !data_dir.log()->State().promised;
+      data_dir.state()->View()->applied() &&
+      (!log.promised || (log.truncated_through && !data_dir.cluster_uuid()));
   if (identity.initial_configuration) {
     const std::vector<NodeId>& voters = identity.initial_configuration->voters();
     options.identity.bootstrap_members.insert(voters.begin(), voters.end());
