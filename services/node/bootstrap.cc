@@ -473,6 +473,11 @@ absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCal
     ASSIGN_OR_RETURN(auto running_cluster, DiscoverCluster(options, callbacks));
     return NodeIdentity{
         running_cluster.cluster, running_cluster.self, {}, std::move(running_cluster)};
+  } else if (absl::IsNotFound(stored.status()) && !options.auto_join.allow_bootstrap) {
+    return absl::FailedPreconditionError(
+        absl::StrCat("--data-dir ", options.data_dir,
+                     " holds no log, and --allow-bootstrap is false; bring back the volume, "
+                     "restore a backup, or join with --initial-cluster-state=existing"));
   }
   // If the directory is corrupt or belongs to another member, DataDir::Open() reports the error.
   // After any other error, it might find the directory empty and found a cluster.

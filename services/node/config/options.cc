@@ -136,7 +136,7 @@ void DefineMemberFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
             "Let nodes that run with --initial-cluster-state=auto add themselves to the cluster "
             "through this member");
   flags.Add("allow-bootstrap", &options.auto_join.allow_bootstrap,
-            "With --initial-cluster-state=auto, create an empty cluster if no member has data");
+            "Let a node without data create an empty cluster");
   flags.Add("read-replica", &options.auto_join.read_replica,
             "Join as a member that never votes; requires --initial-cluster-state=auto");
   flags.Add("instance-id=ID", &options.auto_join.instance_id,

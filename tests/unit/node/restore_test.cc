@@ -108,6 +108,18 @@ TEST_F(RestoreTest, EachRestoreGeneratesNewClusterUuid) {
   }
 }
 
+// Balancers follow only a cluster with such a UUID.
+TEST_F(RestoreTest, UuidShowsRestoreEvenIfMembersStartWithAnotherToken) {
+  DefineCluster(2);
+  for (size_t i = 0; i < 2; ++i) {
+    ASSERT_TRUE(Restore(i, /*bump=*/std::nullopt, absl::FromUnixSeconds(1'800'000'000)).ok());
+    options_[i].initial_cluster_token = "from the old configuration";
+    options_[i].join_existing = true;
+  }
+  ASSERT_NO_FATAL_FAILURE(StartAll());
+  EXPECT_TRUE(AwaitClusterUuid(0).is_restored());
+}
+
 TEST_F(RestoreTest, MembersThatRestoreAtDifferentTimesAgreeOnHigherRevision) {
   DefineCluster(3);
   absl::Time now = absl::FromUnixSeconds(1'800'000'000);
@@ -137,6 +149,16 @@ TEST(DefaultFirstRevisionTest, RisesWithTimeAndExceedsDataThatIsAheadOfClock) {
     EXPECT_EQ(recovery::DefaultFirstRevision(revision, absl::UnixEpoch()),
               revision + 1'000'000'000);
   }
+}
+
+TEST_F(RestoreTest, NodeThatMustNotBootstrapStartsOnlyFromRestore) {
+  DefineCluster(1);
+  options_[0].auto_join.allow_bootstrap = false;
+  EXPECT_THAT(Bootstrap(options_[0], {}).status().message(),
+              HasSubstr("--allow-bootstrap is false"));
+  ASSERT_TRUE(Restore(0).ok());
+  ASSERT_NO_FATAL_FAILURE(StartAll());
+  EXPECT_EQ(Get(0, "k"), "saved");
 }
 
 TEST_F(RestoreTest, RequiresEmptyDataDir) {
