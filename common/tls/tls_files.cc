@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/parse.h"
 
 namespace synod {
 namespace {
@@ -73,7 +74,7 @@ absl::Status ServerTlsFlags::Check(absl::string_view required_reason) const {
       return absl::InvalidArgumentError(
           absl::StrCat(rule_prefix, name, " requires ", flag("trusted-ca-file")));
     }
-    if (value->find_first_not_of(',') == std::string::npos) {
+    if (SplitList(*value).empty()) {
       return absl::InvalidArgumentError(
           absl::StrCat(rule_prefix, name, " must list at least one name"));
     }

@@ -79,7 +79,14 @@ class ConfigurationTest(ProgramTestCase):
             "corrupt-check-time: 6e+11\n"))
 
     def test_pool_accepts_yaml_booleans(self):
-        self.accept("synod-balancer", self.config("pools: {a: {backends: 'a.test:1', generic: no}}"))
+        config = self.config("pools: {a: {backends: 'a.test:1', generic: no}}")
+        self.accept("synod-balancer", config)
+
+    def test_blank_list_of_allowed_names_is_an_error(self):
+        files = [f"--{name}-file={self.write('')}" for name in ("cert", "key", "trusted-ca")]
+        self.assertIn("must list at least one name",
+                      self.reject("synod-node", "--listen-client-urls=https://127.0.0.1:1", *files,
+                                  "--client-cert-allowed-cn= , "))
 
     def test_member_list_may_have_spaces(self):
         self.accept("synod-node", "--name=n2",
