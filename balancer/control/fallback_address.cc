@@ -1,6 +1,7 @@
 #include "balancer/control/fallback_address.h"
 
 #include <chrono>
+#include <thread>
 #include <utility>
 
 #include "absl/time/time.h"
@@ -24,10 +25,13 @@ bool FallbackAddress::Update(bool is_connected, MonotonicTime now) {
       return false;
     // A lookup cannot be interrupted, so its thread must not delay the end of the monitor.
     const auto result = std::make_shared<std::promise<AddressMemory::Result>>();
-    lookup_ = result->get_future();
-    StartThread("resolver", [result, memory = memory_, host_port = host_port_] {
-      result->set_value(memory->Lookup(host_port));
-    }).detach();
+    std::future<AddressMemory::Result> lookup = result->get_future();
+    std::thread thread = TryStartThread("resolver", [result, memory = memory_, name = host_port_] {
+      result->set_value(memory->Lookup(name));
+    });
+    if (!thread.joinable()) return false;  // The next call tries again.
+    thread.detach();
+    lookup_ = std::move(lookup);
   }
   if (lookup_.wait_for(std::chrono::seconds(0)) != std::future_status::ready) return false;
 
