@@ -15,7 +15,6 @@
 #include "common/base/format.h"
 #include "common/base/status_macros.h"
 #include "services/store/kv/alarms.h"
-#include "services/store/kv/command/command_kind.h"
 #include "services/store/kv/command/converted.h"
 #include "services/store/kv/command/first_revision.h"
 #include "services/store/kv/command_runner.h"
@@ -231,9 +230,6 @@ class MvccStateMachine final : public StateMachine {
     for (; !slots.empty() && writes.bytes() < kMaxBatchBytes; slots.remove_prefix(1)) {
       const SlotCommands& slot = slots.front();
       if (slot.slot <= state.applied) continue;
-      // The view that RetainView() keeps must contain the revisions that a compaction removes.
-      if (state.revision > state_.revision && std::ranges::any_of(slot.commands, IsCompaction))
-        break;
       SYNOD_CHECK(slot.slot == state.applied.next())
           << "slot " << slot.slot.value() << " does not follow applied slot "
           << state.applied.value();

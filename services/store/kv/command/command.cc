@@ -6,7 +6,6 @@
 
 #include "common/base/bytes.h"
 #include "services/store/kv/command/command_fields.h"
-#include "services/store/kv/command/command_kind.h"
 
 namespace synod::kv {
 namespace {
@@ -210,15 +209,6 @@ absl::StatusOr<Command> DecodeCommand(absl::string_view bytes) {
     return absl::InvalidArgumentError("malformed command");
   }
   return command;
-}
-
-bool IsCompaction(absl::string_view bytes) {
-  ByteReader reader(bytes);
-  reader.ReadFixed<uint8_t>();  // The format version.
-  auto tag = reader.ReadFixed<uint8_t>();
-  for (; reader.ok() && (tag & kHeaderTagBit) != 0; tag = reader.ReadFixed<uint8_t>())
-    reader.ReadBytes();
-  return reader.ok() && tag == RequestKinds::Of<CompactRequest>();
 }
 
 bool IsDecodable(absl::string_view bytes) {
