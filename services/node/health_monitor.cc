@@ -19,7 +19,8 @@ namespace {
 using cluster::v1::Condition;
 
 // Clients wait until the cluster's time is known, so the peers are probed more often until then.
-constexpr absl::Duration kStartupProbeInterval = absl::Milliseconds(10);
+constexpr absl::Duration kMinStartupProbeInterval = absl::Milliseconds(10);
+constexpr absl::Duration kMaxStartupProbeInterval = absl::Milliseconds(100);
 
 std::string ConditionName(Condition::Kind kind) {
   return absl::AsciiStrToLower(Condition::Kind_Name(kind));
@@ -177,7 +178,11 @@ absl::Duration HealthMonitor::Poll() {
     next_sample_time_ = now + ConditionTracker::kSampleInterval;
     TakeSample(status, std::move(peers));
   }
-  return deps_.cluster_clock->is_known() ? next_sample_time_ - now : kStartupProbeInterval;
+  if (deps_.cluster_clock->is_known()) return next_sample_time_ - now;
+  // Calls wait for the time, so probe quickly at first, but not throughout a long outage.
+  startup_probe_interval_ =
+      std::clamp(1.2 * startup_probe_interval_, kMinStartupProbeInterval, kMaxStartupProbeInterval);
+  return startup_probe_interval_;
 }
 
 void HealthMonitor::TakeSample(const cluster::NodeStatus& status,

@@ -127,6 +127,7 @@ class HealthMonitor {
   std::map<Condition::Kind, prometheus::Gauge*> duration_gauges_;
   prometheus::Gauge& free_bytes_gauge_;
   MonotonicTime next_sample_time_ = MonotonicTime::InfinitePast();
+  absl::Duration startup_probe_interval_;
   MonotonicTime next_storage_sample_time_ = MonotonicTime::InfinitePast();
   std::atomic<bool> is_named_by_leader_{false};
 
