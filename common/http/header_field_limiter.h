@@ -51,7 +51,7 @@ class HeaderFieldLimiter {
     bool is_in_index = false;        // The integer at the start of a field continues.
     int remaining_strings = 0;       // The strings of the current field that have not begun.
     std::string length_prefix = {};  // The incomplete length of a string.
-    size_t bytes_to_keep = 0;        // Of the current string.
+    size_t bytes_to_keep = 0;        // Remaining bytes of the current string.
     size_t bytes_to_drop = 0;        // They follow the bytes to keep.
     int small_frames = 0;            // The small CONTINUATION frames so far.
   };

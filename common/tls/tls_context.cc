@@ -233,7 +233,8 @@ class ReloadingTlsContext final : public TlsContext {
   const Clock* const clock_;
   Logger* const logger_;
   absl::Mutex mutex_;
-  FileStamps stamps_ ABSL_GUARDED_BY(mutex_);  // Of the files that `context_` was made from.
+  // Stamps of the files that `context_` was made from.
+  FileStamps stamps_ ABSL_GUARDED_BY(mutex_);
   absl::Status reload_status_ ABSL_GUARDED_BY(mutex_);
   MonotonicTime last_check_time_ ABSL_GUARDED_BY(mutex_);
   SslContext context_ ABSL_GUARDED_BY(mutex_);

@@ -119,8 +119,8 @@ absl::Status CheckMembersAreIdentifiable(const NodeOptions& options) {
   if (peer.trusted_ca.empty()) {
     return absl::InvalidArgumentError(
         "--listen-peer-urls has an https URL, which requires --peer-trusted-ca-file, because "
-        "anyone "
-        "could otherwise act as a member; set it to the CA of the members' --peer-cert-file");
+        "anyone could otherwise act as a member; set it to the CA of the members' "
+        "--peer-cert-file");
   }
   if (ListsNames(peer) || !IsIssuedBy(options.client_tls.trusted_ca, peer.trusted_ca))
     return absl::OkStatus();

@@ -8,9 +8,9 @@
 namespace synod::peers {
 namespace {
 
-// The identity check also passes if neither side knows enough to tell. An unknown caller must do
-// better. A member that missed the first election has no UUID, but its cluster has recorded the
-// incarnation of its log.
+// The identity check also passes if neither side knows enough to tell. An unknown caller needs
+// positive proof. A member that missed the first election has no UUID, but its cluster has recorded
+// the incarnation of its log.
 bool ProvesSameCluster(const cluster::PeerIdentity& self, const cluster::PeerIdentity& caller) {
   if (self.cluster_uuid) return caller.cluster_uuid == self.cluster_uuid;
   return self.incarnation != 0 && caller.receiver_incarnation == self.incarnation;

@@ -32,7 +32,8 @@ absl::Status WrittenByRelease1Error(const std::string& path) {
   return absl::FailedPreconditionError(absl::StrCat(
       path,
       ": written by Synod 1.x; nothing was changed. Stop all members, and run 'synodctl convert "
-      "OLD_DIR --data-dir=NEW_DIR' for each; see docs/operating/upgrade.md"));
+      "OLD_DIR --data-dir=NEW_DIR' for each, and do not reuse an old --wal-dir; see "
+      "docs/operating/upgrade.md"));
 }
 
 std::string ChecksumLine(absl::string_view text) {

@@ -1,7 +1,7 @@
 // Recovery of an acceptor log directory. Checks that the log belongs to this node, loads the
 // manifest and verifies every record of every segment.
 //
-// A failed read is no proof of a loss, so it leaves no trace in the manifest. The next recovery
+// A failed read does not prove a loss, so it leaves no trace in the manifest. The next recovery
 // finds the records again if the error has ended. See "Unreadable records" in
 // docs/internals/storage.md.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_LOG_RECOVERY_H_

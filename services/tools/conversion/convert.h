@@ -19,7 +19,7 @@ namespace synod::conversion {
 struct Report {
   ClusterId cluster;
   NodeId member;
-  int64_t revision = 0;      // Of the state, before the node applies the log.
+  int64_t revision = 0;      // Revision of the state before the node applies the log.
   int64_t logged_slots = 0;  // The slots in the log that the state does not include.
 };
 

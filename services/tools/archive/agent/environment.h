@@ -54,7 +54,7 @@ inline store::v1::ChangesRequest RollbackProbe(Mark history_mark) {
   return request;
 }
 
-// A failed read is no sign of damage. The agent retries it for this long, and then continues
+// A failed read does not indicate damage. The agent retries it for this long, and then continues
 // without the object.
 inline constexpr absl::Duration kMaxUnreadableTime = absl::Minutes(10);
 
