@@ -91,10 +91,13 @@ void Repairer::RepairLog() {
   {
     absl::MutexLock lock(&mutex_);
     // Damage is reported only if it persists for two polls, because the log writer may find the
-    // records intact when it rereads them. A failed call is not damage.
+    // records intact when it rereads them.
     const bool is_log_damaged = log_status_.needs_repair && previous.needs_repair;
-    totals_.has_damaged_files =
-        is_log_damaged || storage::IsCorruptOrUnreadable(small_files_status_);
+    // A shortage or a missing permission says nothing about the files.
+    const IoErrorClass cause = IoErrorClassOf(small_files_status_);
+    const bool is_blocked = cause == IoErrorClass::kSpace || cause == IoErrorClass::kResources ||
+                            cause == IoErrorClass::kPermission;
+    totals_.has_damaged_files = is_log_damaged || (!small_files_status_.ok() && !is_blocked);
   }
   if (!log_status_.needs_repair) return;
   // While the state is damaged too, a rebuild or a recovery may need the whole log.
