@@ -100,14 +100,18 @@ class InterruptionTest(CloudTestCase):
         self.addCleanup(process.kill)
         return process
 
+    def temporary_files(self):
+        # A data directory keeps its empty lock file, which must exist until the process has ended.
+        return [path for path in self.temporary.iterdir() if path.name != "LOCK"]
+
     def interrupt_transfer(self, number, *arguments):
         self.bucket.is_stalled.clear()
         process = self.start_ctl(*arguments)
         self.assertTrue(self.bucket.is_stalled.wait(TIMEOUT_SECONDS))
-        self.assertTrue(list(self.temporary.iterdir()))
+        self.assertTrue(self.temporary_files())
         process.send_signal(number)
         self.assertEqual(process.wait(TIMEOUT_SECONDS), -number)
-        self.assertEqual(list(self.temporary.iterdir()), [])
+        self.assertEqual(self.temporary_files(), [])
 
     def test_signal_leaves_neither_file_nor_open_upload(self):
         self.start_cluster()
@@ -120,9 +124,10 @@ class InterruptionTest(CloudTestCase):
 
     def test_signal_removes_download_and_work_directory(self):
         self.interrupt_transfer(signal.SIGHUP, "snapshot", "status", "s3://bucket/a.db")
-        self.interrupt_transfer(signal.SIGTERM, "restore", "s3://bucket/a.db", "--", "--name=n1",
-                                f"--data-dir={self.temporary}",
-                                "--initial-advertise-peer-urls=http://127.0.0.1:1")
+        for _ in range(2):  # Nothing that remains prevents another attempt.
+            self.interrupt_transfer(signal.SIGTERM, "restore", "s3://bucket/a.db", "--",
+                                    "--name=n1", f"--data-dir={self.temporary}",
+                                    "--initial-advertise-peer-urls=http://127.0.0.1:1")
 
     def test_archival_storage_class_is_not_damage(self):
         self.start_cluster()
