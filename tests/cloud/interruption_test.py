@@ -164,14 +164,15 @@ class InterruptionTest(CloudTestCase):
         self.assertRegex(fetch("/metrics"), r'failures_total{operation="retention"} [1-9]')
         self.assertNotIn("damage", (self.directory / "agent.log").read_text())
 
-    def start_job_under_lock(self, script):
+    def start_job_under_lock(self, script, ttl=600):
         """`script` starts "$0". Returns synodctl, its lease, and a descriptor of the job."""
         job = self.directory / "job"
         job.write_text("#!/bin/sh\ntrap '' TERM\necho $$ $ETCD_LOCK_KEY\nexec cat <&3\n")
         job.chmod(0o700)
         # The job reads the test's pipe, so that it ends with the test in any case.
-        lock = self.start_ctl("lock", "l", "--ttl=3", "--", "bash", "-c", f"exec 3<&0; {script}",
-                              job, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        lock = self.start_ctl("lock", "l", f"--ttl={ttl}", "--", "bash", "-c",
+                              f"exec 3<&0; {script}", job, stdin=subprocess.PIPE,
+                              stdout=subprocess.PIPE, text=True)
         pid, key = lock.stdout.readline().split()
         descriptor = os.pidfd_open(int(pid))  # Readable once the process has exited.
         self.addCleanup(os.close, descriptor)
@@ -188,18 +189,45 @@ class InterruptionTest(CloudTestCase):
             self.ctl("lease", "revoke", lease)
             self.expect_job_stopped(lock, job)
 
+    def test_deleted_key_stops_the_command(self):
+        self.start_cluster()
+        lock, _, job = self.start_job_under_lock("$0 & wait")
+        self.ctl("del", "l/", "--prefix")
+        self.expect_job_stopped(lock, job)
+
+    def test_deleted_key_ends_lock_and_leadership(self):
+        self.start_cluster()
+        for command in (("lock", "l", "--ttl=600"), ("elect", "l", "value")):
+            holder = self.start_ctl(*command, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+                                    text=True)
+            self.ctl("del", holder.stdout.readline().strip())
+            self.assertEqual(holder.wait(TIMEOUT_SECONDS), 1)
+            self.assertIn("the key was deleted", holder.stderr.read())
+
+    def test_exit_status_survives_ignored_sigchld(self):
+        self.start_cluster()
+        lock = self.start_ctl("lock", "l", "--ttl=600", "--", "sh", "-c", "exit 3",
+                              launcher=("env", "--ignore-signal=CHLD"))
+        self.assertEqual(lock.wait(TIMEOUT_SECONDS), 3)
+
     def test_terminated_lock_stops_all_processes_of_the_command(self):
         self.start_cluster()
         lock, _, job = self.start_job_under_lock("$0 & wait")
         lock.terminate()
         self.expect_job_stopped(lock, job)
 
-    def test_command_stops_if_synodctl_is_killed_or_frozen(self):
+    def test_command_stops_if_synodctl_is_killed(self):
         self.start_cluster()
-        for number in (signal.SIGKILL, signal.SIGSTOP):
-            lock, _, job = self.start_job_under_lock("$0 & wait")
-            lock.send_signal(number)
-            self.assertTrue(select.select([job], [], [], TIMEOUT_SECONDS)[0])
+        lock, _, job = self.start_job_under_lock("$0 & wait")
+        lock.kill()
+        self.assertTrue(select.select([job], [], [], TIMEOUT_SECONDS)[0])
+
+    def test_command_of_frozen_synodctl_ends_before_the_next_holder_starts(self):
+        self.start_cluster()
+        lock, _, job = self.start_job_under_lock("$0 & wait", ttl=6)
+        lock.send_signal(signal.SIGSTOP)
+        self.start_job_under_lock("$0 & wait")
+        self.assertTrue(select.select([job], [], [], 0)[0], "the job is still running")
 
     def test_command_under_lock_uses_the_terminal(self):
         self.start_cluster()
@@ -207,8 +235,9 @@ class InterruptionTest(CloudTestCase):
         self.addCleanup(os.close, master)
         self.addCleanup(os.close, terminal)
         script = "trap 'exit 7' INT; read line < /dev/tty; echo $line; while :; do sleep 0.1; done"
-        lock = self.start_ctl("lock", "l", "--", "sh", "-c", script, launcher=("setsid", "--ctty"),
-                              stdin=terminal, stdout=subprocess.PIPE)
+        lock = self.start_ctl("lock", "l", "--ttl=600", "--", "sh", "-c", script,
+                              launcher=("setsid", "--ctty"), stdin=terminal,
+                              stdout=subprocess.PIPE)
         os.write(master, b"typed\n")
         self.assertEqual(lock.stdout.readline(), b"typed\n")
         os.write(master, b"\x03")

@@ -19,6 +19,7 @@ synod_library(ctl PROFILE unoptimized
     cli/flag_types.cc
     cli/help.cc
     cli/parse_error.cc
+    client/deletion_watcher.cc
     client/failover_channel.cc
     client/http_get.cc
     client/lease_renewer.cc

@@ -32,8 +32,9 @@ absl::StatusOr<pb::LeaseKeepAliveResponse> SendKeepAlive(
 
 }  // namespace
 
-LeaseRenewer::LeaseRenewer(const Session* session, int64_t lease, absl::Duration ttl)
-    : session_(*session), lease_(lease), ttl_(ttl), expiry_(clock_.Monotonic() + ttl) {}
+LeaseRenewer::LeaseRenewer(const Session* session, int64_t lease, absl::Duration ttl,
+                           MonotonicTime grant_time)
+    : session_(*session), lease_(lease), ttl_(ttl), expiry_(grant_time + ttl) {}
 
 absl::StatusOr<pb::LeaseKeepAliveResponse> LeaseRenewer::Renew() {
   // Reconnect for every renewal, so that an unreachable member is detected within the dial timeout.

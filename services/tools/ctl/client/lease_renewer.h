@@ -21,9 +21,10 @@ namespace synod::ctl {
 
 class LeaseRenewer {
  public:
-  // `ttl` is the TTL of a lease that has just been granted, or zero if the TTL is unknown.
-  // `session` must outlive this object.
-  LeaseRenewer(const Session* session, int64_t lease, absl::Duration ttl);
+  // `ttl` is the TTL of a lease whose grant was requested at `grant_time`, or zero if the TTL is
+  // unknown. `session` must outlive this object.
+  LeaseRenewer(const Session* session, int64_t lease, absl::Duration ttl,
+               MonotonicTime grant_time = SystemClock().Monotonic());
 
   // Sends one keep-alive request, and refreshes the auth token if necessary. The TTL in the
   // response is 0 if the lease no longer exists. The same endpoint is used until a renewal fails.

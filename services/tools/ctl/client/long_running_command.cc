@@ -31,20 +31,25 @@ void LongRunningCommand::BlockSignals() {
 absl::StatusOr<std::unique_ptr<LongRunningCommand>> LongRunningCommand::Start(
     const Session* session, int64_t ttl_seconds) {
   pb::LeaseGrantResponse grant_response;
+  MonotonicTime grant_time;
   if (ttl_seconds != 0) {
+    const auto channel = session->Connect();
+    grant_time = SystemClock().Monotonic();
     pb::LeaseGrantRequest request;
     request.set_ttl(ttl_seconds);
-    ASSIGN_OR_RETURN(grant_response, ctl::Call<pb::Lease>(*session, session->Connect(),
+    ASSIGN_OR_RETURN(grant_response, ctl::Call<pb::Lease>(*session, channel,
                                                           &pb::Lease::Stub::LeaseGrant, request));
   }
-  return std::unique_ptr<LongRunningCommand>(
-      new LongRunningCommand(session, grant_response.id(), absl::Seconds(grant_response.ttl())));
+  return std::unique_ptr<LongRunningCommand>(new LongRunningCommand(
+      session, grant_response.id(), absl::Seconds(grant_response.ttl()), grant_time));
 }
 
-LongRunningCommand::LongRunningCommand(const Session* session, int64_t lease, absl::Duration ttl)
+LongRunningCommand::LongRunningCommand(const Session* session, int64_t lease, absl::Duration ttl,
+                                       MonotonicTime grant_time)
     : session_(*session),
       lease_(lease),
-      renewer_(session, lease, ttl),
+      ttl_(ttl),
+      renewer_(session, lease, ttl, grant_time),
       thread_([this] { Run(); }) {}
 
 LongRunningCommand::~LongRunningCommand() {
@@ -75,8 +80,20 @@ void LongRunningCommand::Run() {
     } else if (lease_ != 0) {
       renewer_.Renew().IgnoreError();  // A failure matters only if the lease expires.
       if (renewer_.MayHaveExpired()) SetExitReason(ExitReason::kLeaseExpired);
+      absl::MutexLock lock(&mutex_);
+      if (watcher_ != nullptr) watcher_->Reconnect();
     }
   }
+}
+
+void LongRunningCommand::WatchKey(const std::string& key) {
+  absl::MutexLock lock(&mutex_);
+  watcher_ = std::make_unique<DeletionWatcher>(&session_, key);
+}
+
+bool LongRunningCommand::IsKeyDeleted() {
+  absl::MutexLock lock(&mutex_);
+  return watcher_ != nullptr && watcher_->is_deleted();
 }
 
 void LongRunningCommand::SetExitReason(ExitReason reason) {
@@ -93,6 +110,7 @@ LongRunningCommand::ExitReason LongRunningCommand::Wait() {
   // A renewal may block the internal thread beyond the expiry.
   while (!mutex_.AwaitWithTimeout(absl::Condition(&has_exit_reason), kExpiryCheckInterval)) {
     if (MayHaveLostLease()) return ExitReason::kLeaseExpired;
+    if (watcher_ != nullptr && watcher_->is_deleted()) return ExitReason::kKeyDeleted;
   }
   return exit_reason_;
 }

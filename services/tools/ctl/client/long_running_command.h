@@ -11,6 +11,7 @@
 #include <atomic>
 #include <cstdint>
 #include <memory>
+#include <string>
 #include <thread>
 
 #include "absl/base/thread_annotations.h"
@@ -19,6 +20,7 @@
 #include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
+#include "services/tools/ctl/client/deletion_watcher.h"
 #include "services/tools/ctl/client/lease_renewer.h"
 #include "services/tools/ctl/client/session.h"
 
@@ -38,10 +40,15 @@ class LongRunningCommand {
   ~LongRunningCommand();
 
   int64_t lease() const { return lease_; }
+  absl::Duration ttl() const { return ttl_; }
 
-  enum class ExitReason : uint8_t { kNone, kSignal, kLeaseExpired };
+  // Starts to watch the key of the acquired lock or leadership. May be called only once.
+  void WatchKey(const std::string& key);
+  bool IsKeyDeleted();
 
-  // Blocks until a signal arrives or the lease expires.
+  enum class ExitReason : uint8_t { kNone, kSignal, kLeaseExpired, kKeyDeleted };
+
+  // Blocks until a signal arrives, the lease expires or the watched key is deleted.
   ExitReason Wait();
 
   // These methods let the caller supervise a child process. TakeSignal() returns the last
@@ -61,7 +68,8 @@ class LongRunningCommand {
   absl::Status Revoke();
 
  private:
-  LongRunningCommand(const Session* session, int64_t lease, absl::Duration ttl);
+  LongRunningCommand(const Session* session, int64_t lease, absl::Duration ttl,
+                     MonotonicTime grant_time);
 
   void Run();
   void SetExitReason(ExitReason reason);
@@ -71,6 +79,7 @@ class LongRunningCommand {
 
   const Session& session_;
   const int64_t lease_;
+  const absl::Duration ttl_;
   LeaseRenewer renewer_;  // Only `thread_` renews.
   std::atomic<int> unshared_signal_ = 0;
   std::atomic<bool> was_interrupted_ = false;
@@ -79,6 +88,7 @@ class LongRunningCommand {
   ExitReason exit_reason_ ABSL_GUARDED_BY(mutex_) = ExitReason::kNone;
   grpc::ClientContext* active_context_ ABSL_GUARDED_BY(mutex_) = nullptr;
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
+  std::unique_ptr<DeletionWatcher> watcher_ ABSL_GUARDED_BY(mutex_);
   std::thread thread_;
 };
 

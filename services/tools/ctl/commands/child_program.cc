@@ -7,6 +7,7 @@
 #include <csignal>
 #include <cstring>
 #include <iostream>
+#include <optional>
 
 #include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
@@ -26,11 +27,15 @@ ChildResult RunUnguarded(absl::FunctionRef<int(pid_t&)> spawn) {
   pid_t pid = 0;
   ChildResult result = {.start_error = spawn(pid)};
   if (result.start_error != 0) return result;
-  while (waitpid(pid, &result.wait_status, 0) < 0 && errno == EINTR) continue;
+  if (int status = 0; TEMP_FAILURE_RETRY(waitpid(pid, &status, 0)) == pid)
+    result.wait_status = status;
   return result;
 }
 
-ExitCode ReportWaitStatus(int status) {
+ExitCode ReportWaitStatus(std::optional<int> wait_status) {
+  if (!wait_status)
+    return Session::Fail(absl::UnknownError("the command's exit status is unknown"));
+  const int status = *wait_status;
   if (WIFSIGNALED(status)) {
     return Session::Fail(absl::UnknownError(absl::StrCat("signal: ", strsignal(WTERMSIG(status)))));
   }
@@ -68,7 +73,9 @@ ExitCode RunProgram(std::vector<std::string> program, std::vector<std::string> e
         absl::UnknownError(absl::StrCat(program.front(), ": ", std::strerror(error))));
   }
   const ExitCode code = ReportWaitStatus(status);
-  return has_lost_lock ? Session::Fail(absl::UnknownError("session expired")) : code;
+  if (holder == nullptr || !has_lost_lock) return code;
+  return Session::Fail(
+      absl::UnknownError(holder->is_key_deleted() ? kKeyDeletedMessage : "session expired"));
 }
 
 }  // namespace synod::ctl

@@ -10,6 +10,9 @@
 
 namespace synod::ctl {
 
+inline constexpr char kKeyDeletedMessage[] =
+    "lost ownership: the key was deleted, or its lease ended";
+
 // Runs `program` with no signals blocked and waits for it to exit. The NAME=value entries in
 // `environment` are added to the inherited environment and override variables with the same name.
 // Returns the exit code of the child. Failures are also reported on stderr. With `holder`, the

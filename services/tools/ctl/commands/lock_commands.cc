@@ -42,16 +42,19 @@ absl::Status PrintOwnerKey(const Session& session, const std::string& key) {
   return response.status();
 }
 
-// Prints `key`, then keeps the lock (or remains the leader) until a signal arrives or the lease
-// expires.
+// Prints `key`, then keeps the lock (or remains the leader) until a signal arrives or the key
+// is lost.
 ExitCode HoldUntilSignal(const Session& session, LongRunningCommand& command,
                          const std::string& key, absl::string_view expired_message) {
   if (const absl::Status status = PrintOwnerKey(session, key); !status.ok()) {
     return Session::Fail(status);
   }
-  if (command.Wait() == LongRunningCommand::ExitReason::kLeaseExpired) {
+  command.WatchKey(key);
+  const LongRunningCommand::ExitReason reason = command.Wait();
+  if (reason == LongRunningCommand::ExitReason::kLeaseExpired)
     return Session::Fail(absl::UnknownError(expired_message));
-  }
+  if (reason == LongRunningCommand::ExitReason::kKeyDeleted)
+    return Session::Fail(absl::UnknownError(kKeyDeletedMessage));
   const absl::Status status = command.Revoke();
   return status.ok() ? kOk : Session::Fail(status);
 }
@@ -64,10 +67,13 @@ struct LockFlags {
   int64_t ttl_seconds = 10;
 };
 
-// The program must not outlive the lock, so it is terminated once the lease may have expired.
+// The program must not outlive the lock.
 ExitCode RunUnderLock(LongRunningCommand& command, const std::vector<std::string>& program,
                       const v3lockpb::LockResponse& lock) {
-  const LockHolder holder = {.expiry = [&] { return command.lease_expiry(); },
+  command.WatchKey(lock.key());
+  const LockHolder holder = {.ttl = command.ttl(),
+                             .expiry = [&] { return command.lease_expiry(); },
+                             .is_key_deleted = [&] { return command.IsKeyDeleted(); },
                              .next_signal = [&] { return command.TakeSignal(); },
                              .was_interrupted = [&] { return command.was_interrupted(); }};
   const ExitCode code = RunProgram(program,

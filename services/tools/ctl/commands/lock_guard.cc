@@ -24,17 +24,26 @@ namespace {
 
 constexpr absl::Duration kTerminationGracePeriod = absl::Seconds(1);
 constexpr absl::Duration kMaxPollInterval = absl::Milliseconds(25);
+// SIGKILL is due this long before the expiry, which leaves time to poll and to list the processes.
+constexpr absl::Duration kKillMargin = absl::Milliseconds(100);
 
 // The memory that the holder shares with the guard.
 struct GuardState {
+  absl::Duration TimeUntilKill() const {
+    return absl::Nanoseconds(expiry_ns.load()) - kKillMargin -
+           SystemClock().Monotonic().SinceOrigin();
+  }
+
   std::atomic<int64_t> expiry_ns = 0;
+  std::atomic<bool> is_key_deleted = false;
   std::atomic<int> signal = 0;
   ChildResult result = {.wait_status = SIGKILL};  // Keeps this value if the guard is killed.
 };
 
-// Waits for `child`, and returns its wait status. Polls `must_stop`, whose argument tells whether
-// the child has exited. Once the result is true, stops all of `tree`.
-int SuperviseChild(pid_t child, const ProcessTree& tree, absl::FunctionRef<bool(bool)> must_stop) {
+// Waits for `child`, and returns its wait status if it is known. Polls `must_stop`, whose argument
+// tells whether the child has exited. Once the result is true, stops all of `tree`.
+std::optional<int> SuperviseChild(pid_t child, const ProcessTree& tree, const GuardState& state,
+                                  absl::FunctionRef<bool(bool)> must_stop) {
   const SystemClock clock;
   std::optional<int> status;
   std::optional<MonotonicTime> kill_time;
@@ -46,15 +55,18 @@ int SuperviseChild(pid_t child, const ProcessTree& tree, absl::FunctionRef<bool(
     while ((exited = waitpid(-1, &result, WNOHANG)) > 0) {
       if (exited == child) status = result;
     }
-    if (exited < 0 && errno == ECHILD) return status.value_or(0);
+    if (exited < 0 && errno == ECHILD) return status;
 
-    if (!kill_time && !must_stop(status.has_value())) {
+    // The holder's `must_stop` also publishes renewals, so it is called during the grace period
+    // too.
+    if (!must_stop(status.has_value()) && !kill_time) {
       if (!status) continue;
       // A program that succeeds or fails by itself may leave a daemon running on purpose.
       if (!WIFSIGNALED(*status)) return *status;
     }
 
-    if (kill_time && clock.Monotonic() < *kill_time) continue;
+    if (kill_time && clock.Monotonic() < *kill_time && state.TimeUntilKill() > absl::ZeroDuration())
+      continue;
     std::vector<pid_t> processes = tree.List();
     if (processes.empty() && status) return *status;
     if (processes.empty()) processes = {child};
@@ -65,7 +77,8 @@ int SuperviseChild(pid_t child, const ProcessTree& tree, absl::FunctionRef<bool(
 
 // The holder's other threads may have held locks during the fork, so this code uses no library
 // with global state, apart from the allocator.
-ChildResult Guard(absl::FunctionRef<int(pid_t&)> spawn, pid_t holder, GuardState& state) {
+ChildResult Guard(absl::FunctionRef<int(pid_t&)> spawn, pid_t holder, absl::Duration ttl,
+                  GuardState& state) {
   sigset_t signals;
   sigfillset(&signals);
   pthread_sigmask(SIG_BLOCK, &signals, nullptr);
@@ -77,11 +90,12 @@ ChildResult Guard(absl::FunctionRef<int(pid_t&)> spawn, pid_t holder, GuardState
   if (result.start_error != 0) return result;
   close_range(STDERR_FILENO + 1, ~0U, 0);  // The holder's connections.
 
-  result.wait_status = SuperviseChild(program, tree, [&](bool has_exited) {
+  // A renewal is due when two thirds of the TTL remain. It must have time to complete.
+  const absl::Duration grace_period = std::min(kTerminationGracePeriod, ttl / 6);
+  result.wait_status = SuperviseChild(program, tree, state, [&](bool has_exited) {
     if (const int signal = state.signal.exchange(0); signal != 0 && !has_exited)
       kill(program, signal);
-    const absl::Duration expiry = absl::Nanoseconds(state.expiry_ns.load());
-    result.has_lost_lock = SystemClock().Monotonic().SinceOrigin() >= expiry;
+    if (state.is_key_deleted || state.TimeUntilKill() <= grace_period) result.has_lost_lock = true;
     return result.has_lost_lock || getppid() != holder;
   });
   return result;
@@ -97,6 +111,7 @@ ChildResult RunGuarded(absl::FunctionRef<int(pid_t&)> spawn, const LockHolder& h
   GuardState& state = *std::construct_at(static_cast<GuardState*>(memory));
   const auto publish = [&] {
     state.expiry_ns = absl::ToInt64Nanoseconds(holder.expiry().SinceOrigin());
+    state.is_key_deleted = holder.is_key_deleted();
     if (const int signal = holder.next_signal(); signal != 0) state.signal = signal;
   };
   publish();
@@ -106,10 +121,10 @@ ChildResult RunGuarded(absl::FunctionRef<int(pid_t&)> spawn, const LockHolder& h
   const pid_t guard = fork();
   if (guard < 0) return {.start_error = errno};
   if (guard == 0) {
-    state.result = Guard(spawn, self, state);
+    state.result = Guard(spawn, self, holder.ttl, state);
     _exit(0);
   }
-  SuperviseChild(guard, tree, [&](bool has_exited) {
+  SuperviseChild(guard, tree, state, [&](bool has_exited) {
     publish();
     return has_exited && holder.was_interrupted();
   });
