@@ -1,7 +1,6 @@
 #include "common/base/suggestion.h"
 
 #include <algorithm>
-#include <limits>
 #include <numeric>
 #include <utility>
 
@@ -32,24 +31,43 @@ std::string NormalizeName(absl::string_view name) {
   return normalized.erase(0, normalized.find_first_not_of('-'));
 }
 
+// The ways in which a name can resemble a typed word, the most convincing first.
+enum class Resemblance { kTypo, kStartOfWord, kStartOfPart, kSubstring, kTyposInShortWord };
+
+// Returns a rank that is lower for a better match, or nullopt if `name` does not resemble `typed`.
+std::optional<std::pair<Resemblance, size_t>> RankName(const std::string& typed,
+                                                       const std::string& name) {
+  constexpr size_t kMaxTypos = 2;
+  constexpr size_t kMinSubstringLength = 3;
+  constexpr size_t kMinLengthPerTypo = 3;
+  // Characters beyond this length cannot be part of a typo. This bounds the work for a huge word.
+  const size_t max_length = name.size() + kMaxTypos + 1;
+  const size_t distance = EditDistance(absl::string_view(typed).substr(0, max_length), name);
+  const bool is_typo = distance <= kMaxTypos && distance < typed.size();
+  if (is_typo && distance * kMinLengthPerTypo <= typed.size())
+    return std::pair(Resemblance::kTypo, distance);
+  if (name.size() >= kMinSubstringLength && typed.starts_with(name))
+    return std::pair(Resemblance::kStartOfWord, typed.size() - name.size());
+  if (typed.size() >= kMinSubstringLength && absl::StrContains(name, typed)) {
+    const bool starts_part = absl::StrContains("-" + name, "-" + typed);
+    return std::pair(starts_part ? Resemblance::kStartOfPart : Resemblance::kSubstring, distance);
+  }
+  if (is_typo) return std::pair(Resemblance::kTyposInShortWord, distance);
+  return std::nullopt;
+}
+
 }  // namespace
 
 std::optional<std::string> SuggestName(absl::string_view word,
                                        const std::vector<std::string>& candidates) {
-  constexpr size_t kMaxTypos = 2;
-  constexpr size_t kMinSubstringLength = 3;
   const std::string typed = NormalizeName(word);
   std::optional<std::string> best;
-  size_t best_distance = std::numeric_limits<size_t>::max();
+  std::optional<std::pair<Resemblance, size_t>> best_rank;
   for (const std::string& candidate : candidates) {
-    const std::string name = NormalizeName(candidate);
-    if (typed.size() > name.size() + kMaxTypos) continue;  // Also bounds the work for a huge word.
-    const size_t distance = EditDistance(typed, name);
-    const bool is_typo = distance <= kMaxTypos && distance < typed.size();
-    const bool is_substring = typed.size() >= kMinSubstringLength && absl::StrContains(name, typed);
-    if ((is_typo || is_substring) && distance < best_distance) {
+    const auto rank = RankName(typed, NormalizeName(candidate));
+    if (rank && (!best_rank || *rank < *best_rank)) {
       best = candidate;
-      best_distance = distance;
+      best_rank = rank;
     }
   }
   return best;

@@ -11,9 +11,10 @@
 namespace synod {
 
 // Returns the candidate that is most similar to `word`, or nullopt if none is similar. A candidate
-// is similar if it differs by a typo or two, or if it contains `word` ("quota" suggests
-// "quota-backend-bytes"). Case, leading dashes and the difference between '-' and '_' are ignored.
-// The first candidate wins a tie.
+// is similar if it differs by a typo or two, if `word` starts with it ("revision" suggests "rev"),
+// or if it contains `word` ("quota" suggests "quota-backend-bytes"), in this order of preference.
+// Two typos in a short word rank last. Case, leading dashes and the difference between '-' and '_'
+// are ignored. The first candidate wins a tie.
 std::optional<std::string> SuggestName(absl::string_view word,
                                        const std::vector<std::string>& candidates);
 
