@@ -18,7 +18,7 @@
 namespace synod::ctl {
 namespace {
 
-constexpr char kHistoryRowFormat[] = "%8s  %-29s  %8s  %s\n";
+constexpr char kHistoryRowFormat[] = "%*s  %-29s  %8s  %s\n";
 
 struct HistoryFlags {
   std::string key;
@@ -29,16 +29,16 @@ struct HistoryFlags {
 };
 
 std::string FormatHistoryRow(const store::v1::HistoryResponse::Version& version,
-                             const std::string& previous) {
+                             const std::string& previous, int revision_width) {
   const mvccpb::KeyValue& pair = version.kv();
   const std::string revision = absl::StrCat(pair.mod_revision());
   std::string time = version.is_recent() ? "just now" : "-";
   if (version.time_ms() != 0) time = FormatTimeText(absl::FromUnixMillis(version.time_ms()));
   if (pair.version() == 0)
-    return absl::StrFormat(kHistoryRowFormat, revision, time, "-", "(deleted)");
+    return absl::StrFormat(kHistoryRowFormat, revision_width, revision, time, "-", "(deleted)");
   std::string value = SummarizeValue(pair.value(), previous);
   if (pair.lease() != 0) absl::StrAppendFormat(&value, " (lease %016x)", pair.lease());
-  return absl::StrFormat(kHistoryRowFormat, revision, time,
+  return absl::StrFormat(kHistoryRowFormat, revision_width, revision, time,
                          FormatBytes(static_cast<uint64_t>(version.value_bytes())), value);
 }
 
@@ -71,11 +71,13 @@ ExitCode RunHistory(const Session& session, const HistoryFlags& flags) {
   };
   absl::StatusOr<store::v1::HistoryResponse> page = fetch();
   if (!page.ok()) return Session::Fail(page.status());
+  const int revision_width =
+      RevisionColumnWidth(page->versions().empty() ? 0 : page->versions(0).kv().mod_revision());
   if (session.json()) {
     std::cout << R"({"compact_revision":)" << page->compact_revision() << R"(,"versions":[)";
   } else if (!page->versions().empty()) {
-    std::cout << absl::StrFormat(kHistoryRowFormat, "REVISION", "APPROXIMATE TIME", "SIZE",
-                                 "VALUE");
+    std::cout << absl::StrFormat(kHistoryRowFormat, revision_width, "REVISION", "APPROXIMATE TIME",
+                                 "SIZE", "VALUE");
   }
   uint64_t count = 0;
   // A row is printed once the version before it is known.
@@ -83,7 +85,7 @@ ExitCode RunHistory(const Session& session, const HistoryFlags& flags) {
   std::string following;  // The value in the last row.
   const auto print_newer = [&](const std::string& previous) {
     if (!newer) return;
-    std::cout << FormatHistoryRow(*newer, previous.empty() ? following : previous);
+    std::cout << FormatHistoryRow(*newer, previous.empty() ? following : previous, revision_width);
     if (flags.diff) std::cout << FormatValueDiff(previous, newer->kv().value());
     following = newer->kv().value();
   };

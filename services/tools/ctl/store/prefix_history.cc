@@ -23,7 +23,7 @@ constexpr int64_t kFirstHistoryWindow = 256;
 constexpr int64_t kMaxHistoryWindow = 65'536;
 // On a busy prefix, a range delete soon leaves the first page, so the search continues this far.
 constexpr int64_t kMaxSearchedRevisions = 1'000'000;
-constexpr char kPrefixRowFormat[] = "%8s  %-29s  %s\n";
+constexpr char kPrefixRowFormat[] = "%*s  %-29s  %s\n";
 constexpr std::array kChangeVerbs = {"deleted", "created", "updated"};
 
 struct RevisionSummary {
@@ -61,7 +61,8 @@ absl::StatusOr<std::vector<RevisionSummary>> ReadHistoryWindow(
   return rows;
 }
 
-void PrintRevision(const RevisionSummary& row, bool json, ResultPrinter& result) {
+void PrintRevision(const RevisionSummary& row, int revision_width, bool json,
+                   ResultPrinter& result) {
   Json object = {{"revision", row.revision}, {"time_ms", row.time_ms}};
   std::vector<std::string> parts;
   for (size_t i = 0; i < row.keys.size(); ++i) {
@@ -76,7 +77,7 @@ void PrintRevision(const RevisionSummary& row, bool json, ResultPrinter& result)
                      QuoteForShell(last)));
   }
   if (json) return result.Append("revisions", object, "");
-  std::cout << absl::StrFormat(kPrefixRowFormat, absl::StrCat(row.revision),
+  std::cout << absl::StrFormat(kPrefixRowFormat, revision_width, absl::StrCat(row.revision),
                                FormatTimeText(absl::FromUnixMillis(row.time_ms)),
                                absl::StrJoin(parts, "; "));
 }
@@ -93,6 +94,11 @@ std::string SuggestUndo(const std::string& prefix, const RevisionSummary& deleti
 
 }  // namespace
 
+int RevisionColumnWidth(int64_t newest) {
+  return static_cast<int>(
+      std::max(absl::string_view("REVISION").size(), absl::StrCat(newest).size()));
+}
+
 std::string UndoPrefixFlag(const std::string& prefix) {
   return prefix.empty() || prefix.ends_with('/') ? "" : " --prefix";
 }
@@ -106,9 +112,11 @@ absl::Status PrintPrefixHistory(const Session& session, const std::string& prefi
   ASSIGN_OR_RETURN(const auto present,
                    CallStore(session, channel, &store::v1::Store::Stub::Changes, request));
   const int64_t oldest = std::max<int64_t>(present.compact_revision(), 1);
+  const int revision_width = RevisionColumnWidth(present.current_revision());
   ResultPrinter result(session.json());
-  result.Add({{"revisions", Json::array()}},
-             absl::StrFormat(kPrefixRowFormat, "REVISION", "APPROXIMATE TIME", "CHANGES"));
+  result.Add(
+      {{"revisions", Json::array()}},
+      absl::StrFormat(kPrefixRowFormat, revision_width, "REVISION", "APPROXIMATE TIME", "CHANGES"));
   RevisionSummary suspect;  // The largest deletion.
   uint64_t count = 0;
   int64_t older = 0;  // Once the page is full, the revision at which the next one starts.
@@ -126,15 +134,15 @@ absl::Status PrintPrefixHistory(const Session& session, const std::string& prefi
                      WithProgress(absl::StrCat("Searching from revision ", next),
                                   [&] { return ReadHistoryWindow(session, channel, request); }));
     for (const RevisionSummary& row : rows) {
-      if (older == 0) PrintRevision(row, session.json(), result);
+      if (older == 0) PrintRevision(row, revision_width, session.json(), result);
       if (++count == limit) older = row.revision - 1;
       const bool is_candidate = row.revision > older || suspect.deletions() <= 1;
       if (is_candidate && row.deletions() > suspect.deletions()) suspect = row;
     }
   }
   if (suspect.deletions() > 0 && suspect.revision <= older && !session.json()) {
-    std::cout << absl::StrFormat("%8s\n", "...");
-    PrintRevision(suspect, /*json=*/false, result);
+    std::cout << absl::StrFormat("%*s\n", revision_width, "...");
+    PrintRevision(suspect, revision_width, /*json=*/false, result);
   }
   std::string footer = count > 0 ? "" : "The history has no change of a key with this prefix.\n";
   if (older > oldest) {

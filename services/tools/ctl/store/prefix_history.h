@@ -9,6 +9,9 @@
 
 namespace synod::ctl {
 
+// Returns the width of a column that holds its header and the revisions up to `newest`.
+int RevisionColumnWidth(int64_t newest);
+
 // Prints up to `limit` revisions, from `newest` backward, and a command that undoes the latest
 // range delete. A value of 0 selects all revisions and the current one, respectively.
 absl::Status PrintPrefixHistory(const Session& session, const std::string& prefix, int64_t newest,
