@@ -18,6 +18,7 @@ synod_library(ctl PROFILE unoptimized
     cli/archive_flags.cc
     cli/flag_types.cc
     cli/help.cc
+    cli/misread_words.cc
     cli/parse_error.cc
     client/deletion_watcher.cc
     client/failover_channel.cc

@@ -17,6 +17,7 @@
 #include "common/process/stop_signals.h"
 #include "services/tools/ctl/cli/flag_types.h"
 #include "services/tools/ctl/cli/help.h"
+#include "services/tools/ctl/cli/misread_words.h"
 #include "services/tools/ctl/cli/parse_error.h"
 #include "services/tools/ctl/client/shard_lookup.h"
 #include "services/tools/ctl/commands/commands.h"
@@ -239,6 +240,8 @@ ExitCode Run(int argc, const char* const* argv) {
     return kOk;
   }
   child_command = ExtractChildCommand(app, words);
+  if (const absl::Status status = CheckForMisreadWords(app, words.subspan(1)); !status.ok())
+    return Session::FailUsage(status.message());
   ImportEtcdctlVariables(words);
   try {
     app.parse(static_cast<int>(words.size()), words.data());

@@ -149,6 +149,28 @@ class ClusterTest(ProgramTestCase):
                       self.ctl("get", "zeros", f"--rev=0{revision}", "-w", "json"))
         self.assertIn("to revision 10:", self.ctl("undo", "zeros", "--exact", "--to-revision=010"))
 
+    def test_mistyped_flag_deletes_nothing(self):
+        for key in ("m1", "m2", "m3"):
+            self.ctl("put", key, "value")
+        for arguments in (["--password=", "m1", "m3"], ["m", "--prefix="], ["m", "--from-key="],
+                          ["m", "\u2013prefix"]):
+            self.ctl("del", *arguments, code=128)
+        self.assertEqual(self.ctl("get", "m", "--prefix", "--keys-only").split(),
+                         ["m1", "m2", "m3"])
+
+    def test_history_aligns_long_revisions(self):
+        self.ctl("snapshot", "save", "db")
+        with Cluster(PROGRAMS, size=1) as restored:
+            node = restored.nodes[0]
+            self.ctl("restore", "db", f"--bump-revision={10**13}", "--", *node.identity_flags())
+            restored.start()
+            node.put("wide", "value")
+            for flags in ([], ["--prefix"]):
+                lines = self.run_program("synodctl", f"--endpoints={node.client_address}",
+                                         "history", "wide", *flags).splitlines()
+                self.assertRegex(lines[0], r"^ {6}REVISION  APPROXIMATE")
+                self.assertRegex(lines[1], r"^\d{14}  \S")
+
     def test_value_on_stdin_has_a_limit(self):
         self.assertIn("exceeds the limit of 64 MiB",
                       self.ctl("put", "key", stdin="x" * (65 << 20), code=3))

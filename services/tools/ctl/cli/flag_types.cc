@@ -25,6 +25,12 @@ CLI::Validator CanonicalValue(absl::StatusOr<T> (*parse)(absl::string_view)) {
   return {rewrite, /*validator_desc=*/""};
 }
 
+absl::StatusOr<int64_t> ParseWholeSeconds(absl::string_view text) {
+  const absl::StatusOr<int64_t> seconds = ParseInteger(text);
+  if (seconds.ok()) return seconds;
+  return absl::InvalidArgumentError("is not a whole number of seconds, such as 60");
+}
+
 }  // namespace
 
 CLI::Option* AddDurationFlag(CLI::App& command, const std::string& name, absl::Duration& value,
@@ -75,8 +81,10 @@ void UseCommonReaders(CLI::App& command) {
   for (CLI::Option* const option : command.get_options()) {
     const std::string type = option->get_type_name();
     const std::string base_type = type.substr(0, type.find(':'));  // Omits the validators.
-    if (base_type == "INT" || base_type == "UINT" || base_type == "SECONDS") {
+    if (base_type == "INT" || base_type == "UINT") {
       option->transform(CanonicalValue(+[](absl::string_view text) { return ParseInteger(text); }));
+    } else if (base_type == "SECONDS") {
+      option->transform(CanonicalValue(&ParseWholeSeconds));
     } else if (option->get_expected_min() == 0 && option->nonpositional()) {
       option->transform(CanonicalValue(&ParseBool));
     }

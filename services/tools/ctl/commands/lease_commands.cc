@@ -57,7 +57,7 @@ CLI::App* AddLeaseIdCommand(CLI::App& lease, Action& action, const std::string& 
 void AddGrantCommand(CLI::App& lease, Action& action) {
   auto* command = lease.add_subcommand("grant", "Creates a lease");
   const auto ttl = std::make_shared<int64_t>(0);
-  command->add_option("ttl", *ttl, "Time to live in seconds")->required();
+  command->add_option("ttl", *ttl, "Time to live in seconds")->type_name("SECONDS")->required();
   SetAction(command, action, [ttl](const Session& session) {
     LeaseGrantRequest request;
     request.set_ttl(*ttl);

@@ -20,6 +20,7 @@
 #include "common/base/status_macros.h"
 #include "common/etcd/shard_map.h"
 #include "etcd/kv.pb.h"
+#include "services/tools/ctl/cli/misread_words.h"
 
 namespace synod::ctl {
 namespace {
@@ -29,6 +30,8 @@ using etcdserverpb::RequestOp;
 
 // Each empty line advances to the next section.
 enum TxnSection { kComparisons, kSuccess, kFailure, kEndOfTxn };
+
+constexpr std::array<absl::string_view, 6> kCurlyQuotes = {"‘", "’", "“", "”", "„", "«"};
 
 struct TxnWord {
   std::string text;
@@ -63,6 +66,10 @@ absl::StatusOr<TxnWord> TakeWord(absl::string_view& rest, absl::string_view quot
   if (rest.empty() || !absl::StrContains(quotes, rest.front())) {
     const absl::string_view text = rest.substr(0, rest.find_first_of(delimiters));
     rest.remove_prefix(text.size());
+    if (absl::c_any_of(kCurlyQuotes, [&](auto mark) { return absl::StartsWith(text, mark); })) {
+      return absl::InvalidArgumentError(
+          "a word starts with a curly quote; put the word in straight quotes");
+    }
     return TxnWord{.text = std::string(text)};
   }
 
@@ -85,19 +92,16 @@ absl::StatusOr<TxnWord> TakeWord(absl::string_view& rest, absl::string_view quot
 
 // Returns whether an unquoted word contains an attempt at quoting that has no effect in a script.
 bool HasIneffectiveQuoting(const TxnWord& word) {
-  constexpr std::array<absl::string_view, 10> kMarks = {"\"", "'", "`", "\\", "‘",
-                                                        "’",  "“", "”", "„",  "«"};
-  return !word.quoted && absl::c_any_of(kMarks, [&](absl::string_view mark) {
-    return absl::StrContains(word.text, mark);
-  });
+  if (word.quoted) return false;
+  return word.text.find_first_of("\"'`\\") != std::string::npos ||
+         absl::c_any_of(kCurlyQuotes,
+                        [&](auto mark) { return absl::StrContains(word.text, mark); });
 }
 
 // Returns whether an unquoted word begins like a mistyped flag or a comment.
 bool ResemblesFlagOrComment(const TxnWord& word) {
-  constexpr std::array<absl::string_view, 4> kMarks = {"-", "–", "—", "#"};
-  return !word.quoted && absl::c_any_of(kMarks, [&](absl::string_view mark) {
-    return absl::StartsWith(word.text, mark);
-  });
+  return !word.quoted && (word.text.starts_with('-') || word.text.starts_with('#') ||
+                          StartsWithTypographicDash(word.text));
 }
 
 absl::StatusOr<Compare> ParseCompare(absl::string_view rest) {
@@ -252,10 +256,10 @@ absl::Status AddTxnLine(absl::string_view line, int section, etcdserverpb::TxnRe
     return absl::OkStatus();
   }
 
-  if (section == kFailure && txn.compare().empty() && txn.success().empty()) {
+  if (section == kFailure && txn.compare().empty()) {
     return absl::InvalidArgumentError(
         "this failure request can never run, because there is no comparison; put exactly one "
-        "empty line before success requests");
+        "empty line before the success requests, and none between them");
   }
   ASSIGN_OR_RETURN(RequestOp operation, ParseOperation(line));
   *(section == kSuccess ? txn.add_success() : txn.add_failure()) = std::move(operation);

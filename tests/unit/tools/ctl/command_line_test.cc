@@ -68,6 +68,27 @@ TEST(CommandLineTest, EveryFlagHasSpecificType) {
   }
 }
 
+TEST(CommandLineTest, EveryFlagRejectsNothingAfterEqualsSign) {
+  for (const Json& command : HelpOfAllCommands()) {
+    const std::string path = absl::StrReplaceAll(std::string(command["name"]), {{"synodctl", ""}});
+    for (const Json& flag : command["flags"]) {
+      const std::string name = flag["name"];
+      if (!name.starts_with("--")) continue;
+      EXPECT_THAT(ParseOnly(path + " " + name + "= next").output,
+                  StartsWith("Error: " + name + ": missing value"));
+    }
+  }
+}
+
+TEST(CommandLineTest, ValuesMayResembleFlags) {
+  for (const char* line :
+       {"del -- b –prefix", "put -- a --lease=", "put a b–c", "put a b=", "get a --password –x",
+        "get a --password --x=", "get a --password=a=", "get a --password=--prefix",
+        "lock a -- echo --ttl= –x"}) {
+    EXPECT_THAT(ParseOnly(line).output, HasSubstr("parsed-successfully")) << line;
+  }
+}
+
 TEST(CommandLineTest, PathsRejectUrls) {
   for (const std::string command :
        {"snapshot restore a.db --data-dir=", "snapshot status a.db --identity=", "backup keygen ",
@@ -109,6 +130,21 @@ TEST(CommandLineTest, ReportsEachMistakeInOneLine) {
       {"member add n4 --peer-url=x", "unknown flag --peer-url; did you mean --peer-urls?"},
       {"get a --pasword=secret", "unknown flag --pasword; did you mean --password?"},
       {"get a --frobnicate", "unknown flag --frobnicate; see 'synodctl get --help'"},
+      {"restore a --revision=4", "unknown flag --revision; did you mean --rev?"},
+      {"backup export a b --revision=4", "unknown flag --revision; did you mean --rev?"},
+      {"undo a/ --rev=4", "unknown flag --rev; did you mean --to-revision?"},
+      {"undo a/ --time=1h", "unknown flag --time; did you mean --to-time?"},
+      {"get a --password-flie=x", "unknown flag --password-flie; did you mean --password-file?"},
+      {"get a --prefx=", "unknown flag --prefx; did you mean --prefix?"},
+      {"del --password= m1 m3", "--password: missing value"},
+      {"--user= del a", "--user: missing value"},
+      {"undo a/ --save-plan --only-deleted", "--save-plan: missing value"},
+      {"del a --prefix={}", "--prefix: missing value"},
+      {"del b –prefix", "\"–prefix\" starts with a typographic dash"},
+      {"del b -–prefix", "\"-–prefix\" starts with a typographic dash"},
+      {"put a —password=secret", "\"—password\" starts with a typographic dash"},
+      {"lock a --ttl=30s", "--ttl: \"30s\" is not a whole number of seconds"},
+      {"lease grant 30s", "ttl: \"30s\" is not a whole number of seconds"},
       {"--prefix get a", "--prefix must follow the command name"},
       {"membr list", "unknown command \"membr\" for synodctl; did you mean \"member\"?"},
       {"drain n1", "unknown command \"drain\" for synodctl; did you mean \"lb drain\"?"},

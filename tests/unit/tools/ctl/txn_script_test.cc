@@ -116,8 +116,8 @@ TEST(TxnScriptTest, UnquotedValuesStayUnchanged) {
 }
 
 TEST(TxnScriptTest, RejectsKeyThatWouldBecomeRange) {
-  for (const std::string line : {"del “my key”", "del ‘my key’", "del `my key`", "del /a/'my key'",
-                                 "del a\\ z", "del /a –prefix", "del a -prefix", "del a #old"}) {
+  for (const std::string line : {"del /a/“my key”", "del `my key`", "del /a/'my key'", "del a\\ z",
+                                 "del /a –prefix", "del a -prefix", "del a #old"}) {
     EXPECT_THAT(ScriptError("\n" + line), HasSubstr("one key or a range")) << line;
   }
   for (const std::string line : {"del \"a\"z", "del 'it''s'", "del '/a'/z"})
@@ -125,7 +125,19 @@ TEST(TxnScriptTest, RejectsKeyThatWouldBecomeRange) {
   EXPECT_THAT(ScriptError("\ndel 'my key"), HasSubstr("closing quote is missing"));
 }
 
+TEST(TxnScriptTest, RejectsCurlyQuotesAroundWord) {
+  for (const char* script : {"value(k) = “v”", "value(“k”) = v", "\nput “k” v", "\nput k ‘v’",
+                             "\nget „k“", "\ndel “my key”"}) {
+    EXPECT_THAT(ScriptError(script), HasSubstr("curly quote")) << script;
+  }
+  const auto txn = ParseTxnScript("\nput it’s '“v”'");
+  ASSERT_TRUE(txn.ok()) << txn.status();
+  EXPECT_EQ(txn->success(0).request_put().key(), "it’s");
+  EXPECT_EQ(txn->success(0).request_put().value(), "“v”");
+}
+
 TEST(TxnScriptTest, RejectsRequestsInWrongSection) {
+  EXPECT_THAT(ScriptError("\nput q 1\n\nput q2 2\n"), HasSubstr("can never run"));
   EXPECT_THAT(ScriptError("mod(a) > 0\n\n\nput a 1\n\nput a 2\n"),
               HasSubstr("line 6: \"put a 2\": text after the third section"));
   EXPECT_THAT(ScriptError("\n\nput a 1\n"), HasSubstr("can never run"));
