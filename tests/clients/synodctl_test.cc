@@ -169,6 +169,11 @@ class SynodctlJsonTest : public ::testing::Test {
     Check("snapshot status", file);
     Check("snapshot restore", file + " --data-dir=" + dir_ / "restored");
     Check("migrate", file + " --dry-run --quota-backend-bytes=8GiB");
+
+    const std::string old = SYNOD_SOURCE_DIR "/tests/upgrade/data/release-1/directory-1.1.0.tar.xz";
+    testing::RunToCompletion({{testing::FindProgram("tar"), "-xf", old, "-C", dir_.path()}},
+                             kCommandTimeout);
+    Check("convert", dir_ / "n1" + " --data-dir=" + dir_ / "converted");
   }
 
   void CheckArchiveCommands() {

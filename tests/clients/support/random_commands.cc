@@ -23,13 +23,21 @@ class CommandGenerator {
     if (kind < 12)
       return MakeStep((use_newest_flags_ ? "del --range " : "del ") + Range() +
                       Maybe(" --prev-kv") + format);
-    if (kind < 16) return MakeStep("txn" + format, Compares() + Operations() + Operations());
+    if (kind < 16) return MakeStep("txn" + format, Script());
     if (kind < 19) return MakeStep(AuthCommand());
     return MakeStep(OneOf({"compaction " + Revision(), "lease revoke " + Lease(),
                            "lease keep-alive --once " + Lease()}));
   }
 
  private:
+  // synodctl rejects failure requests without a comparison, because they can never run.
+  std::string Script() {
+    const std::string compares = Compares();
+    const std::string success = Operations();
+    const std::string failure = Operations();
+    return compares + success + (compares == "\n" ? "\n" : failure);
+  }
+
   static e2e::Step MakeStep(const std::string& line, std::string input = "") {
     return {absl::StrSplit(line, ' '), std::move(input)};
   }
