@@ -9,7 +9,7 @@ SETTING_KEY = "/autosync/settings/a"
 
 class AutoSyncClient(Application):
     name = "go"
-    prefix = "/autosync/"
+    prefix = "/autosync"
     undo_flags = ("--only-deleted",)  # Keeps the counter that the client writes in the meantime.
 
     def start(self):
