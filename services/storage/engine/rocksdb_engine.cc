@@ -436,9 +436,14 @@ class RocksdbEngine final : public Engine {
 
   absl::Status VerifyTableFile(const std::string& path, const rocksdb::Options& options) const {
     ASSIGN_OR_RETURN(const std::string parity, deps_->parity->Scan(path));
+    const EngineFileSystem& file_system = *deps_->file_system;
+    const uint64_t earlier_errors = file_system.error_count();
     const rocksdb::Status status =
         rocksdb::VerifySstFileChecksum(options, rocksdb::EnvOptions(), path);
     if (status.ok()) deps_->parity->StoreParity(path, parity);
+    // RocksDB ignores a failure to get the size of the file, and then finds the file too short.
+    if (status.IsCorruption() && file_system.error_count() != earlier_errors)
+      return file_system.last_error();
     return FromRocksdbRead(status, absl::StrCat("verify ", path));
   }
 

@@ -154,10 +154,16 @@ absl::Status EngineFileSystem::last_error() const {
   return last_error_;
 }
 
+uint64_t EngineFileSystem::error_count() const {
+  absl::MutexLock lock(&mutex_);
+  return error_count_;
+}
+
 rocksdb::IOStatus EngineFileSystem::Report(const absl::Status& status) {
   if (!status.ok() && !absl::IsNotFound(status)) {
     absl::MutexLock lock(&mutex_);
     last_error_ = status;
+    ++error_count_;
   }
   return ToRocksdb(status);
 }
@@ -174,7 +180,8 @@ rocksdb::IOStatus EngineFileSystem::RunRead(const std::string& path,
   };
   const absl::Status status = has_created_table ? waiter_.Run(attempt) : attempt();
   if (status.ok()) return result;
-  return waiter_.ShouldWait(status) ? RetryableError(status) : Report(status);
+  result = Report(status);
+  return waiter_.ShouldWait(status) ? RetryableError(status) : result;
 }
 
 const ShortageWaiter& EngineFileSystem::WaiterFor(const std::string& path) const {
@@ -235,6 +242,8 @@ rocksdb::IOStatus EngineFileSystem::NewRandomAccessFile(
 rocksdb::IOStatus EngineFileSystem::FileExists(const std::string& path,
                                                const rocksdb::IOOptions& /*options*/,
                                                rocksdb::IODebugContext* /*debug*/) {
+  // The engine archives no log files, and a checkpoint fails an assertion if this check fails.
+  if (path == dir_ + "/archive") return rocksdb::IOStatus::NotFound();
   const absl::StatusOr<bool> exists = PathExists(path);
   return exists.ok() && !*exists ? rocksdb::IOStatus::NotFound() : Report(exists.status());
 }

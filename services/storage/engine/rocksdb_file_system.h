@@ -36,6 +36,8 @@ class EngineFileSystem final : public rocksdb::FileSystemWrapper {
   // Returns the error of the latest failed call, other than a missing file, or OK. A device error
   // of a read is converted with AsDamage() (media.h).
   absl::Status last_error() const;
+  // Returns the number of such errors so far.
+  uint64_t error_count() const;
 
   // rocksdb::FileSystem implementation.
   const char* Name() const override { return "EngineFileSystem"; }
@@ -88,6 +90,7 @@ class EngineFileSystem final : public rocksdb::FileSystemWrapper {
   const ShortageWaiter no_waiter_{nullptr, nullptr};
   mutable absl::Mutex mutex_;
   absl::Status last_error_ ABSL_GUARDED_BY(mutex_);
+  uint64_t error_count_ ABSL_GUARDED_BY(mutex_) = 0;
 };
 
 }  // namespace synod::storage

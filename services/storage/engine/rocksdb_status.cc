@@ -45,7 +45,11 @@ absl::Status FromRocksdb(const rocksdb::Status& status, absl::string_view operat
   const std::string message = absl::StrCat("engine: ", operation, ": ", status.ToString());
   if (rocksdb::status_to_io_status(rocksdb::Status(status)).GetDataLoss())
     return WithIoErrorClass(absl::DataLossError(message), IoErrorClass::kDevice);
-  return {ToStatusCode(status), message};
+  // RocksDB's status keeps no other class of a failed call.
+  const IoErrorClass error_class = status.IsNoSpace()   ? IoErrorClass::kSpace
+                                   : status.IsIOError() ? IoErrorClass::kOther
+                                                        : IoErrorClass::kNone;
+  return WithIoErrorClass({ToStatusCode(status), message}, error_class);
 }
 
 absl::Status FromRocksdbRead(const rocksdb::Status& status, absl::string_view operation) {

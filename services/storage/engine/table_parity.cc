@@ -148,7 +148,10 @@ class ParityFileSystem::Table {
   }
 
   uint64_t size() const { return size_; }
-  bool TakeRewriteFailure() { return has_rewrite_failed_.exchange(false); }
+  absl::Status TakeRewriteFailure() {
+    absl::MutexLock lock(&mutex_);
+    return std::exchange(rewrite_failure_, absl::OkStatus());
+  }
 
   // Returns whether `bytes` starts with the original contents of `page`.
   bool Matches(uint64_t page, absl::string_view bytes) const {
@@ -170,7 +173,7 @@ class ParityFileSystem::Table {
     }
     ++count;
     const absl::Status status = Rewrite(page, original);
-    if (IsCorruptOrUnreadable(status)) has_rewrite_failed_ = true;
+    if (IsCorruptOrUnreadable(status)) rewrite_failure_ = status;
     return original;
   }
 
@@ -215,7 +218,10 @@ class ParityFileSystem::Table {
     RETURN_IF_ERROR(OverwriteDamage(*file, page * kPageBytes, original));
     if (file->Size().value_or(0) > size_) fs::resize_file(path_, size_, error);
     RETURN_IF_ERROR(file->Sync());
-    if (!error && ReadPage(page, /*uncached=*/true) == original) return absl::OkStatus();
+    const UncachedReads uncached;
+    ASSIGN_OR_RETURN(const std::string stored,
+                     ReadRange(env_, path_, page * kPageBytes, SizeOf(page)));
+    if (!error && stored == original) return absl::OkStatus();
     return absl::DataLossError("the page is still damaged");
   }
 
@@ -223,8 +229,8 @@ class ParityFileSystem::Table {
   const std::string path_;
   const uint64_t size_;
   std::vector<uint32_t> checksums_;
-  std::atomic<bool> has_rewrite_failed_ = false;
   absl::Mutex mutex_;  // Serializes corrections.
+  absl::Status rewrite_failure_ ABSL_GUARDED_BY(mutex_);
 };
 
 // MultiRead() and ReadAsync() are not corrected. The engine uses neither MultiGet() nor async_io.
@@ -300,7 +306,7 @@ absl::StatusOr<std::string> ParityFileSystem::Scan(const std::string& path) {
   RETURN_IF_ERROR(
       FromRocksdbRead(NewRandomAccessFile(path, rocksdb::FileOptions(), &file, nullptr), "verify"));
   const std::shared_ptr<Table> table = Find(path);
-  if (table != nullptr) table->TakeRewriteFailure();  // The scan tries again.
+  if (table != nullptr) table->TakeRewriteFailure().IgnoreError();  // The scan tries again.
   ParityBuilder builder;
   std::string buffer(kScanBytes, '\0');
   rocksdb::Slice bytes(buffer);
@@ -309,8 +315,11 @@ absl::StatusOr<std::string> ParityFileSystem::Scan(const std::string& path) {
         file->Read(offset, kScanBytes, IOOptions(), &bytes, buffer.data(), nullptr), "verify"));
     builder.Append({bytes.data(), bytes.size()});
   }
-  if (table != nullptr && table->TakeRewriteFailure())
-    return absl::DataLossError(absl::StrCat("engine: cannot rewrite a damaged page of ", path));
+  const absl::Status failure = table != nullptr ? table->TakeRewriteFailure() : absl::OkStatus();
+  if (!failure.ok()) {
+    return absl::DataLossError(
+        absl::StrCat("engine: cannot rewrite a page of ", path, ": ", failure.message()));
+  }
   return std::move(builder).Finish();
 }
 
