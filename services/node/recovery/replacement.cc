@@ -13,6 +13,7 @@
 #include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/node/datadir/cluster_files.h"
+#include "services/node/datadir/data_dir_lock.h"
 #include "services/node/datadir/file_names.h"
 #include "services/node/datadir/file_type.h"
 #include "services/node/datadir/wal_dir.h"
@@ -121,6 +122,8 @@ absl::Status MoveCommittedFiles(storage::Env* env, const std::string& data_dir) 
     if (is_linked) RETURN_IF_ERROR(MoveStagedLog(env, committed_dir));
     RETURN_IF_ERROR(MoveEntry(env, datadir::kLogDir, committed_dir, data_dir));
   }
+  // The restore may have failed to remove its lock file.
+  RETURN_IF_ERROR(RemoveTree(env, absl::StrCat(committed_dir, "/", datadir::kLockFile)));
   RETURN_IF_ERROR(env->Remove(committed_dir));
   return env->SyncDir(data_dir);
 }
