@@ -136,6 +136,9 @@ def _decode(thread, name, arguments):
         if operation == "close" and not os.lstat(link).st_mode & stat.S_IWUSR:
             return None
         path = os.path.join(os.readlink(link).removesuffix(" (deleted)"), path)
+        # A lock file has no data. The kernel would also release its lock despite an error.
+        if operation == "close" and os.path.basename(os.path.normpath(path)) == "LOCK":
+            return None
     return operation, os.path.normpath(path)
 
 
