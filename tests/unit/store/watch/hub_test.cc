@@ -265,18 +265,15 @@ class PinnedHistoryTest : public ::testing::Test {
   RecordingStream stream_;
 };
 
-TEST_F(PinnedHistoryTest, DeliversBulkDeleteThatIsAppliedTogetherWithItsCompaction) {
+TEST_F(PinnedHistoryTest, DeliversBulkDeleteThatIsCompactedBeforeWatcherRuns) {
   constexpr int kKeyCount = 10'000;
   kv::TxnRequest puts;
   for (int i = 0; i < kKeyCount; ++i)
     puts.success.emplace_back(kv::PutRequest{.key = absl::StrCat("k", i), .value = "v"});
   store_.Apply(puts);
   Watch({.id = 1, .key = "k", .range_end = "l"});
-  const std::string deletion =
-      kv::EncodeCommand(kv::DeleteRangeRequest{.key = "k", .range_end = "l"});
-  const std::string compaction = kv::EncodeCommand(kv::CompactRequest{.revision = 3});
-  const kv::SlotCommands slots[] = {{Slot(2), {deletion}}, {Slot(3), {compaction}}};
-  ASSERT_TRUE(store_.machine().Apply(slots).ok());
+  store_.Apply(kv::DeleteRangeRequest{.key = "k", .range_end = "l"});
+  ASSERT_EQ(store_.Compact(store_.revision()), kv::Error::kNone);
   store_.SweepAll();
 
   EXPECT_THAT(Run(), SizeIs(1));
