@@ -153,7 +153,8 @@ void Node::Join() {  // The second phase of startup: starts taking part in the c
 
 // Checks rule A6 (docs/internals/testing.md): a read error that has passed costs no vote.
 void Node::CheckLostVotes(const paxos::RecoveredState& recovered) {
-  if (!HasReadFailed()) failed_reads_before_tail_sync_ = earlier_failed_reads_;
+  // If the peers have replaced a segment's unread tail, no later recovery syncs that segment.
+  if (!HasReadFailed() && !unread_through_) failed_reads_before_tail_sync_ = earlier_failed_reads_;
   if (log_corrupted() || (recovered.lost_votes.empty() && !recovered.lost_through)) return;
   if (!HasReadFailed()) {
     // Once the peers have replaced the unread records, the log may free their segments. It then
