@@ -45,8 +45,9 @@ fi
 
 # The `elect` command remains the leader until it receives SIGINT.
 coproc leader { exec "$program" elect "$key/e" me; }
+leader_pid=$leader_PID # Bash unsets its own variable as soon as the process has exited.
 read -r -u "${leader[0]}" elected
 read -r -u "${leader[0]}" value
 [[ $elected == "$key/e/"* && $value == me ]]
-kill -INT "$leader_PID"
-wait "$leader_PID"
+kill -INT "$leader_pid"
+wait "$leader_pid"
