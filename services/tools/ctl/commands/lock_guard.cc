@@ -62,13 +62,13 @@ std::optional<int> SuperviseChild(pid_t child, const ProcessTree& tree, const Gu
     if (!must_stop(status.has_value()) && !kill_time) {
       if (!status) continue;
       // A program that succeeds or fails by itself may leave a daemon running on purpose.
-      if (!WIFSIGNALED(*status)) return *status;
+      if (!WIFSIGNALED(*status)) return status;
     }
 
     if (kill_time && clock.Monotonic() < *kill_time && state.TimeUntilKill() > absl::ZeroDuration())
       continue;
     std::vector<pid_t> processes = tree.List();
-    if (processes.empty() && status) return *status;
+    if (processes.empty() && status) return status;
     if (processes.empty()) processes = {child};
     for (const pid_t process : processes) kill(process, kill_time ? SIGKILL : SIGTERM);
     if (!kill_time) kill_time = clock.Monotonic() + kTerminationGracePeriod;
