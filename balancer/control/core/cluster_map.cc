@@ -21,6 +21,11 @@ bool HasVoter(const std::vector<Member>& members) {
   return std::any_of(members.begin(), members.end(), [](const Member& m) { return !m.non_voting; });
 }
 
+// A node that has founded a cluster alone does so again if it loses its data directory.
+bool MayBeWipedFounder(const NodeView& view) {
+  return view.members.size() == 1 && !view.cluster_uuid.is_restored();
+}
+
 // Adds the node that sent `view` to `members`, or updates its entry. `view` must be a restricted
 // view, which has no member list (see NodeView::Restriction in observed.h). Also removes any other
 // member at `address`, as well as all placeholders. A placeholder is an entry with ID 0 that stands
@@ -77,15 +82,17 @@ void ClusterMap::SelectFromSeeds(const ObservedBackends& observed,
                                  const std::vector<std::string>& seeds) {
   std::map<ClusterUuid, size_t> seed_counts;
   if (uuid_) seed_counts[uuid_] = 0;  // Include the current UUID even if no seed still reports it.
-  bool has_pending_seed = false;
+  bool needs_other_seeds = false;
   for (const std::string& seed : seeds) {
     const ObservedBackend* backend = FindObservedBackend(observed, seed);
     if (backend == nullptr) {
-      has_pending_seed = true;
+      needs_other_seeds = true;
     } else if (!backend->view) {
-      has_pending_seed |= backend->error.empty() && backend->has_cluster_service;
+      needs_other_seeds |= backend->error.empty() && backend->has_cluster_service;
     } else if (backend->view->cluster_uuid) {
       ++seed_counts[backend->view->cluster_uuid];
+      // The silent seeds may be the real cluster. Two seeds can be the addresses of one node.
+      needs_other_seeds |= seeds.size() > 2 && MayBeWipedFounder(*backend->view);
     }
   }
   for (const auto& [uuid, count] : seed_counts) {
@@ -107,7 +114,7 @@ void ClusterMap::SelectFromSeeds(const ObservedBackends& observed,
     *this = ClusterMap();
     unpinned_uuid_ = unpinned_uuid;
     selection_ = Selection::kSeedsDisagree;
-  } else if (seed_counts.size() == 1 && !has_pending_seed && !seeds_disagree()) {
+  } else if (seed_counts.size() == 1 && !needs_other_seeds && !seeds_disagree()) {
     unpinned_uuid_ = uuid_ = seed_counts.begin()->first;
   }
 }

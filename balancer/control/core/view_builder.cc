@@ -205,7 +205,8 @@ class ViewBuilder {
       return {kConnecting, "has no cluster UUID yet; a new cluster waits for all initial members"};
     }
     if (!inputs_.cluster.uuid() && !inputs_.cluster.seeds_disagree()) {
-      return {kConnecting, "waiting for the other seeds to respond"};
+      return {kConnecting, absl::StrCat("waiting for the other seeds to respond; to serve this ",
+                                        "node without them, run synodctl lb adopt ", uuid)};
     }
     const std::string conflict =
         inputs_.cluster.uuid() ? absl::StrCat("not to ", inputs_.cluster.uuid().ToString())

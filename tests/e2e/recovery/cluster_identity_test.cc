@@ -22,6 +22,7 @@ namespace synod::e2e {
 namespace {
 
 using ::testing::HasSubstr;
+using ::testing::Not;
 
 // Returns the number of keys with the prefix, or -1 if the linearizable read fails.
 int64_t CountKeys(Client& client, const std::string& prefix) {
@@ -75,6 +76,20 @@ TEST_F(WipedFounderTest, AlwaysExitsBeforeServingRequests) {
   }
   EXPECT_THAT(cluster_.LogOf(1), HasSubstr("still lists it as a member"));
   ExpectBalancerUsesOriginalCluster();
+}
+
+TEST_F(WipedFounderTest, AcknowledgesNoDirectWrite) {
+  // After the election, the other members redial n1 at their lowest rate.
+  Client n2(cluster_.node_address(2));
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return n2.Put("elected", "", kTimeout).ok(); }));
+  const size_t old_log_bytes = cluster_.LogOf(1).size();
+  cluster_.StartNode(1);
+  Client n1(cluster_.node_address(1));
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
+    EXPECT_FALSE(n1.Put("duplicate", "", absl::Milliseconds(20)).ok());
+    return !cluster_.process(1).IsRunning();
+  }));
+  EXPECT_THAT(cluster_.LogOf(1).substr(old_log_bytes), Not(HasSubstr("ready to serve")));
 }
 
 TEST_F(WipedFounderTest, ExitsWhenOriginalMembersReturn) {

@@ -186,6 +186,25 @@ TEST_F(ClusterSelectionTest, TrustsSoleReachableSeedUntilAnotherSeedDisagrees) {
   EXPECT_EQ(SelectedUuid(), kOtherUuid);
 }
 
+TEST_F(ClusterSelectionTest, DoesNotTrustSoleReachableSeedThatFoundedClusterAlone) {
+  SetReportedUuid(1, bootstrapped_);
+  observed_[AddressOfNode(1)].view->members = {MakeMember(1)};
+  MarkUnreachable(2);
+  MarkUnreachable(3);
+  EXPECT_FALSE(SelectedUuid());
+  SetReportedUuid(2, kUuid);
+  SetReportedUuid(3, kUuid);
+  EXPECT_EQ(SelectedUuid(), kUuid);
+}
+
+TEST_F(ClusterSelectionTest, TrustsSoleReachableSeedThatWasRecoveredAlone) {
+  SetReportedUuid(1, restored_);
+  observed_[AddressOfNode(1)].view->members = {MakeMember(1)};
+  MarkUnreachable(2);
+  MarkUnreachable(3);
+  EXPECT_EQ(SelectedUuid(), restored_);
+}
+
 TEST_F(ClusterSelectionTest, SelectsNoClusterAfterSoleReachableSeedChangesUuid) {
   SetReportedUuid(1, kUuid);
   MarkUnreachable(2);
