@@ -73,4 +73,11 @@ std::optional<std::string> SuggestName(absl::string_view word,
   return best;
 }
 
+bool IsTypoOfAny(absl::string_view word, const std::vector<std::string>& candidates) {
+  return std::ranges::any_of(candidates, [typed = NormalizeName(word)](const std::string& name) {
+    const auto rank = RankName(typed, NormalizeName(name));
+    return rank && rank->first == Resemblance::kTypo;
+  });
+}
+
 }  // namespace synod

@@ -18,6 +18,9 @@ namespace synod {
 std::optional<std::string> SuggestName(absl::string_view word,
                                        const std::vector<std::string>& candidates);
 
+// Returns whether `word` differs from one of the candidates by no more than a typo or two.
+bool IsTypoOfAny(absl::string_view word, const std::vector<std::string>& candidates);
+
 }  // namespace synod
 
 #endif  // SYNOD_COMMON_BASE_SUGGESTION_H_

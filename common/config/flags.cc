@@ -370,7 +370,7 @@ Flags::Settings Flags::ParseEnvironment(const Values& environment, const std::st
       errors_.Add(AddSetting(name, {value, variable}, settings));
     } else if (IsKubernetesServiceVariable(variable, value)) {
       continue;
-    } else if (is_foreign) {
+    } else if (is_foreign && !IsTypoOfAny(spelling, foreign_.security_flags)) {
       // The value is left out because it may be a secret.
       warnings_.push_back(
           absl::StrCat("ignoring unknown environment variable ", EscapeForDisplay(variable)));

@@ -84,8 +84,9 @@ enum class FlagsOutcome {
 struct ForeignSyntax {
   // Variables with this prefix rank below the program's own variables. If there is a file, they
   // must agree with it. An empty variable counts as unset, and an unknown variable causes a warning
-  // instead of an error.
+  // instead of an error, unless it is a misspelling of one of `security_flags`.
   std::string environment_prefix;
+  std::vector<std::string> security_flags;
   // Additional flags, whose values are available from Flags::Find(). A switch needs no value on the
   // command line.
   std::set<std::string> switches;

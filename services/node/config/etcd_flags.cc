@@ -369,6 +369,21 @@ const EtcdFlag* FindEtcdFlag(absl::string_view name) {
 ForeignSyntax EtcdSyntax() {
   ForeignSyntax syntax;
   syntax.environment_prefix = "ETCD";
+  // Without one of these flags, the node would start with less protection than intended.
+  syntax.security_flags = {"auth-token",
+                           "auth-token-ttl",
+                           "cipher-suites",
+                           "client-cert-allowed-hostname",
+                           "client-cert-auth",
+                           "client-crl-file",
+                           "host-whitelist",
+                           "peer-cert-allowed-cn",
+                           "peer-cert-allowed-hostname",
+                           "peer-client-cert-auth",
+                           "peer-crl-file",
+                           "peer-trusted-ca-file",
+                           "tls-min-version",
+                           "trusted-ca-file"};
   syntax.repeatable_flags = {"feature-gates"};
   syntax.file_keys = EtcdFileKeys();
   // etcd decodes these keys as Go durations. The heartbeat and election keys are in milliseconds.

@@ -78,6 +78,15 @@ TEST_F(EtcdFlagsTest, WarningsOmitValuesAndKubernetesVariables) {
                           "which Synod does not use"));
 }
 
+TEST_F(EtcdFlagsTest, RejectsMisspelledSecurityVariable) {
+  EXPECT_THAT(Error({}, {{"ETCD_CLIENT_CERT_AUHT", "true"}}),
+              HasSubstr("ETCD_CLIENT_CERT_AUHT (did you mean ETCD_CLIENT_CERT_AUTH?)"));
+  EXPECT_THAT(Error({}, {{"ETCD_TRUSTED_CAFILE", "ca.crt"}}),
+              HasSubstr("did you mean ETCD_TRUSTED_CA_FILE?"));
+  // Scripts and images use such variables for their own purposes.
+  EXPECT_EQ(Error({}, {{"ETCD_CERT", "a"}, {"ETCD_KEY", "b"}, {"ETCD_CONF_FILE", "c"}}), "");
+}
+
 TEST_F(EtcdFlagsTest, RejectsUnsafeSettingFromEverySourceUnlessOverridden) {
   EXPECT_THAT(Error({"-unsafe-no-fsync"}), HasSubstr("--unsafe-no-fsync is not supported: "));
   EXPECT_THAT(Error({}, {{"ETCD_UNSAFE_NO_FSYNC", "True"}}),
