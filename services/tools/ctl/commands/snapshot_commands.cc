@@ -366,8 +366,12 @@ ExitCode SaveSnapshot(const Session& session, SaveArguments arguments) {
                absl::StrCat("Revision ", arguments.revision, " as of ", time, "\n"));
     WarnIfTimeIsUncertain(*resolved, *arguments.time, "--rev", result);
   } else if (arguments.revision > 0) {
-    // The snapshot needs the same permissions, shards and history, so it reports any failure.
-    if (IsRevisionUnordered(session, arguments.revision).value_or(false))
+    // The snapshot needs the same permissions and history, and reports their lack more precisely.
+    const absl::StatusOr<bool> is_unordered = IsRevisionUnordered(session, arguments.revision);
+    if (absl::IsUnavailable(is_unordered.status()) ||
+        absl::IsDeadlineExceeded(is_unordered.status()))
+      return Session::Fail(is_unordered.status());
+    if (is_unordered.value_or(false))
       WarnOfUnorderedRevision(arguments.revision, "use --time to include it", result);
   }
   const absl::Status status = arguments.dir.empty()
