@@ -84,7 +84,8 @@ absl::Status CheckLogNotLost(storage::Env* env, const std::string& data_dir) {
     return absl::DataLossError(absl::StrCat(
         "--data-dir ", data_dir, ": log/ is missing or has no identity file, but ", state_entry,
         " exists; this member has lost its Paxos promises and acknowledged writes. If the log "
-        "was moved, move it back; never restore it from a backup. Otherwise remove the "
+        "was moved, move it back; never restore it from a backup. If a restore into this directory "
+        "was interrupted, repeat it. Otherwise remove the "
         "member (synodctl member remove), add it again (synodctl member add), and "
         "start it with an empty data directory and --initial-cluster-state=existing"));
   }
