@@ -41,10 +41,6 @@ bool IsIpv6Address(absl::string_view host) {
   return is_valid && !scope.empty() && std::all_of(scope.begin(), scope.end(), IsHostCharacter);
 }
 
-bool IsWildcardAddress(absl::string_view host) {
-  return host == "0.0.0.0" || host == "::";
-}
-
 // Returns the items of a list of URLs or members, which must not be empty.
 absl::StatusOr<std::vector<std::string>> SplitUrlList(absl::string_view text) {
   constexpr size_t kMaxListedUrls = 2048;  // 128 members with 16 URLs each.
@@ -70,6 +66,10 @@ bool AddressesConflict(const HostPort& a, const HostPort& b) {
 }
 
 }  // namespace
+
+bool IsWildcardAddress(absl::string_view host) {
+  return host == "0.0.0.0" || host == "::";
+}
 
 std::string HostPort::ToString() const {
   const bool is_ipv6 = absl::StrContains(host, ":");

@@ -87,6 +87,9 @@ absl::StatusOr<std::vector<ServerUrl>> ParseServerUrlList(absl::string_view text
 // Returns whether `text` has the scheme unix or unixs.
 bool HasUnixScheme(absl::string_view text);
 
+// Returns whether a listener on `host` accepts connections on every interface.
+bool IsWildcardAddress(absl::string_view host);
+
 // Validates the peer URLs given for a member in a membership change. Returns them in canonical
 // form, sorted and deduplicated. There must be 1 to 16 URLs of at most 512 bytes each, and no port
 // may be 0.

@@ -2,7 +2,7 @@
 //
 // If one CA issues the certificates of both members and clients, as with kubeadm, its signature
 // does not identify a member. Unless the operator has listed the allowed names, a caller then needs
-// a certificate with which it could also answer at the peer URL of a member.
+// a certificate with which it could also respond at the peer URL of a member.
 //
 // Thread safety: the functions and the returned context are safe for concurrent use.
 #ifndef SYNOD_SERVICES_NODE_MEMBER_CERTIFICATES_H_

@@ -9,10 +9,6 @@
 namespace synod::api {
 namespace {
 
-bool IsAnyHost(const std::string& host) {
-  return host == "0.0.0.0" || host == "::";
-}
-
 bool IsLoopbackHost(const std::string& host) {
   return host == "localhost" || host == "::1" || absl::StartsWith(host, "127.");
 }
@@ -40,9 +36,9 @@ std::set<std::string> BalancerDirectory::OtherUrls(const Balancer& caller,
     Url url = other.listen_url;
     std::string& host = url.address.host;
     const bool shares_machine = other.source_host == caller.source_host;
-    if (shares_machine && (IsAnyHost(host) || host == caller.listen_url.address.host)) {
+    if (shares_machine && (IsWildcardAddress(host) || host == caller.listen_url.address.host)) {
       host = client_url.address.host;  // The client can reach and verify this name.
-    } else if (IsAnyHost(host)) {
+    } else if (IsWildcardAddress(host)) {
       host = std::string(absl::StripSuffix(absl::StripPrefix(other.source_host, "["), "]"));
     }
     if (IsLoopbackHost(host) && !(shares_machine && IsLoopbackHost(client_url.address.host)))

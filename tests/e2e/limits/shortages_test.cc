@@ -110,7 +110,7 @@ TEST(MemoryShortageTest, ManySlowReadersLeaveMemoryForOtherLists) {
       kTimeout, [&] { return readers.Count(&test::RawStream::has_headers) == kReaders; }));
 
   for (int i = 0; i < 7; ++i) ExpectLargeList(client);
-  EXPECT_EQ(readers.Count(&test::RawStream::closed), 0) << "nobody had to wait for memory";
+  EXPECT_EQ(readers.Count(&test::RawStream::closed), 0) << "no reader had to wait for memory";
 }
 
 TEST(MemoryShortageTest, ListsWaitUntilStalledReadersAreEvicted) {

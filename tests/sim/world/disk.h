@@ -28,7 +28,7 @@ struct ReadErrors {
   bool in_log_segments = false;
   bool in_log_metadata = false;
   bool in_state = false;   // The state directories and the snapshots.
-  double probability = 1;  // Of each affected read.
+  double probability = 1;  // The chance that an affected read fails.
 };
 
 class Disk final : public storage::FaultEnv {
