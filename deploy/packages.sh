@@ -177,10 +177,11 @@ applications_unpacked=(
 bench_packages=(
   "${tour_packages[@]}"
   "jq                          computes medians and ratios for the benchmark report"
+  "iproute2                    sets up the network namespace of a benchmark"
 )
 bench_unpacked=(
   "${test_unpacked[@]}"
-  "haproxy haproxy             proxy for etcd in the benchmarks"
+  "haproxy haproxy             proxy that the benchmarks compare with the balancer"
   "liblua5.3-0 -               HAProxy dependency"
   "libopentracing-c-wrapper0 - HAProxy dependency"
   "libopentracing1 -           HAProxy dependency"

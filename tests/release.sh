@@ -21,6 +21,8 @@
 #   robustness    random actions and partial failures for SYNOD_E2E_SECONDS (default: 1800)
 #   backup        continuous backup to S3 under faults, also for SYNOD_E2E_SECONDS, and a restore
 #   joins         joins under load over slow and distant links, with up to 490 MB of data
+#   overload      the goodput and fairness of overloaded services behind the balancer, and no
+#                 rejection while they keep up
 #   upgrade       a rolling upgrade and a rollback under load, also from the commit
 #                 SYNOD_PREVIOUS_RELEASE if it is set, and the files of earlier releases
 #   integrations  the tests labeled "release": packages, the archive, slow third-party clients,
@@ -38,7 +40,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 steps=(asan tsan cores fuzz tidy h2spec etcd seeds models damage syscalls robustness backup joins
-  upgrade integrations applications kubernetes debian12 debian13 conda arm64)
+  overload upgrade integrations applications kubernetes debian12 debian13 conda arm64)
 logs=build/release-checks
 export CI=true # Makes tests/run.sh fail if a test is skipped.
 
@@ -123,6 +125,11 @@ step_backup() {
 step_joins() {
   build slow_join_test
   SYNOD_E2E_FULL_SIZE=1 build/release/tests/e2e_tests slow_join_test.cc
+}
+
+step_overload() {
+  build synod-balancer
+  tests/bench/overload.sh --subjects synod --check
 }
 
 step_applications() {

@@ -100,7 +100,8 @@ jobs:
       matrix:
         step:
           [asan, tsan, fuzz, h2spec, etcd, seeds, damage, robustness, upgrade, integrations,
-           models, syscalls, backup, joins, applications, debian12, debian13, conda, arm64]
+           models, syscalls, backup, joins, overload, applications, debian12, debian13, conda,
+           arm64]
     env:
       SYNOD_FUZZ_SECONDS: 300
       SYNOD_SEEDS: 50000

@@ -31,7 +31,8 @@ balancer() { # balancer ADDRESS ADMIN_ADDRESS ADMIN_GRPC_ADDRESS BACKENDS
 }
 
 # haproxy ADDRESS BACKENDS SETTING...: a configuration file for HTTP/2 on both sides. Options may
-# follow the address of a backend. The long timeouts keep HAProxy from closing streams.
+# follow the address of a backend. The long timeouts keep HAProxy from closing streams. A
+# setting that starts with "tune." is global.
 haproxy() {
   local backend n=0 protocol='proto h2' IFS=,
   [ -z "$tls" ] || protocol='ssl alpn h2'
@@ -39,13 +40,14 @@ haproxy() {
 global
   maxconn 1024
   ssl-load-extra-del-ext # Finds the key of server.crt in server.key.
+$(printf '  %s\n' "${@:3}" | sed -n '/^  tune\./p')
 listen proxy
   mode http
   bind $1 $protocol ${tls:+crt $tls/server.crt}
   timeout connect 1s
   timeout client 1h
   timeout server 1h
-$(printf '  %s\n' "${@:3}")
+$(printf '  %s\n' "${@:3}" | sed '/^  tune\./d')
 END
   for backend in $2; do
     echo "  server s$((++n)) $backend $protocol ${tls:+ca-file $tls/ca.crt}"
