@@ -16,9 +16,9 @@
 #   --timeline          also print the goodput of each second
 #   --logs DIR          keep the logs of the proxies in this directory
 #   --check             exit with code 1 if Synod misses a target
-#   --haproxy-limit X   maxconn, as a multiple of a backend's slots (default: 1)
-#   --haproxy-queue X   the queue timeout, as a share of the time that a call can wait and still
-#                       meet its deadline (default: 0.75)
+#   --haproxy-extra N   the number by which maxconn exceeds a backend's slots (default: 1)
+#   --haproxy-queue X   the queue timeout under overload, as a share of the time that a call can
+#                       wait and still meet its deadline (default: 0.25)
 #
 # The column "Lag" is the p99 of the delay with which calls started. If it is more than a few
 # milliseconds, the machine was too busy. Lower --max-rate, or run the script under `chrt -r 1`.

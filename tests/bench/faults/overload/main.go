@@ -33,8 +33,8 @@ var (
 	timeline     = flag.Bool("timeline", false, "also print the goodput of each second")
 	logs         = flag.String("logs", "", "directory in which to keep the logs")
 	checkTargets = flag.Bool("check", false, "exit with code 1 if Synod misses a target")
-	haproxyLimit = flag.Float64("haproxy-limit", 1, "maxconn as a multiple of the slots")
-	haproxyQueue = flag.Float64("haproxy-queue", 0.75, "queue timeout as a share of the spare time")
+	haproxyExtra = flag.Int("haproxy-extra", 1, "number by which maxconn exceeds the slots")
+	haproxyQueue = flag.Float64("haproxy-queue", 0.25, "queue timeout as a share of the spare time")
 )
 
 func check(err error) {

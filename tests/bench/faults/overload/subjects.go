@@ -5,7 +5,6 @@ package main
 import (
 	"bytes"
 	"fmt"
-	"math"
 	"net"
 	"os"
 	"path/filepath"
@@ -72,6 +71,9 @@ func queueTimeout(s scenario) time.Duration {
 	for _, b := range s.backends {
 		spare = min(spare, f.deadline-scale(f.work, b.slowdown))
 	}
+	if f.mustNotBeRejected {
+		return spare
+	}
 	return max(ms, scale(spare, *haproxyQueue))
 }
 
@@ -88,7 +90,7 @@ func startHAProxy(c *launch.Cluster, name string, s scenario, backends []string)
 	servers := slices.Clone(backends)
 	for i, b := range s.backends {
 		servers[i] += fmt.Sprint(" check inter 1s fastinter 100ms downinter 250ms maxconn ",
-			math.Ceil(*haproxyLimit*float64(b.slots)))
+			b.slots+*haproxyExtra)
 	}
 
 	address, err := c.StartHAProxy(name, servers, settings...)
