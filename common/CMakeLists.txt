@@ -16,6 +16,7 @@ synod_library(common
     http/header_field_limiter.cc http/nghttp2_support.cc
     http/http2_session.cc http/request_validation.cc http/server/connection_limit.cc
     http/server/endpoint_exchange.cc http/server/endpoints.cc http/server/origin_policy.cc
+    http/server/proxy_protocol.cc
     http/server/server.cc http/server/server_connection.cc http/trace_context.cc
     limits/descriptor_budget.cc limits/fair_pool.cc limits/fair_share.cc limits/memory_budget.cc
     limits/resource_limits.cc

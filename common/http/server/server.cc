@@ -22,6 +22,7 @@
 #include "common/base/status_macros.h"
 #include "common/http/server/connection_limit.h"
 #include "common/http/server/endpoint_exchange.h"
+#include "common/http/server/proxy_protocol.h"
 #include "common/limits/descriptor_budget.h"
 #include "common/net/socket.h"
 #include "common/net/transport.h"
@@ -80,6 +81,7 @@ std::unique_ptr<HttpService> MakeGetOnlyService(EventLoop*) {
 struct ListeningSocket {
   int fd = -1;
   bool tls = false;  // Connections on this socket use TLS.
+  size_t index = 0;  // Position in HttpServerOptions::listen.
 };
 
 // One thread of an HttpServer. It owns an event loop, a listening socket for each address, and a
@@ -126,14 +128,19 @@ class HttpServerThread final : public ServerConnection::Owner, private EventLoop
   void OnFlush() override;  // Reclaims the memory.
 
   void Accept(const Listener& listener, int max_connections);
+  // Counts the connection `fd` against the limit, or else rejects it and returns false.
+  bool Admit(int fd, const std::string& host, const ListeningSocket& listener);
+  void ReadProxyHeader(int fd, const std::string& proxy, const ListeningSocket& listener);
+  void HandOver(int fd, const std::string& host, const ListeningSocket& listener);
   // Makes room for a new connection from `host` by closing the least recently used candidate. A
   // connection is a candidate if its IsEvictable() is true and it comes from `host` or from a host
   // with more connections. Returns false if no candidate is found on this thread.
   bool EvictConnectionFor(const std::string& host);
   void PauseAccepting();
-  void Adopt(std::unique_ptr<Transport> transport, std::string host);
+  void Adopt(std::unique_ptr<Transport> transport, std::string host, size_t listener_index);
   HttpServerThread* LeastLoadedThread() const;
   void BeginDrain(absl::Duration grace_period);
+  void StopIfDrained();
   void AbortRemainingExchanges();
   void CloseRemainingConnections();
 
@@ -146,6 +153,7 @@ class HttpServerThread final : public ServerConnection::Owner, private EventLoop
   absl::Span<const std::unique_ptr<HttpServerThread>> all_threads_;
   std::vector<std::unique_ptr<Listener>> listeners_;  // Empty once draining has started.
   std::vector<std::unique_ptr<ServerConnection>> connections_;
+  std::map<ProxyHeaderReader*, std::unique_ptr<ProxyHeaderReader>> proxy_header_readers_;
   std::map<std::string, ServerConnection::HostUsage> usage_by_host_;
   size_t eviction_cursor_ = 0;  // Where EvictConnectionFor() resumes its scan of `connections_`.
   size_t exchange_bytes_ = 0;   // Counted against HttpServerOptions::exchange_memory_bytes.
@@ -159,7 +167,7 @@ class HttpServerThread::Listener final : public EventLoop::Handler {
   ~Listener() override { close(socket_.fd); }
 
   int fd() const { return socket_.fd; }
-  bool tls() const { return socket_.tls; }
+  const ListeningSocket& socket() const { return socket_; }
   void OnEvents(uint32_t) override {
     if (!thread_->draining_) thread_->Accept(*this, kMaxAcceptsPerIteration);
   }
@@ -211,36 +219,67 @@ void HttpServerThread::Accept(const Listener& listener, int max_connections) {
       return;
     }
     const std::string host = HostOf(PeerAddress(fd));
-    if (!connection_limit_->Admit(host) &&
-        !(EvictConnectionFor(host) && connection_limit_->Admit(host))) {
-      ++counters_.rejected_total;
-      Logger::LimitReached(options_.logger, Limit::kConnections)
-          .With("client", host)
-          .With("max", options_.max_connections);
-      if (listener.tls()) {
-        close(fd);  // Sending an error would require a TLS handshake.
-      } else {
-        rejector_.Add(fd);
-      }
-      continue;
-    }
-    HttpServerThread* thread = draining_ ? this : LeastLoadedThread();  // Others may have stopped.
-    // Count the connection before the handoff, so that the next LeastLoadedThread() call sees it.
-    ++thread->counters_.open;
-    SetConnectionOptions(fd);
-    if (options_.role == ListenerRole::kClients) AllowPausedReader(fd);
-    auto transport =
-        std::make_unique<Transport>(fd, listener.tls() ? options_.tls->Accept(fd) : nullptr);
-    if (thread == this) {
-      Adopt(std::move(transport), host);
+    if (!Admit(fd, host, listener.socket())) continue;
+    if (options_.proxy_protocol_senders.Contains(host)) {
+      ReadProxyHeader(fd, host, listener.socket());
     } else {
-      // Post() requires a copyable task, hence the shared_ptr. If the target loop has stopped, the
-      // task is destroyed without running, and the socket is closed with it.
-      auto shared_transport = std::make_shared<std::unique_ptr<Transport>>(std::move(transport));
-      thread->loop_.Post(
-          [thread, shared_transport, host] { thread->Adopt(std::move(*shared_transport), host); });
+      HandOver(fd, host, listener.socket());
     }
   }
+}
+
+bool HttpServerThread::Admit(int fd, const std::string& host, const ListeningSocket& listener) {
+  if (connection_limit_->Admit(host) ||
+      (EvictConnectionFor(host) && connection_limit_->Admit(host)))
+    return true;
+  ++counters_.rejected_total;
+  Logger::LimitReached(options_.logger, Limit::kConnections)
+      .With("client", host)
+      .With("max", options_.max_connections);
+  if (listener.tls) {
+    close(fd);  // Sending an error would require a TLS handshake.
+  } else {
+    rejector_.Add(fd);
+  }
+  return false;
+}
+
+void HttpServerThread::ReadProxyHeader(int fd, const std::string& proxy,
+                                       const ListeningSocket& listener) {
+  const auto on_header = [this, fd, proxy, listener](ProxyHeaderReader* reader,
+                                                     const absl::StatusOr<ProxyHeader>& header) {
+    loop_.DeleteLater(std::move(proxy_header_readers_.extract(reader).mapped()));
+    connection_limit_->Release(proxy);
+    if (header.ok()) {
+      reader->ReleaseSocket();
+      const std::string host = header->client.empty() ? proxy : HostOf(header->client);
+      if (Admit(fd, host, listener)) HandOver(fd, host, listener);
+    } else if (!absl::IsCancelled(header.status()) && options_.logger != nullptr) {
+      options_.logger->Warn("closed a connection with an invalid PROXY protocol header")
+          .With("client", proxy)
+          .With("error", header.status().message());
+    }
+    StopIfDrained();
+  };
+  auto reader = std::make_unique<ProxyHeaderReader>(&loop_, fd, options_.header_timeout, on_header);
+  proxy_header_readers_.emplace(reader.get(), std::move(reader));
+}
+
+void HttpServerThread::HandOver(int fd, const std::string& host, const ListeningSocket& listener) {
+  HttpServerThread* thread = draining_ ? this : LeastLoadedThread();  // Others may have stopped.
+  // Count the connection before the handoff, so that the next LeastLoadedThread() call sees it.
+  ++thread->counters_.open;
+  SetConnectionOptions(fd);
+  if (options_.role == ListenerRole::kClients) AllowPausedReader(fd);
+  auto transport =
+      std::make_unique<Transport>(fd, listener.tls ? options_.tls->Accept(fd) : nullptr);
+  if (thread == this) return Adopt(std::move(transport), host, listener.index);
+  // Post() requires a copyable task, hence the shared_ptr. If the target loop has stopped, the
+  // task is destroyed without running, and the socket is closed with it.
+  auto shared_transport = std::make_shared<std::unique_ptr<Transport>>(std::move(transport));
+  thread->loop_.Post([thread, shared_transport, host, index = listener.index] {
+    thread->Adopt(std::move(*shared_transport), host, index);
+  });
 }
 
 bool HttpServerThread::EvictConnectionFor(const std::string& host) {
@@ -315,13 +354,15 @@ void HttpServerThread::PauseAccepting() {
   });
 }
 
-void HttpServerThread::Adopt(std::unique_ptr<Transport> transport, std::string host) {
+void HttpServerThread::Adopt(std::unique_ptr<Transport> transport, std::string host,
+                             size_t listener_index) {
   ServerConnection::HostUsage& usage = usage_by_host_[host];
   ++usage.connections;
   connections_.push_back(std::make_unique<ServerConnection>(
       &loop_, std::move(transport), std::move(host), options_, service_.get(), this));
   connections_.back()->index = connections_.size() - 1;
   connections_.back()->host_usage = &usage;
+  connections_.back()->listener_index = listener_index;
   connections_.back()->Start();
   if (draining_) connections_.back()->Drain();
 }
@@ -348,7 +389,11 @@ void HttpServerThread::OnConnectionClosed(ServerConnection* connection) {
   }
   connections_.pop_back();
   --counters_.open;
-  if (draining_ && connections_.empty()) loop_.Stop();
+  StopIfDrained();
+}
+
+void HttpServerThread::StopIfDrained() {
+  if (draining_ && connections_.empty() && proxy_header_readers_.empty()) loop_.Stop();
 }
 
 void HttpServerThread::BeginDrain(absl::Duration grace_period) {
@@ -360,12 +405,13 @@ void HttpServerThread::BeginDrain(absl::Duration grace_period) {
     loop_.DeleteLater(std::move(listener));
   }
   listeners_.clear();
-  if (connections_.empty()) return loop_.Stop();
+  StopIfDrained();
   for (const auto& connection : connections_) connection->Drain();
   loop_.AddTimer(grace_period, [this] { AbortRemainingExchanges(); });
 }
 
 void HttpServerThread::AbortRemainingExchanges() {
+  while (!proxy_header_readers_.empty()) proxy_header_readers_.begin()->first->Cancel();
   for (size_t i = connections_.size(); i > 0; --i) {
     connections_[i - 1]->Abort("server is shutting down and the drain timeout expired");
   }
@@ -430,14 +476,15 @@ absl::Status HttpServer::Listen(absl::string_view address,
     socket_paths_.push_back(url.socket_path);
     ports_.push_back(0);
     // Unix domain sockets cannot share an address. The first thread accepts for all threads.
-    sockets.front().push_back({fd, tls});
+    sockets.front().push_back({fd, tls, ports_.size() - 1});
     return absl::OkStatus();
   }
   absl::ConsumePrefix(&address, tls ? "https://" : "http://");
   ASSIGN_OR_RETURN(const std::vector<int> listeners,
                    ListenAll(std::string(address), options_.threads, options_.share_port));
   ports_.push_back(LocalPort(listeners.front()));
-  for (size_t i = 0; i < sockets.size(); ++i) sockets[i].push_back({listeners[i], tls});
+  for (size_t i = 0; i < sockets.size(); ++i)
+    sockets[i].push_back({listeners[i], tls, ports_.size() - 1});
   return absl::OkStatus();
 }
 

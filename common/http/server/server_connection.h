@@ -181,6 +181,7 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   // Set by the owner.
   size_t index = 0;  // Position in the owner's list of connections.
   HostUsage* host_usage = nullptr;
+  size_t listener_index = 0;  // Position in HttpServerOptions::listen.
 
   // State that the HttpService keeps for this connection. It outlives the exchanges.
   std::any service_state;

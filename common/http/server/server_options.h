@@ -13,6 +13,7 @@
 #include "common/http/server/endpoints.h"
 #include "common/http/server/origin_policy.h"
 #include "common/log/logger.h"
+#include "common/net/address_ranges.h"
 #include "common/tls/tls_context.h"
 
 namespace synod {
@@ -45,6 +46,9 @@ struct HttpServerOptions {
   AllowedHosts allowed_hosts = {};  // Requests for any other host get status 421.
   // Allows listening on a port that another process of the same user is listening on.
   bool share_port = false;
+  // A connection from one of these addresses must start with a header of the PROXY protocol, and
+  // then counts as a connection from the client that the header names.
+  AddressRanges proxy_protocol_senders = {};
   bool interleave_streams = true;  // See SessionOptions.
   const HeaderHints* header_hints = &kGrpcHeaderHints;
 

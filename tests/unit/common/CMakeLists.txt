@@ -32,4 +32,5 @@ synod_test(http_rules_test
   SOURCES
     http/http1_parser_test.cc http/request_validation_test.cc http/server/origin_policy_test.cc
     http/header_field_limiter_test.cc http/http2_session_test.cc http/trace_context_test.cc
+    http/server/proxy_protocol_test.cc
   DEPS synod::common synod::test_http2)
