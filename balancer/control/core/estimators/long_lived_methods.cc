@@ -37,8 +37,11 @@ void FindLongLivedMethods(PoolRecord& pool, double seconds) {
   }
   for (const auto& [id, method] : pool.methods) {
     auto is_long_lived = pool.long_lived_methods[static_cast<size_t>(id)];
+    // Many calls that have just started add up to a long time too.
+    double& busy_seconds = pool.busy_seconds[static_cast<size_t>(id)];
+    busy_seconds = method.in_flight > 0 ? busy_seconds + seconds : 0;
     is_long_lived =
-        !prompt_methods[static_cast<size_t>(id)] &&
+        !prompt_methods[static_cast<size_t>(id)] && (is_long_lived || busy_seconds > limit) &&
         method.open_seconds / (method.finished + 1) > (is_long_lived ? limit / 2 : limit);
   }
   for (const BackendRecord& record : pool.backends) {

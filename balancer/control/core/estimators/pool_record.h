@@ -64,6 +64,8 @@ struct PoolRecord {
   std::vector<BackendRecord> backends;     // In the order of View::backends.
   std::map<MethodId, MethodSums> methods;  // The totals of all backends, before the latest decay.
   std::bitset<kMethodIdCount> long_lived_methods;
+  // For how long each method has had calls in flight without a break.
+  std::array<double, kMethodIdCount> busy_seconds = {};
   MonotonicTime update_time = MonotonicTime::InfinitePast();  // When samples were last collected.
   MonotonicTime next_reset_time;  // Earliest time to discard the latencies of all slow backends.
 };
