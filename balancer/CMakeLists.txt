@@ -6,6 +6,7 @@ file(GLOB policy_sources CONFIGURE_DEPENDS policies/*.cc)
 # The data plane and the decisions of the control plane. Only proxy/ performs I/O.
 #
 #   view/           the immutable routing view and the statistics of each backend
+#   overload/       limits on the calls in flight and on the rate of calls
 #   policies/       balancing policies and routing
 #   failover/       retries, sessions for exactly-once writes, and the resumption of streams
 #   sharding/       routes calls and watchers to the shards of a cluster
@@ -14,6 +15,7 @@ file(GLOB policy_sources CONFIGURE_DEPENDS policies/*.cc)
 synod_library(balancer
   SOURCES
     view/backend_stats.cc view/completed_calls.cc view/view.cc
+    overload/backend_gate.cc overload/concurrency_limit.cc
     ${policy_sources}
     failover/call_result.cc failover/call_state_machine.cc failover/delivered_prefix.cc
     failover/message_splitter.cc failover/resumable_stream.cc failover/resumers.cc
@@ -40,7 +42,7 @@ synod_raise_inlining_limit(synod_balancer)
 synod_library(control
   SOURCES
     control/backend_monitor.cc control/control.cc control/evidence_collector.cc
-    control/fallback_address.cc
+    control/fallback_address.cc control/core/registration.cc
     control/from_proto.cc control/registry_watcher.cc control/shard_controls.cc control/timeline.cc
     admin/admin_actions.cc admin/admin_server.cc admin/console_controls.cc admin/console_data.cc
     admin/metrics.cc admin/state.cc admin/status_handlers.cc admin/traffic_history.cc

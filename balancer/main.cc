@@ -5,9 +5,9 @@
 // calls and exits with status 0. A signal that arrives before the balancer serves clients makes it
 // exit immediately. common/process/stop_signals.h describes how a blocked shutdown is ended.
 //
-// On SIGHUP, the process rereads the configuration file and applies its pools and routes. A setting
-// made through the admin API survives unless the file changes it. If the file is invalid, the
-// current settings remain in effect.
+// On SIGHUP, or on a change with --watch-config-file, the process rereads the configuration file
+// and applies its pools and routes. A setting made through the admin API survives unless the file
+// changes it. If the file is invalid, the current settings remain in effect.
 #include <algorithm>
 #include <atomic>
 #include <cstdio>
@@ -15,6 +15,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <tuple>
 #include <vector>
@@ -25,6 +26,7 @@
 #include "balancer/admin/console_controls.h"
 #include "balancer/admin/status_handlers.h"
 #include "balancer/admin/traffic_history.h"
+#include "balancer/config/file_watcher.h"
 #include "balancer/config/options.h"
 #include "balancer/pool_set.h"
 #include "balancer/proxy/proxy.h"
@@ -54,6 +56,8 @@ namespace {
 
 // Time allowed for a whole shutdown, in addition to --drain-timeout.
 constexpr absl::Duration kExitTimeout = absl::Seconds(3);
+constexpr absl::Duration kFilePollInterval = absl::Milliseconds(250);
+constexpr absl::Duration kReloadRetryDelay = absl::Seconds(5);
 
 int ReportFailure(const absl::Status& status) {
   std::fprintf(stderr, "synod-balancer: %s\n", std::string(status.message()).c_str());
@@ -86,6 +90,8 @@ int CheckConfig(const Options& options) {
 ProxyOptions AdminProxyOptions(const Options& options, ProxyOptions proxy,
                                ConsoleControls controls) {
   proxy.listen = options.admin_listen.ToString();
+  proxy.service_listen.clear();
+  proxy.proxy_protocol_senders = {};
   proxy.role = ListenerRole::kControl;
   proxy.threads = 1;
   proxy.forward_client_names = false;
@@ -131,6 +137,7 @@ class Balancer {
 
   absl::Status Start() {
     log_.Info("starting").With("release", BuildRelease()).With("commit", BuildCommit());
+    if (!options_.watched_file.empty()) file_watcher_.emplace(options_.watched_file);
     RETURN_IF_ERROR(LoadTls());
     options_.proxy.balancer_id = absl::StrCat(absl::Hex(RandomNumber()));
     RETURN_IF_ERROR(ConfigurePools(options_));
@@ -144,9 +151,12 @@ class Balancer {
     NotifyServiceManager(ServiceState::kReady, "serving", log_);
     MonotonicTime certificate_poll_time = clock_.Monotonic();
     while (true) {
-      const StopSignals::Request request = signals_->Wait(TrafficHistory::kUpdateInterval);
+      const StopSignals::Request request =
+          signals_->Wait(file_watcher_ ? kFilePollInterval : TrafficHistory::kUpdateInterval);
       if (request == StopSignals::Request::kStop) return;
-      if (request == StopSignals::Request::kReload) Reload();
+      const bool has_changed =
+          file_watcher_ && (file_watcher_->Poll() || clock_.Monotonic() >= reload_retry_time_);
+      if (request == StopSignals::Request::kReload || has_changed) Reload();
       const MonotonicTime now = clock_.Monotonic();
       if (request == StopSignals::Request::kReload ||
           now - certificate_poll_time >= CertificateMonitor::kPollInterval) {
@@ -224,9 +234,12 @@ class Balancer {
     ASSIGN_OR_RETURN(admin_server_, AdminServer::Start({options_.admin_grpc_listen, admin_tls_,
                                                         options_.proxy.share_port},
                                                        {actions, source, &log_, &clock_}));
-    log_.Info("serving")
-        .With("listen", ReplacePort(options_.proxy.listen, proxy_->port()))
-        .With("admin", ReplacePort(options_.admin_listen.ToString(), admin_proxy_->port()))
+    LogEntry entry = log_.Info("serving");
+    entry.With("listen", ReplacePort(options_.proxy.listen, proxy_->port()));
+    if (!options_.proxy.service_listen.empty())
+      entry.With("service_listen",
+                 ReplacePort(options_.proxy.service_listen, proxy_->service_port()));
+    entry.With("admin", ReplacePort(options_.admin_listen.ToString(), admin_proxy_->port()))
         .With("admin_grpc",
               ReplacePort(options_.admin_grpc_listen.ToString(), admin_server_->port()))
         .With("policy", options_.pools.front().control.settings.policy)
@@ -259,6 +272,10 @@ class Balancer {
   void Reload() {
     NotifyServiceManager(ServiceState::kReloading, "reloading", log_);
     const absl::Status status = ApplyFile();
+    // A file that is valid may have to wait for its backends, and will not change again.
+    reload_retry_time_ = status.ok() || absl::IsInvalidArgument(status)
+                             ? MonotonicTime::InfiniteFuture()
+                             : clock_.Monotonic() + kReloadRetryDelay;
     pools_.set_reload_failed(!status.ok());
     const Settings settings = pools_.Sources().front().control->settings();
     log_.Audit(
@@ -280,6 +297,8 @@ class Balancer {
   Options options_;
   std::shared_ptr<TlsContext> admin_tls_;
   const OptionsReader read_options_;
+  std::optional<FileWatcher> file_watcher_;
+  MonotonicTime reload_retry_time_ = MonotonicTime::InfiniteFuture();
   StopSignals* const signals_;
   const SystemClock clock_;
   Logger log_;

@@ -367,7 +367,8 @@ std::string StateJson(const StateSource& source, const std::vector<StateSource>&
       histories.push_back(pool.traffic);
   }
   state["routes"] = nlohmann::json::array();
-  for (const auto& [route, pool, calls, errors, last_error, is_failing] : source.routes()) {
+  for (const auto& [route, pool, calls, errors, last_error, is_failing, shed, shedding] :
+       source.routes()) {
     state["routes"].push_back({{"route", route},
                                {"pool", pool},
                                {"calls", calls},

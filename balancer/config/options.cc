@@ -23,6 +23,7 @@ constexpr int64_t kMaxAutomaticWorkerBufferBytes = 512 << 20;
 // Raw flag values and their defaults.
 struct FlagValues {
   std::string listen = "127.0.0.1:2379";
+  std::string service_listen;
   std::string admin_listen = "127.0.0.1:2381";
   std::string admin_grpc_listen = "127.0.0.1:2382";
   bool console_controls = false;
@@ -31,7 +32,9 @@ struct FlagValues {
   PoolFlagValues default_pool;
   std::string pools;   // JSON.
   std::string routes;  // JSON.
+  bool watch_config_file = false;
   std::string trusted_proxies;
+  std::string accept_proxy_protocol;
   std::string host_whitelist = "*";
   int threads = 0;
   absl::Duration drain_timeout = absl::Seconds(10);
@@ -249,6 +252,10 @@ void AddFlags(Flags& flags, FlagValues* values) {
   flags.AddStructured("routes", &values->routes,
                       "List that assigns services and methods to pools, with timeouts and retry or "
                       "hedging policies as in gRPC's service config");
+  flags.Add("service-listen=HOST:PORT", &values->service_listen,
+            "Second address for clients, which reaches the generic pools but no Synod cluster");
+  flags.Add("watch-config-file", &values->watch_config_file,
+            "Reload --config-file whenever it changes, as on SIGHUP");
 
   flags.BeginGroup("Clients");
   flags.Add("listen=HOST:PORT", &values->listen, "Address to serve clients on");
@@ -261,6 +268,9 @@ void AddFlags(Flags& flags, FlagValues* values) {
   flags.Add("trusted-proxies=LIST", &values->trusted_proxies,
             "Comma-separated IP addresses or CIDR ranges of clients whose x-forwarded-for and "
             "x-forwarded-client-cert headers are passed on");
+  flags.Add("accept-proxy-protocol=LIST", &values->accept_proxy_protocol,
+            "Comma-separated IP addresses or CIDR ranges of TCP proxies, whose connections must "
+            "start with a PROXY protocol header (version 1 or 2) that names the client");
   flags.Add("align-writes", &values->align_writes,
             "Acknowledge a write only after all shards have reached its revision; disable this "
             "only if no client compares revisions across shards");
@@ -344,7 +354,7 @@ absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {
   absl::Status status;
   options.proxy = values.proxy;
   ASSIGN_OR_RETURN(options.pools, ParsePools(values.default_pool, values.pools, values.tls_policy));
-  ASSIGN_OR_RETURN(options.routes, ParseRoutes(values.routes, options.pools));
+  ASSIGN_OR_RETURN(options.routes, ParseRoutes(values.routes, options.pools, options.warnings));
   HostPort listen_address;
   AssignOrRecordError("listen", ParseHostPort(values.listen), listen_address, status);
   AssignOrRecordError("admin-listen", ParseHostPort(values.admin_listen), options.admin_listen,
@@ -353,8 +363,17 @@ absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {
                       options.admin_grpc_listen, status);
   AssignOrRecordError("trusted-proxies", AddressRanges::Parse(values.trusted_proxies),
                       options.proxy.trusted_proxies, status);
+  AssignOrRecordError("accept-proxy-protocol", AddressRanges::Parse(values.accept_proxy_protocol),
+                      options.proxy.proxy_protocol_senders, status);
+  HostPort service_address;
+  if (!values.service_listen.empty()) {
+    AssignOrRecordError("service-listen", ParseHostPort(values.service_listen), service_address,
+                        status);
+    options.proxy.service_listen = service_address.ToString();
+  }
   if (!status.ok()) return status;
   RETURN_IF_ERROR(CheckNoAddressConflicts({{"listen", listen_address},
+                                           {"service-listen", service_address},
                                            {"admin-listen", options.admin_listen},
                                            {"admin-grpc-listen", options.admin_grpc_listen}}));
 
@@ -395,7 +414,7 @@ std::vector<std::string> FindWarnings(const Options& options) {
   for (const PoolOptions& pool : options.pools) {
     if (pool.control.seeds.registry) used_pools.insert(pool.control.seeds.registry->pool);
   }
-  std::vector<std::string> warnings;
+  std::vector<std::string> warnings = options.warnings;
   for (const PoolOptions& pool : options.pools) {
     const ControlOptions& control = pool.control;
     const auto warn = [&](const std::string& text) {
@@ -430,6 +449,12 @@ absl::StatusOr<Options> ParseOptions(int argc, const char* const* argv) {
           setting.source +
           " applies only to the pool of --backends, which is not set; set it in each pool instead");
     }
+  }
+  if (values.watch_config_file && action != FlagsOutcome::kExit) {
+    const Flags::Setting* const file = flags.Find("config-file");
+    if (file == nullptr || file->value.empty())
+      return absl::InvalidArgumentError("--watch-config-file requires --config-file");
+    options.watched_file = file->value;
   }
   options.overridden_file_keys = flags.overridden_file_keys();
   options.warnings = FindWarnings(options);

@@ -29,6 +29,7 @@ struct Options {
   TlsFiles admin_tls;
   std::vector<PoolOptions> pools;
   RouteTable routes;
+  std::string watched_file;  // The configuration file, if its changes cause a reload.
   LogOptions log;
   std::string access_log_outputs;  // Empty if the access log is disabled.
   AccessLogOptions access_log;

@@ -40,6 +40,9 @@ void AddRoutingFlags(Flags& flags, PoolFlagValues* values) {
             "Zones of the backends by node name or address (n1=a,n2=b)");
   flags.Add("slow-start", &values->slow_start,
             "Time over which a new backend's share of the calls grows; 0 disables slow start");
+  flags.Add("max-calls-per-backend", &values->max_calls_per_backend,
+            "Calls that this balancer sends to one generic backend at a time, while others wait; 0 "
+            "sets a limit automatically once calls are about to miss their deadlines");
 
   flags.BeginGroup("Ejection of failing backends");
   flags.Add("ejection-failures", &values->ejection_failures,
@@ -77,6 +80,11 @@ absl::Status SetRoutingOptions(const PoolFlagValues& values, ControlOptions& con
         absl::StrCat("--ejection-time must be positive and at most --max-ejection-time (",
                      absl::FormatDuration(values.max_ejection_time), ")"));
   }
+  if (values.max_calls_per_backend < 0)
+    return absl::InvalidArgumentError("--max-calls-per-backend must not be negative");
+  if (values.max_calls_per_backend > 0 && !values.generic)
+    return absl::InvalidArgumentError("--max-calls-per-backend requires --generic");
+  settings.max_calls_per_backend = values.max_calls_per_backend;
   settings.policy = values.policy;
   settings.hash_metadata_key = absl::AsciiStrToLower(values.hash_metadata_key);
   settings.zone = values.zone;

@@ -27,6 +27,7 @@ struct PoolFlagValues {
   std::string zone;
   std::string backend_zones;
   absl::Duration slow_start = Settings().slow_start;
+  int max_calls_per_backend = 0;
   int64_t ejection_failures = EjectionOptions().consecutive_failures;
   absl::Duration ejection_time = EjectionOptions().base_time;
   absl::Duration max_ejection_time = EjectionOptions().max_time;

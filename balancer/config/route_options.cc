@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cmath>
+#include <deque>
 #include <initializer_list>
 #include <nlohmann/json.hpp>
 
@@ -18,6 +19,13 @@ namespace {
 
 constexpr int64_t kMaxRouteAttempts = 5;  // gRFC A6 treats a larger value as this one.
 constexpr int64_t kMaxSplitWeight = 1'000'000;
+constexpr int64_t kMaxRouteRate = 1'000'000'000;
+// A call is compared with each of these routes that has its service or method.
+constexpr size_t kMaxHeaderRoutes = 1000;
+
+bool IsNameCharacter(unsigned char c) {
+  return absl::ascii_isalnum(c) || c == '_' || c == '.' || c == '-';
+}
 
 // A JSON value and its location, for error messages. A scalar may be a string, as it is in YAML.
 class Field {
@@ -61,6 +69,13 @@ class Field {
   std::string Text() const {
     if (!exists() || value_->is_null()) return "";
     return value_->is_string() ? value_->get<std::string>() : value_->dump();
+  }
+
+  // Returns nullopt if the value is missing.
+  absl::StatusOr<std::optional<bool>> Bool() const {
+    if (!exists()) return std::nullopt;
+    if (const absl::StatusOr<bool> value = ParseBool(Text()); value.ok()) return *value;
+    return Expected("true or false");
   }
 
   absl::StatusOr<int64_t> Integer(int64_t min, int64_t max) const {
@@ -124,9 +139,43 @@ absl::StatusOr<RepeatPolicy> ParseHedgingPolicy(const Field& field) {
   return policy;
 }
 
+absl::StatusOr<std::map<std::string, std::string>> ParseHeaders(const Field& field) {
+  std::map<std::string, std::string> headers;
+  if (!field.exists()) return headers;
+  if (!field.json().is_object() || field.json().empty())
+    return field.Expected("a map from metadata keys to values");
+  for (const auto& [key, json] : field.json().items()) {
+    const std::string name = absl::AsciiStrToLower(key);
+    const std::string value = field[key].Text();
+    if (name != ":authority" && (name.empty() || !std::ranges::all_of(name, IsNameCharacter)))
+      return field[key].Error("a key is :authority, or consists of letters, digits and \"-_.\"");
+    if (!json.is_primitive() || value.empty() || value != absl::StripAsciiWhitespace(value) ||
+        !std::ranges::all_of(value, absl::ascii_isprint))
+      return field[key].Expected("one value in printable ASCII, without surrounding spaces");
+    if (!headers.emplace(name, value).second)
+      return field[key].Error("is listed twice; the case of a key does not matter");
+  }
+  return headers;
+}
+
+absl::StatusOr<std::shared_ptr<RateLimiter>> ParseRateLimit(const Field& field) {
+  if (!field.exists()) return nullptr;
+  RETURN_IF_ERROR(field.CheckMap({"callsPerSecond", "burst"}));
+  double rate = 0;
+  if (!absl::SimpleAtod(field["callsPerSecond"].Text(), &rate) ||
+      !(rate >= 0.001 && rate <= kMaxRouteRate))
+    return field["callsPerSecond"].Expected(absl::StrCat("a number from 0.001 to ", kMaxRouteRate));
+  auto burst = static_cast<int64_t>(std::ceil(rate));
+  if (field["burst"].exists()) {
+    ASSIGN_OR_RETURN(burst, field["burst"].Integer(1, kMaxRouteRate));
+  }
+  return std::make_shared<RateLimiter>(rate, burst);
+}
+
 class RouteParser {
  public:
-  explicit RouteParser(const std::vector<PoolOptions>& pools) {
+  RouteParser(const std::vector<PoolOptions>& pools, std::vector<std::string>* warnings)
+      : warnings_(*warnings) {
     for (const PoolOptions& pool : pools) {
       pools_.insert(pool.control.pool);
       if (!pool.control.generic) clusters_.insert(pool.control.pool);
@@ -141,7 +190,17 @@ class RouteParser {
       if (!route["name"].exists()) names.push_back(route["name"]);
       if (names.empty())
         return route["name"].Error("must not be empty; omit it to match all other calls");
-      for (const Field& name : names) RETURN_IF_ERROR(AddRule(name, rule));
+      for (const Field& name : names) RETURN_IF_ERROR(AddEntry(route, name, rule));
+    }
+
+    // A route with a pool of its own takes precedence over one that inherits for the same calls.
+    for (const Entry& entry : entries_) {
+      if (entry.rule.targets.empty()) continue;
+      RETURN_IF_ERROR(AddRule(entry, entry.rule));
+      WarnIfBypassing(entry);
+    }
+    for (const Entry& entry : entries_) {
+      if (entry.rule.targets.empty()) RETURN_IF_ERROR(AddInheritingRules(entry));
     }
     if (pools_.contains(kDefaultPool) || routes.empty()) {
       if (ImplicitPool().empty()) return field.Error("is required if there are several pools");
@@ -151,10 +210,98 @@ class RouteParser {
   }
 
  private:
-  // Returns the pool of a route that names none, or an empty string.
+  // One name of a route. The rule has no targets if the route names no pool.
+  struct Entry {
+    Field route;
+    std::string service;
+    std::string method;
+    RouteRule rule;
+  };
+
+  // Returns the pool of a route that names none and inherits none, or an empty string.
   std::string ImplicitPool() const {
     if (pools_.contains(kDefaultPool)) return kDefaultPool;
     return pools_.size() == 1 ? *pools_.begin() : "";
+  }
+
+  // Returns the other entries that name a pool for the calls of `entry`, in order of precedence.
+  std::vector<const Entry*> FindEnclosing(const Entry& entry) const {
+    std::vector<const Entry*> enclosing;
+    const std::set<std::pair<std::string, std::string>, std::greater<>> names = {
+        {entry.service, entry.method}, {entry.service, ""}, {"", ""}};
+    for (const auto& name : names) {
+      const auto found = entries_by_name_.find(name);
+      if (found == entries_by_name_.end()) continue;
+      const auto first = static_cast<ptrdiff_t>(enclosing.size());
+      std::ranges::copy_if(found->second, std::back_inserter(enclosing), [&](const Entry* other) {
+        return other != &entry && !other->rule.targets.empty();
+      });
+      std::ranges::stable_sort(enclosing.begin() + first, enclosing.end(), std::greater(),
+                               [](const Entry* other) { return other->rule.headers.size(); });
+    }
+    return enclosing;
+  }
+
+  // A route that only sets a timeout, for example, must not take its calls out of a canary. It gets
+  // one rule for each choice of pools that its calls would have without it.
+  absl::Status AddInheritingRules(const Entry& entry) {
+    for (const Entry* const other : FindEnclosing(entry)) {
+      RouteRule rule = entry.rule;
+      rule.targets = other->rule.targets;
+      rule.headers.insert(other->rule.headers.begin(), other->rule.headers.end());
+      if (!std::ranges::includes(rule.headers, other->rule.headers)) continue;  // They conflict.
+      RETURN_IF_ERROR(AddRule(entry, rule));
+      if (rule.headers == entry.rule.headers) return absl::OkStatus();
+    }
+    RouteRule rule = entry.rule;
+    rule.targets = {{ImplicitPool()}};
+    RETURN_IF_ERROR(CheckPool(entry.route["pool"], ImplicitPool()));
+    return AddRule(entry, rule);
+  }
+
+  void WarnIfBypassing(const Entry& entry) {
+    if (entry.method.empty() || entry.route["split"].exists() || !entry.rule.headers.empty())
+      return;
+    const std::string& pool = entry.rule.targets.front().pool;
+    const std::vector<const Entry*> enclosing = FindEnclosing(entry);
+    const auto is_service_route = [](const Entry* e) {
+      return !e->service.empty() && e->method.empty();
+    };
+    const auto has_pool = [&](const Entry* e) {
+      return is_service_route(e) &&
+             std::ranges::count(e->rule.targets, pool, &RouteRule::Target::pool) > 0;
+    };
+    const auto diverts_calls = [&](const Entry* e) {
+      return is_service_route(e) && (e->route["split"].exists() || !e->rule.headers.empty());
+    };
+    if (std::ranges::none_of(enclosing, has_pool) || std::ranges::none_of(enclosing, diverts_calls))
+      return;
+    warnings_.emplace_back(
+        entry.route["pool"]
+            .Error(absl::StrCat("keeps ", entry.method, " out of the split or header routes of ",
+                                entry.service, "; remove the key to follow them"))
+            .message());
+  }
+
+  absl::Status AddRule(const Entry& entry, const RouteRule& rule) {
+    if (clusters_.contains(rule.targets.front().pool)) {
+      for (const auto& [key, reason] :
+           {std::pair("retryPolicy", "calls are always retried safely"),
+            std::pair("hedgingPolicy", "calls are always retried safely"),
+            std::pair("longPoll", "nodes have the limits"),
+            std::pair("maxRequestMessageBytes", "nodes have the limits"),
+            std::pair("maxResponseMessageBytes", "nodes have the limits")}) {
+        if (entry.route[key].exists())
+          return entry.route[key].Error(
+              absl::StrCat("does not apply to a Synod cluster, whose ", reason));
+      }
+    }
+    if (!rule.headers.empty() && ++header_rule_count_ > kMaxHeaderRoutes) {
+      return entry.route.Error(absl::StrCat(
+          "at most ", kMaxHeaderRoutes, " routes may have headers, or inherit them with a pool"));
+    }
+    table_.Add(entry.service, entry.method, rule);
+    return absl::OkStatus();
   }
 
   absl::Status CheckPool(const Field& field, const std::string& name) const {
@@ -181,9 +328,9 @@ class RouteParser {
   }
 
   absl::StatusOr<RouteRule> ParseRule(const Field& route) const {
-    RETURN_IF_ERROR(
-        route.CheckMap({"name", "pool", "split", "timeout", "retryPolicy", "hedgingPolicy",
-                        "waitForReady", "maxRequestMessageBytes", "maxResponseMessageBytes"}));
+    RETURN_IF_ERROR(route.CheckMap(
+        {"name", "pool", "split", "timeout", "retryPolicy", "hedgingPolicy", "waitForReady",
+         "maxRequestMessageBytes", "maxResponseMessageBytes", "headers", "longPoll", "rateLimit"}));
     for (const auto& [a, b] :
          {std::pair("pool", "split"), std::pair("retryPolicy", "hedgingPolicy")}) {
       if (route[a].exists() && route[b].exists())
@@ -192,8 +339,8 @@ class RouteParser {
     RouteRule rule;
     if (route["split"].exists()) {
       ASSIGN_OR_RETURN(rule.targets, ParseSplit(route["split"]));
-    } else {
-      rule.targets.push_back({route["pool"].exists() ? route["pool"].Text() : ImplicitPool()});
+    } else if (route["pool"].exists()) {
+      rule.targets.push_back({route["pool"].Text()});
       RETURN_IF_ERROR(CheckPool(route["pool"], rule.targets.front().pool));
     }
     if (route["timeout"].exists()) {
@@ -202,27 +349,22 @@ class RouteParser {
     for (const auto& [key, parse] : {std::pair("retryPolicy", &ParseRetryPolicy),
                                      std::pair("hedgingPolicy", &ParseHedgingPolicy)}) {
       if (!route[key].exists()) continue;
-      if (clusters_.contains(rule.targets.front().pool))
-        return route[key].Error(
-            "does not apply to a Synod cluster, whose calls are always retried safely");
       ASSIGN_OR_RETURN(rule.repeat, parse(route[key]));
     }
+    ASSIGN_OR_RETURN(rule.headers, ParseHeaders(route["headers"]));
     RETURN_IF_ERROR(ParseCallLimits(route, rule));
     return rule;
   }
 
-  absl::Status ParseCallLimits(const Field& route, RouteRule& rule) const {
-    if (const Field wait = route["waitForReady"]; wait.exists()) {
-      const absl::StatusOr<bool> value = ParseBool(wait.Text());
-      if (!value.ok()) return wait.Expected("true or false");
-      rule.wait_for_ready = *value;
-    }
+  static absl::Status ParseCallLimits(const Field& route, RouteRule& rule) {
+    ASSIGN_OR_RETURN(rule.wait_for_ready, route["waitForReady"].Bool());
+    ASSIGN_OR_RETURN(const std::optional<bool> is_long_poll, route["longPoll"].Bool());
+    rule.is_long_poll = is_long_poll.value_or(false);
+    ASSIGN_OR_RETURN(rule.rate_limiter, ParseRateLimit(route["rateLimit"]));
     for (const auto& [key, limit] :
          {std::pair("maxRequestMessageBytes", &rule.max_request_bytes),
           std::pair("maxResponseMessageBytes", &rule.max_response_bytes)}) {
       if (!route[key].exists()) continue;
-      if (clusters_.contains(rule.targets.front().pool))
-        return route[key].Error("does not apply to a Synod cluster, whose nodes have the limits");
       const int64_t bytes = ParseSize(route[key].Text()).value_or(-1);
       if (bytes < 0 || bytes > UINT32_MAX) return route[key].Expected("a size of less than 4GiB");
       *limit = static_cast<uint32_t>(bytes);
@@ -230,41 +372,48 @@ class RouteParser {
     return absl::OkStatus();
   }
 
-  absl::Status AddRule(const Field& name, const RouteRule& rule) {
+  absl::Status AddEntry(const Field& route, const Field& name, const RouteRule& rule) {
     if (name.exists()) RETURN_IF_ERROR(name.CheckMap({"service", "method"}));
     for (const Field& part : {name["service"], name["method"]}) {
-      const auto is_valid = [](unsigned char c) {
-        return absl::ascii_isalnum(c) || c == '_' || c == '.' || c == '-';
-      };
-      if (!std::ranges::all_of(part.Text(), is_valid))
+      if (!std::ranges::all_of(part.Text(), IsNameCharacter))
         return part.Expected("a name without slashes or wildcards");
     }
     const std::string service = name["service"].Text();
     const std::string method = name["method"].Text();
     if (service.empty() && !method.empty()) return name["service"].Expected("the method's service");
-    if (!table_.Add(service, method, rule))
+    std::vector<const Entry*>& same_name = entries_by_name_[{service, method}];
+    if (same_name.size() > kMaxHeaderRoutes)
+      return route.Error(absl::StrCat("at most ", kMaxHeaderRoutes, " routes may have headers"));
+    if (std::ranges::any_of(same_name,
+                            [&](const Entry* e) { return e->rule.headers == rule.headers; }))
       return name.Error("an earlier route matches the same calls");
+    same_name.push_back(&entries_.emplace_back(Entry{route, service, method, rule}));
     return absl::OkStatus();
   }
 
   std::set<std::string> pools_;
   std::set<std::string> clusters_;  // The pools that are not generic.
+  std::vector<std::string>& warnings_;
+  std::deque<Entry> entries_;
+  std::map<std::pair<std::string, std::string>, std::vector<const Entry*>> entries_by_name_;
+  size_t header_rule_count_ = 0;
   RouteTable table_;
 };
 
 }  // namespace
 
 absl::StatusOr<RouteTable> ParseRoutes(const std::string& json,
-                                       const std::vector<PoolOptions>& pools) {
+                                       const std::vector<PoolOptions>& pools,
+                                       std::vector<std::string>& warnings) {
   const absl::StatusOr<nlohmann::json> routes = ParseJsonDocument(json.empty() ? "[]" : json);
   if (!routes.ok())
     return absl::InvalidArgumentError(absl::StrCat("routes: ", routes.status().message()));
-  return RouteParser(pools).Parse(Field(&*routes, "routes"));
+  return RouteParser(pools, &warnings).Parse(Field(&*routes, "routes"));
 }
 
 const PoolOptions* FindDataPool(const RouteTable& routes, const std::vector<PoolOptions>& pools) {
   const RouteRule* rule = routes.FindNamed("/etcdserverpb.KV/Range");
-  if (rule == nullptr) rule = routes.default_rule();
+  if (rule == nullptr) rule = routes.FindCatchAll();
   if (rule == nullptr) return nullptr;
   for (const PoolOptions& pool : pools) {
     if (pool.control.pool == rule->targets.front().pool && !pool.control.generic) return &pool;

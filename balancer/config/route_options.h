@@ -15,9 +15,10 @@ namespace synod::balancer {
 
 // `json` may be empty. Unless a route covers them, all remaining calls go to the pool of
 // --backends, or to the only pool if there are no routes. Returns an InvalidArgument error that
-// names the key.
+// names the key. Appends to `warnings` what is valid but probably not intended.
 absl::StatusOr<RouteTable> ParseRoutes(const std::string& json,
-                                       const std::vector<PoolOptions>& pools);
+                                       const std::vector<PoolOptions>& pools,
+                                       std::vector<std::string>& warnings);
 
 // Returns the cluster that clients read keys from, or null if there is none.
 const PoolOptions* FindDataPool(const RouteTable& routes, const std::vector<PoolOptions>& pools);

@@ -68,6 +68,11 @@ class LoopControl final : public Control {
 
   const Timeline& timeline() const override { return timeline_; }
 
+  bool AwaitsRegistry() const override {
+    const absl::MutexLock lock(&mutex_);
+    return awaits_registry_ && options_.seeds.registry;
+  }
+
   Settings settings() const override {
     const absl::MutexLock lock(&mutex_);
     return desired_.settings;
@@ -128,6 +133,10 @@ class LoopControl final : public Control {
 
   absl::Status SetDrained(absl::string_view backend, bool drained) override {
     ASSIGN_OR_RETURN(const auto target, FindBackend(backend));
+    if (!drained && IsDrainedByRegistration(target)) {
+      return absl::FailedPreconditionError(absl::StrCat(
+          target.name, " is drained by its registration; remove Metadata.drain from its key"));
+    }
     AwaitGeneration(ApplyChangeAndWake([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
       desired_.drained.erase(target.name);
       desired_.drained.erase(target.address);
@@ -225,6 +234,12 @@ class LoopControl final : public Control {
                                             absl::StrJoin(BackendNames(*current_view), ", ")));
   }
 
+  bool IsDrainedByRegistration(const Backend& backend) const {
+    const absl::MutexLock lock(&mutex_);
+    const auto found = desired_.registrations.find(backend.address);
+    return found != desired_.registrations.end() && found->second.is_draining;
+  }
+
   // Returns the generation up to which calls of Reconfigure() have been applied.
   uint64_t ApplyPendingOptions() {
     absl::ReleasableMutexLock lock(&mutex_);
@@ -237,7 +252,10 @@ class LoopControl final : public Control {
       desired_.settings.policy = current.policy;
     if (options_.settings.weights == previous.settings.weights)
       desired_.settings.weights = current.weights;
-    if (options_.seeds.Source().empty()) desired_.seeds = options_.seeds.addresses;
+    if (options_.seeds.Source().empty()) {
+      desired_.seeds = options_.seeds.addresses;
+      desired_.registrations.clear();
+    }
     last_resolve_time_ = MonotonicTime::InfinitePast();
     discovery_error_.clear();
     // Destroying a monitor or the watcher waits for its callbacks, which take the mutex.
@@ -277,16 +295,20 @@ class LoopControl final : public Control {
       return;
     // Post() fails while the previous lookup is still pending.
     resolver_.Post([this, source, resolve = options_.resolve, name = *options_.seeds.dns_target] {
-      absl::StatusOr<std::vector<std::string>> addresses = resolve(name);
-      if (addresses.ok() && addresses->empty())
-        addresses = absl::UnavailableError(absl::StrCat(name.host, " has no addresses"));
-      OnDiscovered(source, addresses);
+      const absl::StatusOr<std::vector<std::string>> addresses = resolve(name);
+      if (!addresses.ok()) return OnDiscovered(source, addresses.status());
+      if (addresses->empty())
+        return OnDiscovered(source,
+                            absl::UnavailableError(absl::StrCat(name.host, " has no addresses")));
+      DiscoveredBackends backends;
+      for (const std::string& address : *addresses) backends.try_emplace(address);
+      OnDiscovered(source, backends);
     });
   }
 
   // Keeps the previous seeds after an error, so that an outage of the source does not remove them.
   void OnDiscovered(const std::string& source,
-                    const absl::StatusOr<std::vector<std::string>>& addresses) {
+                    const absl::StatusOr<DiscoveredBackends>& addresses) {
     ApplyChangeAndWake([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
       if (source != options_.seeds.Source()) return;
       // The interval starts now, because a lookup can take longer than the interval itself.
@@ -303,9 +325,12 @@ class LoopControl final : public Control {
           if (backend.is_gone()) std::erase(desired_.seeds, address);
         }
       }
+      // Waiting would not help against an error such as a missing permission.
+      if (!absl::IsUnavailable(addresses.status())) awaits_registry_ = false;
       if (!addresses.ok()) return;
-      const std::set<std::string> sorted_addresses(addresses->begin(), addresses->end());
-      desired_.seeds.assign(sorted_addresses.begin(), sorted_addresses.end());
+      desired_.seeds.clear();
+      for (const auto& [address, attributes] : *addresses) desired_.seeds.push_back(address);
+      desired_.registrations = *addresses;
     });
   }
 
@@ -430,6 +455,7 @@ class LoopControl final : public Control {
   DesiredState desired_ ABSL_GUARDED_BY(mutex_);
   std::optional<ControlOptions> pending_options_ ABSL_GUARDED_BY(mutex_);
   std::string discovery_error_ ABSL_GUARDED_BY(mutex_);
+  bool awaits_registry_ ABSL_GUARDED_BY(mutex_) = true;
   ClusterUuid uuid_to_adopt_ ABSL_GUARDED_BY(mutex_);  // Cluster to adopt in the next iteration.
   MonotonicTime last_resolve_time_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfinitePast();
   PublishCallback publish_callback_ ABSL_GUARDED_BY(mutex_);

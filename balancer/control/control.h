@@ -78,6 +78,8 @@ class Control {
   virtual Settings settings() const = 0;
   virtual BackendAccess access() const = 0;
   virtual const Timeline& timeline() const = 0;
+  // Returns true if the backends come from a registry that has been unavailable since the start.
+  virtual bool AwaitsRegistry() const = 0;
 
   // Returns the loops of the other shards if this pool is the root of a sharded cluster.
   virtual std::vector<std::shared_ptr<Control>> shards() const = 0;

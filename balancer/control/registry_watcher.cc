@@ -3,8 +3,7 @@
 #include <grpcpp/grpcpp.h>
 
 #include <atomic>
-#include <nlohmann/json.hpp>
-#include <set>
+#include <map>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -33,15 +32,6 @@ constexpr absl::Duration kStoreCallTimeout = absl::Seconds(3);
 // The store's pool may start together with the watcher, so it is not an error at first if the pool
 // has no ready backend.
 constexpr absl::Duration kStoreStartTimeout = absl::Seconds(1);
-
-// Returns an empty string if `value` is not a valid registration.
-std::string ParseRegistration(const std::string& value) {
-  const auto json = nlohmann::json::parse(value, nullptr, /*allow_exceptions=*/false);
-  const auto field = json.find(json.contains("Addr") ? "Addr" : "addr");
-  if (field == json.end() || !field->is_string()) return "";
-  const absl::StatusOr<HostPort> address = ParseHostPort(field->get<std::string>());
-  return address.ok() && address->port != 0 ? address->ToString() : "";
-}
 
 // A watch that reads until its first event. The destructor cancels it.
 class ChangeWatch final : public grpc::ClientBidiReactor<pb::WatchRequest, pb::WatchResponse> {
@@ -100,15 +90,26 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
   }
 
  private:
+  struct ParsedKey {
+    std::optional<std::string> value;
+    Registration registration;
+  };
+
   absl::Duration RunOnce() {
     if (remaining_start_time_ > absl::ZeroDuration() && store_->view()->ReadyVoterCount() == 0) {
       remaining_start_time_ -= kMinListInterval;
       return kMinListInterval;
     }
     remaining_start_time_ = absl::ZeroDuration();
-    const absl::StatusOr<pb::RangeResponse> list = List();
+    const absl::StatusOr<pb::RangeResponse> list = List(/*serializable=*/false);
     if (stopping_) return absl::InfiniteDuration();
     if (!list.ok()) {
+      // Without a quorum, one node's list is better than none. It may be older than a list that a
+      // quorum has confirmed, so it never replaces one.
+      if (!has_confirmed_list_ && absl::IsUnavailable(list.status())) {
+        channel_ = nullptr;
+        if (const auto local = List(/*serializable=*/true); local.ok()) on_result_(Parse(*local));
+      }
       on_result_(list.status());
       channel_ = nullptr;
       // FailedPrecondition means that the prefix has just moved to another shard.
@@ -116,7 +117,8 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
           absl::IsUnavailable(list.status()) || absl::IsFailedPrecondition(list.status());
       return is_transient ? kListRetryDelay : kLoginRetryDelay;
     }
-    on_result_(Addresses(*list));
+    has_confirmed_list_ = true;
+    on_result_(Parse(*list));
     return AwaitChange(list->header().revision()) ? kMinListInterval : kListRetryDelay;
   }
 
@@ -133,8 +135,9 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
     return root;
   }
 
-  // Moves to the next ready node unless the current one is usable.
-  absl::Status Connect() {
+  // Moves to the next ready node unless the current one is usable. A serializable read can also use
+  // a node that has lost its quorum.
+  absl::Status Connect(bool serializable) {
     const std::shared_ptr<const View> view = OwnerView();
     const BackendAccess access = store_->access();
     if (access_ != access) {
@@ -148,7 +151,7 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
       return absl::OkStatus();
     for (size_t i = 0; i < view->backends.size(); ++i) {
       const Backend& node = view->backends[++node_index_ % view->backends.size()];
-      if (node.state != BackendState::kReady) continue;
+      if (node.state != BackendState::kReady && !(serializable && node.is_last_resort)) continue;
       address_ = node.address;
       channel_ = access_.Connect(address_, kStoreCallTimeout);
       return absl::OkStatus();
@@ -156,9 +159,10 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
     return absl::UnavailableError(absl::StrCat("pool ", view->pool, " has no ready backend"));
   }
 
-  absl::StatusOr<pb::RangeResponse> List() {
-    RETURN_IF_ERROR(Connect());
+  absl::StatusOr<pb::RangeResponse> List(bool serializable) {
+    RETURN_IF_ERROR(Connect(serializable));
     pb::RangeRequest request;
+    request.set_serializable(serializable);
     request.set_key(prefix_);
     request.set_range_end(etcd::PrefixEnd(prefix_));
     pb::RangeResponse response;
@@ -185,21 +189,33 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
     return absl::OkStatus();
   }
 
-  std::vector<std::string> Addresses(const pb::RangeResponse& list) {
-    std::vector<std::string> addresses;
-    const std::set<std::string> reported_keys = std::exchange(invalid_keys_, {});
+  DiscoveredBackends Parse(const pb::RangeResponse& list) {
+    DiscoveredBackends backends;
+    std::map<std::string, int64_t> revisions;  // Keyed by address.
+    std::map<std::string, ParsedKey> previous_keys = std::exchange(keys_, {});
     for (const mvccpb::KeyValue& entry : list.kvs()) {
-      if (std::string address = ParseRegistration(entry.value()); !address.empty()) {
-        addresses.push_back(std::move(address));
-        continue;
-      }
-      invalid_keys_.insert(entry.key());
-      if (reported_keys.contains(entry.key())) continue;
-      log_->Warn("ignoring invalid registration")
-          .With("key", entry.key())
-          .With("expected", R"({"Addr":"host:port"})");
+      ParsedKey& key = keys_[entry.key()] = std::move(previous_keys[entry.key()]);
+      if (key.value != entry.value()) Reparse(entry, key);
+      if (key.registration.address.empty()) continue;
+      // A restarted backend may have a second key, until the lease of the first one expires.
+      int64_t& revision = revisions[key.registration.address];
+      if (entry.mod_revision() < revision) continue;
+      revision = entry.mod_revision();
+      backends[key.registration.address] = key.registration.attributes;
     }
-    return addresses;
+    return backends;
+  }
+
+  void Reparse(const mvccpb::KeyValue& entry, ParsedKey& key) {
+    key.value = entry.value();
+    const Registration next = ParseRegistration(entry.value());
+    const bool has_moved = !next.address.empty() && next.address != key.registration.address;
+    if (next.error.ok() || has_moved) key.registration = next;
+    if (next.error.ok()) return;
+    log_->Warn(has_moved ? "ignoring invalid metadata of a registration"
+                         : "ignoring invalid registration")
+        .With("key", entry.key())
+        .With("error", next.error.message());
   }
 
   // Waits up to kRelistInterval for a change after `revision`. Returns false if the watch fails.
@@ -256,7 +272,8 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
   int64_t map_version_ = 0;
   std::shared_ptr<grpc::Channel> channel_;
   std::string token_;
-  std::set<std::string> invalid_keys_;
+  bool has_confirmed_list_ = false;
+  std::map<std::string, ParsedKey> keys_;
 
   absl::Mutex mutex_;
   std::weak_ptr<grpc::ClientContext> current_context_ ABSL_GUARDED_BY(mutex_);

@@ -1,10 +1,9 @@
-// Follows the backends that register under a key prefix of a Synod or etcd cluster. Each value is a
-// JSON object such as {"Addr": "10.0.0.7:50051"}.
+// Follows the backends that register under a key prefix of a Synod or etcd cluster. See
+// core/registration.h for the values.
 //
 // The watcher lists the prefix, waits for a watch event or a short time, and lists it again. It
 // therefore needs no separate handling for compactions, restores, expired tokens or silent nodes.
 //
-// Source: etcd-io/etcd, client/v3/naming/endpoints.
 // Thread safety: the watcher runs on its own thread.
 #ifndef SYNOD_BALANCER_CONTROL_REGISTRY_WATCHER_H_
 #define SYNOD_BALANCER_CONTROL_REGISTRY_WATCHER_H_
@@ -12,21 +11,21 @@
 #include <functional>
 #include <memory>
 #include <string>
-#include <vector>
 
 #include "absl/status/statusor.h"
 #include "balancer/control/control.h"
+#include "balancer/control/core/registration.h"
 #include "common/log/logger.h"
 
 namespace synod::balancer {
 
 class RegistryWatcher {
  public:
-  // Receives all registered host:port addresses, or the reason why the store cannot be read.
-  using Callback = std::function<void(absl::StatusOr<std::vector<std::string>>)>;
+  // Receives all registered backends, or the reason why the store cannot be read.
+  using Callback = std::function<void(absl::StatusOr<DiscoveredBackends>)>;
 
-  // `prefix` must end with a slash. Invalid values are skipped and reported to `log`, which must
-  // outlive the watcher.
+  // `prefix` must end with a slash. An invalid value is reported to `log`, which must outlive the
+  // watcher, and leaves the key's last valid value in effect.
   static std::unique_ptr<RegistryWatcher> Start(std::shared_ptr<const Control> store,
                                                 std::string prefix, Logger* log,
                                                 Callback on_result);

@@ -159,6 +159,16 @@ void CallStateMachine::StartAttempt(Route route) {
     if (retry_state_.CanWait(Now())) return Wait(State::kWaiting, retry_state_.NextWait(Now()));
     return FailAfterRetries(last_failure_);
   }
+  if (!route_.view->generic || Admit()) Dispatch();
+}
+
+void CallStateMachine::Shed(const CallFailure& failure) {
+  route_.backend = nullptr;  // The call is not one of the backend's.
+  Fail(failure);
+}
+
+void CallStateMachine::Dispatch() {
+  CancelTimer();
   // A node may restart as a member of another cluster before the control plane notices. This header
   // lets such a node reject the request.
   const std::string& uuid = route_.view->cluster_uuid;
@@ -235,9 +245,22 @@ void CallStateMachine::OnConnectFailed(bool unreachable, absl::string_view reaso
                        route_.backend->NameAndAddress(), ": ", reason));
 }
 
+void CallStateMachine::FinishAttempt(CallResult result, const HeaderList* response) {
+  if (stats_.is_finished()) return;
+  std::optional<absl::StatusCode> code;
+  if (response != nullptr)
+    code = result == CallResult::kCompleted ? absl::StatusCode::kOk : FindStatusCode(*response);
+  stats_.Finish(OnAttemptEnded(result, code), Now());
+}
+
+void CallStateMachine::Discard(CallResult result, const HeaderList& response, uint32_t reset_code) {
+  FinishAttempt(result, &response);
+  Cancel(result, reset_code);
+}
+
 void CallStateMachine::Cancel(CallResult result, uint32_t reset_code) {
   CancelTimer();
-  stats_.Finish(result, Now());
+  FinishAttempt(result, /*response=*/nullptr);
   ReleaseStream(std::exchange(state_, State::kIdle), reset_code);
 }
 
@@ -288,7 +311,7 @@ void CallStateMachine::OnHeaders(HeaderList&& headers, bool end_stream) {
   const bool succeeded = result == CallResult::kCompleted;
   if (succeeded && !end_stream && ProvesAdmission(headers)) was_admitted_ = true;
   if (end_stream && succeeded) context_->retry_budget.OnSuccess();
-  if (end_stream || !succeeded) stats_.Finish(result, Now());
+  if (end_stream || !succeeded) FinishAttempt(result, &headers);
   response_ = end_stream  ? Response::kComplete
               : succeeded ? Response::kStarted
                           : Response::kStartedWithError;
@@ -300,7 +323,7 @@ void CallStateMachine::OnEnd(HeaderList&& trailers) {
     const CallResult result = ClassifyResult(trailers);
     if (InterceptFailure(trailers, result)) return;
     if (result == CallResult::kCompleted) context_->retry_budget.OnSuccess();
-    stats_.Finish(result, Now());
+    FinishAttempt(result, &trailers);
   }
   response_ = Response::kComplete;
   owner_->OnResponseEnd(std::move(trailers));
@@ -383,13 +406,13 @@ bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result)
       std::string reason =
           absl::StrCat("backend ", route_.backend->NameAndAddress(),
                        " responded: ", PercentDecode(response.Get("grpc-message")));
-      Cancel(result, NGHTTP2_NO_ERROR);
+      Discard(result, response, NGHTTP2_NO_ERROR);
       Proceed(verdict, *attempt, std::move(reason));
       return true;
     }
   }
   if (may_have_written && !CoversEarlierAttempts(response, outcome.value_or(rpc::Outcome()))) {
-    Cancel(result);
+    Discard(result, response);
     // The backend's message is omitted, because some clients search for it to recognize an error.
     Fail({.reason = absl::StrCat("backend ", route_.backend->NameAndAddress(),
                                  " rejected a retry with status code ", static_cast<int>(code),
@@ -487,6 +510,8 @@ void CallStateMachine::OnViewChanged() {
   if (state_ == State::kWaiting || state_ == State::kAwaitingShard) {
     retry_state_.OnViewChanged();
     SetTimer(absl::ZeroDuration());
+  } else if (state_ == State::kQueued) {
+    if (!IsReady(*context_->view, route_.backend->address)) SetTimer(absl::ZeroDuration());
   } else if (state_ >= State::kConnecting &&
              retry_state_.ShouldMove(route_, *context_->view, is_open())) {
     SetTimer(absl::ZeroDuration());
@@ -503,6 +528,10 @@ void CallStateMachine::ScheduleRebalance(const std::shared_ptr<const View>& befo
 void CallStateMachine::OnTimer() {
   has_timer_ = false;
   if (state_ >= State::kConnecting) return MoveOrRebalance();
+  if (state_ == State::kQueued) {
+    Cancel(CallResult::kCancelled);
+    return Start();
+  }
   if (state_ == State::kAwaitingKey || state_ == State::kAwaitingShard)
     return shard_selector_->OnWaitEnded();
   if (state_ != State::kAwaitingSession && retry_state_.CanWait(Now())) return Start();

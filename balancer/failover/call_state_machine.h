@@ -34,6 +34,7 @@
 #include "absl/time/time.h"
 #include "balancer/failover/session_pool.h"
 #include "balancer/policies/retry.h"
+#include "balancer/policies/route_stats.h"
 #include "balancer/policies/router.h"
 #include "balancer/view/backend_stats.h"
 #include "common/base/monotonic_time.h"
@@ -103,6 +104,8 @@ struct CallFailure {
   // Call::Fail(): the code with which to reset the backend stream, if not CANCEL.
   std::optional<uint32_t> reset_code = {};
   int http_status = 0;  // For clients that do not use gRPC. If 0, it is derived from `code`.
+  std::optional<Shedding> shedding = {};  // Set if the call was rejected to reduce the load.
+  absl::Duration retry_delay = {};        // For such a call, when it is worth repeating.
 };
 
 // The points at which sharding attaches to one call (see sharding/shard_router.h). The state
@@ -188,6 +191,8 @@ class CallStateMachine : protected Http2Stream {
   // Ends the current attempt or wait without notifying the owner. `reset_code` is sent to the
   // backend. CANCEL tells a node that the client is gone, and NO_ERROR that it may try again.
   void Cancel(CallResult result, uint32_t reset_code = NGHTTP2_CANCEL);
+  // Like Cancel(), for an attempt whose `response` is not passed on.
+  void Discard(CallResult result, const HeaderList& response, uint32_t reset_code = NGHTTP2_CANCEL);
   // Ends the call without another attempt, and calls OnBackendDone().
   void Fail(const CallFailure& failure);
 
@@ -267,6 +272,7 @@ class CallStateMachine : protected Http2Stream {
     kAwaitingShard,    // See AwaitShard().
     kAwaitingSession,  // Until OnSessionSlot().
     kWaiting,          // For a usable backend or the end of a backoff.
+    kQueued,           // For room at route().backend. See Admit().
     kConnecting,       // An attempt waits for a stream. Only this and later states have an attempt.
     kOpen,             // An attempt has a stream.
   };
@@ -274,6 +280,14 @@ class CallStateMachine : protected Http2Stream {
   // Calls OnTimer() after `delay`, unless StopTimer() is called first. At most one timer runs.
   virtual void StartTimer(absl::Duration delay) = 0;
   virtual void StopTimer() = 0;
+  // Returns true if an attempt may be sent to route().backend. Otherwise, it has called Shed() or
+  // AwaitAdmission().
+  virtual bool Admit() { return true; }
+  // Called once for each attempt, when its result is known. Returns the result that counts in the
+  // backend's statistics. `code` is the status of the response, if there is one.
+  virtual CallResult OnAttemptEnded(CallResult result, std::optional<absl::StatusCode> /*code*/) {
+    return result;
+  }
   // Requests a stream to route().backend. Calls OnConnected() or OnConnectFailed(), possibly before
   // returning.
   virtual void Connect() = 0;
@@ -290,6 +304,12 @@ class CallStateMachine : protected Http2Stream {
   virtual void OnLeaveContext(CallContext& /*next*/) {}
   // Moves the call to another pool of its route. Returns false if none is ready.
   virtual bool SwitchPool() { return false; }
+
+  // Routes the call again after `timeout`, or if its backend becomes unusable, unless Dispatch() is
+  // called first.
+  void AwaitAdmission(absl::Duration timeout) { Wait(State::kQueued, timeout); }
+  void Dispatch();                        // Starts the attempt on route().
+  void Shed(const CallFailure& failure);  // Fails a call that route().backend has no room for.
 
   void OnTimer();
   void OnConnected();
@@ -331,6 +351,8 @@ class CallStateMachine : protected Http2Stream {
   enum class Stall : uint8_t { kNone, kMovePending, kHandled };
 
   void StartAttempt(Route route);
+  // `response` holds the status, or is null if the attempt ends without one.
+  void FinishAttempt(CallResult result, const HeaderList* response);
   // Tells the node when the client presented its token, which may have expired since then.
   void VouchForContinuation();
   // Repeats the write in another session, unless it may have been executed in the evicted one.

@@ -14,6 +14,7 @@ constexpr size_t kMaxReportedPathBytes = 200;
 constexpr uint64_t kMinFailingCalls = 3;
 constexpr absl::Duration kMinFailingTime = absl::Seconds(3);
 constexpr absl::Duration kFailingRouteMemory = absl::Minutes(5);
+constexpr absl::Duration kSheddingMemory = absl::Seconds(10);
 
 }  // namespace
 
@@ -29,12 +30,21 @@ void RouteStats::RecordError(absl::StatusCode code, absl::string_view path, bool
   last_error_time_ = now;
 }
 
+void RouteStats::RecordShedding(Shedding reason, MonotonicTime now) {
+  const absl::MutexLock lock(&mutex_);
+  ++shed_calls_[static_cast<size_t>(reason)];
+  shedding_times_[static_cast<size_t>(reason)] = now;
+}
+
 RouteResult RouteStats::Read(std::string route, std::string pool, MonotonicTime now) const {
   const absl::MutexLock lock(&mutex_);
   RouteResult result = {std::move(route), std::move(pool), calls_.Sum(), errors_};
   if (errors_ == 0) return result;
   result.last_error =
       absl::StrCat(absl::StatusCodeToString(last_code_), " for ", EscapeForDisplay(last_path_));
+  result.shed_calls = shed_calls_;
+  for (size_t i = 0; i < shed_calls_.size(); ++i)
+    result.is_shedding[i] = shed_calls_[i] > 0 && now - shedding_times_[i] < kSheddingMemory;
   result.is_failing =
       consecutive_errors_ >= kMinFailingCalls && now - last_error_time_ < kFailingRouteMemory &&
       (errors_ == result.calls || last_error_time_ - first_error_time_ >= kMinFailingTime);

@@ -5,6 +5,7 @@
 #ifndef SYNOD_BALANCER_POLICIES_ROUTE_STATS_H_
 #define SYNOD_BALANCER_POLICIES_ROUTE_STATS_H_
 
+#include <array>
 #include <atomic>
 #include <cstdint>
 #include <string>
@@ -16,14 +17,20 @@
 
 namespace synod::balancer {
 
+// Why the balancer has rejected a call in order to reduce the load.
+enum class Shedding : uint8_t { kOverload, kRateLimit };
+inline constexpr std::array<const char*, 2> kSheddingNames = {"overload", "rate_limit"};
+
 // A snapshot for display.
 struct RouteResult {
-  std::string route;  // SERVICE/METHOD, SERVICE/*, or * for all other calls.
+  std::string route;  // SERVICE/METHOD, SERVICE/* or *, and the names of its headers, if any.
   std::string pool;   // Empty for the calls that match no route.
   uint64_t calls = 0;
   uint64_t errors = 0;
-  std::string last_error = {};  // A status code and a path.
-  bool is_failing = false;      // All recent calls have failed.
+  std::string last_error = {};                                  // A status code and a path.
+  bool is_failing = false;                                      // All recent calls have failed.
+  std::array<uint64_t, kSheddingNames.size()> shed_calls = {};  // Indexed by Shedding.
+  std::array<bool, kSheddingNames.size()> is_shedding = {};     // Within the last few seconds.
 };
 
 class RouteStats {
@@ -31,6 +38,8 @@ class RouteStats {
   // A failure counts toward RouteResult::is_failing only if `may_be_misrouted`.
   void RecordError(absl::StatusCode code, absl::string_view path, bool may_be_misrouted,
                    MonotonicTime now);
+  // The call must also be recorded as an error.
+  void RecordShedding(Shedding reason, MonotonicTime now);
   void RecordSuccess() {
     calls_.Add(1);
     if (consecutive_errors_.load(std::memory_order_relaxed) != 0) consecutive_errors_ = 0;
@@ -47,6 +56,8 @@ class RouteStats {
   // The first and the last of the consecutive errors.
   MonotonicTime first_error_time_ ABSL_GUARDED_BY(mutex_);
   MonotonicTime last_error_time_ ABSL_GUARDED_BY(mutex_);
+  std::array<uint64_t, kSheddingNames.size()> shed_calls_ ABSL_GUARDED_BY(mutex_) = {};
+  std::array<MonotonicTime, kSheddingNames.size()> shedding_times_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod::balancer

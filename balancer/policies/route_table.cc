@@ -4,61 +4,113 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 
 namespace synod::balancer {
+namespace {
+
+const RouteRule* FindMatch(const std::vector<RouteRule>& rules, const HeaderList& headers) {
+  const auto has_header = [&](const auto& field) {
+    return headers.Get(field.first) == field.second;
+  };
+  for (const RouteRule& rule : rules) {
+    if (rule.headers.empty() || std::ranges::all_of(rule.headers, has_header)) return &rule;
+  }
+  return nullptr;
+}
+
+HeaderList HeadersOf(const RouteRule& rule) {
+  HeaderList headers;
+  for (const auto& [name, value] : rule.headers) headers.Add(name, value);
+  return headers;
+}
+
+// A value may be a secret, such as an API key, so rules with the same keys are only numbered.
+std::string NameRule(const std::string& calls, const RouteRule& rule,
+                     const std::vector<RouteRule>& siblings) {
+  if (rule.headers.empty()) return calls;
+  const auto append_key = [](std::string* out, const auto& field) { *out += field.first; };
+  const std::string name =
+      absl::StrCat(calls, " [", absl::StrJoin(rule.headers, ",", append_key), "]");
+  const auto count = std::ranges::count_if(
+      siblings, [&](const RouteRule& other) { return other.name.starts_with(name); });
+  return count == 0 ? name : absl::StrCat(name, " #", count + 1);
+}
+
+}  // namespace
 
 bool RouteTable::Add(absl::string_view service, absl::string_view method, RouteRule rule) {
-  for (RouteRule::Target& target : rule.targets) target.stats = std::make_shared<RouteStats>();
-  if (service.empty()) {
-    if (default_rule_) return false;
-    default_rule_ = rule;
-  } else if (!named_rules_.emplace(absl::StrCat("/", service, "/", method), rule).second) {
-    return false;
+  rule.is_catch_all = service.empty();
+  std::vector<RouteRule>& rules =
+      rule.is_catch_all ? catch_all_rules_ : named_rules_[absl::StrCat("/", service, "/", method)];
+  if (std::ranges::count(rules, rule.headers, &RouteRule::headers) > 0) return false;
+  rule.name =
+      NameRule(rule.is_catch_all ? "*" : absl::StrCat(service, "/", method.empty() ? "*" : method),
+               rule, rules);
+  for (RouteRule::Target& target : rule.targets) {
+    target.stats = std::make_shared<RouteStats>();
+    pools_.insert(target.pool);
   }
-  for (const RouteRule::Target& target : rule.targets) pools_.insert(target.pool);
+  const auto position = std::ranges::find_if(
+      rules, [&](const RouteRule& other) { return other.headers.size() < rule.headers.size(); });
+  rules.insert(position, std::move(rule));
   return true;
 }
 
-const RouteRule* RouteTable::FindNamed(absl::string_view path) const {
+const RouteRule* RouteTable::FindNamed(absl::string_view path, const HeaderList& headers) const {
   if (named_rules_.empty()) return nullptr;
-  auto found = named_rules_.find(path);
-  if (found == named_rules_.end()) found = named_rules_.find(path.substr(0, path.rfind('/') + 1));
-  return found == named_rules_.end() ? nullptr : &found->second;
+  const auto find = [&](absl::string_view key) -> const RouteRule* {
+    const auto found = named_rules_.find(key);
+    return found == named_rules_.end() ? nullptr : FindMatch(found->second, headers);
+  };
+  const RouteRule* const rule = find(path);
+  return rule != nullptr ? rule : find(path.substr(0, path.rfind('/') + 1));
+}
+
+const RouteRule* RouteTable::FindCatchAll(const HeaderList& headers) const {
+  return FindMatch(catch_all_rules_, headers);
 }
 
 std::set<std::string> RouteTable::PoolsOf(absl::string_view service) const {
   std::set<std::string> pools;
-  const auto add = [&pools](const RouteRule& rule) {
-    for (const RouteRule::Target& target : rule.targets) pools.insert(target.pool);
+  const auto add = [&pools](const std::vector<RouteRule>& rules) {
+    for (const RouteRule& rule : rules) {
+      for (const RouteRule::Target& target : rule.targets) pools.insert(target.pool);
+    }
   };
   const std::string prefix = absl::StrCat("/", service, "/");
-  for (const auto& [path, rule] : named_rules_) {
-    if (absl::StartsWith(path, prefix)) add(rule);
+  for (const auto& [path, rules] : named_rules_) {
+    if (absl::StartsWith(path, prefix)) add(rules);
   }
-  if (default_rule_ && !named_rules_.contains(prefix)) add(*default_rule_);
+  if (FindNamed(prefix) == nullptr) add(catch_all_rules_);
   return pools;
 }
 
 std::vector<std::pair<const RouteRule*, const RouteRule*>> RouteTable::MatchRules(
     const RouteTable& next) const {
   std::vector<std::pair<const RouteRule*, const RouteRule*>> pairs;
-  if (default_rule_ && next.default_rule_) pairs.emplace_back(default_rule(), next.default_rule());
-  for (const auto& [path, rule] : next.named_rules_) {
-    if (const RouteRule* own = FindNamed(path)) pairs.emplace_back(own, &rule);
+  // A new rule for some headers, such as a canary's, is not paired with the general rule.
+  const auto add = [&pairs](const RouteRule* own, const RouteRule& rule) {
+    if (own != nullptr && own->headers == rule.headers) pairs.emplace_back(own, &rule);
+  };
+  for (const RouteRule& rule : next.catch_all_rules_) add(FindCatchAll(HeadersOf(rule)), rule);
+  for (const auto& [path, rules] : next.named_rules_) {
+    for (const RouteRule& rule : rules) add(FindNamed(path, HeadersOf(rule)), rule);
   }
   return pairs;
 }
 
 std::vector<RouteResult> RouteTable::Results(MonotonicTime now) const {
   std::vector<RouteResult> results;
-  const auto add = [&](const std::string& name, const RouteRule& rule) {
-    for (const RouteRule::Target& target : rule.targets)
-      results.push_back(target.stats->Read(name, target.pool, now));
+  const auto add = [&](const std::vector<RouteRule>& rules) {
+    for (const RouteRule& rule : rules) {
+      for (const RouteRule::Target& target : rule.targets)
+        results.push_back(target.stats->Read(rule.name, target.pool, now));
+    }
   };
-  for (const auto& [path, rule] : named_rules_)
-    add(path.substr(1) + (path.ends_with('/') ? "*" : ""), rule);
+  for (const auto& [path, rules] : named_rules_) add(rules);
   std::ranges::stable_sort(results, {}, &RouteResult::route);
-  if (default_rule_) add("*", *default_rule_);
+  add(catch_all_rules_);
   results.push_back(unmatched_stats_->Read("(no route)", "", now));
   if (results.back().calls == 0) results.pop_back();
   return results;

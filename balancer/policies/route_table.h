@@ -1,4 +1,5 @@
-// Maps the path of a call to a pool of backends, a timeout, and a retry or hedging policy.
+// Maps the path and the metadata of a call to a pool of backends, its limits, and a retry or
+// hedging policy.
 //
 // Source: grpc/grpc-proto, grpc/service_config/service_config.proto, MethodConfig.
 // Thread safety: these are value types, except that the copies of a table share its statistics.
@@ -7,6 +8,7 @@
 
 #include <bitset>
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <optional>
 #include <set>
@@ -16,8 +18,10 @@
 #include "absl/container/flat_hash_map.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
+#include "balancer/overload/rate_limiter.h"
 #include "balancer/policies/route_stats.h"
 #include "balancer/view/completed_calls.h"
+#include "common/http/header_list.h"
 
 namespace synod::balancer {
 
@@ -46,18 +50,27 @@ struct RouteRule {
   std::optional<bool> wait_for_ready = {};
   uint32_t max_request_bytes = UINT32_MAX;  // Per message.
   uint32_t max_response_bytes = UINT32_MAX;
+  bool is_long_poll = false;  // The calls do not count toward the limits of the backends.
+
+  std::shared_ptr<RateLimiter> rate_limiter = {};   // May be null. Applies to every kind of pool.
+  std::map<std::string, std::string> headers = {};  // The metadata that a call must have.
+  // Set by RouteTable::Add().
+  std::string name = {};  // See RouteResult::route.
+  bool is_catch_all = false;
 };
 
 class RouteTable {
  public:
-  // Adds the rule for a method, for a whole service if `method` is empty, or for all other calls if
-  // `service` is empty too. Returns false if there already is such a rule.
+  // Adds a rule for a method, for a whole service if `method` is empty, or for all other calls if
+  // `service` is empty too. Returns false if there already is such a rule with the same headers.
   bool Add(absl::string_view service, absl::string_view method, RouteRule rule);
 
   // Returns the rule for the method in `path` (/package.Service/Method), or else for its service,
-  // or else null.
-  const RouteRule* FindNamed(absl::string_view path) const;
-  const RouteRule* default_rule() const { return default_rule_ ? &*default_rule_ : nullptr; }
+  // or else null. Among rules with the same name, the one with the most headers that `headers` all
+  // has comes first, and then the one that was added first.
+  const RouteRule* FindNamed(absl::string_view path, const HeaderList& headers = {}) const;
+  // Likewise, for the rules without a name.
+  const RouteRule* FindCatchAll(const HeaderList& headers = {}) const;
 
   // Pairs each rule of `next` with the rule of this table that names the same calls, if any.
   std::vector<std::pair<const RouteRule*, const RouteRule*>> MatchRules(
@@ -74,8 +87,9 @@ class RouteTable {
 
  private:
   std::shared_ptr<RouteStats> unmatched_stats_ = std::make_shared<RouteStats>();
-  absl::flat_hash_map<std::string, RouteRule> named_rules_;  // By /Service/Method or /Service/.
-  std::optional<RouteRule> default_rule_;
+  // Each list is in order of precedence.
+  absl::flat_hash_map<std::string, std::vector<RouteRule>> named_rules_;  // By /Service/[Method].
+  std::vector<RouteRule> catch_all_rules_;
   std::set<std::string> pools_;
 };
 

@@ -138,6 +138,8 @@ Route Router::Pick(const Attempt& attempt, MonotonicTime now) {
     const auto is_avoided = [method](const Backend* b) { return b->avoided_methods[method]; };
     if (!std::ranges::all_of(candidates_, is_avoided)) std::erase_if(candidates_, is_avoided);
   }
+  // A call with a hash key would rather wait for its backend than go to another one.
+  if (view_->generic && attempt.hash_key.empty()) KeepShortestBacklogs();
   if (candidates_.empty()) {
     route.error = NoBackendError(*view_, attempt, route.method_class);
   } else {
@@ -178,6 +180,22 @@ void Router::FindCandidates(const Attempt& attempt, MethodClass method_class) {
   collect([](const Backend& b) { return b.is_last_resort && b.state != BackendState::kDraining; });
 }
 
+void Router::KeepShortestBacklogs() {
+  const auto has_backlog = [](const Backend* b) { return b->stats->gate.backlog() > 0; };
+  if (std::ranges::none_of(candidates_, has_backlog)) return;
+
+  // Other threads change the backlogs, so each one is read only once.
+  uint32_t shortest = UINT32_MAX;
+  size_t count = 0;
+  for (const Backend* backend : candidates_) {
+    const uint32_t backlog = backend->weight == 0u ? UINT32_MAX : backend->stats->gate.backlog();
+    if (backlog < shortest) count = 0;
+    shortest = std::min(shortest, backlog);
+    if (backlog == shortest) candidates_[count++] = backend;
+  }
+  candidates_.resize(count);
+}
+
 // Requires at least one candidate.
 const Backend* Router::Choose(absl::string_view path, const PickContext& context) {
   const bool prefers_leader = context.method_class == MethodClass::kMemberLocal ||
@@ -190,7 +208,8 @@ const Backend* Router::Choose(absl::string_view path, const PickContext& context
   // Send member-local calls, such as Defragment, to the first candidate, so that they consistently
   // reach the same member even if the leader is unavailable.
   if (context.method_class == MethodClass::kMemberLocal) return candidates_.front();
-  if (!slow_start_credits_.empty() && context.method_class != MethodClass::kStream)
+  if (!slow_start_credits_.empty() && context.method_class != MethodClass::kStream &&
+      context.hash_key.empty())
     return ChooseWithSlowStart(context);
   const absl::Span<const Backend* const> preferred = PreferLocalZone();
   return preferred[policy_->Pick(preferred, context)];

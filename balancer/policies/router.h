@@ -61,12 +61,15 @@ class Router {
   // other cases. In generic mode (see View::generic), every call is treated as kRead.
   //
   // If some candidates are ready and in the balancer's zone, the policy chooses only among those. A
-  // backend receives a reduced share of the calls during View::slow_start. Streams are exempt.
-  // Backend::avoided_methods applies unless it would leave no candidate.
+  // backend receives a reduced share of the calls during View::slow_start. Streams and calls with a
+  // hash key are exempt. Backend::avoided_methods applies unless it would leave no candidate. If
+  // some generic backends are at their limit, the policy chooses among the others, or else among
+  // those with the shortest wait.
   Route Pick(const Attempt& attempt, MonotonicTime now);
 
  private:
   void FindCandidates(const Attempt& attempt, MethodClass method_class);
+  void KeepShortestBacklogs();
   const Backend* Choose(absl::string_view path, const PickContext& context);
   absl::Span<const Backend* const> PreferLocalZone();
   const Backend* ChooseWithSlowStart(const PickContext& context);

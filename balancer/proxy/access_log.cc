@@ -5,6 +5,10 @@
 #include <optional>
 #include <utility>
 
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
+#include "absl/strings/str_join.h"
 #include "common/http/trace_context.h"
 
 namespace synod::balancer {
@@ -12,7 +16,41 @@ namespace {
 
 constexpr size_t kMaxLoggedHeaderBytes = 256;
 
+void AppendAttempt(std::string* out, const AttemptRecord& attempt) {
+  absl::StrAppendFormat(out, R"({"backend":%s,"result":"%s","start_ms":%.3f,"duration_ms":%.3f})",
+                        ToJsonString(attempt.backend), attempt.result,
+                        absl::ToDoubleMilliseconds(attempt.start),
+                        absl::ToDoubleMilliseconds(attempt.duration));
+}
+
 }  // namespace
+
+void AssignRequestId(HeaderList& headers, Random& random) {
+  const absl::string_view id = headers.Get(kLoggedRequestIdKey);
+  if (!id.empty() && id.size() <= kMaxLoggedHeaderBytes &&
+      std::ranges::all_of(id, absl::ascii_isprint))
+    return;
+  headers.SetOrAdd(kLoggedRequestIdKey,
+                   absl::StrCat(absl::Hex(random.Next(), absl::kZeroPad16),
+                                absl::Hex(random.Next(), absl::kZeroPad16)),
+                   /*never_index=*/true);
+}
+
+std::string DescribeAttemptResult(CallResult result, std::optional<absl::StatusCode> code) {
+  if (code) return absl::StatusCodeToString(*code);
+  switch (result) {
+    case CallResult::kFailed:
+      return "connection_failed";
+    case CallResult::kClientError:
+      return "reset";
+    case CallResult::kDeadlineExceeded:
+      return "timed_out";
+    case CallResult::kClientCancelled:
+      return "canceled";
+    default:
+      return "abandoned";
+  }
+}
 
 AccessLog::AccessLog(const AccessLogOptions& options, const Clock* clock, Logger::Sink sink)
     : options_(options),
@@ -48,12 +86,19 @@ void AccessLog::Record(const AccessRecord& call, Random& random) {
       .With("code", absl::StatusCodeToString(call.code))
       .WithMilliseconds("duration_ms", call.duration)
       .With("client", call.client)
+      .With("request_id",
+            call.request_headers.Get(kLoggedRequestIdKey).substr(0, kMaxLoggedHeaderBytes))
+      .With("pool", call.pool)
+      .With("route", call.route)
       .With("backend", call.backend)
-      .WithNumber("attempts", call.attempts)
+      .WithNumber("attempts", call.attempt_count)
+      .WithJson("attempt_log",
+                absl::StrCat("[", absl::StrJoin(call.attempts, ",", AppendAttempt), "]"))
       .WithNumber("request_bytes", call.request_bytes)
       .WithNumber("response_bytes", call.response_bytes)
       .With("user_agent", call.request_headers.Get("user-agent").substr(0, kMaxLoggedHeaderBytes))
       .With("reason", reason);
+  if (!call.error.empty()) entry.With("error", call.error.substr(0, 2 * kMaxLoggedHeaderBytes));
   if (trace) entry.With("trace_id", trace->trace_id).With("span_id", trace->span_id);
 }
 

@@ -1,6 +1,6 @@
 // The access log, which has one JSON line for each selected call. docs/operating/tracing.md lists
-// the fields. The only request headers that it reveals are the path, the user agent and the trace
-// context.
+// the fields. The only request headers that it reveals are the path, the user agent, the request ID
+// and the trace context.
 //
 // A background thread writes the lines. If the output is too slow, lines are dropped and counted,
 // so a worker never waits for I/O.
@@ -10,10 +10,14 @@
 #define SYNOD_BALANCER_PROXY_ACCESS_LOG_H_
 
 #include <cstdint>
+#include <optional>
+#include <string>
 
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
+#include "absl/types/span.h"
+#include "balancer/view/backend_stats.h"
 #include "common/base/clock.h"
 #include "common/base/random.h"
 #include "common/http/header_list.h"
@@ -31,12 +35,33 @@ struct AccessLogOptions {
   int max_lines_per_second = 1000;
 };
 
+// The metadata that identifies a call in the logs of the client, the balancer and the backend.
+inline constexpr char kLoggedRequestIdKey[] = "x-request-id";
+inline constexpr size_t kMaxLoggedAttempts = 64;
+
+// Adds a request ID to `headers`, unless the client has sent a usable one.
+void AssignRequestId(HeaderList& headers, Random& random);
+
+struct AttemptRecord {
+  std::string backend;
+  std::string result;
+  absl::Duration start;  // Relative to the start of the call.
+  absl::Duration duration;
+};
+
+// Returns the name of `code`, or else why the attempt has ended without a status.
+std::string DescribeAttemptResult(CallResult result, std::optional<absl::StatusCode> code);
+
 struct AccessRecord {
   const HeaderList& request_headers;
   absl::StatusCode code = absl::StatusCode::kOk;
   absl::string_view client = {};
   absl::string_view backend = {};  // The last attempt's backend. Empty if none was available.
-  uint64_t attempts = 0;
+  absl::string_view pool = {};
+  absl::string_view route = {};
+  uint64_t attempt_count = 0;
+  absl::Span<const AttemptRecord> attempts = {};  // In the order in which they ended.
+  absl::string_view error = {};  // Why the balancer itself has failed the call, if it has.
   absl::Duration duration = {};  // Measured from the request headers.
   absl::Duration latency = {};   // Measured from the end of the request. Zero for a stream.
   uint64_t request_bytes = 0;

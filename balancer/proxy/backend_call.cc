@@ -4,6 +4,11 @@
 #include "common/etcd/metadata.h"
 
 namespace synod::balancer {
+namespace {
+
+constexpr absl::Duration kMaxUnaryTransferTime = absl::Milliseconds(100);
+
+}  // namespace
 
 BackendCall::BackendCall(PoolContext* pool, const ServerConnection* client,
                          const etcd::MethodInfo* method, Owner* owner, MonotonicTime start_time)
@@ -18,6 +23,13 @@ BackendCall::BackendCall(PoolContext* pool, const ServerConnection* client,
 BackendCall::~BackendCall() {
   Cancel(CallResult::kCancelled);
   LeavePool();
+}
+
+void BackendCall::SetOrigin(const RouteRule* rule, const ClientId& client,
+                            std::vector<AttemptRecord>* attempts) {
+  rule_ = rule;
+  ticket_.client = client;
+  attempts_ = attempts;
 }
 
 void BackendCall::LeavePool() {
@@ -52,6 +64,99 @@ bool BackendCall::SwitchPool() {
   }
   return false;
 }
+
+// --- Admission to a generic backend --------------------------------------------------------------
+
+// While a queue builds up, its calls last long enough to be taken for streams.
+bool BackendCall::CountsAsLoad(const BackendGate& gate) const {
+  const auto method = static_cast<uint8_t>(method_id());
+  return rule_ != nullptr && !rule_->is_long_poll &&
+         (!pool().view->long_lived_methods[method] || gate.IsQueueing(method));
+}
+
+bool BackendCall::Admit() {
+  BackendGate& gate = route().backend->stats->gate;
+  if (!CountsAsLoad(gate)) return true;
+  // A new backend would attract all the calls that the others have no room for.
+  if (!gate.has_samples() && !gate.is_limited()) {
+    for (const Backend& other : route().view->backends) {
+      if (other.stats->gate.backlog() > 0) gate.StartLike(other.stats->gate, Now());
+    }
+  }
+  if (!gate.EnterIfUnlimited(ticket_) && !EnterLimitedGate(gate)) return false;
+  gate_ = &gate;
+  return true;
+}
+
+bool BackendCall::EnterLimitedGate(BackendGate& gate) {
+  auto admission = std::make_unique<TaskScope>(&worker_.loop);
+  ticket_.on_admitted = [this, poster = admission->poster()] {
+    poster.Post([this] {
+      admission_.reset();
+      Dispatch();
+    });
+  };
+  const auto [kind, delay] = gate.Enter(
+      ticket_,
+      {static_cast<uint8_t>(method_id()), retry_state().rules().timeout, Now() - start_time()},
+      Now());
+  if (kind == BackendGate::Admission::Kind::kAdmitted) return true;
+  if (kind == BackendGate::Admission::Kind::kQueued) {
+    gate_ = &gate;
+    admission_ = std::move(admission);
+    AwaitAdmission(delay + absl::Milliseconds(1));
+    return false;
+  }
+  // The jitter keeps the rejected calls from returning together.
+  Shed({.code = absl::StatusCode::kResourceExhausted,
+        .reason = absl::StrCat("pool ", pool().view->pool,
+                               " is overloaded, and the call could not finish in time"),
+        .advice = "retry later, or add backends",
+        .shedding = Shedding::kOverload,
+        .retry_delay = delay * (1 + worker_.random.NextDouble())});
+  return false;
+}
+
+bool BackendCall::LeaveGate(CallResult result, std::optional<absl::StatusCode> code) {
+  BackendGate& gate = *std::exchange(gate_, nullptr);
+  const absl::Duration timeout = retry_state().rules().timeout;
+  const bool succeeded = result == CallResult::kCompleted;
+  // A server ends an expired call with DEADLINE_EXCEEDED or with a reset, unless the client does.
+  const bool timed_out =
+      !succeeded && result != CallResult::kFailed &&
+      code.value_or(absl::StatusCode::kDeadlineExceeded) == absl::StatusCode::kDeadlineExceeded &&
+      received_bytes_ == 0 && IsPastDeadline();
+  const bool is_informative = (succeeded || timed_out) && request_sent_time_ <= Now() &&
+                              request_sent_time_ >= attempt_start_time() &&
+                              (timeout != absl::InfiniteDuration() || gate.is_limited());
+  if (!is_informative || !gate.WantsSample(Now())) {
+    gate.Leave();
+    return false;
+  }
+
+  // A method gets its ID with its first success, which may have come after this call started.
+  MethodId method = method_id();
+  if (method == MethodId::kOther) {
+    method = pool().stats->generic_methods.Find(request_headers().Get(":path"), succeeded,
+                                                pool().generic_method_cache);
+  }
+  const MonotonicTime end_time =
+      received_bytes_ > 0 ? std::max(first_data_time_, request_sent_time_) : Now();
+  return gate.Leave(ticket_, {static_cast<uint8_t>(method), timeout, end_time - request_sent_time_},
+                    succeeded ? BackendGate::Result::kSucceeded : BackendGate::Result::kTimedOut,
+                    Now());
+}
+
+CallResult BackendCall::OnAttemptEnded(CallResult result, std::optional<absl::StatusCode> code) {
+  if (attempts_ != nullptr && attempts_->size() < kMaxLoggedAttempts) {
+    attempts_->push_back({route().backend->name, DescribeAttemptResult(result, code),
+                          attempt_start_time() - start_time(), Now() - attempt_start_time()});
+  }
+  // Saturation is not a fault, and ejecting the backend would only overload the others.
+  return gate_ != nullptr && LeaveGate(result, code) ? CallResult::kClientCancelled : result;
+}
+
+// --- The stream to the backend -------------------------------------------------------------------
 
 bool BackendCall::SendRequest() {
   const std::string& authority = pool().connections.tls().authority;
@@ -94,6 +199,12 @@ void BackendCall::OnConnection(ClientConnection* connection) {
 
 void BackendCall::CheckStall() {
   if (!is_open()) return;
+  // The type of a method is unknown, so a stream keeps its slot until it has shown what it is.
+  if (gate_ != nullptr && Now() - attempt_start_time() > kMaxUnaryTransferTime &&
+      (!request_body().ended() ||
+       Now() - attempt_start_time() - first_data_delay() > kMaxUnaryTransferTime ||
+       !CountsAsLoad(*gate_)))
+    std::exchange(gate_, nullptr)->Leave();
   const absl::Duration silence =
       Now() - std::max(request_sent_time_, connection_->last_response_time());
   if (silence < worker_.options.backend_stall_timeout || !DetectStall(silence)) return;
@@ -110,7 +221,10 @@ void BackendCall::OnLimit(Limit limit) {
 
 void BackendCall::ReleaseStream(State state, uint32_t reset_code) {
   Unregister();  // See stream_shares.h.
-  if (state == State::kConnecting) {
+  if (state == State::kQueued) {
+    std::exchange(gate_, nullptr)->LeaveQueue(ticket_);
+    admission_.reset();
+  } else if (state == State::kConnecting) {
     pool().connections.CancelRequest(route().backend->address, traffic_class(), this);
   } else if (state == State::kOpen) {
     // A redirected stream ends by itself, and frequent resets would retire the connection.
@@ -136,7 +250,12 @@ void BackendCall::Preempt() {
 
 void BackendCall::OnData(absl::string_view bytes) {
   StopLatencyTimer();
-  if (received_bytes_ == 0) first_data_time_ = Now();
+  if (received_bytes_ == 0) {
+    first_data_time_ = Now();
+  } else if (gate_ != nullptr && first_data_time_ != Now()) {
+    // The backend has done its work on a unary call by now, and a stream does not count.
+    LeaveGate(CallResult::kCompleted, absl::StatusCode::kOk);
+  }
   received_bytes_ += bytes.size();
   unreleased_bytes_ += bytes.size();
   owner_->OnResponseData(bytes);

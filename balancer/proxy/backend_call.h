@@ -8,10 +8,12 @@
 #include <cstdint>
 
 #include "balancer/failover/call_state_machine.h"
+#include "balancer/proxy/access_log.h"
 #include "balancer/proxy/connection_pool.h"
 #include "balancer/proxy/worker.h"
 #include "balancer/sharding/shard_router.h"
 #include "common/base/monotonic_time.h"
+#include "common/net/task_scope.h"
 
 namespace synod::balancer {
 
@@ -31,8 +33,11 @@ class BackendCall final : public CallStateMachine, private ConnectionPool::Waite
   // Lets the backend send more of the response. `unread_bytes` is the amount that the client has
   // yet to read, which keeps occupying the flow-control window.
   void ReleaseResponseWindow(size_t unread_bytes);
-  // Allows the call to continue in the other pools of `rule`, which must outlive the call.
-  void set_rule(const RouteRule* rule) { rule_ = rule; }
+  // Must be called for a client's call. Allows it to continue in the other pools of `rule`, and
+  // appends its attempts to `attempts` unless that is null. Both must outlive the call.
+  void SetOrigin(const RouteRule* rule, const ClientId& client,
+                 std::vector<AttemptRecord>* attempts);
+  const ClientId& client_id() const { return ticket_.client; }
   // Returns the response bytes of the current attempt: in total, and those that occupy the window.
   uint64_t received_bytes() const { return received_bytes_; }
   size_t unreleased_bytes() const { return unreleased_bytes_; }
@@ -62,6 +67,8 @@ class BackendCall final : public CallStateMachine, private ConnectionPool::Waite
   MonotonicTime Now() const override { return worker_.loop.now(); }
   void StartTimer(absl::Duration delay) override;
   void StopTimer() override { worker_.loop.CancelTimer(timer_); }
+  bool Admit() override;
+  CallResult OnAttemptEnded(CallResult result, std::optional<absl::StatusCode> code) override;
   void Connect() override {
     pool().connections.RequestStream(*route().backend, traffic_class(), this);
   }
@@ -88,6 +95,11 @@ class BackendCall final : public CallStateMachine, private ConnectionPool::Waite
   ClientConnection* backend_connection() const override { return connection_; }
   void Preempt() override;
 
+  // Returns false for the calls that the limits of generic backends do not apply to.
+  bool CountsAsLoad(const BackendGate& gate) const;
+  bool EnterLimitedGate(BackendGate& gate);
+  // Frees the call's slot. Returns true if the call has timed out because of the load.
+  bool LeaveGate(CallResult result, std::optional<absl::StatusCode> code);
   void LeavePool();
   ConnectionPool::TrafficClass traffic_class() const;
 
@@ -96,12 +108,17 @@ class BackendCall final : public CallStateMachine, private ConnectionPool::Waite
   size_t index_;  // Position in PoolContext::backend_calls.
   EventLoop::TimerId timer_{};
   ClientConnection* connection_ = nullptr;  // Valid while the call holds a stream.
-  MonotonicTime request_sent_time_;  // Infinite until the attempt has sent the whole request.
+  // Infinite until the attempt has sent the whole request.
+  MonotonicTime request_sent_time_ = MonotonicTime::InfiniteFuture();
   MonotonicTime first_data_time_;
   uint64_t received_bytes_ = 0;
   size_t unreleased_bytes_ = 0;  // Response bytes that occupy the flow-control window.
   const RouteRule* rule_ = nullptr;
   size_t pool_switches_ = 0;
+  std::vector<AttemptRecord>* attempts_ = nullptr;
+  BackendGate* gate_ = nullptr;  // Set while the call is queued there, or has a slot.
+  BackendGate::Ticket ticket_;
+  std::unique_ptr<TaskScope> admission_;  // Set while the call is queued.
 };
 
 }  // namespace synod::balancer

@@ -3,11 +3,14 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/hash/hash.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "balancer/failover/call_result.h"
 #include "balancer/sharding/shard_key.h"
 #include "balancer/sharding/shard_router.h"
 #include "common/base/escaping.h"
+#include "common/base/parse.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/gateway/gateway_errors.h"
 #include "common/grpc/grpc_headers.h"
@@ -17,6 +20,7 @@ namespace synod::balancer {
 namespace {
 
 constexpr int kMaxProxyHops = 16;
+constexpr absl::string_view kRepeaterKey = "synod-repeater";
 // A call may keep this much for a retry without using the retry memory.
 constexpr size_t kUnchargedRetryBytes = 128 << 10;
 // The amount is lower for generic calls, which include uploads that stall for a long time.
@@ -59,7 +63,7 @@ Call::Call(const Args& args)
   ++worker_.counters.total;
   ++worker_.counters.open;
   ++pool_.client_call_count;
-  first_backend_call_.set_rule(rule_.get());
+  if (worker_.options.access_log != nullptr) log_state_ = std::make_unique<LogState>();
 }
 
 Call::~Call() {
@@ -70,6 +74,7 @@ Call::~Call() {
     RecordCompletion(timed_out ? absl::StatusCode::kDeadlineExceeded
                                : absl::StatusCode::kCancelled);
   backend_call_->Cancel(timed_out ? CallResult::kDeadlineExceeded : CallResult::kClientCancelled);
+  if (log_state_ != nullptr) WriteAccessLog();
   if (timeout_timer_) worker_.loop.CancelTimer(*timeout_timer_);
   --worker_.counters.open;
 }
@@ -78,39 +83,24 @@ BackendCall* Call::AddBackendCall() {
   BackendCall::Owner* const owner = this;
   more_backend_calls_.push_back(std::make_unique<BackendCall>(&pool_, client_connection_, method_,
                                                               owner, backend_call_->start_time()));
-  more_backend_calls_.back()->set_rule(rule_.get());
+  more_backend_calls_.back()->SetOrigin(rule_.get(), first_backend_call_.client_id(),
+                                        log_state_ ? &log_state_->attempts : nullptr);
   return more_backend_calls_.back().get();
 }
 
 // --- The request ---------------------------------------------------------------------------------
 
-void Call::OnHeaders(HeaderList&& headers, bool end_stream) {
+void Call::OnHeaders(HeaderList&& received_headers, bool end_stream) {
   if (end_stream) request_end_time_ = worker_.loop.now();
-  if (!headers.Has(":path")) {
-    return Fail({absl::StatusCode::kInvalidArgument, "the request has no :path",
-                 "CONNECT is not supported"});
-  }
-  // The HTTP/1.1 server does not send trailers, so a failed gRPC call would look like a success.
-  if (client_connection_->uses_http1() && IsGrpcContentType(headers.Get("content-type"))) {
-    return Fail({.code = absl::StatusCode::kInvalidArgument,
-                 .reason = "gRPC requires HTTP/2",
-                 .advice = "use HTTP/2",
-                 .http_status = 415});
-  }
-  // A client cannot use a session through the balancer, but could evict the balancer's sessions.
-  if (IsMethod(method_, etcd::Method::kOpenSession)) {
-    return Fail({absl::StatusCode::kUnimplemented, "OpenSession is not forwarded",
-                 "use synod-request-id to deduplicate writes"});
-  }
-  if (IsMethod(method_, etcd::Method::kShardPeerCall)) {
-    return Fail({absl::StatusCode::kUnimplemented, "calls between shards are not forwarded",
-                 "use the client URLs of the shard's members"});
-  }
+  // The headers are stored first, because even a rejection is logged with its path and ID.
+  HeaderList& headers = backend_call_->request_headers() = std::move(received_headers);
+  if (log_state_ != nullptr) AssignRequestId(headers, worker_.random);
+  const ClientId client = client_state_.IdentifyClient(headers);
+  backend_call_->SetOrigin(rule_.get(), client, log_state_ ? &log_state_->attempts : nullptr);
+  if (!CheckRequest(headers) || !CheckRate(client)) return;
   client_state_.PrepareRequest(pool_, method_, is_grpc_, headers);
-  if (pool_.view->generic && std::ranges::count(headers.Get("via"), ',') >= kMaxProxyHops) {
-    return Fail({absl::StatusCode::kFailedPrecondition, "the call has passed too many proxies",
-                 "remove the backends that lead back to this balancer"});
-  }
+  if (pool_.view->generic && !CheckForLoop(headers)) return;
+
   if (rule_->timeout != absl::InfiniteDuration()) ApplyRouteTimeout(headers);
   RetryRules rules = ChooseRetryRules(
       method_, headers, pool_.hides_failures() ? worker_.options.max_wait : absl::ZeroDuration());
@@ -125,6 +115,65 @@ void Call::OnHeaders(HeaderList&& headers, bool end_stream) {
   backend_call_->Init(std::move(headers), rules);
   if (end_stream) backend_call_->request_body().End(HeaderList());
   Begin();
+}
+
+bool Call::CheckRequest(const HeaderList& headers) {
+  using enum absl::StatusCode;
+  if (!headers.Has(":path")) {
+    Fail({kInvalidArgument, "the request has no :path", "CONNECT is not supported"});
+  } else if (client_connection_->uses_http1() && IsGrpcContentType(headers.Get("content-type"))) {
+    // The HTTP/1.1 server does not send trailers, so a failed gRPC call would look like a success.
+    Fail({.code = kInvalidArgument,
+          .reason = "gRPC requires HTTP/2",
+          .advice = "use HTTP/2",
+          .http_status = 415});
+  } else if (!is_grpc_ && pool_.view->generic && !etcd::IsGatewayPath(headers.Get(":path"))) {
+    // A gRPC server would drop the request without a reason, which looks like its own failure.
+    Fail({.code = kInvalidArgument,
+          .reason = absl::StrCat("pool ", pool_.view->pool, " serves gRPC, not content type ",
+                                 QuoteValue(headers.Get("content-type"))),
+          .advice = "use a gRPC client such as grpcurl; JSON and gRPC-Web are not translated",
+          .http_status = 415});
+  } else if (IsMethod(method_, etcd::Method::kOpenSession)) {
+    // A client cannot use a session through the balancer, but could evict the balancer's sessions.
+    Fail({kUnimplemented, "OpenSession is not forwarded",
+          "use synod-request-id to deduplicate writes"});
+  } else if (IsMethod(method_, etcd::Method::kShardPeerCall)) {
+    Fail({kUnimplemented, "calls between shards are not forwarded",
+          "use the client URLs of the shard's members"});
+  }
+  return !response_started();
+}
+
+bool Call::CheckRate(const ClientId& client) {
+  RateLimiter* const limiter = rule_->rate_limiter.get();
+  if (limiter == nullptr || limiter->Admit(client.principal, worker_.loop.now())) return true;
+  Fail({.code = absl::StatusCode::kResourceExhausted,
+        .reason = absl::StrCat("the client exceeds the limit of ", limiter->calls_per_second(),
+                               " calls per second on route ", rule_->name),
+        .advice = "retry later",
+        .shedding = Shedding::kRateLimit,
+        .retry_delay =
+            absl::Seconds((1 + worker_.random.NextDouble()) / limiter->calls_per_second())});
+  return false;
+}
+
+// A plain call ends its loop after a few hops. One that is repeated would multiply at each hop, so
+// it must not pass the same balancer twice. The mark includes the path, because a backend may copy
+// its caller's metadata to the calls that it makes itself.
+bool Call::CheckForLoop(HeaderList& headers) {
+  bool has_looped = std::ranges::count(headers.Get("via"), ',') >= kMaxProxyHops;
+  if (rule_->repeat) {
+    const std::string mark = absl::StrCat(absl::Hex(
+        absl::HashOf(worker_.options.balancer_id, headers.Get(":path")), absl::kZeroPad16));
+    for (size_t i = 0; i < headers.size(); ++i)
+      has_looped |= headers.name(i) == kRepeaterKey && absl::StrContains(headers.value(i), mark);
+    headers.Add(kRepeaterKey, mark);
+  }
+  if (!has_looped) return true;
+  Fail({absl::StatusCode::kFailedPrecondition, "the call has passed too many proxies",
+        "remove the backends that lead back to this balancer"});
+  return false;
 }
 
 void Call::StartClusterCall() {
@@ -224,7 +273,14 @@ void Call::StartResponse(const HeaderList& headers, bool end_stream) {
       RecordCompletion(code.value_or(DefaultStatusCode(is_grpc_)));
   }
   if (end_stream) body.End(HeaderList());
-  client_session_->SubmitResponse(headers, this);
+  if (log_state_ == nullptr) {
+    client_session_->SubmitResponse(headers, this);
+  } else {
+    HeaderList identified = headers;
+    if (const auto id = backend_call_->request_headers().Get(kLoggedRequestIdKey); !id.empty())
+      identified.SetOrAdd(kLoggedRequestIdKey, id, /*never_index=*/true);
+    client_session_->SubmitResponse(identified, this);
+  }
   if (phase_ == Phase::kComplete) OnFinished();
 }
 
@@ -364,6 +420,10 @@ void Call::Fail(CallFailure failure) {
   if (pool_.shard_map() != nullptr && failure.code == absl::StatusCode::kUnavailable &&
       !is_draining_ && uses_one_shard())
     failure.reason = absl::StrCat("shard ", ShardName(backend_call_->pool()), ": ", failure.reason);
+  shedding_ = failure.shedding;
+  if (shedding_)
+    backend_call_->OnLimit(shedding_ == Shedding::kOverload ? Limit::kOverload : Limit::kRouteRate);
+  if (log_state_ != nullptr) log_state_->error = failure.reason;
   RecordCompletion(failure.code);
   HeaderList headers;
   if (!response_started()) {
@@ -416,6 +476,12 @@ std::string Call::AddErrorHeaders(const CallFailure& failure, HeaderList& header
     headers.Add("grpc-status", absl::StrCat(static_cast<int>(failure.code)));
     headers.Add("grpc-message", PercentEncode(message.substr(0, kMaxErrorMessageBytes)));
   }
+  if (failure.shedding && is_grpc_) {
+    headers.Add("grpc-retry-pushback-ms",
+                absl::StrCat(1 + absl::ToInt64Milliseconds(failure.retry_delay)));
+  } else if (failure.shedding) {
+    headers.Add("retry-after", absl::StrCat(1 + absl::ToInt64Seconds(failure.retry_delay)));
+  }
   headers.Add(rpc::kOutcomeKey, rpc::FormatOutcome(outcome));
   return message;
 }
@@ -467,7 +533,9 @@ void Call::RecordRouteResult(absl::StatusCode code) {
   if (code == absl::StatusCode::kOk) return target->stats->RecordSuccess();
   const absl::string_view path = backend_call_->request_headers().Get(":path");
   if (IsMethod(etcd::FindMethod(path), etcd::Method::kWatchView)) return;
-  target->stats->RecordError(code, path, is_grpc_ && !is_cluster_method(), worker_.loop.now());
+  if (shedding_) target->stats->RecordShedding(*shedding_, worker_.loop.now());
+  target->stats->RecordError(code, path, is_grpc_ && !is_cluster_method() && !shedding_,
+                             worker_.loop.now());
 }
 
 void Call::RecordCompletion(absl::StatusCode code) {
@@ -491,22 +559,35 @@ void Call::RecordCompletion(absl::StatusCode code) {
   (backend != nullptr ? backend->stats->completed : pool.stats->unrouted_calls)
       .Record(method, code, latency);
 
-  if (worker_.options.access_log == nullptr) return;
+  if (log_state_ == nullptr) return;
+  log_state_->code = code;
+  log_state_->end_time = worker_.loop.now();
+  log_state_->latency = latency.value_or(absl::ZeroDuration());
+}
+
+void Call::WriteAccessLog() {
+  uint64_t attempt_count = first_backend_call_.attempt_count();
+  for (const auto& call : more_backend_calls_) attempt_count += call->attempt_count();
+  const Backend* const backend = backend_call_->route().backend;
   worker_.options.access_log->Record(
       {.request_headers = backend_call_->request_headers(),
-       .code = code,
+       .code = log_state_->code,
        .client = client_connection_->host(),
        .backend = backend != nullptr ? backend->name : absl::string_view(),
-       .attempts = backend_call_->attempt_count(),
-       .duration = worker_.loop.now() - backend_call_->start_time(),
-       .latency = latency.value_or(absl::ZeroDuration()),
+       .pool = backend_call_->pool().view->pool,
+       .route = rule_->name,
+       .attempt_count = attempt_count,
+       .attempts = log_state_->attempts,
+       .error = log_state_->error,
+       .duration = log_state_->end_time - backend_call_->start_time(),
+       .latency = log_state_->latency,
        .request_bytes = received_bytes_,
        .response_bytes = sent_bytes_ + body.unsent_size()},
       worker_.random);
 }
 
 bool Call::IsTimed(absl::StatusCode code) const {
-  if (!request_ended() || code == absl::StatusCode::kCancelled) return false;
+  if (!request_ended() || code == absl::StatusCode::kCancelled || shedding_) return false;
   if (is_cluster_method())
     return method_->kind != etcd::MethodKind::kStream &&
            method_->method != etcd::Method::kWatchView && !IsClusterWide(method_->method);

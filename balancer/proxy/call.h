@@ -138,6 +138,11 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   }
   // Adds the status of `failure` to `headers`, and returns the error message.
   std::string AddErrorHeaders(const CallFailure& failure, HeaderList& headers) const;
+  // Returns false if it has failed the call.
+  bool CheckRequest(const HeaderList& headers);
+  bool CheckRate(const ClientId& client);
+  // Marks a call that the balancer may repeat. Returns false if it has failed the call.
+  bool CheckForLoop(HeaderList& headers);
   void ApplyRouteTimeout(HeaderList& headers);
   void OnRouteTimeout();
   void FailOversizedMessage(absl::string_view key, uint32_t max_bytes);
@@ -151,8 +156,18 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   void RecordCompletion(absl::StatusCode code);
   // Returns true if the duration of the call measures how fast the call was served.
   bool IsTimed(absl::StatusCode code) const;
+  void WriteAccessLog();
   void End();  // Deletes the call.
 
+  // What the access log needs. The line is written when all attempts have ended.
+  struct LogState {
+    std::vector<AttemptRecord> attempts;
+    std::string error;
+    absl::StatusCode code = absl::StatusCode::kOk;
+    MonotonicTime end_time;
+    absl::Duration latency;
+  };
+  std::unique_ptr<LogState> log_state_;  // Null without an access log.
   BackendCall first_backend_call_;
   std::vector<std::unique_ptr<BackendCall>> more_backend_calls_;
   ServerConnection* const client_connection_;
@@ -164,6 +179,7 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   Phase phase_ = Phase::kAwaitingResponse;
   std::optional<MonotonicTime> request_end_time_;
   bool is_completion_recorded_ = false;
+  std::optional<Shedding> shedding_;
   bool discarding_request_ = false;
   std::optional<MonotonicTime> client_close_time_;
   bool is_draining_ = false;

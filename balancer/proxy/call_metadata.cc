@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/hash/hash.h"
+#include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
@@ -94,6 +95,21 @@ ClientState::ClientState(ServerConnection* connection, const ProxyOptions& optio
       id_{.principal = absl::HashOf(connection->host()), .connection = absl::HashOf(connection)},
       id_header_(absl::StrCat(connection->host(), "/",
                               absl::Hex(static_cast<uint32_t>(id_.connection)))) {}
+
+ClientId ClientState::IdentifyClient(const HeaderList& headers) const {
+  ClientId client = id_;
+  if (is_trusted_proxy_ && headers.Has(kForwardedForKey)) {
+    // Only the last element comes from the proxy. Its client may have made up the others.
+    absl::string_view list;
+    for (size_t i = 0; i < headers.size(); ++i) {
+      if (headers.name(i) == kForwardedForKey) list = headers.value(i);
+    }
+    client.principal = absl::HashOf(absl::StripAsciiWhitespace(list.substr(list.rfind(',') + 1)));
+  } else if (!connection_.peer_name().empty()) {
+    client.principal = absl::HashOf(connection_.peer_name(), /*is_name=*/true);
+  }
+  return client;
+}
 
 void ClientState::SetForwardedHeaders(HeaderList& headers) {
   if (!is_trusted_proxy_)

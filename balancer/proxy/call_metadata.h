@@ -29,6 +29,10 @@ class ClientState : public std::enable_shared_from_this<ClientState> {
   ClientState(ServerConnection* connection, const ProxyOptions& options,
               std::shared_ptr<const void> counter);
 
+  // Returns the client whose share a request uses. Its principal is the name in its certificate, or
+  // else its address. Must precede PrepareRequest().
+  ClientId IdentifyClient(const HeaderList& headers) const;
+
   // Removes the metadata that only a balancer may set, and adds this balancer's own. `method` is
   // null if the method is unknown.
   void PrepareRequest(const PoolContext& pool, const etcd::MethodInfo* method, bool is_grpc,
@@ -54,6 +58,8 @@ class ClientState : public std::enable_shared_from_this<ClientState> {
 
   const ClientId& id() const { return id_; }
   ServerConnection& connection() const { return connection_; }
+  // Returns true if the client has connected to ProxyOptions::service_listen.
+  bool uses_service_port() const { return connection_.listener_index > 0; }
 
   size_t queued_request_bytes = 0;  // Total that occupies the windows of the client's streams.
   bool has_wide_window = false;     // See WindowBudget::Widen().

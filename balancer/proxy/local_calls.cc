@@ -46,6 +46,8 @@ class LocalCall : public GrpcCall {
     if (!std::exchange(has_ended_, true)) Finish(status);
   }
 
+  bool uses_service_port() { return ClientState::Of(connection()).uses_service_port(); }
+
   ProxyWorker& worker_;
 
  private:
@@ -62,7 +64,9 @@ class UnroutedCall final : public LocalCall {
     ++worker_.counters.rejections_total;
     if (IsOwnHealthCheck(worker_.options, request_headers()))
       return End(absl::UnavailableError("the address leads back to this balancer"));
-    End(absl::UnimplementedError(absl::StrCat("synod-balancer: no route for ", Metadata(":path"))));
+    End(absl::UnimplementedError(absl::StrCat(
+        "synod-balancer: no route for ", Metadata(":path"),
+        uses_service_port() ? " on this port, which does not serve a Synod cluster" : "")));
   }
 };
 
@@ -184,9 +188,9 @@ class ReflectionCall final : public LocalCall {
   // `symbol` is a service or a method. Ignores the catch-all route, which matches any symbol.
   std::set<std::string> PoolsNamedFor(const std::string& symbol) const {
     std::string path = "/" + symbol;
-    const RouteRule* rule = worker_.routes().FindNamed(path + "/");
+    const RouteRule* rule = worker_.routes().FindNamed(path + "/", request_headers());
     if (const size_t dot = path.rfind('.'); rule == nullptr && dot != std::string::npos)
-      rule = worker_.routes().FindNamed(path.replace(dot, 1, "/"));
+      rule = worker_.routes().FindNamed(path.replace(dot, 1, "/"), request_headers());
     std::set<std::string> pools;
     if (rule == nullptr) return pools;
     for (const RouteRule::Target& target : rule->targets) pools.insert(target.pool);
@@ -203,8 +207,10 @@ class ReflectionCall final : public LocalCall {
 
   // More servers implement v1alpha than v1. The messages are the same.
   void AskPool(etcd::Method version = etcd::Method::kReflectionV1Alpha) {
-    std::erase_if(query_->pools,
-                  [this](const std::string& name) { return worker_.FindPool(name) == nullptr; });
+    std::erase_if(query_->pools, [this](const std::string& name) {
+      const PoolContext* const pool = worker_.FindPool(name);
+      return pool == nullptr || (uses_service_port() && !pool->view->generic);
+    });
     if (query_->pools.empty()) return Respond(query_->services ? MakeList() : query_->failure);
     PoolContext* const pool = worker_.FindPool(query_->pools.back());
     const etcd::MethodInfo& method = etcd::GetMethodInfo(version);

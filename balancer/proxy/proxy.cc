@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "absl/hash/hash.h"
 #include "absl/memory/memory.h"
 #include "absl/time/time.h"
 #include "balancer/proxy/worker.h"
@@ -17,7 +18,11 @@ HttpServerOptions ServerOptions(const ProxyOptions& options) {
   HttpServerOptions server;
   server.thread_name = options.role == ListenerRole::kClients ? "proxy-loop" : "admin-loop";
   server.program = "synod-balancer";
-  server.listen = {options.tls == nullptr ? options.listen : "https://" + options.listen};
+  for (const std::string& address : {options.listen, options.service_listen}) {
+    if (!address.empty())
+      server.listen.push_back(options.tls == nullptr ? address : "https://" + address);
+  }
+  server.proxy_protocol_senders = options.proxy_protocol_senders;
   server.tls = options.tls;
   server.endpoints = options.endpoints;
   server.logger = options.log;
@@ -65,7 +70,8 @@ absl::StatusOr<std::unique_ptr<Proxy>> Proxy::Start(ProxyOptions options, const 
                                                     const Clock* clock) {
   auto proxy = absl::WrapUnique(new Proxy(std::move(options)));
   const PoolStatsMap stats = proxy->UpdatePoolStats(routing);
-  Random seed_generator(static_cast<uint64_t>(absl::ToUnixNanos(clock->Wall())));
+  Random seed_generator(static_cast<uint64_t>(absl::ToUnixNanos(clock->Wall())) ^
+                        absl::HashOf(proxy->options_.balancer_id));
   auto server = HttpServer::Start(ServerOptions(proxy->options_), clock, [&](EventLoop* loop) {
     auto worker = std::make_unique<ProxyWorker>(
         loop, ProxyWorker::Shared{proxy->options_, proxy->resolver_, proxy->retry_memory_},

@@ -43,6 +43,8 @@ inline constexpr char kBalancerIdKey[] = "synod-balancer-id";
 struct ProxyOptions {
   std::string listen = {};               // host:port. Port 0 selects a free port.
   std::shared_ptr<TlsContext> tls = {};  // For client connections. Null disables TLS.
+  std::string service_listen = {};       // If not empty, a second port, for the generic pools only.
+  AddressRanges proxy_protocol_senders = {};  // See HttpServerOptions.
   // A health check with this value of kBalancerIdKey has looped back, and is rejected.
   std::string balancer_id = {};
   // Clients whose x-forwarded-* headers are passed on to generic backends.
@@ -163,6 +165,7 @@ class Proxy {
 
   // Returns the bound port.
   uint16_t port() const { return server_->ports().front(); }
+  uint16_t service_port() const { return server_->ports().back(); }
 
   // Replaces the pools and routes for new calls. Calls in a removed pool continue with its last
   // view. Must not be called concurrently with itself.

@@ -100,6 +100,8 @@ void RepeatableCall::Attempt::OnBackendDone(const CallFailure* failure) {
   // `failure` is not null, because response headers would have ended the attempt first.
   const absl::StatusCode code =
       failure->reset_code ? StatusCodeOfReset(*failure->reset_code) : failure->code;
+  // Repeating a call that was shed would add to the overload. A hedge is simply dropped.
+  if (failure->shedding) parent.policy_.max_attempts = parent.attempts_.size();
   const HeaderList reset;
   if (parent.ContinueAfterFailure(*this, code, failure->reset_code ? &reset : nullptr)) return;
   parent.CommitTo(this);
@@ -119,7 +121,11 @@ bool RepeatableCall::ContinueAfterFailure(Attempt& attempt, absl::StatusCode cod
     policy_.max_attempts = attempts_.size();
     if (other == nullptr) return false;
   }
-  attempt.call.Cancel(CallResult::kCancelled);
+  if (response != nullptr) {
+    attempt.call.Discard(CallResult::kCancelled, *response);
+  } else {
+    attempt.call.Cancel(CallResult::kCancelled);
+  }
   if (other != nullptr) {
     backend_call_ = &other->call;
     attempt.call.request_body().Discard();

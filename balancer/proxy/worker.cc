@@ -37,12 +37,12 @@ bool HasNewlyReadyBackend(const View& before, const View& after) {
 
 // Returns null if no route matches, or if the response must describe several pools.
 const RouteRule* FindRule(const RouteTable& routes, absl::string_view path,
-                          const etcd::MethodInfo* method, bool is_grpc) {
+                          const HeaderList& headers, const etcd::MethodInfo* method, bool is_grpc) {
   // A call to the JSON gateway takes the route of its gRPC method.
-  if (const RouteRule* rule = routes.FindNamed(method != nullptr ? method->path : path))
+  if (const RouteRule* rule = routes.FindNamed(method != nullptr ? method->path : path, headers))
     return rule;
   if (is_grpc && routes.pools().size() > 1 && SpansPools(method)) return nullptr;
-  return routes.default_rule();
+  return routes.FindCatchAll(headers);
 }
 
 // Returns true if the call is a stream that must be able to continue on another node, either after
@@ -232,7 +232,7 @@ bool ProxyWorker::MayGoToGenericPool(absl::string_view path, const RouteRule& ru
   static constexpr absl::string_view kClusterPrefixes[] = {
       "/etcdserverpb.", "/v3",           "/synod.cluster.",  "/synod.sharding.",
       "/synod.store.",  "/grpc.health.", "/grpc.reflection."};
-  return &rule != routes_->default_rule() || !HasClusterPool() ||
+  return !rule.is_catch_all || !HasClusterPool() ||
          std::ranges::none_of(kClusterPrefixes, has_prefix);
 }
 
@@ -246,8 +246,13 @@ std::unique_ptr<Exchange> ProxyWorker::Begin(const HeaderList& headers, ServerCo
   if (IsOwnHealthCheck(options, headers))
     return MakeLocalCall(this, /*method=*/nullptr, is_grpc, {headers, client, local_call_limits_});
 
-  if (const RouteRule* const rule = FindRule(*routes_, path, method, is_grpc)) {
+  if (const RouteRule* const rule = FindRule(*routes_, path, headers, method, is_grpc)) {
     PoolContext& pool = ChoosePool(*rule);
+    // Even a generic pool may consist of etcd servers.
+    const bool is_hidden = ClientState::Of(*client).uses_service_port() &&
+                           (!pool.view->generic || (method != nullptr && !SpansPools(method)));
+    if (is_hidden)
+      return MakeLocalCall(this, method, is_grpc, {headers, client, local_call_limits_});
     if (!pool.view->generic) {
       // On the JSON gateway's paths, nodes respond with JSON regardless of the content type.
       const bool responds_in_grpc = is_grpc && !etcd::IsGatewayPath(path);

@@ -19,6 +19,7 @@
 #include <utility>
 
 #include "absl/time/time.h"
+#include "balancer/overload/backend_gate.h"
 #include "balancer/view/call_samples.h"
 #include "balancer/view/completed_calls.h"
 #include "balancer/view/sharded_counter.h"
@@ -79,6 +80,7 @@ struct BackendStats {
   std::atomic<uint64_t> failures_total{0};
   CompletedCalls completed;  // Client calls whose last attempt went to this backend.
   CallSamples samples;
+  BackendGate gate;                     // Used only in generic mode.
   LoadReportSlot load_report;           // Used only in generic mode.
   std::atomic<int> unscored_errors{0};  // Server errors that `cost` does not reflect yet.
 
@@ -140,6 +142,8 @@ class ActiveCall {
 
   // Records the arrival of response data. The first call stops the latency timer.
   void OnResponseStarted(MonotonicTime now);
+
+  bool is_finished() const { return stats_ == nullptr; }
 
   // Records the result and unregisters the call. Only the first Finish() has any effect.
   void Finish(CallResult result, MonotonicTime now);

@@ -55,6 +55,8 @@ enum class Limit : uint8_t {
   kRetryWait,
   kSuspectedCrash,
   kShardBacklog,
+  kOverload,
+  kRouteRate,
   kLockWithdrawals,
 };
 
@@ -107,6 +109,8 @@ inline constexpr LimitInfo kLimits[] = {
     {Limit::kSuspectedCrash, "suspected_crash", "not retrying a read that may have crashed a node"},
     {Limit::kShardBacklog, "shard_backlog",
      "too many calls are waiting for an unavailable shard; rejecting a call"},
+    {Limit::kOverload, "overload", "pool is overloaded; rejecting a call"},
+    {Limit::kRouteRate, "route_rate", "client exceeded the rate limit of a route"},
     {Limit::kLockWithdrawals, "lock_withdrawals",
      "too many abandoned locks; leaving a key to expire"},
 };

@@ -54,11 +54,6 @@ bool NeedsQuotes(absl::string_view value) {
 }
 
 // Replaces invalid UTF-8 with U+FFFD, so that the line remains valid JSON.
-std::string ToJsonString(absl::string_view value) {
-  using nlohmann::json;
-  return json(std::string(value)).dump(-1, ' ', false, json::error_handler_t::replace);
-}
-
 std::string BeginLine(LogFormat format, LogLevel level, absl::string_view event) {
   const absl::string_view name = LogLevelName(level);
   return format == LogFormat::kText
@@ -108,6 +103,11 @@ std::string FormatAuditRecord(LogFormat format, const AuditRecord& record) {
 }
 
 }  // namespace
+
+std::string ToJsonString(absl::string_view value) {
+  using nlohmann::json;
+  return json(std::string(value)).dump(-1, ' ', false, json::error_handler_t::replace);
+}
 
 void MemberNames::Update(const std::map<NodeId, std::string>& names) {
   constexpr size_t kMaxNames = 1024;
@@ -164,19 +164,19 @@ void LogEntry::Add(absl::string_view key, absl::string_view value) {
 }
 
 LogEntry& LogEntry::WithNumber(absl::string_view key, uint64_t value) {
-  return AddUnquoted(key, absl::StrCat(value));
+  return WithJson(key, absl::StrCat(value));
 }
 
 LogEntry& LogEntry::WithMilliseconds(absl::string_view key, absl::Duration value) {
-  return AddUnquoted(key, absl::StrFormat("%.3f", absl::ToDoubleMilliseconds(value)));
+  return WithJson(key, absl::StrFormat("%.3f", absl::ToDoubleMilliseconds(value)));
 }
 
-LogEntry& LogEntry::AddUnquoted(absl::string_view key, absl::string_view value) {
+LogEntry& LogEntry::WithJson(absl::string_view key, absl::string_view json) {
   if (logger_ == nullptr) return *this;
   if (logger_->options_.format == LogFormat::kJson) {
-    absl::StrAppend(&line_, ",\"", key, "\":", value);
+    absl::StrAppend(&line_, ",\"", key, "\":", json);
   } else {
-    absl::StrAppend(&line_, " ", key, "=", value);
+    absl::StrAppend(&line_, " ", key, "=", json);
   }
   return *this;
 }

@@ -95,6 +95,9 @@ template <class T>
 concept BallotLike =
     std::is_integral_v<decltype(T::round)> && std::is_same_v<decltype(T::node), NodeId>;
 
+// Returns `value`, which may contain any bytes, as a JSON string with its quotes.
+std::string ToJsonString(absl::string_view value);
+
 // A log line under construction:
 //   text: INFO  leader elected leader=n1 ballot=3.n1
 //   json: "level":"info","msg":"leader elected","leader":"n1","ballot":"3.n1"
@@ -129,6 +132,8 @@ class LogEntry {
   // These methods add a field that is a number in JSON, so that log processors can compare it.
   LogEntry& WithNumber(absl::string_view key, uint64_t value);
   LogEntry& WithMilliseconds(absl::string_view key, absl::Duration value);
+  // `json` must be a valid JSON value on one line.
+  LogEntry& WithJson(absl::string_view key, absl::string_view json);
 
   // For a caller that applies its own RepeatLimiter, to avoid preparing lines that would be
   // suppressed. `suppressed_count` is the result of that limiter.
@@ -152,7 +157,6 @@ class LogEntry {
     With("limit", limit.name);
   }
   void Add(absl::string_view key, absl::string_view value);
-  LogEntry& AddUnquoted(absl::string_view key, absl::string_view value);
   void AddMember(absl::string_view key, NodeId member);
   void AddBallot(absl::string_view key, uint64_t round, NodeId proposer);
 

@@ -35,6 +35,7 @@ struct Settings {
   ZoneMap backend_zones = {};
   std::string hash_metadata_key = "x-hash-key";   // Lowercase. Used by the ring_hash policy.
   absl::Duration slow_start = absl::Seconds(10);  // See View::slow_start.
+  int max_calls_per_backend = 0;  // If 0, the limit is automatic. See overload/backend_gate.h.
 };
 
 // The keys under which backends register. See control/registry_watcher.h.

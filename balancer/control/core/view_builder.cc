@@ -105,8 +105,9 @@ class ViewBuilder {
     backend.stats = stats == inputs_.stats.end() ? std::make_shared<BackendStats>() : stats->second;
     backend.weight = WeightOf(backend);
     backend.zone = ZoneOf(backend);
-    backend.is_drained =
-        inputs_.desired.drained.contains(backend.name) || inputs_.desired.drained.contains(address);
+    backend.is_drained = RegistrationOf(backend).is_draining ||
+                         inputs_.desired.drained.contains(backend.name) ||
+                         inputs_.desired.drained.contains(address);
     const ObservedBackend& observed = ObservedStateOf(address);
     if (observed.view) {
       backend.cluster_uuid = observed.view->cluster_uuid.ToString();
@@ -126,8 +127,9 @@ class ViewBuilder {
     for (const std::string& key : {backend.name, backend.address}) {
       if (const auto found = weights.find(key); found != weights.end()) return found->second;
     }
+    if (const std::optional<uint32_t> weight = RegistrationOf(backend).weight) return weight;
     if (!weights.empty()) return 1;
-    if (!needs_.load_weights) return std::nullopt;
+    if (!needs_.load_weights || has_registered_weights_) return std::nullopt;
     const auto found = inputs_.load_weights.find(backend.address);
     if (found == inputs_.load_weights.end()) return std::nullopt;
     return found->second;
@@ -137,7 +139,12 @@ class ViewBuilder {
     const ZoneMap& zones = inputs_.desired.settings.backend_zones;
     auto found = zones.find(backend.name);
     if (found == zones.end()) found = zones.find(backend.address);
-    return found == zones.end() ? "" : found->second;
+    return found == zones.end() ? RegistrationOf(backend).zone : found->second;
+  }
+
+  BackendAttributes RegistrationOf(const Backend& backend) const {
+    const auto found = inputs_.desired.registrations.find(backend.address);
+    return found == inputs_.desired.registrations.end() ? BackendAttributes() : found->second;
   }
 
   void SetState(Backend& backend) const {
@@ -162,6 +169,7 @@ class ViewBuilder {
         !inputs_.cluster.IsFromCluster(*observed.view)) {
       return StateOutsideCluster(observed);
     }
+    if (RegistrationOf(backend).is_draining) return {kDraining, "drained by its registration"};
     if (backend.is_drained) return {kDraining, "drained by the administrator"};
     if (!observed.connected) {
       return {kConnecting, observed.error.empty() ? "not connected yet" : observed.error};
@@ -274,6 +282,10 @@ class ViewBuilder {
 
   const ViewInputs& inputs_;
   const PolicyNeeds needs_ = NeedsOfPolicy(inputs_.desired.settings.policy);
+  // Registered weights and weights from load reports have different scales.
+  const bool has_registered_weights_ =
+      std::ranges::any_of(inputs_.desired.registrations,
+                          [](const auto& entry) { return entry.second.weight.has_value(); });
   const ObservedBackend unobserved_backend_;
   size_t num_voters_without_address_ = 0;
 };

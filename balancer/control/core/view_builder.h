@@ -12,6 +12,7 @@
 #include "absl/time/time.h"
 #include "balancer/control/core/cluster_map.h"
 #include "balancer/control/core/observed.h"
+#include "balancer/control/core/registration.h"
 #include "balancer/control/core/settings.h"
 #include "balancer/view/view.h"
 #include "common/base/monotonic_time.h"
@@ -27,8 +28,9 @@ inline constexpr absl::Duration kQuorumContactTimeout = absl::Seconds(3);
 struct DesiredState {
   std::string pool = kDefaultPool;
   Settings settings;
-  std::vector<std::string> seeds;  // Sorted host:port addresses from --backends.
-  std::set<std::string> drained;   // Backend names or addresses.
+  std::vector<std::string> seeds;         // Sorted host:port addresses from --backends.
+  std::set<std::string> drained;          // Backend names or addresses.
+  DiscoveredBackends registrations = {};  // The seeds, if they have been discovered.
 };
 
 struct ViewInputs {

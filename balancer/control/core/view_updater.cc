@@ -27,6 +27,10 @@ std::shared_ptr<const View> ViewUpdater::Update(const DesiredState& desired,
     UpdateLag(previously_observed, *view);
   }
   scorer_.Update(now, *view);
+  if (view->generic) {
+    for (const Backend& backend : view->backends)
+      backend.stats->gate.Update(desired.settings.max_calls_per_backend, now);
+  }
   UpdateSlowStart(*view, now);
   UpdateEjections(*view, now);
   if (complete != nullptr) complete(*view);

@@ -108,6 +108,30 @@ TEST_F(PoolsTest, FollowsRegistryAndKeepsBackendsDuringOutage) {
   CallEcho();
 }
 
+TEST_F(PoolsTest, TakesWeightZoneAndDrainFromRegistrations) {
+  const auto describe_second = [&] {
+    const auto state = nlohmann::json::parse(Get("/state?pool=echo"), nullptr, false);
+    for (const auto& backend : state.is_object() ? state["backends"] : nlohmann::json::array()) {
+      if (backend["address"] == second_.address())
+        return absl::StrCat(backend.value("weight", 0), backend.value("zone", ""),
+                            backend.value("state", ""));
+    }
+    return std::string();
+  };
+  const std::string value = absl::StrCat(R"({"Addr":")", second_.address(), R"(","Metadata":)");
+  ASSERT_TRUE(
+      client_.Put("services/echo/2", value + R"({"weight":7,"zone":"z","drain":true}})", kTimeout)
+          .ok());
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return describe_second() == "7zdraining"; }));
+  EXPECT_THAT(RunLb({"undrain", second_.address()}), HasSubstr("drained by its registration"));
+
+  // The second put shows when the balancer has seen the first.
+  ASSERT_TRUE(client_.Put("services/echo/2", value + R"({"weight":"x"}})", kTimeout).ok());
+  ASSERT_TRUE(client_.Put("services/echo/1", first_.address(), kTimeout).ok());
+  ASSERT_TRUE(AwaitBackends({first_.address(), second_.address()}));
+  EXPECT_EQ(describe_second(), "7zdraining");
+}
+
 TEST_F(PoolsTest, BackendLearnsVerifiedIdentityOfCaller) {
   Register(first_.address(), 1);
   ASSERT_TRUE(AwaitBackends({first_.address()}));

@@ -1,4 +1,5 @@
 add_subdirectory(view)
+add_subdirectory(overload)
 add_subdirectory(policies)
 add_subdirectory(failover)
 add_subdirectory(sharding)

@@ -5,6 +5,7 @@
 #include <signal.h>
 
 #include <atomic>
+#include <filesystem>
 #include <nlohmann/json.hpp>
 #include <thread>
 
@@ -363,7 +364,8 @@ TEST_F(ProgramTest, NamesKeyAndReasonOfInvalidPoolOrRoute) {
       {pools + "routes: [{pool: a, timeout: 5}]", "routes[0].timeout: must be a positive duration"},
       {pools + "routes: [{split: {a: 0}}]", "routes[0].split: needs a pool with a positive weight"},
       {pools + "routes: [{split: {a: 1, s: 1}}]", "routes[0].split.s: a Synod cluster cannot"},
-      {pools + "routes: [{pool: s, hedgingPolicy: {}}]", "does not apply to a Synod cluster"},
+      {pools + "routes: [{pool: s, hedgingPolicy: {maxAttempts: 2}}]",
+       "does not apply to a Synod cluster"},
       {pools + "routes: [{pool: a, retryPolicy: {maxAttempts: 2, retryableStatusCodes: [OK]}}]",
        "routes[0].retryPolicy.retryableStatusCodes[0]: must be a gRPC error code"},
   };
@@ -425,6 +427,26 @@ TEST_F(ProgramTest, ReloadsPoolsAndRoutesWithoutFailingCalls) {
              state["backends"][0]["calls_total"] > 0;
     }));
   }
+}
+
+// Kubernetes updates a ConfigMap by replacing a symbolic link to its directory.
+TEST_F(ProgramTest, ReloadsWhenWatchedFileIsReplaced) {
+  const std::filesystem::path root = directory_.path();
+  const auto publish = [&](const std::string& version, const std::string& text) {
+    std::filesystem::create_directory(root / version);
+    synod::testing::WriteFile(root / version / "balancer.yaml", text);
+    std::filesystem::create_directory_symlink(version, root / "next");
+    std::filesystem::rename(root / "next", root / "data");
+  };
+  publish("1", "policy: random");
+  StartBalancer({"--config-file=" + (root / "data/balancer.yaml").string(), "--watch-config-file"});
+  publish("2", "policy: round_robin\nroutes: [{headers: []}]");
+  ASSERT_TRUE(Await(kTimeout, [&] {
+    return synod::testing::ReadFile(log_file_path()).find("routes[0].headers") != std::string::npos;
+  }));
+  EXPECT_EQ(FetchState()["policy"], "random");
+  publish("3", "policy: round_robin");
+  EXPECT_TRUE(Await(kTimeout, [&] { return FetchState()["policy"] == "round_robin"; }));
 }
 
 TEST_F(ProgramTest, RejectsReloadThatMovesCallsToItself) {

@@ -187,6 +187,20 @@ TEST_F(RouterTest, SlowStartRampsUpReadsButNotStreams) {
   EXPECT_NEAR(replica_share(kWatch, 100), 1 / 3., 0.01);
 }
 
+TEST_F(RouterTest, HashKeyKeepsItsBackendDuringSlowStart) {
+  view_.policy = "ring_hash";
+  Router warm(std::make_shared<View>(view_), /*seed=*/1);
+  view_.slow_start = absl::Seconds(10);
+  view_.backends[0].slow_start_time = AtSecond(100);
+  Router starting(std::make_shared<View>(view_), /*seed=*/1);
+  for (int i = 0; i < 100; ++i) {
+    const std::string key = std::to_string(i);
+    const Attempt attempt{.path = kRange, .hash_key = key};
+    EXPECT_EQ(starting.Pick(attempt, AtSecond(101)).backend->name,
+              warm.Pick(attempt, AtSecond(101)).backend->name);
+  }
+}
+
 TEST_F(RouterTest, PrefersOwnZoneAndSpillsOver) {
   view_.zone = view_.backends[0].zone = "east";
   view_.backends[1].zone = "west";

@@ -96,7 +96,8 @@ TEST(ConnectFailureTest, ErrorMentionsUnreachableBackendAndCause) {
   TestProxy proxy({dead_address});
   auto client = RawPeer::Connect(proxy.port());
   client->Request(GrpcRequest("/a.B/C"), "x");
-  client->Request({{":method", "POST"}, {":scheme", "http"}, {":path", "/"}, {":authority", "a"}});
+  client->Request(
+      {{":method", "POST"}, {":scheme", "http"}, {":path", "/v3/kv/range"}, {":authority", "a"}});
   ASSERT_TRUE(
       RunUntil({client.get()}, [&] { return client->stream(1).ended && client->stream(3).ended; }));
   EXPECT_EQ(client->stream(1).Header(":status"), "200");

@@ -62,6 +62,20 @@ TEST_F(RoutesTest, PrefersMethodToServiceToDefault) {
   EXPECT_TRUE(GoesToA("/x.Second/M"));
 }
 
+TEST_F(RoutesTest, PrefersRouteWithMostMatchingHeaders) {
+  routes_.Add("x.S", "", {{{"a"}}});
+  routes_.Add("x.S", "", {.targets = {{"b"}}, .headers = {{"canary", "1"}}});
+  routes_.Add("x.S", "", {.targets = {{"a"}}, .headers = {{"canary", "1"}, {"tenant", "t"}}});
+  Apply();
+  for (const auto& [headers, goes_to_a] : {std::pair<test::Headers, bool>{{}, true},
+                                           {{{"canary", "1"}}, false},
+                                           {{{"canary", "10"}}, true},
+                                           {{{"tenant", "t"}, {"canary", "1"}}, true}}) {
+    client_->Request(GrpcRequest("/x.S/M", headers), "");
+    EXPECT_EQ(IsAtA(NextCall()), goes_to_a);
+  }
+}
+
 TEST_F(RoutesTest, SplitsByWeightAmongPoolsThatAreReady) {
   RouteAll({{{"empty", 50}, {"a", 9}, {"b", 1}}});
   for (int i = 0; i < 1000; ++i) Send();

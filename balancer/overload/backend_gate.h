@@ -1,0 +1,122 @@
+// Admits calls to one generic backend. While the backend has a limit (concurrency_limit.h), further
+// calls wait in a fair queue (call_queue.h), and a call that could not finish in time is rejected.
+//
+// Thread-safe. While there is no limit, a call takes no lock, unless it is one of the few that are
+// sampled.
+#ifndef SYNOD_BALANCER_OVERLOAD_BACKEND_GATE_H_
+#define SYNOD_BALANCER_OVERLOAD_BACKEND_GATE_H_
+
+#include <algorithm>
+#include <array>
+#include <atomic>
+#include <cstdint>
+#include <functional>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
+#include "balancer/overload/call_queue.h"
+#include "balancer/overload/concurrency_limit.h"
+#include "balancer/view/sharded_counter.h"
+#include "common/base/monotonic_time.h"
+#include "common/limits/client_id.h"
+
+namespace synod::balancer {
+
+class BackendGate {
+ public:
+  // A call without a deadline is treated as if it had this timeout.
+  static constexpr absl::Duration kImpliedTimeout = absl::Seconds(10);
+
+  // One call's place in the queue or at the backend. It must not move until it has left.
+  class Ticket {
+   public:
+    ClientId client;
+    // Called on any thread, and under the gate's lock, when a queued call is admitted.
+    std::function<void()> on_admitted;
+
+   private:
+    friend class BackendGate;
+    CallQueue<Ticket>::Position position_;
+    int concurrency_ = 0;  // See CallSample. 0 until the call is admitted.
+    bool is_probe_ = false;
+  };
+
+  struct Call {
+    uint8_t method;
+    absl::Duration timeout;  // The client's whole timeout. May be infinite.
+    // For Enter(), the part of the timeout that has passed. For Leave(), the time at the backend.
+    absl::Duration elapsed;
+  };
+
+  struct Admission {
+    enum class Kind : uint8_t { kAdmitted, kQueued, kRejected };
+    Kind kind = Kind::kAdmitted;
+    // If queued, the time after which the call must leave. If rejected, the time after which it is
+    // worth repeating.
+    absl::Duration delay = {};
+  };
+
+  enum class Result : uint8_t { kSucceeded, kTimedOut };
+
+  // Admits the call and returns true if the backend has no limit.
+  bool EnterIfUnlimited(Ticket& ticket) {
+    if (is_limited()) return false;
+    Count(ticket);
+    return true;
+  }
+  // Unless the call is rejected, it must later call LeaveQueue() or Leave().
+  Admission Enter(Ticket& ticket, const Call& call, MonotonicTime now);
+  // For a call that was queued and has not been sent. It may have been admitted in the meantime.
+  void LeaveQueue(Ticket& ticket);
+  // For an admitted call that says nothing about the backend's latency.
+  void Leave();
+  // Returns true if the call has timed out because of the load, rather than a fault of the backend.
+  bool Leave(const Ticket& ticket, const Call& call, Result result, MonotonicTime now);
+
+  // Returns true if Leave() should be given the call's result.
+  bool WantsSample(MonotonicTime now) const {
+    return is_limited() || absl::ToInt64Milliseconds(now.SinceOrigin()) >= next_sample_ms_;
+  }
+
+  // Must be called periodically. A positive `fixed_limit` replaces the estimated one.
+  void Update(int fixed_limit, MonotonicTime now);
+  // See ConcurrencyLimit::StartLike().
+  void StartLike(const BackendGate& other, MonotonicTime now);
+
+  bool is_limited() const { return limit() != 0; }
+  int limit() const { return limit_.load(std::memory_order_relaxed); }  // 0 if there is none.
+  bool has_samples() const { return has_samples_; }
+  bool IsQueueing(uint8_t method) const { return queueing_methods_[method]; }
+  // Returns 0 if a call would be admitted at once, and otherwise a measure of its expected wait.
+  uint32_t backlog() const { return backlog_.load(std::memory_order_relaxed); }
+
+ private:
+  int in_flight() const { return static_cast<int>(in_flight_.Sum()); }
+  void Count(Ticket& ticket) {
+    in_flight_.Add(1);
+    ticket.concurrency_ = std::max(1, in_flight());
+    ticket.is_probe_ = false;
+  }
+  void Admit(Ticket& ticket) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  bool HasRoom() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // Admits the queued calls for which there is room, and updates the atomic fields.
+  void Advance() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+
+  ShardedCounter in_flight_;
+  std::atomic<int> limit_ = 0;
+  std::atomic<uint32_t> backlog_ = 0;
+  std::atomic<int64_t> next_sample_ms_ = 0;
+  std::atomic<bool> has_samples_ = false;
+  std::array<std::atomic<bool>, 256> queueing_methods_ = {};
+
+  mutable absl::Mutex mutex_;
+  ConcurrencyLimit estimator_ ABSL_GUARDED_BY(mutex_);
+  CallQueue<Ticket> queue_ ABSL_GUARDED_BY(mutex_);
+  int sample_count_ ABSL_GUARDED_BY(mutex_) = 0;
+  int64_t batch_start_ms_ ABSL_GUARDED_BY(mutex_) = 0;
+};
+
+}  // namespace synod::balancer
+
+#endif  // SYNOD_BALANCER_OVERLOAD_BACKEND_GATE_H_

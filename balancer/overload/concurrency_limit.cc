@@ -1,0 +1,229 @@
+#include "balancer/overload/concurrency_limit.h"
+
+#include <cmath>
+
+namespace synod::balancer {
+namespace {
+
+constexpr double kAverageWindow = 16;
+constexpr double kMinConcurrencyLimit = 2;
+// A call is late if it takes this many times as long as on the unloaded backend.
+constexpr double kLateFactor = 1.3;
+// The backend has no queue below this share of the concurrency that its throughput requires.
+constexpr double kUnloadedShare = 0.85;
+// The first calls at up to this concurrency give the initial value of the unloaded latency.
+constexpr int kInitialConcurrency = 4;
+constexpr double kMinLimitDuration = 30;  // Counted from the last rejection.
+
+}  // namespace
+
+std::optional<int> ConcurrencyLimit::limit() const {
+  if (fixed_limit_ > 0) return fixed_limit_;
+  if (estimate_ == 0) return std::nullopt;
+  return remaining_probes_ > 0 ? probe_limit_ : static_cast<int>(estimate_);
+}
+
+void ConcurrencyLimit::Record(const CallSample& sample, int in_flight, double now) {
+  Method& method = methods_[sample.method];
+  if (sample.timed_out) {
+    // A deadline that even the unloaded backend would miss says nothing about the load.
+    const Average& unloaded = method.unloaded_latency;
+    if (unloaded.count == 0 || sample.latency < kLateFactor * unloaded.value) return;
+    timeout_.Add(sample.timeout, kAverageWindow);
+  } else {
+    RecordSuccess(sample, method);
+  }
+
+  if (fixed_limit_ > 0) return;
+  if (estimate_ > 0) return Adjust(sample, now);
+  if (!DetectOverload(sample, in_flight, now, method)) return;
+  has_seen_queue_ = IsQueueing(sample.method);
+  Engage(now);
+}
+
+void ConcurrencyLimit::RecordSuccess(const CallSample& sample, Method& method) {
+  const bool is_unloaded = ShowsUnloadedLatency(sample);
+  if (is_unloaded) {
+    // If the method has become slower, the old samples would keep the limit too low for long.
+    const bool is_slow = sample.latency > 1.5 * method.unloaded_latency.value;
+    method.slow_unloaded_calls = is_slow ? method.slow_unloaded_calls + 1 : 0;
+    if (method.slow_unloaded_calls >= 4 && estimate_ > 0) {
+      method.unloaded_latency.count = std::min(method.unloaded_latency.count, 3.);
+      unloaded_latency_.count = std::min(unloaded_latency_.count, 3.);
+    }
+    unloaded_latency_.Add(sample.latency, 2 * kAverageWindow);
+  }
+  if (is_unloaded || method.unloaded_latency.count == 0)
+    method.unloaded_latency.Add(sample.latency, kAverageWindow);
+
+  // The averages cover about one round of calls, so that the limit can grow in every round.
+  const double window = estimate_ > 0 ? std::max(estimate_, kAverageWindow / 2) : kAverageWindow;
+  concurrency_.Add(sample.concurrency, window);
+  latency_.Add(sample.latency, window);
+  timeout_.Add(sample.timeout, window);
+
+  // The calls that were sent before the limit do not predict the latency under the limit.
+  if (limit() && sample.concurrency > 2 * *limit()) return;
+  method.latency.Add(sample.latency, kAverageWindow);
+  method.deviation.Add(std::abs(sample.latency - method.latency.value), kAverageWindow);
+}
+
+bool ConcurrencyLimit::ShowsUnloadedLatency(const CallSample& sample) {
+  if (!has_samples() || sample.is_probe || sample.concurrency == 1) return true;
+  if (estimate_ == 0 && unloaded_latency_.count < kInitialConcurrency &&
+      sample.concurrency <= kInitialConcurrency)
+    return true;
+  if (sample.concurrency <= kUnloadedShare * Throughput() * unloaded_latency_.value) return true;
+
+  // If the throughput falls together with the limit, the backend has run out of work. Its calls
+  // have become slower for another reason than a queue.
+  recent_throughput_ = std::max(recent_throughput_, Throughput());
+  const bool has_fallen =
+      estimate_ > 0 && Throughput() < 0.7 * recent_throughput_ && latency_.value > TargetLatency();
+  recent_throughput_ += (Throughput() - recent_throughput_) / (2 * kAverageWindow);
+  return has_fallen;
+}
+
+bool ConcurrencyLimit::DetectOverload(const CallSample& sample, int in_flight, double now,
+                                      Method& method) {
+  Streak& streak = method.streak;
+  if (!sample.timed_out && sample.latency <= kLateFactor * method.unloaded_latency.value) {
+    method.prompt_concurrency.Add(sample.concurrency, kAverageWindow);
+    // A long streak is not due to chance, and must not delay the next detection.
+    method.streak_length.Add(std::min(streak.length, 8), 4 * kAverageWindow);
+    streak = {};
+    return false;
+  }
+
+  ++streak.length;
+  if (sample.timed_out) {
+    ++streak.timeouts;
+  } else {
+    streak.min_latency = std::min(streak.min_latency, sample.latency);
+    streak.min_interval = std::min(streak.min_interval, sample.latency / sample.concurrency);
+    if (streak.min_interval < 0.8 * streak.level_interval) {
+      streak.level_interval = streak.min_interval;
+      streak.level_time = now;
+    }
+  }
+  if (streak.length < 8 * (1 + method.streak_length.value)) return false;
+  if (in_flight <= 1.25 * method.prompt_concurrency.value + 2) return false;
+  if (sample.timed_out) return streak.timeouts >= 4;
+
+  // In a queue, the latency rises gradually, and the throughput is level. If a dependency slows
+  // down or a burst arrives, the calls in flight look like a queue too, but only for a moment.
+  const double unloaded = method.unloaded_latency.value;
+  const bool is_rising =
+      streak.min_latency <= 2.5 * unloaded && sample.latency >= 1.25 * streak.min_latency;
+  const bool is_level = now - streak.level_time >= 0.75 * unloaded;
+  // Long deadlines must not let the queue grow long, because other clients may have short ones.
+  const double max_latency = std::clamp(10 * unloaded, sample.timeout / 8, 0.8 * sample.timeout);
+  return is_rising && is_level && in_flight * streak.min_interval > max_latency;
+}
+
+// The backend's own queue may use a third of the deadline, within bounds that keep the backend busy
+// and leave time for clients with tighter deadlines. The constant covers scheduling delays.
+double ConcurrencyLimit::TargetLatency() const {
+  const double unloaded = std::min(unloaded_latency_.value, latency_.value);
+  return std::clamp(timeout_.value / 3, 1.25 * unloaded, 2 * unloaded + 0.005);
+}
+
+void ConcurrencyLimit::Engage(double now) {
+  estimate_ = std::max(kMinConcurrencyLimit, Throughput() * TargetLatency() + 1);
+  recent_throughput_ = Throughput();
+  engage_time_ = probe_time_ = now;
+  consecutive_timeouts_ = 0;
+  const double wait = std::max(0., TargetLatency() - unloaded_latency_.value);
+  for (auto& [id, method] : methods_) {
+    method.latency = {.value = method.unloaded_latency.value + wait, .count = 4};
+    method.deviation = {.value = method.unloaded_latency.value / 8, .count = 4};
+    method.streak.length = 0;
+  }
+}
+
+void ConcurrencyLimit::Adjust(const CallSample& sample, double now) {
+  if (sample.timed_out) {
+    // Without successes there is no throughput to go by.
+    if (sample.concurrency > estimate_ || ++consecutive_timeouts_ < std::max(4., estimate_ / 2))
+      return;
+    consecutive_timeouts_ = 0;
+    concurrency_.value /= 2;
+    estimate_ = std::max(kMinConcurrencyLimit, estimate_ / 2);
+    return;
+  }
+
+  // A backend that is faster than the target may just have little to do, which must not lower the
+  // limit.
+  consecutive_timeouts_ = 0;
+  const double needed = std::max(kMinConcurrencyLimit, Throughput() * TargetLatency() + 1);
+  if (needed > estimate_ || latency_.value > TargetLatency()) estimate_ = needed;
+
+  // While the backend always has a queue, no call shows its unloaded latency. Let the queue drain
+  // for one round in twelve.
+  if (!IsShedding(now) || now - probe_time_ < 12 * latency_.value) return;
+  probe_time_ = now;
+  const double unloaded = std::min(unloaded_latency_.value, latency_.value);
+  probe_limit_ = std::max(1, static_cast<int>(kUnloadedShare * Throughput() * unloaded + 0.5));
+  remaining_probes_ = std::min(probe_limit_, static_cast<int>(kAverageWindow));
+}
+
+bool ConcurrencyLimit::OnAdmission() {
+  if (remaining_probes_ == 0) return false;
+  --remaining_probes_;
+  return true;
+}
+
+void ConcurrencyLimit::Expire(double now) {
+  if (estimate_ == 0 || now - std::max(engage_time_, rejection_time_) < kMinLimitDuration) return;
+  estimate_ = 0;
+  remaining_probes_ = 0;
+  has_seen_queue_ = false;
+  for (auto& [id, method] : methods_) method.streak = {};
+}
+
+void ConcurrencyLimit::StartLike(const ConcurrencyLimit& other, double now) {
+  if (has_samples() || limit() || other.estimate_ == 0 || !other.has_seen_queue_) return;
+  *this = other;
+  remaining_probes_ = 0;
+  probe_time_ = now;
+  // The backend may be faster or slower than the other one, so its own samples get more weight.
+  concurrency_.count = latency_.count = unloaded_latency_.count = 1;
+}
+
+const ConcurrencyLimit::Method* ConcurrencyLimit::FindMethod(uint8_t method) const {
+  const auto found = methods_.find(method);
+  return found == methods_.end() ? nullptr : &found->second;
+}
+
+bool ConcurrencyLimit::IsQueueing(uint8_t method) const {
+  const Method* const found = FindMethod(method);
+  if (found == nullptr) return false;
+  const Streak& streak = found->streak;
+  return streak.min_latency <= 2.5 * found->unloaded_latency.value &&
+         (estimate_ > 0 || streak.length - streak.timeouts >= 3);
+}
+
+bool ConcurrencyLimit::IsSaturated(uint8_t method, int concurrency) const {
+  if (estimate_ > 0) return has_seen_queue_ || concurrency > estimate_;
+  return IsQueueing(method);
+}
+
+// The recent calls may have had a lower concurrency than the limit allows, or a higher one.
+double ConcurrencyLimit::CompletionInterval() const {
+  const double limit = fixed_limit_ > 0 ? fixed_limit_ : estimate_;
+  return latency_.value / std::max({1., limit, concurrency_.value});
+}
+
+double ConcurrencyLimit::TimeNeeded(uint8_t method, double deviations) const {
+  const Method* const found = FindMethod(method);
+  if (found == nullptr || found->latency.count == 0) return (1 + deviations / 4) * latency_.value;
+  return found->latency.value +
+         deviations * std::max(found->deviation.value, found->latency.value / 16);
+}
+
+double ConcurrencyLimit::UnloadedLatency(uint8_t method) const {
+  const Method* const found = FindMethod(method);
+  return found == nullptr ? 0 : found->unloaded_latency.value;
+}
+
+}  // namespace synod::balancer

@@ -1,0 +1,133 @@
+// Tests the queue in front of a generic backend, and the rate limits of routes.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <string>
+
+#include "tests/unit/balancer/proxy/proxy_fixture.h"
+
+namespace synod::balancer {
+namespace {
+
+using ::testing::HasSubstr;
+
+// Backend `a_` takes one call at a time.
+class SheddingTest : public ScriptedProxyTest {
+ protected:
+  void SetUp() override {
+    Start({.threads = 2});
+    proxy_->stats(a_.listener.address()).gate.Update(/*fixed_limit=*/1, MonotonicTime());
+    routes_.Add("", "", {{{"a"}}});
+  }
+
+  void Apply(const std::vector<std::string>& backends = {}) {
+    proxy_->SetPools({{"a", backends.empty() ? std::vector{a_.listener.address()} : backends}},
+                     routes_);
+    Settle();
+  }
+  int32_t Send(const std::string& body, const std::string& path = "/x.S/M") {
+    return client_->Request(GrpcRequest(path, {{"grpc-timeout", "100S"}}), body);
+  }
+  ScriptedBackend::Call NextCompleteCall() {
+    const ScriptedBackend::Call call = NextCall();
+    EXPECT_TRUE(Run([&] { return call.stream().ended; }));
+    return call;
+  }
+  void AwaitQueue() {
+    ASSERT_TRUE(Run([&] { return proxy_->stats(a_.listener.address()).gate.backlog() > 1; }));
+  }
+
+  RouteTable routes_;
+};
+
+TEST_F(SheddingTest, QueuedCallOfAnotherThreadStartsWhenSlotIsFree) {
+  Apply();
+  Send("first");
+  const ScriptedBackend::Call first = NextCompleteCall();
+  const auto other = test::RawPeer::Connect(proxy_->port());
+  other->Request(GrpcRequest("/x.S/M"), "second");
+  ASSERT_TRUE(test::SyncWithServer(*other));
+  AwaitQueue();
+  EXPECT_TRUE(new_calls_.empty());
+  first.Succeed("");
+  EXPECT_EQ(NextCompleteCall().stream().data, "second");
+}
+
+TEST_F(SheddingTest, RejectsCallThatWaitsTooLongWithoutBlamingBackend) {
+  Apply();
+  client_->Request(GrpcRequest("/x.S/M"), "first");
+  NextCompleteCall();
+  const int32_t id = client_->Request(GrpcRequest("/x.S/M"), "second");
+  AwaitQueue();
+  Advance(BackendGate::kImpliedTimeout + absl::Milliseconds(10));
+  EXPECT_EQ(AwaitStatus(id), "8");
+  EXPECT_THAT(client_->stream(id).Header("grpc-message"), HasSubstr("the call was not executed"));
+  EXPECT_NE(client_->stream(id).Header("grpc-retry-pushback-ms"), "");
+  EXPECT_EQ(proxy_->limit_count(Limit::kOverload), 1u);
+  EXPECT_EQ(proxy_->stats(a_.listener.address()).failures_total, 0u);
+  EXPECT_EQ(routes_.Results(MonotonicTime()).at(0).shed_calls[0], 1u);
+}
+
+TEST_F(SheddingTest, CanceledCallsFreeTheirPlaces) {
+  Apply();
+  const int32_t first = Send("first");
+  NextCompleteCall();
+  const int32_t second = Send("second");
+  Send("third");
+  AwaitQueue();
+  client_->Reset(second, NGHTTP2_CANCEL);
+  client_->Reset(first, NGHTTP2_CANCEL);
+  EXPECT_EQ(NextCompleteCall().stream().data, "third");
+}
+
+TEST_F(SheddingTest, QueuedCallMovesWhenItsBackendIsRemoved) {
+  Apply();
+  Send("first");
+  NextCompleteCall();
+  Send("second");
+  AwaitQueue();
+  Apply({b_.listener.address()});
+  EXPECT_EQ(NextCompleteCall().stream().data, "second");
+}
+
+TEST_F(SheddingTest, LongPollsDoNotCount) {
+  routes_.Add("x.S", "Poll", {.targets = {{"a"}}, .is_long_poll = true});
+  Apply();
+  for (const char* path : {"/x.S/Poll", "/x.S/M", "/x.S/Poll"}) {
+    Send("", path);
+    EXPECT_EQ(NextCall().stream().Header(":path"), path);
+  }
+}
+
+TEST_F(SheddingTest, StreamsGiveUpTheirSlots) {
+  Apply();
+  client_->Request(GrpcRequest("/x.S/Upload"), "", /*end=*/false);
+  NextCall();
+  Send("", "/x.S/Download");
+  Advance(absl::Seconds(1));
+  const ScriptedBackend::Call download = NextCompleteCall();
+  download.peer->Respond(download.id, GrpcResponse(), /*end=*/false);
+  download.peer->Send(download.id, std::string(5, '\0'), /*end=*/false);
+  const int32_t id = Send("unary");
+  ASSERT_TRUE(Run([&] { return client_->stream(id - 2).data.size() == 5; }));
+  Advance(absl::Seconds(1));
+  EXPECT_EQ(NextCompleteCall().stream().data, "unary");
+}
+
+TEST_F(SheddingTest, RateLimitAppliesToAllConnectionsOfClient) {
+  routes_.Add("x.S", "",
+              {.targets = {{"a"}}, .rate_limiter = std::make_shared<RateLimiter>(0.01, 1)});
+  Apply();
+  Send("first");
+  NextCompleteCall().Succeed("");
+  client_ = test::RawPeer::Connect(proxy_->port());
+  const int32_t id = Send("second");
+  EXPECT_EQ(AwaitStatus(id), "8");
+  EXPECT_THAT(client_->stream(id).Header("grpc-message"), HasSubstr("on route x.S/*"));
+  EXPECT_GE(std::stoi(client_->stream(id).Header("grpc-retry-pushback-ms")), 100'000);
+  Send("other route", "/y.S/M");
+  EXPECT_EQ(NextCompleteCall().stream().data, "other route");
+}
+
+}  // namespace
+}  // namespace synod::balancer
