@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2034
-# Paths, ports and process helpers shared by up.sh and down.sh. Must be sourced with `set -euo
-# pipefail` in effect.
+# Paths, ports and process helpers shared by the scripts in this directory. Must be sourced with
+# `set -euo pipefail` in effect.
 
 scripts=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 if [ -d "$scripts/bin" ]; then # A release archive.
@@ -22,6 +22,9 @@ unset SYNOD_PORT # Do not pass this variable to child processes.
 case $port in *[!0-9]* | "" | ??????*) fail "SYNOD_PORT is '$port'; expected a number from 1024 to 15000" ;; esac
 [ "$port" -ge 1024 ] && [ "$port" -le 15000 ] ||
   fail "SYNOD_PORT is '$port'; expected a number from 1024 to 15000"
+
+# The balancer's policies. LocalClusterTest compares this list with the balancer's own.
+policies=(round_robin random ring_hash least_request weighted performance)
 
 # This directory holds the test CA and the certificates. It exists only if the cluster uses TLS.
 tls=$state/tls

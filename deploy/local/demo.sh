@@ -15,7 +15,6 @@ set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/cluster.sh"
 export LC_ALL=C # Numbers are parsed and printed with a decimal point.
 
-policies=(round_robin random ring_hash least_request weighted performance)
 reads_per_second=1000
 writes_per_second=500
 

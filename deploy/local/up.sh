@@ -2,6 +2,9 @@
 # Starts a local cluster of three nodes and a balancer on the loopback interface.
 #
 #   deploy/local/up.sh                  start any processes that are not running
+#   deploy/local/up.sh --policy=random  set the balancing policy, also in a running balancer and
+#                                       for later starts: performance (the default), round_robin,
+#                                       random, weighted, least_request or ring_hash
 #   SYNOD_NODES=5 deploy/local/up.sh    start five nodes (valid counts are 1, 3 and 5)
 #   SYNOD_SHARDS=2 deploy/local/up.sh   start two shards: the root and s1 (at most 16)
 #   SYNOD_PORT=2479 deploy/local/up.sh  run the balancer on port 2479 and shift the other ports
@@ -13,7 +16,8 @@
 # balancer. If the cluster does not become ready, the script stops the processes that it started.
 #
 # Data is stored in build/local/n1/ and so on, logs in build/local/*.log and PIDs in
-# build/local/*.pid. Run deploy/local/down.sh to stop the cluster.
+# build/local/*.pid. The balancer reads build/local/balancer.json, and reloads it on SIGHUP. Run
+# deploy/local/down.sh to stop the cluster.
 set -euo pipefail
 # shellcheck source=deploy/local/cluster.sh
 source "$(dirname "${BASH_SOURCE[0]}")/cluster.sh"
@@ -23,6 +27,7 @@ nodes=${nodes:-3}
 recorded_shards=$(cat "$state/shards" 2> /dev/null || echo 1)
 shards=${SYNOD_SHARDS:-$recorded_shards}
 unset SYNOD_NODES SYNOD_SHARDS # Do not pass these variables to child processes.
+balancer_config=$state/balancer.json
 
 # The root's nodes are named n1, n2, ..., and those of the shard s1 are named s1-n1, s1-n2, ....
 # nodes_of PREFIX: prints the names of one shard's nodes.
@@ -108,12 +113,34 @@ start_node() {
     --initial-cluster-token=synod-local "${node_tls[@]}"
 }
 
+# Creates the balancer's configuration file, and stores the requested policy in it. The user may
+# have added pools with their own policies, so only the first key of the file is rewritten.
+write_balancer_config() {
+  local first_key='^([[:space:]]*\{[[:space:]]*"policy"[[:space:]]*:[[:space:]]*")[^"]*(.*)$'
+  [ -e "$balancer_config" ] || echo '{ "policy": "performance" }' > "$balancer_config"
+  [ -n "$policy" ] || return 0
+  [[ $(< "$balancer_config") =~ $first_key ]] ||
+    fail "cannot set the policy in $balancer_config; make \"policy\" the first key of that file"
+  printf '%s\n' "${BASH_REMATCH[1]}$policy${BASH_REMATCH[2]}" > "$balancer_config.new"
+  mv "$balancer_config.new" "$balancer_config"
+  unset SYNOD_BALANCER_POLICY # The variable would override the file.
+}
+
 start_balancer() {
-  # The policy is set in a file so that it can be edited and reloaded with SIGHUP.
-  [ -e "$state/balancer.json" ] || echo '{ "policy": "performance" }' > "$state/balancer.json"
   start balancer "$bin/synod-balancer" "--listen=$balancer_address" \
     "--backends=$(endpoints_of "")" "--admin-listen=$admin" "--admin-grpc-listen=$admin_grpc" \
-    "--config-file=$state/balancer.json" --console-data "${balancer_tls[@]}"
+    "--config-file=$balancer_config" --console-controls --console-data "${balancer_tls[@]}"
+}
+
+# Applies the requested policy to a balancer that is already running. A reload applies only the keys
+# that have changed since the previous one, so it cannot replace a policy that was set with synodctl
+# or in the console. It is still needed, so that the next edit of the file counts as a change.
+switch_policy() {
+  local pid
+  [ -n "$policy" ] && pid=$(running_pid balancer) || return 0
+  kill -HUP "$pid"
+  client "$balancer_address" "--admin=$admin_grpc" lb policy "$policy" > /dev/null ||
+    fail "the running balancer did not switch to the policy $policy; see $state/balancer.log"
 }
 
 # Sets the TLS flags of the nodes and the balancer. Members authenticate each other with a separate
@@ -205,6 +232,7 @@ print_summary() {
     printf '  %-10s %-16s metrics: %s://%s/metrics\n' "$name" "$(address_of client "$name")" \
       "$scheme" "$(address_of metrics "$name")"
   done
+  [ -z "$policy" ] || echo "  policy: $policy"
   echo "  data, logs and PID files: $state"
 }
 
@@ -230,18 +258,29 @@ print_next_steps() {
   $bench --operation=get --keys=100 --rate=600 --duration=10m &> /dev/null &
   synodctl lb weights n1=4 && synodctl lb policy weighted
 
-The console shows the load and the effect of the policy. README.md has a longer tour, and examples/
-has clients in Python, Go and C++. To stop the cluster, run deploy/local/down.sh [--wipe].
+The console shows the load, and can change the policy. docs/introduction/tour.md has a longer tour,
+and examples/ has clients and services. To stop the cluster, run deploy/local/down.sh [--wipe].
 TRY
 }
 
+# Sets $policy, or fails. The balancer cannot check the name, because it may not be built yet.
+select_policy() {
+  for policy in "${policies[@]}"; do [ "$policy" != "$1" ] || return 0; done
+  fail "unknown policy '$1'; allowed: ${policies[*]}"
+}
+
 want_tls=
-case "$#:${1:-}" in
-  0:) ;;
-  1:--tls) want_tls=yes ;;
-  1:--help | 1:-h) usage && exit 0 ;;
-  *) fail "unknown argument '$*'; allowed: --help, --tls, or nothing (SYNOD_NODES=5 starts five nodes)" ;;
-esac
+policy=
+while [ $# -gt 0 ]; do
+  case $1 in
+    --policy=*) select_policy "${1#*=}" ;;
+    --policy) select_policy "${2:-}" && shift ;;
+    --tls) want_tls=yes ;;
+    --help | -h) usage && exit 0 ;;
+    *) fail "unknown argument '$1'; allowed: --policy=NAME, --tls, --help (SYNOD_NODES=5 starts five nodes)" ;;
+  esac
+  shift
+done
 case $nodes in 1 | 3 | 5) ;; *) fail "SYNOD_NODES is '$nodes'; expected 1, 3 or 5" ;; esac
 case $shards in [1-9] | 1[0-6]) ;; *) fail "SYNOD_SHARDS is '$shards'; expected 1 to 16" ;; esac
 take_lock
@@ -275,6 +314,8 @@ client_tls=()
 [ -z "$want_tls" ] || [ -d "$tls" ] || "$scripts/certificates.sh" "$tls" node balancer
 [ ! -d "$tls" ] || use_tls
 
+write_balancer_config
+switch_policy
 echo "$nodes" > "$state/nodes"
 echo "$shards" > "$state/shards"
 echo "$port" > "$state/port"

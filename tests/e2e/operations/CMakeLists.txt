@@ -1,5 +1,5 @@
 # End-to-end tests of operator tasks.
-synod_e2e_test(local_cluster_test FAST *.RestartsWithAuthentication)
+synod_e2e_test(local_cluster_test FAST *.RestartsWithAuthentication *.AllowsSamePolicies*)
 synod_e2e_test(migration_test FAST *.NodeRejectsEtcdDirectory*)
 synod_e2e_test(stop_signal_test)
 synod_e2e_test(auto_join_test

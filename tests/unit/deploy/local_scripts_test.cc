@@ -90,6 +90,22 @@ TEST_F(LocalScriptsTest, RejectsUnknownArguments) {
   EXPECT_FALSE(std::filesystem::exists(directory_.path() + "/build"));
 }
 
+TEST_F(LocalScriptsTest, RejectsUnknownPolicyBeforeBuilding) {
+  const std::pair<std::vector<std::string>, std::string> cases[] = {
+      {{"--policy=fastest"}, "fastest"},
+      {{"--tls", "--policy", "round-robin"}, "round-robin"},
+      {{"--policy=round_robin random"}, "round_robin random"},
+      {{"--policy=r*"}, "r*"},
+      {{"--policy="}, ""},
+      {{"--policy"}, ""}};
+  for (const auto& [arguments, name] : cases) {
+    const auto result = RunScript("up.sh", arguments);
+    EXPECT_EQ(result.exit_code, 1);
+    EXPECT_THAT(result.error, HasSubstr("unknown policy '" + name + "'; allowed: round_robin "));
+  }
+  EXPECT_FALSE(std::filesystem::exists(directory_.path() + "/build"));
+}
+
 // The test occupies one of the balancer's ports. up.sh starts the balancer last, so it would leave
 // the nodes running if it did not check all ports first.
 TEST_F(LocalScriptsTest, DetectsPortInUseBeforeStarting) {
