@@ -47,7 +47,7 @@ build_packages=(
   "libboost-dev>=1.81|libboost1.81-dev parses HTTP/1.1 and S3's XML (headers only)"
   "libgtest-dev                unit tests"
   "libgmock-dev                test matchers"
-  "curl                        calls the HTTP endpoints in tests and in the README's tour"
+  "curl                        calls the HTTP endpoints in tests and in the tour"
   "libjemalloc-dev             memory allocator; glibc malloc accounted for 20% of the time spent on writes"
 )
 
@@ -57,7 +57,7 @@ clang_packages=(
   "lld-19                      links much faster than GNU ld"
 )
 
-# Used by the README's tour. up.sh installs these if it can.
+# Used by docs/introduction/tour.md. up.sh installs these if it can.
 tour_packages=(
   "etcd-client                 etcdctl"
 )

@@ -68,9 +68,10 @@ cp "$source_dir"/deploy/local/*.sh "$root"
 # Adapts the help texts and the tutorials to the archive's layout.
 sed -i 's,deploy/local/,./,g; /^#/s,build/local,data,g' "$root"/*.sh
 sed -i 's,deploy/local/,./,g; s,build/local,data,g; s,build/release/bin,bin,g' \
-  "$root"/{.,examples,examples/*}/README.md
+  "$root"/{.,examples,examples/*}/README.md "$root"/docs/introduction/tour.md
 sed -i -e "/^## Quick start/r $source_dir/deploy/archive/quick-start.txt" \
-  -e '/^## Quick start/,/^## Tour/{/^## /!d}' "$root/README.md"
+  -e '/^## Quick start/,/^```/{/^## \|^```/!d}' -e '/^## Test and deploy/,/^!/{/^!/!d}' \
+  "$root/README.md"
 
 tar -C "$scratch" --sort=name --owner=0 --group=0 -czf "$output/$name.tar.gz" "$name"
 echo "built $output/$name.tar.gz"

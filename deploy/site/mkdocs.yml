@@ -31,15 +31,15 @@ markdown_extensions:
       slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}} # As on GitHub.
 
 nav:
-  - Introduction:
+  - Using Synod:
       - Overview: README.md
-      - Quick start and tour: repository/README.md
+      - Quick start: repository/README.md
+      - introduction/tour.md
       - introduction/concepts.md
+      - introduction/clients.md
       - guarantees.md
-      - introduction/exactly-once.md
       - introduction/compatibility.md
       - introduction/benchmarks.md
-      - introduction/limitations.md
       - Examples:
           - Overview: repository/examples/README.md
           - Python: repository/examples/python/README.md
@@ -49,8 +49,8 @@ nav:
           - Your own gRPC service: repository/examples/generic/README.md
           - Service registration: repository/examples/generic/services/README.md
   - Balancer:
-      - balancer/load-balancing.md
       - balancer/policies.md
+      - balancer/load-balancing.md
       - balancer/generic-mode.md
       - balancer/pools.md
       - balancer/console.md

@@ -26,9 +26,6 @@ namespace {
 constexpr int kCallCount = 10'000;
 constexpr int kCommandCount = 1'000;
 
-// Everything before this heading in docs/introduction/compatibility.md is written by hand.
-constexpr char kGeneratedSectionHeading[] = "## What the tests found\n";
-
 uint64_t Seed() {
   const char* value = std::getenv("SYNOD_SEED");
   return value == nullptr ? 1 : std::strtoull(value, nullptr, 10);
@@ -154,10 +151,7 @@ TEST(CompatibilityTableTest, AllClientsMatchEtcd) {
   for (const char* toolchain : {"go", "java", "kubernetes", "node", "python", "rust"}) {
     if (InstallDir(toolchain).empty()) GTEST_SKIP() << toolchain << " is missing";
   }
-  std::string document = testing::ReadFile(Script("../../docs/introduction/compatibility.md"));
-  ASSERT_TRUE(absl::StrContains(document, kGeneratedSectionHeading));
-  document.resize(document.find(kGeneratedSectionHeading));
-  absl::StrAppend(&document, kGeneratedSectionHeading, "\n", CommandTable());
+  std::string document = absl::StrCat("## Comparison with etcd\n\n", CommandTable());
   absl::StrAppend(&document, MethodTable());
   if (!HasFailure()) testing::WriteFile(InstallDir("go") + "/../compatibility.md", document);
 }

@@ -1,5 +1,5 @@
 // This program compares Synod's implementation of the etcd API with etcd itself and prints the
-// table for docs/introduction/compatibility.md.
+// table for build/clients/compatibility.md.
 //
 //	compatibility compare SEED CALLS ETCD SYNOD...   compares random calls and prints a tally
 //	compatibility record SYNOD CLIENT...             runs a client and prints a tally of its calls
