@@ -276,7 +276,7 @@ class Balancer {
     reload_retry_time_ = status.ok() || absl::IsInvalidArgument(status)
                              ? MonotonicTime::InfiniteFuture()
                              : clock_.Monotonic() + kReloadRetryDelay;
-    pools_.set_reload_failed(!status.ok());
+    pools_.SetReloadStatus(status);
     const Settings settings = pools_.Sources().front().control->settings();
     log_.Audit(
         {.action = "ReloadConfiguration",

@@ -1,11 +1,13 @@
 #include "balancer/pool_set.h"
 
+#include <functional>
 #include <set>
 #include <utility>
 
 #include "balancer/config/route_options.h"
 #include "common/base/status_macros.h"
 #include "common/diagnosis/diagnose.h"
+#include "common/etcd/shard_map.h"
 #include "common/grpc/credentials.h"
 
 namespace synod::balancer {
@@ -17,6 +19,13 @@ constexpr absl::Duration kNodeDiscoveryTimeout = absl::Seconds(5);
 constexpr absl::Duration kBackendReadyTimeout = absl::Seconds(2);
 
 }  // namespace
+
+PoolSet::~PoolSet() {
+  // The control loops read `pools_` until they have stopped.
+  std::vector<Pool> stopping;
+  const absl::MutexLock lock(&mutex_);
+  stopping.swap(pools_);
+}
 
 const PoolSet::Pool* PoolSet::Find(const std::vector<Pool>& pools, const std::string& name) {
   for (const Pool& pool : pools) {
@@ -53,6 +62,11 @@ absl::StatusOr<PoolSet::Pool> PoolSet::Prepare(const PoolOptions& options,
   pool.traffic = existing != nullptr ? existing->traffic
                                      : std::make_shared<TrafficHistory>(
                                            clock_->Monotonic(), options_.access_log.slow_threshold);
+  if (!control.generic) {
+    pool.cluster_traffic = existing != nullptr
+                               ? existing->cluster_traffic
+                               : std::make_shared<TrafficHistory>(clock_->Monotonic());
+  }
   // The certificates concern the whole balancer, so only the first pool reports them.
   control.own_conditions = [this, traffic = pool.traffic, is_first = prepared.empty()] {
     std::vector<cluster::v1::Condition> conditions;
@@ -61,14 +75,8 @@ absl::StatusOr<PoolSet::Pool> PoolSet::Prepare(const PoolOptions& options,
     for (const auto& condition : traffic->Conditions()) conditions.push_back(condition);
     return conditions;
   };
-  control.failing_routes = [this, name = control.pool, is_first = prepared.empty()] {
-    std::map<std::string, std::string> errors;
-    for (const RouteResult& result : RouteResults()) {
-      if (result.is_failing && (result.pool.empty() ? is_first : result.pool == name))
-        errors[result.pool.empty() ? "" : result.route] = result.last_error;
-    }
-    return errors;
-  };
+  control.add_evidence =
+      std::bind_front(&PoolSet::AddEvidence, this, control.pool, /*is_first=*/prepared.empty());
   control.shard_conditions = [this](const std::string& name) {
     return ShardTraffic(name)->Conditions();
   };
@@ -182,14 +190,18 @@ void PoolSet::UpdateTraffic() {
   std::set<std::string> shard_pools;
   for (const Pool& pool : pools_) {
     const std::shared_ptr<const View> view = pool.control->view();
-    pool.traffic->Update(*view, proxy_.load()->counters(view->pool).unrouted_calls,
-                         clock_->Monotonic());
+    std::vector<TrafficHistory::Shard> shards;
+    const auto update = [&](const std::string& name, const View& shard, TrafficHistory& traffic) {
+      shards.push_back({name, &shard, proxy_.load()->counters(shard.pool).unrouted_calls});
+      traffic.Update(shard, shards.back().unrouted_calls, clock_->Monotonic());
+    };
+    update(etcd::kRootShard, *view, *pool.traffic);
     for (const std::shared_ptr<const View>& shard : view->shards) {
-      // The root's pool counts all calls that reached no backend.
-      const std::shared_ptr<TrafficHistory> traffic = ShardTraffic(shard->pool);
-      traffic->Update(*shard, /*unrouted_calls=*/{}, clock_->Monotonic());
+      update(shard->shard, *shard, *ShardTraffic(shard->pool));
       shard_pools.insert(shard->pool);
     }
+    if (pool.cluster_traffic != nullptr)
+      pool.cluster_traffic->UpdateShards(std::move(shards), clock_->Monotonic());
   }
   const absl::MutexLock lock(&shard_traffic_mutex_);
   std::erase_if(shard_traffic_,
@@ -197,21 +209,24 @@ void PoolSet::UpdateTraffic() {
 }
 
 StateSource PoolSet::MakeSource(const std::shared_ptr<Control>& control,
-                                const std::shared_ptr<TrafficHistory>& traffic) const {
+                                const std::shared_ptr<TrafficHistory>& traffic,
+                                const std::shared_ptr<TrafficHistory>& cluster_traffic) const {
   // An HTTP handler of the proxy may run before Attach().
   const auto counters = [proxy = proxy_.load(), name = control->view()->pool] {
     return proxy != nullptr ? proxy->counters(name) : ProxyCounters();
   };
-  return {.view = [control, traffic] { return control->view(); },
+  return {.view = [control, traffic, cluster_traffic] { return control->view(); },
           .counters = counters,
           .diagnosis = [control] { return control->Diagnose(); },
           .traffic = traffic.get(),  // Kept alive by `view`.
           .timeline = &control->timeline(),
           .console_controls = options_.console_controls,
           .control = control.get(),
-          .reload_failed = reload_failed_,
+          .reload_failed = !reload_error_.empty(),
           .console_data = options_.console_data.enabled,
-          .routes = [this] { return RouteResults(); }};
+          .routes = [this] { return RouteResults(); },
+          .cluster_traffic = cluster_traffic.get(),
+          .shard_diagnosis = [control] { return control->DiagnoseWithoutShards(); }};
 }
 
 std::vector<RouteResult> PoolSet::RouteResults() const {
@@ -219,11 +234,38 @@ std::vector<RouteResult> PoolSet::RouteResults() const {
   return routes_.Results(clock_->Monotonic());
 }
 
+void PoolSet::SetReloadStatus(const absl::Status& status) {
+  const absl::MutexLock lock(&mutex_);
+  reload_error_ = std::string(status.message());
+}
+
+void PoolSet::AddEvidence(const std::string& pool, bool is_first,
+                          diagnosis::Evidence& evidence) const {
+  const absl::MutexLock lock(&mutex_);
+  if (is_first) evidence.reload_error = reload_error_;
+
+  std::set<std::string> own_routes;
+  std::set<std::string> routes_served_elsewhere;
+  for (const RouteResult& result : routes_.Results(clock_->Monotonic())) {
+    if (result.is_failing && (result.pool.empty() ? is_first : result.pool == pool))
+      evidence.failing_routes[result.pool.empty() ? "" : result.route] = result.last_error;
+    if (result.pool == pool) {
+      own_routes.insert(result.route);
+    } else if (const Pool* const other = Find(pools_, result.pool);
+               other != nullptr && other->control->view()->ReadyVoterCount() > 0) {
+      routes_served_elsewhere.insert(result.route);
+    }
+  }
+  // The routes of a new pool are not known until Configure() has added it.
+  evidence.is_spare_pool =
+      Find(pools_, pool) != nullptr && std::ranges::includes(routes_served_elsewhere, own_routes);
+}
+
 std::vector<StateSource> PoolSet::Sources() const {
   const absl::MutexLock lock(&mutex_);
   std::vector<StateSource> sources;
   for (const Pool& pool : pools_) {
-    sources.push_back(MakeSource(pool.control, pool.traffic));
+    sources.push_back(MakeSource(pool.control, pool.traffic, pool.cluster_traffic));
     for (const std::shared_ptr<Control>& shard : pool.control->shards())
       sources.push_back(MakeSource(shard, ShardTraffic(shard->view()->pool)));
   }

@@ -22,6 +22,7 @@ class PoolSet {
   // The arguments must outlive the set. `options` provides the settings that never change.
   PoolSet(const Options* options, CertificateMonitor* certificates, Logger* log, const Clock* clock)
       : options_(*options), certificates_(*certificates), log_(log), clock_(clock) {}
+  ~PoolSet();
 
   // Starts, updates and stops pools to match the arguments, or returns an error and changes
   // nothing. The routes take effect once each new pool has a ready backend, or after a few seconds.
@@ -35,7 +36,8 @@ class PoolSet {
   // Publishes the views and all later changes to the proxies, which must outlive the set.
   void Attach(Proxy* proxy, Proxy* admin_proxy);
 
-  void set_reload_failed(bool failed) { reload_failed_ = failed; }
+  // Records the outcome of the latest reload, for the verdict and the metrics.
+  void SetReloadStatus(const absl::Status& status);
 
   // Calls TrafficHistory::Update() for every pool and shard. Precondition: Attach() was called.
   void UpdateTraffic();
@@ -55,6 +57,7 @@ class PoolSet {
     PoolOptions options;
     BackendTls tls = {};
     std::shared_ptr<TrafficHistory> traffic = {};
+    std::shared_ptr<TrafficHistory> cluster_traffic = {};  // Of all shards. Null if generic.
     std::shared_ptr<Control> control = {};
   };
 
@@ -68,8 +71,11 @@ class PoolSet {
   absl::Status CheckHandover(const std::vector<Pool>& pools, const RouteTable& routes) const;
   void PublishViews();
   std::vector<RouteResult> RouteResults() const;  // Thread-safe.
+  // See ControlOptions::add_evidence. The first pool reports what concerns the whole balancer.
+  void AddEvidence(const std::string& pool, bool is_first, diagnosis::Evidence& evidence) const;
   StateSource MakeSource(const std::shared_ptr<Control>& control,
-                         const std::shared_ptr<TrafficHistory>& traffic) const;
+                         const std::shared_ptr<TrafficHistory>& traffic,
+                         const std::shared_ptr<TrafficHistory>& cluster_traffic = nullptr) const;
   // Returns the history of a shard's pool, which is created on first use. Thread-safe.
   std::shared_ptr<TrafficHistory> ShardTraffic(const std::string& pool) const;
 
@@ -80,14 +86,14 @@ class PoolSet {
   const Clock* const clock_;
   std::atomic<Proxy*> proxy_ = nullptr;
   Proxy* admin_proxy_ = nullptr;
-  std::atomic<bool> reload_failed_ = false;
   RouteTable routes_;
   std::string data_pool_;  // The pool of the data page. Empty if there is none.
   mutable absl::Mutex shard_traffic_mutex_;
   mutable std::map<std::string, std::shared_ptr<TrafficHistory>> shard_traffic_
       ABSL_GUARDED_BY(shard_traffic_mutex_);
-  // Held to change `routes_` and `pools_`, and to read them on other threads.
+  // Held to change `routes_` and the following fields, and to read them on other threads.
   mutable absl::Mutex mutex_;
+  std::string reload_error_;
   std::vector<Pool> pools_;
 };
 

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "balancer/control/core/view_builder.h"
 #include "common/base/status_macros.h"
 
@@ -19,6 +20,15 @@ AdminActions::Result AdminActions::SetWeights(const AdminCaller& caller, const s
                                               const WeightMap& weights) const {
   return Apply(caller, "SetWeights", {{"weights", FormatWeights(weights)}}, SelectPools(pool),
                [&](Control& control) { return control.SetWeights(weights); });
+}
+
+AdminActions::Result AdminActions::ChangeWeights(const AdminCaller& caller, const std::string& pool,
+                                                 const WeightMap& weights,
+                                                 const std::vector<std::string>& removed) const {
+  return Apply(caller, "SetWeights",
+               {{"weights", FormatWeights(weights)}, {"replaces", absl::StrJoin(removed, ",")}},
+               SelectPools(pool),
+               [&](Control& control) { return control.ChangeWeights(weights, removed); });
 }
 
 AdminActions::Result AdminActions::SetDrained(const AdminCaller& caller, const std::string& pool,

@@ -37,6 +37,8 @@ class AdminActions {
                    const std::string& policy) const;
   Result SetWeights(const AdminCaller& caller, const std::string& pool,
                     const WeightMap& weights) const;
+  Result ChangeWeights(const AdminCaller& caller, const std::string& pool, const WeightMap& weights,
+                       const std::vector<std::string>& removed) const;
   Result SetDrained(const AdminCaller& caller, const std::string& pool, const std::string& backend,
                     bool drained) const;
   Result AdoptCluster(const AdminCaller& caller, const std::string& pool,

@@ -17,27 +17,29 @@ struct ControlRoute {
   absl::string_view action;  // For the audit log.
   const char* parameter;
   AdminActions::Result (*apply)(const AdminActions&, const AdminCaller&, const std::string& pool,
-                                const std::string& value);
+                                const std::string& value, const HttpQuery& query);
 };
 
 constexpr ControlRoute kControlRoutes[] = {
     {"/control/policy", "SetPolicy", "policy",
-     [](auto& actions, auto& caller, auto& pool, auto& policy) {
+     [](auto& actions, auto& caller, auto& pool, auto& policy, auto& /*query*/) {
        return actions.SetPolicy(caller, pool, policy);
      }},
     {"/control/weights", "SetWeights", "weights",
-     [](auto& actions, auto& caller, auto& pool, auto& text) {
+     [](auto& actions, auto& caller, auto& pool, auto& text, auto& query) -> AdminActions::Result {
        const absl::StatusOr<WeightMap> weights = ParseWeights(text);
-       return weights.ok()
-                  ? actions.SetWeights(caller, pool, *weights)
-                  : actions.Audit(caller, "SetWeights", {{"weights", text}}, weights.status());
+       if (!weights.ok())
+         return actions.Audit(caller, "SetWeights", {{"weights", text}}, weights.status());
+       const auto replaced = query.find("replaces");
+       if (replaced == query.end()) return actions.SetWeights(caller, pool, *weights);
+       return actions.ChangeWeights(caller, pool, *weights, SplitList(replaced->second));
      }},
     {"/control/drain", "Drain", "backend",
-     [](auto& actions, auto& caller, auto& pool, auto& name) {
+     [](auto& actions, auto& caller, auto& pool, auto& name, auto& /*query*/) {
        return actions.SetDrained(caller, pool, name, true);
      }},
     {"/control/undrain", "Undrain", "backend",
-     [](auto& actions, auto& caller, auto& pool, auto& name) {
+     [](auto& actions, auto& caller, auto& pool, auto& name, auto& /*query*/) {
        return actions.SetDrained(caller, pool, name, false);
      }},
 };
@@ -75,7 +77,7 @@ std::unique_ptr<Exchange> ConsoleControls::Begin(const HeaderList& headers,
     }
     const std::string pool = query.contains("pool") ? query.find("pool")->second : "";
     return ToHttpResponse(
-        route->apply(actions, caller, pool, query.find(route->parameter)->second).status());
+        route->apply(actions, caller, pool, query.find(route->parameter)->second, query).status());
   };
   return std::make_unique<EndpointExchange>(connection, options_.endpoints.get(), handler);
 }

@@ -1,11 +1,12 @@
 // Serves the requests with which the web console changes the balancer's settings:
 //
 //   POST /control/policy?policy=NAME
-//   POST /control/weights?weights=n1=5,n2=3
+//   POST /control/weights?weights=n1=5,n2=3[&replaces=n1,n2,n3]
 //   POST /control/drain?backend=NAME
 //   POST /control/undrain?backend=NAME
 //
-// The optional parameter `pool` selects a pool.
+// The optional parameter `pool` selects a pool. With `replaces`, the backends that neither
+// parameter lists keep their weights.
 //
 // Any web page can make a browser send such a request, even with the user's client certificate. A
 // request is therefore accepted only if its Origin header, which a page cannot forge, names this

@@ -149,6 +149,9 @@ std::vector<MetricFamily> PoolMetrics(const StateSource& source, const View& vie
                          [](const Backend& b) {
                            return b.stats->ForClass(MethodClass::kRead).mean_latency_seconds.load();
                          });
+  AddMetric(families, "synod_balancer_ready_backends",
+            "Backends that are ready; also exported for a pool without backends", kGauge,
+            std::ranges::count(view.backends, BackendState::kReady, &Backend::state));
   AddMetric(families, "synod_balancer_verdict",
             "Health of the backends: 0 healthy, 1 warning, 2 degraded, 3 critical", kGauge,
             static_cast<int>(diagnosis::ParseSeverity(source.diagnosis().verdict())));

@@ -1,14 +1,17 @@
 #include "balancer/admin/state.h"
 
+#include <algorithm>
 #include <cmath>
 #include <nlohmann/json.hpp>
 #include <optional>
+#include <set>
 #include <utility>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
+#include "absl/strings/strip.h"
 #include "balancer/control/core/settings.h"
 #include "balancer/policies/policy.h"
 #include "common/base/version.h"
@@ -35,7 +38,10 @@ double RoundRate(double rate) {
 
 nlohmann::json TrafficJson(const Traffic& traffic, bool generic) {
   nlohmann::json json = {{"calls_per_second", RoundRate(traffic.calls_per_second)},
-                         {"errors_per_second", RoundRate(traffic.errors_per_second)}};
+                         {"errors_per_second", RoundRate(traffic.errors_per_second)},
+                         {"errors_by_code", nlohmann::json::object()}};
+  for (const auto& [code, rate] : traffic.errors_per_second_by_code)
+    json["errors_by_code"][absl::StatusCodeToString(code)] = RoundRate(rate);
   const auto add_latency = [&](const std::string& prefix,
                                const std::optional<Percentiles>& latency) {
     json[prefix + "_us"] = latency ? nlohmann::json(ToWholeMicroseconds(latency->p50)) : nullptr;
@@ -98,10 +104,28 @@ std::string ShardLabel(const View& view) {
   return view.shards.empty() ? view.shard : etcd::kRootShard;
 }
 
-// Returns the backend's fraction of the recent calls.
-double ShareOf(const Backend& backend, const TrafficSample& recent) {
-  const double total = recent.total.calls_per_second;
-  return total > 0 ? recent.Of(backend.name).calls_per_second / total : 0;
+bool CoversShards(const StateSource& source, const View& view) {
+  return source.cluster_traffic != nullptr && !view.shards.empty();
+}
+
+double UnroutedRate(const TrafficSample& recent) {
+  return RoundRate(recent.Of(kNoBackendLabel).calls_per_second);
+}
+
+// Returns each backend's fraction of the calls. Omits the backends that receive no new calls, even
+// if they have completed some recently. The remainder is the fraction that reaches no backend.
+std::map<std::string, double> SharesByAddress(const View& view, const TrafficSample& recent) {
+  const std::set<std::string> rotation = BackendsInRotation(view);
+  std::map<std::string, double> shares;
+  double total = recent.Of(kNoBackendLabel).calls_per_second;
+  for (const Backend& backend : view.backends) {
+    const double rate = recent.Of(backend.name).calls_per_second;
+    if (rate == 0 || !rotation.contains(backend.address)) continue;
+    shares[backend.address] += rate;
+    total += rate;
+  }
+  for (auto& [address, share] : shares) share /= total;
+  return shares;
 }
 
 nlohmann::json BackendJson(const View& view, const Backend& backend,
@@ -130,6 +154,18 @@ nlohmann::json BackendJson(const View& view, const Backend& backend,
   };
 }
 
+nlohmann::json BackendsJson(const View& view, const TrafficSample& recent,
+                            const ProxyCounters& counters) {
+  std::map<std::string, double> shares = SharesByAddress(view, recent);
+  nlohmann::json backends = nlohmann::json::array();
+  for (const Backend& backend : view.backends) {
+    nlohmann::json& json = backends.emplace_back(BackendJson(view, backend, counters));
+    json["share"] = shares[backend.address];
+    json.update(TrafficJson(recent.Of(backend.name), view.generic));
+  }
+  return backends;
+}
+
 nlohmann::json DiagnosisJson(const cluster::v1::Diagnosis& diagnosis) {
   nlohmann::json problems = nlohmann::json::array();
   for (const cluster::v1::Problem& problem : diagnosis.problems()) {
@@ -151,23 +187,23 @@ nlohmann::json ShardJson(const std::string& name, const StateSource& source,
                          const shardpb::Report& report) {
   const std::shared_ptr<const View> view = source.view();
   const Backend* const leader = view->ConfirmedLeader();
+  const TrafficSample recent = source.traffic->Recent();
   nlohmann::json json = {{"name", name},
                          {"pool", view->pool},
                          {"cluster_uuid", view->cluster_uuid},
                          {"leader", leader == nullptr ? "" : leader->name},
                          {"alarms", view->alarms},
                          {"db_size_bytes", nullptr},
-                         {"backends", nlohmann::json::array()}};
-  for (const Backend& backend : view->backends) {
-    json["backends"].push_back({{"name", backend.name},
-                                {"address", backend.address},
-                                {"state", std::string(backend.StateName())}});
-  }
+                         {"leader_ballot_round", view->leader_ballot_round},
+                         {"static_weights", view->static_weights},
+                         {"diagnosis", DiagnosisJson(source.shard_diagnosis())},
+                         {"unrouted_calls_per_second", UnroutedRate(recent)},
+                         {"backends", BackendsJson(*view, recent, source.counters())}};
   for (const shardpb::Report::ShardState& state : report.shards()) {
     if (state.name() == name && state.error().empty())
       json["db_size_bytes"] = state.db_size_bytes();
   }
-  json.update(TrafficJson(source.traffic->Recent().total, /*generic=*/false));
+  json.update(TrafficJson(recent.total, /*generic=*/false));
   return json;
 }
 
@@ -225,6 +261,39 @@ void RemoveClusterFields(nlohmann::json& state) {
   }
 }
 
+// Returns the timeline of `source`, merged with those of its shards if it covers them.
+nlohmann::json EventsJson(const StateSource& source, const std::vector<StateSource>& pools) {
+  const std::shared_ptr<const View> view = source.view();
+  const bool covers_shards = CoversShards(source, *view);
+  std::vector<std::pair<std::string, Transition>> events;  // With the shard that each concerns.
+  for (Transition& event : source.timeline->events()) {
+    // The root also records the verdicts and the moves of the whole cluster.
+    if (event.kind == "verdict" && !view->shards.empty() && !covers_shards) continue;
+    const bool is_labeled = covers_shards && event.kind != "verdict" && event.kind != "shard";
+    events.emplace_back(is_labeled ? etcd::kRootShard : "", std::move(event));
+  }
+  for (const std::shared_ptr<const View>& shard : view->shards) {
+    const absl::StatusOr<StateSource> pool = FindPool(pools, shard->pool);
+    if (!covers_shards || !pool.ok()) continue;
+    for (Transition& event : pool->timeline->events()) {
+      if (event.kind != "verdict") events.emplace_back(shard->shard, std::move(event));
+    }
+  }
+  if (covers_shards)
+    std::ranges::stable_sort(events, {}, [](const auto& entry) { return entry.second.time; });
+
+  nlohmann::json json = nlohmann::json::array();
+  for (const auto& [shard, event] : events) {
+    json.push_back({{"time_ms", absl::ToUnixMillis(event.time)},
+                    {"shard", shard},
+                    {"kind", std::string(event.kind)},
+                    {"severity", event.severity},
+                    {"title", event.title},
+                    {"detail", event.detail}});
+  }
+  return json;
+}
+
 }  // namespace
 
 absl::StatusOr<StateSource> FindPool(const std::vector<StateSource>& pools,
@@ -237,8 +306,27 @@ absl::StatusOr<StateSource> FindPool(const std::vector<StateSource>& pools,
       absl::StrCat("unknown pool \"", name, "\"; valid pools: ", absl::StrJoin(names, ", ")));
 }
 
+absl::StatusOr<StateSource> FindPoolOrRoot(const std::vector<StateSource>& pools,
+                                           absl::string_view name) {
+  if (!absl::ConsumeSuffix(&name, absl::StrCat("/", etcd::kRootShard)))
+    return FindPool(pools, name);
+  absl::StatusOr<StateSource> root = FindPool(pools, name);
+  if (root.ok()) {
+    root->diagnosis = root->shard_diagnosis;
+    root->cluster_traffic = nullptr;
+  }
+  return root;
+}
+
 std::string CombinedDiagnosisJson(const std::vector<StateSource>& pools) {
-  if (pools.size() == 1) return Serialize(DiagnosisJson(pools.front().diagnosis()), /*indent=*/2);
+  // The client port serves the result, and the error of a reload may quote the configuration file.
+  const auto serialize = [](cluster::v1::Diagnosis diagnosis) {
+    for (cluster::v1::Problem& problem : *diagnosis.mutable_problems()) {
+      if (problem.kind() == "reload_rejected") problem.set_detail("see synodctl lb status");
+    }
+    return Serialize(DiagnosisJson(diagnosis), /*indent=*/2);
+  };
+  if (pools.size() == 1) return serialize(pools.front().diagnosis());
   cluster::v1::Diagnosis combined = diagnosis::Summarize(
       {}, absl::StrCat("the backends of all ", pools.size(), " pools are ready"));
   for (const StateSource& pool : pools) {
@@ -252,7 +340,7 @@ std::string CombinedDiagnosisJson(const std::vector<StateSource>& pools) {
     combined.set_verdict(part.verdict());
     combined.set_summary(part.summary() + suffix);
   }
-  return Serialize(DiagnosisJson(combined), /*indent=*/2);
+  return serialize(std::move(combined));
 }
 
 void FillState(const StateSource& source, v1::State* state) {
@@ -260,6 +348,7 @@ void FillState(const StateSource& source, v1::State* state) {
   const View& view = *latest_view;
   const TrafficSample recent = source.traffic->Recent();
   const ProxyCounters counters = source.counters();
+  std::map<std::string, double> shares = SharesByAddress(view, recent);
   *state->mutable_diagnosis() = source.diagnosis();
   state->set_release(BuildRelease());
   state->set_commit(BuildCommit());
@@ -302,7 +391,7 @@ void FillState(const StateSource& source, v1::State* state) {
     backend_proto->set_calls_total(backend.stats->calls_total.Sum());
     backend_proto->set_failures_total(
         backend.stats->failures_total.load(std::memory_order_relaxed));
-    backend_proto->set_share(ShareOf(backend, recent));
+    backend_proto->set_share(shares[backend.address]);
     backend_proto->set_share_reason(ExplainShare(view, backend, counters));
     FillTraffic(recent.Of(backend.name), backend_proto);
     backend_proto->set_applied_slot(backend.applied_slot);
@@ -317,17 +406,13 @@ std::string StateJson(const StateSource& source, const std::vector<StateSource>&
   const TrafficSample recent = source.traffic->Recent();
   const ProxyCounters counters = source.counters();
   const Backend* const leader = view.ConfirmedLeader();
-  nlohmann::json backends = nlohmann::json::array();
-  for (const Backend& backend : view.backends) {
-    backends.push_back(BackendJson(view, backend, counters));
-    backends.back()["share"] = ShareOf(backend, recent);
-    backends.back().update(TrafficJson(recent.Of(backend.name), view.generic));
-  }
+  const bool covers_shards = CoversShards(source, view);
   nlohmann::json state = {
       {"release", BuildRelease()},
       {"commit", BuildCommit()},
       {"diagnosis", DiagnosisJson(source.diagnosis())},
       {"pool", view.pool},
+      {"shard", covers_shards ? "" : ShardLabel(view)},
       {"version", view.version},
       {"policy", view.policy},
       {"policies", PolicyNames()},
@@ -355,16 +440,16 @@ std::string StateJson(const StateSource& source, const std::vector<StateSource>&
         {"preemptions_total", counters.calls.preemptions_total},
         {"connections_rejected_total", counters.connections.rejected_total},
         {"connections_closed_for_abuse_total", counters.connections.closed_for_abuse_total}}},
-      {"backends", std::move(backends)},
+      {"unrouted_calls_per_second", UnroutedRate(recent)},
+      {"backends", BackendsJson(view, recent, counters)},
   };
-  std::vector<const TrafficHistory*> histories = {source.traffic};
   for (const StateSource& pool : pools) {
     const std::shared_ptr<const View> other = pool.view();
     state["pools"].push_back({{"name", other->pool},
                               {"shard", ShardLabel(*other)},
                               {"verdict", pool.diagnosis().verdict()}});
-    if (std::ranges::count(view.shards, other->pool, &View::pool) > 0)
-      histories.push_back(pool.traffic);
+    if (!other->shards.empty())
+      state["pools"].back()["root_verdict"] = pool.shard_diagnosis().verdict();
   }
   state["routes"] = nlohmann::json::array();
   for (const auto& [route, pool, calls, errors, last_error, is_failing, shed, shedding] :
@@ -376,38 +461,33 @@ std::string StateJson(const StateSource& source, const std::vector<StateSource>&
                                {"last_error", last_error},
                                {"is_failing", is_failing}});
   }
-  state["proxy"].update(TrafficJson(TrafficHistory::RecentTotal(histories), view.generic));
+  state["proxy"].update(TrafficJson(
+      covers_shards ? source.cluster_traffic->Recent().total : recent.total, view.generic));
   if (!view.shards.empty()) state["sharding"] = ShardingJson(view, pools);
   if (view.generic) RemoveClusterFields(state);
   return Serialize(state, /*indent=*/2);
 }
 
-std::string HistoryJson(const StateSource& source, const Clock& clock) {
+std::string HistoryJson(const StateSource& source, const std::vector<StateSource>& pools,
+                        const Clock& clock) {
   const absl::Time now = clock.Wall();
   const MonotonicTime monotonic_now = clock.Monotonic();
-  const bool generic = source.view()->generic;
+  const std::shared_ptr<const View> view = source.view();
+  const bool covers_shards = CoversShards(source, *view);
+  const TrafficHistory& history = covers_shards ? *source.cluster_traffic : *source.traffic;
   nlohmann::json samples = nlohmann::json::array();
-  for (const TrafficSample& sample : source.traffic->samples()) {
-    nlohmann::json& json = samples.emplace_back(TrafficJson(sample.total, generic));
+  for (const TrafficSample& sample : history.samples()) {
+    nlohmann::json& json = samples.emplace_back(TrafficJson(sample.total, view->generic));
     json["time_ms"] = absl::ToUnixMillis(now - (monotonic_now - sample.end_time));
-    json["calls_by_backend"] = json["errors_by_code"] = nlohmann::json::object();
+    nlohmann::json rates = nlohmann::json::object();
     for (const auto& [name, traffic] : sample.by_backend)
-      json["calls_by_backend"][name] = RoundRate(traffic.calls_per_second);
-    for (const auto& [code, rate] : sample.total.errors_per_second_by_code)
-      json["errors_by_code"][absl::StatusCodeToString(code)] = RoundRate(rate);
-  }
-  nlohmann::json events = nlohmann::json::array();
-  for (const Transition& event : source.timeline->events()) {
-    events.push_back({{"time_ms", absl::ToUnixMillis(event.time)},
-                      {"kind", std::string(event.kind)},
-                      {"severity", event.severity},
-                      {"title", event.title},
-                      {"detail", event.detail}});
+      rates[name] = RoundRate(traffic.calls_per_second);
+    json[covers_shards ? "calls_by_shard" : "calls_by_backend"] = std::move(rates);
   }
   return Serialize({{"time_ms", absl::ToUnixMillis(now)},
                     {"interval_ms", absl::ToInt64Milliseconds(TrafficHistory::kSampleInterval)},
                     {"samples", std::move(samples)},
-                    {"events", std::move(events)}},
+                    {"events", EventsJson(source, pools)}},
                    /*indent=*/-1);
 }
 

@@ -32,6 +32,10 @@ struct StateSource {
   bool console_data = false;
   // The routes of all pools.
   std::function<std::vector<RouteResult>()> routes = [] { return std::vector<RouteResult>(); };
+  // The traffic of all shards, if the pool is a root. `traffic` covers only the pool's own shard.
+  const TrafficHistory* cluster_traffic = nullptr;
+  // The diagnosis of the pool's own shard. For a root, `diagnosis` covers all shards.
+  std::function<cluster::v1::Diagnosis()> shard_diagnosis = diagnosis;
 };
 
 // Returns the sources of all pools, of which there is at least one. The first pool is the one to
@@ -41,6 +45,10 @@ using PoolSources = std::function<std::vector<StateSource>()>;
 // Returns the pool with this name, or the first pool if `name` is empty. Otherwise returns a
 // NotFound error that lists the pools.
 absl::StatusOr<StateSource> FindPool(const std::vector<StateSource>& pools, absl::string_view name);
+
+// Like FindPool(), but also accepts POOL/root, for which the result describes only the root shard.
+absl::StatusOr<StateSource> FindPoolOrRoot(const std::vector<StateSource>& pools,
+                                           absl::string_view name);
 
 // Returns the problems of all pools and the worst verdict, in the JSON encoding of Diagnosis.
 std::string CombinedDiagnosisJson(const std::vector<StateSource>& pools);
@@ -52,14 +60,17 @@ void FillState(const StateSource& source, v1::State* state);
 // cluster's identity and leader, the proxy counters and one entry per backend.
 //
 // `cluster_id` is hexadecimal, and `leader` is empty if no leader is confirmed. A backend's
-// `weight` is null if unknown. Rates and latencies cover TrafficHistory::kRecentPeriod, and a
+// `weight` is null if unknown. Rates and latencies are those of TrafficHistory::Recent(), and a
 // latency is null if no call was timed. In generic mode (--generic), the fields that describe a
 // cluster or its members are omitted. The object also has the name and verdict of each of `pools`.
 // The root of a sharded cluster also has `sharding`, whose prefixes are escaped as in C.
+// Its `diagnosis` and `proxy` cover all shards. `shard` is set if they cover only one of several.
 std::string StateJson(const StateSource& source, const std::vector<StateSource>& pools);
 
-// Returns the JSON object served at /history. It contains the traffic samples and the timeline.
-std::string HistoryJson(const StateSource& source, const Clock& clock);
+// Returns the JSON object served at /history. It contains the traffic samples and the timeline,
+// which for a root cover all shards.
+std::string HistoryJson(const StateSource& source, const std::vector<StateSource>& pools,
+                        const Clock& clock);
 
 // Returns the synod_balancer_* metrics served at /metrics: the per-backend statistics and the proxy
 // counters. The series of a pool have a `pool` label unless --backends defines the only pool.

@@ -92,7 +92,7 @@ std::map<std::string, HttpHandler> MakeStatusHandlers(PoolSources pools,
     return [pools, respond](const HttpQuery& query) {
       const auto name = query.find("pool");
       const absl::StatusOr<StateSource> pool =
-          FindPool(pools(), name == query.end() ? "" : name->second);
+          FindPoolOrRoot(pools(), name == query.end() ? "" : name->second);
       if (pool.ok()) return respond(*pool, query);
       return HttpResponse{.status = 404, .body = absl::StrCat(pool.status().message(), "\n")};
     };
@@ -100,8 +100,8 @@ std::map<std::string, HttpHandler> MakeStatusHandlers(PoolSources pools,
   handlers["/state"] = for_pool([pools](const StateSource& pool, const HttpQuery&) {
     return ConsoleResponse("application/json", StateJson(pool, pools()));
   });
-  handlers["/history"] = for_pool([clock](const StateSource& pool, const HttpQuery&) {
-    return ConsoleResponse("application/json", HistoryJson(pool, *clock));
+  handlers["/history"] = for_pool([pools, clock](const StateSource& pool, const HttpQuery&) {
+    return ConsoleResponse("application/json", HistoryJson(pool, pools(), *clock));
   });
   handlers["/diagnosis"] = [pools](const HttpQuery&) {
     if (std::ranges::none_of(pools(), IsGenericPool))

@@ -25,6 +25,7 @@ namespace synod::balancer {
 //                      In generic mode, /version reports the balancer's own version.
 //
 // /state, /history and /health describe the pool in the `pool` parameter, or else the first pool.
+// The root of a sharded cluster stands for all shards. See FindPoolOrRoot().
 //
 // `clock` and the objects referenced by `pools` must outlive the handlers.
 std::map<std::string, HttpHandler> MakeStatusHandlers(PoolSources pools,

@@ -80,30 +80,53 @@ Traffic TrafficSample::Of(const std::string& backend) const {
   return found == by_backend.end() ? Traffic() : found->second;
 }
 
+std::set<std::string> BackendsInRotation(const View& view) {
+  std::set<std::string> addresses;
+  const bool needs_last_resort = view.ReadyVoterCount() == 0;
+  for (const Backend& backend : view.backends) {
+    if (backend.state == BackendState::kReady || (needs_last_resort && backend.is_last_resort))
+      addresses.insert(backend.address);
+  }
+  return addresses;
+}
+
 void TrafficHistory::Update(const View& view, CallCountsByMethod unrouted_calls,
                             MonotonicTime now) {
+  UpdateShards({{/*name=*/"", &view, std::move(unrouted_calls)}}, now);
+}
+
+void TrafficHistory::UpdateShards(std::vector<Shard> shards, MonotonicTime now) {
   const absl::MutexLock lock(&mutex_);
   if (now - update_time_ < kUpdateInterval / 2) return;  // Bounds the number of increments.
   Increment& increment = increments_.emplace_back(Increment{std::exchange(update_time_, now), now});
-  const auto add = [&](const std::string& name, CallCountsByMethod& previous,
-                       CallCountsByMethod current) {
-    for (const auto& [id, counts] : current) {
-      if (counts.by_code != previous[id].by_code)
-        (increment.by_backend[name][id] += counts) -= previous[id];
-    }
-    previous = std::move(current);
-  };
-  add(kNoBackendLabel, totals_[nullptr], std::move(unrouted_calls));
+  auto previous_unrouted = std::exchange(unrouted_totals_, {});
+  std::set<std::string> rotation;
   uint64_t failures = 0;
-  for (const Backend& backend : view.backends) {
-    add(backend.name, totals_[backend.stats], backend.stats->completed.Sum());
-    failures += backend.stats->failures_total.load(std::memory_order_relaxed);
+  for (Shard& shard : shards) {
+    const auto add = [&](const std::string& backend, CallCountsByMethod& previous,
+                         CallCountsByMethod current) {
+      const std::string& label = shard.name.empty() ? backend : shard.name;
+      for (const auto& [id, counts] : current) {
+        if (counts.by_code != previous[id].by_code)
+          (increment.by_backend[label][id] += counts) -= previous[id];
+      }
+      previous = std::move(current);
+    };
+    add(kNoBackendLabel, unrouted_totals_[shard.name] = std::move(previous_unrouted[shard.name]),
+        std::move(shard.unrouted_calls));
+    for (const Backend& backend : shard.view->backends) {
+      add(backend.name, totals_[backend.stats], backend.stats->completed.Sum());
+      failures += backend.stats->failures_total.load(std::memory_order_relaxed);
+    }
+    rotation.merge(BackendsInRotation(*shard.view));
   }
   increment.has_backend_failures = failures > backend_failures_;
   backend_failures_ = failures;
-  // A backend can leave the view and return with the same counters for as long as they have another
+  if (!std::ranges::includes(rotation, rotation_)) departure_time_ = now;
+  rotation_ = std::move(rotation);
+  // A backend can leave the view and return with the same counters for as long as they have an
   // owner.
-  std::erase_if(totals_, [](const auto& entry) { return entry.first.use_count() == 1; });
+  std::erase_if(totals_, [](const auto& entry) { return entry.first.expired(); });
 
   if (now - sample_time_ >= kSampleInterval) {
     samples_.push_back(SummarizeSince(std::exchange(sample_time_, now)));
@@ -114,22 +137,9 @@ void TrafficHistory::Update(const View& view, CallCountsByMethod unrouted_calls,
 
 TrafficSample TrafficHistory::Recent() const {
   const absl::MutexLock lock(&mutex_);
-  return SummarizeSince(update_time_ - kRecentPeriod);
-}
-
-Traffic TrafficHistory::RecentTotal(const std::vector<const TrafficHistory*>& histories) {
-  CallCountsByMethod total;
-  absl::Duration period;
-  for (const TrafficHistory* history : histories) {
-    const absl::MutexLock lock(&history->mutex_);
-    for (const Increment& increment : history->increments_) {
-      period = std::max(period, history->update_time_ - increment.start_time);
-      for (const auto& [name, by_method] : increment.by_backend) {
-        for (const auto& [id, counts] : by_method) total[id] += counts;
-      }
-    }
-  }
-  return ToTraffic(total, period);
+  // The increment in which a backend has left is used only until there is a later one.
+  if (departure_time_ == update_time_) return SummarizeSince(increments_.back().start_time);
+  return SummarizeSince(std::max(update_time_ - kRecentPeriod, departure_time_));
 }
 
 std::vector<TrafficSample> TrafficHistory::samples() const {

@@ -9,6 +9,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -38,13 +39,17 @@ struct Traffic {
   std::optional<Percentiles> write_latency = {};
 };
 
+// Returns the addresses of the backends to which `view` sends new calls.
+std::set<std::string> BackendsInRotation(const View& view);
+
 struct TrafficSample {
   // Returns the traffic of the backend with this name.
   Traffic Of(const std::string& backend) const;
 
   MonotonicTime end_time;
   Traffic total;
-  std::map<std::string, Traffic> by_backend;  // Omits idle backends. May include kNoBackendLabel.
+  // Omits idle backends. May include kNoBackendLabel. After UpdateShards(), the keys are shards.
+  std::map<std::string, Traffic> by_backend;
   // The highest fractions of any one method's calls that had a server error, or were slow. The
   // latency of a generic service is not judged.
   double max_server_error_fraction = 0;
@@ -65,10 +70,17 @@ class TrafficHistory {
   // Reads the counters. Must be called about every kUpdateInterval.
   void Update(const View& view, CallCountsByMethod unrouted_calls, MonotonicTime now);
 
-  // Returns the traffic of the last kRecentPeriod.
+  // Takes the place of Update() in a history that covers all shards of a cluster.
+  struct Shard {
+    std::string name;
+    const View* view;
+    CallCountsByMethod unrouted_calls;
+  };
+  void UpdateShards(std::vector<Shard> shards, MonotonicTime now);
+
+  // Returns the traffic of the last kRecentPeriod. The period restarts when a backend leaves the
+  // rotation, because earlier calls no longer show where the traffic goes.
   TrafficSample Recent() const;
-  // Returns the combined traffic of that period for several shards.
-  static Traffic RecentTotal(const std::vector<const TrafficHistory*>& histories);
 
   // Returns one sample per kSampleInterval, oldest first.
   std::vector<TrafficSample> samples() const;
@@ -96,8 +108,13 @@ class TrafficHistory {
   MonotonicTime update_time_ ABSL_GUARDED_BY(mutex_);
   MonotonicTime sample_time_ ABSL_GUARDED_BY(mutex_);
   // The counters as of the last update. The key is not the name, because a backend that is removed
-  // and added again has new counters. The unrouted calls have a null key.
-  std::map<std::shared_ptr<BackendStats>, CallCountsByMethod> totals_ ABSL_GUARDED_BY(mutex_);
+  // and added again has new counters.
+  std::map<std::weak_ptr<BackendStats>, CallCountsByMethod, std::owner_less<>> totals_
+      ABSL_GUARDED_BY(mutex_);
+  std::map<std::string, CallCountsByMethod> unrouted_totals_ ABSL_GUARDED_BY(mutex_);  // By shard.
+  std::set<std::string> rotation_ ABSL_GUARDED_BY(mutex_);  // As of the last update.
+  // The last update at which a backend had left the rotation.
+  MonotonicTime departure_time_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfinitePast();
   std::deque<Increment> increments_ ABSL_GUARDED_BY(mutex_);
   std::deque<TrafficSample> samples_ ABSL_GUARDED_BY(mutex_);
 };

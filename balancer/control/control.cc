@@ -85,19 +85,25 @@ class LoopControl final : public Control {
 
   std::vector<std::shared_ptr<Control>> shards() const override { return shards_.List(); }
 
-  cluster::v1::Diagnosis Diagnose() const override {
+  cluster::v1::Diagnosis DiagnoseWithoutShards() const override {
     absl::ReleasableMutexLock lock(&mutex_);
     diagnosis::Evidence evidence = evidence_;
     const std::shared_ptr<const View> current = latest_view_;
     evidence.discovery_error = discovery_error_;
     if (options_.seeds.registry) evidence.registry_prefix = options_.seeds.registry->prefix;
     const auto own_conditions = options_.own_conditions;
-    const auto failing_routes = options_.failing_routes;
-    lock.Release();  // The callback and the shards take locks of their own.
+    const auto add_evidence = options_.add_evidence;
+    lock.Release();  // The callbacks take locks of their own.
     if (own_conditions) evidence.other_conditions["the balancer"] = own_conditions();
-    if (failing_routes && current->shard.empty()) evidence.failing_routes = failing_routes();
+    if (add_evidence && current->shard.empty()) add_evidence(evidence);
     cluster::v1::Diagnosis own = diagnosis::Diagnose(evidence);
     if (!current->shard_map_error.empty()) diagnosis::AddUnreadableShardMap("the balancer", own);
+    return own;
+  }
+
+  cluster::v1::Diagnosis Diagnose() const override {
+    const std::shared_ptr<const View> current = view();
+    cluster::v1::Diagnosis own = DiagnoseWithoutShards();
     if (current->shards.empty()) return own;
     std::map<std::string, cluster::v1::Diagnosis> others;
     for (const std::shared_ptr<Control>& shard : shards()) {
@@ -129,6 +135,13 @@ class LoopControl final : public Control {
   }
   absl::Status SetWeights(const WeightMap& weights) override {
     return ModifySettings([&weights](Settings& current) { current.weights = weights; });
+  }
+  absl::Status ChangeWeights(const WeightMap& weights,
+                             const std::vector<std::string>& removed) override {
+    return ModifySettings([&](Settings& current) {
+      for (const std::string& name : removed) current.weights.erase(name);
+      for (const auto& [name, weight] : weights) current.weights[name] = weight;
+    });
   }
 
   absl::Status SetDrained(absl::string_view backend, bool drained) override {

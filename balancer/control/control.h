@@ -23,6 +23,7 @@
 #include "balancer/control/timeline.h"
 #include "balancer/view/view.h"
 #include "common/base/clock.h"
+#include "common/diagnosis/evidence.h"
 #include "common/log/logger.h"
 #include "synod/cluster/v1/cluster.pb.h"
 #include "synod/cluster/v1/diagnosis.pb.h"
@@ -48,9 +49,11 @@ struct ControlOptions {
   ResolveFunction resolve = SystemResolve;
   // Returns the balancer's own conditions, for Diagnose(). Must be thread-safe. May be null.
   std::function<std::vector<cluster::v1::Condition>()> own_conditions = {};
-  std::function<std::map<std::string, std::string>()> failing_routes = {};  // See Evidence.
   // Like `own_conditions`, but for the pool of a shard. The argument is the name of that pool.
   std::function<std::vector<cluster::v1::Condition>(const std::string&)> shard_conditions = {};
+  // Adds what only the owner of all pools knows, such as the state of the routes. Is not called for
+  // the pool of a shard. Must be thread-safe. May be null.
+  std::function<void(diagnosis::Evidence&)> add_evidence = {};
   // Set only for the pool of a shard other than the root (see shard_controls.h).
   std::string shard = {};
   ClusterUuid shard_uuid = {};
@@ -86,12 +89,16 @@ class Control {
 
   // Returns the health of the backends, including those of shards(), as of the latest View.
   virtual cluster::v1::Diagnosis Diagnose() const = 0;
+  virtual cluster::v1::Diagnosis DiagnoseWithoutShards() const = 0;
 
   // These methods return after the change has been published. They return InvalidArgument and
   // change nothing if the policy is unknown or a new weight refers to an unknown member. The error
   // lists the valid values.
   virtual absl::Status SetPolicy(absl::string_view name) = 0;
   virtual absl::Status SetWeights(const WeightMap& weights) = 0;
+  // Removes the weights in `removed`, sets those in `weights`, and keeps all others.
+  virtual absl::Status ChangeWeights(const WeightMap& weights,
+                                     const std::vector<std::string>& removed) = 0;
 
   // Returns InvalidArgument if `options` changes `generic` or has a new weight for an unknown
   // member.

@@ -556,7 +556,7 @@ void Call::RecordCompletion(absl::StatusCode code) {
   std::optional<absl::Duration> latency;
   if (IsTimed(code)) latency = worker_.loop.now() - *request_end_time_;
   const Backend* const backend = backend_call_->route().backend;
-  (backend != nullptr ? backend->stats->completed : pool.stats->unrouted_calls)
+  (backend != nullptr ? backend->stats->completed : *pool.unrouted_calls)
       .Record(method, code, latency);
 
   if (log_state_ == nullptr) return;

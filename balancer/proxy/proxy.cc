@@ -113,8 +113,10 @@ void Proxy::SetView(std::shared_ptr<const View> view) {
 ProxyCounters Proxy::counters(const std::string& pool) const {
   ProxyCounters sum{.connections = server_->counters()};
   const absl::MutexLock lock(&mutex_);
-  if (const auto stats = pool_stats_.find(pool); stats != pool_stats_.end()) {
-    sum.unrouted_calls = stats->second->unrouted_calls.Sum();
+  // The pool of a shard is named ROOT/SHARD, and shares the statistics of its root.
+  const auto stats = pool_stats_.find(pool.substr(0, pool.find('/')));
+  if (stats != pool_stats_.end()) {
+    sum.unrouted_calls = stats->second->UnroutedCalls(pool)->Sum();
     sum.generic_paths = stats->second->generic_methods.paths();
   }
   if (options_.log != nullptr) sum.limits = options_.log->limit_counts();

@@ -67,12 +67,21 @@ std::unique_ptr<Exchange> MakeGenericCall(const Call::Args& args, const RouteRul
 
 }  // namespace
 
+std::shared_ptr<CompletedCalls> PoolStats::UnroutedCalls(const std::string& pool) {
+  const absl::MutexLock lock(&mutex_);
+  std::erase_if(unrouted_calls_, [](const auto& entry) { return entry.second.expired(); });
+  std::shared_ptr<CompletedCalls> calls = unrouted_calls_[pool].lock();
+  if (calls == nullptr) unrouted_calls_[pool] = calls = std::make_shared<CompletedCalls>();
+  return calls;
+}
+
 PoolContext::PoolContext(ProxyWorker* owner, const View& initial_view,
                          std::shared_ptr<PoolStats> pool_stats)
     : CallContext(CopyViewForWorker(initial_view), owner->random.Next(),
                   owner->options.retry_budget, &owner->counters),
       worker(*owner),
       stats(std::move(pool_stats)),
+      unrouted_calls(stats->UnroutedCalls(initial_view.pool)),
       hedging_budget(owner->options.retry_budget),
       connections(&owner->connection_resources) {
   connections.SetView(*view);

@@ -28,9 +28,16 @@ class BackendCall;
 
 // What the workers have observed of a pool, apart from its backends. All workers share it.
 struct PoolStats {
+  // Returns the counters of the calls that ended without a backend. `pool` is the name of this pool
+  // or of one of its shards. The counters last for as long as they have an owner.
+  std::shared_ptr<CompletedCalls> UnroutedCalls(const std::string& pool);
+
   GenericMethods generic_methods;
-  CompletedCalls unrouted_calls;
   NewestRevision newest_revision;
+
+ private:
+  absl::Mutex mutex_;
+  std::map<std::string, std::weak_ptr<CompletedCalls>> unrouted_calls_ ABSL_GUARDED_BY(mutex_);
 };
 
 // Outlives all of its `backend_calls`, even if the pool is removed. In a sharded cluster, a route
@@ -61,6 +68,7 @@ struct PoolContext : CallContext {
 
   ProxyWorker& worker;
   const std::shared_ptr<PoolStats> stats;
+  const std::shared_ptr<CompletedCalls> unrouted_calls;  // Of this shard only.
   GenericMethods::Cache generic_method_cache;
   RetryBudget hedging_budget;  // See repeatable_call.h.
   ConnectionPool connections;

@@ -313,6 +313,16 @@ Finding TotalOutage(const Evidence& evidence, std::string title) {
                                             : std::min(finding.duration, observation.duration);
   }
   finding.detail = failures.empty() ? "no address is known" : absl::StrJoin(failures, "; ");
+
+  // The servers themselves may be healthy.
+  if (std::ranges::count(evidence.observations, Observation::State::kDrained, &Observation::state) >
+      0) {
+    finding.kind = Kind::kBackendDrained;
+    finding.remedy = "Run 'synodctl lb undrain' for at least one backend.";
+  } else if (failures.empty() && !evidence.discovery_error.empty()) {
+    finding.kind = Kind::kDiscoveryFailing;
+    finding.remedy = "Check the DNS name, or the registry and the permission to read it.";
+  }
   return finding;
 }
 
@@ -349,6 +359,23 @@ void CheckGenericBackends(const Evidence& evidence, std::vector<Finding>& findin
                               worst.detail)}};
   }
   findings.insert(findings.end(), backends.begin(), backends.end());
+}
+
+// Precondition: no backend is in rotation.
+Finding DescribeEmptyPool(const Evidence& evidence) {
+  Finding finding = TotalOutage(evidence, "no backend in rotation");
+  if (evidence.observations.empty() && evidence.discovery_error.empty() &&
+      !evidence.registry_prefix.empty()) {
+    finding.kind = Kind::kRegistryEmpty;
+    finding.title = "no backend is registered";
+    finding.detail =
+        absl::StrCat("no key that starts with \"", evidence.registry_prefix, "\" holds an address");
+  }
+  if (evidence.is_spare_pool) {
+    finding.severity = Severity::kWarning;
+    finding.impact = "no calls depend on this pool";
+  }
+  return finding;
 }
 
 std::optional<Finding> FindSplitBrain(const Evidence& evidence) {
@@ -458,7 +485,8 @@ void CheckMember(const RosterEntry& member, const Roster& roster, const VoterCen
                              voters.down.size() + voters.leaderless >= voters.tolerated_failures();
   const auto add = [&](Kind kind, const char* state, std::optional<absl::Duration> duration,
                        std::string detail) {
-    const bool is_failed = kind == Kind::kMemberDown || kind == Kind::kMemberIsolated;
+    const bool is_failed = kind == Kind::kMemberDown || kind == Kind::kMemberNotStarted ||
+                           kind == Kind::kMemberIsolated;
     findings.push_back({kind, Severity::kDegraded, member.name, member.name + state, duration,
                         std::move(detail),
                         is_failed && has_no_margin ? "one more failure stops writes" : ""});
@@ -483,6 +511,10 @@ void CheckMember(const RosterEntry& member, const Roster& roster, const VoterCen
                  member.observation ? member.observation->duration : std::nullopt,
                  DescribeFailure(member.observation) + "; the other members report no lost peer");
     case MemberState::kDown:
+      if (member.observation == nullptr && member.is_unnamed) {
+        return add(Kind::kMemberNotStarted, " not started", Downtime(member, roster),
+                   "it was added to the cluster, but has never joined");
+      }
       // Client URLs are sent in the handshake, which a running member may have failed.
       if (member.observation == nullptr) {
         return add(Kind::kMemberDown, " down or unreachable", Downtime(member, roster),
@@ -563,6 +595,11 @@ cluster::v1::Diagnosis Diagnose(const Evidence& evidence) {
                         "cannot update the list of backends", std::nullopt,
                         evidence.discovery_error});
   }
+  if (!evidence.reload_error.empty()) {
+    findings.push_back({Kind::kReloadRejected, Severity::kWarning, "",
+                        "the balancer rejected its configuration file", std::nullopt,
+                        evidence.reload_error, "the previous settings remain in effect"});
+  }
   for (const auto& [route, error] : evidence.failing_routes) {
     // Any client can call a path that has no route.
     findings.push_back(
@@ -575,15 +612,8 @@ cluster::v1::Diagnosis Diagnose(const Evidence& evidence) {
     CheckCluster(evidence, roster, findings);
     return Summarize(std::move(findings), HealthySummary(roster));
   }
-  if (evidence.observations.empty() && evidence.discovery_error.empty() &&
-      !evidence.registry_prefix.empty()) {
-    findings.push_back({Kind::kRegistryEmpty, Severity::kCritical, "", "no backend is registered",
-                        std::nullopt,
-                        absl::StrCat("no key that starts with \"", evidence.registry_prefix,
-                                     "\" holds an address")});
-  } else if (std::ranges::none_of(evidence.observations, IsInRotation)) {
-    findings.push_back(TotalOutage(evidence, "no backend in rotation"));
-  }
+  if (std::ranges::none_of(evidence.observations, IsInRotation))
+    findings.push_back(DescribeEmptyPool(evidence));
   CheckGenericBackends(evidence, findings);
   const auto ready = std::ranges::count_if(evidence.observations, IsInRotation);
   return Summarize(std::move(findings), absl::StrCat(ready, " of ", evidence.observations.size(),

@@ -55,6 +55,10 @@ struct Evidence {
   // key stands for the calls that match no route.
   std::map<std::string, std::string> failing_routes = {};
   std::string registry_prefix = {};  // The keys that list the addresses, if any.
+  // Why a balancer has rejected the latest version of its configuration file, or empty.
+  std::string reload_error = {};
+  // True if every route to this pool of generic backends has another pool that can serve it.
+  bool is_spare_pool = false;
 };
 
 }  // namespace synod::diagnosis

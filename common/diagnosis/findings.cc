@@ -47,6 +47,9 @@ constexpr KindInfo kKinds[] = {
      "Restore the root's quorum and its connection to the shard. Only the root can end a freeze."},
     {Kind::kMemberDown, "member_down",
      "Read the member's log and restart it. If its data is lost, replace the member."},
+    {Kind::kMemberNotStarted, "member_not_started",
+     "Start the new member with the settings that 'synodctl member add' printed. If it is running, "
+     "check its peer URL and certificate. If it is not needed, run 'synodctl member remove'."},
     {Kind::kLeaderElection, "leader_election", "Wait. Calls resume when the election ends."},
     {Kind::kMemberIsolated, "member_isolated",
      "Check the member's network, peer URL and peer certificate. Its log shows the connection "
@@ -105,6 +108,9 @@ constexpr KindInfo kKinds[] = {
     {Kind::kStaleArchive, "stale_archive",
      "Start 'synodctl backup run', or read its log. If you no longer use it, run 'synodctl backup "
      "detach'."},
+    {Kind::kReloadRejected, "reload_rejected",
+     "Correct the configuration file, test it with 'synod-balancer --check-config', and reload "
+     "it."},
     {Kind::kDiscoveryFailing, "discovery_failing",
      "Check the DNS name, or the registry and the permission to read it. The last known backends "
      "stay in use, unless the name no longer exists."},
@@ -139,7 +145,7 @@ void FillProblem(const Finding& finding, cluster::v1::Problem& problem) {
   problem.set_member(Printable(finding.member));
   problem.set_title(Printable(finding.title));
   problem.set_detail(Printable(finding.detail));
-  problem.set_remedy(info.remedy);
+  problem.set_remedy(finding.remedy.empty() ? info.remedy : finding.remedy);
   if (!finding.duration) return;
   problem.set_duration_ms(static_cast<uint64_t>(absl::ToInt64Milliseconds(*finding.duration)));
   if (info.title_has_own_time || *finding.duration < absl::Seconds(1)) return;

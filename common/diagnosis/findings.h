@@ -32,6 +32,7 @@ enum class Kind : uint8_t {
   kRootUnreachable,
   kRangeFrozen,
   kMemberDown,
+  kMemberNotStarted,
   kLeaderElection,
   kMemberIsolated,
   kMemberStalled,
@@ -56,6 +57,7 @@ enum class Kind : uint8_t {
   kMoveFailing,
   kStaleBackup,
   kStaleArchive,
+  kReloadRejected,
   kDiscoveryFailing,
   kRegistryEmpty,
   kRouteFailing,
@@ -73,6 +75,7 @@ struct Finding {
   std::optional<absl::Duration> duration = {};
   std::string detail = {};
   std::string impact = {};  // Appended to the summary if this is the most severe problem.
+  std::string remedy = {};  // If not empty, replaces the usual remedy of `kind`.
 };
 
 // Sorts the findings and adds the remedies. `healthy_summary` is used if there are no findings.

@@ -139,6 +139,7 @@ Roster BuildRoster(const Evidence& evidence) {
   if (newest != nullptr && newest->members_size() > 0) {
     for (const cluster::v1::Member& member : newest->members()) {
       roster.members.push_back({member.id(), member.name(), !member.non_voting()});
+      roster.members.back().is_unnamed = member.name().empty();
     }
   } else if (newest != nullptr) {
     // A node that is still joining has no member list at all.

@@ -40,6 +40,7 @@ struct RosterEntry {
   bool is_voter = true;
   const Observation* observation = nullptr;  // Null if the member's address is unknown.
   State state = State::kDown;
+  bool is_unnamed = false;  // The member list has no name, because the member has never joined.
 };
 
 struct Roster {

@@ -80,10 +80,9 @@ void AddUnreadableShardMap(const std::string& balancer, Diagnosis& diagnosis) {
   Diagnosis added = Summarize(
       {{Kind::kDiscoveryFailing, Severity::kCritical, "", balancer + " cannot read the shard map",
         std::nullopt, "authentication is enabled, and the balancer has no valid credentials",
-        "moved ranges may be unreachable"}},
+        "moved ranges may be unreachable",
+        "Give every balancer a valid --backend-user or a client certificate."}},
       "");
-  added.mutable_problems(0)->set_remedy(
-      "Give every balancer a valid --backend-user or a client certificate.");
   // Another critical problem comes first, because it may be the reason why the login fails.
   auto& problems = *diagnosis.mutable_problems();
   const auto position = std::ranges::count(problems, added.verdict(), &Problem::severity);

@@ -405,6 +405,36 @@ groups:
             {{ or $labels.backend "any backend" }}.
           runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#backend-unavailable
 
+      # A pool without backends has no series for the preceding rule. Its verdict is critical (3) if a
+      # route has no other pool.
+      - alert: SynodPoolEmpty
+        expr: |
+          synod_balancer_ready_backends{job=~"synod-balancer.*"} == 0
+          and synod_balancer_verdict{job=~"synod-balancer.*"} == 3
+          unless on (cluster, instance, pool) synod_balancer_backend_ready{job=~"synod-balancer.*"}
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: A pool has no backends, and its calls fail.
+          description: >-
+            The balancer {{ $labels.instance }} of {{ $labels.cluster }} knows no backend of the
+            pool {{ or $labels.pool "default" }}.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#pool-empty
+
+      - alert: SynodSparePoolEmpty
+        expr: |
+          synod_balancer_ready_backends{job=~"synod-balancer.*"} == 0
+          and synod_balancer_verdict{job=~"synod-balancer.*"} < 3
+          unless on (cluster, instance, pool) synod_balancer_backend_ready{job=~"synod-balancer.*"}
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: A pool has no backends, but other pools serve its routes.
+          description: >-
+            The balancer {{ $labels.instance }} of {{ $labels.cluster }} knows no backend of the
+            pool {{ or $labels.pool "default" }}.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#pool-empty
+
       - alert: SynodShardUnreachable
         expr: |
           max by (cluster) (

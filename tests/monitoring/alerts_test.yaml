@@ -399,6 +399,27 @@ tests:
           - { labels: '{alertname="SynodBalancerDown", cluster="a", instance="lb"}', value: 1 }
           - { labels: '{alertname="SynodBalancerDown", cluster="b"}', value: 1 }
 
+  - name: an empty pool is critical only if its calls fail
+    interval: 15s
+    input_series:
+      - series: up{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: etcd_server_has_leader{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: synod_balancer_ready_backends{job="synod-balancer", cluster="a", instance="lb"}
+        values: 0x60
+      - series: synod_balancer_verdict{job="synod-balancer", cluster="a", instance="lb"}
+        values: 3x11 1x48
+    promql_expr_test:
+      - eval_time: 2m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodPoolEmpty", cluster="a", instance="lb"}', value: 1 }
+      - eval_time: 14m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodSparePoolEmpty", cluster="a", instance="lb"}', value: 1 }
+
   - name: a backend is unavailable unless it is drained
     interval: 15s
     input_series:

@@ -169,8 +169,11 @@ class ViewBuilder {
         !inputs_.cluster.IsFromCluster(*observed.view)) {
       return StateOutsideCluster(observed);
     }
-    if (RegistrationOf(backend).is_draining) return {kDraining, "drained by its registration"};
-    if (backend.is_drained) return {kDraining, "drained by the administrator"};
+    if (backend.is_drained) {
+      if (!observed.connected && observed.unreachable) return {kDraining, observed.error};
+      return {kDraining, RegistrationOf(backend).is_draining ? "drained by its registration"
+                                                             : "drained by the administrator"};
+    }
     if (!observed.connected) {
       return {kConnecting, observed.error.empty() ? "not connected yet" : observed.error};
     }

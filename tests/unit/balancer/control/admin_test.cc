@@ -260,6 +260,18 @@ TEST_F(AdminTest, StateJsonMarksUnreachableBackend) {
   EXPECT_THAT(Get("/state").body, HasSubstr(R"("state": "down")"));
 }
 
+TEST_F(AdminTest, BackendHasNoShareAsSoonAsItLeavesRotation) {
+  const auto view = control_->view();
+  for (const Backend& backend : view->backends)
+    backend.stats->completed.Record(MethodId::kOther, absl::StatusCode::kOk, std::nullopt);
+  traffic_.Update(*view, {}, AtSecond(1));
+  ASSERT_TRUE(control_->SetDrained("n3", true).ok());
+  v1::State state;
+  FillState(Deps().pools().front(), &state);
+  for (const v1::Backend& backend : state.backends())
+    EXPECT_EQ(backend.share(), backend.name() == "n3" ? 0 : 0.5) << backend.name();
+}
+
 TEST_F(AdminTest, ReportsMeasuredLatencyInsteadOfEstimate) {
   const auto view = control_->view();
   BackendStats& stats = *view->backends[0].stats;

@@ -76,6 +76,34 @@ TEST_F(HistoryTest, TrafficExpiresWithoutDecaying) {
   EXPECT_EQ(traffic_.samples().front().total.calls_per_second, 0);
 }
 
+TEST_F(HistoryTest, RecentPeriodRestartsWhenBackendLeavesRotation) {
+  view_.backends[0].state = BackendState::kReady;
+  Record(etcd::Method::kPut);
+  AdvanceSeconds(2);
+  EXPECT_EQ(traffic_.Recent().Of("n1").calls_per_second, 0.5);
+  Record(etcd::Method::kPut);
+  view_.backends[0].state = BackendState::kDraining;
+  AdvanceSeconds(1);
+  EXPECT_EQ(traffic_.Recent().Of("n1").calls_per_second, 1);
+  AdvanceSeconds(1);
+  EXPECT_EQ(traffic_.Recent().Of("n1").calls_per_second, 0);
+}
+
+TEST_F(HistoryTest, ChargesCallsWithoutBackendToTheirShard) {
+  const View empty_shard;
+  Record(etcd::Method::kPut);
+  unrouted_.Record(MethodId::kOther, absl::StatusCode::kUnavailable, std::nullopt);
+  clock_.Advance(absl::Seconds(1));
+  traffic_.UpdateShards({{"root", &view_, {}}, {"s1", &empty_shard, unrouted_.Sum()}},
+                        clock_.Monotonic());
+  clock_.Advance(absl::Seconds(1));
+  traffic_.UpdateShards({{"root", &view_, {}}}, clock_.Monotonic());  // s1 has been removed.
+  const TrafficSample recent = traffic_.Recent();
+  EXPECT_EQ(recent.total.calls_per_second, 1);
+  EXPECT_EQ(recent.Of("root").errors_per_second, 0);
+  EXPECT_EQ(recent.Of("s1").errors_per_second, 0.5);
+}
+
 TEST_F(HistoryTest, ReportsOnlySustainedErrorsOfBackends) {
   const auto fail_puts = [&](absl::StatusCode code, int backend_failures) {
     for (int i = 0; i < 500; ++i) Record(etcd::Method::kRange);

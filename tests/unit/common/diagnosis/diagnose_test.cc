@@ -306,6 +306,16 @@ TEST_P(DiagnoseTest, DrainingAllBackendsIsCritical) {
   EXPECT_EQ(Result().summary(), "Warning: n1 drained");
   observations_[2].state = observations_[3].state = Observation::State::kDrained;
   EXPECT_EQ(Result().summary(), "Critical: no backend in rotation");
+  EXPECT_EQ(Result().problems(0).remedy(), "Run 'synodctl lb undrain' for at least one backend.");
+}
+
+TEST_P(DiagnoseTest, LearnerThatNeverJoinedIsNotToBeRestarted) {
+  for (auto& [id, view] : views_) {
+    cluster::v1::Member& learner = *view.add_members();
+    learner.set_id(4);
+    learner.set_non_voting(true);
+  }
+  EXPECT_EQ(Result().problems(0).kind(), GetParam() ? "members_unchecked" : "member_not_started");
 }
 
 TEST_P(DiagnoseTest, EscapesControlCharacters) {
@@ -323,6 +333,20 @@ TEST(GenericDiagnoseTest, JudgesBackendsByTheirState) {
   EXPECT_EQ(Diagnose(evidence).summary(), "Critical: no backend in rotation for 5 s");
   evidence.observations.clear();
   EXPECT_EQ(Diagnose(evidence).verdict(), "critical");
+}
+
+TEST(GenericDiagnoseTest, EmptyPoolIsCriticalOnlyIfCallsDependOnIt) {
+  Evidence evidence{.observations = {}, .generic = true, .registry_prefix = "canary/"};
+  EXPECT_EQ(Diagnose(evidence).summary(), "Critical: no backend is registered");
+  evidence.is_spare_pool = true;
+  EXPECT_EQ(Diagnose(evidence).summary(),
+            "Warning: no backend is registered; no calls depend on this pool");
+}
+
+TEST(GenericDiagnoseTest, BlamesDiscoveryIfNoAddressIsKnown) {
+  const Evidence evidence{.observations = {}, .generic = true, .discovery_error = "no such name"};
+  EXPECT_EQ(Diagnose(evidence).verdict(), "critical");
+  EXPECT_EQ(Diagnose(evidence).problems(0).kind(), "discovery_failing");
 }
 
 }  // namespace
