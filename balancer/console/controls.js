@@ -5,68 +5,83 @@ import { byId, html, note, render } from "./dom.js";
 
 const CHANGE_TIMEOUT_MS = 10_000;
 
-export function renderControls(state) {
-  render(byId("controls"), state.console_controls
+let currentDialog = null;
+
+const fullName = ({ name, shard }) => shard.name ? `${name} of ${shard.name}` : name;
+
+export function renderControls(model) {
+  render(byId("controls"), model.console_controls
     ? [html("button", { "data-action": "policy" }, "Change policy"),
        html("button", { "data-action": "weights" }, "Set weights")]
     : note("Read-only. Start the balancer with --console-controls to make changes here."));
 }
 
-export function drainButton({ drained, name }) {
-  const label = drained ? "Undrain" : "Drain";
+export function drainButton(backend) {
+  const label = backend.drained ? "Undrain" : "Drain";
   return html("button", {
-    "data-action": label.toLowerCase(), "data-backend": name, "aria-label": `${label} ${name}`,
+    "data-action": label.toLowerCase(), "data-backend": backend.key,
+    "aria-label": `${label} ${fullName(backend)}`,
   }, label);
 }
 
+// Only the edited fields are sent, so that another operator's changes to the others survive.
+function weightChanges(shard, fields) {
+  const edited = fields.filter(({ backend, input }) =>
+    backend.shard === shard && input.value !== input.defaultValue);
+  return edited.length === 0 ? [] : [{
+    pool: shard.pool,
+    weights: edited.filter(({ input }) => input.value !== "")
+      .map(({ backend, input }) => `${backend.name}=${input.valueAsNumber}`).join(),
+    replaces: edited.flatMap(({ backend }) => [backend.name, backend.address]).join(),
+  }];
+}
+
 // Each function returns the title and the fields of a dialog, and a function that returns the
-// request parameters.
+// parameters of each request.
 const DIALOGS = {
-  policy(state) {
-    const select = html("select", {}, state.policies.map(name => html("option", {}, name)));
-    select.value = state.policy;
+  policy({ policies, policy, pool }) {
+    const select = html("select", {}, policies.map(name => html("option", {}, name)));
+    select.value = policy;
     return {
       title: "Change the policy",
       fields: [html("label", {}, "Policy for new calls", select)],
-      parameters: () => ({ policy: select.value }),
+      requests: () => [{ pool, policy: select.value }],
     };
   },
 
-  weights(state) {
-    const weights = new Map(Object.entries(state.static_weights));
-    const inputs = state.backends.map(({ name, address }) => html("input", {
-      type: "number", min: 0, "data-backend": name,
-      value: weights.get(name) ?? weights.get(address) ?? "",
-    }));
+  weights({ backends, shards }) {
+    const fields = backends.map(backend => {
+      const weights = new Map(Object.entries(backend.shard.static_weights));
+      const value = weights.get(backend.name) ?? weights.get(backend.address) ?? "";
+      return { backend, input: html("input", { type: "number", min: 0, value }) };
+    });
     return {
       title: "Set weights",
       fields: [
         html("p", {}, "Only the weighted and least_request policies use weights. An empty field " +
           "counts as 1. Clear all fields to remove the weights."),
-        ...inputs.map(input => html("label", {}, input.dataset.backend, input)),
+        ...fields.map(({ backend, input }) => html("label", {}, fullName(backend), input)),
       ],
-      parameters: () => ({
-        weights: inputs.filter(input => input.value !== "")
-          .map(input => `${input.dataset.backend}=${input.valueAsNumber}`).join(),
-      }),
+      requests: () => shards.flatMap(shard => weightChanges(shard, fields)),
     };
   },
 
-  drain(state, backend) {
-    const isLast = !state.backends.some(other => other.state === "ready" && other.name !== backend);
+  drain(model, backend) {
+    const isLast = !backend.shard.backends.some(other =>
+      other.state === "ready" && other.address !== backend.address);
     return {
-      title: `Drain ${backend}`,
+      title: `Drain ${fullName(backend)}`,
       fields: [isLast ? html("strong", {}, "No other backend is ready, so new calls will fail.")
                       : html("p", {}, "New calls will go to the other backends.")],
-      parameters: () => ({ backend }),
+      requests: () => [{ pool: backend.shard.pool, backend: backend.name }],
     };
   },
 
-  undrain(state, backend) {
+  undrain(model, backend) {
     return {
-      title: `Undrain ${backend}`,
+      title: `Undrain ${fullName(backend)}`,
       fields: [html("p", {}, "The backend will receive calls again while it is healthy.")],
-      parameters: () => ({ backend }),
+      requests: () => [{ pool: backend.shard.pool, backend: backend.name }],
     };
   },
 };
@@ -82,25 +97,39 @@ async function sendChange(action, parameters) {
   }
 }
 
-function openDialog(action, pool, { title, fields, parameters }) {
-  render(byId("dialog-title"), title);
+async function apply(action, dialog) {
+  byId("dialog-apply").disabled = true;
+  let error = null;
+  for (const parameters of dialog.requests()) error ??= await sendChange(action, parameters);
+  if (dialog !== currentDialog || !byId("dialog").open) {
+    // The operator has closed this dialog, and may be using another one.
+    if (error) render(byId("late-error"), `“${dialog.title}” failed: ${error}`);
+    return;
+  }
+  byId("dialog-apply").disabled = false;
+  if (error) render(byId("dialog-error"), error);
+  else byId("dialog").close();
+}
+
+function openDialog(action, dialog) {
+  currentDialog = dialog;
+  render(byId("dialog-title"), dialog.title);
   render(byId("dialog-error"));
-  byId("dialog-fields").replaceChildren(...fields);
-  byId("dialog-form").onsubmit = async event => {
+  render(byId("late-error"));
+  byId("dialog-fields").replaceChildren(...dialog.fields);
+  byId("dialog-apply").disabled = false;
+  byId("dialog-form").onsubmit = event => {
     event.preventDefault();
-    byId("dialog-apply").disabled = true;
-    const error = await sendChange(action, { pool, ...parameters() });
-    byId("dialog-apply").disabled = false;
-    if (error) render(byId("dialog-error"), error);
-    else byId("dialog").close();
+    apply(action, dialog);
   };
   byId("dialog").showModal();
 }
 
-export function installControls(getState) {
+export function installControls(getModel) {
   byId("dialog-cancel").addEventListener("click", () => byId("dialog").close());
   byId("panels").addEventListener("click", event => {
-    const { action, backend } = event.target.dataset;
-    if (action) openDialog(action, getState().pool, DIALOGS[action](getState(), backend));
+    const { action, backend: key } = event.target.dataset;
+    const backend = getModel().backends.find(candidate => candidate.key === key);
+    if (action) openDialog(action, DIALOGS[action](getModel(), backend));
   });
 }

@@ -24,15 +24,25 @@ export const badge = (text, tone = text) => html("span", { class: `badge ${tone}
 export const note = (...children) => html("div", { class: "note" }, children);
 export const strong = text => html("strong", {}, text);
 
+const keyOf = node => node?.dataset?.key;
+
 // Sets the children of `parent`. Existing nodes are updated in place, so that a refresh preserves
-// the focus, the selected text and a click in progress.
+// the focus, the selected text and a click in progress. An element with a data-key attribute is
+// reused only for the same key, so that a button or a link never changes its target.
 export function render(parent, ...children) {
   const nodes = flatten(children).map(child => child instanceof Node ? child : new Text(child));
+  const keyed = new Map([...parent.children].filter(keyOf).map(child => [keyOf(child), child]));
+  const focused = document.activeElement;
   nodes.forEach((node, i) => {
-    if (parent.childNodes[i]) update(parent.childNodes[i], node);
-    else parent.append(node);
+    const occupant = parent.childNodes[i] ?? null;
+    const current = keyOf(node) ? keyed.get(keyOf(node)) : !keyOf(occupant) && occupant;
+    keyed.delete(keyOf(node));
+    if (!current || current !== occupant) parent.insertBefore(current || node, occupant);
+    if (current) update(current, node);
   });
   while (parent.childNodes.length > nodes.length) parent.lastChild.remove();
+  // An element loses the focus when it moves.
+  if (focused !== document.activeElement) focused.focus({ preventScroll: true });
 }
 
 function update(current, desired) {
@@ -49,9 +59,9 @@ function update(current, desired) {
 }
 
 // Each column is a label and a function that returns the cell for an item.
-export function renderTable(table, columns, items) {
+export function renderTable(table, columns, items, getKey) {
   render(table,
     html("thead", {}, html("tr", {}, columns.map(([label]) => html("th", {}, label)))),
-    html("tbody", {}, items.map(item => html("tr", {},
+    html("tbody", {}, items.map(item => html("tr", { "data-key": getKey(item) },
       columns.map(([label, cell]) => html("td", { "data-label": label }, cell(item)))))));
 }

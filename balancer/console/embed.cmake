@@ -1,7 +1,9 @@
 # Writes OUTPUT, a C++ source file in which ConsoleFiles() returns the text files listed in FILES.
+# A file from outside the current directory is named without its path.
 set(type.css text/css)
 set(type.html text/html)
 set(type.js text/javascript)
+set(type.md text/plain)
 set(type.svg image/svg+xml)
 
 foreach(name IN LISTS FILES)
@@ -10,6 +12,7 @@ foreach(name IN LISTS FILES)
     message(FATAL_ERROR "${name} has no content type; add one to embed.cmake")
   endif()
   file(READ ${name} contents)
+  string(REGEX REPLACE "^\\.\\./.*/" "" name ${name})
   string(APPEND entries
     "{\"${name}\", \"${type${extension}}; charset=utf-8\", R\"embedded(${contents})embedded\"},\n")
 endforeach()

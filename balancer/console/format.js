@@ -13,7 +13,8 @@ export const formatTime = unixMs => times.format(unixMs);
 export const pluralize = (count, noun) => `${formatCount(count)} ${noun}${count === 1 ? "" : "s"}`;
 
 export function formatPercent(fraction) {
-  return fraction > 0 && fraction < 0.01 ? "<1%" : `${Math.round(100 * fraction)}%`;
+  if (fraction > 0 && fraction < 0.01) return "<1%";
+  return fraction >= 0.995 && fraction < 0.99999 ? ">99%" : `${Math.round(100 * fraction)}%`;
 }
 
 export function formatLatency(microseconds) {
@@ -39,17 +40,14 @@ export function formatDateTime(unixMs) {
 // Sorts n2 before n10.
 export const compareNames = new Intl.Collator("en", { numeric: true }).compare;
 
-// Returns the CSS class that gives a backend the same color in every panel.
-export function backendTone(state, name) {
-  const SERIES_COLORS = 6;
-  const index = state.backends.findIndex(backend => backend.name === name);
-  return index < 0 ? "unknown" : `series-${index % SERIES_COLORS}`;
-}
+const SERIES_COLORS = 6;
+const seriesTones = new Map([["none", "unknown"]]);  // The calls that reached no backend.
 
-// Returns the state to display. A damaged member still receives calls, so the balancer regards it
-// as ready.
-export function displayState(state, backend) {
-  const isDamaged = state.diagnosis.problems.some(({ kind, member }) =>
-    member === backend.name && ["member_damaged", "failing_disk"].includes(kind));
-  return isDamaged && backend.state === "ready" ? "damaged" : backend.state;
+// Returns the CSS class that gives a backend or a shard the same color in every panel. The color
+// does not change when others come or go.
+export function seriesTone(name) {
+  if (!seriesTones.has(name)) {
+    seriesTones.set(name, `series-${(seriesTones.size - 1) % SERIES_COLORS}`);
+  }
+  return seriesTones.get(name);
 }

@@ -4,7 +4,8 @@ import { installSortAndFilter, renderBackends } from "./backends.js";
 import { renderCharts } from "./charts.js";
 import { installControls, renderControls } from "./controls.js";
 import { badge, byId, html, render } from "./dom.js";
-import { compareNames, formatDateTime } from "./format.js";
+import { formatDateTime } from "./format.js";
+import { poolLink, toModel } from "./model.js";
 import { renderDiagnosis, renderRoutes, renderSummary, renderTimeline } from "./overview.js";
 import { renderShards } from "./shards.js";
 import { renderTopology } from "./topology.js";
@@ -12,98 +13,122 @@ import { renderTopology } from "./topology.js";
 const POLL_INTERVAL_MS = 1000;
 const REQUEST_TIMEOUT_MS = 3000;
 
-let state = null;
+let model = null;
+let modelTime = null;  // When the state was received, in Unix milliseconds.
 let history = null;
-let stateTime = null;  // When `state` was received, in Unix milliseconds.
+let historyTime = null;
 let historyKey = null;
 
+// If the balancer responds with an error, the exception has its HTTP `status`.
 async function fetchJson(path) {
   const signal = AbortSignal.timeout(REQUEST_TIMEOUT_MS);
   const response = await fetch(path + location.search, { cache: "no-store", signal });
-  if (!response.ok) throw new Error(`HTTP status ${response.status}`);
-  return response.json();
+  if (response.ok) return response.json();
+  const message = (await response.text()).slice(0, 500) || `HTTP status ${response.status}`;
+  throw Object.assign(new Error(message), { status: response.status });
 }
 
 async function refresh() {
-  state = await fetchJson("state");
-  stateTime = Date.now();
-  state.backends.sort((a, b) => compareNames(a.name, b.name));
+  model = toModel(await fetchJson("state"));
+  modelTime = Date.now();
   // The history is larger, so it is fetched only if it is likely to have a new sample or event.
-  const period = history && Math.floor(stateTime / history.interval_ms);
-  const key = [period, state.version, state.diagnosis.verdict].join();
+  const period = history && Math.floor(modelTime / history.interval_ms);
+  const key = [period, model.version, model.diagnosis.verdict].join();
   if (key === historyKey) return;
   try {
     history = await fetchJson("history");
+    historyTime = Date.now();
     historyKey = key;
   } catch {
     // The verdict is still current. The next poll requests the history again.
   }
 }
 
-function renderPools() {
-  byId("pools").hidden = state.pools.length < 2;
-  render(byId("pools"), state.pools.map(({ name, shard, verdict }) => html("a", {
-    href: `?${new URLSearchParams({ pool: name })}`, "aria-current": name === state.pool,
-  }, shard && name.split("/")[0] === "default" ? shard : name, " ", badge(verdict))));
+// A sharded cluster has one tab for all shards, and one for each.
+function renderTabs() {
+  const tabs = model.pools.flatMap(({ name, shard, verdict, root_verdict }) => {
+    const [cluster] = name.split("/");
+    const label = text => cluster === "default" ? text : `${cluster}: ${text}`;
+    if (!root_verdict) return [[name, shard ? label(shard) : name, verdict]];
+    return [[name, label("All shards"), verdict], [`${name}/root`, label("root"), root_verdict]];
+  });
+  const current = model.shard === "root" ? `${model.pool}/root` : model.pool;
+  byId("pools").hidden = tabs.length < 2;
+  render(byId("pools"), tabs.map(([name, label, verdict]) => html("a",
+    { href: poolLink(name), "aria-current": name === current, "data-key": name },
+    label, " ", badge(verdict))));
 }
 
 function renderPage() {
-  renderPools();
-  document.body.className = state.generic ? "generic" : "";
+  renderTabs();
+  document.body.className = model.generic ? "generic" : "";
   byId("panels").hidden = false;
-  byId("data-link").hidden = !state.console_data;
-  const cluster = `Cluster ${state.cluster_uuid || "not selected"}`;
-  render(byId("identity"), state.generic ? "Generic mode" : cluster, ` · release ${state.release}`);
-  renderDiagnosis(state.diagnosis);
-  renderShards(state);
-  renderSummary(state);
-  renderRoutes(state);
-  renderTopology(state);
-  renderControls(state);
-  renderBackends(state);
+  byId("data-link").hidden = !model.console_data;
+  const cluster = `Cluster ${model.cluster_uuid || "not selected"}`;
+  render(byId("identity"), model.generic ? "Generic mode" : cluster, ` · release ${model.release}`);
+  renderDiagnosis(model.diagnosis);
+  renderShards(model);
+  renderSummary(model);
+  renderRoutes(model);
+  renderTopology(model);
+  renderControls(model);
+  renderBackends(model);
   renderHistory();
 }
 
 function renderHistory() {
   if (!history) return;
   renderTimeline(history.events);
-  renderCharts(state, history);
+  renderCharts(model, history, history.time_ms + Math.max(modelTime - historyTime, 0));
 }
 
-function renderLostContact(detail) {
+function renderUnknown(summary, title, detail, remedy) {
   document.body.classList.add("stale");
-  const since = stateTime ? ` since ${formatDateTime(stateTime)}` : "";
   renderDiagnosis({
     verdict: "unknown",
-    summary: `Unknown: no contact with the balancer${since}`,
-    problems: [{
-      severity: "critical",
-      title: "The data on this page is out of date",
-      detail,
-      remedy: "Check that synod-balancer is running and reachable. The page keeps retrying.",
-    }],
+    summary: `Unknown: ${summary}`,
+    problems: [{ severity: "critical", title, detail, remedy }],
   });
+}
+
+function renderFailure({ name, message, status }) {
+  const outOfDate = "The data on this page is out of date";
+  if (status === 404) {
+    byId("panels").hidden = byId("pools").hidden = true;
+    renderUnknown("the balancer has no such pool", "The pool has been removed, or never existed",
+      message, html("a", { href: "./" }, "Open the first page"));
+  } else if (status) {
+    renderUnknown(`the request failed with HTTP status ${status}`, outOfDate, message,
+      "Check the balancer's log, and any proxy in front of it. The page keeps retrying.");
+  } else {
+    const since = modelTime ? ` since ${formatDateTime(modelTime)}` : "";
+    renderUnknown(`no contact with the balancer${since}`, outOfDate,
+      name === "TimeoutError" ? "The request timed out" : message,
+      "Check that synod-balancer is running and reachable. The page keeps retrying.");
+  }
 }
 
 async function poll() {
   try {
-    await refresh();
-    renderPage();
+    await refresh().then(renderPage, renderFailure);
   } catch (error) {
-    renderLostContact(error.name === "TimeoutError" ? "The request timed out" : error.message);
+    renderUnknown("this page has failed", "The page cannot show the balancer's state",
+      error.message, "Reload the page. The balancer may have been upgraded.");
   }
   setTimeout(poll, POLL_INTERVAL_MS);
 }
 
 // Browsers suspend the timers of a hidden page, so its data may be old when it reappears.
 document.addEventListener("visibilitychange", () => {
-  if (stateTime && Date.now() - stateTime > POLL_INTERVAL_MS + REQUEST_TIMEOUT_MS) {
-    renderLostContact("The browser suspended this page");
+  if (modelTime && Date.now() - modelTime > POLL_INTERVAL_MS + REQUEST_TIMEOUT_MS) {
+    renderUnknown(`no update since ${formatDateTime(modelTime)}`, "The browser suspended this page",
+      "", "Wait for the next update.");
   }
 });
 window.addEventListener("resize", renderHistory);
+byId("state-link").search = location.search;
 byId("range").addEventListener("change", renderHistory);
 byId("event-kind").addEventListener("change", renderHistory);
-installControls(() => state);
-installSortAndFilter(() => state);
+installControls(() => model);
+installSortAndFilter(() => model);
 poll();

@@ -2,6 +2,7 @@
 
 import { badge, byId, html, note, render, renderTable, strong } from "./dom.js";
 import { formatBytes, formatCount, formatLatency, formatRate } from "./format.js";
+import { poolLink } from "./model.js";
 
 const MOVE_TONES = { running: "info", completed: "healthy", aborted: "warning" };
 
@@ -22,8 +23,9 @@ function rangesOf(shard, ranges) {
   return items.length > 0 ? items : note("None");
 }
 
-function readyCount({ backends }) {
-  return `${backends.filter(backend => backend.state === "ready").length} of ${backends.length}`;
+function readyCount(shard, backends) {
+  const ready = backends.filter(backend => backend.shard === shard && backend.state === "ready");
+  return `${ready.length} of ${shard.backends.length}`;
 }
 
 function describeMove({ prefix, source, destination, state, error, progress }) {
@@ -43,23 +45,25 @@ function describeMove({ prefix, source, destination, state, error, progress }) {
   ];
 }
 
-export function renderShards({ sharding }) {
-  byId("shards-panel").hidden = byId("shard-events").hidden = !sharding;
-  if (!sharding) return;
+export function renderShards({ allShards, backends, sharding }) {
+  byId("shards-panel").hidden = !allShards;
+  byId("shard-events").hidden = !sharding;
+  if (!allShards) return;
   const columns = [
-    ["Shard",
-      s => html("a", { href: `?${new URLSearchParams({ pool: s.pool })}` }, strong(s.name))],
+    ["Shard", s => [
+      html("a", { href: poolLink(s.name === "root" ? `${s.pool}/root` : s.pool) }, strong(s.name)),
+      " ", badge(s.diagnosis.verdict),
+    ]],
     ["Ranges", s => rangesOf(s, sharding.ranges)],
     ["Leader", s => s.leader || badge("none", "critical")],
-    ["Backends ready", readyCount],
+    ["Backends ready", s => readyCount(s, backends)],
     ["Size", s => [s.alarms.map(alarm => [badge(alarm, "critical"), " "]),
       formatBytes(s.db_size_bytes)]],
     ["Calls/s", s => formatRate(s.calls_per_second)],
     ["Errors/s", s => formatRate(s.errors_per_second)],
     ["Write p50", s => formatLatency(s.write_latency_us)],
   ];
-  render(byId("shards-note"),
-    `Map version ${sharding.map_version}. The panels below the totals describe the root.`);
+  render(byId("shards-note"), `Map version ${sharding.map_version}`);
   render(byId("move"), sharding.move && describeMove(sharding.move));
-  renderTable(byId("shards"), columns, sharding.shards);
+  renderTable(byId("shards"), columns, sharding.shards, s => s.name);
 }

@@ -67,6 +67,7 @@ export class TimeChart {
   }
 
   #draw() {
+    if (!this.#axis) return;
     const { title, unit, format } = this.#options;
     const { start, end, times } = this.#axis;
     const width = this.#element.clientWidth - PLOT.left - PLOT.rightMargin;
@@ -96,9 +97,8 @@ export class TimeChart {
   }
 
   #plot(x) {
-    const { format, logarithmic, stacked } = this.#options;
+    const { emptyText, format, logarithmic, stacked } = this.#options;
     const { start, end, times } = this.#axis;
-    const emptyText = times.length > 0 ? this.#options.emptyText : "Waiting for the first sample";
     const layers = this.#layers();
     const data = layers.flatMap(layer => layer.top).filter(value => value !== null);
     const makeScale = logarithmic ? logarithmicScale : linearScale;

@@ -5,7 +5,7 @@ synod_command_test(monitoring_test
 synod_command_test(console_test
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/console_test.py --programs=${CMAKE_RUNTIME_OUTPUT_DIRECTORY}
     --screenshots=${CMAKE_CURRENT_BINARY_DIR}
-  BUILD synod-node synod-balancer synod-bench LABELS tools LOAD light)
+  BUILD synod-node synod-balancer synod-bench synodctl LABELS tools LOAD light)
 
 synod_command_test(console_data_test
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/console_data_test.py

@@ -61,6 +61,13 @@ class Browser(contextlib.ExitStack):
     def open(self, url):
         self._call("/url", url=url)
 
+    def reload(self):
+        self._call("/refresh")
+
+    def allow_clipboard(self):
+        self._devtools("Browser.grantPermissions",
+                       permissions=["clipboardReadWrite", "clipboardSanitizedWrite"])
+
     def evaluate(self, expression):
         """Returns the value of a JavaScript expression, or the result if it is a promise."""
         return self._call("/execute/sync", script=f"return {expression}", args=[])

@@ -4,10 +4,12 @@
     console_test.py --programs=DIR --screenshots=DIR [unittest arguments]
 """
 import json
+import re
 import signal
+import threading
 
 from launch.cluster import Cluster, encode
-from launch.process import Process, request, wait_for
+from launch.process import ROOT, Process, free_address, request, wait_for
 from page_test_case import PageTestCase, main
 
 _HOSTILE_NAME = "n3<iframe>"
@@ -40,6 +42,36 @@ class ConsoleTest(PageTestCase):
                       "--duration=5m"]
         load.start()
         self.addCleanup(load.kill)
+
+    def start_reads(self, key):
+        """Sends about 30 serializable reads per second, whether or not they succeed."""
+        body = json.dumps({"key": encode(key), "serializable": True}).encode()
+        stop = threading.Event()
+
+        def read():
+            while not stop.wait(0.03):
+                request(f"http://{self.address}/v3/kv/range", body, headers={"Grpc-Timeout": "1S"})
+        thread = threading.Thread(target=read)
+        thread.start()
+        self.addCleanup(thread.join)
+        self.addCleanup(stop.set)
+
+    def synodctl(self, *arguments):
+        result = self.cluster.synodctl(*arguments)
+        self.assertEqual(result.returncode, 0, result.stderr)
+
+    def control(self, change):
+        """Makes a change as another operator."""
+        status, body = request(f"{self.url}/control/{change}", b"", headers={"Origin": self.url})
+        self.assertEqual(status, 200, body)
+
+    def shares(self):
+        """Returns each backend's state, and its share in the topology and in the table."""
+        nodes, rows = self.browser.evaluate("""[
+            [...document.querySelectorAll('.node')].map(node => ['.title strong',
+                '.title > :last-child', '.share strong'].map(s => node.querySelector(s).innerText)),
+            [...document.querySelectorAll('[data-label=Share]')].map(cell => cell.firstChild.data)]""")
+        return {name: (state, share, row) for (name, state, share), row in zip(nodes, rows)}
 
     def expect_log(self, pattern):
         self.await_match(pattern, self.cluster.balancer.log_path.read_text)
@@ -75,7 +107,7 @@ class ConsoleTest(PageTestCase):
         self.expect("#move", "1 of 1 keys")
         self.expect("#shards", r"/<iframe>\\xff")
         self.expect("#timeline", "Move completed: /pods from root to s1")
-        self.expect("#pools", "^root .* s1 ")
+        self.expect("#pools", "^All shards .* root .* s1 ")
         self.expect("#summary", "Backends ready 2 of 2")
 
         def total_includes_shard():
@@ -90,6 +122,163 @@ class ConsoleTest(PageTestCase):
         shard.kill()
         self.expect("#verdict", "^Critical.*s1")
         self.check_page("shards-phone", width=390, color_scheme="dark")
+
+    def test_first_page_covers_all_shards_and_charges_faults_to_their_shard(self):
+        self.start(["n1"], "--console-controls")
+        shard = self.enterContext(Cluster(self.options.programs, size=1)).nodes[0]
+        shard.start()
+        shard.wait_until_ready()
+        self.synodctl("shard", "add", "s1", f"--shard-endpoints=http://{shard.client_address}")
+        self.synodctl("shard", "move", "/busy", "--to=s1", "--observe=0s")
+        self.start_reads("/busy/key")
+        self.expect("#topology", r"(9\d|100)% of calls n1 leader ready s1")
+        self.expect("#throughput .legend", r"s1 [1-9]\d")
+
+        # Both shards have a member named n1.
+        self.browser.click("[aria-label='Drain n1 of s1']")
+        self.apply("s1 n1 drained")
+        self.assertFalse(self.state()["backends"][0]["drained"])
+        self.control("undrain?pool=default/s1&backend=n1")
+
+        shard.kill()
+        self.expect("#pools", "^All shards critical root healthy s1 critical$")
+        self.expect("#shards tbody tr:last-child [data-label='Errors/s']", r"[1-9]")
+        self.expect("#shards tr:first-child [data-label='Errors/s']", "^0$")
+        self.expect("#errors .legend", "UNAVAILABLE|DEADLINE_EXCEEDED")
+        self.check_page("shard-down", width=1100)
+        shard.start()
+        self.expect("#timeline", "s1 n1 is the leader at ballot [2-9]")
+
+        self.browser.click("#pools a:nth-child(2)")
+        self.expect("#pools [aria-current=true]", "^root")
+        self.expect("#throughput", "calls")
+        self.assertNotRegex(self.browser.text("#errors"), "UNAVAILABLE|DEADLINE_EXCEEDED")
+        self.assertNotIn("s1", self.browser.text("#topology, #backends"))
+        self.browser.click("#pools a:nth-child(3)")
+        self.expect("#pools [aria-current=true]", "^s1")
+        self.browser.click("#state-link")
+        self.expect("body", '"pool": "default/s1"')
+
+    def test_backend_has_no_share_as_soon_as_its_state_changes(self):
+        self.start(["n1", "n2", "n3"], "--console-controls", "--policy=round_robin",
+                   "--slow-start=0s")
+        self.start_reads("key")
+        node = self.cluster.followers()[0]
+        for stop, resume in (
+                (lambda: self.control(f"drain?backend={node.name}"),
+                 lambda: self.control(f"undrain?backend={node.name}")),
+                (lambda: node.send_signal(signal.SIGSTOP), lambda: node.send_signal(signal.SIGCONT)),
+                (node.kill, lambda: None)):
+            self.expect("#topology", rf"[1-9]\d*% of calls {node.name} ready")
+            stop()
+            shown = wait_for("the new state", lambda: (
+                (entry := self.shares()[node.name])[0] != "ready" and entry))
+            self.assertEqual(shown[1:], ("0%", "0%"))
+            resume()
+
+    def test_names_the_cause_and_links_to_its_runbook(self):
+        self.start(["n1"], "--console-controls")
+        self.synodctl("member", "add", "n2", "--learner", f"--peer-urls=http://{free_address()}")
+        self.expect("#problems", "not started.* Start the new member")
+        self.control("drain?backend=n1")
+        self.expect("#problems li:first-child", "^critical.* lb undrain' for at least one backend")
+        self.browser.click("#problems li:first-child a")
+        self.expect("#runbooks .selected", "^Backend drained Warning. An operator")
+        self.assertNotRegex(self.browser.text("#runbooks"), r"\]\(|\*\*|`|\|")
+        self.check_rendering("runbooks", self.url, 1360, "light")
+
+        kinds = re.findall(r'\{Kind::k\w+, "(\w+)"',
+                           (ROOT / "common/diagnosis/findings.cc").read_text())
+        self.assertIn("no_quorum", kinds)
+        self.assertEqual(self.browser.evaluate(
+            f"import('/console/overview.js').then(({{runbookLink}}) => {kinds}"
+            ".filter(kind => !document.querySelector(runbookLink(kind).hash)))"), [])
+
+    def test_drained_backend_that_crashes_shows_why_it_is_down(self):
+        self.start(["n1"], "--console-controls")
+        self.control("drain?backend=n1")
+        self.nodes["n1"].kill()
+        self.expect("#backends [data-label=State]", "^down drained (?!by)")
+
+    def test_follows_pools_through_reloads(self):
+        cluster = self.enterContext(Cluster(self.options.programs, size=1))
+        balancer, self.url = cluster.balancer, cluster.balancer.metrics_url
+        config = cluster.directory / "balancer.json"
+        config.write_text(json.dumps({
+            "pools": {"stable": {"backends": cluster.nodes[0].client_address},
+                      "canary": {"backends": "etcd:///canary"}},
+            "routes": [{"name": [{"service": "shop.Cart"}], "split": {"stable": 9, "canary": 1}}]}))
+        balancer.flags.append(f"--config-file={config}")
+        cluster.start()
+        self.browser.open(self.url + "/?pool=canary")
+        self.expect("#verdict", "^Warning: no backend is registered; no calls depend on this pool")
+        self.expect("#no-backends", "The pool has no backends")
+        ready = {labels["pool"]: value
+                 for labels, value in balancer.metrics()["synod_balancer_ready_backends"].samples}
+        self.assertEqual(ready, {"default": 1, "stable": 1, "canary": 0})
+        cluster.nodes[0].send_signal(signal.SIGSTOP)
+        self.expect("#verdict", "^Critical")
+        cluster.nodes[0].send_signal(signal.SIGCONT)
+
+        config.write_text("{}")
+        balancer.send_signal(signal.SIGHUP)
+        self.expect("#verdict", "^Unknown: the balancer has no such pool")
+        self.browser.click("#problems a")
+        self.expect("#verdict", "^Healthy")
+
+        config.write_text('{"pools": {"a": {"<iframe>": 1}}}')
+        balancer.send_signal(signal.SIGHUP)
+        self.expect("#diagnosis", "^Warning: the balancer rejected its configuration.*<iframe>")
+        config.write_text("{}")
+        balancer.send_signal(signal.SIGHUP)
+        self.expect("#verdict", "^Healthy")
+
+    def test_controls_act_on_what_the_operator_chose(self):
+        self.start(["n1", "n2"], "--console-controls")
+        self.control("weights?weights=n1=5,n2=3")
+        self.expect("#backends [data-label=Weight]", "^5 3$")
+        self.browser.click("[data-sort=Weight]")
+        self.browser.evaluate("document.querySelector('[aria-label=\"Drain n2\"]').focus()")
+        self.control("weights?weights=n1=5,n2=7")
+        self.expect("#backends [data-label=Weight]", "^7 5$")
+        self.assertEqual(self.browser.evaluate("document.activeElement.ariaLabel"), "Drain n2")
+
+        self.browser.click("[data-action=weights]")
+        self.control("weights?weights=n1=5,n2=9")
+        self.browser.type("dialog input", "2")
+        self.apply("Weights set to n1=2")
+        self.assertEqual(self.state()["static_weights"], {"n1": 2, "n2": 9})
+
+        # Holds the reply to the next change.
+        self.browser.evaluate("""void (window.fetch = (original => (url, options) =>
+            options.method !== 'POST' ? original(url, options) : original(url, options).then(
+                reply => new Promise(resolve => { window.release = () => resolve(reply); }))
+            )(window.fetch))""")
+        self.browser.click("[aria-label='Drain n1']")
+        self.browser.click("#dialog-apply")
+        wait_for("the reply", lambda: self.browser.evaluate("'release' in window"))
+        self.browser.click("#dialog-cancel")
+        self.browser.click("[data-action=policy]")
+        self.browser.evaluate("new Promise(resolve => { release(); setTimeout(resolve); })")
+        self.assertIn("Change the policy", self.browser.text("dialog[open]"))
+        self.assertFalse(self.browser.evaluate("document.querySelector('#dialog-apply').disabled"))
+
+    def test_layout_holds_with_controls_errors_and_filters(self):
+        self.start(["n1"], "--console-controls")
+
+        def color_after_failure(status, body):
+            request(f"http://{self.address}/v3/kv/range", json.dumps(body).encode())
+            self.expect("#errors .legend", status)
+            return self.browser.evaluate("[...document.querySelectorAll('#errors li')]"
+                                         ".find(li => /OUT_OF_RANGE/.test(li.innerText)).className")
+        self.assertEqual(color_after_failure("OUT_OF_RANGE", {"key": encode("a"), "revision": 99}),
+                         color_after_failure("INVALID_ARGUMENT", {}))
+        self.start_load()
+        self.expect("#backends", f"{_LATENCY} / {_LATENCY} {_LATENCY} / {_LATENCY}")
+        for width in 1081, 1100:
+            self.check_page(f"controls-{width}", width)
+        self.browser.type("#filter", "nothing")
+        self.expect("#panels", "No backend matches the filter")
 
     def test_damaged_member_is_not_shown_as_ready(self):
         self.start(["n1", "n2"])
@@ -132,7 +321,12 @@ class ConsoleTest(PageTestCase):
         self.nodes[names[0]].send_signal(signal.SIGSTOP)
         self.expect("#verdict", "^Critical")
         self.expect("#summary", "2 down Leader None")
+        self.expect("#summary", r"Errors per second [1-9]")
+        self.assertNotIn("No errors", self.browser.text("#errors"))
         self.expect("#errors", "UNAVAILABLE")
+        self.expect("#topology", "% reach no backend")
+        for name, (_, in_topology, in_table) in self.shares().items():
+            self.assertEqual(in_topology, in_table, name)
         self.check_page("dark", color_scheme="dark")
 
     def test_reports_alarm_and_lost_contact(self):

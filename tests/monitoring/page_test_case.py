@@ -10,6 +10,9 @@ import unittest
 from browser import Browser
 from launch.process import ROOT, TLS, wait_for
 
+_FIND_FAINT_BADGES = pathlib.Path(__file__).with_name("badge_contrast.js").read_text().partition(
+    "export default ")[2]
+
 
 class PageTestCase(unittest.TestCase):
     options = None
@@ -47,6 +50,7 @@ class PageTestCase(unittest.TestCase):
             "[...document.querySelectorAll('td')].map(cell => cell.getBoundingClientRect())"
             f".filter(box => box.width === 0 || box.right > {width})")
         self.assertEqual(clipped_cells, [])
+        self.assertEqual(self.browser.evaluate(f"({_FIND_FAINT_BADGES})()"), [])
         origins = self.browser.evaluate(
             "performance.getEntriesByType('resource').map(entry => new URL(entry.name).origin)")
         self.assertEqual(set(origins), {origin})
