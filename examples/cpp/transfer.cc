@@ -1,9 +1,8 @@
-// Moves an amount between two accounts exactly once, even if a response is lost.
+// Moves an amount between two accounts once for each ID, however often it is run.
 #include <chrono>
 #include <cstdint>
 #include <iostream>
 #include <limits>
-#include <random>
 #include <string>
 #include <thread>
 
@@ -16,80 +15,98 @@ namespace {
 
 using etcdserverpb::KV;
 
-constexpr int kMaxAttempts = 6;
+constexpr int kMaxFailures = 6;
 
-// Executes the transaction once. `revision` must come from a recent response.
-etcdserverpb::TxnResponse Commit(KV::Stub& kv, const etcdserverpb::TxnRequest& request,
-                                 int64_t revision) {
-  // All attempts carry the same ID, so a retry receives the result of the first execution.
-  std::random_device random;
-  const std::string id = absl::StrCat(revision, "/", random(), "-", random(), "-", random());
-  for (int attempt = 1;; ++attempt) {
-    const auto context = NewContext();
-    context->AddMetadata("synod-request-id", id);
-    etcdserverpb::TxnResponse response;
-    const grpc::Status status = kv.Txn(context.get(), request, &response);
-    if (status.ok()) return response;
-    const bool retryable =
-        status.error_code() == grpc::UNAVAILABLE || status.error_code() == grpc::DEADLINE_EXCEEDED;
-    if (!retryable || attempt == kMaxAttempts) {
-      Fail("the transfer may or may not have been applied: " + status.error_message());
-    }
-    std::cerr << "retrying with the same request ID: " << status.error_message() << "\n";
-    std::this_thread::sleep_for(std::chrono::milliseconds(100 << attempt));
-  }
+struct Transfer {
+  std::string id;
+  std::string source;
+  std::string target;
+  int64_t amount = 0;
+
+  std::string Describe() const { return absl::StrCat(amount, " from ", source, " to ", target); }
+};
+
+// Reads the key of `entry` into it. A missing key has the mod_revision 0.
+grpc::Status Read(KV::Stub& kv, mvccpb::KeyValue& entry) {
+  etcdserverpb::RangeRequest request;
+  request.set_key(entry.key());
+  etcdserverpb::RangeResponse response;
+  const grpc::Status status = kv.Range(NewContext().get(), request, &response);
+  if (!response.kvs().empty()) entry = response.kvs(0);
+  return status;
 }
 
-// Reads an account and extends `request` to add `change` to the balance, provided that the account
-// is not modified in the meantime. Returns the revision of the read.
-int64_t AddUpdate(KV::Stub& kv, const std::string& account, int64_t change,
-                  etcdserverpb::TxnRequest& request) {
-  etcdserverpb::RangeRequest range;
-  range.set_key(account);
-  etcdserverpb::RangeResponse read;
-  Check(kv.Range(NewContext().get(), range, &read));
-  if (read.kvs().empty()) Fail(account + " does not exist");
-  int64_t balance = 0;
-  if (!absl::SimpleAtoi(read.kvs(0).value(), &balance) || balance < 0 ||
-      change > std::numeric_limits<int64_t>::max() - balance) {
-    Fail(account + " has an invalid balance or would overflow");
-  }
-  if (balance + change < 0) Fail(account + " has insufficient funds");
-
+// Adds a put to `request`, on the condition that the key is unchanged since `entry` was read.
+void AddWrite(const mvccpb::KeyValue& entry, const std::string& value,
+              etcdserverpb::TxnRequest& request) {
   etcdserverpb::Compare* unchanged = request.add_compare();
-  unchanged->set_key(account);
+  unchanged->set_key(entry.key());
   unchanged->set_target(etcdserverpb::Compare::MOD);
   unchanged->set_result(etcdserverpb::Compare::EQUAL);
-  unchanged->set_mod_revision(read.kvs(0).mod_revision());
+  unchanged->set_mod_revision(entry.mod_revision());
   etcdserverpb::PutRequest* put = request.add_success()->mutable_request_put();
-  put->set_key(account);
-  put->set_value(std::to_string(balance + change));
-  return read.header().revision();
+  put->set_key(entry.key());
+  put->set_value(value);
 }
 
-// Returns false, without any effect, if another client changed an account in the meantime.
-bool TryTransfer(KV::Stub& kv, const std::string& source, const std::string& target,
-                 int64_t amount) {
+std::string NewBalance(const mvccpb::KeyValue& account, int64_t change) {
+  if (account.mod_revision() == 0) Fail(account.key() + " does not exist");
+  int64_t balance = 0;
+  if (!absl::SimpleAtoi(account.value(), &balance) || balance < 0 ||
+      change > std::numeric_limits<int64_t>::max() - balance) {
+    Fail(account.key() + " has an invalid balance or would overflow");
+  }
+  if (balance + change < 0) Fail(account.key() + " has insufficient funds");
+  return std::to_string(balance + change);
+}
+
+// Leaves `done` false, without any effect, if another client changed a key in the meantime.
+grpc::Status TryTransfer(KV::Stub& kv, const Transfer& transfer, bool& done) {
+  mvccpb::KeyValue source, target, marker;
+  source.set_key(transfer.source);
+  target.set_key(transfer.target);
+  marker.set_key("transfers/" + transfer.id);
+  // The marker is read last. If it is missing, the balances do not include this transfer.
+  for (mvccpb::KeyValue* entry : {&source, &target, &marker}) {
+    if (const grpc::Status status = Read(kv, *entry); !status.ok()) return status;
+  }
+  if (marker.mod_revision() != 0) {
+    if (marker.value() != transfer.Describe()) Fail("the ID was used for another transfer");
+    done = true;
+    return grpc::Status::OK;
+  }
+
   etcdserverpb::TxnRequest request;
-  AddUpdate(kv, source, -amount, request);
-  const int64_t revision = AddUpdate(kv, target, amount, request);
-  return Commit(kv, request, revision).succeeded();
+  AddWrite(marker, transfer.Describe(), request);
+  AddWrite(source, NewBalance(source, -transfer.amount), request);
+  AddWrite(target, NewBalance(target, transfer.amount), request);
+  etcdserverpb::TxnResponse response;
+  const grpc::Status status = kv.Txn(NewContext().get(), request, &response);
+  done = status.ok() && response.succeeded();
+  return status;
 }
 
 }  // namespace
 
 int main(int argc, char** argv) {
-  if (argc != 4) Fail("usage: transfer SOURCE TARGET AMOUNT");
-  const std::string source = argv[1];
-  const std::string target = argv[2];
-  int64_t amount = 0;
-  if (!absl::SimpleAtoi(argv[3], &amount) || amount <= 0 || source == target) {
-    Fail("expected two different accounts and a positive amount");
+  if (argc != 5) Fail("usage: transfer ID SOURCE TARGET AMOUNT");
+  Transfer transfer{.id = argv[1], .source = argv[2], .target = argv[3]};
+  if (!absl::SimpleAtoi(argv[4], &transfer.amount) || transfer.amount <= 0 || transfer.id.empty() ||
+      transfer.source == transfer.target) {
+    Fail("expected an ID, two different accounts and a positive amount");
   }
 
   const auto kv = KV::NewStub(Connect());
-  while (!TryTransfer(*kv, source, target, amount)) {
-    std::cerr << "an account has changed; starting over\n";
+  int failures = 0;
+  for (bool done = false; !done;) {
+    const grpc::Status status = TryTransfer(*kv, transfer, done);
+    if (status.ok()) continue;
+    const bool retryable =
+        status.error_code() == grpc::UNAVAILABLE || status.error_code() == grpc::DEADLINE_EXCEEDED;
+    if (!retryable || ++failures == kMaxFailures)
+      Fail("the outcome is unknown; repeat with the same ID: " + status.error_message());
+    std::cerr << "starting over: " << status.error_message() << "\n";
+    std::this_thread::sleep_for(std::chrono::milliseconds(100 << failures));
   }
-  std::cout << "moved " << amount << " from " << source << " to " << target << "\n";
+  std::cout << "moved " << transfer.Describe() << "\n";
 }

@@ -1,9 +1,8 @@
-// Transfer moves an amount between two accounts exactly once, even if a response is lost.
+// Transfer moves an amount between two accounts once for each ID, however often it is run.
 package main
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"log"
@@ -15,103 +14,104 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"examples/internal/connect"
 )
 
-const maxAttempts = 6
+const maxFailures = 6
+
+type transfer struct {
+	id, source, target string
+	amount             int
+}
+
+func (t transfer) String() string {
+	return fmt.Sprintf("%d from %s to %s", t.amount, t.source, t.target)
+}
 
 func main() {
 	log.SetFlags(0)
-	if len(os.Args) != 4 {
-		log.Fatal("usage: transfer SOURCE TARGET AMOUNT")
+	if len(os.Args) != 5 {
+		log.Fatal("usage: transfer ID SOURCE TARGET AMOUNT")
 	}
-	source, target := os.Args[1], os.Args[2]
-	amount, err := strconv.Atoi(os.Args[3])
-	if err != nil || amount <= 0 || source == target {
-		log.Fatal("expected two different accounts and a positive amount")
+	amount, err := strconv.Atoi(os.Args[4])
+	t := transfer{id: os.Args[1], source: os.Args[2], target: os.Args[3], amount: amount}
+	if err != nil || t.id == "" || t.amount <= 0 || t.source == t.target {
+		log.Fatal("expected an ID, two different accounts and a positive amount")
 	}
-	if err := run(context.Background(), source, target, amount); err != nil {
+	if err := run(context.Background(), t); err != nil {
 		log.Fatal(err)
 	}
+	fmt.Println("moved", t)
 }
 
-func run(ctx context.Context, source, target string, amount int) error {
+func run(ctx context.Context, t transfer) error {
 	client, err := connect.FromEnv()
 	if err != nil {
 		return err
 	}
 	defer client.Close()
 
-	for {
-		txn, revision, err := prepare(ctx, client, map[string]int{source: -amount, target: amount})
-		if err != nil {
+	for failures := 0; ; {
+		done, err := attempt(ctx, client, t)
+		if done || (err != nil && !isRetryable(err)) {
 			return err
 		}
-		succeeded, err := commit(ctx, client, txn, revision)
-		if err != nil {
-			return fmt.Errorf("the transfer may or may not have been applied: %w", err)
+		if err == nil {
+			continue
 		}
-		if succeeded {
-			fmt.Printf("moved %d from %s to %s\n", amount, source, target)
-			return nil
+		if failures++; failures == maxFailures {
+			return fmt.Errorf("the outcome is unknown; repeat with the same ID: %w", err)
 		}
-		log.Print("an account has changed; starting over")
+		log.Printf("starting over: %v", err)
+		time.Sleep(100 * time.Millisecond << failures)
 	}
 }
 
-// prepare reads the accounts. It returns a transaction that applies the changes unless an account
-// is modified in the meantime, and the revision of the last read.
-func prepare(ctx context.Context, kv clientv3.KV, changes map[string]int) (clientv3.Op, int64, error) {
+// attempt returns false, without any effect, if another client changed a key in the meantime.
+func attempt(ctx context.Context, kv clientv3.KV, t transfer) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, connect.Timeout)
 	defer cancel()
-	var unchanged []clientv3.Cmp
-	var puts []clientv3.Op
-	var revision int64
-	for account, change := range changes {
-		read, err := kv.Get(ctx, account)
-		if err != nil {
-			return clientv3.Op{}, 0, err
-		}
-		if len(read.Kvs) == 0 {
-			return clientv3.Op{}, 0, fmt.Errorf("%s does not exist", account)
-		}
-		balance, err := strconv.Atoi(string(read.Kvs[0].Value))
-		if err != nil || balance < 0 || change > math.MaxInt-balance {
-			return clientv3.Op{}, 0, fmt.Errorf("%s has an invalid balance or would overflow", account)
-		}
-		if balance+change < 0 {
-			return clientv3.Op{}, 0, fmt.Errorf("%s has insufficient funds", account)
-		}
-		unchanged = append(unchanged,
-			clientv3.Compare(clientv3.ModRevision(account), "=", read.Kvs[0].ModRevision))
-		puts = append(puts, clientv3.OpPut(account, strconv.Itoa(balance+change)))
-		revision = read.Header.Revision
-	}
-	return clientv3.OpTxn(unchanged, puts, nil), revision, nil
-}
 
-// commit executes txn once and reports whether its comparisons held. The revision must come from a
-// recent response.
-func commit(ctx context.Context, kv clientv3.KV, txn clientv3.Op, revision int64) (bool, error) {
-	// All attempts carry the same ID, so a retry receives the result of the first execution.
-	id := fmt.Sprintf("%d/%s", revision, rand.Text())
-	ctx = metadata.AppendToOutgoingContext(ctx, "synod-request-id", id)
-	for attempt := 1; ; attempt++ {
-		attemptCtx, cancel := context.WithTimeout(ctx, connect.Timeout)
-		response, err := kv.Do(attemptCtx, txn)
-		cancel()
-		if err == nil {
-			return response.Txn().Succeeded, nil
-		}
-		if !isRetryable(err) || attempt == maxAttempts {
+	// The marker is read last. If it is missing, the balances do not include this transfer.
+	marker := "transfers/" + t.id
+	reads := map[string]*clientv3.GetResponse{}
+	for _, key := range []string{t.source, t.target, marker} {
+		read, err := kv.Get(ctx, key)
+		if err != nil {
 			return false, err
 		}
-		log.Printf("retrying with the same request ID: %v", err)
-		time.Sleep(100 * time.Millisecond << attempt)
+		reads[key] = read
 	}
+	if found := reads[marker].Kvs; len(found) > 0 {
+		if string(found[0].Value) != t.String() {
+			return false, errors.New("the ID was used for another transfer")
+		}
+		return true, nil
+	}
+
+	// A missing key has the revision 0.
+	unchanged := []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(marker), "=", 0)}
+	puts := []clientv3.Op{clientv3.OpPut(marker, t.String())}
+	for account, change := range map[string]int{t.source: -t.amount, t.target: t.amount} {
+		found := reads[account].Kvs
+		if len(found) == 0 {
+			return false, fmt.Errorf("%s does not exist", account)
+		}
+		balance, err := strconv.Atoi(string(found[0].Value))
+		if err != nil || balance < 0 || change > math.MaxInt-balance {
+			return false, fmt.Errorf("%s has an invalid balance or would overflow", account)
+		}
+		if balance+change < 0 {
+			return false, fmt.Errorf("%s has insufficient funds", account)
+		}
+		unchanged = append(unchanged,
+			clientv3.Compare(clientv3.ModRevision(account), "=", found[0].ModRevision))
+		puts = append(puts, clientv3.OpPut(account, strconv.Itoa(balance+change)))
+	}
+	response, err := kv.Txn(ctx).If(unchanged...).Then(puts...).Commit()
+	return err == nil && response.Succeeded, err
 }
 
 // isRetryable handles the three kinds of errors that the library returns: gRPC statuses, etcd's
