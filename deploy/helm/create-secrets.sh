@@ -50,10 +50,12 @@ issue() {
     kubectl apply --namespace "$namespace" --server-side -f -
 }
 
-service=$name.$namespace
+balancer_names=DNS:localhost
+for host in "$name"{,-services}{,".$namespace"{,.svc,.svc.cluster.local}}; do
+  balancer_names+=,DNS:$host
+done
 issue peer peer synod-peer "DNS:*.$namespace.svc"
 issue node client synod-node "DNS:*.$namespace.svc"
-issue balancer client synod-balancer \
-  "DNS:$name,DNS:$service,DNS:$service.svc,DNS:$service.svc.cluster.local,DNS:localhost"
+issue balancer client synod-balancer "$balancer_names"
 issue admin client root
 for user in "$@"; do issue "$user" client "$user"; done

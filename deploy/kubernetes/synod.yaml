@@ -68,6 +68,31 @@ spec:
       ports:
         - { protocol: TCP, port: http-admin }
 ---
+# Callers that only this policy admits cannot reach the store.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: "synod-services"
+  namespace: "synod"
+  labels:
+    app.kubernetes.io/component: balancer
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: "synod"
+      app.kubernetes.io/instance: "synod"
+      app.kubernetes.io/component: balancer
+  policyTypes: [Ingress]
+  ingress:
+    - ports:
+        - { protocol: TCP, port: grpc-services }
+      from:
+        - podSelector: {}
+        - namespaceSelector:
+            matchLabels: { synod.synod/service-client: "true" }
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -115,6 +140,22 @@ metadata:
     app.kubernetes.io/instance: synod
     app.kubernetes.io/name: synod
 automountServiceAccountToken: false
+---
+# The balancers reload this file, so their pod template must not depend on its contents.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: "synod-balancer"
+  namespace: "synod"
+  labels:
+    app.kubernetes.io/component: balancer
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
+data:
+  balancer.json: |
+    {
+      "policy": "performance"
+    }
 ---
 # Nodes read this list when they start. It is not part of the pod templates, so that changing the
 # number of voters does not restart any node.
@@ -179,6 +220,25 @@ spec:
     app.kubernetes.io/component: balancer
   ports:
     - { name: grpc, port: 2379, targetPort: grpc }
+---
+# Reaches the users' own services, but never the store.
+apiVersion: v1
+kind: Service
+metadata:
+  name: "synod-services"
+  namespace: "synod"
+  labels:
+    app.kubernetes.io/component: balancer
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
+spec:
+  type: ClusterIP
+  selector:
+    app.kubernetes.io/name: "synod"
+    app.kubernetes.io/instance: "synod"
+    app.kubernetes.io/component: balancer
+  ports:
+    - { name: grpc, port: 50051, targetPort: grpc-services }
 ---
 apiVersion: v1
 kind: Service
@@ -408,17 +468,22 @@ spec:
           command: [synod-balancer]
           args:
             - --listen=0.0.0.0:2379
+            - --service-listen=0.0.0.0:50051
             - --backends=synod-node-0.$(POD_NAMESPACE).svc:2379,synod-node-1.$(POD_NAMESPACE).svc:2379,synod-node-2.$(POD_NAMESPACE).svc:2379
             - --advertise-client-urls=http://synod.$(POD_NAMESPACE).svc:2379
-            - --policy=performance
+            - --config-file=/etc/synod/config/balancer.json
+            - --watch-config-file
             - --threads=2
             - --admin-listen=0.0.0.0:2381
-            # Changing the routing requires kubectl exec or kubectl port-forward.
+            # The admin service is reachable only with kubectl exec or kubectl port-forward.
             - --admin-grpc-listen=127.0.0.1:2382
           env:
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
+          volumeMounts:
+            - { name: balancer-config, mountPath: /etc/synod/config, readOnly: true }
           ports:
             - { name: grpc, containerPort: 2379 }
+            - { name: grpc-services, containerPort: 50051 }
             - { name: http-admin, containerPort: 2381 }
           # The Service still routes connections to a terminating pod for a short time. Delay the
           # shutdown, because a draining balancer does not accept connections.
@@ -439,6 +504,8 @@ spec:
             periodSeconds: 1
             timeoutSeconds: 3
             failureThreshold: 5
+      volumes:
+        - { name: balancer-config, configMap: { name: synod-balancer } }
 ---
 apiVersion: apps/v1
 kind: Deployment

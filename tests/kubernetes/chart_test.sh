@@ -53,10 +53,15 @@ expect_claims_kept() {
   [ ! -s "$work/claims" ] || fail "a sync can delete these claims:"$'\n'"$(cat "$work/claims")"
 }
 
+# balancer_file VALUES: prints the balancers' configuration file.
+balancer_file() { render "$1" balancer | sed -n '/^  balancer.json:/,/^---/s/^    //p'; }
+
 # expect_valid_flags VALUES TEMPLATE PROGRAM: the program accepts the flags that a pod would get.
 expect_valid_flags() {
   local seeds flags
   seeds=$(render "$1" seeds)
+  mkdir -p "$work/config"
+  balancer_file "$1" > "$work/config/balancer.json"
   mapfile -t flags < <(render "$1" "$2" | sed -nE 's/^ *- "?(--[^"]*)"?$/\1/p' | sed "
     s|\$(POD_NAME)|synod-$2-0|; s|\$(POD_NAMESPACE)|synod|g; s|=/etc/synod|=$work|
     s|\$(POD_UID)|0f8fad5b-d9cb-469f-a165-70867728950e|
@@ -83,8 +88,11 @@ everything+=,networkPolicy.clients[0].ipBlock.cidr=::/0
 everything+=,monitoring.podMonitor.enabled=true,monitoring.rules.enabled=true
 everything+=,monitoring.dashboard.enabled=true
 shards='shards[0].name=s1,shards[1].name=s2,shards[1].replicas=1,shards[1].storage.size=7Gi'
+routing=balancer.pools.a.backends=etcd:///a,balancer.routes[0].pool=a,balancer.policy=weighted
+routing+=,balancer.routes[0].name[0].service=A,balancer.weights.synod-node-0=1000
 helm lint --quiet --strict --kube-version 1.34.0 $chart
-helm lint --quiet --strict --kube-version 1.34.0 $chart --set "$everything,$shards"
+helm lint --quiet --strict --kube-version 1.34.0 $chart \
+  --set "$everything,$shards,$routing,fullnameOverride=synod"
 
 deploy/helm/render-manifests.sh | diff deploy/kubernetes/synod.yaml - ||
   fail "run: deploy/helm/render-manifests.sh > deploy/kubernetes/synod.yaml"
@@ -96,15 +104,27 @@ if [ -n "$programs" ]; then
   grep -qF "synod:$release}" deploy/docker/compose.yaml || fail "compose.yaml must use $release"
   deploy/local/certificates.sh "$work/tls" tls
   deploy/local/certificates.sh "$work/peer-tls" tls
-  for values in nodes.replicas=1,readReplicas.replicas=1 "$everything"; do
+  for values in nodes.replicas=1,readReplicas.replicas=1 "$everything,$routing"; do
     expect_valid_flags "$values" node synod-node
     expect_valid_flags "$values" replica synod-node
     expect_valid_flags "$values" balancer synod-balancer
   done
 fi
 
-expect 'balancer.pools.a.backends=etcd:///a,balancer.routes[0].pool=a,balancer.secrets[0]=b' \
-  balancer 1 '--pools={\"a\":{\"backends\":\"etcd:///a\"}}' 1 '--routes=[{' 1 /etc/synod/secrets/b
+# The routing is in a file that no flag overrides, and the reconciler validates it.
+balancer_file "$routing" | jq -e '. == {
+  policy: "weighted", weights: "synod-node-0=1000", pools: {a: {backends: "etcd:///a"}},
+  routes: [{name: [{service: "A"}], pool: "a"}]}' > /dev/null || fail "$(balancer_file "$routing")"
+expect "$routing,balancer.secrets[0]=b" balancer 1 --watch-config-file 0 --policy 0 --weights \
+  0 --pools 0 --routes 1 /etc/synod/secrets/b 0 subPath
+expect "$routing,$shards" reconciler 1 --check-config 0 --config-file 1 '--routes=[{' \
+  1 '--pools={\"a\":{\"backends\":\"etcd:///a\"}}' 1 --weights=synod-node-0=1000
+expect_rejected balancer.weights.synod-node-3=1 "the members are synod-node-0, synod-node-1"
+# Settings that cannot be in the file become flags.
+# shellcheck disable=SC2016 # Kubernetes expands the variable.
+expect "$routing"',balancer.pools.a.zone=$(ZONE)' balancer 1 --pools 0 '"pools"' 0 --routes
+expect "$routing,balancer.extraArgs={--config-file=/a}" balancer 1 --config-file 1 --pools \
+  1 --policy=weighted
 
 recipient=synod-public-$(printf '%072d' 0)
 [ -z "$programs" ] || recipient=$("$programs/synodctl" backup keygen "$work/backup.key" 2> /dev/null)
@@ -127,7 +147,7 @@ expect "$everything,$agent,$s3,$from_archive" backup-agent 0 VolumeClaim 4 --s3-
   1 'secretName: "synod-admin-tls"' 1 SYNODCTL_PASSWORD 1 'name: "e", key: AWS_SECRET_ACCESS_KEY'
 expect "$everything,$agent" backup 2 "--recipient=$recipient"
 expect "$everything,$agent" monitoring 1 "port: http-backup" 1 "replacement: synod-backup-agent"
-expect "$agent" network-policy 3 "kind: NetworkPolicy" 1 "port: http-backup"
+expect "$agent" network-policy 4 "kind: NetworkPolicy" 1 "port: http-backup"
 expect "$from_archive,restore.revision=3000000001" node 1 --rev=3000000001 1 --if-empty \
   1 'claimName: "synod-archive"' 1 --identity= 1 'secretName: "g"'
 expect "$from_file" node 1 'claimName: "synod-backup"' 0 --bump-revision
@@ -170,6 +190,8 @@ diff <(pod_templates nodes.replicas=3,readReplicas.replicas=1) \
   fail "the pod templates depend on the number of replicas"
 diff <(pod_templates "$everything") <(pod_templates "$everything,$shards") ||
   fail "the pod templates depend on the shards"
+diff <(pod_templates "$everything") <(pod_templates "$everything,$routing") ||
+  fail "the pod templates depend on the routing"
 
 expect_rejected 'shards[0].name=root' name
 expect_rejected 'shards[0].name=s-0' name
@@ -179,7 +201,7 @@ expect "$everything,$shards,shards[1].onePerMachine=false,nodes.storage.classNam
   2 "kind: StatefulSet" 16 "kind: Service" 1 PodDisruptionBudget 1 podAntiAffinity 1 7Gi \
   2 'storageClassName: "fast"' 1 token=synod-shard-s1 3 synod-shard-s1-seeds 0 synod-node-0 \
   23 "resource-policy: keep" # All 21 objects and both claims.
-expect "$shards" network-policy 4 "kind: NetworkPolicy" 1 "values: [shard-s1]"
+expect "$shards" network-policy 5 "kind: NetworkPolicy" 1 "values: [shard-s1]"
 expect "$everything,$shards" reconciler 1 --shard=s2 1 --keep=synod-shard-s2-0 5 SYNODCTL_PASSWORD \
   3 "kind: Deployment" 1 --shard-endpoints=https://synod-shard-s2-0.synod.svc:2379
 expect "$everything,$shards" monitoring 2 "targetLabel: shard"
@@ -195,12 +217,22 @@ expect "$everything" certificates 6 "kind: Certificate" 2 "isCA: true" 1 '"name"
 issuers=tls.certManager.clientIssuerRef.name=one,tls.certManager.peerIssuerRef.name=two
 expect "$everything,$issuers" certificates 0 "kind: Issuer" 3 '"name":"one"' 1 '"name":"two"'
 expect 'ipFamilies={IPv6},ipFamilyPolicy=SingleStack' node 8 'ipFamilies: ["IPv6"]' 8 SingleStack
-expect 'ipFamilies={IPv6}' balancer 1 'ipFamilies: ["IPv6"]'
+expect 'ipFamilies={IPv6}' balancer 2 'ipFamilies: ["IPv6"]'
 
 # By default, only the release's namespace and labeled namespaces reach the balancers.
-expect fullnameOverride=kv network-policy 1 "podSelector: {}" 1 '{ kv.synod/client: "true" }'
-expect "$everything" network-policy 0 "podSelector: {}" 0 /client 1 "cidr: ::/0"
+expect fullnameOverride=kv network-policy 2 "podSelector: {}" 1 '{ kv.synod/client: "true" }' \
+  1 '{ kv.synod/service-client: "true" }'
+expect "$everything" network-policy 1 "podSelector: {}" 0 /client 1 "cidr: ::/0"
 expect_rejected balancer.service.type=LoadBalancer "requires networkPolicy.clients"
+
+# Exposing the users' services does not expose the store.
+public=balancer.userServices.type=LoadBalancer,networkPolicy.serviceClients[0].ipBlock.cidr=::/0
+expect "$public" balancer 1 "type: LoadBalancer" 1 "type: ClusterIP" \
+  1 --service-listen=0.0.0.0:50051 1 "targetPort: grpc-services" 1 "grpc-services, containerPort: 50051"
+[ "$(render "$public" network-policy | awk -v RS='\n---\n' '/cidr/' | grep -o 'port: .*')" = \
+  "port: grpc-services }" ] || fail "the callers of the services reach another port"
+expect_rejected balancer.userServices.type=NodePort "requires networkPolicy.serviceClients"
+expect "$everything" certificates 1 '"synod-services.synod.svc"'
 
 # Every cluster is recorded, and no sync can reset the record.
 expect "$shards" recorder 2 --clusters=synod-node=synod-seeds,synod-shard-s1=synod-shard-s1-seeds, \

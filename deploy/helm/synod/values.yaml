@@ -84,15 +84,17 @@ shards: []
 balancer:
   # Ignored if autoscaling is enabled.
   replicas: 2
+  # The next four values apply without a restart, within about two minutes.
   # performance, round_robin, random, weighted, least_request or ring_hash.
   policy: performance
+  # The members' weights under weighted and least_request, such as { synod-node-0: 2 }.
+  weights: {}
+  # Your own gRPC services (docs/balancer/pools.md). The cluster is the pool "default".
+  pools: {}
+  routes: []
   # The console's read-only data page (docs/balancer/console.md), only for kubectl port-forward.
   # With tls.enabled, it requires authentication, because viewers present no certificate.
   consoleData: false
-  # Other gRPC services behind the same port (docs/balancer/pools.md). The cluster is the pool
-  # "default".
-  pools: {}
-  routes: []
   # Secrets to mount under /etc/synod/secrets/NAME, such as the TLS files of a pool.
   secrets: []
   # Worker threads per pod. 0 starts one for each core of the machine.
@@ -108,8 +110,12 @@ balancer:
     maxReplicas: 6
     # Relative to the CPU request.
     targetCPUUtilizationPercentage: 80
-  # The Service that clients connect to.
+  # The Service NAME, on port 2379. It reaches the store and all pools.
   service:
+    type: ClusterIP
+    annotations: {}
+  # The Service NAME-services, on port 50051. It reaches only your own services.
+  userServices:
     type: ClusterIP
     annotations: {}
   resources:
@@ -288,9 +294,11 @@ monitoring:
 
 networkPolicy:
   enabled: true
-  # NetworkPolicy peers that may connect to the balancers. An empty list allows the namespace of the
+  # NetworkPolicy peers that may connect to the store. An empty list allows the namespace of the
   # release, and the namespaces with the label NAME.NAMESPACE/client=true.
   clients: []
+  # Likewise for the Service NAME-services, with the label NAME.NAMESPACE/service-client=true.
+  serviceClients: []
   # NetworkPolicy peers that may read metrics. An empty list allows none.
   monitoring:
     - namespaceSelector:

@@ -19,6 +19,11 @@ field must be quoted, or YAML reads 1234 as a number and no as a boolean.
 {{ include "synod.name" . }}.{{ .Release.Namespace }}/client
 {{- end -}}
 
+{{/* The label with which a namespace gets access only to the users' own services. */}}
+{{- define "synod.serviceClientLabel" -}}
+{{ include "synod.name" . }}.{{ .Release.Namespace }}/service-client
+{{- end -}}
+
 {{- define "synod.scheme" -}}
 {{- ternary "https" "http" .Values.tls.enabled -}}
 {{- end -}}

@@ -40,8 +40,11 @@ spec:
 {{- end }}
 {{- end }}
 {{- $members := list (printf "*.%s.svc" .Release.Namespace) }}
-{{- $service := printf "%s.%s" $name .Release.Namespace }}
-{{- $balancer := list $name $service (printf "%s.svc" $service) (printf "%s.svc.cluster.local" $service) "localhost" }}
+{{- $balancer := list "localhost" }}
+{{- range $service := list $name (print $name "-services") }}
+{{- $host := printf "%s.%s" $service $.Release.Namespace }}
+{{- $balancer = concat $balancer (list $service $host (print $host ".svc") (print $host ".svc.cluster.local")) }}
+{{- end }}
 {{- $dnsNames := dict "peer" $members "node" $members "balancer" (concat $balancer $values.extraDnsNames) }}
 {{- $commonNames := merge (dict "node" "synod-node" "admin" "root") .Values.tls.commonNames }}
 {{- range $role, $commonName := $commonNames }}

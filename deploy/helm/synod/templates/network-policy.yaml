@@ -68,6 +68,31 @@ spec:
       ports:
         - { protocol: TCP, port: http-admin }
     {{- end }}
+---
+# Callers that only this policy admits cannot reach the store.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  {{- include "synod.metadata" (list $ "balancer" "-services") | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- include "synod.labels" (list $ "balancer") | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - ports:
+        - { protocol: TCP, port: grpc-services }
+      from:
+        {{- with $values.serviceClients }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
+        {{- if ne .Values.balancer.userServices.type "ClusterIP" }}
+        {{- fail "balancer.userServices.type requires networkPolicy.serviceClients to admit the callers outside Kubernetes, as in [{ ipBlock: { cidr: 10.0.0.0/8 } }]" }}
+        {{- end }}
+        - podSelector: {}
+        - namespaceSelector:
+            matchLabels: { {{ include "synod.serviceClientLabel" $ }}: "true" }
+        {{- end }}
 {{- if .Values.backupAgent.enabled }}
 ---
 apiVersion: networking.k8s.io/v1

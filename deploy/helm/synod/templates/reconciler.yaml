@@ -3,6 +3,9 @@ Makes the cluster match the values: removes the members that they no longer list
 shards. Every step can be repeated. The steps are the init containers of a Deployment, which runs
 them again whenever they change, under any tool. A hook or a Job would not. Each shard has its own
 Deployment, so that one that is down does not delay the others.
+
+The root's last step validates the pools and routes. Running balancers only ignore an invalid file,
+so nothing else would make the upgrade fail.
 */ -}}
 {{- if .Values.reconciler.enabled -}}
 {{- $prefix := include "synod.name" . -}}
@@ -11,6 +14,7 @@ Deployment, so that one that is down does not delay the others.
 {{- range $shard, $values := include "synod.shards" . | fromYaml }}{{ $_ := set $clusters $shard (dict (print "shard-" $shard) $values) }}{{ end -}}
 {{- range $shard, $components := $clusters }}
 {{- $component := trimSuffix "-" (print "reconciler-" $shard) }}
+{{- $check := and (not $shard) (or $.Values.balancer.pools $.Values.balancer.routes) }}
 {{- $keep := list }}
 {{- $urls := list }}
 {{- range $name, $values := $components }}
@@ -44,13 +48,23 @@ spec:
         {{- $add := list "shard" "add" $shard (print "--shard-endpoints=" (join "," $urls)) $timeout }}
         {{- include "synod.adminContainer" (list $ "add" $add list) | nindent 8 }}
         {{- end }}
+        {{- if $check }}
+        - name: check-balancer
+          {{- include "synod.container" (list $ $.Values.jobs) | nindent 10 }}
+          {{- include "synod.balancerProcess" (list $ true) | nindent 10 }}
+        {{- end }}
       containers:
         - name: idle
           {{- include "synod.container" (list $ $.Values.jobs) | nindent 10 }}
           command: [synodctl, __pause]
-      {{- if $.Values.tls.enabled }}
+      {{- if or $.Values.tls.enabled $check }}
       volumes:
+        {{- if $.Values.tls.enabled }}
         {{- include "synod.tlsVolume" (list $ "admin") | nindent 8 }}
+        {{- end }}
+        {{- if $check }}
+        {{- include "synod.balancerVolumes" $ | nindent 8 }}
+        {{- end }}
       {{- end }}
 {{- end }}
 {{- end }}
