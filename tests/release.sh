@@ -29,7 +29,8 @@
 #                 and moves between shards under a kube-apiserver
 #   applications  Patroni, Traefik, SeaweedFS and a Go client with auto-sync through leader kills,
 #                 frozen leaders, restarts, moves and an undo
-#   kubernetes    the operator's guide on a real Kubernetes, and a control plane on Synod
+#   kubernetes    the operator's guide and the shop on a real Kubernetes, and a control plane on
+#                 Synod
 #   debian12      the README's two commands in a bare Debian 12 root, with their durations
 #   debian13      likewise for Debian 13, and then the other tests that need only Debian
 #   conda         up.sh and the quick tests as an ordinary user, with libraries from conda-forge
@@ -138,7 +139,7 @@ step_applications() {
 }
 
 step_kubernetes() {
-  build programs
+  build programs shop
   tests/kubernetes/scenario.sh
   tests/kubernetes/control-plane.sh
 }

@@ -47,7 +47,7 @@ nav:
           - C++: repository/examples/cpp/README.md
           - grpcurl: repository/examples/grpcurl/README.md
           - Your own gRPC service: repository/examples/generic/README.md
-          - Service registration: repository/examples/generic/services/README.md
+          - The shop: repository/examples/shop/README.md
   - Balancer:
       - balancer/policies.md
       - balancer/load-balancing.md

@@ -27,14 +27,14 @@ synod_example_test(generic examples/generic/README.md e2e)
 synod_example_test(cpp examples/cpp/README.md release)
 # The go_clients fixture builds grpcurl if Go is recent enough. It also downloads and compiles the
 # modules of the Go examples, so all go.mod files must list the same versions.
-foreach(directory go grpcurl generic/services)
-  get_filename_component(name ${directory} NAME)
-  synod_example_test(${name} examples/${directory}/README.md clients
+foreach(name go grpcurl shop)
+  synod_example_test(${name} examples/${name}/README.md clients
     --needs=${CMAKE_SOURCE_DIR}/build/clients/go/grpcurl)
   set_tests_properties(example_${name} PROPERTIES FIXTURES_REQUIRED go_clients)
 endforeach()
 synod_example_test(readme README.md clients --needs=${CMAKE_SOURCE_DIR}/build/clients/go/grpcurl)
 set_tests_properties(example_readme PROPERTIES FIXTURES_REQUIRED go_clients)
+add_dependencies(example_shop shop)
 
 synod_command_test(guide_page_test COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/page_test.py
   LABELS integration)

@@ -9,6 +9,7 @@
 #   lab.sh power-off NAME   disconnects a machine without warning and kills its processes
 #   lab.sh power-on NAME    starts a machine again
 #   lab.sh hub COMMAND...   runs a command on the hub, for example kubectl or helm
+#   lab.sh on NAME COMMAND...  runs a command in the network of a machine
 #   lab.sh daemon NAME COMMAND...  runs a server on the hub until `down`
 #   lab.sh down             stops everything and removes the namespaces, cgroups and volumes
 #
@@ -364,7 +365,7 @@ down() {
 
 [ "$(id -u)" = 0 ] || fail "must be run as root"
 case ${1:-} in
-  install | image | up | power-off | power-on | hub | daemon | down) "${1//-/_}" "${@:2}" ;;
+  install | image | up | power-off | power-on | hub | on | daemon | down) "${1//-/_}" "${@:2}" ;;
   enter-machine | run-machine | recycle-volumes) "${1//-/_}" "${@:2}" ;; # Started by this script.
   *) sed -n '2,/^set/{/^#/s/^# \{0,1\}//p}' "$self" >&2 && exit 1 ;;
 esac

@@ -9,6 +9,7 @@
 #
 # To test only sharding, run the steps: build up install shards shard-backup down
 # To test only continuous backup: build up install archive down
+# To test only examples/shop: build-shop up-ipv6 shop down
 #
 # lab.sh describes the environment variables. SYNOD_LAB_DIR/diagnostics receives the logs of a step
 # that fails.
@@ -20,9 +21,10 @@ export SYNOD_BIN_DIR=${SYNOD_BIN_DIR:-$PWD/build/release/bin}
 source tests/kubernetes/functions.sh
 source tests/kubernetes/rendered.sh
 source tests/kubernetes/shards.sh
+source tests/kubernetes/shop.sh
 
 steps=(
-  build
+  build build-shop
   # Three machines, mutual TLS, and authentication by certificate.
   up install delete-leader lose-volume scale read-replicas rotate-certificates upgrade backup
   power-cut lose-quorum recover restore archive down
@@ -31,7 +33,7 @@ steps=(
   # No Helm release, and a bucket.
   up rendered rendered-restore down
   # One machine, IPv6 only, no TLS, and authentication by password.
-  up-ipv6 services development manifests down
+  up-ipv6 shop development manifests down
 )
 
 step_build() {
@@ -43,14 +45,15 @@ step_build() {
   tests/clients/install.sh python
   CGO_ENABLED=0 go -C tests/clients/go build -o "$SYNOD_LAB_DIR/availability" ./availability
   lab image availability "$SYNOD_LAB_DIR/availability"
-  CGO_ENABLED=0 go -C examples/generic/services build -o "$SYNOD_LAB_DIR/services" .
-  lab image example-services "$SYNOD_LAB_DIR/services"
-  # The upgrade goes to a second image with the same programs.
-  for tag in "$release" next; do
-    CONTAINERS_STORAGE_CONF=$SYNOD_LAB_DIR/storage.conf unshare --mount deploy/docker/build.sh \
-      --tool buildah --programs "$SYNOD_BIN_DIR" --tag "synod:$tag" \
-      --archive "$SYNOD_LAB_DIR/images/synod-$tag.tar" -- --isolation chroot --quiet
-  done
+  build_image "$release"
+  build_image next # The upgrade goes to a second image with the same programs.
+}
+
+with_image_storage() { CONTAINERS_STORAGE_CONF=$SYNOD_LAB_DIR/storage.conf unshare --mount "$@"; }
+
+build_image() {
+  with_image_storage deploy/docker/build.sh --tool buildah --programs "$SYNOD_BIN_DIR" \
+    --tag "synod:$1" --archive "$SYNOD_LAB_DIR/images/synod-$1.tar" -- --isolation chroot --quiet
 }
 
 step_up() { lab up 3; }
@@ -276,20 +279,6 @@ step_archive() {
   await 120 is_archived "$(synodctl put app/restored yes -w json | jq -er .header.revision)"
 }
 
-has_only_new_service_pods() {
-  [ "$(kubectl get pods --no-headers -l 'app in (greeter,clock)' | wc -l)" = 4 ]
-}
-
-step_services() {
-  guide "Install" 1
-  page=examples/generic/services/README.md guide "Run on Kubernetes" 1
-  await 60 has_only_new_service_pods
-  sleep 6 # A stuck call would fail at the route's timeout.
-  kubectl logs load --tail=1 | grep -E '^[0-9]{4,} calls, 0 failed' || fail "$(kubectl logs load)"
-  kubectl delete -f examples/generic/services/kubernetes/services.yaml
-  kubectl delete namespace synod
-}
-
 step_development() {
   guide "Install" 1
   guide "Install on a development cluster" 1
@@ -308,15 +297,22 @@ step_development() {
   guide "Uninstall" 1 2
 }
 
+has_policy() { balancer_state "$1" | jq -e ".policy == \"$2\""; }
+
 step_manifests() {
+  local before pod
   guide "Use the plain manifests" 1
   expect_members 3 0
+  before=$(running_containers)
+  guide "Use the plain manifests" 2
+  for pod in $(pods balancer); do await 180 has_policy "$pod" round_robin; done
+  expect_no_restart "$before"
   synodctl put greeting hello
   replace_volume
   for _ in 1 2; do # The second round uses the volumes of the removed members.
-    guide "Use the plain manifests" 2
-    expect_members 5 0
     guide "Use the plain manifests" 3
+    expect_members 5 0
+    guide "Use the plain manifests" 4
     expect_members 3 0
   done
   # Stopping all pods must not lose the data.

@@ -22,7 +22,7 @@ synod_command_test(lint_new_scripts COMMAND ${lint_new_files} shellcheck ruff my
 # clang-tidy reads the precompiled headers, which only Clang's builds can share with it.
 if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
   synod_command_test(lint_new_cpp COMMAND ${lint_new_files} clang-tidy
-    BUILD programs synod_pch_test LABELS lint TIMEOUT 1800 LOAD machine)
+    BUILD programs shop synod_pch_test LABELS lint TIMEOUT 1800 LOAD machine)
 endif()
 
 # Like the tests of third-party clients, this test downloads packages from PyPI.
