@@ -4,7 +4,7 @@ set(files
   overview.js page.css panels.css runbooks.html runbooks.js shards.js time_chart.js topology.js
   ../../docs/operating/runbooks.md
   data/api.js data/bytes.js data/data.css data/diff.js data/growth.js data/index.html data/keys.js
-  data/leases.js data/load.js data/main.js data/protobuf.js
+  data/leases.js data/load.js data/main.js data/pager.js data/place.js data/protobuf.js
   data/treemap.js data/versions.js data/widgets.js)
 set(source ${CMAKE_CURRENT_BINARY_DIR}/files.cc)
 add_custom_command(OUTPUT ${source}

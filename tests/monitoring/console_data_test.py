@@ -92,6 +92,15 @@ class DataPageTest(PageTestCase):
         self.browser.emulate(width, color_scheme)
         self.check_rendering(f"data-{name}", self.balancer.metrics_url, width, color_scheme)
 
+    def put_all(self, keys):
+        for start in range(0, len(keys), 125):
+            self.balancer.call("kv/txn", {"success": [
+                {"request_put": {"key": encode(key), "value": encode(f"value of {key}")}}
+                for key in keys[start:start + 125]]})
+
+    def search(self, text):
+        self.browser.type("#find-text", text + _ENTER)
+
     def count_calls(self, path):
         url = f"{self.balancer.metrics_url}/v3/{path}"
         return self.browser.evaluate(f"performance.getEntriesByName({url!r}).length")
@@ -114,7 +123,7 @@ class DataPageTest(PageTestCase):
         self.browser.press(_RIGHT)
         self.expect("#tree", "flat/ 249 keys 000 .* 099 .* Page 1")
         self.browser.press(_DOWN + _DOWN + _ENTER)
-        self.expect("#key-panel", "/flat/001 Revision 2 .* old$")
+        self.expect("#key-panel", "/flat/001 Copy Revision 2 .* old$")
         self.browser.press(_ESCAPE + _LEFT)
         self.expect("#tree", "^flat/ 249 keys locks/ 1 key$")
 
@@ -129,7 +138,7 @@ class DataPageTest(PageTestCase):
         self.expect("#treemap", "^flat/")
 
         self.click("#leases summary")
-        self.expect("#leases", f"{_LEASE:x} TTL 3,600 s 1 key.* /locks/a")
+        self.expect("#leases", f"{_LEASE:x} granted for 3,600 s 1 key.* /locks/a")
 
         def shows_load():
             self.balancer.put("/hot/key", "value")
@@ -143,6 +152,110 @@ class DataPageTest(PageTestCase):
         self.assertEqual(self.count_calls("store/usage"), scan_count)
         self.check_page("desktop")
 
+    def test_keeps_the_place_and_jumps_to_a_name(self):
+        self.start("--console-data")
+        self.put_all([f"/flat/{i:03}" for i in range(350)] + ["/other"])
+        self.open_page()
+        self.follow("#treemap", "/flat/")
+        self.click("#tree [name=Next]")
+        self.follow("#tree", "/flat/150")
+
+        def leave_and_return():
+            self.follow("#path", "/")
+            self.expect("#tree", "^flat/")
+            self.browser.evaluate("history.back()")
+        for action in self.browser.reload, lambda: self.click("#refresh"), leave_and_return:
+            action()
+            self.expect("#tree", "^100 .* Page 2")
+            self.expect("#key-panel", "value of /flat/150$")
+
+        self.browser.type("#tree [name=Jump]", "24" + _ENTER)
+        self.expect("#tree", "^240 .* Page 1 from 24")
+        self.click("#tree [name=First]")
+        self.expect("#tree", "^000 ")
+
+        # An expanded level keeps its page too.
+        self.follow("#path", "/")
+        self.click("#tree summary")
+        self.click("#tree details [name=Next]")
+        self.browser.reload()
+        self.expect("#tree", "^flat/ 350 keys 100 ")
+
+    def test_inner_pager_is_not_covered_by_outer_pager(self):
+        self.start("--console-data")
+        self.put_all([f"{prefix}{i:03}" for prefix in ("a/", "b") for i in range(125)])
+        self.open_page()
+        self.click("#tree summary")
+        self.expect("#tree details", "Page 1")
+        inner, outer = self.browser.evaluate(
+            "[...document.querySelectorAll('#tree .pager')].map(e => e.getBoundingClientRect())")
+        self.assertGreaterEqual(inner["top"], outer["bottom"])
+        self.click("#tree details [name=Next]")
+        self.expect("#tree details", "Page 2")
+
+    def test_search_never_shows_value_of_another_key(self):
+        self.start("--console-data")
+        windows_path = r"\\server\x64\file"
+        self.put_all(["app/solo", "app/config", "app/config2", windows_path])
+        self.open_page()
+        self.follow("#treemap", "app/")
+        self.follow("#tree", "app/config2")
+        self.search("app/solo")
+        self.expect("#value", "^value of app/solo$")
+        self.browser.reload()
+        self.expect("#value", "^value of app/solo$")
+        self.search("app/config")
+        self.expect("#value", "^value of app/config$")
+        self.search("app/missing")
+        self.expect("#key-panel", "^Versions app/missing Copy No key has this name[^/]*$")
+        for text in windows_path, windows_path.replace("\\", "\\\\"):
+            self.search("app/solo")
+            self.expect("#value", "solo")
+            self.search(text)
+            self.expect("#value", "server")
+
+    def test_describes_deletions_long_names_and_colons(self):
+        self.start("--console-data")
+        long_key = "a" + "é" * 300 + "z"
+        self.put_all([f"{kind}:{i}" for kind in ("user", "order") for i in range(125)] + [long_key])
+        self.synodctl("del user:7")
+        self.open_page()
+        self.expect("#treemap", "order: .* user: ")
+        self.expect("#tree", "^aé+…é+z ")
+        self.follow("#tree", long_key)
+        self.browser.allow_clipboard()
+        self.click("#copy-key")
+        self.expect("#copy-key", "Copied")
+        self.assertEqual(self.browser.evaluate("navigator.clipboard.readText()"), long_key)
+
+        self.follow("#treemap", "user:")
+        self.expect("#tree", r"^0 \d+ B 1 ")
+        self.search("user:7")
+        self.expect("#value", "^The key was deleted in this version. value of user:7$")
+        self.click("#base option[value='']")
+        self.expect("#value", "^The key was deleted in this version.$")
+
+    def test_follows_remaining_time_of_lease(self):
+        self.start("--console-data")
+        self.put_with_lease(_LEASE, "key")
+        self.open_page()
+        self.click("#leases summary")
+        self.expect("#leases", r"3,59\d s remaining key")
+        self.balancer.call("lease/revoke", {"ID": str(_LEASE)})
+        self.expect("#leases details > div", "^The lease has ended.$")
+
+    def test_counts_moved_keys_once(self):
+        self.start("--console-data")
+        shard = self.enterContext(Cluster(self.options.programs, size=1)).nodes[0]
+        shard.start()
+        shard.wait_until_ready()
+        keys = [f"/app/{i}" for i in range(250)]
+        self.put_all(keys * 2)  # The first versions stay in the root.
+        self.synodctl(f"shard add s1 --shard-endpoints=http://{shard.client_address}")
+        self.synodctl("shard move /app --to=s1 --observe=0s")
+        self.open_page()
+        self.expect("#treemap .unknown", "^150 keys in small entries")
+
     def test_shows_untrusted_keys_and_values_as_text(self):
         self.start("--console-data")
         large = bytes(range(256)) * 5860
@@ -153,7 +266,7 @@ class DataPageTest(PageTestCase):
             ("é\u202egnp", r"^é\\xe2\\x80\\xaegnp$", "", "\u2066x", r"^\\xe2\\x81\\xa6x$"),
             (b"\xff\0\\", r"^\\xff\\x00\\\\$", large, large[:800_000] + b"new" + large[800_000:],
              "^6e65 7700 .{0,80}$"),
-            ("k" * 1000, "^k{200}…k{200}$", "a" * 1_500_000, "b" * 1_500_000, None),
+            ("k" * 1000, "^k{1000}$", "a" * 1_500_000, "b" * 1_500_000, None),
         ]
         for key, _, before, after, _ in cases:
             self.balancer.put(key, before)
@@ -162,7 +275,7 @@ class DataPageTest(PageTestCase):
         self.open_page()
         for key, name, _, _, added in cases:
             self.follow("#tree", key)
-            self.expect("#key-name", name)
+            self.expect("#key-name code", name)
             self.expect(*(("#value ins", added) if added else ("#value", "too many changes")))
             self.assertEqual(self.browser.evaluate("frames.length"), 0)
         self.check_page("untrusted", width=360)

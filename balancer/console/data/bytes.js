@@ -21,17 +21,30 @@ export function escapeBytes(bytes) {
   });
 }
 
+// Drops a UTF-8 character whose last bytes are missing.
+export const trimPartialCharacter = bytes =>
+  bytes.replace(/(?:[\xc2-\xf4]|[\xe0-\xf4][\x80-\xbf]|[\xf0-\xf4][\x80-\xbf]{2})$/, "");
+
 // Like escapeBytes(), but doubles backslashes, and omits the middle of a long key.
 export function formatKey(key, maxBytes = 200) {
-  const parts = key.length > maxBytes ? [key.slice(0, maxBytes / 2), key.slice(-maxBytes / 2)]
-                                      : [key];
+  const parts = key.length <= maxBytes ? [key] : [
+    trimPartialCharacter(key.slice(0, maxBytes / 2)),
+    key.slice(-maxBytes / 2).replace(/^[\x80-\xbf]{1,3}/, ""),
+  ];
   return parts.map(part => escapeBytes(part.replaceAll("\\", "\\\\"))).join("…");
 }
 
-// The inverse of formatKey().
-export function parseKey(text) {
-  return encode(text).replace(/\\\\|\\x([0-9a-fA-F]{2})/g,
+// Returns the key as other programs take it, or formatKey() if it is not printable.
+export function copyableKey(key) {
+  return escapeBytes(key) === decode(key) ? decode(key) : formatKey(key, Infinity);
+}
+
+// Returns the keys that `text` can stand for: itself, and then the inverse of formatKey() if that
+// differs.
+export function readingsOf(text) {
+  const unescaped = encode(text).replace(/\\\\|\\x([0-9a-fA-F]{2})/g,
     (escape, hex) => hex ? String.fromCharCode(parseInt(hex, 16)) : "\\");
+  return [...new Set([encode(text), unescaped])];
 }
 
 // Guesses from the first bytes whether a value is text. An invalid sequence at the end is allowed,

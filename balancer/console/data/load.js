@@ -14,11 +14,11 @@ function entryName(by, name) {
 }
 
 function entryItem(label, {
-  level = 0, share = 0, reads_per_second = 0, writes_per_second = 0,
+  name = "", level = 0, share = 0, reads_per_second = 0, writes_per_second = 0,
   request_bytes_per_second = 0, response_bytes_per_second = 0,
 }) {
   const bytes = formatBytes(request_bytes_per_second + response_bytes_per_second);
-  return html("li", { class: `gauge info level-${level}` },
+  return html("li", { class: `gauge info level-${level}`, "data-key": name },
     label, html("span", {}, formatPercent(share)),
     html("progress", { value: share, "aria-label": "Share of the load" }),
     note(`${formatRate(reads_per_second)} reads/s · ${formatRate(writes_per_second)} writes/s · ` +

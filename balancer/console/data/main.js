@@ -1,14 +1,13 @@
 // Entry point of the data page. Handles the login and the navigation.
-//
-// The selected prefix and key are in history.state, so that they do not appear in URLs.
 
 import { byId, render } from "../dom.js";
 import { call, logIn, logOut } from "./api.js";
-import { parseKey } from "./bytes.js";
+import { copyableKey } from "./bytes.js";
 import { installGrowth, refreshGrowth } from "./growth.js";
-import { showPrefix } from "./keys.js";
+import { resolveSearch, showPrefix } from "./keys.js";
 import { showLease, showLeases } from "./leases.js";
 import { refreshLoad } from "./load.js";
+import { changePlace, goToPlace, place, restorePlace } from "./place.js";
 import { showKey } from "./versions.js";
 import { installArrowKeys, load } from "./widgets.js";
 
@@ -16,31 +15,63 @@ const POLL_INTERVAL_MS = 10_000;
 const PANEL_OF_KIND = { prefix: "size-panel", key: "key-panel", lease: "lease-panel" };
 
 let viewer = null;  // {user, isRoot}
-let shown = {};     // {prefix, key}
 let lastLink = null;
+let navigationCount = 0;
 
-function showSelection() {
-  const { prefix = null, key = null } = history.state?.user === viewer.user ? history.state : {};
-  if (prefix !== shown.prefix) showPrefix(prefix, () => showKey(shown.key = prefix));
-  if (key !== shown.key) showKey(key);
-  shown = { prefix, key };
+function showKeys() {
+  ++navigationCount;
+  byId("separator").value = place.separator;
+  byId("find-text").value = copyableKey(place.prefix ?? "");
+  showPrefix(place.prefix, () => {
+    if (place.key !== null) return;
+    changePlace({ key: place.prefix });
+    showKey(place.key);
+  });
+}
+
+// Handles Back and Forward. Only the panels whose place has changed are read again.
+function showRestoredPlace() {
+  const previous = { ...place };
+  restorePlace(viewer.user);
+  const hasChanged = (...fields) =>
+    fields.some(field => JSON.stringify(place[field]) !== JSON.stringify(previous[field]));
+  if (hasChanged("prefix", "separator", "tree")) showKeys();
+  if (hasChanged("key", "versions")) showKey(place.key);
+  if (hasChanged("leases")) showLeases(viewer.isRoot);
+}
+
+function openPrefix(prefix, key) {
+  const isNewKey = key !== place.key;
+  goToPlace({ prefix, tree: {}, key, versions: isNewKey ? {} : place.versions });
+  showKeys();
+  showKey(key);
 }
 
 // See link() in widgets.js.
 function open(kind, target) {
   if (kind === "lease") {
     showLease(target);
+  } else if (kind === "key") {
+    goToPlace({ key: target, versions: {} });
+    showKey(target);
   } else {
-    history.pushState({ ...shown, user: viewer.user, [kind]: target }, "");
-    delete shown[kind];  // Opening the same target again reads it again.
-    showSelection();
+    openPrefix(target, place.key?.startsWith(target) ? place.key : null);
   }
   byId(PANEL_OF_KIND[kind]).focus();
 }
 
+// The text may be a key, a prefix or both, so it selects both.
+async function search(text) {
+  const count = ++navigationCount;
+  const prefix = await resolveSearch(text);
+  if (count !== navigationCount) return;
+  openPrefix(prefix, prefix || null);
+  byId(PANEL_OF_KIND.prefix).focus();
+}
+
 function refreshKeysAndLeases() {
-  shown = {};
-  showSelection();
+  showKeys();
+  showKey(place.key);
   showLeases(viewer.isRoot);
 }
 
@@ -57,6 +88,7 @@ async function poll() {
 // `user` is null if authentication is disabled.
 function beginSession(user, isRoot) {
   viewer = { user, isRoot };
+  restorePlace(user);
   document.body.classList.toggle("limited", !isRoot);
   render(byId("identity"), user ? `Logged in as ${user}` : "Authentication is disabled");
   byId("login").hidden = true;
@@ -107,7 +139,7 @@ document.addEventListener("login-expired",
   () => endSession({ ...history.state, hasExpired: true }));
 // The Back button must not restore a login from the browser's page cache.
 window.addEventListener("pageshow", event => event.persisted && endSession(history.state));
-window.addEventListener("popstate", () => viewer && showSelection());
+window.addEventListener("popstate", () => viewer && showRestoredPlace());
 document.addEventListener("visibilitychange", refreshMeasurements);
 byId("data").addEventListener("click", event => {
   const element = event.target.closest("[data-kind]");
@@ -118,7 +150,11 @@ byId("data").addEventListener("click", event => {
 byId("data").addEventListener("keydown", event => event.key === "Escape" && lastLink?.focus());
 byId("find").addEventListener("submit", event => {
   event.preventDefault();
-  open("prefix", parseKey(byId("find-text").value));
+  search(byId("find-text").value);
+});
+byId("separator").addEventListener("change", () => {
+  goToPlace({ separator: byId("separator").value, tree: {} });
+  showKeys();
 });
 byId("refresh").addEventListener("click", refreshKeysAndLeases);
 byId("refresh").addEventListener("click", refreshMeasurements);

@@ -1,7 +1,7 @@
 // Draws the children of a prefix as rectangles whose areas are proportional to their sizes.
 
 import { html, note } from "../dom.js";
-import { formatBytes, formatCount, pluralize } from "../format.js";
+import { formatBytes, pluralize } from "../format.js";
 import { formatKey } from "./bytes.js";
 import { keyText, link } from "./widgets.js";
 
@@ -46,19 +46,21 @@ function childTile(child, index) {
   const detail = [keys, child.shards].filter(Boolean).join(" · ");
   const tile = link(child.kind, child.path,
     keyText(child.name), note(formatBytes(child.bytes)), note(detail));
+  tile.firstChild.removeAttribute("title");
   tile.className = `tile series-${index % COLORS}`;
-  tile.title = `${formatKey(child.path)}\n${detail}\n` +
+  tile.title = `${formatKey(child.path, Infinity)}\n${detail}\n` +
     `${formatBytes(child.bytes)}, including ${formatBytes(child.historyBytes)} of history`;
   return tile;
 }
 
 // Returns the tiles for a result of fetchUsage(). They scale with `container`.
-export function treemapTiles({ children, omittedCount, total }, container) {
+export function treemapTiles({ children, total }, container) {
   const sizes = children.filter(child => child.bytes >= MIN_SHARE * total.bytes);
   const tiles = sizes.map(childTile);
   const remaining = field => total[field] - sum(sizes.map(size => size[field]));
   if (remaining("bytes") > 0) {
-    const label = `${formatCount(children.length - sizes.length + omittedCount)} small entries`;
+    // The number of omitted children is no substitute, because several shards may count one child.
+    const label = `${pluralize(remaining("keys"), "key")} in small entries`;
     tiles.push(html("div", { class: "tile unknown", title: label },
       html("div", {}, label), note(formatBytes(remaining("bytes")))));
     sizes.push({ bytes: remaining("bytes"), historyBytes: remaining("historyBytes") });

@@ -1,22 +1,27 @@
 // The versions of one key, and the difference between two of them. Only those two values are read.
 
-import { badge, byId, html, note, render, strong } from "../dom.js";
+import { badge, byId, html, note, strong } from "../dom.js";
 import { formatBytes, formatDateTime } from "../format.js";
 import { call } from "./api.js";
+import { copyableKey } from "./bytes.js";
 import { Diff, formatsFor } from "./diff.js";
 import { leaseText } from "./leases.js";
+import { jumpTo, paginate, paginateItems } from "./pager.js";
+import { memory } from "./place.js";
 import { describeObject } from "./protobuf.js";
-import { button, keyText, link, load, paginate, paginateItems, replace } from "./widgets.js";
+import { button, keyText, link, load, replace } from "./widgets.js";
 
 const VERSIONS_PER_PAGE = 50;
 const ROWS_PER_PAGE = 200;
+const SELECT_HINT = "Select a key to see its versions.";
 const ROW_TAGS = { added: "ins", removed: "del", same: "span", skipped: "span" };
 
-// Returns null if no version exists at `revision`. A deletion has an empty value.
-async function fetchValue(key, revision, signal) {
+// Returns {value, isDeletion}, or null if no version exists at `revision`.
+async function fetchVersion(key, revision, signal) {
   const { versions } =
     await call("store/history", { key: btoa(key), revision, limit: 1 }, { signal });
-  return versions ? atob(versions[0].kv.value ?? "") : null;
+  return versions ? { value: atob(versions[0].kv.value ?? ""), isDeletion: !versions[0].kv.version }
+                  : null;
 }
 
 function describeTime({ time_ms, is_recent }) {
@@ -24,7 +29,7 @@ function describeTime({ time_ms, is_recent }) {
   return is_recent ? `about ${formatDateTime(Date.now())}` : "time unknown";
 }
 
-function showDiff(container, before, after, format) {
+function showDiff(container, before, { value: after, isDeletion }, format) {
   const diff = new Diff(before, after, format);
   const rows = html("div", { class: `diff ${format.toLowerCase()}`, tabindex: 0 });
   paginateItems(rows, diff.rowCount, ROWS_PER_PAGE, index => {
@@ -34,9 +39,10 @@ function showDiff(container, before, after, format) {
   const object = describeObject(after || before || "");
   replace(container,
     object && html("p", { id: "object" }, keyText(object)),
-    diff.isUnchanged && note(before === after ? "The values are equal." : "Only spacing differs."),
+    isDeletion ? note("The key was deleted in this version.") : diff.isUnchanged &&
+      note(before === after ? "The values are equal." : "Only spacing differs."),
     diff.isCoarse && note("There are too many changes to match, so they appear as one block."),
-    diff.rowCount > 0 ? rows : note("The value is empty."));
+    diff.rowCount > 0 ? rows : !isDeletion && note("The value is empty."));
 }
 
 // `bases` are the revisions to offer for comparison, as options.
@@ -45,17 +51,19 @@ function showVersion(key, revision, lease, bases) {
   const format = html("select", { id: "format", "aria-label": "Format" });
   const value = html("div", { id: "value" });
   const compare = () => load(value, async signal => {
-    const [before, after] = await Promise.all([
-      base.value ? fetchValue(key, base.value, signal) : null,
-      fetchValue(key, revision, signal),
+    const [earlier, after] = await Promise.all([
+      base.value ? fetchVersion(key, base.value, signal) : null,
+      fetchVersion(key, revision, signal),
     ]);
     if (!value.isConnected) return [];  // The viewer has selected another version.
     if (after === null) return note("This version has been compacted.");
+    const before = earlier?.isDeletion ? null : earlier?.value ?? null;
     const container = html("div", {});
-    replace(format, formatsFor([before ?? "", after]).map(name => html("option", {}, name)));
+    replace(format, formatsFor([before ?? "", after.value]).map(name => html("option", {}, name)));
     format.onchange = () => showDiff(container, before, after, format.value);
     format.onchange();
-    return [base.value && before === null && note("No earlier version is stored."), container];
+    const absence = earlier ? "The key did not exist before." : "No earlier version is stored.";
+    return [base.value && before === null && note(absence), container];
   });
   base.addEventListener("change", compare);
   replace(byId("version"),
@@ -69,6 +77,7 @@ function versionRows(key, { versions, next_revision, compact_revision = 0 }) {
   // The oldest version may have been written before the oldest revision that can be read.
   const revisions = versions.map(({ kv }) =>
     BigInt(kv.mod_revision) < BigInt(compact_revision) ? compact_revision : kv.mod_revision);
+  const selection = memory("versions", "selection");
   const option = (value, label) => html("option", { value }, label);
   const select = index => {
     rows.forEach((element, i) => { element.ariaCurrent = String(i === index); });
@@ -82,26 +91,39 @@ function versionRows(key, { versions, next_revision, compact_revision = 0 }) {
   const rows = versions.map(({ kv, value_bytes = 0, ...time }, index) => button([
     html("div", {}, strong(`Revision ${kv.mod_revision}`), note(describeTime(time))),
     kv.version ? note(formatBytes(Number(value_bytes))) : badge("deleted", "critical"),
-  ], () => select(index), { class: "link row" }));
-  select(0);
+  ], () => {
+    selection.set(kv.mod_revision);
+    select(index);
+  }, { class: "link row" }));
+  select(Math.max(versions.findIndex(({ kv }) => kv.mod_revision === selection.get()), 0));
   return rows;
+}
+
+// Browsers offer the clipboard only to pages on the loopback address or with TLS.
+function copyButton(key) {
+  return navigator.clipboard && button("Copy", async ({ target }) => {
+    target.textContent = await navigator.clipboard.writeText(copyableKey(key))
+      .then(() => "Copied", () => "Not allowed");
+  }, { id: "copy-key", "aria-label": "Copy the key" });
 }
 
 // A null key clears the panel.
 export function showKey(key) {
-  render(byId("key-name"), key && keyText(key, 400));
+  replace(byId("key-name"), key && [keyText(key, Infinity), copyButton(key)]);
+  const toPosition = text => /^[1-9]\d{0,17}$/.test(text) ? jumpTo(text, text) : null;
   replace(byId("versions"));
   paginate(byId("versions"), async (revision, signal) => {
     replace(byId("version"));
-    if (!key) return { items: note("Select a key to see its versions.") };
+    if (!key) return { items: note(SELECT_HINT) };
     const request = { key: btoa(key), revision, limit: VERSIONS_PER_PAGE, max_value_bytes: 1 };
     const page = await call("store/history", request, { signal });
     const { versions, next_revision: next, compact_revision } = page;
     signal.throwIfAborted();
     const items = [
-      versions ? versionRows(key, page) : note("No versions"),
+      versions ? versionRows(key, page)
+               : note(revision ? "No older versions" : `No key has this name. ${SELECT_HINT}`),
       !next && compact_revision > 0 && note(`History is compacted before ${compact_revision}.`),
     ];
     return { items, next };
-  });
+  }, { jump: { label: "Go to revision", toPosition }, memory: memory("versions", "page") });
 }

@@ -5,7 +5,10 @@ import { formatKey } from "./bytes.js";
 
 const pendingLoads = new WeakMap();
 
-export const keyText = (key, maxBytes) => html("code", {}, formatKey(key, maxBytes));
+// The tooltip has the whole name, in case the text is shortened.
+export const keyText = (key, maxBytes) =>
+  html("code", { title: formatKey(key, Infinity) }, formatKey(key, maxBytes));
+
 export const errorNote = error => html("p", { class: "error", role: "alert" }, error.message);
 
 // Returns a button that opens `target`. `kind` is "prefix", "key" or "lease". See main.js.
@@ -44,39 +47,17 @@ export async function load(container, produce) {
   replace(container, children);
 }
 
-// Shows one page at a time. `producePage(cursor, signal)` returns {items, next}. The cursor is
-// undefined for the first page, and `next` is falsy for the last one.
-export function paginate(container, producePage, cursors = []) {
-  const turn = (label, target) => button(label, async () => {
-    await paginate(container, producePage, target);
-    const enabled = ":scope > .pager > :enabled";
-    (container.querySelector(`${enabled}[name=${label}]`) ?? container.querySelector(enabled))
-      ?.focus({ preventScroll: true });
-    container.firstElementChild.scrollIntoView({ block: "nearest" });
-  }, target ? { name: label } : { disabled: "" });
-  return load(container, async signal => {
-    const { items, next } = await producePage(cursors.at(-1), signal);
-    return [items, (next || cursors.length > 0) && html("div", { class: "pager" },
-      turn("Previous", cursors.length > 0 && cursors.slice(0, -1)),
-      note(`Page ${cursors.length + 1}`),
-      turn("Next", next && [...cursors, next]))];
-  });
-}
-
-// Pages through `count` items that are already in memory.
-export function paginateItems(container, count, pageSize, makeItem) {
-  return paginate(container, (start = 0) => ({
-    items: Array.from({ length: Math.min(pageSize, count - start) }, (_, i) => makeItem(start + i)),
-    next: start + pageSize < count && start + pageSize,
-  }));
-}
-
-// Returns a row that calls `fill(container)` whenever it is expanded.
-export function expandable(label, fill) {
+// Returns a row that calls `fill(container)` whenever it is expanded. `memory` (see place.js) keeps
+// it expanded across reloads.
+export function expandable(label, fill, memory) {
   const container = html("div", {});
   const details = html("details", {}, html("summary", { class: "row" }, label), container);
-  details.addEventListener("toggle",
-    () => details.open ? fill(container) : load(container, () => []));
+  details.addEventListener("toggle", () => {
+    if (memory && details.open !== Boolean(memory.get())) memory.set(details.open);
+    if (details.open) fill(container);
+    else load(container, () => []);
+  });
+  details.open = Boolean(memory?.get());
   return details;
 }
 
@@ -89,7 +70,7 @@ export function row(element) {
 export function installArrowKeys(list) {
   list.addEventListener("keydown", event => {
     const { key, target, altKey, metaKey } = event;
-    if (!key.startsWith("Arrow") || altKey || metaKey) return;
+    if (!key.startsWith("Arrow") || altKey || metaKey || target.matches("input")) return;
     event.preventDefault();
     const details = target.closest(key === "ArrowLeft" ? "details[open]" : "details");
     if (key === "ArrowUp" || key === "ArrowDown") {
