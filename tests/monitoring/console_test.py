@@ -70,7 +70,7 @@ class ConsoleTest(PageTestCase):
         nodes, rows = self.browser.evaluate("""[
             [...document.querySelectorAll('.node')].map(node => ['.title strong',
                 '.title > :last-child', '.share strong'].map(s => node.querySelector(s).innerText)),
-            [...document.querySelectorAll('[data-label=Share]')].map(cell => cell.firstChild.data)]""")
+            [...document.querySelectorAll('[data-label=Share]')].map(td => td.firstChild.data)]""")
         return {name: (state, share, row) for (name, state, share), row in zip(nodes, rows)}
 
     def expect_log(self, pattern):
@@ -167,7 +167,8 @@ class ConsoleTest(PageTestCase):
         for stop, resume in (
                 (lambda: self.control(f"drain?backend={node.name}"),
                  lambda: self.control(f"undrain?backend={node.name}")),
-                (lambda: node.send_signal(signal.SIGSTOP), lambda: node.send_signal(signal.SIGCONT)),
+                (lambda: node.send_signal(signal.SIGSTOP),
+                 lambda: node.send_signal(signal.SIGCONT)),
                 (node.kill, lambda: None)):
             self.expect("#topology", rf"[1-9]\d*% of calls {node.name} ready")
             stop()
