@@ -250,7 +250,14 @@ void PoolSet::AddEvidence(const std::string& pool, bool is_first,
     if (result.is_failing && (result.pool.empty() ? is_first : result.pool == pool))
       evidence.failing_routes[result.pool.empty() ? "" : result.route] = result.last_error;
     if (result.pool == pool) {
-      own_routes.insert(result.route);
+      // Only the calls that ask for it take a route with headers. If they fail, that is reported.
+      if (!result.has_headers) own_routes.insert(result.route);
+      for (const auto& [reason, routes] :
+           {std::pair(Shedding::kOverload, &evidence.overloaded_routes),
+            std::pair(Shedding::kRateLimit, &evidence.rate_limited_routes)}) {
+        const auto index = static_cast<size_t>(reason);
+        if (result.is_shedding[index]) (*routes)[result.route] = result.shed_calls[index];
+      }
     } else if (const Pool* const other = Find(pools_, result.pool);
                other != nullptr && other->control->view()->ReadyVoterCount() > 0) {
       routes_served_elsewhere.insert(result.route);

@@ -89,6 +89,18 @@ prometheus::MetricFamily ConditionMetrics(const TrafficHistory& traffic) {
   return family;
 }
 
+MetricFamily SheddingMetrics(const StateSource& source, const View& view) {
+  MetricFamily family = CounterFamily("synod_balancer_shed_calls_total",
+                                      "Calls rejected because of an overload or a rate limit");
+  for (const RouteResult& result : source.routes()) {
+    if (result.pool != view.pool) continue;
+    for (size_t i = 0; i < kSheddingNames.size(); ++i)
+      AddSample(family, {{"route", result.route}, {"reason", kSheddingNames[i]}},
+                result.shed_calls[i]);
+  }
+  return family;
+}
+
 constexpr auto kCounter = MetricType::Counter;
 constexpr auto kGauge = MetricType::Gauge;
 
@@ -159,7 +171,13 @@ std::vector<MetricFamily> PoolMetrics(const StateSource& source, const View& vie
             "Version of the routing view; increases with every routing change", kGauge,
             view.version);
   AddCompletedCalls(view, source.counters(), families);
-  if (view.generic) return families;
+  if (view.shard.empty()) families.push_back(SheddingMetrics(source, view));
+  if (view.generic) {
+    add_per_backend_metric("synod_balancer_backend_call_limit",
+                           "Calls that a generic backend may have in flight, or 0 without a limit",
+                           kGauge, [](const Backend& b) { return b.stats->gate.limit(); });
+    return families;
+  }
 
   if (view.shard.empty()) AddShardMetrics(view, families);
   add_per_backend_metric("synod_balancer_backend_leader",

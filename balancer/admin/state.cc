@@ -452,14 +452,15 @@ std::string StateJson(const StateSource& source, const std::vector<StateSource>&
       state["pools"].back()["root_verdict"] = pool.shard_diagnosis().verdict();
   }
   state["routes"] = nlohmann::json::array();
-  for (const auto& [route, pool, calls, errors, last_error, is_failing, shed, shedding] :
-       source.routes()) {
-    state["routes"].push_back({{"route", route},
-                               {"pool", pool},
-                               {"calls", calls},
-                               {"errors", errors},
-                               {"last_error", last_error},
-                               {"is_failing", is_failing}});
+  for (const RouteResult& result : source.routes()) {
+    state["routes"].push_back({{"route", result.route},
+                               {"pool", result.pool},
+                               {"calls", result.calls},
+                               {"errors", result.errors},
+                               {"last_error", result.last_error},
+                               {"is_failing", result.is_failing}});
+    for (size_t i = 0; i < kSheddingNames.size(); ++i)
+      state["routes"].back()["shed_calls"][kSheddingNames[i]] = result.shed_calls[i];
   }
   state["proxy"].update(TrafficJson(
       covers_shards ? source.cluster_traffic->Recent().total : recent.total, view.generic));

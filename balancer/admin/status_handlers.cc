@@ -1,6 +1,8 @@
 #include "balancer/admin/status_handlers.h"
 
 #include <algorithm>
+#include <atomic>
+#include <memory>
 #include <utility>
 
 #include "absl/strings/match.h"
@@ -44,8 +46,18 @@ bool CanServe(const Backend& backend) {
          (backend.is_last_resort && backend.role == BackendRole::kVoter);
 }
 
-HttpResponse ReadinessResponse(const std::vector<StateSource>& pools, bool draining) {
+// A balancer that has just started must not take calls from one that knows the registered backends.
+// A pool that is added later does not count, because it would affect all balancers at once.
+HttpResponse ReadinessResponse(const std::vector<StateSource>& pools, bool draining,
+                               std::atomic<bool>& has_read_registries) {
   if (draining) return {.status = 503, .body = "draining: the balancer is shutting down\n"};
+  for (const StateSource& pool : pools) {
+    if (has_read_registries || pool.control == nullptr || !pool.control->AwaitsRegistry()) continue;
+    return {.status = 503,
+            .body = absl::StrCat("pool ", pool.view()->pool, " has not read its registry yet\n")};
+  }
+  has_read_registries = true;
+
   std::vector<Backend> backends;
   for (const StateSource& pool : pools)
     std::ranges::copy(pool.view()->backends, std::back_inserter(backends));
@@ -123,8 +135,10 @@ std::map<std::string, HttpHandler> MakeStatusHandlers(PoolSources pools,
     return HttpResponse{.content_type = "application/json",
                         .body = absl::StrCat("{\"version\":\"", BuildRelease(), "\"}")};
   };
-  handlers["/readyz"] = [pools, draining = std::move(is_draining)](const HttpQuery&) {
-    return ReadinessResponse(pools(), draining());
+  handlers["/readyz"] = [pools, draining = std::move(is_draining),
+                         has_read_registries =
+                             std::make_shared<std::atomic<bool>>()](const HttpQuery&) {
+    return ReadinessResponse(pools(), draining(), *has_read_registries);
   };
   return handlers;
 }

@@ -27,8 +27,9 @@ struct RouteResult {
   std::string pool;   // Empty for the calls that match no route.
   uint64_t calls = 0;
   uint64_t errors = 0;
-  std::string last_error = {};                                  // A status code and a path.
-  bool is_failing = false;                                      // All recent calls have failed.
+  std::string last_error = {};  // A status code and a path.
+  bool is_failing = false;      // All recent calls have failed.
+  bool has_headers = false;
   std::array<uint64_t, kSheddingNames.size()> shed_calls = {};  // Indexed by Shedding.
   std::array<bool, kSheddingNames.size()> is_shedding = {};     // Within the last few seconds.
 };

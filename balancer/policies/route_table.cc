@@ -104,8 +104,10 @@ std::vector<RouteResult> RouteTable::Results(MonotonicTime now) const {
   std::vector<RouteResult> results;
   const auto add = [&](const std::vector<RouteRule>& rules) {
     for (const RouteRule& rule : rules) {
-      for (const RouteRule::Target& target : rule.targets)
+      for (const RouteRule::Target& target : rule.targets) {
         results.push_back(target.stats->Read(rule.name, target.pool, now));
+        results.back().has_headers = !rule.headers.empty();
+      }
     }
   };
   for (const auto& [path, rules] : named_rules_) add(rules);

@@ -607,6 +607,17 @@ cluster::v1::Diagnosis Diagnose(const Evidence& evidence) {
          route.empty() ? "calls match no route" : "all calls fail for route " + route, std::nullopt,
          "the last error was " + error});
   }
+  for (const auto& [route, count] : evidence.overloaded_routes) {
+    findings.push_back({Kind::kPoolOverloaded, Severity::kDegraded, "",
+                        "the backends are overloaded on route " + route, std::nullopt,
+                        absl::StrCat("calls rejected so far: ", count),
+                        "calls that cannot finish in time are rejected"});
+  }
+  for (const auto& [route, count] : evidence.rate_limited_routes) {
+    findings.push_back({Kind::kRateLimited, Severity::kWarning, "",
+                        "a client exceeds the rate limit of route " + route, std::nullopt,
+                        absl::StrCat("calls rejected so far: ", count)});
+  }
   if (!evidence.generic) {
     const Roster roster = BuildRoster(evidence);
     CheckCluster(evidence, roster, findings);

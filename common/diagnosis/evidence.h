@@ -54,6 +54,10 @@ struct Evidence {
   // The last error of each route whose recent calls have all failed, keyed by the route. The empty
   // key stands for the calls that match no route.
   std::map<std::string, std::string> failing_routes = {};
+  // The routes to the pool on which the balancer has just rejected calls, with the number of calls
+  // that it has rejected for that reason so far.
+  std::map<std::string, uint64_t> overloaded_routes = {};
+  std::map<std::string, uint64_t> rate_limited_routes = {};
   std::string registry_prefix = {};  // The keys that list the addresses, if any.
   // Why a balancer has rejected the latest version of its configuration file, or empty.
   std::string reload_error = {};

@@ -119,6 +119,10 @@ constexpr KindInfo kKinds[] = {
     {Kind::kRouteFailing, "route_failing",
      "Compare the path with the names in the routes and with the pool's services. Behind an "
      "ingress, set backend-authority."},
+    {Kind::kPoolOverloaded, "pool_overloaded",
+     "Add backends, or find the client that sends the most calls and give its route a rateLimit."},
+    {Kind::kRateLimited, "rate_limited",
+     "Find the client in the balancer's log. Reduce its calls, or raise the route's rateLimit."},
     {Kind::kBackendDrained, "backend_drained",
      "Run 'synodctl lb undrain' when the maintenance is complete."},
     {Kind::kUnusedAddress, "unused_address",

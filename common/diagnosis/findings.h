@@ -61,6 +61,8 @@ enum class Kind : uint8_t {
   kDiscoveryFailing,
   kRegistryEmpty,
   kRouteFailing,
+  kPoolOverloaded,
+  kRateLimited,
   kBackendDrained,
   kUnusedAddress,
   kMembersUnchecked,

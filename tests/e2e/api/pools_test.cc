@@ -154,6 +154,26 @@ TEST_F(PoolsTest, AdministersEachPool) {
   EXPECT_THAT(Get("/metrics"), HasSubstr("synod_balancer_verdict{pool=\"echo\"} 3"));
 }
 
+TEST(RegistryWithoutQuorumTest, NewBalancerReadsSurvivorAndIsNotReadyBefore) {
+  Cluster cluster({.nodes = 3});
+  const test::EchoServer server;
+  Client client(cluster.balancer_address());
+  ASSERT_TRUE(client.Put("services/echo/a", server.address(), kTimeout).ok());
+  ASSERT_TRUE(Client(cluster.node_address(1)).Put("barrier", "", kTimeout).ok());
+  cluster.KillBalancer();
+  cluster.KillNode(2);
+  cluster.KillNode(3);
+  testing::WriteFile(cluster.balancer_config_path(),
+                     "pools: {echo: {backends: 'etcd:///services/echo', health-check: false}}\n"
+                     "routes: [{name: [{service: test.Echo}], pool: echo, waitForReady: false}]");
+  cluster.StartBalancer();
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
+    return testing::HttpGet(cluster.admin_address(), "/readyz").status == 200;
+  }));
+  EXPECT_THAT(testing::HttpGet(cluster.admin_address(), "/state?pool=echo").body,
+              HasSubstr(server.address()));
+}
+
 // The cluster is only the registry, and the registered backends receive all calls.
 class CatchAllPoolTest : public PoolsTest {
  protected:

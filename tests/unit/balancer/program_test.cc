@@ -404,6 +404,15 @@ TEST_F(ProgramTest, DoctorReportsVerdictOfGenericBalancer) {
   EXPECT_TRUE(Await(kTimeout, [&] { return doctor().starts_with("Degraded"); }));
 }
 
+TEST_F(ProgramTest, CountsRejectionsAndShowsThemInVerdict) {
+  StartBalancer({R"(--routes=[{"rateLimit": {"callsPerSecond": 0.001}}])"});
+  EXPECT_TRUE(CallOnce().ok());
+  EXPECT_EQ(CallOnce().error_code(), grpc::StatusCode::RESOURCE_EXHAUSTED);
+  EXPECT_THAT(HttpGet(Loopback(ports_[1]), "/metrics").body,
+              HasSubstr(R"(synod_balancer_shed_calls_total{route="*",reason="rate_limit"} 1)"));
+  EXPECT_THAT(FetchState().dump(), HasSubstr("a client exceeds the rate limit of route *"));
+}
+
 TEST_F(ProgramTest, ReloadsPoolsAndRoutesWithoutFailingCalls) {
   const std::string path = directory_.path() + "/balancer.yaml";
   synod::testing::WriteFile(path, "{}");
