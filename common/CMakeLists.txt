@@ -6,6 +6,7 @@ synod_library(common
     base/random.cc base/suggestion.cc base/time_text.cc base/utf8.cc base/version.cc
     config/config_file.cc config/flag_help.cc config/flags.cc config/user_file.cc
     diagnosis/diagnose.cc diagnosis/findings.cc diagnosis/roster.cc diagnosis/shards.cc
+    diagnosis/election.cc
     etcd/http_responses.cc etcd/methods.cc etcd/revision_clock.cc etcd/session_write.cc
     etcd/shard_map.cc
     grpc/client_call.cc grpc/client_channel.cc grpc/decoded_size.cc grpc/gateway/gateway_errors.cc

@@ -1,15 +1,25 @@
 #include "balancer/control/timeline.h"
 
 #include <algorithm>
+#include <tuple>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "balancer/control/core/settings.h"
+#include "common/diagnosis/election.h"
 #include "common/etcd/shard_map.h"
 
 namespace synod::balancer {
 namespace {
+
+// Does not split a UTF-8 sequence.
+void Shorten(std::string& text, size_t max_bytes) {
+  if (text.size() <= max_bytes) return;
+  size_t size = max_bytes - 3;
+  while (size > 0 && (static_cast<unsigned char>(text[size]) & 0xc0) == 0x80) --size;
+  text.replace(size, std::string::npos, "...");
+}
 
 // Two members can advertise the same address, so a backend that also has the same name and role is
 // preferred.
@@ -63,6 +73,10 @@ void RecordBackendChange(const Backend* before, const Backend& backend, bool gen
   timeline.Record(std::move(change));
 }
 
+std::string ElectionTitle(const Backend& leader, const View& view) {
+  return absl::StrCat(leader.name, " is the leader at ballot ", view.leader_ballot_round);
+}
+
 void RecordLeaderChange(const View& before, const View& after, Timeline& timeline) {
   const Backend* const old_leader = before.ConfirmedLeader();
   const Backend* const leader = after.ConfirmedLeader();
@@ -80,7 +94,7 @@ void RecordLeaderChange(const View& before, const View& after, Timeline& timelin
   }
   timeline.Record(
       {.kind = "election",
-       .title = absl::StrCat(leader->name, " is the leader at ballot ", after.leader_ballot_round),
+       .title = ElectionTitle(*leader, after),
        .log_event = "leader changed",
        .log_fields = {{"leader", leader->name},
                       {"ballot", absl::StrCat(after.leader_ballot_round, ".", leader->name)}}});
@@ -169,14 +183,21 @@ void Timeline::Record(Transition transition) {
   for (const auto& [key, value] : std::exchange(transition.log_fields, {})) entry.With(key, value);
 
   transition.time = clock_->Wall();
-  for (std::string* text : {&transition.title, &transition.detail}) {
-    if (text->size() > kMaxTextBytes) *text = text->substr(0, kMaxTextBytes - 3) + "...";
-  }
+  Shorten(transition.title, kMaxTextBytes);
+  Shorten(transition.detail, kMaxTextBytes);
   const absl::MutexLock lock(&mutex_);
   if (std::ranges::count(events_, transition.kind, &Transition::kind) == kMaxEventsPerKind) {
     events_.erase(std::ranges::find(events_, transition.kind, &Transition::kind));
   }
   events_.push_back(std::move(transition));
+}
+
+void Timeline::AmendElection(absl::string_view title, std::string detail) {
+  Shorten(detail, kMaxElectionDetailBytes);
+  const absl::MutexLock lock(&mutex_);
+  const auto event = std::find_if(events_.rbegin(), events_.rend(),
+                                  [](const Transition& entry) { return entry.kind == "election"; });
+  if (event != events_.rend() && event->title == title) event->detail = std::move(detail);
 }
 
 std::vector<Transition> Timeline::events() const {
@@ -210,6 +231,37 @@ void RecordTransitions(const View* old_view, const View& new_view, Timeline& tim
   RecordLeaderChange(*old_view, new_view, timeline);
   RecordSettingChanges(*old_view, new_view, timeline);
   RecordShardChanges(*old_view, new_view, timeline);
+}
+
+void RecordElectionDetails(const View& view, const ObservedBackends& observed, Timeline& timeline) {
+  const Backend* const leader = view.ConfirmedLeader();
+  if (leader == nullptr) return;
+  // The followers' copies of the leader's record may lack its latest steps.
+  const auto progress = [](const cluster::v1::Election* election) {
+    return std::tuple(election->complete(), election->steps_size(), election->slots_size());
+  };
+  const cluster::v1::Election* best = nullptr;
+  const char* reason = nullptr;
+  for (const auto& [address, backend] : observed) {
+    const cluster::v1::View* const message = backend.view_message.get();
+    if (message == nullptr || message->cluster_uuid() != view.cluster_uuid ||
+        message->leader_ballot().round() != view.leader_ballot_round) {
+      continue;
+    }
+    const cluster::v1::Election& election = message->elections().last();
+    if (election.candidate() == leader->name &&
+        election.ballot().round() == view.leader_ballot_round &&
+        (best == nullptr || progress(&election) > progress(best))) {
+      best = &election;
+    }
+    if (!message->leading() || message->has_elections() || message->starting()) continue;
+    reason = message->has_restriction()
+                 ? "The balancer needs credentials to read the record of the election."
+                 : "The leader runs a release that does not record elections.";
+  }
+  if (best == nullptr && reason == nullptr) return;
+  timeline.AmendElection(ElectionTitle(*leader, view),
+                         best != nullptr ? diagnosis::SummarizeElection(*best) : reason);
 }
 
 void RecordVerdict(const cluster::v1::Diagnosis& diagnosis, Timeline& timeline) {

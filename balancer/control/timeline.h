@@ -41,12 +41,16 @@ class Timeline {
   // The limit is per kind, so that a flapping backend does not displace the last election.
   static constexpr size_t kMaxEventsPerKind = 100;
   static constexpr size_t kMaxTextBytes = 300;
+  static constexpr size_t kMaxElectionDetailBytes = 2000;
 
   // `log` and `clock` must outlive the timeline.
   Timeline(Logger* log, const Clock* clock, std::string pool = kDefaultPool)
       : log_(log), clock_(clock), pool_(std::move(pool)) {}
 
   void Record(Transition transition);
+
+  // Replaces the detail of the latest transition of the kind "election" if it has this title.
+  void AmendElection(absl::string_view title, std::string detail);
 
   // Returns the retained transitions, oldest first and without their log fields.
   std::vector<Transition> events() const;
@@ -62,6 +66,10 @@ class Timeline {
 // Records the differences between two consecutive views. `old_view` is null if `new_view` is the
 // first view.
 void RecordTransitions(const View* old_view, const View& new_view, Timeline& timeline);
+
+// Adds the promises and the recovered slots to the entry for the current leader. The nodes report
+// them only after the leader has changed, so this must follow every RecordTransitions().
+void RecordElectionDetails(const View& view, const ObservedBackends& observed, Timeline& timeline);
 
 // Records that the verdict has changed to that of `diagnosis`.
 void RecordVerdict(const cluster::v1::Diagnosis& diagnosis, Timeline& timeline);

@@ -12,7 +12,7 @@ synod_library(node
     config/listeners.cc
     config/options.cc
     cluster_clock.cc condition_tracker.cc health_monitor.cc size_history.cc stall_handover.cc
-    shard_monitor.cc
+    election_recorder.cc shard_monitor.cc
   DEPS
     synod::api synod::cluster synod::common synod::peers synod::storage
     synod::sharding_protocol synod::sharding_transport

@@ -317,6 +317,7 @@ absl::Status Serve(const Process& process, Node& node) {
                    RevocationList::Load(options.client_tls.crl));
   client_options.observer = node.call_observer();
   client_options.conditions = [&node] { return node.health().conditions(); };
+  client_options.elections = [&node] { return node.elections().Report(); };
   client_options.is_named_by_leader = [&node] { return node.health().is_named_by_leader(); };
   client_options.append_size_history =
       std::bind_front(&HealthMonitor::AppendSizeHistory, &node.health());

@@ -22,6 +22,7 @@
 #include "services/node/force_new_cluster.h"
 #include "services/replication/cluster/maintenance/corruption_checker.h"
 #include "services/replication/cluster/membership/member_attributes.h"
+#include "services/replication/peers/peer_calls.h"
 #include "services/sharding/protocol/shard_member.h"
 #include "services/storage/read_watch.h"
 
@@ -360,9 +361,10 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
   NodeOptions peer_options = options;
   peer_options.initial_cluster_token = ResolveClusterToken(options, identity, *logger);
   ASSIGN_OR_RETURN(node->peer_endpoint_,
-                   PeerEndpoint::Listen(peer_options, {&node->membership_, &node->status_cache_,
-                                                       client_tls, callbacks.on_tls_loaded, logger,
-                                                       clock, &node->cluster_clock_}));
+                   PeerEndpoint::Listen(
+                       peer_options, {&node->membership_, &node->status_cache_,
+                                      node->elections_.get(), client_tls, callbacks.on_tls_loaded,
+                                      logger, clock, &node->cluster_clock_}));
   node->StartMember(std::move(recovered), callbacks.fatal);
   node->StartHealthMonitor(callbacks);
   node->StartMaintenance(callbacks.fatal);
@@ -385,6 +387,8 @@ Node::Node(const NodeOptions& options, const NodeIdentity& identity,
       status_cache_(MakeInitialStatus(options, identity)),
       membership_(MakeMembershipOptions(identity, *data_dir_), {&status_cache_, logger, clock},
                   MakeStopCallbacks(options.data_dir, identity.self, logger, callbacks)),
+      elections_(std::make_shared<ElectionRecorder>(
+          identity.self, std::bind_front(&Node::MemberName, this), clock)),
       shard_transport_(MakeShardTransportOptions(options, logger, clock, callbacks.on_tls_loaded),
                        clock) {}
 
@@ -408,6 +412,7 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
   replica_options.self = status.self;
   replica_options.seed = RandomNumber();
   replica_options.candidate_uuid = membership_.identity().GenerateCandidateUuid();
+  replica_options.observer = elections_;
   ticks.ApplyTo(replica_options);
 
   const cluster::LocalMember::Options options{
@@ -493,7 +498,24 @@ void Node::StartHealthMonitor(const Callbacks& callbacks) {
                       [this] { return shard_monitor_->Poll(); }, logger_, clock_, &cluster_clock_,
                       std::bind_front(&PeerEndpoint::SetDivergedMembers, peer_endpoint_.get())});
   health_worker_ = threads_->New(group::WorkerKind::kHealth);
-  health_worker_->Start([this] { return health_->Poll(); });
+  health_worker_->Start([this] {
+    CopyElectionRecord();
+    return health_->Poll();
+  });
+}
+
+void Node::CopyElectionRecord() {
+  const std::optional<paxos::Ballot> leader = elections_->BeginFetch();
+  if (!leader) return;
+  peers::FetchElection({peer_endpoint_->transport(), leader->node},
+                       std::bind_front(&ElectionRecorder::EndFetch, elections_, *leader));
+}
+
+std::string Node::MemberName(NodeId id) const {
+  const cluster::NodeStatus status = status_cache_.Read(clock_->Monotonic());
+  if (id == status.self) return status.name;
+  const auto member = std::ranges::find(status.members, id, &cluster::Member::id);
+  return member == status.members.end() || member->name.empty() ? HexId(id) : member->name;
 }
 
 // Without a leader, the other members may have lost their states to the same I/O error.

@@ -18,6 +18,7 @@
 #include "services/node/bootstrap.h"
 #include "services/node/config/options.h"
 #include "services/node/datadir/data_dir.h"
+#include "services/node/election_recorder.h"
 #include "services/node/health_monitor.h"
 #include "services/node/load_meter.h"
 #include "services/node/metrics.h"
@@ -66,6 +67,7 @@ class Node {
 
   const cluster::MembershipTracker& membership() const { return membership_; }
   const HealthMonitor& health() const { return *health_; }
+  const ElectionRecorder& elections() const { return *elections_; }
   const storage::DiskBudget& disk_budget() const { return disk_budget_; }
 
   // Transfers leadership if this node is the leader and a successor is available. Blocks for at
@@ -100,6 +102,9 @@ class Node {
   // Returns true if a state that was unreadable at startup should be tried again.
   bool ShouldRetryState();
   cluster::LoadReport MeasureLoad();
+  // Starts to fetch the leader's record of its election, unless this node already has all of it.
+  void CopyElectionRecord();
+  std::string MemberName(NodeId id) const;  // Returns the ID if the name is unknown.
   // Stores the cluster UUID and the URLs of the other members next to the log. A member that loses
   // its state needs them to find its cluster. Thread-safe.
   void RecordClusterFiles();
@@ -119,6 +124,7 @@ class Node {
   LoadMeter load_meter_;
   cluster::StatusCache status_cache_;
   cluster::MembershipTracker membership_;
+  const std::shared_ptr<ElectionRecorder> elections_;
   std::unique_ptr<PeerEndpoint> peer_endpoint_;
   sharding::ShardTransport shard_transport_;
   std::optional<ThreadWorkerFactory> threads_;

@@ -35,6 +35,7 @@ void SetHandshakeHandlers(peers::PeerTransportOptions& transport, const PeerEndp
     const absl::Time now = clock->Wall();
     return now == cluster::kUnknownTime ? 0 : absl::ToUnixMicros(now);
   };
+  transport.last_election = [elections = deps.elections] { return elections->Report().last(); };
   transport.identity_for = [membership](NodeId peer) {
     return membership->identity().IdentityFor(peer);
   };

@@ -22,6 +22,7 @@
 #include "common/tls/tls_context.h"
 #include "services/api/telemetry/load_sketch.h"
 #include "services/node/config/options.h"
+#include "services/node/election_recorder.h"
 #include "services/node/member_certificates.h"
 #include "services/replication/cluster/local_member.h"
 #include "services/replication/group/pipeline/snapshot_store.h"
@@ -47,6 +48,7 @@ class PeerEndpoint {
   struct Deps {
     cluster::MembershipTracker* membership;
     cluster::StatusCache* status_cache;
+    const ElectionRecorder* elections;
     std::shared_ptr<TlsContext> client_tls;  // Used to dial https URLs. May be null.
     TlsContextObserver on_tls_loaded;        // Receives the context of the listener.
     Logger* logger;

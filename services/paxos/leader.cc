@@ -239,6 +239,7 @@ void Leader::OnConfigurationChanged() {
 
 void Leader::OnWatermarkAdvanced() {
   if (is_serving() && !std::exchange(has_served_, true)) {
+    options_.observer->OnServing();
     if (const auto configuration = incarnations_.ConfigurationWithIncarnations(log_.history())) {
       const ConfigurationChange change{
           Slot(), Configuration(configuration->members(), options_.candidate_uuid)};
@@ -385,7 +386,7 @@ void Leader::Flush() {
   SYNOD_CHECK(is_elected() && announced_watermark_ <= watermark);
   while (MayProposeBatch()) {
     const Accept accept = proposer_.MustRepropose()
-                              ? proposer_.Repropose(watermark, now_)
+                              ? Repropose()
                               : proposer_.Propose(TakeNextValue(), watermark, now_);
     for (const NodeId member : log_.other_members()) {
       // If the quorum needs a paused voter, that voter receives the retransmission in Tick().
@@ -400,6 +401,13 @@ void Leader::Flush() {
     BroadcastHeartbeat(0);
   }
   if (ShouldSendTakeOver()) outbox_.Send(transfer_.FinishDraining(), TakeOver{ballot()});
+}
+
+Accept Leader::Repropose() {
+  const Ballot vote = proposer_.HighestVoteInNextSlot();
+  Accept accept = proposer_.Repropose(log_.watermark(), now_);
+  options_.observer->OnRepropose(accept, vote, /*is_barrier=*/accept.slot == proposer_.barrier());
+  return accept;
 }
 
 bool Leader::MayProposeBatch() const {

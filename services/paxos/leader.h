@@ -179,6 +179,7 @@ class Leader {
   bool LacksPromises() const;
   uint64_t TimeoutForSyncs(int normal_ticks) const;
   void MaybeSealConfiguration();
+  Accept Repropose();
   bool MayProposeBatch() const;
   bool MustProposeNoOp() const;
   bool MayChangeConfiguration() const;

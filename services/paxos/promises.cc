@@ -33,8 +33,7 @@ Slot Promises::last_voted_slot() const {
 
 bool Promises::HasQuorumOfCompletePromises(const Configuration& configuration, Slot slot) const {
   if (AreAllComplete()) return promised_by_.IsQuorum(configuration);
-  const auto vote = highest_votes_.find(slot);
-  const Ballot highest_ballot = vote == highest_votes_.end() ? Ballot() : vote->second.ballot;
+  const Ballot highest_ballot = HighestVote(slot);
   Tally voters_with_complete_promise;
   for (const NodeId voter : configuration.voters()) {
     if (!promised_by_.Has(voter)) continue;
@@ -50,6 +49,11 @@ bool Promises::HasQuorumOfCompletePromises(const Configuration& configuration, S
 const Value* Promises::ValueToPropose(Slot slot) const {
   const auto it = highest_votes_.find(slot);
   return it == highest_votes_.end() ? nullptr : &it->second.value;
+}
+
+Ballot Promises::HighestVote(Slot slot) const {
+  const auto it = highest_votes_.find(slot);
+  return it == highest_votes_.end() ? Ballot() : it->second.ballot;
 }
 
 std::optional<Ballot> Promises::WithheldBound(NodeId node, Slot slot) const {

@@ -55,6 +55,8 @@ class Promises {
 
   // Returns the value of the highest-ballot vote in `slot`, or null if no vote was reported.
   const Value* ValueToPropose(Slot slot) const;
+  // Returns the ballot of that vote, or Ballot() if no vote was reported.
+  Ballot HighestVote(Slot slot) const;
 
   // Discards the state of all slots up to and including `slot`. Those slots must not be queried
   // afterward.

@@ -69,6 +69,8 @@ class Proposer {
   // Returns true if a slot at or below barrier() has not been proposed yet. While this is the case,
   // new values must wait.
   bool MustRepropose() const { return next_slot_ <= barrier_; }
+  // See Promises::HighestVote().
+  Ballot HighestVoteInNextSlot() const { return promises_.HighestVote(next_slot_); }
   // Proposes the value that phase 1 determined for the next slot. Preconditions: CanPropose() and
   // MustRepropose().
   Accept Repropose(Slot chosen_through, uint64_t now);

@@ -113,6 +113,7 @@ class ReplicaImpl final : public Replica {
 
   void OnPeerDown(NodeId peer) override {
     if (election_.role() != Role::kFollower || election_.leader_ballot().node != peer) return;
+    options_.observer->OnTrigger(ElectionTrigger::kLeaderDown);
     StepDown();
     if (!log_.MayLead()) return;
     // All followers notice the failure at about the same time. To avoid dueling, each one waits a
@@ -267,6 +268,7 @@ class ReplicaImpl final : public Replica {
   void StartPreVote() {
     SYNOD_CHECK(!is_leader() && log_.MayLead());
     const PreVote pre_vote = election_.StartPreVote(log_.watermark());
+    options_.observer->OnPreVote(pre_vote, *log_.history().latest().configuration);
     outbox_.Broadcast(log_.other_members(), pre_vote);
     On(options_.self, PreVoteReply{pre_vote.ballot, true, log_.promised(), Slot()});
   }
@@ -281,6 +283,7 @@ class ReplicaImpl final : public Replica {
 
   void On(NodeId from, const PreVoteReply& reply) {
     if (from != options_.self) catch_up_.ObservePeer(from, reply.chosen_through);
+    options_.observer->OnPreVoteReply(from, reply);
     if (election_.OnPreVoteReply(from, reply, log_.watermark())) StartPrepare();
   }
 
@@ -288,7 +291,9 @@ class ReplicaImpl final : public Replica {
     // Only the current leader may send TakeOver. A delayed duplicate is ignored because the leader
     // ballot has changed by then.
     if (take_over.ballot != election_.leader_ballot() || take_over.ballot.node != from) return;
-    if (log_.MayLead()) StartPrepare();
+    if (!log_.MayLead()) return;
+    options_.observer->OnTrigger(ElectionTrigger::kTransfer);
+    StartPrepare();
   }
 
   void StartPrepare() {
@@ -296,7 +301,9 @@ class ReplicaImpl final : public Replica {
     const Ballot ballot = election_.StartPrepare();
     leader_.emplace(ballot, boot_id_, &options_, &incarnations_, &log_, &queue_, &local_reads_,
                     &outbox_);
-    On(options_.self, Prepare{ballot, log_.watermark()});
+    const Prepare prepare{ballot, log_.watermark()};
+    options_.observer->OnPrepare(prepare, *log_.history().latest().configuration);
+    On(options_.self, prepare);
     leader_->SendPrepare();
   }
 
@@ -310,10 +317,14 @@ class ReplicaImpl final : public Replica {
   void On(NodeId from, const Promise& promise) {
     if (from != options_.self) catch_up_.ObservePeer(from, promise.chosen_through);
     if (!OwnsBallot(promise.ballot)) return;
-    if (leader_->OnPromise(from, promise, now_)) election_.OnElected(promise.ballot);
+    options_.observer->OnPromise(from, promise);
+    if (!leader_->OnPromise(from, promise, now_)) return;
+    election_.OnElected(promise.ballot);
+    options_.observer->OnElected();
   }
 
-  void On(NodeId /*from*/, const BallotRejected& reject) {
+  void On(NodeId from, const BallotRejected& reject) {
+    options_.observer->OnRejected(from, reject);
     election_.ObserveBallot(reject.promised);
     if (OwnsBallot(reject.ballot)) StepDown();
   }
@@ -356,6 +367,7 @@ class ReplicaImpl final : public Replica {
     if (!leader_->IsRecoveryComplete() || !log_.MayLead()) return;
     log_.MaybeMarkRepaired(leader_->ballot());
     if (!leader_->progress().HasQuorumOfIntactLogs()) return;
+    options_.observer->OnTrigger(ElectionTrigger::kLostVotes);
     StepDown();
     StartPrepare();
   }
@@ -388,7 +400,10 @@ class ReplicaImpl final : public Replica {
   void FollowLeader(const Ballot& ballot, Slot watermark) {
     SYNOD_CHECK(ballot.node != options_.self && ballot >= log_.promised());
     const bool is_new_leader = election_.leader_ballot() != ballot;
-    if (is_new_leader) StepDown();
+    if (is_new_leader) {
+      StepDown();
+      options_.observer->OnFollow(ballot);
+    }
     election_.OnLeaderMessage(ballot);
     catch_up_.ObservePeer(ballot.node, watermark);
     log_.OnWatermark(watermark, ballot);

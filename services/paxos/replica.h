@@ -20,6 +20,7 @@
 #include "services/paxos/ballot.h"
 #include "services/paxos/configuration.h"
 #include "services/paxos/election.h"
+#include "services/paxos/election_observer.h"
 #include "services/paxos/message.h"
 #include "services/paxos/ready.h"
 #include "services/paxos/record.h"
@@ -53,6 +54,8 @@ struct ReplicaOptions {
 
   // Proposed as the cluster UUID if this replica becomes the leader before a UUID has been chosen.
   ClusterUuid candidate_uuid = {};
+
+  std::shared_ptr<ElectionObserver> observer = std::make_shared<ElectionObserver>();  // Not null.
 };
 
 enum class Admission {

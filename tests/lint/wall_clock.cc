@@ -47,6 +47,7 @@ constexpr std::array kAllowedPaths = {
     // The console shows the time of day of samples and events.
     "balancer/admin/state.cc",
     "balancer/control/timeline.cc",
+    "services/node/election_recorder.cc",
     // Certificate expiration dates are wall-clock times.
     "balancer/main.cc",
     "balancer/pool_set.cc",

@@ -121,6 +121,8 @@ struct ClientServerOptions {
 
   // Returns the conditions that the node's view reports. Must be thread-safe. May be null.
   std::function<std::vector<cluster::v1::Condition>()> conditions;
+  // Returns the elections that the node's view reports. Must be thread-safe. May be null.
+  std::function<cluster::v1::Elections()> elections;
   // Returns whether the leader reports a CORRUPT alarm for this member. Must be thread-safe.
   std::function<bool()> is_named_by_leader = [] { return false; };
   // Appends the earlier sizes of the database. Must be thread-safe. May be null.

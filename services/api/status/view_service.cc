@@ -77,6 +77,7 @@ wire::View BuildFullView(const CallEnvironment& environment, bool starting) {
     for (const wire::Condition& condition : environment.options.conditions())
       *view.add_conditions() = condition;
   }
+  if (environment.options.elections) *view.mutable_elections() = environment.options.elections();
   return view;
 }
 
@@ -97,6 +98,7 @@ wire::View ToRestrictedView(wire::View view) {
   }
   if (view.has_shard_stop()) view.mutable_shard_stop()->clear_evidence();
   view.clear_shard_report();
+  view.clear_elections();
   view.clear_members();
   view.clear_revision();
   if (view.leader_id() != view.member_id()) view.clear_leader_id();

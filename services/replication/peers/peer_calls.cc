@@ -260,6 +260,16 @@ void FetchLoad(Callee callee, const store::v1::LoadRequest& query, absl::Duratio
   loop->Post([=] { loop->AddTimer(timeout, on_timeout); });
 }
 
+void FetchElection(Callee callee, std::function<void(absl::StatusOr<cluster::v1::Election>)> done) {
+  paxos::v1::Request request;
+  request.mutable_election();
+  callee.transport->Call(callee.member, std::move(request),
+                         [done = std::move(done)](absl::StatusOr<paxos::v1::Response> response) {
+                           if (!response.ok()) return done(response.status());
+                           done(std::move(*response->mutable_election()));
+                         });
+}
+
 std::unique_ptr<cluster::SnapshotStream> OpenSnapshotStream(Callee sender,
                                                             const cluster::SnapshotRequest& request,
                                                             std::function<void()> on_ready) {

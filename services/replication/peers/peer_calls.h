@@ -1,5 +1,5 @@
 // Functions that make RPCs to another member over a PeerTransport connection. All functions except
-// FetchLoad() and OpenSnapshotStream() block until the response arrives.
+// FetchLoad(), FetchElection() and OpenSnapshotStream() block until the response arrives.
 //
 // If there is no connection, a call sends nothing and fails with FailedPrecondition. If the
 // connection closes before the response arrives, the call fails with Unavailable. `is_cancelled` is
@@ -61,6 +61,10 @@ absl::StatusOr<group::SlotTimes> FetchSlotTimes(Callee callee, Slot slot, absl::
 // transport's event loop, and the transport must exist until then.
 void FetchLoad(Callee callee, const store::v1::LoadRequest& query, absl::Duration timeout,
                std::function<void(absl::StatusOr<store::v1::LoadResponse>)> done);
+
+// Fetches the last election that the callee knows, without blocking. `done` runs exactly once, at
+// the latest when the connection ends. It receives Unimplemented if the callee runs 2.0.0 or older.
+void FetchElection(Callee callee, std::function<void(absl::StatusOr<cluster::v1::Election>)> done);
 
 // Starts fetching a snapshot from `sender`, without blocking. The sender stays at most a few chunks
 // ahead of the stream's reader. The transport must outlive the stream. See

@@ -46,6 +46,12 @@ paxos::v1::Response MakeProbeResponse(const PeerTransportOptions& options) {
   return response;
 }
 
+paxos::v1::Response MakeElectionResponse(const PeerTransportOptions& options) {
+  paxos::v1::Response response;
+  *response.mutable_election() = options.last_election();
+  return response;
+}
+
 }  // namespace
 
 PeerService::PeerService(const PeerTransportOptions& options)
@@ -63,6 +69,8 @@ void PeerService::Serve(const std::shared_ptr<IncomingCall>& call) {
       return QueryLeases(*call);
     case paxos::v1::Request::kSlotTimes:
       return call->respond(FindSlotTimes(*call));
+    case paxos::v1::Request::kElection:
+      return call->respond(MakeElectionResponse(options_));
     case paxos::v1::Request::kHashStore:
       return RunOnPool(hash_pool_, &PeerService::HashStore, call);
     case paxos::v1::Request::kLoad:

@@ -38,6 +38,7 @@
 #include "services/replication/group/requests/timeline.h"
 #include "services/store/kv/model/log_digest.h"
 #include "services/store/kv/state_machine.h"
+#include "synod/cluster/v1/cluster.pb.h"
 #include "synod/store/v1/store.pb.h"
 
 namespace synod::paxos::v1 {
@@ -177,6 +178,9 @@ struct PeerTransportOptions {
   std::function<std::optional<group::SlotTimes>(Slot)> slot_times = [](Slot) {
     return std::nullopt;
   };
+
+  // Returns the last election that this node knows.
+  std::function<cluster::v1::Election()> last_election = [] { return cluster::v1::Election(); };
 };
 
 // Totals for one peer. The byte counts cover Paxos messages, RPCs and snapshots.

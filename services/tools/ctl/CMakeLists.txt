@@ -5,6 +5,7 @@
 #   commands/   the flags and the implementation of each command
 #   backup/     the commands `backup` and `restore`
 #   store/      the commands `du`, `history` and `undo`
+#   paxos/      the commands `paxos status` and `paxos trace --election`
 #   kubernetes/ the command that keeps the Helm chart from bootstrapping a cluster twice
 #   client/     connections, authentication and retries
 #   output/     JSON, tables and progress
@@ -67,6 +68,8 @@ synod_library(ctl PROFILE unoptimized
     output/table.cc
     output/terminal.cc
     output/value_text.cc
+    paxos/election_trace.cc
+    paxos/status.cc
     program.cc
     store/du_command.cc
     store/history_command.cc

@@ -137,6 +137,9 @@ TEST(ShardOperationsTest, MaintenanceReachesShardThroughBalancerAndRoot) {
     EXPECT_THAT(Operate(root, "--shard=s1 member list", node), HasSubstr(shard.peer_url(1)));
     EXPECT_THAT(Operate(root, "--shard=root member list", node), HasSubstr(root.peer_url(1)));
     EXPECT_EQ(TryOperate(root, "--shard=s2 member list", node).exit_code, 3);
+    EXPECT_THAT(Operate(root, "paxos status", node),
+                ::testing::AllOf(HasSubstr("|  root |"), HasSubstr("|    s1 |")));
+    EXPECT_THAT(Operate(root, "--shard=s1 paxos trace --election", node), HasSubstr("was elected"));
     Operate(root, "--shard=s2 member prune --keep=n9 --ignore-missing", node);
     for (const std::string line :
          {"endpoint health", "defrag --cluster", "paxos trace", "cluster-version finalize"}) {

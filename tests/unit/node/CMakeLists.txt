@@ -8,6 +8,8 @@ synod_test(node_test
     cluster_clock_test.cc condition_tracker_test.cc size_history_test.cc stall_handover_test.cc
   DEPS synod::node synod::scenarios synod::test_support
   SLOW DataDirTest.* LOAD light)
+synod_test(node_election_test SOURCES election_recorder_test.cc
+  DEPS synod::node synod::test_support)
 # This test is slow because it starts a node several hundred times, and the storage engine syncs
 # every time it is opened.
 synod_test(node_install_crash_test

@@ -119,6 +119,12 @@ absl::Status CheckUnrestricted(const cluster::v1::View& view) {
              : absl::UnauthenticatedError("authentication is enabled; set --user");
 }
 
+absl::Status CheckUnrestricted(const Session& session, const cluster::v1::View& view) {
+  if (view.has_restriction() && !view.restriction().starting() && session.has_user())
+    return absl::UnavailableError("cannot log in, which requires a quorum");
+  return CheckUnrestricted(view);
+}
+
 absl::StatusOr<diagnosis::Evidence> Survey::Run() {
   const std::set<std::string> endpoints(session_.endpoints().begin(), session_.endpoints().end());
   std::set<std::string> members;

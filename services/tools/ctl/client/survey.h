@@ -30,6 +30,8 @@ absl::StatusOr<cluster::v1::View> FetchFullestView(
 
 // Returns an error with a remedy if `view` has a restriction.
 absl::Status CheckUnrestricted(const cluster::v1::View& view);
+// Likewise for a view that FetchFullestView() has returned for `session`.
+absl::Status CheckUnrestricted(const Session& session, const cluster::v1::View& view);
 
 class Survey {
  public:

@@ -1,5 +1,5 @@
-// The `paxos status` and `doctor` commands, which report each node's view of the cluster, and
-// `paxos trace`, which performs one write and prints the timing of each step.
+// The `doctor` command, which checks each node's view of the cluster, and `paxos trace`, which
+// performs one write and prints the timing of each step. Also registers the commands in paxos/.
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <cstdint>
@@ -11,8 +11,8 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_format.h"
 #include "common/diagnosis/diagnose.h"
+#include "common/diagnosis/election.h"
 #include "common/diagnosis/shards.h"
 #include "common/etcd/shard_map.h"
 #include "google/protobuf/util/json_util.h"
@@ -24,59 +24,12 @@
 #include "services/tools/ctl/output/diagnosis.h"
 #include "services/tools/ctl/output/json.h"
 #include "services/tools/ctl/output/table.h"
+#include "services/tools/ctl/paxos/election_trace.h"
+#include "services/tools/ctl/paxos/status.h"
 #include "synod/cluster/v1/cluster.grpc.pb.h"
 
 namespace synod::ctl {
 namespace {
-
-std::string LeaderName(const cluster::v1::View& view) {
-  for (const auto& member : view.members()) {
-    if (member.id() == view.leader_id()) return member.name();
-  }
-  if (view.leader_id() == view.member_id()) return view.name();
-  return view.leader_id() == 0 ? "unknown" : absl::StrCat(absl::Hex(view.leader_id()));
-}
-
-std::string ConsensusRole(const cluster::v1::View& view) {
-  if (view.leading()) return "leader";
-  bool is_learner = view.restriction().non_voting();
-  for (const auto& member : view.members()) {
-    if (member.id() == view.member_id()) is_learner = member.non_voting();
-  }
-  return is_learner ? "learner" : "follower";
-}
-
-std::string DescribeBuild(const cluster::v1::View& view) {
-  if (view.release().empty()) return "unknown";
-  return absl::StrCat(view.release(), " (", view.commit(), ")");
-}
-
-ExitCode PaxosStatus(const Session& session) {
-  std::vector<Row> rows;
-  absl::Status last_error;
-  for (const std::string& endpoint : session.endpoints()) {
-    const auto view = FetchView(session, session.ConnectTo(endpoint));
-    if (!view.ok()) {
-      Session::FailEndpoint("get the status of", endpoint, view.status());
-      last_error = view.status();
-      continue;
-    }
-    if (session.json()) {
-      std::cout << ToJson(*view) << "\n";
-      continue;
-    }
-    rows.push_back({view->name(), endpoint, ConsensusRole(*view), LeaderName(*view),
-                    absl::StrCat(view->leader_ballot().round()), absl::StrCat(view->chosen_slot()),
-                    absl::StrCat(view->applied_slot()), absl::StrCat(view->revision()),
-                    absl::StrCat(view->quorum_contact_age_ms(), " ms"), DescribeBuild(*view)});
-  }
-  if (!rows.empty()) {
-    std::cout << FormatTable({"NODE", "ENDPOINT", "ROLE", "LEADER", "BALLOT", "CHOSEN", "APPLIED",
-                              "REVISION", "LAST QUORUM CONTACT", "RELEASE"},
-                             rows);
-  }
-  return ExitCodeOf(last_error);
-}
 
 // Omits the endpoints that did not respond, because they would cost another timeout.
 std::vector<std::string> ResponsiveEndpoints(const Session& session,
@@ -149,10 +102,6 @@ ExitCode Doctor(const Session& session, bool is_strict) {
 
 using WriteTrace = cluster::v1::TraceWriteResponse;
 
-std::string FormatTraceTime(int64_t time_us) {
-  return absl::StrFormat("%.3f ms", static_cast<double>(time_us) / 1000);
-}
-
 std::string DescribeStep(const WriteTrace::Step& step, const WriteTrace& trace) {
   if (!step.error().empty()) return step.error();
   if (step.name() == "forwarded") return absl::StrCat("to the leader, ", trace.leader());
@@ -160,14 +109,14 @@ std::string DescribeStep(const WriteTrace::Step& step, const WriteTrace& trace) 
   if (step.name() == "chosen") return "a majority has voted";
   if (!step.has_duration_us()) return "";
   return absl::StrCat(step.name() == "synced" ? "log sync" : "apply", " took ",
-                      FormatTraceTime(step.duration_us()));
+                      diagnosis::FormatStepTime(step.duration_us()));
 }
 
 void PrintWriteTrace(const WriteTrace& trace) {
   std::vector<Row> rows;
   for (const WriteTrace::Step& step : trace.steps()) {
     const std::string time =
-        absl::StrCat(step.estimated() ? "~" : "", FormatTraceTime(step.time_us()));
+        absl::StrCat(step.estimated() ? "~" : "", diagnosis::FormatStepTime(step.time_us()));
     rows.push_back(
         {step.has_time_us() ? time : "-", step.name(), step.member(), DescribeStep(step, trace)});
   }
@@ -176,7 +125,7 @@ void PrintWriteTrace(const WriteTrace& trace) {
     std::cout << "~ Measured on the leader, and aligned by using the network round-trip time.\n";
   }
   if (trace.error().empty())
-    std::cout << "The write took " << FormatTraceTime(trace.duration_us()) << ".\n";
+    std::cout << "The write took " << diagnosis::FormatStepTime(trace.duration_us()) << ".\n";
 }
 
 ExitCode TraceWrite(const Session& session, absl::Duration wait) {
@@ -187,24 +136,32 @@ ExitCode TraceWrite(const Session& session, absl::Duration wait) {
   const auto trace = Call<Cluster>(session, session.Connect(), &Cluster::Stub::TraceWrite, request);
   const ExitCode code = PrintResponse(session, trace, PrintWriteTrace);
   if (code != kOk || trace->error().empty()) return code;
-  return Session::Fail(absl::UnavailableError(absl::StrCat(
-      "the write failed after ", FormatTraceTime(trace->duration_us()), ": ", trace->error())));
+  return Session::Fail(absl::UnavailableError(
+      absl::StrCat("the write failed after ", diagnosis::FormatStepTime(trace->duration_us()), ": ",
+                   trace->error())));
 }
 
 void AddTraceCommand(CLI::App& paxos, Action& action) {
   auto* command = paxos.add_subcommand(
-      "trace", "Performs one write that changes no key, and prints the timing of each step");
+      "trace", "Prints the steps of one write that changes no key, or of the last election");
   auto wait = std::make_shared<absl::Duration>(absl::Seconds(2));
   AddDurationFlag(*command, "--wait", *wait,
-                  "Time to wait for late votes, up to 10s or half of --command-timeout");
-  SetAction(command, action, [wait](const Session& session) { return TraceWrite(session, *wait); });
+                  "Time to wait for late votes (up to 10s or half of --command-timeout), or for "
+                  "an election in progress");
+  const auto is_election = std::make_shared<bool>(false);
+  command->add_flag("--election", *is_election,
+                    "Write nothing, and show the last election: the ballot, each promise and the "
+                    "recovered slots");
+  SetAction(command, action, [wait, is_election](const Session& session) {
+    return *is_election ? TraceElection(session, *wait) : TraceWrite(session, *wait);
+  });
 }
 
 }  // namespace
 
 void AddNodeCommands(CLI::App& app, Action& action) {
   auto* paxos = app.add_subcommand("paxos", "Inspects the consensus state")->require_subcommand(1);
-  paxos->add_subcommand("status", "Prints the role, ballot and log position of each endpoint")
+  paxos->add_subcommand("status", "Prints the role, ballot and log position of every member")
       ->callback([&action] { action = PaxosStatus; });
   AddTraceCommand(*paxos, action);
   auto* doctor = app.add_subcommand("doctor", "Checks all members for problems and suggests fixes");

@@ -5,27 +5,10 @@
 
 #include "common/diagnosis/diagnose.h"
 #include "common/diagnosis/roster.h"
+#include "services/tools/ctl/output/diagnosis.h"
 
 namespace synod::ctl {
 namespace {
-
-const char* DisplayRole(const diagnosis::RosterEntry& entry) {
-  using MemberState = diagnosis::RosterEntry::State;
-  switch (entry.state) {
-    case MemberState::kDown:
-      return "down";
-    case MemberState::kHidden:
-      return "unreachable";
-    case MemberState::kStarting:
-      return "starting";
-    case MemberState::kLeaderless:
-      return "leaderless";
-    case MemberState::kServing:
-      break;
-  }
-  if (entry.view()->leading()) return "leader";
-  return entry.is_voter ? "follower" : "learner";
-}
 
 MemberSample BuildMemberSample(const diagnosis::RosterEntry& entry, uint64_t chosen_slot) {
   MemberSample member;

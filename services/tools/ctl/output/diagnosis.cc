@@ -14,4 +14,22 @@ std::string FormatDiagnosis(const cluster::v1::Diagnosis& diagnosis) {
   return text;
 }
 
+const char* DisplayRole(const diagnosis::RosterEntry& entry) {
+  using MemberState = diagnosis::RosterEntry::State;
+  switch (entry.state) {
+    case MemberState::kDown:
+      return "down";
+    case MemberState::kHidden:
+      return "unreachable";
+    case MemberState::kStarting:
+      return "starting";
+    case MemberState::kLeaderless:
+      return "leaderless";
+    case MemberState::kServing:
+      break;
+  }
+  if (entry.view()->leading()) return "leader";
+  return entry.is_voter ? "follower" : "learner";
+}
+
 }  // namespace synod::ctl

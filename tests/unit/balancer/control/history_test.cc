@@ -6,8 +6,10 @@
 #include "absl/strings/str_cat.h"
 #include "balancer/admin/traffic_history.h"
 #include "balancer/control/timeline.h"
+#include "common/base/utf8.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
+#include "synod/cluster/v1/cluster.pb.h"
 #include "tests/support/manual_clock.h"
 
 namespace synod::balancer {
@@ -166,6 +168,41 @@ TEST_F(HistoryTest, DescribesEachTransitionOnce) {
   EXPECT_THAT(Changes(), ElementsAre("membership: n1 changed from voter to non-member"));
   view_.backends.clear();
   EXPECT_THAT(Changes(), ElementsAre("membership: Backend n1 removed"));
+}
+
+TEST_F(HistoryTest, AddsRecordOfElectionToItsEntry) {
+  Timeline timeline(&log_, &clock_);
+  view_.leader_index = 0;
+  view_.leader_confirmed = true;
+  view_.leader_ballot_round = 2;
+  RecordTransitions(&previous_view_, view_, timeline);
+  cluster::v1::View message;
+  const auto detail = [&] {
+    ObservedBackends observed;
+    observed["n1"].view_message = std::make_shared<cluster::v1::View>(message);
+    RecordElectionDetails(view_, observed, timeline);
+    return timeline.events().back().detail;
+  };
+  message.mutable_leader_ballot()->set_round(2);
+  EXPECT_EQ(detail(), "");
+  message.set_leading(true);
+  EXPECT_EQ(detail(), "The leader runs a release that does not record elections.");
+  message.mutable_restriction();
+  const std::string restricted = detail();
+  EXPECT_EQ(restricted, "The balancer needs credentials to read the record of the election.");
+
+  message.clear_restriction();
+  cluster::v1::Election& election = *message.mutable_elections()->mutable_last();
+  election.set_candidate("n1");
+  election.set_cause("startup");
+  election.mutable_ballot()->set_round(1);
+  EXPECT_EQ(detail(), restricted);
+  election.mutable_ballot()->set_round(2);
+  EXPECT_EQ(detail(), "n1 found no leader after it started.");
+  for (int i = 0; i < 1000; ++i) election.add_silent_voters("ééé");
+  EXPECT_LE(detail().size(), Timeline::kMaxElectionDetailBytes);
+  EXPECT_TRUE(IsUtf8(detail()));
+  EXPECT_EQ(timeline.events().size(), 2);
 }
 
 TEST_F(HistoryTest, FlappingBackendDoesNotDisplaceElection) {
