@@ -530,6 +530,7 @@ void CallStateMachine::OnTimer() {
   if (state_ >= State::kConnecting) return MoveOrRebalance();
   if (state_ == State::kQueued) {
     Cancel(CallResult::kCancelled);
+    if (hash_key().empty()) retry_state_.Avoid(*route_.backend);  // Another one may be faster.
     return Start();
   }
   if (state_ == State::kAwaitingKey || state_ == State::kAwaitingShard)
