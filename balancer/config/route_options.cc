@@ -193,14 +193,10 @@ class RouteParser {
       for (const Field& name : names) RETURN_IF_ERROR(AddEntry(route, name, rule));
     }
 
-    // A route with a pool of its own takes precedence over one that inherits for the same calls.
     for (const Entry& entry : entries_) {
-      if (entry.rule.targets.empty()) continue;
-      RETURN_IF_ERROR(AddRule(entry, entry.rule));
+      RETURN_IF_ERROR(entry.rule.targets.empty() ? AddInheritingRules(entry)
+                                                 : AddRule(entry, entry.rule));
       WarnIfBypassing(entry);
-    }
-    for (const Entry& entry : entries_) {
-      if (entry.rule.targets.empty()) RETURN_IF_ERROR(AddInheritingRules(entry));
     }
     if (pools_.contains(kDefaultPool) || routes.empty()) {
       if (ImplicitPool().empty()) return field.Error("is required if there are several pools");
@@ -224,6 +220,20 @@ class RouteParser {
     return pools_.size() == 1 ? *pools_.begin() : "";
   }
 
+  bool MayInheritFrom(const Entry& entry, const Entry& other) const {
+    if (&other == &entry || other.rule.targets.empty()) return false;
+    if (other.service == entry.service && other.method == entry.method)
+      return other.rule.headers.size() <= entry.rule.headers.size();
+    if (!other.service.empty()) return true;
+    // A route without a name must never get the credentials in the calls to a cluster.
+    if (!clusters_.empty() && IsClusterApiPath("/" + entry.service + "/")) return false;
+    return ImplicitPool().empty() || DivertsCalls(other);
+  }
+
+  static bool DivertsCalls(const Entry& entry) {
+    return entry.route["split"].exists() || !entry.rule.headers.empty();
+  }
+
   // Returns the other entries that name a pool for the calls of `entry`, in order of precedence.
   std::vector<const Entry*> FindEnclosing(const Entry& entry) const {
     std::vector<const Entry*> enclosing;
@@ -233,9 +243,8 @@ class RouteParser {
       const auto found = entries_by_name_.find(name);
       if (found == entries_by_name_.end()) continue;
       const auto first = static_cast<ptrdiff_t>(enclosing.size());
-      std::ranges::copy_if(found->second, std::back_inserter(enclosing), [&](const Entry* other) {
-        return other != &entry && !other->rule.targets.empty();
-      });
+      std::ranges::copy_if(found->second, std::back_inserter(enclosing),
+                           [&](const Entry* other) { return MayInheritFrom(entry, *other); });
       std::ranges::stable_sort(enclosing.begin() + first, enclosing.end(), std::greater(),
                                [](const Entry* other) { return other->rule.headers.size(); });
     }
@@ -250,6 +259,7 @@ class RouteParser {
       rule.targets = other->rule.targets;
       rule.headers.insert(other->rule.headers.begin(), other->rule.headers.end());
       if (!std::ranges::includes(rule.headers, other->rule.headers)) continue;  // They conflict.
+      rule.inherited_header_count = rule.headers.size() - entry.rule.headers.size();
       RETURN_IF_ERROR(AddRule(entry, rule));
       if (rule.headers == entry.rule.headers) return absl::OkStatus();
     }
@@ -260,27 +270,20 @@ class RouteParser {
   }
 
   void WarnIfBypassing(const Entry& entry) {
-    if (entry.method.empty() || entry.route["split"].exists() || !entry.rule.headers.empty())
-      return;
-    const std::string& pool = entry.rule.targets.front().pool;
+    if (entry.service.empty() || !entry.route["pool"].exists() || DivertsCalls(entry)) return;
     const std::vector<const Entry*> enclosing = FindEnclosing(entry);
-    const auto is_service_route = [](const Entry* e) {
-      return !e->service.empty() && e->method.empty();
+    // A route to an unrelated pool is meant to be an exception.
+    const auto has_pool = [&](const Entry* other) {
+      return std::ranges::count(other->rule.targets, entry.rule.targets.front().pool,
+                                &RouteRule::Target::pool) > 0;
     };
-    const auto has_pool = [&](const Entry* e) {
-      return is_service_route(e) &&
-             std::ranges::count(e->rule.targets, pool, &RouteRule::Target::pool) > 0;
-    };
-    const auto diverts_calls = [&](const Entry* e) {
-      return is_service_route(e) && (e->route["split"].exists() || !e->rule.headers.empty());
-    };
-    if (std::ranges::none_of(enclosing, has_pool) || std::ranges::none_of(enclosing, diverts_calls))
+    if (std::ranges::none_of(enclosing, has_pool) ||
+        std::ranges::none_of(enclosing, [](const Entry* other) { return DivertsCalls(*other); }))
       return;
-    warnings_.emplace_back(
-        entry.route["pool"]
-            .Error(absl::StrCat("keeps ", entry.method, " out of the split or header routes of ",
-                                entry.service, "; remove the key to follow them"))
-            .message());
+    const absl::Status warning = entry.route["pool"].Error(absl::StrCat(
+        "keeps ", entry.method.empty() ? entry.service : entry.method,
+        " out of the split or the header routes that would apply; remove the key to follow them"));
+    warnings_.emplace_back(warning.message());
   }
 
   absl::Status AddRule(const Entry& entry, const RouteRule& rule) {

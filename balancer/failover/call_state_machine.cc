@@ -511,7 +511,9 @@ void CallStateMachine::OnViewChanged() {
     retry_state_.OnViewChanged();
     SetTimer(absl::ZeroDuration());
   } else if (state_ == State::kQueued) {
-    if (!IsReady(*context_->view, route_.backend->address)) SetTimer(absl::ZeroDuration());
+    const Backend* const backend = context_->view->Find(route_.backend->address);
+    if (backend == nullptr || backend->state != route_.backend->state)
+      SetTimer(absl::ZeroDuration());
   } else if (state_ >= State::kConnecting &&
              retry_state_.ShouldMove(route_, *context_->view, is_open())) {
     SetTimer(absl::ZeroDuration());

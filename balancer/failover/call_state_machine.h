@@ -191,8 +191,6 @@ class CallStateMachine : protected Http2Stream {
   // Ends the current attempt or wait without notifying the owner. `reset_code` is sent to the
   // backend. CANCEL tells a node that the client is gone, and NO_ERROR that it may try again.
   void Cancel(CallResult result, uint32_t reset_code = NGHTTP2_CANCEL);
-  // Like Cancel(), for an attempt whose `response` is not passed on.
-  void Discard(CallResult result, const HeaderList& response, uint32_t reset_code = NGHTTP2_CANCEL);
   // Ends the call without another attempt, and calls OnBackendDone().
   void Fail(const CallFailure& failure);
 
@@ -353,6 +351,8 @@ class CallStateMachine : protected Http2Stream {
   void StartAttempt(Route route);
   // `response` holds the status, or is null if the attempt ends without one.
   void FinishAttempt(CallResult result, const HeaderList* response);
+  // Like Cancel(), for an attempt whose `response` is not passed on.
+  void Discard(CallResult result, const HeaderList& response, uint32_t reset_code = NGHTTP2_CANCEL);
   // Tells the node when the client presented its token, which may have expired since then.
   void VouchForContinuation();
   // Repeats the write in another session, unless it may have been executed in the evicted one.

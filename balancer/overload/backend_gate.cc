@@ -73,7 +73,8 @@ void BackendGate::Leave() {
   Advance();
 }
 
-bool BackendGate::Leave(const Ticket& ticket, const Call& call, Result result, MonotonicTime now) {
+BackendGate::Result BackendGate::Finish(const Ticket& ticket, const Call& call, Result result,
+                                        MonotonicTime now) {
   constexpr double kMinLatency = 1e-5;  // The clock of an event loop may not have advanced.
   const absl::MutexLock lock(&mutex_);
   estimator_.Record({.method = call.method,
@@ -84,8 +85,7 @@ bool BackendGate::Leave(const Ticket& ticket, const Call& call, Result result, M
                      .is_probe = ticket.is_probe_},
                     in_flight(), SecondsOf(now));
   in_flight_.Subtract(1);
-  has_samples_ = estimator_.has_samples();
-  queueing_methods_[call.method] = estimator_.IsQueueing(call.method);
+  ordinary_methods_[call.method] = estimator_.IsOrdinaryWork(call.method);
   if (sample_count_++ % kSampleBatchSize == 0)
     batch_start_ms_ = absl::ToInt64Milliseconds(now.SinceOrigin());
   if (sample_count_ == kSampleBatchSize) {
@@ -93,12 +93,15 @@ bool BackendGate::Leave(const Ticket& ticket, const Call& call, Result result, M
     next_sample_ms_ = batch_start_ms_ + kSampleIntervalMs;
   }
   Advance();
-  return result == Result::kTimedOut && estimator_.IsSaturated(call.method, ticket.concurrency_);
+  const bool is_overload =
+      result == Result::kTimedOut && estimator_.IsSaturated(call.method, ticket.concurrency_);
+  return is_overload ? Result::kOverload : result;
 }
 
 void BackendGate::Update(int fixed_limit, MonotonicTime now) {
   const absl::MutexLock lock(&mutex_);
   estimator_.set_fixed_limit(fixed_limit);
+  has_fixed_limit_ = fixed_limit > 0;
   if (queue_.size() == 0) estimator_.Expire(SecondsOf(now));
   Advance();
 }
@@ -109,7 +112,6 @@ void BackendGate::StartLike(const BackendGate& other, MonotonicTime now) {
   other_lock.Release();
   const absl::MutexLock lock(&mutex_);
   estimator_.StartLike(estimator, SecondsOf(now));
-  has_samples_ = estimator_.has_samples();
   Advance();
 }
 

@@ -45,7 +45,7 @@ class BackendGate {
   struct Call {
     uint8_t method;
     absl::Duration timeout;  // The client's whole timeout. May be infinite.
-    // For Enter(), the part of the timeout that has passed. For Leave(), the time at the backend.
+    // For Enter(), the part of the timeout that has passed. For Finish(), the time at the backend.
     absl::Duration elapsed;
   };
 
@@ -57,7 +57,7 @@ class BackendGate {
     absl::Duration delay = {};
   };
 
-  enum class Result : uint8_t { kSucceeded, kTimedOut };
+  enum class Result : uint8_t { kSucceeded, kTimedOut, kOverload };
 
   // Admits the call and returns true if the backend has no limit.
   bool EnterIfUnlimited(Ticket& ticket) {
@@ -65,16 +65,17 @@ class BackendGate {
     Count(ticket);
     return true;
   }
-  // Unless the call is rejected, it must later call LeaveQueue() or Leave().
+  // Unless the call is rejected, it must later call LeaveQueue(), Leave() or Finish().
   Admission Enter(Ticket& ticket, const Call& call, MonotonicTime now);
   // For a call that was queued and has not been sent. It may have been admitted in the meantime.
   void LeaveQueue(Ticket& ticket);
   // For an admitted call that says nothing about the backend's latency.
   void Leave();
-  // Returns true if the call has timed out because of the load, rather than a fault of the backend.
-  bool Leave(const Ticket& ticket, const Call& call, Result result, MonotonicTime now);
+  // Like Leave(), but also records the call. Returns kOverload if it has timed out because of the
+  // load, rather than a fault of the backend.
+  Result Finish(const Ticket& ticket, const Call& call, Result result, MonotonicTime now);
 
-  // Returns true if Leave() should be given the call's result.
+  // Returns true if a call should end with Finish().
   bool WantsSample(MonotonicTime now) const {
     return is_limited() || absl::ToInt64Milliseconds(now.SinceOrigin()) >= next_sample_ms_;
   }
@@ -86,12 +87,14 @@ class BackendGate {
 
   bool is_limited() const { return limit() != 0; }
   int limit() const { return limit_.load(std::memory_order_relaxed); }  // 0 if there is none.
-  bool has_samples() const { return has_samples_; }
-  bool IsQueueing(uint8_t method) const { return queueing_methods_[method]; }
+  bool has_fixed_limit() const { return has_fixed_limit_; }
+  // See ConcurrencyLimit::IsOrdinaryWork().
+  bool IsOrdinaryWork(uint8_t method) const { return ordinary_methods_[method]; }
   // Returns 0 if a call would be admitted at once, and otherwise a measure of its expected wait.
   uint32_t backlog() const { return backlog_.load(std::memory_order_relaxed); }
 
  private:
+  // A queued call is counted by one thread and ends on another, so only the signed sum is valid.
   int in_flight() const { return static_cast<int>(in_flight_.Sum()); }
   void Count(Ticket& ticket) {
     in_flight_.Add(1);
@@ -107,8 +110,8 @@ class BackendGate {
   std::atomic<int> limit_ = 0;
   std::atomic<uint32_t> backlog_ = 0;
   std::atomic<int64_t> next_sample_ms_ = 0;
-  std::atomic<bool> has_samples_ = false;
-  std::array<std::atomic<bool>, 256> queueing_methods_ = {};
+  std::atomic<bool> has_fixed_limit_ = false;
+  std::array<std::atomic<bool>, 256> ordinary_methods_ = {};
 
   mutable absl::Mutex mutex_;
   ConcurrencyLimit estimator_ ABSL_GUARDED_BY(mutex_);

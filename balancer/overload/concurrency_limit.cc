@@ -31,6 +31,7 @@ void ConcurrencyLimit::Record(const CallSample& sample, int in_flight, double no
     if (unloaded.count == 0 || sample.latency < kLateFactor * unloaded.value) return;
     timeout_.Add(sample.timeout, kAverageWindow);
   } else {
+    success_time_ = now;
     RecordSuccess(sample, method);
   }
 
@@ -143,6 +144,8 @@ void ConcurrencyLimit::Engage(double now) {
 
 void ConcurrencyLimit::Adjust(const CallSample& sample, double now) {
   if (sample.timed_out) {
+    // A backend works off its queue, so one that stays silent for this long has hung.
+    if (now - success_time_ > 10 * sample.timeout) has_seen_queue_ = false;
     // Without successes there is no throughput to go by.
     if (sample.concurrency > estimate_ || ++consecutive_timeouts_ < std::max(4., estimate_ / 2))
       return;
@@ -201,6 +204,10 @@ bool ConcurrencyLimit::IsQueueing(uint8_t method) const {
   const Streak& streak = found->streak;
   return streak.min_latency <= 2.5 * found->unloaded_latency.value &&
          (estimate_ > 0 || streak.length - streak.timeouts >= 3);
+}
+
+bool ConcurrencyLimit::IsOrdinaryWork(uint8_t method) const {
+  return fixed_limit_ > 0 ? UnloadedLatency(method) > 0 : IsQueueing(method);
 }
 
 bool ConcurrencyLimit::IsSaturated(uint8_t method, int concurrency) const {

@@ -55,8 +55,9 @@ class ConcurrencyLimit {
   void StartLike(const ConcurrencyLimit& other, double now);
 
   bool has_samples() const { return latency_.count > 0; }
-  // Returns true if successful calls of `method` have shown that a queue is building up.
-  bool IsQueueing(uint8_t method) const;
+  // Returns true if the calls of `method` must count however long they last. They are slow because
+  // of a queue, or they have succeeded as unary calls under a fixed limit.
+  bool IsOrdinaryWork(uint8_t method) const;
   // Returns true if a timeout of a call with this concurrency is explained by the load.
   bool IsSaturated(uint8_t method, int concurrency) const;
 
@@ -104,6 +105,8 @@ class ConcurrencyLimit {
   };
 
   const Method* FindMethod(uint8_t method) const;
+  // Returns true if successful calls of `method` have shown that a queue is building up.
+  bool IsQueueing(uint8_t method) const;
   void RecordSuccess(const CallSample& sample, Method& method);
   bool ShowsUnloadedLatency(const CallSample& sample);
   // Extends or ends the method's streak. Returns true if the streak proves an overload.
@@ -125,6 +128,7 @@ class ConcurrencyLimit {
   double recent_throughput_ = 0;  // Follows increases at once, and decreases slowly.
   bool has_seen_queue_ = false;   // False if only timeouts have led to the estimate.
   int consecutive_timeouts_ = 0;
+  double success_time_ = 0;
   double engage_time_ = 0;
   double rejection_time_ = -std::numeric_limits<double>::infinity();
   double probe_time_ = 0;

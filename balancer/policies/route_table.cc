@@ -19,6 +19,10 @@ const RouteRule* FindMatch(const std::vector<RouteRule>& rules, const HeaderList
   return nullptr;
 }
 
+size_t PrecedenceOf(const RouteRule& rule) {
+  return rule.headers.size() - rule.inherited_header_count;
+}
+
 HeaderList HeadersOf(const RouteRule& rule) {
   HeaderList headers;
   for (const auto& [name, value] : rule.headers) headers.Add(name, value);
@@ -39,11 +43,23 @@ std::string NameRule(const std::string& calls, const RouteRule& rule,
 
 }  // namespace
 
-bool RouteTable::Add(absl::string_view service, absl::string_view method, RouteRule rule) {
+bool IsClusterApiPath(absl::string_view path) {
+  // Clients of the JSON gateway send "//v3/kv/range" if their endpoint ends with a slash.
+  while (absl::StartsWith(path, "//")) path.remove_prefix(1);
+  static constexpr absl::string_view kPrefixes[] = {
+      "/etcdserverpb.", "/v3",           "/synod.cluster.",  "/synod.sharding.",
+      "/synod.store.",  "/grpc.health.", "/grpc.reflection."};
+  return std::ranges::any_of(
+      kPrefixes, [path](absl::string_view prefix) { return absl::StartsWith(path, prefix); });
+}
+
+void RouteTable::Add(absl::string_view service, absl::string_view method, RouteRule rule) {
   rule.is_catch_all = service.empty();
   std::vector<RouteRule>& rules =
       rule.is_catch_all ? catch_all_rules_ : named_rules_[absl::StrCat("/", service, "/", method)];
-  if (std::ranges::count(rules, rule.headers, &RouteRule::headers) > 0) return false;
+  const auto position = std::ranges::find_if(
+      rules, [&](const RouteRule& other) { return PrecedenceOf(other) < PrecedenceOf(rule); });
+  if (std::ranges::count(rules.begin(), position, rule.headers, &RouteRule::headers) > 0) return;
   rule.name =
       NameRule(rule.is_catch_all ? "*" : absl::StrCat(service, "/", method.empty() ? "*" : method),
                rule, rules);
@@ -51,10 +67,7 @@ bool RouteTable::Add(absl::string_view service, absl::string_view method, RouteR
     target.stats = std::make_shared<RouteStats>();
     pools_.insert(target.pool);
   }
-  const auto position = std::ranges::find_if(
-      rules, [&](const RouteRule& other) { return other.headers.size() < rule.headers.size(); });
   rules.insert(position, std::move(rule));
-  return true;
 }
 
 const RouteRule* RouteTable::FindNamed(absl::string_view path, const HeaderList& headers) const {

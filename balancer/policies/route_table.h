@@ -54,16 +54,21 @@ struct RouteRule {
 
   std::shared_ptr<RateLimiter> rate_limiter = {};   // May be null. Applies to every kind of pool.
   std::map<std::string, std::string> headers = {};  // The metadata that a call must have.
+  size_t inherited_header_count = 0;  // Those of `headers` that do not add to its precedence.
   // Set by RouteTable::Add().
   std::string name = {};  // See RouteResult::route.
   bool is_catch_all = false;
 };
 
+// Returns true if `path` belongs to a service of a Synod or etcd cluster, or to its JSON gateway.
+// Includes the health and reflection services.
+bool IsClusterApiPath(absl::string_view path);
+
 class RouteTable {
  public:
   // Adds a rule for a method, for a whole service if `method` is empty, or for all other calls if
-  // `service` is empty too. Returns false if there already is such a rule with the same headers.
-  bool Add(absl::string_view service, absl::string_view method, RouteRule rule);
+  // `service` is empty too. An earlier rule for exactly the same calls stays in effect.
+  void Add(absl::string_view service, absl::string_view method, RouteRule rule);
 
   // Returns the rule for the method in `path` (/package.Service/Method), or else for its service,
   // or else null. Among rules with the same name, the one with the most headers that `headers` all

@@ -185,10 +185,12 @@ void Router::KeepShortestBacklogs() {
   if (std::ranges::none_of(candidates_, has_backlog)) return;
 
   // Other threads change the backlogs, so each one is read only once.
+  const bool uses_weights = policy_->needs().weights;
   uint32_t shortest = UINT32_MAX;
   size_t count = 0;
   for (const Backend* backend : candidates_) {
-    const uint32_t backlog = backend->weight == 0u ? UINT32_MAX : backend->stats->gate.backlog();
+    const uint32_t backlog =
+        uses_weights && backend->weight == 0u ? UINT32_MAX : backend->stats->gate.backlog();
     if (backlog < shortest) count = 0;
     shortest = std::min(shortest, backlog);
     if (backlog == shortest) candidates_[count++] = backend;

@@ -67,22 +67,24 @@ bool BackendCall::SwitchPool() {
 
 // --- Admission to a generic backend --------------------------------------------------------------
 
-// While a queue builds up, its calls last long enough to be taken for streams.
-bool BackendCall::CountsAsLoad(const BackendGate& gate) const {
+// The type of a generic method is unknown, and a method is taken for a stream if its calls last
+// long. So do the calls in a queue, and those of a slow method under a fixed limit. A method that
+// has never responded may be either, and under a fixed limit it is given some time to do so.
+bool BackendCall::CountsAsLoad(const BackendGate& gate, absl::Duration age) const {
+  constexpr absl::Duration kMaxUnknownTime = absl::Seconds(5);
   const auto method = static_cast<uint8_t>(method_id());
-  return rule_ != nullptr && !rule_->is_long_poll &&
-         (!pool().view->long_lived_methods[method] || gate.IsQueueing(method));
+  if (rule_ == nullptr || rule_->is_long_poll) return false;
+  if (!pool().view->long_lived_methods[method] || gate.IsOrdinaryWork(method)) return true;
+  return gate.has_fixed_limit() && method_id() == MethodId::kOther && age < kMaxUnknownTime;
+}
+
+void BackendCall::MarkAsStream() {
+  if (gate_ != nullptr && is_open()) std::exchange(gate_, nullptr)->Leave();
 }
 
 bool BackendCall::Admit() {
   BackendGate& gate = route().backend->stats->gate;
-  if (!CountsAsLoad(gate)) return true;
-  // A new backend would attract all the calls that the others have no room for.
-  if (!gate.has_samples() && !gate.is_limited()) {
-    for (const Backend& other : route().view->backends) {
-      if (other.stats->gate.backlog() > 0) gate.StartLike(other.stats->gate, Now());
-    }
-  }
+  if (!CountsAsLoad(gate, /*age=*/absl::ZeroDuration())) return true;
   if (!gate.EnterIfUnlimited(ticket_) && !EnterLimitedGate(gate)) return false;
   gate_ = &gate;
   return true;
@@ -117,7 +119,7 @@ bool BackendCall::EnterLimitedGate(BackendGate& gate) {
   return false;
 }
 
-bool BackendCall::LeaveGate(CallResult result, std::optional<absl::StatusCode> code) {
+CallResult BackendCall::LeaveGate(CallResult result, std::optional<absl::StatusCode> code) {
   BackendGate& gate = *std::exchange(gate_, nullptr);
   const absl::Duration timeout = retry_state().rules().timeout;
   const bool succeeded = result == CallResult::kCompleted;
@@ -131,7 +133,7 @@ bool BackendCall::LeaveGate(CallResult result, std::optional<absl::StatusCode> c
                               (timeout != absl::InfiniteDuration() || gate.is_limited());
   if (!is_informative || !gate.WantsSample(Now())) {
     gate.Leave();
-    return false;
+    return result;
   }
 
   // A method gets its ID with its first success, which may have come after this call started.
@@ -142,9 +144,12 @@ bool BackendCall::LeaveGate(CallResult result, std::optional<absl::StatusCode> c
   }
   const MonotonicTime end_time =
       received_bytes_ > 0 ? std::max(first_data_time_, request_sent_time_) : Now();
-  return gate.Leave(ticket_, {static_cast<uint8_t>(method), timeout, end_time - request_sent_time_},
-                    succeeded ? BackendGate::Result::kSucceeded : BackendGate::Result::kTimedOut,
-                    Now());
+  using enum BackendGate::Result;
+  const BackendGate::Call call{static_cast<uint8_t>(method), timeout,
+                               end_time - request_sent_time_};
+  // Saturation is not a fault, and ejecting the backend would only overload the others.
+  const auto verdict = gate.Finish(ticket_, call, succeeded ? kSucceeded : kTimedOut, Now());
+  return verdict == kOverload ? CallResult::kClientCancelled : result;
 }
 
 CallResult BackendCall::OnAttemptEnded(CallResult result, std::optional<absl::StatusCode> code) {
@@ -152,8 +157,7 @@ CallResult BackendCall::OnAttemptEnded(CallResult result, std::optional<absl::St
     attempts_->push_back({route().backend->name, DescribeAttemptResult(result, code),
                           attempt_start_time() - start_time(), Now() - attempt_start_time()});
   }
-  // Saturation is not a fault, and ejecting the backend would only overload the others.
-  return gate_ != nullptr && LeaveGate(result, code) ? CallResult::kClientCancelled : result;
+  return gate_ != nullptr ? LeaveGate(result, code) : result;
 }
 
 // --- The stream to the backend -------------------------------------------------------------------
@@ -199,12 +203,11 @@ void BackendCall::OnConnection(ClientConnection* connection) {
 
 void BackendCall::CheckStall() {
   if (!is_open()) return;
-  // The type of a method is unknown, so a stream keeps its slot until it has shown what it is.
-  if (gate_ != nullptr && Now() - attempt_start_time() > kMaxUnaryTransferTime &&
-      (!request_body().ended() ||
-       Now() - attempt_start_time() - first_data_delay() > kMaxUnaryTransferTime ||
-       !CountsAsLoad(*gate_)))
-    std::exchange(gate_, nullptr)->Leave();
+  // A unary request is complete at once, and a unary response ends soon after it has begun.
+  const absl::Duration age = Now() - attempt_start_time();
+  const absl::Duration transfer_time = request_body().ended() ? age - first_data_delay() : age;
+  if (gate_ != nullptr && (transfer_time > kMaxUnaryTransferTime || !CountsAsLoad(*gate_, age)))
+    MarkAsStream();
   const absl::Duration silence =
       Now() - std::max(request_sent_time_, connection_->last_response_time());
   if (silence < worker_.options.backend_stall_timeout || !DetectStall(silence)) return;
@@ -250,12 +253,7 @@ void BackendCall::Preempt() {
 
 void BackendCall::OnData(absl::string_view bytes) {
   StopLatencyTimer();
-  if (received_bytes_ == 0) {
-    first_data_time_ = Now();
-  } else if (gate_ != nullptr && first_data_time_ != Now()) {
-    // The backend has done its work on a unary call by now, and a stream does not count.
-    LeaveGate(CallResult::kCompleted, absl::StatusCode::kOk);
-  }
+  if (received_bytes_ == 0) first_data_time_ = Now();
   received_bytes_ += bytes.size();
   unreleased_bytes_ += bytes.size();
   owner_->OnResponseData(bytes);

@@ -60,6 +60,9 @@ class BackendCall final : public CallStateMachine, private ConnectionPool::Waite
   // DetectStall().
   void CheckStall();
 
+  // Reports that a generic call is not unary, so that it no longer counts toward a limit.
+  void MarkAsStream();
+
   void OnLimit(Limit limit) override;
 
  private:
@@ -96,10 +99,10 @@ class BackendCall final : public CallStateMachine, private ConnectionPool::Waite
   void Preempt() override;
 
   // Returns false for the calls that the limits of generic backends do not apply to.
-  bool CountsAsLoad(const BackendGate& gate) const;
+  bool CountsAsLoad(const BackendGate& gate, absl::Duration age) const;
   bool EnterLimitedGate(BackendGate& gate);
-  // Frees the call's slot. Returns true if the call has timed out because of the load.
-  bool LeaveGate(CallResult result, std::optional<absl::StatusCode> code);
+  // Frees the call's slot. Returns the result that counts in the backend's statistics.
+  CallResult LeaveGate(CallResult result, std::optional<absl::StatusCode> code);
   void LeavePool();
   ConnectionPool::TrafficClass traffic_class() const;
 

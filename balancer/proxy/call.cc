@@ -293,7 +293,10 @@ void Call::EndResponse(HeaderList trailers) {
 }
 
 bool Call::CountResponseMessages(absl::string_view bytes) {
-  if (response_messages_.Add(bytes, is_grpc_ ? rule_->max_response_bytes : UINT32_MAX)) return true;
+  if (response_messages_.Add(bytes, is_grpc_ ? rule_->max_response_bytes : UINT32_MAX)) {
+    if (response_messages_.count() > 1) backend_call_->MarkAsStream();
+    return true;
+  }
   backend_call_->OnLimit(Limit::kResponseSize);
   FailOversizedMessage("maxResponseMessageBytes", rule_->max_response_bytes);
   return false;
@@ -420,7 +423,9 @@ void Call::Fail(CallFailure failure) {
   if (pool_.shard_map() != nullptr && failure.code == absl::StatusCode::kUnavailable &&
       !is_draining_ && uses_one_shard())
     failure.reason = absl::StrCat("shard ", ShardName(backend_call_->pool()), ": ", failure.reason);
+  // RESOURCE_EXHAUSTED with a pushback invites a retry of a call that was never executed.
   shedding_ = failure.shedding;
+  if (shedding_ && may_have_executed()) failure = {.reason = std::move(failure.reason)};
   if (shedding_)
     backend_call_->OnLimit(shedding_ == Shedding::kOverload ? Limit::kOverload : Limit::kRouteRate);
   if (log_state_ != nullptr) log_state_->error = failure.reason;
@@ -566,8 +571,13 @@ void Call::RecordCompletion(absl::StatusCode code) {
 }
 
 void Call::WriteAccessLog() {
-  uint64_t attempt_count = first_backend_call_.attempt_count();
-  for (const auto& call : more_backend_calls_) attempt_count += call->attempt_count();
+  uint64_t attempt_count = 0;
+  const auto finish = [&attempt_count](BackendCall& call) {
+    call.Cancel(CallResult::kCancelled);  // Records an attempt that is still running.
+    attempt_count += call.attempt_count();
+  };
+  finish(first_backend_call_);
+  for (const auto& call : more_backend_calls_) finish(*call);
   const Backend* const backend = backend_call_->route().backend;
   worker_.options.access_log->Record(
       {.request_headers = backend_call_->request_headers(),

@@ -121,11 +121,7 @@ bool RepeatableCall::ContinueAfterFailure(Attempt& attempt, absl::StatusCode cod
     policy_.max_attempts = attempts_.size();
     if (other == nullptr) return false;
   }
-  if (response != nullptr) {
-    attempt.call.Discard(CallResult::kCancelled, *response);
-  } else {
-    attempt.call.Cancel(CallResult::kCancelled);
-  }
+  attempt.call.Cancel(CallResult::kCancelled);
   if (other != nullptr) {
     backend_call_ = &other->call;
     attempt.call.request_body().Discard();

@@ -238,11 +238,7 @@ bool ProxyWorker::MayGoToGenericPool(absl::string_view path, const RouteRule& ru
     return options.role == ListenerRole::kControl;
   // Calls to the services of a cluster carry its tokens and passwords. If the routes to the cluster
   // omit a service, the catch-all route must not hand these credentials to another pool.
-  static constexpr absl::string_view kClusterPrefixes[] = {
-      "/etcdserverpb.", "/v3",           "/synod.cluster.",  "/synod.sharding.",
-      "/synod.store.",  "/grpc.health.", "/grpc.reflection."};
-  return !rule.is_catch_all || !HasClusterPool() ||
-         std::ranges::none_of(kClusterPrefixes, has_prefix);
+  return !rule.is_catch_all || !HasClusterPool() || !IsClusterApiPath(path);
 }
 
 std::unique_ptr<Exchange> ProxyWorker::Begin(const HeaderList& headers, ServerConnection* client) {
@@ -259,7 +255,7 @@ std::unique_ptr<Exchange> ProxyWorker::Begin(const HeaderList& headers, ServerCo
     PoolContext& pool = ChoosePool(*rule);
     // Even a generic pool may consist of etcd servers.
     const bool is_hidden = ClientState::Of(*client).uses_service_port() &&
-                           (!pool.view->generic || (method != nullptr && !SpansPools(method)));
+                           (!pool.view->generic || (IsClusterApiPath(path) && !SpansPools(method)));
     if (is_hidden)
       return MakeLocalCall(this, method, is_grpc, {headers, client, local_call_limits_});
     if (!pool.view->generic) {

@@ -53,7 +53,6 @@ bool NeedsQuotes(absl::string_view value) {
          });
 }
 
-// Replaces invalid UTF-8 with U+FFFD, so that the line remains valid JSON.
 std::string BeginLine(LogFormat format, LogLevel level, absl::string_view event) {
   const absl::string_view name = LogLevelName(level);
   return format == LogFormat::kText
@@ -104,6 +103,7 @@ std::string FormatAuditRecord(LogFormat format, const AuditRecord& record) {
 
 }  // namespace
 
+// Replaces invalid UTF-8 with U+FFFD, so that the line remains valid JSON.
 std::string ToJsonString(absl::string_view value) {
   using nlohmann::json;
   return json(std::string(value)).dump(-1, ' ', false, json::error_handler_t::replace);

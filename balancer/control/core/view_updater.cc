@@ -4,6 +4,21 @@
 #include <utility>
 
 namespace synod::balancer {
+namespace {
+
+void UpdateGates(const View& view, int fixed_limit, MonotonicTime now) {
+  const auto overloaded = std::ranges::find_if(
+      view.backends, [](const Backend& backend) { return backend.stats->gate.backlog() > 0; });
+  for (const Backend& backend : view.backends) {
+    BackendGate& gate = backend.stats->gate;
+    gate.Update(fixed_limit, now);
+    // Without a limit, a new backend would attract all the calls that the others have no room for.
+    if (overloaded != view.backends.end() && !gate.is_limited())
+      gate.StartLike(overloaded->stats->gate, now);
+  }
+}
+
+}  // namespace
 
 std::shared_ptr<const View> ViewUpdater::Update(const DesiredState& desired,
                                                 const ObservedBackends& observed, MonotonicTime now,
@@ -27,10 +42,7 @@ std::shared_ptr<const View> ViewUpdater::Update(const DesiredState& desired,
     UpdateLag(previously_observed, *view);
   }
   scorer_.Update(now, *view);
-  if (view->generic) {
-    for (const Backend& backend : view->backends)
-      backend.stats->gate.Update(desired.settings.max_calls_per_backend, now);
-  }
+  if (view->generic) UpdateGates(*view, desired.settings.max_calls_per_backend, now);
   UpdateSlowStart(*view, now);
   UpdateEjections(*view, now);
   if (complete != nullptr) complete(*view);

@@ -33,6 +33,7 @@ namespace synod {
 namespace {
 
 constexpr int kMaxAcceptsPerIteration = 64;
+constexpr size_t kMaxPendingProxyHeaders = 256;  // Per thread.
 // Maximum number of connections examined when choosing one to evict. During a connection flood,
 // this search runs for every new connection.
 constexpr size_t kMaxEvictionCandidates = 256;
@@ -219,10 +220,9 @@ void HttpServerThread::Accept(const Listener& listener, int max_connections) {
       return;
     }
     const std::string host = HostOf(PeerAddress(fd));
-    if (!Admit(fd, host, listener.socket())) continue;
     if (options_.proxy_protocol_senders.Contains(host)) {
       ReadProxyHeader(fd, host, listener.socket());
-    } else {
+    } else if (Admit(fd, host, listener.socket())) {
       HandOver(fd, host, listener.socket());
     }
   }
@@ -246,10 +246,18 @@ bool HttpServerThread::Admit(int fd, const std::string& host, const ListeningSoc
 
 void HttpServerThread::ReadProxyHeader(int fd, const std::string& proxy,
                                        const ListeningSocket& listener) {
+  // The connection limit is shared by host, so it applies only once the client is known.
+  if (proxy_header_readers_.size() >= kMaxPendingProxyHeaders) {
+    ++counters_.rejected_total;
+    Logger::LimitReached(options_.logger, Limit::kConnections)
+        .With("client", proxy)
+        .With("max", kMaxPendingProxyHeaders);
+    close(fd);
+    return;
+  }
   const auto on_header = [this, fd, proxy, listener](ProxyHeaderReader* reader,
                                                      const absl::StatusOr<ProxyHeader>& header) {
     loop_.DeleteLater(std::move(proxy_header_readers_.extract(reader).mapped()));
-    connection_limit_->Release(proxy);
     if (header.ok()) {
       reader->ReleaseSocket();
       const std::string host = header->client.empty() ? proxy : HostOf(header->client);

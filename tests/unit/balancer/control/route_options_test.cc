@@ -48,6 +48,34 @@ TEST_F(RouteOptionsTest, MethodWithoutPoolFollowsSplitAndHeadersOfItsService) {
   EXPECT_THAT(warnings_, ElementsAre());
 }
 
+TEST_F(RouteOptionsTest, CallsToClusterNeverInheritFromUnnamedRoute) {
+  const RouteTable routes = Parse(R"([
+      {"name": [{"service": "etcdserverpb.KV"}, {"service": "S"}], "timeout": "2s"},
+      {"split": {"stable": 9, "canary": 1}}])")
+                                .value();
+  EXPECT_EQ(PoolsOf(routes.FindNamed("/etcdserverpb.KV/Put")), "default");
+  EXPECT_EQ(PoolsOf(routes.FindNamed("/S/Get")), "stable,canary");
+}
+
+TEST_F(RouteOptionsTest, UnnamedRouteToOnePoolDoesNotReplaceDefaultPool) {
+  const RouteTable routes =
+      Parse(R"([{"name": [{"service": "S"}], "timeout": "2s"}, {"pool": "stable"}])").value();
+  EXPECT_EQ(PoolsOf(routes.FindNamed("/S/Get")), "default");
+}
+
+TEST_F(RouteOptionsTest, InheritedHeadersDoNotOutrankWrittenOnes) {
+  const RouteTable routes = Parse(R"([
+      {"name": [{"service": "S"}], "headers": {"a": "1", "b": "1"}, "pool": "canary"},
+      {"name": [{"service": "S", "method": "Get"}], "timeout": "2s"},
+      {"name": [{"service": "S", "method": "Get"}], "headers": {"a": "1"}, "timeout": "9s"}])")
+                                .value();
+  HeaderList headers;
+  headers.Add("a", "1");
+  headers.Add("b", "1");
+  EXPECT_EQ(PoolsOf(routes.FindNamed("/S/Get", headers)), "canary");
+  EXPECT_EQ(routes.FindNamed("/S/Get", headers)->timeout, absl::Seconds(9));
+}
+
 TEST_F(RouteOptionsTest, WarnsIfMethodNamesOnePoolOfSplit) {
   ASSERT_TRUE(Parse(R"([{"name": [{"service": "S"}], "split": {"stable": 9, "canary": 1}},
                         {"name": [{"service": "S", "method": "Get"}], "pool": "stable"}])")

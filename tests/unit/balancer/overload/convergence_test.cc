@@ -121,6 +121,12 @@ TEST(OverloadTest, TimeoutsOfSaturatedBackendAreNotItsFault) {
   EXPECT_EQ(simulation.unexplained_timeouts(), 0);
 }
 
+TEST(OverloadTest, BackendThatHangsDuringOverloadIsAtFault) {
+  OverloadSimulation simulation({8, 8, 8}, /*seed=*/1);
+  simulation.Run({{240, 1, ChangeAt(3, Constant(0.2), Constant(1000))}}, 0, 20);
+  EXPECT_GT(simulation.unexplained_timeouts(), 5);
+}
+
 TEST(OverloadTest, LimitDisappearsAfterOverload) {
   OverloadSimulation simulation({8, 8, 8}, /*seed=*/1);
   EXPECT_EQ(simulation.Run({{.rate = 1200, .end = 5}, {100}}, 7, 40).back().success_rate(), 1);

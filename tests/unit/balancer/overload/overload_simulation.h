@@ -176,9 +176,9 @@ class OverloadSimulation {
     BackendGate& gate = *call.server->gate;
     if (!gate.WantsSample(Now())) return gate.Leave();
     const auto result = work > 0 ? BackendGate::Result::kSucceeded : BackendGate::Result::kTimedOut;
-    const bool is_explained =
-        gate.Leave(call.ticket, Describe(call, call.send_time), result, Now());
-    if (work == 0 && !is_explained) ++unexplained_timeouts_;
+    if (gate.Finish(call.ticket, Describe(call, call.send_time), result, Now()) ==
+        BackendGate::Result::kTimedOut)
+      ++unexplained_timeouts_;
   }
 
   Random random_;

@@ -61,7 +61,8 @@ TEST_F(CallersTest, ServicePortReachesOnlyGenericPools) {
   client_ = test::RawPeer::Connect((*proxy_)->service_port());
   client_->Request(GrpcRequest("/x.S/M"), "");
   NextCall();
-  EXPECT_EQ(AwaitStatus(client_->Request(GrpcRequest(kWritePath), "")), "12");
+  for (const char* path : {kWritePath, "/v3/kv/%70ut", "//v3/kv/put"})
+    EXPECT_EQ(AwaitStatus(client_->Request(GrpcRequest(path), "")), "12") << path;
 
   proxy_->SetBackends({a_.listener.address()}, kClusterMode);
   Settle();

@@ -99,6 +99,23 @@ TEST_F(SheddingTest, LongPollsDoNotCount) {
   }
 }
 
+TEST_F(SheddingTest, FixedLimitHoldsForSlowUnaryMethod) {
+  const auto view = proxy_->MakeView({a_.listener.address()}, kGenericMode);
+  view->long_lived_methods.set();
+  (*proxy_)->SetView(view);
+  Settle();
+  for (const bool is_known : {false, true}) {
+    Send("first");
+    const ScriptedBackend::Call first = NextCompleteCall();
+    const int32_t second = Send("second");
+    Advance(absl::Seconds(is_known ? 20 : 2));
+    EXPECT_TRUE(new_calls_.empty());
+    first.Succeed("");
+    NextCompleteCall().Succeed("");
+    EXPECT_EQ(AwaitStatus(second), "0");
+  }
+}
+
 TEST_F(SheddingTest, StreamsGiveUpTheirSlots) {
   Apply();
   client_->Request(GrpcRequest("/x.S/Upload"), "", /*end=*/false);
