@@ -387,6 +387,7 @@ class LoopControl final : public Control {
     const bool routing_changed =
         previous_view_ == nullptr || previous_view_->version != view->version;
     RecordTransitions(previous_view_.get(), *view, timeline_);
+    RecordElectionDetails(*view, observed, timeline_);
     if (publish != nullptr && (routing_changed || !was_publishing_)) publish(view);
     was_publishing_ = publish != nullptr;
     previous_view_ = view;

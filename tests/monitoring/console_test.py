@@ -317,6 +317,8 @@ class ConsoleTest(PageTestCase):
         self.expect("#topology", rf"{leader} down [\d,]+ slots behind")
         self.check_page("phone", width=360)
         self.expect("#timeline", f"({'|'.join(names)}) is the leader at ballot")
+        for name in names:
+            self.expect("#timeline .steps", f"Promise from {name} at .* Recovery: ")
         self.expect("#timeline", f"{leader} is down")
 
         self.nodes[names[0]].send_signal(signal.SIGSTOP)
