@@ -154,9 +154,11 @@ class Balancer {
       const StopSignals::Request request =
           signals_->Wait(file_watcher_ ? kFilePollInterval : TrafficHistory::kUpdateInterval);
       if (request == StopSignals::Request::kStop) return;
-      const bool has_changed =
-          file_watcher_ && (file_watcher_->Poll() || clock_.Monotonic() >= reload_retry_time_);
-      if (request == StopSignals::Request::kReload || has_changed) Reload();
+      if (request == StopSignals::Request::kReload || (file_watcher_ && file_watcher_->Poll())) {
+        Reload(/*is_retry=*/false);
+      } else if (file_watcher_ && clock_.Monotonic() >= reload_retry_time_) {
+        Reload(/*is_retry=*/true);
+      }
       const MonotonicTime now = clock_.Monotonic();
       if (request == StopSignals::Request::kReload ||
           now - certificate_poll_time >= CertificateMonitor::kPollInterval) {
@@ -255,6 +257,7 @@ class Balancer {
 
   absl::Status ApplyFile() {
     ASSIGN_OR_RETURN(const Options next, read_options_());
+    RETURN_IF_ERROR(ConfigurePools(next));
     Flags::Values changes;
     std::ranges::set_symmetric_difference(options_.fixed_values, next.fixed_values,
                                           std::inserter(changes, changes.end()));
@@ -264,18 +267,18 @@ class Balancer {
       log_.Warn("config file key ignored; overridden by a flag or environment variable")
           .With("key", key);
     }
-    RETURN_IF_ERROR(ConfigurePools(next));
     certificate_monitor_.SetGroups(TlsFlagGroups(options_, next.pools));
     return absl::OkStatus();
   }
 
-  void Reload() {
-    NotifyServiceManager(ServiceState::kReloading, "reloading", log_);
+  // A watched file may be rejected only until a backend or another file appears, and will not
+  // change again. It is therefore retried, and `is_retry` keeps the same error out of the logs.
+  void Reload(bool is_retry) {
+    if (!is_retry) NotifyServiceManager(ServiceState::kReloading, "reloading", log_);
     const absl::Status status = ApplyFile();
-    // A file that is valid may have to wait for its backends, and will not change again.
-    reload_retry_time_ = status.ok() || absl::IsInvalidArgument(status)
-                             ? MonotonicTime::InfiniteFuture()
-                             : clock_.Monotonic() + kReloadRetryDelay;
+    reload_retry_time_ =
+        status.ok() ? MonotonicTime::InfiniteFuture() : clock_.Monotonic() + kReloadRetryDelay;
+    if (std::exchange(reload_status_, status) == status && is_retry) return;
     pools_.SetReloadStatus(status);
     const Settings settings = pools_.Sources().front().control->settings();
     log_.Audit(
@@ -298,6 +301,7 @@ class Balancer {
   std::shared_ptr<TlsContext> admin_tls_;
   const OptionsReader read_options_;
   std::optional<FileWatcher> file_watcher_;
+  absl::Status reload_status_;
   MonotonicTime reload_retry_time_ = MonotonicTime::InfiniteFuture();
   StopSignals* const signals_;
   const SystemClock clock_;
