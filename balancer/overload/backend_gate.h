@@ -17,9 +17,9 @@
 #include "absl/time/time.h"
 #include "balancer/overload/call_queue.h"
 #include "balancer/overload/concurrency_limit.h"
-#include "balancer/view/sharded_counter.h"
 #include "common/base/monotonic_time.h"
 #include "common/limits/client_id.h"
+#include "common/thread/sharded_counter.h"
 
 namespace synod::balancer {
 

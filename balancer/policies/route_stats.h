@@ -12,8 +12,8 @@
 
 #include "absl/status/status.h"
 #include "absl/synchronization/mutex.h"
-#include "balancer/view/sharded_counter.h"
 #include "common/base/monotonic_time.h"
+#include "common/thread/sharded_counter.h"
 
 namespace synod::balancer {
 

@@ -22,9 +22,9 @@
 #include "balancer/overload/backend_gate.h"
 #include "balancer/view/call_samples.h"
 #include "balancer/view/completed_calls.h"
-#include "balancer/view/sharded_counter.h"
 #include "common/base/monotonic_time.h"
 #include "common/etcd/methods.h"
+#include "common/thread/sharded_counter.h"
 
 namespace synod::balancer {
 

@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "balancer/view/completed_calls.h"
-#include "balancer/view/sharded_counter.h"
+#include "common/thread/sharded_counter.h"
 
 namespace synod::balancer {
 

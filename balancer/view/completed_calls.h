@@ -23,9 +23,9 @@
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
-#include "balancer/view/sharded_counter.h"
 #include "common/etcd/methods.h"
 #include "common/metrics/log_linear_histogram.h"
+#include "common/thread/sharded_counter.h"
 
 namespace synod::balancer {
 

@@ -3,8 +3,8 @@
 //
 // Thread-safe. Sum() is not an atomic snapshot, but it never underflows as long as each thread
 // subtracts only what it has added.
-#ifndef SYNOD_BALANCER_VIEW_SHARDED_COUNTER_H_
-#define SYNOD_BALANCER_VIEW_SHARDED_COUNTER_H_
+#ifndef SYNOD_COMMON_THREAD_SHARDED_COUNTER_H_
+#define SYNOD_COMMON_THREAD_SHARDED_COUNTER_H_
 
 #include <algorithm>
 #include <array>
@@ -12,7 +12,7 @@
 #include <cstddef>
 #include <cstdint>
 
-namespace synod::balancer {
+namespace synod {
 
 class ShardedCounter {
  public:
@@ -52,6 +52,6 @@ class ShardedCounter {
   std::array<Shard, kShardCount> shards_;
 };
 
-}  // namespace synod::balancer
+}  // namespace synod
 
-#endif  // SYNOD_BALANCER_VIEW_SHARDED_COUNTER_H_
+#endif  // SYNOD_COMMON_THREAD_SHARDED_COUNTER_H_
