@@ -8,23 +8,23 @@
 set -euo pipefail
 [ $# -ge 2 ] || { echo "usage: create-users.sh DIRECTORY SYNODCTL..." >&2 && exit 1; }
 passwords=$1
-command=("${@:2}")
+synodctl=("${@:2}")
 
-synodctl() { "${command[@]}" "$@" > /dev/null; }
+admin() { command "${synodctl[@]}" "$@" > /dev/null; }
 
 # add_user USER ROLE PERMISSION PREFIX...
 add_user() {
   local prefix
-  synodctl user add "$1" --interactive=false < "$passwords/$1"
-  synodctl role add "$2"
-  synodctl user grant-role "$1" "$2"
-  for prefix in "${@:4}"; do synodctl role grant-permission "$2" "$3" "$prefix" --prefix; done
+  admin user add "$1" --interactive=false < "$passwords/$1"
+  admin role add "$2"
+  admin user grant-role "$1" "$2"
+  for prefix in "${@:4}"; do admin role grant-permission "$2" "$3" "$prefix" --prefix; done
 }
 
 exec < /dev/null
-synodctl user add root --interactive=false < "$passwords/root"
+admin user add root --interactive=false < "$passwords/root"
 add_user balancer synod-balancer read services/
 # A service can change only its own data, and can register only in its own pools.
 add_user orders orders readwrite shop/orders/ services/orders/
 add_user inventory inventory readwrite shop/inventory/ services/inventory{,-canary}/
-synodctl auth enable
+admin auth enable

@@ -33,7 +33,7 @@ guide() {
     script=$(awk -v heading="## $1" -v number="$number" '
       /^## / { in_section = $0 == heading }
       /^```/ { in_block = in_section && $0 == "```console" && ++count == number }
-      in_block && (continued || sub(/^[$>] /, "")) { print; continued = /\\$/ }
+      in_block && (sub(/^[$>] /, "") || continued) { print; continued = /\\$/ }
     ' "${page:-docs/operating/kubernetes.md}")
     [ -n "$script" ] || fail "the section \"$1\" of the guide has no block $number"
     lab hub env HOME="$guide_home" timeout 900 bash -euvc "$script"

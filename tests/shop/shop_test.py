@@ -121,8 +121,9 @@ class ShopTest(unittest.TestCase):
             node.wait_until_ready()
         for user in ("root", "balancer", "orders", "inventory"):
             (cluster.directory / user).write_text(password(user))
-        subprocess.run([EXAMPLE / "create-users.sh", cluster.directory, PROGRAMS / "synodctl",
-                        f"--endpoints={cluster.nodes[0].client_address}"], check=True)
+        subprocess.run([EXAMPLE / "create-users.sh", cluster.directory, "synodctl",
+                        f"--endpoints={cluster.nodes[0].client_address}"],
+                       env={"PATH": str(PROGRAMS)}, timeout=TIMEOUT_SECONDS, check=True)
 
         cls.balancers = [cls.start_balancer(cls.addClassCleanup, name) for name in ("lb1", "lb2")]
         cls.replicas = {service: [Replica(cluster, service, i, cls.balancers) for i in range(3)]

@@ -222,6 +222,8 @@ TEST_F(KubernetesTest, SelectorsMatchIntendedPods) {
   const std::map<std::string, std::string> intended_workloads = {
       {"Service/synod-node", "StatefulSet/synod-node"},
       {"Service/synod", "Deployment/synod-balancer"},
+      {"Service/synod-services", "Deployment/synod-balancer"},
+      {"NetworkPolicy/synod-services", "Deployment/synod-balancer"},
       {"NetworkPolicy/synod-node", "StatefulSet/synod-node"},
       {"NetworkPolicy/synod-balancer", "Deployment/synod-balancer"},
   };
