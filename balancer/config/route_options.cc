@@ -9,6 +9,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_join.h"
+#include "balancer/proxy/call_metadata.h"
 #include "common/base/escaping.h"
 #include "common/base/parse.h"
 #include "common/base/status_macros.h"
@@ -149,6 +150,9 @@ absl::StatusOr<std::map<std::string, std::string>> ParseHeaders(const Field& fie
     const std::string value = field[key].Text();
     if (name != ":authority" && (name.empty() || !std::ranges::all_of(name, IsNameCharacter)))
       return field[key].Error("a key is :authority, or consists of letters, digits and \"-_.\"");
+    if (DescribesCaller(name))
+      return field[key].Error(
+          "cannot select a route, because any client could claim that identity");
     if (!json.is_primitive() || value.empty() || value != absl::StripAsciiWhitespace(value) ||
         !std::ranges::all_of(value, absl::ascii_isprint))
       return field[key].Expected("one value in printable ASCII, without surrounding spaces");

@@ -162,6 +162,21 @@ void CallStateMachine::StartAttempt(Route route) {
   if (!route_.view->generic || Admit()) Dispatch();
 }
 
+void CallStateMachine::AwaitAdmission(absl::Duration timeout) {
+  admission_deadline_ = Now() + timeout;
+  Wait(State::kQueued, timeout);
+}
+
+void CallStateMachine::LeaveQueueForIdleBackend() {
+  const auto has_room = [this](const Backend& backend) {
+    return backend.state == BackendState::kReady && backend.weight != 0u &&
+           backend.address != route_.backend->address && backend.stats->gate.backlog() == 0;
+  };
+  if (state_ == State::kQueued && hash_key().empty() &&
+      std::ranges::any_of(context_->view->backends, has_room))
+    SetTimer(absl::ZeroDuration());
+}
+
 void CallStateMachine::Shed(const CallFailure& failure) {
   route_.backend = nullptr;  // The call is not one of the backend's.
   Fail(failure);
@@ -532,7 +547,8 @@ void CallStateMachine::OnTimer() {
   if (state_ >= State::kConnecting) return MoveOrRebalance();
   if (state_ == State::kQueued) {
     Cancel(CallResult::kCancelled);
-    if (hash_key().empty()) retry_state_.Avoid(*route_.backend);  // Another one may be faster.
+    if (hash_key().empty() && Now() >= admission_deadline_)
+      retry_state_.Avoid(*route_.backend);  // Another one may be faster.
     return Start();
   }
   if (state_ == State::kAwaitingKey || state_ == State::kAwaitingShard)

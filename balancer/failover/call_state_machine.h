@@ -305,7 +305,9 @@ class CallStateMachine : protected Http2Stream {
 
   // Routes the call again after `timeout`, or if its backend becomes unusable, unless Dispatch() is
   // called first.
-  void AwaitAdmission(absl::Duration timeout) { Wait(State::kQueued, timeout); }
+  void AwaitAdmission(absl::Duration timeout);
+  // Routes a queued call again if another backend has room. Only schedules work.
+  void LeaveQueueForIdleBackend();
   void Dispatch();                        // Starts the attempt on route().
   void Shed(const CallFailure& failure);  // Fails a call that route().backend has no room for.
 
@@ -406,6 +408,7 @@ class CallStateMachine : protected Http2Stream {
   ActiveCall stats_;
   bool has_connected_ = false;
   bool has_advanced_ = false;  // See OnResponseAdvanced().
+  MonotonicTime admission_deadline_;
   MonotonicTime attempt_start_time_;
   Response response_ = Response::kNone;
 };

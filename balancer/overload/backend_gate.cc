@@ -134,10 +134,11 @@ void BackendGate::Advance() {
   const int limit = estimator_.limit().value_or(0);
   uint32_t backlog = 0;
   if (!HasRoom()) {
-    constexpr double kMinInterval = 1e-6;  // Before the first sample, the shortest queue wins.
+    constexpr double kUnknownInterval = 0.1;
+    const double interval =
+        estimator_.has_samples() ? estimator_.CompletionInterval() : kUnknownInterval;
     const double turns = static_cast<double>(queue_.size()) + in_flight() - limit + 1;
-    const double wait = turns * std::max(kMinInterval, estimator_.CompletionInterval());
-    backlog = static_cast<uint32_t>(std::clamp(wait / kMinInterval, 1., 1e9));
+    backlog = static_cast<uint32_t>(std::clamp(turns * interval * 1e6, 1., 1e9));
   }
   // Every worker reads these fields for each call, so they are written only if they change.
   if (limit_ != limit) limit_ = limit;

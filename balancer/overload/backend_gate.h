@@ -90,7 +90,7 @@ class BackendGate {
   bool has_fixed_limit() const { return has_fixed_limit_; }
   // See ConcurrencyLimit::IsOrdinaryWork().
   bool IsOrdinaryWork(uint8_t method) const { return ordinary_methods_[method]; }
-  // Returns 0 if a call would be admitted at once, and otherwise a measure of its expected wait.
+  // Returns 0 if a call would be admitted at once, and otherwise its expected wait in microseconds.
   uint32_t backlog() const { return backlog_.load(std::memory_order_relaxed); }
 
  private:

@@ -39,6 +39,14 @@ void ConcurrencyLimit::Record(const CallSample& sample, int in_flight, double no
   if (estimate_ > 0) return Adjust(sample, now);
   if (!DetectOverload(sample, in_flight, now, method)) return;
   has_seen_queue_ = IsQueueing(sample.method);
+  // If the latency has jumped, the method has become slower for another reason than a queue.
+  if (!has_seen_queue_ && std::isfinite(method.streak.min_latency)) {
+    const double scaled =
+        unloaded_latency_.value * method.streak.min_latency / method.unloaded_latency.value;
+    unloaded_latency_ = {
+        .value = std::min(scaled, std::max(latency_.value, method.streak.min_latency)), .count = 1};
+    method.unloaded_latency = {.value = method.streak.min_latency, .count = 1};
+  }
   Engage(now);
 }
 
@@ -132,7 +140,7 @@ double ConcurrencyLimit::TargetLatency() const {
 void ConcurrencyLimit::Engage(double now) {
   estimate_ = std::max(kMinConcurrencyLimit, Throughput() * TargetLatency() + 1);
   recent_throughput_ = Throughput();
-  engage_time_ = probe_time_ = now;
+  engage_time_ = probe_time_ = cut_time_ = now;
   consecutive_timeouts_ = 0;
   const double wait = std::max(0., TargetLatency() - unloaded_latency_.value);
   for (auto& [id, method] : methods_) {
@@ -146,11 +154,13 @@ void ConcurrencyLimit::Adjust(const CallSample& sample, double now) {
   if (sample.timed_out) {
     // A backend works off its queue, so one that stays silent for this long has hung.
     if (now - success_time_ > 10 * sample.timeout) has_seen_queue_ = false;
-    // Without successes there is no throughput to go by.
-    if (sample.concurrency > estimate_ || ++consecutive_timeouts_ < std::max(4., estimate_ / 2))
+    // Without successes there is no throughput to go by. Only the calls that were sent under the
+    // current limit speak against it, and the next success restores most of it.
+    if (now - sample.latency < cut_time_ || ++consecutive_timeouts_ < std::max(4., estimate_ / 2))
       return;
     consecutive_timeouts_ = 0;
-    concurrency_.value /= 2;
+    cut_time_ = now;
+    concurrency_.value *= kUnloadedShare;
     estimate_ = std::max(kMinConcurrencyLimit, estimate_ / 2);
     return;
   }

@@ -131,6 +131,7 @@ class ConcurrencyLimit {
   double success_time_ = 0;
   double engage_time_ = 0;
   double rejection_time_ = -std::numeric_limits<double>::infinity();
+  double cut_time_ = 0;
   double probe_time_ = 0;
   int probe_limit_ = 0;
   int remaining_probes_ = 0;

@@ -39,7 +39,7 @@ absl::string_view SuggestFix(const View& view, MethodClass method_class) {
       any_backend([](const auto& b) { return b.state == BackendState::kDraining; });
   if (view.generic) {
     return has_drained_backends
-               ? "undrain a backend: synodctl lb undrain ADDRESS"
+               ? "undrain a backend: synodctl lb undrain ADDRESS, or change its registration"
                : "check that the backends are running and reachable from the balancer";
   }
   const bool has_down_nodes =

@@ -60,7 +60,7 @@ struct AccessRecord {
   absl::string_view pool = {};
   absl::string_view route = {};
   uint64_t attempt_count = 0;
-  absl::Span<const AttemptRecord> attempts = {};  // In the order in which they ended.
+  absl::Span<const AttemptRecord> attempts = {};
   absl::string_view error = {};  // Why the balancer itself has failed the call, if it has.
   absl::Duration duration = {};  // Measured from the request headers.
   absl::Duration latency = {};   // Measured from the end of the request. Zero for a stream.

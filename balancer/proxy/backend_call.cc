@@ -202,7 +202,7 @@ void BackendCall::OnConnection(ClientConnection* connection) {
 }
 
 void BackendCall::CheckStall() {
-  if (!is_open()) return;
+  if (!is_open()) return LeaveQueueForIdleBackend();
   // A unary request is complete at once, and a unary response ends soon after it has begun.
   const absl::Duration age = Now() - attempt_start_time();
   const absl::Duration transfer_time = request_body().ended() ? age - first_data_delay() : age;

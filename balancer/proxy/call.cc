@@ -578,6 +578,7 @@ void Call::WriteAccessLog() {
   };
   finish(first_backend_call_);
   for (const auto& call : more_backend_calls_) finish(*call);
+  std::ranges::stable_sort(log_state_->attempts, {}, &AttemptRecord::start);
   const Backend* const backend = backend_call_->route().backend;
   worker_.options.access_log->Record(
       {.request_headers = backend_call_->request_headers(),

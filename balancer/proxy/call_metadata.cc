@@ -53,13 +53,6 @@ constexpr int kPredictionsPerLargeResponse = 32;
 constexpr absl::string_view kForwardedForKey = "x-forwarded-for";
 constexpr absl::string_view kForwardedCertificateKey = "x-forwarded-client-cert";
 
-// Returns true for the headers that servers conventionally trust a proxy to set.
-bool DescribesCaller(absl::string_view name) {
-  absl::ConsumePrefix(&name, "grpc-metadata-");
-  return name == kForwardedForKey || name == kForwardedCertificateKey || name == "x-real-ip" ||
-         name == "forwarded";
-}
-
 // Merges the fields named `name` into one, and appends `element` to it.
 void AppendElement(absl::string_view name, absl::string_view element, HeaderList& headers) {
   if (!headers.Has(name)) return headers.Add(name, element);
@@ -81,6 +74,12 @@ void IdentifyCaller(const ServerConnection& connection, HeaderList& headers) {
 }
 
 }  // namespace
+
+bool DescribesCaller(absl::string_view name) {
+  absl::ConsumePrefix(&name, "grpc-metadata-");
+  return name == kForwardedForKey || name == kForwardedCertificateKey || name == "x-real-ip" ||
+         name == "forwarded";
+}
 
 ClientState& ClientState::Of(ServerConnection& connection) {
   return **std::any_cast<std::shared_ptr<ClientState>>(&connection.service_state);

@@ -20,6 +20,9 @@ namespace synod::balancer {
 
 struct PoolContext;
 
+// Returns true for the headers that servers conventionally trust a proxy to set.
+bool DescribesCaller(absl::string_view name);
+
 // The balancer's state for one client connection.
 class ClientState : public std::enable_shared_from_this<ClientState> {
  public:

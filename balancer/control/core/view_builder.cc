@@ -119,17 +119,17 @@ class ViewBuilder {
     return backend;
   }
 
-  // If some backends have a static weight, the others get weight 1. Otherwise, setting a single
-  // weight would have no effect. Load-based weights are used only if the policy needs them, because
-  // they would add noise to the least_request policy.
+  // If some backends have a static or registered weight, the others get weight 1. Otherwise,
+  // setting a single weight would have no effect. Load-based weights are used only if the policy
+  // needs them, because they would add noise to the least_request policy.
   std::optional<uint32_t> WeightOf(const Backend& backend) const {
     const WeightMap& weights = inputs_.desired.settings.weights;
     for (const std::string& key : {backend.name, backend.address}) {
       if (const auto found = weights.find(key); found != weights.end()) return found->second;
     }
     if (const std::optional<uint32_t> weight = RegistrationOf(backend).weight) return weight;
-    if (!weights.empty()) return 1;
-    if (!needs_.load_weights || has_registered_weights_) return std::nullopt;
+    if (!weights.empty() || has_registered_weights_) return 1;
+    if (!needs_.load_weights) return std::nullopt;
     const auto found = inputs_.load_weights.find(backend.address);
     if (found == inputs_.load_weights.end()) return std::nullopt;
     return found->second;
@@ -285,7 +285,6 @@ class ViewBuilder {
 
   const ViewInputs& inputs_;
   const PolicyNeeds needs_ = NeedsOfPolicy(inputs_.desired.settings.policy);
-  // Registered weights and weights from load reports have different scales.
   const bool has_registered_weights_ =
       std::ranges::any_of(inputs_.desired.registrations,
                           [](const auto& entry) { return entry.second.weight.has_value(); });

@@ -93,6 +93,7 @@ TEST_F(RouteOptionsTest, NamesKeyOfMalformedRoute) {
       {R"("headers": {"a": ["b"]})", "routes[0].headers.a: must be one value"},
       {R"("headers": {"a": "b\n"})", "routes[0].headers.a: must be one value"},
       {R"("headers": {"a": "b", "A": "c"})", "is listed twice"},
+      {R"("headers": {"x-forwarded-client-cert": "a"})", "cannot select a route"},
       {R"("rateLimit": 5)", "routes[0].rateLimit: must be a map"},
       {R"("rateLimit": {"burst": 5})", "routes[0].rateLimit.callsPerSecond: is missing"},
       {R"("rateLimit": {"callsPerSecond": "nan"})", "callsPerSecond: must be a number"},

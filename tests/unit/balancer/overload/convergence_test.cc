@@ -133,6 +133,19 @@ TEST(OverloadTest, LimitDisappearsAfterOverload) {
   EXPECT_FALSE(simulation.is_limited());
 }
 
+TEST(OverloadTest, HiccupAfterSlowdownLeavesEnoughRoom) {
+  OverloadSimulation simulation({9999, 9999}, /*seed=*/1);
+  const Work slow = Constant(0.7);
+  const Work work = ChangeAt(3, Constant(0.1), ChangeAt(6, slow, ChangeAt(7, Constant(1.5), slow)));
+  EXPECT_GE(simulation.Run({{50, 1, work}}, 8, 20).back().success_rate(), 0.97);
+}
+
+TEST(OverloadTest, SlowdownThatCausesOverloadKeepsNewCapacity) {
+  OverloadSimulation simulation({8, 8, 8}, /*seed=*/1);
+  const Work work = ChangeAt(5, Constant(0.05), Constant(0.4));
+  EXPECT_GE(simulation.Run({{100, 1, work}}, 8, 20).back().successes, 0.9 * 60 * 12);
+}
+
 TEST(OverloadTest, RecoversAfterAllCallsHaveTimedOut) {
   OverloadSimulation simulation(kAmpleSlots, /*seed=*/1);
   const Work outage = ChangeAt(5, Constant(0.1), ChangeAt(8, Constant(5), Constant(0.1)));

@@ -90,6 +90,17 @@ TEST_F(SheddingTest, QueuedCallMovesWhenItsBackendIsRemoved) {
   EXPECT_EQ(NextCompleteCall().stream().data, "second");
 }
 
+TEST_F(SheddingTest, QueuedCallMovesToAddedBackend) {
+  Apply();
+  Send("first");
+  NextCompleteCall();
+  Send("second");
+  AwaitQueue();
+  Apply({a_.listener.address(), b_.listener.address()});
+  Advance(absl::Seconds(1));
+  EXPECT_EQ(NextCompleteCall().stream().data, "second");
+}
+
 TEST_F(SheddingTest, LongPollsDoNotCount) {
   routes_.Add("x.S", "Poll", {.targets = {{"a"}}, .is_long_poll = true});
   Apply();
