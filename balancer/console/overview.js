@@ -88,8 +88,8 @@ export function renderTimeline(events) {
   const kind = byId("event-kind").value;
   const items = events.filter(event => !kind || event.kind === kind).reverse().map(event =>
     html("li", { class: `event ${event.severity}`, "data-key": `${event.time_ms} ${event.title}` },
-      html("div", {}, event.shard && [badge(event.shard, "unknown"), " "], event.title,
-        describeEvent(event)),
-      html("time", { class: "note" }, formatDateTime(event.time_ms))));
+      html("div", {}, event.shard && [badge(event.shard, "unknown"), " "], event.title),
+      html("time", { class: "note" }, formatDateTime(event.time_ms)),
+      event.detail && describeEvent(event)));
   render(byId("timeline"), items.length > 0 ? items : html("li", { class: "note" }, "No events"));
 }
