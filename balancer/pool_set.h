@@ -57,7 +57,7 @@ class PoolSet {
     PoolOptions options;
     BackendTls tls = {};
     std::shared_ptr<TrafficHistory> traffic = {};
-    std::shared_ptr<TrafficHistory> cluster_traffic = {};  // Of all shards. Null if generic.
+    std::shared_ptr<TrafficHistory> cluster_traffic = {};  // Covers all shards. May be null.
     std::shared_ptr<Control> control = {};
   };
 

@@ -68,7 +68,7 @@ struct PoolContext : CallContext {
 
   ProxyWorker& worker;
   const std::shared_ptr<PoolStats> stats;
-  const std::shared_ptr<CompletedCalls> unrouted_calls;  // Of this shard only.
+  const std::shared_ptr<CompletedCalls> unrouted_calls;  // Covers only this shard.
   GenericMethods::Cache generic_method_cache;
   RetryBudget hedging_budget;  // See repeatable_call.h.
   ConnectionPool connections;

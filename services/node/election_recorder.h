@@ -69,7 +69,7 @@ class ElectionRecorder final : public paxos::ElectionObserver {
     std::vector<NodeId> voters = {};
     paxos::Ballot pre_vote = {};  // Unset unless a pre-vote is in progress.
     std::set<NodeId> pre_vote_replies = {};
-    paxos::Ballot ballot = {};  // Of the last Prepare.
+    paxos::Ballot ballot = {};  // The ballot of the last Prepare.
     // The voters that have replied to that Prepare, and whether the reply left no votes out.
     std::map<NodeId, bool> prepare_replies = {};
     Slot next_slot = {};  // The first slot above the watermark that the record does not cover.

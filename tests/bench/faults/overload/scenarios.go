@@ -54,7 +54,7 @@ type scenario struct {
 	flows             []flow
 	mustUseCapacity   bool
 	fixedLimit        bool // Whether Synod's limit per backend is set to the number of slots.
-	marksLongPolls    bool // Whether the proxy is told that methodPoll is a long poll.
+	marksLongPolls    bool // Whether the proxy treats methodPoll as a long poll.
 }
 
 func (s scenario) rate() (total float64) {
