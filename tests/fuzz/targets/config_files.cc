@@ -41,6 +41,7 @@ void ReadConfigFile(absl::string_view text) {
   Options options;
   Flags flags("fuzz", "SYNOD_FUZZ", "",
               {.environment_prefix = "ETCD",
+               .security_flags = {"client-cert-auth"},
                .switches = {"auto-tls"},
                .value_flags = {"log-outputs"},
                .repeatable_flags = {},
