@@ -1,4 +1,5 @@
-# The balancer applies changes to this file while it runs. The store is the pool "default".
+# The balancer applies changes to the pools and routes while it runs. Other keys need a restart.
+# The store is the pool "default".
 pools:
   orders:
     backends: etcd:///services/orders

@@ -75,6 +75,8 @@ class Store:
                 response = error  # Its body has the status.
             with response:
                 body: Message = json.load(response)
+        except json.JSONDecodeError as error:
+            raise StoreError(f"{self._url} is not the port of a store") from error
         except (OSError, ValueError, http.client.HTTPException) as error:
             raise StoreError(f"{self._url}: {error}") from error
 
@@ -162,6 +164,9 @@ def main() -> None:
             tls.load_cert_chain(f"{args.tls_dir}/tls.crt", f"{args.tls_dir}/tls.key")
         except OSError as error:
             parser.error(f"cannot load the files in {args.tls_dir}: {error}")
+
+    if args.user and "SHOP_PASSWORD" not in os.environ:
+        parser.error("--user requires the variable SHOP_PASSWORD")
 
     logging.basicConfig(level=logging.INFO, format="%(message)s")
     stop_signals = {signal.SIGINT, signal.SIGTERM}

@@ -111,7 +111,7 @@ start_store() {
 
 receives_calls() {
   "$bin/synodctl" "--admin=$(address 3)" lb status "--pool=${1%-*}" |
-    grep "$(address "$(offsets_of "$1")") .* ready"
+    grep -E "$(address "$(offsets_of "$1")") .* (ready|draining)"
 }
 
 start_services() {
@@ -136,6 +136,7 @@ Try next:
   grpcurl -plaintext -d '{"id": "d1", "item": "tea", "quantity": 10}' $(address 0) shop.Inventory/Restock
   grpcurl -plaintext -d '{"id": "o1", "item": "tea", "quantity": 3}' $(address 0) shop.Orders/PlaceOrder
   grpcurl -plaintext -d '{"item": "tea"}' $(address 0) shop.Inventory/GetStock
+  $bin/synodctl --admin=$(address 3) lb status
 
 To stop the shop, run: $0 stop
 END
