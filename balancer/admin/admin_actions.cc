@@ -57,7 +57,8 @@ AdminActions::Result AdminActions::SelectPools(const std::string& pool,
   if (pools.size() == 1) return pools;
   if (!backend.empty()) {
     std::erase_if(pools, [&](const StateSource& source) {
-      return std::ranges::count(BackendNames(*source.view()), backend) == 0;
+      return std::ranges::count(BackendNames(*source.view()), backend) == 0 &&
+             !source.control->IsDrained(backend);
     });
     if (!pools.empty()) return pools;
     return absl::NotFoundError(

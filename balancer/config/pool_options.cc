@@ -231,7 +231,9 @@ absl::Status ResolveRegistry(const std::vector<PoolOptions>& pools, RegistryTarg
             ? "--backends: etcd:///PREFIX requires exactly one pool with \"generic\": false; "
               "otherwise, use etcd://POOL/PREFIX"
             : absl::StrCat("--backends: \"", registry.pool,
-                           "\" is not the name of a pool with fixed addresses or a DNS name"));
+                           "\" is not the name of a pool with fixed addresses or a DNS name; "
+                           "without a pool, "
+                           "write three slashes, as in etcd:///services/a"));
   }
   registry.pool = std::ranges::find_if(pools, matches)->control.pool;
   return absl::OkStatus();

@@ -145,7 +145,10 @@ class LoopControl final : public Control {
   }
 
   absl::Status SetDrained(absl::string_view backend, bool drained) override {
-    ASSIGN_OR_RETURN(const auto target, FindBackend(backend));
+    absl::StatusOr<Backend> found = FindBackend(backend);
+    // A drain outlasts the backend's absence, so it must be possible to end it in the meantime.
+    if (!found.ok() && !drained && IsDrained(backend)) found.emplace().name = std::string(backend);
+    ASSIGN_OR_RETURN(const Backend target, std::move(found));
     if (!drained && IsDrainedByRegistration(target)) {
       return absl::FailedPreconditionError(absl::StrCat(
           target.name, " is drained by its registration; remove Metadata.drain from its key"));
@@ -156,6 +159,11 @@ class LoopControl final : public Control {
       if (drained) desired_.drained.insert(target.name);
     }));
     return absl::OkStatus();
+  }
+
+  bool IsDrained(absl::string_view backend) const override {
+    const absl::MutexLock lock(&mutex_);
+    return desired_.drained.contains(std::string(backend));
   }
 
   absl::Status AdoptCluster(absl::string_view uuid_text) override {

@@ -112,6 +112,8 @@ class Control {
   // Drains or undrains the backend with the given name or address. If there is no such backend,
   // returns a NotFound error that lists the valid names.
   virtual absl::Status SetDrained(absl::string_view backend, bool drained) = 0;
+  // Returns true after SetDrained(), even while the backend is missing from the pool.
+  virtual bool IsDrained(absl::string_view backend) const = 0;
 
   // Switches to the cluster with this UUID and terminates all calls to the previous cluster. If no
   // backend reports `uuid`, returns a NotFound error that lists the reported UUIDs. Returns

@@ -64,9 +64,11 @@ class UnroutedCall final : public LocalCall {
     ++worker_.counters.rejections_total;
     if (IsOwnHealthCheck(worker_.options, request_headers()))
       return End(absl::UnavailableError("the address leads back to this balancer"));
-    End(absl::UnimplementedError(absl::StrCat(
-        "synod-balancer: no route for ", Metadata(":path"),
-        uses_service_port() ? " on this port, which does not serve a Synod cluster" : "")));
+    End(absl::UnimplementedError(
+        absl::StrCat("synod-balancer: no route for ", Metadata(":path"),
+                     uses_service_port() && IsClusterApiPath(Metadata(":path"))
+                         ? " on this port, which does not serve a Synod cluster"
+                         : "")));
   }
 };
 

@@ -373,7 +373,7 @@ Finding DescribeEmptyPool(const Evidence& evidence) {
   }
   if (evidence.is_spare_pool) {
     finding.severity = Severity::kWarning;
-    finding.impact = "no calls depend on this pool";
+    finding.impact = "other pools take its share";
   }
   return finding;
 }

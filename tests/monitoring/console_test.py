@@ -212,7 +212,7 @@ class ConsoleTest(PageTestCase):
         balancer.flags.append(f"--config-file={config}")
         cluster.start()
         self.browser.open(self.url + "/?pool=canary")
-        self.expect("#verdict", "^Warning: no backend is registered; no calls depend on this pool")
+        self.expect("#verdict", "^Warning: no backend is registered; other pools take its share")
         self.expect("#no-backends", "The pool has no backends")
         ready = {labels["pool"]: value
                  for labels, value in balancer.metrics()["synod_balancer_ready_backends"].samples}

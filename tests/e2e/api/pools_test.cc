@@ -132,6 +132,18 @@ TEST_F(PoolsTest, TakesWeightZoneAndDrainFromRegistrations) {
   EXPECT_EQ(describe_second(), "7zdraining");
 }
 
+TEST_F(PoolsTest, UndrainsBackendThatHasDeregistered) {
+  Register(first_.address(), 1);
+  ASSERT_TRUE(AwaitBackends({first_.address()}));
+  EXPECT_THAT(RunLb({"drain", first_.address()}), HasSubstr("draining"));
+  ASSERT_TRUE(client_.LeaseRevoke(1, kTimeout).ok());
+  ASSERT_TRUE(AwaitBackends({}));
+  RunLb({"undrain", first_.address()});
+  Register(first_.address(), 2);
+  ASSERT_TRUE(AwaitBackends({first_.address()}));
+  EXPECT_THAT(RunLb({"status"}), ::testing::Not(HasSubstr("draining")));
+}
+
 TEST_F(PoolsTest, BackendLearnsVerifiedIdentityOfCaller) {
   Register(first_.address(), 1);
   ASSERT_TRUE(AwaitBackends({first_.address()}));

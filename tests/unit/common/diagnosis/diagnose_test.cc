@@ -340,7 +340,7 @@ TEST(GenericDiagnoseTest, EmptyPoolIsCriticalOnlyIfCallsDependOnIt) {
   EXPECT_EQ(Diagnose(evidence).summary(), "Critical: no backend is registered");
   evidence.is_spare_pool = true;
   EXPECT_EQ(Diagnose(evidence).summary(),
-            "Warning: no backend is registered; no calls depend on this pool");
+            "Warning: no backend is registered; other pools take its share");
 }
 
 TEST(GenericDiagnoseTest, BlamesDiscoveryIfNoAddressIsKnown) {
