@@ -222,7 +222,7 @@ expect 'ipFamilies={IPv6}' balancer 2 'ipFamilies: ["IPv6"]'
 # By default, only the release's namespace and labeled namespaces reach the balancers.
 expect fullnameOverride=kv network-policy 2 "podSelector: {}" 1 '{ kv.synod/client: "true" }' \
   1 '{ kv.synod/service-client: "true" }'
-expect "$everything" network-policy 1 "podSelector: {}" 0 /client 1 "cidr: ::/0"
+expect "$everything" network-policy 0 "podSelector: {}" 0 /client 2 "cidr: ::/0"
 expect_rejected balancer.service.type=LoadBalancer "requires networkPolicy.clients"
 
 # Exposing the users' services does not expose the store.

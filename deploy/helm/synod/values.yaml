@@ -297,7 +297,8 @@ networkPolicy:
   # NetworkPolicy peers that may connect to the store. An empty list allows the namespace of the
   # release, and the namespaces with the label NAME.NAMESPACE/client=true.
   clients: []
-  # Likewise for the Service NAME-services, with the label NAME.NAMESPACE/service-client=true.
+  # Likewise for the Service NAME-services, with the label NAME.NAMESPACE/service-client=true. If
+  # only `clients` is set, it applies here too.
   serviceClients: []
   # NetworkPolicy peers that may read metrics. An empty list allows none.
   monitoring:

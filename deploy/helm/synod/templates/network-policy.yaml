@@ -83,12 +83,12 @@ spec:
     - ports:
         - { protocol: TCP, port: grpc-services }
       from:
-        {{- with $values.serviceClients }}
-        {{- toYaml . | nindent 8 }}
-        {{- else }}
-        {{- if ne .Values.balancer.userServices.type "ClusterIP" }}
+        {{- if and (ne .Values.balancer.userServices.type "ClusterIP") (not $values.serviceClients) }}
         {{- fail "balancer.userServices.type requires networkPolicy.serviceClients to admit the callers outside Kubernetes, as in [{ ipBlock: { cidr: 10.0.0.0/8 } }]" }}
         {{- end }}
+        {{- with $values.serviceClients | default $values.clients }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
         - podSelector: {}
         - namespaceSelector:
             matchLabels: { {{ include "synod.serviceClientLabel" $ }}: "true" }
