@@ -53,8 +53,13 @@ absl::Status CredentialError(const Parts&... parts) {
 absl::Status ReadProfileSection(const std::string& path, const std::string& section,
                                 AwsProfile& profile) {
   // The files are optional, and a service often has no access to its home directory.
-  if (std::error_code error; !std::filesystem::is_regular_file(path, error))
-    return absl::OkStatus();
+  std::error_code error;
+  const std::filesystem::file_status file = std::filesystem::status(path, error);
+  const bool is_denied_home = error == std::errc::permission_denied &&
+                              absl::StartsWith(path, EnvironmentValue("HOME") + "/.aws/");
+  if (!std::filesystem::status_known(file) && !is_denied_home)
+    return CredentialError(path, " cannot be read: ", error.message());
+  if (!std::filesystem::is_regular_file(file)) return absl::OkStatus();
   const absl::StatusOr<std::string> text = ReadUserTextFile(path);
   if (!text.ok()) return CredentialError(path, " ", text.status().message());
 

@@ -119,6 +119,15 @@ class ConfigurationTest(ProgramTestCase):
             self.assertIn(error, self.run_program("synodctl", "backup", "list", "s3://bucket",
                                                   environment=environment, code=1))
 
+    def test_aws_profile_that_cannot_be_examined_is_not_ignored(self):
+        path = self.directory / "loop"
+        path.symlink_to(path)
+        environment = {"AWS_CONFIG_FILE": str(path), "AWS_EC2_METADATA_DISABLED": "true",
+                       "AWS_ENDPOINT_URL": f"http://{free_address()}"}
+        self.assertIn(f"{path} cannot be read",
+                      self.run_program("synodctl", "backup", "list", "s3://bucket",
+                                       environment=environment, code=1))
+
 
 class ClusterTest(ProgramTestCase):
     @classmethod
