@@ -437,8 +437,8 @@ uint64_t Http2Session::BytesAcknowledged() const {
 }
 
 absl::Duration Http2Session::PendingHeadersDuration(MonotonicTime now) const {
-  if (headers_stream_id_ != 0) return now - headers_start_time_;
-  return field_limiter_.is_holding_payload() ? now - last_read_time_ : absl::ZeroDuration();
+  const bool is_pending = headers_stream_id_ != 0 || field_limiter_.is_holding_payload();
+  return is_pending ? now - headers_start_time_ : absl::ZeroDuration();
 }
 
 absl::Duration Http2Session::WriteBlockedDuration(MonotonicTime now) const {
@@ -487,7 +487,11 @@ void Http2Session::ReadSome() {
       LimitUnsentBytes(transport_->fd(), kMaxUnsentSocketBytes);
     }
     std::string storage;
+    const bool was_holding = field_limiter_.is_holding_payload();
     bytes = field_limiter_.Filter(bytes, storage);
+    // A frame that the limiter holds back has begun, although nghttp2 has not seen it yet.
+    if (headers_stream_id_ == 0 && (!was_holding || !bytes.empty()))
+      headers_start_time_ = loop_->now();
     if (field_limiter_.is_flooded()) return RejectInput("too many small CONTINUATION frames");
     if (!Receive(bytes)) return;
     if (result.bytes < buffer.size()) break;
