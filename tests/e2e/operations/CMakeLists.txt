@@ -2,7 +2,7 @@
 synod_e2e_test(local_cluster_test FAST *.RestartsWithAuthentication *.AllowsSamePolicies*)
 synod_e2e_test(migration_test FAST *.NodeRejectsEtcdDirectory*)
 synod_e2e_test(stop_signal_test)
-synod_e2e_test(election_trace_test FAST *.ShowsRecovery*)
+synod_e2e_test(election_trace_test)
 synod_e2e_test(auto_join_test
   SOURCES auto_cluster.cc
   DEPS synod::kv synod::peers synod::rocksdb_engine FAST *.JoinsThroughAnyUrlOfSeed)
