@@ -104,11 +104,13 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
     const absl::StatusOr<pb::RangeResponse> list = List(/*serializable=*/false);
     if (stopping_) return absl::InfiniteDuration();
     if (!list.ok()) {
-      // Without a quorum, one node's list is better than none. It may be older than a list that a
-      // quorum has confirmed, so it never replaces one.
-      if (!has_confirmed_list_ && absl::IsUnavailable(list.status())) {
+      // Without a quorum, one node's list is better than none. It may be outdated, so it never
+      // replaces another list.
+      if (!has_list_ && absl::IsUnavailable(list.status())) {
         channel_ = nullptr;
-        if (const auto local = List(/*serializable=*/true); local.ok()) on_result_(Parse(*local));
+        const absl::StatusOr<pb::RangeResponse> local = List(/*serializable=*/true);
+        has_list_ = local.ok();
+        if (has_list_) on_result_(Parse(*local));
       }
       on_result_(list.status());
       channel_ = nullptr;
@@ -117,7 +119,7 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
           absl::IsUnavailable(list.status()) || absl::IsFailedPrecondition(list.status());
       return is_transient ? kListRetryDelay : kLoginRetryDelay;
     }
-    has_confirmed_list_ = true;
+    has_list_ = true;
     on_result_(Parse(*list));
     return AwaitChange(list->header().revision()) ? kMinListInterval : kListRetryDelay;
   }
@@ -272,7 +274,7 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
   int64_t map_version_ = 0;
   std::shared_ptr<grpc::Channel> channel_;
   std::string token_;
-  bool has_confirmed_list_ = false;
+  bool has_list_ = false;
   std::map<std::string, ParsedKey> keys_;
 
   absl::Mutex mutex_;

@@ -170,7 +170,9 @@ void CallStateMachine::AwaitAdmission(absl::Duration timeout) {
 void CallStateMachine::LeaveQueueForIdleBackend() {
   const auto has_room = [this](const Backend& backend) {
     return backend.state == BackendState::kReady && backend.weight != 0u &&
-           backend.address != route_.backend->address && backend.stats->gate.backlog() == 0;
+           !backend.avoided_methods[static_cast<size_t>(method_id_)] &&
+           !retry_state_.HasTried(backend) && backend.address != route_.backend->address &&
+           backend.stats->gate.backlog() == 0;
   };
   if (state_ == State::kQueued && hash_key().empty() &&
       std::ranges::any_of(context_->view->backends, has_room))

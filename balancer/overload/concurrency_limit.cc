@@ -32,6 +32,7 @@ void ConcurrencyLimit::Record(const CallSample& sample, int in_flight, double no
     timeout_.Add(sample.timeout, kAverageWindow);
   } else {
     success_time_ = now;
+    has_hung_ = false;
     RecordSuccess(sample, method);
   }
 
@@ -46,6 +47,7 @@ void ConcurrencyLimit::Record(const CallSample& sample, int in_flight, double no
     unloaded_latency_ = {
         .value = std::min(scaled, std::max(latency_.value, method.streak.min_latency)), .count = 1};
     method.unloaded_latency = {.value = method.streak.min_latency, .count = 1};
+    method.streak = {};
   }
   Engage(now);
 }
@@ -153,7 +155,7 @@ void ConcurrencyLimit::Engage(double now) {
 void ConcurrencyLimit::Adjust(const CallSample& sample, double now) {
   if (sample.timed_out) {
     // A backend works off its queue, so one that stays silent for this long has hung.
-    if (now - success_time_ > 10 * sample.timeout) has_seen_queue_ = false;
+    if (now - success_time_ > 10 * sample.timeout) has_hung_ = true;
     // Without successes there is no throughput to go by. Only the calls that were sent under the
     // current limit speak against it, and the next success restores most of it.
     if (now - sample.latency < cut_time_ || ++consecutive_timeouts_ < std::max(4., estimate_ / 2))
@@ -221,7 +223,7 @@ bool ConcurrencyLimit::IsOrdinaryWork(uint8_t method) const {
 }
 
 bool ConcurrencyLimit::IsSaturated(uint8_t method, int concurrency) const {
-  if (estimate_ > 0) return has_seen_queue_ || concurrency > estimate_;
+  if (estimate_ > 0) return (has_seen_queue_ && !has_hung_) || concurrency > estimate_;
   return IsQueueing(method);
 }
 

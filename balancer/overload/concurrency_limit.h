@@ -127,6 +127,7 @@ class ConcurrencyLimit {
   double estimate_ = 0;           // 0 while there is no estimated limit.
   double recent_throughput_ = 0;  // Follows increases at once, and decreases slowly.
   bool has_seen_queue_ = false;   // False if only timeouts have led to the estimate.
+  bool has_hung_ = false;
   int consecutive_timeouts_ = 0;
   double success_time_ = 0;
   double engage_time_ = 0;

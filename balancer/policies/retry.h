@@ -117,6 +117,9 @@ class RetryState {
 
   // Makes Pick() treat the backend as already tried.
   void Avoid(const Backend& backend) { tried_addresses_.push_back(backend.address); }
+  bool HasTried(const Backend& backend) const {
+    return std::ranges::count(tried_addresses_, backend.address) > 0;
+  }
 
   // Records that the attempt on `route` failed. Precondition: `route` has a backend.
   //
