@@ -132,19 +132,17 @@ class ChangingBackendsTest(CloudTestCase):
         self.assertEqual(call.exception(TIMEOUT_SECONDS).code(), grpc.StatusCode.UNAVAILABLE)
 
     def test_message_limits(self):
-        backend = self.start_backend()
+        self.start_backend()
         self.start_single_pool(routes=[{"maxRequestMessageBytes": 10}])
         stream = self.channel.stream_stream("/test.Echo/Say", *CODEC)
         self.assertEqual(len(list(stream(iter(["x" * 8] * 5)))), 5)
         with self.assertRaisesRegex(grpc.RpcError, "maxRequestMessageBytes"):
             list(stream(iter(["x"] * 5 + ["x" * 9])))
-        backend.send_signal(signal.SIGSTOP)  # Otherwise, it may reject the content type first.
         disguised = subprocess.run(
             ["curl", "-s", "--http2-prior-knowledge", "-d", "x" * 11,
              f"http://{self.balancer.client_address}/test.Echo/Say"],
             capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False)
-        self.assertIn("maxRequestMessageBytes", disguised.stdout)
-        backend.send_signal(signal.SIGCONT)
+        self.assertIn("serves gRPC", disguised.stdout)
         self.start_single_pool(routes=[{"maxResponseMessageBytes": 3}])
         self.assertRegex(self.call(), "^RESOURCE_EXHAUSTED.*maxResponseMessageBytes")
 

@@ -21,9 +21,14 @@ bool HasVoter(const std::vector<Member>& members) {
   return std::any_of(members.begin(), members.end(), [](const Member& m) { return !m.non_voting; });
 }
 
+// The configuration version of a node that has founded a cluster alone. A cluster that has shrunk
+// from three members to one has a higher version, because each change takes a slot.
+constexpr uint64_t kFounderConfigurationVersion = 3;
+
 // A node that has founded a cluster alone does so again if it loses its data directory.
 bool MayBeWipedFounder(const NodeView& view) {
-  return view.members.size() == 1 && !view.cluster_uuid.is_restored();
+  return view.members.size() == 1 && view.configuration_version <= kFounderConfigurationVersion &&
+         !view.cluster_uuid.is_restored();
 }
 
 // Adds the node that sent `view` to `members`, or updates its entry. `view` must be a restricted

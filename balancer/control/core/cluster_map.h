@@ -12,7 +12,7 @@
 // The seeds are the addresses given by --backends. They determine which cluster is selected:
 // - If a majority of the seeds report the same UUID, that UUID is selected and pinned.
 // - Without a majority, a UUID is selected only after every seed has responded or failed, and never
-//   if its cluster has one member, was not restored, and there are three or more seeds.
+//   if there are three or more seeds and a node has founded its cluster alone and empty.
 // - Once the seeds have reported two different UUIDs, selection requires a majority or Adopt().
 // - A pinned UUID changes only on Adopt(), or if the nodes at a majority of the members' addresses
 //   report a successor (see IsSuccessor()).

@@ -47,7 +47,7 @@ balancer::NodeView ViewOf(const Node& node) {
           {member.id.value(), NameOf(member.id), {BackendAddressOf(member.id)}, !member.voter});
     }
   }
-  view.configuration_version = status.configuration_slot.value();
+  view.configuration_version = status.configuration_slot.value() + 1;
   view.leader_id = status.leader.value();
   const paxos::Ballot& ballot = status.leader_ballot ? status.leader_ballot : status.promised;
   view.leader_ballot = {ballot.round, ballot.node.value()};

@@ -362,7 +362,9 @@ void Node::OnFatalError(absl::string_view operation, const absl::Status& error) 
 // Stops the process, because a replica must not retry a failed write (acceptor_log.h). If the
 // simulator did not inject the error, also fails the simulation run.
 void Node::OnStorageError(const absl::Status& status) {
-  if (HasReadFailed()) {
+  // Damage that overwrites an unreadable sector also makes it readable.
+  if (HasReadFailed() ||
+      (log_corrupted() && absl::StrContains(status.message(), "readable again"))) {
     world_.Record(id(), "fail", {}, status.ToString());
     world_.coverage.Hit(CoveragePoint::kExitedAfterFailedRead);
     return ExitAndRestart();

@@ -197,6 +197,15 @@ TEST_F(ClusterSelectionTest, DoesNotTrustSoleReachableSeedThatFoundedClusterAlon
   EXPECT_EQ(SelectedUuid(), kUuid);
 }
 
+TEST_F(ClusterSelectionTest, TrustsSoleReachableSeedWhosePeersWereRemoved) {
+  SetReportedUuid(1, bootstrapped_);
+  observed_[AddressOfNode(1)].view->members = {MakeMember(1)};
+  observed_[AddressOfNode(1)].view->configuration_version = 4;
+  MarkUnreachable(2);
+  MarkUnreachable(3);
+  EXPECT_EQ(SelectedUuid(), bootstrapped_);
+}
+
 TEST_F(ClusterSelectionTest, TrustsSoleReachableSeedThatWasRecoveredAlone) {
   SetReportedUuid(1, restored_);
   observed_[AddressOfNode(1)].view->members = {MakeMember(1)};
