@@ -178,7 +178,8 @@ void ConcurrencyLimit::Adjust(const CallSample& sample, double now) {
   if (!IsShedding(now) || now - probe_time_ < 12 * latency_.value) return;
   probe_time_ = now;
   const double unloaded = std::min(unloaded_latency_.value, latency_.value);
-  probe_limit_ = std::max(1, static_cast<int>(kUnloadedShare * Throughput() * unloaded + 0.5));
+  probe_limit_ =
+      std::max(1, static_cast<int>(std::lround(kUnloadedShare * Throughput() * unloaded)));
   remaining_probes_ = std::min(probe_limit_, static_cast<int>(kAverageWindow));
 }
 
