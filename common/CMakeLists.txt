@@ -7,8 +7,8 @@ synod_library(common
     config/config_file.cc config/flag_help.cc config/flags.cc config/user_file.cc
     diagnosis/diagnose.cc diagnosis/findings.cc diagnosis/roster.cc diagnosis/shards.cc
     diagnosis/election.cc
-    etcd/http_responses.cc etcd/methods.cc etcd/revision_clock.cc etcd/session_write.cc
-    etcd/shard_map.cc
+    etcd/errors.cc etcd/http_responses.cc etcd/methods.cc etcd/revision_clock.cc
+    etcd/session_write.cc etcd/shard_map.cc
     grpc/client_call.cc grpc/client_channel.cc grpc/decoded_size.cc grpc/gateway/gateway_errors.cc
     grpc/gateway/json_codec.cc grpc/gateway/json_gateway.cc grpc/gateway/json_printer.cc
     grpc/grpc_headers.cc grpc/message_reader.cc grpc/outcome.cc grpc/server_call.cc grpc/service.cc

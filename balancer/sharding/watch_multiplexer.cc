@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "common/base/check.h"
+#include "common/etcd/errors.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/watch_redirect.h"
 #include "common/grpc/decoded_size.h"
@@ -205,7 +206,7 @@ bool WatchMultiplexer::TryCreate(const etcdserverpb::WatchCreateRequest& request
   const int64_t id = IdFor(request);
   if (const auto found = watchers_.find(id); found != watchers_.end()) {
     if (found->second.is_canceling) return false;
-    RejectCreation("mvcc: duplicate watch ID provided on the WatchStream");
+    RejectCreation(MessageOf(etcd::Error::kDuplicateWatchId));
   } else if (id == kAllWatchers) {
     RejectCreation("synod-balancer: the watch ID -1 is reserved for progress notifications");
   } else {
@@ -430,7 +431,7 @@ void WatchMultiplexer::OnUnavailable(const std::set<int64_t>& ids, const CallFai
     if (watcher.is_canceling) {
       End(watcher, /*reason=*/"");
     } else if (requires_leader_ && failure.is_missing_quorum) {
-      End(watcher, "etcdserver: no leader");
+      End(watcher, MessageOf(etcd::Error::kNoLeader));
     } else if (is_new(watcher)) {
       End(watcher, absl::StrCat("synod-balancer: shard ", watcher.shard, " is unavailable"));
     }

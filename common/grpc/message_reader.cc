@@ -9,6 +9,7 @@
 #include <tuple>
 
 #include "absl/cleanup/cleanup.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
 #include "common/base/check.h"
@@ -21,10 +22,8 @@ size_t ParseMessageLength(absl::string_view prefix) {
   return ReadBigEndian<uint32_t>(prefix.substr(1));
 }
 
-absl::Status MessageTooLargeError(size_t bytes, size_t max_bytes) {
-  return absl::ResourceExhaustedError(
-      absl::StrCat("grpc: received message larger than max (", bytes, " vs. ", max_bytes, ")"));
-}
+// The wording is that of gRPC for Go, which etcd uses.
+constexpr absl::string_view kTooLargePrefix = "grpc: received message larger than max (";
 
 // Appends `bytes` to a partially received frame of `frame_bytes` bytes. The capacity grows in steps
 // that end exactly at `frame_bytes`, so no capacity is wasted on a complete frame. Reserving the
@@ -73,6 +72,15 @@ std::string FrameMessage(absl::string_view message) {
   AddGrpcPrefix(message.size(), frame);
   frame.append(message.data(), message.size());
   return frame;
+}
+
+absl::Status MessageTooLargeError(size_t bytes, size_t max_bytes) {
+  return absl::ResourceExhaustedError(
+      absl::StrCat(kTooLargePrefix, bytes, " vs. ", max_bytes, ")"));
+}
+
+bool IsMessageTooLarge(const absl::Status& status) {
+  return absl::StartsWith(status.message(), kTooLargePrefix);
 }
 
 std::string GrpcFrame(const google::protobuf::MessageLite& message) {

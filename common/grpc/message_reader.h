@@ -77,6 +77,10 @@ class GrpcMessageReader {
   size_t decompressed_bytes_ = 0;
 };
 
+// Creates and recognizes the error with which a server rejects a message of `bytes` bytes.
+absl::Status MessageTooLargeError(size_t bytes, size_t max_bytes);
+bool IsMessageTooLarge(const absl::Status& status);
+
 // Serializes `message` with the gRPC prefix (compressed flag and length).
 std::string GrpcFrame(const google::protobuf::MessageLite& message);
 

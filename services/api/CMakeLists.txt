@@ -1,5 +1,6 @@
 # The client API: etcd's services, the cluster view, health checking and reflection.
-# client_server.h assembles the services. A put or a get starts in etcd/kv_service.cc.
+# client_server.h assembles the services. Each RPC is one function, such as Put() in
+# etcd/kv_service.cc.
 #
 # The services:
 #   etcd/         KV, Lease, Cluster, Maintenance and Auth, and Synod's extensions of them
@@ -19,14 +20,14 @@ synod_library(api
     auth/credentials.cc auth/logins.cc auth/passwords.cc auth/shared_logins.cc auth/tokens.cc
     call/admitted_call.cc call/authorizer.cc call/call.cc call/call_audit.cc call/call_deadline.cc
     call/call_load.cc call/environment.cc call/move_conflict_detector.cc call/scheduled_read.cc
-    call/balancer_directory.cc call/shard_waits.cc call/write_submitter.cc
+    call/balancer_directory.cc call/shard_steps.cc call/shard_waits.cc call/write_submitter.cc
     etcd/auth_service.cc etcd/cluster_service.cc etcd/extension_service.cc etcd/kv_response.cc
     etcd/kv_service.cc etcd/lease_service.cc etcd/maintenance_service.cc
-    locks/candidates.cc locks/lock_services.cc
+    locks/candidates.cc locks/lock_services.cc locks/queue_placement.cc locks/queue_wait.cc
     scheduling/large_reads.cc scheduling/read_gate.cc scheduling/write_scheduler.cc
     status/health_service.cc status/view_service.cc
     store/feed_calls.cc store/history_calls.cc store/load_report.cc store/load_service.cc
-    store/store_call.cc store/store_reads.cc store/store_service.cc store/usage_call.cc
+    store/store_query.cc store/store_reads.cc store/store_service.cc store/usage_call.cc
     telemetry/load_sketch.cc telemetry/phases.cc telemetry/slow_request_log.cc
     telemetry/write_trace.cc
     watch/change_waits.cc watch/large_revision.cc watch/watch_service.cc watch/watch_stream.cc

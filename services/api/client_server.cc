@@ -298,7 +298,7 @@ class GrpcClientServer final : public ClientServer {
   WatchServicePool watch_services_;
   const std::unique_ptr<ShardedCalls> sharded_calls_;
   StoreReads store_reads_{&environment_, StoreServiceReaders()};
-  LoadService load_service_{&environment_, &store_reads_};
+  LoadService load_service_{&environment_};
   UploadThrottle upload_throttle_{&environment_.request_budget,
                                   environment_.options.memory.requests(), kStreamWindowBytes};
   const GrpcServerLimits grpc_limits_ = MakeGrpcLimits(&environment_.response_budget);

@@ -271,8 +271,7 @@ void JsonCall::ChargeRequestMemory() {
   const size_t max_bytes = inner_call_->max_message_bytes() / 2 * 3;  // Base64 adds a third.
   if (buffered_bytes > max_bytes) {
     connection_->RecordLimit(Limit::kRequestSize);
-    Finish(absl::ResourceExhaustedError(absl::StrCat("grpc: received message larger than max (",
-                                                     buffered_bytes, " vs. ", max_bytes, ")")));
+    Finish(MessageTooLargeError(buffered_bytes, max_bytes));
   } else if (!request_memory_.Resize(buffered_bytes)) {
     connection_->RecordLimit(Limit::kRequestMemory);
     Finish(environment_.limits.out_of_memory_error);

@@ -170,7 +170,7 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
   const CallEnvironment& server = loop_environment_.server;
   if (const auto& revoked = server.options.revoked_certificates;
       revoked != nullptr && HasRevokedCertificate(request_headers(), *revoked->Current())) {
-    if (!IsAudited(method_)) AuditCall(*this, AuditOutcome::kDenied, RevokedCertificateError());
+    if (!is_audited()) AuditCall(*this, AuditOutcome::kDenied, RevokedCertificateError());
     return Reject(rpc::WithOutcome(RevokedCertificateError(), rpc::Reason::kRejected,
                                    rpc::Execution::kNotExecuted));
   }
@@ -202,7 +202,7 @@ void AdmittedCall::OnAuthenticationFailed(const absl::Status& error,
   const bool is_auth_failure_final =
       *read_result == group::Failure::kNone || IsQuorumUnavailable(*read_result);
   // Audit the denial now, unless the call will be audited when it ends.
-  if (is_auth_failure_final && absl::IsUnauthenticated(error) && !IsAudited(method_)) {
+  if (is_auth_failure_final && absl::IsUnauthenticated(error) && !is_audited()) {
     AuditCall(*this, AuditOutcome::kDenied, error);
   }
   if (!RequiresUser(method_)) return Accept(/*anonymous=*/true);
@@ -374,7 +374,7 @@ void AdmittedCall::CheckCertificate(const RevocationList::Serials& revoked) {
 void AdmittedCall::CheckCredentials(const kv::AuthStore& auth_store) {
   if (const kv::Principal& admitted = authorizer_.admitted_principal(); !admitted.user.empty()) {
     if (!HasCurrentCredentials(admitted, auth_store))
-      AbortWithStatus(ToStatus(errors::kInvalidAuthToken));
+      AbortWithStatus(ToStatus(etcd::Error::kInvalidAuthToken));
   } else if (RequiresUser(method_)) {  // Authentication was enabled after admission.
     if (const auto principal = authorizer_.Authenticate(auth_store); !principal.ok())
       AbortWithStatus(principal.status());

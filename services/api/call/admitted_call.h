@@ -25,7 +25,6 @@
 #include "common/etcd/revision_clock.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/grpc/server_call.h"
-#include "common/grpc/service.h"
 #include "common/limits/memory_budget.h"
 #include "etcd/header.pb.h"
 #include "services/api/auth/credentials.h"
@@ -83,6 +82,10 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   void AnnounceOrigin(const etcdserverpb::ResponseHeader& header);
   // Returns whether the request has the metadata entry `name`, even with an empty value.
   bool HasMetadata(absl::string_view name) const { return Metadata(name).data() != nullptr; }
+  // Returns the revision that a read treats as current, which is older than `view` in a replay.
+  kv::Revision ReadRevision(const kv::ReadView& view) const;
+  // Returns whether every call of the method ends with an audit record (see call_audit.h).
+  virtual bool is_audited() const { return false; }
   using GrpcCall::cancelled;
   using GrpcCall::connection;
   using GrpcCall::Metadata;
@@ -90,9 +93,6 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
  protected:
   // Returns whether the call was admitted without authentication.
   bool is_anonymous() const { return anonymous_; }
-
-  // Returns the revision that a read treats as current, which is older than `view` in a replay.
-  kv::Revision ReadRevision(const kv::ReadView& view) const;
 
   // Runs before the first message, unless the call is rejected or canceled first.
   virtual void OnAdmitted() {}
@@ -144,21 +144,6 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   bool is_sharded_ = false;
   std::optional<uint64_t> root_cluster_id_;  // Set only in the other shards.
   etcd::CallerClock caller_clock_;
-};
-
-// Installs subclasses of AdmittedCall as the handlers of one event loop's gRPC methods.
-struct CallRegistry {
-  // `dependencies` are additional arguments for CallType's constructor. They and `environment` must
-  // outlive the calls.
-  template <class CallType, class... Dependencies>
-  void Add(Method method, Dependencies*... dependencies) const {
-    methods[etcd::GetMethodInfo(method).path] = [=, &env = environment](const GrpcCallArgs& args) {
-      return std::make_unique<CallType>(env, method, args, dependencies...);
-    };
-  }
-
-  const LoopEnvironment& environment;
-  GrpcMethods& methods;
 };
 
 }  // namespace synod::api

@@ -19,7 +19,7 @@ absl::StatusOr<kv::Principal> Authorizer::Identify(const kv::AuthStore& auth_sto
   vouched.continuation = continuation_;
   auto [error, principal] = ResolvePrincipal(vouched, logins_, auth_store);
   if (error != kv::Error::kNone) return ToStatus(error);
-  if (!principal.has_value()) return ToStatus(errors::kInvalidAuthToken);
+  if (!principal.has_value()) return ToStatus(etcd::Error::kInvalidAuthToken);
   return *std::move(principal);
 }
 

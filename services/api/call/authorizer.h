@@ -1,11 +1,11 @@
 // Identifies the client of an RPC and checks the client's permissions.
 //
 // The auth state that is passed to these methods must be sufficiently up to date:
-//   - A read is authorized against the view that serves it (ScheduledRead::Start()).
+//   - A read is authorized against the view that serves it (Call::Read()).
 //   - A write is authorized by the state machine when it is applied. The member also checks each
 //     write before proposing it, but only to keep denied writes out of the log (write_submitter.h).
 //   - Any other operation, such as a membership change or a lease renewal, is authorized after a
-//     linearizable read (see ScheduledRead::Authorize()).
+//     linearizable read (see Call::Authorize()).
 //   - Serializable reads, Status and forced backups rely on the local state, so that they remain
 //     available without a quorum.
 //

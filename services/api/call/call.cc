@@ -4,15 +4,15 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/check.h"
 #include "common/base/status_macros.h"
 #include "common/base/utf8.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/outcome.h"
 #include "common/grpc/slow_clients.h"
-#include "services/api/call/call_audit.h"
 #include "services/api/call/call_load.h"
+#include "services/api/call/shard_steps.h"
 #include "services/api/call/shard_waits.h"
-#include "services/api/call/sharded_calls.h"
 #include "services/api/wire/error_table.h"
 
 namespace synod::api {
@@ -41,54 +41,92 @@ absl::Status WrongMessageCountError() {
 
 }  // namespace
 
-Call::Call(const LoopEnvironment& environment, Method method, const GrpcCallArgs& args)
+Call::Call(const LoopEnvironment& environment, Method method, const GrpcCallArgs& args,
+           const Handler* handler)
     : AdmittedCall(environment, method, args),
+      handler_(*handler),
+      request_(handler->NewRequest()),
       deadline_(&environment.server, timeout()),
-      reader_(this, &deadline_, this),
-      writer_(this, &deadline_, this),
+      reader_(this),
+      writer_(this),
       response_memory_(&environment.server.response_budget, client()) {
   if (IsObserved(options(), method)) options().observer->OnCallStarted(method);
 }
 
 Call::~Call() {
+  owned_.reset();  // The destructors may use the call.
   if (unpin_timer_) loop().CancelTimer(*unpin_timer_);
   ReleaseResponseMemory();
 }
+
+bool Call::IsWrite() const {
+  const etcd::MethodInfo& info = etcd::GetMethodInfo(method());
+  return info.kind == etcd::MethodKind::kWrite ||
+         info.retry_policy == etcd::RetryPolicy::kWithSession;
+}
+
+// --- The request ---------------------------------------------------------------------------------
 
 void Call::OnMessage(absl::string_view bytes) {
   if (state_ != State::kAwaitingRequest) return Fail(WrongMessageCountError());
   state_ = State::kAwaitingHalfClose;
   request_bytes_ = bytes.size();
-  if (const auto decoded = Decode(bytes, request_message()); !decoded.ok())
-    return Fail(decoded.status());
+  if (const auto decoded = Decode(bytes, *request_); !decoded.ok()) return Fail(decoded.status());
   if (paused()) state_ = State::kAwaitingRequest;
+}
+
+absl::Status Call::TooManyFieldsError() const {
+  return method() == Method::kTxn ? ToStatus(kv::Error::kTooManyOps)
+                                  : AdmittedCall::TooManyFieldsError();
 }
 
 void Call::OnHalfClose() {
   ResetDeadline();
   if (state_ == State::kAwaitingRequest) return Fail(WrongMessageCountError());
   state_ = State::kRunning;
-  // An override of Fail() must not translate these errors, which are the same for all methods.
-  if (const absl::Status status = ParseMetadata(); !status.ok()) return Call::Fail(status);
-  Begin();
+  // These errors are the same for all methods, so they are not translated.
+  if (const absl::Status status = ParseMetadata(); !status.ok()) return SendResponse(status, {});
+  handler_.Run(*this, *request_);
 }
 
 void Call::OnCancel() {
-  if (state_ == State::kRunning) return OnAbandon();
+  if (state_ == State::kRunning) {  // A step is pending, and will end the call.
+    if (on_abandon_) on_abandon_();
+    return;
+  }
   if (state_ == State::kSendingChunk) state_ = State::kRunning;
-  Fail(ToStatus(kv::Error::kCancelled));
+  reader_.Fail(ToStatus(kv::Error::kCancelled));
 }
 
 absl::Status Call::ParseMetadata() {
   if (IgnoresMetadata(method())) return absl::OkStatus();
   if (!IsUtf8(Metadata(etcd::kClientApiVersionKey))) {
-    return ToStatus(errors::kInvalidClientApiVersion);
+    return ToStatus(etcd::Error::kInvalidClientApiVersion);
   }
   if (Metadata(etcd::kHasLeaderKey) == "true" && !backend().has_leader()) {
     return ToStatus(group::Failure::kNoLeader);
   }
   RETURN_IF_ERROR(reader_.ParseMetadata());
   return writer_.ParseMetadata();
+}
+
+// --- Steps ---------------------------------------------------------------------------------------
+
+void Call::Write(kv::Request request, WriteCallback then) {
+  if (ConcernsOtherShards(request))
+    return WriteAcrossShards(*this, std::move(request), std::move(then));
+  writer_.Submit(std::move(request), std::move(then));
+}
+
+void Call::Authorize(ReadOptions options, std::function<void()> then) {
+  SYNOD_CHECK(options.kind == ReadKind::kPoint) << MethodName(method());
+  Read(std::move(options), [this, then = std::move(then)](const kv::ReadView&) {
+    has_authorized_ = true;
+    // A slow check has been restarted on a thread pool.
+    const bool is_on_loop = reader_.kind() == ReadKind::kPoint;
+    reader_.Finish();  // Nothing that follows may restart this step.
+    is_on_loop ? then() : PostToLoop(then);
+  });
 }
 
 void Call::ResetDeadline() {
@@ -102,20 +140,6 @@ void Call::DetachFromClient() {
   ResetDeadline();
 }
 
-void Call::AwaitShardSync(std::function<void()> then) {
-  if (!kv::IsSharded(backend().View()->shard_state())) return then();
-  auto done = [this, then = std::move(then)](const absl::Status& status) {
-    if (!status.ok()) return Fail(ShardWaitError(*this, status, ChangeState::kCommitted));
-    then();
-  };
-  backend().sharding()->Sync(deadline_.value(), OnLoopOf(*this, std::move(done)));
-}
-
-bool Call::PrepareShardedWrite(const kv::Request& request, kv::CommandHeader& header,
-                               std::function<void()> resume) {
-  return sharded_calls().PrepareWrite(*this, request, header, std::move(resume));
-}
-
 // While the root is down, the waiting requests must not use up the memory and the upload turns of
 // other writes. Those beyond their own budget stay throttled and wait only briefly.
 MonotonicTime Call::BeginRootWait() {
@@ -125,6 +149,34 @@ MonotonicTime Call::BeginRootWait() {
     return std::min(deadline_.value(), backend().Now() + kMaxRootWaitOverBudget);
   ReleaseUploadTurn();
   return deadline_.value();
+}
+
+absl::Status Call::RecordFailure(group::Failure failure) const {
+  if (failure == group::Failure::kOverloaded) RecordLimit(Limit::kWorkQueue);
+  return deadline_.FailureToStatus(failure);
+}
+
+void Call::PinView(std::shared_ptr<const kv::ReadView> view) {
+  if (unpin_timer_) return;
+  pinned_view_ = view;
+  // The timer does nothing but own the view until it fires.
+  unpin_timer_ = loop().AddTimer(options().max_view_pin_time(), [view = std::move(view)] {});
+}
+
+// --- The response --------------------------------------------------------------------------------
+//
+// Sending a response is the last part of the read that produced it, so its errors go to
+// ScheduledRead::Fail().
+
+void Call::RespondWithinBudget(const google::protobuf::Message& response,
+                               etcdserverpb::ResponseHeader* header, kv::Revision revision,
+                               std::string encoded_fields) {
+  if (header != nullptr) FillHeader(revision, header);
+  const size_t bytes = encoded_fields.size() + response.ByteSizeLong();
+  if (!ReserveResponseMemory(bytes)) return OnResponseDropped();
+
+  if (header != nullptr && bytes >= kMinReplayableBytes) AnnounceOrigin(*header);
+  CompleteWith(GrpcFrame(response, std::move(encoded_fields)), revision);
 }
 
 bool Call::ReserveResponseMemory(size_t bytes) {
@@ -148,7 +200,8 @@ void Call::AwaitResponseMemory() {
   };
   const auto done = [this](bool is_reserved) {
     if (is_reserved) return reader_.RestartWithMemory();
-    cancelled() ? Fail(ToStatus(kv::Error::kCancelled)) : FailWith(group::Failure::kOverloaded);
+    reader_.Fail(cancelled() ? ToStatus(kv::Error::kCancelled)
+                             : RecordFailure(group::Failure::kOverloaded));
   };
   const MonotonicTime deadline =
       std::min(deadline_.client_deadline(), backend().Now() + options().max_read_duration);
@@ -168,23 +221,11 @@ void Call::OnResponseDropped() {
   Fail(ToStatus(kv::Error::kResponseDropped));
 }
 
-void Call::FailWith(group::Failure failure) {
-  if (failure == group::Failure::kOverloaded) RecordLimit(Limit::kWorkQueue);
-  Fail(deadline_.FailureToStatus(failure));
-}
-
-void Call::PinView(std::shared_ptr<const kv::ReadView> view) {
-  if (unpin_timer_) return;
-  pinned_view_ = view;
-  // The timer does nothing but own the view until it fires.
-  unpin_timer_ = loop().AddTimer(options().max_view_pin_time(), [view = std::move(view)] {});
-}
-
-void Call::CompleteInPieces(std::unique_ptr<PiecewiseResponse> response,
-                            std::shared_ptr<const kv::ReadView> view, kv::Revision revision) {
+void Call::RespondInPieces(std::unique_ptr<PiecewiseResponse> response,
+                           std::shared_ptr<const kv::ReadView> view, kv::Revision revision) {
   const size_t total_bytes = response->remaining_bytes();
   auto [error, piece] = response->NextPiece(*view, /*is_original_view=*/true);
-  if (error == kv::Error::kUnreadable) return Fail(UnreadableError(response->lost_key()));
+  if (error == kv::Error::kUnreadable) return reader_.Fail(UnreadableError(response->lost_key()));
   if (error != kv::Error::kNone) return reader_.FailOrRestart(error);
   if (response->remaining_bytes() == 0) return CompleteWith(std::move(piece), revision);
   // The remaining time depends on the client.
@@ -193,7 +234,7 @@ void Call::CompleteInPieces(std::unique_ptr<PiecewiseResponse> response,
   pieces_revision_ = revision;
   set_mid_message(true);
   PostToLoop([this, view = std::move(view)] { PinView(view); });
-  SendChunk(std::move(piece));
+  SendChunk(std::move(piece), /*then=*/nullptr);
 }
 
 // A response keeps its memory from piece to piece, so that it never waits for another response.
@@ -207,22 +248,24 @@ void Call::ScheduleNextPiece() {
 }
 
 void Call::SendNextPiece() {
-  if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
+  if (cancelled()) return reader_.Fail(ToStatus(kv::Error::kCancelled));
   const std::shared_ptr<const kv::ReadView> view = pinned_view();
   auto [error, piece] = pieces_->NextPiece(view ? *view : *backend().View(), view != nullptr);
-  if (error == kv::Error::kUnreadable) return Fail(UnreadableError(pieces_->lost_key()));
+  if (error == kv::Error::kUnreadable) return reader_.Fail(UnreadableError(pieces_->lost_key()));
   if (error == kv::Error::kCompacted) RecordLimit(Limit::kSlowReader);
   if (error != kv::Error::kNone) return reader_.FailOrRestart(error);
   if (piece.empty()) return PostToLoop([this] { ScheduleNextPiece(); });
-  if (pieces_->remaining_bytes() > 0) return SendChunk(std::move(piece));
+  if (pieces_->remaining_bytes() > 0) return SendChunk(std::move(piece), /*then=*/nullptr);
   set_mid_message(false);
   CompleteWith(std::move(piece), pieces_revision_);
 }
 
-void Call::SendChunk(std::string messages) {
-  RecordLoad(*this, {.calls = 0, .response_bytes = messages.size()}, &request_message());
+void Call::SendChunk(std::string messages, std::function<void()> then) {
+  SYNOD_CHECK((then == nullptr) == (pieces_ != nullptr)) << MethodName(method());
+  after_chunk_ = std::move(then);
+  RecordLoad(*this, {.calls = 0, .response_bytes = messages.size()}, request_.get());
   PostToLoop([this, messages = std::move(messages)]() mutable {
-    if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
+    if (cancelled()) return reader_.Fail(ToStatus(kv::Error::kCancelled));
     const bool reads_ahead =
         pieces_ != nullptr && unsent_size() + messages.size() <= kMaxOverlapBytes;
     if (!reads_ahead) state_ = State::kSendingChunk;
@@ -237,7 +280,7 @@ void Call::OnAllSent() {
   if (pieces_ != nullptr) return ScheduleNextPiece();
   ReleaseResponseMemory();
   ResetDeadline();
-  OnChunkSent();
+  std::exchange(after_chunk_, nullptr)();
 }
 
 void Call::CompleteWith(std::string message, kv::Revision revision) {
@@ -257,15 +300,18 @@ void Call::AddRevisionTag(kv::Revision revision, HeaderList& trailers) const {
   trailers.AddStatic(etcd::kRevisionTagKey, absl::AlphaNum(tag).Piece(), /*never_index=*/true);
 }
 
+void Call::Fail(const absl::Status& status) {
+  SYNOD_CHECK(!status.ok()) << MethodName(method());
+  SendResponse(handler_.TranslateError(status), {});
+}
+
 void Call::SendResponse(const absl::Status& status, std::string message, HeaderList trailers) {
   trailers.AddStatic(etcd::kMemberKey, environment().name);
   if (IsObserved(options(), method()) && pieces_ == nullptr) RecordLatency(status, message.size());
-  const google::protobuf::Message* const request = has_begun() ? &request_message() : nullptr;
-  RecordLoad(*this, {.request_bytes = request_bytes_, .response_bytes = message.size()}, request);
-  if (IsAudited(method())) {
-    const bool started = reader_.has_authorized() || writer_.has_proposed();
-    AuditCall(*this, CallAuditOutcome(status, started), status, request);
-  }
+  RecordLoad(*this, {.request_bytes = request_bytes_, .response_bytes = message.size()},
+             has_begun() ? request_.get() : nullptr);
+  if (is_audited()) WriteAuditRecord(status);
+
   // A call may fail after one of its writes has been applied. In that case, the error must not
   // claim that the call had no effect.
   const bool partly_executed = writer_.has_written() && !status.ok();
@@ -273,7 +319,20 @@ void Call::SendResponse(const absl::Status& status, std::string message, HeaderL
          std::move(trailers), std::move(message));
 }
 
-RequestProgress Call::Progress() {
+// --- Records of the call -------------------------------------------------------------------------
+
+void Call::WriteAuditRecord(const absl::Status& status) {
+  // A request that has not been read completely still has a kind, but no details to be trusted.
+  if (!has_begun()) request_->Clear();
+  AuditDetails details(options().logger);
+  handler_.Audit(*request_, details);
+  if (!has_begun()) details.fields.clear();
+
+  const bool has_started = has_authorized_ || writer_.has_proposed();
+  AuditCall(*this, CallAuditOutcome(status, has_started), status, std::move(details));
+}
+
+RequestProgress Call::Progress() const {
   return {.received = deadline_.start_time(),
           .finished = backend().Now(),
           .write = writer_.progress(),
@@ -291,8 +350,8 @@ void Call::RecordLatency(const absl::Status& status, size_t response_bytes) {
                                       .progress = Progress(),
                                       .status = status,
                                       .user = authorizer().admitted_principal().user,
-                                      .key = LoggedKey(),
-                                      .request_bytes = request_message().ByteSizeLong(),
+                                      .key = handler_.LoggedKey(*request_),
+                                      .request_bytes = request_->ByteSizeLong(),
                                       .response_bytes = response_bytes,
                                       .trace = FindTraceContext(request_headers())});
 }

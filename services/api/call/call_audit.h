@@ -1,5 +1,6 @@
-// Writes the audit records (see common/log/audit_record.h) of logins, administrative calls and
-// range deletes.
+// Writes the audit records (see common/log/audit_record.h) of the methods that are registered with
+// MethodOptions::audit. Other calls are recorded only if they present an invalid token or delete a
+// range.
 //
 // A record is written when the node finishes a call, not when the client receives the response, so
 // a client cannot avoid the record by disconnecting.
@@ -9,62 +10,46 @@
 #define SYNOD_SERVICES_API_CALL_CALL_AUDIT_H_
 
 #include <memory>
+#include <optional>
+#include <string>
+#include <utility>
+#include <variant>
 
 #include "absl/status/status.h"
-#include "common/etcd/methods.h"
 #include "common/log/audit_record.h"
+#include "common/log/logger.h"
 #include "etcd/kv.pb.h"
 #include "services/api/call/admitted_call.h"
 #include "services/replication/group/requests/outcome.h"
 
 namespace synod::api {
 
-// Returns whether calls to `method` are recorded. Calls to other methods are recorded only if they
-// present an invalid token or delete a range.
-constexpr bool IsAudited(etcd::Method method) {
-  using enum etcd::Method;
-  switch (method) {
-    case kAuthenticate:
-    case kAuthEnable:
-    case kAuthDisable:
-    case kUserAdd:
-    case kUserDelete:
-    case kUserChangePassword:
-    case kUserGrantRole:
-    case kUserRevokeRole:
-    case kRoleAdd:
-    case kRoleDelete:
-    case kRoleGrantPermission:
-    case kRoleRevokePermission:
-    case kMemberAdd:
-    case kMemberRemove:
-    case kMemberUpdate:
-    case kMemberPromote:
-    case kMoveLeader:
-    case kAlarm:
-    case kCompact:
-    case kDefragment:
-    case kSnapshot:
-    case kRecordBackup:
-    case kFinalizeUpgrade:
-    case kAddShard:
-    case kRemoveShard:
-    case kStartMove:
-    case kAbortMove:
-      return true;
-    default:
-      return false;
+// What a method adds to the record of a call. It must not add anything that can contain a secret.
+struct AuditDetails {
+  // `call_logger` may be null.
+  explicit AuditDetails(Logger* call_logger = nullptr) : logger(call_logger) {}
+
+  // `name` must be a string literal.
+  void Add(absl::string_view name, std::string value) {
+    fields.emplace_back(name, std::move(value));
   }
-}
+  void AddFlag(absl::string_view name, bool value) { Add(name, value ? "true" : "false"); }
+  void AddMember(uint64_t id);  // Adds its name and its ID.
+  // Omits invalid URLs, because they may contain credentials.
+  void AddUrls(absl::string_view name, const google::protobuf::RepeatedPtrField<std::string>& urls);
+
+  Logger* logger;
+  AuditRecord::Details fields;
+  std::optional<std::string> login;  // Set if the call is an attempt to log in as this user.
+  bool is_query = false;             // If true, the call is recorded only if it is denied.
+};
 
 // Classifies the final status of a call. `started` is true if the caller was authorized and the
 // operation was started. Only then can a failed call have had an effect.
 AuditOutcome CallAuditOutcome(const absl::Status& status, bool started);
 
-// Writes a record for `call`. `request` is the request message of the call's method, or null if the
-// request has not been read. Only fields that cannot contain secrets are copied from it.
 void AuditCall(const AdmittedCall& call, AuditOutcome outcome, const absl::Status& status,
-               const google::protobuf::Message* request = nullptr);
+               AuditDetails details = AuditDetails());
 
 // Returns whether a write whose result has `error` was executed.
 constexpr bool HasTakenEffect(kv::Error error) {
@@ -83,19 +68,27 @@ struct AuditedWrite {
   absl::Status status = {};
 };
 
-// These functions write a record for each delete with a `range_end` that was or may have been
-// executed. A denied request has at most one record.
-void AuditRangeDeletes(const AdmittedCall& call, const etcdserverpb::DeleteRangeRequest& request,
-                       const AuditedWrite& write);
-void AuditRangeDeletes(const AdmittedCall& call, const etcdserverpb::TxnRequest& request,
-                       const AuditedWrite& write);
+// Records the deletes with a `range_end` in one write.
+class RangeDeleteAudit {
+ public:
+  RangeDeleteAudit() = default;  // Records nothing.
+  // The request must outlive this object.
+  explicit RangeDeleteAudit(const etcdserverpb::DeleteRangeRequest* request) : request_(request) {}
+  explicit RangeDeleteAudit(const etcdserverpb::TxnRequest* request) : request_(request) {}
 
-// These functions return a handler that writes the same records if the write is executed after the
-// call has failed. The handler refers only to the logger. They return null if there is no logger.
-std::unique_ptr<group::LateResultHandler> MakeLateAudit(
-    const AdmittedCall& call, const etcdserverpb::DeleteRangeRequest& request);
-std::unique_ptr<group::LateResultHandler> MakeLateAudit(const AdmittedCall& call,
-                                                        const etcdserverpb::TxnRequest& request);
+  // Writes a record for each delete that was or may have been executed. A denied request has at
+  // most one record. Only the first invocation has an effect.
+  void Record(const AdmittedCall& call, const AuditedWrite& write);
+
+  // Returns a handler that writes the same records if the write is executed after the call has
+  // failed, or null if there is nothing to record. The handler refers only to the logger.
+  std::unique_ptr<group::LateResultHandler> MakeLateHandler(const AdmittedCall& call) const;
+
+ private:
+  std::variant<std::monostate, const etcdserverpb::DeleteRangeRequest*,
+               const etcdserverpb::TxnRequest*>
+      request_;
+};
 
 }  // namespace synod::api
 

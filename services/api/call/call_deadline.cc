@@ -40,8 +40,8 @@ absl::Status CallDeadline::FailureToStatus(group::Failure failure) const {
       failure == group::Failure::kTimeout && environment_.backend->Status().quorum_contact_age >
                                                  environment_.options.quorum_contact_timeout;
   if (is_isolated) {
-    return rpc::WithOutcome(ToStatus(errors::kTimeoutDueToConnectionLost), rpc::Reason::kIsolated,
-                            rpc::Execution::kUnknown);
+    return rpc::WithOutcome(ToStatus(etcd::Error::kTimeoutDueToConnectionLost),
+                            rpc::Reason::kIsolated, rpc::Execution::kUnknown);
   }
   const bool timed_out =
       failure == group::Failure::kTimeout || failure == group::Failure::kTimeoutNotApplied;

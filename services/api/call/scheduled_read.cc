@@ -6,10 +6,14 @@
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/check.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/outcome.h"
+#include "services/api/call/call.h"
 #include "services/api/call/shard_waits.h"
+#include "services/api/call/sharded_calls.h"
 #include "services/api/wire/error_table.h"
+#include "services/store/kv/command/validate.h"
 
 namespace synod::api {
 namespace {
@@ -29,19 +33,52 @@ absl::Status ScheduledRead::ParseMetadata() {
       absl::StrCat("synod: invalid synod-min-revision '", text, "'; must be a decimal integer"));
 }
 
+void ScheduledRead::Start(ReadOptions options, ReadFunction read) {
+  subject_ = std::move(options.access);
+  read_ = std::move(read);
+  on_error_ = std::move(options.on_error);
+  Run(options.linearizable, options.kind);
+}
+
+// Even a serializable read must catch up if a balancer has routed it by a newer shard map.
+void ScheduledRead::StartOnKeys(const kv::RangeRequest* range, ReadKind kind, ReadFunction read) {
+  subject_ = range;
+  read_ = std::move(read);
+  on_error_ = nullptr;
+  Run(!range->serializable || call_.IsRoutedByNewerMap(), kind);
+}
+
+void ScheduledRead::StartOnKeys(const kv::TxnRequest* txn, ReadKind kind, ReadFunction read) {
+  subject_ = txn;
+  read_ = std::move(read);
+  on_error_ = nullptr;
+  Run(!kv::IsSerializable(*txn) || call_.IsRoutedByNewerMap(), kind);
+}
+
+void ScheduledRead::Run(bool linearizable, ReadKind kind) {
+  SYNOD_CHECK(read_ != nullptr && kind != ReadKind::kNone) << MethodName(call_.method());
+  is_linearizable_ = linearizable;
+  kind_ = kind;
+  has_memory_ = false;
+  RunFrom(Stage::kAwaitRecentState);
+}
+
 // A get passes all stages on the event loop, and waits only in the first one.
 void ScheduledRead::RunFrom(Stage first) {
   if (first <= Stage::kAwaitRecentState && !AwaitRecentState()) return;
   if (first <= Stage::kChooseThread && !ChooseThread()) return;
   if (!StartTimeLimit()) return;
+
   // The remaining stages share one view, so that the checks apply to the data that is read.
   const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
   if (!CheckClientRevisions(*view)) return;
   if (!CheckAccess(*view)) return;
+  if (!PlaceKeys(*view)) return;
+
+  // Run a copy, because the function may replace `read_` with the next step or destroy the call.
   view_ = &view;
-  if (next_step_ == NextStep::kRead) return owner_.Read(*view);
-  has_authorized_ = true;
-  owner_.OnAuthorized();
+  const ReadFunction read = read_;
+  read(*view);
 }
 
 void ScheduledRead::ResumeAfterWait(group::Failure failure) {
@@ -55,7 +92,7 @@ bool ScheduledRead::AwaitRecentState() {
     return true;
   }
   awaited_linearizable_read_ = true;
-  call_.read_gate().Await(call_.client(), deadline_.value(), [this](group::Failure failure) {
+  call_.read_gate().Await(call_.client(), call_.deadline().value(), [this](group::Failure failure) {
     round_ = call_.read_gate().completing_round();
     ResumeAfterWait(failure);
   });
@@ -123,19 +160,43 @@ bool ScheduledRead::CheckClientRevisions(const kv::ReadView& view) {
   const absl::Status error =
       absl::UnavailableError(absl::StrCat("synod: synod-min-revision ", min_revision_,
                                           " is ahead of this member's revision ", view.revision()));
-  owner_.Fail(rpc::WithOutcome(error, rpc::Reason::kRejected, rpc::Execution::kNotExecuted));
+  Fail(rpc::WithOutcome(error, rpc::Reason::kRejected, rpc::Execution::kNotExecuted));
   return false;
+}
+
+bool ScheduledRead::PlaceKeys(const kv::ReadView& view) {
+  revision_ = call_.ReadRevision(view);
+  if (view.shard_state() == nullptr) return true;
+  if (const auto* range = std::get_if<const kv::RangeRequest*>(&subject_))
+    return call_.sharded_calls().PlaceRange(call_, view, **range, revision_);
+  if (const auto* txn = std::get_if<const kv::TxnRequest*>(&subject_))
+    return call_.sharded_calls().PlaceTxn(call_, view, **txn, revision_);
+  return true;
+}
+
+bool ScheduledRead::RestartEmptyRead(const kv::ReadView& view) {
+  const auto* range = std::get_if<const kv::RangeRequest*>(&subject_);
+  return range != nullptr && call_.is_sharded() &&
+         call_.sharded_calls().RestartEmptyRange(call_, view, **range);
+}
+
+kv::RequiredAccess ScheduledRead::RequiredAccess() const {
+  if (const auto* range = std::get_if<const kv::RangeRequest*>(&subject_))
+    return kv::RequiredAccessFor(**range);
+  if (const auto* txn = std::get_if<const kv::TxnRequest*>(&subject_))
+    return kv::RequiredAccessFor(**txn);
+  return std::get<kv::RequiredAccess>(subject_);
 }
 
 bool ScheduledRead::CheckAccess(const kv::ReadView& view) {
   if (!view.auth().enabled()) return true;
   const absl::Status rejection =
-      call_.authorizer().Authorize(owner_.RequiredAccess(), view, is_cancelled_);
+      call_.authorizer().Authorize(RequiredAccess(), view, is_cancelled_);
   if (rejection.ok()) return true;
   if (absl::IsCancelled(rejection)) {
     FailOrRestart(kv::Error::kCancelled);
   } else if (awaited_linearizable_read_) {
-    owner_.Fail(rejection);
+    Fail(rejection);
   } else {
     call_.loop().Post([this, denial = rejection] { ReauthorizeAfterLinearizableRead(denial); });
   }
@@ -144,9 +205,9 @@ bool ScheduledRead::CheckAccess(const kv::ReadView& view) {
 
 void ScheduledRead::ReauthorizeAfterLinearizableRead(const absl::Status& denial) {
   awaited_linearizable_read_ = true;
-  call_.read_gate().Await(call_.client(), deadline_.value(),
+  call_.read_gate().Await(call_.client(), call_.deadline().value(),
                           [this, denial](group::Failure failure) {
-                            if (IsQuorumUnavailable(failure)) return owner_.Fail(denial);
+                            if (IsQuorumUnavailable(failure)) return Fail(denial);
                             ResumeAfterWait(failure);
                           });
 }
@@ -158,8 +219,8 @@ bool ScheduledRead::RestartAtRevision(kv::Revision revision) {
   awaited_revision_ = revision;
   const MonotonicTime now = call_.backend().Now();
   const MonotonicTime deadline =
-      is_linearizable_ ? deadline_.value()
-                       : now + std::min(kMaxSerializableWait, (deadline_.value() - now) / 2);
+      is_linearizable_ ? call_.deadline().value()
+                       : now + std::min(kMaxSerializableWait, (call_.deadline().value() - now) / 2);
   const auto raise = [=, this](group::Failure) {
     AwaitRevision(call_, revision, deadline, [this](const RevisionWait& wait) {
       if (wait.alignment.is_complete) aligned_revision_ = wait.alignment.revision;
@@ -176,7 +237,7 @@ bool ScheduledRead::RestartAtRevision(kv::Revision revision) {
 
 void ScheduledRead::FailOrRestart(kv::Error error) {
   if (error == kv::Error::kFutureRevision && RestartAtRevision(kPresentRevision)) return;
-  if (error == kv::Error::kUnreadable) return owner_.Fail(UnreadableError(lost_key_));
+  if (error == kv::Error::kUnreadable) return Fail(UnreadableError(lost_key_));
   const bool is_too_large = error == kv::Error::kResponseTooLarge;
   const bool was_stopped = error == kv::Error::kCancelled;
   const bool exceeds_small_limits = is_small() && (is_too_large || was_stopped);
@@ -188,13 +249,16 @@ void ScheduledRead::FailOrRestart(kv::Error error) {
   if (was_stopped && call_.backend().Now() >= time_limit()) call_.RecordLimit(Limit::kReadDuration);
   if (was_stopped && !call_.cancelled()) return FailWith(group::Failure::kTimeout);
   if (is_too_large) call_.RecordLimit(Limit::kResponseSize);
-  owner_.Fail(is_too_large ? ResponseTooLargeError(call_.options().memory.one_read())
-                           : ToStatus(error));
+  Fail(is_too_large ? ResponseTooLargeError(call_.options().memory.one_read()) : ToStatus(error));
+}
+
+void ScheduledRead::Fail(const absl::Status& status) {
+  if (on_error_ == nullptr) return call_.Fail(status);
+  std::exchange(on_error_, nullptr)(status);
 }
 
 void ScheduledRead::FailWith(group::Failure failure) {
-  if (failure == group::Failure::kOverloaded) call_.RecordLimit(Limit::kWorkQueue);
-  owner_.Fail(deadline_.FailureToStatus(failure));
+  Fail(call_.RecordFailure(failure));
 }
 
 kv::ReadLimits ScheduledRead::limits() const {
@@ -207,8 +271,12 @@ MonotonicTime ScheduledRead::time_limit() const {
   return start_time_ + call_.options().max_read_duration;
 }
 
+bool ScheduledRead::IsAbandoned() const {
+  return IsAbandonedAt(call_.backend().Now());
+}
+
 bool ScheduledRead::IsAbandonedAt(MonotonicTime now) const {
-  const MonotonicTime read_deadline = std::min(deadline_.client_deadline(), time_limit());
+  const MonotonicTime read_deadline = std::min(call_.deadline().client_deadline(), time_limit());
   return call_.cancelled() || now >= read_deadline;
 }
 

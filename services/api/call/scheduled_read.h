@@ -15,17 +15,22 @@
 #define SYNOD_SERVICES_API_CALL_SCHEDULED_READ_H_
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
+#include <variant>
 
 #include "absl/status/status.h"
 #include "common/base/monotonic_time.h"
-#include "services/api/call/admitted_call.h"
-#include "services/api/call/call_deadline.h"
+#include "services/replication/group/requests/outcome.h"
+#include "services/store/kv/auth/access.h"
 #include "services/store/kv/model/types.h"
+#include "services/store/kv/read_view.h"
 
 namespace synod::api {
+
+class Call;
 
 enum class ReadKind : uint8_t {
   kNone,        // The call has no current read.
@@ -36,47 +41,50 @@ enum class ReadKind : uint8_t {
   kFullScan,    // Reads the entire store. Only one runs at a time.
 };
 
+struct ReadOptions {
+  kv::RequiredAccess access = {};  // By default, the root role.
+  // If true, or if the view is older than the client's synod-min-revision, the read first waits
+  // until the view reflects all acknowledged writes.
+  bool linearizable = true;
+  ReadKind kind = ReadKind::kPoint;
+  // Receives any error of the read or of sending its response, and must end the call. If null, the
+  // call fails with the error.
+  std::function<void(const absl::Status&)> on_error = nullptr;
+};
+
+// Each run gets a fresh copy of the function, so state that must survive a restart lives elsewhere.
+using ReadFunction = std::function<void(const kv::ReadView&)>;
+
 class ScheduledRead {
  public:
-  // Each Start() or Authorize() continues in Read(), OnAuthorized() or Fail(). These three methods
-  // may destroy the ScheduledRead.
-  class Owner {
-   public:
-    virtual ~Owner() = default;
-    virtual kv::RequiredAccess RequiredAccess() const = 0;
-    // Must stay within limits(). Runs again if the read is restarted as a large read.
-    virtual void Read(const kv::ReadView& view) = 0;
-    virtual void OnAuthorized() = 0;
-    virtual void Fail(const absl::Status& status) = 0;
-  };
-
-  // The arguments must outlive this object.
-  ScheduledRead(const AdmittedCall* call, const CallDeadline* deadline, Owner* owner)
-      : call_(*call), deadline_(*deadline), owner_(*owner) {}
+  // `call` must own this object.
+  explicit ScheduledRead(Call* call) : call_(*call) {}
 
   // Reads the synod-min-revision metadata. Returns InvalidArgument if it is malformed.
   absl::Status ParseMetadata();
 
-  // Runs Read() on the latest view of the store, provided that the client has RequiredAccess(). If
-  // `linearizable` is true, or if the view is older than the client's synod-min-revision, first
-  // waits until the view reflects all acknowledged writes. Must be called on the event loop.
-  void Start(bool linearizable, ReadKind kind = ReadKind::kPoint) {
-    Run(linearizable, kind, NextStep::kRead);
-  }
-  // Like Start(), but runs OnAuthorized(). Pass true if the call makes a change and the state
-  // machine does not check the permissions again.
-  void Authorize(bool linearizable) {
-    Run(linearizable, ReadKind::kPoint, NextStep::kOnAuthorized);
-  }
-  // Fails the call with `error`, or restarts a read that merely exceeded the limits for small
-  // reads.
+  // These methods implement Call::Read() and Call::ReadKeys().
+  void Start(ReadOptions options, ReadFunction read);
+  void StartOnKeys(const kv::RangeRequest* range, ReadKind kind, ReadFunction read);
+  void StartOnKeys(const kv::TxnRequest* txn, ReadKind kind, ReadFunction read);
+  // Runs the latest read again, on a thread pool and without waiting for a quorum. Must be called
+  // on the event loop.
+  void Repeat() { Run(/*linearizable=*/false, ReadKind::kRange); }
+
+  // Passes `status` to ReadOptions::on_error, or fails the call with it.
+  void Fail(const absl::Status& status);
+  // Like Fail(), but restarts a read that merely exceeded the limits for small reads.
   void FailOrRestart(kv::Error error);
   // Restarts a large read for which the call has reserved the response memory.
   void RestartWithMemory() {
     has_memory_ = true;
     RunFrom(Stage::kChooseThread);
   }
-  void Finish() { kind_ = ReadKind::kNone; }
+  // Ends the current read, so that later errors neither restart it nor go to its `on_error`.
+  void Finish() {
+    kind_ = ReadKind::kNone;
+    on_error_ = nullptr;
+  }
 
   // Restarts the read once this shard has caught up with `revision` (see AwaitRevision()). Returns
   // false if there are no shards, or if the call has already waited for that revision.
@@ -84,22 +92,29 @@ class ScheduledRead {
   // Returns the revision that the restart has found all shards to have reached, or 0.
   kv::Revision aligned_revision() const { return aligned_revision_; }
 
-  // Returns whether `view` grants RequiredAccess() to the client. If not, either fails the call or
-  // restarts the read with a newer view. Intended for calls that send data outside of Read().
+  // Must be called if the function of Call::ReadKeys() finds no key. Clients learn the current
+  // revision from such a result, so it may need a newer view. Returns true if the read has been
+  // restarted for that reason.
+  bool RestartEmptyRead(const kv::ReadView& view);
+
+  // Returns whether `view` grants the permissions of the latest read. If not, either fails that
+  // read or restarts it with a newer view. Intended for calls that send data between reads.
   bool CheckAccess(const kv::ReadView& view);
 
   // Returns the limits of the current read. The result must not outlive this object.
   kv::ReadLimits limits() const;
   // Returns whether the client has disconnected or the read's deadline has expired. As in etcd, the
   // server's request timeout does not apply to a read that has already started.
-  bool IsAbandoned() const { return IsAbandonedAt(call_.backend().Now()); }
+  bool IsAbandoned() const;
 
-  // Returns the view that was passed to Read(). May be called only during Read().
+  // These two methods may be called only while the read's function runs. They return its view, and
+  // the revision that its response must report. That revision is older than the view in a replay,
+  // and if the keys are leaving this shard.
   std::shared_ptr<const kv::ReadView> view() const { return *view_; }
+  kv::Revision revision() const { return revision_; }
 
   ReadKind kind() const { return kind_; }
   bool is_small() const { return kind_ >= ReadKind::kPoint && kind_ <= ReadKind::kRange; }
-  bool has_authorized() const { return has_authorized_; }  // OnAuthorized() has been called.
   // See RequestProgress.
   uint64_t round() const { return round_; }
   std::optional<MonotonicTime> first_start_time() const { return first_start_time_; }
@@ -107,7 +122,8 @@ class ScheduledRead {
  private:
   // The stages at which a read can start or resume.
   enum class Stage : uint8_t { kAwaitRecentState, kChooseThread, kExecute };
-  enum class NextStep : uint8_t { kRead, kOnAuthorized };
+  // What is read. The permissions for keys are computed only if authentication is enabled.
+  using Subject = std::variant<const kv::RangeRequest*, const kv::TxnRequest*, kv::RequiredAccess>;
 
   // Returns true if the read is abandoned, or is a small read that has exceeded its time limit.
   struct CancellationCheck {
@@ -117,24 +133,20 @@ class ScheduledRead {
 
   bool is_on_loop() const { return kind_ == ReadKind::kPoint || kind_ == ReadKind::kShortRange; }
 
-  void Run(bool linearizable, ReadKind kind, NextStep next_step) {
-    is_linearizable_ = linearizable;
-    kind_ = kind;
-    next_step_ = next_step;
-    has_memory_ = false;
-    RunFrom(Stage::kAwaitRecentState);
-  }
+  void Run(bool linearizable, ReadKind kind);
   void RunFrom(Stage first);
   void ResumeAfterWait(group::Failure failure);
 
-  // The stages, which CheckAccess() follows. Each returns true if the next one may run at once.
+  // The stages, besides CheckAccess(). Each returns true if the next one may run at once.
   // Otherwise, it has failed the call or continued the read by itself. The caller must then no
   // longer access this object, which another thread may be using or may have destroyed.
   bool AwaitRecentState();
   bool ChooseThread();
   bool StartTimeLimit();
   bool CheckClientRevisions(const kv::ReadView& view);
+  bool PlaceKeys(const kv::ReadView& view);
 
+  kv::RequiredAccess RequiredAccess() const;
   void PostToPool();
   void RunShortRange();
   // Checks access again, because the local permissions may be stale. If no quorum is available, the
@@ -144,15 +156,15 @@ class ScheduledRead {
   MonotonicTime time_limit() const;  // See ClientServerOptions::max_read_duration.
   void FailWith(group::Failure failure);
 
-  const AdmittedCall& call_;
-  const CallDeadline& deadline_;
-  Owner& owner_;
+  Call& call_;
+  Subject subject_;
+  ReadFunction read_;
+  std::function<void(const absl::Status&)> on_error_;
   const CancellationCheck is_cancelled_{*this};
   const std::shared_ptr<const kv::ReadView>* view_ = nullptr;
   ReadKind kind_ = ReadKind::kNone;
-  NextStep next_step_ = NextStep::kRead;
+  kv::Revision revision_ = 0;
   bool is_linearizable_ = false;
-  bool has_authorized_ = false;
   bool has_memory_ = false;       // See RestartWithMemory().
   mutable std::string lost_key_;  // See kv::ReadLimits.
   // A call repeats a failed check after each of these waits only once, so that it cannot loop.

@@ -1,9 +1,9 @@
 // The points at which sharding attaches to the etcd calls. services/sharding/calls implements this
 // interface, and the node passes the implementation to ClientServer::Start().
 //
-// In a cluster that has never had shards, the server calls only Register() and Poll(), so a reader
-// who is not interested in sharding can skip every other use of this interface. The calls that
-// merely wait for other shards use shard_waits.h instead.
+// A cluster that has never had shards needs only Register() and Poll(), so a reader who is not
+// interested in sharding can skip every other use of this interface. The steps that merely wait for
+// other shards are in shard_steps.h and shard_waits.h.
 //
 // Thread safety: thread-safe. A method that takes a call must run on the thread that is handling
 // the call. The call must outlive the tasks that are created for it.
@@ -16,8 +16,9 @@
 #include <string>
 #include <vector>
 
-#include "etcd/kv.pb.h"
+#include "etcd/maintenance.pb.h"
 #include "services/api/call/call.h"
+#include "services/api/call/registry.h"
 #include "services/store/etcd_snapshot/backup_stream.h"
 
 namespace synod::api {
@@ -30,8 +31,6 @@ class ShardedCalls {
    public:
     virtual ~Task() = default;
     virtual void Start() = 0;
-    // A task that sends the response must be notified of Call::OnChunkSent().
-    virtual void OnChunkSent() {}
   };
 
   struct LeaseKeys {
@@ -63,19 +62,17 @@ class ShardedCalls {
   // Adds the caller's clock to `header`, and returns true if `request` needs nothing from other
   // shards. Otherwise, waits for the revisions that it names, checks its leases, and adds their
   // grants to `header`. A change of users or roles waits for a response from every shard. The
-  // method then either runs `resume` on the event loop or fails the call. The caller must not
-  // access the call after a false result.
+  // method then passes OK or the error for the client to `resume`, on the event loop. The caller
+  // must not access the call after a false result.
   virtual bool PrepareWrite(Call& call, const kv::Request& request, kv::CommandHeader& header,
-                            std::function<void()> resume) = 0;
+                            std::function<void(const absl::Status&)> resume) = 0;
 
-  // These two methods must be called from Call::Read(), with a view that has a shard state. They
+  // These two methods are a stage of Call::ReadKeys(), for a view that has a shard state. They
   // return true if `view` can serve the request, and lower `revision` to the highest one that the
   // response may report. Otherwise, they end the call or restart its read, and the caller must no
-  // longer access the call. The root serves a range that spans shards with a task, which it stores
-  // in `gatherer` and starts.
-  virtual bool PlaceRange(Call& call, const kv::ReadView& view,
-                          const etcdserverpb::RangeRequest& request, kv::Revision& revision,
-                          std::unique_ptr<Task>& gatherer) = 0;
+  // longer access the call. In the root, PlaceRange() serves a range that spans shards by itself.
+  virtual bool PlaceRange(Call& call, const kv::ReadView& view, const kv::RangeRequest& range,
+                          kv::Revision& revision) = 0;
   virtual bool PlaceTxn(Call& call, const kv::ReadView& view, const kv::TxnRequest& txn,
                         kv::Revision& revision) = 0;
 
@@ -83,7 +80,12 @@ class ShardedCalls {
   // writes of other shards. Returns true if the read has been restarted for that reason. The caller
   // must then no longer access the call. Must be called like PlaceRange().
   virtual bool RestartEmptyRange(Call& call, const kv::ReadView& view,
-                                 const etcdserverpb::RangeRequest& request) = 0;
+                                 const kv::RangeRequest& range) = 0;
+
+  // Sends `response`, which has this shard's result for `request`, after extending it to the other
+  // shards if the call covers them.
+  virtual void RespondWithAlarms(Call& call, const etcdserverpb::AlarmRequest& request,
+                                 etcdserverpb::AlarmResponse response, kv::Revision revision) = 0;
 
   // Returns a task that checks that the client may read the keys of `grant` in all shards, and
   // stores them in `keys`. It must be started in the root, after a linearizable read. `done` runs

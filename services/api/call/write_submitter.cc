@@ -13,8 +13,9 @@
 #include "common/base/check.h"
 #include "common/base/status_macros.h"
 #include "common/etcd/metadata.h"
-#include "services/api/call/call_audit.h"
+#include "services/api/call/call.h"
 #include "services/api/call/shard_waits.h"
+#include "services/api/call/sharded_calls.h"
 #include "services/api/wire/error_table.h"
 #include "services/store/kv/auth/access.h"
 #include "services/store/kv/check_values.h"
@@ -81,9 +82,19 @@ absl::Status WriteSubmitter::ParseMetadata() {
   return absl::OkStatus();
 }
 
-void WriteSubmitter::Start(kv::Request&& request, Stage first) {
+void WriteSubmitter::ActAsMember() {
+  header_.member = call_.environment().self;
+}
+
+bool WriteSubmitter::IsCancelled() const {
+  return call_.cancelled() && !header_.member;
+}
+
+void WriteSubmitter::Submit(kv::Request request, WriteCallback then) {
+  SYNOD_CHECK(then_ == nullptr) << MethodName(call_.method()) << " already has a pending write";
   request_.emplace(std::move(request));
-  RunFrom(first);
+  then_ = std::move(then);
+  RunFrom(has_proposed_ || has_written_ ? Stage::kCheckKeySize : Stage::kAdmit);
 }
 
 // An ordinary put passes all stages in one call, without waiting.
@@ -113,7 +124,7 @@ bool WriteSubmitter::Admit() {
   // The local state may be stale: an alarm may have been cleared, or the user may have been granted
   // permission. Check again after a linearizable read. Unlike a proposal, the read adds nothing to
   // the log.
-  call_.read_gate().Await(call_.client(), deadline_.value(), [this](group::Failure failure) {
+  call_.read_gate().Await(call_.client(), call_.deadline().value(), [this](group::Failure failure) {
     if (failure != group::Failure::kNone) return FailWith(failure);
     const absl::Status rejection = Precheck();
     if (rejection.ok()) return Resume();
@@ -121,7 +132,7 @@ bool WriteSubmitter::Admit() {
         call_.backend().CheckAdmission(*request_, header_) == kv::Error::kNoSpace) {
       return RejectUnlessApplied(kv::Error::kNoSpace);
     }
-    owner_.Fail(rejection);
+    Fail(rejection);
   });
   return false;
 }
@@ -129,14 +140,15 @@ bool WriteSubmitter::Admit() {
 void WriteSubmitter::RejectUnlessApplied(kv::Error rejection) {
   const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
   absl::StatusOr<kv::Principal> principal = call_.authorizer().Identify(view->auth());
-  if (!principal.ok()) return owner_.Fail(principal.status());
+  if (!principal.ok()) return Fail(principal.status());
   header_.principal = *std::move(principal);
   auto [error, result] = kv::FindRetryResult(*view, {*std::move(request_), header_});
   if (error == kv::Error::kNone) error = result ? result->error : rejection;
   if (error == kv::Error::kAllowanceExceeded) return FailWithTooManyComparedKeys();
-  if (result && HasTakenEffect(error)) owner_.OnExecuted(*result);
+  if (result && HasTakenEffect(error))
+    range_deletes_.Record(call_, AuditedWrite::Executed(*result));
   if (error != kv::Error::kNone)
-    return owner_.Fail(result ? WriteError(*result, header_.session.has_value()) : ToStatus(error));
+    return Fail(result ? WriteError(*result, header_.session.has_value()) : ToStatus(error));
   Acknowledge(*std::move(result));
 }
 
@@ -162,14 +174,16 @@ bool WriteSubmitter::CheckKeySize() {
   const size_t key_bytes = kv::MaxPutKeyBytes(*request_);
   if (key_bytes <= kv::kMaxKeyBytes) return true;
   call_.RecordLimit(Limit::kKeySize);
-  owner_.Fail(absl::InvalidArgumentError(absl::StrCat("synod: key is too long (", key_bytes,
-                                                      " bytes, limit ", kv::kMaxKeyBytes,
-                                                      "); move the excess data into the value")));
+  Fail(absl::InvalidArgumentError(absl::StrCat("synod: key is too long (", key_bytes,
+                                               " bytes, limit ", kv::kMaxKeyBytes,
+                                               "); move the excess data into the value")));
   return false;
 }
 
 bool WriteSubmitter::ConsultShards() {
-  return owner_.PrepareShardedWrite(*request_, header_, [this] { Resume(); });
+  return call_.sharded_calls().PrepareWrite(
+      call_, *request_, header_,
+      [this](const absl::Status& status) { status.ok() ? Resume() : Fail(status); });
 }
 
 // Fails a write that needs unreadable data, because its command would stop the applier.
@@ -237,10 +251,11 @@ void WriteSubmitter::RejectForDeadKeys() {
   if (!header_.is_deduplicated()) return FailWithTooManyComparedKeys();
   // An earlier stage may have moved the write to a pool, but the gate belongs to the event loop.
   call_.loop().Post([this] {
-    call_.read_gate().Await(call_.client(), deadline_.value(), [this](group::Failure failure) {
-      if (failure != group::Failure::kNone) return FailWith(failure);
-      RejectUnlessApplied(kv::Error::kAllowanceExceeded);
-    });
+    call_.read_gate().Await(call_.client(), call_.deadline().value(),
+                            [this](group::Failure failure) {
+                              if (failure != group::Failure::kNone) return FailWith(failure);
+                              RejectUnlessApplied(kv::Error::kAllowanceExceeded);
+                            });
   });
 }
 
@@ -269,12 +284,12 @@ bool WriteSubmitter::Prepare(Preparation preparation, ReadKind kind) {
 
 bool WriteSubmitter::PrepareOnThisThread(Preparation preparation, ReadKind kind) {
   const MonotonicTime end = kind == ReadKind::kLarge
-                                ? deadline_.value()
+                                ? call_.deadline().value()
                                 : call_.backend().Now() + kMaxSmallPreparationTime;
   const bool is_on_pool = kind != ReadKind::kPoint;
   const auto should_stop = [&] {
     const MonotonicTime now = call_.backend().Now();
-    const bool is_abandoned = now >= deadline_.value() || IsCancelled();
+    const bool is_abandoned = now >= call_.deadline().value() || IsCancelled();
     return now >= end || (is_on_pool && is_abandoned);
   };
   const absl::Status status =
@@ -284,9 +299,9 @@ bool WriteSubmitter::PrepareOnThisThread(Preparation preparation, ReadKind kind)
                                  {.is_cancelled = should_stop, .may_repair = is_on_pool});
   if (status.ok()) return true;
   if (!absl::IsCancelled(status)) {
-    owner_.Fail(status);
+    Fail(status);
   } else if (IsCancelled()) {
-    owner_.Fail(ToStatus(kv::Error::kCancelled));
+    Fail(ToStatus(kv::Error::kCancelled));
   } else if (kind == ReadKind::kLarge) {
     FailWith(group::Failure::kOverloaded);
   } else {
@@ -305,7 +320,7 @@ bool WriteSubmitter::AwaitTurn() {
     write_ = *write;
     Resume();
   };
-  if (!scheduler.Add({write_, deadline_.value(), std::move(done)}))
+  if (!scheduler.Add({write_, call_.deadline().value(), std::move(done)}))
     FailWith(group::Failure::kOverloaded);
   return false;
 }
@@ -323,23 +338,32 @@ void WriteSubmitter::Propose() {
   // The audit log needs the result of a range delete even if the client does not wait for it.
   const bool is_audited = HasRangeDelete(command.request);
   const MonotonicTime deadline =
-      is_audited ? deadline_.start_time() + call_.options().request_timeout : deadline_.value();
+      is_audited ? call_.deadline().start_time() + call_.options().request_timeout
+                 : call_.deadline().value();
   call_.backend().ProposeWithOptions(
       std::move(command), deadline,
       [this](group::ProposeOutcome outcome) { OnOutcome(std::move(outcome)); },
-      {.late_handler = is_audited ? owner_.MakeLateResultHandler() : nullptr,
+      {.late_handler = is_audited ? range_deletes_.MakeLateHandler(call_) : nullptr,
        .executor = &call_.loop_environment().executor});
+}
+
+void WriteSubmitter::Fail(const absl::Status& status) {
+  const AuditOutcome outcome = CallAuditOutcome(status, has_proposed_);
+  if (outcome != AuditOutcome::kFailure)
+    range_deletes_.Record(call_, {.outcome = outcome, .status = status});
+  // Move the callback out, because it may submit the next write or destroy the call.
+  std::exchange(then_, nullptr)(status);
 }
 
 void WriteSubmitter::FailWith(group::Failure failure) {
   if (failure == group::Failure::kOverloaded) call_.RecordLimit(Limit::kWriteQueue);
-  owner_.Fail(deadline_.FailureToStatus(failure));
+  Fail(call_.deadline().FailureToStatus(failure));
 }
 
 // No session records this rejection, so the error is not marked as stored.
 void WriteSubmitter::FailWithTooManyComparedKeys() {
   call_.RecordLimit(Limit::kTxnKeys);
-  owner_.Fail(ToStatus(kv::Error::kAllowanceExceeded));
+  Fail(ToStatus(kv::Error::kAllowanceExceeded));
 }
 
 void WriteSubmitter::OnOutcome(group::ProposeOutcome&& outcome) {
@@ -360,11 +384,11 @@ void WriteSubmitter::OnOutcome(group::ProposeOutcome&& outcome) {
   header_.request_id.clear();
   const bool is_in_session = ExchangeSession(std::nullopt).has_value();
   if (outcome.failure != group::Failure::kNone) return FailWith(outcome.failure);
-  if (HasTakenEffect(error)) owner_.OnExecuted(outcome.result);
+  if (HasTakenEffect(error)) range_deletes_.Record(call_, AuditedWrite::Executed(outcome.result));
   if (error == kv::Error::kAllowanceExceeded) return FailWithTooManyComparedKeys();
   if (error == kv::Error::kResponseDropped) call_.RecordLimit(Limit::kResponseDropped);
   if (error == kv::Error::kAuthStoreTooLarge) call_.RecordLimit(Limit::kAuthSize);
-  if (error != kv::Error::kNone) return owner_.Fail(WriteError(outcome.result, is_in_session));
+  if (error != kv::Error::kNone) return Fail(WriteError(outcome.result, is_in_session));
   Acknowledge(std::move(outcome.result));
 }
 
@@ -372,10 +396,10 @@ void WriteSubmitter::Acknowledge(kv::Result&& result) {
   has_written_ = true;
   // No client receives the revision of a write on behalf of this member.
   if (!IsKeyResponse(result.response) || header_.member || !MustAlignWrite(call_))
-    return owner_.OnApplied(std::move(result));
+    return std::exchange(then_, nullptr)(std::move(result));
   auto done = [this,
                held = std::make_shared<kv::Result>(std::move(result))](const absl::Status& status) {
-    status.ok() ? owner_.OnApplied(std::move(*held)) : owner_.Fail(status);
+    status.ok() ? std::exchange(then_, nullptr)(std::move(*held)) : Fail(status);
   };
   AlignWrite(call_, std::move(done));
 }

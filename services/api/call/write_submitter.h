@@ -18,9 +18,10 @@
 #include <utility>
 
 #include "absl/status/status.h"
-#include "services/api/call/admitted_call.h"
-#include "services/api/call/call_deadline.h"
+#include "absl/status/statusor.h"
+#include "services/api/call/call_audit.h"
 #include "services/api/call/scheduled_read.h"
+#include "services/api/scheduling/write_scheduler.h"
 #include "services/api/telemetry/phases.h"
 #include "services/replication/group/requests/outcome.h"
 #include "services/store/kv/command/command.h"
@@ -28,29 +29,14 @@
 
 namespace synod::api {
 
+// Receives the result of a write that has been applied locally without an error, or else the error
+// for the client.
+using WriteCallback = std::function<void(absl::StatusOr<kv::Result>)>;
+
 class WriteSubmitter {
  public:
-  // Receives the outcome of each write. Either OnApplied() or Fail() is called per write, on an
-  // arbitrary thread. Either method may destroy the submitter.
-  class Owner {
-   public:
-    virtual ~Owner() = default;
-    // Called when the write has been applied locally without an error.
-    virtual void OnApplied(kv::Result result) = 0;
-    virtual void Fail(const absl::Status& status) = 0;
-    // Precedes those methods if the write or an earlier attempt of it has taken effect, even if its
-    // response has been discarded.
-    virtual void OnExecuted(const kv::Result& /*result*/) {}
-    // Called before a write with a range delete is proposed. The handler may outlive the RPC.
-    virtual std::unique_ptr<group::LateResultHandler> MakeLateResultHandler() { return nullptr; }
-    // Called only in a cluster with shards. See ShardedCalls::PrepareWrite().
-    virtual bool PrepareShardedWrite(const kv::Request& request, kv::CommandHeader& header,
-                                     std::function<void()> resume) = 0;
-  };
-
-  // The arguments must outlive this object.
-  WriteSubmitter(const AdmittedCall* call, const CallDeadline* deadline, Owner* owner)
-      : call_(*call), deadline_(*deadline), owner_(*owner) {}
+  // `call` must own this object.
+  explicit WriteSubmitter(Call* call) : call_(*call) {}
 
   // Reads the metadata that deduplicates the next write: synod-request-id, which the client
   // chooses, and synod-session, which a balancer assigns. Returns InvalidArgument if it is
@@ -64,16 +50,19 @@ class WriteSubmitter {
 
   // Causes all later writes to be submitted on behalf of this member rather than the client. Such
   // writes are exempt from permission checks.
-  void ActAsMember() { header_.member = call_.environment().self; }
+  void ActAsMember();
+
+  // Makes the next write record the range deletes of `request`, which must outlive it.
+  template <class Request>
+  void AuditRangeDeletes(const Request& request) {
+    range_deletes_ = RangeDeleteAudit(&request);
+  }
 
   // Proposes `request`, unless an alarm blocks it or the caller lacks permission. The local state
   // may be stale, so a failed check is repeated after a linearizable read. The write is rejected
-  // only if the check fails again. Must be called on the event loop.
-  void Submit(kv::Request request) { Start(std::move(request), Stage::kAdmit); }
-
-  // Like Submit(), but skips the alarm and permission checks. Intended for additional writes by an
-  // RPC that has already passed these checks. May be called from any thread.
-  void SubmitFollowUp(kv::Request request) { Start(std::move(request), Stage::kCheckKeySize); }
+  // only if the check fails again. Once a write of the RPC has passed these checks, the later ones
+  // skip them. `then` runs once, on any thread.
+  void Submit(kv::Request request, WriteCallback then);
 
   // Returns whether any write of this RPC has been proposed.
   bool has_proposed() const { return has_proposed_; }
@@ -96,7 +85,6 @@ class WriteSubmitter {
   // status with which the write must fail, or OK.
   using Preparation = absl::Status (WriteSubmitter::*)(const kv::ReadView&, kv::ReadLimits);
 
-  void Start(kv::Request&& request, Stage first);
   void RunFrom(Stage first);
   // Continues after the stage that was waiting.
   void Resume();
@@ -137,16 +125,17 @@ class WriteSubmitter {
 
   // Returns whether the client has canceled the write. A write on behalf of this member cannot be
   // canceled, because it cleans up after a client that may have disconnected.
-  bool IsCancelled() const { return call_.cancelled() && !header_.member; }
+  bool IsCancelled() const;
   void OnOutcome(group::ProposeOutcome&& outcome);
-  // Passes the result of a successful write to the owner, once the other shards are aligned to it.
+  // Passes the result of a successful write to `then_`, once the other shards are aligned to it.
   void Acknowledge(kv::Result&& result);
+  void Fail(const absl::Status& status);
   void FailWith(group::Failure failure);
   void FailWithTooManyComparedKeys();
 
-  const AdmittedCall& call_;
-  const CallDeadline& deadline_;
-  Owner& owner_;
+  Call& call_;
+  WriteCallback then_;  // Null unless a write is pending.
+  RangeDeleteAudit range_deletes_;
   std::optional<kv::Request> request_;  // Moved into the command by Propose().
   kv::CommandHeader header_;
   Stage stage_ = Stage::kAdmit;

@@ -10,180 +10,131 @@
 #include "etcd/auth.pb.h"
 #include "services/api/auth/passwords.h"
 #include "services/api/call/call.h"
+#include "services/api/call/shard_steps.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/api/wire/error_table.h"
-#include "services/api/wire/placement_error.h"
 
 namespace synod::api {
 namespace {
 
 namespace pb = etcdserverpb;
 
-// Base class of the calls that hash or verify a password.
-class PasswordHashingCall : public Call {
- public:
-  using Call::Call;
+// Runs `work` on the password hashing pool. Fails the call if the pool's queue is full. As in etcd,
+// the server's request timeout does not apply to hashing.
+void SchedulePasswordHash(Call& call, MemoryShare& queue_memory, const ClientId& client,
+                          std::function<void()> work) {
+  queue_memory.Reassign(client);
+  if (!queue_memory.Resize(call.retained_bytes()))
+    return call.FailWith(group::Failure::kOverloaded);
 
- protected:
-  // Runs `work` on the password hashing pool. Fails the call if the pool's queue is full. As in
-  // etcd, the server's request timeout does not apply to hashing.
-  void SchedulePasswordHash(const ClientId& client_id, std::function<void()> work) {
-    queue_memory_.Reassign(client_id);
-    if (!queue_memory_.Resize(retained_bytes())) return FailWith(group::Failure::kOverloaded);
-    // Skip abandoned calls so that they do not delay other calls.
-    const bool posted = environment().password_pool.Post(client_id, [this, work = std::move(work)] {
-      if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
-      if (backend().Now() >= deadline().client_deadline())
-        return FailWith(group::Failure::kTimeout);
-      work();
-    });
-    if (!posted) FailWith(group::Failure::kOverloaded);
+  // Skip abandoned calls so that they do not delay other calls.
+  const auto run = [&call, work = std::move(work)] {
+    if (call.cancelled()) return call.Fail(ToStatus(kv::Error::kCancelled));
+    if (call.backend().Now() >= call.deadline().client_deadline())
+      return call.FailWith(group::Failure::kTimeout);
+    work();
+  };
+  if (!call.environment().password_pool.Post(client, run))
+    call.FailWith(group::Failure::kOverloaded);
+}
+
+// --- Authenticate --------------------------------------------------------------------------------
+
+// The steps of Authenticate, in the order in which they run.
+class Login {
+ public:
+  Login(Call* call, pb::AuthenticateRequest* request)
+      : call_(*call),
+        request_(*request),
+        tokens_(*call->environment().tokens),
+        queue_memory_(&call->environment().password_budget, call->client()) {}
+
+  void FindUser() {
+    call_.Read({.access = kv::RequiredAccessFor(kv::AuthStatusAction())},
+               [this](const kv::ReadView& view) {
+                 const kv::AuthStore& auth_store = view.auth();
+                 if (!auth_store.enabled()) return Fail(etcd::Error::kAuthNotEnabled);
+                 if (!tokens_.can_sign()) return Fail(etcd::Error::kVerifyOnlyKey);
+                 if (!tokens_.HasKey(auth_store)) return ProposeTokenKey(view);
+                 CheckPassword(auth_store.FindUser(request_.name()));
+               });
   }
 
  private:
-  MemoryShare queue_memory_{&environment().password_budget, client()};
-};
+  // A cluster that was restored from a backup has no key for signing tokens. The first login
+  // proposes a new key and then starts over.
+  void ProposeTokenKey(const kv::ReadView& view) {
+    if (auto status = CheckOwnsUsers(view); !status.ok()) return call_.Fail(status);
+    kv::Command command{kv::AuthRequest{kv::InitTokenKey{NewTokenKey()}},
+                        {.member = call_.environment().self}};
+    call_.backend().Propose(std::move(command), call_.deadline().value(),
+                            [this](const group::ProposeOutcome& outcome) {
+                              if (outcome.failure != group::Failure::kNone)
+                                return call_.FailWith(outcome.failure);
+                              if (outcome.result.error != kv::Error::kNone)
+                                return call_.Fail(ToStatus(outcome.result.error));
+                              call_.PostToLoop([this] { FindUser(); });
+                            });
+  }
 
-// --- Authenticate ------------------------------------------------------------------------------
+  // `user` is null if the name is unknown.
+  void CheckPassword(const kv::User* user) {
+    if (user != nullptr && user->no_password) return Fail(etcd::Error::kUserHasNoPassword);
 
-class AuthenticateCall final
-    : public UnaryCall<pb::AuthenticateRequest, pb::AuthenticateResponse, PasswordHashingCall> {
- public:
-  using UnaryCall::UnaryCall;
-
-  void Begin() override { reader().Start(/*linearizable=*/true); }
-
- private:
-  const TokenProvider& tokens() const { return *environment().tokens; }
-
-  void Read(const kv::ReadView& view) override {
-    const kv::AuthStore& auth_store = view.auth();
-    if (!auth_store.enabled()) return Fail(ToStatus(errors::kAuthNotEnabled));
-    if (!tokens().can_sign()) {
-      return Fail(absl::UnknownError("auth: token signing attempted with verify-only key"));
-    }
-    if (!tokens().HasKey(auth_store)) {
-      if (!kv::IsRoot(view.shard_state())) return Fail(RootOnlyError(*view.shard_state()));
-      return ProposeTokenKey();
-    }
-    const kv::User* const user = auth_store.FindUser(request_.name());
-    if (user != nullptr && user->no_password) {
-      return Fail(absl::UnknownError(
-          "auth: authentication failed, password was given for no password user"));
-    }
     // The hashing pool is shared fairly among clients. This caller is not authenticated yet, so
     // identify it by its host and the requested user name. Repeated failed logins for one user
     // therefore do not delay other users. All unknown names count as a single user.
-    ClientId client_id = client();
-    client_id.principal = absl::HashOf(client_id.principal, user == nullptr ? "" : request_.name());
-    SchedulePasswordHash(client_id, [this, hash = user == nullptr ? "" : user->password_hash] {
-      const bool password_matches =
-          VerifyPassword(request_.password(), hash, options().password_cost);
+    ClientId client = call_.client();
+    client.principal = absl::HashOf(client.principal, user == nullptr ? "" : request_.name());
+    const auto verify = [this, hash = user == nullptr ? "" : user->password_hash] {
+      const bool matches = VerifyPassword(request_.password(), hash, call_.options().password_cost);
       WipePassword(request_.mutable_password());
-      if (!password_matches) return Fail(ToStatus(errors::kAuthFailed));
-      IssueToken(hash);
-    });
+      matches ? IssueToken(hash) : Fail(etcd::Error::kAuthFailed);
+    };
+    SchedulePasswordHash(call_, queue_memory_, client, verify);
   }
 
-  // Signing may take milliseconds, so this method stays on the hashing thread that verified the
-  // password.
+  // Signing may take milliseconds, so this step stays on the hashing thread.
   void IssueToken(const std::string& verified_hash) {
-    const std::shared_ptr<const kv::ReadView> view = backend().View();
+    // The user may have changed while the password was being verified.
+    const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
     const kv::AuthStore& auth_store = view->auth();
-    if (!auth_store.enabled()) return Fail(ToStatus(errors::kAuthNotEnabled));
+    if (!auth_store.enabled()) return Fail(etcd::Error::kAuthNotEnabled);
     const kv::User* const user = auth_store.FindUser(request_.name());
-    if (user == nullptr || user->password_hash != verified_hash) {
-      return Fail(ToStatus(errors::kAuthFailed));
-    }
-    response_.set_token(tokens().Sign(request_.name(), auth_store));
-    if (Metadata(etcd::kVoucherKey).empty()) return Reply(view->revision());
+    if (user == nullptr || user->password_hash != verified_hash)
+      return Fail(etcd::Error::kAuthFailed);
+
+    pb::AuthenticateResponse response;
+    response.set_token(tokens_.Sign(request_.name(), auth_store));
+    if (call_.Metadata(etcd::kVoucherKey).empty())
+      return call_.Respond(std::move(response), view->revision());
     HeaderList headers;
-    headers.Add(etcd::kVoucherKey, tokens().SignVoucher(request_.name(), auth_store),
+    headers.Add(etcd::kVoucherKey, tokens_.SignVoucher(request_.name(), auth_store),
                 /*never_index=*/true);
-    PostToLoop([this, headers, revision = view->revision()] {
-      if (wants_messages()) SendHeaders(headers);
-      Reply(revision);
+    call_.PostToLoop([this, headers, response, revision = view->revision()] {
+      if (call_.wants_messages()) call_.SendHeaders(headers);
+      call_.Respond(response, revision);
     });
   }
 
-  kv::RequiredAccess RequiredAccess() const override {
-    return kv::RequiredAccessFor(kv::AuthStatusAction());
-  }
+  void Fail(etcd::Error error) { call_.Fail(ToStatus(error)); }
 
-  // A cluster that was restored from a backup has no key for signing tokens. The first login
-  // proposes a new key and then starts over. Other shards fetch the key when they see a token.
-  void ProposeTokenKey() {
-    kv::Command command{kv::AuthRequest{kv::InitTokenKey{NewTokenKey()}},
-                        {.member = backend().Status().self}};
-    backend().Propose(std::move(command), deadline().value(),
-                      [this](const group::ProposeOutcome& outcome) {
-                        if (outcome.failure != group::Failure::kNone)
-                          return FailWith(outcome.failure);
-                        if (outcome.result.error != kv::Error::kNone)
-                          return Fail(ToStatus(outcome.result.error));
-                        PostToLoop([this] { reader().Start(/*linearizable=*/true); });
-                      });
-  }
+  Call& call_;
+  pb::AuthenticateRequest& request_;
+  const TokenProvider& tokens_;
+  MemoryShare queue_memory_;
 };
 
-// --- Mutations ---------------------------------------------------------------------------------
-
-kv::AuthChange ToAuthChange(const pb::AuthEnableRequest&) {
-  return kv::EnableAuth{NewTokenKey()};
-}
-kv::AuthChange ToAuthChange(const pb::AuthDisableRequest&) {
-  return kv::DisableAuth();
-}
-kv::AuthChange ToAuthChange(const pb::AuthUserDeleteRequest& request) {
-  return kv::DeleteUser{request.name()};
-}
-kv::AuthChange ToAuthChange(const pb::AuthUserGrantRoleRequest& request) {
-  return kv::GrantRole{request.user(), request.role()};
-}
-kv::AuthChange ToAuthChange(const pb::AuthUserRevokeRoleRequest& request) {
-  return kv::RevokeRole{request.name(), request.role()};
-}
-kv::AuthChange ToAuthChange(const pb::AuthRoleAddRequest& request) {
-  return kv::AddRole{request.name()};
-}
-kv::AuthChange ToAuthChange(const pb::AuthRoleDeleteRequest& request) {
-  return kv::DeleteRole{request.role()};
-}
-kv::AuthChange ToAuthChange(const pb::AuthRoleGrantPermissionRequest& request) {
-  const authpb::Permission& permission = request.perm();
-  return kv::GrantPermission{request.name(),
-                             {static_cast<kv::PermissionType>(permission.permtype()),
-                              permission.key(), permission.range_end()}};
-}
-kv::AuthChange ToAuthChange(const pb::AuthRoleRevokePermissionRequest& request) {
-  return kv::RevokePermission{request.role(), request.key(), request.range_end()};
+void Authenticate(Call& call, pb::AuthenticateRequest& request) {
+  call.Own<Login>(&call, &request).FindUser();
 }
 
-template <class Request>
-absl::Status ValidateAuthRequest(const Request&) {
-  return absl::OkStatus();
-}
-absl::Status ValidateAuthRequest(const pb::AuthRoleGrantPermissionRequest& request) {
-  const bool is_valid_type = authpb::Permission::Type_IsValid(request.perm().permtype());
-  return request.has_perm() && is_valid_type ? absl::OkStatus()
-                                             : ToStatus(errors::kPermissionNotGiven);
+void AuditAuthenticate(const pb::AuthenticateRequest& request, AuditDetails& details) {
+  details.Add("target_user", request.name());
+  details.login = request.name();
 }
 
-// An auth mutation that requires no password hashing before it is proposed.
-template <class Request, class Response>
-class AuthChangeCall final : public UnaryCall<Request, Response> {
- public:
-  using UnaryCall<Request, Response>::UnaryCall;
-
-  void Begin() override {
-    if (const absl::Status status = ValidateAuthRequest(this->request_); !status.ok())
-      return this->Fail(status);
-    this->writer().Submit(kv::AuthRequest{ToAuthChange(this->request_)});
-  }
-
- private:
-  void OnApplied(kv::Result result) override { this->ReplyAfterShardSync(result.revision); }
-};
+// --- Passwords -----------------------------------------------------------------------------------
 
 // Returns whether the request contains a plaintext password that must be hashed. As in etcd,
 // UserAdd accepts only a plaintext password, whereas UserChangePassword also accepts a hash.
@@ -211,87 +162,189 @@ kv::AuthChange ToAuthChange(const pb::AuthUserChangePasswordRequest& request,
   return kv::ChangePassword{request.name(), hash};
 }
 
-// Handles UserAdd and UserChangePassword. Hashing is expensive, so the caller is authorized first.
-// That check uses local state, which may be stale. This is safe because the state machine checks
-// permissions again.
+// The steps of UserAdd and UserChangePassword, in the order in which they run.
 template <class Request, class Response>
-class SetPasswordCall final : public UnaryCall<Request, Response, PasswordHashingCall> {
+class PasswordChange {
  public:
-  using UnaryCall<Request, Response, PasswordHashingCall>::UnaryCall;
-  ~SetPasswordCall() override { WipePassword(this->request_.mutable_password()); }
+  PasswordChange(Call* call, Request* request)
+      : call_(*call),
+        request_(*request),
+        queue_memory_(&call->environment().password_budget, call->client()) {}
+  ~PasswordChange() { WipePassword(request_.mutable_password()); }
 
-  void Begin() override { this->reader().Authorize(/*linearizable=*/false); }
-
- private:
-  void OnAuthorized() override {
-    if (!NeedsHashing(this->request_)) return ProposeWithHash(ClientSuppliedHash(this->request_));
-    this->SchedulePasswordHash(this->client(), [this] {
-      const absl::StatusOr<std::string> hash =
-          HashPassword(this->request_.password(), this->options().password_cost);
-      this->PostToLoop([this, hash] { ProposeWithHash(hash); });
+  // Hashing is expensive, so the caller is authorized first. That check may use stale state,
+  // because the state machine checks the permissions again.
+  void Hash() {
+    call_.Authorize({.access = AdminAccess(), .linearizable = false}, [this] {
+      if (!NeedsHashing(request_)) return Write(ClientSuppliedHash(request_));
+      SchedulePasswordHash(call_, queue_memory_, call_.client(), [this] {
+        call_.PostToLoop([this, hash = HashPassword(request_.password(), cost())] { Write(hash); });
+      });
     });
   }
 
-  void ProposeWithHash(const absl::StatusOr<std::string>& hash) {
-    if (!hash.ok()) return this->Fail(hash.status());
-    this->ResetDeadline();
-    this->writer().Submit(kv::AuthRequest{ToAuthChange(this->request_, *hash)});
+ private:
+  void Write(const absl::StatusOr<std::string>& hash) {
+    if (!hash.ok()) return call_.Fail(hash.status());
+    call_.ResetDeadline();
+    call_.Write(kv::AuthRequest{ToAuthChange(request_, *hash)},
+                [this](const absl::StatusOr<kv::Result>& result) {
+                  if (!result.ok()) return call_.Fail(result.status());
+                  const auto* stored = std::get_if<kv::AuthResponse>(&result->response);
+                  if (!result->is_duplicate || stored == nullptr)
+                    return call_.Respond(Response(), result->revision);
+                  CompareWithEarlierAttempt(stored->password_hash, result->revision);
+                });
   }
 
-  // If an earlier attempt used the same request ID, verify here that it also used the same
-  // password. The state machine cannot do that, because the two hashes have different salts. It
-  // could compare fast, unsalted hashes, but storing those in the log would expose the password to
-  // guessing attacks.
-  void OnApplied(kv::Result result) override {
-    auto* const stored_response = std::get_if<kv::AuthResponse>(&result.response);
-    if (!result.is_duplicate || stored_response == nullptr)
-      return this->ReplyAfterShardSync(result.revision);
-    const auto finish = [this, revision = result.revision](bool same_password) {
-      if (same_password) return this->ReplyAfterShardSync(revision);
-      this->Fail(ToStatus(kv::Error::kRequestIdInUse));
+  // An earlier attempt used the same request ID, so it must also have used the same password. The
+  // state machine cannot check that, because the two hashes have different salts. It could compare
+  // fast, unsalted hashes, but storing those in the log would expose the password to guessing.
+  void CompareWithEarlierAttempt(const std::string& hash, kv::Revision revision) {
+    const auto finish = [this, revision](bool is_same_password) {
+      if (!is_same_password) return call_.Fail(ToStatus(kv::Error::kRequestIdInUse));
+      call_.Respond(Response(), revision);
     };
-    if (!NeedsHashing(this->request_)) {
-      return finish(ClientSuppliedHash(this->request_).value_or("") ==
-                    stored_response->password_hash);
-    }
-    auto verify = [this, finish, hash = std::move(stored_response->password_hash)] {
-      finish(VerifyPassword(this->request_.password(), hash, this->options().password_cost));
-    };
-    this->SchedulePasswordHash(this->client(), std::move(verify));
+    if (!NeedsHashing(request_)) return finish(ClientSuppliedHash(request_).value_or("") == hash);
+    SchedulePasswordHash(call_, queue_memory_, call_.client(), [this, finish, hash] {
+      finish(VerifyPassword(request_.password(), hash, cost()));
+    });
   }
+
+  int cost() const { return call_.options().password_cost; }
+
+  Call& call_;
+  Request& request_;
+  MemoryShare queue_memory_;
 };
 
-// --- Queries -----------------------------------------------------------------------------------
-
-kv::ApiAction ToApiAction(const pb::AuthStatusRequest&) {
-  return kv::AuthStatusAction();
-}
-kv::ApiAction ToApiAction(const pb::AuthUserGetRequest& request) {
-  return kv::GetUserAction{request.name()};
-}
-kv::ApiAction ToApiAction(const pb::AuthRoleGetRequest& request) {
-  return kv::GetRoleAction{request.role()};
-}
-kv::ApiAction ToApiAction(const pb::AuthUserListRequest&) {
-  return kv::AdminAction();
-}
-kv::ApiAction ToApiAction(const pb::AuthRoleListRequest&) {
-  return kv::AdminAction();
+void UserAdd(Call& call, pb::AuthUserAddRequest& request) {
+  call.Own<PasswordChange<pb::AuthUserAddRequest, pb::AuthUserAddResponse>>(&call, &request).Hash();
 }
 
-kv::Error FillAuthResponse(const pb::AuthStatusRequest&, const kv::AuthStore& auth_store,
-                           pb::AuthStatusResponse& response) {
-  response.set_enabled(auth_store.enabled());
-  response.set_authrevision(auth_store.revision());
-  return kv::Error::kNone;
+void UserChangePassword(Call& call, pb::AuthUserChangePasswordRequest& request) {
+  using Steps =
+      PasswordChange<pb::AuthUserChangePasswordRequest, pb::AuthUserChangePasswordResponse>;
+  call.Own<Steps>(&call, &request).Hash();
 }
 
-kv::Error FillAuthResponse(const pb::AuthUserGetRequest& request, const kv::AuthStore& auth_store,
-                           pb::AuthUserGetResponse& response) {
-  const kv::User* const user = auth_store.FindUser(request.name());
-  if (user == nullptr) return kv::Error::kUserNotFound;
-  for (const std::string& role : user->roles) response.add_roles(role);
-  return kv::Error::kNone;
+// --- Other changes -------------------------------------------------------------------------------
+
+template <class Response>
+void ChangeAuth(Call& call, kv::AuthChange change) {
+  call.Write(kv::AuthRequest{std::move(change)}, [&call](const absl::StatusOr<kv::Result>& result) {
+    if (!result.ok()) return call.Fail(result.status());
+    call.Respond(Response(), result->revision);
+  });
+}
+
+void AuthEnable(Call& call, const pb::AuthEnableRequest&) {
+  ChangeAuth<pb::AuthEnableResponse>(call, kv::EnableAuth{NewTokenKey()});
+}
+
+void AuthDisable(Call& call, const pb::AuthDisableRequest&) {
+  ChangeAuth<pb::AuthDisableResponse>(call, kv::DisableAuth());
+}
+
+void UserDelete(Call& call, const pb::AuthUserDeleteRequest& request) {
+  ChangeAuth<pb::AuthUserDeleteResponse>(call, kv::DeleteUser{request.name()});
+}
+
+template <class Request>
+void AuditUserName(const Request& request, AuditDetails& details) {
+  details.Add("target_user", request.name());
+}
+
+void UserGrantRole(Call& call, const pb::AuthUserGrantRoleRequest& request) {
+  ChangeAuth<pb::AuthUserGrantRoleResponse>(call, kv::GrantRole{request.user(), request.role()});
+}
+
+void AuditUserGrantRole(const pb::AuthUserGrantRoleRequest& request, AuditDetails& details) {
+  details.Add("target_user", request.user());
+  details.Add("role", request.role());
+}
+
+void UserRevokeRole(Call& call, const pb::AuthUserRevokeRoleRequest& request) {
+  ChangeAuth<pb::AuthUserRevokeRoleResponse>(call, kv::RevokeRole{request.name(), request.role()});
+}
+
+void AuditUserRevokeRole(const pb::AuthUserRevokeRoleRequest& request, AuditDetails& details) {
+  details.Add("target_user", request.name());
+  details.Add("role", request.role());
+}
+
+void RoleAdd(Call& call, const pb::AuthRoleAddRequest& request) {
+  ChangeAuth<pb::AuthRoleAddResponse>(call, kv::AddRole{request.name()});
+}
+
+void AuditRoleAdd(const pb::AuthRoleAddRequest& request, AuditDetails& details) {
+  details.Add("role", request.name());
+}
+
+void RoleDelete(Call& call, const pb::AuthRoleDeleteRequest& request) {
+  ChangeAuth<pb::AuthRoleDeleteResponse>(call, kv::DeleteRole{request.role()});
+}
+
+void AuditRoleDelete(const pb::AuthRoleDeleteRequest& request, AuditDetails& details) {
+  details.Add("role", request.role());
+}
+
+void RoleGrantPermission(Call& call, const pb::AuthRoleGrantPermissionRequest& request) {
+  const authpb::Permission& permission = request.perm();
+  if (!request.has_perm() || !authpb::Permission::Type_IsValid(permission.permtype()))
+    return call.Fail(ToStatus(etcd::Error::kPermissionNotGiven));
+  const auto type = static_cast<kv::PermissionType>(permission.permtype());
+  ChangeAuth<pb::AuthRoleGrantPermissionResponse>(
+      call, kv::GrantPermission{request.name(), {type, permission.key(), permission.range_end()}});
+}
+
+void AuditRoleGrant(const pb::AuthRoleGrantPermissionRequest& request, AuditDetails& details) {
+  details.Add("role", request.name());
+  details.Add("permission", authpb::Permission::Type_Name(request.perm().permtype()));
+  details.Add("key", request.perm().key());
+  details.Add("range_end", request.perm().range_end());
+}
+
+void RoleRevokePermission(Call& call, const pb::AuthRoleRevokePermissionRequest& request) {
+  ChangeAuth<pb::AuthRoleRevokePermissionResponse>(
+      call, kv::RevokePermission{request.role(), request.key(), request.range_end()});
+}
+
+void AuditRoleRevoke(const pb::AuthRoleRevokePermissionRequest& request, AuditDetails& details) {
+  details.Add("role", request.role());
+  details.Add("key", request.key());
+  details.Add("range_end", request.range_end());
+}
+
+// --- Queries -------------------------------------------------------------------------------------
+
+void AuthStatus(Call& call, const pb::AuthStatusRequest&) {
+  call.Read({.access = kv::RequiredAccessFor(kv::AuthStatusAction())},
+            [&call](const kv::ReadView& view) {
+              pb::AuthStatusResponse response;
+              response.set_enabled(view.auth().enabled());
+              response.set_authrevision(view.auth().revision());
+              call.Respond(std::move(response), view.revision());
+            });
+}
+
+void UserGet(Call& call, const pb::AuthUserGetRequest& request) {
+  call.Read({.access = kv::RequiredAccessFor(kv::GetUserAction{request.name()})},
+            [&call, &request](const kv::ReadView& view) {
+              const kv::User* const user = view.auth().FindUser(request.name());
+              if (user == nullptr) return call.Fail(ToStatus(kv::Error::kUserNotFound));
+              pb::AuthUserGetResponse response;
+              for (const std::string& role : user->roles) response.add_roles(role);
+              call.Respond(std::move(response), view.revision());
+            });
+}
+
+void UserList(Call& call, const pb::AuthUserListRequest&) {
+  call.Read({.access = AdminAccess()}, [&call](const kv::ReadView& view) {
+    pb::AuthUserListResponse response;
+    for (const auto& [name, user] : view.auth().users()) response.add_users(name);
+    call.Respond(std::move(response), view.revision());
+  });
 }
 
 void FillPermission(const kv::Permission& permission, authpb::Permission& out) {
@@ -300,78 +353,53 @@ void FillPermission(const kv::Permission& permission, authpb::Permission& out) {
   out.set_range_end(permission.range_end);
 }
 
-kv::Error FillAuthResponse(const pb::AuthRoleGetRequest& request, const kv::AuthStore& auth_store,
-                           pb::AuthRoleGetResponse& response) {
-  const auto role = auth_store.roles().find(request.role());
-  if (role == auth_store.roles().end()) return kv::Error::kRoleNotFound;
-  if (request.role() == kv::AuthStore::kRoot) {
-    FillPermission({kv::PermissionType::kReadWrite, "", std::string(1, '\0')},
-                   *response.add_perm());
-    return kv::Error::kNone;
-  }
-  for (const kv::Permission& permission : role->second)
-    FillPermission(permission, *response.add_perm());
-  return kv::Error::kNone;
+void RoleGet(Call& call, const pb::AuthRoleGetRequest& request) {
+  const ReadOptions options{.access = kv::RequiredAccessFor(kv::GetRoleAction{request.role()})};
+  call.Read(options, [&call, &request](const kv::ReadView& view) {
+    const auto role = view.auth().roles().find(request.role());
+    if (role == view.auth().roles().end()) return call.Fail(ToStatus(kv::Error::kRoleNotFound));
+
+    pb::AuthRoleGetResponse response;
+    if (request.role() == kv::AuthStore::kRoot) {
+      FillPermission({kv::PermissionType::kReadWrite, "", std::string(1, '\0')},
+                     *response.add_perm());
+    } else {
+      for (const kv::Permission& permission : role->second)
+        FillPermission(permission, *response.add_perm());
+    }
+    call.Respond(std::move(response), view.revision());
+  });
 }
 
-kv::Error FillAuthResponse(const pb::AuthUserListRequest&, const kv::AuthStore& auth_store,
-                           pb::AuthUserListResponse& response) {
-  for (const auto& [name, user] : auth_store.users()) response.add_users(name);
-  return kv::Error::kNone;
+void RoleList(Call& call, const pb::AuthRoleListRequest&) {
+  call.Read({.access = AdminAccess()}, [&call](const kv::ReadView& view) {
+    pb::AuthRoleListResponse response;
+    for (const auto& [name, role] : view.auth().roles()) response.add_roles(name);
+    call.Respond(std::move(response), view.revision());
+  });
 }
-
-kv::Error FillAuthResponse(const pb::AuthRoleListRequest&, const kv::AuthStore& auth_store,
-                           pb::AuthRoleListResponse& response) {
-  for (const auto& [name, role] : auth_store.roles()) response.add_roles(name);
-  return kv::Error::kNone;
-}
-
-template <class Request, class Response>
-class AuthQueryCall final : public UnaryCall<Request, Response> {
- public:
-  using UnaryCall<Request, Response>::UnaryCall;
-
-  void Begin() override { this->reader().Start(/*linearizable=*/true); }
-
- private:
-  void Read(const kv::ReadView& view) override {
-    const kv::Error error = FillAuthResponse(this->request_, view.auth(), this->response_);
-    if (error != kv::Error::kNone) return this->Fail(ToStatus(error));
-    this->Reply(view.revision());
-  }
-  kv::RequiredAccess RequiredAccess() const override {
-    return kv::RequiredAccessFor(ToApiAction(this->request_));
-  }
-};
 
 }  // namespace
 
 void RegisterAuthService(const CallRegistry& calls) {
   using enum Method;
-  calls.Add<AuthenticateCall>(kAuthenticate);
-  calls.Add<AuthChangeCall<pb::AuthEnableRequest, pb::AuthEnableResponse>>(kAuthEnable);
-  calls.Add<AuthChangeCall<pb::AuthDisableRequest, pb::AuthDisableResponse>>(kAuthDisable);
-  calls.Add<AuthQueryCall<pb::AuthStatusRequest, pb::AuthStatusResponse>>(kAuthStatus);
-  calls.Add<SetPasswordCall<pb::AuthUserAddRequest, pb::AuthUserAddResponse>>(kUserAdd);
-  calls.Add<AuthQueryCall<pb::AuthUserGetRequest, pb::AuthUserGetResponse>>(kUserGet);
-  calls.Add<AuthQueryCall<pb::AuthUserListRequest, pb::AuthUserListResponse>>(kUserList);
-  calls.Add<AuthChangeCall<pb::AuthUserDeleteRequest, pb::AuthUserDeleteResponse>>(kUserDelete);
-  calls.Add<SetPasswordCall<pb::AuthUserChangePasswordRequest, pb::AuthUserChangePasswordResponse>>(
-      kUserChangePassword);
-  calls.Add<AuthChangeCall<pb::AuthUserGrantRoleRequest, pb::AuthUserGrantRoleResponse>>(
-      kUserGrantRole);
-  calls.Add<AuthChangeCall<pb::AuthUserRevokeRoleRequest, pb::AuthUserRevokeRoleResponse>>(
-      kUserRevokeRole);
-  calls.Add<AuthChangeCall<pb::AuthRoleAddRequest, pb::AuthRoleAddResponse>>(kRoleAdd);
-  calls.Add<AuthQueryCall<pb::AuthRoleGetRequest, pb::AuthRoleGetResponse>>(kRoleGet);
-  calls.Add<AuthQueryCall<pb::AuthRoleListRequest, pb::AuthRoleListResponse>>(kRoleList);
-  calls.Add<AuthChangeCall<pb::AuthRoleDeleteRequest, pb::AuthRoleDeleteResponse>>(kRoleDelete);
-  calls
-      .Add<AuthChangeCall<pb::AuthRoleGrantPermissionRequest, pb::AuthRoleGrantPermissionResponse>>(
-          kRoleGrantPermission);
-  calls.Add<
-      AuthChangeCall<pb::AuthRoleRevokePermissionRequest, pb::AuthRoleRevokePermissionResponse>>(
-      kRoleRevokePermission);
+  calls.Add(kAuthenticate, Authenticate, {.audit = AuditAuthenticate});
+  calls.Add(kAuthEnable, AuthEnable, {.audit = AuditWithoutDetails});
+  calls.Add(kAuthDisable, AuthDisable, {.audit = AuditWithoutDetails});
+  calls.Add(kAuthStatus, AuthStatus);
+  calls.Add(kUserAdd, UserAdd, {.audit = AuditUserName});
+  calls.Add(kUserGet, UserGet);
+  calls.Add(kUserList, UserList);
+  calls.Add(kUserDelete, UserDelete, {.audit = AuditUserName});
+  calls.Add(kUserChangePassword, UserChangePassword, {.audit = AuditUserName});
+  calls.Add(kUserGrantRole, UserGrantRole, {.audit = AuditUserGrantRole});
+  calls.Add(kUserRevokeRole, UserRevokeRole, {.audit = AuditUserRevokeRole});
+  calls.Add(kRoleAdd, RoleAdd, {.audit = AuditRoleAdd});
+  calls.Add(kRoleGet, RoleGet);
+  calls.Add(kRoleList, RoleList);
+  calls.Add(kRoleDelete, RoleDelete, {.audit = AuditRoleDelete});
+  calls.Add(kRoleGrantPermission, RoleGrantPermission, {.audit = AuditRoleGrant});
+  calls.Add(kRoleRevokePermission, RoleRevokePermission, {.audit = AuditRoleRevoke});
 }
 
 }  // namespace synod::api

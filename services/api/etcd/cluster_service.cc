@@ -1,8 +1,6 @@
-#include <optional>
 #include <string>
 #include <type_traits>
 #include <utility>
-#include <variant>
 #include <vector>
 
 #include "absl/algorithm/container.h"
@@ -72,119 +70,117 @@ void FillMembers(const std::vector<cluster::Member>& members, NodeId leader,
   }
 }
 
-// A call whose response lists the members.
-template <class Request, class Response>
-class MembershipCall : public UnaryCall<Request, Response> {
- public:
-  using UnaryCall<Request, Response>::UnaryCall;
+template <class Response>
+Response ListOfMembers(const Call& call, const std::vector<cluster::Member>& members,
+                       NodeId leader) {
+  Response response;
+  FillMembers(
+      members, leader,
+      BalancerUrls(call.Metadata(etcd::kClientUrlsKey), call.Metadata(etcd::kBalancerUrlKey),
+                   call.connection(), call.environment().balancers),
+      *response.mutable_members());
+  call.FillHeader(kNoRevision, response.mutable_header());
+  return response;
+}
 
- protected:
-  void FillResponse(const std::vector<cluster::Member>& members, NodeId leader) {
-    FillMembers(
-        members, leader,
-        BalancerUrls(this->Metadata(etcd::kClientUrlsKey), this->Metadata(etcd::kBalancerUrlKey),
-                     this->connection(), this->environment().balancers),
-        *this->response_.mutable_members());
-    this->FillHeader(kNoRevision, this->response_.mutable_header());
+void MemberList(Call& call, const pb::MemberListRequest& request) {
+  const ReadOptions options{.access = kv::RequiredAccessFor(kv::ListMembersAction()),
+                            .linearizable = request.linearizable()};
+  call.Read(options, [&call](const kv::ReadView& view) {
+    const cluster::NodeStatus status = call.backend().Status();
+    call.Complete(ListOfMembers<pb::MemberListResponse>(call, status.members, status.leader),
+                  view.revision());
+  });
+}
+
+template <class Response>
+void RespondToMemberChange(Call& call, const cluster::MemberOutcome& outcome) {
+  if (outcome.failure != group::Failure::kNone) return call.FailWith(outcome.failure);
+  if (outcome.rejection == cluster::MemberRejection::kTooManyNonVoting)
+    call.RecordLimit(Limit::kMembers);
+  if (outcome.rejection != cluster::MemberRejection::kNone) {
+    return call.Fail(outcome.detail.empty() ? ToStatus(outcome.rejection)
+                                            : absl::AbortedError("synod: " + outcome.detail));
   }
-};
 
-class MemberListCall final : public MembershipCall<pb::MemberListRequest, pb::MemberListResponse> {
- public:
-  using MembershipCall::MembershipCall;
-
-  void Begin() override { reader().Start(request_.linearizable()); }
-
- private:
-  void Read(const kv::ReadView& view) override {
-    const cluster::NodeStatus status = backend().Status();
-    FillResponse(status.members, status.leader);
-    Complete(view.revision());
+  auto response = ListOfMembers<Response>(call, outcome.members, call.backend().Status().leader);
+  if constexpr (std::is_same_v<Response, pb::MemberAddResponse>) {
+    for (const pb::Member& member : response.members()) {
+      if (member.id() == outcome.added_id.value()) *response.mutable_member() = member;
+    }
   }
-  kv::RequiredAccess RequiredAccess() const override {
-    return kv::RequiredAccessFor(kv::ListMembersAction());
-  }
-};
+  call.Complete(response, call.backend().View()->revision());
+}
 
-// Converts a request to a membership change. Returns nullopt if the peer URLs are invalid.
-std::optional<cluster::MemberChange> ToMemberChange(const pb::MemberAddRequest& request) {
+// The state machine does not authorize membership changes, so the check is linearizable.
+template <class Response>
+void ChangeMembers(Call& call, const cluster::MemberChange& change) {
+  call.Authorize({.access = AdminAccess()}, [&call, change] {
+    call.backend().ChangeMembers(change, call.deadline().value(),
+                                 [&call](const cluster::MemberOutcome& outcome) {
+                                   RespondToMemberChange<Response>(call, outcome);
+                                 });
+  });
+}
+
+// Even if the request is for a voting member, the new member starts as a learner. Once it has
+// caught up, it is promoted automatically (see member_change.h).
+void MemberAdd(Call& call, const pb::MemberAddRequest& request) {
   auto urls = NormalizePeerUrls({request.peerurls().begin(), request.peerurls().end()});
-  if (!urls.ok()) return std::nullopt;
-  return cluster::AddMember{*std::move(urls), request.islearner()};
+  if (!urls.ok()) return call.Fail(ToStatus(etcd::Error::kMemberBadUrls));
+  ChangeMembers<pb::MemberAddResponse>(call,
+                                       cluster::AddMember{*std::move(urls), request.islearner()});
 }
-std::optional<cluster::MemberChange> ToMemberChange(const pb::MemberRemoveRequest& request) {
-  return cluster::RemoveMember{NodeId(request.id())};
+
+void AuditMemberAdd(const pb::MemberAddRequest& request, AuditDetails& details) {
+  details.AddUrls("peer_urls", request.peerurls());
+  details.AddFlag("learner", request.islearner());
 }
-std::optional<cluster::MemberChange> ToMemberChange(const pb::MemberUpdateRequest& request) {
+
+void MemberRemove(Call& call, const pb::MemberRemoveRequest& request) {
+  cluster::RemoveMember removal{NodeId(request.id())};
+  const absl::string_view kept_voters = call.Metadata(etcd::kKeptVotersKey);
+  for (const absl::string_view text : absl::StrSplit(kept_voters, ',', absl::SkipEmpty())) {
+    uint64_t id = 0;
+    if (!absl::SimpleAtoi(text, &id)) {
+      return call.Fail(
+          absl::InvalidArgumentError("synod: synod-kept-voters must list decimal member IDs"));
+    }
+    removal.kept_voters.push_back(NodeId(id));
+  }
+  ChangeMembers<pb::MemberRemoveResponse>(call, removal);
+}
+
+void MemberUpdate(Call& call, const pb::MemberUpdateRequest& request) {
   auto urls = NormalizePeerUrls({request.peerurls().begin(), request.peerurls().end()});
-  if (!urls.ok()) return std::nullopt;
-  return cluster::UpdateMember{NodeId(request.id()), *std::move(urls)};
-}
-std::optional<cluster::MemberChange> ToMemberChange(const pb::MemberPromoteRequest& request) {
-  return cluster::PromoteMember{NodeId(request.id())};
+  if (!urls.ok()) return call.Fail(ToStatus(etcd::Error::kMemberBadUrls));
+  ChangeMembers<pb::MemberUpdateResponse>(
+      call, cluster::UpdateMember{NodeId(request.id()), *std::move(urls)});
 }
 
-// Handles MemberAdd, MemberRemove, MemberUpdate and MemberPromote.
-template <class Request, class Response>
-class MemberChangeCall final : public MembershipCall<Request, Response> {
- public:
-  using MembershipCall<Request, Response>::MembershipCall;
+void AuditMemberUpdate(const pb::MemberUpdateRequest& request, AuditDetails& details) {
+  details.AddMember(request.id());
+  details.AddUrls("peer_urls", request.peerurls());
+}
 
-  void Begin() override {
-    change_ = ToMemberChange(this->request_);
-    if (!change_) return this->Fail(ToStatus(errors::kMemberBadUrls));
-    if (auto* removal = std::get_if<cluster::RemoveMember>(&*change_)) {
-      const absl::string_view list = this->Metadata(etcd::kKeptVotersKey);
-      for (const absl::string_view text : absl::StrSplit(list, ',', absl::SkipEmpty())) {
-        uint64_t id = 0;
-        if (!absl::SimpleAtoi(text, &id)) {
-          return this->Fail(
-              absl::InvalidArgumentError("synod: synod-kept-voters must list decimal member IDs"));
-        }
-        removal->kept_voters.push_back(NodeId(id));
-      }
-    }
-    this->reader().Authorize(/*linearizable=*/true);
-  }
+void MemberPromote(Call& call, const pb::MemberPromoteRequest& request) {
+  ChangeMembers<pb::MemberPromoteResponse>(call, cluster::PromoteMember{NodeId(request.id())});
+}
 
- private:
-  void OnAuthorized() override {
-    this->backend().ChangeMembers(*std::move(change_), this->deadline().value(),
-                                  [this](cluster::MemberOutcome outcome) { OnChanged(outcome); });
-  }
-
-  void OnChanged(const cluster::MemberOutcome& outcome) {
-    if (outcome.failure != group::Failure::kNone) return this->FailWith(outcome.failure);
-    if (outcome.rejection == cluster::MemberRejection::kTooManyNonVoting)
-      this->RecordLimit(Limit::kMembers);
-    if (outcome.rejection != cluster::MemberRejection::kNone) {
-      if (!outcome.detail.empty())
-        return this->Fail(absl::AbortedError("synod: " + outcome.detail));
-      return this->Fail(ToStatus(outcome.rejection));
-    }
-    this->FillResponse(outcome.members, this->backend().Status().leader);
-    if constexpr (std::is_same_v<Response, pb::MemberAddResponse>) {
-      for (const pb::Member& member : this->response_.members()) {
-        if (member.id() == outcome.added_id.value()) *this->response_.mutable_member() = member;
-      }
-    }
-    this->Complete(this->backend().View()->revision());
-  }
-
-  std::optional<cluster::MemberChange> change_;
-};
+template <class Request>
+void AuditMemberId(const Request& request, AuditDetails& details) {
+  details.AddMember(request.id());
+}
 
 }  // namespace
 
-// Even if MemberAdd requests a voting member, the new member starts as a learner. Once it has
-// caught up, it is promoted automatically (see member_change.h).
 void RegisterClusterService(const CallRegistry& calls) {
   using enum Method;
-  calls.Add<MemberListCall>(kMemberList);
-  calls.Add<MemberChangeCall<pb::MemberAddRequest, pb::MemberAddResponse>>(kMemberAdd);
-  calls.Add<MemberChangeCall<pb::MemberRemoveRequest, pb::MemberRemoveResponse>>(kMemberRemove);
-  calls.Add<MemberChangeCall<pb::MemberUpdateRequest, pb::MemberUpdateResponse>>(kMemberUpdate);
-  calls.Add<MemberChangeCall<pb::MemberPromoteRequest, pb::MemberPromoteResponse>>(kMemberPromote);
+  calls.Add(kMemberList, MemberList);
+  calls.Add(kMemberAdd, MemberAdd, {.audit = AuditMemberAdd});
+  calls.Add(kMemberRemove, MemberRemove, {.audit = AuditMemberId});
+  calls.Add(kMemberUpdate, MemberUpdate, {.audit = AuditMemberUpdate});
+  calls.Add(kMemberPromote, MemberPromote, {.audit = AuditMemberId});
 }
 
 }  // namespace synod::api

@@ -2,7 +2,7 @@
 #ifndef SYNOD_SERVICES_API_ETCD_ETCD_SERVICES_H_
 #define SYNOD_SERVICES_API_ETCD_ETCD_SERVICES_H_
 
-#include "services/api/call/admitted_call.h"
+#include "services/api/call/registry.h"
 
 namespace synod::api {
 

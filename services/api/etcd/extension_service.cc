@@ -20,35 +20,24 @@
 namespace synod::api {
 namespace {
 
-class IdentifyCall final
-    : public UnaryCall<cluster::v1::IdentifyRequest, cluster::v1::IdentifyResponse> {
- public:
-  using UnaryCall::UnaryCall;
+// Admission has already authenticated the caller.
+void Identify(Call& call, const cluster::v1::IdentifyRequest&) {
+  cluster::v1::IdentifyResponse response;
+  response.set_user(call.authorizer().admitted_principal().user);
+  call.Complete(response, call.backend().View()->revision());
+}
 
- private:
-  // Admission has already authenticated the caller.
-  void Begin() override {
-    response_.set_user(authorizer().admitted_principal().user);
-    Complete(backend().View()->revision());
-  }
-};
-
-class OpenSessionCall final
-    : public UnaryCall<cluster::v1::OpenSessionRequest, cluster::v1::OpenSessionResponse> {
- public:
-  using UnaryCall::UnaryCall;
-
- private:
-  void Begin() override {
-    response_.set_secret(static_cast<int64_t>(RandomNumber()));
-    writer().Submit(kv::OpenSessionRequest{response_.secret()});
-  }
-
-  void OnApplied(kv::Result result) override {
-    response_.set_id(std::get<kv::OpenSessionResponse>(result.response).id);
-    Complete(result.revision);
-  }
-};
+void OpenSession(Call& call, const cluster::v1::OpenSessionRequest&) {
+  const auto secret = static_cast<int64_t>(RandomNumber());
+  call.Write(kv::OpenSessionRequest{secret},
+             [&call, secret](const absl::StatusOr<kv::Result>& result) {
+               if (!result.ok()) return call.Fail(result.status());
+               cluster::v1::OpenSessionResponse response;
+               response.set_id(std::get<kv::OpenSessionResponse>(result->response).id);
+               response.set_secret(secret);
+               call.Complete(response, result->revision);
+             });
+}
 
 // Precondition: !readiness.is_ready().
 absl::Status UpgradeNotReadyError(const cluster::UpgradeReadiness& readiness) {
@@ -63,144 +52,131 @@ absl::Status UpgradeNotReadyError(const cluster::UpgradeReadiness& readiness) {
 }
 
 // Any member can serve the call, because every member is connected to all the others.
-class FinalizeUpgradeCall final
-    : public UnaryCall<cluster::v1::FinalizeUpgradeRequest, cluster::v1::FinalizeUpgradeResponse> {
- public:
-  using UnaryCall::UnaryCall;
+void FinalizeUpgrade(Call& call, const cluster::v1::FinalizeUpgradeRequest&) {
+  const auto respond = [&call](kv::ClusterVersion version, kv::Revision revision) {
+    cluster::v1::FinalizeUpgradeResponse response;
+    response.set_cluster_version(version);
+    call.Complete(response, revision);
+  };
 
- private:
-  // The linearizable read also brings the member list up to date.
-  void Begin() override { reader().Authorize(/*linearizable=*/true); }
-
-  void OnAuthorized() override {
-    const cluster::NodeStatus status = backend().Status();
+  // The linearizable check also brings the member list up to date.
+  call.Authorize({.access = AdminAccess()}, [&call, respond] {
+    const cluster::NodeStatus status = call.backend().Status();
     const cluster::UpgradeReadiness readiness = cluster::CheckUpgradeReadiness(status.members);
-    if (const auto view = backend().View(); view->cluster_version() >= readiness.target) {
-      return Succeed(view->cluster_version(), view->revision());
+    if (const auto view = call.backend().View(); view->cluster_version() >= readiness.target)
+      return respond(view->cluster_version(), view->revision());
+    if (!readiness.is_ready()) return call.Fail(UpgradeNotReadyError(readiness));
+
+    call.Write(kv::RaiseClusterVersionRequest{readiness.target},
+               [&call, respond](const absl::StatusOr<kv::Result>& result) {
+                 if (!result.ok()) return call.Fail(result.status());
+                 respond(std::get<kv::RaiseClusterVersionResponse>(result->response).version,
+                         result->revision);
+               });
+  });
+}
+
+void RecordBackup(Call& call, const cluster::v1::RecordBackupRequest& request) {
+  call.Authorize({.access = AdminAccess()}, [&call, &request] {
+    if (request.revision() < (request.is_continuous() ? 0 : 1)) {
+      return call.Fail(absl::InvalidArgumentError(absl::StrCat(
+          "synod: invalid backup revision ", request.revision(), "; must be positive")));
     }
-    if (!readiness.is_ready()) return Fail(UpgradeNotReadyError(readiness));
-    writer().Submit(kv::RaiseClusterVersionRequest{readiness.target});
-  }
+    const kv::BackupRecord record{
+        .unix_time_ms = absl::ToUnixMillis(call.environment().ClusterTime()),
+        .revision = request.revision()};
+    call.Write(kv::RecordBackupRequest{record, request.is_continuous()},
+               [&call](const absl::StatusOr<kv::Result>& result) {
+                 if (!result.ok()) return call.Fail(result.status());
+                 call.Complete(cluster::v1::RecordBackupResponse(), result->revision);
+               });
+  });
+}
 
-  void OnApplied(kv::Result result) override {
-    Succeed(std::get<kv::RaiseClusterVersionResponse>(result.response).version, result.revision);
-  }
+void AuditRecordBackup(const cluster::v1::RecordBackupRequest& request, AuditDetails& details) {
+  details.Add("revision", absl::StrCat(request.revision()));
+}
 
-  void Succeed(kv::ClusterVersion version, kv::Revision revision) {
-    response_.set_cluster_version(version);
-    Complete(revision);
-  }
-};
-
-class RecordBackupCall final
-    : public UnaryCall<cluster::v1::RecordBackupRequest, cluster::v1::RecordBackupResponse> {
- public:
-  using UnaryCall::UnaryCall;
-
- private:
-  void Begin() override { reader().Authorize(/*linearizable=*/true); }
-
-  void OnAuthorized() override {
-    if (request_.revision() < (request_.is_continuous() ? 0 : 1)) {
-      return Fail(absl::InvalidArgumentError(absl::StrCat(
-          "synod: invalid backup revision ", request_.revision(), "; must be positive")));
-    }
-    writer().Submit(
-        kv::RecordBackupRequest{{.unix_time_ms = absl::ToUnixMillis(environment().ClusterTime()),
-                                 .revision = request_.revision()},
-                                request_.is_continuous()});
-  }
-
-  void OnApplied(kv::Result result) override { Complete(result.revision); }
-};
-
-class TraceWriteCall final
-    : public UnaryCall<cluster::v1::TraceWriteRequest, cluster::v1::TraceWriteResponse> {
- public:
-  using UnaryCall::UnaryCall;
-
- private:
-  static constexpr absl::Duration kMaxVoteWait = absl::Seconds(10);
+// Collects the times of the call's write from the other members. Blocks while it waits for them.
+void RespondWithTrace(Call& call, absl::Duration vote_wait, const RequestProgress& progress,
+                      const absl::Status& write_status) {
+  constexpr absl::Duration kMaxVoteWait = absl::Seconds(10);
   static constexpr absl::Duration kVotePollInterval = absl::Milliseconds(10);
+  cluster::Backend& backend = call.backend();
+  const MonotonicTime deadline = call.deadline().client_deadline();
+  const MonotonicTime wait_end =
+      progress.finished + std::min({vote_wait, kMaxVoteWait, (deadline - progress.finished) / 2});
+  const auto wait_for_votes = [&] {
+    if (!write_status.ok() || call.cancelled() || call.environment().stopping ||
+        backend.Now() >= wait_end)
+      return false;
+    absl::SleepFor(kVotePollInterval);
+    return true;
+  };
 
-  // Authorizes against the local state, because a linearizable read would add a round trip that an
-  // ordinary write does not have.
-  void Begin() override { reader().Authorize(/*linearizable=*/false); }
-  void OnAuthorized() override { writer().Submit(kv::TxnRequest()); }
-  void OnApplied(kv::Result) override { PostCollection(absl::OkStatus()); }
+  cluster::v1::TraceWriteResponse response =
+      CollectWriteTrace(progress, {.status = backend.Status(),
+                                   .timeline = &backend.timeline(),
+                                   .fetch = call.options().fetch_slot_times,
+                                   .now = [&backend] { return backend.Now(); },
+                                   .wait_for_votes = wait_for_votes,
+                                   .deadline = deadline});
+  response.set_error(std::string(write_status.message()));
+  call.Complete(response, backend.View()->revision());
+}
 
-  // The trace of a write that timed out shows where the write stalled.
-  void Fail(const absl::Status& status) override {
-    const std::optional<WriteProgress> write = Progress().write;
-    const bool timed_out = write && (write->failure == group::Failure::kTimeout ||
-                                     write->failure == group::Failure::kTimeoutLeaderFailed);
-    if (timed_out) return PostCollection(status);
-    Call::Fail(status);
-  }
+void TraceWrite(Call& call, const cluster::v1::TraceWriteRequest& request) {
+  const auto on_written = [&call, &request](const absl::StatusOr<kv::Result>& result) {
+    // The trace of a write that timed out shows where the write stalled.
+    const RequestProgress progress = call.Progress();
+    const group::Failure failure = progress.write ? progress.write->failure : group::Failure::kNone;
+    const bool timed_out =
+        failure == group::Failure::kTimeout || failure == group::Failure::kTimeoutLeaderFailed;
+    if (!result.ok() && !timed_out) return call.Fail(result.status());
 
-  void PostCollection(const absl::Status& status) {
-    const bool posted = environment().trace_pool.Post(
-        client(), [this, status, progress = Progress()] { Collect(progress, status); });
-    if (posted) return;
-    RecordLimit(Limit::kWorkQueue);
-    Call::Fail(deadline().FailureToStatus(group::Failure::kOverloaded));
-  }
-
-  void Collect(const RequestProgress& progress, const absl::Status& status) {
-    const MonotonicTime wait_end =
-        progress.finished + std::min({absl::Milliseconds(request_.wait_ms()), kMaxVoteWait,
-                                      (deadline().client_deadline() - progress.finished) / 2});
-    const auto wait_for_votes = [&] {
-      if (!status.ok() || cancelled() || environment().stopping || backend().Now() >= wait_end) {
-        return false;
-      }
-      absl::SleepFor(kVotePollInterval);
-      return true;
+    const auto collect = [&call, &request, progress, status = result.status()] {
+      RespondWithTrace(call, absl::Milliseconds(request.wait_ms()), progress, status);
     };
-    response_ = CollectWriteTrace(progress, {.status = backend().Status(),
-                                             .timeline = &backend().timeline(),
-                                             .fetch = options().fetch_slot_times,
-                                             .now = [this] { return backend().Now(); },
-                                             .wait_for_votes = wait_for_votes,
-                                             .deadline = deadline().client_deadline()});
-    response_.set_error(std::string(status.message()));
-    Complete(backend().View()->revision());
-  }
-};
+    if (!call.environment().trace_pool.Post(call.client(), collect))
+      call.FailWith(group::Failure::kOverloaded);
+  };
 
-class GrowthCall final : public UnaryCall<cluster::v1::GrowthRequest, cluster::v1::GrowthResponse> {
- public:
-  using UnaryCall::UnaryCall;
+  // A linearizable check would add a round trip that an ordinary write does not have.
+  call.Authorize({.access = AdminAccess(), .linearizable = false},
+                 [&call, on_written] { call.Write(kv::TxnRequest(), on_written); });
+}
 
- private:
+void Growth(Call& call, const cluster::v1::GrowthRequest&) {
   // Computing the size inspects all files, so it runs on the threads for range reads.
-  void Begin() override { reader().Start(/*linearizable=*/false, ReadKind::kRange); }
-
-  void Read(const kv::ReadView& view) override {
+  const ReadOptions options{
+      .access = AdminAccess(), .linearizable = false, .kind = ReadKind::kRange};
+  call.Read(options, [&call](const kv::ReadView& view) {
     const kv::ReadResult<kv::BackupRecord> backup = kv::LastBackup(view);
-    if (backup.error != kv::Error::kNone) return Fail(ToStatus(backup.error));
-    response_.set_backup_time_ms(backup.response.unix_time_ms);
-    response_.set_backup_revision(backup.response.revision);
-    if (options().append_size_history) options().append_size_history(response_);
-    response_.add_samples()->set_bytes(backend().Size().bytes);
-    response_.set_quota_bytes(backend().Status().db_size_quota_bytes);
+    if (backup.error != kv::Error::kNone) return call.Fail(ToStatus(backup.error));
+
+    cluster::v1::GrowthResponse response;
+    response.set_backup_time_ms(backup.response.unix_time_ms);
+    response.set_backup_revision(backup.response.revision);
+    if (call.options().append_size_history) call.options().append_size_history(response);
+    response.add_samples()->set_bytes(call.backend().Size().bytes);
+    response.set_quota_bytes(call.backend().Status().db_size_quota_bytes);
     if (const auto* state = view.shard_state()) {
-      for (const auto& shard : state->map().shards()) response_.add_shards(shard.name());
+      for (const auto& shard : state->map().shards()) response.add_shards(shard.name());
     }
-    Complete(view.revision());
-  }
-};
+    call.Complete(response, view.revision());
+  });
+}
 
 }  // namespace
 
 void RegisterExtensionMethods(const CallRegistry& calls) {
   using enum Method;
-  calls.Add<IdentifyCall>(kIdentify);
-  calls.Add<OpenSessionCall>(kOpenSession);
-  calls.Add<FinalizeUpgradeCall>(kFinalizeUpgrade);
-  calls.Add<RecordBackupCall>(kRecordBackup);
-  calls.Add<TraceWriteCall>(kTraceWrite);
-  calls.Add<GrowthCall>(kGrowth);
+  calls.Add(kIdentify, Identify);
+  calls.Add(kOpenSession, OpenSession);
+  calls.Add(kFinalizeUpgrade, FinalizeUpgrade, {.audit = AuditWithoutDetails});
+  calls.Add(kRecordBackup, RecordBackup, {.audit = AuditRecordBackup});
+  calls.Add(kTraceWrite, TraceWrite);
+  calls.Add(kGrowth, Growth);
 }
 
 }  // namespace synod::api

@@ -16,8 +16,8 @@
 #include "etcd/lease.pb.h"
 #include "services/api/call/call.h"
 #include "services/api/call/call_load.h"
+#include "services/api/call/shard_steps.h"
 #include "services/api/call/shard_waits.h"
-#include "services/api/call/sharded_calls.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/api/wire/error_table.h"
 #include "services/store/kv/lease_reads.h"
@@ -27,211 +27,114 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-class LeaseGrantCall final : public UnaryCall<pb::LeaseGrantRequest, pb::LeaseGrantResponse> {
- public:
-  using UnaryCall::UnaryCall;
+void LeaseGrant(Call& call, const pb::LeaseGrantRequest& request) {
+  if (request.ttl() > kv::kMaxLeaseTtl) return call.Fail(ToStatus(kv::Error::kLeaseTtlTooLarge));
+  kv::LeaseGrantRequest grant{.id = request.id(),
+                              .ttl = std::max(request.ttl(), call.options().min_lease_ttl_seconds),
+                              .generated_id = request.id() == 0};
+  constexpr uint64_t kPositiveIdMask = std::numeric_limits<int64_t>::max();
+  while (grant.id == 0) grant.id = static_cast<int64_t>(RandomNumber() & kPositiveIdMask);
 
-  void Begin() override {
-    if (request_.ttl() > kv::kMaxLeaseTtl) return Fail(ToStatus(kv::Error::kLeaseTtlTooLarge));
-    kv::LeaseGrantRequest grant{.id = request_.id(),
-                                .ttl = std::max(request_.ttl(), options().min_lease_ttl_seconds),
-                                .generated_id = request_.id() == 0};
-    constexpr uint64_t kPositiveIdMask = std::numeric_limits<int64_t>::max();
-    while (grant.id == 0) grant.id = static_cast<int64_t>(RandomNumber() & kPositiveIdMask);
-    writer().Submit(grant);
-  }
+  call.Write(grant, [&call](const absl::StatusOr<kv::Result>& result) {
+    if (!result.ok()) return call.Fail(result.status());
+    const auto& granted = std::get<kv::LeaseGrantResponse>(result->response);
+    pb::LeaseGrantResponse response;
+    response.set_id(granted.id);
+    response.set_ttl(granted.ttl);
+    call.Respond(std::move(response), result->revision);
+  });
+}
 
- private:
-  void OnApplied(kv::Result result) override {
-    const auto& grant_response = std::get<kv::LeaseGrantResponse>(result.response);
-    response_.set_id(grant_response.id);
-    response_.set_ttl(grant_response.ttl);
-    Reply(result.revision);
-  }
-};
-
-class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::LeaseRevokeResponse> {
- public:
-  using UnaryCall::UnaryCall;
-
-  void Begin() override {
-    // The current users and map decide which shards must check the permissions on the keys.
-    if (is_sharded()) return reader().Authorize(/*linearizable=*/true);
-    Propose();
-  }
-
- private:
-  // The request names no grant, because a retry with the same request ID must be identical.
-  void Propose() { writer().Submit(kv::LeaseRevokeRequest{request_.id()}); }
-
-  void OnAuthorized() override {
-    PostToLoop([this] { Propose(); });
-  }
-  kv::RequiredAccess RequiredAccess() const override {
-    return {.level = kv::RequiredAccess::Level::kAuthenticated};
-  }
-
-  void EndInAllShards(kv::LeaseGrantId grant, kv::Revision revision) {
-    const std::shared_ptr<const kv::ReadView> view = backend().View();
-    if (!kv::IsSharded(view->shard_state())) return Reply(revision);
-    const auto done = [this](const absl::StatusOr<kv::Revision>& ended) {
-      if (!ended.ok()) return Fail(ShardWaitError(*this, ended.status(), ChangeState::kCommitted));
-      if (!MustAlignWrite(*this)) return Reply(*ended);
-      AlignWrite(*this, [this, last = *ended](const absl::Status& status) {
-        status.ok() ? Reply(last) : Fail(status);
-      });
-    };
-    backend().sharding()->EndLease(grant,
-                                   UserToCheckInShards(*view, authorizer().admitted_principal()),
-                                   deadline().value(), OnLoopOf(*this, done));
-  }
-
-  void OnApplied(kv::Result result) override {
-    const auto* revoke_response = std::get_if<kv::LeaseRevokeResponse>(&result.response);
-    if (revoke_response == nullptr) return Reply(result.revision);
-    if (!revoke_response->more)
-      return EndInAllShards({revoke_response->id, revoke_response->grant_id}, result.revision);
-    // The lease still has keys, so propose the rest of the revocation. The grant ID distinguishes
-    // this lease from a later one with the same lease ID. The follow-up write is therefore
-    // idempotent and needs no request ID. If the client retries the revocation, the stored result
-    // of its first attempt contains the same grant ID.
-    if (revoke_response->keys > 0) is_partly_revoked_ = true;
-    writer().SubmitFollowUp(kv::LeaseRevokeRequest{
-        .id = revoke_response->id, .grant_id = revoke_response->grant_id, .allow_large = true});
-  }
-
-  // Reports a timeout once the lease is partly revoked, because a rejection of the follow-up write
-  // would tell the client that the lease is intact.
-  void Fail(const absl::Status& status) override {
-    const bool is_misleading = is_partly_revoked_ && !absl::IsUnavailable(status);
-    UnaryCall::Fail(is_misleading ? ToStatus(group::Failure::kTimeout) : status);
-  }
-
-  bool is_partly_revoked_ = false;
-};
-
-class LeaseTimeToLiveCall final
-    : public UnaryCall<pb::LeaseTimeToLiveRequest, pb::LeaseTimeToLiveResponse> {
- public:
-  using UnaryCall::UnaryCall;
-
-  void Begin() override {
-    reader().Start(/*linearizable=*/true, request_.keys() ? ReadKind::kRange : ReadKind::kPoint);
-  }
-
- private:
-  // The granted TTL and the keys come from the local state. The remaining TTL comes from the
-  // leader.
-  void Read(const kv::ReadView& view) override {
-    response_.Clear();
-    response_.set_id(request_.id());
-    const auto lease = kv::FindLease(view, request_.id());
-    if (lease.error != kv::Error::kNone) return reader().FailOrRestart(lease.error);
-    if (!lease.response.has_value()) return ReplyLeaseNotFound(view.revision());
-    response_.set_grantedttl(lease.response->ttl);
-    if (request_.keys()) {
-      const bool has_walked = walked_grant_id_ == lease.response->grant_id;
-      if (!has_walked && kv::IsSharded(view.shard_state())) return WalkShards(*lease.response);
-      auto keys = has_walked ? SortedWalkedKeys(reader().limits().max_response_bytes)
-                             : kv::KeysOfLease(view, request_.id(), reader().limits());
-      if (keys.error != kv::Error::kNone) return reader().FailOrRestart(keys.error);
-      for (std::string& key : keys.response) response_.add_keys(std::move(key));
+// Writes `revocation`, and repeats until the lease has no keys left. `has_deleted_keys` tells
+// whether an earlier write of this call has deleted some.
+void RevokeLease(Call& call, const kv::LeaseRevokeRequest& revocation, bool has_deleted_keys) {
+  call.Write(revocation, [&call, has_deleted_keys](const absl::StatusOr<kv::Result>& result) {
+    if (!result.ok()) {
+      // A rejection would tell the client that the lease is intact.
+      const bool is_misleading = has_deleted_keys && !absl::IsUnavailable(result.status());
+      return call.Fail(is_misleading ? ToStatus(group::Failure::kTimeout) : result.status());
     }
-    const cluster::LeaseQuery query{.id = request_.id(), .grant_id = lease.response->grant_id};
-    backend().QueryLease(query, deadline().value(),
-                         [this, revision = view.revision()](const cluster::LeaseOutcome& outcome) {
-                           if (outcome.failure != group::Failure::kNone)
-                             return FailWith(outcome.failure);
-                           if (outcome.result.kind == cluster::LeaseResult::Kind::kNotFound) {
-                             return ReplyLeaseNotFound(revision);
-                           }
-                           response_.set_ttl(outcome.result.ttl_seconds);
-                           Reply(revision);
-                         });
-  }
+    const auto* revoked = std::get_if<kv::LeaseRevokeResponse>(&result->response);
+    if (revoked == nullptr || !revoked->more)
+      return call.Respond(pb::LeaseRevokeResponse(), result->revision);
 
-  kv::RequiredAccess RequiredAccess() const override {
-    return kv::RequiredAccessFor(kv::GetLeaseAction{request_.id(), request_.keys()});
-  }
+    // The grant ID distinguishes this lease from a later one with the same lease ID. The next write
+    // is therefore idempotent and needs no request ID. If the client retries the revocation, the
+    // stored result of its first attempt contains the same grant ID.
+    RevokeLease(call, {.id = revoked->id, .grant_id = revoked->grant_id, .allow_large = true},
+                has_deleted_keys || revoked->keys > 0);
+  });
+}
 
-  void ReplyLeaseNotFound(kv::Revision revision) {
-    response_.Clear();
-    response_.set_id(request_.id());
-    response_.set_ttl(-1);
-    Reply(revision);
-  }
+void LeaseRevoke(Call& call, const pb::LeaseRevokeRequest& request) {
+  // The first write names no grant, because a retry with the same request ID must be identical.
+  RevokeLease(call, {.id = request.id()}, /*has_deleted_keys=*/false);
+}
 
-  // Collects the keys of `lease` from all shards, and then repeats the read.
-  void WalkShards(const kv::Lease& lease) {
-    const auto done = [this](const absl::Status& status) {
-      if (!status.ok()) return Fail(status);
-      ResetDeadline();
-      reader().Start(/*linearizable=*/false, ReadKind::kRange);
-    };
-    walked_grant_id_ = lease.grant_id;
-    walk_ = sharded_calls().NewLeaseKeyWalk(*this, {lease.id, lease.grant_id}, &walked_, done);
-    walk_->Start();
-  }
+void RespondLeaseNotFound(Call& call, int64_t id, kv::Revision revision) {
+  pb::LeaseTimeToLiveResponse response;
+  response.set_id(id);
+  response.set_ttl(-1);
+  call.Respond(std::move(response), revision);
+}
 
-  // Copies the keys, because Read() may run again.
-  kv::ReadResult<std::vector<std::string>> SortedWalkedKeys(size_t max_bytes) const {
-    if (walked_.bytes > max_bytes) return {kv::Error::kResponseTooLarge, {}};
-    std::vector<std::string> keys = walked_.keys;
-    std::ranges::sort(keys);
-    return {.response = std::move(keys)};
-  }
+// The granted TTL and the keys come from the local state. The remaining TTL comes from the leader.
+void LeaseTimeToLive(Call& call, const pb::LeaseTimeToLiveRequest& request) {
+  const ReadOptions options{
+      .access = kv::RequiredAccessFor(kv::GetLeaseAction{request.id(), request.keys()}),
+      .kind = request.keys() ? ReadKind::kRange : ReadKind::kPoint};
+  auto& key_reader = call.Own<LeaseKeyReader>();
+  call.Read(options, [&call, &request, &key_reader](const kv::ReadView& view) {
+    const auto [error, lease] = kv::FindLease(view, request.id());
+    if (error != kv::Error::kNone) return call.reader().FailOrRestart(error);
+    if (!lease.has_value()) return RespondLeaseNotFound(call, request.id(), view.revision());
+    const auto response = std::make_shared<pb::LeaseTimeToLiveResponse>();
+    response->set_id(request.id());
+    response->set_grantedttl(lease->ttl);
+    if (request.keys()) {
+      std::optional<std::vector<std::string>> keys = key_reader.Read(call, view, *lease);
+      if (!keys.has_value()) return;
+      for (std::string& key : *keys) response->add_keys(std::move(key));
+    }
 
-  std::optional<int64_t> walked_grant_id_;
-  ShardedCalls::LeaseKeys walked_;
-  std::unique_ptr<ShardedCalls::Task> walk_;
-};
+    call.backend().QueryLease(
+        {.id = request.id(), .grant_id = lease->grant_id}, call.deadline().value(),
+        [&call, response, revision = view.revision()](const cluster::LeaseOutcome& outcome) {
+          if (outcome.failure != group::Failure::kNone) return call.FailWith(outcome.failure);
+          if (outcome.result.kind == cluster::LeaseResult::Kind::kNotFound)
+            return RespondLeaseNotFound(call, response->id(), revision);
+          response->set_ttl(outcome.result.ttl_seconds);
+          call.Respond(std::move(*response), revision);
+        });
+  });
+}
 
 // Unlike in etcd, the listing is linearizable, so it includes every lease that has been granted.
-class LeaseLeasesCall final : public UnaryCall<pb::LeaseLeasesRequest, pb::LeaseLeasesResponse> {
- public:
-  using UnaryCall::UnaryCall;
-
-  void Begin() override { reader().Start(/*linearizable=*/true, ReadKind::kRange); }
-
- private:
+void LeaseLeases(Call& call, const pb::LeaseLeasesRequest&) {
   static constexpr size_t kLeasesPerPage = 1024;
   static constexpr size_t kBytesPerLease = 64;  // Estimated memory use in the response.
+  const ReadOptions options{.access = kv::RequiredAccessFor(kv::ListLeasesAction()),
+                            .kind = ReadKind::kRange};
+  call.Read(options, [&call](const kv::ReadView& view) {
+    if (auto status = AuthorizeRemoteLeaseKeys(call, view); !status.ok()) return call.Fail(status);
 
-  void Read(const kv::ReadView& view) override {
-    if (const absl::Status status = AuthorizeOtherShards(view); !status.ok()) return Fail(status);
+    ScheduledRead& reader = call.reader();
     pb::LeaseLeasesResponse response;
     for (int64_t last_lease_id = 0;;) {
-      if (reader().limits().is_cancelled()) return reader().FailOrRestart(kv::Error::kCancelled);
+      if (reader.limits().is_cancelled()) return reader.FailOrRestart(kv::Error::kCancelled);
       const auto page = kv::ListLeases(view, last_lease_id, kLeasesPerPage);
-      if (page.error != kv::Error::kNone) return reader().FailOrRestart(page.error);
+      if (page.error != kv::Error::kNone) return reader.FailOrRestart(page.error);
       for (const kv::Lease& lease : page.response) response.add_leases()->set_id(lease.id);
       if (static_cast<size_t>(response.leases_size()) * kBytesPerLease >
-          reader().limits().max_response_bytes) {
-        return reader().FailOrRestart(kv::Error::kResponseTooLarge);
+          reader.limits().max_response_bytes) {
+        return reader.FailOrRestart(kv::Error::kResponseTooLarge);
       }
       if (page.response.size() < kLeasesPerPage) break;
       last_lease_id = page.response.back().id;
     }
-    response_.Swap(&response);
-    Reply(view.revision());
-  }
-  kv::RequiredAccess RequiredAccess() const override {
-    return kv::RequiredAccessFor(kv::ListLeasesAction());
-  }
-
-  // The caller must be allowed to read all keys with a lease, which may be any key of another
-  // shard.
-  absl::Status AuthorizeOtherShards(const kv::ReadView& view) const {
-    if (!kv::IsSharded(view.shard_state())) return absl::OkStatus();
-    kv::RequiredAccess access{.level = kv::RequiredAccess::Level::kAuthenticated};
-    for (const shardpb::Range& range : view.shard_state()->map().ranges()) {
-      if (range.owner() != etcd::kRootShard)
-        access.keys.push_back(
-            {kv::PermissionType::kRead, {range.prefix(), etcd::PrefixEnd(range.prefix())}});
-    }
-    return authorizer().Authorize(access, view, [] { return false; });
-  }
-};
+    call.Respond(std::move(response), view.revision());
+  });
+}
 
 // A LeaseKeepAlive stream. As in etcd, responses are sent in request order. Renewals are processed
 // concurrently, because a client may renew thousands of leases at once.
@@ -466,11 +369,11 @@ class LeaseKeepAliveCall final : public AdmittedCall {
 
 void RegisterLeaseService(const CallRegistry& calls) {
   using enum Method;
-  calls.Add<LeaseGrantCall>(kLeaseGrant);
-  calls.Add<LeaseRevokeCall>(kLeaseRevoke);
-  calls.Add<LeaseTimeToLiveCall>(kLeaseTimeToLive);
-  calls.Add<LeaseLeasesCall>(kLeaseLeases);
-  calls.Add<LeaseKeepAliveCall>(kLeaseKeepAlive);
+  calls.Add(kLeaseGrant, LeaseGrant);
+  calls.Add(kLeaseRevoke, LeaseRevoke);
+  calls.Add(kLeaseTimeToLive, LeaseTimeToLive);
+  calls.Add(kLeaseLeases, LeaseLeases);
+  calls.AddStream<LeaseKeepAliveCall>(kLeaseKeepAlive);
 }
 
 }  // namespace synod::api

@@ -4,12 +4,10 @@
 #include <memory>
 #include <optional>
 #include <string>
-#include <type_traits>
 #include <utility>
 #include <variant>
 #include <vector>
 
-#include "absl/algorithm/container.h"
 #include "absl/base/thread_annotations.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
@@ -24,7 +22,7 @@
 #include "services/api/call/call.h"
 #include "services/api/call/call_audit.h"
 #include "services/api/call/call_load.h"
-#include "services/api/call/shard_waits.h"
+#include "services/api/call/shard_steps.h"
 #include "services/api/call/sharded_calls.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/api/wire/error_table.h"
@@ -49,289 +47,201 @@ std::string FormatAlarm(const kv::Alarm& alarm) {
                       " alarm:", pb::AlarmType_Name(static_cast<pb::AlarmType>(alarm.type)), " ");
 }
 
-class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse> {
- public:
-  using UnaryCall::UnaryCall;
-
-  // Clients learn the current revision from Status, so a member that stands in for the whole
-  // cluster first tries to catch up. Status must work without a quorum, so that may fail.
-  void Begin() override {
-    const bool has_shards = is_sharded() && is_in_root();
-    if ((!is_balanced() && !has_shards) || !backend().has_leader()) return ReadLocalState();
-    const MonotonicTime now = backend().Now();
-    const MonotonicTime end = now + std::min(kMaxCatchUpTime, (deadline().value() - now) / 2);
-    read_gate().Await(client(), end, [=, this](group::Failure failure) {
-      if (failure != group::Failure::kNone || !has_shards) return ReadLocalState();
-      AwaitRevision(*this, kPresentRevision, end,
-                    [this](const RevisionWait&) { ReadLocalState(); });
-    });
+pb::StatusResponse DescribeMember(const Call& call, const kv::ReadView& view) {
+  pb::StatusResponse response;
+  const cluster::NodeStatus status = call.backend().Status();
+  response.set_version(kEtcdVersion);
+  if (!status.leader) {
+    response.add_errors(std::string(MessageOf(etcd::Error::kNoLeader)));
   }
-
- private:
-  static constexpr absl::Duration kMaxCatchUpTime = absl::Seconds(2);
-
-  // Runs on the thread pool for range reads, because the database size depends on all files.
-  void ReadLocalState() { reader().Start(/*linearizable=*/false, ReadKind::kRange); }
-
-  void Read(const kv::ReadView& view) override {
-    const cluster::NodeStatus status = backend().Status();
-    response_.set_version(kEtcdVersion);
-    if (!status.leader) {
-      response_.add_errors(std::string(ToStatus(group::Failure::kNoLeader).message()));
-    }
-    for (const cluster::Member& member : status.members) {
-      if (member.id == status.self) response_.set_islearner(member.non_voting);
-    }
-    response_.set_storageversion(kEtcdVersion);
-    const cluster::DatabaseSize size = backend().Size();
-    response_.set_dbsize(static_cast<int64_t>(size.bytes));
-    response_.set_dbsizeinuse(static_cast<int64_t>(size.in_use_bytes));
-    response_.set_dbsizequota(static_cast<int64_t>(status.db_size_quota_bytes));
-    response_.set_leader(status.leader.value());
-    response_.set_raftindex(status.chosen.value());
-    response_.set_raftterm(status.ballot_round);
-    response_.set_raftappliedindex(status.applied.value());
-    for (const kv::Alarm& alarm : kv::ListAlarms(view, kv::AlarmType::kNone).response.alarms) {
-      response_.add_errors(FormatAlarm(alarm));
-    }
-    if (status.damage.is_state_damaged || status.damage.lost_values > 0 ||
-        status.damage.has_damaged_files) {
-      response_.add_errors("synod: member is damaged; run synodctl doctor");
-    }
-    if (const shardpb::ShardState* state = view.shard_state(); kv::HasStopped(state))
-      response_.add_errors(
-          std::string(etcd::ShardStoppedError(state->name(), state->stop()).message()));
-    response_.mutable_downgradeinfo();  // Always empty because downgrades are not supported.
-    FillHeader(view.revision(), response_.mutable_header());
-    Complete(view.revision());
+  for (const cluster::Member& member : status.members) {
+    if (member.id == status.self) response.set_islearner(member.non_voting);
   }
-  kv::RequiredAccess RequiredAccess() const override {
-    return kv::RequiredAccessFor(kv::ListMembersAction());
+  response.set_storageversion(kEtcdVersion);
+  const cluster::DatabaseSize size = call.backend().Size();
+  response.set_dbsize(static_cast<int64_t>(size.bytes));
+  response.set_dbsizeinuse(static_cast<int64_t>(size.in_use_bytes));
+  response.set_dbsizequota(static_cast<int64_t>(status.db_size_quota_bytes));
+  response.set_leader(status.leader.value());
+  response.set_raftindex(status.chosen.value());
+  response.set_raftterm(status.ballot_round);
+  response.set_raftappliedindex(status.applied.value());
+  for (const kv::Alarm& alarm : kv::ListAlarms(view, kv::AlarmType::kNone).response.alarms) {
+    response.add_errors(FormatAlarm(alarm));
   }
-};
+  if (status.damage.is_state_damaged || status.damage.lost_values > 0 ||
+      status.damage.has_damaged_files) {
+    response.add_errors("synod: member is damaged; run synodctl doctor");
+  }
+  if (const shardpb::ShardState* state = view.shard_state(); kv::HasStopped(state))
+    response.add_errors(
+        std::string(etcd::ShardStoppedError(state->name(), state->stop()).message()));
+  response.mutable_downgradeinfo();  // Always empty because downgrades are not supported.
+  call.FillHeader(view.revision(), response.mutable_header());
+  return response;
+}
+
+// Clients learn the current revision from Status, but it must also work without a quorum.
+void MemberStatus(Call& call, const pb::StatusRequest&) {
+  TryToCatchUp(call, [&call] {
+    // The database size depends on all files, so the read runs on a thread pool.
+    call.Read({.access = kv::RequiredAccessFor(kv::ListMembersAction()),
+               .linearizable = false,
+               .kind = ReadKind::kRange},
+              [&call](const kv::ReadView& view) {
+                call.Complete(DescribeMember(call, view), view.revision());
+              });
+  });
+}
+
+void RespondWithAlarms(Call& call, const pb::AlarmRequest& request, const kv::AlarmResponse& alarms,
+                       kv::Revision revision) {
+  pb::AlarmResponse response;
+  for (const kv::Alarm& alarm : alarms.alarms) FillAlarm(alarm, *response.add_alarms());
+  if (!call.is_sharded()) return call.Respond(std::move(response), revision);
+  call.sharded_calls().RespondWithAlarms(call, request, std::move(response), revision);
+}
 
 // As in etcd, the member ID is not validated, so a caller may activate or deactivate an alarm for
 // any member. GET returns the alarms of all members. Deactivating an inactive alarm returns an
 // empty response.
-//
-// Through a balancer, a call that names no shard also covers the other shards. The root knows only
-// the types of their alarms, so it lists them with member ID 0, and cannot deactivate them.
-class AlarmCall final : public UnaryCall<pb::AlarmRequest, pb::AlarmResponse> {
- public:
-  using UnaryCall::UnaryCall;
+void Alarm(Call& call, const pb::AlarmRequest& request) {
+  if (!pb::AlarmRequest::AlarmAction_IsValid(request.action()) ||
+      !pb::AlarmType_IsValid(request.alarm()))
+    return call.Fail(ToStatus(etcd::Error::kUnknownAlarm));
+  const auto type = static_cast<kv::AlarmType>(request.alarm());  // The enum values match etcd's.
 
-  void Begin() override {
-    if (!pb::AlarmRequest::AlarmAction_IsValid(request_.action()) ||
-        !pb::AlarmType_IsValid(request_.alarm())) {
-      return Fail({absl::StatusCode::kInvalidArgument, "etcdserver: unknown alarm action or type"});
-    }
-    // GET is linearizable to match etcd, which sends it through the Raft log.
-    if (request_.action() == pb::AlarmRequest::GET) return reader().Start(/*linearizable=*/true);
-    kv::AlarmRequest change;
-    change.action = request_.action() == pb::AlarmRequest::ACTIVATE ? kv::AlarmAction::kActivate
-                                                                    : kv::AlarmAction::kDeactivate;
-    change.alarm = {NodeId(request_.memberid()), type()};
-    writer().Submit(change);
+  // GET is linearizable to match etcd, which sends it through the Raft log.
+  if (request.action() == pb::AlarmRequest::GET) {
+    return call.Read({.access = kv::RequiredAccessFor(kv::ListMembersAction())},
+                     [&call, &request, type](const kv::ReadView& view) {
+                       const auto [error, alarms] = kv::ListAlarms(view, type);
+                       if (error != kv::Error::kNone) return call.Fail(ToStatus(error));
+                       RespondWithAlarms(call, request, alarms, view.revision());
+                     });
   }
 
- private:
-  // The enum values match etcd's.
-  kv::AlarmType type() const { return static_cast<kv::AlarmType>(request_.alarm()); }
+  const bool activates = request.action() == pb::AlarmRequest::ACTIVATE;
+  kv::AlarmRequest change;
+  change.action = activates ? kv::AlarmAction::kActivate : kv::AlarmAction::kDeactivate;
+  change.alarm = {NodeId(request.memberid()), type};
+  call.Write(change, [=, &call, &request](const absl::StatusOr<kv::Result>& result) {
+    if (!result.ok()) return call.Fail(result.status());
+    const auto& changed = std::get<kv::AlarmResponse>(result->response);
+    if (activates && type != kv::AlarmType::kNone && changed.alarms.empty())
+      call.RecordLimit(Limit::kAlarms);
+    RespondWithAlarms(call, request, changed, result->revision);
+  });
+}
 
-  void Read(const kv::ReadView& view) override {
-    const kv::ReadResult<kv::AlarmResponse> result = kv::ListAlarms(view, type());
-    if (result.error != kv::Error::kNone) return Fail(ToStatus(result.error));
-    ReplyWith(result.response, view.revision());
-  }
-  kv::RequiredAccess RequiredAccess() const override {
-    return kv::RequiredAccessFor(kv::ListMembersAction());
-  }
-
-  void OnApplied(kv::Result result) override {
-    const auto& response = std::get<kv::AlarmResponse>(result.response);
-    const bool is_activation =
-        request_.action() == pb::AlarmRequest::ACTIVATE && type() != kv::AlarmType::kNone;
-    if (is_activation && response.alarms.empty()) RecordLimit(Limit::kAlarms);
-    ReplyWith(response, result.revision);
-  }
-
-  void ReplyWith(const kv::AlarmResponse& alarms, kv::Revision revision) {
-    for (const kv::Alarm& alarm : alarms.alarms) FillAlarm(alarm, *response_.add_alarms());
-    const bool is_get = request_.action() == pb::AlarmRequest::GET;
-    const bool concerns_shards = is_get || (request_.action() == pb::AlarmRequest::DEACTIVATE &&
-                                            request_.memberid() == 0 && alarms.alarms.empty());
-    if (!concerns_shards || !CoversAllShards()) return Reply(revision);
-    const auto done = [=, this](const absl::StatusOr<shardpb::ListShardsResponse>& list) {
-      absl::Status status = list.status();
-      if (status.ok())
-        status = is_get ? AddAlarmsOf(list->report()) : RejectAlarmsOf(list->report());
-      if (status.ok()) return Reply(revision);
-      Fail(absl::IsUnavailable(status) ? ShardWaitError(*this, status, ChangeState::kNone)
-                                       : status);
-    };
-    backend().sharding()->ListShards({}, deadline().value(), OnLoopOf(*this, done));
-  }
-
-  // A stopped root calls no other shard.
-  bool CoversAllShards() const {
-    return is_sharded() && is_in_root() && is_balanced() && Metadata(etcd::kShardKey).empty() &&
-           !kv::HasStopped(backend().View()->shard_state());
-  }
-
-  // Returns whether `shard` is not the root, and has a requested alarm of type `alarm`. etcd has no
-  // type for a stop, and CORRUPT is the closest.
-  bool HasAlarm(const shardpb::Report::ShardState& shard, pb::AlarmType alarm) const {
-    if (shard.name() == etcd::kRootShard) return false;
-    if (request_.alarm() != pb::NONE && request_.alarm() != alarm) return false;
-    return (alarm == pb::CORRUPT && shard.has_stop()) ||
-           absl::c_linear_search(shard.alarms(), pb::AlarmType_Name(alarm));
-  }
-
-  // Fails if the list would be empty although a shard has not responded.
-  absl::Status AddAlarmsOf(const shardpb::Report& report) {
-    for (const pb::AlarmType alarm : {pb::NOSPACE, pb::CORRUPT}) {
-      if (absl::c_any_of(report.shards(),
-                         [&](const auto& shard) { return HasAlarm(shard, alarm); }))
-        response_.add_alarms()->set_alarm(alarm);
-    }
-    for (const shardpb::Report::ShardState& shard : report.shards()) {
-      if (!response_.alarms().empty() || shard.error().empty() || shard.has_stop()) continue;
-      return absl::UnavailableError(absl::StrCat("synod: shard ", shard.name(),
-                                                 " is unavailable, so its alarms are unknown"));
-    }
-    return absl::OkStatus();
-  }
-
-  absl::Status RejectAlarmsOf(const shardpb::Report& report) const {
-    for (const shardpb::Report::ShardState& shard : report.shards()) {
-      if (!HasAlarm(shard, request_.alarm())) continue;
-      if (shard.has_stop()) return etcd::ShardStoppedError(shard.name(), shard.stop());
-      return absl::FailedPreconditionError(
-          absl::StrCat("synod: the alarm belongs to shard ", shard.name(),
-                       "; run 'synodctl --shard=", shard.name(), " alarm disarm'"));
-    }
-    return absl::OkStatus();
-  }
-};
+void AuditAlarm(const pb::AlarmRequest& request, AuditDetails& details) {
+  details.is_query = request.action() == pb::AlarmRequest::GET;  // Health checks do this often.
+  details.AddMember(request.memberid());
+  details.Add("alarm", pb::AlarmType_Name(request.alarm()));
+  details.Add("change", pb::AlarmRequest::AlarmAction_Name(request.action()));
+}
 
 // Unlike in etcd, defragmentation does not block reads or writes. It stops if the client
-// disconnects, so clients should use a long timeout.
-class DefragmentCall final : public UnaryCall<pb::DefragmentRequest, pb::DefragmentResponse> {
- public:
-  using UnaryCall::UnaryCall;
+// disconnects, so clients should use a long timeout. As in etcd, the response has no header.
+void Defragment(Call& call, const pb::DefragmentRequest&) {
+  // This also keeps a shutdown from waiting for the defragmentation to finish.
+  const auto is_abandoned = std::make_shared<std::atomic<bool>>(false);
+  call.OnAbandon([is_abandoned] { is_abandoned->store(true); });
 
-  void Begin() override { reader().Authorize(/*linearizable=*/true); }
-
-  // Also called when the server shuts down. Shutdown would otherwise have to wait for the
-  // defragmentation to finish.
-  void OnAbandon() override { cancel_flag_->store(true); }
-
- private:
-  // As in etcd, the response has no header.
-  void OnAuthorized() override {
-    backend().Defragment(cancel_flag_, [this](const absl::Status& status) {
-      if (status.ok()) return Complete(backend().View()->revision());
-      Fail({status.code(), absl::StrCat("synod: ", status.message())});
+  call.Authorize({.access = AdminAccess()}, [&call, is_abandoned] {
+    call.backend().Defragment(is_abandoned, [&call](const absl::Status& status) {
+      if (!status.ok())
+        return call.Fail({status.code(), absl::StrCat("synod: ", status.message())});
+      call.Complete(pb::DefragmentResponse(), call.backend().View()->revision());
     });
-  }
+  });
+}
 
-  const std::shared_ptr<std::atomic<bool>> cancel_flag_ =
-      std::make_shared<std::atomic<bool>>(false);
-};
+// Members with consistent data return the same hash for the same revision and compact_revision. The
+// hash cannot be compared with one computed by etcd. The scan stops if the client disconnects.
+ReadOptions HashOptions() {
+  return {.access = AdminAccess(), .linearizable = false, .kind = ReadKind::kFullScan};
+}
 
-// Handles Hash and HashKV. Members with consistent data return the same hash for the same
-// revision and compact_revision. The hash cannot be compared with one computed by etcd. The scan is
-// canceled when the client disconnects.
-template <class Request, class Response>
-class HashCall final : public UnaryCall<Request, Response> {
- public:
-  using UnaryCall<Request, Response>::UnaryCall;
+void Hash(Call& call, const pb::HashRequest&) {
+  call.Read(HashOptions(), [&call](const kv::ReadView& view) {
+    const auto [error, result] = kv::HashStore(view, /*revision=*/0, call.reader().limits());
+    if (error != kv::Error::kNone) return call.reader().FailOrRestart(error);
+    pb::HashResponse response;
+    response.set_hash(result.hash);
+    call.Respond(std::move(response), view.revision());
+  });
+}
 
-  void Begin() override { this->reader().Start(/*linearizable=*/false, ReadKind::kFullScan); }
+void HashKv(Call& call, const pb::HashKVRequest& request) {
+  call.Read(HashOptions(), [&call, &request](const kv::ReadView& view) {
+    const auto [error, result] = kv::HashStore(view, request.revision(), call.reader().limits());
+    if (error != kv::Error::kNone) return call.reader().FailOrRestart(error);
+    pb::HashKVResponse response;
+    response.set_hash(result.hash);
+    response.set_compact_revision(result.compact_revision);
+    response.set_hash_revision(result.revision);
+    call.Respond(std::move(response), view.revision());
+  });
+}
 
- private:
-  void Read(const kv::ReadView& view) override {
-    constexpr bool kIsHashKv = std::is_same_v<Request, pb::HashKVRequest>;
-    kv::Revision revision = 0;  // Last revision to hash. 0 means the latest.
-    if constexpr (kIsHashKv) revision = this->request_.revision();
-    const auto result = kv::HashStore(view, revision, this->reader().limits());
-    if (result.error != kv::Error::kNone) return this->reader().FailOrRestart(result.error);
-    this->response_.set_hash(result.response.hash);
-    if constexpr (kIsHashKv) {
-      this->response_.set_compact_revision(result.response.compact_revision);
-      this->response_.set_hash_revision(result.response.revision);
+// As in etcd, the request must be sent to the leader, and the response is empty.
+void MoveLeader(Call& call, const pb::MoveLeaderRequest& request) {
+  const auto respond = [&call](cluster::TransferOutcome outcome) {
+    switch (outcome) {
+      case cluster::TransferOutcome::kDone:
+        return call.Complete(pb::MoveLeaderResponse(), call.backend().View()->revision());
+      case cluster::TransferOutcome::kNotLeader:
+        return call.Fail(ToStatus(etcd::Error::kNotLeader));
+      case cluster::TransferOutcome::kBadTransferee:
+        return call.Fail(ToStatus(etcd::Error::kBadLeaderTransferee));
+      case cluster::TransferOutcome::kTimeout:
+        return call.Fail(ToStatus(group::Failure::kTimeout));
     }
-    this->Reply(view.revision());
-  }
-};
+  };
+  call.Authorize({.access = AdminAccess()}, [&call, &request, respond] {
+    call.backend().MoveLeader(NodeId(request.targetid()), call.deadline().value(), respond);
+  });
+}
 
-// As in etcd, the request must be sent to the leader.
-class MoveLeaderCall final : public UnaryCall<pb::MoveLeaderRequest, pb::MoveLeaderResponse> {
- public:
-  using UnaryCall::UnaryCall;
+void AuditMoveLeader(const pb::MoveLeaderRequest& request, AuditDetails& details) {
+  details.AddMember(request.targetid());
+}
 
-  void Begin() override { reader().Authorize(/*linearizable=*/true); }
-
- private:
-  // As in etcd, the response is empty.
-  void OnAuthorized() override {
-    const NodeId transferee(request_.targetid());
-    backend().MoveLeader(transferee, deadline().value(), [this](cluster::TransferOutcome outcome) {
-      switch (outcome) {
-        case cluster::TransferOutcome::kDone:
-          return Complete(backend().View()->revision());
-        case cluster::TransferOutcome::kNotLeader:
-          return Fail(ToStatus(errors::kNotLeader));
-        case cluster::TransferOutcome::kBadTransferee:
-          return Fail(ToStatus(errors::kBadLeaderTransferee));
-        case cluster::TransferOutcome::kTimeout:
-          return Fail(ToStatus(group::Failure::kTimeout));
-      }
-    });
-  }
-};
+// etcd downgrades by one minor version at a time.
+absl::Status ValidateDowngradeTarget(const std::string& version) {
+  const std::vector<std::string> parts = absl::StrSplit(version, absl::MaxSplits('.', 3));
+  int numbers[3] = {};
+  bool is_valid = parts.size() == 2 || parts.size() == 3;
+  for (size_t i = 0; is_valid && i < parts.size(); ++i)
+    is_valid = absl::SimpleAtoi(parts[i], &numbers[i]);
+  if (!is_valid) return ToStatus(etcd::Error::kBadDowngradeFormat);
+  const bool is_supported = numbers[0] == kEtcdMajor && numbers[1] == kEtcdMinor - 1;
+  return is_supported ? absl::OkStatus() : ToStatus(etcd::Error::kBadDowngradeTarget);
+}
 
 // Handles the VALIDATE and CANCEL actions as etcd does. ENABLE always fails, because Synod's
 // storage format differs from etcd's.
-class DowngradeCall final : public UnaryCall<pb::DowngradeRequest, pb::DowngradeResponse> {
- public:
-  using UnaryCall::UnaryCall;
-
-  void Begin() override {
-    reader().Authorize(/*linearizable=*/request_.action() != pb::DowngradeRequest::VALIDATE);
-  }
-
- private:
-  void OnAuthorized() override {
-    const bool is_cancel = request_.action() == pb::DowngradeRequest::CANCEL;
-    const bool is_validate = request_.action() == pb::DowngradeRequest::VALIDATE;
-    if (!is_cancel && !is_validate && request_.action() != pb::DowngradeRequest::ENABLE) {
-      return Fail(absl::UnknownError("etcdserver: unknown method"));
+void Downgrade(Call& call, const pb::DowngradeRequest& request) {
+  const bool is_validation = request.action() == pb::DowngradeRequest::VALIDATE;
+  call.Authorize({.access = AdminAccess(), .linearizable = !is_validation}, [&call, &request] {
+    if (!pb::DowngradeRequest::DowngradeAction_IsValid(request.action()))
+      return call.Fail(ToStatus(etcd::Error::kUnknownMethod));
+    if (request.action() != pb::DowngradeRequest::CANCEL) {
+      if (auto status = ValidateDowngradeTarget(request.version()); !status.ok())
+        return call.Fail(status);
     }
-    const absl::Status target_status = is_cancel ? absl::OkStatus() : ValidateTargetVersion();
-    if (!target_status.ok()) return Fail(target_status);
-    if (!is_cancel && !is_validate) {
-      return Fail(
+    if (request.action() == pb::DowngradeRequest::ENABLE) {
+      return call.Fail(
           absl::FailedPreconditionError("synod: downgrade is not supported; copy the keys to an "
                                         "etcd cluster of the target version"));
     }
-    response_.set_version(absl::StrCat(kEtcdMajor, ".", kEtcdMinor));
-    Reply(backend().View()->revision());
-  }
 
-  // etcd downgrades by one minor version at a time.
-  absl::Status ValidateTargetVersion() const {
-    const std::vector<std::string> parts =
-        absl::StrSplit(request_.version(), absl::MaxSplits('.', 3));
-    int numbers[3] = {};
-    bool is_valid = parts.size() == 2 || parts.size() == 3;
-    for (size_t i = 0; is_valid && i < parts.size(); ++i)
-      is_valid = absl::SimpleAtoi(parts[i], &numbers[i]);
-    if (!is_valid) return ToStatus(errors::kBadDowngradeFormat);
-    const bool is_supported = numbers[0] == kEtcdMajor && numbers[1] == kEtcdMinor - 1;
-    return is_supported ? absl::OkStatus() : ToStatus(errors::kBadDowngradeTarget);
-  }
-};
+    pb::DowngradeResponse response;
+    response.set_version(absl::StrCat(kEtcdMajor, ".", kEtcdMinor));
+    call.Respond(std::move(response), call.backend().View()->revision());
+  });
+}
 
 // A backup starts with a linearizable read so that it includes all acknowledged writes. If the
 // caller accepts stale data, the member waits only this long before it sends its local state.
@@ -358,6 +268,8 @@ class SnapshotCall final : public AdmittedCall {
  public:
   using AdmittedCall::AdmittedCall;
 
+  bool is_audited() const override { return true; }
+
  private:
   enum class Phase : uint8_t { kWaiting, kWorking, kEnded };  // kWorking: a worker is active.
 
@@ -368,7 +280,7 @@ class SnapshotCall final : public AdmittedCall {
 
   void OnHalfClose() override {
     if (!IsUtf8(Metadata(etcd::kClientApiVersionKey))) {
-      return End(ToStatus(errors::kInvalidClientApiVersion));
+      return End(ToStatus(etcd::Error::kInvalidClientApiVersion));
     }
     if (options().backups.dir.empty()) {
       return End(absl::UnimplementedError("synod: this member has no backup directory configured"));
@@ -568,14 +480,14 @@ class SnapshotCall final : public AdmittedCall {
 
 void RegisterMaintenanceService(const CallRegistry& calls) {
   using enum Method;
-  calls.Add<StatusCall>(kStatus);
-  calls.Add<AlarmCall>(kAlarm);
-  calls.Add<DefragmentCall>(kDefragment);
-  calls.Add<HashCall<pb::HashRequest, pb::HashResponse>>(kHash);
-  calls.Add<HashCall<pb::HashKVRequest, pb::HashKVResponse>>(kHashKv);
-  calls.Add<MoveLeaderCall>(kMoveLeader);
-  calls.Add<DowngradeCall>(kDowngrade);
-  calls.Add<SnapshotCall>(kSnapshot);
+  calls.Add(kStatus, MemberStatus);
+  calls.Add(kAlarm, Alarm, {.audit = AuditAlarm});
+  calls.Add(kDefragment, Defragment, {.audit = AuditWithoutDetails});
+  calls.Add(kHash, Hash);
+  calls.Add(kHashKv, HashKv);
+  calls.Add(kMoveLeader, MoveLeader, {.audit = AuditMoveLeader});
+  calls.Add(kDowngrade, Downgrade);
+  calls.AddStream<SnapshotCall>(kSnapshot);
 }
 
 }  // namespace synod::api

@@ -2,11 +2,10 @@
 
 #include <algorithm>
 #include <cstdint>
-#include <limits>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
-#include <type_traits>
 #include <utility>
 #include <variant>
 #include <vector>
@@ -26,8 +25,9 @@
 #include "etcd/mvcc.pb.h"
 #include "etcd/watch.pb.h"
 #include "services/api/call/call.h"
-#include "services/api/call/shard_waits.h"
 #include "services/api/locks/candidates.h"
+#include "services/api/locks/queue_placement.h"
+#include "services/api/locks/queue_wait.h"
 #include "services/api/wire/error_table.h"
 #include "services/api/wire/etcd_codec.h"
 #include "services/api/wire/placement_error.h"
@@ -38,106 +38,32 @@
 namespace synod::api {
 namespace {
 
-kv::Placement LocateKeys(const kv::ReadView& view, kv::KeyRange keys, kv::Revision revision = 0) {
-  return view.shard_state() == nullptr ? kv::Placement()
-                                       : kv::Locate(*view.shard_state(), keys, revision);
+// TTL of the lease that is granted if the client does not provide one. The value comes from etcd's
+// client/v3/concurrency/session.go.
+constexpr int64_t kDefaultSessionTtlSeconds = 60;
+
+// The transaction that creates a candidate's key has three copies of the key and one of the value
+// in etcd, and up to twice as many here. The key is the name plus a slash and the lease ID.
+constexpr size_t kLeaseSuffixBytes = 18;
+
+// A candidate withdraws from the queue by deleting its key. If the deletion fails, for example
+// because the cluster has no leader, the candidate retries. By the last attempt, the key's lease
+// has usually expired anyway.
+constexpr int kMaxWithdrawAttempts = 60;
+constexpr absl::Duration kWithdrawRetryInterval = absl::Seconds(1);
+
+// How long a candidate keeps its place after a balancer has abandoned the attempt. By default, a
+// balancer stops retrying after 15 seconds.
+constexpr absl::Duration kResumeGracePeriod = absl::Seconds(20);
+
+watch::WatchRequest WatchForDeletion(std::string key, kv::Revision start_revision) {
+  return {.key = std::move(key), .start_revision = start_revision, .include_puts = false};
 }
 
-// Returns whether this shard has frozen the keys or is their previous owner.
-bool HasFinalRevision(const kv::Placement& placement) {
-  return placement.max_revision != std::numeric_limits<kv::Revision>::max();
-}
+// --- Lock and Campaign ---------------------------------------------------------------------------
 
-// Base class for calls to etcd's Lock and Election services. To wait for other clients, a call
-// registers a watcher instead of blocking a thread. The server's request timeout does not apply to
-// the wait.
-//
-// Thread safety: same as Call. OnChanged() runs on the event loop. So does OnAbandon(), which is
-// called if the client disconnects or the server stops.
-class WaitingCall : public Call {
- public:
-  // `watch_service` must outlive the call.
-  WaitingCall(const LoopEnvironment& environment, Method method, const GrpcCallArgs& args,
-              WatchService* watch_service)
-      : Call(environment, method, args), watch_service_(*watch_service) {}
-
- protected:
-  // Waits for an event that matches any of the requests, then calls OnChanged() with the events
-  // (see ChangeWaitRegistry::Callback). Calls Fail() instead if the client disconnects, the server
-  // stops, or the node loses contact with the cluster. May be called from any thread.
-  void AwaitChange(std::vector<watch::WatchRequest> watch_requests);
-  virtual void OnChanged(const std::string& events);
-
-  // Reports `candidates` to the MoveConflictDetector, now and for as long as the client is waiting.
-  // The client must be authorized to read them.
-  void TrackMoveConflicts(const CandidateRange& candidates);
-
-  // etcd implements Lock and Election on top of an internal client that drops status codes. As a
-  // result, etcd reports rejected requests as UNKNOWN. For compatibility, this method also uses
-  // UNKNOWN, except for transient and internal errors, and for those that concern shards.
-  void Fail(const absl::Status& status) override;
-
-  void OnAbandon() override;
-
- private:
-  WatchService& watch_service_;
-  std::optional<uint64_t> wait_id_;  // ID of the pending wait. Accessed only on the event loop.
-  std::optional<MoveConflictDetector::Source> conflict_source_;
-};
-
-void WaitingCall::AwaitChange(std::vector<watch::WatchRequest> watch_requests) {
-  PostToLoop([this, any_of = std::move(watch_requests)]() mutable {
-    if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
-    ReleaseUploadTurn();  // The wait has no time limit.
-    auto on_change = [this](const absl::Status& status, std::string events) {
-      PostToLoop([this, status, events = std::move(events)] {
-        wait_id_.reset();
-        ResetDeadline();
-        if (absl::IsResourceExhausted(status)) RecordLimit(Limit::kWatchMemory);
-        if (!status.ok()) return Fail(status);
-        OnChanged(events);
-      });
-    };
-    wait_id_ = watch_service_.AwaitChange({client(), std::move(any_of)}, std::move(on_change));
-  });
-}
-
-void WaitingCall::TrackMoveConflicts(const CandidateRange& candidates) {
-  if (conflict_source_.has_value()) return;
-  const auto report = [this, candidates, caller = DescribeCaller()](const auto& scan) {
-    if (!cancelled()) scan->Record(caller, {candidates.keys()});
-  };
-  conflict_source_.emplace(&environment().move_conflict_detector, report);
-  DetectMoveConflicts(candidates.keys());
-}
-
-void WaitingCall::OnChanged(const std::string&) {
-  SYNOD_CHECK(false) << "a call that uses AwaitChange() must override OnChanged()";
-}
-
-void WaitingCall::Fail(const absl::Status& status) {  // Like etcd, maps most errors to UNKNOWN.
-  if (IsPlacementError(status)) return Call::Fail(status);
-  switch (status.code()) {
-    case absl::StatusCode::kUnavailable:
-    case absl::StatusCode::kCancelled:
-    case absl::StatusCode::kResourceExhausted:
-    case absl::StatusCode::kDataLoss:
-    case absl::StatusCode::kInternal:
-      return Call::Fail(status);
-    default:
-      break;
-  }
-  absl::Status unknown = absl::UnknownError(status.message());
-  unknown.SetPayload(rpc::kOutcomePayload, absl::Cord(rpc::FormatOutcome(rpc::OutcomeOf(status))));
-  Call::Fail(unknown);
-}
-
-void WaitingCall::OnAbandon() {
-  if (wait_id_.has_value()) watch_service_.CancelWait(*wait_id_);
-}
-
-// Base class for Lock and Campaign calls. A call joins the queue of candidates for a lock or an
-// election and responds when it reaches the front of the queue.
+// Joins the queue of candidates for a lock or an election, and waits until it is first. The steps
+// appear in the order in which they run.
 //
 // Invariants:
 //   1. The call succeeds only if its key exists and is the oldest in the queue. Both conditions
@@ -156,474 +82,378 @@ void WaitingCall::OnAbandon() {
 //      key to the balancer (see common/etcd/queue_entry.h).
 //   5. If the queue moves to another shard, the call ends with a redirect. The key keeps its place
 //      for the same grace period, so that the call can be repeated at the new owner.
-//
-// Thread safety: same as the base class, WaitingCall.
-class CandidateCall : public WaitingCall {
+class Candidate {
  public:
-  using WaitingCall::WaitingCall;
+  // As in etcd, calls with the same name and lease share a key.
+  struct Options {
+    absl::string_view name;
+    int64_t lease = 0;  // If 0, the call creates a lease.
+    // If null, a new key gets an empty value, and an existing key keeps its value.
+    const std::string* value = nullptr;
+    etcd::Error expiry_error;  // Reported if the key is deleted during the wait.
+    // Must send the response. Receives the revision at which the candidate was found to be first.
+    std::function<void(const Candidate&, kv::Revision)> respond;
+  };
 
- protected:
-  // Joins the queue for `name`. As in etcd, calls with the same name and lease share a key. If
-  // `lease` is 0, the call creates a lease with a TTL of 60 seconds. If `value` is set, it is
-  // written to the key whether or not the key already exists. If `value` is unset, a new key gets
-  // an empty value and an existing key keeps its value. Eventually calls OnGranted() or Fail().
-  void Enqueue(const std::string& name, int64_t lease, std::optional<std::string> value);
+  // The pointers, including those in `options`, must outlive this object.
+  Candidate(Call* call, WatchService* watches, Options options)
+      : call_(*call),
+        options_(std::move(options)),
+        candidates_(options_.name),
+        wait_(call, watches) {
+    own_key_.lease = options_.lease;
+  }
 
-  // Called when the candidate is first in the queue. `revision` is the store revision at which the
-  // queue was checked.
-  virtual void OnGranted(kv::Revision revision) = 0;
-  // Returns the error to report if the key is deleted during the wait, which typically means that
-  // its lease expired.
-  virtual absl::Status SessionExpiredError() const = 0;
+  // Its mod revision is that of this call's write.
+  const kv::KeyValue& own_key() const { return own_key_; }
 
-  // create_revision() is the key's creation revision. enqueue_revision() is the store revision
-  // after this call wrote the key.
-  const std::string& key() const { return key_; }
-  int64_t lease() const { return lease_; }
-  kv::Revision create_revision() const { return create_revision_; }
-  kv::Revision enqueue_revision() const { return enqueue_revision_; }
+  void Start() {
+    if (call_.HasMetadata(etcd::kRequestIdKey)) {
+      return call_.Fail(absl::InvalidArgumentError(
+          "synod: Lock and Campaign do not support synod-request-id; retry with the same lease"));
+    }
+    const size_t value_bytes = options_.value != nullptr ? options_.value->size() : 0;
+    const size_t key_bytes = options_.name.size() + kLeaseSuffixBytes;
+    if (3 * key_bytes + value_bytes > call_.options().max_request_bytes ||
+        6 * key_bytes + 2 * value_bytes > size_t{kRequestBytesLimit}) {
+      call_.RecordLimit(Limit::kRequestSize);
+      return call_.Fail(ToStatus(etcd::Error::kRequestTooLarge));
+    }
 
-  void Fail(const absl::Status& status) final;
+    // The session applies to the write of the key, not to that of the lease.
+    session_ = call_.writer().ExchangeSession(std::nullopt);
+    own_key_.lease == 0 ? GrantLease() : ConfirmQuorum();
+  }
 
  private:
-  kv::TxnRequest BuildEnqueueTxn();  // Also attaches the session to the next write.
-  void RequestLeaseFromRoot();
-  void OnAuthorized() final;
-  void OnApplied(kv::Result result) final;
-  void ReportQueueEntry(int64_t version);  // Must run on the event loop.
-  void Read(const kv::ReadView& view) final;
-  kv::RequiredAccess RequiredAccess() const final { return candidates_->RequiredAccess(); }
-  void OnChanged(const std::string& events) final;
-  void WithdrawAfterGracePeriod(absl::Duration remaining);
-  void Withdraw();
-  // Waits until the key is no longer frozen, and then withdraws it from the shard that owns it.
-  void WithdrawAfterMove();
+  void GrantLease() {
+    // A balancer chooses the ID, so that all of its attempts share one lease.
+    int64_t& lease = own_key_.lease;
+    if (!absl::SimpleAtoi(call_.Metadata(etcd::kLockLeaseKey), &lease) || lease <= 0)
+      lease = static_cast<int64_t>(RandomNumber() >> 1 | 1);  // A random positive lease ID.
+    const int64_t ttl = std::max(kDefaultSessionTtlSeconds, call_.options().min_lease_ttl_seconds);
 
-  std::optional<CandidateRange> candidates_;
-  std::optional<std::string> value_;
-  std::string key_;
-  int64_t lease_ = 0;
+    call_.Write(kv::LeaseGrantRequest{lease, ttl},
+                [this](const absl::StatusOr<kv::Result>& result) {
+                  const bool was_granted_earlier =
+                      session_ && etcd::ErrorOf(result.status()) == etcd::Error::kLeaseExists;
+                  if (!result.ok() && !was_granted_earlier) return call_.Fail(result.status());
+                  call_.PostToLoop([this] { ConfirmQuorum(); });
+                });
+  }
+
+  // An earlier attempt may hold a place in the queue. Without a quorum, this attempt must fail
+  // before it proposes a write whose outcome nobody would learn.
+  void ConfirmQuorum() {
+    if (call_.Metadata(etcd::kAlreadyQueuedKey).empty()) return Enqueue();
+    call_.Authorize({.access = candidates_.RequiredAccess()}, [this] {
+      call_.ResetDeadline();
+      Enqueue();
+    });
+  }
+
+  void Enqueue() {
+    own_key_.key = candidates_.KeyForLease(own_key_.lease);
+    kv::PutRequest put{.key = own_key_.key,
+                       .value = options_.value != nullptr ? *options_.value : "",
+                       .lease = own_key_.lease};
+    kv::TxnRequest txn = TxnIfCreatedAt(0, own_key_.key, put);
+    // If the key already exists, overwrite it. An earlier Lock or Campaign call may still be using
+    // the key. If that call withdraws, the new mod revision prevents it from deleting the key.
+    put.ignore_value = options_.value == nullptr;
+    txn.failure.emplace_back(kv::RangeRequest{.key = own_key_.key, .keys_only = true});
+    txn.failure.emplace_back(std::move(put));
+    RequireWholeQueue(call_, candidates_, txn);
+
+    call_.writer().ExchangeSession(session_);
+    call_.Write(std::move(txn), [this](const absl::StatusOr<kv::Result>& result) {
+      if (!result.ok()) return call_.Fail(result.status());
+      // Every attempt has its own sequence number, so a stored result belongs to some other write.
+      if (result->is_duplicate) return call_.Fail(ToStatus(kv::Error::kRequestIdInUse));
+
+      own_key_.create_revision = own_key_.mod_revision = result->revision;
+      own_key_.version = 1;
+      if (const auto& outcome = std::get<kv::TxnResponse>(result->response); !outcome.succeeded) {
+        const kv::KeyValue& previous = std::get<kv::RangeResponse>(outcome.responses[0]).kvs.at(0);
+        own_key_.create_revision = previous.create_revision;
+        own_key_.version = previous.version + 1;
+      }
+      // From here on, every failure must go through Leave() (invariant 2).
+      call_.PostToLoop([this] {
+        ReportKeyToBalancer();
+        CheckPosition(/*linearizable=*/false);  // This member has applied the write.
+      });
+    });
+  }
+
+  void ReportKeyToBalancer() {
+    if (!session_ || !call_.wants_messages() || own_key_.key.size() > etcd::kMaxQueueEntryKeyBytes)
+      return;
+    mvccpb::KeyValue entry;
+    ToProto(own_key_, entry);
+    entry.clear_lease();
+    HeaderList metadata;
+    metadata.Add(etcd::kQueueEntryKey, absl::Base64Escape(entry.SerializeAsString()),
+                 /*never_index=*/true);
+    call_.SendHeaders(metadata);
+  }
+
+  void CheckPosition(bool linearizable) {
+    const ReadOptions options{.access = candidates_.RequiredAccess(),
+                              .linearizable = linearizable,
+                              .kind = ReadKind::kRange,
+                              .on_error = [this](const absl::Status& status) { Leave(status); }};
+    call_.Read(options, [this](const kv::ReadView& view) {
+      wait_.Announce(candidates_);
+      const absl::StatusOr<kv::Revision> revision = CheckJoinedQueueIsHere(view, candidates_);
+      if (!revision.ok()) return Leave(revision.status());
+      const auto [error, position] =
+          FindQueuePosition(view, candidates_, own_key_, call_.reader().limits());
+      if (error != kv::Error::kNone) return call_.reader().FailOrRestart(error);
+
+      if (!position.own_key_exists) return call_.Fail(ToStatus(options_.expiry_error));
+      if (call_.cancelled()) return Leave(ToStatus(kv::Error::kCancelled));
+      if (!position.predecessor.has_value()) return options_.respond(*this, *revision);
+      AwaitPredecessor(position.predecessor->key, view.revision() + 1);
+    });
+  }
+
+  // The predecessor may have withdrawn instead of finishing, so the position is checked again.
+  void AwaitPredecessor(const std::string& predecessor, kv::Revision start_revision) {
+    wait_.Await({WatchForDeletion(own_key_.key, start_revision),
+                 WatchForDeletion(predecessor, start_revision)},
+                [this](const absl::StatusOr<std::string>& events) {
+                  events.ok() ? CheckPosition(/*linearizable=*/true) : Leave(events.status());
+                });
+  }
+
+  // The remaining steps delete the key of a call that has failed with `status`.
+  void Leave(const absl::Status& status) {
+    SYNOD_CHECK(own_key_.create_revision != 0 && failure_.ok()) << "no key to withdraw";
+    failure_ = status;
+    const bool is_cancelled = call_.cancelled();
+    const bool may_be_retried =
+        session_ && (is_cancelled ? !call_.cancelled_explicitly()
+                                  : rpc::OutcomeOf(status).fault != rpc::Fault::kClient);
+    if (!may_be_retried && (is_cancelled || !IsQueueMoving(status))) return Withdraw();
+
+    // Respond at once, but keep the place for the next attempt (invariants 4 and 5).
+    call_.PostToLoop([this] {
+      call_.AbortWithStatus(failure_);
+      WithdrawAfter(kResumeGracePeriod);
+    });
+  }
+
+  // Waits in short steps, so that it does not delay a shutdown.
+  void WithdrawAfter(absl::Duration delay) {
+    if (call_.environment().stopping) return call_.Fail(failure_);
+    if (delay <= absl::ZeroDuration()) return Withdraw();
+    call_.loop().AddTimer(kWithdrawRetryInterval,
+                          [this, delay] { WithdrawAfter(delay - kWithdrawRetryInterval); });
+  }
+
+  void Withdraw() {
+    call_.DetachFromClient();
+    call_.Write(TxnToWithdraw(own_key_), [this](const absl::StatusOr<kv::Result>& result) {
+      FinishWithdrawal(result.status());
+    });
+  }
+
+  void FinishWithdrawal(const absl::Status& status) {
+    if (IsQueueMoving(status)) {
+      return call_.PostToLoop([this] {
+        call_.AbortWithStatus(failure_);
+        WithdrawAfterMove(
+            call_, own_key_, [this] { Withdraw(); },
+            [this](const absl::Status& remote_status) { FinishWithdrawal(remote_status); });
+      });
+    }
+
+    // Retry only if the client is no longer waiting for a response.
+    const bool should_retry = !status.ok() && call_.cancelled() &&
+                              rpc::OutcomeOf(status).reason != rpc::Reason::kStopping &&
+                              ++withdraw_attempts_ < kMaxWithdrawAttempts;
+    if (!should_retry) return call_.Fail(failure_);
+    call_.PostToLoop(
+        [this] { call_.loop().AddTimer(kWithdrawRetryInterval, [this] { Withdraw(); }); });
+  }
+
+  Call& call_;
+  const Options options_;
+  const CandidateRange candidates_;
+  QueueWait wait_;
   std::optional<kv::SessionWrite> session_;
-  kv::Revision enqueue_revision_ = 0;
-  kv::Revision create_revision_ = 0;     // 0 if this call has no key to delete.
-  std::optional<absl::Status> failure_;  // Status to return after leaving the queue.
+  kv::KeyValue own_key_;  // Has no value. Its revisions are 0 until it has been written.
+  absl::Status failure_;  // The status to return after leaving the queue.
   int withdraw_attempts_ = 0;
 };
 
-// TTL of the lease that is granted if the client does not provide one. The value comes from etcd's
-// client/v3/concurrency/session.go.
-constexpr int64_t kDefaultSessionTtlSeconds = 60;
-
-// The transaction that creates a candidate's key has three copies of the key and one of the value
-// in etcd, and up to twice as many here. The key is the name plus a slash and the lease ID.
-constexpr size_t kLeaseSuffixBytes = 18;
-
-// A candidate withdraws from the queue by deleting its key. If the deletion fails, for example
-// because the cluster has no leader, the candidate retries. By the last attempt, the key's lease
-// has usually expired anyway.
-constexpr int kMaxWithdrawAttempts = 60;
-constexpr absl::Duration kWithdrawRetryInterval = absl::Seconds(1);
-constexpr absl::Duration kFreezePollInterval = absl::Milliseconds(100);
-
-// How long a candidate keeps its place after a balancer has abandoned the attempt. By default, a
-// balancer stops retrying after 15 seconds.
-constexpr absl::Duration kResumeGracePeriod = absl::Seconds(20);
-
-watch::WatchRequest WatchForDeletion(std::string key, kv::Revision start_revision) {
-  return {.key = std::move(key), .start_revision = start_revision, .include_puts = false};
-}
-
-void CandidateCall::Enqueue(const std::string& name, int64_t lease,
-                            std::optional<std::string> value) {
-  candidates_.emplace(name);
-  if (HasMetadata(etcd::kRequestIdKey)) {
-    return Fail(absl::InvalidArgumentError(
-        "synod: Lock and Campaign do not support synod-request-id; retry with the same lease"));
-  }
-  value_ = std::move(value);
-  lease_ = lease;
-  const size_t value_bytes = value_.has_value() ? value_->size() : 0;
-  const size_t key_bytes = name.size() + kLeaseSuffixBytes;
-  if (3 * key_bytes + value_bytes > options().max_request_bytes ||
-      6 * key_bytes + 2 * value_bytes > size_t{kRequestBytesLimit}) {
-    RecordLimit(Limit::kRequestSize);
-    return Fail(ToStatus(errors::kRequestTooLarge));
-  }
-  session_ =
-      writer().ExchangeSession(std::nullopt);  // The session applies to the key, not to the lease.
-  if (lease_ != 0) {
-    if (Metadata(etcd::kAlreadyQueuedKey).empty()) return writer().Submit(BuildEnqueueTxn());
-    return reader().Authorize(/*linearizable=*/true);  // Confirms that there is a quorum.
-  }
-  if (!absl::SimpleAtoi(Metadata(etcd::kLockLeaseKey), &lease_) || lease_ <= 0) {
-    lease_ = static_cast<int64_t>(RandomNumber() >> 1 | 1);  // A random positive lease ID.
-  }
-  if (!is_in_root()) return RequestLeaseFromRoot();
-  writer().Submit(kv::LeaseGrantRequest{
-      lease_, std::max(kDefaultSessionTtlSeconds, options().min_lease_ttl_seconds)});
-}
-
-void CandidateCall::RequestLeaseFromRoot() {
-  shardpb::Request request;
-  request.mutable_grant_lease()->set_lease(lease_);
-  request.mutable_grant_lease()->set_ttl_seconds(kDefaultSessionTtlSeconds);
-  request.mutable_grant_lease()->set_user(authorizer().admitted_principal().user);
-  const auto done = [this](const absl::StatusOr<shardpb::Response>& response) {
-    if (!response.ok())
-      return Fail(ShardWaitError(*this, response.status(), ChangeState::kNotCommitted));
-    reader().Authorize(/*linearizable=*/!Metadata(etcd::kAlreadyQueuedKey).empty());
+void Lock(Call& call, const v3lockpb::LockRequest& request, WatchService* watches) {
+  const auto respond = [&call](const Candidate& holder, kv::Revision revision) {
+    v3lockpb::LockResponse response;
+    response.set_key(holder.own_key().key);
+    call.Respond(std::move(response), revision);
   };
-  backend().sharding()->Call(etcd::kRootShard, std::move(request), BeginRootWait(),
-                             OnLoopOf(*this, done));
+  Candidate::Options options{.name = request.name(),
+                             .lease = request.lease(),
+                             .expiry_error = etcd::Error::kSessionExpired,
+                             .respond = respond};
+  call.Own<Candidate>(&call, watches, std::move(options)).Start();
 }
 
-void CandidateCall::OnAuthorized() {
-  ResetDeadline();
-  writer().Submit(BuildEnqueueTxn());
+void Campaign(Call& call, const v3electionpb::CampaignRequest& request, WatchService* watches) {
+  const auto respond = [&call, &request](const Candidate& winner, kv::Revision) {
+    v3electionpb::CampaignResponse response;
+    v3electionpb::LeaderKey& leader = *response.mutable_leader();
+    leader.set_name(request.name());
+    leader.set_key(winner.own_key().key);
+    leader.set_rev(winner.own_key().create_revision);
+    leader.set_lease(winner.own_key().lease);
+    call.Respond(std::move(response), winner.own_key().mod_revision);
+  };
+  // Unlike here, Campaign succeeds in etcd even if the session has expired.
+  Candidate::Options options{.name = request.name(),
+                             .lease = request.lease(),
+                             .value = &request.value(),
+                             .expiry_error = etcd::Error::kElectionNotLeader,
+                             .respond = respond};
+  call.Own<Candidate>(&call, watches, std::move(options)).Start();
 }
 
-kv::TxnRequest CandidateCall::BuildEnqueueTxn() {
-  key_ = candidates_->KeyForLease(lease_);
-  writer().ExchangeSession(session_);
-  const bool has_value = value_.has_value();
-  kv::PutRequest put{.key = key_, .value = std::move(value_).value_or(""), .lease = lease_};
-  value_.reset();
-  kv::TxnRequest txn = TxnIfCreatedAt(0, key_, put);
-  txn.failure.emplace_back(kv::RangeRequest{.key = key_, .keys_only = true});
-  // If the key already exists, overwrite it. An earlier Lock or Campaign call may still be using
-  // the key. If that call withdraws, the new mod revision prevents it from deleting the key.
-  put.ignore_value = !has_value;
-  txn.failure.emplace_back(std::move(put));
-  if (is_sharded()) {
-    // This range never runs, but it makes the transaction fail unless one shard has the whole
-    // queue.
-    kv::TxnRequest whole_queue;
-    whole_queue.failure.emplace_back(
-        kv::RangeRequest{.key = candidates_->begin, .range_end = candidates_->end});
-    txn.success.emplace_back(std::move(whole_queue));
-  }
-  return txn;
-}
+// --- Unlock, Proclaim and Resign -----------------------------------------------------------------
 
-void CandidateCall::OnApplied(kv::Result result) {
-  if (failure_.has_value()) return WaitingCall::Fail(*failure_);
-  if (std::holds_alternative<kv::LeaseGrantResponse>(result.response)) {
-    return writer().SubmitFollowUp(BuildEnqueueTxn());
-  }
-  // Every attempt has its own sequence number, so a stored result belongs to some other write.
-  if (result.is_duplicate) return Fail(ToStatus(kv::Error::kRequestIdInUse));
-  const auto& txn = std::get<kv::TxnResponse>(result.response);
-  enqueue_revision_ = result.revision;
-  create_revision_ = enqueue_revision_;
-  int64_t version = 1;
-  if (!txn.succeeded) {
-    const kv::KeyValue& previous = std::get<kv::RangeResponse>(txn.responses[0]).kvs.at(0);
-    create_revision_ = previous.create_revision;
-    version = previous.version + 1;
-  }
-  PostToLoop([this, version] {
-    ReportQueueEntry(version);
-    // This node has already applied the transaction, so a serializable read is sufficient.
-    reader().Start(/*linearizable=*/false, ReadKind::kRange);
+void Unlock(Call& call, const v3lockpb::UnlockRequest& request) {
+  kv::DeleteRangeRequest deletion{.key = request.key()};
+  if (const kv::Error error = kv::Validate(deletion); error != kv::Error::kNone)
+    return call.Fail(ToStatus(error));
+
+  call.Write(std::move(deletion), [&call](const absl::StatusOr<kv::Result>& result) {
+    if (!result.ok()) return call.Fail(result.status());
+    call.Respond(v3lockpb::UnlockResponse(), result->revision);
   });
 }
 
-void CandidateCall::ReportQueueEntry(int64_t version) {
-  if (!session_ || !wants_messages() || key_.size() > etcd::kMaxQueueEntryKeyBytes) return;
-  mvccpb::KeyValue entry;
-  entry.set_key(key_);
-  entry.set_create_revision(create_revision_);
-  entry.set_mod_revision(enqueue_revision_);
-  entry.set_version(version);
-  HeaderList metadata;
-  metadata.Add(etcd::kQueueEntryKey, absl::Base64Escape(entry.SerializeAsString()),
-               /*never_index=*/true);
-  SendHeaders(metadata);
-}
-
-void CandidateCall::OnChanged(const std::string&) {
-  reader().Start(/*linearizable=*/true, ReadKind::kRange);
-}
-
-void CandidateCall::Read(const kv::ReadView& view) {
-  TrackMoveConflicts(*candidates_);
-  // The queue was frozen during this call, so its frozen state is recent enough. Candidates thus
-  // keep waiting through a move that is aborted.
-  const kv::Placement placement = LocateKeys(view, candidates_->keys());
-  const bool is_frozen_here =
-      placement.kind == kv::Placement::Kind::kFrozen && HasFinalRevision(placement);
-  if (!placement.is_local() && !is_frozen_here) return Fail(PlacementError(placement));
-  auto position = FindQueuePosition(
-      view, *candidates_, {.key = key_, .create_revision = create_revision_}, reader().limits());
-  if (position.error != kv::Error::kNone) return reader().FailOrRestart(position.error);
-  if (!position.response.own_key_exists) {
-    create_revision_ = 0;
-    return Fail(SessionExpiredError());
-  }
-  const std::optional<kv::KeyValue>& predecessor = position.response.predecessor;
-  if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
-  if (!predecessor.has_value()) return OnGranted(std::min(view.revision(), placement.max_revision));
-  const kv::Revision watch_start_revision = view.revision() + 1;
-  AwaitChange({WatchForDeletion(key_, watch_start_revision),
-               WatchForDeletion(predecessor->key, watch_start_revision)});
-}
-
-void CandidateCall::Fail(const absl::Status& status) {
-  if (session_ && key_.empty() && absl::IsFailedPrecondition(status)) {
-    return writer().SubmitFollowUp(
-        BuildEnqueueTxn());  // An earlier attempt has already granted the lease.
-  }
-  if (create_revision_ == 0) return WaitingCall::Fail(status);
-  if (!failure_.has_value()) {
-    failure_ = status;
-    const bool may_be_retried =
-        session_ && (cancelled() ? !cancelled_explicitly()
-                                 : rpc::OutcomeOf(status).fault != rpc::Fault::kClient);
-    if (!may_be_retried && (cancelled() || !RedirectOf(status))) return Withdraw();
-    return PostToLoop([this] {
-      AbortWithStatus(*failure_);
-      WithdrawAfterGracePeriod(kResumeGracePeriod);
-    });
-  }
-  if (RedirectOf(status)) {
-    return PostToLoop([this] {
-      AbortWithStatus(*failure_);
-      WithdrawAfterMove();
-    });
-  }
-  // The withdrawal failed. Retry only if the client is no longer waiting for a response.
-  const bool is_server_stopping = rpc::OutcomeOf(status).reason == rpc::Reason::kStopping;
-  if (is_server_stopping || !cancelled()) return WaitingCall::Fail(*failure_);
-  ++withdraw_attempts_;
-  if (withdraw_attempts_ >= kMaxWithdrawAttempts) return WaitingCall::Fail(*failure_);
-  PostToLoop([this] { loop().AddTimer(kWithdrawRetryInterval, [this] { Withdraw(); }); });
-}
-
-void CandidateCall::WithdrawAfterGracePeriod(absl::Duration remaining) {
-  if (environment().stopping) return WaitingCall::Fail(*failure_);
-  if (remaining <= absl::ZeroDuration()) return Withdraw();
-  loop().AddTimer(kWithdrawRetryInterval, [this, remaining] {
-    WithdrawAfterGracePeriod(remaining - kWithdrawRetryInterval);
-  });
-}
-
-void CandidateCall::Withdraw() {
-  DetachFromClient();
-  writer().SubmitFollowUp(TxnToWithdraw(
-      {.key = key_, .create_revision = create_revision_, .mod_revision = enqueue_revision_}));
-}
-
-void CandidateCall::WithdrawAfterMove() {
-  if (environment().stopping) return WaitingCall::Fail(*failure_);
-  const kv::Placement placement = LocateKeys(*backend().View(), {key_, ""});
-  if (placement.is_local()) return Withdraw();
-  if (placement.kind == kv::Placement::Kind::kFrozen) {
-    loop().AddTimer(kFreezePollInterval, [this] { WithdrawAfterMove(); });
-    return;
-  }
-  ResetDeadline();
-  shardpb::Request request;
-  request.mutable_withdraw()->set_key(key_);
-  request.mutable_withdraw()->set_create_revision(create_revision_);
-  request.mutable_withdraw()->set_mod_revision(enqueue_revision_);
-  const auto done = [this](const absl::StatusOr<shardpb::Response>& response) {
-    if (!response.ok()) return Fail(ShardWaitError(*this, response.status(), ChangeState::kNone));
-    WaitingCall::Fail(*failure_);
-  };
-  backend().sharding()->Call(etcd::kRootShard, std::move(request), deadline().value(),
-                             OnLoopOf(*this, done));
-}
-
-class LockCall final
-    : public UnaryCall<v3lockpb::LockRequest, v3lockpb::LockResponse, CandidateCall> {
- public:
-  using UnaryCall::UnaryCall;
-
- private:
-  void Begin() override { Enqueue(request_.name(), request_.lease(), std::nullopt); }
-  void OnGranted(kv::Revision revision) override {
-    response_.set_key(key());
-    Reply(revision);
-  }
-  absl::Status SessionExpiredError() const override {
-    return absl::UnknownError("mutex: session is expired");
-  }
-};
-
-class UnlockCall final
-    : public UnaryCall<v3lockpb::UnlockRequest, v3lockpb::UnlockResponse, WaitingCall> {
- public:
-  using UnaryCall::UnaryCall;
-
- private:
-  void Begin() override {
-    kv::DeleteRangeRequest unlock{.key = request_.key()};
-    if (const kv::Error error = kv::Validate(unlock); error != kv::Error::kNone) {
-      return Fail(ToStatus(error));
-    }
-    writer().Submit(std::move(unlock));
-  }
-  void OnApplied(kv::Result result) override { Reply(result.revision); }
-};
-
-absl::Status NotLeaderError() {
-  return absl::UnknownError("election: not leader");
-}
-
-class CampaignCall final : public UnaryCall<v3electionpb::CampaignRequest,
-                                            v3electionpb::CampaignResponse, CandidateCall> {
- public:
-  using UnaryCall::UnaryCall;
-
- private:
-  void Begin() override { Enqueue(request_.name(), request_.lease(), request_.value()); }
-  void OnGranted(kv::Revision) override {
-    v3electionpb::LeaderKey& leader = *response_.mutable_leader();
-    leader.set_name(request_.name());
-    leader.set_key(key());
-    leader.set_rev(create_revision());
-    leader.set_lease(lease());
-    Reply(enqueue_revision());
-  }
-  // This differs from etcd, where Campaign succeeds even if the session has expired.
-  absl::Status SessionExpiredError() const override { return NotLeaderError(); }
-};
-
-kv::Operation ToOperation(const v3electionpb::ProclaimRequest& request) {
+// Runs `operation` only if the leader's key has the creation revision that the request names.
+template <class Request>
+void WriteIfLeader(Call& call, const Request& request, kv::Operation operation,
+                   WriteCallback then) {
   const v3electionpb::LeaderKey& leader = request.leader();
-  return kv::PutRequest{.key = leader.key(),
-                        .value = request.value(),
-                        .lease = leader.lease(),
-                        .ignore_lease = leader.lease() == 0};
-}
-kv::Operation ToOperation(const v3electionpb::ResignRequest& request) {
-  return kv::DeleteRangeRequest{.key = request.leader().key()};
+  if (!request.has_leader()) return then(ToStatus(etcd::Error::kMissingLeaderKey));
+  if (leader.key().empty()) return then(ToStatus(kv::Error::kEmptyKey));
+  if (request.ByteSizeLong() + leader.key().size() > call.options().max_request_bytes)
+    return then(ToStatus(etcd::Error::kRequestTooLarge));
+  call.Write(TxnIfCreatedAt(leader.rev(), leader.key(), std::move(operation)), std::move(then));
 }
 
-// Handles Proclaim and Resign. They modify the key of the election's leader only if its creation
-// revision matches the revision in the request.
-template <class Request, class Response>
-class LeaderKeyCall final : public UnaryCall<Request, Response, WaitingCall> {
- public:
-  using UnaryCall<Request, Response, WaitingCall>::UnaryCall;
+void Proclaim(Call& call, const v3electionpb::ProclaimRequest& request) {
+  const v3electionpb::LeaderKey& leader = request.leader();
+  kv::PutRequest put{.key = leader.key(),
+                     .value = request.value(),
+                     .lease = leader.lease(),
+                     .ignore_lease = leader.lease() == 0};
+  WriteIfLeader(call, request, std::move(put), [&call](const absl::StatusOr<kv::Result>& result) {
+    if (!result.ok()) return call.Fail(result.status());
+    if (!std::get<kv::TxnResponse>(result->response).succeeded)
+      return call.Fail(ToStatus(etcd::Error::kElectionNotLeader));
+    call.Respond(v3electionpb::ProclaimResponse(), result->revision);
+  });
+}
 
- private:
-  void Begin() override {
-    const v3electionpb::LeaderKey& leader = this->request_.leader();
-    if (!this->request_.has_leader()) {
-      return this->Fail(absl::UnknownError("\"leader\" field must be provided"));
-    }
-    if (leader.key().empty()) return this->Fail(ToStatus(kv::Error::kEmptyKey));
-    kv::TxnRequest txn = TxnIfCreatedAt(leader.rev(), leader.key(), ToOperation(this->request_));
-    if (this->request_.ByteSizeLong() + leader.key().size() > this->options().max_request_bytes) {
-      return this->Fail(ToStatus(errors::kRequestTooLarge));
-    }
-    this->writer().Submit(std::move(txn));
-  }
-  void OnApplied(kv::Result result) override {
-    constexpr bool kRequiresLeadership = std::is_same_v<Request, v3electionpb::ProclaimRequest>;
-    if (kRequiresLeadership && !std::get<kv::TxnResponse>(result.response).succeeded) {
-      return this->Fail(NotLeaderError());
-    }
-    this->Reply(result.revision);
-  }
-};
-using ProclaimCall = LeaderKeyCall<v3electionpb::ProclaimRequest, v3electionpb::ProclaimResponse>;
-using ResignCall = LeaderKeyCall<v3electionpb::ResignRequest, v3electionpb::ResignResponse>;
+// Succeeds even if the caller is no longer the leader.
+void Resign(Call& call, const v3electionpb::ResignRequest& request) {
+  WriteIfLeader(call, request, kv::DeleteRangeRequest{.key = request.leader().key()},
+                [&call](const absl::StatusOr<kv::Result>& result) {
+                  if (!result.ok()) return call.Fail(result.status());
+                  call.Respond(v3electionpb::ResignResponse(), result->revision);
+                });
+}
 
-class LeaderCall final
-    : public UnaryCall<v3electionpb::LeaderRequest, v3electionpb::LeaderResponse, WaitingCall> {
- public:
-  using UnaryCall::UnaryCall;
+// --- Leader and Observe --------------------------------------------------------------------------
 
- private:
-  void Begin() override { reader().Start(/*linearizable=*/true, ReadKind::kRange); }
-  kv::RequiredAccess RequiredAccess() const override {
-    return CandidateRange(request_.name()).RequiredAccess();
-  }
-  void Read(const kv::ReadView& view) override {
-    const CandidateRange candidates(request_.name());
-    DetectMoveConflicts(candidates.keys());
-    const kv::Placement placement = LocateKeys(view, candidates.keys());
-    if (!placement.is_local()) return Fail(PlacementError(placement));
-    CandidateResult leader = FindHolder(view, candidates, reader().limits());
-    if (leader.error != kv::Error::kNone) return reader().FailOrRestart(leader.error);
-    if (!leader.response.has_value()) return Fail(absl::UnknownError("election: no leader"));
-    ToProto(*std::move(leader.response), *response_.mutable_kv());
-    Reply(view.revision());
-  }
-};
+void Leader(Call& call, const v3electionpb::LeaderRequest& request) {
+  const auto& candidates = call.Own<CandidateRange>(request.name());
+  const ReadOptions options{.access = candidates.RequiredAccess(), .kind = ReadKind::kRange};
+  call.Read(options, [&call, &candidates](const kv::ReadView& view) {
+    call.DetectMoveConflicts(candidates.keys());
+    if (auto status = CheckQueueIsHere(view, candidates); !status.ok()) return call.Fail(status);
+    auto [error, leader] = FindHolder(view, candidates, call.reader().limits());
+    if (error != kv::Error::kNone) return call.reader().FailOrRestart(error);
+    if (!leader.has_value()) return call.Fail(ToStatus(etcd::Error::kElectionNoLeader));
+
+    v3electionpb::LeaderResponse response;
+    ToProto(*std::move(leader), *response.mutable_kv());
+    call.Respond(std::move(response), view.revision());
+  });
+}
 
 // Streams the leader's current value and each subsequent change. Changes are not queued for a slow
-// client. Instead, the call remembers the next revision to send.
-class ObserveCall final
-    : public UnaryCall<v3electionpb::LeaderRequest, v3electionpb::LeaderResponse, WaitingCall> {
+// client. Instead, the feed remembers the next revision to send.
+class LeaderFeed {
  public:
-  using UnaryCall::UnaryCall;
+  LeaderFeed(Call* call, WatchService* watches, absl::string_view name)
+      : call_(*call), candidates_(name), wait_(call, watches) {}
+
+  void ReadLeader(bool linearizable) {
+    const ReadOptions options{.access = candidates_.RequiredAccess(),
+                              .linearizable = linearizable,
+                              .kind = ReadKind::kRange};
+    call_.Read(options, [this](const kv::ReadView& view) {
+      wait_.Announce(candidates_);
+      kv::Revision revision = ResumeRevision(view);
+      const absl::Status status =
+          CheckQueueIsHere(view, candidates_, revision, std::max(revision, next_revision_));
+      if (!status.ok()) return call_.Fail(status);
+      if (revision == 0) revision = view.revision();
+      auto [error, leader] = FindHolder(view, candidates_, call_.reader().limits(), revision);
+      if (error != kv::Error::kNone) return call_.reader().FailOrRestart(error);
+
+      next_revision_ = revision + 1;
+      leader_key_ = leader.has_value() ? leader->key : "";
+      if (!leader.has_value()) return WatchLeader();
+      mvccpb::KeyValue pair;
+      ToProto(*std::move(leader), pair);
+      std::string message = EncodeResponse(std::move(pair), revision);
+      if (!call_.ReserveResponseMemory(message.size())) return call_.OnResponseDropped();
+      call_.SendChunk(std::move(message), [this] { WatchLeader(); });
+    });
+  }
 
  private:
-  void Begin() override { reader().Start(/*linearizable=*/true, ReadKind::kRange); }
-  kv::RequiredAccess RequiredAccess() const override {
-    return CandidateRange(request_.name()).RequiredAccess();
-  }
-
-  void Read(const kv::ReadView& view) override {
-    const CandidateRange candidates(request_.name());
-    TrackMoveConflicts(candidates);
-    kv::Revision revision = ResumeRevision(view);
-    const kv::Placement placement = LocateKeys(view, candidates.keys(), revision);
-    if (!placement.is_local()) return Redirect(placement, std::max(revision, next_revision_));
-    if (revision == 0) revision = view.revision();
-    CandidateResult leader = FindHolder(view, candidates, reader().limits(), revision);
-    if (leader.error != kv::Error::kNone) return reader().FailOrRestart(leader.error);
-    next_revision_ = revision + 1;
-    leader_key_.clear();
-    if (!leader.response.has_value()) return WatchLeader();
-    leader_key_ = leader.response->key;
-    mvccpb::KeyValue kv;
-    ToProto(*std::move(leader.response), kv);
-    std::string message = EncodeResponse(std::move(kv), revision);
-    if (!ReserveResponseMemory(message.size())) return OnResponseDropped();
-    SendChunk(std::move(message));
-  }
-
   // A stream that a balancer has resumed starts where it left off, unless that revision has been
   // compacted. Returns 0 for the current revision.
   kv::Revision ResumeRevision(const kv::ReadView& view) const {
     kv::Revision revision = 0;
-    const bool can_resume =
-        next_revision_ == 0 && absl::SimpleAtoi(Metadata(etcd::kResumeRevisionKey), &revision) &&
-        revision > 0 && revision >= view.compact_revision() && revision <= view.revision();
+    const bool can_resume = next_revision_ == 0 &&
+                            absl::SimpleAtoi(call_.Metadata(etcd::kResumeRevisionKey), &revision) &&
+                            revision > 0 && revision >= view.compact_revision() &&
+                            revision <= view.revision();
     return can_resume ? revision : 0;
-  }
-
-  // `position` is 0 if the stream starts at the current revision.
-  void Redirect(const kv::Placement& placement, kv::Revision position) {
-    if (position != 0 && HasFinalRevision(placement))
-      position = std::max(position, placement.max_revision + 1);
-    Fail(PlacementError(placement, position));
   }
 
   // Watches the leader's key. If there is no leader, waits for the first candidate.
   void WatchLeader() {
-    if (!leader_key_.empty())
-      return AwaitChange({{.key = leader_key_, .start_revision = next_revision_}});
-    const CandidateRange candidates(request_.name());
-    AwaitChange({{.key = candidates.begin,
-                  .range_end = candidates.end,
-                  .start_revision = next_revision_,
-                  .include_deletes = false}});
+    watch::WatchRequest request{.key = leader_key_, .start_revision = next_revision_};
+    if (leader_key_.empty()) {
+      request.key = candidates_.begin;
+      request.range_end = candidates_.end;
+      request.include_deletes = false;
+    }
+    wait_.Await({std::move(request)}, [this](const absl::StatusOr<std::string>& events) {
+      events.ok() ? SendChanges(*events) : call_.Fail(events.status());
+    });
   }
 
-  void OnChanged(const std::string& events) override {
-    if (!reader().CheckAccess(*backend().View())) return;
+  void SendChanges(const std::string& events) {
+    // The client may have lost its permission during the wait.
+    if (!call_.reader().CheckAccess(*call_.backend().View())) return;
+
+    // The leader is unknown if events were lost or its key was deleted.
     etcdserverpb::WatchResponse changes;
-    const bool has_events = changes.ParseFromString(events) && !changes.events().empty();
-    must_reread_leader_ = !has_events;
+    bool is_leader_known = changes.ParseFromString(events) && !changes.events().empty();
     std::string messages;
     for (mvccpb::Event& event : *changes.mutable_events()) {
-      must_reread_leader_ = event.type() == mvccpb::Event::DELETE;
-      if (must_reread_leader_) break;
+      is_leader_known = event.type() != mvccpb::Event::DELETE;
+      if (!is_leader_known) break;
       const kv::Revision revision = event.kv().mod_revision();
       const bool is_new_leader = leader_key_.empty();
       if (is_new_leader) leader_key_ = event.kv().key();
@@ -631,39 +461,65 @@ class ObserveCall final
       messages += EncodeResponse(std::move(*event.mutable_kv()), revision);
       if (is_new_leader) break;  // The remaining events may belong to other candidates.
     }
-    if (messages.empty()) return OnChunkSent();
-    if (!ReserveResponseMemory(messages.size())) return FailWith(group::Failure::kOverloaded);
-    SendChunk(std::move(messages));
+
+    const auto next = [this, is_leader_known] {
+      is_leader_known ? WatchLeader() : ReadLeader(/*linearizable=*/false);
+    };
+    if (messages.empty()) return next();
+    if (!call_.ReserveResponseMemory(messages.size()))
+      return call_.FailWith(group::Failure::kOverloaded);
+    call_.SendChunk(std::move(messages), next);
   }
 
-  std::string EncodeResponse(mvccpb::KeyValue kv, kv::Revision revision) {
+  std::string EncodeResponse(mvccpb::KeyValue pair, kv::Revision revision) const {
     v3electionpb::LeaderResponse response;
-    FillHeader(revision, response.mutable_header());
-    *response.mutable_kv() = std::move(kv);
+    call_.FillHeader(revision, response.mutable_header());
+    *response.mutable_kv() = std::move(pair);
     return GrpcFrame(response);
   }
 
-  void OnChunkSent() override {
-    if (!std::exchange(must_reread_leader_, false)) return WatchLeader();
-    reader().Start(/*linearizable=*/false, ReadKind::kRange);
-  }
-
-  std::string leader_key_;           // The leader's key. Empty if there is no leader.
-  kv::Revision next_revision_ = 0;   // First revision that has not been sent to the client.
-  bool must_reread_leader_ = false;  // Set if the leader key was deleted or events were lost.
+  Call& call_;
+  const CandidateRange candidates_;
+  QueueWait wait_;
+  std::string leader_key_;          // Empty if there is no leader.
+  kv::Revision next_revision_ = 0;  // First revision that has not been sent to the client.
 };
+
+void Observe(Call& call, const v3electionpb::LeaderRequest& request, WatchService* watches) {
+  call.Own<LeaderFeed>(&call, watches, request.name()).ReadLeader(/*linearizable=*/true);
+}
+
+// etcd implements these services on top of an internal client that drops status codes, so it
+// reports rejected requests as UNKNOWN. Transient and internal errors keep their codes here, and so
+// do redirects.
+absl::Status DropStatusCode(const absl::Status& error) {
+  if (IsPlacementError(error)) return error;
+  switch (error.code()) {
+    case absl::StatusCode::kUnavailable:
+    case absl::StatusCode::kCancelled:
+    case absl::StatusCode::kResourceExhausted:
+    case absl::StatusCode::kDataLoss:
+    case absl::StatusCode::kInternal:
+      return error;
+    default:
+      break;
+  }
+  absl::Status unknown = absl::UnknownError(error.message());
+  unknown.SetPayload(rpc::kOutcomePayload, absl::Cord(rpc::FormatOutcome(rpc::OutcomeOf(error))));
+  return unknown;
+}
 
 }  // namespace
 
 void RegisterLockServices(const CallRegistry& calls, WatchService* watch_service) {
   using enum Method;
-  calls.Add<LockCall>(kLock, watch_service);
-  calls.Add<UnlockCall>(kUnlock, watch_service);
-  calls.Add<CampaignCall>(kCampaign, watch_service);
-  calls.Add<ProclaimCall>(kProclaim, watch_service);
-  calls.Add<LeaderCall>(kLeader, watch_service);
-  calls.Add<ObserveCall>(kObserve, watch_service);
-  calls.Add<ResignCall>(kResign, watch_service);
+  calls.Add(kLock, Lock, {.translate_error = DropStatusCode}, watch_service);
+  calls.Add(kUnlock, Unlock, {.translate_error = DropStatusCode});
+  calls.Add(kCampaign, Campaign, {.translate_error = DropStatusCode}, watch_service);
+  calls.Add(kProclaim, Proclaim, {.translate_error = DropStatusCode});
+  calls.Add(kLeader, Leader, {.translate_error = DropStatusCode});
+  calls.Add(kObserve, Observe, {.translate_error = DropStatusCode}, watch_service);
+  calls.Add(kResign, Resign, {.translate_error = DropStatusCode});
 }
 
 }  // namespace synod::api

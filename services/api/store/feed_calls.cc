@@ -10,7 +10,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
 #include "common/base/status_macros.h"
-#include "services/api/store/store_call.h"
+#include "services/api/store/store_query.h"
 #include "services/api/wire/error_table.h"
 #include "services/store/kv/change_feed.h"
 #include "services/store/kv/lease_reads.h"
@@ -36,10 +36,19 @@ void FillStoreLease(const kv::Lease& lease, storepb::Lease& out) {
 //
 // On a saturated cluster, waiting for a quorum takes longer than writing a page. A cursor that has
 // not caught up therefore carries the result of the alignment, which the next calls reuse.
-class ChangesCall final
-    : public UnaryCall<storepb::ChangesRequest, storepb::ChangesResponse, StoreCall> {
+class ChangesQuery {
  public:
-  using UnaryCall::UnaryCall;
+  ChangesQuery(Call* call, storepb::ChangesRequest* request, StoreReads* reads)
+      : call_(*call), request_(*request), query_(call, reads, [this] {
+          backlog_.reset();  // The shards have changed, so they must be aligned again.
+          Authorize();
+        }) {}
+
+  void Start() {
+    if (!ParseCursor())
+      return call_.Fail(absl::InvalidArgumentError("synod: invalid change cursor"));
+    Authorize();
+  }
 
  private:
   // The first part of a client's continuation.
@@ -49,16 +58,7 @@ class ChangesCall final
   };
 
   size_t page_bytes() const {
-    return std::min(kMaxChangePageBytes, options().memory.one_read() / 4);
-  }
-
-  void Begin() override {
-    if (std::exchange(has_parsed_cursor_, true)) {
-      backlog_.reset();
-    } else if (!ParseCursor()) {
-      return Fail(absl::InvalidArgumentError("synod: invalid change cursor"));
-    }
-    reader().Authorize(/*linearizable=*/!backlog_);
+    return std::min(kMaxChangePageBytes, call_.options().memory.one_read() / 4);
   }
 
   // Removes the Backlog from the request's cursor, and keeps it if this member can use it.
@@ -70,14 +70,14 @@ class ChangesCall final
                           Slot(bytes.ReadFixed<uint64_t>())};
     request_.mutable_from()->set_continuation(std::string(bytes.remaining()));
     if (!bytes.ok() || !kv::IsValidCursor(from)) return false;
-    if (from.revision() + 1 < backlog.revision && backlog.root_slot <= backend().View()->applied())
+    if (from.revision() + 1 < backlog.revision &&
+        backlog.root_slot <= call_.backend().View()->applied())
       backlog_ = backlog;
     return true;
   }
 
-  kv::RequiredAccess RequiredAccess() const override {
-    return request_.has_filter() ? ReadAccessTo(request_.filter().prefix())
-                                 : StoreCall::RequiredAccess();
+  kv::RequiredAccess RequiredAccess() const {
+    return request_.has_filter() ? ReadAccessTo(request_.filter().prefix()) : AdminAccess();
   }
 
   shardpb::ShardMap InvolvedShards(const kv::ReadView& view) const {
@@ -85,22 +85,27 @@ class ChangesCall final
                                  request_.has_from() ? request_.from().revision() : INT64_MAX);
   }
 
-  void OnAuthorized() override {
-    map_ = InvolvedShards(*backend().View());
+  void Authorize() {
+    call_.Authorize({.access = RequiredAccess(), .linearizable = !backlog_},
+                    [this] { AlignShards(); });
+  }
+
+  void AlignShards() {
+    map_ = InvolvedShards(*call_.backend().View());
     if (backlog_) return OnAligned(backlog_->revision);
     std::vector<std::string> shards;
     for (const shardpb::Shard& shard : map_.shards()) shards.push_back(shard.name());
-    Align(std::move(shards), [this](kv::Revision revision) { OnAligned(revision); });
+    query_.Align(std::move(shards), [this](kv::Revision revision) { OnAligned(revision); });
   }
 
   void OnAligned(kv::Revision revision) {
     if (const kv::Revision last = request_.filter().last_revision(); last > 0)
       revision = std::min(revision, last);
     response_.set_current_revision(revision);
-    response_.set_time_ms(absl::ToUnixMillis(environment().ClusterTime()));
+    response_.set_time_ms(absl::ToUnixMillis(call_.environment().ClusterTime()));
     const storepb::ChangeCursor& from = request_.from();
     if (from.revision() > revision - (from.continuation().empty() ? 0 : 1))
-      return Fail(ToStatus(kv::Error::kFutureRevision));
+      return call_.Fail(ToStatus(kv::Error::kFutureRevision));
     if (!request_.has_from() || from.revision() == revision) {
       response_.mutable_to()->set_revision(revision);
       return OnPages({});
@@ -114,13 +119,14 @@ class ChangesCall final
     // the client has caught up.
     page.set_last_revision(backlog_ ? revision - 1 : revision);
     page.set_max_bytes(page_bytes() / std::clamp(map_.shards_size(), 1, kMaxChangePageParts));
-    Requests requests = {{etcd::kRootShard, request}};
+    StoreQuery::Requests requests = {{etcd::kRootShard, request}};
     for (const shardpb::Shard& shard : map_.shards()) requests[shard.name()] = request;
-    ReadFromShards(std::move(requests),
-                   [this](Responses responses) { OnPages(std::move(responses)); });
+    query_.ReadFromShards(std::move(requests), [this](StoreQuery::Responses responses) {
+      OnPages(std::move(responses));
+    });
   }
 
-  void OnPages(Responses responses) {
+  void OnPages(StoreQuery::Responses responses) {
     for (auto& [shard, response] : responses) {
       const auto& page = pages_.emplace_back(std::move(*response.mutable_change_page()));
       if (!page.has_to() || !kv::IsValidCursor(page.to()) ||
@@ -128,35 +134,37 @@ class ChangesCall final
           page.changes_size() != page.keeps_value_size() ||
           page.changes_size() != page.earliest_times_ms_size() ||
           page.changes_size() != page.latest_times_ms_size()) {
-        return Fail(absl::InternalError("synod: a shard sent a malformed response"));
+        return call_.Fail(absl::InternalError("synod: a shard sent a malformed response"));
       }
     }
     // The view must be newer than the alignment. See Backlog::root_slot.
-    ResetDeadline();
-    reader().Start(/*linearizable=*/!backlog_ && kv::IsSharded(backend().View()->shard_state()),
-                   ReadKind::kRange);
+    call_.ResetDeadline();
+    call_.Read({.access = RequiredAccess(),
+                .linearizable = !backlog_ && kv::IsSharded(call_.backend().View()->shard_state()),
+                .kind = ReadKind::kRange},
+               [this](const kv::ReadView& view) { MergePages(view); });
   }
 
-  void Read(const kv::ReadView& view) override {
+  void MergePages(const kv::ReadView& view) {
     std::vector<shardpb::ChangePage> pages = std::exchange(pages_, {});
     if (!kv::HasShardsOf(map_, InvolvedShards(view))) {
       response_.Clear();
-      return loop().Post([this] { Restart(); });
+      return call_.loop().Post([this] { query_.Restart(); });
     }
     if (!pages.empty()) {
       if (kv::MayLackShardHistory(view, request_.from().revision()))
-        return Fail(ToStatus(kv::Error::kCompacted));
+        return call_.Fail(ToStatus(kv::Error::kCompacted));
       kv::MergeChangePages(std::move(pages), page_bytes(), response_);
       if (response_.to().revision() < response_.current_revision())
         AddToCursor(backlog_.value_or(Backlog{response_.current_revision(), view.applied()}));
     }
     response_.set_compact_revision(std::max<kv::Revision>(view.compact_revision(), 0));
-    if (request_.has_filter()) return Respond(response_, view.revision());
+    if (request_.has_filter()) return RespondToQuery(call_, response_, view.revision());
     if (const kv::Error error = SetLeases(view); error != kv::Error::kNone)
-      return reader().FailOrRestart(error);
+      return call_.reader().FailOrRestart(error);
     if (const kv::Error error = CheckHistory(view); error != kv::Error::kNone)
-      return reader().FailOrRestart(error);
-    response_.set_cluster_uuid(backend().Status().cluster_uuid.ToString());
+      return call_.reader().FailOrRestart(error);
+    response_.set_cluster_uuid(call_.backend().Status().cluster_uuid.ToString());
     response_.set_auth_digest(request_.auth_digest());
     if (!backlog_ || request_.auth_digest().empty())
       SetAuth(view.auth());  // The view may be stale.
@@ -164,7 +172,7 @@ class ChangesCall final
     response_.set_shard_map_version(std::max(map.version(), request_.shard_map_version()));
     if (map.version() > request_.shard_map_version())
       response_.set_shard_map(map.SerializeAsString());
-    Respond(response_, view.revision());
+    RespondToQuery(call_, response_, view.revision());
   }
 
   void AddToCursor(const Backlog& backlog) {
@@ -175,19 +183,20 @@ class ChangesCall final
   }
 
   kv::Error CheckHistory(const kv::ReadView& view) {
-    return view.ReadVersions(reader().limits(), [&](const kv::Versions& versions) -> absl::Status {
-      kv::HistoryMark mark = {request_.history_mark().revision(),
-                              request_.history_mark().time_ms()};
-      ASSIGN_OR_RETURN(const bool was_rolled_back, kv::WasRolledBack(versions, mark));
-      // The member that serves the next page of a backlog may have only Backlog::root_slot.
-      if (!backlog_ && !was_rolled_back) {
-        ASSIGN_OR_RETURN(mark, kv::AdvanceHistoryMark(versions, mark));
-      }
-      response_.set_was_rolled_back(was_rolled_back);
-      response_.mutable_history_mark()->set_revision(mark.revision);
-      response_.mutable_history_mark()->set_time_ms(mark.time_ms);
-      return absl::OkStatus();
-    });
+    return view.ReadVersions(
+        call_.reader().limits(), [&](const kv::Versions& versions) -> absl::Status {
+          kv::HistoryMark mark = {request_.history_mark().revision(),
+                                  request_.history_mark().time_ms()};
+          ASSIGN_OR_RETURN(const bool was_rolled_back, kv::WasRolledBack(versions, mark));
+          // The member that serves the next page of a backlog may have only Backlog::root_slot.
+          if (!backlog_ && !was_rolled_back) {
+            ASSIGN_OR_RETURN(mark, kv::AdvanceHistoryMark(versions, mark));
+          }
+          response_.set_was_rolled_back(was_rolled_back);
+          response_.mutable_history_mark()->set_revision(mark.revision);
+          response_.mutable_history_mark()->set_time_ms(mark.time_ms);
+          return absl::OkStatus();
+        });
   }
 
   kv::Error SetLeases(const kv::ReadView& view) {
@@ -195,7 +204,7 @@ class ChangesCall final
     std::set<int64_t> ids;
     for (const mvccpb::KeyValue& change : response_.changes()) {
       if (change.lease() == 0 || !ids.insert(change.lease()).second) continue;
-      if (reader().limits().is_cancelled()) return kv::Error::kCancelled;
+      if (call_.reader().limits().is_cancelled()) return kv::Error::kCancelled;
       const auto [error, lease] = kv::FindLease(view, change.lease());
       if (error != kv::Error::kNone) return error;
       if (lease) FillStoreLease(*lease, *response_.add_leases());
@@ -213,33 +222,34 @@ class ChangesCall final
     response_.set_auth_store(exported.Encode());
   }
 
-  bool has_parsed_cursor_ = false;
+  Call& call_;
+  storepb::ChangesRequest& request_;
+  StoreQuery query_;
+  storepb::ChangesResponse response_;
   std::optional<Backlog> backlog_;
   shardpb::ShardMap map_;  // InvolvedShards() before the alignment.
   std::vector<shardpb::ChangePage> pages_;
 };
 
-class ListLeasesCall final
-    : public UnaryCall<storepb::ListLeasesRequest, storepb::ListLeasesResponse> {
- public:
-  using UnaryCall::UnaryCall;
+void Changes(Call& call, storepb::ChangesRequest& request, StoreReads* reads) {
+  call.Own<ChangesQuery>(&call, &request, reads).Start();
+}
 
- private:
-  void Begin() override { reader().Start(/*linearizable=*/true, ReadKind::kRange); }
+void ListLeases(Call& call, const storepb::ListLeasesRequest& request) {
+  const size_t limit =
+      request.limit() == 0 ? kDefaultLeasesPerPage : std::min(request.limit(), kMaxLeasesPerPage);
+  const ReadOptions options{.access = AdminAccess(), .kind = ReadKind::kRange};
+  call.Read(options, [&call, &request, limit](const kv::ReadView& view) {
+    auto [error, leases] = kv::ListLeases(view, request.after_id(), limit + 1);
+    if (error != kv::Error::kNone) return call.reader().FailOrRestart(error);
 
-  void Read(const kv::ReadView& view) override {
-    const size_t limit = request_.limit() == 0 ? kDefaultLeasesPerPage
-                                               : std::min(request_.limit(), kMaxLeasesPerPage);
-    auto [error, leases] = kv::ListLeases(view, request_.after_id(), limit + 1);
-    if (error != kv::Error::kNone) return reader().FailOrRestart(error);
-    response_.set_more(leases.size() > limit);
-    if (response_.more()) leases.pop_back();
-    for (const kv::Lease& lease : leases) FillStoreLease(lease, *response_.add_leases());
-    if (ReserveResponseMemory(response_.ByteSizeLong())) return Complete(view.revision());
-    DropResponse();
-    OnResponseDropped();
-  }
-};
+    storepb::ListLeasesResponse response;
+    response.set_more(leases.size() > limit);
+    if (response.more()) leases.pop_back();
+    for (const kv::Lease& lease : leases) FillStoreLease(lease, *response.add_leases());
+    call.Respond(std::move(response), view.revision());
+  });
+}
 
 }  // namespace
 
@@ -257,8 +267,8 @@ ShardResult ReadShardChanges(const shardpb::Request& request, const kv::ReadView
 }
 
 void RegisterFeedCalls(const CallRegistry& calls, StoreReads* reads) {
-  calls.Add<ChangesCall>(Method::kChanges, reads);
-  calls.Add<ListLeasesCall>(Method::kListLeases);
+  calls.Add(Method::kChanges, Changes, {}, reads);
+  calls.Add(Method::kListLeases, ListLeases);
 }
 
 }  // namespace synod::api

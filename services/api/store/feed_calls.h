@@ -4,7 +4,7 @@
 #ifndef SYNOD_SERVICES_API_STORE_FEED_CALLS_H_
 #define SYNOD_SERVICES_API_STORE_FEED_CALLS_H_
 
-#include "services/api/call/admitted_call.h"
+#include "services/api/call/registry.h"
 #include "services/api/store/store_reads.h"
 
 namespace synod::api {

@@ -132,29 +132,28 @@ absl::Status TimeTooOldError(int64_t time_ms, absl::Span<const kv::TimeMark> mar
 }
 
 // Reads one page of a key's versions from the shard that owned the key at the requested revision.
-class HistoryCall final
-    : public UnaryCall<storepb::HistoryRequest, storepb::HistoryResponse, StoreCall> {
+class HistoryQuery {
  public:
-  using UnaryCall::UnaryCall;
+  HistoryQuery(Call* call, const storepb::HistoryRequest* request, StoreReads* reads)
+      : call_(*call), request_(*request), query_(call, reads, [this] { Start(); }) {}
+
+  void Start() {
+    call_.Authorize({.access = kv::RequiredAccessFor(kv::RangeRequest{.key = request_.key()})},
+                    [this] {
+                      if (request_.key().empty()) return call_.Fail(ToStatus(kv::Error::kEmptyKey));
+                      ReadPage(request_.revision());
+                    });
+  }
 
  private:
-  kv::RequiredAccess RequiredAccess() const override {
-    return kv::RequiredAccessFor(kv::RangeRequest{.key = request_.key()});
-  }
-
-  void OnAuthorized() override {
-    if (request_.key().empty()) return Fail(ToStatus(kv::Error::kEmptyKey));
-    ReadPage(request_.revision());
-  }
-
   void ReadPage(kv::Revision revision) {
-    const auto view = backend().View();
+    const auto view = call_.backend().View();
     const std::string shard(
         etcd::ShardFor(etcd::FindRange(ShardMapOf(*view), request_.key()), revision));
     shardpb::Request request;
     *request.mutable_history() = request_;
     request.mutable_history()->set_revision(revision);
-    ReadFromShards(shard, std::move(request), [this, shard](shardpb::Response response) {
+    query_.ReadFromShards(shard, std::move(request), [this, shard](shardpb::Response response) {
       response_ = std::move(*response.mutable_history());
       if (response_.versions().empty()) {
         // The key has not changed since its range moved.
@@ -163,7 +162,7 @@ class HistoryCall final
                  oldest().kv().mod_revision() < response_.compact_revision()) {
         return DateOldestVersion();
       }
-      Respond(response_, backend().View()->revision());
+      RespondToQuery(call_, response_, call_.backend().View()->revision());
     });
   }
 
@@ -171,43 +170,56 @@ class HistoryCall final
   void DateOldestVersion() {
     shardpb::Request request;
     request.set_time_of_revision(oldest().kv().mod_revision());
-    ReadFromShards(etcd::kRootShard, std::move(request), [this](const shardpb::Response& response) {
-      oldest().set_time_ms(response.time_ms());
-      if (response.time_ms() != 0) oldest().clear_is_recent();
-      Respond(response_, backend().View()->revision());
-    });
+    query_.ReadFromShards(etcd::kRootShard, std::move(request),
+                          [this](const shardpb::Response& response) {
+                            oldest().set_time_ms(response.time_ms());
+                            if (response.time_ms() != 0) oldest().clear_is_recent();
+                            RespondToQuery(call_, response_, call_.backend().View()->revision());
+                          });
   }
 
   storepb::HistoryResponse::Version& oldest() { return *response_.mutable_versions()->rbegin(); }
+
+  Call& call_;
+  const storepb::HistoryRequest& request_;
+  StoreQuery query_;
+  storepb::HistoryResponse response_;
 };
+
+void History(Call& call, const storepb::HistoryRequest& request, StoreReads* reads) {
+  call.Own<HistoryQuery>(&call, &request, reads).Start();
+}
 
 // Converts a time to a revision. The first round finds the highest revision that any shard had
 // reached by then. Later rounds lower it until it excludes every later write to the prefix.
-class RevisionAtCall final
-    : public UnaryCall<storepb::RevisionAtRequest, storepb::RevisionAtResponse, StoreCall> {
+class RevisionAtQuery {
  public:
-  using UnaryCall::UnaryCall;
+  RevisionAtQuery(Call* call, const storepb::RevisionAtRequest* request, StoreReads* reads)
+      : call_(*call), request_(*request), query_(call, reads, [this] { Start(); }) {}
+
+  void Start() {
+    call_.Authorize({.access = ReadAccessTo(request_.prefix())}, [this] { FindHighestRevision(); });
+  }
 
  private:
-  kv::RequiredAccess RequiredAccess() const override { return ReadAccessTo(request_.prefix()); }
-
-  void OnAuthorized() override {
-    now_ms_ = absl::ToUnixMillis(environment().ClusterTime());
+  void FindHighestRevision() {
+    now_ms_ = absl::ToUnixMillis(call_.environment().ClusterTime());
     if (request_.time_ms() > now_ms_ + kMaxClientClockLeadMs) {
-      return Fail(absl::InvalidArgumentError(
+      return call_.Fail(absl::InvalidArgumentError(
           absl::StrCat("synod: ", FormatUtcMillis(request_.time_ms()),
                        " is in the future; the cluster's time is ", FormatUtcMillis(now_ms_))));
     }
-    ReadFromShards(RequestsFor(/*max_revision=*/0), [this](const Responses& responses) {
-      kv::Revision highest = 1;
-      for (const auto& [shard, response] : responses)
-        highest = std::max(highest, response.revision_at().revision());
-      FindRevisionUpTo(highest);
-    });
+    query_.ReadFromShards(RequestsFor(/*max_revision=*/0),
+                          [this](const StoreQuery::Responses& responses) {
+                            kv::Revision highest = 1;
+                            for (const auto& [shard, response] : responses)
+                              highest = std::max(highest, response.revision_at().revision());
+                            FindRevisionUpTo(highest);
+                          });
   }
 
-  Requests RequestsFor(kv::Revision max_revision) {
-    const auto view = backend().View();
+  StoreQuery::Requests RequestsFor(kv::Revision max_revision) {
+    const auto view = call_.backend().View();
     const shardpb::ShardMap& map = ShardMapOf(*view);
     shardpb::Request request;
     shardpb::RevisionAtRequest& part = *request.mutable_revision_at();
@@ -215,7 +227,7 @@ class RevisionAtCall final
     part.set_map_version(map.version());
     part.set_now_ms(now_ms_);
     part.set_max_revision(max_revision);
-    Requests requests;
+    StoreQuery::Requests requests;
     for (const etcd::ShardSegment& segment :
          etcd::SplitAtRanges(map, request_.prefix(), etcd::PrefixEnd(request_.prefix()))) {
       for (const kv::Revision revision : {kv::Revision{0}, PreviousOwnerRevision(segment.range)})
@@ -226,25 +238,34 @@ class RevisionAtCall final
 
   // If the shards disagree, another round finds the writes that the lowest revision omits.
   void FindRevisionUpTo(kv::Revision max_revision) {
-    ReadFromShards(RequestsFor(max_revision), [this](const Responses& responses) {
-      response_ = responses.begin()->second.revision_at();
-      bool is_unanimous = true;
-      for (const auto& [shard, response] : responses) {
-        const storepb::RevisionAtResponse& bound = response.revision_at();
-        is_unanimous &= bound.revision() == response_.revision();
-        response_.set_revision(std::min(response_.revision(), bound.revision()));
-        response_.set_time_ms(std::min(response_.time_ms(), bound.time_ms()));
-        response_.set_uncertain_revision(
-            std::max(response_.uncertain_revision(), bound.uncertain_revision()));
-        if (bound.is_provisional()) response_.set_is_provisional(true);
-      }
-      if (!is_unanimous) return FindRevisionUpTo(response_.revision());
-      Respond(response_, backend().View()->revision());
-    });
+    query_.ReadFromShards(
+        RequestsFor(max_revision), [this](const StoreQuery::Responses& responses) {
+          response_ = responses.begin()->second.revision_at();
+          bool is_unanimous = true;
+          for (const auto& [shard, response] : responses) {
+            const storepb::RevisionAtResponse& bound = response.revision_at();
+            is_unanimous &= bound.revision() == response_.revision();
+            response_.set_revision(std::min(response_.revision(), bound.revision()));
+            response_.set_time_ms(std::min(response_.time_ms(), bound.time_ms()));
+            response_.set_uncertain_revision(
+                std::max(response_.uncertain_revision(), bound.uncertain_revision()));
+            if (bound.is_provisional()) response_.set_is_provisional(true);
+          }
+          if (!is_unanimous) return FindRevisionUpTo(response_.revision());
+          RespondToQuery(call_, response_, call_.backend().View()->revision());
+        });
   }
 
+  Call& call_;
+  const storepb::RevisionAtRequest& request_;
+  StoreQuery query_;
+  storepb::RevisionAtResponse response_;
   int64_t now_ms_ = 0;
 };
+
+void RevisionAt(Call& call, const storepb::RevisionAtRequest& request, StoreReads* reads) {
+  call.Own<RevisionAtQuery>(&call, &request, reads).Start();
+}
 
 }  // namespace
 
@@ -329,8 +350,8 @@ ShardResult ReadTimeOfRevision(const shardpb::Request& request, const kv::ReadVi
 }
 
 void RegisterHistoryCalls(const CallRegistry& calls, StoreReads* reads) {
-  calls.Add<HistoryCall>(Method::kHistory, reads);
-  calls.Add<RevisionAtCall>(Method::kRevisionAt, reads);
+  calls.Add(Method::kHistory, History, {}, reads);
+  calls.Add(Method::kRevisionAt, RevisionAt, {}, reads);
 }
 
 }  // namespace synod::api

@@ -5,7 +5,8 @@
 #ifndef SYNOD_SERVICES_API_STORE_HISTORY_CALLS_H_
 #define SYNOD_SERVICES_API_STORE_HISTORY_CALLS_H_
 
-#include "services/api/store/store_call.h"
+#include "services/api/call/registry.h"
+#include "services/api/store/store_query.h"
 
 namespace synod::api {
 

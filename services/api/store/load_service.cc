@@ -28,38 +28,28 @@ void AddOwners(const shardpb::ShardMap& map, storepb::LoadResponse::Entry& entry
   for (const std::string& owner : owners) entry.add_shards(owner);
 }
 
-class LoadCall final : public UnaryCall<storepb::LoadRequest, storepb::LoadResponse, StoreCall> {
- public:
-  LoadCall(const LoopEnvironment& environment, Method method, const GrpcCallArgs& args,
-           StoreReads* reads, LoadService* service)
-      : UnaryCall(environment, method, args, reads), service_(*service) {}
-
- private:
-  void OnAuthorized() override {
-    if (!storepb::LoadRequest::Dimension_IsValid(request_.by()))
-      return Fail(absl::InvalidArgumentError("synod: unknown dimension of load"));
-    if (request_.prefix().size() > LoadSketch::kMaxNameBytes) {
-      return Fail(absl::InvalidArgumentError(
-          absl::StrCat("synod: the prefix is too long (", request_.prefix().size(),
-                       " bytes, limit ", LoadSketch::kMaxNameBytes, ")")));
+void Load(Call& call, storepb::LoadRequest& request, LoadService* service) {
+  const auto respond = [&call, &request](absl::StatusOr<storepb::LoadResponse> response) {
+    if (!response.ok()) return call.Fail(response.status());
+    const std::shared_ptr<const kv::ReadView> view = call.backend().View();
+    if (request.by() == storepb::LoadRequest::PREFIX && kv::IsSharded(view->shard_state())) {
+      for (auto& entry : *response->mutable_entries()) AddOwners(ShardMapOf(*view), entry);
     }
-    request_.DiscardUnknownFields();  // The request is forwarded.
-    service_.Collect(request_, deadline().value(),
-                     OnLoopOf(*this, std::bind_front(&LoadCall::OnCollected, this)));
-  }
+    RespondToQuery(call, *response, view->revision());
+  };
 
-  void OnCollected(absl::StatusOr<storepb::LoadResponse> result) {
-    if (!result.ok()) return Fail(result.status());
-    response_ = *std::move(result);
-    const std::shared_ptr<const kv::ReadView> view = backend().View();
-    if (request_.by() == storepb::LoadRequest::PREFIX && kv::IsSharded(view->shard_state())) {
-      for (auto& entry : *response_.mutable_entries()) AddOwners(ShardMapOf(*view), entry);
+  call.Authorize({.access = AdminAccess()}, [=, &call, &request] {
+    if (!storepb::LoadRequest::Dimension_IsValid(request.by()))
+      return call.Fail(absl::InvalidArgumentError("synod: unknown dimension of load"));
+    if (request.prefix().size() > LoadSketch::kMaxNameBytes) {
+      return call.Fail(absl::InvalidArgumentError(
+          absl::StrCat("synod: the prefix is too long (", request.prefix().size(), " bytes, limit ",
+                       LoadSketch::kMaxNameBytes, ")")));
     }
-    Respond(response_, view->revision());
-  }
-
-  LoadService& service_;
-};
+    request.DiscardUnknownFields();  // The request is forwarded.
+    service->Collect(request, call.deadline().value(), OnLoopOf(call, respond));
+  });
+}
 
 }  // namespace
 
@@ -81,8 +71,8 @@ struct LoadService::Collection {
   std::atomic<int> pending_count{1};  // Includes Collect() itself.
 };
 
-LoadService::LoadService(const CallEnvironment* environment, StoreReads* reads)
-    : environment_(*environment), backend_(*environment->backend), reads_(*reads) {
+LoadService::LoadService(const CallEnvironment* environment)
+    : environment_(*environment), backend_(*environment->backend) {
   if (backend_.sharding() == nullptr) return;
   const auto serve = [this](const shardpb::Request& request, MonotonicTime deadline,
                             cluster::ShardCallback<shardpb::Response> done) {
@@ -106,7 +96,7 @@ LoadService::~LoadService() {
 }
 
 void LoadService::Register(const CallRegistry& calls) {
-  calls.Add<LoadCall>(Method::kLoad, &reads_, this);
+  calls.Add(Method::kLoad, Load, {}, this);
 }
 
 bool LoadService::TryStartCollection() {

@@ -11,14 +11,15 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "common/thread/work_pool.h"
-#include "services/api/store/store_call.h"
+#include "services/api/call/registry.h"
+#include "services/api/store/store_query.h"
 
 namespace synod::api {
 
 class LoadService {
  public:
-  // Starts serving the root's requests. The arguments must outlive this object.
-  LoadService(const CallEnvironment* environment, StoreReads* reads);
+  // Starts serving the root's requests. `environment` must outlive this object.
+  explicit LoadService(const CallEnvironment* environment);
   // Waits for the collections in progress.
   ~LoadService();
 
@@ -41,7 +42,6 @@ class LoadService {
 
   const CallEnvironment& environment_;
   cluster::Backend& backend_;
-  StoreReads& reads_;
   absl::Mutex mutex_;
   size_t collection_count_ ABSL_GUARDED_BY(mutex_) = 0;
   // Never full, because only the running task can outlast its collection.

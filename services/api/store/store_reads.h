@@ -1,5 +1,5 @@
 // Executes one shard's part of a call to the Store service, on a linearizable view. A request comes
-// from a StoreCall, either in this process or, over ShardPeer, in a member of the root. Sharding
+// from a StoreQuery, either in this process or, over ShardPeer, in a member of the root. Sharding
 // has a second instance, which reads the keys of leases for the root.
 //
 // The reads have their own threads, so that they do not delay etcd's calls. Clients take turns. A

@@ -9,7 +9,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "services/api/store/store_call.h"
+#include "services/api/store/store_query.h"
 #include "services/api/wire/error_table.h"
 #include "services/store/kv/read/usage.h"
 
@@ -107,9 +107,16 @@ class ChildSelector {
 };
 
 // The methods appear in the order in which they run.
-class UsageCall final : public UnaryCall<storepb::UsageRequest, storepb::UsageResponse, StoreCall> {
+class UsageQuery {
  public:
-  using UnaryCall::UnaryCall;
+  UsageQuery(Call* call, const storepb::UsageRequest* request, StoreReads* reads)
+      : call_(*call), request_(*request), query_(call, reads, [this] { Start(); }) {}
+
+  // A user who may read only a part of the prefix gets the usage of that part.
+  void Start() {
+    call_.Authorize({.access = {.level = kv::RequiredAccess::Level::kAuthenticated}},
+                    [this] { StartFirstRound(); });
+  }
 
  private:
   struct Candidate {
@@ -118,53 +125,33 @@ class UsageCall final : public UnaryCall<storepb::UsageRequest, storepb::UsageRe
   };
   enum class Holders : uint8_t { kOwners, kOwnersAndPreviousOwners };
 
-  kv::RequiredAccess RequiredAccess() const override {
-    return {.level = kv::RequiredAccess::Level::kAuthenticated};
-  }
-
-  void Begin() override {
-    if (request_.delimiter().size() > kMaxDelimiterBytes) {
-      return Fail(absl::InvalidArgumentError(
-          absl::StrCat("synod: the delimiter is longer than ", kMaxDelimiterBytes, " bytes")));
-    }
-    request_.DiscardUnknownFields();  // The request is copied for each shard.
-    if (request_.delimiter().empty()) request_.set_delimiter("/");
-    const size_t max_name_bytes = request_.prefix().size() + kv::kMaxChildNameBytes;
-    if (request_.start().size() > max_name_bytes)
-      return Fail(absl::InvalidArgumentError("synod: start is longer than the name of any child"));
-    request_.set_limit(static_cast<uint32_t>(
-        std::min({request_.limit() > 0 ? request_.limit() : kDefaultUsageChildren,
-                  kMaxUsageChildren, std::max<size_t>(kMaxUsageNameBytes / max_name_bytes, 1)})));
-    StoreCall::Begin();
-  }
-
-  void OnAuthorized() override {
-    const std::shared_ptr<const kv::ReadView> view = reader().view();
+  void StartFirstRound() {
+    const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
     const kv::Span keys = KeysOfQuery(request_);
     restricted_user_.clear();
     const kv::RequiredAccess all_keys{.level = kv::RequiredAccess::Level::kAuthenticated,
                                       .keys = {{kv::PermissionType::kRead, keys}}};
-    const absl::Status denial = authorizer().Authorize(all_keys, *view, [] { return false; });
+    const absl::Status denial = call_.authorizer().Authorize(all_keys, *view, [] { return false; });
     if (!denial.ok()) {
-      const absl::StatusOr<kv::Principal> principal = authorizer().Authenticate(view->auth());
+      const absl::StatusOr<kv::Principal> principal = call_.authorizer().Authenticate(view->auth());
       if (!principal.ok() || ReadableSpans(*view, principal->user, keys, 1).empty())
-        return Fail(denial);
+        return call_.Fail(denial);
       restricted_user_ = principal->user;
     }
     map_version_ = ShardMapOf(*view).version();
     const std::set<std::string> shards = ShardsOf(*view, keys, Holders::kOwnersAndPreviousOwners);
-    if (shards.empty()) return Respond(response_, view->revision());
+    if (shards.empty()) return RespondToQuery(call_, response_, view->revision());
     // Gives the shards the current map and users, and quickly detects one that is down.
-    Align({shards.begin(), shards.end()}, [this, shards](kv::Revision) {
-      Requests requests;
+    query_.Align({shards.begin(), shards.end()}, [this, shards](kv::Revision) {
+      StoreQuery::Requests requests;
       for (const std::string& shard : shards) RequestFor(shard, requests);
-      ReadFromShards(std::move(requests), std::bind_front(&UsageCall::OnFirstRound, this),
-                     kMaxUsageDuration);
+      query_.ReadFromShards(std::move(requests), std::bind_front(&UsageQuery::OnFirstRound, this),
+                            kMaxUsageDuration);
     });
   }
 
-  void OnFirstRound(const Responses& responses) {
-    const std::shared_ptr<const kv::ReadView> view = backend().View();
+  void OnFirstRound(const StoreQuery::Responses& responses) {
+    const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
     candidates_.clear();
     summary_.Clear();
     std::set<std::string> incomplete_shards;
@@ -173,7 +160,7 @@ class UsageCall final : public UnaryCall<storepb::UsageRequest, storepb::UsageRe
       if (response.usage().omitted_children() > 0) incomplete_shards.insert(shard);
     }
     if (responses.size() > 1 && !incomplete_shards.empty()) {
-      if (ShardMapOf(*view).version() != map_version_) return Restart();
+      if (ShardMapOf(*view).version() != map_version_) return query_.Restart();
       // Add each child that contains a range, because it can be large although each shard's part is
       // small.
       for (const shardpb::Range& range : ShardMapOf(*view).ranges()) {
@@ -182,7 +169,7 @@ class UsageCall final : public UnaryCall<storepb::UsageRequest, storepb::UsageRe
       }
     }
     AddCandidates(responses);
-    Requests requests;
+    StoreQuery::Requests requests;
     for (const auto& [name, candidate] : candidates_) {
       for (const std::string& shard :
            ShardsOf(*view, KeysOfChild(request_, name), Holders::kOwnersAndPreviousOwners)) {
@@ -193,11 +180,11 @@ class UsageCall final : public UnaryCall<storepb::UsageRequest, storepb::UsageRe
         request.mutable_query()->set_limit(static_cast<uint32_t>(request.children_size()));
       }
     }
-    ReadFromShards(std::move(requests), std::bind_front(&UsageCall::OnSecondRound, this),
-                   kMaxUsageDuration);
+    query_.ReadFromShards(std::move(requests), std::bind_front(&UsageQuery::OnSecondRound, this),
+                          kMaxUsageDuration);
   }
 
-  void OnSecondRound(const Responses& responses) {
+  void OnSecondRound(const StoreQuery::Responses& responses) {
     AddCandidates(responses);
     int64_t unreported_children = summary_.omitted_children();
     for (const auto& [shard, response] : responses)
@@ -214,14 +201,14 @@ class UsageCall final : public UnaryCall<storepb::UsageRequest, storepb::UsageRe
     LowerNextStart(summary_.next_start(), response_);
     response_.set_revision(summary_.revision());
     response_.set_is_restricted(!restricted_user_.empty());
-    if (const auto view = backend().View(); etcd::HasShards(ShardMapOf(*view))) {
+    if (const auto view = call_.backend().View(); etcd::HasShards(ShardMapOf(*view))) {
       for (storepb::UsageResponse::Child& child : *response_.mutable_children()) {
         const auto owners =
             ShardsOf(*view, KeysOfChild(request_, child.prefix()), Holders::kOwners);
         child.mutable_shards()->Assign(owners.begin(), owners.end());
       }
     }
-    Respond(response_, response_.revision());
+    RespondToQuery(call_, response_, response_.revision());
   }
 
   // Considers only the keys that the caller may read.
@@ -240,7 +227,8 @@ class UsageCall final : public UnaryCall<storepb::UsageRequest, storepb::UsageRe
   }
 
   // Adds the request if necessary.
-  shardpb::UsageRequest& RequestFor(const std::string& shard, Requests& requests) const {
+  shardpb::UsageRequest& RequestFor(const std::string& shard,
+                                    StoreQuery::Requests& requests) const {
     shardpb::UsageRequest& request = *requests[shard].mutable_usage();
     if (request.has_query()) return request;
     *request.mutable_query() = request_;
@@ -256,7 +244,7 @@ class UsageCall final : public UnaryCall<storepb::UsageRequest, storepb::UsageRe
     LowerNextStart(part.next_start(), summary_);
   }
 
-  void AddCandidates(const Responses& responses) {
+  void AddCandidates(const StoreQuery::Responses& responses) {
     for (const auto& [shard, response] : responses) {
       for (const storepb::UsageResponse::Child& child : response.usage().children()) {
         Candidate& candidate = candidates_[child.prefix()];
@@ -271,11 +259,33 @@ class UsageCall final : public UnaryCall<storepb::UsageRequest, storepb::UsageRe
       response.set_next_start(start);
   }
 
+  Call& call_;
+  const storepb::UsageRequest& request_;
+  StoreQuery query_;
+  storepb::UsageResponse response_;
   std::string restricted_user_;  // Empty if the caller may read the whole prefix.
   int64_t map_version_ = 0;
   storepb::UsageResponse summary_;               // Combines the first round, without the children.
   std::map<std::string, Candidate> candidates_;  // By name.
 };
+
+void Usage(Call& call, storepb::UsageRequest& request, StoreReads* reads) {
+  if (request.delimiter().size() > kMaxDelimiterBytes) {
+    return call.Fail(absl::InvalidArgumentError(
+        absl::StrCat("synod: the delimiter is longer than ", kMaxDelimiterBytes, " bytes")));
+  }
+  request.DiscardUnknownFields();  // The request is copied for each shard.
+  if (request.delimiter().empty()) request.set_delimiter("/");
+  const size_t max_name_bytes = request.prefix().size() + kv::kMaxChildNameBytes;
+  if (request.start().size() > max_name_bytes)
+    return call.Fail(
+        absl::InvalidArgumentError("synod: start is longer than the name of any child"));
+  request.set_limit(static_cast<uint32_t>(
+      std::min({request.limit() > 0 ? request.limit() : kDefaultUsageChildren, kMaxUsageChildren,
+                std::max<size_t>(kMaxUsageNameBytes / max_name_bytes, 1)})));
+
+  call.Own<UsageQuery>(&call, &request, reads).Start();
+}
 
 }  // namespace
 
@@ -308,7 +318,7 @@ ShardResult ReadShardUsage(const shardpb::Request& request, const kv::ReadView& 
 }
 
 void RegisterUsageCall(const CallRegistry& calls, StoreReads* reads) {
-  calls.Add<UsageCall>(Method::kUsage, reads);
+  calls.Add(Method::kUsage, Usage, {}, reads);
 }
 
 }  // namespace synod::api

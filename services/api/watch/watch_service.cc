@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "common/etcd/errors.h"
 #include "services/api/call/call_load.h"
 #include "services/api/call/piecewise_response.h"
 #include "services/api/wire/error_table.h"
@@ -118,7 +119,7 @@ WatchService::~WatchService() {
 
 void WatchService::Register(const CallRegistry& calls) {
   WatchStream::Owner* const owner = this;
-  calls.Add<WatchStream>(Method::kWatch, &memory_.large_events, owner);
+  calls.AddStream<WatchStream>(Method::kWatch, &memory_.large_events, owner);
 }
 
 uint64_t WatchService::AwaitChange(ChangeWaitRegistry::Request request,
@@ -305,7 +306,7 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest req
   }
   const absl::Status rejection =
       principal.has_value() ? AuthorizeWatch(*view, *principal, request.key, request.range_end)
-                            : ToStatus(errors::kInvalidAuthToken);
+                            : ToStatus(etcd::Error::kInvalidAuthToken);
   if (!rejection.ok()) return caught_up && reject(FormatAsGoRpcError(rejection));
   request.replayed_revision = std::min(stream.replayed_revision().value_or(0), current_revision);
   request.keeps_id = stream.is_multiplexed();
@@ -325,9 +326,9 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest req
     case watch::Hub::Rejection::kNone:
       break;
     case watch::Hub::Rejection::kEmptyRange:
-      return reject("mvcc: watcher range is empty");
+      return reject(MessageOf(etcd::Error::kEmptyWatchRange));
     case watch::Hub::Rejection::kDuplicateId:
-      return reject("mvcc: duplicate watch ID provided on the WatchStream");
+      return reject(MessageOf(etcd::Error::kDuplicateWatchId));
     case watch::Hub::Rejection::kWrongShard:
       if (caught_up) stream.RejectMisplacedWatcher(create_result.placement);
       return caught_up;
@@ -431,7 +432,7 @@ void WatchService::RecheckPermissions(const kv::ReadView& view) {
   for (auto next = streams_.begin(); next != streams_.end();) {
     const StreamState& state = (next++)->second;
     if (!state.creator.user.empty() && !HasCurrentCredentials(state.creator, auth_store)) {
-      End(*state.stream, ToStatus(errors::kInvalidAuthToken));
+      End(*state.stream, ToStatus(etcd::Error::kInvalidAuthToken));
       continue;
     }
     for (const watch::Watcher* watcher : hub_.WatchersOf(*state.stream)) {

@@ -39,6 +39,7 @@
 #include "common/thread/work_pool.h"
 #include "etcd/watch.pb.h"
 #include "services/api/call/environment.h"
+#include "services/api/call/registry.h"
 #include "services/api/call/shard_waits.h"
 #include "services/api/watch/change_waits.h"
 #include "services/api/watch/watch_stream.h"

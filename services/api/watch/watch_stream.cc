@@ -110,7 +110,7 @@ void WatchStream::OnAdmitted() {
   opened_ = true;
   owner_->OnOpen(this);
   if (!IsUtf8(Metadata(etcd::kClientApiVersionKey))) {
-    return owner_->OnCloseRequested(id_, ToStatus(errors::kInvalidClientApiVersion));
+    return owner_->OnCloseRequested(id_, ToStatus(etcd::Error::kInvalidClientApiVersion));
   }
   if (needs_leader() && !backend().has_leader()) {
     owner_->OnCloseRequested(id_, ToStatus(group::Failure::kNoLeader));
@@ -151,8 +151,8 @@ bool WatchStream::QueueRequest(Request request) {
 }
 
 void WatchStream::OnCancel() {
-  if (!opened_) return End(ToStatus(errors::kWatchCanceled));
-  owner_->OnCloseRequested(id_, ToStatus(errors::kWatchCanceled));
+  if (!opened_) return End(ToStatus(etcd::Error::kWatchCanceled));
+  owner_->OnCloseRequested(id_, ToStatus(etcd::Error::kWatchCanceled));
 }
 
 void WatchStream::OnAllSent() {

@@ -52,36 +52,36 @@ absl::Status ResultToStatus(const kv::Result& result) {
 absl::Status AuthErrorToStatus(kv::Error error) {
   switch (error) {
     case kv::Error::kRootUserNotFound:
-      return {kFailedPrecondition, "etcdserver: root user does not exist"};
+      return ToStatus(etcd::Error::kRootUserNotFound);
     case kv::Error::kRootRoleNotGranted:
-      return {kFailedPrecondition, "etcdserver: root user does not have root role"};
+      return ToStatus(etcd::Error::kRootRoleNotGranted);
     case kv::Error::kUserExists:
-      return {kFailedPrecondition, "etcdserver: user name already exists"};
+      return ToStatus(etcd::Error::kUserExists);
     case kv::Error::kUserEmpty:
-      return {kInvalidArgument, "etcdserver: user name is empty"};
+      return ToStatus(etcd::Error::kUserEmpty);
     case kv::Error::kUserNotFound:
-      return {kFailedPrecondition, "etcdserver: user name not found"};
+      return ToStatus(etcd::Error::kUserNotFound);
     case kv::Error::kRoleExists:
-      return {kFailedPrecondition, "etcdserver: role name already exists"};
+      return ToStatus(etcd::Error::kRoleExists);
     case kv::Error::kRoleEmpty:
-      return {kInvalidArgument, "etcdserver: role name is empty"};
+      return ToStatus(etcd::Error::kRoleEmpty);
     case kv::Error::kRoleNotFound:
-      return {kFailedPrecondition, "etcdserver: role name not found"};
+      return ToStatus(etcd::Error::kRoleNotFound);
     case kv::Error::kRoleNotGranted:
-      return {kFailedPrecondition, "etcdserver: role is not granted to the user"};
+      return ToStatus(etcd::Error::kRoleNotGranted);
     case kv::Error::kPermissionNotGranted:
-      return {kFailedPrecondition, "etcdserver: permission is not granted to the role"};
+      return ToStatus(etcd::Error::kPermissionNotGranted);
     case kv::Error::kInvalidAuthManagement:
-      return {kInvalidArgument, "etcdserver: invalid auth management"};
+      return ToStatus(etcd::Error::kInvalidAuthManagement);
     case kv::Error::kPermissionDenied:
-      return {kPermissionDenied, "etcdserver: permission denied"};
+      return ToStatus(etcd::Error::kPermissionDenied);
     case kv::Error::kAuthOldRevision:
-      return {kInvalidArgument, "etcdserver: revision of auth store is old"};
+      return ToStatus(etcd::Error::kAuthOldRevision);
     case kv::Error::kAuthStoreTooLarge:
       return {kResourceExhausted,
               "synod: users and roles would exceed --max-auth-bytes; delete unused users or roles"};
     default:
-      return {kDataLoss, "etcdserver: corrupt cluster"};
+      return ToStatus(etcd::Error::kCorrupt);
   }
 }
 
@@ -92,39 +92,39 @@ absl::Status ToStatus(kv::Error error) {
     case kv::Error::kNone:
       return absl::OkStatus();
     case kv::Error::kEmptyKey:
-      return {kInvalidArgument, "etcdserver: key is not provided"};
+      return ToStatus(etcd::Error::kEmptyKey);
     case kv::Error::kKeyNotFound:
-      return {kInvalidArgument, "etcdserver: key not found"};
+      return ToStatus(etcd::Error::kKeyNotFound);
     case kv::Error::kValueProvided:
-      return {kInvalidArgument, "etcdserver: value is provided"};
+      return ToStatus(etcd::Error::kValueProvided);
     case kv::Error::kLeaseProvided:
-      return {kInvalidArgument, "etcdserver: lease is provided"};
+      return ToStatus(etcd::Error::kLeaseProvided);
     case kv::Error::kTooManyOps:
-      return {kInvalidArgument, "etcdserver: too many operations in txn request"};
+      return ToStatus(etcd::Error::kTooManyOps);
     case kv::Error::kDuplicateKey:
-      return {kInvalidArgument, "etcdserver: duplicate key given in txn request"};
+      return ToStatus(etcd::Error::kDuplicateKey);
     case kv::Error::kInvalidSortOption:
-      return {kInvalidArgument, "etcdserver: invalid sort option"};
+      return ToStatus(etcd::Error::kInvalidSortOption);
     case kv::Error::kCompacted:
-      return {kOutOfRange, "etcdserver: mvcc: required revision has been compacted"};
+      return ToStatus(etcd::Error::kCompacted);
     case kv::Error::kFutureRevision:
-      return {kOutOfRange, "etcdserver: mvcc: required revision is a future revision"};
+      return ToStatus(etcd::Error::kFutureRevision);
     case kv::Error::kLeaseNotFound:
-      return {kNotFound, "etcdserver: requested lease not found"};
+      return ToStatus(etcd::Error::kLeaseNotFound);
     case kv::Error::kLeaseExists:
-      return {kFailedPrecondition, "etcdserver: lease already exists"};
+      return ToStatus(etcd::Error::kLeaseExists);
     case kv::Error::kLeaseTtlTooLarge:
-      return {kOutOfRange, "etcdserver: too large lease TTL"};
+      return ToStatus(etcd::Error::kLeaseTtlTooLarge);
     case kv::Error::kLeaderChanged:
-      return MaybeExecuted(Reason::kLeaderChanged, {kUnavailable, "etcdserver: leader changed"});
+      return MaybeExecuted(Reason::kLeaderChanged, ToStatus(etcd::Error::kLeaderChanged));
     case kv::Error::kStaleLeaseCheck:  // WriteSubmitter repeats such a write.
       return {kUnavailable, "synod: a lease has changed during the write"};
     case kv::Error::kUndecodable:
       return {kInvalidArgument, "synod: the request cannot be encoded as a log command"};
     case kv::Error::kNoSpace:
-      return {kResourceExhausted, "etcdserver: mvcc: database space exceeded"};
+      return ToStatus(etcd::Error::kNoSpace);
     case kv::Error::kCancelled:
-      return {kCancelled, "etcdserver: request canceled"};
+      return ToStatus(etcd::Error::kCancelled);
     case kv::Error::kResponseTooLarge:
       return {kResourceExhausted,
               "synod: response is too large; request a smaller range or set a limit"};
@@ -211,10 +211,10 @@ absl::Status ToStatus(cluster::MemberRejection rejection) {
     case cluster::MemberRejection::kNone:
       return absl::OkStatus();
     case cluster::MemberRejection::kNotFound:
-      return {kNotFound, "etcdserver: member not found"};
+      return ToStatus(etcd::Error::kMemberNotFound);
     case cluster::MemberRejection::kPeerUrlExists:
     case cluster::MemberRejection::kPredecessorAlive:
-      return {kFailedPrecondition, "etcdserver: Peer URLs already exists"};
+      return ToStatus(etcd::Error::kPeerUrlExists);
     case cluster::MemberRejection::kNotInSync:
       return absl::AbortedError(
           "synod: a voter to keep is not in sync with the leader; run 'synodctl doctor'");
@@ -224,21 +224,18 @@ absl::Status ToStatus(cluster::MemberRejection rejection) {
       return absl::AbortedError(
           "synod: the data of a voter to keep could not be verified; see the leader's log");
     case cluster::MemberRejection::kIsVoter:
-      return {kFailedPrecondition, "etcdserver: can only promote a learner member"};
+      return ToStatus(etcd::Error::kMemberNotLearner);
     case cluster::MemberRejection::kNotReady:
-      return {kFailedPrecondition,
-              "etcdserver: can only promote a learner member which is in sync with leader"};
+      return ToStatus(etcd::Error::kLearnerNotReady);
     case cluster::MemberRejection::kTooManyNonVoting:
-      return {kFailedPrecondition, "etcdserver: too many learner members in cluster"};
+      return ToStatus(etcd::Error::kTooManyLearners);
     case cluster::MemberRejection::kNotEnoughStarted:
       // etcd does not assign a gRPC status code to this error, so its clients receive Unknown.
-      return NotExecuted(
-          Reason::kRejected,
-          {kUnknown, "etcdserver: re-configuration failed due to not enough started members"});
+      return NotExecuted(Reason::kRejected, ToStatus(etcd::Error::kNotEnoughStarted));
     case cluster::MemberRejection::kUnhealthy:
       break;
   }
-  return NotExecuted(Reason::kUnhealthy, {kUnavailable, "etcdserver: unhealthy cluster"});
+  return NotExecuted(Reason::kUnhealthy, ToStatus(etcd::Error::kUnhealthy));
 }
 
 absl::Status ToStatus(group::Failure failure) {
@@ -246,29 +243,20 @@ absl::Status ToStatus(group::Failure failure) {
     case group::Failure::kNone:
       return absl::OkStatus();
     case group::Failure::kNoLeader:
-      return NotExecuted(Reason::kNoLeader, {kUnavailable, "etcdserver: no leader"});
+      return NotExecuted(Reason::kNoLeader, ToStatus(etcd::Error::kNoLeader));
     case group::Failure::kTimeoutLeaderFailed:
-      return MaybeExecuted(
-          Reason::kLeaderChanged,
-          {kUnavailable, "etcdserver: request timed out, possibly due to previous leader failure"});
+      return MaybeExecuted(Reason::kLeaderChanged, ToStatus(etcd::Error::kTimeoutLeaderFailed));
     case group::Failure::kOverloaded:
-      return {kResourceExhausted, "etcdserver: too many requests"};
+      return ToStatus(etcd::Error::kTooManyRequests);
     case group::Failure::kStopped:
-      return MaybeExecuted(Reason::kStopping, {kUnavailable, "etcdserver: server stopped"});
+      return MaybeExecuted(Reason::kStopping, ToStatus(etcd::Error::kStopped));
     case group::Failure::kTimeoutNotApplied:
-      return MaybeExecuted(
-          Reason::kLagging,
-          {kUnavailable,
-           "etcdserver: request timed out, waiting for the applied index took too long"});
+      return MaybeExecuted(Reason::kLagging, ToStatus(etcd::Error::kTimeoutNotApplied));
     case group::Failure::kSuperseded:
     case group::Failure::kTimeout:
       break;
   }
-  return MaybeExecuted(Reason::kTimeout, {kUnavailable, "etcdserver: request timed out"});
-}
-
-absl::Status ToStatus(const EtcdError& error) {
-  return {error.code, error.message};
+  return MaybeExecuted(Reason::kTimeout, ToStatus(etcd::Error::kTimeout));
 }
 
 absl::Status ResponseDroppedError(absl::string_view cause) {

@@ -1,7 +1,6 @@
-// Maps errors to etcd's status codes and messages. The codes and messages must match etcd's
-// exactly, because clients compare them for equality.
+// Converts the errors of the store and of the cluster to the statuses that clients receive. Where
+// etcd has an equivalent, the result is one of common/etcd/errors.h.
 //
-// Source: etcd's api/v3rpc/rpctypes/error.go.
 // Thread safety: all functions are stateless.
 #ifndef SYNOD_SERVICES_API_WIRE_ERROR_TABLE_H_
 #define SYNOD_SERVICES_API_WIRE_ERROR_TABLE_H_
@@ -9,6 +8,7 @@
 #include <cstddef>
 
 #include "absl/status/status.h"
+#include "common/etcd/errors.h"
 #include "services/replication/cluster/interface/backend.h"
 #include "services/store/kv/model/types.h"
 
@@ -23,39 +23,6 @@ absl::Status ToStatus(group::Failure failure);
 // Like ToStatus(), for the result of a write. Sets Outcome::is_stored if a session has recorded the
 // error as the result.
 absl::Status WriteError(const kv::Result& result, bool is_in_session);
-
-// An etcd error that has no counterpart in the enums above.
-struct EtcdError {
-  absl::StatusCode code;
-  const char* message;
-};
-absl::Status ToStatus(const EtcdError& error);
-
-namespace errors {
-using enum absl::StatusCode;
-inline constexpr EtcdError kInvalidClientApiVersion{kInvalidArgument,
-                                                    "etcdserver: invalid client api version"};
-inline constexpr EtcdError kMemberBadUrls{kInvalidArgument,
-                                          "etcdserver: given member URLs are invalid"};
-inline constexpr EtcdError kRequestTooLarge{kInvalidArgument, "etcdserver: request is too large"};
-inline constexpr EtcdError kNotLeader{kFailedPrecondition, "etcdserver: not leader"};
-inline constexpr EtcdError kBadLeaderTransferee{kFailedPrecondition,
-                                                "etcdserver: bad leader transferee"};
-inline constexpr EtcdError kTimeoutDueToConnectionLost{
-    kUnavailable, "etcdserver: request timed out, possibly due to connection lost"};
-inline constexpr EtcdError kBadDowngradeFormat{kInvalidArgument,
-                                               "etcdserver: wrong downgrade target version format"};
-inline constexpr EtcdError kBadDowngradeTarget{kInvalidArgument,
-                                               "etcdserver: invalid downgrade target version"};
-inline constexpr EtcdError kAuthNotEnabled{kFailedPrecondition,
-                                           "etcdserver: authentication is not enabled"};
-inline constexpr EtcdError kAuthFailed{
-    kInvalidArgument, "etcdserver: authentication failed, invalid user ID or password"};
-inline constexpr EtcdError kInvalidAuthToken{kUnauthenticated, "etcdserver: invalid auth token"};
-inline constexpr EtcdError kPermissionNotGiven{kInvalidArgument,
-                                               "etcdserver: permission not given"};
-inline constexpr EtcdError kWatchCanceled{kCancelled, "etcdserver: watch canceled"};
-}  // namespace errors
 
 // Returns the error for a response that would exceed `max_bytes`. The error is specific to Synod,
 // because etcd does not limit the size of responses.

@@ -6,6 +6,7 @@
 #include <utility>
 #include <variant>
 
+#include "common/etcd/errors.h"
 #include "etcd/watch.pb.h"
 #include "services/api/wire/error_table.h"
 #include "services/store/kv/command/validate.h"
@@ -106,8 +107,7 @@ Enum EnumFromNumber(int number, int max_value) {
 absl::Status Translate(const pb::Compare& in, kv::Compare& out) {
   if (!pb::Compare::CompareResult_IsValid(in.result()) ||
       !pb::Compare::CompareTarget_IsValid(in.target())) {
-    return {absl::StatusCode::kInvalidArgument,
-            "etcdserver: unknown compare result or target in txn request"};
+    return ToStatus(etcd::Error::kUnknownCompare);
   }
   out.result = static_cast<kv::CompareResult>(in.result());
   out.target = static_cast<kv::CompareTarget>(in.target());

@@ -7,11 +7,11 @@
 
 #include "services/api/call/shard_waits.h"
 #include "services/api/call/sharded_calls.h"
-#include "services/api/wire/etcd_codec.h"
 #include "services/sharding/calls/gatherer.h"
 #include "services/sharding/calls/lease_keys.h"
 #include "services/sharding/calls/read_placement.h"
 #include "services/sharding/calls/scan_service.h"
+#include "services/sharding/calls/shard_alarms.h"
 #include "services/sharding/calls/shard_handlers.h"
 #include "services/sharding/calls/shard_services.h"
 #include "services/sharding/calls/sharded_backup.h"
@@ -19,6 +19,8 @@
 
 namespace synod::sharding {
 namespace {
+
+using Resume = std::function<void(const absl::Status&)>;
 
 // What a write may need from other shards.
 struct ShardDependencies {
@@ -61,18 +63,18 @@ ShardDependencies FindShardDependencies(const kv::Request& request, absl::string
 // therefore carries the grants of the leases that it uses, and the proposer checks that `user` may
 // write their keys in other shards.
 void CheckLeases(api::Call& call, std::vector<int64_t> leases, const std::string& user,
-                 kv::CommandHeader& header, const std::function<void()>& resume) {
-  if (leases.empty()) return resume();
+                 kv::CommandHeader& header, const Resume& resume) {
+  if (leases.empty()) return resume(absl::OkStatus());
   header.lease_check_slot = call.backend().View()->applied();
   const MonotonicTime deadline = call.BeginRootWait();
   auto done = [&call, &header, resume,
                deadline](absl::StatusOr<std::vector<kv::LeaseGrantId>> grants) {
     if (!grants.ok()) {
       if (deadline < call.deadline().value()) call.RecordLimit(Limit::kRequestMemory);
-      return call.Fail(api::ShardWaitError(call, grants.status(), api::ChangeState::kNotCommitted));
+      return resume(api::ShardWaitError(call, grants.status(), api::ChangeState::kNotCommitted));
     }
     header.lease_grants = *std::move(grants);
-    resume();
+    resume(absl::OkStatus());
   };
   call.backend().sharding()->CheckLeases(std::move(leases), user, deadline,
                                          api::OnLoopOf(call, std::move(done)));
@@ -80,10 +82,10 @@ void CheckLeases(api::Call& call, std::vector<int64_t> leases, const std::string
 
 // A shard that missed a change of users or roles would keep serving with the old ones, so the
 // change is proposed only if all shards respond.
-void RequireAllShards(api::Call& call, const std::function<void()>& resume) {
+void RequireAllShards(api::Call& call, const Resume& resume) {
   const auto done = [&call, resume](const absl::Status& status) {
-    if (status.ok()) return resume();
-    call.Fail(api::ShardWaitError(call, status, api::ChangeState::kNotCommitted));
+    if (status.ok()) return resume(absl::OkStatus());
+    resume(api::ShardWaitError(call, status, api::ChangeState::kNotCommitted));
   };
   call.backend().sharding()->Sync(call.deadline().value(), api::OnLoopOf(call, done));
 }
@@ -92,7 +94,7 @@ void RequireAllShards(api::Call& call, const std::function<void()>& resume) {
 bool ApplyPlacement(api::Call& call, const absl::StatusOr<PlacedRead>& placed,
                     kv::Revision& revision) {
   if (!placed.ok()) {
-    call.Fail(placed.status());
+    call.reader().Fail(placed.status());
     return false;
   }
   if (placed->max_revision == api::kPresentRevision || call.replayed_revision()) return true;
@@ -117,7 +119,7 @@ class Attachment final : public api::ShardedCalls {
   void Poll() override { scan_service_.ExpirePins(); }
 
   bool PrepareWrite(api::Call& call, const kv::Request& request, kv::CommandHeader& header,
-                    std::function<void()> resume) override {
+                    Resume resume) override {
     if (!header.member) call.DetectMoveConflicts(request);
     const std::shared_ptr<const kv::ReadView> view = call.backend().View();
     const kv::Revision proven = api::ProvenRevision(*view, call.caller_clock());
@@ -137,7 +139,7 @@ class Attachment final : public api::ShardedCalls {
     if (needs.leases.empty() && !changes_auth && !is_behind()) return true;
     const auto proceed = [&call, &header, resume, user, changes_auth,
                           leases = std::move(needs.leases)](group::Failure failure) {
-      if (failure != group::Failure::kNone) return call.FailWith(failure);
+      if (failure != group::Failure::kNone) return resume(call.RecordFailure(failure));
       if (changes_auth) return RequireAllShards(call, resume);
       CheckLeases(call, leases, user, header, resume);
     };
@@ -155,27 +157,24 @@ class Attachment final : public api::ShardedCalls {
     return false;
   }
 
-  bool PlaceRange(api::Call& call, const kv::ReadView& view,
-                  const etcdserverpb::RangeRequest& request, kv::Revision& revision,
-                  std::unique_ptr<Task>& gatherer) override {
-    kv::RangeRequest range = api::FromProto(request);
+  bool PlaceRange(api::Call& call, const kv::ReadView& view, const kv::RangeRequest& range,
+                  kv::Revision& revision) override {
     call.DetectMoveConflicts(range);
     const absl::StatusOr<PlacedRead> placed = PlaceRead(view, range, call.replayed_revision());
     if (!placed.ok() || !placed->must_gather) return ApplyPlacement(call, placed, revision);
     call.reader().Finish();
-    call.loop().Post([this, &call, &gatherer, range = std::move(range)] {
-      gatherer = NewGatherer(&call, &budgets_, range);
-      gatherer->Start();
+    call.loop().Post([this, &call, &range] {
+      call.Own<std::unique_ptr<Task>>(NewGatherer(&call, &budgets_, range))->Start();
     });
     return false;
   }
 
   // Other shards must not depend on the root, so they cover only what the balancer has seen.
   bool RestartEmptyRange(api::Call& call, const kv::ReadView& view,
-                         const etcdserverpb::RangeRequest& request) override {
+                         const kv::RangeRequest& range) override {
     const kv::Revision present =
         call.is_in_root() ? api::kPresentRevision : call.caller_clock().newest.revision;
-    return present > view.revision() && !request.serializable() && request.revision() <= 0 &&
+    return present > view.revision() && !range.serializable && range.revision <= 0 &&
            !call.replayed_revision() && !view.shard_state()->map().ranges().empty() &&
            call.reader().RestartAtRevision(present);
   }
@@ -184,6 +183,11 @@ class Attachment final : public api::ShardedCalls {
                 kv::Revision& revision) override {
     call.DetectMoveConflicts(txn);
     return ApplyPlacement(call, PlaceRead(view, txn, call.replayed_revision()), revision);
+  }
+
+  void RespondWithAlarms(api::Call& call, const etcdserverpb::AlarmRequest& request,
+                         etcdserverpb::AlarmResponse response, kv::Revision revision) override {
+    RespondWithShardAlarms(call, request, std::move(response), revision);
   }
 
   std::unique_ptr<Task> NewLeaseKeyWalk(const api::Call& call, kv::LeaseGrantId grant,

@@ -44,7 +44,6 @@ class Gatherer final : public api::ShardedCalls::Task {
 
   // Most responses fit in one piece, so views are pinned only once a read turns out to need them.
   void Start() override { OpenScan(/*pin=*/false); }
-  void OnChunkSent() override { StartPiece(); }
 
  private:
   void OpenScan(bool pin) {
@@ -65,7 +64,7 @@ class Gatherer final : public api::ShardedCalls::Task {
     if (const auto view = call_.backend().View();
         has_sent_ && is_stream() && view->auth().enabled()) {
       const absl::Status status =
-          call_.authorizer().Authorize(call_.RequiredAccess(), *view, [] { return false; });
+          call_.authorizer().Authorize(kv::RequiredAccessFor(range_), *view, [] { return false; });
       if (!status.ok()) return Fail(status);
     }
     // A client with many unread responses may not start another one. A response that has begun must
@@ -193,7 +192,8 @@ class Gatherer final : public api::ShardedCalls::Task {
       if (!has_sent_ && is_replayable) call_.AnnounceOrigin(head_.header());
       has_sent_ = true;
       call_.set_mid_message(!is_stream() && !has_all_pairs());
-      if (!has_all_pairs()) return call_.SendChunk(std::exchange(piece_, {}));
+      if (!has_all_pairs())
+        return call_.SendChunk(std::exchange(piece_, {}), [this] { StartPiece(); });
       scan_.ReleasePins();
       call_.CompleteWith(std::exchange(piece_, {}), head_.header().revision());
     };

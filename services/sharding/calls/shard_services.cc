@@ -27,33 +27,43 @@ absl::Status ShardingDisabledError() {
 
 // Checks that the client is an administrator, and runs `kOperation`, a method of cluster::Sharding.
 template <class Request, class Response, auto kOperation>
-class ShardAdminCall final : public api::UnaryCall<Request, Response> {
- public:
-  using api::UnaryCall<Request, Response>::UnaryCall;
-
- private:
-  void Begin() override { this->reader().Authorize(/*linearizable=*/true); }
-
-  void OnAuthorized() override {
-    Sharding* const sharding = this->backend().sharding();
-    if (sharding == nullptr) return this->Fail(ShardingDisabledError());
-    (sharding->*kOperation)(this->request_, this->deadline().value(),
-                            std::bind_front(&ShardAdminCall::OnResult, this));
-  }
-
-  void OnResult(absl::StatusOr<Response> result) {
+void RunOperation(api::Call& call, const Request& request) {
+  const auto respond = [&call](const absl::StatusOr<Response>& result) {
+    if (result.ok()) return call.Complete(*result, call.backend().View()->revision());
     // Mark the failure of another shard, so that a balancer does not count it against this node.
-    if (absl::IsUnavailable(result.status()))
-      return this->Fail(
-          rpc::WithOutcome(result.status(), rpc::Reason::kOther, rpc::Execution::kUnknown));
-    if (!result.ok()) return this->Fail(result.status());
-    this->response_ = *std::move(result);
-    this->Complete(this->backend().View()->revision());
-  }
-};
+    call.Fail(absl::IsUnavailable(result.status())
+                  ? rpc::WithOutcome(result.status(), rpc::Reason::kOther, rpc::Execution::kUnknown)
+                  : result.status());
+  };
+  call.Authorize({.access = api::AdminAccess()}, [&call, &request, respond] {
+    Sharding* const sharding = call.backend().sharding();
+    if (sharding == nullptr) return call.Fail(ShardingDisabledError());
+    (sharding->*kOperation)(request, call.deadline().value(), respond);
+  });
+}
 
 template <class Request, auto kOperation>
-using MapChangeCall = ShardAdminCall<Request, shardpb::ShardMap, kOperation>;
+constexpr auto kChangeMap = RunOperation<Request, shardpb::ShardMap, kOperation>;
+
+void AuditAddShard(const shardpb::AddShardRequest& request, api::AuditDetails& details) {
+  details.Add("shard", request.name());
+  details.AddUrls("endpoints", request.endpoints());
+}
+
+void AuditRemoveShard(const shardpb::RemoveShardRequest& request, api::AuditDetails& details) {
+  details.Add("shard", request.name());
+  details.AddFlag("discard_data", request.discard_data());
+}
+
+void AuditStartMove(const shardpb::MoveRequest& request, api::AuditDetails& details) {
+  details.Add("prefix", request.prefix());
+  details.Add("shard", request.destination());
+  details.AddFlag("force", request.force());
+}
+
+void AuditAbortMove(const shardpb::AbortMoveRequest& request, api::AuditDetails& details) {
+  details.Add("prefix", request.prefix());
+}
 
 // A call from another shard. It is not an AdmittedCall, because the caller is not a user.
 class ShardPeerCall final : public GrpcCall {
@@ -151,15 +161,20 @@ ShardServices::ShardServices(api::CallEnvironment* environment)
 
 void ShardServices::Register(const api::CallRegistry& calls) {
   using enum etcd::Method;
-  calls.Add<MapChangeCall<shardpb::AddShardRequest, &Sharding::AddShard>>(kAddShard);
-  calls.Add<MapChangeCall<shardpb::RemoveShardRequest, &Sharding::RemoveShard>>(kRemoveShard);
-  calls.Add<MapChangeCall<shardpb::MoveRequest, &Sharding::StartMove>>(kStartMove);
-  calls.Add<MapChangeCall<shardpb::AbortMoveRequest, &Sharding::AbortMove>>(kAbortMove);
-  calls.Add<
-      ShardAdminCall<shardpb::CheckMoveRequest, shardpb::CheckMoveResponse, &Sharding::CheckMove>>(
-      kCheckMove);
-  calls.Add<ShardAdminCall<shardpb::ListShardsRequest, shardpb::ListShardsResponse,
-                           &Sharding::ListShards>>(kListShards);
+  calls.Add(kAddShard, kChangeMap<shardpb::AddShardRequest, &Sharding::AddShard>,
+            {.audit = AuditAddShard});
+  calls.Add(kRemoveShard, kChangeMap<shardpb::RemoveShardRequest, &Sharding::RemoveShard>,
+            {.audit = AuditRemoveShard});
+  calls.Add(kStartMove, kChangeMap<shardpb::MoveRequest, &Sharding::StartMove>,
+            {.audit = AuditStartMove});
+  calls.Add(kAbortMove, kChangeMap<shardpb::AbortMoveRequest, &Sharding::AbortMove>,
+            {.audit = AuditAbortMove});
+  calls.Add(
+      kCheckMove,
+      RunOperation<shardpb::CheckMoveRequest, shardpb::CheckMoveResponse, &Sharding::CheckMove>);
+  calls.Add(
+      kListShards,
+      RunOperation<shardpb::ListShardsRequest, shardpb::ListShardsResponse, &Sharding::ListShards>);
   calls.methods[etcd::GetMethodInfo(kShardPeerCall).path] = [this](const GrpcCallArgs& args) {
     cluster::ShardCredentials credentials{std::string(args.headers.Get(etcd::kShardCallerKey)),
                                           std::string(args.headers.Get(etcd::kShardSecretKey))};

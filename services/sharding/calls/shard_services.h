@@ -9,7 +9,7 @@
 
 #include "common/grpc/server_call.h"
 #include "common/limits/memory_budget.h"
-#include "services/api/call/admitted_call.h"
+#include "services/api/call/registry.h"
 
 namespace synod::sharding {
 

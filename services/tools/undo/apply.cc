@@ -7,11 +7,12 @@
 
 #include "absl/base/thread_annotations.h"
 #include "absl/container/flat_hash_map.h"
-#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/types/span.h"
 #include "common/base/status_macros.h"
+#include "common/etcd/errors.h"
+#include "common/grpc/message_reader.h"
 #include "common/thread/work_pool.h"
 #include "services/tools/undo/restore_record.h"
 
@@ -23,13 +24,11 @@ namespace pb = etcdserverpb;
 constexpr size_t kMaxBatchBytes = 256 << 10;
 constexpr size_t kMaxBytesInFlight = 8 << 20;
 
-// The messages of these errors are part of etcd's protocol.
 bool IsTooManyOps(const absl::Status& status) {
-  return status.message() == "etcdserver: too many operations in txn request";
+  return etcd::ErrorOf(status) == etcd::Error::kTooManyOps;
 }
 bool IsTooLarge(const absl::Status& status) {
-  return status.message() == "etcdserver: request is too large" ||
-         absl::StartsWith(status.message(), "grpc: received message larger than max");
+  return etcd::ErrorOf(status) == etcd::Error::kRequestTooLarge || IsMessageTooLarge(status);
 }
 
 // Returns a transaction that succeeds if the key has `mod_revision`, which is 0 for an absent key.

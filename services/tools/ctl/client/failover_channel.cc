@@ -1,20 +1,20 @@
 #include "services/tools/ctl/client/failover_channel.h"
 
 #include "common/base/status_macros.h"
+#include "common/etcd/errors.h"
 
 namespace synod::ctl {
 
-// The messages are part of etcd's protocol.
 bool IsStaleToken(const absl::Status& status) {
-  return status.message() == "etcdserver: invalid auth token" ||
-         status.message() == "etcdserver: revision of auth store is old";
+  const std::optional<etcd::Error> error = etcd::ErrorOf(status);
+  return error == etcd::Error::kInvalidAuthToken || error == etcd::Error::kAuthOldRevision;
 }
 
 absl::Status FailoverChannel::Run(Session::Attempt attempt) {
   ASSIGN_OR_RETURN(const Connection used, GetConnection());
   absl::Status status = attempt(used.channel);
   // There is no token if authentication was enabled after the last login.
-  const bool lacks_token = status.message() == "etcdserver: user name is empty";
+  const bool lacks_token = etcd::ErrorOf(status) == etcd::Error::kUserEmpty;
   if (session_.has_user() && (lacks_token || IsStaleToken(status))) {
     status = RenewToken(used);
     if (status.ok()) status = attempt(used.channel);

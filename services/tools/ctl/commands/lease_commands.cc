@@ -12,6 +12,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/time/clock.h"
 #include "common/base/parse.h"
+#include "common/etcd/errors.h"
 #include "etcd/lease.grpc.pb.h"
 #include "services/tools/ctl/client/lease_renewer.h"
 #include "services/tools/ctl/client/unary_call.h"
@@ -141,7 +142,7 @@ ExitCode KeepAlive(const Session& session, int64_t id, bool once) {
       return Session::Fail(status);
     }
     if (response->ttl() == 0 && once) {
-      Session::Fail(absl::NotFoundError("etcdserver: requested lease not found"));
+      Session::Fail(ToStatus(etcd::Error::kLeaseNotFound));
       return kBadConnection;  // Matches etcdctl.
     }
     if (response->ttl() == 0) {

@@ -12,6 +12,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "common/base/utf8.h"
+#include "common/etcd/errors.h"
 #include "common/etcd/metadata.h"
 #include "etcd/watch.grpc.pb.h"
 #include "services/tools/ctl/client/session.h"
@@ -116,7 +117,7 @@ bool RunProgramForEachEvent(const std::vector<std::string>& program,
 // the server rejected the auth token, and kCancelled otherwise.
 absl::Status CancellationStatus(const pb::WatchResponse& response) {
   if (response.compact_revision() != 0) {
-    return absl::CancelledError("etcdserver: mvcc: required revision has been compacted");
+    return absl::CancelledError(MessageOf(etcd::Error::kCompacted));
   }
   // etcd's API reports the status code of a rejected watch only as text in `cancel_reason`.
   const std::string& reason = response.cancel_reason();

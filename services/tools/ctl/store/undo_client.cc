@@ -6,6 +6,7 @@
 
 #include "absl/time/clock.h"
 #include "common/base/status_macros.h"
+#include "common/etcd/errors.h"
 #include "common/etcd/metadata.h"
 #include "etcd/lease.grpc.pb.h"
 #include "services/tools/ctl/client/survey.h"
@@ -24,7 +25,7 @@ bool MayHaveTakenEffect(const absl::Status& status) {
 
 bool MaySucceedLater(const absl::Status& status) {
   return MayHaveTakenEffect(status) || IsStaleToken(status) ||
-         status.message() == "etcdserver: too many requests";
+         etcd::ErrorOf(status) == etcd::Error::kTooManyRequests;
 }
 
 etcdserverpb::RangeRequest RangeOfSpan(const kv::Span& keys) {

@@ -18,6 +18,7 @@
 #include "common/base/random.h"
 #include "common/base/status_macros.h"
 #include "common/base/time_text.h"
+#include "common/etcd/errors.h"
 #include "common/etcd/shard_map.h"
 #include "services/store/etcd_snapshot/backup_file.h"
 #include "services/tools/archive/restore.h"
@@ -94,7 +95,7 @@ absl::Status AddUndoAdvice(const absl::Status& status, absl::string_view advice)
 }
 
 absl::Status ExplainIncompleteUndo(const absl::Status& error) {
-  const bool is_full = error.message() == "etcdserver: mvcc: database space exceeded";
+  const bool is_full = etcd::ErrorOf(error) == etcd::Error::kNoSpace;
   return AddUndoAdvice(
       error,
       absl::StrCat(

@@ -90,8 +90,17 @@ TEST_F(AuditTest, RecordsChangesButNotQueriesOrData) {
 TEST_F(AuditTest, RecordsEveryAdministrativeCallOfAnonymousClientAsDenied) {
   std::vector<::testing::Matcher<std::string>> expected;
   RawClient client = Connect();
-  for (const etcd::MethodInfo& info : etcd::AllMethods()) {
-    if (!IsAudited(info.method)) continue;
+  using enum etcd::Method;
+  for (const etcd::Method method : {kAuthenticate,  kAuthEnable,          kAuthDisable,
+                                    kUserAdd,       kUserDelete,          kUserChangePassword,
+                                    kUserGrantRole, kUserRevokeRole,      kRoleAdd,
+                                    kRoleDelete,    kRoleGrantPermission, kRoleRevokePermission,
+                                    kMemberAdd,     kMemberRemove,        kMemberUpdate,
+                                    kMemberPromote, kMoveLeader,          kAlarm,
+                                    kCompact,       kDefragment,          kSnapshot,
+                                    kRecordBackup,  kFinalizeUpgrade,     kAddShard,
+                                    kRemoveShard,   kStartMove,           kAbortMove}) {
+    const etcd::MethodInfo& info = etcd::GetMethodInfo(method);
     client.AwaitStatus(client.Start(info.method, WithGrpcPrefix("")));
     expected.push_back(StartsWith(
         absl::StrCat(info.path.substr(info.path.rfind('/') + 1), " outcome=denied client=")));

@@ -69,7 +69,7 @@ struct LocalStore final : LiveStore {
 
   absl::Status CheckSize(const google::protobuf::Message& request) const {
     if (request.ByteSizeLong() <= max_bytes) return absl::OkStatus();
-    return api::ToStatus(api::errors::kRequestTooLarge);
+    return ToStatus(etcd::Error::kRequestTooLarge);
   }
 
   absl::Mutex mutex;

@@ -1,13 +1,12 @@
-// Base class for the calls of the Store service, which only the root serves.
+// The steps that the calls of the Store service share. Only the root serves that service, and it
+// collects the parts of a response from the shards. A cluster without shards counts as one shard.
 //
-// After a linearizable read, the call checks RequiredAccess() and continues in OnAuthorized(). A
-// subclass then reads through ReadFromShards(), which works the same with and without shards, and
-// ends the call with Respond() or Fail().
+// A step that fails ends the call, and does not run its continuation.
 //
-// Thread safety: all methods and callbacks run on the call's event loop. Respond() may also be
-// called from Read().
-#ifndef SYNOD_SERVICES_API_STORE_STORE_CALL_H_
-#define SYNOD_SERVICES_API_STORE_STORE_CALL_H_
+// Thread safety: all methods and callbacks run on the call's event loop. RespondToQuery() may also
+// be called from a read function.
+#ifndef SYNOD_SERVICES_API_STORE_STORE_QUERY_H_
+#define SYNOD_SERVICES_API_STORE_STORE_QUERY_H_
 
 #include <functional>
 #include <map>
@@ -27,21 +26,22 @@ namespace storepb = store::v1;
 
 namespace synod::api {
 
-class StoreCall : public Call {
- public:
-  // `reads` must outlive the call.
-  StoreCall(const LoopEnvironment& environment, Method method, const GrpcCallArgs& args,
-            StoreReads* reads)
-      : Call(environment, method, args), reads_(*reads) {}
+kv::RequiredAccess ReadAccessTo(const std::string& prefix);
 
- protected:
+// Sends `response` and ends the call. Fails the call with ResourceExhausted if there is no memory
+// for the response.
+void RespondToQuery(Call& call, const google::protobuf::Message& response, kv::Revision revision);
+
+class StoreQuery {
+ public:
   // The keys are the names of shards. A cluster without shards is etcd::kRootShard.
   using Requests = std::map<std::string, shardpb::Request>;
   using Responses = std::map<std::string, shardpb::Response>;
 
-  void Begin() override { reader().Authorize(/*linearizable=*/true); }
-
-  static kv::RequiredAccess ReadAccessTo(const std::string& prefix);
+  // `call` must own this object, and `reads` must outlive the call. `start` is the handler's first
+  // step, which Restart() runs again.
+  StoreQuery(Call* call, StoreReads* reads, std::function<void()> start)
+      : call_(*call), reads_(*reads), start_(std::move(start)) {}
 
   // Has each shard run its StoreReader, in parallel, and passes all responses to `done`. Any error
   // fails the call instead, except that StaleMapError() leads to Restart(). `timeout` replaces the
@@ -55,12 +55,9 @@ class StoreCall : public Call {
   // current revision.
   void Align(std::vector<std::string> shards, std::function<void(kv::Revision)> done);
 
-  // Runs Begin() again after a pause. Fails the call once the pauses exceed the request timeout.
+  // Runs the first step again after a pause. Fails the call once the pauses exceed the request
+  // timeout.
   void Restart();
-
-  // Sends `response`, which must be the call's response message, and ends the call. Fails the call
-  // with ResourceExhausted if there is no memory for the response.
-  void Respond(const google::protobuf::Message& response, kv::Revision revision);
 
  private:
   struct Round;  // The state of one ReadFromShards().
@@ -73,10 +70,12 @@ class StoreCall : public Call {
   void OnResult(Round& round, const std::string& shard, ShardResult result);
   MonotonicTime DeadlineAfter(absl::Duration timeout) const;
 
+  Call& call_;
   StoreReads& reads_;
+  const std::function<void()> start_;
   int restart_count_ = 0;
 };
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_STORE_STORE_CALL_H_
+#endif  // SYNOD_SERVICES_API_STORE_STORE_QUERY_H_
