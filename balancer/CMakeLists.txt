@@ -17,14 +17,16 @@ synod_library(balancer
     view/backend_stats.cc view/completed_calls.cc view/view.cc
     overload/backend_gate.cc overload/concurrency_limit.cc
     ${policy_sources}
-    failover/call_result.cc failover/call_state_machine.cc failover/delivered_prefix.cc
+    failover/call_result.cc failover/call_state_machine.cc failover/cluster_failover.cc
+    failover/delivered_prefix.cc
     failover/message_splitter.cc failover/resumable_stream.cc failover/resumers.cc
     failover/session_pool.cc failover/watch_resumer.cc
     sharding/shard_key.cc sharding/shard_route.cc sharding/shard_router.cc
     sharding/watch_multiplexer.cc
     proxy/access_log.cc proxy/backend_call.cc proxy/call.cc proxy/call_metadata.cc
     proxy/client_urls.cc
-    proxy/connection_pool.cc proxy/flow_window.cc proxy/forwarded_call.cc proxy/internal_call.cc
+    proxy/cluster_call.cc proxy/connection_pool.cc proxy/flow_window.cc proxy/forwarded_call.cc
+    proxy/generic_call.cc proxy/internal_call.cc
     proxy/local_calls.cc proxy/proxy.cc proxy/repeatable_call.cc proxy/resumable_call.cc
     proxy/session_broker.cc proxy/stream_shares.cc proxy/watch_call.cc proxy/worker.cc
     control/core/cluster_map.cc control/core/ejection.cc control/core/load_weights.cc

@@ -50,7 +50,7 @@ std::optional<FailedAttempt> FindRetryableFailure(const HeaderList& headers, Cal
                               FindStatusCode(headers) == absl::StatusCode::kUnavailable;
   if (result != CallResult::kFailed && result != CallResult::kCancelled && !is_unavailable)
     return std::nullopt;
-  FailedAttempt failure{.kind = FailedAttempt::Kind::kUnknown};
+  FailedAttempt failure{.kind = FailedAttempt::Kind::kUnknown, .has_error_response = true};
   const std::optional<rpc::Outcome> outcome = FindOutcome(headers);
   if (!outcome) return failure;
   if (outcome->reason == rpc::Reason::kUnhealthy) return std::nullopt;

@@ -5,115 +5,32 @@
 
 #include "absl/strings/str_cat.h"
 #include "balancer/failover/call_result.h"
-#include "balancer/failover/resumable_stream.h"
-#include "common/base/check.h"
 #include "common/base/escaping.h"
-#include "common/etcd/continuation.h"
-#include "common/etcd/metadata.h"
 #include "common/grpc/grpc_headers.h"
-#include "common/grpc/message_reader.h"
 #include "common/grpc/outcome.h"
-#include "etcd/kv.pb.h"
 
 namespace synod::balancer {
 namespace {
 
 using Verdict = RetryState::Verdict;
 
-// A stream was healthy if it lasted for kMinHealthyDuration. Without a quorum, a node may take its
-// whole request timeout to fail a call, so the stream must have lasted longer than that.
-constexpr absl::Duration kMinHealthyDuration = absl::Seconds(1);
-constexpr absl::Duration kMinHealthyDurationWithoutQuorum = absl::Seconds(10);
-
 // If a call should move but cannot be retried at the moment, it checks again after this delay.
 constexpr absl::Duration kMoveRecheckInterval = absl::Seconds(1);
-
-// Each replay of a response starts at its first byte, so a client must not cause too many.
-constexpr uint64_t kMaxReplays = 32;
-
-// A client that requires a leader wants to learn of an outage. Like etcd, the balancer tolerates
-// three election timeouts without a leader.
-constexpr absl::Duration kMaxWaitIfLeaderRequired = absl::Seconds(3);
 
 // A call has stalled only if it has taken this many times as long as usual.
 constexpr double kStallLatencyFactor = 20;
 
-// Calls that diagnose the cluster or save its data must not wait for the cluster to recover.
-bool WaitsForRecovery(const etcd::MethodInfo& info) {
-  if (info.method == etcd::Method::kHealthCheck) return false;
-  return info.kind == etcd::MethodKind::kRead || info.kind == etcd::MethodKind::kWrite ||
-         info.retry_policy == etcd::RetryPolicy::kWithSession ||
-         info.method == etcd::Method::kRangeStream || ResumableStream::Supports(info.method);
-}
-
-// Only a read whose work grows with the stored data is suspected of crashing a node. Other calls
-// are slow because they wait, as Authenticate does for bcrypt.
-bool MayCrashBackend(etcd::Method method) {
-  using enum etcd::Method;
-  return method == kRange || method == kRangeStream || method == kHash || method == kHashKv ||
-         method == kLeaseTimeToLive || method == kLeaseLeases || method == kLeader ||
-         method == kUsage;
-}
-
-bool IsSingleKeyRead(const etcd::MethodInfo* method, const OutgoingBody& body) {
-  constexpr size_t kMaxRequestBytes = 4 << 10;
-  if (method == nullptr || method->method != etcd::Method::kRange || !body.can_rewind() ||
-      body.buffered_bytes() > kMaxRequestBytes) {
-    return false;
-  }
-  OutgoingBody copy = body;
-  copy.Rewind();
-  etcdserverpb::RangeRequest request;
-  return request.ParseFromString(
-             std::string(absl::ClippedSubstr(copy.unsent_bytes(), kGrpcPrefixBytes))) &&
-         request.range_end().empty();
-}
-
-// Returns true if these headers, which start a response body, show that the node has accepted the
-// credentials. A node rejects those of a gRPC call with a trailers-only response.
-bool ProvesAdmission(const HeaderList& headers) {
-  return IsGrpcContentType(headers.Get("content-type")) || !headers.Get(kOriginKey).empty();
-}
-
 }  // namespace
 
-absl::string_view FindClientMetadata(const HeaderList& headers, absl::string_view name) {
-  const absl::string_view value = headers.Get(name);
-  if (value.data() != nullptr || !etcd::IsGatewayPath(headers.Get(":path"))) return value;
-  return headers.Get(absl::StrCat("grpc-metadata-", name));
-}
-
-bool HasRequestId(const HeaderList& headers) {
-  return FindClientMetadata(headers, etcd::kRequestIdKey).data() != nullptr;
-}
-
-bool RequiresLeader(const HeaderList& headers) {
-  return headers.Get(etcd::kHasLeaderKey) == "true";
-}
-
-bool IsClusterWide(etcd::Method method) {
-  return (method >= etcd::Method::kAddShard && method <= etcd::Method::kListShards) ||
-         etcd::IsStoreMethod(method);
-}
-
-RetryRules ChooseRetryRules(const etcd::MethodInfo* method, const HeaderList& headers,
-                            absl::Duration max_wait) {
-  if (RequiresLeader(headers)) max_wait = std::min(max_wait, kMaxWaitIfLeaderRequired);
-  return {
-      .idempotent = etcd::IsIdempotent(method, HasRequestId(headers)),
-      .may_crash_backend = method != nullptr && MayCrashBackend(method->method),
-      .max_wait = method != nullptr && WaitsForRecovery(*method) ? max_wait : absl::ZeroDuration(),
-      .timeout = ParseGrpcTimeout(headers.Get("grpc-timeout")).value_or(absl::InfiniteDuration())};
+CallStateMachine::CallStateMachine(CallContext* context, const etcd::MethodInfo* method,
+                                   Owner* owner, MonotonicTime now)
+    : owner_(owner), context_(context), method_(method), start_time_(now) {
+  if (method != nullptr || !context->view->generic) cluster_.emplace(this, now);
 }
 
 void CallStateMachine::Init(HeaderList headers, const RetryRules& rules) {
   headers_ = std::move(headers);
   retry_state_ = RetryState(rules, start_time_);
-}
-
-void CallStateMachine::ContinueFrom(const CallStateMachine& original) {
-  client_start_time_ = original.client_start_time_;
-  was_admitted_ = original.was_admitted_;
 }
 
 // The client's timer started slightly before ours, so the last 10% of the timeout count as expired.
@@ -131,18 +48,9 @@ bool CallStateMachine::is_write() const {
 
 void CallStateMachine::Start() {
   CancelTimer();
-  if (retry_state_.maybe_executed() && route_.view->cluster_uuid != context_->view->cluster_uuid) {
-    // Fail if the cluster has been replaced. The new cluster has no record of the earlier attempts,
-    // so it would execute the call again.
-    return Fail({.reason = last_failure_});
-  }
-  if (shard_selector_ != nullptr && !IsBoundToShard()) {
-    if (!shard_selector_->SelectShard()) return;
-    if (needs_slot_) {
-      needs_slot_ = false;
-      return StartInSession();
-    }
-  }
+  if (state_ == State::kSuspended) state_ = State::kIdle;
+  if (cluster_ && !cluster_->PrepareRouting()) return;
+
   Route route =
       retry_state_.Pick(context_->router, headers_.Get(":path"), Now(), hash_key(), method_id_);
   const bool is_pool_exhausted = route.backend == nullptr || retry_state_.has_tried_all_backends();
@@ -154,12 +62,21 @@ void CallStateMachine::StartAttempt(Route route) {
   route_ = std::move(route);
   response_ = Response::kNone;
   has_connected_ = false;
+  if (cluster_) cluster_->OnRouted();
   if (stall_ == Stall::kMovePending) stall_ = Stall::kHandled;
   if (route_.backend == nullptr) {
     if (retry_state_.CanWait(Now())) return Wait(State::kWaiting, retry_state_.NextWait(Now()));
     return FailAfterRetries(last_failure_);
   }
   if (!route_.view->generic || Admit()) Dispatch();
+}
+
+void CallStateMachine::EnterContext(CallContext& next) {
+  OnLeaveContext(next);
+  context_ = &next;
+  route_ = Route();
+  route_.view = context_->view;  // The next attempt must not take this for a replaced cluster.
+  retry_state_.ResetLimits(Now());
 }
 
 void CallStateMachine::AwaitAdmission(absl::Duration timeout) {
@@ -186,19 +103,8 @@ void CallStateMachine::Shed(const CallFailure& failure) {
 
 void CallStateMachine::Dispatch() {
   CancelTimer();
-  // A node may restart as a member of another cluster before the control plane notices. This header
-  // lets such a node reject the request.
-  const std::string& uuid = route_.view->cluster_uuid;
-  if (!uuid.empty()) headers_.SetOrAdd(etcd::kClusterKey, uuid);
-  if (context_->shard_map() != nullptr) GetOrCreateShardSelector().AddHeaders(headers_);
-  if (slot_) {
-    // Give each attempt of a Lock or Campaign call a new sequence number. Every attempt must be
-    // executed, because its node has to wait.
-    if (attempt_count_ > 0 && method_->retry_policy == etcd::RetryPolicy::kWithSession)
-      slot_->Supersede();
-    headers_.SetOrAdd(etcd::kSessionKey, etcd::FormatSessionWrite(slot_->Id()),
-                      /*never_index=*/true);
-  }
+  if (cluster_) cluster_->AddHeaders();
+
   // Use the reference count of this worker's copy of the view (via shared_ptr's aliasing
   // constructor), so that workers do not contend for a shared counter.
   stats_ = ActiveCall({route_.view, route_.backend->stats.get()}, route_.load_class, method_id_);
@@ -212,7 +118,7 @@ void CallStateMachine::Dispatch() {
 // The timer starts only after the whole request has arrived, because the upload time depends on the
 // client. Authenticate is never timed, because its duration depends on the bcrypt cost.
 void CallStateMachine::StartLatencyTimer() {
-  if (!body.ended() || response_ != Response::kNone) return;
+  if (!request_body().ended() || response_ != Response::kNone) return;
   if (method_ != nullptr &&
       (method_->method == etcd::Method::kAuthenticate || IsClusterWide(method_->method)))
     return;
@@ -232,25 +138,10 @@ void CallStateMachine::OnConnected() {
     }
     headers_.Set("grpc-timeout", FormatGrpcTimeout(timeout - elapsed));
   }
-  if (attempt_count_ > 1 || was_admitted_) VouchForContinuation();
+  if (cluster_) cluster_->OnConnected();
   has_connected_ = true;
   if (!SendRequest()) return OnConnectFailed(/*unreachable=*/false, "not accepting new streams");
   state_ = State::kOpen;
-}
-
-void CallStateMachine::VouchForContinuation() {
-  const std::string& voucher = route_.view->voucher;
-  const bool has_certificate = headers_.Has(etcd::kForwardedKey);
-  if (method_ == nullptr || (voucher.empty() && !has_certificate)) return;
-  if (has_certificate && headers_.Get(etcd::kContinuationKey).empty()) {
-    headers_.RemoveIf([](absl::string_view name) { return name == etcd::kForwardedKey; });
-    headers_.Add(etcd::kForwardedKey, etcd::kForwardedContinuation);
-  }
-  if (headers_.Get(etcd::kVoucherKey) != voucher)
-    headers_.SetOrAdd(etcd::kVoucherKey, voucher, /*never_index=*/true);
-  headers_.SetOrAdd(etcd::kContinuationKey,
-                    etcd::FormatContinuation({Now() - client_start_time_, was_admitted_}),
-                    /*never_index=*/true);
 }
 
 void CallStateMachine::OnConnectFailed(bool unreachable, absl::string_view reason) {
@@ -281,52 +172,14 @@ void CallStateMachine::Cancel(CallResult result, uint32_t reset_code) {
   ReleaseStream(std::exchange(state_, State::kIdle), reset_code);
 }
 
-// --- Sessions ------------------------------------------------------------------------------------
-
-// Skips the session if the call is never retried or is safe to retry without one. A write with the
-// client's own request ID is already deduplicated, even across balancers.
-void CallStateMachine::StartInSession() {
-  using enum etcd::RetryPolicy;
-  if (retry_state_.rules().max_wait == absl::ZeroDuration() || method_->retry_policy == kAlways ||
-      method_->retry_policy == kNever || HasRequestId(headers_)) {
-    return Start();
-  }
-  state_ = State::kAwaitingSession;
-  owner_->RequestSessionSlot();
-  if (state_ == State::kAwaitingSession) SetTimer(retry_state_.wait_deadline() - Now());
-}
-
-void CallStateMachine::OnSessionSlot(std::optional<SessionPool::Slot> slot) {
-  retry_state_.set_idempotent(slot.has_value());
-  if (slot) {
-    slot_.emplace(*std::move(slot));
-  } else {
-    ++context_->counters.unprotected_writes_total;
-  }
-  Start();
-}
-
-void CallStateMachine::RenewSession() {
-  slot_->MarkExpired();
-  slot_.reset();
-  owner_->OnSessionExpired();
-  Cancel(CallResult::kClientError);
-  if (!owner_->CanRetry() || !retry_state_.OnSessionExpired()) {
-    return Fail({.reason = "the cluster has evicted the session of this write"});
-  }
-  headers_.RemoveIf([](absl::string_view name) { return name == etcd::kSessionKey; });
-  owner_->PrepareRetry();
-  StartInSession();
-}
-
 // --- Responses -----------------------------------------------------------------------------------
 
-void CallStateMachine::OnHeaders(HeaderList&& headers, bool end_stream) {
+void CallStateMachine::OnStreamHeaders(HeaderList&& headers, bool end_stream) {
   // Trailers-only responses and JSON gateway responses carry their error in the headers.
   const CallResult result = ClassifyResult(headers);
   if (InterceptFailure(headers, result)) return;
   const bool succeeded = result == CallResult::kCompleted;
-  if (succeeded && !end_stream && ProvesAdmission(headers)) was_admitted_ = true;
+  if (succeeded && !end_stream && cluster_) cluster_->OnResponseBegun(headers);
   if (end_stream && succeeded) context_->retry_budget.OnSuccess();
   if (end_stream || !succeeded) FinishAttempt(result, &headers);
   response_ = end_stream  ? Response::kComplete
@@ -335,7 +188,7 @@ void CallStateMachine::OnHeaders(HeaderList&& headers, bool end_stream) {
   owner_->OnResponseHeaders(std::move(headers), end_stream);
 }
 
-void CallStateMachine::OnEnd(HeaderList&& trailers) {
+void CallStateMachine::OnStreamTrailers(HeaderList&& trailers) {
   if (response_ != Response::kStartedWithError) {
     const CallResult result = ClassifyResult(trailers);
     if (InterceptFailure(trailers, result)) return;
@@ -346,21 +199,14 @@ void CallStateMachine::OnEnd(HeaderList&& trailers) {
   owner_->OnResponseEnd(std::move(trailers));
 }
 
-void CallStateMachine::OnClose(const StreamEnd& end) {
+void CallStateMachine::OnStreamClosed(const StreamEnd& end) {
   state_ = State::kIdle;
   Cancel(ClassifyResult(end));
   if (response_ == Response::kComplete) return owner_->OnBackendDone(nullptr);
   const bool is_unprocessed = end.unprocessed && response_ == Response::kNone;
   if (!end.connection_lost && response_ == Response::kStarted && owner_->ContinueAfterReset())
     return AbandonResponse(end.code);
-  // Count a replay that has started as progress, which resets the retry limits. A replay delivers
-  // nothing new while its client is paused, and the pause may outlast several nodes.
-  has_advanced_ |= response_ == Response::kStarted && !headers_.Get(kOriginKey).empty();
-  // A client may take a reset for a rejection, so a write fails with UNAVAILABLE instead.
-  if (!end.connection_lost && !is_unprocessed && !is_write()) {
-    retry_state_.OnMoved(route_, /*is_sent=*/true);
-    return Fail({.reset_code = end.code});
-  }
+  if (cluster_) cluster_->OnStreamClosed(response_ == Response::kStarted);
 
   // Suspect the call of crashing the node only if the leader has not changed. A read that spans an
   // election is slow because of the election, not because it is expensive.
@@ -371,8 +217,11 @@ void CallStateMachine::OnClose(const StreamEnd& end) {
           is_unprocessed ? FailedAttempt::Kind::kUnprocessed : FailedAttempt::Kind::kConnectionLost,
       .request_buffered = end.connection_lost || is_unprocessed,
       .time_until_close = may_be_cause ? Now() - attempt_start_time_ : absl::ZeroDuration()};
+  const Verdict verdict = Decide(attempt);
+  // Pass a reset on, except to a write, whose client might take it for a rejection.
+  if (!attempt.request_buffered && !is_write()) return Fail({.reset_code = end.code});
   const std::string backend = route_.backend->NameAndAddress();
-  Proceed(Decide(attempt), attempt,
+  Proceed(verdict, attempt,
           end.connection_lost
               ? absl::StrCat("connection to backend ", backend, " lost: ", end.reason)
               : absl::StrCat("backend ", backend,
@@ -398,22 +247,9 @@ bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result)
   const absl::StatusCode code = FindStatusCode(response).value_or(absl::StatusCode::kOk);
   if (result == CallResult::kCompleted && code == absl::StatusCode::kOk) return false;
   std::optional<rpc::Outcome> outcome = FindOutcome(response);
-  const auto redirect = etcd::ParseShardRedirect(response.Get(etcd::kRedirectKey));
-  if (redirect && outcome && method_ != nullptr) {
-    OnRedirect(*redirect, *outcome);
-    return true;
-  }
-  if (slot_ && outcome && outcome->reason == rpc::Reason::kNoSession) {
-    RenewSession();
-    return true;
-  }
-  if (std::optional<FailedAttempt> attempt = FindRetryableFailure(response, result)) {
-    if (has_advanced_) ResetLimitsIfStreamWasHealthy();
-    // Rule out a retry if the call cannot wait and has used half of its timeout. By then, the error
-    // is more useful to the client than another attempt.
-    const MonotonicTime now = Now();
-    attempt->request_buffered =
-        retry_state_.CanWait(now) || now - start_time_ < retry_state_.rules().timeout / 2;
+  if (cluster_ && cluster_->InterceptInstruction(response, outcome)) return true;
+
+  if (const std::optional<FailedAttempt> attempt = FindRetryableFailure(response, result)) {
     const Verdict verdict = Decide(*attempt);
     // Report a missing quorum instead of the node's error, because it is the better explanation. An
     // internal error has another cause, so it is passed on.
@@ -428,14 +264,9 @@ bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result)
       return true;
     }
   }
-  if (may_have_written && !CoversEarlierAttempts(response, outcome.value_or(rpc::Outcome()))) {
-    Discard(result, response);
-    // The backend's message is omitted, because some clients search for it to recognize an error.
-    Fail({.reason = absl::StrCat("backend ", route_.backend->NameAndAddress(),
-                                 " rejected a retry with status code ", static_cast<int>(code),
-                                 "; previous attempt: ", last_failure_)});
+  if (may_have_written && cluster_->InterceptMisleadingError(response, result, outcome))
     return true;
-  }
+
   // The node described one attempt, but the client needs the outcome of the whole call.
   if (outcome && (outcome->is_stored || retry_state_.maybe_executed())) {
     if (!outcome->is_stored) outcome->execution = rpc::Execution::kUnknown;
@@ -445,18 +276,8 @@ bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result)
   return false;
 }
 
-bool CallStateMachine::CoversEarlierAttempts(const HeaderList& response,
-                                             const rpc::Outcome& outcome) const {
-  // Each attempt of a Lock or Campaign call has a stored result of its own.
-  if (outcome.is_stored) return method_->retry_policy == etcd::RetryPolicy::kWithRequestId;
-  const auto code = ParseGrpcStatus(response.Get("grpc-status"));
-  // A node uses UNKNOWN for a failure that follows the write, such as the expiry of a lock's lease.
-  if (code == absl::StatusCode::kUnknown) return outcome.execution == rpc::Execution::kUnknown;
-  return code == absl::StatusCode::kUnavailable;
-}
-
 Verdict CallStateMachine::Decide(FailedAttempt attempt) {
-  ResetLimitsIfStreamWasHealthy();
+  if (cluster_) cluster_->CreditProgress();
   attempt.request_buffered = attempt.request_buffered && owner_->CanRetry();
   const bool was_throttled = retry_state_.was_throttled();
   const Verdict verdict = retry_state_.OnFailure(attempt, route_, context_->retry_budget, Now());
@@ -485,26 +306,8 @@ void CallStateMachine::Proceed(Verdict verdict, const FailedAttempt& attempt, st
   Wait(State::kWaiting, retry_state_.NextWait(Now()));
 }
 
-void CallStateMachine::ResetLimitsIfStreamWasHealthy() {
-  if (has_advanced_ && attempt_count_ < kMaxReplays) retry_state_.ResetLimits(Now());
-  has_advanced_ = false;
-  if (route_.method_class != MethodClass::kStream || !has_connected_) return;
-  if (method_->retry_policy == etcd::RetryPolicy::kAlways) return;  // The call is finite.
-  const MonotonicTime now = Now();
-  const absl::Duration min_duration =
-      HasQuorum(*context_->view) ? kMinHealthyDuration : kMinHealthyDurationWithoutQuorum;
-  if (now - attempt_start_time_ >= min_duration) retry_state_.ResetLimits(now);
-}
-
-bool CallStateMachine::IsQuorumMissing() const {
-  return retry_state_.rules().max_wait > absl::ZeroDuration() && !HasQuorum(*context_->view);
-}
-
 void CallStateMachine::FailAfterRetries(const std::string& reason) {
-  if (context_->view->backends.empty() && !context_->view->shard_map_error.empty())
-    return Fail({.reason = context_->view->shard_map_error});
-  if (IsQuorumMissing())
-    return Fail({.reason = DescribeMissingQuorum(*context_->view), .is_missing_quorum = true});
+  if (const auto outage = cluster_ ? cluster_->ExplainOutage() : std::nullopt) return Fail(*outage);
   if (route_.error.empty()) return Fail({.reason = reason});
   Fail({.reason = reason.empty() ? route_.error
                                  : absl::StrCat(route_.error, "; previous attempt: ", reason)});
@@ -524,7 +327,7 @@ void CallStateMachine::Wait(State state, absl::Duration delay) {
 }
 
 void CallStateMachine::OnViewChanged() {
-  if (state_ == State::kWaiting || state_ == State::kAwaitingShard) {
+  if (state_ == State::kWaiting || (is_suspended() && cluster_->is_waiting_for_view())) {
     retry_state_.OnViewChanged();
     SetTimer(absl::ZeroDuration());
   } else if (state_ == State::kQueued) {
@@ -553,20 +356,10 @@ void CallStateMachine::OnTimer() {
       retry_state_.Avoid(*route_.backend);  // Another one may be faster.
     return Start();
   }
-  if (state_ == State::kAwaitingKey || state_ == State::kAwaitingShard)
-    return shard_selector_->OnWaitEnded();
-  if (state_ != State::kAwaitingSession && retry_state_.CanWait(Now())) return Start();
+  if (is_suspended()) return cluster_->OnWaitEnded();
+  if (retry_state_.CanWait(Now())) return Start();
   OnLimit(Limit::kRetryWait);
-  FailAfterRetries(state_ == State::kAwaitingSession ? "timed out waiting for a session"
-                                                     : last_failure_);
-}
-
-bool CallStateMachine::HasReasonToBeSlow() {
-  using enum etcd::Method;
-  const etcd::Method method = method_->method;
-  if (method == kAuthenticate || method == kCompact || IsClusterWide(method)) return true;
-  if (context_->view->ConfirmedLeader() == nullptr || !HasQuorum(*context_->view)) return true;
-  return context_->shard_map() != nullptr && GetOrCreateShardSelector().MayAwaitOtherShard();
+  FailAfterRetries(last_failure_);
 }
 
 bool CallStateMachine::DetectStall(absl::Duration silence) {
@@ -575,7 +368,6 @@ bool CallStateMachine::DetectStall(absl::Duration silence) {
       (route_.load_class == MethodClass::kRead || route_.load_class == MethodClass::kWrite) &&
       method_id_ != MethodId::kOther;
   if (!is_unary || stall_ != Stall::kNone || response_ != Response::kNone) return false;
-  if (method_ != nullptr && HasReasonToBeSlow()) return false;
   BackendStats& stats = *route_.backend->stats;
   const MethodClassStats& class_stats = stats.ForClass(route_.load_class);
   if (silence < kStallLatencyFactor * absl::Seconds(class_stats.mean_latency_seconds.load()))
@@ -584,15 +376,11 @@ bool CallStateMachine::DetectStall(absl::Duration silence) {
   const absl::Duration since_success =
       Now().SinceOrigin() - absl::Seconds(class_stats.last_success_second.load());
   if (method_ != nullptr && since_success < silence / 2) return false;
-
-  // A large read may just be slow, so it moves only once other calls have had its node ejected.
-  const RetryRules& rules = retry_state_.rules();
-  if (rules.may_crash_backend && IsReady(view, route_.backend->address) &&
-      !IsSingleKeyRead(method_, body))
-    return false;
+  if (method_ != nullptr && cluster_->HasReasonToBeSlow()) return false;
 
   // If the method has become slow on all backends, this one is not to blame.
   if (!view.long_lived_methods[static_cast<size_t>(method_id_)]) ++stats.consecutive_failures;
+  const RetryRules& rules = retry_state_.rules();
   stall_ = rules.idempotent && rules.max_wait > absl::ZeroDuration() ? Stall::kMovePending
                                                                      : Stall::kHandled;
   if (stall_ == Stall::kMovePending) SetTimer(absl::ZeroDuration());
@@ -619,7 +407,7 @@ void CallStateMachine::MoveOrRebalance() {
   ++context_->counters.moves_total;
   last_failure_ =
       absl::StrCat("backend ", route_.backend->NameAndAddress(), " is no longer usable");
-  ResetLimitsIfStreamWasHealthy();
+  if (cluster_) cluster_->CreditProgress();
   retry_state_.OnMoved(route_, is_open());
   Cancel(CallResult::kCancelled, NGHTTP2_NO_ERROR);
   owner_->PrepareRetry();
@@ -642,72 +430,6 @@ void CallStateMachine::CancelTimer() {
 absl::string_view CallStateMachine::hash_key() const {
   const std::string& name = context_->view->hash_metadata_key;
   return name.empty() ? absl::string_view() : headers_.Get(name);
-}
-
-// --- Exactly-once writes across shards -----------------------------------------------------------
-
-ShardSelector& CallStateMachine::GetOrCreateShardSelector() {
-  if (shard_selector_ == nullptr) shard_selector_ = MakeShardSelector();
-  return *shard_selector_;
-}
-
-void CallStateMachine::StartInSelectedShard() {
-  state_ = State::kIdle;
-  needs_slot_ = true;
-  Start();
-}
-
-bool CallStateMachine::IsBoundToShard() const {
-  if (!retry_state_.maybe_executed() || !is_write()) return false;
-  // A Lock or Campaign call may leave, because its key moves with the range and repeating the call
-  // is harmless.
-  if (method_->retry_policy == etcd::RetryPolicy::kWithSession) return false;
-  // A write in a session stays until the shard has stored a rejection (see OnRedirect()). No
-  // rejection is stored under a client's request ID, so such a write may leave once a redirect
-  // names a shard. That is safe because the new owner rejects the IDs that predate the move.
-  return slot_ || response_ != Response::kRedirected;
-}
-
-void CallStateMachine::EnterShard(CallContext& shard) {
-  SYNOD_CHECK(!IsBoundToShard());
-  DropSessionSlot();
-  OnLeaveContext(shard);
-  context_ = &shard;
-  route_ = Route();
-  route_.view = context_->view;  // Start() must not mistake the shard for a replaced cluster.
-  retry_state_.ResetLimits(Now());
-  owner_->OnShardChanged();
-}
-
-void CallStateMachine::DropSessionSlot() {
-  if (!slot_) return;
-  slot_.reset();
-  needs_slot_ = true;
-  headers_.RemoveIf([](absl::string_view name) { return name == etcd::kSessionKey; });
-}
-
-void CallStateMachine::OnRedirect(const etcd::ShardRedirect& redirect,
-                                  const rpc::Outcome& outcome) {
-  ++context_->counters.redirects_total;
-  const bool has_begun = response_ != Response::kNone;
-  response_ = redirect.shard.empty() ? Response::kFrozen : Response::kRedirected;
-  Cancel(CallResult::kCancelled, NGHTTP2_NO_ERROR);
-  GetOrCreateShardSelector().RecordRedirect(redirect);
-
-  const bool is_stream = method_->kind == etcd::MethodKind::kStream;
-  if (outcome.execution == rpc::Execution::kUnknown || (is_stream && has_begun)) {
-    retry_state_.OnMoved(route_, /*is_sent=*/true);
-  } else if (slot_ && outcome.is_stored && !is_stream) {
-    // Every attempt with this sequence number gets the same rejection, even one that is still in
-    // transit. The write is therefore free to leave, and it needs a new number even if it stays.
-    retry_state_.OnAllAttemptsRejected();
-    DropSessionSlot();
-  }
-  const bool is_repeatable =
-      !is_write() || is_stream || retry_state_.rules().idempotent || !retry_state_.maybe_executed();
-  if (!is_repeatable || !owner_->CanRetry()) return Fail({.reason = last_failure_});
-  owner_->PrepareRetry();
-  shard_selector_->FollowRedirect();
 }
 
 }  // namespace synod::balancer

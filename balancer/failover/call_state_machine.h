@@ -5,15 +5,8 @@
 // executed the call, which the backend reports in the outcome header (common/grpc/outcome.h). An
 // attempt is also abandoned if a new view shows that its backend is no longer usable.
 //
-// A write first obtains a slot in a session, which makes it safe to retry even if an earlier
-// attempt was executed. Once an attempt of a write may have been executed, the call ends with the
-// write's result or with UNAVAILABLE. Any other error would tell the client that nothing happened,
-// and the client would repeat the write. For example, etcd's clients do so if a token has expired.
-//
-// In a sharded cluster, a ShardSelector decides where each attempt goes. The state machine decides
-// only whether a write may leave its shard. Each shard deduplicates its own writes, so a write that
-// may have been executed keeps its shard and its sequence number until that shard's log has
-// returned a result or a rejection.
+// A call to a Synod cluster also has a ClusterFailover (cluster_failover.h), which adds sessions
+// and shards. To follow a call to a generic pool, skip every use of `cluster_`.
 //
 // Deterministic and not thread-safe. A subclass provides the clock, the timer and the streams, so
 // the proxy (proxy/backend_call.h) and the simulator both run this code.
@@ -32,7 +25,7 @@
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
-#include "balancer/failover/session_pool.h"
+#include "balancer/failover/cluster_failover.h"
 #include "balancer/policies/retry.h"
 #include "balancer/policies/route_stats.h"
 #include "balancer/policies/router.h"
@@ -79,21 +72,6 @@ struct CallContext {
   std::map<std::string, CallContext*, std::less<>> shards;  // Set in the root, which is omitted.
 };
 
-// Like HeaderList::Get(), but also accepts the prefix that the JSON gateway removes.
-absl::string_view FindClientMetadata(const HeaderList& headers, absl::string_view name);
-// Returns true if the client has assigned its own ID to a write.
-bool HasRequestId(const HeaderList& headers);
-// Returns true if the client wants the call to fail while the cluster has no leader.
-bool RequiresLeader(const HeaderList& headers);
-
-// Returns true for the calls that administer shards or describe the whole store. Their latency says
-// nothing about a backend.
-bool IsClusterWide(etcd::Method method);
-
-// Returns the rules for a client's call. `method` is null if the method is unknown.
-RetryRules ChooseRetryRules(const etcd::MethodInfo* method, const HeaderList& headers,
-                            absl::Duration max_wait);
-
 // Why a call ended without a complete response from a backend.
 struct CallFailure {
   absl::StatusCode code = absl::StatusCode::kUnavailable;
@@ -106,31 +84,10 @@ struct CallFailure {
   int http_status = 0;  // For clients that do not use gRPC. If 0, it is derived from `code`.
   std::optional<Shedding> shedding = {};  // Set if the call was rejected to reduce the load.
   absl::Duration retry_delay = {};        // For such a call, when it is worth repeating.
+  absl::string_view exact_message = {};   // If set, a constant that the client gets instead.
 };
 
-// The points at which sharding attaches to one call (see sharding/shard_router.h). The state
-// machine owns its selector, so a method that starts or fails the call may delete the selector.
-class ShardSelector {
- public:
-  virtual ~ShardSelector() = default;
-
-  // Called before an attempt unless IsBoundToShard(). May call EnterShard(). Returns false if it
-  // has failed the call or made it wait.
-  virtual bool SelectShard() = 0;
-  // Adds the request metadata that each attempt needs once there is a shard map.
-  virtual void AddHeaders(HeaderList& headers) const = 0;
-  // Called when an attempt ends with a redirect. Must set the call's last_failure().
-  virtual void RecordRedirect(const etcd::ShardRedirect& redirect) = 0;
-  // Called after RecordRedirect() if the call is safe to repeat. Must start the call, fail it, or
-  // make it wait.
-  virtual void FollowRedirect() = 0;
-  // Called at the end of AwaitKey() or AwaitShard(), with the same obligation.
-  virtual void OnWaitEnded() = 0;
-  // Returns true if the backend may be silent because it needs another shard that has no leader.
-  virtual bool MayAwaitOtherShard() const = 0;
-};
-
-class CallStateMachine : protected Http2Stream {
+class CallStateMachine {
  public:
   class Owner {
    public:
@@ -148,8 +105,8 @@ class CallStateMachine : protected Http2Stream {
     virtual void PrepareRetry() = 0;
     // Called when part of request_body() has been sent, or the backend accepts more of it.
     virtual void OnRequestSent() {}
-    // These methods are called only after StartInSession(). The owner must respond to
-    // RequestSessionSlot() with OnSessionSlot(), and may do so before returning.
+    // These three methods are called only by a ClusterFailover. The owner must respond to
+    // RequestSessionSlot() with its OnSessionSlot(), and may do so before returning.
     virtual void RequestSessionSlot() {}
     virtual void OnSessionExpired() {}
     // Called between attempts, after context() has become that of another shard.
@@ -168,10 +125,16 @@ class CallStateMachine : protected Http2Stream {
 
   // `method` is null if the method is unknown. All arguments must outlive the call.
   CallStateMachine(CallContext* context, const etcd::MethodInfo* method, Owner* owner,
-                   MonotonicTime now)
-      : owner_(owner), context_(context), method_(method), start_time_(now) {}
+                   MonotonicTime now);
+  virtual ~CallStateMachine() = default;
 
+  Owner& owner() const { return *owner_; }
   void set_owner(Owner* owner) { owner_ = owner; }
+
+  // Returns false for a call to a generic pool, which must not use cluster().
+  bool has_cluster() const { return cluster_.has_value(); }
+  ClusterFailover& cluster() { return *cluster_; }
+  const ClusterFailover& cluster() const { return *cluster_; }
 
   // Must be called once, before Start(). The timeouts in `rules` begin now.
   void Init(HeaderList headers, const RetryRules& rules);
@@ -182,12 +145,6 @@ class CallStateMachine : protected Http2Stream {
 
   // Starts an attempt. May call OnBackendDone() before returning.
   void Start();
-  // Like Start(), but first waits for a session slot if the call needs one in order to be retried.
-  void StartInSession();
-  // Ends that wait. Without a slot, the write is not retried once it may have been executed.
-  void OnSessionSlot(std::optional<SessionPool::Slot> slot);
-  // Frees the slot. No attempt may follow.
-  void ReleaseSessionSlot() { slot_.reset(); }
   // Ends the current attempt or wait without notifying the owner. `reset_code` is sent to the
   // backend. CANCEL tells a node that the client is gone, and NO_ERROR that it may try again.
   void Cancel(CallResult result, uint32_t reset_code = NGHTTP2_CANCEL);
@@ -197,14 +154,10 @@ class CallStateMachine : protected Http2Stream {
   // Abandons the current response and tries another backend. If none is left, the call fails with
   // `reset_code`. May call OnBackendDone() before returning.
   void AbandonResponse(uint32_t reset_code = NGHTTP2_REFUSED_STREAM);
-  // Reports that the attempt has extended the client's response, so its failure counts as the
-  // first.
-  void OnResponseAdvanced() { has_advanced_ = true; }
 
   HeaderList& request_headers() { return headers_; }
   const HeaderList& request_headers() const { return headers_; }
-  OutgoingBody& request_body() { return body; }
-  const OutgoingBody& request_body() const { return body; }
+  virtual OutgoingBody& request_body() = 0;
 
   // Must be called after the context's view has changed. Only schedules work, so the caller may be
   // iterating over the calls.
@@ -213,12 +166,6 @@ class CallStateMachine : protected Http2Stream {
   // ready in the view `before`. Does nothing unless EnableRebalancing() has been called.
   void ScheduleRebalance(const std::shared_ptr<const View>& before, absl::Duration delay);
   void EnableRebalancing() { is_rebalanced_ = true; }
-
-  // Makes this call, which cleans up after `original`, outlive its token as `original` does.
-  void ContinueFrom(const CallStateMachine& original);
-
-  // Makes even the first attempt outlive the client's token, as if a node had admitted the call.
-  void MarkAsContinuation() { was_admitted_ = true; }
 
   CallContext& context() const { return *context_; }
   const etcd::MethodInfo* method() const { return method_; }
@@ -234,29 +181,28 @@ class CallStateMachine : protected Http2Stream {
   bool is_write() const;
   // Returns true if the client's timeout has probably expired.
   bool IsPastDeadline() const;
-  // Returns true if the call is of a kind that waits for a quorum, and its pool has none.
-  bool IsQuorumMissing() const;
 
   virtual MonotonicTime Now() const = 0;
   // Reports that a limit has affected the call.
   virtual void OnLimit(Limit) {}
 
-  // The remaining public methods are for sharding/shard_router.h.
+  // The remaining public methods are for ClusterFailover and its ShardSelector.
 
-  // The selector is created on demand, so that calls to an unsharded cluster do not pay for it.
-  ShardSelector& GetOrCreateShardSelector();
-  ShardSelector* shard_selector() const { return shard_selector_.get(); }  // May be null.
-  // Like StartInSession(), but selects the shard first, because a session belongs to one shard.
-  void StartInSelectedShard();
-  // Returns true if an attempt in another shard could execute the write a second time.
-  bool IsBoundToShard() const;
-  // Makes `shard` the call's context. May be called only from ShardSelector::SelectShard().
-  void EnterShard(CallContext& shard);
-  // These methods call ShardSelector::OnWaitEnded() after `delay`, unless the call is started or
-  // canceled first. A new view ends AwaitShard() early.
-  void AwaitKey(absl::Duration delay) { Wait(State::kAwaitingKey, delay); }
-  void AwaitShard(absl::Duration delay) { Wait(State::kAwaitingShard, delay); }
-  bool is_awaiting_key() const { return state_ == State::kAwaitingKey; }
+  // Marks the call as waiting, until it is started or canceled. SuspendFor() also calls
+  // ClusterFailover::OnWaitEnded() after `delay`.
+  void Suspend() { state_ = State::kSuspended; }
+  void SuspendFor(absl::Duration delay) { Wait(State::kSuspended, delay); }
+  bool is_suspended() const { return state_ == State::kSuspended; }
+  bool has_connected() const { return has_connected_; }  // Describes the latest attempt.
+  bool has_response_begun() const { return response_ != Response::kNone; }
+  // Like Cancel(), for an attempt whose `response` is not passed on.
+  void Discard(CallResult result, const HeaderList& response, uint32_t reset_code = NGHTTP2_CANCEL);
+  // Like Fail(), but prefers an outage of the pool to `reason` as the explanation.
+  void FailAfterRetries(const std::string& reason);
+  // Makes the following attempts go to another pool or shard.
+  void EnterContext(CallContext& next);
+  // Called at most once, when the call first meets a shard map or a redirect.
+  virtual std::unique_ptr<ShardSelector> MakeShardSelector() = 0;
   // Returns false if waiting for an unavailable shard would take resources from the other shards.
   virtual bool HasRoomToWait() const { return true; }
   // The reason that the client receives if no further attempt can be made.
@@ -265,14 +211,12 @@ class CallStateMachine : protected Http2Stream {
 
  protected:
   enum class State : uint8_t {
-    kIdle,             // Before, between or after the attempts.
-    kAwaitingKey,      // See AwaitKey().
-    kAwaitingShard,    // See AwaitShard().
-    kAwaitingSession,  // Until OnSessionSlot().
-    kWaiting,          // For a usable backend or the end of a backoff.
-    kQueued,           // For room at route().backend. See Admit().
-    kConnecting,       // An attempt waits for a stream. Only this and later states have an attempt.
-    kOpen,             // An attempt has a stream.
+    kIdle,        // Before, between or after the attempts.
+    kSuspended,   // See Suspend().
+    kWaiting,     // For a usable backend or the end of a backoff.
+    kQueued,      // For room at route().backend. See Admit().
+    kConnecting,  // An attempt waits for a stream. Only this and later states have an attempt.
+    kOpen,        // An attempt has a stream.
   };
 
   // Calls OnTimer() after `delay`, unless StopTimer() is called first. At most one timer runs.
@@ -290,14 +234,12 @@ class CallStateMachine : protected Http2Stream {
   // returning.
   virtual void Connect() = 0;
   // Sends the request on that stream, or returns false if the connection accepts no new streams.
-  // The response is delivered to the methods of Http2Stream.
+  // The subclass passes the events of the stream to the OnStream methods below.
   virtual bool SendRequest() = 0;
   // Releases the stream, or the request for one, of a call that was in `state`. No further events
   // of the attempt may be delivered.
   virtual void ReleaseStream(State state, uint32_t reset_code) = 0;
 
-  // Called at most once, when the call first meets a shard map or a redirect.
-  virtual std::unique_ptr<ShardSelector> MakeShardSelector() = 0;
   // Called before context() changes to `next`.
   virtual void OnLeaveContext(CallContext& /*next*/) {}
   // Moves the call to another pool of its route. Returns false if none is ready.
@@ -315,12 +257,9 @@ class CallStateMachine : protected Http2Stream {
   void OnConnected();
   // `unreachable` is false if the backend is only at capacity.
   void OnConnectFailed(bool unreachable, absl::string_view reason);
-  void OnHeaders(HeaderList&& headers, bool end_stream) final;
-  void OnEnd(HeaderList&& trailers) final;
-  void OnSent(size_t) final { owner_->OnRequestSent(); }
-  void OnSendCredit() final { owner_->OnRequestSent(); }
-  void OnSendComplete() override {}
-  void OnClose(const StreamEnd& end) final;
+  void OnStreamHeaders(HeaderList&& headers, bool end_stream);
+  void OnStreamTrailers(HeaderList&& trailers);
+  void OnStreamClosed(const StreamEnd& end);
   // Must be called when request_body() ends during an attempt.
   void StartLatencyTimer();
   // Must be called when response data arrives. Headers do not stop the timer, because some servers
@@ -331,83 +270,48 @@ class CallStateMachine : protected Http2Stream {
   // schedules a move if the call is safe to repeat, and returns true. Does so at most once per
   // call.
   bool DetectStall(absl::Duration silence);
-  bool was_redirected() const {
-    return response_ == Response::kRedirected || response_ == Response::kFrozen;
-  }
-
-  Owner* owner_;
 
  private:
-  // kRedirected is a redirect that names a shard. kFrozen is one that tells the call to wait.
-  enum class Response : uint8_t {
-    kNone,
-    kStarted,
-    kStartedWithError,
-    kRedirected,
-    kFrozen,
-    kComplete
-  };
-
+  enum class Response : uint8_t { kNone, kStarted, kStartedWithError, kComplete };
   enum class Stall : uint8_t { kNone, kMovePending, kHandled };
 
   void StartAttempt(Route route);
   // `response` holds the status, or is null if the attempt ends without one.
   void FinishAttempt(CallResult result, const HeaderList* response);
-  // Like Cancel(), for an attempt whose `response` is not passed on.
-  void Discard(CallResult result, const HeaderList& response, uint32_t reset_code = NGHTTP2_CANCEL);
-  // Tells the node when the client presented its token, which may have expired since then.
-  void VouchForContinuation();
-  // Repeats the write in another session, unless it may have been executed in the evicted one.
-  void RenewSession();
   // Handles the headers or trailers that carry the status. Returns true if the attempt failed and
   // the owner must not see the response.
   bool InterceptFailure(HeaderList& response, CallResult result);
-  // Returns true if the error in `response` remains true if an earlier attempt was executed.
-  bool CoversEarlierAttempts(const HeaderList& response, const rpc::Outcome& outcome) const;
   // Decide() records a failed attempt, and Proceed() carries out the verdict.
   RetryState::Verdict Decide(FailedAttempt attempt);
   void Proceed(RetryState::Verdict verdict, const FailedAttempt& attempt, std::string reason);
-  void ResetLimitsIfStreamWasHealthy();
   void Wait(State state, absl::Duration delay);
-  // Returns true if a long wait is not the backend's fault, because the method is slow or the call
-  // may be waiting for an election. Precondition: the method is known.
-  bool HasReasonToBeSlow();
   void MoveOrRebalance();
   void SetTimer(absl::Duration delay);
   void CancelTimer();
-  void FailAfterRetries(const std::string& reason);
+  bool IsQuorumMissing() const { return cluster_ && cluster_->IsQuorumMissing(); }
   absl::string_view hash_key() const;
 
-  // Records what a redirect proves about the attempts so far, and continues the call if that is
-  // safe.
-  void OnRedirect(const etcd::ShardRedirect& redirect, const rpc::Outcome& outcome);
-  void DropSessionSlot();
-
+  Owner* owner_;
   CallContext* context_;
   const etcd::MethodInfo* const method_;
   const MonotonicTime start_time_;
-  MonotonicTime client_start_time_ = start_time_;  // When the client presented its token.
   MethodId method_id_ =
       method_ != nullptr ? static_cast<MethodId>(method_->method) : MethodId::kOther;
   HeaderList headers_;
   RetryState retry_state_;
-  std::optional<SessionPool::Slot> slot_;
-  std::unique_ptr<ShardSelector> shard_selector_;  // Null until the call needs one.
-  bool needs_slot_ = false;  // The call must request a slot in its next shard.
+  std::optional<ClusterFailover> cluster_;
   uint64_t attempt_count_ = 0;
   std::string last_failure_;
   State state_ = State::kIdle;
   Stall stall_ = Stall::kNone;
   bool has_timer_ = false;
   bool is_rebalanced_ = false;                         // See EnableRebalancing().
-  bool was_admitted_ = false;                          // See etcd::Continuation.
   std::shared_ptr<const View> view_before_rebalance_;  // Set while a rebalance is scheduled.
 
   // The current attempt.
   Route route_;
   ActiveCall stats_;
   bool has_connected_ = false;
-  bool has_advanced_ = false;  // See OnResponseAdvanced().
   MonotonicTime admission_deadline_;
   MonotonicTime attempt_start_time_;
   Response response_ = Response::kNone;

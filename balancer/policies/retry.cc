@@ -1,6 +1,7 @@
 #include "balancer/policies/retry.h"
 
 #include "absl/algorithm/container.h"
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 
@@ -64,7 +65,7 @@ bool IsReady(const View& view, absl::string_view address) {
 }
 
 RetryState::RetryState(const RetryRules& rules, MonotonicTime now)
-    : rules_(rules), last_useful_time_(now + rules.timeout) {
+    : rules_(rules), start_time_(now), last_useful_time_(now + rules.timeout) {
   if (rules.timeout != absl::InfiniteDuration()) {
     last_useful_time_ -= std::min(rules.timeout / 10, kMaxErrorDeliveryTime);
   }
@@ -108,6 +109,11 @@ RetryState::Verdict RetryState::OnFailure(const FailedAttempt& attempt, const Ro
     }
   }
   if (!attempt.request_buffered) return Verdict::kFail;
+  // Once a call that cannot wait has used half of its timeout, the backend's error is more useful
+  // to the client than another attempt.
+  if (attempt.has_error_response && !CanWait(now) && now - start_time_ >= rules_.timeout / 2)
+    return Verdict::kFail;
+
   tried_addresses_.push_back(route.backend->address);
   const bool is_internal = attempt.remedy == FailedAttempt::Remedy::kOtherBackend;
   consecutive_internal_errors_ = is_internal ? consecutive_internal_errors_ + 1 : 0;
@@ -148,6 +154,37 @@ void RetryState::OnMoved(const Route& route, bool is_sent) {
 
 bool RetryState::OnSessionExpired() {
   return !maybe_executed_ && ++expired_sessions_ <= kMaxExpiredSessions;
+}
+
+RepeatState::Verdict RepeatState::OnFailure(const Failure& failure, absl::Duration time_left,
+                                            RetryBudget& budget, Random& random) {
+  Verdict verdict;
+  if (!policy_.codes[static_cast<size_t>(failure.code)]) {
+    // An attempt that never reached a backend must not end the attempts that did.
+    verdict.ends_call = failure.has_response || failure.maybe_executed;
+  } else {
+    const bool is_free = !failure.has_response && attempt_count_ == 1;
+    const bool is_in_budget = is_free || budget.OnFailure();
+    verdict.is_throttled = has_attempts_left() && !is_in_budget;
+    if (has_attempts_left() && is_in_budget) verdict.delay = NextDelay(failure.pushback, random);
+    if (verdict.delay >= time_left) verdict.delay.reset();
+  }
+
+  if (!verdict.delay) policy_.max_attempts = attempt_count_;
+  return verdict;
+}
+
+// gRFC A6 prescribes the jitter of 20%, and that an invalid pushback ends the retries.
+std::optional<absl::Duration> RepeatState::NextDelay(absl::string_view pushback, Random& random) {
+  const absl::Duration delay =
+      std::min(backoff_, policy_.max_backoff) * (0.8 + 0.4 * random.NextDouble());
+  backoff_ *= policy_.backoff_multiplier;
+  if (pushback.empty()) return delay;
+
+  uint32_t milliseconds = 0;
+  if (!absl::SimpleAtoi(pushback, &milliseconds)) return std::nullopt;
+  backoff_ = policy_.initial_backoff;
+  return absl::Milliseconds(milliseconds);
 }
 
 }  // namespace synod::balancer

@@ -1,5 +1,8 @@
-// Decides whether to retry a call after a failed attempt, and tracks whether any attempt may have
-// been executed. The proxy and the simulator both run this code.
+// Makes every decision on whether and when a call is sent again. The proxy and the simulator only
+// report events to these classes, and carry out their verdicts:
+//
+//   RetryState   The retries that need no configuration. Tracks whether the call may have run.
+//   RepeatState  The further attempts that the retry or hedging policy of a route allows.
 //
 // The decision never depends on the text of an error. It uses the table of methods that nodes and
 // balancers share (common/etcd/methods.h) and the outcome of the attempt (common/grpc/outcome.h).
@@ -12,14 +15,18 @@
 #include <algorithm>
 #include <cstddef>
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
+#include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
+#include "balancer/policies/route_table.h"
 #include "balancer/policies/router.h"
 #include "common/base/backoff.h"
 #include "common/base/monotonic_time.h"
+#include "common/base/random.h"
 
 namespace synod::balancer {
 
@@ -75,6 +82,7 @@ struct FailedAttempt {
   Remedy remedy = Remedy::kAny;
   bool request_buffered = true;  // The whole request is buffered and the client is still waiting.
   absl::Duration time_until_close{};  // Attempt duration, if the backend closed the connection.
+  bool has_error_response = false;    // The client can be given the backend's own error.
 };
 
 // Returns true if a majority of the voters in `view` are in contact with a quorum.
@@ -140,6 +148,11 @@ class RetryState {
   // waiting shortly before its deadline can still tell the client why it failed.
   bool CanWait(MonotonicTime now) const { return now < wait_deadline_; }
 
+  // Returns true if the call may be sent to the shard that a redirect names.
+  bool MayFollowRedirect(bool is_unary_write) const {
+    return !is_unary_write || rules_.idempotent || !maybe_executed_;
+  }
+
   // Returns the time to wait before the next attempt. The delay grows exponentially and ends no
   // later than the moment when CanWait() becomes false.
   absl::Duration NextWait(MonotonicTime now);
@@ -186,6 +199,7 @@ class RetryState {
 
  private:
   RetryRules rules_;
+  MonotonicTime start_time_;
   MonotonicTime last_useful_time_;  // The client's deadline minus a margin.
   MonotonicTime wait_deadline_;
   Backoff backoff_{absl::Milliseconds(10), absl::Milliseconds(500)};
@@ -196,6 +210,45 @@ class RetryState {
   size_t attempt_count_ = 0;
   size_t consecutive_internal_errors_ = 0;
   std::vector<std::string> tried_addresses_;
+};
+
+// Applies a route's retry or hedging policy to one call. Source: gRFC A6, "gRPC Retry Design".
+class RepeatState {
+ public:
+  // An attempt that has ended, after all retries that its own RetryState allowed.
+  struct Failure {
+    absl::StatusCode code;
+    bool has_response = false;  // False if the backend was unreachable or the connection was lost.
+    bool maybe_executed = false;
+    absl::string_view pushback = {};  // The response's grpc-retry-pushback-ms.
+  };
+  struct Verdict {
+    bool ends_call =
+        false;  // The failure is the call's result, even if other attempts are running.
+    std::optional<absl::Duration> delay = {};  // Unset if no further attempt may start.
+    bool is_throttled = false;                 // The budget has denied that attempt.
+  };
+
+  explicit RepeatState(const RepeatPolicy& policy)
+      : policy_(policy), backoff_(policy.initial_backoff) {}
+
+  const std::optional<absl::Duration>& hedging_delay() const { return policy_.hedging_delay; }
+  bool has_attempts_left() const { return attempt_count_ < policy_.max_attempts; }
+  void OnAttemptStarted() { ++attempt_count_; }
+  // Repeating a call that was shed would add to the overload.
+  void OnShed() { policy_.max_attempts = attempt_count_; }
+
+  // Retries are charged to `budget`, with the exception described for RetryState::OnFailure().
+  // `time_left` is the rest of the client's timeout.
+  Verdict OnFailure(const Failure& failure, absl::Duration time_left, RetryBudget& budget,
+                    Random& random);
+
+ private:
+  std::optional<absl::Duration> NextDelay(absl::string_view pushback, Random& random);
+
+  RepeatPolicy policy_;
+  absl::Duration backoff_;
+  size_t attempt_count_ = 0;
 };
 
 }  // namespace synod::balancer

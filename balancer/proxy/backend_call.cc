@@ -59,7 +59,7 @@ bool BackendCall::SwitchPool() {
     set_method_id(MethodId::kOther);  // Each pool numbers its own methods.
     if (next->connections.tls().has_client_certificate)
       request_headers().SetOrAdd(etcd::kForwardedKey, "1");
-    EnterShard(*next);
+    EnterContext(*next);
     return true;
   }
   return false;
@@ -231,7 +231,8 @@ void BackendCall::ReleaseStream(State state, uint32_t reset_code) {
     pool().connections.CancelRequest(route().backend->address, traffic_class(), this);
   } else if (state == State::kOpen) {
     // A redirected stream ends by itself, and frequent resets would retire the connection.
-    if (!was_redirected() || request_sent_time_ == MonotonicTime::InfiniteFuture())
+    const bool was_redirected = has_cluster() && cluster().was_redirected();
+    if (!was_redirected || request_sent_time_ == MonotonicTime::InfiniteFuture())
       connection_->session().Reset(this, reset_code);
     connection_->session().Detach(this);
   }
@@ -240,7 +241,7 @@ void BackendCall::ReleaseStream(State state, uint32_t reset_code) {
 void BackendCall::OnRequestBodyChanged() {
   StartLatencyTimer();
   if (is_open()) connection_->session().Resume(this);
-  if (is_awaiting_key()) ContinueKeyScan(*this);
+  if (has_cluster() && cluster().is_awaiting_key()) ContinueKeyScan(*this);
 }
 
 void BackendCall::Preempt() {
@@ -256,7 +257,7 @@ void BackendCall::OnData(absl::string_view bytes) {
   if (received_bytes_ == 0) first_data_time_ = Now();
   received_bytes_ += bytes.size();
   unreleased_bytes_ += bytes.size();
-  owner_->OnResponseData(bytes);
+  owner().OnResponseData(bytes);
 }
 
 void BackendCall::OnHeadersTooLarge() {

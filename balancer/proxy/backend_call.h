@@ -17,7 +17,9 @@
 
 namespace synod::balancer {
 
-class BackendCall final : public CallStateMachine, private ConnectionPool::Waiter {
+class BackendCall final : public CallStateMachine,
+                          private Http2Stream,
+                          private ConnectionPool::Waiter {
  public:
   // `client` is null for a call that the balancer makes itself, and must outlive the call.
   BackendCall(PoolContext* pool, const ServerConnection* client, const etcd::MethodInfo* method,
@@ -27,6 +29,8 @@ class BackendCall final : public CallStateMachine, private ConnectionPool::Waite
   // Returns the pool of the call's current shard.
   PoolContext& pool() const { return static_cast<PoolContext&>(context()); }
 
+  OutgoingBody& request_body() override { return body; }
+  const OutgoingBody& request_body() const { return body; }
   // Must be called after request_body() has grown or ended. May start the call, or fail it.
   void OnRequestBodyChanged();
 
@@ -81,9 +85,18 @@ class BackendCall final : public CallStateMachine, private ConnectionPool::Waite
   void OnLeaveContext(CallContext& next) override;
   bool SwitchPool() override;
   bool HasRoomToWait() const override;
+
+  // Http2Stream implementation for the stream of the current attempt.
+  void OnHeaders(HeaderList&& headers, bool end_stream) override {
+    OnStreamHeaders(std::move(headers), end_stream);
+  }
   void OnData(absl::string_view bytes) override;
+  void OnEnd(HeaderList&& trailers) override { OnStreamTrailers(std::move(trailers)); }
   void OnHeadersTooLarge() override;
+  void OnSent(size_t) override { owner().OnRequestSent(); }
+  void OnSendCredit() override { owner().OnRequestSent(); }
   void OnSendComplete() override { request_sent_time_ = Now(); }
+  void OnClose(const StreamEnd& end) override { OnStreamClosed(end); }
 
   // ConnectionPool::Waiter implementation.
   void OnConnection(ClientConnection* connection) override;

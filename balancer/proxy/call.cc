@@ -7,11 +7,8 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "balancer/failover/call_result.h"
-#include "balancer/sharding/shard_key.h"
-#include "balancer/sharding/shard_router.h"
 #include "common/base/escaping.h"
 #include "common/base/parse.h"
-#include "common/etcd/metadata.h"
 #include "common/grpc/gateway/gateway_errors.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/grpc/outcome.h"
@@ -29,18 +26,6 @@ constexpr size_t kUnchargedGenericRetryBytes = 16 << 10;
 // Error messages are truncated to this size. A message may contain a very long request path, and
 // clients reject oversized headers.
 constexpr size_t kMaxErrorMessageBytes = 4 << 10;
-
-bool IsMethod(const etcd::MethodInfo* info, etcd::Method method) {
-  return info != nullptr && info->method == method;
-}
-
-// Returns true if a call to `info` may last indefinitely.
-bool IsEndless(const etcd::MethodInfo* info) {
-  if (info == nullptr || IsMethod(info, etcd::Method::kSnapshot) ||
-      IsMethod(info, etcd::Method::kRangeStream))
-    return false;
-  return info->kind == etcd::MethodKind::kStream || IsMethod(info, etcd::Method::kWatchView);
-}
 
 // Returns the status of a response that ends without one.
 absl::StatusCode DefaultStatusCode(bool is_grpc) {
@@ -134,13 +119,6 @@ bool Call::CheckRequest(const HeaderList& headers) {
                                  QuoteValue(headers.Get("content-type"))),
           .advice = "use a gRPC client such as grpcurl; JSON and gRPC-Web are not translated",
           .http_status = 415});
-  } else if (IsMethod(method_, etcd::Method::kOpenSession)) {
-    // A client cannot use a session through the balancer, but could evict the balancer's sessions.
-    Fail({kUnimplemented, "OpenSession is not forwarded",
-          "use synod-request-id to deduplicate writes"});
-  } else if (IsMethod(method_, etcd::Method::kShardPeerCall)) {
-    Fail({kUnimplemented, "calls between shards are not forwarded",
-          "use the client URLs of the shard's members"});
   }
   return !response_started();
 }
@@ -174,24 +152,6 @@ bool Call::CheckForLoop(HeaderList& headers) {
   Fail({absl::StatusCode::kFailedPrecondition, "the call has passed too many proxies",
         "remove the backends that lead back to this balancer"});
   return false;
-}
-
-void Call::StartClusterCall() {
-  HeaderList& headers = backend_call_->request_headers();
-  if (IsRoutedByName(method_->method)) {  // An administrative call, which may name its shard.
-    const absl::string_view shard = FindClientMetadata(headers, etcd::kShardKey);
-    if (!shard.empty()) return StartInNamedShard(*backend_call_, shard);
-  }
-  if (pool_.shard_map() != nullptr) return StartInShard(*backend_call_);
-
-  // The cluster has no shards, but a stream may last until it does. Declare that the stream follows
-  // redirects, so that it does not prevent a move.
-  const bool follows_redirects =
-      IsRoutedByKey(method_->method) || method_->method == etcd::Method::kWatch;
-  if (method_->kind == etcd::MethodKind::kStream && follows_redirects &&
-      !pool_.view->lacks_credentials)
-    headers.SetOrAdd(etcd::kMapVersionKey, "0");
-  backend_call_->StartInSession();
 }
 
 // Passes the timeout to the backend and also starts a timer, because a backend that hangs would not
@@ -238,6 +198,29 @@ void Call::OnEnd(HeaderList&& trailers) {
   request_end_time_ = worker_.loop.now();
   if (received_bytes_ > kInitialWindowBytes) worker_.windows.Widen(client_state_);
   if (!discarding_request_) OnRequestEnd(std::move(trailers));
+}
+
+void Call::ForwardRequestData(absl::string_view bytes, absl::FunctionRef<bool()> must_keep) {
+  OutgoingBody& request = backend_call_->request_body();
+  request.Append(bytes);
+  const bool can_keep =
+      UpdateBuffers() && request.buffered_bytes() <= worker_.options.replay_buffer_bytes;
+  if (!request.is_retaining() || (!can_keep && !must_keep())) {
+    // Report the limit only for an idempotent call. Other calls are not retried once they are sent.
+    if (request.is_retaining() && backend_call_->retry_state().rules().idempotent)
+      backend_call_->OnLimit(Limit::kRetryBuffer);
+    request.StopRetaining();
+    if (backend_call_->RequestCredit() == 0 && bytes.size() >= request.unsent_size() / 8) {
+      request.Compact();  // The upload may have stalled.
+      UpdateBuffers();
+    }
+  }
+  backend_call_->OnRequestBodyChanged();
+}
+
+void Call::ForwardRequestEnd(HeaderList&& trailers) {
+  backend_call_->request_body().End(std::move(trailers));
+  backend_call_->OnRequestBodyChanged();
 }
 
 void Call::OnHeadersTooLarge() {
@@ -355,7 +338,7 @@ size_t Call::UpdateResponseWindow() {
                             : std::min(body.unsent_size(), backend_call_->unreleased_bytes());
   if (response_window_ == nullptr)
     response_window_ = std::make_unique<FlowWindow>(&worker_.windows, &client_state_);
-  const bool is_stream = IsEndless(method_) || response_messages_.count() > 1;
+  const bool is_stream = is_endless() || response_messages_.count() > 1;
   response_window_->Update(
       {backend_call_->received_bytes() - queued, queued, client_session_->SendCredit(this),
        is_stream, backend_call_->first_data_delay()},
@@ -375,7 +358,7 @@ bool Call::UpdateBuffers() {
   const size_t total_bytes = request.buffered_bytes() + body.unsent_size() + extra_bytes;
   const size_t uncharged_bytes =
       unreleased_request_bytes_ + unreleased_response_bytes +
-      (is_cluster_method() ? kUnchargedRetryBytes : kUnchargedGenericRetryBytes);
+      (method_ != nullptr ? kUnchargedRetryBytes : kUnchargedGenericRetryBytes);
   const bool can_keep = retry_memory_.Resize(total_bytes - std::min(total_bytes, uncharged_bytes));
   const size_t allocated_bytes = request.allocated_bytes() + body.allocated_bytes() + extra_bytes -
                                  retry_memory_.charged_bytes();
@@ -416,13 +399,7 @@ void Call::Fail(CallFailure failure) {
   const CallResult result = failure.code == absl::StatusCode::kDeadlineExceeded
                                 ? CallResult::kDeadlineExceeded
                                 : CallResult::kCancelled;
-  if (backend_call_->is_write() && may_have_executed() &&
-      failure.code != absl::StatusCode::kUnavailable) {
-    failure = {.reason = std::move(failure.reason)};
-  }
-  if (pool_.shard_map() != nullptr && failure.code == absl::StatusCode::kUnavailable &&
-      !is_draining_ && uses_one_shard())
-    failure.reason = absl::StrCat("shard ", ShardName(backend_call_->pool()), ": ", failure.reason);
+  AdjustFailure(failure);
   // RESOURCE_EXHAUSTED with a pushback invites a retry of a call that was never executed.
   shedding_ = failure.shedding;
   if (shedding_ && may_have_executed()) failure = {.reason = std::move(failure.reason)};
@@ -455,27 +432,20 @@ void Call::Fail(CallFailure failure) {
 // The message says what failed, whether the call was executed, and whether a retry is safe.
 std::string Call::AddErrorHeaders(const CallFailure& failure, HeaderList& headers) const {
   const bool maybe_executed = may_have_executed();
-  const bool is_stream = is_cluster_method() && method_->kind == etcd::MethodKind::kStream;
-  // A session does not make it safe for the client to retry, because the client's retry is a new
-  // write.
-  const bool is_retryable =
-      !maybe_executed || is_stream ||
-      etcd::IsIdempotent(method_, HasRequestId(backend_call_->request_headers()));
+  const bool is_retryable = !maybe_executed || IsSafeToRepeat();
   const absl::string_view default_advice =
       is_retryable ? "safe to retry" : "check whether it took effect before retrying";
   absl::string_view effect =
       maybe_executed ? "the call may or may not have been executed" : "the call was not executed";
   if (response_started()) {
-    effect =
-        IsEndless(method_) ? "the stream has ended" : "the call was executed, at least in part";
+    effect = is_endless() ? "the stream has ended" : "the call was executed, at least in part";
   }
   std::string message = absl::StrCat("synod-balancer: ", failure.reason, "; ", effect, ": ",
                                      failure.advice.empty() ? default_advice : failure.advice);
   rpc::Outcome outcome = rpc::OutcomeOf(absl::Status(failure.code, ""));
-  if (failure.is_missing_quorum) {
+  if (failure.is_missing_quorum)
     outcome = {.reason = rpc::Reason::kNoLeader, .fault = rpc::Fault::kCluster};
-    if (RequiresLeader(backend_call_->request_headers())) message = "etcdserver: no leader";
-  }
+  if (!failure.exact_message.empty()) message = std::string(failure.exact_message);
   outcome.execution = maybe_executed ? rpc::Execution::kUnknown : rpc::Execution::kNotExecuted;
   if (is_grpc_) {
     headers.Add("grpc-status", absl::StrCat(static_cast<int>(failure.code)));
@@ -489,18 +459,6 @@ std::string Call::AddErrorHeaders(const CallFailure& failure, HeaderList& header
   }
   headers.Add(rpc::kOutcomeKey, rpc::FormatOutcome(outcome));
   return message;
-}
-
-void Call::OnDrain() {
-  is_draining_ = true;
-  if (IsEndless(method_)) {
-    // The reset code lets a Lock or Campaign call keep its place until the client has reconnected.
-    Fail({.reason = "shutting down", .advice = "reconnect", .reset_code = NGHTTP2_NO_ERROR});
-  } else if (backend_call_->retry_state().rules().max_wait > absl::ZeroDuration() &&
-             !response_started() && !HasQuorum(*backend_call_->pool().view)) {
-    // Waiting for a quorum would delay the shutdown for the whole drain timeout.
-    Fail({.reason = DescribeMissingQuorum(*backend_call_->pool().view), .is_missing_quorum = true});
-  }
 }
 
 void Call::Abort(absl::string_view reason) {
@@ -537,9 +495,9 @@ void Call::RecordRouteResult(absl::StatusCode code) {
     ++target;
   if (code == absl::StatusCode::kOk) return target->stats->RecordSuccess();
   const absl::string_view path = backend_call_->request_headers().Get(":path");
-  if (IsMethod(etcd::FindMethod(path), etcd::Method::kWatchView)) return;
+  if (path == etcd::GetMethodInfo(etcd::Method::kWatchView).path) return;
   if (shedding_) target->stats->RecordShedding(*shedding_, worker_.loop.now());
-  target->stats->RecordError(code, path, is_grpc_ && !is_cluster_method() && !shedding_,
+  target->stats->RecordError(code, path, is_grpc_ && method_ == nullptr && !shedding_,
                              worker_.loop.now());
 }
 
@@ -599,12 +557,9 @@ void Call::WriteAccessLog() {
 
 bool Call::IsTimed(absl::StatusCode code) const {
   if (!request_ended() || code == absl::StatusCode::kCancelled || shedding_) return false;
-  if (is_cluster_method())
-    return method_->kind != etcd::MethodKind::kStream &&
-           method_->method != etcd::Method::kWatchView && !IsClusterWide(method_->method);
-  // The type of the method is unknown. A unary call returns either one message or an error.
-  return pool_.view->generic &&
-         response_messages_.count() == (code == absl::StatusCode::kOk ? 1 : 0);
+  // A unary call returns either one message or an error.
+  return is_timed_method_.value_or(
+      pool_.view->generic && response_messages_.count() == (code == absl::StatusCode::kOk ? 1 : 0));
 }
 
 void Call::End() {

@@ -12,29 +12,8 @@
 #include "common/etcd/queue_entry.h"
 #include "common/etcd/response_origin.h"
 #include "common/grpc/message_reader.h"
-#include "xds/orca_load_report.pb.h"
 
 namespace synod::balancer {
-namespace {
-
-// Records an ORCA report (gRFC A51). The client receives it too, unless the policy depends on it.
-void TakeLoadReport(HeaderList& trailers, const Route& route) {
-  LoadReportSlot& slot = route.backend->stats->load_report;
-  static constexpr absl::string_view kKey = "endpoint-load-metrics-bin";
-  const absl::string_view encoded = trailers.Get(kKey);
-  if (encoded.empty()) return;
-  std::string bytes;
-  xds::data::orca::v3::OrcaLoadReport report;
-  if (slot.is_empty() && absl::Base64Unescape(encoded, &bytes) && report.ParseFromString(bytes)) {
-    slot.Put({report.rps_fractional(), report.eps(),
-              report.application_utilization() > 0 ? report.application_utilization()
-                                                   : report.cpu_utilization()});
-  }
-  if (route.view->policy == "weighted" && route.view->static_weights.empty())
-    trailers.RemoveIf([](absl::string_view name) { return name == kKey; });
-}
-
-}  // namespace
 
 // Withdraws the key of a Lock or Campaign call that did not succeed. During a shutdown, the key
 // keeps its place, so that the client can repeat the call on another balancer.
@@ -48,7 +27,6 @@ ForwardedCall::~ForwardedCall() {
 
 void ForwardedCall::Begin() {
   backend_call_->request_body().StartRetaining();  // Keep the sent bytes for a retry.
-  if (!is_cluster_method()) return backend_call_->Start();
   if (const absl::string_view text = request_headers().Get(etcd::kMinRevisionKey); !text.empty())
     client_min_revision_ = std::string(text);
   RequireRevision();
@@ -57,7 +35,7 @@ void ForwardedCall::Begin() {
     backend_call_->request_headers().Add(etcd::kLockLeaseKey, absl::StrCat(lease),
                                          /*never_index=*/true);
   }
-  StartClusterCall();
+  StartInCluster();
 }
 
 void ForwardedCall::RequireRevision() {
@@ -80,7 +58,7 @@ void ForwardedCall::RequireRevision() {
 // may be down.
 void ForwardedCall::OnShardChanged() {
   // A replay needs the revision of its origin.
-  if (!is_cluster_method() || retries_by_replay()) return;
+  if (retries_by_replay()) return;
   HeaderList& headers = backend_call_->request_headers();
   headers.RemoveIf([](absl::string_view name) { return name == etcd::kMinRevisionKey; });
   if (!client_min_revision_.empty())
@@ -90,34 +68,19 @@ void ForwardedCall::OnShardChanged() {
 
 // The node limits the size of the request, and the buffer memory is charged for it.
 bool ForwardedCall::KeepsRequestForRedirect() const {
-  return pool_.shard_map() != nullptr && is_cluster_method() && IsRoutedByKey(method_->method) &&
+  return pool_.shard_map() != nullptr && IsRoutedByKey(method_->method) &&
          client_state_.connection().free_memory_bytes() > worker_.options.buffer_memory_bytes / 2;
 }
 
 void ForwardedCall::OnRequestData(absl::string_view bytes) {
-  OutgoingBody& request = backend_call_->request_body();
-  request.Append(bytes);
-  const bool can_keep =
-      UpdateBuffers() && request.buffered_bytes() <= worker_.options.replay_buffer_bytes;
-  if (!request.is_retaining() || (!can_keep && !KeepsRequestForRedirect())) {
-    // Report the limit only for an idempotent call. Other calls are not retried once they are sent.
-    if (request.is_retaining() && backend_call_->retry_state().rules().idempotent)
-      backend_call_->OnLimit(Limit::kRetryBuffer);
-    request.StopRetaining();
-    if (backend_call_->RequestCredit() == 0 && bytes.size() >= request.unsent_size() / 8) {
-      request.Compact();  // The upload may have stalled.
-      UpdateBuffers();
-    }
-  }
-  backend_call_->OnRequestBodyChanged();
+  ForwardRequestData(bytes, [this] { return KeepsRequestForRedirect(); });
 }
 
 void ForwardedCall::OnRequestEnd(HeaderList&& trailers) {
   // A JSON client renews a lease with a stream of one request, which is as good as a unary call.
-  if (is_cluster_method() && method_->method == etcd::Method::kLeaseKeepAlive)
+  if (method_->method == etcd::Method::kLeaseKeepAlive)
     backend_call_->retry_state().set_idempotent(true);
-  backend_call_->request_body().End(std::move(trailers));
-  backend_call_->OnRequestBodyChanged();
+  ForwardRequestEnd(std::move(trailers));
 }
 
 bool ForwardedCall::CanRetry() const {
@@ -135,12 +98,12 @@ void ForwardedCall::PrepareRetry() {
 }
 
 void ForwardedCall::OnSessionSlot(std::optional<SessionPool::Slot> slot) {
-  backend_call_->OnSessionSlot(std::move(slot));
+  backend_call_->cluster().OnSessionSlot(std::move(slot));
 }
 
 void ForwardedCall::OnFinished() {
   backend_call_->pool().sessions.Cancel(this);
-  backend_call_->ReleaseSessionSlot();
+  backend_call_->cluster().ReleaseSessionSlot();
 }
 
 // --- The response --------------------------------------------------------------------------------
@@ -161,8 +124,7 @@ void ForwardedCall::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
     if (end_stream || headers.Get(kOriginKey) != origin_) backend_call_->AbandonResponse();
     return;
   }
-  if (is_cluster_method() && !headers.Get(kOriginKey).empty()) TakeOrigin(headers, end_stream);
-  if (end_stream && !is_cluster_method()) TakeLoadReport(headers, backend_call_->route());
+  if (!headers.Get(kOriginKey).empty()) TakeOrigin(headers, end_stream);
   if (end_stream || !HoldsResponse()) return Commit(headers, end_stream);
   if (is_long_lived()) TakeQueueEntry(headers);
   held_headers_ = std::move(headers);
@@ -185,11 +147,10 @@ void ForwardedCall::OnResponseData(absl::string_view bytes) {
     if (!delivered_->Skip(bytes)) return backend_call_->AbandonResponse();
     if (!bytes.empty()) {
       delivered_->Add(bytes);
-      backend_call_->OnResponseAdvanced();
+      backend_call_->cluster().OnResponseAdvanced();
     }
   }
   if (response_started()) queued_key_.reset();  // See Commit().
-  if (!is_cluster_method() && !CountResponseMessages(bytes)) return;
 
   // Hold the response, so that the call can still be retried, until it is too large to hold.
   if (!response_started() && response_body().unsent_size() == 0) ReserveHeldResponse(bytes);
@@ -206,11 +167,7 @@ void ForwardedCall::OnResponseData(absl::string_view bytes) {
 
 void ForwardedCall::OnResponseEnd(HeaderList&& trailers) {
   if (retries_by_replay() && delivered_->is_skipping()) return backend_call_->AbandonResponse();
-  if (is_cluster_method()) {
-    client_state_.RecordRevision(pool_, backend_call_->route().view->cluster_uuid, trailers);
-  } else {
-    TakeLoadReport(trailers, backend_call_->route());
-  }
+  client_state_.RecordRevision(pool_, backend_call_->route().view->cluster_uuid, trailers);
   if (!response_started()) {
     Commit(held_headers_, /*end_stream=*/false);
     UpdateBuffers();
@@ -236,7 +193,7 @@ void ForwardedCall::StartTrackingDelivery() {
   delivered_ = std::make_unique<DeliveredPrefix>();
   delivered_->Add(response_body().unsent_bytes());
   StayInShard(*backend_call_);
-  backend_call_->OnResponseAdvanced();
+  backend_call_->cluster().OnResponseAdvanced();
 }
 
 void ForwardedCall::PrepareReplay() {

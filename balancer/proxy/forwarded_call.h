@@ -1,4 +1,4 @@
-// A call whose bytes are forwarded without being parsed.
+// A call to a cluster whose bytes are forwarded without being parsed.
 //
 // The call can be retried while its whole request is buffered and the client has not received any
 // part of the response. The response to a unary call is therefore held until it is complete, unless
@@ -20,19 +20,19 @@
 #include "absl/strings/string_view.h"
 #include "balancer/failover/delivered_prefix.h"
 #include "balancer/failover/session_pool.h"
-#include "balancer/proxy/call.h"
+#include "balancer/proxy/cluster_call.h"
 #include "balancer/proxy/queued_key.h"
 #include "balancer/proxy/session_broker.h"
 #include "common/http/header_list.h"
 
 namespace synod::balancer {
 
-class ForwardedCall : public Call, private SessionBroker::Waiter {
+class ForwardedCall final : public ClusterCall, private SessionBroker::Waiter {
  public:
-  using Call::Call;
+  using ClusterCall::ClusterCall;
   ~ForwardedCall() override;
 
- protected:
+ private:
   void Begin() override;
   void OnRequestData(absl::string_view bytes) override;
   void OnRequestEnd(HeaderList&& trailers) override;
@@ -49,7 +49,6 @@ class ForwardedCall : public Call, private SessionBroker::Waiter {
   void OnResponseData(absl::string_view bytes) override;
   void OnResponseEnd(HeaderList&& trailers) override;
 
- private:
   const HeaderList& request_headers() const override { return backend_call_->request_headers(); }
   bool is_long_lived() const override {
     return method_->retry_policy == etcd::RetryPolicy::kWithSession;

@@ -21,9 +21,9 @@ class InternalCall final : private BackendCall::Owner {
   InternalCall(PoolContext* pool, HeaderList headers, std::string message, absl::Duration max_wait,
                Callback on_done);
 
-  // See CallStateMachine::ContinueFrom() and InheritShardRoute(). Must precede Start().
+  // See ClusterFailover::ContinueFrom() and InheritShardRoute(). Must precede Start().
   void ContinueFrom(const CallStateMachine& original) {
-    call_.ContinueFrom(original);
+    call_.cluster().ContinueFrom(original.cluster());
     InheritShardRoute(call_, original);
   }
 

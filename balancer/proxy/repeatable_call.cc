@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "balancer/failover/call_result.h"
 
@@ -11,12 +10,13 @@ namespace synod::balancer {
 
 void RepeatableCall::Begin() {
   attempts_.emplace_back(this, backend_call_);
-  if (policy_.hedging_delay) ScheduleAttempt(*policy_.hedging_delay);
-  ForwardedCall::Begin();
+  repeats_.OnAttemptStarted();
+  if (repeats_.hedging_delay()) ScheduleAttempt(*repeats_.hedging_delay());
+  GenericCall::Begin();
 }
 
 void RepeatableCall::OnRequestData(absl::string_view bytes) {
-  if (is_committed_) return ForwardedCall::OnRequestData(bytes);
+  if (is_committed_) return GenericCall::OnRequestData(bytes);
   for (Attempt& attempt : attempts_) {
     if (!attempt.is_running && &attempt.call != backend_call_) continue;
     attempt.call.request_body().Append(bytes);
@@ -54,7 +54,7 @@ void RepeatableCall::ScheduleAttempt(absl::Duration delay) {
 }
 
 void RepeatableCall::StartAttempt() {
-  if (attempts_.size() >= policy_.max_attempts) return;
+  if (!repeats_.has_attempts_left()) return;
   const bool is_hedge = FindLeadingAttempt() != nullptr;
   if (is_hedge && !(pool_.retry_budget.allows_retry() && pool_.hedging_budget.allows_retry()))
     return backend_call_->OnLimit(Limit::kRetryBudget);
@@ -74,8 +74,9 @@ void RepeatableCall::StartAttempt() {
     backend_call_ = call;
   }
   attempts_.emplace_back(this, call);
+  repeats_.OnAttemptStarted();
   ++worker_.counters.retries_total;
-  if (policy_.hedging_delay) ScheduleAttempt(*policy_.hedging_delay);
+  if (repeats_.hedging_delay()) ScheduleAttempt(*repeats_.hedging_delay());
   UpdateBuffers();
   call->Start();
 }
@@ -89,7 +90,7 @@ void RepeatableCall::Attempt::OnResponseHeaders(HeaderList&& headers, bool end_s
   if (!is_running) return call.Cancel(CallResult::kCancelled);
   const absl::StatusCode code = FindStatusCode(headers).value_or(absl::StatusCode::kOk);
   if (parent.ContinueAfterFailure(*this, code, &headers)) return;
-  if (code == absl::StatusCode::kOk && parent.policy_.hedging_delay)
+  if (code == absl::StatusCode::kOk && parent.repeats_.hedging_delay())
     parent.pool_.hedging_budget.OnSuccess();
   parent.CommitTo(this);
   parent.OnResponseHeaders(std::move(headers), end_stream);
@@ -100,8 +101,7 @@ void RepeatableCall::Attempt::OnBackendDone(const CallFailure* failure) {
   // `failure` is not null, because response headers would have ended the attempt first.
   const absl::StatusCode code =
       failure->reset_code ? StatusCodeOfReset(*failure->reset_code) : failure->code;
-  // Repeating a call that was shed would add to the overload. A hedge is simply dropped.
-  if (failure->shedding) parent.policy_.max_attempts = parent.attempts_.size();
+  if (failure->shedding) parent.repeats_.OnShed();
   const HeaderList reset;
   if (parent.ContinueAfterFailure(*this, code, failure->reset_code ? &reset : nullptr)) return;
   parent.CommitTo(this);
@@ -110,17 +110,21 @@ void RepeatableCall::Attempt::OnBackendDone(const CallFailure* failure) {
 
 bool RepeatableCall::ContinueAfterFailure(Attempt& attempt, absl::StatusCode code,
                                           const HeaderList* response) {
-  // An attempt that never reached a backend must not end the attempts that did.
-  const bool is_nonfatal = policy_.codes[static_cast<size_t>(code)];
-  if (!is_nonfatal && (response != nullptr || attempt.call.may_have_executed())) return false;
+  const MonotonicTime deadline =
+      backend_call_->start_time() + backend_call_->retry_state().rules().timeout;
+  const RepeatState::Verdict verdict = repeats_.OnFailure(
+      {.code = code,
+       .has_response = response != nullptr,
+       .maybe_executed = attempt.call.may_have_executed(),
+       .pushback = response != nullptr ? response->Get("grpc-retry-pushback-ms") : ""},
+      deadline - worker_.loop.now(), pool_.retry_budget, worker_.random);
+  if (verdict.ends_call) return false;
+  if (verdict.is_throttled) backend_call_->OnLimit(Limit::kRetryBudget);
+
   attempt.is_running = false;
   Attempt* const other = FindLeadingAttempt();
-  if (const auto delay = is_nonfatal ? NextDelay(response) : std::nullopt) {
-    ScheduleAttempt(*delay);
-  } else {
-    policy_.max_attempts = attempts_.size();
-    if (other == nullptr) return false;
-  }
+  if (!verdict.delay && other == nullptr) return false;
+  if (verdict.delay) ScheduleAttempt(*verdict.delay);
   attempt.call.Cancel(CallResult::kCancelled);
   if (other != nullptr) {
     backend_call_ = &other->call;
@@ -128,32 +132,6 @@ bool RepeatableCall::ContinueAfterFailure(Attempt& attempt, absl::StatusCode cod
     UpdateBuffers();
   }
   return true;
-}
-
-std::optional<absl::Duration> RepeatableCall::NextDelay(const HeaderList* response) {
-  const bool is_free = response == nullptr && attempts_.size() == 1;
-  const bool is_in_budget = is_free || pool_.retry_budget.OnFailure();
-  if (attempts_.size() >= policy_.max_attempts) return std::nullopt;
-  if (!is_in_budget) {
-    backend_call_->OnLimit(Limit::kRetryBudget);
-    return std::nullopt;
-  }
-
-  // gRFC A6 prescribes the jitter of 20%, and that an invalid pushback ends the retries.
-  absl::Duration delay =
-      std::min(backoff_, policy_.max_backoff) * (0.8 + 0.4 * worker_.random.NextDouble());
-  backoff_ *= policy_.backoff_multiplier;
-  const absl::string_view pushback =
-      response != nullptr ? response->Get("grpc-retry-pushback-ms") : "";
-  if (!pushback.empty()) {
-    uint32_t milliseconds = 0;
-    if (!absl::SimpleAtoi(pushback, &milliseconds)) return std::nullopt;
-    delay = absl::Milliseconds(milliseconds);
-    backoff_ = policy_.initial_backoff;
-  }
-  const MonotonicTime deadline =
-      backend_call_->start_time() + backend_call_->retry_state().rules().timeout;
-  return worker_.loop.now() + delay < deadline ? std::optional(delay) : std::nullopt;
 }
 
 RepeatableCall::Attempt* RepeatableCall::FindLeadingAttempt() {

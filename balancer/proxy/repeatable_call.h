@@ -3,29 +3,27 @@
 // Each attempt is a BackendCall with its own copy of the request, and prefers a backend that no
 // other attempt has used. The call commits to one attempt when response headers arrive, when no
 // other attempt can follow, or when the request becomes too large to keep. From then on it is an
-// ordinary ForwardedCall.
+// ordinary GenericCall.
 //
-// Retries are charged to the pool's retry budget, with the exception described for
-// RetryState::OnFailure(). A hedged attempt that turns out to be unnecessary is charged to a second
-// budget, so that hedging cannot multiply the load on a pool that is slow everywhere.
+// RepeatState (policies/retry.h) decides when another attempt follows a failure. A hedged attempt
+// that turns out to be unnecessary is charged to a budget of its own, so that hedging cannot
+// multiply the load on a pool that is slow everywhere.
 //
-// Source: gRFC A6, "gRPC Retry Design".
 // Not thread-safe. Each call belongs to one worker.
 #ifndef SYNOD_BALANCER_PROXY_REPEATABLE_CALL_H_
 #define SYNOD_BALANCER_PROXY_REPEATABLE_CALL_H_
 
 #include <list>
-#include <optional>
 
-#include "balancer/policies/route_table.h"
-#include "balancer/proxy/forwarded_call.h"
+#include "balancer/policies/retry.h"
+#include "balancer/proxy/generic_call.h"
 
 namespace synod::balancer {
 
-class RepeatableCall final : public ForwardedCall {
+class RepeatableCall final : public GenericCall {
  public:
   RepeatableCall(const Args& args, const RepeatPolicy& policy)
-      : ForwardedCall(args), policy_(policy), backoff_(policy.initial_backoff) {}
+      : GenericCall(args), repeats_(policy) {}
   ~RepeatableCall() override { CommitTo(/*winner=*/nullptr); }
 
  private:
@@ -60,14 +58,11 @@ class RepeatableCall final : public ForwardedCall {
   // Returns false if the failure is the result of the call. `response` is null if the backend could
   // not be reached or its connection was lost.
   bool ContinueAfterFailure(Attempt& attempt, absl::StatusCode code, const HeaderList* response);
-  // Returns the delay before the next attempt, or nullopt if there must be none.
-  std::optional<absl::Duration> NextDelay(const HeaderList* response);
   Attempt* FindLeadingAttempt();  // Returns null if no attempt is running.
   // Cancels all attempts but `winner`. If `winner` is null, keeps the one that is `backend_call_`.
   void CommitTo(Attempt* winner);
 
-  RepeatPolicy policy_;
-  absl::Duration backoff_;
+  RepeatState repeats_;
   // Until the call commits, `backend_call_` has the request. It is the running attempt that has
   // sent the most, so that a stalled attempt does not hold back the upload.
   std::list<Attempt> attempts_;

@@ -30,7 +30,7 @@ bool ResumableCall::IsRejectedResumption(std::optional<absl::StatusCode> code) {
 void ResumableCall::Begin() {
   MakeResumable(*backend_call_);
   PrepareRetry();
-  StartClusterCall();
+  StartInCluster();
 }
 
 void ResumableCall::OnRequestData(absl::string_view bytes) {

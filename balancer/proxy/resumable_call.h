@@ -13,15 +13,15 @@
 
 #include "absl/strings/string_view.h"
 #include "balancer/failover/resumable_stream.h"
-#include "balancer/proxy/call.h"
+#include "balancer/proxy/cluster_call.h"
 #include "common/http/header_list.h"
 
 namespace synod::balancer {
 
-class ResumableCall : public Call {
+class ResumableCall : public ClusterCall {
  public:
   // Precondition: ResumableStream::Supports(args.method->method).
-  explicit ResumableCall(const Args& args) : Call(args), stream_(args.method->method) {}
+  explicit ResumableCall(const Args& args) : ClusterCall(args), stream_(args.method->method) {}
 
  protected:
   // Sets the retry rules of a backend call whose request headers are complete.

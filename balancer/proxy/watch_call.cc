@@ -40,7 +40,7 @@ class WatchCall::ShardCall final : private BackendCall::Owner {
                        call_.backend_call_->retry_state().rules());
     backend_call_.retry_state().ResetLimits(call_.worker_.loop.now());
     // A watcher may move to this stream long after the token has expired.
-    backend_call_.MarkAsContinuation();
+    backend_call_.cluster().MarkAsContinuation();
     MakeResumable(backend_call_);
     PrepareRetry();
     backend_call_.Start();

@@ -8,6 +8,7 @@
 #include "balancer/failover/resumable_stream.h"
 #include "balancer/proxy/backend_call.h"
 #include "balancer/proxy/forwarded_call.h"
+#include "balancer/proxy/generic_call.h"
 #include "balancer/proxy/local_calls.h"
 #include "balancer/proxy/repeatable_call.h"
 #include "balancer/proxy/resumable_call.h"
@@ -48,13 +49,13 @@ const RouteRule* FindRule(const RouteTable& routes, absl::string_view path,
 // Returns true if the call is a stream that must be able to continue on another node, either after
 // a failure or because its keys have moved to another shard.
 bool NeedsResumption(const Call::Args& args) {
-  if (!args.is_grpc || args.method == nullptr) return false;
-  if (!ResumableStream::Supports(args.method->method)) return false;
+  if (!args.is_grpc || !ResumableStream::Supports(args.method->method)) return false;
   const bool follows_keys = args.method->method != etcd::Method::kLeaseKeepAlive;
   return args.pool.hides_failures() || (follows_keys && args.pool.shard_map() != nullptr);
 }
 
 std::unique_ptr<Exchange> MakeClusterCall(const Call::Args& args) {
+  if (args.method == nullptr) return std::make_unique<GenericCall>(args);
   if (!NeedsResumption(args)) return std::make_unique<ForwardedCall>(args);
   if (args.method->method == etcd::Method::kWatch) return std::make_unique<WatchCall>(args);
   return std::make_unique<ResumableCall>(args);
@@ -62,7 +63,7 @@ std::unique_ptr<Exchange> MakeClusterCall(const Call::Args& args) {
 
 std::unique_ptr<Exchange> MakeGenericCall(const Call::Args& args, const RouteRule& rule) {
   if (args.is_grpc && rule.repeat) return std::make_unique<RepeatableCall>(args, *rule.repeat);
-  return std::make_unique<ForwardedCall>(args);
+  return std::make_unique<GenericCall>(args);
 }
 
 }  // namespace

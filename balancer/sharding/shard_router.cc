@@ -44,12 +44,12 @@ class ShardRouter final : public ShardSelector {
   explicit ShardRouter(CallStateMachine* call) : call_(*call) {}
 
   static ShardRouter& Of(CallStateMachine& call) {
-    return static_cast<ShardRouter&>(call.GetOrCreateShardSelector());
+    return static_cast<ShardRouter&>(call.cluster().GetOrCreateShardSelector());
   }
 
   // Returns null if the call has no route.
   static ShardRoute* FindRoute(const CallStateMachine& call) {
-    auto* const router = static_cast<ShardRouter*>(call.shard_selector());
+    auto* const router = static_cast<ShardRouter*>(call.cluster().shard_selector());
     return router != nullptr && router->route_ ? &*router->route_ : nullptr;
   }
 
@@ -64,13 +64,13 @@ class ShardRouter final : public ShardSelector {
     if (etcd::IsGatewayPath(call_.request_headers().Get(":path")))
       return StartByName(EntryShard(root()));
     if (IsKeyAvailable(call_.request_body())) return StartByKey();
-    call_.AwaitKey(kMaxKeyWait);
+    call_.cluster().AwaitKey(kMaxKeyWait);
   }
 
   void StartByName(absl::string_view name) {
     if (FindShardContext(root(), name) == nullptr) return FailForUnknownShard(name);
     route_.emplace(name);
-    call_.StartInSelectedShard();
+    call_.cluster().StartInSelectedShard();
   }
 
   void StartByKey() {
@@ -80,7 +80,7 @@ class ShardRouter final : public ShardSelector {
     if (call_.is_write())
       key->revision = LeadingRevision(call_.request_headers().Get(etcd::kRequestIdKey));
     route_.emplace(std::move(key));
-    call_.StartInSelectedShard();
+    call_.cluster().StartInSelectedShard();
   }
 
   bool SelectShard() override {
@@ -96,9 +96,9 @@ class ShardRouter final : public ShardSelector {
     }
     if (target != &call_.context()) {
       route_->OnShardChanged();
-      call_.EnterShard(*target);
+      call_.cluster().EnterShard(*target);
     }
-    if (call_.attempt_count() == 0 && !call_.HasRoomToWait() && call_.IsQuorumMissing()) {
+    if (call_.attempt_count() == 0 && !call_.HasRoomToWait() && call_.cluster().IsQuorumMissing()) {
       FailForLackOfRoom();
       return false;
     }
@@ -131,14 +131,14 @@ class ShardRouter final : public ShardSelector {
     if (!map_error.empty() && (target == nullptr || root().shard_map() == nullptr))
       return call_.Fail({.reason = absl::StrCat(call_.last_failure(), ", but ", map_error)});
     // In these cases, an immediate attempt would only be redirected again.
-    if (target == nullptr || target == &call_.context() || call_.IsBoundToShard() ||
+    if (target == nullptr || target == &call_.context() || call_.cluster().IsBoundToShard() ||
         route_->is_looping())
       return WaitOrFail();
     call_.Start();
   }
 
   void OnWaitEnded() override {
-    if (call_.is_awaiting_key()) return StartByKey();
+    if (call_.cluster().is_awaiting_key()) return StartByKey();
     if (remaining_time() <= absl::ZeroDuration()) return WaitOrFail();  // Fails the call.
     // Waiting for a move must not use up the time that the call may wait for a leader.
     call_.retry_state().ResetLimits(call_.Now());
@@ -171,7 +171,7 @@ class ShardRouter final : public ShardSelector {
       call_.OnLimit(Limit::kRetryWait);
       return call_.Fail({.reason = call_.last_failure()});
     }
-    call_.AwaitShard(std::min(*delay, remaining_time()));
+    call_.cluster().AwaitShard(std::min(*delay, remaining_time()));
   }
 
   void FailForLackOfRoom() {

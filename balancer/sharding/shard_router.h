@@ -34,7 +34,8 @@ void StartInShard(CallStateMachine& call);
 // unknown. Needs no map, so that a call for another shard is never served by the root.
 void StartInNamedShard(CallStateMachine& call, absl::string_view name);
 
-// Must be called if the request grows or ends while call.is_awaiting_key(). May end the call.
+// Must be called if the request grows or ends while call.cluster().is_awaiting_key(). May end the
+// call.
 void ContinueKeyScan(CallStateMachine& call);
 
 // Keeps a call whose response has begun in its shard until that shard redirects it.

@@ -63,7 +63,7 @@ class Balancer::Call final : private balancer::CallStateMachine::Owner,
     if (node().running() && node().boot_id() == node_boot_id_) return;
     if (!retry_state().rules().idempotent) Hit(CoveragePoint::kLostWriteNotRetried);
     const uint64_t attempts = attempt_count();
-    OnClose({.connection_lost = true, .closed_by_peer = true});
+    OnStreamClosed({.connection_lost = true, .closed_by_peer = true});
     if (!is_write() && attempt_count() > attempts) Hit(CoveragePoint::kLostReadRetried);
   }
 
@@ -71,6 +71,8 @@ class Balancer::Call final : private balancer::CallStateMachine::Owner,
   void Abort() {
     if (done_) done_(ReplyWith(Outcome::kAmbiguous));
   }
+
+  OutgoingBody& request_body() override { return request_body_; }
 
  private:
   // CallStateMachine implementation.
@@ -134,8 +136,6 @@ class Balancer::Call final : private balancer::CallStateMachine::Owner,
   }
 
   // Every response consists of one block of headers. Its message is passed in `reply_`.
-  void OnData(absl::string_view) override {}
-  void OnHeadersTooLarge() override {}
   void OnResponseData(absl::string_view) override {}
   void OnResponseEnd(HeaderList&&) override {}
 
@@ -232,7 +232,7 @@ class Balancer::Call final : private balancer::CallStateMachine::Owner,
     } else if (is_routed_to_stale_leader_) {
       Hit(CoveragePoint::kWriteForwardedByStaleLeader);
     }
-    OnHeaders(std::move(headers), /*end_stream=*/true);
+    OnStreamHeaders(std::move(headers), /*end_stream=*/true);
   }
 
   void FinishWithError(bool is_outcome_unknown) {
@@ -261,6 +261,7 @@ class Balancer::Call final : private balancer::CallStateMachine::Owner,
   const size_t operation_index_;
   const CallMetadata metadata_;
   const ReplyCallback done_;
+  OutgoingBody request_body_;
   uint64_t timer_id_ = 0;  // Incremented to cancel the timer.
 
   // The current attempt.
@@ -292,7 +293,7 @@ void Balancer::StartCall(size_t operation_index, ReplyCallback done, const CallM
       std::make_shared<Call>(*this, operation_index, method, metadata, std::move(done));
   volatile_state_->calls[operation_index] = call;
   call->Init(std::move(headers), rules);
-  call->StartInSession();
+  call->cluster().StartInSession();
 }
 
 // The real balancer keeps opening a session that no write waits for, and relies on the node's
@@ -309,7 +310,7 @@ void Balancer::Cancel(size_t operation_index) {
 void Balancer::AcquireSessionSlot(size_t operation_index) {
   VolatileState& state = *volatile_state_;
   if (auto slot = state.sessions.Acquire(); slot || !options_.use_sessions)
-    return state.calls.at(operation_index)->OnSessionSlot(std::move(slot));
+    return state.calls.at(operation_index)->cluster().OnSessionSlot(std::move(slot));
   state.calls_awaiting_session.insert(operation_index);
   if (state.calls.contains(kOpenSessionCall)) return;
   const auto call = std::make_shared<Call>(*this, kOpenSessionCall, etcd::Method::kOpenSession,
@@ -332,7 +333,7 @@ void Balancer::OnSessionOpened(const WriteReply& reply, int64_t secret) {
     if (response != nullptr) {
       AcquireSessionSlot(operation_index);
     } else {
-      call->OnSessionSlot(std::nullopt);
+      call->cluster().OnSessionSlot(std::nullopt);
     }
   }
 }

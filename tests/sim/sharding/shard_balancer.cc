@@ -89,13 +89,15 @@ class ShardBalancer::Call final : private balancer::CallStateMachine::Owner,
 
   void CloseStreamIfBroken() {
     if (is_open() && (!node_->running() || node_->boot_id() != node_boot_id_))
-      OnClose({.connection_lost = true});
+      OnStreamClosed({.connection_lost = true});
   }
 
   void FinishWithError(bool is_outcome_unknown) {
     const Outcome outcome = is_outcome_unknown ? Outcome::kAmbiguous : Outcome::kRejected;
     Finish(operation_->write ? Reply(WriteReply{outcome, {}}) : Reply(ReadReply{outcome, {}}));
   }
+
+  OutgoingBody& request_body() override { return request_body_; }
 
  private:
   // CallStateMachine implementation.
@@ -129,7 +131,7 @@ class ShardBalancer::Call final : private balancer::CallStateMachine::Owner,
     const auto respond = [stream = StreamToBalancer()](const absl::Status& status, Reply reply) {
       stream([status, reply = std::move(reply)](Call& call) mutable {
         call.reply_ = std::move(reply);
-        call.OnHeaders(ResponseHeadersFor(status), /*end_stream=*/true);
+        call.OnStreamHeaders(ResponseHeadersFor(status), /*end_stream=*/true);
       });
     };
     NodeCall request{host_.world_, pool().shard, *node_, request_headers(), operation_, respond};
@@ -137,10 +139,10 @@ class ShardBalancer::Call final : private balancer::CallStateMachine::Owner,
     if (random.Chance(Now() < pool().broken_until ? 0.7 : host_.loss_probability_)) {
       if (random.Chance(0.5)) latency *= 100;
       request.respond = [](const absl::Status&, const Reply&) {};
-      host_.world_.loop.After(DrawDuration(random, 100 * kBalancerLatency),
-                              [stream = StreamToBalancer()] {
-                                stream([](Call& call) { call.OnClose({.connection_lost = true}); });
-                              });
+      host_.world_.loop.After(
+          DrawDuration(random, 100 * kBalancerLatency), [stream = StreamToBalancer()] {
+            stream([](Call& call) { call.OnStreamClosed({.connection_lost = true}); });
+          });
     }
     node_->After(DrawDuration(random, latency),
                  [request = std::move(request)]() mutable { ServeCall(std::move(request)); });
@@ -154,8 +156,6 @@ class ShardBalancer::Call final : private balancer::CallStateMachine::Owner,
   }
 
   // Every response consists of one block of headers. Its message is passed in `reply_`.
-  void OnData(absl::string_view) override {}
-  void OnHeadersTooLarge() override {}
   void OnResponseData(absl::string_view) override {}
   void OnResponseEnd(HeaderList&&) override {}
 
@@ -198,6 +198,7 @@ class ShardBalancer::Call final : private balancer::CallStateMachine::Owner,
   const uint64_t id_;
   const std::shared_ptr<KeyOperation> operation_;
   ReplyCallback done_;
+  OutgoingBody request_body_;
   uint64_t timer_id_ = 0;  // Incremented to cancel the timer.
 
   // The current attempt.
@@ -328,13 +329,13 @@ void ShardBalancer::StartCall(std::shared_ptr<KeyOperation> operation, absl::Dur
   const std::shared_ptr<Call> call =
       NewCall(PoolOf(etcd::kRootShard), std::move(operation), timeout, std::move(done));
   if (call->context().shard_map() != nullptr) return balancer::StartInShard(*call);
-  call->StartInSession();
+  call->cluster().StartInSession();
 }
 
 // Takes the place of the proxy's SessionBroker. No secret is proposed twice (see LogChecker).
 void ShardBalancer::AcquireSessionSlot(const std::shared_ptr<Call>& call) {
   Pool& pool = call->pool();
-  if (auto slot = pool.sessions.Acquire()) return call->OnSessionSlot(std::move(slot));
+  if (auto slot = pool.sessions.Acquire()) return call->cluster().OnSessionSlot(std::move(slot));
   pool.calls_awaiting_session.push_back(call);
   if (pool.calls_awaiting_session.size() > 1) return;
   const auto secret = static_cast<int64_t>(random_.Next() >> 1);

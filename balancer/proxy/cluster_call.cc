@@ -1,0 +1,81 @@
+#include "balancer/proxy/cluster_call.h"
+
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "balancer/sharding/shard_key.h"
+#include "balancer/sharding/shard_router.h"
+#include "common/etcd/errors.h"
+#include "common/etcd/metadata.h"
+
+namespace synod::balancer {
+
+ClusterCall::ClusterCall(const Args& args) : Call(args) {
+  is_timed_method_ = method_->kind != etcd::MethodKind::kStream &&
+                     method_->method != etcd::Method::kWatchView && !IsClusterWide(method_->method);
+}
+
+void ClusterCall::StartInCluster() {
+  const etcd::Method method = method_->method;
+  // A client cannot use a session through the balancer, but could evict the balancer's sessions.
+  if (method == etcd::Method::kOpenSession) {
+    return Fail({absl::StatusCode::kUnimplemented, "OpenSession is not forwarded",
+                 "use synod-request-id to deduplicate writes"});
+  }
+  if (method == etcd::Method::kShardPeerCall) {
+    return Fail({absl::StatusCode::kUnimplemented, "calls between shards are not forwarded",
+                 "use the client URLs of the shard's members"});
+  }
+
+  HeaderList& headers = backend_call_->request_headers();
+  if (IsRoutedByName(method)) {  // An administrative call, which may name its shard.
+    const absl::string_view shard = FindClientMetadata(headers, etcd::kShardKey);
+    if (!shard.empty()) return StartInNamedShard(*backend_call_, shard);
+  }
+  if (pool_.shard_map() != nullptr) return StartInShard(*backend_call_);
+
+  // The cluster has no shards, but a stream may last until it does. Declare that the stream follows
+  // redirects, so that it does not prevent a move.
+  const bool follows_redirects = IsRoutedByKey(method) || method == etcd::Method::kWatch;
+  if (method_->kind == etcd::MethodKind::kStream && follows_redirects &&
+      !pool_.view->lacks_credentials)
+    headers.SetOrAdd(etcd::kMapVersionKey, "0");
+  backend_call_->cluster().StartInSession();
+}
+
+void ClusterCall::OnDrain() {
+  is_draining_ = true;
+  if (is_endless()) {
+    // The reset code lets a Lock or Campaign call keep its place until the client has reconnected.
+    Fail({.reason = "shutting down", .advice = "reconnect", .reset_code = NGHTTP2_NO_ERROR});
+  } else if (!response_started() && backend_call_->cluster().IsQuorumMissing()) {
+    // Waiting for a quorum would delay the shutdown for the whole drain timeout.
+    Fail({.reason = DescribeMissingQuorum(*backend_call_->pool().view), .is_missing_quorum = true});
+  }
+}
+
+bool ClusterCall::is_endless() const {
+  using enum etcd::Method;
+  if (method_->method == kSnapshot || method_->method == kRangeStream) return false;
+  return method_->kind == etcd::MethodKind::kStream || method_->method == kWatchView;
+}
+
+// A session does not make it safe for the client to retry, because that retry is a new write.
+bool ClusterCall::IsSafeToRepeat() const {
+  return method_->kind == etcd::MethodKind::kStream ||
+         etcd::IsIdempotent(method_, HasRequestId(backend_call_->request_headers()));
+}
+
+void ClusterCall::AdjustFailure(CallFailure& failure) const {
+  if (backend_call_->is_write() && may_have_executed() &&
+      failure.code != absl::StatusCode::kUnavailable) {
+    failure = {.reason = std::move(failure.reason)};
+  }
+  if (pool_.shard_map() != nullptr && failure.code == absl::StatusCode::kUnavailable &&
+      !is_draining_ && uses_one_shard())
+    failure.reason = absl::StrCat("shard ", ShardName(backend_call_->pool()), ": ", failure.reason);
+  if (failure.is_missing_quorum && RequiresLeader(backend_call_->request_headers()))
+    failure.exact_message = MessageOf(etcd::Error::kNoLeader);
+}
+
+}  // namespace synod::balancer

@@ -1,0 +1,41 @@
+// The client side of a call to a Synod cluster whose method the balancer knows. The method's row in
+// common/etcd/methods.h determines where the call starts and how the balancer's errors read.
+//
+// A write that may have been executed always fails with UNAVAILABLE, because any other error would
+// tell the client that nothing happened.
+//
+// Not thread-safe. Each call belongs to one worker.
+#ifndef SYNOD_BALANCER_PROXY_CLUSTER_CALL_H_
+#define SYNOD_BALANCER_PROXY_CLUSTER_CALL_H_
+
+#include "balancer/proxy/call.h"
+
+namespace synod::balancer {
+
+class ClusterCall : public Call {
+ public:
+  // Precondition: args.method is not null.
+  explicit ClusterCall(const Args& args);
+
+  void OnDrain() final;
+
+ protected:
+  // Starts `backend_call_`. Unless shards are involved, this amounts to
+  // ClusterFailover::StartInSession(). May end the call before returning.
+  void StartInCluster();
+
+  // Returns false if the shard of `backend_call_` has nothing to do with the call's failures.
+  virtual bool uses_one_shard() const { return true; }
+  bool is_draining() const { return is_draining_; }  // The balancer is shutting down.
+
+ private:
+  bool is_endless() const final;
+  bool IsSafeToRepeat() const final;
+  void AdjustFailure(CallFailure& failure) const final;
+
+  bool is_draining_ = false;
+};
+
+}  // namespace synod::balancer
+
+#endif  // SYNOD_BALANCER_PROXY_CLUSTER_CALL_H_
