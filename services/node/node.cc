@@ -298,7 +298,9 @@ cluster::MembershipTracker::Callbacks MakeStopCallbacks(const std::string& data_
     }
     callbacks.fatal("bootstrapping a cluster", error);
   };
-  return {callbacks.on_removed, on_wiped, on_duplicate_cluster};
+  return {.on_removed = callbacks.on_removed,
+          .on_wiped = on_wiped,
+          .on_duplicate_cluster = on_duplicate_cluster};
 }
 
 sharding::ShardTransport::Options MakeShardTransportOptions(const NodeOptions& options,
@@ -360,11 +362,15 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
       new Node(options, identity, std::move(data_dir), disk_budget, logger, clock, callbacks));
   NodeOptions peer_options = options;
   peer_options.initial_cluster_token = ResolveClusterToken(options, identity, *logger);
-  ASSIGN_OR_RETURN(node->peer_endpoint_,
-                   PeerEndpoint::Listen(
-                       peer_options, {&node->membership_, &node->status_cache_,
-                                      node->elections_.get(), client_tls, callbacks.on_tls_loaded,
-                                      logger, clock, &node->cluster_clock_}));
+  const PeerEndpoint::Deps peer_deps{.membership = &node->membership_,
+                                     .status_cache = &node->status_cache_,
+                                     .elections = node->elections_.get(),
+                                     .client_tls = client_tls,
+                                     .on_tls_loaded = callbacks.on_tls_loaded,
+                                     .logger = logger,
+                                     .clock = clock,
+                                     .cluster_clock = &node->cluster_clock_};
+  ASSIGN_OR_RETURN(node->peer_endpoint_, PeerEndpoint::Listen(peer_options, peer_deps));
   node->StartMember(std::move(recovered), callbacks.fatal);
   node->StartHealthMonitor(callbacks);
   node->StartMaintenance(callbacks.fatal);
@@ -385,7 +391,8 @@ Node::Node(const NodeOptions& options, const NodeIdentity& identity,
       data_dir_(std::move(data_dir)),
       load_meter_(CpuCoreCount()),
       status_cache_(MakeInitialStatus(options, identity)),
-      membership_(MakeMembershipOptions(identity, *data_dir_), {&status_cache_, logger, clock},
+      membership_(MakeMembershipOptions(identity, *data_dir_),
+                  {.status_cache = &status_cache_, .logger = logger, .clock = clock},
                   MakeStopCallbacks(options.data_dir, identity.self, logger, callbacks)),
       elections_(std::make_shared<ElectionRecorder>(
           identity.self, std::bind_front(&Node::MemberName, this), clock)),
@@ -441,30 +448,42 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
       .command_limits = options_.command_limits,
       .max_pending_member_changes =
           options_.buffer_memory().Grow(cluster::MemberChanges::Options().max_changes_in_flight)};
-  group::Group::Recovered group_state{recovered.votes_discarded_through, recovered.configurations};
   threads_.emplace(peer_endpoint_->loop());
-  member_ = std::make_unique<cluster::LocalMember>(
-      options,
-      cluster::LocalMember::Deps{&*threads_, data_dir_->log(), data_dir_->state(),
-                                 data_dir_->state_storage(), &membership_, &status_cache_,
-                                 peer_endpoint_->client(), &metrics_.group, logger_,
-                                 &cluster_clock_},
-      cluster::LocalMember::Callbacks{
-          fatal, [this] { return MeasureLoad(); }, RandomNumber,
-          std::bind_front(&PeerEndpoint::FetchValue, peer_endpoint_.get()),
-          [this] { return storage::ObserveOldestRead(clock_->Monotonic()); },
+  const cluster::LocalMember::Deps deps{.workers = &*threads_,
+                                        .log = data_dir_->log(),
+                                        .state = data_dir_->state(),
+                                        .state_storage = data_dir_->state_storage(),
+                                        .membership = &membership_,
+                                        .status_cache = &status_cache_,
+                                        .peers = peer_endpoint_->client(),
+                                        .metrics = &metrics_.group,
+                                        .logger = logger_,
+                                        .clock = &cluster_clock_};
+  cluster::LocalMember::Callbacks callbacks{
+      .fatal = fatal,
+      .measure_load = [this] { return MeasureLoad(); },
+      .random_member_id = RandomNumber,
+      .fetch_value = std::bind_front(&PeerEndpoint::FetchValue, peer_endpoint_.get()),
+      .oldest_read = [this] { return storage::ObserveOldestRead(clock_->Monotonic()); },
+      .wait =
           [](absl::Duration duration) {
             absl::SleepFor(duration);
             return true;
           },
-          [this] { return metrics_.calls.readers(); },
+      .readers = [this] { return metrics_.calls.readers(); },
+      .repair_files =
           [this] {
             absl::MutexLock lock(&cluster_files_mutex_);
             return data_dir_->RepairSmallFiles(recorded_peer_urls_);
           },
-          [this] { RecordClusterFiles(); }},
+      .on_configuration_changed = [this] { RecordClusterFiles(); }};
+  group::Group::Recovered group_state{.truncated_through = recovered.votes_discarded_through,
+                                      .configurations = recovered.configurations};
+  member_ = std::make_unique<cluster::LocalMember>(
+      options, deps, std::move(callbacks),
       paxos::Replica::New(std::move(replica_options), std::move(recovered)),
       std::move(group_state));
+
   const auto has_stopped = [is_confirmed = options_.confirm_root_moved](const std::string& text) {
     if (is_confirmed) return true;
     const absl::StatusOr<Url> url = ParseUrl(text);
@@ -474,8 +493,12 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
       sharding::ShardOptions{.has_stopped = has_stopped,
                              .member_secret = absl::StrCat(data_dir_->log()->incarnation())},
       status.self,
-      sharding::LocalShard::Deps{member_.get(), &*threads_, logger_, clock_,
-                                 std::bind_front(std::move(fatal), "joining the other shards")},
+      sharding::LocalShard::Deps{
+          .backend = member_.get(),
+          .workers = &*threads_,
+          .logger = logger_,
+          .clock = clock_,
+          .exit = std::bind_front(std::move(fatal), "joining the other shards")},
       &shard_transport_, [this] { status_cache_.NotifyChange(); }));
   RecordClusterFiles();
   // Attach the member to the peer endpoint first. If the member started earlier, the first messages
@@ -488,15 +511,24 @@ void Node::StartHealthMonitor(const Callbacks& callbacks) {
   const bool has_auto_compaction =
       options_.retention_period > absl::ZeroDuration() || options_.retention_revisions > 0;
   shard_monitor_.emplace(member_.get(), &shard_transport_);
-  health_.emplace(ConditionTracker::Limits{options_.heartbeat_interval, disk_budget_.reserve_bytes,
-                                           static_cast<uint64_t>(options_.quota_backend_bytes),
-                                           options_.max_backup_age, has_auto_compaction,
-                                           kStallTimeoutFactor * options_.election_timeout},
-                  HealthMonitor::Deps{
-                      member_.get(), peer_endpoint_->transport(), &metrics_.registry,
-                      [this] { return ReadActivityTotals(metrics_); }, callbacks.certificates,
-                      [this] { return shard_monitor_->Poll(); }, logger_, clock_, &cluster_clock_,
-                      std::bind_front(&PeerEndpoint::SetDivergedMembers, peer_endpoint_.get())});
+  health_.emplace(
+      ConditionTracker::Limits{.heartbeat_interval = options_.heartbeat_interval,
+                               .reserve_bytes = disk_budget_.reserve_bytes,
+                               .quota_bytes = static_cast<uint64_t>(options_.quota_backend_bytes),
+                               .max_backup_age = options_.max_backup_age,
+                               .has_auto_compaction = has_auto_compaction,
+                               .stall_timeout = kStallTimeoutFactor * options_.election_timeout},
+      HealthMonitor::Deps{.member = member_.get(),
+                          .transport = peer_endpoint_->transport(),
+                          .registry = &metrics_.registry,
+                          .totals = [this] { return ReadActivityTotals(metrics_); },
+                          .certificates = callbacks.certificates,
+                          .sharding = [this] { return shard_monitor_->Poll(); },
+                          .logger = logger_,
+                          .clock = clock_,
+                          .cluster_clock = &cluster_clock_,
+                          .publish_diverged_members = std::bind_front(
+                              &PeerEndpoint::SetDivergedMembers, peer_endpoint_.get())});
   health_worker_ = threads_->New(group::WorkerKind::kHealth);
   health_worker_->Start([this] {
     CopyElectionRecord();
@@ -538,10 +570,12 @@ void Node::StartMaintenance(group::FatalHandler fatal) {
     return volume.free_bytes;
   };
   disk_space_monitor_.emplace(
-      cluster::DiskSpaceMonitor::Limits{disk_budget_.reserve_bytes,
-                                        static_cast<uint64_t>(options_.quota_backend_bytes)},
-      cluster::DiskSpaceMonitor::Probes{free_bytes,
-                                        [this] { return data_dir_->log()->low_on_space(); }},
+      cluster::DiskSpaceMonitor::Limits{
+          .reserve_bytes = disk_budget_.reserve_bytes,
+          .quota_bytes = static_cast<uint64_t>(options_.quota_backend_bytes)},
+      cluster::DiskSpaceMonitor::Probes{
+          .free_bytes = free_bytes,
+          .log_low_on_space = [this] { return data_dir_->log()->low_on_space(); }},
       member_.get(), logger_);
   alarm_cleaner_.emplace(member_.get(), logger_);
   maintenance_worker_ = threads_->New(group::WorkerKind::kMaintenance);
