@@ -1,34 +1,17 @@
 #include "services/replication/group/pipeline/applier.h"
 
 #include <algorithm>
-#include <limits>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
-#include "absl/time/clock.h"
 #include "common/base/check.h"
 #include "common/base/status_macros.h"
 
 namespace synod::group {
 namespace {
 
-// Defragment() sleeps for this long between garbage collection steps to give the apply worker a
-// chance to acquire the mutex.
-constexpr absl::Duration kGarbageCollectionPause = absl::Milliseconds(1);
-constexpr absl::Duration kOldViewPollInterval = absl::Milliseconds(50);
-// Defragment() succeeds if at most 1/kToleratedGarbageDivisor of the state is still garbage.
-constexpr uint64_t kToleratedGarbageDivisor = 32;
-
 // At high write rates, the durable slot is checked this often between two flushes. With only the
 // periodic check, the log would outgrow its recycled segments, and new ones must be zero-filled.
 constexpr size_t kDurableChecksPerFlush = 16;
-
-// Garbage collection gets 1/kSweepTimeDivisor of the apply worker's time.
-constexpr double kSweepTimeDivisor = 8;
-// Near the quota, it may have to copy several bytes for each byte that clients write.
-constexpr double kNearQuotaSweepTimeDivisor = 1.25;
-constexpr absl::Duration kMinSweepStepTime = absl::Microseconds(50);
-constexpr absl::Duration kMaxSweepBacklog = absl::Milliseconds(100);
 
 size_t SizeInBytes(const paxos::ChosenValue& chosen) {
   return sizeof chosen + chosen.value.bytes().size();
@@ -95,11 +78,12 @@ absl::Duration Applier::RunOnce() {
   if (!queued_slots_.empty()) Apply(TakeBatch());
   const MonotonicTime now = deps_.clock->Monotonic();
   if (!failed_ && now >= next_durable_check_time_) CheckDurableSlot(now);
-  SweepUntil(now);
+  RunDueSweeps(now);
   if (failed_) return absl::InfiniteDuration();
   if (!queued_slots_.empty()) return absl::ZeroDuration();
   stall_meter_.End();
-  return std::max(std::min(next_durable_check_time_, next_sweep_time_) - now, absl::ZeroDuration());
+  return std::max(std::min(next_durable_check_time_, sweep_pacer_.next_step_time()) - now,
+                  absl::ZeroDuration());
 }
 
 // A compaction starts a new batch, so that earlier results get a view that has their history.
@@ -260,68 +244,22 @@ absl::StatusOr<Slot> Applier::Checkpoint(const std::string& dir) {
   return state->machine->applied();
 }
 
-// Repeats rounds while they make progress. On a nearly full disk, a round stops early, and the
-// space that it frees lets the next continue.
-absl::Status Applier::Defragment(std::atomic<bool>* cancel) {
-  const auto compact_revision = [this] {
-    return deps_.state->Get()->machine->View()->compact_revision();
-  };
-  const kv::Revision requested_revision = compact_revision();
-  uint64_t previous_garbage_bytes = std::numeric_limits<uint64_t>::max();
-  while (true) {
-    RETURN_IF_ERROR(DefragmentOnce(cancel));
-    const std::shared_ptr<State> state = deps_.state->Get();
-    const uint64_t garbage_bytes = state->machine->garbage_bytes();
-    if (garbage_bytes <= state->engine->SizeBytes() / kToleratedGarbageDivisor ||
-        compact_revision() != requested_revision) {  // The garbage may be new.
-      return absl::OkStatus();
-    }
-    if (garbage_bytes >= previous_garbage_bytes) {
-      return absl::ResourceExhaustedError(absl::StrCat(
-          "cannot reclaim ", garbage_bytes,
-          " bytes: the disk has no room to copy the live values, or a value is corrupt"));
-    }
-    previous_garbage_bytes = garbage_bytes;
-  }
+absl::Status Applier::RunBetweenBatches(absl::FunctionRef<absl::Status(kv::StateMachine&)> task) {
+  absl::MutexLock lock(&mutex_);
+  return task(*deps_.state->Get()->machine);
 }
 
-absl::Status Applier::DefragmentOnce(std::atomic<bool>* cancel) {
-  for (bool is_first_step = true;; is_first_step = false) {
-    absl::SleepFor(kGarbageCollectionPause);
-    absl::MutexLock lock(&mutex_);
-    kv::StateMachine& machine = *deps_.state->Get()->machine;
-    if (*cancel) {
-      machine.SetDefragmenting(false);
-      return absl::CancelledError("defragmentation was canceled");
-    }
-    if (is_first_step) machine.SetDefragmenting(true);
-    if (!failed_) Sweep();
-    if (failed_) return absl::InternalError("the state machine has failed");
-    if (!machine.is_defragmenting()) break;
-  }
-  // History is dropped only once its compaction is durable and no older view remains.
-  const std::shared_ptr<State> state = deps_.state->Get();
-  const kv::Revision compact_revision = state->machine->View()->compact_revision();
-  RETURN_IF_ERROR(state->engine->Flush());
-  for (;; absl::SleepFor(kOldViewPollInterval)) {
-    if (*cancel) return absl::CancelledError("defragmentation was canceled");
-    absl::MutexLock lock(&mutex_);
-    RETURN_IF_ERROR(state->machine->DurableAppliedSlot().status());
-    if (state->machine->min_viewed_compact_revision() >= compact_revision) break;
-  }
-  return state->engine->Defragment(cancel);
+absl::Status Applier::SweepNow() {
+  absl::MutexLock lock(&mutex_);
+  if (!failed_) Sweep();
+  return failed_ ? absl::InternalError("the state machine has failed") : absl::OkStatus();
 }
 
-// Pausing between steps keeps the latency of writes low. The steps that became due during a long
-// batch are made up for afterward, so that garbage collection also keeps up with a full load.
-void Applier::SweepUntil(MonotonicTime now) {
-  next_sweep_time_ = std::max(next_sweep_time_, now - kMaxSweepBacklog);
-  while (!failed_ && next_sweep_time_ <= now) {
+void Applier::RunDueSweeps(MonotonicTime now) {
+  while (!failed_ && sweep_pacer_.IsStepDue(now)) {
     const MonotonicTime start = deps_.clock->Monotonic();
     const bool has_more = Sweep();
-    const absl::Duration elapsed = std::max(deps_.clock->Monotonic() - start, kMinSweepStepTime);
-    const double divisor = is_near_quota_ ? kNearQuotaSweepTimeDivisor : kSweepTimeDivisor;
-    next_sweep_time_ += has_more ? divisor * elapsed : absl::InfiniteDuration();
+    sweep_pacer_.OnStep(deps_.clock->Monotonic() - start, has_more);
   }
 }
 
@@ -349,9 +287,7 @@ void Applier::CheckDurableSlot(MonotonicTime now) {
     durable_slot_ = *durable_slot;
     deps_.inbox->PostDurableSlot(durable_slot_);
   }
-  is_near_quota_ =
-      options_.quota_bytes > 0 && state->engine->SizeBytes() > options_.quota_bytes / 8 * 7;
-  if (next_sweep_time_ == MonotonicTime::InfiniteFuture()) next_sweep_time_ = now;
+  sweep_pacer_.Resume(now, options_.quota_bytes > 0 ? state->engine->SizeBytes() : 0);
   const Slot applied = state->machine->applied();
   SYNOD_CHECK(durable_slot_ <= applied) << "slot " << durable_slot_.value();
   const Slot flushed = std::max(durable_slot_, flush_requested_slot_);

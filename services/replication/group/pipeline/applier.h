@@ -25,6 +25,7 @@
 #include <vector>
 
 #include "absl/base/thread_annotations.h"
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
@@ -34,6 +35,7 @@
 #include "services/replication/group/pipeline/applied_state.h"
 #include "services/replication/group/pipeline/host.h"
 #include "services/replication/group/pipeline/inbox.h"
+#include "services/replication/group/pipeline/sweep_pacer.h"
 #include "services/replication/group/requests/pending_table.h"
 #include "services/replication/group/requests/read_batcher.h"
 #include "services/replication/group/requests/timeline.h"
@@ -96,10 +98,10 @@ class Applier {
   // Copies the durable state to `dir`, which must not exist. Returns the applied slot of the copy.
   absl::StatusOr<Slot> Checkpoint(const std::string& dir);
 
-  // Reclaims all space that compactions have made unreachable. Blocks until done, while slots
-  // continue to be applied. Returns a Cancelled error soon after `*cancel` becomes true, and
-  // ResourceExhausted if much garbage cannot be reclaimed.
-  absl::Status Defragment(std::atomic<bool>* cancel);
+  // Runs `task` between two batches, so that it may use the state machine. Returns its result.
+  absl::Status RunBetweenBatches(absl::FunctionRef<absl::Status(kv::StateMachine&)> task);
+  // Takes a step of garbage collection ahead of its time. Fails if the state machine has failed.
+  absl::Status SweepNow();
 
   // Returns the size of the values that have been posted but not yet applied.
   size_t backlog_bytes() const { return mailbox_.backlog(); }
@@ -139,12 +141,10 @@ class Applier {
   void CheckDurableSlot(MonotonicTime now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Runs one step of garbage collection. Returns true if more steps are needed.
   bool Sweep() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  // Runs the steps that are due at `now`.
-  void SweepUntil(MonotonicTime now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void RunDueSweeps(MonotonicTime now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Stops applying permanently, and leaves the recovery to the host.
   void Fail(absl::string_view operation, const absl::Status& error)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  absl::Status DefragmentOnce(std::atomic<bool>* cancel);
   absl::Duration Flush();
 
   const Options options_;
@@ -163,8 +163,7 @@ class Applier {
   bool failed_ ABSL_GUARDED_BY(mutex_) = false;
   paxos::ConfigurationHistory configurations_ ABSL_GUARDED_BY(mutex_);
   MonotonicTime next_durable_check_time_ ABSL_GUARDED_BY(mutex_);
-  MonotonicTime next_sweep_time_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfiniteFuture();
-  bool is_near_quota_ ABSL_GUARDED_BY(mutex_) = false;
+  SweepPacer sweep_pacer_ ABSL_GUARDED_BY(mutex_){options_.quota_bytes};
   Slot durable_slot_ ABSL_GUARDED_BY(mutex_);
   Slot flush_requested_slot_ ABSL_GUARDED_BY(mutex_);     // Applied slot at the last flush request.
   size_t bytes_since_flush_ ABSL_GUARDED_BY(mutex_) = 0;  // Total size of the applied values.
