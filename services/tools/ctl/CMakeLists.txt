@@ -32,7 +32,7 @@ synod_library(ctl PROFILE unoptimized
     client/session.cc
     client/shard_lookup.cc
     client/survey.cc
-    commands/atomic_file_writer.cc
+    commands/atomic_file_writer.cc commands/backup_destination.cc
     commands/auth_commands.cc
     commands/backup_directory.cc
     commands/backup_source.cc

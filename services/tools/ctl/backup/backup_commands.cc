@@ -23,7 +23,7 @@
 #include "services/tools/ctl/cli/archive_flags.h"
 #include "services/tools/ctl/cli/flag_types.h"
 #include "services/tools/ctl/client/resolve_time.h"
-#include "services/tools/ctl/commands/atomic_file_writer.h"
+#include "services/tools/ctl/commands/backup_destination.h"
 #include "services/tools/ctl/commands/backup_source.h"
 #include "services/tools/ctl/commands/commands.h"
 #include "services/tools/ctl/output/json.h"
@@ -179,7 +179,7 @@ absl::Status VerifyBackups(const Session& session, const BackupArguments& argume
 absl::Status ExportBackup(const Session& session, const BackupArguments& arguments) {
   if (arguments.file == "-")
     return absl::InvalidArgumentError("cannot export to stdout; specify a file");
-  AtomicFileWriter file(arguments.file, arguments.s3);
+  BackupDestination file(arguments.file, arguments.s3);
   const archive::RestoreOptions& options = arguments.restore;
   const BackupSource source = {arguments.location, arguments.s3, options};
   ASSIGN_OR_RETURN(const auto snapshot, source.Export(arguments.file_recipients, file));

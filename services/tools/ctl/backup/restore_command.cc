@@ -129,7 +129,7 @@ absl::StatusOr<std::string> FindOrExportSnapshot(const BackupSource& source,
     return snapshot;
   }
   const std::string path = work_dir + "/export.db";
-  AtomicFileWriter file(path);
+  BackupDestination file(path);
   ASSIGN_OR_RETURN(const archive::ExportedSnapshot exported, source.Export({}, file));
   newest_revision = exported.newest_revision;
   const archive::RestorePoint& point = exported.point;

@@ -11,12 +11,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/io_error.h"
-#include "common/base/random.h"
 #include "common/base/status_macros.h"
 #include "services/storage/env.h"
-#include "services/tools/archive/s3_store.h"
-#include "services/tools/ctl/commands/backup_source.h"
-#include "services/tools/ctl/output/progress_meter.h"
 
 namespace synod::ctl {
 namespace {
@@ -34,12 +30,8 @@ absl::Status CheckSameFile(int fd, const std::string& path) {
 
 }  // namespace
 
-AtomicFileWriter::AtomicFileWriter(std::string path, archive::S3Options s3)
-    : path_(std::move(path)),
-      temp_path_(IsS3Url(path_)
-                     ? absl::StrCat(TemporaryDirectory(), "/synod-", RandomNumber(), ".part")
-                     : path_ + ".part"),
-      s3_(std::move(s3)) {}
+AtomicFileWriter::AtomicFileWriter(std::string path)
+    : path_(std::move(path)), temp_path_(path_ + ".part") {}
 
 AtomicFileWriter::~AtomicFileWriter() {
   if (fd_ < 0) return;
@@ -48,7 +40,6 @@ AtomicFileWriter::~AtomicFileWriter() {
 }
 
 absl::Status AtomicFileWriter::Create() {
-  if (IsS3Url(path_)) RETURN_IF_ERROR(ResolveS3File(path_, s3_).status());
   std::error_code ignored;
   const auto file_status = std::filesystem::status(path_, ignored);
   if (std::filesystem::exists(file_status) && !std::filesystem::is_regular_file(file_status)) {
@@ -75,7 +66,6 @@ absl::Status AtomicFileWriter::Write(absl::string_view bytes) {
 }
 
 absl::Status AtomicFileWriter::FinishAs(const std::string& path) {
-  if (IsS3Url(path)) return Upload(path);
   if (fsync(fd_) != 0) return IoError("sync");
   RETURN_IF_ERROR(CheckSameFile(fd_, temp_path_));
   if (std::rename(temp_path_.c_str(), path.c_str()) != 0) return IoError("rename");
@@ -83,19 +73,6 @@ absl::Status AtomicFileWriter::FinishAs(const std::string& path) {
   cleanup_.reset();
   // The rename is not durable until the directory is synced.
   return storage::Env::Posix()->SyncDir(directory());
-}
-
-absl::Status AtomicFileWriter::Upload(const std::string& url) const {
-  ASSIGN_OR_RETURN(archive::S3Config config, ResolveS3File(url, s3_));
-  ASSIGN_OR_RETURN(const auto file, etcd_snapshot::OpenBackupBytes(temp_path_, [](uint64_t) {}));
-  ProgressMeter progress("Uploading");
-  uint64_t sent_bytes = 0;
-  const absl::Status status =
-      archive::UploadS3File(std::move(config), file.size, [&](uint64_t offset, size_t bytes) {
-        progress.Add(offset - std::exchange(sent_bytes, offset), file.size - offset);
-        return file.read(offset, bytes);
-      });
-  return {status.code(), absl::StrCat("cannot write ", url, ": ", status.message())};
 }
 
 std::string AtomicFileWriter::directory() const {

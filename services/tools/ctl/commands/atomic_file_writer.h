@@ -11,14 +11,12 @@
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "common/process/signal_cleanup.h"
-#include "services/tools/archive/object_store.h"
 
 namespace synod::ctl {
 
 class AtomicFileWriter {
  public:
-  // If `path` is an S3 URL, the temporary file is in TemporaryDirectory(), and Finish() uploads it.
-  explicit AtomicFileWriter(std::string path, archive::S3Options s3 = {});
+  explicit AtomicFileWriter(std::string path);
   // Removes the temporary file unless Finish() has renamed it. So does a signal that ends the
   // process.
   ~AtomicFileWriter();
@@ -39,12 +37,10 @@ class AtomicFileWriter {
   std::string directory() const;  // The directory that holds the temporary file.
 
  private:
-  absl::Status Upload(const std::string& url) const;
   absl::Status IoError(absl::string_view operation) const;
 
   const std::string path_;
   const std::string temp_path_;
-  const archive::S3Options s3_;
   int fd_ = -1;
   std::optional<RemoveOnSignal> cleanup_;
 };

@@ -24,7 +24,7 @@ namespace synod::ctl {
 namespace {
 
 absl::Status WriteExport(etcd_snapshot::BackupStream& stream,
-                         absl::Span<const archive::Recipient> recipients, AtomicFileWriter& file) {
+                         absl::Span<const archive::Recipient> recipients, BackupDestination& file) {
   ProgressMeter progress("Writing the snapshot");
   std::optional<archive::EnvelopeWriter> envelope;
   if (!recipients.empty()) {
@@ -146,7 +146,7 @@ absl::StatusOr<etcd_snapshot::BoltFile> BackupSource::OpenSnapshot(const std::st
 }
 
 absl::StatusOr<archive::ExportedSnapshot> BackupSource::Export(
-    absl::Span<const archive::Recipient> recipients, AtomicFileWriter& file) const {
+    absl::Span<const archive::Recipient> recipients, BackupDestination& file) const {
   ASSIGN_OR_RETURN(const auto store, archive::OpenObjectStore(location, s3));
   RETURN_IF_ERROR(file.Create());  // Fails before the download.
   ProgressMeter progress("Reading the archive");

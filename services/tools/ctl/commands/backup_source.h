@@ -10,7 +10,7 @@
 #include "services/store/etcd_snapshot/backup_file.h"
 #include "services/tools/archive/restore.h"
 #include "services/tools/archive/s3_config.h"
-#include "services/tools/ctl/commands/atomic_file_writer.h"
+#include "services/tools/ctl/commands/backup_destination.h"
 #include "services/tools/ctl/output/progress_meter.h"
 
 namespace synod::ctl {
@@ -53,7 +53,7 @@ struct BackupSource {
 
   // Writes the target of an archive to `file` as a snapshot, and finishes the file.
   absl::StatusOr<archive::ExportedSnapshot> Export(absl::Span<const archive::Recipient> recipients,
-                                                   AtomicFileWriter& file) const;
+                                                   BackupDestination& file) const;
 };
 
 }  // namespace synod::ctl

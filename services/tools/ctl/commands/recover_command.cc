@@ -20,7 +20,7 @@
 #include "services/node/recovery/new_cluster.h"
 #include "services/node/recovery/shard_copies.h"
 #include "services/tools/ctl/cli/archive_flags.h"
-#include "services/tools/ctl/commands/atomic_file_writer.h"
+#include "services/tools/ctl/commands/backup_destination.h"
 #include "services/tools/ctl/commands/commands.h"
 #include "services/tools/ctl/output/json.h"
 #include "services/tools/ctl/output/progress_meter.h"
@@ -106,7 +106,7 @@ absl::Status FinishDryRun(const std::string& target, ResultPrinter& result) {
 
 absl::Status RecoverToSnapshot(const RecoverArguments& arguments, ResultPrinter& result) {
   const std::string& path = arguments.snapshot;
-  AtomicFileWriter file(path, arguments.s3);
+  BackupDestination file(path, arguments.s3);
   for (const std::string& source : arguments.source_dirs) {
     RETURN_IF_ERROR(recovery::CheckOutsideSource(path, source));
   }

@@ -37,7 +37,7 @@
 #include "services/tools/ctl/client/resolve_time.h"
 #include "services/tools/ctl/client/survey.h"
 #include "services/tools/ctl/client/unary_call.h"
-#include "services/tools/ctl/commands/atomic_file_writer.h"
+#include "services/tools/ctl/commands/backup_destination.h"
 #include "services/tools/ctl/commands/backup_directory.h"
 #include "services/tools/ctl/commands/backup_source.h"
 #include "services/tools/ctl/commands/commands.h"
@@ -244,7 +244,7 @@ absl::Status ExplainSaveError(const absl::Status& status) {
 
 absl::StatusOr<Download> SaveToFile(const Session& session, const SaveArguments& arguments,
                                     const std::string& path) {
-  AtomicFileWriter file(path, arguments.s3);
+  BackupDestination file(path, arguments.s3);
   const SnapshotSink sink = {.restart = [&] { return file.Create(); },
                              .write = [&](absl::string_view bytes) { return file.Write(bytes); }};
   auto download = DownloadAndEncrypt(session, arguments, sink);
