@@ -67,11 +67,12 @@ set(SYNOD_UNOPTIMIZED -O0 -U_FORTIFY_SOURCE)
 
 if(NOT CMAKE_CXX_COMPILER_LAUNCHER)
   # Compilers spend much of their time on allocations and TLB misses. jemalloc with huge pages makes
-  # them about a quarter faster. The loader prints an error if it cannot find the library.
-  set(launcher env LD_PRELOAD=libjemalloc.so.2 MALLOC_CONF=thp:always,metadata_thp:always)
-  execute_process(COMMAND ${launcher} true RESULT_VARIABLE failed ERROR_VARIABLE error)
-  if(failed OR error)
-    set(launcher env)
+  # them about a quarter faster. The library must be the system's, because the compiler loads it.
+  set(launcher env)
+  find_library(SYSTEM_JEMALLOC libjemalloc.so.2 NO_CMAKE_ENVIRONMENT_PATH NO_SYSTEM_ENVIRONMENT_PATH
+    NO_CMAKE_INSTALL_PREFIX)
+  if(SYSTEM_JEMALLOC AND NOT CMAKE_CROSSCOMPILING)
+    list(APPEND launcher LD_PRELOAD=${SYSTEM_JEMALLOC} MALLOC_CONF=thp:always,metadata_thp:always)
   endif()
   find_program(CCACHE_PROGRAM ccache)
   if(CCACHE_PROGRAM)

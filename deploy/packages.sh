@@ -44,7 +44,7 @@ build_packages=(
   "libcli11-dev                command-line parsing"
   "libspdlog-dev               asynchronous logging"
   "prometheus-cpp-dev          Prometheus metrics"
-  "libboost-dev>=1.81|libboost1.81-dev parses HTTP/1.1 and S3's XML (headers only)"
+  "libboost-dev>=1.81|libboost1.81-dev parses HTTP/1.1, UTF-8 and S3's XML (headers only)"
   "libgtest-dev                unit tests"
   "libgmock-dev                test matchers"
   "curl                        calls the HTTP endpoints in tests and in the tour"
@@ -215,45 +215,40 @@ apt() {
   as_root env DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300 "$@"
 }
 
-# Prints the missing packages of the given groups as a Debian dependency list, or nothing.
-missing_packages() {
-  local status package version alternatives alternative missing=
-  local -A installed=()
-  while read -r status package version; do
-    [ "$status" != installed ] || installed[$package]=$version
-  done < <(dpkg-query -W -f='${db:Status-Status} ${Package} ${Version}\n' 2> /dev/null)
-  for alternatives in $(entries_of packages "$@" | awk '!seen[$1]++ { print $1 }'); do
-    for alternative in ${alternatives//|/ }; do
-      version=${installed[${alternative%>=*}]:-}
-      [ -n "$version" ] || continue
-      [[ $alternative = *'>='* ]] || continue 2
-      ! dpkg --compare-versions "$version" ge "${alternative#*>=}" || continue 2
-    done
-    missing+=${missing:+, }$alternatives
-  done
-  sed 's/>=\([0-9.]*\)/ (>= \1)/g; s/|/ | /g' <<< "$missing"
+# Prints the packages of the given groups as a Debian dependency list.
+dependencies() {
+  entries_of packages "$@" | awk '!seen[$1]++ { printf "%s%s", n++ ? ", " : "", $1 }' |
+    sed 's/>=\([0-9.]*\)/ (>= \1)/g; s/|/ | /g'
 }
 
-# Returns false if apt is unavailable or fails.
+# Returns true if apt would install nothing for the given groups.
+is_installed() {
+  local plan
+  plan=$(apt-get -qq --simulate satisfy --no-install-recommends "$(dependencies "$@")" 2>&1) &&
+    ! grep -q '^Inst ' <<< "$plan"
+}
+
+# Installs the given groups. Returns false if apt is unavailable or fails.
 install_with_apt() {
   can_install || return
-  echo "installing packages: $1"
-  if ! { apt update && apt satisfy -y --no-install-recommends "$1"; } &> "$scratch/log"; then
+  echo "installing the missing packages of these groups: $*"
+  if ! { apt update && apt satisfy -y --no-install-recommends "$(dependencies "$@")"; } \
+    &> "$scratch/log"; then
     tail -n 5 "$scratch/log" >&2
     return 1
   fi
 }
 
-# Prints how to install the packages in a dependency list.
+# Prints how to install the given groups.
 advice() {
   if command -v apt-get > /dev/null; then
-    echo "run as root: apt-get update && apt-get satisfy '$1'"
+    echo "run as root: deploy/packages.sh $*"
   else
-    echo "install the equivalents of these Debian packages: $1"
+    echo "install the equivalents of these Debian packages: $(dependencies "$@")"
   fi
 }
 
-# Provides the "build" group without apt. The argument lists the packages that dpkg lacks.
+# Provides the "build" group without apt.
 provide_build_dependencies() {
   local client prefix=$root/build/conda environment=$root/deploy/environment.yml
   if [ -e "$prefix/environment.yml" ]; then
@@ -265,7 +260,7 @@ provide_build_dependencies() {
   client=$(type -P "${MAMBA_EXE:-}" micromamba mamba "${CONDA_EXE:-}" conda | sed -n 1p) || true
   if [ -z "$client" ]; then
     grep -s -m 1 -A 3 'CMake Error' "$scratch/log" >&2 || true
-    fail "install micromamba, mamba or conda, or $(advice "$1")"
+    fail "install micromamba, mamba or conda, or $(advice build)"
   fi
   echo "installing the compiler and the libraries from conda-forge into build/conda"
   rm -rf "$prefix"
@@ -324,17 +319,15 @@ scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 
 # An existing build directory keeps its compiler.
-if [[ -z ${CXX:-} && ! -e $root/build/release/build.ninja && -n $(missing_packages clang) ]]; then
-  install_with_apt "$(missing_packages build clang "$@")" 2> /dev/null ||
+if [[ -z ${CXX:-} && ! -e $root/build/release/build.ninja ]] && ! is_installed clang; then
+  install_with_apt build clang "$@" 2> /dev/null ||
     echo "Clang 19 cannot be installed; the build takes longer with GCC"
 fi
-missing=$(missing_packages build "$@")
-if [ -n "$missing" ] && ! install_with_apt "$missing"; then
-  if [ -n "$(missing_packages "${required_groups[@]}")" ]; then
+if ! is_installed build "$@" && ! install_with_apt build "$@"; then
+  if [ ${#required_groups[@]} != 0 ] && ! is_installed "${required_groups[@]}"; then
     command -v apt-get > /dev/null || fail "only up.sh and tests/run.sh --quick work without apt"
-    fail "packages are missing; $(advice "$missing")"
+    fail "packages are missing; $(advice "$@")"
   fi
-  missing=$(missing_packages build)
-  [ -z "$missing" ] || provide_build_dependencies "$missing"
+  is_installed build || provide_build_dependencies
 fi
 unpack_packages "$@"
