@@ -324,7 +324,7 @@ def main():
 
     results = Results(COPY / f"seed-{options.seed}")
     mutants = draw_mutants(options.seed, options.count, results)
-    build([test["name"] for test in list_tests(ctest_arguments)])
+    build({test["name"].split(".")[0] for test in list_tests(ctest_arguments)})
     selected = [mutant for mutant in mutants if not options.only or mutant.id in options.only]
     # CTest lists the command of a test only after its program has been built.
     run_mutants(selected, list_tests(ctest_arguments), results)

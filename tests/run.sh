@@ -9,6 +9,7 @@
 # Other arguments are passed to ctest. -R and -L select from all tests unless --quick is given:
 #
 #   tests/run.sh -R paxos    tests whose names contain "paxos"
+#   tests/run.sh -R TxnTest  the cases of one suite, whose names are like kv_test.TxnTest.CASE
 #   tests/run.sh -L e2e -V   tests labeled e2e, with verbose output
 #
 # SYNOD_PRESET selects another CMake preset, for example asan. The default is release. If CI is set,
@@ -78,8 +79,9 @@ phase packages deploy/packages.sh "${groups[@]}"
 source deploy/environment.sh
 phase configuration deploy/build.sh "$preset" build.ninja
 
-mapfile -t tests < <(list_tests)
-if [ ${#tests[@]} = 0 ]; then
+# The name of a test begins with its build target (cmake/SynodTesting.cmake).
+mapfile -t targets < <(list_tests | sed 's/\.[A-Z].*//' | sort -u)
+if [ ${#targets[@]} = 0 ]; then
   echo "run.sh: no test matches '$*'; list them with: ctest --test-dir build/$preset -N" >&2
   exit 1
 fi
@@ -91,10 +93,9 @@ if [ "$tier:$implied_tier" = :any ]; then # The labels of the selected tests det
   phase "test packages" deploy/packages.sh "${groups[@]}"
 fi
 
-# Every test has a build target of the same name (cmake/SynodTesting.cmake). A full run builds all
-# targets, to check that programs without tests still compile.
-[ "$tier:$implied_tier" != full:default ] || tests=(all)
-phase build deploy/build.sh "$preset" "${tests[@]}"
+# A full run builds all targets, to check that programs without tests still compile.
+[ "$tier:$implied_tier" != full:default ] || targets=(all)
+phase build deploy/build.sh "$preset" "${targets[@]}"
 
 # See LOAD in cmake/SynodTesting.cmake.
 slots=$((2 * $(deploy/max-jobs.sh 1500)))

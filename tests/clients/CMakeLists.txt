@@ -26,31 +26,24 @@ endfunction()
 
 synod_clients_test(debian clients)
 # These tests need the newest etcd release, which the go_clients fixture builds.
-set(needs_go PROPERTIES FIXTURES_REQUIRED go_clients)
-synod_clients_test(backup clients ${needs_go})
-synod_clients_test(compatibility clients EXCLUDE CompatibilityTableTest.* ${needs_go})
-synod_clients_test(etcdctl clients SOURCES synodctl_test.cc ${needs_go})
-synod_clients_test(gateway clients ${needs_go})
-synod_test(compatibility_table_test SOURCES compatibility_clients_test.cc
-  ONLY CompatibilityTableTest.* BUILD programs LABELS release TIMEOUT 900)
+synod_clients_test(backup clients FIXTURES go_clients)
+synod_clients_test(compatibility clients FIXTURES go_clients)
+synod_clients_test(etcdctl clients SOURCES synodctl_test.cc FIXTURES go_clients)
+synod_clients_test(gateway clients FIXTURES go_clients)
 
 synod_command_test(kube_apiserver COMMAND ${CMAKE_SOURCE_DIR}/tests/kubernetes/install.sh cluster
   LABELS clients TIMEOUT 1500 PROPERTIES FIXTURES_SETUP kube_apiserver)
-synod_clients_test(sharding clients ONLY ApiServerMoveTest.*)
-synod_test(api_server_moves_test SOURCES sharding_clients_test.cc
-  ONLY ApiServerMoveReleaseTest.* BUILD programs LABELS release TIMEOUT 1500
-  LOAD machine)
-set_property(TEST sharding_clients_test api_server_moves_test
-  APPEND PROPERTY FIXTURES_REQUIRED go_clients kube_apiserver)
-synod_clients_test(undo release PROPERTIES FIXTURES_REQUIRED kube_apiserver)
+synod_clients_test(sharding clients FIXTURES go_clients kube_apiserver)
+synod_clients_test(undo release FIXTURES kube_apiserver)
 
 # Defines the test of a toolchain's clients, and the fixture that downloads and builds them.
 function(synod_toolchain_test toolchain label)
   set(fixture ${toolchain}_clients)
   synod_command_test(${fixture} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/install.sh ${toolchain}
     LABELS ${label} TIMEOUT 1500 PROPERTIES FIXTURES_SETUP ${fixture})
-  synod_clients_test(${toolchain} ${label} PROPERTIES FIXTURES_REQUIRED ${fixture})
-  set_property(TEST compatibility_table_test APPEND PROPERTY FIXTURES_REQUIRED ${fixture})
+  synod_clients_test(${toolchain} ${label} FIXTURES ${fixture})
+  set_property(TEST compatibility_clients_test.CompatibilityTableTest.AllClientsMatchEtcd
+    APPEND PROPERTY FIXTURES_REQUIRED ${fixture})
 endfunction()
 
 foreach(toolchain go java node python)

@@ -147,6 +147,7 @@ TEST(CompatibilityTest, RandomRequestsAndCommandsMatchEtcd) {
                 DifferentialTester(e2e::NewestEtcd()).addresses());
 }
 
+// Tier: release
 TEST(CompatibilityTableTest, AllClientsMatchEtcd) {
   for (const char* toolchain : {"go", "java", "kubernetes", "node", "python", "rust"}) {
     if (InstallDir(toolchain).empty()) GTEST_SKIP() << toolchain << " is missing";

@@ -179,6 +179,7 @@ TEST_F(ApiServerMoveTest, ResourcesMoveOutAndBack) {
 // These tests run before a release, with the machine to themselves.
 using ApiServerMoveReleaseTest = ApiServerMoveTest;
 
+// Tier: release
 TEST_F(ApiServerMoveReleaseTest, WritesPauseBriefly) {
   Start({.nodes = 3});
   MoveAll("s1");
@@ -187,18 +188,21 @@ TEST_F(ApiServerMoveReleaseTest, WritesPauseBriefly) {
   EXPECT_LT(MedianOf(pauses_ms_), 250);
 }
 
+// Tier: release
 TEST_F(ApiServerMoveReleaseTest, SurvivesLossOfSourceLeader) {
   Start({.nodes = 3});
   MoveAll("s1", /*victim=*/"root");
   MoveAll("root", /*victim=*/"s1");
 }
 
+// Tier: release
 TEST_F(ApiServerMoveReleaseTest, SurvivesLossOfDestinationLeader) {
   Start({.nodes = 3});
   MoveAll("s1", /*victim=*/"s1");
   MoveAll("root", /*victim=*/"root");
 }
 
+// Tier: release
 TEST_F(ApiServerMoveReleaseTest, SurvivesLossOfRootLeader) {
   Start({.nodes = 3}, /*shards=*/2);
   MoveAll("s1");
@@ -207,6 +211,7 @@ TEST_F(ApiServerMoveReleaseTest, SurvivesLossOfRootLeader) {
 }
 
 // In each shard, writes go to the leader, and watches to a follower whose slow disk delays them.
+// Tier: release
 TEST_F(ApiServerMoveReleaseTest, SurvivesDelayedWatches) {
   constexpr int kDelayMs = 200;
   const std::string weights = "n1=1,n2=1,n3=1000";

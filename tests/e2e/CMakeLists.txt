@@ -20,14 +20,11 @@ target_compile_definitions(synod_e2e_support PUBLIC
 add_dependencies(synod_e2e_support faulty_resolver skewed_clock slow_disk)
 
 # synod_e2e_test(NAME [options of synod_test ...])
-# Defines the test in NAME.cc. The options add to or override those below. The default tier
-# runs only the cases in FAST, which should cover each feature once (docs/internals/testing.md).
+# Defines the test in NAME.cc. The options add to or override those below. Its cases belong to
+# the full tier, except for those marked "Tier: default", which should cover each feature once.
 function(synod_e2e_test name)
-  if(NOT "FAST" IN_LIST ARGN)
-    list(APPEND ARGN LABELS full)
-  endif()
   synod_test(${name} SOURCES ${name}.cc DEPS synod::e2e_support nlohmann_json::nlohmann_json
-    BUILD programs LABELS e2e TIMEOUT 600 LOAD light ${ARGN})
+    BUILD programs LABELS e2e full TIMEOUT 600 LOAD light ${ARGN})
 endfunction()
 
 add_subdirectory(api)

@@ -5,8 +5,6 @@ synod_test(lint_test
     include_cycles_test.cc
     include_direction.cc
     include_direction_test.cc
-    size_limits.cc
-    size_limits_test.cc
     source_tree.cc
     wall_clock.cc
     wall_clock_test.cc)

@@ -58,7 +58,7 @@ synod_sim_test(sim_corruption_matrix_injected synod-corruption-matrix --forget -
 
 synod_test(sim_test
   SOURCES checks/checks_test.cc checks/linearizer_test.cc schedule_test.cc sim_test.cc
-  DEPS synod::next_version synod::sim LABELS sim SLOW ShrinkTest.*)
+  DEPS synod::next_version synod::sim LABELS sim)
 
 # Verifies that a sweep reports a violation with exit code 1, which no crash or usage error has.
 synod_command_test(sim_canary BUILD synod-sim LABELS sim

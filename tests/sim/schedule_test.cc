@@ -52,6 +52,7 @@ TEST(ScheduleTest, ParsedScheduleReproducesRun) {
   EXPECT_NE(sim::Run({11, Bug::kNone, Schedule()}, nullptr).trace_hash, original_run.trace_hash);
 }
 
+// Tier: full
 TEST(ShrinkTest, KeepsOnlyFaultsNeededForFailure) {
   const auto fails = [](const Schedule& schedule) {
     return HasFaultAt(schedule, absl::Seconds(3)) && HasFaultAt(schedule, absl::Seconds(17));
@@ -61,6 +62,7 @@ TEST(ShrinkTest, KeepsOnlyFaultsNeededForFailure) {
   EXPECT_TRUE(fails(shrunk_schedule));
 }
 
+// Tier: full
 TEST(ShrinkTest, StopsAtMaxRuns) {
   int num_calls = 0;
   const Schedule shrunk_schedule =
@@ -73,6 +75,7 @@ TEST(ShrinkTest, StopsAtMaxRuns) {
               HasFaultAt(shrunk_schedule, absl::Seconds(17)));
 }
 
+// Tier: full
 TEST(ShrinkTest, ExtractsViolatedRuleFromFailureMessage) {
   EXPECT_EQ(ParseViolatedRule("node 2: A1: promise decreased"), "A1");
   EXPECT_EQ(ParseViolatedRule("L1: a majority makes no progress after the faults have ended"),
@@ -81,6 +84,7 @@ TEST(ShrinkTest, ExtractsViolatedRuleFromFailureMessage) {
 }
 
 // Injects a bug, finds a seed that exposes it, and shrinks that seed's fault schedule.
+// Tier: full
 TEST(ShrinkTest, ShrinksScheduleThatExposesInjectedBug) {
   const RunSpec spec{1, Bug::kForgetPromise, std::nullopt};
   uint64_t seed = 1;

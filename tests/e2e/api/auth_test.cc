@@ -182,6 +182,7 @@ class AuthTest : public ::testing::TestWithParam<EtcdRelease> {
   std::optional<Cluster> cluster_;
 };
 
+// Tier: clients
 TEST_P(AuthTest, MatchesEtcdOnEveryNodeAndThroughBalancer) {
   size_t call_count = 0;
   ExpectSameOutputAsEtcd([&](const Step& step) {
@@ -198,6 +199,7 @@ INSTANTIATE_TEST_SUITE_P(With, AuthTest, ::testing::Values(DebianEtcd(), NewestE
 // Compares the output of synodctl with that of the newest etcdctl.
 class SynodctlAuthTest : public AuthTest {};
 
+// Tier: clients
 TEST_P(SynodctlAuthTest, OutputMatchesEtcdctl) {
   // etcdctl prints this prefix for errors that etcd's client library does not recognize.
   const std::string ignored_pattern = "rpc error: code = \\w+ desc = ";
@@ -211,6 +213,7 @@ TEST_P(SynodctlAuthTest, OutputMatchesEtcdctl) {
 INSTANTIATE_TEST_SUITE_P(With, SynodctlAuthTest, ::testing::Values(NewestEtcd()),
                          ::testing::PrintToStringParamName());
 
+// Tier: default
 TEST(TokenTest, SurvivesRestartAndStateLoss) {
   Cluster cluster({.node_flags = {"--bcrypt-cost=4"}});
   for (const Step& step : {Step{{"user", "add", "root:pw"}, ""}, Step{{"auth", "enable"}, ""}}) {

@@ -48,6 +48,7 @@ class LeaseTest : public ::testing::TestWithParam<std::tuple<bool, Security>> {
   testing::TempDir directory_;
 };
 
+// Tier: default
 TEST_P(LeaseTest, CanBeRenewedRevokedOrLeftToExpire) {
   if (!std::get<bool>(GetParam())) node_ = 1;
   Client client(cluster_.endpoint(node_));

@@ -65,6 +65,7 @@ std::string MaskLeaseIds(const std::string& text) {
   return std::regex_replace(text, lease_id_pattern, "/LEASE");
 }
 
+// Tier: default
 TEST(LockTest, SynodctlMatchesEtcdctl) {
   const std::string etcdctl = testing::FindProgram("etcdctl");
   const Cluster cluster({});

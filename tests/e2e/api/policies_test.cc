@@ -79,6 +79,7 @@ std::vector<double> MeasureReadDistribution(const std::vector<std::string>& bala
 }
 
 // Sends one read at a time, so that the results do not depend on the speed of the machine.
+// Tier: default
 TEST(PoliciesTest, EachPolicyDistributesSequentialReads) {
   Cluster cluster({.balancer_flags = {"--slow-start=0"}});
   AdminClient admin(cluster);
@@ -166,6 +167,7 @@ TEST(PoliciesTest, PerformancePolicyAvoidsSlowNodeUntilItRecovers) {
   EXPECT_EQ(load.failure_count(), 0);
 }
 
+// Tier: default
 TEST(PoliciesTest, SwitchingPoliciesUnderLoadLosesNoRequest) {
   Cluster cluster({});
   AdminClient admin(cluster);

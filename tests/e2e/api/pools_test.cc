@@ -88,6 +88,7 @@ class PoolsTest : public ::testing::Test {
   Client client_{cluster_.endpoint(1)};
 };
 
+// Tier: default
 TEST_F(PoolsTest, FollowsRegistryAndKeepsBackendsDuringOutage) {
   ASSERT_TRUE(client_.Put("services/echo/invalid", "[1]", kTimeout).ok());
   ASSERT_TRUE(client_.Put("services/echoes/other", R"({"Addr":"127.0.0.1:1"})", kTimeout).ok());
@@ -213,6 +214,7 @@ class CatchAllPoolTest : public PoolsTest {
   }
 };
 
+// Tier: default
 TEST_F(CatchAllPoolTest, DoesNotReceiveCallsToCluster) {
   UseBackend(first_.address());
   EXPECT_EQ(CodeAndMessage(Call("/etcdserverpb.Maintenance/Status")),
@@ -225,12 +227,14 @@ TEST_F(CatchAllPoolTest, DoesNotReceiveCallsToCluster) {
   EXPECT_EQ(BackendCalls(), calls);
 }
 
+// Tier: default
 TEST_F(CatchAllPoolTest, DoesNotExposeAdminService) {
   UseBackend(cluster_.admin_grpc_address());
   EXPECT_EQ(Call("/synod.balancer.v1.Admin/GetState").error_code(), grpc::UNIMPLEMENTED);
   EXPECT_EQ(Call("/grpc.channelz.v1.Channelz/GetServers").error_code(), grpc::PERMISSION_DENIED);
 }
 
+// Tier: default
 TEST_F(CatchAllPoolTest, DoesNotExposeConsole) {
   UseBackend(cluster_.admin_address());
   // The console itself would respond with status 405, which gRPC reports as UNKNOWN.

@@ -151,6 +151,7 @@ std::string ExpectedWatchOutput(const std::string& key, const std::string& endpo
 
 // Takes down each node in turn: node 2 is paused, and the others are killed. Each time, the watch
 // must continue on another node without missing or repeating events.
+// Tier: default
 TEST(WatchTest, MissesNoEventsAcrossNodeFailures) {
   Cluster cluster({});
   const std::string endpoint = cluster.balancer_address();

@@ -7,7 +7,6 @@ synod_e2e_test(write_fairness_test LOAD machine)
 
 add_library(thread_shortage MODULE ../support/thread_shortage.cc)
 target_link_libraries(thread_shortage PRIVATE ${CMAKE_DL_LIBS})
-synod_e2e_test(shortages_test DEPS synod::test_http2 BUILD thread_shortage
-  FAST ThreadShortageTest.*)
+synod_e2e_test(shortages_test DEPS synod::test_http2 BUILD thread_shortage)
 set_property(SOURCE shortages_test.cc TARGET_DIRECTORY e2e_tests PROPERTY
   COMPILE_DEFINITIONS SYNOD_THREAD_SHORTAGE="$<TARGET_FILE:thread_shortage>")

@@ -34,6 +34,7 @@ void ExpectLargeList(Client& client) {
   EXPECT_EQ(response.kvs_size(), kListKeys);
 }
 
+// Tier: default
 TEST(ThreadShortageTest, ClusterServesFailsOverAndStopsWithoutNewThreads) {
   const testing::TempDir directory;
   testing::ScopedEnvironment environment;

@@ -1,16 +1,16 @@
 # End-to-end tests of operator tasks.
-synod_e2e_test(local_cluster_test FAST *.RestartsWithAuthentication *.AllowsSamePolicies*)
-synod_e2e_test(migration_test FAST *.NodeRejectsEtcdDirectory*)
+synod_e2e_test(local_cluster_test)
+synod_e2e_test(migration_test)
 synod_e2e_test(stop_signal_test)
 synod_e2e_test(election_trace_test)
 synod_e2e_test(auto_join_test
   SOURCES auto_cluster.cc
-  DEPS synod::kv synod::peers synod::rocksdb_engine FAST *.JoinsThroughAnyUrlOfSeed)
-synod_e2e_test(missed_changes_test FAST MissedChangesTest.StaleVoterFormsQuorum*)
+  DEPS synod::kv synod::peers synod::rocksdb_engine)
+synod_e2e_test(missed_changes_test)
 synod_e2e_test(slow_join_test LOAD core)
-synod_e2e_test(disaster_recovery_test FAST *.RecoverKeepsAuth*)
+synod_e2e_test(disaster_recovery_test)
 synod_e2e_test(etcd_config_test
-  SOURCES tracing_test.cc FAST *.FormsTlsClusterFromYaml)
+  SOURCES tracing_test.cc)
 synod_command_test(typed_input_test
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/typed_input_test.py ${CMAKE_BINARY_DIR}
   BUILD synod-node synod-balancer synodctl LABELS e2e LOAD light)

@@ -370,6 +370,7 @@ TEST_F(AutoJoinTest, DoesNotJoinWithStateButNoLog) {
   EXPECT_TRUE(AwaitLog(1, "empty the data directory to join as a new member"));
 }
 
+// Tier: default
 TEST_F(AutoJoinTest, JoinsThroughAnyUrlOfSeed) {
   initial_members_ = {1};
   ASSERT_NO_FATAL_FAILURE(Bootstrap());

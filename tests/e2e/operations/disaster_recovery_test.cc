@@ -167,6 +167,7 @@ TEST(DisasterRecoveryTest, RecoverRejectsTargetInsideWalDir) {
   }
 }
 
+// Tier: default
 TEST(DisasterRecoveryTest, RecoverKeepsAuthEnableAsLastWrite) {
   Cluster cluster({.node_flags = {"--bcrypt-cost=4"}});
   const testing::TempDir dir;

@@ -180,6 +180,7 @@ TEST_F(EtcdConfigTest, FormsTlsClusterFromVariables) {
   ExpectOneClusterWithMutualTls();
 }
 
+// Tier: default
 TEST_F(EtcdConfigTest, FormsTlsClusterFromYaml) {
   constexpr char kFile[] = R"(# A member of a three-member cluster.
 name: '$0'

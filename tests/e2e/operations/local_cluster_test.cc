@@ -74,6 +74,7 @@ TEST(LocalClusterTest, SwitchesPolicyWithoutChangingOtherSettings) {
   EXPECT_EQ(reordered.output, "{\"pools\": {\"a\": {\"policy\": \"random\"}}}\nweighted\n");
 }
 
+// Tier: default
 TEST(LocalClusterTest, AllowsSamePoliciesAsBalancer) {
   const auto policies_of = [](const std::string& program) {
     const auto result =
@@ -86,6 +87,7 @@ TEST(LocalClusterTest, AllowsSamePoliciesAsBalancer) {
   EXPECT_EQ(policies, policies_of(Program("synod-balancer")));
 }
 
+// Tier: default
 TEST(LocalClusterTest, RestartsWithAuthentication) {
   EXPECT_THAT(RestartLocalClusterAfter("synodctl user add root:secret; synodctl auth enable"),
               HasSubstr("export SYNODCTL_USER"));

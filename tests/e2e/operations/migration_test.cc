@@ -132,6 +132,7 @@ class MigrationTest : public ::testing::Test {
   std::optional<Client> client_;
 };
 
+// Tier: default
 TEST_F(MigrationTest, NodeRejectsEtcdDirectoryAndPrintedCommandMigratesIt) {
   ASSERT_NO_FATAL_FAILURE(StartEtcd());
   Etcdctl({"user", "add", "root:secret"});

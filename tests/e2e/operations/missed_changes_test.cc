@@ -90,6 +90,7 @@ class SecureMissedChangesTest : public MissedChangesTest {
   SecureMissedChangesTest() : MissedChangesTest(/*tls=*/true) {}
 };
 
+// Tier: default
 TEST_F(MissedChangesTest, StaleVoterFormsQuorumWithNewMembers) {
   ASSERT_NO_FATAL_FAILURE(ExpectMajorityOfFiveServes());
   const std::string report = Doctor(4);

@@ -34,6 +34,7 @@ testing::ProcessResult RunCtl(const Cluster& cluster, const std::vector<std::str
   return testing::RunToCompletion(cluster.CtlCommand(Program("synodctl"), 0, arguments), kTimeout);
 }
 
+// Tier: default
 TEST(MemberListTest, NamesEachBalancerOnceAndNoNode) {
   // With authentication, the nodes list only the balancers that they trust.
   Cluster cluster(
@@ -123,6 +124,7 @@ class WipedClusterTest : public ::testing::Test {
   std::string error_;
 };
 
+// Tier: default
 TEST_F(WipedClusterTest, CallsFailUntilBackupIsRestored) {
   cluster_.RestoreFrom(backup_);
   EXPECT_EQ(CountKeys(), 1);

@@ -61,6 +61,7 @@ TEST(FailoverTest, LeaderCrashUnderLoadPausesWritesBriefly) {
   EXPECT_TRUE(cluster.AwaitEqualRevisions(kFailoverTimeout)) << "the killed node did not catch up";
 }
 
+// Tier: default
 TEST(FailoverTest, LeaderCrashIsHiddenFromClients) {
   Cluster cluster({});
   WriteLoad load(cluster.balancer_address(), kFailoverWriters, kFailoverTimeout);
@@ -101,6 +102,7 @@ TEST(FailoverTest, GracefulLeaderShutdownAvoidsElectionPause) {
   }
 }
 
+// Tier: default
 TEST(FailoverTest, FullClusterCrashLosesNoWrites) {
   Cluster cluster({});
   WriteLoad load(cluster.balancer_address(), kFailoverWriters);
@@ -130,6 +132,7 @@ TEST(FailoverTest, ClientsRecoverAfterBalancerRestart) {
 
 // Each client retries a failed write with the same request ID until the write succeeds. The write
 // must be applied exactly once.
+// Tier: default
 TEST(FailoverTest, WritesRetriedWithRequestIdAreAppliedOnceDespiteLeaderCrashes) {
   Cluster cluster({});
   std::atomic<int> total_writes{0};

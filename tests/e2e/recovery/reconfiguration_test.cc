@@ -120,6 +120,7 @@ TEST(ReconfigurationTest, JoiningNodeExitsOnSigtermWhilePeersAreUnreachable) {
   EXPECT_FALSE(fs::exists(directory.path() + "/n2"));
 }
 
+// Tier: default
 TEST_P(MembershipTest, WipedMemberExitsAndCanBeReplaced) {
   Cluster cluster({.security = GetParam()});
   WriteLoad load(cluster.endpoint(), kWriters);

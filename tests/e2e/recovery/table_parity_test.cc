@@ -74,6 +74,7 @@ TEST_F(TableParityTest, SingleMemberCanBeRecoveredBackedUpAndRead) {
   ExpectAllKeys(1);
 }
 
+// Tier: default
 TEST_F(TableParityTest, AllMembersCorrectTheirTables) {
   Start(3);
   for (const int node : {1, 2, 3}) KillAndDamage(node);

@@ -1,6 +1,6 @@
 # End-to-end tests of security features and of the handling of invalid input.
-synod_e2e_test(bad_input_test FAST *.BadFlagCauses*)
+synod_e2e_test(bad_input_test)
 synod_e2e_test(certificates_test)
-synod_e2e_test(exposure_test FAST *.GatewayRejectsCrossOrigin* *DnsRebinding)
+synod_e2e_test(exposure_test)
 synod_e2e_test(malformed_requests_test LABELS faults)
-synod_e2e_test(tls_test FAST *.EveryPortSupportsClientCertAuth)
+synod_e2e_test(tls_test)

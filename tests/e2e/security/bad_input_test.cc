@@ -96,6 +96,7 @@ std::vector<BadInput> BadInputs() {
   };
 }
 
+// Tier: default
 TEST(BadInputTest, BadFlagCausesOneLineErrorAndNoSideEffects) {
   for (const BadInput& bad_input : BadInputs()) {
     const testing::TempDir directory;

@@ -108,6 +108,7 @@ TEST(ExposureTest, BalancerWorksWhenAuthHidesMemberAddresses) {
   }));
 }
 
+// Tier: default
 TEST(ExposureTest, GatewayRejectsCrossOriginRequests) {
   const Cluster cluster({.nodes = 1});
   for (const std::string& address : cluster.endpoints()) {
@@ -121,6 +122,7 @@ TEST(ExposureTest, GatewayRejectsCrossOriginRequests) {
   }
 }
 
+// Tier: default
 TEST(ExposureTest, HttpPortsRejectDnsRebinding) {
   const Cluster cluster({.nodes = 1, .balancer_flags = {"--host-whitelist=*,listed.test"}});
   const auto put = [](const std::string& address, const std::string& host) {

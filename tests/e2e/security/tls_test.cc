@@ -120,6 +120,7 @@ TEST_F(TlsTest, PeerPortRequiresCertificateFromPeerCa) {
 
 // up.sh writes a key through the balancer. A successful restart therefore also shows that the
 // balancer presents its client certificate to the nodes.
+// Tier: default
 TEST_F(TlsTest, EveryPortSupportsClientCertAuth) {
   const auto restart_result = Run(absl::StrCat("export SYNOD_PORT=", cluster_.port(), R"(
       tls=$PWD/build/local/tls

@@ -85,6 +85,7 @@ class FullListener {
   const int client_ = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 };
 
+// Tier: default
 TEST(ContradictionTest, ShardStopsAfterRollback) {
   ShardedCluster cluster;
   Cluster& shard = cluster.shard("s1");

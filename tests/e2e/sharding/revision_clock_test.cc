@@ -72,6 +72,7 @@ class RevisionClockTest : public ::testing::Test {
   Client shard_client_{cluster_.shard("s1").endpoint(1)};
 };
 
+// Tier: default
 TEST_F(RevisionClockTest, WatcherFromRevisionOfOtherShardMissesNoLaterWrite) {
   for (int i = 0; i < kClockRounds; ++i) {
     for (Client* const watcher : {&client_, &shard_client_}) {

@@ -124,6 +124,7 @@ TEST_F(ShardCallsTest, RangeStreamContinuesAcrossMove) {
   EXPECT_EQ(Do(client, &etcdserverpb::KV::Stub::DeleteRange, deletion).prev_kvs_size(), 1);
 }
 
+// Tier: default
 TEST_F(ShardCallsTest, LeaseCoversKeysInAllShards) {
   ASSERT_TRUE(client.LeaseGrant(1, 600, kTimeout).ok());
   std::vector<std::string> keys = {"/", "/a", "/b"};

@@ -34,6 +34,7 @@ bool AwaitQueueLength(Client& client, int64_t length) {
   return testing::Await(kTimeout, [&] { return CountKeys(client, "/a/") == length; });
 }
 
+// Tier: default
 TEST(ShardLocksTest, WaitersKeepTheirPlacesAcrossMoves) {
   ShardedCluster cluster({.cluster = {.nodes = 1, .security = kTlsAndAuth}});
   Client& client = cluster.client();

@@ -43,6 +43,7 @@ bool AwaitOperatorOutput(const std::string& path, absl::string_view text) {
   return testing::Await(kTimeout, [&] { return absl::StrContains(testing::ReadFile(path), text); });
 }
 
+// Tier: default
 TEST(ShardOperationsTest, ShardTakesRangeReturnsItAndIsRemoved) {
   ShardedCluster cluster({.cluster = {.nodes = 1, .security = kTlsAndAuth}, .add_shards = false});
   const Cluster& root = cluster.root();

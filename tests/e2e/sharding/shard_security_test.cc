@@ -122,6 +122,7 @@ TEST_F(ShardSecurityTest, NoUserCanCallAShard) {
       Code::PERMISSION_DENIED);
 }
 
+// Tier: default
 TEST_F(ShardSecurityTest, AnonymousCallCannotStopUnshardedCluster) {
   const Cluster cluster({.nodes = 1});
   shardpb::Request request;

@@ -204,6 +204,7 @@ TEST(ShardUsersTest, RemovingShardReplacesKeyOfTokens) {
   EXPECT_EQ(UseToken(cluster.shard("s2"), LogIn(cluster.endpoint(), "root")), "0 ");
 }
 
+// Tier: default
 TEST(ShardUsersTest, PermissionsApplyInAllShardsAtOnce) {
   ShardedCluster cluster({.cluster = {.nodes = 1, .security = kTlsAndAuth}, .shard_nodes = 3});
   ASSERT_TRUE(cluster.Move("/a", "s1"));

@@ -108,6 +108,7 @@ class SpanningReadsTest : public ::testing::Test {
   ShardedCluster cluster_{{.shards = 2}};
 };
 
+// Tier: default
 TEST_F(SpanningReadsTest, SmallResponsesMatchUnshardedOnes) {
   Fill(6, 126);
   ExpectUnchangedBySplit(300);

@@ -78,6 +78,7 @@ TEST_F(BackupCommandsTest, FailsOnSigtermIfNewestChangesAreUnreadable) {
   EXPECT_THAT(Backup({"verify", archive_}).output, HasSubstr("All objects are intact"));
 }
 
+// Tier: default
 TEST_F(BackupCommandsTest, FlushesEncryptedShardsOnSigtermAfterTokenBecameInvalid) {
   ShardedCluster cluster({.cluster = {.nodes = 1, .security = kTlsAndExpiringTokens}});
   Client& client = cluster.client();

@@ -47,6 +47,7 @@ class DuTest : public ::testing::Test {
   ShardedCluster cluster_{{.shards = 2}};
 };
 
+// Tier: default
 TEST_F(DuTest, PrintsLargestChildrenWithOwners) {
   Put("/a/1", 96);
   Put("/a/1", 196);

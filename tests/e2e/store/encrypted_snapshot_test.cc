@@ -56,6 +56,7 @@ TEST_F(EncryptedSnapshotTest, EveryRecipientReadsEveryKindOfDestination) {
   }
 }
 
+// Tier: default
 TEST_F(EncryptedSnapshotTest, RestoresOnlyIntactFileWithMatchingKey) {
   OutputOf({"put", "key", "confidential"});
   const std::string intact = OutputOf({"snapshot", "save", "-", NewRecipient("alice")});

@@ -69,6 +69,7 @@ TEST(KeyHistoryTest, TimesSurviveLossOfLeader) {
   EXPECT_EQ(RevisionAtTime(client, "", 2 * second.time_ms), -grpc::INVALID_ARGUMENT);
 }
 
+// Tier: default
 TEST(KeyHistoryTest, FollowsRangeToNewShard) {
   ShardedCluster cluster({.shards = 0, .cluster = {.nodes = 1, .security = kTlsAndExpiringTokens}});
   Client& client = cluster.client();

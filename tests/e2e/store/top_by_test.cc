@@ -59,6 +59,7 @@ TEST(TopByTest, AddsUpAllMembersOfAllShardsAndNamesMissingOnes) {
   ExpectTop(cluster, "prefix", "/b/ 3 [\"root\"]\nmissing [\"s1\"]");
 }
 
+// Tier: default
 TEST(TopByTest, ShardReportsUserOfLoadAndOfRangeDelete) {
   ShardedCluster cluster({.cluster = {.nodes = 1, .security = kTlsAndExpiringTokens}});
   ASSERT_TRUE(cluster.Move("/a", "s1"));

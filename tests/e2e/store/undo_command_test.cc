@@ -100,6 +100,7 @@ class UndoCommandTest : public ::testing::Test {
   std::optional<testing::DelayProxy> proxy_;
 };
 
+// Tier: default
 TEST_F(UndoCommandTest, ReviewedPlanOutlivesCompactionAndReportsSkippedKeys) {
   Start();
   PutHundreds("/a/", 1);
@@ -130,6 +131,7 @@ TEST_F(UndoCommandTest, ReviewedPlanOutlivesCompactionAndReportsSkippedKeys) {
   EXPECT_EQ(Contents()["/a/50"], "new");
 }
 
+// Tier: default
 TEST_F(UndoCommandTest, NeitherReleasesNorRevivesLocks) {
   Start({.cluster = {.nodes = 1, .security = kTlsAndExpiringTokens}});
   ASSERT_TRUE(cluster_->Move("/app/", "s1"));

@@ -18,10 +18,9 @@ synod_test(tokens_test SOURCES auth/tokens_test.cc
 synod_test(request_id_test SOURCES call/request_id_test.cc DEPS synod::api_test_node)
 synod_test(call_test
   SOURCES call/call_test.cc telemetry/request_timing_test.cc telemetry/slow_request_log_test.cc
-  DEPS synod::api_test_node synod::common synod::test_http2 synod::test_support
-  SLOW *.RespondsBeforeClientDeadline)
+  DEPS synod::api_test_node synod::common synod::test_http2 synod::test_support)
 synod_test(abandoned_reads_test SOURCES call/abandoned_reads_test.cc
-  DEPS synod::api_test_node synod::test_support SLOW *.SkipsReadsThatExpiredInQueue)
+  DEPS synod::api_test_node synod::test_support)
 synod_test(kv_service_test SOURCES etcd/kv_service_test.cc DEPS synod::api_test_node)
 synod_test(lease_service_test SOURCES etcd/lease_service_test.cc DEPS synod::api_test_node)
 synod_test(large_responses_test SOURCES scheduling/large_reads_test.cc etcd/large_responses_test.cc

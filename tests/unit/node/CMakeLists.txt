@@ -6,8 +6,7 @@ synod_test(node_test
     datadir/data_dir_test.cc datadir/wal_dir_test.cc
     joining_test.cc load_meter_test.cc metrics_test.cc snapshot_fetch_test.cc threads_test.cc
     cluster_clock_test.cc condition_tracker_test.cc size_history_test.cc stall_handover_test.cc
-  DEPS synod::node synod::scenarios synod::test_support
-  SLOW DataDirTest.* LOAD light)
+  DEPS synod::node synod::scenarios synod::test_support LOAD light)
 synod_test(node_election_test SOURCES election_recorder_test.cc
   DEPS synod::node synod::test_support)
 # This test is slow because it starts a node several hundred times, and the storage engine syncs
@@ -21,7 +20,7 @@ synod_test(node_cluster_test SOURCES cluster_test.cc
   LABELS integration full LOAD light)
 synod_test(node_reconfiguration_test SOURCES reconfiguration_test.cc
   DEPS synod::node synod::stubs synod::test_support
-  LABELS integration LOAD light FAST *.GrowsAndShrinks* *.LaggingMemberReceivesSnapshot*)
+  LABELS integration LOAD light)
 synod_test(node_corruption_test SOURCES corruption_test.cc
   DEPS synod::node synod::rocksdb_engine synod::stubs synod::test_support
   LABELS integration)
@@ -31,4 +30,4 @@ synod_test(node_leases_test SOURCES leases_test.cc
 synod_test(node_restore_test SOURCES restore_test.cc
   DEPS synod::etcd_snapshot synod::recovery synod::memory_engine synod::node synod::stubs
     synod::test_support
-  LABELS integration LOAD light FAST *.RestoredClusterServes*)
+  LABELS integration LOAD light)

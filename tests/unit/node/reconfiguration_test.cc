@@ -59,6 +59,7 @@ TEST_F(ReconfigurationTest, GrowsAndShrinksWithoutDataLoss) {
   EXPECT_EQ(Get(0, "fourth"), "4");
 }
 
+// Tier: full
 TEST_F(ReconfigurationTest, RemovedLeaderTransfersLeadershipBeforeExiting) {
   DefineCluster(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
@@ -73,6 +74,7 @@ TEST_F(ReconfigurationTest, RemovedLeaderTransfersLeadershipBeforeExiting) {
   EXPECT_EQ(Get(other_node, "k"), "w");
 }
 
+// Tier: full
 TEST_F(ReconfigurationTest, MemberRemovedWhileOfflineStopsOnRestart) {
   DefineCluster(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
@@ -85,6 +87,7 @@ TEST_F(ReconfigurationTest, MemberRemovedWhileOfflineStopsOnRestart) {
   EXPECT_TRUE(TakeExitStatus(offline_node).ok());
 }
 
+// Tier: full
 TEST_F(ReconfigurationTest, StartupErrorOfNonMemberSuggestsMemberAdd) {
   DefineCluster(1);
   ASSERT_NO_FATAL_FAILURE(StartAll());
@@ -96,6 +99,7 @@ TEST_F(ReconfigurationTest, StartupErrorOfNonMemberSuggestsMemberAdd) {
       << "the data directory must not be created";
 }
 
+// Tier: full
 TEST_F(ReconfigurationTest, WipedMemberDoesNotVote) {
   DefineCluster(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
@@ -108,6 +112,7 @@ TEST_F(ReconfigurationTest, WipedMemberDoesNotVote) {
   MustPut(0, "k", "w");
 }
 
+// Tier: full
 TEST_F(ReconfigurationTest, ClusterUuidSurvivesStateLoss) {
   DefineCluster(1);
   ASSERT_NO_FATAL_FAILURE(StartAll());
@@ -121,6 +126,7 @@ TEST_F(ReconfigurationTest, ClusterUuidSurvivesStateLoss) {
   EXPECT_EQ(backend(1).Status().cluster_uuid, uuid);
 }
 
+// Tier: full
 TEST_F(ReconfigurationTest, RejectsStateFromAnotherClusterWithSameFlags) {
   DefineCluster(1);
   const std::string data_dir = options_[0].data_dir;
@@ -137,6 +143,7 @@ TEST_F(ReconfigurationTest, RejectsStateFromAnotherClusterWithSameFlags) {
   EXPECT_THAT(std::string(node.status().message()), HasSubstr("the log belongs to cluster"));
 }
 
+// Tier: full
 TEST_F(ReconfigurationTest, RebuildsLostStateFromLog) {
   DefineCluster(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
@@ -180,6 +187,7 @@ TEST_F(ReconfigurationTest, LaggingMemberReceivesSnapshotAfterLogTruncation) {
   EXPECT_EQ(Get(offline_node, "k0"), "after");
 }
 
+// Tier: full
 TEST_F(ReconfigurationTest, OnlyLeaderAcceptsMoveLeader) {
   DefineCluster(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
@@ -193,6 +201,7 @@ TEST_F(ReconfigurationTest, OnlyLeaderAcceptsMoveLeader) {
       AwaitStatus(other_node, [](const cluster::NodeStatus& status) { return status.is_leader; }));
 }
 
+// Tier: full
 TEST_F(ReconfigurationTest, WritesDoNotFailDuringLeadershipTransfer) {
   constexpr size_t kWritersPerNode = 8;
   DefineCluster(3);
@@ -230,6 +239,7 @@ TEST_F(ReconfigurationTest, WritesDoNotFailDuringLeadershipTransfer) {
   EXPECT_EQ(failed_writes, 0) << "acknowledged writes: " << acknowledged_writes;
 }
 
+// Tier: full
 TEST_F(ClusterTest, ReadReplicasServeReadsAndAreNotNeededForWritesOrChanges) {
   DefineCluster(1);
   options_[0].max_learners = 2;

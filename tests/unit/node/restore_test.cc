@@ -75,6 +75,7 @@ TEST_F(RestoreTest, RestoredClusterServesReadsAndRecoversMembers) {
   EXPECT_EQ(Get(0, "new"), "1");
 }
 
+// Tier: full
 TEST_F(RestoreTest, MemberWithoutBackupGetsDifferentClusterId) {
   DefineCluster(2);
   ASSERT_TRUE(Restore(0).ok());
@@ -83,6 +84,7 @@ TEST_F(RestoreTest, MemberWithoutBackupGetsDifferentClusterId) {
   EXPECT_NE(backend(0).Status().cluster, backend(1).Status().cluster);
 }
 
+// Tier: full
 TEST_F(RestoreTest, MemberWithDifferentBackupGetsDifferentClusterId) {
   DefineCluster(2);
   ASSERT_TRUE(Restore(0).ok());
@@ -93,6 +95,7 @@ TEST_F(RestoreTest, MemberWithDifferentBackupGetsDifferentClusterId) {
   EXPECT_NE(backend(0).Status().cluster, backend(1).Status().cluster);
 }
 
+// Tier: full
 TEST_F(RestoreTest, EachRestoreGeneratesNewClusterUuid) {
   DefineCluster(2);
   std::set<ClusterUuid> uuids;
@@ -109,6 +112,7 @@ TEST_F(RestoreTest, EachRestoreGeneratesNewClusterUuid) {
 }
 
 // Balancers follow only a cluster with such a UUID.
+// Tier: full
 TEST_F(RestoreTest, UuidShowsRestoreEvenIfMembersStartWithAnotherToken) {
   DefineCluster(2);
   for (size_t i = 0; i < 2; ++i) {
@@ -120,6 +124,7 @@ TEST_F(RestoreTest, UuidShowsRestoreEvenIfMembersStartWithAnotherToken) {
   EXPECT_TRUE(AwaitClusterUuid(0).is_restored());
 }
 
+// Tier: full
 TEST_F(RestoreTest, MembersThatRestoreAtDifferentTimesAgreeOnHigherRevision) {
   DefineCluster(3);
   absl::Time now = absl::FromUnixSeconds(1'800'000'000);
@@ -139,6 +144,7 @@ TEST_F(RestoreTest, MembersThatRestoreAtDifferentTimesAgreeOnHigherRevision) {
   }
 }
 
+// Tier: full
 TEST(DefaultFirstRevisionTest, RisesWithTimeAndExceedsDataThatIsAheadOfClock) {
   const absl::Time now = absl::FromUnixSeconds(1'800'000'000);
   for (const int64_t revision :
@@ -151,6 +157,7 @@ TEST(DefaultFirstRevisionTest, RisesWithTimeAndExceedsDataThatIsAheadOfClock) {
   }
 }
 
+// Tier: full
 TEST_F(RestoreTest, NodeThatMustNotBootstrapStartsOnlyFromRestore) {
   DefineCluster(1);
   options_[0].auto_join.allow_bootstrap = false;
@@ -161,12 +168,14 @@ TEST_F(RestoreTest, NodeThatMustNotBootstrapStartsOnlyFromRestore) {
   EXPECT_EQ(Get(0, "k"), "saved");
 }
 
+// Tier: full
 TEST_F(RestoreTest, RequiresEmptyDataDir) {
   DefineCluster(1);
   ASSERT_TRUE(Restore(0).ok());
   EXPECT_THAT(Restore(0).message(), HasSubstr("is not empty"));
 }
 
+// Tier: full
 TEST_F(RestoreTest, ReplacesRemnantsOfInterruptedRestoreButNoOtherState) {
   DefineCluster(1);
   const std::filesystem::path dir = options_[0].data_dir;
@@ -180,6 +189,7 @@ TEST_F(RestoreTest, ReplacesRemnantsOfInterruptedRestoreButNoOtherState) {
   EXPECT_EQ(Get(0, "k"), "saved");
 }
 
+// Tier: full
 TEST_F(RestoreTest, CorruptBackupLeavesDataDirEmpty) {
   DefineCluster(1);
   const size_t leaf_offset = size_t{6} * 4096;  // First page after the user and role pages.

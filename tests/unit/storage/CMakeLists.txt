@@ -18,15 +18,13 @@ synod_test(storage_log_test
   SOURCES log/acceptor_log_test.cc log/acceptor_log_open_test.cc log/acceptor_log_crash_test.cc
           log/acceptor_log_scrub_test.cc log/acceptor_log_order_test.cc
           log/acceptor_log_reopened_test.cc log/log_format_test.cc
-  DEPS synod::fault_env synod::storage PkgConfig::xxhash synod::test_support
-  SLOW AcceptorLogCrashTest.*)
+  DEPS synod::fault_env synod::storage PkgConfig::xxhash synod::test_support)
 
 synod_test(storage_damage_test
   SOURCES log/acceptor_log_damage_test.cc log/acceptor_log_loss_test.cc
           log/acceptor_log_random_damage_test.cc log/acceptor_log_read_error_test.cc
           log/segment_scan_test.cc log/sequence_ranges_test.cc
-  DEPS synod::fault_env synod::storage
-  SLOW *.EveryBitFlip* AcceptorLogRandomDamageTest.* LABELS integration)
+  DEPS synod::fault_env synod::storage LABELS integration)
 
 synod_test(storage_snapshot_test
   SOURCES snapshot/snapshot_test.cc snapshot/snapshot_engine_test.cc

@@ -175,6 +175,7 @@ TEST_F(AbandonedReadsTest, HashRunsUntilClientDeadline) {
   for (Call& call : calls) EXPECT_EQ(Text(call.done.get_future().get()), "OK");
 }
 
+// Tier: full
 TEST_F(AbandonedReadsTest, SkipsReadsThatExpiredInQueue) {
   constexpr int kExpiringReads = 50;
   constexpr absl::Duration kShortTimeout = absl::Seconds(1);

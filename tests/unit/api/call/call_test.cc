@@ -56,6 +56,7 @@ TEST(CallDeadlineTest, RespondsWithinServerTimeout) {
   EXPECT_LE(harness.node.last_proposal_timeout(), absl::Milliseconds(300));
 }
 
+// Tier: full
 TEST(CallDeadlineTest, RespondsBeforeClientDeadline) {
   NodeWithServer harness;
   auto kv = pb::KV::NewStub(harness.channel);

@@ -14,8 +14,7 @@ synod_test(balancer_control_test
   SOURCES
     backend_monitor_test.cc control_test.cc fallback_address_test.cc from_proto_test.cc
     registration_test.cc route_options_test.cc shard_controls_test.cc
-  DEPS synod::control synod::test_fake_node synod::test_support
-  SLOW *ReconnectsToUnresponsive*)
+  DEPS synod::control synod::test_fake_node synod::test_support)
 synod_test(balancer_admin_test
   SOURCES admin_test.cc history_test.cc
   DEPS

@@ -110,6 +110,7 @@ TEST_F(ControlTest, GenericModeDetectsStoppedServerWithoutHealthService) {
 // Simulates an unresponsive node with a TCP relay that stops forwarding data on its existing
 // connections but keeps them open. The new applied slot can reach the balancer only over a new
 // connection.
+// Tier: full
 TEST_F(ControlTest, ReconnectsToUnresponsiveNode) {
   const auto nodes = StartFakeCluster(1);
   const int port = FreePorts(1)[0];
@@ -129,6 +130,7 @@ TEST_F(ControlTest, ReconnectsToUnresponsiveNode) {
   }
 }
 
+// Tier: full
 TEST_F(ControlTest, GenericModeReconnectsToUnresponsiveBackend) {
   FakeNode node({.cluster = false});
   const int port = FreePorts(1)[0];

@@ -7,5 +7,4 @@ synod_test(balancer_proxy_test
     flow_control_test.cc partial_failures_test.cc replay_test.cc routes_test.cc
     callers_test.cc shedding_test.cc
   DEPS synod::common synod::protos synod::balancer synod::test_http2 nlohmann_json::nlohmann_json
-  LOAD light
-  SLOW FailuresTest.Ping* *.DeadlineEndsCallOnBothSides *.TimesOutIfBackendSendsNoSettingsFrame)
+  LOAD light)

@@ -123,6 +123,7 @@ TEST(ConnectFailureTest, ReportsEmptyBackendList) {
   EXPECT_THAT(message, HasSubstr("was not executed: safe to retry"));
 }
 
+// Tier: full
 TEST(ConnectFailureTest, TimesOutIfBackendSendsNoSettingsFrame) {
   RawListener silent_listener;
   ProxyOptions options;

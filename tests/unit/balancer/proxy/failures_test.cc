@@ -345,6 +345,7 @@ TEST_F(FailuresTest, DoesNotRetryRequestLargerThanReplayBuffer) {
   ExpectUnavailable("was not executed: safe to retry");
 }
 
+// Tier: full
 TEST_F(FailuresTest, PingDetectsUnresponsiveBackend) {
   ProxyOptions options;
   options.backend_ping_interval = absl::Milliseconds(100);
@@ -355,6 +356,7 @@ TEST_F(FailuresTest, PingDetectsUnresponsiveBackend) {
   EXPECT_GE(backend_->ping_count(), 1);
 }
 
+// Tier: full
 TEST_F(FailuresTest, PingAckKeepsIdleCallAlive) {
   ProxyOptions options;
   options.backend_ping_interval = absl::Milliseconds(20);

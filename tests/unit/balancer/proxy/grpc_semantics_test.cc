@@ -141,6 +141,7 @@ TEST(GrpcSemanticsTest, PropagatesCancellation) {
   EXPECT_EQ(proxy.stats(server.address()).failures_total.load(), 0u);
 }
 
+// Tier: full
 TEST(GrpcSemanticsTest, DeadlineEndsCallOnBothSides) {
   EchoServer server;
   TestProxy proxy({server.address()});

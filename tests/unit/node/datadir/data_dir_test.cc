@@ -89,6 +89,7 @@ class DataDirTest : public ::testing::Test {
   const testing::TempDir dir_;
 };
 
+// Tier: full
 TEST_F(DataDirTest, KeepsStateAfterTransientReadError) {
   {
     const auto data_dir = Open().value();
@@ -99,6 +100,7 @@ TEST_F(DataDirTest, KeepsStateAfterTransientReadError) {
   EXPECT_FALSE(fs::exists(dir_ / "state/DAMAGED"));
 }
 
+// Tier: full
 TEST_F(DataDirTest, ClusterTokenSurvivesLossOfOneFile) {
   ASSERT_TRUE(Open().ok());
   storage::Env* const env = storage::Env::Posix();
@@ -111,6 +113,7 @@ TEST_F(DataDirTest, ClusterTokenSurvivesLossOfOneFile) {
   EXPECT_EQ(datadir::ReadClusterToken(env, dir_.path()).value_or(""), "token");
 }
 
+// Tier: full
 TEST_F(DataDirTest, RetriesStateThatWasQuarantinedForReadError) {
   {
     const auto data_dir = Open().value();
@@ -121,6 +124,7 @@ TEST_F(DataDirTest, RetriesStateThatWasQuarantinedForReadError) {
   EXPECT_EQ(AppliedSlotOf(*Open().value()), Slot(10));
 }
 
+// Tier: full
 TEST_F(DataDirTest, RestoresDeletedIdentityFromCopy) {
   Fill(*Open().value()->state()->Get());
   ASSERT_TRUE(fs::remove(dir_ / "log/identity"));
@@ -128,6 +132,7 @@ TEST_F(DataDirTest, RestoresDeletedIdentityFromCopy) {
   EXPECT_TRUE(fs::exists(dir_ / "log/identity"));
 }
 
+// Tier: full
 TEST_F(DataDirTest, IgnoresIdentityCopyOfErasedLog) {
   ASSERT_TRUE(Open().ok());
   for (const auto& entry : fs::directory_iterator(dir_ / "log")) {
@@ -138,12 +143,14 @@ TEST_F(DataDirTest, IgnoresIdentityCopyOfErasedLog) {
   EXPECT_TRUE(datadir::DataDir::Open({dir_.path(), kOwnCluster, NodeId(2), std::nullopt, 8}).ok());
 }
 
+// Tier: full
 TEST_F(DataDirTest, KeepsStateWhoseCurrentFileIsMissing) {
   Fill(*Open().value()->state()->Get());
   ASSERT_TRUE(fs::remove(dir_ / "state/CURRENT"));
   EXPECT_EQ(AppliedSlotOf(*Open().value()), Slot(10));
 }
 
+// Tier: full
 TEST_F(DataDirTest, KeepsTablesThatTruncatedManifestOmits) {
   {
     const auto data_dir = Open().value();
@@ -160,6 +167,7 @@ TEST_F(DataDirTest, KeepsTablesThatTruncatedManifestOmits) {
   EXPECT_EQ(storage::Env::Posix()->List(dir_ / "state.damaged-1").value(), names);
 }
 
+// Tier: full
 TEST_F(DataDirTest, QuarantinesCorruptStateOnce) {
   {
     const auto data_dir = Open();
@@ -184,6 +192,7 @@ TEST_F(DataDirTest, QuarantinesCorruptStateOnce) {
 // A corrupt state directory is quarantined, that is, renamed to state.damaged-N. Old quarantined
 // directories are deleted so that repeated corruption does not fill the disk. However, a directory
 // is kept as long as it may hold the only copy of the data.
+// Tier: full
 TEST_F(DataDirTest, KeepsTwoNewestQuarantinedStatesAfterRecovery) {
   const auto list_quarantined_dirs = [&] {
     std::vector<std::string> names;
@@ -223,6 +232,7 @@ TEST_F(DataDirTest, KeepsTwoNewestQuarantinedStatesAfterRecovery) {
 }
 
 // A member whose log is missing may have voted in the past, so it must not start as a new member.
+// Tier: full
 TEST_F(DataDirTest, RejectsStateWithoutLog) {
   ASSERT_TRUE(Open().ok());
   fs::rename(dir_ / "log", dir_ / "log-moved");
@@ -238,12 +248,14 @@ TEST_F(DataDirTest, RejectsStateWithoutLog) {
 
 // Stored values must be readable only by the owner and group. The state directory must have the
 // same permissions as the log directory.
+// Tier: full
 TEST_F(DataDirTest, StateIsNotWorldAccessible) {
   ASSERT_TRUE(Open().ok());
   EXPECT_EQ(fs::status(dir_ / "state").permissions() & fs::perms::others_all, fs::perms::none);
   EXPECT_EQ(fs::status(dir_ / "log").permissions(), fs::status(dir_ / "state").permissions());
 }
 
+// Tier: full
 TEST_F(DataDirTest, RebuildsMissingState) {
   ASSERT_TRUE(Open().ok());
   fs::remove_all(dir_ / "state");
@@ -252,6 +264,7 @@ TEST_F(DataDirTest, RebuildsMissingState) {
 
 // The snapshot is corrupted after its download has been marked complete. The node must detect the
 // corruption before it truncates its log.
+// Tier: full
 TEST_F(DataDirTest, DiscardsSnapshotCorruptedBeforeInstallation) {
   ASSERT_TRUE(Open().ok());
   CorruptTables(ReceiveSnapshot());
@@ -265,6 +278,7 @@ TEST_F(DataDirTest, DiscardsSnapshotCorruptedBeforeInstallation) {
 }
 
 // An empty directory opens as a valid, empty database, which must not replace the current state.
+// Tier: full
 TEST_F(DataDirTest, DiscardsSnapshotWhoseFilesAreMissing) {
   ASSERT_TRUE(Open().ok());
   fs::remove_all(ReceiveSnapshot());
@@ -276,6 +290,7 @@ TEST_F(DataDirTest, DiscardsSnapshotWhoseFilesAreMissing) {
 }
 
 // Verifying a snapshot can take minutes, so it must be possible to cancel the verification.
+// Tier: full
 TEST_F(DataDirTest, CanceledOpenDefersSnapshotInstallation) {
   ASSERT_TRUE(Open().ok());
   ReceiveSnapshot();
@@ -289,6 +304,7 @@ TEST_F(DataDirTest, CanceledOpenDefersSnapshotInstallation) {
   EXPECT_EQ(AppliedSlotOf(**data_dir), Slot(10));
 }
 
+// Tier: full
 TEST_F(DataDirTest, TextOfCorruptionDoesNotMakeItReadError) {
   {
     const auto data_dir = Open().value();
@@ -298,12 +314,14 @@ TEST_F(DataDirTest, TextOfCorruptionDoesNotMakeItReadError) {
   EXPECT_EQ(AppliedSlotOf(*Open().value()), Slot());
 }
 
+// Tier: full
 TEST_F(DataDirTest, KeepsStateThatPreviousReleaseMarkedAfterReadError) {
   Fill(*Open().value()->state()->Get());
   std::ofstream(dir_ / "state/DAMAGED") << "engine: read: IO error: Input/output error";
   EXPECT_EQ(AppliedSlotOf(*Open().value()), Slot(10));
 }
 
+// Tier: full
 TEST_F(DataDirTest, FailedCallIsNotTakenForAbsence) {
   ASSERT_EQ(Open().status(), absl::OkStatus());
   fs::remove_all(dir_ / "log");
@@ -316,6 +334,7 @@ TEST_F(DataDirTest, FailedCallIsNotTakenForAbsence) {
             IoErrorClass::kResources);
 }
 
+// Tier: full
 TEST_F(DataDirTest, PassingReadErrorDoesNotLoseClusterUuid) {
   const ClusterUuid uuid = ClusterUuid::GenerateRestored(absl::UnixEpoch());
   ASSERT_EQ(Open().value()->RecordClusterUuid(uuid), absl::OkStatus());
@@ -330,6 +349,7 @@ TEST_F(DataDirTest, PassingReadErrorDoesNotLoseClusterUuid) {
 }
 
 // The holder has only an fcntl lock, which is all that another NFS client sees of a node.
+// Tier: full
 TEST_F(DataDirTest, FileLockAloneExcludesNodeBeforeItsFirstWrite) {
   ASSERT_EQ(Open().status(), absl::OkStatus());
   ASSERT_EQ(Open().status(), absl::OkStatus());
@@ -352,6 +372,7 @@ TEST_F(DataDirTest, FileLockAloneExcludesNodeBeforeItsFirstWrite) {
   }
 }
 
+// Tier: full
 TEST_F(DataDirTest, ExcludesProgramsThatLockOnlyTheDirectory) {
   {
     const DirectoryLock other = DirectoryLock::Acquire(dir_.path()).value();
@@ -361,11 +382,13 @@ TEST_F(DataDirTest, ExcludesProgramsThatLockOnlyTheDirectory) {
   EXPECT_TRUE(absl::IsFailedPrecondition(DirectoryLock::Acquire(dir_.path()).status()));
 }
 
+// Tier: full
 TEST_F(DataDirTest, LockOfToolLeavesNoFile) {
   ASSERT_EQ(datadir::DataDirLock::Acquire(dir_.path()).status(), absl::OkStatus());
   EXPECT_TRUE(fs::is_empty(dir_.path()));
 }
 
+// Tier: full
 TEST_F(DataDirTest, LockOfReaderExcludesNodeWithoutCreatingFile) {
   const auto lock =
       datadir::DataDirLock::Acquire(dir_.path(), datadir::DataDirLock::Mode::kExisting);

@@ -68,6 +68,7 @@ class DamagedLink {
   absl::Time next_step_time_;
 };
 
+// Tier: full
 TEST(DamagedLinkTest, RecoversFromFlippedBit) {
   // By default, one bit in each byte of the initial SETTINGS and WINDOW_UPDATE frames is flipped.
   const bool flips_every_bit = std::getenv("SYNOD_FLIP_EVERY_BIT") != nullptr;
@@ -91,6 +92,7 @@ TEST(DamagedLinkTest, RecoversFromFlippedBit) {
 }
 
 // One direction is idle and the other completes no message for longer than the stall timeout.
+// Tier: full
 TEST(DamagedLinkTest, SlowLinkIsNotReplaced) {
   PeerNode dialer(1), acceptor(2);
   const int port = testing::FreePorts(1)[0];

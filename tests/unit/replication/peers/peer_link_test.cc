@@ -21,6 +21,7 @@
 namespace synod::peers {
 namespace {
 
+// Tier: full
 TEST(PeerLinkTest, ReconnectsToRestartedPeerPromptly) {
   PeerNode a(1);
   auto b = std::make_unique<PeerNode>(2);

@@ -138,6 +138,7 @@ class CrashingLog {
   uint64_t failure_count_ = 0;  // Number of runs that reached the failing disk operation.
 };
 
+// Tier: full
 TEST(AcceptorLogCrashTest, AcknowledgedRecordsSurviveCrashAtEveryOperation) {
   // Crash the same workload at each of its operations, including those that create the log.
   for (uint64_t crash_point = 1; crash_point <= 300; ++crash_point) {
@@ -148,6 +149,7 @@ TEST(AcceptorLogCrashTest, AcknowledgedRecordsSurviveCrashAtEveryOperation) {
   }
 }
 
+// Tier: full
 TEST(AcceptorLogCrashTest, AcknowledgedRecordsSurviveRepeatedCrashes) {
   uint64_t failure_count = 0;
   for (uint64_t seed = 1; seed <= 40; ++seed) {
@@ -180,6 +182,7 @@ absl::Status WritePromiseForRound(Env& env, uint64_t round) {
 // Kills the process, restarts it and then cuts the power, trying every pair of crash points. The
 // risk is that the power loss tears both copies of the manifest: the copy that the first process
 // left in the page cache and the copy that the second process was writing.
+// Tier: full
 TEST(AcceptorLogCrashTest, ConsecutiveCrashesCorruptAtMostOneManifestCopy) {
   bool first_write_succeeded = false;
   for (uint64_t first_crash_point = 1; !first_write_succeeded; ++first_crash_point) {

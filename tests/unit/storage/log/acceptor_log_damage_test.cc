@@ -25,6 +25,7 @@ using ::testing::Not;
 
 using AcceptorLogDamageTest = DamagedLogTest;
 
+// Tier: full
 TEST_F(AcceptorLogDamageTest, EveryBitFlipIsHarmlessOrReported) {
   // Remove the manifest padding and the unused preallocated segment, so that testing every byte is
   // fast enough.

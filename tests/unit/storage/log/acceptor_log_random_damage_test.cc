@@ -209,6 +209,7 @@ class RandomDamageScenario {
   int num_stale_votes_ = 0;
 };
 
+// Tier: full
 TEST(AcceptorLogRandomDamageTest, ReportsAllLossesUnderCombinedFaults) {
   int total_lost_values = 0;
   int total_stale_votes = 0;

@@ -125,6 +125,7 @@ TEST(BoltFileTest, ReportsDescriptiveErrors) {
 
 // Whichever byte is corrupted, the reader must either fail or return the records in key order.
 // Sanitizer builds also verify that it never reads outside a page.
+// Tier: full
 TEST(BoltFileTest, SurvivesEveryFlippedByte) {
   const std::string intact_file =
       Write({{"key", MakeRecords(300, 10)}, {"lease", MakeRecords(3, 1)}});

@@ -13,10 +13,7 @@ synod_test(kv_test
     support/random_requests.cc support/text.cc
   DEPS
     synod::fault_env synod::kv synod::memory_engine synod::reference_model synod::rocksdb_engine
-    synod::next_version synod::test_support Threads::Threads
-  SLOW
-    *.RandomHistories* KeyBudgetTest.* KeyHistoryTest.MatchesModel
-    LargeRangesTest.* Seeds/ReferenceModelTest.*)
+    synod::next_version synod::test_support Threads::Threads)
 
 synod_test(kv_concurrent_test
   SOURCES concurrent_reads_test.cc DEPS synod::kv synod::memory_engine synod::reference_model
@@ -27,5 +24,4 @@ synod_test(kv_shard_test
     shard/change_feed_test.cc shard/checkpoints_test.cc
     shard/placement_test.cc shard/random_moves_test.cc shard/shard_commands_test.cc
     support/random_requests.cc support/text.cc
-  DEPS synod::kv synod::memory_engine synod::reference_model
-  SLOW Seeds/RandomMovesTest.*)
+  DEPS synod::kv synod::memory_engine synod::reference_model)

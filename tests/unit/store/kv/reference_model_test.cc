@@ -157,6 +157,7 @@ class ReferenceModelTest : public ::testing::TestWithParam<uint64_t> {
   Log log_;
 };
 
+// Tier: full
 TEST_P(ReferenceModelTest, ResultsAndReadsMatchModel) {
   Replica replicas[] = {
       Replica({.cache_bytes = 0,

@@ -116,6 +116,7 @@ class HubModelTest : public ::testing::TestWithParam<uint64_t> {
   std::vector<std::unique_ptr<WatchClient>> clients_;
 };
 
+// Tier: full
 TEST_P(HubModelTest, DeliveredEventsMatchModel) {
   for (uint64_t i = 0; i < 4; ++i) {
     clients_.push_back(std::make_unique<WatchClient>());

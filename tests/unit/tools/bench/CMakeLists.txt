@@ -4,4 +4,4 @@ synod_test(bench_test
     workload_test.cc program_test.cc report_test.cc
   DEPS
     synod::bench synod::common synod::protos synod::test_support nlohmann_json::nlohmann_json
-  LABELS integration BUILD synod-bench SLOW LoadTest.*)
+  LABELS integration BUILD synod-bench)

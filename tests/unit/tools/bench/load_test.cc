@@ -164,6 +164,7 @@ class LoadTest : public ::testing::Test {
   LoadOptions options_;
 };
 
+// Tier: full
 TEST_F(LoadTest, PreloadsKeysAndCountsEveryRead) {
   options_.threads = 2;
   const LoadResult result = Run();
@@ -173,6 +174,7 @@ TEST_F(LoadTest, PreloadsKeysAndCountsEveryRead) {
   EXPECT_TRUE(result.failures.empty());
 }
 
+// Tier: full
 TEST_F(LoadTest, OpenLoopMeasuresLatencyFromScheduledTime) {
   options_.rate = 500;
   options_.connections = 1;
@@ -186,6 +188,7 @@ TEST_F(LoadTest, OpenLoopMeasuresLatencyFromScheduledTime) {
   EXPECT_GE(result.latency.Percentile(0.85), absl::Milliseconds(50));
 }
 
+// Tier: full
 TEST_F(LoadTest, GroupsFailuresByStatus) {
   behavior_.status = absl::UnavailableError("no leader");
   const auto worker = RunGets(10);
@@ -193,11 +196,13 @@ TEST_F(LoadTest, GroupsFailuresByStatus) {
   EXPECT_THAT(worker->failures(), ElementsAre(Pair("14 no leader", 10)));
 }
 
+// Tier: full
 TEST_F(LoadTest, CountsResponseWithoutKeysAsFailure) {
   behavior_.omit_keys = true;
   EXPECT_THAT(RunGets(10)->failures(), ElementsAre(Pair("response is missing keys", 10)));
 }
 
+// Tier: full
 TEST_F(LoadTest, ReconnectsAfterConnectionLoss) {
   behavior_.close_connection_on_read = 20;
   const auto worker = RunGets(100);
@@ -206,6 +211,7 @@ TEST_F(LoadTest, ReconnectsAfterConnectionLoss) {
   EXPECT_GE(CountSuccesses(*worker), 90u);
 }
 
+// Tier: full
 TEST_F(LoadTest, DoesNotLoseCallsOnGoaway) {
   behavior_.send_goaway_on_read = 20;
   const auto worker = RunGets(100);
@@ -213,6 +219,7 @@ TEST_F(LoadTest, DoesNotLoseCallsOnGoaway) {
   EXPECT_EQ(behavior_.read_count, 100);
 }
 
+// Tier: full
 TEST_F(LoadTest, ReportsConnectionErrorIfRunEndsBeforeCallTimeout) {
   server_.reset();
   options_.preload_keys = false;
@@ -220,6 +227,7 @@ TEST_F(LoadTest, ReportsConnectionErrorIfRunEndsBeforeCallTimeout) {
   EXPECT_THAT(Run().failures, ElementsAre(Pair(HasSubstr("no response from 127.0.0.1:"), 1)));
 }
 
+// Tier: full
 TEST_F(LoadTest, ReportsConnectionError) {
   server_.reset();
   options_.call_timeout = absl::Milliseconds(100);

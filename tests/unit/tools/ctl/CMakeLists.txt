@@ -4,8 +4,7 @@ synod_test(ctl_test
     program_test.cc shard_commands_test.cc table_test.cc top_test.cc txn_script_test.cc
     value_text_test.cc
   DEPS synod::archive synod::ctl
-    synod::common synod::test_support nlohmann_json::nlohmann_json LOAD light
-  SLOW *.GetStreamTimesOutIfServerStalls *.EndpointHashKvQueries*)
+    synod::common synod::test_support nlohmann_json::nlohmann_json LOAD light)
 
 synod_command_test(ctl_completion
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/completion.sh $<TARGET_FILE:synodctl>

@@ -82,6 +82,7 @@ TEST(DownloadTest, GetStreamHasNoOverallDeadline) {
   EXPECT_EQ(outcome.output, "1\n2\n");
 }
 
+// Tier: full
 TEST(DownloadTest, GetStreamTimesOutIfServerStalls) {
   FakeChunkServer server;
   const Outcome outcome =

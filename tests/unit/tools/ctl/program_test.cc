@@ -230,6 +230,7 @@ TEST_F(ProgramTest, EndpointStatusPrintsJsonArray) {
   EXPECT_EQ(outcome.output, absl::StrCat("[", entry, ",", entry, "]\n"));
 }
 
+// Tier: full
 TEST_F(ProgramTest, EndpointHashKvQueriesEachEndpointAtRevision) {
   const std::string endpoints = absl::StrCat(node.address(), ",127.0.0.1:1");
   const Outcome text_outcome =

@@ -53,6 +53,7 @@ class LargeRangesTest : public ::testing::Test {
 
 // The store checks for cancellation after every 256 records that it reads, so the number of checks
 // indicates how many records were scanned.
+// Tier: full
 TEST_F(LargeRangesTest, PagedAndCountOnlyReadsScanFewKeys) {
   const auto view = store_.machine().View();
   int cancellation_checks = 0;
@@ -71,6 +72,7 @@ TEST_F(LargeRangesTest, PagedAndCountOnlyReadsScanFewKeys) {
 
 // A client that lists a range page by page reads every page at the revision of the first page,
 // while other clients continue to write.
+// Tier: full
 TEST_F(LargeRangesTest, PagedReadAtRecentRevisionScansFewKeys) {
   store_.Delete(KeyOf(1));
   store_.Put(KeyOf(2), "new");
@@ -84,6 +86,7 @@ TEST_F(LargeRangesTest, PagedReadAtRecentRevisionScansFewKeys) {
   EXPECT_EQ(result.response.count, kLargeRangeKeys - 3);
 }
 
+// Tier: full
 TEST_F(LargeRangesTest, DeleteUsesOneRevisionAndWritesFewRecords) {
   const size_t history_records_before = store_.CountRecords(Column::kHistory);
   EXPECT_EQ(store_.Delete(KeyOf(1), KeyOf(kLargeRangeKeys - 1)).deleted, kLargeRangeKeys - 2);
@@ -97,6 +100,7 @@ TEST_F(LargeRangesTest, DeleteUsesOneRevisionAndWritesFewRecords) {
   EXPECT_EQ(store_.revision(), 3);
 }
 
+// Tier: full
 TEST_F(LargeRangesTest, RecreatingKeyLeavesOtherKeysDeleted) {
   store_.Delete("k/", "k0");
   store_.Put(KeyOf(500), "new");  // Revision 4. Text() prints key=value@mod/create/version/lease.
@@ -109,6 +113,7 @@ TEST_F(LargeRangesTest, RecreatingKeyLeavesOtherKeysDeleted) {
 }
 
 // Deletes and refills a range repeatedly without a compaction.
+// Tier: full
 TEST_F(LargeRangesTest, EveryRevisionIsReadableAfterRepeatedDeletes) {
   for (int round = 0; round < 4; ++round) {
     EXPECT_EQ(store_.Delete("k/", "k0").deleted, round == 0 ? kLargeRangeKeys : round);
@@ -122,6 +127,7 @@ TEST_F(LargeRangesTest, EveryRevisionIsReadableAfterRepeatedDeletes) {
   }
 }
 
+// Tier: full
 TEST_F(LargeRangesTest, TxnSeesOwnBulkDelete) {
   const TxnRequest txn{
       .success = {DeleteRangeRequest{.key = "k/", .range_end = NulKey()},
@@ -137,6 +143,7 @@ TEST_F(LargeRangesTest, TxnSeesOwnBulkDelete) {
   EXPECT_EQ(store_.Range(*std::get<RangeResponse>(responses[3]).deferred).count, kLargeRangeKeys);
 }
 
+// Tier: full
 TEST_F(LargeRangesTest, KeyLimitIncludesValuesReadByFailedCompares) {
   store_.Put("large", std::string(2'800'000, 'x'));
   const TxnRequest failing_txn{.compare = {{.target = CompareTarget::kValue, .key = "large"}}};
@@ -147,6 +154,7 @@ TEST_F(LargeRangesTest, KeyLimitIncludesValuesReadByFailedCompares) {
 
 // Without a limit on scanned keys, a 130-byte command could block all writes for minutes. The stall
 // would occur on every replica, and again whenever the log is replayed.
+// Tier: full
 TEST_F(LargeRangesTest, LimitsKeysScannedPerCommand) {
   const RangeRequest range_without_matches{
       .key = "k/", .range_end = "k0", .min_mod_revision = 1'000'000};
@@ -164,6 +172,7 @@ TEST_F(LargeRangesTest, LimitsKeysScannedPerCommand) {
       << "read-only transactions have no key limit";
 }
 
+// Tier: full
 TEST_F(LargeRangesTest, CompactionFreesKeysAndBuckets) {
   store_.Delete("k/", "k0");
   store_.Put(KeyOf(5), "new");
@@ -180,6 +189,7 @@ TEST_F(LargeRangesTest, CompactionFreesKeysAndBuckets) {
   EXPECT_EQ(ReadAll().count, 1);
 }
 
+// Tier: full
 TEST_F(LargeRangesTest, ReadOfQueueStartsNearItsHead) {
   const auto first_read_key = [&] {
     Span queue{"k/01", "k0"};
@@ -203,6 +213,7 @@ TEST_F(LargeRangesTest, ReadOfQueueStartsNearItsHead) {
   EXPECT_LT(store_.CountRecords(Column::kMeta, "kv.bucket."), bucket_count);
 }
 
+// Tier: full
 TEST_F(LargeRangesTest, BulkDeleteSurvivesRestart) {
   ASSERT_TRUE(store_.engine().Flush().ok());
   store_.Delete("k/", "k0");
@@ -242,6 +253,7 @@ TEST(ManyDeletesTest, SwitchesToBulkDeletes) {
 
 // A read is deferred if it scans too many keys. The count of scanned keys must not depend on a
 // replica's storage layout, or replicas would store different responses for retries.
+// Tier: full
 TEST(KeyBudgetTest, ReplicasDeferAtSameThreshold) {
   constexpr int kInitialKeyCount = 3000;
   Store replicas[] = {Store({.max_bucket_keys = 64}),

@@ -284,6 +284,7 @@ TEST_F(ValueCollectorTest, CollectedChangesAreNotReportedAsDamage) {
   EXPECT_EQ(store_.machine().View()->Changes({{2, 0}, {}}, list).error, Error::kCompacted);
 }
 
+// Tier: full
 TEST_F(ValueCollectorTest, RandomHistoriesNeitherLoseNorLeakValues) {
   for (uint64_t seed = 1; seed <= 100; ++seed) {
     Store store({.cache_bytes = 500,

@@ -107,6 +107,7 @@ TEST_F(ComparesTest, ChargesForLongKeys) {
   EXPECT_EQ(Run(store_, txn, 3), "1");
 }
 
+// Tier: full
 TEST_F(ComparesTest, RandomHistoriesGiveSameResultsAndChargesOnAllReplicas) {
   Store replica({.max_bucket_keys = 4, .small_delete_bytes = 8, .small_value_threshold = 0});
   for (int round = 0; round < 5000; ++round) {

@@ -53,6 +53,7 @@ struct KeyHistoryModel {
   std::map<std::string, std::map<Revision, KeyValue, std::greater<>>> changes;
 };
 
+// Tier: full
 TEST(KeyHistoryTest, MatchesModel) {
   for (uint32_t seed = 1; seed <= 60; ++seed) {
     Random random(seed);

@@ -205,6 +205,7 @@ class RandomMovesTest : public ShardedStoresTest, public ::testing::WithParamInt
   int move_count_ = 0;
 };
 
+// Tier: full
 TEST_P(RandomMovesTest, ShardsMatchModel) {
   for (int step = 0; (step < 300 || move_count_ < 6) && !HasFailure(); ++step) {
     SCOPED_TRACE(step);
