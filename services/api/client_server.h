@@ -10,7 +10,7 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "services/api/call/server_options.h"
-#include "services/replication/cluster/interface/backend.h"
+#include "services/replication/interface/backend.h"
 
 namespace synod::api {
 

@@ -13,7 +13,7 @@
 
 #include "common/base/clock.h"
 #include "services/node/condition_tracker.h"
-#include "services/replication/cluster/interface/cluster_time.h"
+#include "services/replication/interface/cluster_time.h"
 
 namespace synod::node {
 

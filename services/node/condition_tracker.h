@@ -23,7 +23,7 @@
 #include "common/log/limits.h"
 #include "common/tls/certificates.h"
 #include "services/node/shard_sample.h"
-#include "services/replication/cluster/interface/node_status.h"
+#include "services/replication/interface/node_status.h"
 #include "synod/cluster/v1/cluster.pb.h"
 
 namespace synod::node {

@@ -28,8 +28,8 @@
 #include "services/node/condition_tracker.h"
 #include "services/node/size_history.h"
 #include "services/node/stall_handover.h"
-#include "services/replication/cluster/interface/node_status.h"
 #include "services/replication/cluster/local_member.h"
+#include "services/replication/interface/node_status.h"
 #include "services/replication/peers/peer_transport.h"
 #include "services/storage/disk_budget.h"
 

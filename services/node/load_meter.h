@@ -9,7 +9,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/base/monotonic_time.h"
-#include "services/replication/cluster/interface/node_status.h"
+#include "services/replication/interface/node_status.h"
 
 namespace synod::node {
 

@@ -11,8 +11,8 @@
 #include "services/api/store/load_report.h"
 #include "services/node/auto_tls.h"
 #include "services/node/datadir/file_names.h"
-#include "services/replication/cluster/interface/cluster_time.h"
 #include "services/replication/cluster/maintenance/corruption_checker.h"
+#include "services/replication/interface/cluster_time.h"
 #include "services/replication/peers/peer_calls.h"
 
 namespace synod::node {

@@ -6,7 +6,7 @@
 
 #include "absl/strings/ascii.h"
 #include "common/metrics/instruments.h"
-#include "services/replication/cluster/interface/sharding.h"
+#include "services/replication/interface/sharding.h"
 #include "services/store/kv/shard/placement.h"
 
 namespace synod::node {

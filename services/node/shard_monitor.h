@@ -13,7 +13,7 @@
 #include "absl/synchronization/mutex.h"
 #include "common/base/lifetime_guard.h"
 #include "services/node/shard_sample.h"
-#include "services/replication/cluster/interface/backend.h"
+#include "services/replication/interface/backend.h"
 #include "services/sharding/transport/shard_transport.h"
 
 namespace synod::node {

@@ -21,16 +21,16 @@ TEST(IncludeDirectionTest, SourceTreeHasNoForbiddenIncludes) {
 }
 
 TEST(IncludeDirectionTest, AcceptsAllowedIncludes) {
-  EXPECT_THAT(ForbiddenIncludes({
-                  {"services/paxos/a.cc", "#include \"services/paxos/a.h\"\n#include <vector>\n"},
-                  {"services/store/kv/a.cc", "#include \"services/storage/engine/engine.h\"\n"},
-                  {"services/replication/peers/a.cc", "#include \"synod/paxos/v1/peer.pb.h\"\n"},
-                  {"services/node/main.cc",
-                   "#include \"services/replication/cluster/interface/backend.h\"\n"},
-                  {"balancer/main.cc", "#include \"balancer/admin/state.h\"\n"},
-                  {"common/config/flags.cc", "#include \"absl/strings/str_cat.h\"\n"},
-              }),
-              IsEmpty());
+  EXPECT_THAT(
+      ForbiddenIncludes({
+          {"services/paxos/a.cc", "#include \"services/paxos/a.h\"\n#include <vector>\n"},
+          {"services/store/kv/a.cc", "#include \"services/storage/engine/engine.h\"\n"},
+          {"services/replication/peers/a.cc", "#include \"synod/paxos/v1/peer.pb.h\"\n"},
+          {"services/node/main.cc", "#include \"services/replication/interface/backend.h\"\n"},
+          {"balancer/main.cc", "#include \"balancer/admin/state.h\"\n"},
+          {"common/config/flags.cc", "#include \"absl/strings/str_cat.h\"\n"},
+      }),
+      IsEmpty());
 }
 
 struct ForbiddenIncludeCase {
@@ -53,8 +53,7 @@ TEST(IncludeDirectionTest, CatchesEachForbiddenInclude) {
       {"services/replication/group/a.cc", "<thread>", "deterministic"},
       {"services/replication/group/a.cc", "\"services/replication/peers/peer_link.h\"",
        "may include only"},
-      {"services/storage/a.cc", "\"services/replication/cluster/interface/backend.h\"",
-       "may include only"},
+      {"services/storage/a.cc", "\"services/replication/interface/backend.h\"", "may include only"},
       {"services/node/a.cc", "\"balancer/view/view.h\"", "may include only"},
       {"services/node/a.cc", "<grpcpp/grpcpp.h>", "grpcpp/ is restricted to common/grpc"},
       {"services/node/a.cc", "\"rocksdb/db.h\"", "rocksdb/ is restricted to services/storage"},

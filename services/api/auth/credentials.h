@@ -14,7 +14,7 @@
 #include "common/net/event_loop.h"
 #include "common/tls/revocation_list.h"
 #include "services/api/auth/logins.h"
-#include "services/replication/cluster/interface/backend.h"
+#include "services/replication/interface/backend.h"
 #include "services/store/kv/auth/auth_store.h"
 #include "services/store/kv/command/command.h"
 

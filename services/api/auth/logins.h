@@ -18,7 +18,7 @@
 #include "common/etcd/continuation.h"
 #include "common/log/logger.h"
 #include "services/api/auth/tokens.h"
-#include "services/replication/cluster/interface/backend.h"
+#include "services/replication/interface/backend.h"
 
 namespace synod::api {
 

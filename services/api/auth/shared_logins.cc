@@ -4,7 +4,7 @@
 #include <iterator>
 #include <utility>
 
-#include "services/replication/cluster/interface/sharding.h"
+#include "services/replication/interface/sharding.h"
 #include "services/store/kv/metadata_reads.h"
 #include "services/store/kv/shard/placement.h"
 

@@ -19,8 +19,8 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "common/log/logger.h"
-#include "services/replication/cluster/interface/backend.h"
-#include "services/replication/cluster/interface/shard_client.h"
+#include "services/replication/interface/backend.h"
+#include "services/replication/interface/shard_client.h"
 
 namespace synod::api {
 

@@ -24,8 +24,8 @@
 #include "services/api/scheduling/read_gate.h"
 #include "services/api/scheduling/write_scheduler.h"
 #include "services/api/telemetry/slow_request_log.h"
-#include "services/replication/cluster/interface/backend.h"
-#include "services/replication/cluster/interface/cluster_time.h"
+#include "services/replication/interface/backend.h"
+#include "services/replication/interface/cluster_time.h"
 #include "services/store/kv/model/types.h"
 
 namespace synod::api {

@@ -20,7 +20,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/types/span.h"
 #include "common/etcd/methods.h"
-#include "services/replication/cluster/interface/shard_client.h"
+#include "services/replication/interface/shard_client.h"
 #include "services/store/kv/model/key_range.h"
 #include "services/store/kv/model/types.h"
 

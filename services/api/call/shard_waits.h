@@ -12,7 +12,7 @@
 
 #include "services/api/call/admitted_call.h"
 #include "services/api/wire/placement_error.h"
-#include "services/replication/cluster/interface/sharding.h"
+#include "services/replication/interface/sharding.h"
 
 namespace synod::api {
 

@@ -12,7 +12,7 @@
 #include "services/api/etcd/etcd_services.h"
 #include "services/api/telemetry/write_trace.h"
 #include "services/api/wire/error_table.h"
-#include "services/replication/cluster/interface/upgrade_readiness.h"
+#include "services/replication/interface/upgrade_readiness.h"
 #include "services/store/kv/metadata_reads.h"
 #include "synod/cluster/v1/cluster.pb.h"
 #include "synod/sharding/v1/state.pb.h"

@@ -4,7 +4,7 @@
 #include <iterator>
 #include <utility>
 
-#include "services/replication/cluster/interface/sharding.h"
+#include "services/replication/interface/sharding.h"
 
 namespace synod::api {
 namespace {

@@ -14,8 +14,8 @@
 #include "common/limits/client_id.h"
 #include "common/limits/fair_share.h"
 #include "common/net/event_loop.h"
-#include "services/replication/cluster/interface/backend.h"
 #include "services/replication/group/requests/outcome.h"
+#include "services/replication/interface/backend.h"
 
 namespace synod::api {
 

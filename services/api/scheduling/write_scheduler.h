@@ -21,7 +21,7 @@
 #include "common/limits/fair_queue.h"
 #include "common/limits/fair_share.h"
 #include "common/thread/thread_worker.h"
-#include "services/replication/cluster/interface/backend.h"
+#include "services/replication/interface/backend.h"
 
 namespace synod::api {
 

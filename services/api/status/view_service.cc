@@ -10,7 +10,7 @@
 #include "common/http/server/server_connection.h"
 #include "services/api/call/environment.h"
 #include "services/api/wire/error_table.h"
-#include "services/replication/cluster/interface/sharding.h"
+#include "services/replication/interface/sharding.h"
 #include "services/replication/peers/codec/member_codec.h"
 #include "services/store/kv/alarms.h"
 #include "services/store/kv/shard/placement.h"

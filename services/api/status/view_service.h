@@ -24,7 +24,7 @@
 #include "common/grpc/service.h"
 #include "common/net/url.h"
 #include "services/api/status/latest_stream.h"
-#include "services/replication/cluster/interface/backend.h"
+#include "services/replication/interface/backend.h"
 #include "synod/cluster/v1/cluster.pb.h"
 
 namespace synod::api {

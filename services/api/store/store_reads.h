@@ -21,7 +21,7 @@
 #include "absl/synchronization/mutex.h"
 #include "common/limits/fair_pool.h"
 #include "services/api/call/environment.h"
-#include "services/replication/cluster/interface/sharding.h"
+#include "services/replication/interface/sharding.h"
 
 namespace synod::api {
 

@@ -13,8 +13,8 @@
 #include "absl/time/time.h"
 #include "common/base/monotonic_time.h"
 #include "services/api/telemetry/phases.h"
-#include "services/replication/cluster/interface/node_status.h"
 #include "services/replication/group/requests/timeline.h"
+#include "services/replication/interface/node_status.h"
 #include "synod/cluster/v1/cluster.pb.h"
 
 namespace synod::api {

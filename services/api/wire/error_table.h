@@ -9,7 +9,7 @@
 
 #include "absl/status/status.h"
 #include "common/etcd/errors.h"
-#include "services/replication/cluster/interface/backend.h"
+#include "services/replication/interface/backend.h"
 #include "services/store/kv/model/types.h"
 
 namespace synod::api {

@@ -23,7 +23,7 @@
 #include "common/base/ids.h"
 #include "services/node/recovery/replacement.h"
 #include "services/node/recovery/selection.h"
-#include "services/replication/cluster/interface/member_change.h"
+#include "services/replication/interface/member_change.h"
 #include "services/store/etcd_snapshot/backup_stream.h"
 #include "services/store/kv/model/types.h"
 #include "services/store/kv/repair_reads.h"

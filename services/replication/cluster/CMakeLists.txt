@@ -8,7 +8,6 @@
 #                    and the finalization of upgrades
 #   snapshot/        snapshot download and installation, and recovery at startup
 #   status/          the cached node status, and forwarding of requests to the leader
-#   interface/       the types and interfaces that the API and the peer transport use
 synod_library(cluster
   SOURCES
     local_member.cc

@@ -4,8 +4,8 @@
 #include <string>
 
 #include "absl/strings/str_cat.h"
-#include "services/replication/cluster/interface/sharding_layer.h"
 #include "services/replication/cluster/status/leader_call.h"
+#include "services/replication/interface/sharding_layer.h"
 #include "services/store/kv/command/command.h"
 #include "services/store/kv/repair_reads.h"
 

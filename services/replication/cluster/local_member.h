@@ -24,8 +24,6 @@
 #include "absl/status/statusor.h"
 #include "common/base/hook.h"
 #include "common/base/monotonic_time.h"
-#include "services/replication/cluster/interface/backend.h"
-#include "services/replication/cluster/interface/peer_client.h"
 #include "services/replication/cluster/lease/lessor.h"
 #include "services/replication/cluster/maintenance/compactor.h"
 #include "services/replication/cluster/maintenance/corruption_checker.h"
@@ -38,6 +36,8 @@
 #include "services/replication/cluster/snapshot/state_store.h"
 #include "services/replication/cluster/status/status_cache.h"
 #include "services/replication/group/group.h"
+#include "services/replication/interface/backend.h"
+#include "services/replication/interface/peer_client.h"
 #include "services/replication/repair/repairer.h"
 
 namespace synod::cluster {

@@ -17,7 +17,7 @@
 #include <optional>
 
 #include "common/base/ids.h"
-#include "services/replication/cluster/interface/peer_info.h"
+#include "services/replication/interface/peer_info.h"
 
 namespace synod::peers {
 

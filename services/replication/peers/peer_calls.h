@@ -16,9 +16,9 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "common/base/ids.h"
-#include "services/replication/cluster/interface/lease_query.h"
-#include "services/replication/cluster/interface/member_change.h"
-#include "services/replication/cluster/interface/peer_client.h"
+#include "services/replication/interface/lease_query.h"
+#include "services/replication/interface/member_change.h"
+#include "services/replication/interface/peer_client.h"
 #include "services/replication/peers/peer_transport.h"
 
 namespace synod::peers {

@@ -19,8 +19,8 @@
 #include "common/base/clock.h"
 #include "common/base/ids.h"
 #include "common/thread/work_pool.h"
-#include "services/replication/cluster/interface/lease_query.h"
-#include "services/replication/cluster/interface/peer_client.h"
+#include "services/replication/interface/lease_query.h"
+#include "services/replication/interface/peer_client.h"
 #include "services/replication/peers/peer_transport.h"
 
 namespace synod::peers {

@@ -15,9 +15,9 @@
 #include "common/base/backoff.h"
 #include "common/base/clock.h"
 #include "common/log/logger.h"
-#include "services/replication/cluster/interface/node_status.h"
-#include "services/replication/cluster/interface/value_copy.h"
 #include "services/replication/group/pipeline/applied_state.h"
+#include "services/replication/interface/node_status.h"
+#include "services/replication/interface/value_copy.h"
 
 namespace synod::repair {
 

@@ -8,7 +8,7 @@
 #include "services/api/auth/shared_logins.h"
 #include "services/api/locks/candidates.h"
 #include "services/api/wire/error_table.h"
-#include "services/replication/cluster/interface/sharding.h"
+#include "services/replication/interface/sharding.h"
 #include "services/sharding/calls/lease_keys.h"
 #include "services/store/kv/shard/placement.h"
 

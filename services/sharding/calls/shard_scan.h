@@ -20,7 +20,7 @@
 #include <string>
 
 #include "services/api/call/admitted_call.h"
-#include "services/replication/cluster/interface/sharding.h"
+#include "services/replication/interface/sharding.h"
 #include "services/sharding/calls/gather_budgets.h"
 #include "services/store/kv/model/key_range.h"
 

@@ -11,7 +11,7 @@
 #include "services/api/call/call.h"
 #include "services/api/call/call_audit.h"
 #include "services/api/wire/error_table.h"
-#include "services/replication/cluster/interface/sharding.h"
+#include "services/replication/interface/sharding.h"
 
 namespace synod::sharding {
 namespace {

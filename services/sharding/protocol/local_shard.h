@@ -12,9 +12,9 @@
 #include "common/base/check.h"
 #include "common/log/logger.h"
 #include "common/thread/task_queue.h"
-#include "services/replication/cluster/interface/backend.h"
-#include "services/replication/cluster/interface/sharding.h"
 #include "services/replication/group/runtime/worker.h"
+#include "services/replication/interface/backend.h"
+#include "services/replication/interface/sharding.h"
 #include "services/sharding/protocol/shard_options.h"
 #include "services/store/kv/shard/placement.h"
 

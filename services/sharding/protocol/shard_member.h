@@ -22,7 +22,7 @@
 #include <memory>
 #include <optional>
 
-#include "services/replication/cluster/interface/sharding_layer.h"
+#include "services/replication/interface/sharding_layer.h"
 #include "services/sharding/protocol/coordinator.h"
 #include "services/sharding/protocol/shard_admin.h"
 #include "services/sharding/protocol/shard_leases.h"

@@ -18,7 +18,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "common/grpc/client_channel.h"
-#include "services/replication/cluster/interface/shard_client.h"
+#include "services/replication/interface/shard_client.h"
 
 namespace synod::sharding {
 

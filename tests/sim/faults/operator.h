@@ -20,7 +20,7 @@
 
 #include "common/base/random.h"
 #include "services/paxos/configuration.h"
-#include "services/replication/cluster/interface/member_change.h"
+#include "services/replication/interface/member_change.h"
 #include "tests/sim/checks/observer.h"
 #include "tests/sim/node/node.h"
 #include "tests/sim/world/world.h"

@@ -11,8 +11,8 @@
 
 #include "common/base/ids.h"
 #include "common/base/random.h"
-#include "services/replication/cluster/interface/peer_client.h"
 #include "services/replication/group/pipeline/snapshot_store.h"
+#include "services/replication/interface/peer_client.h"
 #include "tests/sim/node/node_options.h"
 #include "tests/sim/world/network.h"
 #include "tests/sim/world/process.h"

@@ -10,7 +10,7 @@
 #include <string>
 #include <vector>
 
-#include "services/replication/cluster/interface/sharding.h"
+#include "services/replication/interface/sharding.h"
 #include "tests/sim/faults/nemesis.h"
 #include "tests/sim/node/node.h"
 #include "tests/sim/sharding/log_checker.h"

@@ -40,9 +40,9 @@
 #include "absl/time/time.h"
 #include "absl/types/span.h"
 #include "common/base/monotonic_time.h"
-#include "services/replication/cluster/interface/lease_query.h"
 #include "services/replication/cluster/lease/lease_expiry_queue.h"
 #include "services/replication/group/group.h"
+#include "services/replication/interface/lease_query.h"
 
 namespace synod::cluster {
 

@@ -11,7 +11,7 @@
 #include "common/base/ids.h"
 #include "common/log/logger.h"
 #include "services/paxos/configuration.h"
-#include "services/replication/cluster/interface/backend.h"
+#include "services/replication/interface/backend.h"
 
 namespace synod::cluster {
 

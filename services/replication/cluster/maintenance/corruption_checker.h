@@ -27,9 +27,9 @@
 #include "absl/types/span.h"
 #include "common/base/ids.h"
 #include "common/log/logger.h"
-#include "services/replication/cluster/interface/backend.h"
-#include "services/replication/cluster/interface/peer_client.h"
 #include "services/replication/group/group.h"
+#include "services/replication/interface/backend.h"
+#include "services/replication/interface/peer_client.h"
 
 namespace synod::cluster {
 

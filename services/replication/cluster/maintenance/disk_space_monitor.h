@@ -23,7 +23,7 @@
 #include "absl/status/statusor.h"
 #include "common/base/ids.h"
 #include "common/log/logger.h"
-#include "services/replication/cluster/interface/backend.h"
+#include "services/replication/interface/backend.h"
 
 namespace synod::cluster {
 

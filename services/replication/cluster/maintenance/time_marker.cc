@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "common/base/status_macros.h"
-#include "services/replication/cluster/interface/cluster_time.h"
+#include "services/replication/interface/cluster_time.h"
 #include "services/store/kv/command/command.h"
 #include "services/store/kv/mvcc/time_index.h"
 

@@ -16,10 +16,10 @@
 
 #include "absl/time/time.h"
 #include "common/base/monotonic_time.h"
-#include "services/replication/cluster/interface/upgrade_readiness.h"
 #include "services/replication/cluster/membership/cluster_identity.h"
 #include "services/replication/cluster/status/status_cache.h"
 #include "services/replication/group/group.h"
+#include "services/replication/interface/upgrade_readiness.h"
 
 namespace synod::cluster {
 

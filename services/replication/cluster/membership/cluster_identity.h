@@ -24,7 +24,7 @@
 #include "common/base/cluster_uuid.h"
 #include "common/base/ids.h"
 #include "services/paxos/configuration.h"
-#include "services/replication/cluster/interface/peer_info.h"
+#include "services/replication/interface/peer_info.h"
 
 namespace synod::cluster {
 

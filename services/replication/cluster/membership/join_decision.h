@@ -21,9 +21,9 @@
 #include "absl/status/statusor.h"
 #include "common/base/cluster_uuid.h"
 #include "common/net/url.h"
-#include "services/replication/cluster/interface/member_change.h"
-#include "services/replication/cluster/interface/peer_info.h"
 #include "services/replication/cluster/membership/identity.h"
+#include "services/replication/interface/member_change.h"
+#include "services/replication/interface/peer_info.h"
 
 namespace synod::cluster {
 

@@ -12,8 +12,8 @@
 #include "common/base/ids.h"
 #include "common/net/url.h"
 #include "services/paxos/configuration.h"
-#include "services/replication/cluster/interface/member_change.h"
-#include "services/replication/cluster/interface/peer_info.h"
+#include "services/replication/interface/member_change.h"
+#include "services/replication/interface/peer_info.h"
 
 namespace synod::cluster {
 

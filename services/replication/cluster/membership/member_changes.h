@@ -30,13 +30,13 @@
 #include "common/base/clock.h"
 #include "common/base/ids.h"
 #include "common/log/logger.h"
-#include "services/replication/cluster/interface/backend.h"
-#include "services/replication/cluster/interface/peer_client.h"
 #include "services/replication/cluster/membership/applied_members.h"
 #include "services/replication/cluster/membership/membership_rules.h"
 #include "services/replication/cluster/membership/voter_verifier.h"
 #include "services/replication/cluster/status/status_cache.h"
 #include "services/replication/group/pipeline/leader_tasks.h"
+#include "services/replication/interface/backend.h"
+#include "services/replication/interface/peer_client.h"
 
 namespace synod::cluster {
 

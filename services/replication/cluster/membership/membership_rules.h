@@ -22,7 +22,7 @@
 
 #include "common/base/ids.h"
 #include "services/paxos/configuration.h"
-#include "services/replication/cluster/interface/member_change.h"
+#include "services/replication/interface/member_change.h"
 
 namespace synod::cluster {
 

@@ -21,10 +21,10 @@
 #include "common/base/cluster_uuid.h"
 #include "common/base/ids.h"
 #include "common/log/logger.h"
-#include "services/replication/cluster/interface/peer_info.h"
 #include "services/replication/cluster/membership/applied_members.h"
 #include "services/replication/cluster/membership/cluster_identity.h"
 #include "services/replication/cluster/status/status_cache.h"
+#include "services/replication/interface/peer_info.h"
 
 namespace synod::cluster {
 

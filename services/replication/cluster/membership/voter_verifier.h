@@ -26,8 +26,8 @@
 #include "common/base/clock.h"
 #include "common/base/ids.h"
 #include "common/log/logger.h"
-#include "services/replication/cluster/interface/peer_client.h"
 #include "services/replication/cluster/status/status_cache.h"
+#include "services/replication/interface/peer_client.h"
 
 namespace synod::cluster {
 

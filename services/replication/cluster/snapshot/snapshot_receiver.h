@@ -26,12 +26,12 @@
 #include "common/base/ids.h"
 #include "common/log/logger.h"
 #include "services/paxos/ready.h"
-#include "services/replication/cluster/interface/peer_client.h"
 #include "services/replication/cluster/snapshot/state_store.h"
 #include "services/replication/group/pipeline/applied_state.h"
 #include "services/replication/group/pipeline/applier.h"
 #include "services/replication/group/pipeline/log_writer.h"
 #include "services/replication/group/runtime/worker.h"
+#include "services/replication/interface/peer_client.h"
 #include "services/storage/snapshot/snapshot_download.h"
 
 namespace synod::cluster {

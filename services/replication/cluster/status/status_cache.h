@@ -20,8 +20,8 @@
 #include "common/base/hook.h"
 #include "common/base/monotonic_time.h"
 #include "services/paxos/replica.h"
-#include "services/replication/cluster/interface/node_status.h"
-#include "services/replication/cluster/interface/peer_info.h"
+#include "services/replication/interface/node_status.h"
+#include "services/replication/interface/peer_info.h"
 
 namespace synod::cluster {
 

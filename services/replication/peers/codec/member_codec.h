@@ -5,7 +5,7 @@
 #define SYNOD_SERVICES_REPLICATION_PEERS_CODEC_MEMBER_CODEC_H_
 
 #include "absl/status/statusor.h"
-#include "services/replication/cluster/interface/member_change.h"
+#include "services/replication/interface/member_change.h"
 #include "synod/cluster/v1/cluster.pb.h"
 #include "synod/paxos/v1/peer.pb.h"
 

@@ -13,7 +13,7 @@
 #include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
 #include "common/base/hook.h"
-#include "services/replication/cluster/interface/backend.h"
+#include "services/replication/interface/backend.h"
 #include "services/storage/engine/engine.h"
 #include "services/store/kv/state_machine.h"
 #include "tests/unit/api/support/range_hold.h"

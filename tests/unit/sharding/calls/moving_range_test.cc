@@ -19,7 +19,7 @@
 #include "etcd/watch.grpc.pb.h"
 #include "services/api/auth/logins.h"
 #include "services/api/store/store_reads.h"
-#include "services/replication/cluster/interface/sharding.h"
+#include "services/replication/interface/sharding.h"
 #include "services/sharding/calls/shard_handlers.h"
 #include "synod/store/v1/store.grpc.pb.h"
 #include "tests/support/manual_clock.h"

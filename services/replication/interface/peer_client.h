@@ -3,8 +3,8 @@
 //
 // Thread safety: PeerClient is thread-safe, and none of its methods block. Each `done` callback
 // runs exactly once, on any thread, possibly before the method returns.
-#ifndef SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_PEER_CLIENT_H_
-#define SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_PEER_CLIENT_H_
+#ifndef SYNOD_SERVICES_REPLICATION_INTERFACE_PEER_CLIENT_H_
+#define SYNOD_SERVICES_REPLICATION_INTERFACE_PEER_CLIENT_H_
 
 #include <cstdint>
 #include <functional>
@@ -18,10 +18,10 @@
 #include "common/base/ids.h"
 #include "common/base/monotonic_time.h"
 #include "services/paxos/message.h"
-#include "services/replication/cluster/interface/lease_query.h"
-#include "services/replication/cluster/interface/member_change.h"
-#include "services/replication/cluster/interface/peer_info.h"
 #include "services/replication/group/pipeline/snapshot_source.h"
+#include "services/replication/interface/lease_query.h"
+#include "services/replication/interface/member_change.h"
+#include "services/replication/interface/peer_info.h"
 #include "services/store/kv/model/types.h"
 
 namespace synod::cluster {
@@ -102,4 +102,4 @@ class PeerClient {
 
 }  // namespace synod::cluster
 
-#endif  // SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_PEER_CLIENT_H_
+#endif  // SYNOD_SERVICES_REPLICATION_INTERFACE_PEER_CLIENT_H_

@@ -4,11 +4,11 @@
 //
 // Thread safety: all methods except Start() and Stop() are thread-safe. The On...() methods run on
 // the member's workers and must not block.
-#ifndef SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_SHARDING_LAYER_H_
-#define SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_SHARDING_LAYER_H_
+#ifndef SYNOD_SERVICES_REPLICATION_INTERFACE_SHARDING_LAYER_H_
+#define SYNOD_SERVICES_REPLICATION_INTERFACE_SHARDING_LAYER_H_
 
 #include "absl/types/span.h"
-#include "services/replication/cluster/interface/sharding.h"
+#include "services/replication/interface/sharding.h"
 
 namespace synod::cluster {
 
@@ -30,4 +30,4 @@ class ShardingLayer : public Sharding {
 
 }  // namespace synod::cluster
 
-#endif  // SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_SHARDING_LAYER_H_
+#endif  // SYNOD_SERVICES_REPLICATION_INTERFACE_SHARDING_LAYER_H_

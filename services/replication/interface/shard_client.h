@@ -1,8 +1,8 @@
 // The network between shards. Nodes use gRPC, and the simulator uses messages in virtual time.
 //
 // Thread safety: thread-safe.
-#ifndef SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_SHARD_CLIENT_H_
-#define SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_SHARD_CLIENT_H_
+#ifndef SYNOD_SERVICES_REPLICATION_INTERFACE_SHARD_CLIENT_H_
+#define SYNOD_SERVICES_REPLICATION_INTERFACE_SHARD_CLIENT_H_
 
 #include <functional>
 #include <string>
@@ -47,4 +47,4 @@ class ShardClient {
 
 }  // namespace synod::cluster
 
-#endif  // SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_SHARD_CLIENT_H_
+#endif  // SYNOD_SERVICES_REPLICATION_INTERFACE_SHARD_CLIENT_H_

@@ -1,6 +1,6 @@
 // The information that members exchange when they connect to each other or join a cluster.
-#ifndef SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_PEER_INFO_H_
-#define SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_PEER_INFO_H_
+#ifndef SYNOD_SERVICES_REPLICATION_INTERFACE_PEER_INFO_H_
+#define SYNOD_SERVICES_REPLICATION_INTERFACE_PEER_INFO_H_
 
 #include <cstdint>
 #include <map>
@@ -11,7 +11,7 @@
 #include "common/base/cluster_uuid.h"
 #include "common/base/ids.h"
 #include "common/net/url.h"
-#include "services/replication/cluster/interface/member_change.h"
+#include "services/replication/interface/member_change.h"
 
 namespace synod::cluster {
 
@@ -67,4 +67,4 @@ struct DiscoveryResult {
 
 }  // namespace synod::cluster
 
-#endif  // SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_PEER_INFO_H_
+#endif  // SYNOD_SERVICES_REPLICATION_INTERFACE_PEER_INFO_H_

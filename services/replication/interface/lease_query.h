@@ -1,7 +1,7 @@
 // Types for lease queries, which renew a lease or read its remaining TTL. A client may send a query
 // to any member, but only the leader can evaluate it.
-#ifndef SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_LEASE_QUERY_H_
-#define SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_LEASE_QUERY_H_
+#ifndef SYNOD_SERVICES_REPLICATION_INTERFACE_LEASE_QUERY_H_
+#define SYNOD_SERVICES_REPLICATION_INTERFACE_LEASE_QUERY_H_
 
 #include <cstdint>
 #include <functional>
@@ -42,4 +42,4 @@ using LeaseOutcomeCallback = std::function<void(LeaseOutcome)>;
 
 }  // namespace synod::cluster
 
-#endif  // SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_LEASE_QUERY_H_
+#endif  // SYNOD_SERVICES_REPLICATION_INTERFACE_LEASE_QUERY_H_

@@ -1,6 +1,6 @@
 // The requests with which a damaged member fetches good copies and a peer's condition.
-#ifndef SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_VALUE_COPY_H_
-#define SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_VALUE_COPY_H_
+#ifndef SYNOD_SERVICES_REPLICATION_INTERFACE_VALUE_COPY_H_
+#define SYNOD_SERVICES_REPLICATION_INTERFACE_VALUE_COPY_H_
 
 #include <functional>
 #include <optional>
@@ -26,4 +26,4 @@ using ValueFetcher = std::function<absl::StatusOr<ValueCopy>(NodeId peer, const 
 
 }  // namespace synod::cluster
 
-#endif  // SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_VALUE_COPY_H_
+#endif  // SYNOD_SERVICES_REPLICATION_INTERFACE_VALUE_COPY_H_

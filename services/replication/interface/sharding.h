@@ -6,15 +6,15 @@
 //
 // Thread safety: thread-safe. Each `done` callback runs exactly once, on any thread, possibly
 // before the method returns, and must not block.
-#ifndef SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_SHARDING_H_
-#define SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_SHARDING_H_
+#ifndef SYNOD_SERVICES_REPLICATION_INTERFACE_SHARDING_H_
+#define SYNOD_SERVICES_REPLICATION_INTERFACE_SHARDING_H_
 
 #include <functional>
 #include <optional>
 #include <string>
 #include <vector>
 
-#include "services/replication/cluster/interface/shard_client.h"
+#include "services/replication/interface/shard_client.h"
 #include "services/store/kv/model/types.h"
 #include "synod/sharding/v1/admin.pb.h"
 
@@ -107,4 +107,4 @@ class Sharding {
 
 }  // namespace synod::cluster
 
-#endif  // SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_SHARDING_H_
+#endif  // SYNOD_SERVICES_REPLICATION_INTERFACE_SHARDING_H_

@@ -4,8 +4,8 @@
 // Thread safety: all methods may be called from any thread. Each `done` callback runs exactly once,
 // on one of the threads that the node dedicates to such callbacks. A callback may read from the
 // store if the read is quick.
-#ifndef SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_BACKEND_H_
-#define SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_BACKEND_H_
+#ifndef SYNOD_SERVICES_REPLICATION_INTERFACE_BACKEND_H_
+#define SYNOD_SERVICES_REPLICATION_INTERFACE_BACKEND_H_
 
 #include <atomic>
 #include <cstdint>
@@ -16,11 +16,11 @@
 #include "absl/status/status.h"
 #include "common/base/ids.h"
 #include "common/base/monotonic_time.h"
-#include "services/replication/cluster/interface/lease_query.h"
-#include "services/replication/cluster/interface/member_change.h"
-#include "services/replication/cluster/interface/node_status.h"
 #include "services/replication/group/requests/outcome.h"
 #include "services/replication/group/requests/timeline.h"
+#include "services/replication/interface/lease_query.h"
+#include "services/replication/interface/member_change.h"
+#include "services/replication/interface/node_status.h"
 #include "services/store/kv/command/command.h"
 #include "services/store/kv/model/types.h"
 #include "services/store/kv/state_machine.h"
@@ -129,4 +129,4 @@ class Backend {
 
 }  // namespace synod::cluster
 
-#endif  // SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_BACKEND_H_
+#endif  // SYNOD_SERVICES_REPLICATION_INTERFACE_BACKEND_H_

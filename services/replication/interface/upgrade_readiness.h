@@ -2,13 +2,13 @@
 // finalization of an upgrade and the operator's command both use this rule.
 //
 // Thread safety: all functions are pure.
-#ifndef SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_UPGRADE_READINESS_H_
-#define SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_UPGRADE_READINESS_H_
+#ifndef SYNOD_SERVICES_REPLICATION_INTERFACE_UPGRADE_READINESS_H_
+#define SYNOD_SERVICES_REPLICATION_INTERFACE_UPGRADE_READINESS_H_
 
 #include <algorithm>
 
 #include "absl/types/span.h"
-#include "services/replication/cluster/interface/member_change.h"
+#include "services/replication/interface/member_change.h"
 #include "services/store/kv/model/cluster_version.h"
 
 namespace synod::cluster {
@@ -43,4 +43,4 @@ inline UpgradeReadiness CheckUpgradeReadiness(absl::Span<const Member> members) 
 
 }  // namespace synod::cluster
 
-#endif  // SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_UPGRADE_READINESS_H_
+#endif  // SYNOD_SERVICES_REPLICATION_INTERFACE_UPGRADE_READINESS_H_

@@ -1,6 +1,6 @@
 // The status that a member reports to clients and balancers.
-#ifndef SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_NODE_STATUS_H_
-#define SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_NODE_STATUS_H_
+#ifndef SYNOD_SERVICES_REPLICATION_INTERFACE_NODE_STATUS_H_
+#define SYNOD_SERVICES_REPLICATION_INTERFACE_NODE_STATUS_H_
 
 #include <cstdint>
 #include <string>
@@ -9,7 +9,7 @@
 #include "absl/time/time.h"
 #include "common/base/cluster_uuid.h"
 #include "common/base/ids.h"
-#include "services/replication/cluster/interface/member_change.h"
+#include "services/replication/interface/member_change.h"
 
 namespace synod::cluster {
 
@@ -61,4 +61,4 @@ struct NodeStatus {
 
 }  // namespace synod::cluster
 
-#endif  // SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_NODE_STATUS_H_
+#endif  // SYNOD_SERVICES_REPLICATION_INTERFACE_NODE_STATUS_H_

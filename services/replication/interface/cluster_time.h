@@ -1,7 +1,7 @@
 // The time on which the members agree dates tokens, writes and backups. A member learns it from its
 // peers shortly after it starts (node/cluster_clock.h).
-#ifndef SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_CLUSTER_TIME_H_
-#define SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_CLUSTER_TIME_H_
+#ifndef SYNOD_SERVICES_REPLICATION_INTERFACE_CLUSTER_TIME_H_
+#define SYNOD_SERVICES_REPLICATION_INTERFACE_CLUSTER_TIME_H_
 
 #include "absl/time/time.h"
 
@@ -13,4 +13,4 @@ inline constexpr absl::Time kUnknownTime = absl::InfiniteFuture();
 
 }  // namespace synod::cluster
 
-#endif  // SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_CLUSTER_TIME_H_
+#endif  // SYNOD_SERVICES_REPLICATION_INTERFACE_CLUSTER_TIME_H_

@@ -1,6 +1,6 @@
 // Value types for etcd's Cluster service, which lists the members and changes the membership.
-#ifndef SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_MEMBER_CHANGE_H_
-#define SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_MEMBER_CHANGE_H_
+#ifndef SYNOD_SERVICES_REPLICATION_INTERFACE_MEMBER_CHANGE_H_
+#define SYNOD_SERVICES_REPLICATION_INTERFACE_MEMBER_CHANGE_H_
 
 #include <cstdint>
 #include <functional>
@@ -94,4 +94,4 @@ using MemberChangeCallback = std::function<void(MemberOutcome)>;
 
 }  // namespace synod::cluster
 
-#endif  // SYNOD_SERVICES_REPLICATION_CLUSTER_INTERFACE_MEMBER_CHANGE_H_
+#endif  // SYNOD_SERVICES_REPLICATION_INTERFACE_MEMBER_CHANGE_H_
