@@ -129,5 +129,19 @@ TEST_F(TraceWriteTest, RequiresRootAndLeavesTheRevisionUnchanged) {
   EXPECT_EQ(node_.View()->revision(), before->revision());
 }
 
+TEST_F(TraceWriteTest, TracesWriteThatTimedOutButNoOtherFailure) {
+  ServeWithAuth();
+  RawClient root = Connect("root");
+  node_.FailWith(group::Failure::kTimeoutLeaderFailed);
+  const int32_t traced = root.Start(Method::kTraceWrite, WithGrpcPrefix(""));
+  ASSERT_EQ(root.AwaitStatus(traced), "OK");
+  EXPECT_EQ(root.AwaitMessages<cluster::v1::TraceWriteResponse>(traced, 1).at(0).error(),
+            "etcdserver: request timed out, possibly due to previous leader failure");
+
+  node_.FailWith(group::Failure::kNoLeader);
+  EXPECT_EQ(root.AwaitStatus(root.Start(Method::kTraceWrite, WithGrpcPrefix(""))),
+            "14 etcdserver: no leader");
+}
+
 }  // namespace
 }  // namespace synod::api
