@@ -136,9 +136,9 @@ function(synod_test name)
         set(labels release)
         set(overrides TIMEOUT 1500 LOAD machine)
       endif()
-      # The other two patterns match the instances of a TEST_P and of a TYPED_TEST.
-      synod_add_test(${name}.${suite}.${case}
-        COMMAND ${program} --gtest_filter=${suite}.${case}:*/${suite}.${case}/*:${suite}/*.${case}
+      # The other patterns match the instances of a TEST_P and of a TYPED_TEST.
+      set(filter ${suite}.${case}:${suite}.${case}/*:*/${suite}.${case}/*:${suite}/*.${case})
+      synod_add_test(${name}.${suite}.${case} COMMAND ${program} --gtest_filter=${filter}
         LABELS ${labels} TIMEOUT ${ARG_TIMEOUT} LOAD ${ARG_LOAD} FIXTURES ${ARG_FIXTURES}
         PROPERTIES ${properties} ${overrides})
     endforeach()

@@ -242,7 +242,7 @@ install_with_apt() {
 # Prints how to install the given groups.
 advice() {
   if command -v apt-get > /dev/null; then
-    echo "run as root: deploy/packages.sh $*"
+    echo "run as root: apt-get update && apt-get satisfy '$(dependencies "$@")'"
   else
     echo "install the equivalents of these Debian packages: $(dependencies "$@")"
   fi
@@ -326,7 +326,7 @@ fi
 if ! is_installed build "$@" && ! install_with_apt build "$@"; then
   if [ ${#required_groups[@]} != 0 ] && ! is_installed "${required_groups[@]}"; then
     command -v apt-get > /dev/null || fail "only up.sh and tests/run.sh --quick work without apt"
-    fail "packages are missing; $(advice "$@")"
+    fail "packages are missing; $(advice build "$@")"
   fi
   is_installed build || provide_build_dependencies
 fi

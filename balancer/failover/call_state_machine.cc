@@ -116,12 +116,10 @@ void CallStateMachine::Dispatch() {
 }
 
 // The timer starts only after the whole request has arrived, because the upload time depends on the
-// client. Authenticate is never timed, because its duration depends on the bcrypt cost.
+// client.
 void CallStateMachine::StartLatencyTimer() {
   if (!request_body().ended() || response_ != Response::kNone) return;
-  if (method_ != nullptr &&
-      (method_->method == etcd::Method::kAuthenticate || IsClusterWide(method_->method)))
-    return;
+  if (cluster_ && !cluster_->IsTimed()) return;
   stats_.StartLatencyTimer(Now());
 }
 

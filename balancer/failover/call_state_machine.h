@@ -177,7 +177,7 @@ class CallStateMachine {
   uint64_t attempt_count() const { return attempt_count_; }
   bool is_open() const { return state_ == State::kOpen; }
   bool may_have_executed() const { return retry_state_.maybe_executed() || is_open(); }
-  // Returns true if the method is known to change the state of the cluster.
+  // Returns true if the method is known to change the state of the cluster. Implies has_cluster().
   bool is_write() const;
   // Returns true if the client's timeout has probably expired.
   bool IsPastDeadline() const;

@@ -67,6 +67,10 @@ bool ProvesAdmission(const HeaderList& headers) {
   return IsGrpcContentType(headers.Get("content-type")) || !headers.Get(kOriginKey).empty();
 }
 
+void RemoveSession(HeaderList& headers) {
+  headers.RemoveIf([](absl::string_view name) { return name == etcd::kSessionKey; });
+}
+
 }  // namespace
 
 absl::string_view FindClientMetadata(const HeaderList& headers, absl::string_view name) {
@@ -194,8 +198,7 @@ void ClusterFailover::RenewSession() {
   if (!call_.owner().CanRetry() || !call_.retry_state().OnSessionExpired())
     return call_.Fail({.reason = "the cluster has evicted the session of this write"});
 
-  call_.request_headers().RemoveIf(
-      [](absl::string_view name) { return name == etcd::kSessionKey; });
+  RemoveSession(call_.request_headers());
   call_.owner().PrepareRetry();
   StartInSession();
 }
@@ -204,8 +207,7 @@ void ClusterFailover::DropSessionSlot() {
   if (!slot_) return;
   slot_.reset();
   needs_slot_ = true;
-  call_.request_headers().RemoveIf(
-      [](absl::string_view name) { return name == etcd::kSessionKey; });
+  RemoveSession(call_.request_headers());
 }
 
 // --- Responses and failures ----------------------------------------------------------------------
@@ -282,11 +284,16 @@ std::optional<CallFailure> ClusterFailover::ExplainOutage() const {
 
 // --- Waiting -------------------------------------------------------------------------------------
 
+// The duration of Authenticate depends on the bcrypt cost.
+bool ClusterFailover::IsTimed() const {
+  const etcd::MethodInfo* const info = call_.method();
+  return info == nullptr ||
+         (info->method != etcd::Method::kAuthenticate && !IsClusterWide(info->method));
+}
+
 bool ClusterFailover::HasReasonToBeSlow() {
-  using enum etcd::Method;
   const View& view = *call_.context().view;
-  const etcd::Method method = call_.method()->method;
-  if (method == kAuthenticate || method == kCompact || IsClusterWide(method)) return true;
+  if (!IsTimed() || call_.method()->method == etcd::Method::kCompact) return true;
   if (view.ConfirmedLeader() == nullptr || !HasQuorum(view)) return true;
   if (call_.context().shard_map() != nullptr && GetOrCreateShardSelector().MayAwaitOtherShard())
     return true;

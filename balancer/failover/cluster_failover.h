@@ -125,7 +125,9 @@ class ClusterFailover {
   void OnRouted() { redirect_ = Redirect::kNone; }
   void AddHeaders();
   void OnConnected();
-  // Returns true if a long wait is not the backend's fault.
+  // Returns false if the latency of the method says nothing about the backend.
+  bool IsTimed() const;
+  // Returns true if a long wait is not the backend's fault. Precondition: the method is known.
   bool HasReasonToBeSlow();
   void OnResponseBegun(const HeaderList& headers);
   // These two methods see an error before and after RetryState has ruled out another attempt. They

@@ -223,8 +223,8 @@ class RepeatState {
     absl::string_view pushback = {};  // The response's grpc-retry-pushback-ms.
   };
   struct Verdict {
-    bool ends_call =
-        false;  // The failure is the call's result, even if other attempts are running.
+    // The failure is the call's result, even if other attempts are running.
+    bool ends_call = false;
     std::optional<absl::Duration> delay = {};  // Unset if no further attempt may start.
     bool is_throttled = false;                 // The budget has denied that attempt.
   };

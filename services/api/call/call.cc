@@ -55,6 +55,7 @@ Call::Call(const LoopEnvironment& environment, Method method, const GrpcCallArgs
 
 Call::~Call() {
   owned_.reset();  // The destructors may use the call.
+  handler_.Wipe(*request_);
   if (unpin_timer_) loop().CancelTimer(*unpin_timer_);
   ReleaseResponseMemory();
 }
@@ -322,10 +323,10 @@ void Call::SendResponse(const absl::Status& status, std::string message, HeaderL
 // --- Records of the call -------------------------------------------------------------------------
 
 void Call::WriteAuditRecord(const absl::Status& status) {
-  // A request that has not been read completely still has a kind, but no details to be trusted.
-  if (!has_begun()) request_->Clear();
+  // A request that has not been read completely counts as an empty one without details.
+  const auto empty = has_begun() ? nullptr : handler_.NewRequest();
   AuditDetails details(options().logger);
-  handler_.Audit(*request_, details);
+  handler_.Audit(empty ? *empty : *request_, details);
   if (!has_begun()) details.fields.clear();
 
   const bool has_started = has_authorized_ || writer_.has_proposed();
@@ -343,7 +344,8 @@ RequestProgress Call::Progress() const {
 void Call::RecordLatency(const absl::Status& status, size_t response_bytes) {
   const absl::Duration latency = backend().Now() - deadline_.start_time();
   options().observer->OnCallFinished(method(), status, latency);
-  // Before Begin(), the latency includes the time that the client takes to send the request.
+  // Before the handler runs, the latency includes the time that the client takes to send the
+  // request.
   if (!has_begun() || !environment().slow_requests.IsSlow(method(), latency)) return;
   options().observer->OnSlowCall();
   environment().slow_requests.Record({.method = method(),

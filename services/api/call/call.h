@@ -74,6 +74,7 @@ class Handler {
   virtual bool is_audited() const = 0;
   virtual void Audit(const Message& request, AuditDetails& details) const = 0;
   virtual absl::string_view LoggedKey(const Message& request) const = 0;
+  virtual void Wipe(Message& request) const = 0;
   virtual absl::Status TranslateError(const absl::Status& error) const = 0;
 };
 
@@ -88,7 +89,7 @@ class Call final : public AdmittedCall {
 
   // Replicates and applies `request`, and passes its result or the error for the client to `then`.
   // The state machine authorizes the client. The first write of a call must be started on the event
-  // loop.
+  // loop. Only that write is also checked against this member's alarms and permissions beforehand.
   void Write(kv::Request request, WriteCallback then);
 
   // Runs `read` on a view of the store, provided that the client has `options.access`. Must be
@@ -99,8 +100,9 @@ class Call final : public AdmittedCall {
   void Read(ReadOptions options, ReadFunction read) {
     reader_.Start(std::move(options), std::move(read));
   }
-  // Like Read(), for a range or a read-only transaction that outlives the call's reads. The request
-  // determines the permissions and the consistency. `read` must read at reader().revision().
+  // Like Read(), for a range or a read-only transaction, which must live as long as the call.
+  // `request` determines the permissions and the consistency. `read` must read at
+  // reader().revision().
   template <class KeyRequest>
   void ReadKeys(const KeyRequest& request, ReadKind kind, ReadFunction read) {
     reader_.StartOnKeys(&request, kind, std::move(read));

@@ -23,6 +23,8 @@ struct MethodOptions {
   void (*audit)(const Request&, AuditDetails&) = nullptr;
   // Returns the key that identifies a request in the log of slow requests.
   absl::string_view (*logged_key)(const Request&) = nullptr;
+  // Erases the secrets in a request before it is freed, even if the handler has not run.
+  void (*wipe)(Request&) = nullptr;
   // Applies to the argument of Call::Fail(), and to the errors of admission.
   absl::Status (*translate_error)(const absl::Status&) = nullptr;
 };
@@ -71,6 +73,9 @@ struct CallRegistry {
     }
     absl::string_view LoggedKey(const Message& request) const override {
       return options_.logged_key ? options_.logged_key(static_cast<const Request&>(request)) : "";
+    }
+    void Wipe(Message& request) const override {
+      if (options_.wipe) options_.wipe(static_cast<Request&>(request));
     }
     absl::Status TranslateError(const absl::Status& error) const override {
       return options_.translate_error ? options_.translate_error(error) : error;

@@ -52,11 +52,12 @@ void GrantInRoot(Call& call, const kv::LeaseGrantRequest& grant, WriteCallback t
   request.mutable_grant_lease()->set_lease(grant.id);
   request.mutable_grant_lease()->set_ttl_seconds(grant.ttl);
   request.mutable_grant_lease()->set_user(call.authorizer().admitted_principal().user);
-  auto done = [&call, then = std::move(then)](const absl::StatusOr<shardpb::Response>& response) {
+  auto done = [&call, grant,
+               then = std::move(then)](const absl::StatusOr<shardpb::Response>& response) {
     if (!response.ok())
       return then(ShardWaitError(call, response.status(), ChangeState::kNotCommitted));
     call.ResetDeadline();
-    then(kv::Result());
+    then(kv::Result{.response = kv::LeaseGrantResponse{.id = grant.id, .ttl = grant.ttl}});
   };
   call.backend().sharding()->Call(etcd::kRootShard, std::move(request), call.BeginRootWait(),
                                   OnLoopOf(call, std::move(done)));

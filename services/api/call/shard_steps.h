@@ -26,7 +26,7 @@ inline bool ConcernsOtherShards(const kv::Request& request) {
 }
 
 // Implements Call::Write() for such a request. The write succeeds once it has taken effect in all
-// shards. Outside the root, which has all leases, the result of a grant is empty.
+// shards. Only the root stores leases, so a grant from another shard has no revision.
 void WriteAcrossShards(Call& call, kv::Request request, WriteCallback then);
 
 // Runs `then` on the event loop, after a brief attempt to reach the newest revision of the cluster.

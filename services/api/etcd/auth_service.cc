@@ -38,6 +38,11 @@ void SchedulePasswordHash(Call& call, MemoryShare& queue_memory, const ClientId&
     call.FailWith(group::Failure::kOverloaded);
 }
 
+template <class Request>
+void WipeRequest(Request& request) {
+  WipePassword(request.mutable_password());
+}
+
 // --- Authenticate --------------------------------------------------------------------------------
 
 // The steps of Authenticate, in the order in which they run.
@@ -166,11 +171,10 @@ kv::AuthChange ToAuthChange(const pb::AuthUserChangePasswordRequest& request,
 template <class Request, class Response>
 class PasswordChange {
  public:
-  PasswordChange(Call* call, Request* request)
+  PasswordChange(Call* call, const Request* request)
       : call_(*call),
         request_(*request),
         queue_memory_(&call->environment().password_budget, call->client()) {}
-  ~PasswordChange() { WipePassword(request_.mutable_password()); }
 
   // Hashing is expensive, so the caller is authorized first. That check may use stale state,
   // because the state machine checks the permissions again.
@@ -214,15 +218,15 @@ class PasswordChange {
   int cost() const { return call_.options().password_cost; }
 
   Call& call_;
-  Request& request_;
+  const Request& request_;
   MemoryShare queue_memory_;
 };
 
-void UserAdd(Call& call, pb::AuthUserAddRequest& request) {
+void UserAdd(Call& call, const pb::AuthUserAddRequest& request) {
   call.Own<PasswordChange<pb::AuthUserAddRequest, pb::AuthUserAddResponse>>(&call, &request).Hash();
 }
 
-void UserChangePassword(Call& call, pb::AuthUserChangePasswordRequest& request) {
+void UserChangePassword(Call& call, const pb::AuthUserChangePasswordRequest& request) {
   using Steps =
       PasswordChange<pb::AuthUserChangePasswordRequest, pb::AuthUserChangePasswordResponse>;
   call.Own<Steps>(&call, &request).Hash();
@@ -383,15 +387,15 @@ void RoleList(Call& call, const pb::AuthRoleListRequest&) {
 
 void RegisterAuthService(const CallRegistry& calls) {
   using enum Method;
-  calls.Add(kAuthenticate, Authenticate, {.audit = AuditAuthenticate});
+  calls.Add(kAuthenticate, Authenticate, {.audit = AuditAuthenticate, .wipe = WipeRequest});
   calls.Add(kAuthEnable, AuthEnable, {.audit = AuditWithoutDetails});
   calls.Add(kAuthDisable, AuthDisable, {.audit = AuditWithoutDetails});
   calls.Add(kAuthStatus, AuthStatus);
-  calls.Add(kUserAdd, UserAdd, {.audit = AuditUserName});
+  calls.Add(kUserAdd, UserAdd, {.audit = AuditUserName, .wipe = WipeRequest});
   calls.Add(kUserGet, UserGet);
   calls.Add(kUserList, UserList);
   calls.Add(kUserDelete, UserDelete, {.audit = AuditUserName});
-  calls.Add(kUserChangePassword, UserChangePassword, {.audit = AuditUserName});
+  calls.Add(kUserChangePassword, UserChangePassword, {.audit = AuditUserName, .wipe = WipeRequest});
   calls.Add(kUserGrantRole, UserGrantRole, {.audit = AuditUserGrantRole});
   calls.Add(kUserRevokeRole, UserRevokeRole, {.audit = AuditUserRevokeRole});
   calls.Add(kRoleAdd, RoleAdd, {.audit = AuditRoleAdd});
