@@ -171,9 +171,11 @@ void AuditDetails::AddUrls(absl::string_view name,
 }
 
 AuditOutcome CallAuditOutcome(const absl::Status& status, bool started) {
-  // etcd reports these two denials as INVALID_ARGUMENT.
-  if (const std::optional<etcd::Error> error = etcd::ErrorOf(status);
-      error == etcd::Error::kAuthFailed || error == etcd::Error::kUserEmpty) {
+  // etcd reports these two denials as INVALID_ARGUMENT. If a session has stored the second one, the
+  // request itself has named an empty user.
+  const std::optional<etcd::Error> error = etcd::ErrorOf(status);
+  if (error == etcd::Error::kAuthFailed ||
+      (error == etcd::Error::kUserEmpty && !rpc::OutcomeOf(status).is_stored)) {
     return AuditOutcome::kDenied;
   }
   if (started && !status.ok() && rpc::OutcomeOf(status).execution == rpc::Execution::kUnknown) {
