@@ -340,11 +340,14 @@ void WriteSubmitter::Propose() {
   const MonotonicTime deadline =
       is_audited ? call_.deadline().start_time() + call_.options().request_timeout
                  : call_.deadline().value();
+  // A write may be proposed more than once, so each proposal gets a copy of the handler.
+  auto late_handler = is_audited      ? range_deletes_.MakeLateHandler(call_)
+                      : late_handler_ ? std::make_unique<group::LateResultHandler>(*late_handler_)
+                                      : nullptr;
   call_.backend().ProposeWithOptions(
       std::move(command), deadline,
       [this](group::ProposeOutcome outcome) { OnOutcome(std::move(outcome)); },
-      {.late_handler = is_audited ? range_deletes_.MakeLateHandler(call_) : nullptr,
-       .executor = &call_.loop_environment().executor});
+      {.late_handler = std::move(late_handler), .executor = &call_.loop_environment().executor});
 }
 
 void WriteSubmitter::Fail(const absl::Status& status) {
@@ -380,7 +383,8 @@ void WriteSubmitter::OnOutcome(group::ProposeOutcome&& outcome) {
     request_ = std::move(*outcome.result.unexecuted_request);
     return RunFrom(Stage::kConsultShards);
   }
-  // The request ID and the session apply only to this write, but the RPC may propose more writes.
+  // These settings apply only to this write, but the RPC may propose more writes.
+  late_handler_.reset();
   header_.request_id.clear();
   const bool is_in_session = ExchangeSession(std::nullopt).has_value();
   if (outcome.failure != group::Failure::kNone) return FailWith(outcome.failure);

@@ -58,6 +58,11 @@ class WriteSubmitter {
     range_deletes_ = RangeDeleteAudit(&request);
   }
 
+  // Makes `handler` receive the result of the next write if that is applied after it has failed.
+  void SetLateResultHandler(group::LateResultHandler handler) {
+    late_handler_ = std::make_unique<group::LateResultHandler>(std::move(handler));
+  }
+
   // Proposes `request`, unless an alarm blocks it or the caller lacks permission. The local state
   // may be stale, so a failed check is repeated after a linearizable read. The write is rejected
   // only if the check fails again. Once a write of the RPC has passed these checks, the later ones
@@ -136,6 +141,7 @@ class WriteSubmitter {
   Call& call_;
   WriteCallback then_;  // Null unless a write is pending.
   RangeDeleteAudit range_deletes_;
+  std::unique_ptr<group::LateResultHandler> late_handler_;
   std::optional<kv::Request> request_;  // Moved into the command by Propose().
   kv::CommandHeader header_;
   Stage stage_ = Stage::kAdmit;

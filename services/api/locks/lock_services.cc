@@ -60,6 +60,26 @@ watch::WatchRequest WatchForDeletion(std::string key, kv::Revision start_revisio
   return {.key = std::move(key), .start_revision = start_revision, .include_puts = false};
 }
 
+// Returns a handler that deletes `key` if the write that creates it is applied only after its call
+// has failed. A key that existed before that write belongs to another call, and stays.
+group::LateResultHandler WithdrawIfCreatedLate(const Call& call, const std::string& key) {
+  constexpr size_t kOverheadBytes = 256;
+  const auto withdraw = [key, &backend = call.backend(), self = call.environment().self,
+                         timeout =
+                             call.options().request_timeout](const group::ProposeOutcome& late) {
+    const kv::Result& result = late.result;
+    const auto* txn = std::get_if<kv::TxnResponse>(&result.response);
+    if (result.error != kv::Error::kNone || result.is_duplicate || txn == nullptr ||
+        !txn->succeeded)
+      return;
+    const kv::KeyValue own_key{
+        .key = key, .create_revision = result.revision, .mod_revision = result.revision};
+    backend.Propose({TxnToWithdraw(own_key), {.member = self}}, backend.Now() + timeout,
+                    [](const group::ProposeOutcome&) {});
+  };
+  return {.done = withdraw, .bytes = kOverheadBytes + key.size()};
+}
+
 // --- Lock and Campaign ---------------------------------------------------------------------------
 
 // Joins the queue of candidates for a lock or an election, and waits until it is first. The steps
@@ -166,6 +186,7 @@ class Candidate {
     RequireWholeQueue(call_, candidates_, txn);
 
     call_.writer().ExchangeSession(session_);
+    call_.writer().SetLateResultHandler(WithdrawIfCreatedLate(call_, own_key_.key));
     call_.Write(std::move(txn), [this](const absl::StatusOr<kv::Result>& result) {
       if (!result.ok()) return call_.Fail(result.status());
       // Every attempt has its own sequence number, so a stored result belongs to some other write.

@@ -143,6 +143,28 @@ TEST_F(LockServiceTest, FailureOfDelayedRequestDoesNotReleaseLock) {
   EXPECT_TRUE(HasKey("l/1"));
 }
 
+TEST_F(LockServiceTest, KeyThatIsWrittenAfterCallHasFailedIsDeleted) {
+  ASSERT_EQ(Lock(1)->Wait(), "OK");
+  harness.node.FailWith(group::Failure::kTimeout);
+  EXPECT_THAT(Lock(2)->Wait(), StartsWith("14 "));
+  harness.node.FailWith(group::Failure::kNone);
+  const kv::Revision before = harness.node.View()->revision();
+  harness.node.ApplyLate();
+  EXPECT_TRUE(AwaitKey("l/2", false));
+  EXPECT_EQ(harness.node.View()->revision(), before + 2) << "the key was written and deleted";
+}
+
+TEST_F(LockServiceTest, LateWriteLeavesKeyOfOtherCallWithSameLease) {
+  ASSERT_EQ(Lock(1)->Wait(), "OK");
+  harness.node.FailWith(group::Failure::kTimeout);
+  EXPECT_THAT(Lock(2)->Wait(), StartsWith("14 "));
+  harness.node.FailWith(group::Failure::kNone);
+  harness.node.Apply(kv::PutRequest{.key = "l/2", .lease = 2});
+  harness.node.ApplyLate();
+  ASSERT_EQ(Lock(1)->Wait(), "OK");  // Follows any write that the late result has caused.
+  EXPECT_TRUE(HasKey("l/2"));
+}
+
 TEST_F(LockServiceTest, KeyOfCanceledWaiterIsDeletedOnceClusterRecovers) {
   ASSERT_EQ(Lock(1)->Wait(), "OK");
   const auto canceled_waiter = Lock(2);
