@@ -59,7 +59,7 @@ peers::PeerAdmission::Party Node::HelloFor(NodeId peer) const {
 // one of the two nodes restarts or no longer admits the other. Apart from MaybeReportPeerDown(),
 // the only sign that a peer is unreachable is therefore that it stops responding.
 void Node::ShakeHands(Node& callee) {
-  using Verdict = peers::PeerAdmission::Verdict;
+  using Admission = peers::PeerAdmission::Verdict;
   cluster::MembershipTracker& membership = *volatile_state_->membership;
   VolatileState& remote = *callee.volatile_state_;
   peers::PeerAdmission::Party hello = HelloFor(callee.id());
@@ -67,12 +67,12 @@ void Node::ShakeHands(Node& callee) {
   if (!remote.membership->AcceptIdentity(id(), hello.identity)) return;
   if (IsInjected(Bug::kRejectNewerMembers)) hello.identity = {};
   const bool was_known = remote.admission.peers().contains(id());
-  const Verdict verdict = remote.admission.Admit(response, hello);
-  if (verdict == Verdict::kRemoved) {
+  const Admission verdict = remote.admission.Admit(response, hello);
+  if (verdict == Admission::kRemoved) {
     world_.coverage.Hit(CoveragePoint::kRemovalReportedByPeer);
     return membership.OnLinkChanged(callee.id(), absl::NotFoundError("removed"));
   }
-  if (verdict != Verdict::kAdmitted || !membership.AcceptIdentity(callee.id(), response.identity))
+  if (verdict != Admission::kAdmitted || !membership.AcceptIdentity(callee.id(), response.identity))
     return;
   if (!was_known) world_.coverage.Hit(CoveragePoint::kNewerMemberAdmitted);
   world_.Record(id(), "connect", {{"peer", callee.id().value()}});
