@@ -72,7 +72,10 @@ LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks cal
           {deps.state, [this] { return deps_.status_cache->Read(Now()); }, callbacks_.fetch_value,
            std::bind_front(&LocalMember::RebuildState, this), deps.logger, deps.clock,
            callbacks_.wait, deps.log, [this](Slot slot) { group_.RepairLog(slot); },
-           callbacks_.readers, callbacks_.repair_files}),
+           callbacks_.readers, callbacks_.repair_files,
+           [this, timeout = options.election_timeout](NodeId peer) {
+             MoveLeader(peer, Now() + timeout, [](TransferOutcome) {});
+           }}),
       repair_worker_(deps.workers->New(group::WorkerKind::kRepair)),
       group_(options.group,
              {deps.workers, deps.log, deps.state, this, deps.metrics, deps.logger, deps.clock},

@@ -259,7 +259,7 @@ void Repairer::MaybeRebuild(const std::shared_ptr<group::State>& state) {
   const Slot slot = rebuild_slot_ ? rebuild_slot_ : status.chosen;
   rebuild_slot_ = status.chosen;
   // Clients can move to any intact voter, but only a verified voter is a source for the new state.
-  bool has_intact_peer = false;
+  NodeId intact_peer;
   bool has_source = false;
   // Damaged members rebuild in the order of their IDs, so that only one of them is down at a time.
   bool is_next = true;
@@ -275,7 +275,7 @@ void Repairer::MaybeRebuild(const std::shared_ptr<group::State>& state) {
     is_next &= !peer->is_state_damaged || member.id > status.self;
     if (member.non_voting) continue;
     ++other_live_voters;
-    has_intact_peer |= !peer->is_state_damaged;
+    if (!peer->is_state_damaged) intact_peer = member.id;
     has_source |= !peer->is_state_damaged && peer->is_verified;
   }
   const MonotonicTime now = deps_.clock->Monotonic();
@@ -284,7 +284,7 @@ void Repairer::MaybeRebuild(const std::shared_ptr<group::State>& state) {
   {
     absl::MutexLock lock(&mutex_);
     const bool was_draining = totals_.is_draining;
-    totals_.is_draining = has_intact_peer || has_state_failed_;
+    totals_.is_draining = intact_peer || has_state_failed_;
     // Wait for the next poll, so that balancers get one interval to move their calls.
     if (!was_draining) {
       drain_.Begin(deps_.readers(), now);
@@ -295,6 +295,8 @@ void Repairer::MaybeRebuild(const std::shared_ptr<group::State>& state) {
   const bool is_drained = drain_.IsComplete(deps_.readers(), now);
   // With two voters, waiting would never avoid the outage.
   const bool can_restart = other_live_voters >= std::min(voters / 2 + 1, other_voters);
+  // The missing voter may need a snapshot. Only the leader sends those, and this one's are damaged.
+  if (intact_peer && !can_restart && status.leader == status.self) deps_.move_leader(intact_peer);
   const bool is_safe = has_source && is_next && can_restart && now >= min_rebuild_time_;
   // A failed state applies nothing, so waiting for a source gains nothing. Such a member waits only
   // for its clients, and not even for them if the other voters lack a quorum.

@@ -21,6 +21,7 @@
 //   OnStateFailed()     The applier has stopped (group::Host::OnStateFailure()).
 //   CopyValue()         A peer needs a value, or is about to discard its own state.
 //   Deps::repair_log    The repairer asks the group to rewrite or discard a part of the log.
+//   Deps::move_leader   The repairer asks a damaged leader to let an intact member lead.
 //   Deps::rebuild       The repairer asks the member to restart without its state.
 //
 // Thread safety: RunOnce() must be called from one thread. The other methods are thread-safe.
@@ -77,6 +78,8 @@ class Repairer final : public kv::DamageHandler {
     std::function<void(Slot discard_through)> repair_log = nullptr;  // See Group::RepairLog().
     std::function<Readers()> readers = [] { return Readers(); };     // Must not block.
     FileRepair repair_files = [] { return 0; };
+    // Starts a transfer of leadership to a peer. Does nothing unless this member is the leader.
+    std::function<void(NodeId)> move_leader = [](NodeId) {};
   };
 
   Repairer(const Options& options, Deps deps);
