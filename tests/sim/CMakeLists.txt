@@ -96,3 +96,8 @@ synod_sim_test(sim_schedule_late-view synod-sim --seed 765381155919 --coverage
   --schedule ${CMAKE_CURRENT_SOURCE_DIR}/schedules/late-view.txt
   PROPERTIES PASS_REGULAR_EXPRESSION "[1-9][0-9]*  view arrived over a second after its node died"
     FAIL_REGULAR_EXPRESSION FAILED)
+
+synod_sim_test(sim_schedule_damaged-leader synod-sim --seed 561658895306
+  --schedule ${CMAKE_CURRENT_SOURCE_DIR}/schedules/damaged-leader.txt)
+synod_sim_test(sim_schedule_unreadable-control-file synod-sim --seed 561658897647
+  --schedule ${CMAKE_CURRENT_SOURCE_DIR}/schedules/unreadable-control-file.txt)

@@ -100,6 +100,9 @@ absl::Status StateDirectories::RepairControlFile(absl::string_view second_copy,
     ASSIGN_OR_RETURN(const bool is_second_empty, IsEmpty(1));
     if (!is_first_empty && !is_second_empty)
       return read_error.ok() ? ControlFileError("missing or damaged") : read_error;
+    // The read may succeed later, so even an empty first directory makes the guess too uncertain.
+    if (!read_error.ok() && !is_second_empty && !absl::IsNotFound(env_->List(Path(0)).status()))
+      return read_error;
     active_index_ = is_second_empty ? 0 : 1;
     incoming_.reset();
   }

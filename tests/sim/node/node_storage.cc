@@ -108,6 +108,8 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenState(const std::
   const absl::Cleanup resume_errors = [this, errors = disk_.SetReadErrors({})] {
     disk_.SetReadErrors(errors);
   };
+  // A real engine creates its directory at once. This one has no files until its first flush.
+  if (!is_read_only) RETURN_IF_ERROR(disk_.CreateDirs(dir));
   auto engine = FaultyEngine::Open(world_, engine_disk_, dir);
   if (!engine.ok()) return engine.status();
   if (options_.expects_damage) (*engine)->set_device(&disk_);
