@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "absl/cleanup/cleanup.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/replication/cluster/membership/identity.h"
 #include "services/replication/cluster/snapshot/state_recovery.h"
@@ -84,9 +85,13 @@ absl::Status NodeStorage::LoadState(OpenedStorage& opened) {
 }
 
 absl::Status NodeStorage::OpenDirectories(OpenedStorage& opened) {
+  const uint64_t passing_errors = disk_.num_failed_reads();
   auto directories = storage::StateDirectories::Open(&disk_, kDataDir);
-  if (absl::IsDataLoss(directories.status())) {
-    // Simulate an operator who follows the instructions in the error message.
+  const bool has_bad_sector =
+      IsDeviceError(directories.status()) && disk_.num_failed_reads() == passing_errors;
+  if (absl::IsDataLoss(directories.status()) || has_bad_sector) {
+    // Simulate an operator who follows the instructions in the error message, or who replaces the
+    // state because a read error persists.
     coverage_.Hit(CoveragePoint::kStateControlFileCorrupted);
     state_lost_ = true;
     WipeState();
