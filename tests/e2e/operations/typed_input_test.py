@@ -128,6 +128,16 @@ class ConfigurationTest(ProgramTestCase):
                       self.run_program("synodctl", "backup", "list", "s3://bucket",
                                        environment=environment, code=1))
 
+    def test_container_credentials_are_not_fetched_over_plain_http_from_any_host(self):
+        # 0.0.0.0 is not a loopback address, but a request to it would not leave this machine.
+        address = free_address()
+        url = f"http://0.0.0.0:{address.rpartition(':')[2]}/credentials"
+        environment = {"AWS_CONTAINER_CREDENTIALS_FULL_URI": url, "HOME": str(self.directory),
+                       "AWS_EC2_METADATA_DISABLED": "true", "AWS_ENDPOINT_URL": f"http://{address}"}
+        self.assertIn("must use https://, or http:// with a loopback or link-local address",
+                      self.run_program("synodctl", "backup", "list", "s3://bucket",
+                                       environment=environment, code=1))
+
 
 class ClusterTest(ProgramTestCase):
     @classmethod
