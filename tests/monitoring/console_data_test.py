@@ -214,6 +214,21 @@ class DataPageTest(PageTestCase):
             self.search(text)
             self.expect("#value", "server")
 
+    def test_reload_keeps_key_that_was_opened_after_search_for_one_key(self):
+        self.start("--console-data")
+        self.put_all(["solo"])
+        self.put_with_lease(_LEASE, "leased")
+        self.open_page()
+        self.expect("#tree", "solo")
+        self.search("solo")
+        self.expect("#data.one-key #key-name code", "^solo$")
+        self.click("#leases summary")
+        self.follow("#leases", "leased")
+        self.expect("#key-name code", "^leased$")
+        self.browser.reload()
+        # The class appears once the page has learned that the search matches only one key.
+        self.expect("#data.one-key #key-name code", "^leased$")
+
     def test_describes_deletions_long_names_and_colons(self):
         self.start("--console-data")
         long_key = "a" + "é" * 300 + "z"
