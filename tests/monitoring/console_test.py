@@ -157,7 +157,9 @@ class ConsoleTest(PageTestCase):
         self.browser.click("#pools a:nth-child(3)")
         self.expect("#pools [aria-current=true]", "^s1")
         self.browser.click("#state-link")
-        self.expect("body", '"pool": "default/s1"')
+        # The state of the whole cluster names this pool too, but not at its top level.
+        self.expect("pre", r"^\{.*\}$")
+        self.assertEqual(json.loads(self.browser.text("pre"))["pool"], "default/s1")
 
     def test_backend_has_no_share_as_soon_as_its_state_changes(self):
         self.start(["n1", "n2", "n3"], "--console-controls", "--policy=round_robin",
@@ -176,6 +178,18 @@ class ConsoleTest(PageTestCase):
                 (entry := self.shares()[node.name])[0] != "ready" and entry))
             self.assertEqual(shown[1:], ("0%", "0%"))
             resume()
+
+    def test_chart_shows_errors_as_soon_as_the_total_does(self):
+        self.start(["n1"])
+        self.expect("#errors", "No errors")
+        # Keeps the page from receiving newer samples, as between two of them.
+        self.browser.evaluate("""void (window.fetch = (original => (url, options) =>
+            url.startsWith('history') ? Promise.reject(new Error()) : original(url, options)
+            )(window.fetch))""")
+        self.nodes["n1"].kill()
+        self.start_reads("key")
+        self.expect("#summary", r"Errors per second [\d.]*[1-9]")
+        self.assertNotIn("No errors", self.browser.text("#errors"))
 
     def test_names_the_cause_and_links_to_its_runbook(self):
         self.start(["n1"], "--console-controls")
