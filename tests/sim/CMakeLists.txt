@@ -50,7 +50,7 @@ function(synod_sim_test name program)
     COMMAND ${program} ${ARGN})
 endfunction()
 
-synod_sim_test(sim_corruption_matrix synod-corruption-matrix)
+synod_sim_test(sim_corruption_matrix synod-corruption-matrix LABELS release)
 # Injects a bug that treats unreadable log records as if they had never been written. The corruption
 # matrix must report the result as unsafe.
 synod_sim_test(sim_corruption_matrix_injected synod-corruption-matrix --forget --until-failure
@@ -99,5 +99,7 @@ synod_sim_test(sim_schedule_late-view synod-sim --seed 765381155919 --coverage
 
 synod_sim_test(sim_schedule_damaged-leader synod-sim --seed 561658895306
   --schedule ${CMAKE_CURRENT_SOURCE_DIR}/schedules/damaged-leader.txt)
+synod_sim_test(sim_schedule_only-empty-voter-intact synod-sim --seed 73999444741
+  --schedule ${CMAKE_CURRENT_SOURCE_DIR}/schedules/only-empty-voter-intact.txt)
 synod_sim_test(sim_schedule_unreadable-control-file synod-sim --seed 561658897647
   --schedule ${CMAKE_CURRENT_SOURCE_DIR}/schedules/unreadable-control-file.txt)

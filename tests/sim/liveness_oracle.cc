@@ -88,10 +88,11 @@ bool LivenessOracle::IsStranded(const Node& node) const {
 }
 
 bool LivenessOracle::CanRegainState(const Node& node) const {
+  // A member that has applied nothing has no snapshot to offer.
+  const Slot min_slot = std::max({node.applied(), node.truncated_through(), Slot(1)});
   return std::ranges::any_of(nodes_, [&](const auto& peer) {
     return MustConverge(*peer) && peer->HasJoined() && IsHealthyVoter(peer->id()) &&
-           !peer->NeedsNewState() && !IsStranded(*peer) &&
-           peer->applied() >= std::max(node.applied(), node.truncated_through());
+           !peer->NeedsNewState() && !IsStranded(*peer) && peer->applied() >= min_slot;
   });
 }
 
