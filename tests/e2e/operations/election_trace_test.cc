@@ -9,6 +9,7 @@
 #include <utility>
 #include <vector>
 
+#include "absl/strings/match.h"
 #include "absl/time/clock.h"
 #include "synod/cluster/v1/cluster.grpc.pb.h"
 #include "tests/e2e/support/cluster.h"
@@ -38,8 +39,13 @@ TEST(ElectionTraceTest, ShowsRecoveryOfUndecidedSlot) {
     const testing::TempDir directory;
     const testing::Process put(
         cluster.CtlCommand(Program("synodctl"), 1, {"put", "k", "undecided"}), directory / "put");
-    EXPECT_TRUE(testing::Await(
-        kTimeout, [&] { return cluster.WasDiskFaultHit(2) && cluster.WasDiskFaultHit(3); }));
+    // The blocked syncs may belong to an earlier slot, such as a time mark. The leader sends a
+    // proposal before it logs its own vote.
+    const std::string segment = cluster.data_dir(1) + "/log/segment-0000000000000001.log";
+    EXPECT_TRUE(testing::Await(kTimeout, [&] {
+      return cluster.WasDiskFaultHit(2) && cluster.WasDiskFaultHit(3) &&
+             absl::StrContains(testing::ReadFile(segment), "undecided");
+    }));
     cluster.KillNode(1);
   }
   for (const int node : {2, 3}) cluster.SetDiskFault(node, "");
