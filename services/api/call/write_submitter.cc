@@ -210,6 +210,7 @@ absl::Status WriteSubmitter::ProbeAndCheckValues(const kv::ReadView& view, kv::R
   const auto [error, key] = kv::ProbeWrite(view, *request_, limits.is_cancelled);
   if (error == kv::Error::kNone) return CheckValues(view, limits);
   // An earlier attempt may still be in flight, so the error must not be marked as stored.
+  if (error == kv::Error::kReadFailed) return ToStatus(error);
   return error == kv::Error::kCancelled ? absl::CancelledError() : UnwritableError(key);
 }
 
@@ -221,6 +222,7 @@ absl::Status WriteSubmitter::CheckValues(const kv::ReadView& view, kv::ReadLimit
   limits.lost_key = &lost_key;
   auto [error, checks] = kv::CheckValues(view, values, limits);
   if (error == kv::Error::kCancelled) return absl::CancelledError();
+  if (error == kv::Error::kReadFailed) return ToStatus(error);
   if (error != kv::Error::kNone) return UnreadableError(lost_key);
   header_.value_checks = std::move(checks);
   return absl::OkStatus();

@@ -385,6 +385,7 @@ void WatchService::OnPieceRead(WatchStream& stream, kv::ReadResult<std::string> 
   state.is_reading_piece = false;
   if (piece.error == kv::Error::kUnreadable)
     return End(stream, UnreadableError(revision.lost_key()));
+  if (piece.error == kv::Error::kReadFailed) return End(stream, ToStatus(piece.error));
   if (piece.error == kv::Error::kNone) {
     RecordLoad(stream,
                {.calls = revision.is_done() ? 1 : 0, .response_bytes = piece.response.size()},
@@ -544,7 +545,7 @@ void WatchService::RunOnce() {
     case watch::Hub::RunResult::kMore:
       return Wake();
     case watch::Hub::RunResult::kUnreadable:
-      return EndAll(ToStatus(kv::Error::kUnreadable));
+      return EndAll(ToStatus(hub_.read_error()));
   }
 }
 

@@ -139,6 +139,11 @@ absl::Status ToStatus(kv::Error error) {
               "exhausted; read the keys to see its effect"};
     case kv::Error::kUnreadable:
       return UnreadableError({});
+    case kv::Error::kReadFailed:
+      return NotExecuted(Reason::kUnavailable,
+                         {kUnavailable,
+                          "synod: this member cannot read its data at the moment; its log has the "
+                          "cause; retry, or use another member"});
     case kv::Error::kResponseUnreadable:
       return UnreadableResponseError({});
     case kv::Error::kRequestIdInUse:

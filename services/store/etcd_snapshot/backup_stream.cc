@@ -34,7 +34,7 @@ absl::Status ToStatus(kv::Error error) {
   if (error == kv::Error::kCancelled) return absl::CancelledError("snapshot canceled");
   if (error == kv::Error::kCompacted || error == kv::Error::kFutureRevision)
     return absl::OutOfRangeError("the store does not have the requested revision");
-  return absl::DataLossError("cannot read the local store");
+  return kv::ToReadStatus(error);
 }
 
 // Keys that were written in different shards can have the same revision and sub-revision. While the

@@ -71,7 +71,7 @@ ReadResult<ValueChecks> CheckValues(const ReadView& view, const ValueDependencie
     const Revision revision = std::min(sort->revision, view.revision());
     const Error error = read({.key = sort->key, .range_end = sort->range_end, .revision = revision},
                              [](const KeyValueView&) {});
-    if (error == Error::kUnreadable || error == Error::kCancelled) return {error, {}};
+    if (IsStorageError(error) || error == Error::kCancelled) return {error, {}};
   }
   return {Error::kNone, std::move(checks)};
 }

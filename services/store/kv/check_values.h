@@ -13,7 +13,7 @@
 
 namespace synod::kv {
 
-// Returns CommandHeader::value_checks. Fails with kCancelled, or with kUnreadable if a value is
+// Returns CommandHeader::value_checks. Fails with kCancelled, or with a storage error if a value is
 // lost. The transaction must then not be proposed.
 ReadResult<ValueChecks> CheckValues(const ReadView& view, const ValueDependencies& dependencies,
                                     ReadLimits limits);

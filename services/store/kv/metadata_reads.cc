@@ -10,7 +10,7 @@
 namespace synod::kv {
 
 ReadResult<std::optional<Result>> FindRetryResult(const ReadView& view, const Command& command) {
-  if (!view.is_readable()) return {Error::kUnreadable, {}};
+  if (!view.is_readable()) return {view.open_error(), {}};
   auto retry = FindRetryResult(view.versions(), view.auth(), view.revision(), command);
   if (!retry.ok()) return {view.ToReadError(retry.status()), {}};
   const shardpb::ShardState* const shard = view.shard_state();

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "common/base/io_error.h"
+#include "services/storage/media.h"
 #include "services/store/kv/mvcc/format.h"
 
 namespace synod::kv {
@@ -16,7 +17,7 @@ ReadResult<RangeResponse> ReadView::Range(const RangeRequest& request, ReadLimit
 }
 
 ReadResult<ChangeCursor> ReadView::Changes(const ChangeCursor& from, ChangeReader& reader) const {
-  if (!is_readable()) return {Error::kUnreadable, {}};
+  if (!is_readable()) return {open_error(), {}};
   return ToReadResult(WalkChanges(versions(), from, revision(), compact_revision(), reader));
 }
 
@@ -24,8 +25,21 @@ Error ReadView::ToReadError(const absl::Status& status) const {
   DamageHandler* const handler = contents_.versions->damage_handler();
   const bool has_failed = absl::IsDataLoss(status) || IoErrorClassOf(status) != IoErrorClass::kNone;
   if (handler != nullptr && has_failed) handler->OnReadError(status);
+  return ClassifyReadError(status);
+}
+
+Error ClassifyReadError(const absl::Status& status) {
+  if (IoErrorClassOf(status) != IoErrorClass::kNone && !storage::IsCorruptOrUnreadable(status))
+    return Error::kReadFailed;
   if (absl::IsOutOfRange(status)) return Error::kCompacted;
   return absl::IsCancelled(status) ? Error::kCancelled : Error::kUnreadable;
+}
+
+absl::Status ToReadStatus(Error error) {
+  if (error != Error::kReadFailed) return absl::DataLossError("cannot read the local store");
+  return WithIoErrorClass(
+      absl::UnavailableError("a read of the local store failed; the member's log has the cause"),
+      IoErrorClass::kOther);
 }
 
 }  // namespace synod::kv

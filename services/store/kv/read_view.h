@@ -32,7 +32,12 @@ class ShardState;
 
 namespace synod::kv {
 
-// The result of a read. Storage failures are reported as kUnreadable.
+// Returns the error of a read that has failed with `status`.
+Error ClassifyReadError(const absl::Status& status);
+// Converts a storage error back to a status, which is DataLoss only if the data may be damaged.
+absl::Status ToReadStatus(Error error);
+
+// The result of a read. Storage failures are reported as kUnreadable or kReadFailed.
 template <class T>
 struct ReadResult {
   Error error = Error::kNone;
@@ -124,7 +129,8 @@ class ReadView {
   const Versions& versions() const { return *contents_.versions; }
   RevisionBounds bounds() const { return contents_.bounds; }
   // Returns false if the record with the applied slot and the revisions is missing or corrupt.
-  bool is_readable() const { return contents_.is_readable; }
+  bool is_readable() const { return contents_.open_error == Error::kNone; }
+  Error open_error() const { return contents_.open_error; }  // The error of every read, if any.
 
   // Translates the status of a failed read, and reports DataLoss to the DamageHandler.
   Error ToReadError(const absl::Status& status) const;
@@ -140,7 +146,7 @@ class ReadView {
     Slot applied{};
     RevisionBounds bounds{};
     ClusterVersion cluster_version{};
-    bool is_readable = false;
+    Error open_error = Error::kUnreadable;
     const AuthStore* auth = nullptr;
     const sharding::v1::ShardState* shard_state = nullptr;
     const EngineVersions* versions = nullptr;

@@ -10,7 +10,7 @@ namespace synod::kv {
 
 ReadResult<HashResponse> HashStore(const ReadView& view, Revision revision, ReadLimits limits,
                                    LostValues lost_values) {
-  if (!view.is_readable()) return {Error::kUnreadable, {}};
+  if (!view.is_readable()) return {view.open_error(), {}};
   if (revision <= 0) revision = view.revision();
   if (revision < view.compact_revision()) return {Error::kCompacted, {}};
   if (revision > view.revision()) return {Error::kFutureRevision, {}};
@@ -28,7 +28,7 @@ ReadResult<HashResponse> HashStore(const ReadView& view, Revision revision, Read
 }
 
 absl::StatusOr<uint64_t> ScrubValues(const ReadView& view, ScrubCursor& cursor) {
-  if (!view.is_readable()) return CorruptRecordError("state", kStateKey);
+  if (!view.is_readable()) return ToReadStatus(view.open_error());
   return ScrubValues(view.versions(), view.bounds(), cursor);
 }
 
@@ -38,7 +38,7 @@ absl::StatusOr<std::string> ReadVersion(const ReadView& view, const VersionId& i
 
 Error WalkReadableKeys(const ReadView& view, const Span& span, Revision revision,
                        VersionVisitor visit, IsCancelled is_cancelled, SkippedKeys* skipped) {
-  if (!view.is_readable()) return Error::kUnreadable;
+  if (!view.is_readable()) return view.open_error();
   const Error error = CheckRevision({.revision = revision}, view.bounds());
   if (error != Error::kNone) return error;
   const ReadOptions options{revision < view.revision() ? ReadBoundAfter(revision) : kNewest};

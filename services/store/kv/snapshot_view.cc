@@ -112,7 +112,7 @@ void SetDefaultRevision(Revision revision, TxnRequest& txn) {
 class SnapshotView final : public ReadView {
  public:
   SnapshotView(std::shared_ptr<const storage::EngineReader> snapshot, const State& state,
-               bool has_state, const MemoryState& memory,
+               const absl::Status& open_status, const MemoryState& memory,
                std::shared_ptr<const std::atomic<Revision>> dropped_revision)
       : snapshot_(std::move(snapshot)),
         buckets_(memory.buckets),
@@ -128,18 +128,18 @@ class SnapshotView final : public ReadView {
     set_contents({.applied = state.applied,
                   .bounds = {state.revision, state.compact_revision},
                   .cluster_version = memory.cluster_version,
-                  .is_readable = has_state,
+                  .open_error = open_status.ok() ? Error::kNone : ClassifyReadError(open_status),
                   .auth = memory.auth.get(),
                   .shard_state = memory.shard == nullptr ? nullptr : &memory.shard->state(),
                   .versions = &versions_});
     versions_.set_damage_handler(memory.damage_handler);
     if (shard_ != nullptr) versions_.set_ownership(&shard_->ownership());
-    if (!is_readable()) ToReadError(CorruptRecordError("state", kStateKey));
+    if (!is_readable()) ToReadError(open_status);
   }
 
   Error ReadVersions(ReadLimits limits,
                      absl::FunctionRef<absl::Status(const Versions&)> read) const override {
-    if (!is_readable()) return Error::kUnreadable;
+    if (!is_readable()) return open_error();
     const absl::Status status = read(CancellableVersions(versions_, limits));
     return status.ok() ? Error::kNone : ToReadError(status);
   }
@@ -172,7 +172,7 @@ class SnapshotView final : public ReadView {
 
   ReadResult<TxnResponse> TxnAt(Revision read_revision, const TxnRequest& request,
                                 ReadLimits limits) const override {
-    if (!is_readable()) return {Error::kUnreadable, {}};
+    if (!is_readable()) return {open_error(), {}};
     if (read_revision < compact_revision()) return {Error::kCompacted, {}};
     if (read_revision > revision()) return {Error::kFutureRevision, {}};
     const CancellableVersions versions(versions_, limits);
@@ -205,7 +205,7 @@ class SnapshotView final : public ReadView {
 
  private:
   Error CheckCanServe(const RangeRequest& request) const {
-    return is_readable() ? CheckRevision(request, bounds()) : Error::kUnreadable;
+    return is_readable() ? CheckRevision(request, bounds()) : open_error();
   }
 
   template <class T>
@@ -236,10 +236,12 @@ std::shared_ptr<const ReadView> OpenView(
   std::string bytes;
   const absl::StatusOr<bool> found = snapshot->Get(storage::Column::kMeta, kStateKey, &bytes);
   State state;
-  const bool is_readable = found.ok() && *found && DecodeState(bytes, &state);
+  absl::Status status = found.status();
+  if (found.ok() && !(*found && DecodeState(bytes, &state)))
+    status = CorruptRecordError("state", kStateKey);
   const MemoryState& memory = state.batch_number == next.batch ? next : newest;
-  return std::make_shared<SnapshotView>(std::move(snapshot), is_readable ? state : State(),
-                                        is_readable, memory, std::move(dropped_revision));
+  return std::make_shared<SnapshotView>(std::move(snapshot), status.ok() ? state : State(), status,
+                                        memory, std::move(dropped_revision));
 }
 
 }  // namespace synod::kv

@@ -96,7 +96,8 @@ class MvccStateMachine final : public StateMachine {
 
   std::shared_ptr<const ReadView> View() const override {
     absl::MutexLock lock(&mutex_);
-    if (view_ == nullptr) view_ = OpenView(engine_, newest_state_, next_state_, dropped_revision_);
+    if (view_ == nullptr || view_->open_error() == Error::kReadFailed)
+      view_ = OpenView(engine_, newest_state_, next_state_, dropped_revision_);
     return view_;
   }
 
@@ -173,7 +174,7 @@ class MvccStateMachine final : public StateMachine {
     }
     const ReadResult<HashResponse> result = HashStore(*view, 0, {[] { return false; }});
     if (result.error == Error::kNone) return result.response.hash;
-    return absl::DataLossError("cannot read the store");
+    return ToReadStatus(result.error);
   }
 
  private:

@@ -303,7 +303,10 @@ bool Hub::ReadPage(WatcherGroup& group, const kv::ReadView& view, const PinnedHi
       CancelCompactedWatchers(group, first_readable, view.compact_revision());
     return true;
   }
-  if (error != kv::Error::kNone) return false;
+  if (error != kv::Error::kNone) {
+    read_error_ = error;
+    return false;
+  }
   if (!group.is_mid_revision()) Deliver(group);
   return true;
 }

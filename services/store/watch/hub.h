@@ -105,6 +105,7 @@ class Hub {
   //   - kIdle if there is no work until the store changes or one of the methods above is called.
   //   - kUnreadable if the store cannot be read. No further events will be delivered.
   RunResult RunOnce(const kv::ReadView& view, const PinnedHistory* pinned = nullptr);
+  kv::Error read_error() const { return read_error_; }  // The cause of the last kUnreadable.
 
   // Returns the lowest revision that a watcher has yet to read. Ignores the watchers that need a
   // revision below `first_readable`, because they will be canceled. Visits all watchers.
@@ -176,6 +177,7 @@ class Hub {
   WatcherPlacement PlacementOf(const Watcher& watcher, const kv::ReadView& view) const;
 
   kv::Revision current_revision_ = 0;  // Latest known store revision.
+  kv::Error read_error_ = kv::Error::kNone;
   WatcherGroup synced_group_;
   Lane normal_lane_;
   Lane throttled_lane_;

@@ -3,9 +3,11 @@
 #include <unistd.h>
 
 #include <string>
+#include <vector>
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "tests/e2e/support/client.h"
 #include "tests/e2e/support/cluster.h"
@@ -89,6 +91,46 @@ TEST_F(ReadErrorsTest, ScrubberRepairsValueAfterMediumError) {
   cluster.SetDiskFault(1, "medium read values-");
   cluster.StartNode(1);
   EXPECT_TRUE(AwaitLogText(cluster, 1, "repaired a damaged value"));
+}
+
+TEST_F(ReadErrorsTest, ShortageOfMemoryIsNotReportedAsDataLoss) {
+  Cluster cluster({.nodes = 1, .allow_sync_delays = true});
+  const std::string value(1000, 'v');
+  ASSERT_EQ(CodeAndMessage(Client(cluster.endpoint()).Put("key", value, kTimeout)), "0 ");
+  cluster.StopNodes();  // Writes the value to its file.
+  cluster.StartNode(1);
+  ASSERT_TRUE(cluster.AwaitAllReady(kTimeout));
+  const auto run = [&](std::vector<std::string> arguments) {
+    arguments.push_back("--command-timeout=1s");
+    return testing::RunToCompletion(cluster.CtlCommand(Program("synodctl"), 1, arguments),
+                                    kTimeout);
+  };
+
+  cluster.SetDiskFault(1, "starve read values-");
+  Client client(cluster.endpoint(1));
+  etcdserverpb::RangeResponse response;
+  EXPECT_EQ(client.Get("key", Read::kLinearizable, kTimeout, &response).error_code(),
+            grpc::UNAVAILABLE);
+  etcdserverpb::TxnRequest txn;
+  etcdserverpb::Compare& compare = *txn.add_compare();
+  compare.set_key("key");
+  compare.set_target(etcdserverpb::Compare::VALUE);
+  compare.set_value(value);
+  txn.add_success()->mutable_request_put()->set_key("other");
+  EXPECT_EQ(client.Call(&etcdserverpb::KV::Stub::Txn, txn, {kTimeout}).error_code(),
+            grpc::UNAVAILABLE);
+  EXPECT_EQ(
+      client
+          .Call(&etcdserverpb::Maintenance::Stub::HashKV, etcdserverpb::HashKVRequest(), {kTimeout})
+          .error_code(),
+      grpc::UNAVAILABLE);
+  const testing::TempDir directory;
+  EXPECT_THAT(run({"snapshot", "save", directory / "backup"}).error,
+              ::testing::HasSubstr("the member's log has the cause"));
+  EXPECT_TRUE(AwaitLogText(cluster, 1, "Cannot allocate memory"));
+
+  cluster.SetDiskFault(1, "");
+  EXPECT_EQ(run({"get", "key", "--print-value-only"}).output, value + "\n");
 }
 
 class NoSpaceTest : public ReadErrorsTest, public ::testing::WithParamInterface<const char*> {};

@@ -190,7 +190,7 @@ absl::StatusOr<kv::HashResponse> Node::HashStore(kv::Revision revision) const {
   if (!HasJoined()) return absl::UnavailableError("member is down");
   const auto hash =
       kv::HashStore(*volatile_state_->member->View(), revision, {[] { return false; }});
-  if (hash.error == kv::Error::kUnreadable) return absl::DataLossError("the store is damaged");
+  if (kv::IsStorageError(hash.error)) return kv::ToReadStatus(hash.error);
   if (hash.error != kv::Error::kNone) return absl::OutOfRangeError("revision is not available");
   world_.coverage.Hit(CoveragePoint::kStoreHashed);
   return hash.response;

@@ -197,7 +197,7 @@ void Node::ServeRead(const PendingRead& read) {
     read.done({Outcome::kRejected, {}, 0});
     return;
   }
-  if (result.error == kv::Error::kUnreadable && (has_damage() || HasReadFailed())) {
+  if (kv::IsStorageError(result.error) && (has_damage() || HasReadFailed())) {
     world_.coverage.Hit(CoveragePoint::kReadFoundDamage);
     if (!IsInjected(Bug::kHideLostValue)) return read.done({Outcome::kRejected, {}, 0});
     result.error = kv::Error::kNone;

@@ -9,6 +9,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/await_result.h"
+#include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/replication/cluster/maintenance/automatic_changes.h"
 #include "services/store/kv/alarms.h"
@@ -47,7 +48,8 @@ absl::StatusOr<kv::HashResponse> HashLatestRevision(Backend& backend,
       kv::HashStore(*view, view->revision(), {.is_cancelled = is_cancelled}, kv::LostValues::kOmit);
   if (result.error == kv::Error::kNone) return result.response;
   if (result.error == kv::Error::kCancelled) return absl::CancelledError("shutdown requested");
-  return absl::DataLossError("the initial corruption check cannot read the local store");
+  const absl::Status error = kv::ToReadStatus(result.error);
+  return WithMessage(error, absl::StrCat("initial corruption check: ", error.message()));
 }
 
 }  // namespace
@@ -238,7 +240,7 @@ absl::StatusOr<kv::HashResponse> HashStore(Backend& backend, kv::Revision revisi
     case kv::Error::kCancelled:
       return absl::CancelledError("hash request canceled");
     default:
-      return absl::DataLossError("failed to read the local store");
+      return kv::ToReadStatus(result.error);
   }
 }
 

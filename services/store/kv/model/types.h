@@ -516,7 +516,12 @@ enum class Error : uint8_t {
   kResponseUnreadable,  // the write was applied, but a value in its response is lost; never stored
   kWrongShard,          // this shard does not serve the request now (shard/placement.h)
   kStaleLeaseCheck,     // see CommandHeader::lease_check_slot; never stored
+  kReadFailed,          // reads only: an I/O error that says nothing about the data, such as ENOMEM
 };
+
+inline bool IsStorageError(Error error) {
+  return error == Error::kUnreadable || error == Error::kReadFailed;
+}
 
 // Returns true if a command with this result has had no effect, not even on deduplication, so that
 // its proposer can propose it again.
