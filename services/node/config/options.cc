@@ -150,9 +150,9 @@ void DefineMemberFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
             "lost; takes effect once");
   flags.Add("skip-damaged-values", &options.skip_damaged_values,
             "With --force-new-cluster, omit and log damaged keys and the slots that need them");
-  flags.Add("confirm-root-moved", &options.confirm_root_moved,
-            "Start the root of a sharded cluster although its previous client URLs are silent; "
-            "only if the original members have stopped");
+  flags.Add("confirm-root-moved=URLS", &options.stopped_root_urls,
+            "Previous client URLs of the root of a sharded cluster that are silent because the "
+            "original members have stopped (default: none)");
 
   flags.BeginGroup("Consensus and membership");
   flags.Add("heartbeat-interval=MS|DURATION", &options.heartbeat_interval,

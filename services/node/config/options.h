@@ -103,7 +103,7 @@ struct NodeOptions {
   bool join_existing = false;        // --initial-cluster-state=existing
   bool force_new_cluster = false;    // See force_new_cluster.h.
   bool skip_damaged_values = false;  // Has no effect without `force_new_cluster`.
-  bool confirm_root_moved = false;   // No member of the root runs at the URLs in the shard map.
+  std::string stopped_root_urls;     // A list of URLs at which no member of the root runs.
 
   // Limit on the members that stay non-voting (read replicas). The leader's value applies.
   int max_learners = 1;

@@ -140,8 +140,9 @@ void ShardVerifier::AwaitSilentOriginal(const shardpb::Shard& root, ShardCallbac
       local_.logger
           .Warn(
               "waiting for a response from the root's URL, because this member may be a copy; "
-              "if the root has moved here, restart with --confirm-root-moved")
-          .With("url", url);
+              "if the root has moved here, restart with this flag")
+          .With("url", url)
+          .With("flag", "--confirm-root-moved=" + absl::StrJoin(root.client_urls(), ","));
       return done(ShardUnavailableError(root.name()));
     }
     done(true);

@@ -12,6 +12,7 @@
 #include <thread>
 #include <vector>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "tests/e2e/sharding/calls.h"
 #include "tests/e2e/support/etcd.h"
@@ -309,13 +310,23 @@ TEST(ContradictionTest, OperatorConfirmsThatRootHasMovedFromSilentAddress) {
 
   const std::string address = testing::Loopback(testing::FreePorts(1)[0]);
   const testing::TempDir directory;
-  const testing::Process moved(
-      {{Program("synod-node"), "--name=n1", "--data-dir=" + root.data_dir(1),
-        "--listen-client-urls=http://" + address, "--listen-peer-urls=" + root.peer_url(1),
-        "--initial-advertise-peer-urls=" + root.peer_url(1),
-        "--initial-cluster=n1=" + root.peer_url(1), "--initial-cluster-token=e2e",
-        "--confirm-root-moved"}},
-      directory / "moved.log");
+  const auto confirm = [&](const std::string& url) {
+    return testing::Command{{Program("synod-node"), "--name=n1", "--data-dir=" + root.data_dir(1),
+                             "--listen-client-urls=http://" + address,
+                             "--listen-peer-urls=" + root.peer_url(1),
+                             "--initial-advertise-peer-urls=" + root.peer_url(1),
+                             "--initial-cluster=n1=" + root.peer_url(1),
+                             "--initial-cluster-token=e2e", "--confirm-root-moved=" + url}};
+  };
+  {
+    // The flag of an earlier move confirms nothing.
+    const testing::Process waiting(confirm("http://earlier.invalid:2379"), directory / "wait.log");
+    EXPECT_TRUE(testing::Await(kTimeout, [&] {
+      return absl::StrContains(testing::ReadFile(directory / "wait.log"),
+                               "--confirm-root-moved=" + root.client_url(1));
+    }));
+  }
+  const testing::Process moved(confirm(root.client_url(1)), directory / "moved.log");
   Endpoint endpoint = root.endpoint(1);
   endpoint.address = address;
   EXPECT_TRUE(
