@@ -18,6 +18,13 @@ void MergeConflict(const shardpb::Conflict& conflict, shardpb::CheckMoveResponse
   *result.add_conflicts() = conflict;
 }
 
+absl::Status HiddenMemberError(const shardpb::Status::Member& member) {
+  return absl::FailedPreconditionError(absl::StrCat(
+      "cannot observe the clients of member ", absl::CHexEscape(member.name()),
+      ", which is running but does not respond at its --advertise-client-urls; make it reachable "
+      "from the root, stop it, or use --force"));
+}
+
 }  // namespace
 
 void CollectConflicts(ShardCaller& caller, const shardpb::Shard& source,
@@ -38,6 +45,7 @@ void CollectConflicts(ShardCaller& caller, const shardpb::Shard& source,
         shardpb::CheckMoveResponse result;
         result.set_source(name);
         absl::Status error = ShardUnavailableError(name);
+        const shardpb::Status::Member* hidden_member = nullptr;
         for (int i = 0; i < status.members_size(); ++i) {
           if (responses[i].ok()) {
             for (const shardpb::Conflict& conflict : responses[i]->observe().conflicts())
@@ -45,9 +53,11 @@ void CollectConflicts(ShardCaller& caller, const shardpb::Shard& source,
           } else {
             error = responses[i].status();
             result.add_unobserved_members(status.members(i).name());
+            if (status.members(i).is_connected()) hidden_member = &status.members(i);
           }
         }
         if (result.unobserved_members_size() == status.members_size()) return done(error);
+        if (hidden_member != nullptr) return done(HiddenMemberError(*hidden_member));
         done(std::move(result));
       });
 }

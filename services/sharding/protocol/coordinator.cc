@@ -12,6 +12,8 @@ namespace synod::sharding {
 namespace {
 
 constexpr absl::Duration kObservationLifetime = absl::Seconds(10);  // See ObserveRequest.
+// The peers of a member that has just failed need some time to notice that.
+constexpr int kMaxIncompletePolls = 40;
 
 bool HasChangedSince(const shardpb::Checkpoint& checkpoint, const shardpb::Status& status) {
   return status.revision() != checkpoint.revision() ||
@@ -223,7 +225,12 @@ void Coordinator::OnObserved(const shardpb::Move& move, MonotonicTime start,
                              const absl::StatusOr<shardpb::CheckMoveResponse>& result) {
   if (observation_.move_id != move.id()) return;
   observation_.next_poll_time = local_.Now() + local_.options.sync_interval;
+  const bool is_incomplete = absl::IsFailedPrecondition(result.status());
+  observation_.incomplete_polls = is_incomplete ? observation_.incomplete_polls + 1 : 0;
+  if (observation_.incomplete_polls >= kMaxIncompletePolls)
+    observation_.conflict = std::string(result.status().message());
   if (!result.ok()) {
+    observation_.is_complete = false;
     local_.logger.Warn("failed to observe the clients of a range; will retry")
         .With("error", result.status().message());
     return;

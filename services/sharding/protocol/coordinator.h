@@ -60,6 +60,7 @@ class Coordinator : public std::enable_shared_from_this<Coordinator> {
     // The members stop observing at this time unless they are polled. The observation must then
     // start over, because it has a gap.
     MonotonicTime expiry = MonotonicTime::InfiniteFuture();
+    int incomplete_polls = 0;   // Consecutive polls that have missed a running member.
     bool is_complete = false;   // The range may be frozen.
     std::string conflict = {};  // If not empty, the reason for aborting the move.
   };

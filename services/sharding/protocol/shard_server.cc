@@ -61,7 +61,7 @@ kv::ReadResult<shardpb::Response> FindDeniedUses(const shardpb::LeaseAccessReque
         .level = kv::RequiredAccess::Level::kAuthenticated,
         .leases = {{kv::PermissionType::kWrite, use.lease(), use.grant_id()}}};
     const kv::Error error = view.Authorize(principal, access, [] { return false; });
-    if (error == kv::Error::kUnreadable) return {error, {}};
+    if (kv::IsStorageError(error)) return {error, {}};
     response.add_is_denied(error != kv::Error::kNone);
   }
   // The keys of a range that has left in the meantime would have been overlooked.
@@ -284,6 +284,7 @@ absl::StatusOr<shardpb::Response> ShardServer::ReportStatus() {
   for (const cluster::Member& member : node.members) {
     shardpb::Status::Member& entry = *status.add_members();
     entry.set_name(member.name);
+    entry.set_is_connected(member.supported_versions.is_known());
     for (const std::string& url : ShardUrlsOf({&member, 1})) entry.add_client_urls(url);
     if (member.id == node.leader) status.set_leader(member.name);
   }

@@ -233,5 +233,23 @@ TEST_F(ShardAdminTest, NewMapCausesAView) {
   context.TryCancel();
 }
 
+// Tier: full
+TEST_F(ShardAdminTest, MoveNeedsToObserveEveryRunningMember) {
+  ShardedCluster cluster({.cluster = {.nodes = 3}, .shard_nodes = 1});
+  Cluster& root = cluster.root();
+  ASSERT_TRUE(root.MoveLeader(1, kTimeout));
+  root.KillNode(3);
+  root.StartNode(3,
+                 {"--advertise-client-urls=http://" + testing::Loopback(testing::FreePorts(1)[0])});
+  ASSERT_TRUE(
+      testing::Await(kTimeout, [&] { return ValueOf(root.endpoint(3), "/k") == "missing"; }));
+  ASSERT_TRUE(cluster.StartMove("/app", "s1", kNeverFreezes).ok());
+  EXPECT_THAT(cluster.AwaitMove().error(), HasSubstr("cannot observe the clients of member n3"));
+
+  root.KillNode(3);  // A member that is down has no clients.
+  ASSERT_TRUE(cluster.StartMove("/other", "s1", {.force = false}).ok());
+  EXPECT_EQ(cluster.AwaitMove().state(), shardpb::Move::COMPLETED);
+}
+
 }  // namespace
 }  // namespace synod::e2e
