@@ -89,7 +89,7 @@ endfunction()
 #   default   removes the label "full"
 #   full      adds that label
 #   clients   replaces the labels, and provides the newest etcd
-#   release   replaces the labels, and runs the case alone
+#   release   adds that label, and runs the case alone
 #
 # All tests of a component, such as tests/unit/store/kv or tests/e2e, share one program (kv_tests,
 # e2e_tests), because most of the time to build a test is spent on its headers and on linking.
@@ -133,8 +133,7 @@ function(synod_test name)
         set(labels clients)
         set(overrides FIXTURES go_clients)
       elseif(tier STREQUAL "release")
-        set(labels release)
-        set(overrides TIMEOUT 1500 LOAD machine)
+        set(overrides LABELS release TIMEOUT 1500 LOAD machine)
       endif()
       # The other patterns match the instances of a TEST_P and of a TYPED_TEST.
       set(filter ${suite}.${case}:${suite}.${case}/*:*/${suite}.${case}/*:${suite}/*.${case})

@@ -25,8 +25,8 @@
 #                 rejection while they keep up
 #   upgrade       a rolling upgrade and a rollback under load, also from the commit
 #                 SYNOD_PREVIOUS_RELEASE if it is set, and the files of earlier releases
-#   integrations  the tests labeled "release": packages, the archive, slow third-party clients,
-#                 and moves between shards under a kube-apiserver
+#   integrations  the tests labeled "release": the longest fault tests, a check with GCC, packages,
+#                 slow third-party clients, and moves between shards under a kube-apiserver
 #   applications  Patroni, Traefik, SeaweedFS and a Go client with auto-sync through leader kills,
 #                 frozen leaders, restarts, moves and an undo
 #   kubernetes    the operator's guide and the shop on a real Kubernetes, and a control plane on

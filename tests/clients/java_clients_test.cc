@@ -15,6 +15,7 @@ class JavaClientsTest : public ::testing::Test {
   }
 };
 
+// Tier: release
 TEST_F(JavaClientsTest, SupportsJetcd) {
   const EtcdClusters clusters;
   clusters.ExpectClientPasses(JavaProgram("EtcdClient"));

@@ -19,8 +19,9 @@ synod_command_test(lint_new_scripts COMMAND ${lint_new_files} shellcheck ruff my
   LABELS lint TIMEOUT 900)
 # clang-tidy reads the precompiled headers, which only Clang's builds can share with it.
 if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
-  synod_command_test(lint_new_cpp COMMAND ${lint_new_files} clang-tidy
-    BUILD programs shop synod_pch_test LABELS lint TIMEOUT 1800 LOAD machine)
+  # It starts first, and uses the CPU time that the other tests leave while they wait.
+  synod_command_test(lint_new_cpp COMMAND nice -n 19 ${lint_new_files} clang-tidy
+    BUILD programs shop synod_pch_test LABELS lint TIMEOUT 3000 LOAD light PROPERTIES COST 1000)
 endif()
 
 # Like the tests of third-party clients, this test downloads packages from PyPI.
@@ -30,5 +31,5 @@ synod_command_test(site COMMAND ${CMAKE_SOURCE_DIR}/deploy/site/build.sh
 if(TARGET synod_pch_optimized)
   synod_command_test(gcc
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/gcc.sh ${CMAKE_BINARY_DIR} -Wall -Wextra -Wshadow
-    BUILD programs LABELS lint TIMEOUT 1200)
+    BUILD programs LABELS lint release TIMEOUT 1200)
 endif()

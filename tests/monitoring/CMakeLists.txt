@@ -17,4 +17,4 @@ add_library(skewed_clock MODULE skewed_clock.cc)
 synod_command_test(induced_faults_test
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/faults_test.py ${CMAKE_BINARY_DIR}
   BUILD synod-node synod-balancer synodctl synod-bench skewed_clock slow_disk
-  LABELS tools TIMEOUT 600 LOAD machine)
+  LABELS tools release TIMEOUT 600 LOAD machine)

@@ -110,6 +110,7 @@ uint64_t CountKeys(Client& client) {
 
 // All leases expire in the same second, and the leader is killed a few seconds before that
 // deadline.
+// Tier: release
 TEST(BoundedWorkTest, MassLeaseExpiryDoesNotBlockWrites) {
   const uint64_t lease_count = KeyCount() / 10;
   Cluster cluster({});

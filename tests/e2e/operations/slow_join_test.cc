@@ -100,6 +100,7 @@ class SlowLinkTest : public AutoCluster {
   std::atomic<int64_t> puts_ = 0;
 };
 
+// Tier: release
 TEST_F(SlowLinkTest, DoctorNamesSlowLinkAndOneSnapshotOutlastsLogLimit) {
   ASSERT_NO_FATAL_FAILURE(StartSlowJoin());
   Write(kMoreThanLogLimitMb);
@@ -154,6 +155,7 @@ struct JoinCase {
 
 class JoinUnderLoadTest : public SlowLinkTest, public ::testing::WithParamInterface<JoinCase> {};
 
+// Tier: release
 TEST_P(JoinUnderLoadTest, NeedsOneSnapshotAndFailsNoWrite) {
   const JoinCase& join = GetParam();
   const bool is_full_size = std::getenv("SYNOD_E2E_FULL_SIZE") != nullptr;

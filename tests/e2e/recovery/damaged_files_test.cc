@@ -639,6 +639,7 @@ void ExpectSlowList(const Endpoint& endpoint, int link_port) {
   }
 }
 
+// Tier: release
 TEST_F(DamagedFilesTest, HidesRandomCorruptionsUnderLoad) {
   int corruptions = 4;
   const char* const text = std::getenv("SYNOD_E2E_CORRUPTIONS");

@@ -256,6 +256,7 @@ class SharedDamageTest : public DamagedTablesTest {
   }
 };
 
+// Tier: release
 TEST_F(SharedDamageTest, RejectsOnlyWritesThatNeedLostKeys) {
   Client client(cluster_->endpoint());
   const std::string key = KeyAt(kLostIndex);

@@ -100,6 +100,7 @@ TEST_P(HiddenFailuresTest, ClientsSeeNoErrorsAndStreamsSurvive) {
   load.StopAndVerify();
 }
 
+// Tier: release
 TEST_P(HiddenFailuresTest, ClientsSeeNoErrorsIfConnectionsToLeaderAreDropped) {
   ClusterOptions options = OptionsForFailures(GetParam());
   options.delayed_node = 1;

@@ -132,6 +132,7 @@ class InterruptedResponsesTest : public ::testing::TestWithParam<int> {
 
 INSTANTIATE_TEST_SUITE_P(Signals, InterruptedResponsesTest, ::testing::Values(SIGKILL, SIGTERM));
 
+// Tier: release
 TEST_P(InterruptedResponsesTest, ContinueAtTheirRevisionAfterEveryNodeRestarts) {
   for (int i = 0; i < kPairCount; ++i)
     ASSERT_TRUE(client_.Put(absl::StrCat("k", 100 + i), LargeValue(i), kTimeout).ok());

@@ -53,6 +53,7 @@ TEST(LeaderFailoverTest, DeadLeaderIsReplacedBeforeElectionTimeout) {
   EXPECT_TRUE(AwaitPut(client));
 }
 
+// Tier: release
 TEST(LeaderFailoverTest, RepeatedResetsOfOneLinkCauseNoElection) {
   Cluster cluster({.node_flags = {kLongElectionTimeoutFlag}, .security = kExpiringTokens});
   ASSERT_TRUE(cluster.MoveLeader(1, kTimeout));
@@ -102,6 +103,7 @@ TEST(LeaderFailoverTest, LeaderWithSlowDiskTransfersLeadership) {
   cluster.SetSyncDelay(leader, absl::ZeroDuration());
 }
 
+// Tier: release
 TEST(LeaderFailoverTest, UniformlySlowDisksKeepAndElectLeader) {
   Cluster cluster({.security = kExpiringTokens, .allow_sync_delays = true});
   const int leader = cluster.Leader();

@@ -194,6 +194,7 @@ class SnapshotTest : public ::testing::TestWithParam<Security> {};
 INSTANTIATE_TEST_SUITE_P(With, SnapshotTest, ::testing::Values(kPlain, kTlsAndExpiringTokens),
                          ::testing::PrintToStringParamName());
 
+// Tier: release
 TEST_P(SnapshotTest, LaggingMemberCatchesUpWithoutBlockingWrites) {
   Cluster cluster(SmallLogOptions(GetParam()));
   WriteLoad load(cluster.endpoint(), kLogWriters);

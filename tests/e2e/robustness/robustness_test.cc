@@ -55,6 +55,7 @@ void RunRobustnessSeed(uint64_t seed, ActionCounts& counts) {
   ++counts["seeds"];
 }
 
+// Tier: release
 TEST(RobustnessTest, GuaranteesHoldUnderOperatorActions) {
   RunSeeds({kMemberSeed, kShardSeed}, RunRobustnessSeed);
 }

@@ -267,6 +267,7 @@ class ArchiveFaultsTest : public ::testing::Test {
   std::map<int64_t, KeyDescriptions> samples_;  // The results of reads, by revision.
 };
 
+// Tier: release
 TEST_F(ArchiveFaultsTest, ExportsEqualReadsAndBucketAloneRestoresCluster) {
   ASSERT_NO_FATAL_FAILURE(AwaitArchived(1));
   const absl::Time end =
