@@ -1,6 +1,8 @@
 #include "balancer/overload/backend_gate.h"
 
 #include <algorithm>
+#include <bit>
+#include <climits>
 
 namespace synod::balancer {
 namespace {
@@ -28,6 +30,7 @@ BackendGate::Admission BackendGate::Enter(Ticket& ticket, const Call& call, Mono
     Advance();
     return {};
   }
+  if (!estimator_.limit()) return Hold(ticket, call, SecondsOf(now));
 
   // A call at the front of the queue belongs to a client that uses less than its share, and gets
   // the benefit of the doubt. Any call may wait briefly, or else a method whose latency is
@@ -50,6 +53,24 @@ BackendGate::Admission BackendGate::Enter(Ticket& ticket, const Call& call, Mono
     const double time_to_drain = interval * static_cast<double>(queue_.size() + 1);
     return {Admission::Kind::kRejected, absl::Seconds(time_to_drain)};
   }
+  return Enqueue(ticket, max_wait);
+}
+
+BackendGate::Admission BackendGate::Hold(Ticket& ticket, const Call& call, double now) {
+  const double max_hold = call.timeout == absl::InfiniteDuration()
+                              ? 0
+                              : estimator_.MaxHold(call.method, TimeoutOf(call));
+  const double remaining = max_hold - absl::ToDoubleSeconds(call.elapsed);
+  if (remaining > 0) return Enqueue(ticket, remaining);
+
+  // The backend has shown no queue, so it gets the call.
+  if (max_hold > 0) estimator_.OnHoldExpired(max_hold, demand(), now);
+  Admit(ticket);
+  Advance();
+  return {};
+}
+
+BackendGate::Admission BackendGate::Enqueue(Ticket& ticket, double max_wait) {
   ticket.position_ = queue_.Push(ticket.client, &ticket);
   Advance();
   return {Admission::Kind::kQueued, absl::Seconds(max_wait)};
@@ -67,8 +88,8 @@ void BackendGate::LeaveQueue(Ticket& ticket) {
 
 void BackendGate::Leave() {
   in_flight_.Subtract(1);
-  // A limit that appears at this moment can leave the slot unused, but only until Update().
-  if (!is_limited()) return;
+  // A queue that appears at this moment can leave the slot unused, but only until Update().
+  if (!is_queueing()) return;
   const absl::MutexLock lock(&mutex_);
   Advance();
 }
@@ -83,7 +104,7 @@ BackendGate::Result BackendGate::Finish(const Ticket& ticket, const Call& call, 
                      .timeout = TimeoutOf(call),
                      .timed_out = result == Result::kTimedOut,
                      .is_probe = ticket.is_probe_},
-                    in_flight(), SecondsOf(now));
+                    demand(), SecondsOf(now));
   in_flight_.Subtract(1);
   ordinary_methods_[call.method] = estimator_.IsOrdinaryWork(call.method);
   if (sample_count_++ % kSampleBatchSize == 0)
@@ -116,12 +137,12 @@ void BackendGate::StartLike(const BackendGate& other, MonotonicTime now) {
 }
 
 void BackendGate::Admit(Ticket& ticket) {
-  Count(ticket);
+  Count(ticket, in_flight());
   ticket.is_probe_ = estimator_.OnAdmission();
 }
 
 bool BackendGate::HasRoom() const {
-  return in_flight() < estimator_.limit().value_or(INT32_MAX);
+  return in_flight() < estimator_.limit().value_or(estimator_.window());
 }
 
 void BackendGate::Advance() {
@@ -132,16 +153,21 @@ void BackendGate::Advance() {
   }
 
   const int limit = estimator_.limit().value_or(0);
+  // Rounding down keeps the value steady. A call above it is checked again under the lock.
+  const int window =
+      limit > 0 ? INT_MIN
+                : static_cast<int>(std::bit_floor(static_cast<unsigned>(estimator_.window())));
   uint32_t backlog = 0;
-  if (!HasRoom()) {
+  if (limit > 0 ? !HasRoom() : queue_.size() > 0) {
     constexpr double kUnknownInterval = 0.1;
     const double interval =
         estimator_.has_samples() ? estimator_.CompletionInterval() : kUnknownInterval;
-    const double turns = static_cast<double>(queue_.size()) + in_flight() - limit + 1;
+    const double turns = demand().total() - estimator_.limit().value_or(estimator_.window()) + 1;
     backlog = static_cast<uint32_t>(std::clamp(turns * interval * 1e6, 1., 1e9));
   }
   // Every worker reads these fields for each call, so they are written only if they change.
   if (limit_ != limit) limit_ = limit;
+  if (window_ != window) window_ = window;
   if (backlog_ != backlog) backlog_ = backlog;
 }
 

@@ -1,8 +1,9 @@
 // Admits calls to one generic backend. While the backend has a limit (concurrency_limit.h), further
 // calls wait in a fair queue (call_queue.h), and a call that could not finish in time is rejected.
+// Otherwise, only the calls that exceed the backend's window wait there, and none is rejected.
 //
-// Thread-safe. While there is no limit, a call takes no lock, unless it is one of the few that are
-// sampled.
+// Thread-safe. While no call has to wait, a call takes no lock, unless it is one of the few that
+// are sampled.
 #ifndef SYNOD_BALANCER_OVERLOAD_BACKEND_GATE_H_
 #define SYNOD_BALANCER_OVERLOAD_BACKEND_GATE_H_
 
@@ -59,10 +60,13 @@ class BackendGate {
 
   enum class Result : uint8_t { kSucceeded, kTimedOut, kOverload };
 
-  // Admits the call and returns true if the backend has no limit.
-  bool EnterIfUnlimited(Ticket& ticket) {
-    if (is_limited()) return false;
-    Count(ticket);
+  // Admits the call and returns true if the backend has no limit, and its window has room.
+  bool TryEnter(Ticket& ticket, absl::Duration timeout) {
+    const int calls = in_flight();
+    if (calls >= window_.load(std::memory_order_relaxed) &&
+        (is_limited() || timeout != absl::InfiniteDuration()))
+      return false;
+    Count(ticket, calls);
     return true;
   }
   // Unless the call is rejected, it must later call LeaveQueue(), Leave() or Finish().
@@ -77,7 +81,7 @@ class BackendGate {
 
   // Returns true if a call should end with Finish().
   bool WantsSample(MonotonicTime now) const {
-    return is_limited() || absl::ToInt64Milliseconds(now.SinceOrigin()) >= next_sample_ms_;
+    return is_queueing() || absl::ToInt64Milliseconds(now.SinceOrigin()) >= next_sample_ms_;
   }
 
   // Must be called periodically. A positive `fixed_limit` replaces the estimated one.
@@ -96,18 +100,27 @@ class BackendGate {
  private:
   // A queued call is counted by one thread and ends on another, so only the signed sum is valid.
   int in_flight() const { return static_cast<int>(in_flight_.Sum()); }
-  void Count(Ticket& ticket) {
+  bool is_queueing() const { return is_limited() || backlog() > 0; }
+  void Count(Ticket& ticket, int other_calls) {
     in_flight_.Add(1);
-    ticket.concurrency_ = std::max(1, in_flight());
+    ticket.concurrency_ = std::max(1, other_calls + 1);
     ticket.is_probe_ = false;
   }
+  // The part of Enter() for a call that exceeds the window.
+  Admission Hold(Ticket& ticket, const Call& call, double now)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  Admission Enqueue(Ticket& ticket, double max_wait) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Admit(Ticket& ticket) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  Demand demand() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+    return {in_flight(), static_cast<int>(queue_.size())};
+  }
   bool HasRoom() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Admits the queued calls for which there is room, and updates the atomic fields.
   void Advance() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   ShardedCounter in_flight_;
   std::atomic<int> limit_ = 0;
+  std::atomic<int> window_ = ConcurrencyLimit().window();  // INT_MIN while there is a limit.
   std::atomic<uint32_t> backlog_ = 0;
   std::atomic<int64_t> next_sample_ms_ = 0;
   std::atomic<bool> has_fixed_limit_ = false;

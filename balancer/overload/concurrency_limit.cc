@@ -1,6 +1,7 @@
 #include "balancer/overload/concurrency_limit.h"
 
 #include <cmath>
+#include <utility>
 
 namespace synod::balancer {
 namespace {
@@ -14,6 +15,8 @@ constexpr double kUnloadedShare = 0.85;
 // The first calls at up to this concurrency give the initial value of the unloaded latency.
 constexpr int kInitialConcurrency = 4;
 constexpr double kMinLimitDuration = 30;  // Counted from the last rejection.
+constexpr double kInitialWindow = 32;
+constexpr double kWindowHalfLife = 60;
 
 }  // namespace
 
@@ -23,7 +26,27 @@ std::optional<int> ConcurrencyLimit::limit() const {
   return remaining_probes_ > 0 ? probe_limit_ : static_cast<int>(estimate_);
 }
 
-void ConcurrencyLimit::Record(const CallSample& sample, int in_flight, double now) {
+int ConcurrencyLimit::window() const {
+  // A long deadline must not let a whole deadline of work pile up.
+  const double duration =
+      std::clamp(10 * unloaded_latency_.value, timeout_.value / 2, timeout_.value);
+  const double proven = std::min(peak_throughput_ * duration, 1e9);
+  return static_cast<int>(std::max({kInitialWindow, min_window_, proven}));
+}
+
+void ConcurrencyLimit::OnHoldExpired(double max_hold, Demand demand, double now) {
+  if (has_samples() && now - success_time_ <= max_hold) return;
+  min_window_ = std::max<double>(min_window_, 2 * demand.total());
+}
+
+// A queue shows after three rounds of calls. The held call must still be able to finish afterward.
+double ConcurrencyLimit::MaxHold(uint8_t method, double timeout) const {
+  if (!has_samples()) return std::min(timeout / 4, 0.25);
+  const double latency = std::max(UnloadedLatency(method), unloaded_latency_.value);
+  return std::min({4 * latency, timeout - 2 * latency, 1.});
+}
+
+void ConcurrencyLimit::Record(const CallSample& sample, Demand demand, double now) {
   Method& method = methods_[sample.method];
   if (sample.timed_out) {
     // A deadline that even the unloaded backend would miss says nothing about the load.
@@ -38,7 +61,7 @@ void ConcurrencyLimit::Record(const CallSample& sample, int in_flight, double no
 
   if (fixed_limit_ > 0) return;
   if (estimate_ > 0) return Adjust(sample, now);
-  if (!DetectOverload(sample, in_flight, now, method)) return;
+  if (!DetectOverload(sample, demand, now, method)) return;
   has_seen_queue_ = IsQueueing(sample.method);
   // If the latency has jumped, the method has become slower for another reason than a queue.
   if (!has_seen_queue_ && std::isfinite(method.streak.min_latency)) {
@@ -72,6 +95,10 @@ void ConcurrencyLimit::RecordSuccess(const CallSample& sample, Method& method) {
   concurrency_.Add(sample.concurrency, window);
   latency_.Add(sample.latency, window);
   timeout_.Add(sample.timeout, window);
+  // The average reacts too slowly if the calls have become slower for another reason than a queue.
+  const bool is_late = sample.latency > kLateFactor * method.unloaded_latency.value;
+  peak_throughput_ =
+      std::max({peak_throughput_, Throughput(), is_late ? sample.concurrency / sample.latency : 0});
 
   // The calls that were sent before the limit do not predict the latency under the limit.
   if (limit() && sample.concurrency > 2 * *limit()) return;
@@ -95,7 +122,7 @@ bool ConcurrencyLimit::ShowsUnloadedLatency(const CallSample& sample) {
   return has_fallen;
 }
 
-bool ConcurrencyLimit::DetectOverload(const CallSample& sample, int in_flight, double now,
+bool ConcurrencyLimit::DetectOverload(const CallSample& sample, Demand demand, double now,
                                       Method& method) {
   Streak& streak = method.streak;
   if (!sample.timed_out && sample.latency <= kLateFactor * method.unloaded_latency.value) {
@@ -107,18 +134,22 @@ bool ConcurrencyLimit::DetectOverload(const CallSample& sample, int in_flight, d
   }
 
   ++streak.length;
+  streak.was_held |= demand.queued > 0;
   if (sample.timed_out) {
     ++streak.timeouts;
   } else {
     streak.min_latency = std::min(streak.min_latency, sample.latency);
     streak.min_interval = std::min(streak.min_interval, sample.latency / sample.concurrency);
+    streak.max_concurrency = std::max(streak.max_concurrency, sample.concurrency);
     if (streak.min_interval < 0.8 * streak.level_interval) {
       streak.level_interval = streak.min_interval;
       streak.level_time = now;
+      streak.level_concurrency = sample.concurrency;
     }
   }
-  if (streak.length < 8 * (1 + method.streak_length.value)) return false;
-  if (in_flight <= 1.25 * method.prompt_concurrency.value + 2) return false;
+  // Held calls are further evidence, and cannot wait for a long streak.
+  if (streak.length < (streak.was_held ? 3 : 8) * (1 + method.streak_length.value)) return false;
+  if (demand.total() <= 1.25 * method.prompt_concurrency.value + 2) return false;
   if (sample.timed_out) return streak.timeouts >= 4;
 
   // In a queue, the latency rises gradually, and the throughput is level. If a dependency slows
@@ -127,9 +158,11 @@ bool ConcurrencyLimit::DetectOverload(const CallSample& sample, int in_flight, d
   const bool is_rising =
       streak.min_latency <= 2.5 * unloaded && sample.latency >= 1.25 * streak.min_latency;
   const bool is_level = now - streak.level_time >= 0.75 * unloaded;
+  // The window levels the throughput too. Only a queue keeps it level while the concurrency grows.
+  if (streak.was_held && streak.max_concurrency < 1.5 * streak.level_concurrency) return false;
   // Long deadlines must not let the queue grow long, because other clients may have short ones.
   const double max_latency = std::clamp(10 * unloaded, sample.timeout / 8, 0.8 * sample.timeout);
-  return is_rising && is_level && in_flight * streak.min_interval > max_latency;
+  return is_rising && is_level && demand.total() * streak.min_interval > max_latency;
 }
 
 // The backend's own queue may use a third of the deadline, within bounds that keep the backend busy
@@ -190,6 +223,10 @@ bool ConcurrencyLimit::OnAdmission() {
 }
 
 void ConcurrencyLimit::Expire(double now) {
+  const double retained = std::exp2((std::exchange(fade_time_, now) - now) / kWindowHalfLife);
+  peak_throughput_ *= std::min(retained, 1.);
+  min_window_ *= std::min(retained, 1.);
+
   if (estimate_ == 0 || now - std::max(engage_time_, rejection_time_) < kMinLimitDuration) return;
   estimate_ = 0;
   remaining_probes_ = 0;

@@ -7,8 +7,11 @@
 // the limit. Deadlines decide only when limiting starts, so a client with short deadlines cannot
 // push the limit below the backend's capacity.
 //
-// Waiting for timeouts alone, and then decreasing the limit step by step, would waste several
-// deadlines' worth of work each time. docs/internals/balancer-protocol.md has the comparison.
+// A queue shows only after a few calls have completed, and a surge can bring many deadlines' worth
+// of work by then. The *window* covers that time. It is the number of calls that the backend has
+// proven to complete within a deadline. Further calls are held back briefly, but never rejected.
+//
+// docs/internals/balancer-protocol.md compares this with a limit that follows only the timeouts.
 //
 // Source: Cardwell et al., "BBR: Congestion-Based Congestion Control", 2016.
 // Deterministic and not thread-safe. All times are in seconds.
@@ -34,22 +37,37 @@ struct CallSample {
   bool is_probe = false;  // See ConcurrencyLimit::OnAdmission().
 };
 
+// The current calls of a backend.
+struct Demand {
+  int total() const { return in_flight + queued; }
+
+  int in_flight = 0;
+  int queued = 0;  // In the balancer.
+};
+
 class ConcurrencyLimit {
  public:
   // Returns nullopt while there is no limit.
   std::optional<int> limit() const;
 
+  // Applies while there is no limit, and only to calls with a deadline.
+  int window() const;
+  // Returns how long a call may wait for room in the window. The result can be negative.
+  double MaxHold(uint8_t method, double timeout) const;
+  // Reports that a call has been held for all of `max_hold`. Unless a call has succeeded in that
+  // time, nothing will widen the window, so it opens for all of `demand`.
+  void OnHoldExpired(double max_hold, Demand demand, double now);
+
   // A positive value replaces the estimate, and 0 restores it.
   void set_fixed_limit(int limit) { fixed_limit_ = limit; }
 
-  // `in_flight` is the current number of calls.
-  void Record(const CallSample& sample, int in_flight, double now);
+  void Record(const CallSample& sample, Demand demand, double now);
   // Must be called for each call that is sent under a limit. Returns true if the limit is currently
   // lowered in order to measure the latency of the unloaded backend.
   bool OnAdmission();
   // Reports that the limit has cost a call, which shows that the overload continues.
   void OnRejection(double now) { rejection_time_ = now; }
-  // Removes an estimated limit that has not been needed for a while.
+  // Removes an estimated limit that has not been needed for a while, and ages the window.
   void Expire(double now);
   // Lets a backend that has served no call yet start with the limit of an overloaded one.
   void StartLike(const ConcurrencyLimit& other, double now);
@@ -89,9 +107,12 @@ class ConcurrencyLimit {
     double min_latency = std::numeric_limits<double>::infinity();  // Among the successes.
     // The lowest ratio of latency to concurrency. In a queue, it is the time per call ahead.
     double min_interval = std::numeric_limits<double>::infinity();
-    // The value of `min_interval` when it last fell markedly, and the time of that.
+    // The value of `min_interval` when it last fell markedly, and that call's time and concurrency.
     double level_interval = std::numeric_limits<double>::infinity();
     double level_time = 0;
+    int level_concurrency = 0;
+    int max_concurrency = 0;
+    bool was_held = false;  // Calls have waited for the window during the streak.
   };
 
   struct Method {
@@ -110,7 +131,7 @@ class ConcurrencyLimit {
   void RecordSuccess(const CallSample& sample, Method& method);
   bool ShowsUnloadedLatency(const CallSample& sample);
   // Extends or ends the method's streak. Returns true if the streak proves an overload.
-  static bool DetectOverload(const CallSample& sample, int in_flight, double now, Method& method);
+  static bool DetectOverload(const CallSample& sample, Demand demand, double now, Method& method);
   void Engage(double now);
   void Adjust(const CallSample& sample, double now);
   double Throughput() const { return concurrency_.value / latency_.value; }
@@ -122,6 +143,11 @@ class ConcurrencyLimit {
   Average latency_;
   Average unloaded_latency_;
   Average timeout_;
+
+  // These two fade, because the backend's capacity can change.
+  double peak_throughput_ = 0;
+  double min_window_ = 0;
+  double fade_time_ = 0;
 
   int fixed_limit_ = 0;
   double estimate_ = 0;           // 0 while there is no estimated limit.

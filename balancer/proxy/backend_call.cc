@@ -85,12 +85,12 @@ void BackendCall::MarkAsStream() {
 bool BackendCall::Admit() {
   BackendGate& gate = route().backend->stats->gate;
   if (!CountsAsLoad(gate, /*age=*/absl::ZeroDuration())) return true;
-  if (!gate.EnterIfUnlimited(ticket_) && !EnterLimitedGate(gate)) return false;
+  if (!gate.TryEnter(ticket_, retry_state().rules().timeout) && !EnterBusyGate(gate)) return false;
   gate_ = &gate;
   return true;
 }
 
-bool BackendCall::EnterLimitedGate(BackendGate& gate) {
+bool BackendCall::EnterBusyGate(BackendGate& gate) {
   auto admission = std::make_unique<TaskScope>(&worker_.loop);
   ticket_.on_admitted = [this, poster = admission->poster()] {
     poster.Post([this] {

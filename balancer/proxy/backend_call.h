@@ -113,7 +113,7 @@ class BackendCall final : public CallStateMachine,
 
   // Returns false for the calls that the limits of generic backends do not apply to.
   bool CountsAsLoad(const BackendGate& gate, absl::Duration age) const;
-  bool EnterLimitedGate(BackendGate& gate);
+  bool EnterBusyGate(BackendGate& gate);
   // Frees the call's slot. Returns the result that counts in the backend's statistics.
   CallResult LeaveGate(CallResult result, std::optional<absl::StatusCode> code);
   void LeavePool();

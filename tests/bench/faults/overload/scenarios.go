@@ -157,8 +157,7 @@ func scenarios() (all []scenario) {
 		add(v.prefix+"2x", v.description, v.overloaded(2), mustBeProtected)
 		add(v.prefix+"10x", v.description, v.overloaded(10), mustBeProtected)
 		add(v.prefix+"2x-wasteful", wastes, v.overloaded(2), mustBeProtected, wasteful)
-		// Seconds of work reach the backends before a slow method can show that it is queueing.
-		add(v.prefix+"10x-wasteful", wastes, v.overloaded(10), wasteful)
+		add(v.prefix+"10x-wasteful", wastes, v.overloaded(10), mustBeProtected, wasteful)
 	}
 	add("one-address", "2x; both clients have the same address", standard.overloaded(2),
 		mustBeProtected, func(s *scenario) { s.flows[1].client = 0 })

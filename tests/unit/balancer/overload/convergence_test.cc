@@ -31,6 +31,7 @@ struct OverloadCase {
   double from = 2;
   double until = 14;
   int fixed_limit = 0;
+  bool executes_canceled_calls = false;
 };
 
 std::string CaseName(const ::testing::TestParamInfo<OverloadCase>& info) {
@@ -43,6 +44,7 @@ TEST_P(OverloadedPoolTest, KeepsCapacityAndServesLightClient) {
   const OverloadCase& load = GetParam();
   for (const uint64_t seed : {1, 2}) {
     OverloadSimulation simulation(load.slots, seed, load.fixed_limit);
+    if (load.executes_canceled_calls) simulation.ExecuteCanceledCalls();
     const std::vector<SimulatedResults> results =
         simulation.Run(load.clients, load.from, load.until);
     double useful_seconds = 0;
@@ -60,6 +62,17 @@ INSTANTIATE_TEST_SUITE_P(
     Loads, OverloadedPoolTest,
     ::testing::Values(
         OverloadCase{"Twice", {{240}, {10}}}, OverloadCase{"TenTimes", {{1200}, {10}}},
+        OverloadCase{.name = "TenTimesWithoutCancellation",
+                     .clients = {{1200}, {10}},
+                     .executes_canceled_calls = true},
+        OverloadCase{.name = "LongDeadlineWithoutCancellation",
+                     .clients = {{1200, 4}, {10, 4}},
+                     .executes_canceled_calls = true},
+        OverloadCase{.name = "SurgeWithoutCancellation",
+                     .clients = {{60}, {.rate = 1140, .start = 5}, {10}},
+                     .from = 7,
+                     .until = 19,
+                     .executes_canceled_calls = true},
         OverloadCase{"ManyConnectionsOfOneHost",
                      {{.rate = 1200, .connections = 200, .principal = 1}, {10}}},
         OverloadCase{"UnequalBackends", {{480}, {10}}, {2, 8, 14}},
@@ -114,6 +127,18 @@ INSTANTIATE_TEST_SUITE_P(
                      kAmpleSlots},
         OverloadCase{"MethodThatAlwaysTimesOut", {{100, 0.3, Constant(5), 1}, {100}}, kAmpleSlots}),
     CaseName);
+
+TEST(OverloadTest, SurgeOnAmpleBackendsFailsNoCall) {
+  for (const double work : {0.002, 0.05, 0.2, 0.45, 0.7}) {
+    for (const double earlier_rate : {1e-9, 5.}) {
+      OverloadSimulation simulation(kAmpleSlots, /*seed=*/1);
+      const std::vector<SimulatedClient> clients = {
+          {earlier_rate, 1, Constant(work)}, {.rate = 3000, .work = Constant(work), .start = 3}};
+      EXPECT_EQ(simulation.Run(clients, 0, 5).back().success_rate(), 1)
+          << work << " s per call, after " << earlier_rate << " calls per second";
+    }
+  }
+}
 
 TEST(OverloadTest, TimeoutsOfSaturatedBackendAreNotItsFault) {
   OverloadSimulation simulation({8, 8, 8}, /*seed=*/1);

@@ -72,6 +72,8 @@ class OverloadSimulation {
     return results_;
   }
 
+  void ExecuteCanceledCalls() { executes_canceled_calls_ = true; }
+
   int unexplained_timeouts() const { return unexplained_timeouts_; }
   bool is_limited() const {
     return std::ranges::any_of(servers_, [](const Server& s) { return s.gate->is_limited(); });
@@ -128,7 +130,7 @@ class OverloadSimulation {
     const auto route = router_->Pick({.path = "/s/m"}, Now());
     call.server = &servers_[std::stoul(route.backend->address)];
     BackendGate& gate = *call.server->gate;
-    if (gate.EnterIfUnlimited(call.ticket)) return Send(call);
+    if (gate.TryEnter(call.ticket, Describe(call, call.start).timeout)) return Send(call);
     const auto admission = gate.Enter(call.ticket, Describe(call, call.start), Now());
     if (admission.kind == BackendGate::Admission::Kind::kAdmitted) return Send(call);
     if (admission.kind == BackendGate::Admission::Kind::kRejected) {
@@ -152,12 +154,12 @@ class OverloadSimulation {
     Serve(*call.server);
   }
 
-  // A canceled call is dropped from the queue, but keeps its slot once it has started.
+  // A canceled call keeps its slot once it has started.
   void Serve(Server& server) {
     while (server.free_slots > 0 && !server.queue.empty()) {
       Call& call = *server.queue.front();
       server.queue.pop_front();
-      if (call.state == Call::kDone) continue;
+      if (call.state == Call::kDone && !executes_canceled_calls_) continue;
       --server.free_slots;
       const double work = clients_[call.client].work(now_, random_);
       After(work, [this, &call, &server, work] {
@@ -190,6 +192,7 @@ class OverloadSimulation {
   std::multimap<double, std::function<void()>> events_;
   std::vector<SimulatedResults> results_;
   SimulatedResults ignored_results_;
+  bool executes_canceled_calls_ = false;
   int unexplained_timeouts_ = 0;
   double now_ = 0;
   double from_ = 0;
