@@ -3,7 +3,6 @@
 #include <utility>
 
 #include "common/base/io_error.h"
-#include "services/storage/media.h"
 #include "services/store/kv/mvcc/format.h"
 
 namespace synod::kv {
@@ -29,8 +28,8 @@ Error ReadView::ToReadError(const absl::Status& status) const {
 }
 
 Error ClassifyReadError(const absl::Status& status) {
-  if (IoErrorClassOf(status) != IoErrorClass::kNone && !storage::IsCorruptOrUnreadable(status))
-    return Error::kReadFailed;
+  if (absl::IsDataLoss(status) || IsDeviceError(status)) return Error::kUnreadable;
+  if (IoErrorClassOf(status) != IoErrorClass::kNone) return Error::kReadFailed;
   if (absl::IsOutOfRange(status)) return Error::kCompacted;
   return absl::IsCancelled(status) ? Error::kCancelled : Error::kUnreadable;
 }
