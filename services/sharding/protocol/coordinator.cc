@@ -13,7 +13,7 @@ namespace {
 
 constexpr absl::Duration kObservationLifetime = absl::Seconds(10);  // See ObserveRequest.
 // The peers of a member that has just failed need some time to notice that.
-constexpr int kMaxIncompletePolls = 40;
+constexpr int kMaxIncompletePolls = 8;
 
 bool HasChangedSince(const shardpb::Checkpoint& checkpoint, const shardpb::Status& status) {
   return status.revision() != checkpoint.revision() ||
