@@ -161,7 +161,7 @@ class Call final : public AdmittedCall {
   // against it. Also marks the current read as finished.
   void ResetDeadline();
   // Must be called on the event loop before a write waits for the root shard. Returns the deadline
-  // of the wait.
+  // for the root's response.
   MonotonicTime BeginRootWait();
   // Returns the error for `failure`, and counts an overload.
   absl::Status RecordFailure(group::Failure failure) const;

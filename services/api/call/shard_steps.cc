@@ -124,6 +124,18 @@ void TryToCatchUp(Call& call, std::function<void()> then) {
   });
 }
 
+void RespondForWholeCluster(Call& call, const etcdserverpb::AlarmRequest& request,
+                            etcdserverpb::AlarmResponse response, kv::Revision revision) {
+  if (!call.is_sharded()) return call.Respond(std::move(response), revision);
+  call.sharded_calls().RespondWithAlarms(call, request, std::move(response), revision);
+}
+
+absl::Status CheckNotStopped(const kv::ReadView& view) {
+  const shardpb::ShardState* const state = view.shard_state();
+  return kv::HasStopped(state) ? etcd::ShardStoppedError(state->name(), state->stop())
+                               : absl::OkStatus();
+}
+
 absl::Status CheckOwnsUsers(const kv::ReadView& view) {
   return kv::IsRoot(view.shard_state()) ? absl::OkStatus() : RootOnlyError(*view.shard_state());
 }

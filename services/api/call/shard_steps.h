@@ -33,6 +33,13 @@ void WriteAcrossShards(Call& call, kv::Request request, WriteCallback then);
 // Makes that attempt only if the member stands in for the whole cluster.
 void TryToCatchUp(Call& call, std::function<void()> then);
 
+// Sends this member's `response` to `request`, extended to all of the cluster that the call covers.
+void RespondForWholeCluster(Call& call, const etcdserverpb::AlarmRequest& request,
+                            etcdserverpb::AlarmResponse response, kv::Revision revision);
+
+// Returns the reason if this member has stopped serving because its data is contradicted.
+absl::Status CheckNotStopped(const kv::ReadView& view);
+
 // Returns an error unless this member may propose a change of users.
 absl::Status CheckOwnsUsers(const kv::ReadView& view);
 

@@ -73,9 +73,8 @@ pb::StatusResponse DescribeMember(const Call& call, const kv::ReadView& view) {
       status.damage.has_damaged_files) {
     response.add_errors("synod: member is damaged; run synodctl doctor");
   }
-  if (const shardpb::ShardState* state = view.shard_state(); kv::HasStopped(state))
-    response.add_errors(
-        std::string(etcd::ShardStoppedError(state->name(), state->stop()).message()));
+  if (const absl::Status stop = CheckNotStopped(view); !stop.ok())
+    response.add_errors(std::string(stop.message()));
   response.mutable_downgradeinfo();  // Always empty because downgrades are not supported.
   call.FillHeader(view.revision(), response.mutable_header());
   return response;
@@ -98,8 +97,7 @@ void RespondWithAlarms(Call& call, const pb::AlarmRequest& request, const kv::Al
                        kv::Revision revision) {
   pb::AlarmResponse response;
   for (const kv::Alarm& alarm : alarms.alarms) FillAlarm(alarm, *response.add_alarms());
-  if (!call.is_sharded()) return call.Respond(std::move(response), revision);
-  call.sharded_calls().RespondWithAlarms(call, request, std::move(response), revision);
+  RespondForWholeCluster(call, request, std::move(response), revision);
 }
 
 // As in etcd, the member ID is not validated, so a caller may activate or deactivate an alarm for

@@ -163,7 +163,7 @@ class Candidate {
   }
 
   // An earlier attempt may hold a place in the queue. Without a quorum, this attempt must fail
-  // before it proposes a write whose outcome nobody would learn.
+  // before it proposes a write whose outcome would remain unknown.
   void ConfirmQuorum() {
     if (call_.Metadata(etcd::kAlreadyQueuedKey).empty()) return Enqueue();
     call_.Authorize({.access = candidates_.RequiredAccess()}, [this] {
