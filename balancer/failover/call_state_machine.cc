@@ -24,9 +24,11 @@ constexpr double kStallLatencyFactor = 20;
 
 CallStateMachine::CallStateMachine(CallContext* context, const etcd::MethodInfo* method,
                                    Owner* owner, MonotonicTime now)
-    : owner_(owner), context_(context), method_(method), start_time_(now) {
-  if (method != nullptr || !context->view->generic) cluster_.emplace(this, now);
-}
+    : owner_(owner),
+      context_(context),
+      method_(method),
+      start_time_(now),
+      other_protocol_(MakePoolProtocol(this, now)) {}
 
 void CallStateMachine::Init(HeaderList headers, const RetryRules& rules) {
   headers_ = std::move(headers);
@@ -38,18 +40,12 @@ bool CallStateMachine::IsPastDeadline() const {
   return Now() - start_time_ >= retry_state_.rules().timeout * 0.9;
 }
 
-bool CallStateMachine::is_write() const {
-  if (method_ == nullptr || method_->retry_policy == etcd::RetryPolicy::kAlways) return false;
-  return method_->kind == etcd::MethodKind::kWrite ||
-         method_->retry_policy == etcd::RetryPolicy::kWithSession;
-}
-
 // --- Attempts ------------------------------------------------------------------------------------
 
 void CallStateMachine::Start() {
   CancelTimer();
   if (state_ == State::kSuspended) state_ = State::kIdle;
-  if (cluster_ && !cluster_->PrepareRouting()) return;
+  if (!protocol_->PrepareRouting()) return;
 
   Route route =
       retry_state_.Pick(context_->router, headers_.Get(":path"), Now(), hash_key(), method_id_);
@@ -62,7 +58,7 @@ void CallStateMachine::StartAttempt(Route route) {
   route_ = std::move(route);
   response_ = Response::kNone;
   has_connected_ = false;
-  if (cluster_) cluster_->OnRouted();
+  protocol_->OnRouted();
   if (stall_ == Stall::kMovePending) stall_ = Stall::kHandled;
   if (route_.backend == nullptr) {
     if (retry_state_.CanWait(Now())) return Wait(State::kWaiting, retry_state_.NextWait(Now()));
@@ -103,7 +99,7 @@ void CallStateMachine::Shed(const CallFailure& failure) {
 
 void CallStateMachine::Dispatch() {
   CancelTimer();
-  if (cluster_) cluster_->AddHeaders();
+  protocol_->AddHeaders();
 
   // Use the reference count of this worker's copy of the view (via shared_ptr's aliasing
   // constructor), so that workers do not contend for a shared counter.
@@ -119,7 +115,7 @@ void CallStateMachine::Dispatch() {
 // client.
 void CallStateMachine::StartLatencyTimer() {
   if (!request_body().ended() || response_ != Response::kNone) return;
-  if (cluster_ && !cluster_->IsTimed()) return;
+  if (!protocol_->IsTimed()) return;
   stats_.StartLatencyTimer(Now());
 }
 
@@ -136,7 +132,7 @@ void CallStateMachine::OnConnected() {
     }
     headers_.Set("grpc-timeout", FormatGrpcTimeout(timeout - elapsed));
   }
-  if (cluster_) cluster_->OnConnected();
+  protocol_->OnConnected();
   has_connected_ = true;
   if (!SendRequest()) return OnConnectFailed(/*unreachable=*/false, "not accepting new streams");
   state_ = State::kOpen;
@@ -177,7 +173,7 @@ void CallStateMachine::OnStreamHeaders(HeaderList&& headers, bool end_stream) {
   const CallResult result = ClassifyResult(headers);
   if (InterceptFailure(headers, result)) return;
   const bool succeeded = result == CallResult::kCompleted;
-  if (succeeded && !end_stream && cluster_) cluster_->OnResponseBegun(headers);
+  if (succeeded && !end_stream) protocol_->OnResponseBegun(headers);
   if (end_stream && succeeded) context_->retry_budget.OnSuccess();
   if (end_stream || !succeeded) FinishAttempt(result, &headers);
   response_ = end_stream  ? Response::kComplete
@@ -204,17 +200,14 @@ void CallStateMachine::OnStreamClosed(const StreamEnd& end) {
   const bool is_unprocessed = end.unprocessed && response_ == Response::kNone;
   if (!end.connection_lost && response_ == Response::kStarted && owner_->ContinueAfterReset())
     return AbandonResponse(end.code);
-  if (cluster_) cluster_->OnStreamClosed(response_ == Response::kStarted);
 
-  // Suspect the call of crashing the node only if the leader has not changed. A read that spans an
-  // election is slow because of the election, not because it is expensive.
-  const bool may_be_cause = end.closed_by_peer && response_ == Response::kNone &&
-                            route_.view->leader_ballot_round == context_->view->leader_ballot_round;
-  const FailedAttempt attempt{
+  const bool may_be_cause = end.closed_by_peer && response_ == Response::kNone;
+  FailedAttempt attempt{
       .kind =
           is_unprocessed ? FailedAttempt::Kind::kUnprocessed : FailedAttempt::Kind::kConnectionLost,
       .request_buffered = end.connection_lost || is_unprocessed,
       .time_until_close = may_be_cause ? Now() - attempt_start_time_ : absl::ZeroDuration()};
+  protocol_->OnStreamClosed(attempt, response_ == Response::kStarted);
   const Verdict verdict = Decide(attempt);
   // Pass a reset on, except to a write, whose client might take it for a rejection.
   if (!attempt.request_buffered && !is_write()) return Fail({.reset_code = end.code});
@@ -245,15 +238,15 @@ bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result)
   const absl::StatusCode code = FindStatusCode(response).value_or(absl::StatusCode::kOk);
   if (result == CallResult::kCompleted && code == absl::StatusCode::kOk) return false;
   std::optional<rpc::Outcome> outcome = FindOutcome(response);
-  if (cluster_ && cluster_->InterceptInstruction(response, outcome)) return true;
+  if (protocol_->InterceptInstruction(response, outcome)) return true;
 
   if (const std::optional<FailedAttempt> attempt = FindRetryableFailure(response, result)) {
     const Verdict verdict = Decide(*attempt);
-    // Report a missing quorum instead of the node's error, because it is the better explanation. An
-    // internal error has another cause, so it is passed on.
+    // Report an outage of the pool instead of the backend's error, because it is the better
+    // explanation. An internal error has another cause, so it is passed on.
     const bool is_internal = attempt->remedy == FailedAttempt::Remedy::kOtherBackend;
-    const bool blames_quorum = !is_internal && IsQuorumMissing() && owner_->CanRetry();
-    if (verdict != Verdict::kFail || blames_quorum) {
+    const bool blames_pool = !is_internal && protocol_->AwaitsRecovery() && owner_->CanRetry();
+    if (verdict != Verdict::kFail || blames_pool) {
       std::string reason =
           absl::StrCat("backend ", route_.backend->NameAndAddress(),
                        " responded: ", PercentDecode(response.Get("grpc-message")));
@@ -262,10 +255,10 @@ bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result)
       return true;
     }
   }
-  if (may_have_written && cluster_->InterceptMisleadingError(response, result, outcome))
+  if (may_have_written && protocol_->InterceptMisleadingError(response, result, outcome))
     return true;
 
-  // The node described one attempt, but the client needs the outcome of the whole call.
+  // The backend described one attempt, but the client needs the outcome of the whole call.
   if (outcome && (outcome->is_stored || retry_state_.maybe_executed())) {
     if (!outcome->is_stored) outcome->execution = rpc::Execution::kUnknown;
     outcome->is_stored = false;
@@ -275,7 +268,7 @@ bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result)
 }
 
 Verdict CallStateMachine::Decide(FailedAttempt attempt) {
-  if (cluster_) cluster_->CreditProgress();
+  protocol_->CreditProgress();
   attempt.request_buffered = attempt.request_buffered && owner_->CanRetry();
   const bool was_throttled = retry_state_.was_throttled();
   const Verdict verdict = retry_state_.OnFailure(attempt, route_, context_->retry_budget, Now());
@@ -285,7 +278,8 @@ Verdict CallStateMachine::Decide(FailedAttempt attempt) {
 
 void CallStateMachine::Proceed(Verdict verdict, const FailedAttempt& attempt, std::string reason) {
   if (verdict == Verdict::kFail)
-    return IsQuorumMissing() ? FailAfterRetries(reason) : Fail({.reason = std::move(reason)});
+    return protocol_->AwaitsRecovery() ? FailAfterRetries(reason)
+                                       : Fail({.reason = std::move(reason)});
   if (verdict == Verdict::kSuspectedCrash) {
     OnLimit(Limit::kSuspectedCrash);
     return Fail(
@@ -305,7 +299,7 @@ void CallStateMachine::Proceed(Verdict verdict, const FailedAttempt& attempt, st
 }
 
 void CallStateMachine::FailAfterRetries(const std::string& reason) {
-  if (const auto outage = cluster_ ? cluster_->ExplainOutage() : std::nullopt) return Fail(*outage);
+  if (const auto outage = protocol_->ExplainOutage()) return Fail(*outage);
   if (route_.error.empty()) return Fail({.reason = reason});
   Fail({.reason = reason.empty() ? route_.error
                                  : absl::StrCat(route_.error, "; previous attempt: ", reason)});
@@ -325,7 +319,7 @@ void CallStateMachine::Wait(State state, absl::Duration delay) {
 }
 
 void CallStateMachine::OnViewChanged() {
-  if (state_ == State::kWaiting || (is_suspended() && cluster_->is_waiting_for_view())) {
+  if (state_ == State::kWaiting || (is_suspended() && protocol_->is_waiting_for_view())) {
     retry_state_.OnViewChanged();
     SetTimer(absl::ZeroDuration());
   } else if (state_ == State::kQueued) {
@@ -354,7 +348,7 @@ void CallStateMachine::OnTimer() {
       retry_state_.Avoid(*route_.backend);  // Another one may be faster.
     return Start();
   }
-  if (is_suspended()) return cluster_->OnWaitEnded();
+  if (is_suspended()) return protocol_->OnWaitEnded();
   if (retry_state_.CanWait(Now())) return Start();
   OnLimit(Limit::kRetryWait);
   FailAfterRetries(last_failure_);
@@ -370,11 +364,7 @@ bool CallStateMachine::DetectStall(absl::Duration silence) {
   const MethodClassStats& class_stats = stats.ForClass(route_.load_class);
   if (silence < kStallLatencyFactor * absl::Seconds(class_stats.mean_latency_seconds.load()))
     return false;
-  // A node that completes such calls on other connections is only slowing down an expensive client.
-  const absl::Duration since_success =
-      Now().SinceOrigin() - absl::Seconds(class_stats.last_success_second.load());
-  if (method_ != nullptr && since_success < silence / 2) return false;
-  if (method_ != nullptr && cluster_->HasReasonToBeSlow()) return false;
+  if (protocol_->HasReasonToBeSlow(silence)) return false;
 
   // If the method has become slow on all backends, this one is not to blame.
   if (!view.long_lived_methods[static_cast<size_t>(method_id_)]) ++stats.consecutive_failures;
@@ -405,7 +395,7 @@ void CallStateMachine::MoveOrRebalance() {
   ++context_->counters.moves_total;
   last_failure_ =
       absl::StrCat("backend ", route_.backend->NameAndAddress(), " is no longer usable");
-  if (cluster_) cluster_->CreditProgress();
+  protocol_->CreditProgress();
   retry_state_.OnMoved(route_, is_open());
   Cancel(CallResult::kCancelled, NGHTTP2_NO_ERROR);
   owner_->PrepareRetry();

@@ -5,8 +5,7 @@
 // executed the call, which the backend reports in the outcome header (common/grpc/outcome.h). An
 // attempt is also abandoned if a new view shows that its backend is no longer usable.
 //
-// A call to a Synod cluster also has a ClusterFailover (cluster_failover.h), which adds sessions
-// and shards. To follow a call to a generic pool, skip every use of `cluster_`.
+// The PoolProtocol (pool_protocol.h) adds what is particular to the kind of pool.
 //
 // Deterministic and not thread-safe. A subclass provides the clock, the timer and the streams, so
 // the proxy (proxy/backend_call.h) and the simulator both run this code.
@@ -25,7 +24,8 @@
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
-#include "balancer/failover/cluster_failover.h"
+#include "balancer/failover/call_failure.h"
+#include "balancer/failover/pool_protocol.h"
 #include "balancer/policies/retry.h"
 #include "balancer/policies/route_stats.h"
 #include "balancer/policies/router.h"
@@ -38,6 +38,8 @@
 #include "common/log/limits.h"
 
 namespace synod::balancer {
+
+class ShardSelector;
 
 // Call counters. Each worker has an atomic instance, and Proxy::counters() returns their sum.
 template <class Number>
@@ -72,21 +74,6 @@ struct CallContext {
   std::map<std::string, CallContext*, std::less<>> shards;  // Set in the root, which is omitted.
 };
 
-// Why a call ended without a complete response from a backend.
-struct CallFailure {
-  absl::StatusCode code = absl::StatusCode::kUnavailable;
-  std::string reason = {};
-  absl::string_view advice = {};  // A string literal. If empty, the default advice applies.
-  bool is_missing_quorum = false;
-  // In OnBackendDone(): the code with which the backend reset the stream, if it did. To
-  // Call::Fail(): the code with which to reset the backend stream, if not CANCEL.
-  std::optional<uint32_t> reset_code = {};
-  int http_status = 0;  // For clients that do not use gRPC. If 0, it is derived from `code`.
-  std::optional<Shedding> shedding = {};  // Set if the call was rejected to reduce the load.
-  absl::Duration retry_delay = {};        // For such a call, when it is worth repeating.
-  absl::string_view exact_message = {};   // If set, a constant that the client gets instead.
-};
-
 class CallStateMachine {
  public:
   class Owner {
@@ -105,8 +92,8 @@ class CallStateMachine {
     virtual void PrepareRetry() = 0;
     // Called when part of request_body() has been sent, or the backend accepts more of it.
     virtual void OnRequestSent() {}
-    // These three methods are called only by a ClusterFailover. The owner must respond to
-    // RequestSessionSlot() with its OnSessionSlot(), and may do so before returning.
+    // These three methods are called only for a Synod cluster. The owner must respond to
+    // RequestSessionSlot() with ClusterFailover::OnSessionSlot(), possibly before returning.
     virtual void RequestSessionSlot() {}
     virtual void OnSessionExpired() {}
     // Called between attempts, after context() has become that of another shard.
@@ -131,10 +118,7 @@ class CallStateMachine {
   Owner& owner() const { return *owner_; }
   void set_owner(Owner* owner) { owner_ = owner; }
 
-  // Returns false for a call to a generic pool, which must not use cluster().
-  bool has_cluster() const { return cluster_.has_value(); }
-  ClusterFailover& cluster() { return *cluster_; }
-  const ClusterFailover& cluster() const { return *cluster_; }
+  PoolProtocol& protocol() const { return *protocol_; }
 
   // Must be called once, before Start(). The timeouts in `rules` begin now.
   void Init(HeaderList headers, const RetryRules& rules);
@@ -177,8 +161,7 @@ class CallStateMachine {
   uint64_t attempt_count() const { return attempt_count_; }
   bool is_open() const { return state_ == State::kOpen; }
   bool may_have_executed() const { return retry_state_.maybe_executed() || is_open(); }
-  // Returns true if the method is known to change the state of the cluster. Implies has_cluster().
-  bool is_write() const;
+  bool is_write() const { return protocol_->is_write(); }
   // Returns true if the client's timeout has probably expired.
   bool IsPastDeadline() const;
 
@@ -186,10 +169,10 @@ class CallStateMachine {
   // Reports that a limit has affected the call.
   virtual void OnLimit(Limit) {}
 
-  // The remaining public methods are for ClusterFailover and its ShardSelector.
+  // The remaining public methods are for the PoolProtocol.
 
   // Marks the call as waiting, until it is started or canceled. SuspendFor() also calls
-  // ClusterFailover::OnWaitEnded() after `delay`.
+  // PoolProtocol::OnWaitEnded() after `delay`.
   void Suspend() { state_ = State::kSuspended; }
   void SuspendFor(absl::Duration delay) { Wait(State::kSuspended, delay); }
   bool is_suspended() const { return state_ == State::kSuspended; }
@@ -288,7 +271,6 @@ class CallStateMachine {
   void MoveOrRebalance();
   void SetTimer(absl::Duration delay);
   void CancelTimer();
-  bool IsQuorumMissing() const { return cluster_ && cluster_->IsQuorumMissing(); }
   absl::string_view hash_key() const;
 
   Owner* owner_;
@@ -299,7 +281,9 @@ class CallStateMachine {
       method_ != nullptr ? static_cast<MethodId>(method_->method) : MethodId::kOther;
   HeaderList headers_;
   RetryState retry_state_;
-  std::optional<ClusterFailover> cluster_;
+  PoolProtocol default_protocol_;
+  const std::unique_ptr<PoolProtocol> other_protocol_;
+  PoolProtocol* const protocol_ = other_protocol_ ? other_protocol_.get() : &default_protocol_;
   uint64_t attempt_count_ = 0;
   std::string last_failure_;
   State state_ = State::kIdle;

@@ -102,6 +102,22 @@ RetryRules ChooseRetryRules(const etcd::MethodInfo* method, const HeaderList& he
       .timeout = ParseGrpcTimeout(headers.Get("grpc-timeout")).value_or(absl::InfiniteDuration())};
 }
 
+std::unique_ptr<PoolProtocol> MakePoolProtocol(CallStateMachine* call, MonotonicTime now) {
+  if (call->method() == nullptr && call->context().view->generic) return nullptr;
+  return std::make_unique<ClusterFailover>(call, now);
+}
+
+bool ClusterFailover::is_write() const {
+  const etcd::MethodInfo* const info = call_.method();
+  if (info == nullptr || info->retry_policy == etcd::RetryPolicy::kAlways) return false;
+  return info->kind == etcd::MethodKind::kWrite ||
+         info->retry_policy == etcd::RetryPolicy::kWithSession;
+}
+
+bool ClusterFailover::is_renewal() const {
+  return call_.method() != nullptr && call_.method()->method == etcd::Method::kLeaseKeepAlive;
+}
+
 // --- Starting an attempt -------------------------------------------------------------------------
 
 bool ClusterFailover::PrepareRouting() {
@@ -250,10 +266,15 @@ bool ClusterFailover::CoversEarlierAttempts(const HeaderList& response,
   return code == absl::StatusCode::kUnavailable;
 }
 
-// A replay that has started counts as progress. It delivers nothing new while its client is paused,
-// and the pause may outlast several nodes.
-void ClusterFailover::OnStreamClosed(bool has_response_begun) {
+void ClusterFailover::OnStreamClosed(FailedAttempt& attempt, bool has_response_begun) {
+  // A replay that has started counts as progress. It delivers nothing new while its client is
+  // paused, and the pause may outlast several nodes.
   has_advanced_ |= has_response_begun && !call_.request_headers().Get(kOriginKey).empty();
+
+  // Suspect the call of crashing the node only if the leader has not changed. A read that spans an
+  // election is slow because of the election, not because it is expensive.
+  if (call_.route().view->leader_ballot_round != call_.context().view->leader_ballot_round)
+    attempt.time_until_close = absl::ZeroDuration();
 }
 
 void ClusterFailover::CreditProgress() {
@@ -291,7 +312,14 @@ bool ClusterFailover::IsTimed() const {
          (info->method != etcd::Method::kAuthenticate && !IsClusterWide(info->method));
 }
 
-bool ClusterFailover::HasReasonToBeSlow() {
+bool ClusterFailover::HasReasonToBeSlow(absl::Duration silence) {
+  if (call_.method() == nullptr) return false;
+
+  // A node that completes such calls on other connections is only slowing down an expensive client.
+  const MethodClassStats& stats = call_.route().backend->stats->ForClass(call_.route().load_class);
+  if (call_.Now().SinceOrigin() - absl::Seconds(stats.last_success_second.load()) < silence / 2)
+    return true;
+
   const View& view = *call_.context().view;
   if (!IsTimed() || call_.method()->method == etcd::Method::kCompact) return true;
   if (view.ConfirmedLeader() == nullptr || !HasQuorum(view)) return true;
@@ -311,6 +339,10 @@ bool ClusterFailover::IsAwaiting(Wait wait) const {
 void ClusterFailover::AwaitKey(absl::Duration delay) {
   wait_ = Wait::kKey;
   call_.SuspendFor(delay);
+}
+
+void ClusterFailover::OnRequestBodyChanged() {
+  if (is_awaiting_key()) shard_selector_->ContinueKeyScan();
 }
 
 void ClusterFailover::AwaitShard(absl::Duration delay) {
@@ -337,7 +369,7 @@ void ClusterFailover::StartInSelectedShard() {
 }
 
 bool ClusterFailover::IsBoundToShard() const {
-  if (!call_.retry_state().maybe_executed() || !call_.is_write()) return false;
+  if (!call_.retry_state().maybe_executed() || !is_write()) return false;
   // A Lock or Campaign call may leave, because its key moves with the range and repeating the call
   // is harmless.
   if (call_.method()->retry_policy == etcd::RetryPolicy::kWithSession) return false;
@@ -372,7 +404,7 @@ void ClusterFailover::OnRedirect(const etcd::ShardRedirect& redirect, const rpc:
     DropSessionSlot();
   }
 
-  if (!retry_state.MayFollowRedirect(/*is_unary_write=*/call_.is_write() && !is_stream) ||
+  if (!retry_state.MayFollowRedirect(/*is_unary_write=*/is_write() && !is_stream) ||
       !call_.owner().CanRetry())
     return call_.Fail({.reason = call_.last_failure()});
   call_.owner().PrepareRetry();

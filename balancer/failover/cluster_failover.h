@@ -22,6 +22,8 @@
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
+#include "balancer/failover/call_state_machine.h"
+#include "balancer/failover/pool_protocol.h"
 #include "balancer/failover/session_pool.h"
 #include "balancer/policies/retry.h"
 #include "balancer/view/backend_stats.h"
@@ -32,10 +34,6 @@
 #include "common/http/header_list.h"
 
 namespace synod::balancer {
-
-class CallStateMachine;
-struct CallContext;
-struct CallFailure;
 
 // Like HeaderList::Get(), but also accepts the prefix that the JSON gateway removes.
 absl::string_view FindClientMetadata(const HeaderList& headers, absl::string_view name);
@@ -68,13 +66,15 @@ class ShardSelector {
   // Called after RecordRedirect() if the call is safe to repeat. Must start the call, fail it, or
   // make it wait.
   virtual void FollowRedirect() = 0;
-  // Called at the end of AwaitKey() or AwaitShard(), with the same obligation.
+  // Called if the request grows or ends during AwaitKey(). May end that wait.
+  virtual void ContinueKeyScan() = 0;
+  // Called at the end of AwaitKey() or AwaitShard(), with the obligation of FollowRedirect().
   virtual void OnWaitEnded() = 0;
   // Returns true if the backend may be silent because it needs another shard that has no leader.
   virtual bool MayAwaitOtherShard() const = 0;
 };
 
-class ClusterFailover {
+class ClusterFailover final : public PoolProtocol {
  public:
   // `call` must own this object. `now` is when the client presented its token.
   ClusterFailover(CallStateMachine* call, MonotonicTime now) : call_(*call), token_time_(now) {}
@@ -115,35 +115,31 @@ class ClusterFailover {
   void AwaitKey(absl::Duration delay);
   void AwaitShard(absl::Duration delay);
   bool is_awaiting_key() const { return IsAwaiting(Wait::kKey); }
-  // Returns true if the latest attempt has ended with a redirect.
-  bool was_redirected() const { return redirect_ != Redirect::kNone; }
 
-  // --- For CallStateMachine, in the order of an attempt ------------------------------------------
+  // --- PoolProtocol implementation ---------------------------------------------------------------
 
-  // Returns false if it has failed the call, made it wait, or started it anew.
-  bool PrepareRouting();
-  void OnRouted() { redirect_ = Redirect::kNone; }
-  void AddHeaders();
-  void OnConnected();
-  // Returns false if the latency of the method says nothing about the backend.
-  bool IsTimed() const;
-  // Returns true if a long wait is not the backend's fault. Precondition: the method is known.
-  bool HasReasonToBeSlow();
-  void OnResponseBegun(const HeaderList& headers);
-  // These two methods see an error before and after RetryState has ruled out another attempt. They
-  // return true if they have dealt with it, so that the owner must not see it.
-  bool InterceptInstruction(const HeaderList& response, const std::optional<rpc::Outcome>& outcome);
+  bool is_write() const override;
+  bool IsTimed() const override;
+  bool is_renewal() const override;
+  bool PrepareRouting() override;
+  void OnRouted() override { redirect_ = Redirect::kNone; }
+  void AddHeaders() override;
+  void OnConnected() override;
+  void OnRequestBodyChanged() override;
+  bool HasReasonToBeSlow(absl::Duration silence) override;
+  void OnResponseBegun(const HeaderList& headers) override;
+  bool InterceptInstruction(const HeaderList& response,
+                            const std::optional<rpc::Outcome>& outcome) override;
   bool InterceptMisleadingError(const HeaderList& response, CallResult result,
-                                const std::optional<rpc::Outcome>& outcome);
-  void OnStreamClosed(bool has_response_begun);
+                                const std::optional<rpc::Outcome>& outcome) override;
+  bool ExpectsEndOfStream() const override { return redirect_ != Redirect::kNone; }
+  void OnStreamClosed(FailedAttempt& attempt, bool has_response_begun) override;
   // Resets the retry limits if the attempt has made progress, or was a healthy stream.
-  void CreditProgress();
-  // Returns a better explanation than the failure of the last attempt, if there is one.
-  std::optional<CallFailure> ExplainOutage() const;
-
-  // These two methods concern a call that this object has suspended.
-  bool is_waiting_for_view() const { return IsAwaiting(Wait::kShard); }
-  void OnWaitEnded();
+  void CreditProgress() override;
+  bool AwaitsRecovery() const override { return IsQuorumMissing(); }
+  std::optional<CallFailure> ExplainOutage() const override;
+  bool is_waiting_for_view() const override { return IsAwaiting(Wait::kShard); }
+  void OnWaitEnded() override;
 
  private:
   enum class Wait : uint8_t { kSession, kKey, kShard };
@@ -170,6 +166,11 @@ class ClusterFailover {
   bool was_admitted_ = false;  // See etcd::Continuation.
   bool has_advanced_ = false;  // See OnResponseAdvanced().
 };
+
+// Precondition: the pool of `call` is not generic, or its method is known.
+inline ClusterFailover& ClusterOf(const CallStateMachine& call) {
+  return static_cast<ClusterFailover&>(call.protocol());
+}
 
 }  // namespace synod::balancer
 

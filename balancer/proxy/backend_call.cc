@@ -230,9 +230,8 @@ void BackendCall::ReleaseStream(State state, uint32_t reset_code) {
   } else if (state == State::kConnecting) {
     pool().connections.CancelRequest(route().backend->address, traffic_class(), this);
   } else if (state == State::kOpen) {
-    // A redirected stream ends by itself, and frequent resets would retire the connection.
-    const bool was_redirected = has_cluster() && cluster().was_redirected();
-    if (!was_redirected || request_sent_time_ == MonotonicTime::InfiniteFuture())
+    // Frequent resets would retire the connection.
+    if (!protocol().ExpectsEndOfStream() || request_sent_time_ == MonotonicTime::InfiniteFuture())
       connection_->session().Reset(this, reset_code);
     connection_->session().Detach(this);
   }
@@ -241,7 +240,7 @@ void BackendCall::ReleaseStream(State state, uint32_t reset_code) {
 void BackendCall::OnRequestBodyChanged() {
   StartLatencyTimer();
   if (is_open()) connection_->session().Resume(this);
-  if (has_cluster() && cluster().is_awaiting_key()) ContinueKeyScan(*this);
+  protocol().OnRequestBodyChanged();
 }
 
 void BackendCall::Preempt() {
@@ -276,8 +275,7 @@ void BackendCall::ReleaseResponseWindow(size_t unread_bytes) {
 }
 
 ConnectionPool::TrafficClass BackendCall::traffic_class() const {
-  if (method() != nullptr && method()->method == etcd::Method::kLeaseKeepAlive)
-    return ConnectionPool::TrafficClass::kRenewal;
+  if (protocol().is_renewal()) return ConnectionPool::TrafficClass::kRenewal;
   const bool long_lived = route().method_class == MethodClass::kStream ||
                           route().method_class == MethodClass::kMemberLocal;
   return long_lived ? ConnectionPool::TrafficClass::kLongLived

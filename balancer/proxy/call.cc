@@ -119,6 +119,8 @@ bool Call::CheckRequest(const HeaderList& headers) {
                                  QuoteValue(headers.Get("content-type"))),
           .advice = "use a gRPC client such as grpcurl; JSON and gRPC-Web are not translated",
           .http_status = 415});
+  } else {
+    CheckMethod();
   }
   return !response_started();
 }

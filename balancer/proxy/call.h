@@ -52,6 +52,8 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   bool IsEvictable() const final { return worker_.options.has_evictable_calls; }
 
  protected:
+  // Fails the call if the balancer does not forward its method.
+  virtual void CheckMethod() {}
   // Called once the request headers are in `backend_call_`. Must eventually start `backend_call_`.
   virtual void Begin() = 0;
   virtual void OnRequestData(absl::string_view bytes) = 0;

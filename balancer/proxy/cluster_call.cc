@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "balancer/failover/cluster_failover.h"
 #include "balancer/sharding/shard_key.h"
 #include "balancer/sharding/shard_router.h"
 #include "common/etcd/errors.h"
@@ -15,18 +16,19 @@ ClusterCall::ClusterCall(const Args& args) : Call(args) {
                      method_->method != etcd::Method::kWatchView && !IsClusterWide(method_->method);
 }
 
+void ClusterCall::CheckMethod() {
+  if (method_->method == etcd::Method::kOpenSession) {
+    // A client cannot use a session through the balancer, but could evict the balancer's sessions.
+    Fail({absl::StatusCode::kUnimplemented, "OpenSession is not forwarded",
+          "use synod-request-id to deduplicate writes"});
+  } else if (method_->method == etcd::Method::kShardPeerCall) {
+    Fail({absl::StatusCode::kUnimplemented, "calls between shards are not forwarded",
+          "use the client URLs of the shard's members"});
+  }
+}
+
 void ClusterCall::StartInCluster() {
   const etcd::Method method = method_->method;
-  // A client cannot use a session through the balancer, but could evict the balancer's sessions.
-  if (method == etcd::Method::kOpenSession) {
-    return Fail({absl::StatusCode::kUnimplemented, "OpenSession is not forwarded",
-                 "use synod-request-id to deduplicate writes"});
-  }
-  if (method == etcd::Method::kShardPeerCall) {
-    return Fail({absl::StatusCode::kUnimplemented, "calls between shards are not forwarded",
-                 "use the client URLs of the shard's members"});
-  }
-
   HeaderList& headers = backend_call_->request_headers();
   if (IsRoutedByName(method)) {  // An administrative call, which may name its shard.
     const absl::string_view shard = FindClientMetadata(headers, etcd::kShardKey);
@@ -40,7 +42,7 @@ void ClusterCall::StartInCluster() {
   if (method_->kind == etcd::MethodKind::kStream && follows_redirects &&
       !pool_.view->lacks_credentials)
     headers.SetOrAdd(etcd::kMapVersionKey, "0");
-  backend_call_->cluster().StartInSession();
+  ClusterOf(*backend_call_).StartInSession();
 }
 
 void ClusterCall::OnDrain() {
@@ -48,7 +50,7 @@ void ClusterCall::OnDrain() {
   if (is_endless()) {
     // The reset code lets a Lock or Campaign call keep its place until the client has reconnected.
     Fail({.reason = "shutting down", .advice = "reconnect", .reset_code = NGHTTP2_NO_ERROR});
-  } else if (!response_started() && backend_call_->cluster().IsQuorumMissing()) {
+  } else if (!response_started() && ClusterOf(*backend_call_).IsQuorumMissing()) {
     // Waiting for a quorum would delay the shutdown for the whole drain timeout.
     Fail({.reason = DescribeMissingQuorum(*backend_call_->pool().view), .is_missing_quorum = true});
   }

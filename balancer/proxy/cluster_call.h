@@ -29,6 +29,7 @@ class ClusterCall : public Call {
   bool is_draining() const { return is_draining_; }  // The balancer is shutting down.
 
  private:
+  void CheckMethod() final;
   bool is_endless() const final;
   bool IsSafeToRepeat() const final;
   void AdjustFailure(CallFailure& failure) const final;

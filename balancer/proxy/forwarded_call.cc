@@ -4,6 +4,7 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
+#include "balancer/failover/cluster_failover.h"
 #include "balancer/sharding/shard_key.h"
 #include "balancer/sharding/shard_router.h"
 #include "common/base/bytes.h"
@@ -98,12 +99,12 @@ void ForwardedCall::PrepareRetry() {
 }
 
 void ForwardedCall::OnSessionSlot(std::optional<SessionPool::Slot> slot) {
-  backend_call_->cluster().OnSessionSlot(std::move(slot));
+  ClusterOf(*backend_call_).OnSessionSlot(std::move(slot));
 }
 
 void ForwardedCall::OnFinished() {
   backend_call_->pool().sessions.Cancel(this);
-  backend_call_->cluster().ReleaseSessionSlot();
+  ClusterOf(*backend_call_).ReleaseSessionSlot();
 }
 
 // --- The response --------------------------------------------------------------------------------
@@ -147,7 +148,7 @@ void ForwardedCall::OnResponseData(absl::string_view bytes) {
     if (!delivered_->Skip(bytes)) return backend_call_->AbandonResponse();
     if (!bytes.empty()) {
       delivered_->Add(bytes);
-      backend_call_->cluster().OnResponseAdvanced();
+      ClusterOf(*backend_call_).OnResponseAdvanced();
     }
   }
   if (response_started()) queued_key_.reset();  // See Commit().
@@ -193,7 +194,7 @@ void ForwardedCall::StartTrackingDelivery() {
   delivered_ = std::make_unique<DeliveredPrefix>();
   delivered_->Add(response_body().unsent_bytes());
   StayInShard(*backend_call_);
-  backend_call_->cluster().OnResponseAdvanced();
+  ClusterOf(*backend_call_).OnResponseAdvanced();
 }
 
 void ForwardedCall::PrepareReplay() {

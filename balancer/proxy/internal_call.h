@@ -8,6 +8,7 @@
 #include <string>
 
 #include "absl/status/statusor.h"
+#include "balancer/failover/cluster_failover.h"
 #include "balancer/proxy/backend_call.h"
 
 namespace synod::balancer {
@@ -23,7 +24,7 @@ class InternalCall final : private BackendCall::Owner {
 
   // See ClusterFailover::ContinueFrom() and InheritShardRoute(). Must precede Start().
   void ContinueFrom(const CallStateMachine& original) {
-    call_.cluster().ContinueFrom(original.cluster());
+    ClusterOf(call_).ContinueFrom(ClusterOf(original));
     InheritShardRoute(call_, original);
   }
 

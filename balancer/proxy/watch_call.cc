@@ -7,6 +7,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "balancer/failover/call_result.h"
+#include "balancer/failover/cluster_failover.h"
 #include "common/base/escaping.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/grpc_headers.h"
@@ -40,7 +41,7 @@ class WatchCall::ShardCall final : private BackendCall::Owner {
                        call_.backend_call_->retry_state().rules());
     backend_call_.retry_state().ResetLimits(call_.worker_.loop.now());
     // A watcher may move to this stream long after the token has expired.
-    backend_call_.cluster().MarkAsContinuation();
+    ClusterOf(backend_call_).MarkAsContinuation();
     MakeResumable(backend_call_);
     PrepareRetry();
     backend_call_.Start();

@@ -8,6 +8,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "balancer/failover/cluster_failover.h"
 #include "balancer/sharding/shard_key.h"
 #include "balancer/sharding/shard_route.h"
 #include "common/etcd/metadata.h"
@@ -44,12 +45,12 @@ class ShardRouter final : public ShardSelector {
   explicit ShardRouter(CallStateMachine* call) : call_(*call) {}
 
   static ShardRouter& Of(CallStateMachine& call) {
-    return static_cast<ShardRouter&>(call.cluster().GetOrCreateShardSelector());
+    return static_cast<ShardRouter&>(ClusterOf(call).GetOrCreateShardSelector());
   }
 
   // Returns null if the call has no route.
   static ShardRoute* FindRoute(const CallStateMachine& call) {
-    auto* const router = static_cast<ShardRouter*>(call.cluster().shard_selector());
+    auto* const router = static_cast<ShardRouter*>(ClusterOf(call).shard_selector());
     return router != nullptr && router->route_ ? &*router->route_ : nullptr;
   }
 
@@ -64,13 +65,13 @@ class ShardRouter final : public ShardSelector {
     if (etcd::IsGatewayPath(call_.request_headers().Get(":path")))
       return StartByName(EntryShard(root()));
     if (IsKeyAvailable(call_.request_body())) return StartByKey();
-    call_.cluster().AwaitKey(kMaxKeyWait);
+    ClusterOf(call_).AwaitKey(kMaxKeyWait);
   }
 
   void StartByName(absl::string_view name) {
     if (FindShardContext(root(), name) == nullptr) return FailForUnknownShard(name);
     route_.emplace(name);
-    call_.cluster().StartInSelectedShard();
+    ClusterOf(call_).StartInSelectedShard();
   }
 
   void StartByKey() {
@@ -80,7 +81,7 @@ class ShardRouter final : public ShardSelector {
     if (call_.is_write())
       key->revision = LeadingRevision(call_.request_headers().Get(etcd::kRequestIdKey));
     route_.emplace(std::move(key));
-    call_.cluster().StartInSelectedShard();
+    ClusterOf(call_).StartInSelectedShard();
   }
 
   bool SelectShard() override {
@@ -96,9 +97,10 @@ class ShardRouter final : public ShardSelector {
     }
     if (target != &call_.context()) {
       route_->OnShardChanged();
-      call_.cluster().EnterShard(*target);
+      ClusterOf(call_).EnterShard(*target);
     }
-    if (call_.attempt_count() == 0 && !call_.HasRoomToWait() && call_.cluster().IsQuorumMissing()) {
+    if (call_.attempt_count() == 0 && !call_.HasRoomToWait() &&
+        ClusterOf(call_).IsQuorumMissing()) {
       FailForLackOfRoom();
       return false;
     }
@@ -131,14 +133,18 @@ class ShardRouter final : public ShardSelector {
     if (!map_error.empty() && (target == nullptr || root().shard_map() == nullptr))
       return call_.Fail({.reason = absl::StrCat(call_.last_failure(), ", but ", map_error)});
     // In these cases, an immediate attempt would only be redirected again.
-    if (target == nullptr || target == &call_.context() || call_.cluster().IsBoundToShard() ||
+    if (target == nullptr || target == &call_.context() || ClusterOf(call_).IsBoundToShard() ||
         route_->is_looping())
       return WaitOrFail();
     call_.Start();
   }
 
+  void ContinueKeyScan() override {
+    if (IsKeyAvailable(call_.request_body())) StartByKey();
+  }
+
   void OnWaitEnded() override {
-    if (call_.cluster().is_awaiting_key()) return StartByKey();
+    if (ClusterOf(call_).is_awaiting_key()) return StartByKey();
     if (remaining_time() <= absl::ZeroDuration()) return WaitOrFail();  // Fails the call.
     // Waiting for a move must not use up the time that the call may wait for a leader.
     call_.retry_state().ResetLimits(call_.Now());
@@ -171,7 +177,7 @@ class ShardRouter final : public ShardSelector {
       call_.OnLimit(Limit::kRetryWait);
       return call_.Fail({.reason = call_.last_failure()});
     }
-    call_.cluster().AwaitShard(std::min(*delay, remaining_time()));
+    ClusterOf(call_).AwaitShard(std::min(*delay, remaining_time()));
   }
 
   void FailForLackOfRoom() {
@@ -219,10 +225,6 @@ void StartInShard(CallStateMachine& call) {
 
 void StartInNamedShard(CallStateMachine& call, absl::string_view name) {
   ShardRouter::Of(call).StartByName(name);
-}
-
-void ContinueKeyScan(CallStateMachine& call) {
-  if (IsKeyAvailable(call.request_body())) ShardRouter::Of(call).StartByKey();
 }
 
 void StayInShard(CallStateMachine& call) {

@@ -13,6 +13,7 @@
 
 #include "absl/strings/string_view.h"
 #include "balancer/failover/call_state_machine.h"
+#include "balancer/failover/cluster_failover.h"
 
 namespace synod::balancer {
 
@@ -33,10 +34,6 @@ void StartInShard(CallStateMachine& call);
 // Like StartInShard(), but for a shard that the client has chosen. Fails the call if the shard is
 // unknown. Needs no map, so that a call for another shard is never served by the root.
 void StartInNamedShard(CallStateMachine& call, absl::string_view name);
-
-// Must be called if the request grows or ends while call.cluster().is_awaiting_key(). May end the
-// call.
-void ContinueKeyScan(CallStateMachine& call);
 
 // Keeps a call whose response has begun in its shard until that shard redirects it.
 void StayInShard(CallStateMachine& call);

@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "balancer/control/backend_monitor.h"
 #include "balancer/failover/call_result.h"
+#include "balancer/failover/cluster_failover.h"
 #include "balancer/sharding/shard_router.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/methods.h"
@@ -293,7 +294,7 @@ void Balancer::StartCall(size_t operation_index, ReplyCallback done, const CallM
       std::make_shared<Call>(*this, operation_index, method, metadata, std::move(done));
   volatile_state_->calls[operation_index] = call;
   call->Init(std::move(headers), rules);
-  call->cluster().StartInSession();
+  ClusterOf(*call).StartInSession();
 }
 
 // The real balancer keeps opening a session that no write waits for, and relies on the node's
@@ -310,7 +311,7 @@ void Balancer::Cancel(size_t operation_index) {
 void Balancer::AcquireSessionSlot(size_t operation_index) {
   VolatileState& state = *volatile_state_;
   if (auto slot = state.sessions.Acquire(); slot || !options_.use_sessions)
-    return state.calls.at(operation_index)->cluster().OnSessionSlot(std::move(slot));
+    return ClusterOf(*state.calls.at(operation_index)).OnSessionSlot(std::move(slot));
   state.calls_awaiting_session.insert(operation_index);
   if (state.calls.contains(kOpenSessionCall)) return;
   const auto call = std::make_shared<Call>(*this, kOpenSessionCall, etcd::Method::kOpenSession,
@@ -333,7 +334,7 @@ void Balancer::OnSessionOpened(const WriteReply& reply, int64_t secret) {
     if (response != nullptr) {
       AcquireSessionSlot(operation_index);
     } else {
-      call->cluster().OnSessionSlot(std::nullopt);
+      ClusterOf(*call).OnSessionSlot(std::nullopt);
     }
   }
 }

@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "balancer/failover/call_result.h"
+#include "balancer/failover/cluster_failover.h"
 #include "balancer/policies/policy.h"
 #include "balancer/sharding/shard_router.h"
 #include "common/etcd/metadata.h"
@@ -329,13 +330,13 @@ void ShardBalancer::StartCall(std::shared_ptr<KeyOperation> operation, absl::Dur
   const std::shared_ptr<Call> call =
       NewCall(PoolOf(etcd::kRootShard), std::move(operation), timeout, std::move(done));
   if (call->context().shard_map() != nullptr) return balancer::StartInShard(*call);
-  call->cluster().StartInSession();
+  ClusterOf(*call).StartInSession();
 }
 
 // Takes the place of the proxy's SessionBroker. No secret is proposed twice (see LogChecker).
 void ShardBalancer::AcquireSessionSlot(const std::shared_ptr<Call>& call) {
   Pool& pool = call->pool();
-  if (auto slot = pool.sessions.Acquire()) return call->cluster().OnSessionSlot(std::move(slot));
+  if (auto slot = pool.sessions.Acquire()) return ClusterOf(*call).OnSessionSlot(std::move(slot));
   pool.calls_awaiting_session.push_back(call);
   if (pool.calls_awaiting_session.size() > 1) return;
   const auto secret = static_cast<int64_t>(random_.Next() >> 1);
