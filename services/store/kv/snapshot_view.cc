@@ -111,7 +111,7 @@ void SetDefaultRevision(Revision revision, TxnRequest& txn) {
 
 class SnapshotView final : public ReadView {
  public:
-  SnapshotView(std::shared_ptr<const storage::EngineReader> snapshot, const State& state,
+  SnapshotView(std::shared_ptr<const storage::EngineReader> snapshot,
                const absl::Status& open_status, const MemoryState& memory,
                std::shared_ptr<const std::atomic<Revision>> dropped_revision)
       : snapshot_(std::move(snapshot)),
@@ -124,9 +124,9 @@ class SnapshotView final : public ReadView {
         before_compaction_(memory.before_compaction),
         dropped_revision_(std::move(dropped_revision)),
         versions_(*snapshot_, *buckets_, *dropped_revision_,
-                  {cache_.get(), state.batch_number, history_cache_.get()}) {
-    set_contents({.applied = state.applied,
-                  .bounds = {state.revision, state.compact_revision},
+                  {cache_.get(), memory.batch, history_cache_.get()}) {
+    set_contents({.applied = memory.applied,
+                  .bounds = memory.bounds,
                   .cluster_version = memory.cluster_version,
                   .open_error = open_status.ok() ? Error::kNone : ClassifyReadError(open_status),
                   .auth = memory.auth.get(),
@@ -239,9 +239,10 @@ std::shared_ptr<const ReadView> OpenView(
   absl::Status status = found.status();
   if (found.ok() && !(*found && DecodeState(bytes, &state)))
     status = CorruptRecordError("state", kStateKey);
-  const MemoryState& memory = state.batch_number == next.batch ? next : newest;
-  return std::make_shared<SnapshotView>(std::move(snapshot), status.ok() ? state : State(), status,
-                                        memory, std::move(dropped_revision));
+  // Even a view that cannot be read must not pass for an empty store.
+  const MemoryState& memory = status.ok() && state.batch_number == next.batch ? next : newest;
+  return std::make_shared<SnapshotView>(std::move(snapshot), status, memory,
+                                        std::move(dropped_revision));
 }
 
 }  // namespace synod::kv

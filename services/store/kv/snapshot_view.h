@@ -18,7 +18,9 @@ namespace synod::kv {
 
 // The in-memory part of the replicated state, as it was after a particular write batch.
 struct MemoryState {
-  uint64_t batch = 0;                      // The number of that batch (State::batch_number).
+  uint64_t batch = 0;  // The number of that batch (State::batch_number).
+  Slot applied;
+  RevisionBounds bounds;
   std::shared_ptr<const Buckets> buckets;  // See mvcc/buckets.h.
   std::shared_ptr<const AuthStore> auth;
   std::shared_ptr<const ShardRecord> shard;   // null if the cluster has never been sharded

@@ -339,6 +339,8 @@ class MvccStateMachine final : public StateMachine {
   // Combines `state` with the current in-memory structures.
   MemoryState MakeMemoryState(const State& state) {
     return {.batch = state.batch_number,
+            .applied = state.applied,
+            .bounds = {state.revision, state.compact_revision},
             .buckets = frozen_buckets_,
             .auth = auth_,
             .shard = shard_,

@@ -58,6 +58,16 @@ TEST_F(DamagedRecordTest, FailedSweepRestoresBucketsAndIsRepeated) {
   EXPECT_EQ(store_.CountRecords(storage::Column::kCurrent), 1u);
 }
 
+TEST_F(DamagedRecordTest, UnreadableViewDoesNotLookEmpty) {
+  store_.Put("a", "v");
+  Overwrite(storage::Column::kMeta, kStateKey, "x");
+  store_.machine().SetDamageHandler(nullptr);  // Replaces the view.
+  const auto view = store_.machine().View();
+  EXPECT_FALSE(view->is_readable());
+  EXPECT_EQ(view->revision(), 2);
+  EXPECT_EQ(view->applied(), store_.machine().applied());
+}
+
 TEST_F(DamagedRecordTest, LastBackupReportsDamage) {
   Overwrite(storage::Column::kMeta, kLastBackupKey, "x");
   store_.Put("a", "v");  // Replaces the view.
