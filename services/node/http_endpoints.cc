@@ -98,6 +98,7 @@ std::vector<ProbeCheck> ReadinessChecks(const Node* node) {
     const auto view = node->backend().View();
     if (kv::HasStopped(view->shard_state())) return "alarm activated: STOPPED";
     const auto result = kv::ListAlarms(*view, kv::AlarmType::kCorrupt);
+    if (result.error == kv::Error::kReadFailed) return "cannot read the alarms";
     return result.response.alarms.empty() ? "" : "alarm activated: CORRUPT";
   };
   std::vector<ProbeCheck> checks = {

@@ -10,7 +10,6 @@
 #include "common/base/cluster_uuid.h"
 #include "common/base/escaping.h"
 #include "common/base/ids.h"
-#include "common/base/parse.h"
 #include "common/base/random.h"
 #include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
@@ -485,11 +484,10 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
       paxos::Replica::New(std::move(replica_options), std::move(recovered)),
       std::move(group_state));
 
-  const auto has_stopped = [confirmed =
-                                SplitList(options_.stopped_root_urls)](const std::string& text) {
-    if (std::ranges::count(confirmed, text) > 0) return true;
+  const auto has_stopped = [confirmed = options_.stopped_root_urls](const std::string& text) {
     const absl::StatusOr<Url> url = ParseUrl(text);
-    return !url.ok() || ProbeLiveness(url->address).get() == Liveness::kStopped;
+    return !url.ok() || std::ranges::count(confirmed, *url) > 0 ||
+           ProbeLiveness(url->address).get() == Liveness::kStopped;
   };
   member_->AttachSharding(std::make_unique<sharding::ShardMember>(
       sharding::ShardOptions{.has_stopped = has_stopped,

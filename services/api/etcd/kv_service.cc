@@ -178,7 +178,9 @@ void RespondWithDeferredReads(Call& call, Response message, std::vector<kv::Defe
   };
   // The write is applied, but the error of a read would tell the client that it was rejected.
   const auto on_error = [&call](const absl::Status& status) {
-    if (absl::IsUnavailable(status) || call.cancelled()) return call.Fail(status);
+    const bool is_outcome_open =
+        absl::IsUnavailable(status) && rpc::OutcomeOf(status).reason != rpc::Reason::kInternal;
+    if (is_outcome_open || call.cancelled()) return call.Fail(status);
     call.RecordLimit(Limit::kResponseDropped);
     call.Fail(ResponseDroppedError(status.message()));
   };

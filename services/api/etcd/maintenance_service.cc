@@ -66,9 +66,9 @@ pb::StatusResponse DescribeMember(const Call& call, const kv::ReadView& view) {
   response.set_raftindex(status.chosen.value());
   response.set_raftterm(status.ballot_round);
   response.set_raftappliedindex(status.applied.value());
-  for (const kv::Alarm& alarm : kv::ListAlarms(view, kv::AlarmType::kNone).response.alarms) {
-    response.add_errors(FormatAlarm(alarm));
-  }
+  const auto [error, active] = kv::ListAlarms(view, kv::AlarmType::kNone);
+  for (const kv::Alarm& alarm : active.alarms) response.add_errors(FormatAlarm(alarm));
+  if (error != kv::Error::kNone) response.add_errors("synod: member cannot read its alarms");
   if (status.damage.is_state_damaged || status.damage.lost_values > 0 ||
       status.damage.has_damaged_files) {
     response.add_errors("synod: member is damaged; run synodctl doctor");

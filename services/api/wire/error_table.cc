@@ -140,10 +140,10 @@ absl::Status ToStatus(kv::Error error) {
     case kv::Error::kUnreadable:
       return UnreadableError({});
     case kv::Error::kReadFailed:
-      return NotExecuted(Reason::kUnavailable,
+      return NotExecuted(Reason::kInternal,
                          {kUnavailable,
                           "synod: this member cannot read its data at the moment; its log has the "
-                          "cause; retry, or use another member"});
+                          "cause"});
     case kv::Error::kResponseUnreadable:
       return UnreadableResponseError({});
     case kv::Error::kRequestIdInUse:

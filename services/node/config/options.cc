@@ -78,6 +78,7 @@ struct RawOptions {
   ListenerFlags listeners;
   std::string initial_advertise_peer_urls;
   std::string initial_cluster;
+  std::string stopped_root_urls;
   std::string initial_cluster_state = "new";
   std::string auto_compaction_mode = "periodic";
   std::string auto_compaction_retention = "0";
@@ -150,7 +151,7 @@ void DefineMemberFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
             "lost; takes effect once");
   flags.Add("skip-damaged-values", &options.skip_damaged_values,
             "With --force-new-cluster, omit and log damaged keys and the slots that need them");
-  flags.Add("confirm-root-moved=URLS", &options.stopped_root_urls,
+  flags.Add("confirm-root-moved=URLS", &raw.stopped_root_urls,
             "Previous client URLs of the root of a sharded cluster that are silent because the "
             "original members have stopped (default: none)");
 
@@ -357,6 +358,14 @@ absl::Status CheckCommandLimits(const NodeOptions& options) {
 absl::Status CheckSizeOrAuto(const char* flag, std::optional<int64_t> bytes, int64_t min_bytes) {
   if (bytes.value_or(min_bytes) >= min_bytes) return absl::OkStatus();
   return FlagError(flag, absl::StrCat("must be at least ", FormatByteSize(min_bytes), ", or auto"));
+}
+
+absl::Status ParseStoppedRootUrls(const RawOptions& raw, NodeOptions& options) {
+  if (raw.stopped_root_urls.empty()) return absl::OkStatus();
+  auto urls = ParseUrlList(raw.stopped_root_urls);
+  if (!urls.ok()) return FlagError("confirm-root-moved", urls.status().message());
+  options.stopped_root_urls = *std::move(urls);
+  return absl::OkStatus();
 }
 
 absl::Status ParseListenerFlags(const RawOptions& raw, NodeOptions& options) {
@@ -664,6 +673,7 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
   options.slow_request_threshold = raw.log.SlowRequestThreshold(flags);
   options.extensive_metrics = raw.metrics == "extensive";
   errors.Add(ParseEtcdFlags(flags, options));
+  errors.Add(ParseStoppedRootUrls(raw, options));
   // A step is skipped if it needs the result of one that has failed.
   if (errors.Add(ParseListenerFlags(raw, options))) {
     const bool has_members = errors.Add(ParseClusterFlags(raw, options));

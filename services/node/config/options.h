@@ -100,10 +100,10 @@ struct NodeOptions {
   std::vector<Url> unlisted_peer_urls;
   AutoJoinOptions auto_join;
   std::string initial_cluster_token = kDefaultClusterToken;
-  bool join_existing = false;        // --initial-cluster-state=existing
-  bool force_new_cluster = false;    // See force_new_cluster.h.
-  bool skip_damaged_values = false;  // Has no effect without `force_new_cluster`.
-  std::string stopped_root_urls;     // A list of URLs at which no member of the root runs.
+  bool join_existing = false;          // --initial-cluster-state=existing
+  bool force_new_cluster = false;      // See force_new_cluster.h.
+  bool skip_damaged_values = false;    // Has no effect without `force_new_cluster`.
+  std::vector<Url> stopped_root_urls;  // No member of the root runs at these URLs.
 
   // Limit on the members that stay non-voting (read replicas). The leader's value applies.
   int max_learners = 1;

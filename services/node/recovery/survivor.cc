@@ -271,7 +271,8 @@ void Survivor::RecordReadError(const absl::Status& error) {
 }
 
 absl::Status Survivor::Explain(const absl::Status& status) const {
-  if (!absl::IsDataLoss(status)) return status;
+  if (!absl::IsDataLoss(status) && status != kv::ToReadStatus(kv::Error::kReadFailed))
+    return status;
   absl::Status cause = read_error_;
   for (const std::unique_ptr<Survivor>& shard : other_shards_) cause.Update(shard->read_error_);
   if (cause.ok()) return status;
@@ -534,7 +535,7 @@ absl::StatusOr<std::string> Survivor::Replay(const Selection& selection, Slot tr
   const std::shared_ptr<const kv::ReadView> view = machine.View();
   report_.auth_enabled = view->auth().enabled();
   const auto alarms = kv::ListAlarms(*view, kv::AlarmType::kCorrupt);
-  if (alarms.error != kv::Error::kNone) return absl::DataLossError("cannot read the alarms");
+  if (alarms.error != kv::Error::kNone) return kv::ToReadStatus(alarms.error);
   if (std::ranges::count(alarms.response.alarms, report_.self.id, &kv::Alarm::member) > 0) {
     // The new cluster has no alarms, so nothing would show later that its data may be wrong.
     const std::string problem = "this member has a CORRUPT alarm, so its data may be wrong";

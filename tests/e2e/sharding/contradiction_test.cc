@@ -326,7 +326,7 @@ TEST(ContradictionTest, OperatorConfirmsThatRootHasMovedFromSilentAddress) {
                                "--confirm-root-moved=" + root.client_url(1));
     }));
   }
-  const testing::Process moved(confirm(root.client_url(1)), directory / "moved.log");
+  const testing::Process moved(confirm(root.client_url(1) + "/"), directory / "moved.log");
   Endpoint endpoint = root.endpoint(1);
   endpoint.address = address;
   EXPECT_TRUE(

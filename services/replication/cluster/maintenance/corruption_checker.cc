@@ -123,8 +123,10 @@ void CorruptionChecker::CompareLog(NodeId member, Slot applied, kv::LogDigest di
     if (!is_ahead && !kv::HaveDifferentLogs(applied, digest, own_applied, own_digest)) return;
     // A change of leader must not make the two sides accuse each other.
     const auto view = deps_.state->View();
-    if (kv::HasDiverged(*view, member).response || kv::HasDiverged(*view, ballot.node).response)
-      return;
+    for (const NodeId side : {member, ballot.node}) {
+      const auto [error, has_diverged] = kv::HasDiverged(*view, side);
+      if (has_diverged || error != kv::Error::kNone) return;
+    }
     deps_.logger
         ->Error(
             "a member has applied a different log, which happens if a volume is rolled back; "
