@@ -56,8 +56,8 @@ void CollectConflicts(ShardCaller& caller, const shardpb::Shard& source,
             if (status.members(i).is_connected()) hidden_member = &status.members(i);
           }
         }
-        if (result.unobserved_members_size() == status.members_size()) return done(error);
         if (hidden_member != nullptr) return done(HiddenMemberError(*hidden_member));
+        if (result.unobserved_members_size() == status.members_size()) return done(error);
         done(std::move(result));
       });
 }

@@ -12,8 +12,8 @@
 namespace synod::sharding {
 
 // Sends `request` to every member in `status`, which is the status of `source`, and combines their
-// responses. Fails with Unavailable if none of them responds, and with FailedPrecondition if a
-// member is silent although its peers reach it, because that member may have clients.
+// responses. Fails with FailedPrecondition if a member is silent although its peers reach it,
+// because that member may have clients, and otherwise with Unavailable if none responds.
 void CollectConflicts(ShardCaller& caller, const shardpb::Shard& source,
                       const shardpb::Status& status, const shardpb::ObserveRequest& request,
                       MonotonicTime deadline, ShardCallback<shardpb::CheckMoveResponse> done);
