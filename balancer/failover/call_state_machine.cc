@@ -87,7 +87,7 @@ void CallStateMachine::LeaveQueueForIdleBackend() {
            !retry_state_.HasTried(backend) && backend.address != route_.backend->address &&
            backend.stats->gate.backlog() == 0;
   };
-  if (state_ == State::kQueued && hash_key().empty() &&
+  if (state_ == State::kQueued && hash_key().empty() && route_.backend->stats->gate.is_limited() &&
       std::ranges::any_of(context_->view->backends, has_room))
     SetTimer(absl::ZeroDuration());
 }
@@ -344,7 +344,8 @@ void CallStateMachine::OnTimer() {
   if (state_ >= State::kConnecting) return MoveOrRebalance();
   if (state_ == State::kQueued) {
     Cancel(CallResult::kCancelled);
-    if (hash_key().empty() && Now() >= admission_deadline_)
+    if (hash_key().empty() && Now() >= admission_deadline_ &&
+        route_.backend->stats->gate.is_limited())
       retry_state_.Avoid(*route_.backend);  // Another one may be faster.
     return Start();
   }

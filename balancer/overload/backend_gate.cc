@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <bit>
 #include <climits>
+#include <cmath>
 
 namespace synod::balancer {
 namespace {
@@ -57,10 +58,11 @@ BackendGate::Admission BackendGate::Enter(Ticket& ticket, const Call& call, Mono
 }
 
 BackendGate::Admission BackendGate::Hold(Ticket& ticket, const Call& call, double now) {
-  const double max_hold = call.timeout == absl::InfiniteDuration()
-                              ? 0
-                              : estimator_.MaxHold(call.method, TimeoutOf(call));
-  const double remaining = max_hold - absl::ToDoubleSeconds(call.elapsed);
+  const double time_left = absl::ToDoubleSeconds(call.timeout - call.elapsed + call.queued);
+  const double queued = absl::ToDoubleSeconds(call.queued);
+  const double max_hold =
+      std::isinf(time_left) ? 0 : estimator_.MaxHold(call.method, time_left, now - queued);
+  const double remaining = max_hold - queued;
   if (remaining > 0) return Enqueue(ticket, remaining);
 
   // The backend has shown no queue, so it gets the call.
@@ -91,6 +93,7 @@ void BackendGate::Leave() {
   // A queue that appears at this moment can leave the slot unused, but only until Update().
   if (!is_queueing()) return;
   const absl::MutexLock lock(&mutex_);
+  estimator_.OnUnmeasuredCall();
   Advance();
 }
 
@@ -158,16 +161,18 @@ void BackendGate::Advance() {
       limit > 0 ? INT_MIN
                 : static_cast<int>(std::bit_floor(static_cast<unsigned>(estimator_.window())));
   uint32_t backlog = 0;
-  if (limit > 0 ? !HasRoom() : queue_.size() > 0) {
+  if (limit > 0 && !HasRoom()) {
     constexpr double kUnknownInterval = 0.1;
     const double interval =
         estimator_.has_samples() ? estimator_.CompletionInterval() : kUnknownInterval;
-    const double turns = demand().total() - estimator_.limit().value_or(estimator_.window()) + 1;
+    const double turns = demand().total() - limit + 1;
     backlog = static_cast<uint32_t>(std::clamp(turns * interval * 1e6, 1., 1e9));
   }
   // Every worker reads these fields for each call, so they are written only if they change.
   if (limit_ != limit) limit_ = limit;
   if (window_ != window) window_ = window;
+  if (const bool is_queueing = limit > 0 || queue_.size() > 0; is_queueing_ != is_queueing)
+    is_queueing_ = is_queueing;
   if (backlog_ != backlog) backlog_ = backlog;
 }
 

@@ -48,6 +48,7 @@ class BackendGate {
     absl::Duration timeout;  // The client's whole timeout. May be infinite.
     // For Enter(), the part of the timeout that has passed. For Finish(), the time at the backend.
     absl::Duration elapsed;
+    absl::Duration queued = {};  // For Enter(), the part of `elapsed` that was spent in queues.
   };
 
   struct Admission {
@@ -94,13 +95,14 @@ class BackendGate {
   bool has_fixed_limit() const { return has_fixed_limit_; }
   // See ConcurrencyLimit::IsOrdinaryWork().
   bool IsOrdinaryWork(uint8_t method) const { return ordinary_methods_[method]; }
-  // Returns 0 if a call would be admitted at once, and otherwise its expected wait in microseconds.
+  // Returns the expected wait under the limit in microseconds, or 0 if there is room. The window
+  // does not count, because a brief hold is no reason to override the policy.
   uint32_t backlog() const { return backlog_.load(std::memory_order_relaxed); }
 
  private:
   // A queued call is counted by one thread and ends on another, so only the signed sum is valid.
   int in_flight() const { return static_cast<int>(in_flight_.Sum()); }
-  bool is_queueing() const { return is_limited() || backlog() > 0; }
+  bool is_queueing() const { return is_queueing_.load(std::memory_order_relaxed); }
   void Count(Ticket& ticket, int other_calls) {
     in_flight_.Add(1);
     ticket.concurrency_ = std::max(1, other_calls + 1);
@@ -123,6 +125,7 @@ class BackendGate {
   std::atomic<int> window_ = ConcurrencyLimit().window();  // INT_MIN while there is a limit.
   std::atomic<uint32_t> backlog_ = 0;
   std::atomic<int64_t> next_sample_ms_ = 0;
+  std::atomic<bool> is_queueing_ = false;  // There is a limit, or calls wait for the window.
   std::atomic<bool> has_fixed_limit_ = false;
   std::array<std::atomic<bool>, 256> ordinary_methods_ = {};
 

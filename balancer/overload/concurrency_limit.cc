@@ -39,14 +39,24 @@ void ConcurrencyLimit::OnHoldExpired(double max_hold, Demand demand, double now)
   min_window_ = std::max<double>(min_window_, 2 * demand.total());
 }
 
-// A queue shows after three rounds of calls. The held call must still be able to finish afterward.
-double ConcurrencyLimit::MaxHold(uint8_t method, double timeout) const {
-  if (!has_samples()) return std::min(timeout / 4, 0.25);
-  const double latency = std::max(UnloadedLatency(method), unloaded_latency_.value);
-  return std::min({4 * latency, timeout - 2 * latency, 1.});
+void ConcurrencyLimit::OnUnmeasuredCall() {
+  if (!limit() && ++unmeasured_calls_ > 8) min_window_ = window() + 1;
+}
+
+double ConcurrencyLimit::MaxHold(uint8_t method, double timeout, double start_time) const {
+  const double brief_hold = std::min(timeout / 4, 0.25);
+  const double latency = UnloadedLatency(method);
+  if (latency == 0) return brief_hold;
+
+  // A queue shows after three rounds of calls. The held call must still be able to finish, so it
+  // waits that long only if a fresh success shows that the method has not become slower.
+  const double full_hold = std::min({4 * latency, timeout - 2 * latency, 1.});
+  return FindMethod(method)->success_time > start_time ? full_hold
+                                                       : std::min(brief_hold, full_hold);
 }
 
 void ConcurrencyLimit::Record(const CallSample& sample, Demand demand, double now) {
+  unmeasured_calls_ = 0;
   Method& method = methods_[sample.method];
   if (sample.timed_out) {
     // A deadline that even the unloaded backend would miss says nothing about the load.
@@ -54,7 +64,7 @@ void ConcurrencyLimit::Record(const CallSample& sample, Demand demand, double no
     if (unloaded.count == 0 || sample.latency < kLateFactor * unloaded.value) return;
     timeout_.Add(sample.timeout, kAverageWindow);
   } else {
-    success_time_ = now;
+    success_time_ = method.success_time = now;
     has_hung_ = false;
     RecordSuccess(sample, method);
   }

@@ -52,11 +52,15 @@ class ConcurrencyLimit {
 
   // Applies while there is no limit, and only to calls with a deadline.
   int window() const;
-  // Returns how long a call may wait for room in the window. The result can be negative.
-  double MaxHold(uint8_t method, double timeout) const;
+  // Returns how long a call that began to wait at `start_time` may wait for room in the window. The
+  // result can be negative, and can grow during the wait.
+  double MaxHold(uint8_t method, double timeout, double start_time) const;
   // Reports that a call has been held for all of `max_hold`. Unless a call has succeeded in that
   // time, nothing will widen the window, so it opens for all of `demand`.
   void OnHoldExpired(double max_hold, Demand demand, double now);
+  // Reports that a call has ended without a sample while others wait. If all calls do, as streams
+  // and errors do, the window doubles in each round.
+  void OnUnmeasuredCall();
 
   // A positive value replaces the estimate, and 0 restores it.
   void set_fixed_limit(int limit) { fixed_limit_ = limit; }
@@ -122,6 +126,7 @@ class ConcurrencyLimit {
     Average prompt_concurrency;  // The concurrency of the calls that are not part of a streak.
     Average streak_length;       // Streaks occur by chance if the latency varies.
     Streak streak;
+    double success_time = 0;
     int slow_unloaded_calls = 0;  // The consecutive ones that far exceed `unloaded_latency`.
   };
 
@@ -148,6 +153,7 @@ class ConcurrencyLimit {
   double peak_throughput_ = 0;
   double min_window_ = 0;
   double fade_time_ = 0;
+  int unmeasured_calls_ = 0;  // Since the last sample.
 
   int fixed_limit_ = 0;
   double estimate_ = 0;           // 0 while there is no estimated limit.

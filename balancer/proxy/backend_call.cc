@@ -90,18 +90,28 @@ bool BackendCall::Admit() {
   return true;
 }
 
+// A method gets its ID with its first success, which may have come after this call started.
+uint8_t BackendCall::FindGateMethod(bool exists) {
+  if (method_id() != MethodId::kOther) return static_cast<uint8_t>(method_id());
+  return static_cast<uint8_t>(pool().stats->generic_methods.Find(
+      request_headers().Get(":path"), exists, pool().generic_method_cache));
+}
+
 bool BackendCall::EnterBusyGate(BackendGate& gate) {
   auto admission = std::make_unique<TaskScope>(&worker_.loop);
   ticket_.on_admitted = [this, poster = admission->poster()] {
     poster.Post([this] {
+      admission_time_ = Now();
       admission_.reset();
       Dispatch();
     });
   };
-  const auto [kind, delay] = gate.Enter(
-      ticket_,
-      {static_cast<uint8_t>(method_id()), retry_state().rules().timeout, Now() - start_time()},
-      Now());
+  queue_time_ = std::min(queue_time_, Now());
+  const auto [kind, delay] =
+      gate.Enter(ticket_,
+                 {FindGateMethod(/*exists=*/false), retry_state().rules().timeout,
+                  Now() - start_time(), Now() - queue_time_},
+                 Now());
   if (kind == BackendGate::Admission::Kind::kAdmitted) return true;
   if (kind == BackendGate::Admission::Kind::kQueued) {
     gate_ = &gate;
@@ -136,16 +146,10 @@ CallResult BackendCall::LeaveGate(CallResult result, std::optional<absl::StatusC
     return result;
   }
 
-  // A method gets its ID with its first success, which may have come after this call started.
-  MethodId method = method_id();
-  if (method == MethodId::kOther) {
-    method = pool().stats->generic_methods.Find(request_headers().Get(":path"), succeeded,
-                                                pool().generic_method_cache);
-  }
   const MonotonicTime end_time =
       received_bytes_ > 0 ? std::max(first_data_time_, request_sent_time_) : Now();
   using enum BackendGate::Result;
-  const BackendGate::Call call{static_cast<uint8_t>(method), timeout,
+  const BackendGate::Call call{FindGateMethod(/*exists=*/succeeded), timeout,
                                end_time - request_sent_time_};
   // Saturation is not a fault, and ejecting the backend would only overload the others.
   const auto verdict = gate.Finish(ticket_, call, succeeded ? kSucceeded : kTimedOut, Now());
@@ -153,6 +157,7 @@ CallResult BackendCall::LeaveGate(CallResult result, std::optional<absl::StatusC
 }
 
 CallResult BackendCall::OnAttemptEnded(CallResult result, std::optional<absl::StatusCode> code) {
+  queue_time_ = MonotonicTime::InfiniteFuture();
   if (attempts_ != nullptr && attempts_->size() < kMaxLoggedAttempts) {
     attempts_->push_back({route().backend->name, DescribeAttemptResult(result, code),
                           attempt_start_time() - start_time(), Now() - attempt_start_time()});
@@ -227,6 +232,7 @@ void BackendCall::ReleaseStream(State state, uint32_t reset_code) {
   if (state == State::kQueued) {
     std::exchange(gate_, nullptr)->LeaveQueue(ticket_);
     admission_.reset();
+    admission_time_ = Now();
   } else if (state == State::kConnecting) {
     pool().connections.CancelRequest(route().backend->address, traffic_class(), this);
   } else if (state == State::kOpen) {

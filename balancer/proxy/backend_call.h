@@ -64,6 +64,11 @@ class BackendCall final : public CallStateMachine,
   // DetectStall().
   void CheckStall();
 
+  // Returns 0 while the call is queued, and infinity if its backend has always had room.
+  absl::Duration time_since_admission() const {
+    return admission_ != nullptr ? absl::ZeroDuration() : Now() - admission_time_;
+  }
+
   // Reports that a generic call is not unary, so that it no longer counts toward a limit.
   void MarkAsStream();
 
@@ -113,6 +118,7 @@ class BackendCall final : public CallStateMachine,
 
   // Returns false for the calls that the limits of generic backends do not apply to.
   bool CountsAsLoad(const BackendGate& gate, absl::Duration age) const;
+  uint8_t FindGateMethod(bool exists);
   bool EnterBusyGate(BackendGate& gate);
   // Frees the call's slot. Returns the result that counts in the backend's statistics.
   CallResult LeaveGate(CallResult result, std::optional<absl::StatusCode> code);
@@ -134,7 +140,9 @@ class BackendCall final : public CallStateMachine,
   std::vector<AttemptRecord>* attempts_ = nullptr;
   BackendGate* gate_ = nullptr;  // Set while the call is queued there, or has a slot.
   BackendGate::Ticket ticket_;
-  std::unique_ptr<TaskScope> admission_;  // Set while the call is queued.
+  MonotonicTime queue_time_ = MonotonicTime::InfiniteFuture();    // When the attempt began to wait.
+  MonotonicTime admission_time_ = MonotonicTime::InfinitePast();  // When it last left a queue.
+  std::unique_ptr<TaskScope> admission_;                          // Set while the call is queued.
 };
 
 }  // namespace synod::balancer

@@ -56,6 +56,10 @@ void RepeatableCall::ScheduleAttempt(absl::Duration delay) {
 void RepeatableCall::StartAttempt() {
   if (!repeats_.has_attempts_left()) return;
   const bool is_hedge = FindLeadingAttempt() != nullptr;
+  // The time that an attempt waits in the balancer does not show that its backend is slow.
+  if (const absl::Duration age = attempts_.back().call.time_since_admission();
+      is_hedge && age < *repeats_.hedging_delay())
+    return ScheduleAttempt(*repeats_.hedging_delay() - age);
   if (is_hedge && !(pool_.retry_budget.allows_retry() && pool_.hedging_budget.allows_retry()))
     return backend_call_->OnLimit(Limit::kRetryBudget);
   if (is_hedge && !UpdateBuffers()) return backend_call_->OnLimit(Limit::kRetryBuffer);

@@ -7,9 +7,8 @@ namespace synod::balancer {
 namespace {
 
 void UpdateGates(const View& view, int fixed_limit, MonotonicTime now) {
-  const auto overloaded = std::ranges::find_if(view.backends, [](const Backend& backend) {
-    return backend.stats->gate.is_limited() && backend.stats->gate.backlog() > 0;
-  });
+  const auto overloaded = std::ranges::find_if(
+      view.backends, [](const Backend& backend) { return backend.stats->gate.backlog() > 0; });
   for (const Backend& backend : view.backends) {
     BackendGate& gate = backend.stats->gate;
     gate.Update(fixed_limit, now);

@@ -2,6 +2,7 @@
 // eight slots serve 120 calls per second, which take 200 ms and have a deadline of one second.
 #include <gtest/gtest.h>
 
+#include <deque>
 #include <limits>
 
 #include "tests/unit/balancer/overload/overload_simulation.h"
@@ -138,6 +139,50 @@ TEST(OverloadTest, SurgeOnAmpleBackendsFailsNoCall) {
           << work << " s per call, after " << earlier_rate << " calls per second";
     }
   }
+}
+
+TEST(OverloadTest, BurstOfSlowerCallsFailsNoCall) {
+  for (const uint8_t method : {0, 1}) {
+    OverloadSimulation simulation({9999}, /*seed=*/1);
+    const std::vector<SimulatedClient> clients = {
+        {.rate = 10, .work = Constant(0.15), .end = 2},
+        {.rate = 30000, .work = Constant(0.7), .method = method, .start = 3, .end = 3.01}};
+    EXPECT_EQ(simulation.Run(clients, 0, 5).back().success_rate(), 1) << int{method};
+  }
+}
+
+class WindowTest : public ::testing::Test {
+ protected:
+  // Returns the number of calls that were admitted at once.
+  int Enter(int calls, absl::Duration elapsed = {}) {
+    int count = 0;
+    for (int i = 0; i < calls; ++i) {
+      BackendGate::Ticket& ticket = tickets_.emplace_back();
+      ticket.on_admitted = [this] { ++released_; };
+      count += gate_.Enter(ticket, {0, absl::Seconds(10), elapsed}, MonotonicTime()).kind ==
+               BackendGate::Admission::Kind::kAdmitted;
+    }
+    return count;
+  }
+
+  BackendGate gate_;
+  std::deque<BackendGate::Ticket> tickets_;
+  int released_ = 0;
+};
+
+TEST_F(WindowTest, GrowsWithCallsThatGiveNoSample) {
+  ASSERT_EQ(Enter(200), 32);
+  for (int i = 0; i < 32; ++i) gate_.Leave();
+  EXPECT_EQ(released_, 56);
+}
+
+TEST_F(WindowTest, DoesNotDivertCallsToOtherBackends) {
+  ASSERT_EQ(Enter(200), 32);
+  EXPECT_EQ(gate_.backlog(), 0u);
+}
+
+TEST_F(WindowTest, HoldsCallsThatHaveWaitedForBackend) {
+  EXPECT_EQ(Enter(200, /*elapsed=*/absl::Seconds(2)), 32);
 }
 
 TEST(OverloadTest, TimeoutsOfSaturatedBackendAreNotItsFault) {

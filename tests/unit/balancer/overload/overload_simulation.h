@@ -104,7 +104,8 @@ class OverloadSimulation {
   }
   BackendGate::Call Describe(const Call& call, double since) const {
     const SimulatedClient& client = clients_[call.client];
-    return {client.method, absl::Seconds(client.timeout), absl::Seconds(now_ - since)};
+    return {client.method, absl::Seconds(client.timeout), absl::Seconds(now_ - since),
+            absl::Seconds(now_ - since)};
   }
 
   void Tick() {

@@ -101,6 +101,21 @@ TEST_F(SheddingTest, QueuedCallMovesToAddedBackend) {
   EXPECT_EQ(NextCompleteCall().stream().data, "second");
 }
 
+TEST_F(SheddingTest, TimeInQueueCausesNoHedge) {
+  routes_.Add("x.S", "Hedged",
+              {.targets = {{"a"}}, .repeat = RepeatPolicy{2, {}, absl::Seconds(4)}});
+  Apply();
+  Send("first");
+  const ScriptedBackend::Call first = NextCompleteCall();
+  const int32_t id = Send("second", "/x.S/Hedged");
+  AwaitQueue();
+  Advance(absl::Seconds(5));
+  first.Succeed("");
+  NextCompleteCall().Succeed("");
+  EXPECT_EQ(AwaitStatus(id), "0");
+  EXPECT_EQ((*proxy_)->counters().calls.retries_total, 0u);
+}
+
 TEST_F(SheddingTest, LongPollsDoNotCount) {
   routes_.Add("x.S", "Poll", {.targets = {{"a"}}, .is_long_poll = true});
   Apply();
