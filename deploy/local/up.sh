@@ -116,7 +116,7 @@ start_node() {
 # Creates the balancer's configuration file, and stores the requested policy in it. The user may
 # have added pools with their own policies, so only the first key of the file is rewritten.
 write_balancer_config() {
-  local first_key='^([[:space:]]*\{[[:space:]]*"policy"[[:space:]]*:[[:space:]]*")[^"]*(.*)$'
+  local first_key='^([^{]*\{[[:space:]]*"policy"[[:space:]]*:[[:space:]]*")[^"]*(.*)$'
   [ -e "$balancer_config" ] || echo '{ "policy": "performance" }' > "$balancer_config"
   [ -n "$policy" ] || return 0
   [[ $(< "$balancer_config") =~ $first_key ]] ||
@@ -172,7 +172,7 @@ check_processes() {
     pid=$(cat "$state/$name.pid" 2> /dev/null) || continue
     ! kill -0 "$pid" 2> /dev/null || continue
     [ "$name" != balancer ] && wait "$pid" ||
-      fail "$name has stopped: $(tail -n 1 "$state/$name.log") (full log: $state/$name.log)"
+      fail "$name has stopped: $(grep -v '^[^ ]* INFO ' "$state/$name.log" | tail -n 1) (full log: $state/$name.log)"
     echo "$name has left the cluster (see $state/$name.log)"
     rm "$state/$name.pid"
   done
