@@ -101,5 +101,7 @@ synod_sim_test(sim_schedule_damaged-leader synod-sim --seed 561658895306
   --schedule ${CMAKE_CURRENT_SOURCE_DIR}/schedules/damaged-leader.txt)
 synod_sim_test(sim_schedule_only-empty-voter-intact synod-sim --seed 73999444741
   --schedule ${CMAKE_CURRENT_SOURCE_DIR}/schedules/only-empty-voter-intact.txt)
+synod_sim_test(sim_schedule_only-stale-voter-intact synod-sim --seed 466361346739
+  --schedule ${CMAKE_CURRENT_SOURCE_DIR}/schedules/only-stale-voter-intact.txt)
 synod_sim_test(sim_schedule_unreadable-control-file synod-sim --seed 561658897647
   --schedule ${CMAKE_CURRENT_SOURCE_DIR}/schedules/unreadable-control-file.txt)

@@ -80,7 +80,9 @@ bool LivenessOracle::IsWaitingForSnapshots(NodeSet healed_nodes) const {
 bool LivenessOracle::IsStranded(const Node& node) const {
   bool is_behind = false;
   for (const auto& peer : nodes_) {
-    if (!MustConverge(*peer) || !peer->HasJoined() || peer->applied() <= node.applied()) continue;
+    if (!MustConverge(*peer) || !peer->HasJoined()) continue;
+    // A member that has set its damaged state aside is still ahead by its log.
+    if (std::max(peer->applied(), peer->truncated_through()) <= node.applied()) continue;
     if (!peer->NeedsNewState() || peer->truncated_through() <= node.applied()) return false;
     is_behind = true;
   }
