@@ -75,10 +75,8 @@ void ConcurrencyLimit::Record(const CallSample& sample, Demand demand, double no
   has_seen_queue_ = IsQueueing(sample.method);
   // If the latency has jumped, the method has become slower for another reason than a queue.
   if (!has_seen_queue_ && std::isfinite(method.streak.min_latency)) {
-    const double scaled =
-        unloaded_latency_.value * method.streak.min_latency / method.unloaded_latency.value;
-    unloaded_latency_ = {
-        .value = std::min(scaled, std::max(latency_.value, method.streak.min_latency)), .count = 1};
+    unloaded_latency_ = {.value = std::max(unloaded_latency_.value, method.streak.min_latency),
+                         .count = 1};
     method.unloaded_latency = {.value = method.streak.min_latency, .count = 1};
     method.streak = {};
   }
@@ -91,11 +89,8 @@ void ConcurrencyLimit::RecordSuccess(const CallSample& sample, Method& method) {
     // If the method has become slower, the old samples would keep the limit too low for long.
     const bool is_slow = sample.latency > 1.5 * method.unloaded_latency.value;
     method.slow_unloaded_calls = is_slow ? method.slow_unloaded_calls + 1 : 0;
-    if (method.slow_unloaded_calls >= 4 && estimate_ > 0) {
+    if (method.slow_unloaded_calls >= 4 && estimate_ > 0)
       method.unloaded_latency.count = std::min(method.unloaded_latency.count, 3.);
-      unloaded_latency_.count = std::min(unloaded_latency_.count, 3.);
-    }
-    unloaded_latency_.Add(sample.latency, 2 * kAverageWindow);
   }
   if (is_unloaded || method.unloaded_latency.count == 0)
     method.unloaded_latency.Add(sample.latency, kAverageWindow);
@@ -104,6 +99,7 @@ void ConcurrencyLimit::RecordSuccess(const CallSample& sample, Method& method) {
   const double window = estimate_ > 0 ? std::max(estimate_, kAverageWindow / 2) : kAverageWindow;
   concurrency_.Add(sample.concurrency, window);
   latency_.Add(sample.latency, window);
+  unloaded_latency_.Add(method.unloaded_latency.value, window);
   timeout_.Add(sample.timeout, window);
   // The average reacts too slowly if the calls have become slower for another reason than a queue.
   const bool is_late = sample.latency > kLateFactor * method.unloaded_latency.value;
@@ -121,14 +117,14 @@ bool ConcurrencyLimit::ShowsUnloadedLatency(const CallSample& sample) {
   if (estimate_ == 0 && unloaded_latency_.count < kInitialConcurrency &&
       sample.concurrency <= kInitialConcurrency)
     return true;
-  if (sample.concurrency <= kUnloadedShare * Throughput() * unloaded_latency_.value) return true;
+  if (sample.concurrency <= kUnloadedShare * BusySlots()) return true;
 
-  // If the throughput falls together with the limit, the backend has run out of work. Its calls
+  // If the work in progress falls together with the limit, the backend is partly idle. Its calls
   // have become slower for another reason than a queue.
-  recent_throughput_ = std::max(recent_throughput_, Throughput());
+  recent_busy_slots_ = std::max(recent_busy_slots_, BusySlots());
   const bool has_fallen =
-      estimate_ > 0 && Throughput() < 0.7 * recent_throughput_ && latency_.value > TargetLatency();
-  recent_throughput_ += (Throughput() - recent_throughput_) / (2 * kAverageWindow);
+      estimate_ > 0 && BusySlots() < 0.7 * recent_busy_slots_ && latency_.value > TargetLatency();
+  recent_busy_slots_ += (BusySlots() - recent_busy_slots_) / (2 * kAverageWindow);
   return has_fallen;
 }
 
@@ -184,7 +180,7 @@ double ConcurrencyLimit::TargetLatency() const {
 
 void ConcurrencyLimit::Engage(double now) {
   estimate_ = std::max(kMinConcurrencyLimit, Throughput() * TargetLatency() + 1);
-  recent_throughput_ = Throughput();
+  recent_busy_slots_ = BusySlots();
   engage_time_ = probe_time_ = cut_time_ = now;
   consecutive_timeouts_ = 0;
   const double wait = std::max(0., TargetLatency() - unloaded_latency_.value);

@@ -140,13 +140,15 @@ class ConcurrencyLimit {
   void Engage(double now);
   void Adjust(const CallSample& sample, double now);
   double Throughput() const { return concurrency_.value / latency_.value; }
+  // Unlike the throughput, this does not depend on the mix of fast and slow methods.
+  double BusySlots() const { return Throughput() * unloaded_latency_.value; }
   double TargetLatency() const;
 
   absl::flat_hash_map<uint8_t, Method> methods_;
   // These four describe the successful calls of all methods.
   Average concurrency_;
   Average latency_;
-  Average unloaded_latency_;
+  Average unloaded_latency_;  // Each call contributes the value of its method.
   Average timeout_;
 
   // These two fade, because the backend's capacity can change.
@@ -157,7 +159,7 @@ class ConcurrencyLimit {
 
   int fixed_limit_ = 0;
   double estimate_ = 0;           // 0 while there is no estimated limit.
-  double recent_throughput_ = 0;  // Follows increases at once, and decreases slowly.
+  double recent_busy_slots_ = 0;  // Follows increases at once, and decreases slowly.
   bool has_seen_queue_ = false;   // False if only timeouts have led to the estimate.
   bool has_hung_ = false;
   int consecutive_timeouts_ = 0;

@@ -83,6 +83,8 @@ INSTANTIATE_TEST_SUITE_P(
                      .until = 3},
         OverloadCase{"FastAndSlowMethods",
                      {{200}, {400, 1, Constant(0.02), 1}, {10, 1, Constant(0.02), 1}}},
+        OverloadCase{"MethodsWithTheirOwnDeadlines",
+                     {{90}, {300, 0.2, Constant(0.02), 1}, {48, 2, Constant(0.5), 2}, {10}}},
         OverloadCase{"BesideHopelessDeadlines", {{200, 0.05}, {240}, {10}}},
         OverloadCase{.name = "HeavyClientWithLongDeadline",
                      .clients = {{600, 30}, {10, 1}},
