@@ -118,6 +118,10 @@ std::string CorruptRandomFile(DiskState& disk, Damage damage, const std::string&
     const FileNumber file = disk.visible().names.at(path);
     const uint64_t size = disk.visible().contents[file]->size();
     if (size == 0) continue;
+    // A rename that is still pending would bring a deleted file back, which no disk does.
+    const auto durable = disk.durable().names.find(path);
+    const bool is_name_durable = durable != disk.durable().names.end() && durable->second == file;
+    if (damage == Damage::kMissing && !is_name_durable) continue;
     if (AffectsWholeFile(damage)) {
       CorruptWholeFile(disk, damage, path, random);
       return path;
