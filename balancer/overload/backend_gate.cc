@@ -44,11 +44,13 @@ BackendGate::Admission BackendGate::Enter(Ticket& ticket, const Call& call, Mono
       std::max(timeout - time_needed, brief_wait) - absl::ToDoubleSeconds(call.elapsed);
 
   // A burst may use all of that time. If the overload lasts, a long queue only delays every call.
-  // The margin makes most rejections immediate, instead of letting calls expire in the queue.
+  // The margin then makes most rejections immediate, instead of letting calls expire in the queue.
+  // Until then, it favors the call, because one rejection would cut the whole burst short.
+  const bool is_shedding = estimator_.IsShedding(SecondsOf(now));
   const double interval = estimator_.CompletionInterval();
-  const double wait = 1.2 * interval * static_cast<double>(calls_ahead);
-  const bool is_too_long = estimator_.IsShedding(SecondsOf(now)) &&
-                           wait > std::max(2 * estimator_.TimeNeeded(call.method, 0), timeout / 8);
+  const double wait = (is_shedding ? 1.2 : 0.9) * interval * static_cast<double>(calls_ahead);
+  const bool is_too_long =
+      is_shedding && wait > std::max(2 * estimator_.TimeNeeded(call.method, 0), timeout / 8);
   if (wait >= max_wait || is_too_long) {
     estimator_.OnRejection(SecondsOf(now));
     const double time_to_drain = interval * static_cast<double>(queue_.size() + 1);

@@ -143,6 +143,24 @@ TEST(OverloadTest, SurgeOnAmpleBackendsFailsNoCall) {
   }
 }
 
+TEST(OverloadTest, BurstsThatFitTheirDeadlineCauseNoRejection) {
+  std::vector<SimulatedClient> bursts;
+  bursts.reserve(6);
+  for (int i = 0; i < 6; ++i) {  // Each one takes about 2.9 s to serve.
+    bursts.push_back({.rate = 28800,
+                      .timeout = 4,
+                      .work = Uniform(0.199, 0.203),
+                      .principal = 1,
+                      .start = 4. * i,
+                      .end = 4. * i + 0.012});
+  }
+  for (const uint64_t seed : {3, 6, 9}) {
+    OverloadSimulation simulation({8, 8, 8}, seed);
+    for (const SimulatedResults& result : simulation.Run(bursts, 0, 24))
+      EXPECT_EQ(result.rejections, 0) << "seed " << seed;
+  }
+}
+
 TEST(OverloadTest, BurstOfSlowerCallsFailsNoCall) {
   for (const uint8_t method : {0, 1}) {
     OverloadSimulation simulation({9999}, /*seed=*/1);
