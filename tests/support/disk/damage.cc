@@ -121,7 +121,10 @@ std::string CorruptRandomFile(DiskState& disk, Damage damage, const std::string&
     // A rename that is still pending would bring a deleted file back, which no disk does.
     const auto durable = disk.durable().names.find(path);
     const bool is_name_durable = durable != disk.durable().names.end() && durable->second == file;
-    if (damage == Damage::kMissing && !is_name_durable) continue;
+    if (damage == Damage::kMissing && !is_name_durable) {
+      disk.Issue({.kind = DiskOperation::Kind::kSyncDir, .path = DirectoryOf(path)});
+      disk.Settle();
+    }
     if (AffectsWholeFile(damage)) {
       CorruptWholeFile(disk, damage, path, random);
       return path;
