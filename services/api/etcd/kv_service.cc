@@ -15,6 +15,7 @@
 #include "services/api/call/call.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/api/etcd/kv_response.h"
+#include "services/api/locks/candidates.h"
 #include "services/api/wire/error_table.h"
 #include "services/api/wire/etcd_codec.h"
 #include "services/store/kv/command/validate.h"
@@ -279,8 +280,13 @@ void Txn(Call& call, const pb::TxnRequest& request) {
   status = CheckWriteSize(call, CountedBytes(call, request));
   if (!status.ok()) return call.Fail(status);
   call.writer().AuditRangeDeletes(request);
-  call.Write(std::move(txn), [&call](absl::StatusOr<kv::Result> result) {
+  const size_t failure_ops = txn.failure.size();
+  ProtectAdoptedKey(txn);
+  call.Write(std::move(txn), [&call, failure_ops](absl::StatusOr<kv::Result> result) {
     if (!result.ok()) return call.Fail(result.status());
+    // The client expects responses only to its own operations.
+    auto& outcome = std::get<kv::TxnResponse>(result->response);
+    if (!outcome.succeeded && outcome.responses.size() > failure_ops) outcome.responses.pop_back();
     RespondToWrite<pb::TxnResponse, kv::TxnResponse>(call, *result);
   });
 }

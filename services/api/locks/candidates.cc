@@ -1,6 +1,8 @@
 #include "services/api/locks/candidates.h"
 
+#include <algorithm>
 #include <utility>
+#include <variant>
 
 #include "absl/strings/str_cat.h"
 
@@ -95,6 +97,29 @@ kv::TxnRequest TxnToWithdraw(const kv::KeyValue& own_key) {
     txn.success.emplace_back(std::move(delete_key));
   }
   return txn;
+}
+
+void ProtectAdoptedKey(kv::TxnRequest& txn) {
+  if (txn.compare.size() != 1 || txn.success.empty() || txn.failure.empty()) return;
+  const kv::Compare& compare = txn.compare.front();
+  const auto* create = std::get_if<kv::PutRequest>(&txn.success.front());
+  const auto* read = std::get_if<kv::RangeRequest>(&txn.failure.front());
+  const bool creates_or_reads_key =
+      compare.target == kv::CompareTarget::kCreate && compare.result == kv::CompareResult::kEqual &&
+      compare.number == 0 && compare.range_end.empty() && create != nullptr &&
+      create->key == compare.key && read != nullptr && read->key == compare.key;
+  if (!creates_or_reads_key || create->lease == 0) return;
+
+  const CandidateRange candidates(compare.key.substr(0, compare.key.rfind('/')));
+  const auto is_read = [](const kv::Operation& operation) {
+    return std::holds_alternative<kv::RangeRequest>(operation);
+  };
+  if (compare.key != candidates.KeyForLease(create->lease) ||
+      !std::ranges::all_of(txn.failure, is_read))
+    return;
+
+  txn.failure.emplace_back(
+      kv::PutRequest{.key = compare.key, .ignore_value = true, .ignore_lease = true});
 }
 
 }  // namespace synod::api

@@ -63,6 +63,14 @@ kv::TxnRequest TxnIfCreatedAt(kv::Revision expected_revision, const std::string&
 // be using it. `own_key` must contain the key and the revisions that the candidate's write gave it.
 kv::TxnRequest TxnToWithdraw(const kv::KeyValue& own_key);
 
+// etcd's client library joins a queue with a transaction that creates the candidate's key, or reads
+// the key if it exists. In the second case, the key may be left from a failed Lock or Campaign
+// call, whose withdrawal would later delete it while the library believes that it holds the lock.
+//
+// If `txn` is such a transaction, appends a put to its failure branch that changes only the key's
+// mod revision and version, so that TxnToWithdraw() has no effect.
+void ProtectAdoptedKey(kv::TxnRequest& txn);
+
 }  // namespace synod::api
 
 #endif  // SYNOD_SERVICES_API_LOCKS_CANDIDATES_H_

@@ -7,7 +7,12 @@
 #include <memory>
 #include <string>
 
+#include "absl/strings/substitute.h"
+#include "common/base/check.h"
+#include "etcd/kv.grpc.pb.h"
 #include "etcd/lock.grpc.pb.h"
+#include "google/protobuf/text_format.h"
+#include "services/api/locks/candidates.h"
 #include "services/store/kv/lease_reads.h"
 #include "tests/unit/api/support/candidates_fixture.h"
 
@@ -34,6 +39,21 @@ class LockServiceTest : public CandidatesTest {
     request.set_key(key);
     v3lockpb::UnlockResponse response;
     return Text(lock->Unlock(&context, request, &response));
+  }
+  // Sends the transaction with which etcd's client library joins a queue.
+  etcdserverpb::TxnResponse CreateOrRead(const std::string& key, int64_t lease) {
+    etcdserverpb::TxnRequest request;
+    SYNOD_CHECK(google::protobuf::TextFormat::ParseFromString(
+        absl::Substitute("compare { target: CREATE key: '$0' create_revision: 0 } "
+                         "success { request_put { key: '$0' lease: $1 } } "
+                         "failure { request_range { key: '$0' } }",
+                         key, lease),
+        &request));
+    Context context;
+    etcdserverpb::TxnResponse response;
+    EXPECT_EQ(Text(etcdserverpb::KV::NewStub(harness.channel)->Txn(&context, request, &response)),
+              "OK");
+    return response;
   }
 
   std::unique_ptr<v3lockpb::Lock::Stub> lock = v3lockpb::Lock::NewStub(harness.channel);
@@ -163,6 +183,30 @@ TEST_F(LockServiceTest, LateWriteLeavesKeyOfOtherCallWithSameLease) {
   harness.node.ApplyLate();
   ASSERT_EQ(Lock(1)->Wait(), "OK");  // Follows any write that the late result has caused.
   EXPECT_TRUE(HasKey("l/2"));
+}
+
+TEST_F(LockServiceTest, DelayedWithdrawalLeavesKeyThatClientLibraryHasAdopted) {
+  const kv::Revision revision =
+      harness.node.Apply(kv::PutRequest{.key = "l/2", .value = "v", .lease = 2});
+  const etcdserverpb::TxnResponse adoption = CreateOrRead("l/2", 2);
+  EXPECT_FALSE(adoption.succeeded());
+  ASSERT_EQ(adoption.responses_size(), 1);
+  EXPECT_EQ(adoption.responses(0).response_range().kvs(0).create_revision(), revision);
+
+  harness.node.Apply(
+      TxnToWithdraw({.key = "l/2", .create_revision = revision, .mod_revision = revision}));
+  const kv::RangeResponse key = harness.node.View()->Range({.key = "l/2"}).response;
+  ASSERT_EQ(key.count, 1);
+  EXPECT_EQ(key.kvs[0].create_revision, revision);
+  EXPECT_EQ(key.kvs[0].value, "v");
+  EXPECT_EQ(key.kvs[0].lease, 2);
+}
+
+TEST_F(LockServiceTest, ReadOfKeyThatIsNotNamedAfterItsLeaseWritesNothing) {
+  for (const std::string key : {"l/3", "l2", "2", "l/2/x"}) {
+    const kv::Revision created = CreateOrRead(key, 2).header().revision();
+    EXPECT_EQ(CreateOrRead(key, 2).header().revision(), created) << key;
+  }
 }
 
 TEST_F(LockServiceTest, KeyOfCanceledWaiterIsDeletedOnceClusterRecovers) {
