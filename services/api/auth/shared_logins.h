@@ -60,7 +60,7 @@ class SharedLogins : public std::enable_shared_from_this<SharedLogins> {
   // Stores the first unexpired copy that a neighbor returns.
   void QueryShards(const shardpb::Login& login, MonotonicTime deadline, std::function<void()> done);
   void Store(const shardpb::Login& login, MonotonicTime deadline, std::function<void()> done);
-  int64_t StoredExpiry(const shardpb::Login& login) const;
+  kv::ReadResult<int64_t> StoredExpiry(const shardpb::Login& login) const;
 
   cluster::Backend& backend_;
   Logger* const logger_;

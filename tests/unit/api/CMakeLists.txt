@@ -13,7 +13,7 @@ synod_test(admission_test
     etcd/operator_service_test.cc
   DEPS synod::api_test_node synod::common synod::test_http2 synod::test_support ZLIB::ZLIB
     synod::next_version)
-synod_test(tokens_test SOURCES auth/tokens_test.cc
+synod_test(tokens_test SOURCES auth/shared_logins_test.cc auth/tokens_test.cc
   DEPS synod::api_test_node synod::test_support OpenSSL::Crypto)
 synod_test(request_id_test SOURCES call/request_id_test.cc DEPS synod::api_test_node)
 synod_test(call_test
