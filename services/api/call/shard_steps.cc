@@ -21,12 +21,7 @@ bool HasShardsNow(const Call& call) {
 // Commits a change in the root, and waits until all shards have copied it.
 void WriteAndSync(Call& call, kv::Request request, WriteCallback then) {
   auto sync = [&call, then = std::move(then)](absl::StatusOr<kv::Result> result) {
-    if (!result.ok() || !HasShardsNow(call)) return then(std::move(result));
-    auto done = [&call, then, result = std::move(result)](const absl::Status& status) {
-      if (!status.ok()) return then(ShardWaitError(call, status, ChangeState::kCommitted));
-      then(result);
-    };
-    call.backend().sharding()->Sync(call.deadline().value(), OnLoopOf(call, std::move(done)));
+    result.ok() ? AwaitCopies(call, *std::move(result), then) : then(std::move(result));
   };
   call.writer().Submit(std::move(request), std::move(sync));
 }
@@ -110,6 +105,16 @@ void WriteAcrossShards(Call& call, kv::Request request, WriteCallback then) {
     return call.writer().Submit(*grant, std::move(then));
   }
   WriteAndSync(call, std::move(request), std::move(then));
+}
+
+void AwaitCopies(Call& call, kv::Result result, WriteCallback then) {
+  if (!HasShardsNow(call)) return then(std::move(result));
+  auto done = [&call, then = std::move(then),
+               result = std::move(result)](const absl::Status& status) {
+    if (!status.ok()) return then(ShardWaitError(call, status, ChangeState::kCommitted));
+    then(result);
+  };
+  call.backend().sharding()->Sync(call.deadline().value(), OnLoopOf(call, std::move(done)));
 }
 
 void TryToCatchUp(Call& call, std::function<void()> then) {

@@ -29,6 +29,10 @@ inline bool ConcernsOtherShards(const kv::Request& request) {
 // shards. Only the root stores leases, so a grant from another shard has no revision.
 void WriteAcrossShards(Call& call, kv::Request request, WriteCallback then);
 
+// The second half of WriteAcrossShards() for a change of users or a compaction that this member's
+// shard has applied with `result`.
+void AwaitCopies(Call& call, kv::Result result, WriteCallback then);
+
 // Runs `then` on the event loop, after a brief attempt to reach the newest revision of the cluster.
 // Makes that attempt only if the member stands in for the whole cluster.
 void TryToCatchUp(Call& call, std::function<void()> then);

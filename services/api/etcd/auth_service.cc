@@ -191,14 +191,15 @@ class PasswordChange {
   void Write(const absl::StatusOr<std::string>& hash) {
     if (!hash.ok()) return call_.Fail(hash.status());
     call_.ResetDeadline();
-    call_.Write(kv::AuthRequest{ToAuthChange(request_, *hash)},
-                [this](const absl::StatusOr<kv::Result>& result) {
-                  if (!result.ok()) return call_.Fail(result.status());
-                  const auto* stored = std::get_if<kv::AuthResponse>(&result->response);
-                  if (!result->is_duplicate || stored == nullptr)
-                    return call_.Respond(Response(), result->revision);
-                  CompareWithEarlierAttempt(stored->password_hash, result->revision);
-                });
+    // A wrong request ID must be reported before any error that says the change is committed.
+    call_.writer().Submit(kv::AuthRequest{ToAuthChange(request_, *hash)},
+                          [this](const absl::StatusOr<kv::Result>& result) {
+                            if (!result.ok()) return call_.Fail(result.status());
+                            const auto* stored = std::get_if<kv::AuthResponse>(&result->response);
+                            if (!result->is_duplicate || stored == nullptr)
+                              return Respond(result->revision);
+                            CompareWithEarlierAttempt(stored->password_hash, result->revision);
+                          });
   }
 
   // An earlier attempt used the same request ID, so it must also have used the same password. The
@@ -207,12 +208,20 @@ class PasswordChange {
   void CompareWithEarlierAttempt(const std::string& hash, kv::Revision revision) {
     const auto finish = [this, revision](bool is_same_password) {
       if (!is_same_password) return call_.Fail(ToStatus(kv::Error::kRequestIdInUse));
-      call_.Respond(Response(), revision);
+      Respond(revision);
     };
     if (!NeedsHashing(request_)) return finish(ClientSuppliedHash(request_).value_or("") == hash);
     SchedulePasswordHash(call_, queue_memory_, call_.client(), [this, finish, hash] {
       finish(VerifyPassword(request_.password(), hash, cost()));
     });
+  }
+
+  void Respond(kv::Revision revision) {
+    AwaitCopies(call_, {.response = {}, .revision = revision},
+                [this](const absl::StatusOr<kv::Result>& result) {
+                  if (!result.ok()) return call_.Fail(result.status());
+                  call_.Respond(Response(), result->revision);
+                });
   }
 
   int cost() const { return call_.options().password_cost; }

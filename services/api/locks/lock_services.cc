@@ -153,13 +153,13 @@ class Candidate {
       lease = static_cast<int64_t>(RandomNumber() >> 1 | 1);  // A random positive lease ID.
     const int64_t ttl = std::max(kDefaultSessionTtlSeconds, call_.options().min_lease_ttl_seconds);
 
-    call_.Write(kv::LeaseGrantRequest{lease, ttl},
-                [this](const absl::StatusOr<kv::Result>& result) {
-                  const bool was_granted_earlier =
-                      session_ && etcd::ErrorOf(result.status()) == etcd::Error::kLeaseExists;
-                  if (!result.ok() && !was_granted_earlier) return call_.Fail(result.status());
-                  call_.PostToLoop([this] { ConfirmQuorum(); });
-                });
+    call_.Write(
+        kv::LeaseGrantRequest{lease, ttl}, [this](const absl::StatusOr<kv::Result>& result) {
+          const bool was_granted_earlier =
+              session_ && etcd::ErrorOf(result.status()) == etcd::Error::kLeaseExists;
+          if (!result.ok() && !was_granted_earlier) return call_.Fail(result.status());
+          call_.PostToLoop([this] { GrantConfirmsQuorum(call_) ? Enqueue() : ConfirmQuorum(); });
+        });
   }
 
   // An earlier attempt may hold a place in the queue. Without a quorum, this attempt must fail

@@ -13,6 +13,11 @@
 
 namespace synod::api {
 
+// Returns whether the members that store the queue also store leases.
+inline bool GrantConfirmsQuorum(const Call& call) {
+  return call.is_in_root();
+}
+
 // Makes `txn` fail unless one shard has the whole queue.
 void RequireWholeQueue(const Call& call, const CandidateRange& candidates, kv::TxnRequest& txn);
 
