@@ -10,6 +10,19 @@
 #include "common/etcd/metadata.h"
 
 namespace synod::balancer {
+namespace {
+
+void AdjustClusterFailure(BackendCall& call, bool may_have_executed, bool names_shard,
+                          CallFailure& failure) {
+  if (call.is_write() && may_have_executed && failure.code != absl::StatusCode::kUnavailable)
+    failure = {.reason = std::move(failure.reason)};
+  if (names_shard && failure.code == absl::StatusCode::kUnavailable)
+    failure.reason = absl::StrCat("shard ", ShardName(call.pool()), ": ", failure.reason);
+  if (failure.is_missing_quorum && RequiresLeader(call.request_headers()))
+    failure.exact_message = MessageOf(etcd::Error::kNoLeader);
+}
+
+}  // namespace
 
 ClusterCall::ClusterCall(const Args& args) : Call(args) {
   is_timed_method_ = method_->kind != etcd::MethodKind::kStream &&
@@ -69,15 +82,12 @@ bool ClusterCall::IsSafeToRepeat() const {
 }
 
 void ClusterCall::AdjustFailure(CallFailure& failure) const {
-  if (backend_call_->is_write() && may_have_executed() &&
-      failure.code != absl::StatusCode::kUnavailable) {
-    failure = {.reason = std::move(failure.reason)};
-  }
-  if (pool_.shard_map() != nullptr && failure.code == absl::StatusCode::kUnavailable &&
-      !is_draining_ && uses_one_shard())
-    failure.reason = absl::StrCat("shard ", ShardName(backend_call_->pool()), ": ", failure.reason);
-  if (failure.is_missing_quorum && RequiresLeader(backend_call_->request_headers()))
-    failure.exact_message = MessageOf(etcd::Error::kNoLeader);
+  AdjustClusterFailure(*backend_call_, may_have_executed(),
+                       pool_.shard_map() != nullptr && !is_draining_ && uses_one_shard(), failure);
+}
+
+void UnknownClusterCall::AdjustFailure(CallFailure& failure) const {
+  AdjustClusterFailure(*backend_call_, may_have_executed(), pool_.shard_map() != nullptr, failure);
 }
 
 }  // namespace synod::balancer

@@ -9,6 +9,7 @@
 #define SYNOD_BALANCER_PROXY_CLUSTER_CALL_H_
 
 #include "balancer/proxy/call.h"
+#include "balancer/proxy/generic_call.h"
 
 namespace synod::balancer {
 
@@ -35,6 +36,16 @@ class ClusterCall : public Call {
   void AdjustFailure(CallFailure& failure) const final;
 
   bool is_draining_ = false;
+};
+
+// A call to a Synod cluster whose method the balancer does not know, such as one of a newer
+// release.
+class UnknownClusterCall final : public GenericCall {
+ public:
+  using GenericCall::GenericCall;
+
+ private:
+  void AdjustFailure(CallFailure& failure) const override;
 };
 
 }  // namespace synod::balancer

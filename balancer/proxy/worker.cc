@@ -7,6 +7,7 @@
 #include "absl/strings/match.h"
 #include "balancer/failover/resumable_stream.h"
 #include "balancer/proxy/backend_call.h"
+#include "balancer/proxy/cluster_call.h"
 #include "balancer/proxy/forwarded_call.h"
 #include "balancer/proxy/generic_call.h"
 #include "balancer/proxy/local_calls.h"
@@ -55,7 +56,7 @@ bool NeedsResumption(const Call::Args& args) {
 }
 
 std::unique_ptr<Exchange> MakeClusterCall(const Call::Args& args) {
-  if (args.method == nullptr) return std::make_unique<GenericCall>(args);
+  if (args.method == nullptr) return std::make_unique<UnknownClusterCall>(args);
   if (!NeedsResumption(args)) return std::make_unique<ForwardedCall>(args);
   if (args.method->method == etcd::Method::kWatch) return std::make_unique<WatchCall>(args);
   return std::make_unique<ResumableCall>(args);

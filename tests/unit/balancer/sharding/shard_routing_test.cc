@@ -254,6 +254,14 @@ TEST_F(ShardRoutingTest, CallFromBeforeFirstMapWaitsForNewShard) {
   NextAt("s1");
 }
 
+TEST_F(ShardRoutingTest, ErrorForUnknownMethodNamesShard) {
+  StartWithOwner("s1");
+  const int32_t id = Send("/newer.Service/Method");
+  NextAt("root").peer->Close(/*abort=*/true);
+  EXPECT_EQ(AwaitStatus(id), "14");
+  EXPECT_THAT(MessageOf(id), HasSubstr("shard root: "));
+}
+
 TEST_F(ShardRoutingTest, EndlessFreezeFailsCallWithoutRevealingRedirect) {
   StartWithOwner("s1");
   const int32_t id = Send(kWritePath, {{etcd::kHasLeaderKey, "true"}});
