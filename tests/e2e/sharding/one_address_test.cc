@@ -2,8 +2,12 @@
 #include <csignal>
 #include <set>
 #include <string>
+#include <vector>
 
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+#include "nlohmann/json.hpp"
 #include "tests/e2e/sharding/calls.h"
 #include "tests/support/await.h"
 #include "tests/support/process/http_get.h"
@@ -89,6 +93,34 @@ TEST(OneAddressTest, MemberWithWrongClockAcceptsTokensFromItsFirstCall) {
   EXPECT_EQ(first_result_after_restart(), "0 ");
   cluster.KillNode(2);  // The two remaining clocks disagree.
   EXPECT_EQ(first_result_after_restart(), "0 ");
+}
+
+TEST(OneAddressTest, MemberWithWrongClockIssuesNoLongLivedTokenAfterItsStart) {
+  Cluster cluster(
+      {.node_flags = {"--auth-token-ttl=300"}, .security = {.auth = true}, .skewed_node = 3});
+  const auto expiry_of = [](const std::string& token) {
+    const std::vector<std::string> parts = absl::StrSplit(token, '.');
+    std::string claims;
+    EXPECT_TRUE(absl::WebSafeBase64Unescape(parts.at(1), &claims));
+    return nlohmann::json::parse(claims).at("exp").get<int64_t>();
+  };
+  etcdserverpb::AuthenticateRequest request;
+  request.set_name("root");
+  request.set_password("secret");
+  Endpoint skewed = cluster.endpoint(3);
+  skewed.credentials.user.clear();
+
+  cluster.KillNode(3);
+  cluster.StartNode(3);
+  etcdserverpb::AuthenticateResponse first;
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
+    grpc::ClientContext context;
+    return etcdserverpb::Auth::Stub(Client(skewed).channel())
+        .Authenticate(&context, request, &first)
+        .ok();
+  }));
+  // The margin is half of the skew.
+  EXPECT_NEAR(expiry_of(first.token()), expiry_of(LogIn(cluster.endpoint(1), "root")), 300);
 }
 
 TEST(OneAddressTest, MemberListOfShardedClusterNamesBalancer) {

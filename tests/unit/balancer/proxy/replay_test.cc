@@ -4,6 +4,7 @@
 #include <string>
 
 #include "common/grpc/grpc_headers.h"
+#include "common/grpc/outcome.h"
 #include "tests/unit/balancer/proxy/proxy_fixture.h"
 
 namespace synod::balancer {
@@ -60,6 +61,21 @@ TEST_F(ResponseReplayTest, ResetsStreamIfEveryReplayIsTooShort) {
   EXPECT_EQ(AwaitStatus(id_), "");
   EXPECT_EQ(client_->stream(id_).reset_code, uint32_t{NGHTTP2_REFUSED_STREAM});
   EXPECT_TRUE(client_->stream(id_).data == prefix_);
+}
+
+using StreamResumptionTest = ScriptedProxyTest;
+
+TEST_F(StreamResumptionTest, ResumesHealthyStreamAfterHalfOfItsDeadline) {
+  Start({.max_wait = absl::Seconds(10)});
+  proxy_->SetCluster("cluster", {a_.listener.address(), b_.listener.address()});
+  Settle();
+  const int32_t id = client_->Request(
+      GrpcRequest("/etcdserverpb.Watch/Watch", {{"grpc-timeout", "100S"}}), "", /*end=*/false);
+  const ScriptedBackend::Call call = NextCall();
+  Advance(absl::Seconds(60));
+  call.Fail("14", {{rpc::kOutcomeKey, "not-executed;reason=stopping;fault=node"}});
+  EXPECT_TRUE(Run([&] { return !new_calls_.empty() || client_->stream(id).ended; }));
+  EXPECT_FALSE(client_->stream(id).ended);
 }
 
 }  // namespace
