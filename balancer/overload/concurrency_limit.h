@@ -8,7 +8,7 @@
 // push the limit below the backend's capacity.
 //
 // A queue shows only after a few calls have completed, and a surge can bring many deadlines' worth
-// of work by then. The *window* covers that time. It is the number of calls that the backend has
+// of work by then. The *window* covers that time, and equals the calls that the backend has
 // proven to complete within a deadline. Further calls are held back briefly, but never rejected.
 //
 // docs/internals/balancer-protocol.md compares this with a limit that follows only the timeouts.

@@ -103,7 +103,7 @@ struct NodeOptions {
   bool join_existing = false;          // --initial-cluster-state=existing
   bool force_new_cluster = false;      // See force_new_cluster.h.
   bool skip_damaged_values = false;    // Has no effect without `force_new_cluster`.
-  std::vector<Url> stopped_root_urls;  // No member of the root runs at these URLs.
+  std::vector<Url> stopped_root_urls;  // Set by --confirm-root-moved.
 
   // Limit on the members that stay non-voting (read replicas). The leader's value applies.
   int max_learners = 1;
