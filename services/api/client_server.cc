@@ -260,13 +260,9 @@ class GrpcClientServer final : public ClientServer {
   }
 
   void UpdateDivergence() {
-    const auto [error, is_named] =
-        kv::HasDiverged(*environment_.backend->View(), environment_.self);
-    if (is_named || environment_.options.is_named_by_leader()) {
-      environment_.has_diverged = true;
-    } else if (error == kv::Error::kNone) {
-      environment_.has_diverged = false;
-    }
+    environment_.has_diverged =
+        environment_.backend->View()->alarms().HasDiverged(environment_.self) ||
+        environment_.options.is_named_by_leader();
   }
 
   // Has a worker of its own, because PublishStatus() reads the store and can block on a hung disk.

@@ -33,7 +33,7 @@ bool IsLoggedElsewhere(Condition::Kind kind) {
 }
 
 std::optional<NodeId> AlarmOwner(const kv::ReadView& state, kv::AlarmType type) {
-  const std::vector<kv::Alarm> alarms = kv::ListAlarms(state, type).response.alarms;
+  const std::vector<kv::Alarm> alarms = state.alarms().List(type);
   return alarms.empty() ? std::nullopt : std::optional(alarms.front().member);
 }
 
@@ -246,12 +246,10 @@ void HealthMonitor::SampleStorage(
   next_storage_sample_time_ = now + ConditionTracker::kSampleInterval;
   const storage::VolumeSpace volume = measure_volume().value_or(storage::VolumeSpace());
   const auto state = deps_.member->View();
-  if (const auto [error, list] = kv::ListAlarms(*state, kv::AlarmType::kCorrupt);
-      error == kv::Error::kNone) {
-    std::vector<NodeId> members;
-    for (const kv::Alarm& alarm : list.alarms) members.push_back(alarm.member);
-    deps_.publish_diverged_members(std::move(members));
-  }
+  std::vector<NodeId> diverged;
+  for (const kv::Alarm& alarm : state->alarms().List(kv::AlarmType::kCorrupt))
+    diverged.push_back(alarm.member);
+  deps_.publish_diverged_members(std::move(diverged));
   // The root compacts all shards and records their backups.
   const bool is_root = kv::IsRoot(state->shard_state());
   StorageSample sample{.volume_bytes = volume.total_bytes,

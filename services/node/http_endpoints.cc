@@ -97,9 +97,7 @@ std::vector<ProbeCheck> ReadinessChecks(const Node* node) {
     if (node->backend().Status().damage.is_draining) return "DAMAGED";
     const auto view = node->backend().View();
     if (kv::HasStopped(view->shard_state())) return "alarm activated: STOPPED";
-    const auto result = kv::ListAlarms(*view, kv::AlarmType::kCorrupt);
-    if (result.error == kv::Error::kReadFailed) return "cannot read the alarms";
-    return result.response.alarms.empty() ? "" : "alarm activated: CORRUPT";
+    return view->alarms().active().corrupt ? "alarm activated: CORRUPT" : "";
   };
   std::vector<ProbeCheck> checks = {
       // This read comes first, so that the other checks see the current state.

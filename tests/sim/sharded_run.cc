@@ -210,9 +210,7 @@ void ShardedRun::Settle(absl::FunctionRef<std::string()> find_problem) {
 std::string ShardedRun::FindUnreadyShard() {
   for (const auto& shard : world_.shards) {
     if (shard->is_lost()) continue;
-    const bool has_alarm =
-        !kv::ListAlarms(world_.checker.ViewOf(shard->name), kv::AlarmType::kNoSpace)
-             .response.alarms.empty();
+    const bool has_alarm = world_.checker.ViewOf(shard->name).alarms().active().no_space;
     if (has_alarm) nemesis_.ClearAlarm(*shard);
     const auto is_ready = [](const auto& node) {
       return node->HasJoined() && node->member().has_leader() &&

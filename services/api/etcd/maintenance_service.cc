@@ -66,9 +66,8 @@ pb::StatusResponse DescribeMember(const Call& call, const kv::ReadView& view) {
   response.set_raftindex(status.chosen.value());
   response.set_raftterm(status.ballot_round);
   response.set_raftappliedindex(status.applied.value());
-  const auto [error, active] = kv::ListAlarms(view, kv::AlarmType::kNone);
-  for (const kv::Alarm& alarm : active.alarms) response.add_errors(FormatAlarm(alarm));
-  if (error != kv::Error::kNone) response.add_errors("synod: member cannot read its alarms");
+  for (const kv::Alarm& alarm : view.alarms().List(kv::AlarmType::kNone))
+    response.add_errors(FormatAlarm(alarm));
   if (status.damage.is_state_damaged || status.damage.lost_values > 0 ||
       status.damage.has_damaged_files) {
     response.add_errors("synod: member is damaged; run synodctl doctor");
@@ -113,9 +112,8 @@ void Alarm(Call& call, const pb::AlarmRequest& request) {
   if (request.action() == pb::AlarmRequest::GET) {
     return call.Read({.access = kv::RequiredAccessFor(kv::ListMembersAction())},
                      [&call, &request, type](const kv::ReadView& view) {
-                       const auto [error, alarms] = kv::ListAlarms(view, type);
-                       if (error != kv::Error::kNone) return call.Fail(ToStatus(error));
-                       RespondWithAlarms(call, request, alarms, view.revision());
+                       RespondWithAlarms(call, request, {view.alarms().List(type)},
+                                         view.revision());
                      });
   }
 
@@ -307,7 +305,7 @@ class SnapshotCall final : public AdmittedCall {
     const absl::Status auth_status = AuthorizeBackup(*backend().View());
     if (!auth_status.ok()) return End(auth_status);
     if (!allows_stale() && (environment().has_diverged ||
-                            kv::HasDiverged(*backend().View(), environment().self).response)) {
+                            backend().View()->alarms().HasDiverged(environment().self))) {
       return End(absl::DataLossError(
           "synod: this member has a CORRUPT alarm; back up another member, or add --force"));
     }

@@ -52,8 +52,7 @@ wire::View BuildFullView(const CallEnvironment& environment, bool starting) {
   view.set_revision(state->revision());
   view.set_cluster_version(state->cluster_version());
   for (const std::string& alarm : ActiveAlarms(*state)) view.add_alarms(alarm);
-  const auto corrupt = kv::ListAlarms(*state, kv::AlarmType::kCorrupt);
-  for (const kv::Alarm& alarm : corrupt.response.alarms) {
+  for (const kv::Alarm& alarm : state->alarms().List(kv::AlarmType::kCorrupt)) {
     if (std::ranges::count(status.members, alarm.member, &cluster::Member::id) > 0)
       view.add_diverged_members(alarm.member.value());
   }
@@ -191,12 +190,10 @@ void ViewService::PublishTo(Stream& stream, StreamState& stream_state, const Vie
 }
 
 std::vector<std::string> ActiveAlarms(const kv::ReadView& state) {
-  const auto is_active = [&](kv::AlarmType type) {
-    return !kv::ListAlarms(state, type).response.alarms.empty();
-  };
+  const kv::ActiveAlarms active = state.alarms().active();
   std::vector<std::string> alarm_names;
-  if (is_active(kv::AlarmType::kNoSpace)) alarm_names.push_back("NOSPACE");
-  if (is_active(kv::AlarmType::kCorrupt)) alarm_names.push_back("CORRUPT");
+  if (active.no_space) alarm_names.push_back("NOSPACE");
+  if (active.corrupt) alarm_names.push_back("CORRUPT");
   if (kv::HasStopped(state.shard_state())) alarm_names.push_back("STOPPED");
   return alarm_names;
 }

@@ -534,9 +534,7 @@ absl::StatusOr<std::string> Survivor::Replay(const Selection& selection, Slot tr
   report_.dropped_slots = selection.dropped_count + selection.values.size() - count;
   const std::shared_ptr<const kv::ReadView> view = machine.View();
   report_.auth_enabled = view->auth().enabled();
-  const auto alarms = kv::ListAlarms(*view, kv::AlarmType::kCorrupt);
-  if (alarms.error != kv::Error::kNone) return kv::ToReadStatus(alarms.error);
-  if (std::ranges::count(alarms.response.alarms, report_.self.id, &kv::Alarm::member) > 0) {
+  if (view->alarms().HasDiverged(report_.self.id)) {
     // The new cluster has no alarms, so nothing would show later that its data may be wrong.
     const std::string problem = "this member has a CORRUPT alarm, so its data may be wrong";
     if (!options_.skip_damaged_values) {

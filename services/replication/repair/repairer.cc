@@ -133,8 +133,7 @@ absl::StatusOr<std::string> Repairer::SnapshotHandler::RepairValue(
 }
 
 ValueCopy Repairer::CopyValue(const kv::VersionId& id, Slot applied) {
-  const auto alarm = kv::HasDiverged(*deps_.state->NewestView(), deps_.status().self);
-  const bool has_diverged = alarm.response || alarm.error != kv::Error::kNone;
+  const bool has_diverged = deps_.state->NewestView()->alarms().HasDiverged(deps_.status().self);
   ValueCopy copy{std::nullopt, applied, has_diverged || report().is_state_damaged};
   if (id.key.empty()) {
     copy.is_verified = RequestVerification();

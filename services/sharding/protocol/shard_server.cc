@@ -272,13 +272,9 @@ absl::StatusOr<shardpb::Response> ShardServer::ReportStatus() {
     if (error != kv::Error::kNone) return LocalShard::ToStatus(error);
     status.set_moving_keys(keys.count);
   }
-  const auto [alarm_error, alarm_list] = kv::ListAlarms(*view.store, kv::AlarmType::kNone);
-  if (alarm_error != kv::Error::kNone) return LocalShard::ToStatus(alarm_error);
-  const std::vector<kv::Alarm>& alarms = alarm_list.alarms;
-  if (std::ranges::count(alarms, kv::AlarmType::kNoSpace, &kv::Alarm::type) > 0)
-    status.add_alarms("NOSPACE");
-  if (std::ranges::count(alarms, kv::AlarmType::kCorrupt, &kv::Alarm::type) > 0)
-    status.add_alarms("CORRUPT");
+  const kv::ActiveAlarms alarms = view.store->alarms().active();
+  if (alarms.no_space) status.add_alarms("NOSPACE");
+  if (alarms.corrupt) status.add_alarms("CORRUPT");
 
   const cluster::NodeStatus node = local_.backend.Status();
   for (const cluster::Member& member : node.members) {

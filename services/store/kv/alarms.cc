@@ -88,21 +88,6 @@ bool Alarms::Decode(absl::string_view bytes) {
   return reader.done();
 }
 
-ReadResult<AlarmResponse> ListAlarms(const ReadView& view, AlarmType type) {
-  std::string bytes;
-  const absl::StatusOr<bool> found = view.versions().GetMeta(kAlarmsKey, &bytes);
-  if (!found.ok()) return {view.ToReadError(found.status()), {}};
-  Alarms alarms;
-  if (*found && !alarms.Decode(bytes))
-    return {view.ToReadError(CorruptRecordError("alarm list", kAlarmsKey)), {}};
-  return {Error::kNone, {alarms.List(type)}};
-}
-
-ReadResult<bool> HasDiverged(const ReadView& view, NodeId member) {
-  const auto [error, list] = ListAlarms(view, AlarmType::kCorrupt);
-  return {error, std::ranges::count(list.alarms, member, &Alarm::member) > 0};
-}
-
 Error CheckAlarms(ActiveAlarms active, const Request& request) {
   if (std::holds_alternative<AlarmRequest>(request)) return Error::kNone;
   if (std::holds_alternative<ShardRequest>(request)) return Error::kNone;

@@ -3,6 +3,7 @@
 //
 // Alarms are replicated state outside the key space. They have no revision and are excluded from
 // the store hash, but they are stored in the engine and are therefore part of every snapshot.
+// Views share a copy in memory, so a failing disk cannot hide an alarm.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_STORE_KV_ALARMS_H_
@@ -11,12 +12,12 @@
 #include <cstddef>
 #include <set>
 #include <string>
+#include <vector>
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "services/storage/engine/engine.h"
 #include "services/store/kv/model/types.h"
-#include "services/store/kv/read_view.h"
 
 namespace synod::kv {
 
@@ -37,6 +38,11 @@ class Alarms {
   // Returns the alarms of `type`, or all alarms for kNone, sorted by member ID.
   std::vector<Alarm> List(AlarmType type) const;
   ActiveAlarms active() const;
+  // Returns whether a CORRUPT alarm names `member`, whose data may then be wrong although its
+  // checksums match.
+  bool HasDiverged(NodeId member) const { return alarms_.contains({member, AlarmType::kCorrupt}); }
+
+  friend bool operator==(const Alarms&, const Alarms&) = default;
 
   // The alarms are stored as one record under kAlarmsKey. Encode() builds the record, and Load()
   // reads it. See mvcc/versions.h for the status codes that Load() returns.
@@ -48,12 +54,6 @@ class Alarms {
  private:
   std::set<Alarm> alarms_;
 };
-
-// Returns the result of Alarms::List() for the alarms that are stored in `view`.
-ReadResult<AlarmResponse> ListAlarms(const ReadView& view, AlarmType type);
-// Returns whether a CORRUPT alarm names `member`, whose data may then be wrong although its
-// checksums match.
-ReadResult<bool> HasDiverged(const ReadView& view, NodeId member);
 
 // Returns an error if an active alarm blocks `request`, or kNone otherwise.
 //

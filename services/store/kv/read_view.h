@@ -2,7 +2,7 @@
 // newest state.
 //
 // The methods serve gets, transactions and watches. All other reads are free functions that take a
-// view. They are grouped by topic in alarms.h, change_feed.h, lease_reads.h, metadata_reads.h,
+// view. They are grouped by topic in change_feed.h, lease_reads.h, metadata_reads.h,
 // probe_write.h, repair_reads.h and shard_reads.h.
 //
 // Thread safety: a view is immutable and may be used from any thread.
@@ -18,6 +18,7 @@
 
 #include "absl/functional/function_ref.h"
 #include "common/base/ids.h"
+#include "services/store/kv/alarms.h"
 #include "services/store/kv/auth/access.h"
 #include "services/store/kv/auth/auth_store.h"
 #include "services/store/kv/command/command.h"
@@ -68,6 +69,7 @@ class ReadView {
   Revision compact_revision() const { return contents_.bounds.compact_revision; }
   ClusterVersion cluster_version() const { return contents_.cluster_version; }
   const AuthStore& auth() const { return *contents_.auth; }  // The users and roles.
+  const Alarms& alarms() const { return *contents_.alarms; }
 
   // Returns null if the cluster has never been sharded. Otherwise, the store may hold keys that it
   // must not serve, so the caller must check a request with shard/placement.h before reading.
@@ -148,6 +150,7 @@ class ReadView {
     ClusterVersion cluster_version{};
     Error open_error = Error::kUnreadable;
     const AuthStore* auth = nullptr;
+    const Alarms* alarms = nullptr;
     const sharding::v1::ShardState* shard_state = nullptr;
     const EngineVersions* versions = nullptr;
   };

@@ -117,6 +117,7 @@ class SnapshotView final : public ReadView {
       : snapshot_(std::move(snapshot)),
         buckets_(memory.buckets),
         auth_(memory.auth),
+        alarms_(memory.alarms),
         shard_(memory.shard),
         cache_(memory.cache),
         history_cache_(memory.history_cache),
@@ -130,6 +131,7 @@ class SnapshotView final : public ReadView {
                   .cluster_version = memory.cluster_version,
                   .open_error = open_status.ok() ? Error::kNone : ClassifyReadError(open_status),
                   .auth = memory.auth.get(),
+                  .alarms = memory.alarms.get(),
                   .shard_state = memory.shard == nullptr ? nullptr : &memory.shard->state(),
                   .versions = &versions_});
     versions_.set_damage_handler(memory.damage_handler);
@@ -218,6 +220,7 @@ class SnapshotView final : public ReadView {
   const std::shared_ptr<const storage::EngineReader> snapshot_;
   const std::shared_ptr<const Buckets> buckets_;
   const std::shared_ptr<const AuthStore> auth_;
+  const std::shared_ptr<const Alarms> alarms_;
   const std::shared_ptr<const ShardRecord> shard_;
   const std::shared_ptr<const VersionCache> cache_;
   const std::shared_ptr<HistoryCache> history_cache_;

@@ -23,6 +23,7 @@ struct MemoryState {
   RevisionBounds bounds;
   std::shared_ptr<const Buckets> buckets;  // See mvcc/buckets.h.
   std::shared_ptr<const AuthStore> auth;
+  std::shared_ptr<const Alarms> alarms;
   std::shared_ptr<const ShardRecord> shard;   // null if the cluster has never been sharded
   std::shared_ptr<const VersionCache> cache;  // may also contain entries of later batches
   ClusterVersion cluster_version = kInitialClusterVersion;

@@ -64,8 +64,8 @@ class MvccStateMachine final : public StateMachine {
         buckets_(std::move(buckets)),
         cache_(std::make_shared<VersionCache>(options.cache_bytes)),
         state_(state),
-        alarms_(std::move(metadata.alarms)),
-        active_alarms_(alarms_.active()),
+        alarms_(std::make_shared<const Alarms>(std::move(metadata.alarms))),
+        active_alarms_(alarms_->active()),
         auth_(std::make_shared<const AuthStore>(std::move(metadata.auth))),
         auth_enabled_(auth_->enabled()),
         shard_(std::move(metadata.shard)),
@@ -221,7 +221,7 @@ class MvccStateMachine final : public StateMachine {
                           std::vector<Result>& results) {
     // Run the commands on copies of the state, and buffer their writes.
     State state = state_;
-    Alarms alarms = alarms_;
+    Alarms alarms = *alarms_;
     std::shared_ptr<const AuthStore> auth = auth_;
     std::shared_ptr<const ShardRecord> shard = shard_;
     WriteSet writes = NewWriteSet();
@@ -243,7 +243,7 @@ class MvccStateMachine final : public StateMachine {
     }
     if (state.applied == state_.applied) return absl::OkStatus();
 
-    // Commit the batch. Write() publishes `auth_` and `shard_` to new views, so set them first.
+    // Commit the batch. Write() publishes the state in memory to new views, so set that first.
     if (!configurations.empty()) writes.PutMeta(kConfigurationsKey, std::string(configurations));
     const int64_t previous_purges = CompletedPurges();
     const ClusterVersion previous_version = state_.cluster_version;
@@ -251,9 +251,9 @@ class MvccStateMachine final : public StateMachine {
         state_.applied.next() == kFirstRevisionSlot && state_.compact_revision > 0;
     auth_ = std::move(auth);
     shard_ = std::move(shard);
+    if (alarms != *alarms_) alarms_ = std::make_shared<const Alarms>(std::move(alarms));
     RETURN_IF_ERROR(Write(writes, state));
-    alarms_ = std::move(alarms);
-    active_alarms_.store(alarms_.active(), std::memory_order_relaxed);
+    active_alarms_.store(alarms_->active(), std::memory_order_relaxed);
     auth_enabled_.store(auth_->enabled(), std::memory_order_relaxed);
 
     // Follow up on the rare commands: membership changes, a shard's purges, and upgrades.
@@ -343,6 +343,7 @@ class MvccStateMachine final : public StateMachine {
             .bounds = {state.revision, state.compact_revision},
             .buckets = frozen_buckets_,
             .auth = auth_,
+            .alarms = alarms_,
             .shard = shard_,
             .cache = cache_,
             .cluster_version = state.cluster_version,
@@ -406,8 +407,8 @@ class MvccStateMachine final : public StateMachine {
   std::deque<RetainedView> retained_views_;  // the oldest first
   DedupCache dedup_cache_;
   State state_;
-  Alarms alarms_;
-  std::atomic<ActiveAlarms> active_alarms_;  // mirrors alarms_.active()
+  std::shared_ptr<const Alarms> alarms_;
+  std::atomic<ActiveAlarms> active_alarms_;  // mirrors alarms_->active()
   std::shared_ptr<const AuthStore> auth_;
   std::atomic<bool> auth_enabled_;  // mirrors auth_->enabled()
   std::shared_ptr<const ShardRecord> shard_;

@@ -64,10 +64,9 @@ struct StateSummary {
       : revision(view.revision()),
         auth_enabled(view.auth().enabled()),
         encoded_auth(view.auth().Encode()),
-        other_state(
-            absl::StrCat(kv::HashStore(view, 0, {[] { return false; }}).response.hash, " ",
-                         view.compact_revision(), " ",
-                         kv::ListAlarms(view, kv::AlarmType::kNone).response.alarms.size())) {
+        other_state(absl::StrCat(kv::HashStore(view, 0, {[] { return false; }}).response.hash, " ",
+                                 view.compact_revision(), " ",
+                                 view.alarms().List(kv::AlarmType::kNone).size())) {
     for (const kv::Lease& lease : kv::ListLeases(view, 0, 1000).response) {
       absl::StrAppend(&other_state, " ", lease.id, ":", lease.ttl);
     }

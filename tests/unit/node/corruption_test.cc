@@ -23,7 +23,7 @@ class CorruptionTest : public ClusterTest {
 
   std::vector<kv::Alarm> Alarms() {
     AwaitServing(0);
-    return kv::ListAlarms(*backend(0).View(), kv::AlarmType::kNone).response.alarms;
+    return backend(0).View()->alarms().List(kv::AlarmType::kNone);
   }
 };
 

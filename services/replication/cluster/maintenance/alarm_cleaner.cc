@@ -16,8 +16,7 @@ void AlarmCleaner::Poll(const paxos::ConfigurationHistory& history) {
   if (known_members_.size() == current.members().size()) return;
   const NodeStatus status = backend_->Status();
   if (!status.is_leader) return;
-  const std::vector<kv::Alarm> alarms =
-      kv::ListAlarms(*backend_->View(), kv::AlarmType::kNoSpace).response.alarms;
+  const std::vector<kv::Alarm> alarms = backend_->View()->alarms().List(kv::AlarmType::kNoSpace);
   for (const kv::Alarm& alarm : alarms) {
     if (current.Contains(alarm.member) || !known_members_.contains(alarm.member)) continue;
     const kv::AlarmRequest request{.action = kv::AlarmAction::kDeactivate, .alarm = alarm};

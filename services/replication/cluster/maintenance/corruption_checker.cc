@@ -123,10 +123,7 @@ void CorruptionChecker::CompareLog(NodeId member, Slot applied, kv::LogDigest di
     if (!is_ahead && !kv::HaveDifferentLogs(applied, digest, own_applied, own_digest)) return;
     // A change of leader must not make the two sides accuse each other.
     const auto view = deps_.state->View();
-    for (const NodeId side : {member, ballot.node}) {
-      const auto [error, has_diverged] = kv::HasDiverged(*view, side);
-      if (has_diverged || error != kv::Error::kNone) return;
-    }
+    if (view->alarms().HasDiverged(member) || view->alarms().HasDiverged(ballot.node)) return;
     deps_.logger
         ->Error(
             "a member has applied a different log, which happens if a volume is rolled back; "

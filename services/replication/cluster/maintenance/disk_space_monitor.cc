@@ -116,7 +116,7 @@ std::string DiskSpaceMonitor::LowSpaceReason(bool should_check_quota) {
 }
 
 bool DiskSpaceMonitor::IsAlarmActive() const {
-  const auto alarms = kv::ListAlarms(*backend_->View(), kv::AlarmType::kNoSpace).response.alarms;
+  const auto alarms = backend_->View()->alarms().List(kv::AlarmType::kNoSpace);
   return std::any_of(alarms.begin(), alarms.end(),
                      [this](const kv::Alarm& alarm) { return alarm.member == self_; });
 }

@@ -7,6 +7,8 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "etcd/maintenance.grpc.pb.h"
+#include "services/api/status/view_service.h"
+#include "services/store/kv/mvcc/format.h"
 #include "tests/support/await.h"
 #include "tests/unit/api/support/served_kv.h"
 
@@ -107,6 +109,17 @@ TEST_F(MaintenanceServiceTest, RaisesListsAndDisarmsAlarms) {
             "3 etcdserver: unknown alarm action or type");
   EXPECT_EQ(Alarm(static_cast<pb::AlarmRequest::AlarmAction>(3), 0xa1, pb::NOSPACE),
             "3 etcdserver: unknown alarm action or type");
+}
+
+TEST_F(MaintenanceServiceTest, UnreadableRecordHidesNoAlarm) {
+  ASSERT_EQ(RaiseAlarm(0xa2, pb::NOSPACE), "162:NOSPACE");
+  const auto batch = harness.node.engine().NewBatch();
+  batch->Put(storage::Column::kMeta, kv::kAlarmsKey, "damaged");
+  ASSERT_TRUE(harness.node.engine().Write(*batch).ok());
+  harness.node.Apply(kv::DeleteRangeRequest{.key = "a"});
+
+  EXPECT_EQ(ListAlarms(), "162:NOSPACE");
+  EXPECT_EQ(ActiveAlarms(*harness.node.View()), std::vector<std::string>{"NOSPACE"});
 }
 
 TEST_F(MaintenanceServiceTest, AlarmListIsLinearizable) {

@@ -32,9 +32,7 @@ std::vector<Alarm> ApplyAlarm(Store& store, const AlarmRequest& request) {
 }
 
 std::vector<Alarm> ListAlarms(Store& store, AlarmType type = AlarmType::kNone) {
-  const auto alarms = kv::ListAlarms(*store.machine().View(), type);
-  EXPECT_EQ(alarms.error, Error::kNone);
-  return alarms.response.alarms;
+  return store.machine().View()->alarms().List(type);
 }
 
 const PutRequest kPut{.key = "a", .value = "1"};
@@ -153,7 +151,7 @@ TEST(AlarmsTest, AlarmDoesNotAffectHashOrOlderViews) {
   const auto view = store.machine().View();
   store.Apply(Activate(kNoSpaceOnNode1));
   EXPECT_EQ(*store.machine().Hash(), *hash);
-  EXPECT_THAT(kv::ListAlarms(*view, AlarmType::kNone).response.alarms, IsEmpty());
+  EXPECT_THAT(view->alarms().List(AlarmType::kNone), IsEmpty());
 }
 
 TEST(AlarmsTest, LimitsNumberOfAlarms) {

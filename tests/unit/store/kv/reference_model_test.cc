@@ -104,7 +104,7 @@ class ReferenceModelTest : public ::testing::TestWithParam<uint64_t> {
       const RangeRequest range = requests_.Range(model_.revision());
       ASSERT_EQ(Text(view.Range(range)), Text(model_.Range(range)));
     }
-    ASSERT_EQ(Text(kv::ListAlarms(view, AlarmType::kNone)), Text(model_.AllAlarms()));
+    ASSERT_EQ(view.alarms().List(AlarmType::kNone), model_.AllAlarms().alarms);
     ASSERT_EQ(ListLeases(view, 0, 100).response, model_.Leases());
     for (int64_t lease = 1; lease <= RandomRequests::kMaxLeaseId; ++lease) {
       ASSERT_EQ(KeysOfLease(view, lease, {[] { return false; }}).response,

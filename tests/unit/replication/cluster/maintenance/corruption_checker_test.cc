@@ -156,7 +156,7 @@ class CorruptionCheckerTest : public ::testing::Test {
   }
 
   std::vector<kv::Alarm> ActiveAlarms() {
-    return kv::ListAlarms(*state_.View(), kv::AlarmType::kNone).response.alarms;
+    return state_.View()->alarms().List(kv::AlarmType::kNone);
   }
 
   static constexpr kv::Alarm kMember3CorruptAlarm{NodeId(3), kv::AlarmType::kCorrupt};

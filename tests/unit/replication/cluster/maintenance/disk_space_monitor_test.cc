@@ -25,7 +25,7 @@ class DiskSpaceMonitorTest : public ::testing::Test {
   }
 
   std::vector<kv::Alarm> ActiveAlarms() {
-    return kv::ListAlarms(*node_.View(), kv::AlarmType::kNone).response.alarms;
+    return node_.View()->alarms().List(kv::AlarmType::kNone);
   }
   Slot applied_slot() { return node_.Status().applied; }
 
