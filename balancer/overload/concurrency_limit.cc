@@ -50,9 +50,11 @@ double ConcurrencyLimit::MaxHold(uint8_t method, double timeout, double start_ti
 
   // A queue shows after three rounds of calls. The held call must still be able to finish, so it
   // waits that long only if a fresh success shows that the method has not become slower.
-  const double full_hold = std::min({4 * latency, timeout - 2 * latency, 1.});
-  return FindMethod(method)->success_time > start_time ? full_hold
-                                                       : std::min(brief_hold, full_hold);
+  // After several late calls, it needs no margin, because it would probably wait in the backend.
+  const Method& recent = *FindMethod(method);
+  const double reserve = (recent.streak.length >= 3 ? 1 : 2) * latency;
+  const double full_hold = std::min({4 * latency, timeout - reserve, 1.});
+  return recent.success_time > start_time ? full_hold : std::min(brief_hold, full_hold);
 }
 
 void ConcurrencyLimit::Record(const CallSample& sample, Demand demand, double now) {

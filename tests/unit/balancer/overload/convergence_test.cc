@@ -161,6 +161,15 @@ TEST(OverloadTest, BurstsThatFitTheirDeadlineCauseNoRejection) {
   }
 }
 
+TEST(OverloadTest, SurgeOfCallsThatNeedQuarterOfDeadlineKeepsCapacity) {
+  for (const uint64_t seed : {1, 2}) {
+    OverloadSimulation simulation({8, 8, 8}, seed);
+    simulation.ExecuteCanceledCalls();
+    const auto results = simulation.Run({{.rate = 960, .work = Uniform(0.25, 0.255)}}, 2, 12);
+    EXPECT_GE(results[0].useful_seconds / (24 * 10), 0.9) << "seed " << seed;
+  }
+}
+
 TEST(OverloadTest, BurstOfSlowerCallsFailsNoCall) {
   for (const uint8_t method : {0, 1}) {
     OverloadSimulation simulation({9999}, /*seed=*/1);
