@@ -43,7 +43,8 @@ std::vector<kv::Span> ReadableSpans(const kv::ReadView& view, const std::string&
   if (keys.empty()) return {};
   if (user.empty()) return {keys};
   const kv::User* const found = view.auth().FindUser(user);
-  return found == nullptr ? std::vector<kv::Span>() : found->readable_keys.Within(keys, limit);
+  if (found == nullptr) return {};
+  return view.auth().PermittedKeys(*found, kv::PermissionType::kRead).Within(keys, limit);
 }
 
 kv::ChildUsage ToChildUsage(const storepb::Size& size, const std::string& name = "") {

@@ -25,12 +25,16 @@ struct AccessQuery {
   std::vector<Use> uses;
 };
 
+kv::KeySetUnion WritableKeys(const ShardView& view, const kv::User& user) {
+  return view.store->auth().PermittedKeys(user, kv::PermissionType::kWrite);
+}
+
 // Returns the shards that own a key that `name` may not write.
 std::set<std::string> OwnersOfForbiddenKeys(const ShardView& view, const std::string& name) {
   const kv::User* const user = view.store->auth().FindUser(name);
   std::set<std::string> owners;
   for (const etcd::ShardSegment& segment : etcd::SplitAtRanges(view.map(), "", "")) {
-    if (user == nullptr || !user->writable_keys.Covers({segment.lower, segment.upper}))
+    if (user == nullptr || !WritableKeys(view, *user).Covers({segment.lower, segment.upper}))
       owners.emplace(etcd::ShardFor(segment.range));
   }
   return owners;
@@ -42,7 +46,7 @@ bool MayHaveKeysOf(const ShardView& view, const std::string& name, const std::st
   if (user == nullptr || shard == etcd::kRootShard) return true;
   return std::ranges::any_of(view.map().ranges(), [&](const shardpb::Range& range) {
     const kv::Span span{range.prefix(), etcd::PrefixEnd(range.prefix())};
-    return range.owner() == shard && !user->writable_keys.Within(span, /*limit=*/1).empty();
+    return range.owner() == shard && !WritableKeys(view, *user).Within(span, /*limit=*/1).empty();
   });
 }
 

@@ -109,13 +109,9 @@ RequiredAccess CollectAccess(const T& request) {
   return std::move(collector).Take();
 }
 
-const KeySet& PermittedKeys(const User& user, PermissionType type) {
-  return type == PermissionType::kRead ? user.readable_keys : user.writable_keys;
-}
-
-absl::StatusOr<bool> CanAccessLeaseKeys(const User& user, const RequiredAccess::LeaseKeys& keys,
+absl::StatusOr<bool> CanAccessLeaseKeys(const KeySetUnion& permitted_keys,
+                                        const RequiredAccess::LeaseKeys& keys,
                                         const Versions& versions) {
-  const KeySet& permitted_keys = PermittedKeys(user, keys.type);
   if (keys.lease != 0)  // Lease ID 0 stands for all leases.
     return ContainsAllLeaseKeys(permitted_keys, versions, keys.lease, keys.grant_id);
   for (int64_t after_id = 0;;) {
@@ -164,10 +160,11 @@ absl::StatusOr<Error> CheckAccess(const AuthStore& auth, const Principal& princi
   if (is_other_user || (access.role && !HasRole(*user, *access.role)))
     return Error::kPermissionDenied;
   for (const RequiredAccess::Keys& keys : access.keys) {
-    if (!PermittedKeys(*user, keys.type).Covers(keys.span)) return Error::kPermissionDenied;
+    if (!auth.PermittedKeys(*user, keys.type).Covers(keys.span)) return Error::kPermissionDenied;
   }
   for (const RequiredAccess::LeaseKeys& keys : access.leases) {
-    ASSIGN_OR_RETURN(const bool permitted, CanAccessLeaseKeys(*user, keys, versions));
+    ASSIGN_OR_RETURN(const bool permitted,
+                     CanAccessLeaseKeys(auth.PermittedKeys(*user, keys.type), keys, versions));
     if (!permitted) return Error::kPermissionDenied;
   }
   return Error::kNone;

@@ -86,7 +86,6 @@ struct AuthStore::ChangeApplier {
     const auto position = std::lower_bound(roles.begin(), roles.end(), change.role);
     if (position != roles.end() && *position == change.role) return Error::kNone;
     roles.insert(position, change.role);
-    auth.RebuildKeySets(user->second);
     return BumpRevision();
   }
 
@@ -96,7 +95,8 @@ struct AuthStore::ChangeApplier {
     }
     const auto user = auth.users_.find(change.user);
     if (user == auth.users_.end()) return Error::kUserNotFound;
-    return RemoveRole(user->second, change.role) ? BumpRevision() : Error::kRoleNotGranted;
+    return std::erase(user->second.roles, change.role) == 0 ? Error::kRoleNotGranted
+                                                            : BumpRevision();
   }
 
   Error operator()(const AddRole& change) const {
@@ -107,7 +107,8 @@ struct AuthStore::ChangeApplier {
   Error operator()(const DeleteRole& change) const {
     if (auth.enabled_ && change.name == kRoot) return Error::kInvalidAuthManagement;
     if (auth.roles_.erase(change.name) == 0) return Error::kRoleNotFound;
-    for (auto& [name, user] : auth.users_) RemoveRole(user, change.name);
+    auth.role_keys_.erase(change.name);
+    for (auto& [name, user] : auth.users_) std::erase(user.roles, change.name);
     return BumpRevision();
   }
 
@@ -117,18 +118,19 @@ struct AuthStore::ChangeApplier {
     if (role == auth.roles_.end()) return Error::kRoleNotFound;
     const auto& [type, key, range_end] = change.permission;
     Role& permissions = role->second;
-    const auto existing = std::find_if(
-        permissions.begin(), permissions.end(),
-        [&](const Permission& permission) { return MatchesRange(permission, key, range_end); });
-    if (existing != permissions.end()) {
+    const auto same_key = std::ranges::equal_range(permissions, key, {}, &Permission::key);
+    const auto existing = std::ranges::find(same_key, range_end, &Permission::range_end);
+    if (existing != same_key.end()) {
       existing->type = type;
-    } else {
-      const auto next = std::find_if(
-          permissions.begin(), permissions.end(),
-          [&](const Permission& permission) { return permission.key > change.permission.key; });
-      permissions.insert(next, change.permission);
+      return OnRoleChanged(change.role);
     }
-    return OnRoleChanged(change.role);
+
+    permissions.insert(same_key.end(), change.permission);
+    // An import grants all permissions of a role in turn, and must not rebuild its keys each time.
+    const std::shared_ptr<RoleKeys>& keys = auth.role_keys_[change.role];
+    if (keys.use_count() != 1) return OnRoleChanged(change.role);
+    keys->Add(change.permission);
+    return BumpRevision();
   }
 
   Error operator()(const RevokePermission& change) const {
@@ -152,16 +154,8 @@ struct AuthStore::ChangeApplier {
     return Error::kNone;
   }
 
-  bool RemoveRole(User& user, const std::string& role) const {
-    if (std::erase(user.roles, role) == 0) return false;
-    auth.RebuildKeySets(user);
-    return true;
-  }
-
   Error OnRoleChanged(const std::string& role) const {
-    for (auto& [name, user] : auth.users_) {
-      if (HasRole(user, role)) auth.RebuildKeySets(user);
-    }
+    auth.RebuildKeys(role);
     return BumpRevision();
   }
 };
@@ -170,18 +164,26 @@ Error AuthStore::Apply(const AuthChange& change) {
   return std::visit(ChangeApplier{*this}, change);
 }
 
-void AuthStore::RebuildKeySets(User& user) const {
-  user.readable_keys = {};
-  user.writable_keys = {};
-  for (const std::string& name : user.roles) {
-    const auto role = roles_.find(name);
-    if (role == roles_.end()) continue;  // the root role does not have to exist
-    for (const Permission& permission : role->second) {
-      const Span span = SpanOf({permission.key, permission.range_end});
-      if (permission.type != PermissionType::kWrite) user.readable_keys.Add(span);
-      if (permission.type != PermissionType::kRead) user.writable_keys.Add(span);
-    }
+void AuthStore::RoleKeys::Add(const Permission& permission) {
+  const Span span = SpanOf({permission.key, permission.range_end});
+  if (permission.type != PermissionType::kWrite) readable.Add(span);
+  if (permission.type != PermissionType::kRead) writable.Add(span);
+}
+
+void AuthStore::RebuildKeys(const std::string& role) {
+  auto keys = std::make_shared<RoleKeys>();
+  for (const Permission& permission : roles_.at(role)) keys->Add(permission);
+  role_keys_[role] = std::move(keys);
+}
+
+KeySetUnion AuthStore::PermittedKeys(const User& user, PermissionType type) const {
+  KeySetUnion keys;
+  for (const std::string& role : user.roles) {
+    const auto found = role_keys_.find(role);
+    if (found == role_keys_.end()) continue;
+    keys.Add(type == PermissionType::kRead ? &found->second->readable : &found->second->writable);
   }
+  return keys;
 }
 
 std::string AuthStore::Encode() const {
@@ -235,8 +237,8 @@ bool AuthStore::Decode(absl::string_view bytes) {
     for (auto count = reader.ReadFixed<uint32_t>(); count > 0 && reader.ok(); --count) {
       user.roles.emplace_back(reader.ReadBytes());
     }
-    RebuildKeySets(user);
   }
+  for (const auto& [name, role] : roles_) RebuildKeys(name);
   return reader.done();
 }
 

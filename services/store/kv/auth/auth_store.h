@@ -11,6 +11,7 @@
 #include <cstdint>
 #include <functional>
 #include <map>
+#include <memory>
 #include <string>
 #include <vector>
 
@@ -29,10 +30,6 @@ struct User {
   // Auth revision at which the password was last changed or, initially, the user was created. A
   // client that authenticated at an earlier revision must authenticate again.
   uint64_t credential_revision = 0;
-
-  // Union of the permissions of the user's roles.
-  KeySet readable_keys{};
-  KeySet writable_keys{};
 };
 
 // The permissions of a role, sorted by key. Permissions with the same key are in the order in which
@@ -60,6 +57,10 @@ class AuthStore {
   // Returns null if the user does not exist.
   const User* FindUser(absl::string_view name) const;
 
+  // Returns the keys that the roles of `user` may read or write. `type` must not be kReadWrite. The
+  // result is valid until the store changes.
+  KeySetUnion PermittedKeys(const User& user, PermissionType type) const;
+
   // Applies `change`, or returns an error and leaves the store unmodified. A newly granted
   // permission always replaces the role's existing permission on the same range, so access can
   // always be narrowed. In contrast, etcd may keep the old permission if the role has several
@@ -83,13 +84,24 @@ class AuthStore {
  private:
   struct ChangeApplier;
 
-  void RebuildKeySets(User& user) const;
+  // The permissions of a role in a form that is fast to search.
+  struct RoleKeys {
+    void Add(const Permission& permission);
+
+    KeySet readable;
+    KeySet writable;
+  };
+
+  void RebuildKeys(const std::string& role);
 
   bool enabled_ = false;
   uint64_t revision_ = 1;
   std::string token_key_;
   NameMap<User> users_;
   NameMap<Role> roles_;
+  // Every change copies the store, so the copies share these. A role without permissions may be
+  // missing. An entry may be modified only if it is not shared.
+  NameMap<std::shared_ptr<RoleKeys>> role_keys_;
 };
 
 bool HasRole(const User& user, absl::string_view role);

@@ -11,6 +11,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/container/inlined_vector.h"
 #include "absl/strings/string_view.h"
 
 namespace synod::kv {
@@ -66,6 +67,20 @@ class KeySet {
   Ranges::const_iterator Find(absl::string_view key) const;
 
   Ranges ranges_;
+};
+
+// Presents several sets as their union, without copying them. The methods match those of KeySet.
+class KeySetUnion {
+ public:
+  // `set` must outlive this object.
+  void Add(const KeySet* set) { sets_.push_back(set); }
+
+  bool Covers(const Span& span) const;
+  std::vector<Span> Within(const Span& span, size_t limit) const;
+  std::optional<Span> NextGap(absl::string_view from) const;
+
+ private:
+  absl::InlinedVector<const KeySet*, 4> sets_;
 };
 
 }  // namespace synod::kv

@@ -247,5 +247,21 @@ TEST_F(AuthStoreTest, RejectsRecordWithUnknownPermissionType) {
   EXPECT_EQ(AuthStore::Load(store.engine()).status().code(), absl::StatusCode::kDataLoss);
 }
 
+TEST(AuthStoreCopyTest, GrantDoesNotReachEarlierCopy) {
+  AuthStore earlier;
+  for (const AuthChange& change : std::vector<AuthChange>{
+           AddUser{"u"}, AddRole{"r"}, GrantRole{"u", "r"}, GrantPermission{"r", {.key = "a"}}})
+    ASSERT_EQ(earlier.Apply(change), Error::kNone);
+  AuthStore later = earlier;
+  for (const char* key : {"b", "c"})
+    ASSERT_EQ(later.Apply(GrantPermission{"r", {.key = key}}), Error::kNone);
+
+  const auto readable_count = [](const AuthStore& auth) {
+    return auth.PermittedKeys(*auth.FindUser("u"), PermissionType::kRead).Within({}, 9).size();
+  };
+  EXPECT_EQ(readable_count(earlier), 1u);
+  EXPECT_EQ(readable_count(later), 3u);
+}
+
 }  // namespace
 }  // namespace synod::kv
