@@ -9,7 +9,7 @@
 #   kubernetes/ the command that keeps the Helm chart from bootstrapping a cluster twice
 #   client/     connections, authentication and retries
 #   output/     JSON, tables and progress
-synod_library(ctl PROFILE unoptimized
+synod_library(ctl PROFILE light
   SOURCES
     backup/backup_commands.cc
     backup/cluster_source.cc
@@ -86,7 +86,6 @@ synod_library(ctl PROFILE unoptimized
     synod::storage synod::undo
     absl::str_format CLI11::CLI11 nlohmann_json::nlohmann_json)
 # Most files in commands/ include CLI11, which is header-only and slow to compile, so this library
-# always uses a unity build. Compiler optimization is off, because the program mostly waits for the
-# network.
+# always uses a unity build.
 set_target_properties(synod_ctl PROPERTIES UNITY_BUILD ON)
 synod_binary(synodctl SOURCES main.cc DEPS synod::commit synod::ctl)

@@ -2,11 +2,12 @@
 
 #include <google/protobuf/descriptor.h>
 #include <google/protobuf/message.h>
+#include <openssl/evp.h>
 
 #include <vector>
 
 #include "absl/strings/ascii.h"
-#include "absl/strings/escaping.h"
+#include "absl/strings/str_cat.h"
 
 namespace synod::ctl {
 namespace {
@@ -15,53 +16,65 @@ using google::protobuf::FieldDescriptor;
 using google::protobuf::Message;
 using google::protobuf::Reflection;
 
-Json MessageToJson(const Message& message);
+void AppendMessage(const Message& message, std::string& out);
 
-Json StringToJson(const FieldDescriptor& field, const std::string& value) {
-  if (field.type() != FieldDescriptor::TYPE_BYTES) return value;
-  return absl::Base64Escape(value);
+// Most of a large response is in such fields, so they bypass the JSON library. Base64 needs no
+// escaping.
+void AppendBase64(const std::string& bytes, std::string& out) {
+  const size_t start = out.size() + 1;
+  const size_t size = (bytes.size() + 2) / 3 * 4;
+  out.resize(start + size + 1, '"');
+  EVP_EncodeBlock(reinterpret_cast<unsigned char*>(&out[start]),
+                  reinterpret_cast<const unsigned char*>(bytes.data()),
+                  static_cast<int>(bytes.size()));
+  out.back() = '"';  // Replaces the terminating NUL.
 }
 
-Json SingularToJson(const Message& message, const FieldDescriptor& field) {
+void AppendString(const FieldDescriptor& field, const std::string& value, std::string& out) {
+  if (field.type() == FieldDescriptor::TYPE_BYTES) return AppendBase64(value, out);
+  out += FormatJson(value);
+}
+
+void AppendSingular(const Message& message, const FieldDescriptor& field, std::string& out) {
   const Reflection& reflection = *message.GetReflection();
+  std::string scratch;
   switch (field.cpp_type()) {
     case FieldDescriptor::CPPTYPE_INT32:
-      return reflection.GetInt32(message, &field);
+      return absl::StrAppend(&out, reflection.GetInt32(message, &field));
     case FieldDescriptor::CPPTYPE_INT64:
-      return reflection.GetInt64(message, &field);
+      return absl::StrAppend(&out, reflection.GetInt64(message, &field));
     case FieldDescriptor::CPPTYPE_UINT32:
-      return reflection.GetUInt32(message, &field);
+      return absl::StrAppend(&out, reflection.GetUInt32(message, &field));
     case FieldDescriptor::CPPTYPE_UINT64:
-      return reflection.GetUInt64(message, &field);
+      return absl::StrAppend(&out, reflection.GetUInt64(message, &field));
     case FieldDescriptor::CPPTYPE_DOUBLE:
-      return reflection.GetDouble(message, &field);
+      return absl::StrAppend(&out, FormatJson(reflection.GetDouble(message, &field)));
     case FieldDescriptor::CPPTYPE_FLOAT:
-      return reflection.GetFloat(message, &field);
+      return absl::StrAppend(&out, FormatJson(reflection.GetFloat(message, &field)));
     case FieldDescriptor::CPPTYPE_BOOL:
-      return reflection.GetBool(message, &field);
+      return absl::StrAppend(&out, reflection.GetBool(message, &field) ? "true" : "false");
     case FieldDescriptor::CPPTYPE_ENUM:
-      return reflection.GetEnumValue(message, &field);
+      return absl::StrAppend(&out, reflection.GetEnumValue(message, &field));
     case FieldDescriptor::CPPTYPE_STRING:
-      return StringToJson(field, reflection.GetString(message, &field));
+      return AppendString(field, reflection.GetStringReference(message, &field, &scratch), out);
     case FieldDescriptor::CPPTYPE_MESSAGE:
-      return MessageToJson(reflection.GetMessage(message, &field));
+      return AppendMessage(reflection.GetMessage(message, &field), out);
   }
-  return nullptr;
 }
 
 // Handles only repeated strings, repeated messages and maps, because synodctl prints no other kinds
 // of repeated fields.
-Json RepeatedToJson(const Message& message, const FieldDescriptor& field) {
+void AppendRepeated(const Message& message, const FieldDescriptor& field, std::string& out) {
   const Reflection& reflection = *message.GetReflection();
-  Json list = Json::array();
-  for (int i = 0; i < reflection.FieldSize(message, &field); ++i) {
-    if (field.cpp_type() == FieldDescriptor::CPPTYPE_MESSAGE) {
-      list.push_back(MessageToJson(reflection.GetRepeatedMessage(message, &field, i)));
-    } else if (field.cpp_type() == FieldDescriptor::CPPTYPE_STRING) {
-      list.push_back(StringToJson(field, reflection.GetRepeatedString(message, &field, i)));
-    }
+  const bool has_messages = field.cpp_type() == FieldDescriptor::CPPTYPE_MESSAGE;
+  const bool is_supported = has_messages || field.cpp_type() == FieldDescriptor::CPPTYPE_STRING;
+  out += '[';
+  for (int i = 0; is_supported && i < reflection.FieldSize(message, &field); ++i) {
+    if (i > 0) out += ',';
+    has_messages ? AppendMessage(reflection.GetRepeatedMessage(message, &field, i), out)
+                 : AppendString(field, reflection.GetRepeatedString(message, &field, i), out);
   }
-  return list;
+  out += ']';
 }
 
 // Converts a proto name to a Go name, for example target_union to TargetUnion.
@@ -76,21 +89,22 @@ std::string GoName(absl::string_view name) {
   return out;
 }
 
-Json MessageToJson(const Message& message) {
-  Json object = Json::object();
+void AppendMessage(const Message& message, std::string& out) {
   std::vector<const FieldDescriptor*> fields;
   message.GetReflection()->ListFields(message, &fields);
+  out += '{';
   for (const FieldDescriptor* field : fields) {
-    if (const auto* oneof = field->real_containing_oneof()) {
-      // Go represents a oneof as an interface field that holds a wrapper struct, so etcdctl prints
-      // an extra level of nesting.
-      object[GoName(oneof->name())][field->name()] = SingularToJson(message, *field);
-      continue;
-    }
-    object[field->name()] =
-        field->is_repeated() ? RepeatedToJson(message, *field) : SingularToJson(message, *field);
+    if (field != fields.front()) out += ',';
+    // Go represents a oneof as an interface field that holds a wrapper struct, so etcdctl prints an
+    // extra level of nesting.
+    const auto* const oneof = field->real_containing_oneof();
+    if (oneof != nullptr) absl::StrAppend(&out, "\"", GoName(oneof->name()), "\":{");
+    absl::StrAppend(&out, "\"", field->name(), "\":");
+    field->is_repeated() ? AppendRepeated(message, *field, out)
+                         : AppendSingular(message, *field, out);
+    if (oneof != nullptr) out += '}';
   }
-  return object;
+  out += '}';
 }
 
 }  // namespace
@@ -104,7 +118,10 @@ void PrintJson(const Json& value) {
 }
 
 std::string ToJson(const Message& message) {
-  return FormatJson(MessageToJson(message));
+  std::string out;
+  out.reserve(message.ByteSizeLong() * 3 / 2);
+  AppendMessage(message, out);
+  return out;
 }
 
 }  // namespace synod::ctl
