@@ -6,7 +6,7 @@
 #   tests/bench/compare.sh [FLAG...] [SECTION...]
 #
 # Sections (default: typical details):
-#   typical        128b 256b 1k 4k 16k kubernetes replay: about 15 minutes and 35 GB of disk
+#   typical        128b 256b 1k 4k 16k kubernetes objects replay: about 20 minutes and 35 GB
 #   details        stalls small tls proxies watchers scaling cross-check: about 18 minutes
 #   background     Synod's put latency with and without flushes and compactions: 13 minutes
 #
@@ -40,7 +40,7 @@ for file in "$root/tests/support/launch/cluster.sh" "$here"/sections/*.sh; do
   source "$file"
 done
 
-typical=(128b 256b 1k 4k 16k kubernetes replay)
+typical=(128b 256b 1k 4k 16k kubernetes objects replay)
 details=(stalls small tls proxies watchers scaling cross-check)
 sections=() baseline=''
 data=$root/build/bench saved=$root/build/bench/results output=$root/build/bench/report

@@ -4,14 +4,17 @@
 #
 #   tests/bench/newest_etcd.sh              the server; without Go, falls back to Debian's package
 #   tests/bench/newest_etcd.sh benchmark    etcd's load generator
+#   tests/bench/newest_etcd.sh etcdctl      the client; likewise etcdutl
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 dir=$root/build/third_party/newest-etcd
 program=${1:-etcd}
 case $program in
   etcd) module=go.etcd.io/etcd/server/v3 package=$module ;;
+  etcdctl | etcdutl) module=go.etcd.io/etcd/$program/v3 package=$module ;;
   benchmark) module=go.etcd.io/etcd/v3 package=$module/tools/benchmark ;;
-  *) echo "newest_etcd.sh: unknown program '$program'; allowed: etcd, benchmark" >&2 && exit 1 ;;
+  *) echo "newest_etcd.sh: unknown program '$program'; allowed: etcd, etcdctl, etcdutl, benchmark" >&2 &&
+    exit 1 ;;
 esac
 PATH=$PATH:/usr/local/go/bin
 

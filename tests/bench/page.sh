@@ -72,6 +72,20 @@ typical_loads() {
     ["put-\(.[0])", "\(.[1]), p99.9 in ms", "p999_ms"])'
 }
 
+part_objects() {
+  heading '## Values that compress'
+  paragraph 'These loads use `synod-bench --objects`, whose values compress as Kubernetes objects do.'
+  local rows='["objects-kubernetes", "Kubernetes load of 16 KiB, updates/s", "calls_per_second"],
+    ((1, 16) as $kib | ($kib * 1024) as $bytes
+      | ["objects-put-\($bytes)", "puts of \($kib) KiB, calls/s", "calls_per_second"],
+        ["objects-put-\($bytes)", "bytes written per byte of \($kib) KiB", "amplification"],
+        ["objects-get-\($bytes)", "gets of \($kib) KiB, calls/s", "calls_per_second"],
+        ["objects-page-\($bytes)", "pages of 500 × \($kib) KiB, calls/s", "calls_per_second"])'
+  table "versus_etcd($rows)"
+  [ "$(query 'any(.side == "baseline")')" = false ] ||
+    table 'comparison(["synod", "baseline"]; ["this release", "previous release"]; '"$rows)"
+}
+
 disk_writes() {
   heading '### Disk writes'
   paragraph 'The table shows the bytes that each member writes to the block device per byte of value
@@ -266,7 +280,7 @@ page=$saved/page.partial
   disk_writes
   resources
   [ "$(query 'any(.side == "baseline")')" = false ] || previous_release
-  parts cross-check stalls background small tls proxies watchers scaling
+  parts objects cross-check stalls background small tls proxies watchers scaling
   failures
 } > "$page"
 mv "$page" "$output/benchmarks.md"

@@ -1,7 +1,7 @@
 # synod-bench, a load generator for any server of the etcd API.
 synod_library(bench
   SOURCES
-    client.cc compactor.cc resource_usage.cc load.cc load_worker.cc plot.cc
+    client.cc compactor.cc resource_usage.cc load.cc load_worker.cc object_text.cc plot.cc
     report.cc revision_table.cc watchers.cc workload.cc
   DEPS
     synod::common absl::status absl::statusor absl::strings

@@ -217,8 +217,9 @@ void DefineFlags(Flags& flags, Settings& settings) {
   flags.Add("keys", &load.dataset.keys,
             "Number of distinct keys; each call picks its keys uniformly at random");
   flags.Add("first-key", &load.dataset.first_key, "Index of the first key");
-  flags.Add("value-bytes", AsSize{&load.dataset.value_bytes},
-            "Size of each value; values are random and incompressible");
+  flags.Add("value-bytes", AsSize{&load.dataset.value_bytes}, "Size of each value");
+  flags.Add("objects", &load.dataset.has_objects,
+            "Write values that compress as Kubernetes objects do, instead of random bytes");
   flags.Add("seed", &load.seed, "Seed for the choice of operations and keys");
   flags.Add("fill", &load.preload_keys,
             "Write all --keys keys before the measurement, even for a read-only workload");

@@ -10,6 +10,7 @@
 #include "common/base/parse.h"
 #include "common/grpc/message_reader.h"
 #include "etcd/kv.pb.h"
+#include "services/tools/bench/object_text.h"
 
 namespace synod::bench {
 namespace {
@@ -17,6 +18,7 @@ namespace {
 constexpr std::array<absl::string_view, kOperationCount> kOperationNames = {
     "put", "get", "serializable-get", "range", "txn", "kubernetes"};
 constexpr size_t kKeyDigits = 10;
+constexpr size_t kObjectOffsets = 4 << 20;  // The number of distinct objects.
 
 // In a template, keys are numbered from 0, and values consist of this byte. The expected revision
 // is a varint of a fixed length, which the protobuf encoding allows for smaller numbers too.
@@ -148,6 +150,8 @@ RequestTemplate::RequestTemplate(Operation operation, const Dataset& dataset)
       field.key_delta = 10 * field.key_delta + frame_[field.offset + i] - '0';
     key_fields_.push_back(field);
   }
+  if (dataset.has_objects && put_count > 0)
+    object_text_ = GenerateObjectText(kObjectOffsets + value_bytes_);
   // The value is the last field of an encoded put.
   size_t put_end = 0;
   for (int64_t i = 0; i < put_count; ++i) {
@@ -164,7 +168,13 @@ std::string RequestTemplate::BuildFrame(int64_t first, Random& random, int64_t m
       frame[field.offset + i - 1] = static_cast<char>('0' + number % 10);
     }
   }
-  for (const size_t offset : value_offsets_) FillRandomly(&frame[offset], value_bytes_, random);
+  for (const size_t offset : value_offsets_) {
+    if (object_text_.empty()) {
+      FillRandomly(&frame[offset], value_bytes_, random);
+    } else {
+      object_text_.copy(&frame[offset], value_bytes_, random.Below(kObjectOffsets));
+    }
+  }
   if (operation_ == Operation::kKubernetes) {
     frame.replace(revision_offset_, kRevisionBytes, EncodeRevision(mod_revision));
   }

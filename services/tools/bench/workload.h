@@ -1,6 +1,7 @@
 // Generates benchmark requests. The request for each type of operation is encoded only once, as a
-// template. For each RPC, the template is copied and the keys and values are filled in. Every value
-// consists of new random bytes, so a server can compress neither a value nor a block of values.
+// template. For each RPC, the template is copied and the keys and values are filled in. By default,
+// every value consists of new random bytes, so a server can compress neither a value nor a block of
+// values.
 #ifndef SYNOD_SERVICES_TOOLS_BENCH_WORKLOAD_H_
 #define SYNOD_SERVICES_TOOLS_BENCH_WORKLOAD_H_
 
@@ -46,6 +47,7 @@ struct Dataset {
   int64_t range_keys = 100;  // Keys per range request.
   int64_t txn_puts = 100;    // Puts per transaction.
   std::string key_prefix = "bench/";
+  bool has_objects = false;  // Values are parts of GenerateObjectText() instead of random bytes.
 
   std::string KeyOf(int64_t number) const;
   // Returns the number of `key`, or nullopt if the key is not part of the dataset.
@@ -82,6 +84,7 @@ class RequestTemplate {
   std::string frame_;
   std::vector<KeyField> key_fields_;
   size_t value_bytes_;
+  std::string object_text_;            // Empty if the values are random.
   std::vector<size_t> value_offsets_;  // Offsets in frame_.
   size_t revision_offset_ = 0;         // Offset in frame_. Only for kKubernetes.
 };

@@ -48,10 +48,11 @@ write_keys() { # write_keys ADDRESS FIRST COUNT: writes each key once, unless a 
   fail "cannot write the keys to $1 after $attempt attempts"
 }
 
-# start_filled KEYS VALUE_BYTES [MEMBERS]: starts a cluster for each side and writes all keys.
+# start_filled KEYS VALUE_BYTES [MEMBERS [FLAG...]]: starts a cluster for each side and writes all
+# keys.
 start_filled() {
   local keys=$(($1 / divisor)) side leader first step=50000
-  dataset=("--keys=$keys" "--value-bytes=$2")
+  dataset=("--keys=$keys" "--value-bytes=$2" "${@:4}")
   for side in "${sides[@]}"; do
     start_cluster "$side" "${3:-3}"
     leader=$(leader_of "$side")

@@ -76,6 +76,26 @@ section_kubernetes() {
   alternate measure kubernetes --operation=kubernetes "--duration=$long"
 }
 
+# Measures values that compress as Kubernetes objects do.
+section_objects() {
+  local size side keys=$((20000 / divisor))
+  sides=(synod etcd ${baseline:+baseline})
+  for size in 1024 16384; do
+    start_filled $keys $size 3 --objects
+    warm_page_cache
+    alternate measure "objects-get-$size" --operation=get
+    alternate measure "objects-page-$size" --operation=range --range-keys=500 --connections=3 \
+      --in-flight=2
+    alternate measure "objects-put-$size" --operation=put "--duration=$long"
+  done
+  dataset=("--keys=$((10000 / divisor))" --value-bytes=16KiB --objects)
+  for side in "${sides[@]}"; do
+    start_cluster "$side" 3
+    measure "$side" 0 objects-fill --operation=kubernetes --fill=true
+  done
+  alternate measure objects-kubernetes --operation=kubernetes "--duration=$long"
+}
+
 measure_replay() { # measure_replay SIDE ROUND EVENTS
   "$bin/watch-bench" replay "$(leader_of "$1")" "$3" | cut -f 2 | jq '{seconds: .}' |
     record replay "$1" "$2"
