@@ -13,6 +13,7 @@ dependencies:
   - gmock=1.17.0
   - gtest=1.17.0
   - gxx=15.3.0
+  - isa-l=2.32.1
   - jemalloc=5.3.0
   - libabseil=20260526.0
   - libboost-devel=1.91.0
@@ -21,6 +22,7 @@ dependencies:
   - libprotobuf=7.35.1
   - libsodium=1.0.22
   - libxcrypt=4.4.38
+  - lz4-c=1.10.0
   - ninja=1.13.2
   - nlohmann_json=3.12.0
   - openssl=3.6

@@ -36,6 +36,8 @@ build_packages=(
   "libnghttp2-dev              HTTP/2 framing"
   "zlib1g-dev                  decompresses gRPC messages"
   "libxxhash-dev               checksums of log records"
+  "liblz4-dev                  compresses values"
+  "libisal-dev                 CRC-32C of snapshots, with the processor's instructions"
   "libcurl4-openssl-dev|libcurl4-gnutls-dev sends synodctl's HTTP and S3 requests"
   "libsodium-dev               encrypts backups"
   "libzstd-dev                 compresses backups"

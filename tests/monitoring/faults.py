@@ -2,6 +2,7 @@
 import contextlib
 import dataclasses
 import datetime
+import os
 import queue
 import re
 import socket
@@ -43,7 +44,7 @@ def nospace(cluster, _):
     cluster.start()
     with contextlib.suppress(OSError):  # The alarm may reject the last puts.
         for key in range(12):
-            cluster.balancer.put(str(key), "x" * 1_000_000)
+            cluster.balancer.put(str(key), os.urandom(1_000_000))
 
 
 def _delay_syncs(cluster, options, milliseconds):

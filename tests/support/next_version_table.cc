@@ -9,10 +9,14 @@ namespace {
 
 // The lower cost changes which transactions take effect, so members diverge unless all of them
 // switch to this version at the same slot.
-constexpr ClusterVersionRules kNextRules{.state_format = ClusterVersionRules().state_format + 1,
-                                         .costs = {.range = 64}};
+constexpr ClusterVersionRules kNextRules = [] {
+  ClusterVersionRules rules = kVersion2Rules;
+  ++rules.state_format;
+  rules.costs.range = 64;
+  return rules;
+}();
 
-constexpr std::array kRulesByVersion = {ClusterVersionRules(), kNextRules};
+constexpr std::array kRulesByVersion = {ClusterVersionRules(), kVersion2Rules, kNextRules};
 
 }  // namespace
 

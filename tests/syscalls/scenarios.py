@@ -19,7 +19,7 @@ WAL_DIR = f"--wal-dir={DATA / 'wal'}"
 
 def fill_log(trial, megabytes):
     """Logs values that are never applied."""
-    put = {"request_put": {"key": encode("unused"), "value": encode("x" * 1_000_000)}}
+    put = {"request_put": {"key": encode("unused"), "value": encode(os.urandom(1_000_000))}}
     for _ in range(megabytes):
         trial.call("n1", "kv/txn", {"failure": [put]})
 
@@ -118,7 +118,7 @@ def flush(trial):
     start_cluster(trial)
     # Leave garbage in the value log, so that the defragmentation has to move values.
     for _ in range(2):
-        trial.call("n1", "kv/put", {"key": encode("garbage"), "value": encode("x" * 5000)})
+        trial.call("n1", "kv/put", {"key": encode("garbage"), "value": encode(os.urandom(5000))})
     trial.call("n1", "kv/compaction", {"revision": trial.write(3)})
     trial.read(*MEMBERS)
     with trial.phase():

@@ -14,6 +14,7 @@ import contextlib
 import difflib
 import json
 import pathlib
+import random
 import subprocess
 import sys
 import tempfile
@@ -146,7 +147,8 @@ def _write_data(node, prefix, lease):
     node.call("kv/compaction", {"revision": revision})
     node.put(prefix + "history", "newest")
     node.call("lease/revoke", {"ID": lease + 1})
-    node.put(prefix + "large", "x" * 4200)  # Stored only in the value log.
+    node.put(prefix + "large", "x" * 4200)  # Compressed from version 2 on.
+    node.put(prefix + "random", random.Random(lease).randbytes(300))  # Plain, in the value log.
     puts = [{"request_put": {"key": encode(f"{prefix}range/{i}")}} for i in range(5)]
     node.call("kv/txn", {"compare": [{"key": encode(prefix + "missing")}], "success": puts})
     node.call("kv/deleterange", {"key": encode(prefix + "range/1"),

@@ -137,7 +137,8 @@ absl::StatusOr<std::string> RestoreDataDir(const etcd_snapshot::BoltFile& backup
   // Members that restored different data get different cluster IDs, so they reject each other.
   identity.cluster = cluster::RestoredClusterId(
       identity.cluster,
-      absl::StrCat(options.fingerprint.value_or(*hash), " ", options.bump_revision.value_or(-1)));
+      absl::StrCat(options.fingerprint.value_or(*hash), " ", options.bump_revision.value_or(-1),
+                   " ", kv::kImportedClusterVersion));
   ASSIGN_OR_RETURN(const datadir::DataDirLock lock, LockEmptyDataDir(dir));
 
   // The log gets its name last. A node does not start with a state but no log, so a partial restore

@@ -200,7 +200,7 @@ class Survivor::DamageRecorder final : public kv::DamageHandler {
     if (!survivor_.options_.skip_damaged_values) return absl::DataLossError(problem);
     std::vector<std::string>& problems = survivor_.report_.problems;
     if (std::ranges::count(problems, problem) == 0) problems.push_back(std::move(problem));
-    return std::string(value.address.size - storage::kValueHeaderBytes, '\0');
+    return value.Zeros();
   }
 
   void OnReadError(const absl::Status& error) override { survivor_.RecordReadError(error); }

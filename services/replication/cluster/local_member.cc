@@ -7,6 +7,7 @@
 #include "services/replication/cluster/status/leader_call.h"
 #include "services/replication/interface/sharding_layer.h"
 #include "services/store/kv/command/command.h"
+#include "services/store/kv/model/value_compression.h"
 #include "services/store/kv/repair_reads.h"
 
 namespace synod::cluster {
@@ -174,6 +175,9 @@ void LocalMember::ProposeWithOptions(kv::Command command, MonotonicTime deadline
                                      group::ProposeCallback done, group::ProposeOptions options) {
   command.header.allowance =
       command_limits_.AllowanceFor(command.request, command.header.allowance);
+  // This member has applied the version, so the command follows it in the log.
+  if (kv::RulesOf(deps_.state->Get()->machine->cluster_version()).compresses_values)
+    kv::CompressValues(command.request);
   group_.Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(command.request, command.header),
                  deadline, std::move(done), std::move(options));
 }

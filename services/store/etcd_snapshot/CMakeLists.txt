@@ -4,4 +4,4 @@ synod_library(etcd_snapshot
     backup_file.cc backup_stream.cc bolt_file.cc bolt_page.cc bolt_writer.cc etcd_store.cc
     sorted_records.cc
   DEPS synod::common synod::engine synod::kv absl::function_ref
-  PRIVATE_DEPS synod::protos absl::flat_hash_set PkgConfig::xxhash)
+  PRIVATE_DEPS synod::protos absl::flat_hash_set PkgConfig::isal PkgConfig::xxhash)

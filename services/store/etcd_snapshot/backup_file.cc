@@ -1,12 +1,12 @@
 #include "services/store/etcd_snapshot/backup_file.h"
 
 #include <fcntl.h>
+#include <isa-l/crc.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include <xxhash.h>
 
 #include <algorithm>
-#include <array>
 #include <cerrno>
 #include <limits>
 #include <memory>
@@ -28,7 +28,8 @@ namespace {
 // they are a SHA-256 trailer.
 constexpr uint64_t kSectorBytes = 512;
 
-constexpr size_t kHashChunkBytes = 1 << 20;
+constexpr size_t kHashChunkBytes = 120
+                                   << 10;  // Stays in the cache, and below malloc's mmap threshold.
 
 // Higher revisions are rejected, so that the restored store's revision cannot overflow.
 constexpr kv::Revision kMaxRevision = kv::Revision{1} << 60;
@@ -79,29 +80,24 @@ absl::Status CheckHash(const BoltFile::ReadAtFunction& read, uint64_t bytes) {
   return CorruptionError("SHA-256 mismatch; copy or save the snapshot again");
 }
 
-class Crc32c {
- public:
-  void Add(absl::string_view bytes) {
-    for (const char c : bytes) crc_ = table()[(crc_ ^ static_cast<uint8_t>(c)) & 0xff] ^ crc_ >> 8;
+// Returns the CRC-32C of all records, and passes those of kKeyBucket to `visit_key_record`.
+absl::StatusOr<uint32_t> HashAndVisit(const BoltFile& backup, BoltFile::Visitor visit_key_record) {
+  uint32_t crc = ~uint32_t{0};
+  const auto add = [&crc](absl::string_view bytes) {  // BoltFile limits the size to 1 GiB.
+    crc = crc32_iscsi(reinterpret_cast<unsigned char*>(const_cast<char*>(bytes.data())),
+                      static_cast<int>(bytes.size()), crc);
+  };
+  for (const auto& [bucket, root] : backup.buckets()) {
+    const bool has_keys = bucket == kKeyBucket;
+    add(bucket);
+    RETURN_IF_ERROR(backup.Walk(bucket, [&](absl::string_view key, absl::string_view value) {
+      add(key);
+      add(value);
+      return has_keys ? visit_key_record(key, value) : absl::OkStatus();
+    }));
   }
-  uint32_t value() const { return ~crc_; }
-
- private:
-  static const std::array<uint32_t, 256>& table() {
-    static const std::array<uint32_t, 256> table = [] {
-      std::array<uint32_t, 256> entries;
-      for (uint32_t i = 0; i < entries.size(); ++i) {
-        uint32_t crc = i;
-        for (int bit = 0; bit < 8; ++bit) crc = crc >> 1 ^ ((crc & 1) != 0 ? 0x82F63B78 : 0);
-        entries[i] = crc;
-      }
-      return entries;
-    }();
-    return table;
-  }
-
-  uint32_t crc_ = 0xffffffff;
-};
+  return ~crc;
+}
 
 absl::StatusOr<std::string> FindValue(const BoltFile& backup, const std::string& bucket,
                                       absl::string_view target_key) {
@@ -113,23 +109,29 @@ absl::StatusOr<std::string> FindValue(const BoltFile& backup, const std::string&
   return found_value;
 }
 
-// Visits all key versions in revision order. `kv.key()` is empty for the placeholder record that
-// etcdutl writes to bump the revision.
-absl::Status WalkKeyRecords(
-    const BoltFile& backup,
-    absl::FunctionRef<absl::Status(const RevisionKey& revision_key, const mvccpb::KeyValue& kv)>
-        visit) {
-  return backup.Walk(kKeyBucket, [&](absl::string_view key, absl::string_view value) {
+// `kv.key()` is empty for the placeholder record that etcdutl writes to bump the revision.
+using KeyRecordVisitor =
+    absl::FunctionRef<absl::Status(const RevisionKey& revision_key, const mvccpb::KeyValue& kv)>;
+
+// Returns a visitor of kKeyBucket that passes the decoded records to `visit`. It reuses one
+// message, so that a record needs no allocation.
+auto KeyRecordDecoder(KeyRecordVisitor visit) {
+  return [visit, kv = std::make_shared<mvccpb::KeyValue>()](absl::string_view key,
+                                                            absl::string_view value) {
     RevisionKey revision_key;
-    mvccpb::KeyValue kv;
     if (!DecodeRevisionKey(key, &revision_key) || revision_key.revision > kMaxRevision ||
         value.size() > std::numeric_limits<int>::max() ||
-        !kv.ParseFromArray(value.data(), static_cast<int>(value.size()))) {
+        !kv->ParseFromArray(value.data(), static_cast<int>(value.size()))) {
       return CorruptionError(
           absl::StrCat("invalid key-value record at revision ", revision_key.revision));
     }
-    return visit(revision_key, kv);
-  });
+    return visit(revision_key, *kv);
+  };
+}
+
+// Visits all key versions in revision order.
+absl::Status WalkKeyRecords(const BoltFile& backup, KeyRecordVisitor visit) {
+  return backup.Walk(kKeyBucket, KeyRecordDecoder(visit));
 }
 
 absl::Status CheckPutRecord(const RevisionKey& revision_key, const mvccpb::KeyValue& kv) {
@@ -202,16 +204,8 @@ absl::StatusOr<BoltFile> OpenBackup(const BackupBytes& file, HashCheck check) {
 }
 
 absl::StatusOr<uint32_t> HashRecords(const BoltFile& backup) {
-  Crc32c hash;
-  for (const auto& [bucket, root] : backup.buckets()) {
-    hash.Add(bucket);
-    RETURN_IF_ERROR(backup.Walk(bucket, [&](absl::string_view key, absl::string_view value) {
-      hash.Add(key);
-      hash.Add(value);
-      return absl::OkStatus();
-    }));
-  }
-  return hash.value();
+  return HashAndVisit(backup,
+                      [](absl::string_view, absl::string_view) { return absl::OkStatus(); });
 }
 
 absl::Status WalkVersions(const BoltFile& backup,
@@ -271,17 +265,16 @@ absl::StatusOr<kv::AuthStore> ReadAuthStore(const BoltFile& backup) {
 
 absl::StatusOr<BackupStatus> GetBackupStatus(const BoltFile& backup) {
   BackupStatus result;
-  ASSIGN_OR_RETURN(result.hash, HashRecords(backup));
   absl::flat_hash_set<uint64_t> live_key_hashes;
-  RETURN_IF_ERROR(
-      WalkKeyRecords(backup, [&](const RevisionKey& revision_key, const mvccpb::KeyValue& kv) {
-        result.revision = std::max(result.revision, revision_key.revision);
-        if (kv.key().empty()) return absl::OkStatus();
-        const uint64_t key_hash = XXH3_64bits(kv.key().data(), kv.key().size());
-        revision_key.is_tombstone ? live_key_hashes.erase(key_hash)
-                                  : live_key_hashes.insert(key_hash).second;
-        return absl::OkStatus();
-      }));
+  const auto count = [&](const RevisionKey& revision_key, const mvccpb::KeyValue& kv) {
+    result.revision = std::max(result.revision, revision_key.revision);
+    if (kv.key().empty()) return absl::OkStatus();
+    const uint64_t key_hash = XXH3_64bits(kv.key().data(), kv.key().size());
+    revision_key.is_tombstone ? live_key_hashes.erase(key_hash)
+                              : live_key_hashes.insert(key_hash).second;
+    return absl::OkStatus();
+  };
+  ASSIGN_OR_RETURN(result.hash, HashAndVisit(backup, KeyRecordDecoder(count)));
   ASSIGN_OR_RETURN(const kv::Revision compact_revision, ReadCompactRevision(backup));
   ASSIGN_OR_RETURN(result.version, FindValue(backup, kMetaBucket, kStorageVersionKey));
   result.revision = std::max(result.revision, compact_revision);

@@ -11,16 +11,18 @@
 #include "common/base/status_macros.h"
 #include "etcd/mvcc.pb.h"
 #include "etcd/stored_lease.pb.h"
+#include "google/protobuf/io/coded_stream.h"
 #include "services/store/etcd_snapshot/bolt_writer.h"
 #include "services/store/etcd_snapshot/etcd_store.h"
 #include "services/store/kv/lease_reads.h"
+#include "services/store/kv/model/value_compression.h"
 #include "services/store/kv/repair_reads.h"
 #include "services/store/kv/shard_reads.h"
 
 namespace synod::etcd_snapshot {
 namespace {
 
-constexpr size_t kChunkBytes = 64 << 10;
+constexpr size_t kChunkBytes = 256 << 10;
 constexpr size_t kLeaseBatchSize = 1024;
 
 // Bucket names in sorted order. To sort the records by bucket, each key is prefixed with the index
@@ -67,6 +69,14 @@ absl::Status BackupBuilder::Add(char bucket, absl::string_view key, absl::string
 }
 
 absl::Status BackupBuilder::AddKey(const kv::KeyValueView& pair, uint32_t sub_revision) {
+  return AddKeyRecord(pair, pair.value.size(), sub_revision);
+}
+
+// The record consists of the size of the value (u32), the encoded fields of an mvccpb::KeyValue
+// that precede and follow the value (bytes each), and the value in its stored form. The order of
+// the fields matters, because etcd hashes the encoded message.
+absl::Status BackupBuilder::AddKeyRecord(const kv::KeyValueView& pair, size_t value_size,
+                                         uint32_t sub_revision) {
   if (pair.lease != 0 && pair.lease != last_placeholder_id_) {
     last_placeholder_id_ = pair.lease;
     RETURN_IF_ERROR(
@@ -75,13 +85,17 @@ absl::Status BackupBuilder::AddKey(const kv::KeyValueView& pair, uint32_t sub_re
   max_mod_revision_ = std::max(max_mod_revision_, pair.mod_revision);
   mvccpb::KeyValue stored;
   stored.set_key(std::string(pair.key));
-  stored.set_value(std::string(pair.value));
   stored.set_create_revision(pair.create_revision);
   stored.set_mod_revision(pair.mod_revision);
   stored.set_version(pair.version);
+  record_.clear();
+  AppendFixed(record_, static_cast<uint32_t>(value_size));
+  AppendBytes(record_, stored.SerializeAsString());
+  stored.Clear();
   stored.set_lease(pair.lease);
-  return Add(kKeys, UniqueRevisionKey({pair.mod_revision, sub_revision}, key_count_++),
-             stored.SerializeAsString());
+  AppendBytes(record_, stored.SerializeAsString());
+  record_.append(pair.value.data(), pair.value.size());
+  return Add(kKeys, UniqueRevisionKey({pair.mod_revision, sub_revision}, key_count_++), record_);
 }
 
 absl::Status BackupBuilder::AddVersion(absl::string_view key, const kv::Version& version) {
@@ -104,7 +118,7 @@ absl::Status BackupBuilder::AddVersion(absl::string_view key, const kv::Version&
       }
     }
   }
-  return AddKey(kv::ViewOf(key, version), version.position.sub);
+  return AddKeyRecord(kv::ViewOf(key, version), version.value_size(), version.position.sub);
 }
 
 absl::Status BackupBuilder::AddKeys(const kv::ReadView& view, const kv::Span& span,
@@ -115,8 +129,9 @@ absl::Status BackupBuilder::AddKeys(const kv::ReadView& view, const kv::Span& sp
     status = AddVersion(key, version);
     return status.ok();
   };
-  const kv::Error error = kv::WalkReadableKeys(view, span, revision.value_or(view.revision()), add,
-                                               is_cancelled, &skipped_keys_);
+  const kv::Error error =
+      kv::WalkReadableKeys(view, span, revision.value_or(view.revision()), add, is_cancelled,
+                           &skipped_keys_, kv::ValueForm::kStored);
   return status.ok() ? ToStatus(error) : status;
 }
 
@@ -215,10 +230,13 @@ std::string FormatKeyList(const kv::SkippedKeys& skipped) {
 // Converts the sorted records into bbolt pages.
 class BackupStream::PageGenerator {
  public:
-  explicit PageGenerator(const SortedRecords& records) : reader_(records), writer_(&out_) {}
+  // In a dry run, the pages have the right size, but not the right values.
+  PageGenerator(const SortedRecords& records, bool is_dry_run)
+      : is_dry_run_(is_dry_run), reader_(records), writer_(&out_) {}
 
   // Returns about kChunkBytes of pages, or an empty string at the end.
   absl::StatusOr<std::string> Next() {
+    out_.reserve(kChunkBytes + kChunkBytes / 2);
     while (!finished_ && out_.size() < kChunkBytes) {
       ASSIGN_OR_RETURN(const bool has_record, reader_.Next());
       const size_t bucket =
@@ -252,8 +270,34 @@ class BackupStream::PageGenerator {
     if (key.revision == last_key_.revision)
       key.sub_revision = std::max(key.sub_revision, last_key_.sub_revision + 1);
     last_key_ = key;
-    writer_.Add(EncodeRevisionKey(key), reader_.value());
+    if (!ExpandKeyRecord(reader_.value()))
+      return absl::DataLossError("a value cannot be decompressed");
+    writer_.Add(EncodeRevisionKey(key), message_);
     return absl::OkStatus();
+  }
+
+  // Sets `message_` from a result of AddKeyRecord(). An empty record gives an empty message.
+  bool ExpandKeyRecord(absl::string_view record) {
+    ByteReader fields(record);
+    const auto value_size = fields.ReadFixed<uint32_t>();
+    const absl::string_view before = fields.ReadBytes();
+    const absl::string_view after = fields.ReadBytes();
+    absl::string_view value = fields.remaining();
+    if (value.size() != value_size) {
+      plain_value_.resize(value_size);
+      if (!is_dry_run_ && !kv::Decompress(value, value_size, &plain_value_)) return false;
+      value = plain_value_;
+    }
+
+    message_.assign(before.data(), before.size());
+    if (!value.empty()) {
+      constexpr uint8_t kLengthDelimited = 2;
+      uint8_t header[6] = {mvccpb::KeyValue::kValueFieldNumber << 3 | kLengthDelimited};
+      message_.append(header, google::protobuf::io::CodedOutputStream::WriteVarint32ToArray(
+                                  value_size, header + 1));
+    }
+    absl::StrAppend(&message_, value, after);
+    return true;
   }
 
   void AddLeaseUnlessRepeated() {
@@ -262,7 +306,10 @@ class BackupStream::PageGenerator {
     last_lease_id_ = std::string(id);
   }
 
+  const bool is_dry_run_;
   SortedRecords::Reader reader_;
+  std::string plain_value_;
+  std::string message_;  // An encoded mvccpb::KeyValue.
   RevisionKey last_key_;
   std::string last_lease_id_;
   std::string out_;
@@ -303,7 +350,7 @@ absl::StatusOr<std::unique_ptr<BackupStream>> BackupStream::FromRecords(
 // The file header contains the page count, so the pages are first generated in a dry run and
 // counted.
 absl::Status BackupStream::ComputeSize(kv::IsCancelled is_cancelled) {
-  PageGenerator generator(*records_);
+  PageGenerator generator(*records_, /*is_dry_run=*/true);
   for (;;) {
     if (is_cancelled()) return ToStatus(kv::Error::kCancelled);
     ASSIGN_OR_RETURN(const std::string chunk, generator.Next());
@@ -311,7 +358,7 @@ absl::Status BackupStream::ComputeSize(kv::IsCancelled is_cancelled) {
   }
   bytes_left_ = generator.page_count() * BoltWriter::kPageBytes;
   header_ = BoltWriter::FileHeader(generator.page_count());
-  page_generator_ = std::make_unique<PageGenerator>(*records_);
+  page_generator_ = std::make_unique<PageGenerator>(*records_, /*is_dry_run=*/false);
   return absl::OkStatus();
 }
 

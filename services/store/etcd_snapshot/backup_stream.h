@@ -3,8 +3,9 @@
 //
 // The snapshot contains only the latest version of each key and marks all earlier history as
 // compacted. etcd's format requires the records to be in revision order. Synod stores them in a
-// different order, so they are first copied and sorted (see sorted_records.h). The view is no
-// longer needed after Create() returns, so a slow client does not keep old data from being freed.
+// different order, so they are first copied and sorted (see sorted_records.h). Compressed
+// values stay compressed in that copy. The view is no longer needed after Create() returns, so a
+// slow client does not keep old data from being freed.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_STORE_ETCD_SNAPSHOT_BACKUP_STREAM_H_
@@ -59,7 +60,7 @@ class BackupStream {
 
   kv::Revision revision() const { return revision_; }
 
-  // Returns the next chunk of about 64 KiB. The last chunk holds only the SHA-256 of all preceding
+  // Returns the next chunk of about 256 KiB. The last chunk holds only the SHA-256 of all preceding
   // bytes. After that, returns an empty string.
   absl::StatusOr<std::string> Next();
 
@@ -99,7 +100,8 @@ class BackupBuilder {
   // placeholder with that ID. `sub_revision` orders the keys of one revision.
   absl::Status AddKey(const kv::KeyValueView& pair, uint32_t sub_revision = 0);
   // Like AddKey(), but omits the key if its lease has ended in `lease_filter`. That is
-  // possible because shards delete the keys of a lease separately. `version` must hold its value.
+  // possible because shards delete the keys of a lease separately. `version` must hold its
+  // value, in either form.
   absl::Status AddVersion(absl::string_view key, const kv::Version& version);
   // Calls AddVersion() for `span` at `revision`, which defaults to the view's revision. Returns
   // OutOfRange if the view does not have that revision.
@@ -130,6 +132,8 @@ class BackupBuilder {
 
  private:
   bool only_verifies() const { return records_ == nullptr; }
+  // `pair.value` is compressed if it is shorter than `value_size`.
+  absl::Status AddKeyRecord(const kv::KeyValueView& pair, size_t value_size, uint32_t sub_revision);
   absl::Status Add(char bucket, absl::string_view key, absl::string_view value);
   // For each lease ID, only the record with the lowest `rank` is streamed.
   absl::Status AddLeaseRecord(const kv::Lease& lease, uint64_t rank);
@@ -139,6 +143,7 @@ class BackupBuilder {
   int64_t keys_without_lease_ = 0;
   std::unique_ptr<SortedRecords> records_;  // Null if the builder only verifies.
   std::string sort_key_;
+  std::string record_;
   int64_t key_count_ = 0;
   kv::Revision max_mod_revision_ = 1;
   uint64_t lease_count_ = 0;  // Counts the lease records, and makes their ranks unique.

@@ -1,5 +1,6 @@
 #include "services/store/etcd_snapshot/bolt_file.h"
 
+#include <algorithm>
 #include <optional>
 #include <utility>
 
@@ -21,6 +22,8 @@ constexpr uint64_t kMaxNodeBytes = 1 << 30;
 // A deeper tree would need more than 2^64 pages, even with only two children per branch.
 constexpr int kMaxTreeDepth = 64;
 constexpr size_t kMaxBuckets = 1 << 10;
+
+constexpr size_t kMaxReadAheadBytes = 96 << 10;
 
 absl::Status CorruptPageError(uint64_t page, absl::string_view what) {
   return absl::DataLossError(absl::StrCat("corrupt snapshot: page ", page, " ", what));
@@ -56,6 +59,9 @@ struct BoltFile::WalkState {
       visit;
   uint64_t visited_bytes = 0;  // Total size of the pages visited so far.
   std::string last_key{};      // Used to verify the key order.
+  std::string buffer{};        // The result of the last read, which began at `buffer_offset`.
+  uint64_t buffer_offset = 0;
+  size_t used_bytes = 0;  // Total size of the requests that `buffer` has served.
 };
 
 absl::StatusOr<BoltFile> BoltFile::Open(ReadAtFunction read, uint64_t file_bytes) {
@@ -107,20 +113,39 @@ absl::Status BoltFile::WalkTree(absl::string_view bucket, WalkState& state) cons
 }
 
 absl::Status BoltFile::WalkPage(uint64_t id, int depth, WalkState& state) const {
-  ASSIGN_OR_RETURN(const std::string page, ReadPage(id));
+  ASSIGN_OR_RETURN(const absl::string_view page, ReadPage(id, state));
   // A valid tree references each page only once, so a traversal cannot read more bytes than the
   // file contains.
   state.visited_bytes += page.size();
   if (state.visited_bytes > bytes() || depth > kMaxTreeDepth)
     return CorruptPageError(id, "is part of a cycle");
-  return WalkElements(page, id, depth, state);
+  if (ReadPageHeader(page).kind == kLeafPage) return WalkElements(page, id, depth, state);
+  return WalkElements(std::string(page), id, depth, state);  // Its children replace the buffer.
 }
 
-absl::StatusOr<std::string> BoltFile::ReadPage(uint64_t id) const {
+// Leaves mostly follow each other in the file. The read-ahead is proportional to the part of the
+// previous read that was used, so no layout can cause much waste.
+absl::StatusOr<absl::string_view> BoltFile::ReadAhead(uint64_t offset, size_t bytes,
+                                                      WalkState& state) const {
+  const uint64_t buffer_end = state.buffer_offset + state.buffer.size();
+  if (offset < state.buffer_offset || offset + bytes > buffer_end) {
+    const bool is_sequential =
+        offset >= state.buffer_offset && offset <= buffer_end + meta_.page_bytes;
+    const size_t extra_bytes =
+        is_sequential ? std::min(2 * state.used_bytes, kMaxReadAheadBytes) : 0;
+    ASSIGN_OR_RETURN(state.buffer, read_(offset, bytes + extra_bytes));
+    state.buffer_offset = offset;
+    state.used_bytes = 0;
+  }
+  state.used_bytes += bytes;
+  return absl::string_view(state.buffer).substr(offset - state.buffer_offset, bytes);
+}
+
+absl::StatusOr<absl::string_view> BoltFile::ReadPage(uint64_t id, WalkState& state) const {
   if (id < 2 || id >= meta_.page_count)
     return CorruptPageError(id, "is referenced but does not exist");
   const uint64_t offset = id * meta_.page_bytes;
-  absl::StatusOr<std::string> page = read_(offset, meta_.page_bytes);
+  absl::StatusOr<absl::string_view> page = ReadAhead(offset, meta_.page_bytes, state);
   if (!page.ok()) return page;
   if (page->size() < meta_.page_bytes) return CorruptPageError(id, "is truncated");
   const PageHeader header = ReadPageHeader(*page);
@@ -130,7 +155,7 @@ absl::StatusOr<std::string> BoltFile::ReadPage(uint64_t id) const {
   if (header.overflow_page_count >= meta_.page_count - id || bytes > kMaxNodeBytes) {
     return CorruptPageError(id, "has an invalid overflow count");
   }
-  page = read_(offset, bytes);
+  page = ReadAhead(offset, bytes, state);
   if (page.ok() && page->size() < bytes) return CorruptPageError(id, "is truncated");
   return page;
 }
@@ -159,7 +184,7 @@ absl::Status BoltFile::WalkElements(absl::string_view page, uint64_t id, int dep
     if (is_leaf) {
       const absl::string_view key = page.substr(begin, key_bytes);
       if (key <= state.last_key) return CorruptPageError(id, "has keys out of order");
-      state.last_key = std::string(key);
+      state.last_key.assign(key.data(), key.size());
       status = state.visit(flags, key, page.substr(begin + key_bytes, value_bytes));
     } else {
       status = WalkPage(child_page, depth + 1, state);

@@ -47,7 +47,11 @@ class BoltFile {
 
   BoltFile(ReadAtFunction read, const Meta& meta) : read_(std::move(read)), meta_(meta) {}
 
-  absl::StatusOr<std::string> ReadPage(uint64_t id) const;
+  // The result points into `state.buffer`.
+  absl::StatusOr<absl::string_view> ReadPage(uint64_t id, WalkState& state) const;
+  // Returns fewer than `bytes` only at the end of the file.
+  absl::StatusOr<absl::string_view> ReadAhead(uint64_t offset, size_t bytes,
+                                              WalkState& state) const;
   absl::Status WalkPage(uint64_t id, int depth, WalkState& state) const;
   absl::Status WalkElements(absl::string_view page, uint64_t id, int depth, WalkState& state) const;
   absl::Status WalkTree(absl::string_view bucket, WalkState& state) const;

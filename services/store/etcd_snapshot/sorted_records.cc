@@ -80,6 +80,13 @@ absl::Status SortedRecords::SpillRun() {
   }
   RETURN_IF_ERROR(Write(out));
   runs_.push_back({begin, bytes_written_});
+  buffer_.clear();
+  buffered_records_.clear();
+  return absl::OkStatus();
+}
+
+absl::Status SortedRecords::FinishAdding() {
+  if (!buffer_.empty()) RETURN_IF_ERROR(SpillRun());
   std::string().swap(buffer_);
   std::vector<BufferedRecord>().swap(buffered_records_);
   return absl::OkStatus();

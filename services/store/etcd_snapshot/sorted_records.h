@@ -39,7 +39,7 @@ class SortedRecords {
   absl::Status Add(absl::string_view key, absl::string_view value);
 
   // Flushes the buffered records. Must be called after the last Add().
-  absl::Status FinishAdding() { return buffer_.empty() ? absl::OkStatus() : SpillRun(); }
+  absl::Status FinishAdding();
 
   // Iterates over all records in key order. Multiple readers may exist at the same time. The
   // SortedRecords object must outlive its readers.

@@ -2,7 +2,7 @@
 # engine interface. It uses no threads, sockets or disk I/O of its own.
 synod_library(kv
   SOURCES
-    model/key_range.cc model/version_table.cc
+    model/key_range.cc model/value_compression.cc model/version_table.cc
     command/command.cc command/validate.cc
     mvcc/buckets.cc mvcc/format.cc mvcc/key_ownership.cc mvcc/mutation.cc
     mvcc/skip_path.cc mvcc/time_index.cc mvcc/version_cache.cc mvcc/versions.cc
@@ -23,7 +23,7 @@ synod_library(kv
     synod::common synod::engine
     absl::btree absl::flat_hash_map absl::function_ref
     absl::inlined_vector absl::synchronization
-  PRIVATE_DEPS absl::flat_hash_set PkgConfig::xxhash)
+  PRIVATE_DEPS absl::flat_hash_set PkgConfig::liblz4 PkgConfig::xxhash)
 synod_raise_inlining_limit(synod_kv)
 # The linker can omit the table only if it is a separate member of the archive.
 set_source_files_properties(model/version_table.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)

@@ -37,13 +37,14 @@ absl::StatusOr<std::string> ReadVersion(const ReadView& view, const VersionId& i
 }
 
 Error WalkReadableKeys(const ReadView& view, const Span& span, Revision revision,
-                       VersionVisitor visit, IsCancelled is_cancelled, SkippedKeys* skipped) {
+                       VersionVisitor visit, IsCancelled is_cancelled, SkippedKeys* skipped,
+                       ValueForm form) {
   if (!view.is_readable()) return view.open_error();
   const Error error = CheckRevision({.revision = revision}, view.bounds());
   if (error != Error::kNone) return error;
   const ReadOptions options{revision < view.revision() ? ReadBoundAfter(revision) : kNewest};
   return view.ReadVersions({is_cancelled}, [&](const Versions& versions) -> absl::Status {
-    ValueReader values(versions);
+    ValueReader values(versions, ValueUse::kDecision, form);
     absl::Status fetch_status;
     std::string next_key = span.lower;
     const auto visit_version = [&](absl::string_view key, Version version) {

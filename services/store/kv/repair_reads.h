@@ -43,7 +43,8 @@ struct SkippedKeys {
 // Visits the keys of `span` that are live at `revision`, with their values and in ascending order,
 // until `visit` returns false. Uses constant memory. Skips damaged data, and adds it to `*skipped`.
 Error WalkReadableKeys(const ReadView& view, const Span& span, Revision revision,
-                       VersionVisitor visit, IsCancelled is_cancelled, SkippedKeys* skipped);
+                       VersionVisitor visit, IsCancelled is_cancelled, SkippedKeys* skipped,
+                       ValueForm form = ValueForm::kPlain);
 
 }  // namespace synod::kv
 

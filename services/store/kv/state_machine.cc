@@ -80,6 +80,9 @@ class MvccStateMachine final : public StateMachine {
     absl::MutexLock lock(&applied_log_mutex_);
     return applied_log_;
   }
+  ClusterVersion cluster_version() const override {
+    return cluster_version_.load(std::memory_order_relaxed);
+  }
   const std::string& configurations() const override { return configurations_; }
 
   absl::StatusOr<std::vector<Result>> Apply(absl::Span<const SlotCommands> slots,
@@ -255,6 +258,7 @@ class MvccStateMachine final : public StateMachine {
     RETURN_IF_ERROR(Write(writes, state));
     active_alarms_.store(alarms_->active(), std::memory_order_relaxed);
     auth_enabled_.store(auth_->enabled(), std::memory_order_relaxed);
+    cluster_version_.store(state.cluster_version, std::memory_order_relaxed);
 
     // Follow up on the rare commands: membership changes, a shard's purges, and upgrades.
     if (!configurations.empty()) configurations_ = std::string(configurations);
@@ -407,6 +411,7 @@ class MvccStateMachine final : public StateMachine {
   std::deque<RetainedView> retained_views_;  // the oldest first
   DedupCache dedup_cache_;
   State state_;
+  std::atomic<ClusterVersion> cluster_version_{state_.cluster_version};  // mirrors `state_`
   std::shared_ptr<const Alarms> alarms_;
   std::atomic<ActiveAlarms> active_alarms_;  // mirrors alarms_->active()
   std::shared_ptr<const AuthStore> auth_;

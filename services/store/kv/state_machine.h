@@ -92,6 +92,9 @@ class StateMachine {
   // Returns that slot with its digest. Thread-safe. Unlike View(), never waits for the disk.
   virtual std::pair<Slot, LogDigest> applied_log() const = 0;
 
+  // Returns the cluster version. Thread-safe, and never waits for the disk.
+  virtual ClusterVersion cluster_version() const = 0;
+
   // Returns the cluster membership, which the state machine stores as opaque bytes. Empty until a
   // slot sets it.
   virtual const std::string& configurations() const = 0;

@@ -18,7 +18,7 @@ constexpr int64_t kImportedGrantId = 1;
 
 }  // namespace
 
-absl::Status StoreImporter::Put(const KeyValue& kv, uint32_t sub) {  // `sub` is the sub-revision.
+absl::Status StoreImporter::Put(const KeyValueView& kv, uint32_t sub) {
   RETURN_IF_ERROR(EraseIfPresent(kv.key));
   Version version{.position = {kv.mod_revision, sub},
                   .create_revision = kv.create_revision,
@@ -26,7 +26,7 @@ absl::Status StoreImporter::Put(const KeyValue& kv, uint32_t sub) {  // `sub` is
                   .lease = kv.lease,
                   .grant_id = kv.lease != 0 ? kImportedGrantId : 0,
                   .value = kv.value};
-  writes().StoreValue(version);
+  writes().ImportValue(version, RulesOf(kImportedClusterVersion));
   writes().PutNewest(kv.key, nullptr, {version, {}});
   return MaybeWriteBatch(kv.key.size() + kv.value.size());
 }
@@ -54,7 +54,10 @@ absl::Status StoreImporter::SetAuthStore(const AuthStore& auth) {
 WriteSet& StoreImporter::writes() {
   const WriteSet::Layout layout{.small_delete_bytes = options_.small_delete_bytes,
                                 .small_value_threshold = options_.small_value_threshold};
-  if (!writes_) writes_.emplace(engine_, stored_versions_, buckets_, layout);
+  if (!writes_) {
+    writes_.emplace(engine_, stored_versions_, buckets_, layout);
+    writes_->ReserveValueBytes(kImportBatchBytes + kImportBatchBytes / 8);
+  }
   return *writes_;
 }
 
@@ -84,7 +87,7 @@ absl::Status StoreImporter::Write(const State& state) {
 }
 
 absl::Status StoreImporter::Finish(const InitialState& initial_state) {
-  writes().PutMeta(kFormatKey, EncodeFormat(kInitialClusterVersion));
+  writes().PutMeta(kFormatKey, EncodeFormat(kImportedClusterVersion));
   writes().PutMeta(kLeaseStateKey, EncodeLeaseState({.last_grant_id = kImportedGrantId}));
   writes().PutMeta(kConfigurationsKey, initial_state.configurations);
   DedupTable::InitAfterRestore(writes(), initial_state.revision);

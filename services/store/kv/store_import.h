@@ -2,8 +2,7 @@
 // leases, the users and roles, and the newest version of each key. Keys retain their create and mod
 // revisions. Older versions are discarded, so the store starts as if it had just been compacted.
 // Their values remain in the value log until the store collects garbage after it is opened.
-// Like an empty store, it starts at kInitialClusterVersion, so members that are restored by
-// different releases agree on the version.
+// The store starts at kImportedClusterVersion.
 //
 // Errors come from the engine unless noted otherwise. Not thread-safe.
 #ifndef SYNOD_SERVICES_STORE_KV_STORE_IMPORT_H_
@@ -37,7 +36,7 @@ class StoreImporter {
   // The versions of a key must be added in the order in which they were written, and the last one
   // wins. `sub` is the index of the change within its revision. Precondition: `kv` is not a
   // tombstone.
-  absl::Status Put(const KeyValue& kv, uint32_t sub);
+  absl::Status Put(const KeyValueView& kv, uint32_t sub);
   absl::Status Delete(absl::string_view key);
   absl::Status AddLease(const Lease& lease);
   absl::Status SetAuthStore(const AuthStore& auth);

@@ -13,6 +13,7 @@
 #include "gtest/gtest.h"
 #include "tests/e2e/support/cluster.h"
 #include "tests/support/await.h"
+#include "tests/support/incompressible.h"
 #include "tests/support/process/http_get.h"
 #include "tests/support/process/tcp_ports.h"
 
@@ -96,7 +97,7 @@ TEST_F(DescriptorsTest, IdleConnectionFloodDoesNotBlockClients) {
   // Write enough data to make the storage layer open new files.
   for (int i = 0; i < 18; ++i) {
     const testing::ProcessResult put =
-        RunSynodctl({"put", absl::StrCat("key", i)}, std::string(1 << 20, 'v'));
+        RunSynodctl({"put", absl::StrCat("key", i)}, testing::IncompressibleText(1 << 20));
     ASSERT_EQ(put.exit_code, 0) << put.error;
   }
   EXPECT_TRUE(node_->IsRunning());

@@ -11,6 +11,7 @@
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "tests/support/await.h"
+#include "tests/support/incompressible.h"
 #include "tests/support/process/process.h"
 
 namespace synod::e2e {
@@ -153,7 +154,7 @@ void CheckedLoad::RunWriter(Worker& worker, size_t value_bytes) {
   etcdserverpb::KV::Stub kv(worker.connection.channel());
   etcdserverpb::PutRequest request;
   request.set_key(worker.name);
-  request.set_value(std::string(value_bytes, 'v'));
+  request.set_value(testing::IncompressibleText(value_bytes));
   const bool is_large = value_bytes >= kLargeValueBytes;
   for (; Pace(is_large ? 2 * kSlowPace : kFastPace); ++worker.progress) {
     const absl::Time start = absl::Now();

@@ -28,6 +28,7 @@
 #include "tests/e2e/support/cluster.h"
 #include "tests/e2e/support/random_damage.h"
 #include "tests/support/await.h"
+#include "tests/support/incompressible.h"
 #include "tests/support/process/tcp_ports.h"
 
 namespace synod::e2e {
@@ -50,7 +51,7 @@ std::string Key(int index) {
 
 // Returns a unique value that is too large to be stored inline.
 std::string ValueOf(const std::string& name) {
-  return absl::StrCat("<", name, ">", std::string(1000, 'v'));
+  return absl::StrCat("<", name, ">", testing::IncompressibleText(1000));
 }
 
 // Modifies a file in place, which a running node notices at its next read.

@@ -13,6 +13,7 @@
 #include "tests/e2e/support/client.h"
 #include "tests/e2e/support/cluster.h"
 #include "tests/support/await.h"
+#include "tests/support/incompressible.h"
 #include "tests/support/process/delay_proxy.h"
 #include "tests/support/process/http_get.h"
 #include "tests/support/process/tcp_ports.h"
@@ -127,10 +128,10 @@ TEST_P(StuckReadTest, LeaderReportsStallAndTransfersLeadership) {
   Cluster cluster({.allow_sync_delays = true});
   Client client(cluster.endpoint());
   for (int i = 0; i < 500; ++i) {  // Long keys fill many table blocks.
-    ASSERT_TRUE(
-        client
-            .Put("k" + std::to_string(i) + std::string(200, 'k'), std::string(1000, 'v'), kTimeout)
-            .ok());
+    ASSERT_TRUE(client
+                    .Put("k" + std::to_string(i) + std::string(200, 'k'),
+                         testing::IncompressibleText(1000), kTimeout)
+                    .ok());
   }
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   cluster.process(1).Signal(SIGTERM);  // A restart empties the caches.

@@ -17,6 +17,7 @@
 #include "tests/e2e/support/client.h"
 #include "tests/e2e/support/cluster.h"
 #include "tests/support/await.h"
+#include "tests/support/incompressible.h"
 
 namespace synod::e2e {
 namespace {
@@ -35,14 +36,16 @@ class LostValuesTest : public ::testing::Test {
   static constexpr Bytes kContents{10, 1};
   static constexpr Bytes kChecksumAndContents{-8, 100};
 
-  static std::string Value(char name) { return std::string("<") + name + std::string(1000, 'v'); }
+  static std::string Value(char name) {
+    return std::string("<") + name + testing::IncompressibleText(1000);
+  }
 
   void Start(int nodes, std::vector<std::string> flags = {}) {
     cluster_.emplace(ClusterOptions{.nodes = nodes, .node_flags = std::move(flags)});
     Client client(cluster_->endpoint());
     const auto put_and_drain_buffer = [&] {  // A flush would also truncate the log.
       return client.Put("probe", Value('p'), kTimeout).ok() &&
-             client.Put("filler", std::string(1 << 20, 'f'), kTimeout).ok();
+             client.Put("filler", testing::IncompressibleText(1 << 20), kTimeout).ok();
     };
     EXPECT_TRUE(testing::Await(
         kTimeout, [&] { return put_and_drain_buffer() && Damage(1, Value('p'), {0, 0}); }));

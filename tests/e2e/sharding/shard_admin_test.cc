@@ -6,6 +6,7 @@
 #include "synod/cluster/v1/cluster.grpc.pb.h"
 #include "tests/e2e/support/sharded_cluster.h"
 #include "tests/support/await.h"
+#include "tests/support/incompressible.h"
 #include "tests/support/process/http_get.h"
 
 namespace synod::e2e {
@@ -119,8 +120,9 @@ TEST_F(ShardAdminTest, AbortKeepsTheOwner) {
 TEST_F(ShardAdminTest, AbortsAMoveBeforeItFillsTheDestination) {
   ShardedCluster cluster({.shard_flags = {"--quota-backend-bytes=4000000"}});
   for (int i = 0; i < 16; ++i)
-    ASSERT_TRUE(
-        cluster.client().Put(absl::StrCat("/a", i), std::string(kMiB / 2, 'v'), kTimeout).ok());
+    ASSERT_TRUE(cluster.client()
+                    .Put(absl::StrCat("/a", i), testing::IncompressibleText(kMiB / 2), kTimeout)
+                    .ok());
   ASSERT_TRUE(cluster.Move("/b", "s1"));
   ASSERT_TRUE(cluster.StartMove("/a", "s1").ok());
   EXPECT_THAT(cluster.AwaitMove().error(), HasSubstr("does not fit"));

@@ -9,6 +9,7 @@
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "tests/e2e/support/sharded_cluster.h"
+#include "tests/support/incompressible.h"
 
 namespace synod::e2e {
 namespace {
@@ -106,13 +107,14 @@ TEST_F(ShardBackupTest, ForcedBackupNeedsOnlyOneMemberOfEachShard) {
 TEST_F(ShardBackupTest, SkipsDamagedValueOfShardOnlyOnRequest) {
   ASSERT_NO_FATAL_FAILURE(Start());
   const pb::RangeResponse keys = List(cluster_->endpoint());
-  Put("k/b/lost", std::string(100'000, 'v'));
+  const std::string lost = testing::IncompressibleText(100'000);
+  Put("k/b/lost", lost);
   Cluster& s1 = cluster_->shard("s1");
   s1.StopNodes();
   for (const auto& file : std::filesystem::recursive_directory_iterator(s1.data_dir(1))) {
     if (!file.path().filename().string().starts_with("values-")) continue;
     std::string bytes = testing::ReadFile(file.path());
-    const size_t value = bytes.find(std::string(100, 'v'));
+    const size_t value = bytes.find(lost);
     if (value == std::string::npos) continue;
     // Without the checksum that precedes the value, the node cannot find the value in its log.
     testing::WriteFile(file.path(), bytes.replace(value - 4, 100, 100, 'x'));

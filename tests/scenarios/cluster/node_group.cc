@@ -87,6 +87,7 @@ class Node::RecordingStateMachine final : public kv::StateMachine {
 
   Slot applied() const override { return node_.state_.slot; }
   std::pair<Slot, kv::LogDigest> applied_log() const override { return {}; }
+  kv::ClusterVersion cluster_version() const override { return kv::kInitialClusterVersion; }
   const std::string& configurations() const override { return configurations_; }
   absl::StatusOr<std::vector<kv::Result>> Apply(absl::Span<const kv::SlotCommands> slots,
                                                 ResponseFilter) override {

@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_join.h"
 #include "services/store/kv/command/command.h"
+#include "services/store/kv/model/value_compression.h"
 #include "tests/sim/checks/change_text.h"
 #include "tests/sim/world/format.h"
 #include "tests/support/model/reference_model.h"
@@ -159,8 +160,10 @@ std::string Watcher::Check(const std::vector<paxos::Value>& chosen_log,
     model.BeginLogSlot();
     for (const paxos::CommandView& command : value.Commands()) {
       const kv::Revision previous_revision = model.revision();
-      const auto decoded = kv::DecodeCommand(command.payload);
-      if (decoded.ok()) model.Apply(decoded->request, decoded->header);
+      if (auto decoded = kv::DecodeCommand(command.payload); decoded.ok()) {
+        kv::DecompressValues(decoded->request);
+        model.Apply(decoded->request, decoded->header);
+      }
       const kv::Revision current_revision = model.revision();
       if (current_revision == previous_revision || current_revision < first_revision_ ||
           current_revision >= next_revision_ || first_revision_ == 0 ||

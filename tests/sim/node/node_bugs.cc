@@ -79,7 +79,7 @@ void Node::CompareZerosForDamagedValues() {
     absl::StatusOr<std::string> RepairValue(const kv::DamagedValue& value,
                                             const storage::EngineReader&, bool must_wait) override {
       if (!must_wait) return kv::LostValueError(value);
-      return std::string(value.address.size - storage::kValueHeaderBytes, '\0');
+      return value.Zeros();
     }
     void OnReadError(const absl::Status&) override {}
   };

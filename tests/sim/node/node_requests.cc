@@ -5,6 +5,7 @@
 
 #include "services/store/kv/check_values.h"
 #include "services/store/kv/command/command.h"
+#include "services/store/kv/model/value_compression.h"
 #include "tests/sim/node/node.h"
 
 namespace synod::sim {
@@ -45,6 +46,8 @@ paxos::CommandId Node::Write(kv::Command command, WriteCallback done) {
     }
     command.header.value_checks = std::move(checks);
   }
+  if (kv::RulesOf(state().machine->cluster_version()).compresses_values)
+    kv::CompressValues(command.request);
   const std::string bytes = kv::EncodeCommand(command.request, command.header);
   if (IsInjected(Bug::kAcknowledgeEarly)) {
     const auto early_command_id = replica_group().Propose(paxos::CommandKind::kRequest, bytes,

@@ -36,6 +36,7 @@ class ObservedMachine final : public kv::StateMachine {
 
   Slot applied() const override { return machine_->applied(); }
   std::pair<Slot, kv::LogDigest> applied_log() const override { return machine_->applied_log(); }
+  kv::ClusterVersion cluster_version() const override { return machine_->cluster_version(); }
   const std::string& configurations() const override { return machine_->configurations(); }
   std::shared_ptr<const kv::ReadView> View() const override { return machine_->View(); }
   kv::Error Precheck(const kv::Request& request, const kv::CommandHeader& header) const override {

@@ -15,6 +15,7 @@
 #include "absl/synchronization/notification.h"
 #include "common/base/random.h"
 #include "services/node/node.h"
+#include "tests/support/incompressible.h"
 #include "tests/unit/node/corrupt_tables.h"
 #include "tests/unit/node/test_cluster.h"
 
@@ -244,12 +245,29 @@ TEST_F(ClusterTest, RestartRepairsCorruptionFoundDuringApply) {
 TEST_F(ClusterTest, ReadRepairsTruncatedValueLog) {
   DefineCluster(3);
   StartAll();
-  const std::string value(2000, 'v');
+  const std::string value = testing::IncompressibleText(2000);
   MustPut(2, "key", value);
   nodes_[2].reset();
   std::filesystem::resize_file(options_[2].data_dir + "/state/" + storage::ValueFileName(1), 1000);
   Start(2);
   EXPECT_EQ(Get(2, "key"), value);
+  EXPECT_FALSE(std::filesystem::exists(options_[2].data_dir + "/state.damaged-1"));
+}
+
+TEST_F(ClusterTest, MembersStoreAndRepairCompressedValue) {
+  DefineCluster(3);
+  StartAll();
+  ASSERT_EQ(Propose(2, kv::RaiseClusterVersionRequest{2}).failure, group::Failure::kNone);
+  const std::string value(100'000, 'v');
+  MustPut(2, "key", value);
+  for (const int node : {0, 1}) EXPECT_TRUE(Get(node, "key") == value);
+  nodes_[2].reset();
+  const std::string file = options_[2].data_dir + "/state/" + storage::ValueFileName(1);
+  EXPECT_LT(std::filesystem::file_size(file), 1000u);
+
+  std::filesystem::resize_file(file, 100);
+  Start(2);
+  EXPECT_TRUE(Get(2, "key") == value);
   EXPECT_FALSE(std::filesystem::exists(options_[2].data_dir + "/state.damaged-1"));
 }
 

@@ -5,10 +5,11 @@
 // a node also replays commands written by the older release. The encoding can therefore be extended
 // in only two ways:
 //   1. A new header field that has no effect below a new cluster version. Older releases skip it.
-//   2. A new request type, which is required for any other change, such as a field that must
-//      never be ignored (like the principal). Existing request types keep their encoding. The new
-//      type belongs to a new cluster version (model/cluster_version.h), and must not be proposed
-//      below that version, because a member that cannot decode a command stops.
+//   2. A new request type or flag that older releases reject, which is required for any other
+//      change, such as a field that must never be ignored (like the principal). Existing requests
+//      keep their encoding. The addition belongs to a new cluster version
+//      (model/cluster_version.h), and must not be proposed below that version, because a member
+//      that cannot decode a command stops.
 #ifndef SYNOD_SERVICES_STORE_KV_COMMAND_COMMAND_H_
 #define SYNOD_SERVICES_STORE_KV_COMMAND_COMMAND_H_
 

@@ -10,6 +10,7 @@
 
 #include "services/store/kv/command/field_codec.h"
 #include "services/store/kv/model/types.h"
+#include "services/store/kv/model/value_compression.h"
 
 namespace synod::kv {
 
@@ -98,11 +99,22 @@ void Fields(Codec& codec, Of<Codec, RangeRequest>& range) {
 template <class Codec>
 void Fields(Codec& codec, Of<Codec, PutRequest>& put) {
   codec.Bytes(put.key);
-  codec.Bytes(put.value);
+  [[maybe_unused]] const size_t value_size = codec.Bytes(put.value);
   codec.Number(put.lease);
   codec.Bool(put.prev_kv);
   codec.Bool(put.ignore_value);
-  codec.Bool(put.ignore_lease);
+
+  // Version 1 has only the low bit, so a release without compression cannot decode such a put.
+  constexpr uint8_t kIgnoresLease = 1;
+  constexpr uint8_t kIsCompressed = 2;
+  uint8_t flags =
+      (put.ignore_lease ? kIgnoresLease : 0) | (put.plain_size != 0 ? kIsCompressed : 0);
+  codec.Enum(flags, uint8_t{kIgnoresLease | kIsCompressed});
+  if (flags & kIsCompressed) codec.Number(put.plain_size);
+  if constexpr (!Codec::kIsWriter) {
+    put.ignore_lease = flags & kIgnoresLease;
+    codec.Expect(!(flags & kIsCompressed) || IsValidPlainSize(value_size, put.plain_size));
+  }
 }
 
 template <class Codec>

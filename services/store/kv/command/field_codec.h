@@ -39,7 +39,11 @@ class FieldWriter {
 
   explicit FieldWriter(size_t expected_bytes) : out_(expected_bytes) {}
 
-  void Bytes(const std::string& value) { AppendBytes(out_, value); }
+  // Returns the size of the string.
+  size_t Bytes(const std::string& value) {
+    AppendBytes(out_, value);
+    return value.size();
+  }
   void Bool(bool value) { AppendFixed(out_, static_cast<uint8_t>(value)); }
 
   // Appends a varint, because most numbers in most requests are zero.
@@ -107,9 +111,10 @@ class FieldReader {
   // `max_depth` limits the nesting depth of values.
   FieldReader(absl::string_view bytes, int max_depth) : reader_(bytes), max_depth_(max_depth) {}
 
-  void Bytes(std::string& value) {
+  size_t Bytes(std::string& value) {
     const absl::string_view bytes = reader_.ReadBytes();
     if (!validate_only_) value.assign(bytes.data(), bytes.size());
+    return bytes.size();
   }
 
   void Bool(bool& value) {
@@ -186,11 +191,13 @@ class FieldReader {
   void BeginNested() { Expect(++depth_ <= max_depth_); }
   void EndNested() { --depth_; }
 
+  // Marks the input as malformed unless `condition` holds.
+  void Expect(bool condition) { valid_ = valid_ && condition; }
+
   bool done() const { return ok() && reader_.done(); }
 
  protected:
   bool ok() const { return valid_ && reader_.ok(); }
-  void Expect(bool condition) { valid_ = valid_ && condition; }
 
   ByteReader reader_;
 

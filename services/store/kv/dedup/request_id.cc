@@ -5,11 +5,14 @@
 #include "absl/strings/numbers.h"
 #include "common/base/sha256.h"
 #include "services/store/kv/command/command.h"
+#include "services/store/kv/model/value_compression.h"
 
 namespace synod::kv {
 namespace {
 
-std::string HashRequest(const Request& request) {
+// Two attempts may reach members that compress differently, or not at all.
+std::string HashRequest(Request request) {
+  DecompressValues(request);
   Sha256 hash;
   hash.Add(EncodeCommand(request));
   return hash.Finish();

@@ -6,7 +6,7 @@
 // old results. See "Cluster version" in docs/internals/storage.md.
 //
 // Invariants:
-//   1. Every log starts at kInitialClusterVersion, whichever release created it.
+//   1. Every empty store starts at kInitialClusterVersion, whichever release created it.
 //   2. Only RaiseClusterVersionRequest changes the version, and the version never decreases.
 //   3. The rules of a released version never change. A new rule requires a new version.
 #ifndef SYNOD_SERVICES_STORE_KV_MODEL_CLUSTER_VERSION_H_
@@ -88,9 +88,16 @@ struct ClusterVersionRules {
   size_t max_alarms = 1024;
 
   DedupLimits dedup{};
+
+  bool compresses_values = false;  // Members may propose compressed values (value_compression.h).
 };
 
+inline constexpr ClusterVersionRules kVersion2Rules{.state_format = 14, .compresses_values = true};
+
 inline constexpr ClusterVersion kInitialClusterVersion = 1;
+// The version of a store that is restored from a backup. It must compress values, or the data might
+// not fit where it came from. Members that restore at different versions reject each other.
+inline constexpr ClusterVersion kImportedClusterVersion = 2;
 
 // The versions that this release supports. They are defined in version_table.cc.
 extern const ClusterVersion kNewestClusterVersion;

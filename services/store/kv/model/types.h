@@ -91,6 +91,7 @@ struct PutRequest {
   bool prev_kv = false;
   bool ignore_value = false;
   bool ignore_lease = false;
+  int64_t plain_size = 0;  // nonzero if `value` is compressed (value_compression.h)
 };
 
 struct PutResponse {

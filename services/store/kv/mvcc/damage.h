@@ -33,6 +33,10 @@ struct DamagedValue {
   storage::ValueExtent address;
   absl::Status cause;
   ValueUse use = ValueUse::kRead;
+  size_t size = 0;  // of the plain value
+
+  // Returns a substitute that a DamageHandler may return instead of a copy.
+  std::string Zeros() const { return std::string(size, '\0'); }
 };
 
 // A value without a reachable good copy has its own error, because DataLoss condemns the whole
@@ -45,7 +49,8 @@ class DamageHandler {
  public:
   virtual ~DamageHandler() = default;
 
-  // Returns a good copy of `value` and rewrites it through `reader`, or returns LostValueError().
+  // Returns a good copy of the stored bytes of `value` and rewrites them through `reader`, or
+  // returns LostValueError().
   // Blocks like a slow disk read. With `must_wait`, keeps trying, and returns DataLoss if the state
   // can be rebuilt instead.
   virtual absl::StatusOr<std::string> RepairValue(const DamagedValue& value,

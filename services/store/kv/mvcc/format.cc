@@ -72,17 +72,19 @@ void ReadVarints(ByteReader& reader, T&... numbers) {
 constexpr uint8_t kHasLease = 1;
 constexpr uint8_t kHasValue = 2;
 constexpr uint8_t kHasValueAddress = 4;
+constexpr uint8_t kHasPlainSize = 8;
 
 // The content of a version consists of all fields except its position.
 void AppendContent(ByteBuffer& out, const Version& version) {
   const storage::ValueExtent& address = version.value_address;
-  const int fields = (version.lease != 0 ? kHasLease : 0) |
-                     (!version.value.empty() ? kHasValue : 0) |
-                     (!address.empty() ? kHasValueAddress : 0);
+  const int fields =
+      (version.lease != 0 ? kHasLease : 0) | (!version.value.empty() ? kHasValue : 0) |
+      (!address.empty() ? kHasValueAddress : 0) | (version.plain_size != 0 ? kHasPlainSize : 0);
   AppendVarints(out, fields, version.create_revision, version.version);
   if (fields & kHasLease) AppendVarints(out, version.lease, version.grant_id);
   if (fields & kHasValue) AppendBytes(out, version.value);
   if (fields & kHasValueAddress) AppendVarints(out, address.file, address.offset, address.size);
+  if (fields & kHasPlainSize) AppendVarints(out, version.plain_size);
 }
 
 bool ReadContent(ByteReader& reader, Version* version) {
@@ -92,7 +94,8 @@ bool ReadContent(ByteReader& reader, Version* version) {
   if (fields & kHasLease) ReadVarints(reader, version->lease, version->grant_id);
   if (fields & kHasValue) version->value = reader.ReadBytes();
   if (fields & kHasValueAddress) ReadVarints(reader, address.file, address.offset, address.size);
-  return reader.ok() && fields <= (kHasLease | kHasValue | kHasValueAddress);
+  if (fields & kHasPlainSize) ReadVarints(reader, version->plain_size);
+  return reader.ok() && fields <= (kHasLease | kHasValue | kHasValueAddress | kHasPlainSize);
 }
 
 // Appends the fields of a kPut or kDelete record that refer to older versions.

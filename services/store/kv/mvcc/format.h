@@ -79,12 +79,14 @@ struct Version {
   // Empty unless the value is small or a ValueReader (versions.h) has fetched it.
   absl::string_view value{};
   storage::ValueExtent value_address{};  // location in the value log; empty for an empty value
+  uint32_t plain_size = 0;  // nonzero if the value log holds the value in compressed form
 
   bool is_live() const { return version != 0; }
   Revision mod_revision() const { return position.revision; }
-  // Returns the size of the value, even if it has not been fetched.
+  // Returns the size of the plain value, even if it has not been fetched.
   size_t value_size() const {
-    return value_address.empty() ? value.size() : value_address.size - storage::kValueHeaderBytes;
+    if (value_address.empty()) return value.size();
+    return plain_size != 0 ? plain_size : value_address.size - storage::kValueHeaderBytes;
   }
 };
 

@@ -72,8 +72,10 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
   if (request.ignore_value) {
     new_version.value = old_version.value;
     new_version.value_address = old_version.value_address;
+    new_version.plain_size = old_version.plain_size;
   } else {
     new_version.value = request.value;
+    new_version.plain_size = static_cast<uint32_t>(request.plain_size);
   }
   writes_.StoreValue(new_version);
   RETURN_IF_ERROR(Write(request.key, found ? &current : nullptr, new_version));

@@ -169,7 +169,7 @@ absl::StatusOr<bool> ValueCollector::Visit(absl::string_view key, Version& versi
     version.value_address = moved->second;
     return true;
   }
-  ValueReader values(writes, ValueUse::kRead);
+  ValueReader values(writes, ValueUse::kRead, ValueForm::kStored);
   Version with_value = version;
   const absl::Status status = values.Fetch(key, &with_value);
   if (IsLostValue(status) || IsShortage(status)) {

@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
 #include "common/base/status_macros.h"
+#include "services/store/kv/model/value_compression.h"
 
 namespace synod::kv {
 namespace {
@@ -217,21 +218,36 @@ absl::Status ValueReader::FetchLocal(Version* version) {
     RETURN_IF_ERROR(FillBuffer(address));
   }
   used_bytes_ += address.size;
-  const auto value = storage::ParseValueRecord(
+  const auto stored = storage::ParseValueRecord(
       address, absl::string_view(buffer_).substr(address.offset - buffered_.offset));
-  if (value.ok()) version->value = *value;
-  return value.status();
+  if (!stored.ok() || SetValue(*stored, version)) return stored.status();
+  return absl::DataLossError(absl::StrCat("cannot decompress the value in ",
+                                          storage::ValueFileName(address.file), " at offset ",
+                                          address.offset));
+}
+
+bool ValueReader::SetValue(absl::string_view stored, Version* version) {
+  // A compressed value is shorter than its plain size. A substitute for a lost value is not.
+  if (form_ == ValueForm::kStored || stored.size() == version->value_size()) {
+    version->value = stored;
+    return true;
+  }
+  if (!Decompress(stored, version->plain_size, &plain_)) return false;
+  version->value = plain_;
+  return true;
 }
 
 absl::Status ValueReader::Repair(absl::string_view key, Version* version,
                                  const absl::Status& cause) {
   if (!absl::IsDataLoss(cause)) return cause;
-  const DamagedValue damaged{
-      {std::string(key), version->position}, version->value_address, cause, use_};
+  const DamagedValue damaged{{std::string(key), version->position},
+                             version->value_address,
+                             cause,
+                             use_,
+                             version->value_size()};
   buffered_ = {};
   ASSIGN_OR_RETURN(buffer_, versions_.RepairValue(damaged, /*must_wait=*/false));
-  version->value = buffer_;
-  return absl::OkStatus();
+  return SetValue(buffer_, version) ? absl::OkStatus() : LostValueError(damaged);
 }
 
 // The read-ahead is proportional to the part of the previous read that was used, so no order of

@@ -153,12 +153,16 @@ constexpr ReadBound ReadBoundAfter(Revision revision) {
   return {revision + 1, 0};
 }
 
+// kStored leaves a compressed value as it is, for those who verify, move or repair its record.
+enum class ValueForm : uint8_t { kPlain, kStored };
+
 // Reads the values that are stored out of line. While the requested values follow each other in the
 // value log, as those of a watch do, the reader fetches many of them at once. Not thread-safe.
 class ValueReader {
  public:
-  explicit ValueReader(const Versions& versions, ValueUse use = ValueUse::kDecision)
-      : versions_(versions), use_(use) {}
+  explicit ValueReader(const Versions& versions, ValueUse use = ValueUse::kDecision,
+                       ValueForm form = ValueForm::kPlain)
+      : versions_(versions), use_(use), form_(form) {}
 
   // Sets `version->value` if necessary. The value is valid until the next call. Repairs a
   // damaged value in the value log, or returns LostValueError().
@@ -173,9 +177,13 @@ class ValueReader {
  private:
   absl::Status Repair(absl::string_view key, Version* version, const absl::Status& cause);
   absl::Status FillBuffer(storage::ValueExtent address);
+  // Sets `version->value` from its stored bytes. Returns false if they cannot be decompressed.
+  bool SetValue(absl::string_view stored, Version* version);
 
   const Versions& versions_;
   const ValueUse use_;
+  const ValueForm form_;
+  std::string plain_;  // the last value, if it was compressed
   std::string buffer_;
   storage::ValueExtent buffered_;  // the part of the value log that is in `buffer_`
   size_t used_bytes_ = 0;          // total size of the records returned from `buffer_`

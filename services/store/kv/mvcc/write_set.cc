@@ -5,6 +5,7 @@
 #include "common/base/bytes.h"
 #include "common/base/check.h"
 #include "common/base/status_macros.h"
+#include "services/store/kv/model/value_compression.h"
 
 namespace synod::kv {
 
@@ -140,7 +141,7 @@ absl::StatusOr<std::string> WriteSet::RepairValue(const DamagedValue& value, boo
       stored_.RepairValue(value, /*must_wait=*/value.use == ValueUse::kDecision);
   if (copy.ok() || value.use != ValueUse::kResponse) return copy;
   lost_key_ = value.id.key;
-  return std::string(value.address.size - storage::kValueHeaderBytes, '\0');
+  return value.Zeros();
 }
 
 void WriteSet::set_lease_grants(std::vector<LeaseGrantId> grants) {
@@ -156,7 +157,18 @@ absl::Status WriteSet::SplitBucketsAround(const Span& span) {
 void WriteSet::StoreValue(Version& version) {
   if (version.value.empty() || !version.value_address.empty()) return;
   version.value_address = AppendValue(version.value);
-  if (version.value.size() > layout_.small_value_threshold) version.value = {};
+  // The copy of a small value is always plain.
+  if (version.plain_size != 0 || version.value.size() > layout_.small_value_threshold)
+    version.value = {};
+}
+
+void WriteSet::ImportValue(Version& version, const ClusterVersionRules& rules) {
+  std::string block;
+  if (rules.compresses_values && Compress(version.value, &block)) {
+    version.plain_size = static_cast<uint32_t>(version.value.size());
+    version.value = block;
+  }
+  StoreValue(version);  // Drops the reference to `block`.
 }
 
 storage::ValueExtent WriteSet::AppendValue(absl::string_view value) {

@@ -93,8 +93,11 @@ class WriteSet final : public Versions {
   void ReserveValueBytes(size_t bytes) { value_records_.reserve(bytes); }
 
   // Appends the value of a new version to the value log, and updates `version` to refer to it.
-  // Does nothing if `version` already refers to a stored value.
+  // The value must be compressed if the version has a plain size. Does nothing if `version`
+  // already refers to a stored value.
   void StoreValue(Version& version);
+  // Like StoreValue(), for a plain value that no proposer has had a chance to compress.
+  void ImportValue(Version& version, const ClusterVersionRules& rules);
 
   // These methods let garbage collection move a value. AppendValue() adds a value to the value log.
   // RewriteNewest() replaces a record with one that differs only in the address of its value.

@@ -312,6 +312,7 @@ bool PassesFilters(const RangeRequest& request, const Version& version) {
 void DropValue(Version& version) {
   version.value = {};
   version.value_address = {};
+  version.plain_size = 0;
 }
 
 Error CheckRevision(const RangeRequest& request, RevisionBounds bounds) {

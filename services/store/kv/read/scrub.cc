@@ -82,7 +82,7 @@ class ScrubStep {
 
   const Versions& versions_;
   const RevisionBounds bounds_;
-  ValueReader values_{versions_, ValueUse::kRead};
+  ValueReader values_{versions_, ValueUse::kRead, ValueForm::kStored};
   int record_count_ = 0;
   uint64_t bytes_ = 0;
   absl::Status status_;
@@ -105,7 +105,7 @@ absl::StatusOr<std::string> ReadVersion(const Versions& versions, RevisionBounds
       versions, {id.key, {}}, {.read_bound = read_bound},
       [&](absl::string_view key, Version version) {
         if (version.position != id.position) return false;
-        ValueReader reader(versions, ValueUse::kRead);
+        ValueReader reader(versions, ValueUse::kRead, ValueForm::kStored);
         const absl::Status status =
             repair ? reader.Fetch(key, &version) : reader.FetchLocal(&version);
         value = status.ok() ? absl::StatusOr<std::string>(std::string(version.value)) : status;

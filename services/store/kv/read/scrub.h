@@ -30,8 +30,8 @@ struct ScrubCursor {
 absl::StatusOr<uint64_t> ScrubValues(const Versions& versions, RevisionBounds bounds,
                                      ScrubCursor& cursor);
 
-// Returns the value of a version, or NotFound if the version is compacted or not applied yet. If
-// the value is damaged and `repair` is false, returns DataLoss.
+// Returns the stored bytes of a version's value, or NotFound if the version is compacted or not
+// applied yet. If the value is damaged and `repair` is false, returns DataLoss.
 absl::StatusOr<std::string> ReadVersion(const Versions& versions, RevisionBounds bounds,
                                         const VersionId& id, bool repair);
 

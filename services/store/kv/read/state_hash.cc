@@ -36,7 +36,7 @@ class Hasher {
       AddValueDigest(index, Xxh3(version.value));
       return absl::OkStatus();
     }
-    unread_values_.push_back({version.value_address, version.position, index,
+    unread_values_.push_back({version.value_address, version.plain_size, version.position, index,
                               static_cast<uint32_t>(unread_keys_.size()),
                               static_cast<uint32_t>(key.size())});
     unread_keys_.append(key.data(), key.size());
@@ -54,6 +54,7 @@ class Hasher {
  private:
   struct UnreadValue {
     storage::ValueExtent address;
+    uint32_t plain_size;
     Position position;
     uint64_t index;
     uint32_t key_offset;  // in `unread_keys_`
@@ -85,7 +86,9 @@ class Hasher {
     for (const UnreadValue& unread : unread_values_) {
       if (unread.address != digested_address) {
         const absl::string_view key(unread_keys_.data() + unread.key_offset, unread.key_size);
-        Version version{.position = unread.position, .value_address = unread.address};
+        Version version{.position = unread.position,
+                        .value_address = unread.address,
+                        .plain_size = unread.plain_size};
         if (absl::Status status = values_.Fetch(key, &version); !status.ok()) {
           if (IsLostValue(status) && Omit(key, version.position)) continue;
           return status;

@@ -9,7 +9,8 @@
 
 namespace synod::kv {
 
-absl::Status ImportKey(WriteSet& writes, const shardpb::Import::Key& imported) {
+absl::Status ImportKey(WriteSet& writes, const shardpb::Import::Key& imported,
+                       const ClusterVersionRules& rules) {
   const std::string& key = imported.key();
   std::string bytes;
   ASSIGN_OR_RETURN(const bool found, writes.GetNewest(key, &bytes));
@@ -21,7 +22,7 @@ absl::Status ImportKey(WriteSet& writes, const shardpb::Import::Key& imported) {
   Version version = FromImportKey(imported);
   if (!version.is_live()) return absl::OkStatus();
 
-  writes.StoreValue(version);
+  writes.ImportValue(version, rules);
   writes.PutNewest(key, nullptr, {version, {}});
   return absl::OkStatus();
 }

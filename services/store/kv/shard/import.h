@@ -16,7 +16,8 @@
 namespace synod::kv {
 
 // Replaces or erases the record of a key.
-absl::Status ImportKey(WriteSet& writes, const shardpb::Import::Key& imported);
+absl::Status ImportKey(WriteSet& writes, const shardpb::Import::Key& imported,
+                       const ClusterVersionRules& rules);
 
 // Erases the records in `span`, except those that the sweeper erases at `compact_revision`. All
 // replicas thus erase the same number of records, however far they have swept.

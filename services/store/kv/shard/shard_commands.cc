@@ -228,7 +228,7 @@ absl::StatusOr<bool> ShardCommands::Import(const shardpb::Import& page) {
   shardpb::ShardState next = current();
   shardpb::Copy& copy = *next.mutable_copy();
   for (const shardpb::Import::Key& key : page.keys()) {
-    RETURN_IF_ERROR(ImportKey(deps_.writes, key));
+    RETURN_IF_ERROR(ImportKey(deps_.writes, key, RulesOf(deps_.state.cluster_version)));
     RaiseRevision(key.mod_revision());  // The page may include a part of the next revision.
     copy.set_imported_bytes(copy.imported_bytes() + std::ssize(key.key()) +
                             std::ssize(key.value()));

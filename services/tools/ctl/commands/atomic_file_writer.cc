@@ -61,6 +61,15 @@ absl::Status AtomicFileWriter::Write(absl::string_view bytes) {
     if (n < 0 && errno == EINTR) continue;
     if (n <= 0) return IoError("write");
     bytes.remove_prefix(static_cast<size_t>(n));
+    dirty_bytes_ += static_cast<size_t>(n);
+  }
+
+  // Keep the disk busy meanwhile, so that the final fsync has little left to write. This call does
+  // not wait for the result, and leaves errors to that fsync.
+  constexpr size_t kWritebackBytes = 8 << 20;
+  if (dirty_bytes_ >= kWritebackBytes) {
+    sync_file_range(fd_, 0, 0, SYNC_FILE_RANGE_WRITE);
+    dirty_bytes_ = 0;
   }
   return absl::OkStatus();
 }

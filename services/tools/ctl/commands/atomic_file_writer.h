@@ -42,6 +42,7 @@ class AtomicFileWriter {
   const std::string path_;
   const std::string temp_path_;
   int fd_ = -1;
+  size_t dirty_bytes_ = 0;  // Written since the last writeback began.
   std::optional<RemoveOnSignal> cleanup_;
 };
 

@@ -33,7 +33,7 @@ inline constexpr char kBumpRevisionHelp[] =
     "Amount to add to the latest revision (default: enough to exceed earlier restores too)";
 
 // The number of times that an operation reads a snapshot, including the check of its hash.
-enum class SnapshotPasses { kReadKeys = 2, kStatus = 3, kRestore = 4 };
+enum class SnapshotPasses { kReadKeys = 2, kStatus = 2, kRestore = 4 };
 
 struct BackupSource {
   std::string location;

@@ -17,6 +17,7 @@
 #include "services/storage/log/log_files.h"
 #include "services/storage/media.h"
 #include "services/store/kv/check_values.h"
+#include "services/store/kv/model/value_compression.h"
 #include "services/store/kv/repair_reads.h"
 #include "services/store/watch/hub.h"
 #include "tests/support/disk/fault_env.h"
@@ -142,6 +143,17 @@ TEST_F(RepairerTest, ReadRepairsValueInPlace) {
   Damage(ValueOf("a"));
   peers_.erase(1);
   EXPECT_EQ(state_.View()->Range({.key = "a"}).response.kvs.at(0).value, ValueOf("a"));
+  peers_.clear();
+  EXPECT_EQ(machine().Hash(), peer_store_.machine().Hash());
+  EXPECT_EQ(repairer_.report().recent_repairs, 1u);
+}
+
+TEST_F(RepairerTest, ReadRepairsCompressedValueInPlace) {
+  kv::Request put = kv::PutRequest{.key = "c", .value = ValueOf("compressed")};
+  kv::CompressValues(put);
+  Apply(put);
+  Damage(std::get<kv::PutRequest>(put).value);
+  EXPECT_EQ(state_.View()->Range({.key = "c"}).response.kvs.at(0).value, ValueOf("compressed"));
   peers_.clear();
   EXPECT_EQ(machine().Hash(), peer_store_.machine().Hash());
   EXPECT_EQ(repairer_.report().recent_repairs, 1u);

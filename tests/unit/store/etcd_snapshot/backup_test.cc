@@ -9,11 +9,13 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "etcd/mvcc.pb.h"
 #include "services/store/etcd_snapshot/backup_file.h"
 #include "services/store/etcd_snapshot/backup_stream.h"
 #include "services/store/etcd_snapshot/bolt_writer.h"
 #include "services/store/etcd_snapshot/etcd_store.h"
 #include "services/store/kv/lease_reads.h"
+#include "services/store/kv/model/value_compression.h"
 #include "services/store/kv/shard/placement.h"
 #include "tests/support/process/temp_dir.h"
 #include "tests/unit/store/etcd_snapshot/in_memory_file.h"
@@ -139,6 +141,29 @@ TEST_F(BackupTest, PreservesUsersAndRoles) {
   EXPECT_EQ(auth.FindUser("ann")->roles, std::vector<std::string>{"reader"});
   EXPECT_EQ(auth.roles(), store.machine().View()->auth().roles());
   EXPECT_EQ(auth.token_key(), "") << "the token signing key must not be derivable from the backup";
+}
+
+TEST_F(BackupTest, FileHoldsPlainValuesAndRestoreCompressesThem) {
+  const std::string value(100'000, 'v');
+  kv::Request put = kv::PutRequest{.key = "a", .value = value, .lease = 7};
+  kv::CompressValues(put);
+  kv::Store store;
+  store.Apply(kv::LeaseGrantRequest{7, 60});
+  store.Apply(put);
+  mvccpb::KeyValue expected;
+  expected.set_key("a");
+  expected.set_create_revision(2);
+  expected.set_mod_revision(2);
+  expected.set_version(1);
+  expected.set_value(value);
+  expected.set_lease(7);
+  const std::string file = CreateBackup(store);
+  EXPECT_NE(file.find(expected.SerializeAsString()), std::string::npos);
+
+  RestoredStore restored(file);
+  EXPECT_EQ(restored.View()->cluster_version(), 2u);
+  EXPECT_TRUE(restored.View()->Range({.key = "a"}).response.kvs.at(0).value == value);
+  EXPECT_LT(kv::ReadVersion(*restored.View(), {"a", {2, 0}}, /*repair=*/false)->size(), 1000u);
 }
 
 TEST_F(BackupTest, OmitsWritesMadeAfterBackup) {

@@ -6,6 +6,7 @@ synod_test(kv_test
     command/command_test.cc command/validate_test.cc
     dedup/dedup_eviction_test.cc dedup/dedup_request_id_test.cc dedup/dedup_session_test.cc
     lease/large_leases_test.cc lease/leases_test.cc
+    model/key_range_test.cc mvcc/compressed_values_test.cc
     mvcc/compaction_test.cc mvcc/damage_test.cc mvcc/large_ranges_test.cc mvcc/large_values_test.cc
     mvcc/skip_path_test.cc mvcc/value_collector_test.cc mvcc/version_cache_test.cc
     read/changes_test.cc read/compares_test.cc read/hash_test.cc read/range_test.cc

@@ -1,4 +1,4 @@
-// Version 2 in these tests is that of tests/support/next_version_table.cc.
+// The newest version in these tests is that of tests/support/next_version_table.cc.
 #include "services/store/kv/model/cluster_version.h"
 
 #include <gmock/gmock.h>
@@ -22,10 +22,11 @@ ClusterVersion RaiseClusterVersion(Store& store, ClusterVersion version) {
 // Changing any of these values would change the results of replaying an existing log.
 TEST(ClusterVersionTest, RulesOfReleasedVersionsDoNotChange) {
   using ::testing::FieldsAre;
-  EXPECT_THAT(RulesOf(1),
-              FieldsAre(13u, 64u << 10, 320, 128u, FieldsAre(128, 128u, 512u, 16, 32), 1 << 19,
-                        1 << 20, 64u << 20, 64, 16u << 20, 4096u, 1024u,
-                        FieldsAre(1 << 19, 1 << 13, 256, 1024, 96u, 2u << 20, 64 << 20, 256)));
+  EXPECT_THAT(
+      RulesOf(1),
+      FieldsAre(13u, 64u << 10, 320, 128u, FieldsAre(128, 128u, 512u, 16, 32), 1 << 19, 1 << 20,
+                64u << 20, 64, 16u << 20, 4096u, 1024u,
+                FieldsAre(1 << 19, 1 << 13, 256, 1024, 96u, 2u << 20, 64 << 20, 256), false));
 }
 
 TEST(ClusterVersionTest, EveryVersionHasItsOwnStateFormat) {
@@ -78,7 +79,7 @@ TEST(ClusterVersionTest, OpenRejectsStateOfUnsupportedVersion) {
 
 TEST(ClusterVersionTest, NewVersionGovernsTheSlotsAfterTheRaise) {
   Store store;
-  const std::string raise = EncodeCommand(RaiseClusterVersionRequest{2});
+  const std::string raise = EncodeCommand(RaiseClusterVersionRequest{kNewestClusterVersion});
   const std::string txn =
       EncodeCommand(TxnRequest{.compare = {{.key = "a", .range_end = "b"}}}, {.allowance = 100});
   const SlotCommands slots[] = {{Slot(1), {raise, txn}}, {Slot(2), {txn}}};

@@ -41,6 +41,19 @@ TEST_F(ShardCommandsTest, RequiresInternalHeader) {
   EXPECT_EQ(Text(s1_.Apply(ShardRequest{"\xff"}, {.member = NodeId(1)})), "not accepted at 1");
 }
 
+TEST_F(ShardCommandsTest, DestinationCompressesValuesOnlyFromVersion2) {
+  const std::string value(100'000, 'v');
+  const auto stored_size_after_move = [&](const std::string& key) {
+    const Revision revision = root_.Apply(PutRequest{key, value}).revision;
+    PurgeAndSettle(FinishMove(StartCopy(key, "s1")));
+    EXPECT_TRUE(s1_.View()->Range({.key = key}).response.kvs.at(0).value == value);
+    return ReadVersion(*s1_.View(), {key, {revision, 0}}, /*repair=*/false).value().size();
+  };
+  EXPECT_EQ(stored_size_after_move("a"), value.size());
+  s1_.Apply(RaiseClusterVersionRequest{2});
+  EXPECT_LT(stored_size_after_move("b"), 1000u);
+}
+
 TEST_F(ShardCommandsTest, OnlyEmptyClusterJoins) {
   const Request requests[] = {PutRequest{"a"}, LeaseGrantRequest{1, 60}, AuthRequest{AddUser{"u"}}};
   for (const Request& request : requests) {
