@@ -310,7 +310,14 @@ void Call::OnSendComplete() {
   // If the rest of the request would be discarded, tell the client to stop sending by resetting the
   // stream with NO_ERROR (RFC 9113, section 8.1).
   phase_ = Phase::kSent;
-  if (discarding_request_ && !request_ended()) client_session_->Reset(this, NGHTTP2_NO_ERROR);
+  if (!discarding_request_ || request_ended()) return;
+  // curl 7.88 drops the response if that reset arrives before it has sent its request. A client
+  // that does not use gRPC therefore gets some time to finish (see CheckStall()).
+  if (!is_grpc_ && !client_connection_->uses_http1()) {
+    if (!discard_start_time_) discard_start_time_ = worker_.loop.now();
+    return;
+  }
+  client_session_->Reset(this, NGHTTP2_NO_ERROR);
 }
 
 // --- Flow control and memory ---------------------------------------------------------------------
@@ -375,6 +382,8 @@ void Call::CheckStall(absl::Duration stall_timeout) {
   // End the call if the client has its response but the backend does not read the rest of the
   // request.
   if (client_close_time_ && now - *client_close_time_ >= stall_timeout) return End();
+  if (discard_start_time_ && now - *discard_start_time_ >= stall_timeout)
+    return client_session_->Reset(this, NGHTTP2_NO_ERROR);
   body.Compact();
   backend_call_->request_body().Compact();
   UpdateBuffers();

@@ -186,6 +186,7 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   MemoryShare retry_memory_;
   Phase phase_ = Phase::kAwaitingResponse;
   std::optional<MonotonicTime> request_end_time_;
+  std::optional<MonotonicTime> discard_start_time_;  // Set if the response has preceded that end.
   bool is_completion_recorded_ = false;
   std::optional<Shedding> shedding_;
   bool discarding_request_ = false;

@@ -84,6 +84,20 @@ TEST_F(CallersTest, RejectsJsonAndGrpcWebWithReason) {
   EXPECT_EQ(proxy_->stats(a_.listener.address()).calls_total.Sum(), 0u);
 }
 
+TEST_F(CallersTest, ResetsRejectedJsonRequestOnlyIfItStalls) {
+  Start();
+  test::Headers headers = GrpcRequest("/x.S/M");
+  headers[4].second = "application/json";
+  const test::RawStream& stream = client_->stream(client_->Request(headers, "{", /*end=*/false));
+  ASSERT_TRUE(Run([&] { return stream.ended; }));
+  Settle();
+  EXPECT_FALSE(stream.closed);
+
+  Advance(absl::Minutes(10));
+  EXPECT_TRUE(Run([&] { return stream.closed; }));
+  EXPECT_EQ(stream.reset_code, uint32_t{NGHTTP2_NO_ERROR});
+}
+
 TEST_F(CallersTest, RepeatableCallCannotPassBalancerTwice) {
   Start();
   Route(Retrying());
