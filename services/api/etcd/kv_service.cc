@@ -281,7 +281,9 @@ void Txn(Call& call, const pb::TxnRequest& request) {
   if (!status.ok()) return call.Fail(status);
   call.writer().AuditRangeDeletes(request);
   const size_t failure_ops = txn.failure.size();
-  ProtectAdoptedKey(txn);
+  if (MayAdoptKey(txn) &&
+      kv::RulesOf(call.backend().View()->cluster_version()).protects_adopted_keys)
+    ProtectAdoptedKey(txn);
   call.Write(std::move(txn), [&call, failure_ops](absl::StatusOr<kv::Result> result) {
     if (!result.ok()) return call.Fail(result.status());
     // The client expects responses only to its own operations.

@@ -99,8 +99,8 @@ kv::TxnRequest TxnToWithdraw(const kv::KeyValue& own_key) {
   return txn;
 }
 
-void ProtectAdoptedKey(kv::TxnRequest& txn) {
-  if (txn.compare.size() != 1 || txn.success.empty() || txn.failure.empty()) return;
+bool MayAdoptKey(const kv::TxnRequest& txn) {
+  if (txn.compare.size() != 1 || txn.success.empty() || txn.failure.empty()) return false;
   const kv::Compare& compare = txn.compare.front();
   const auto* create = std::get_if<kv::PutRequest>(&txn.success.front());
   const auto* read = std::get_if<kv::RangeRequest>(&txn.failure.front());
@@ -108,18 +108,19 @@ void ProtectAdoptedKey(kv::TxnRequest& txn) {
       compare.target == kv::CompareTarget::kCreate && compare.result == kv::CompareResult::kEqual &&
       compare.number == 0 && compare.range_end.empty() && create != nullptr &&
       create->key == compare.key && read != nullptr && read->key == compare.key;
-  if (!creates_or_reads_key || create->lease == 0) return;
+  if (!creates_or_reads_key || create->lease == 0) return false;
 
   const CandidateRange candidates(compare.key.substr(0, compare.key.rfind('/')));
   const auto is_read = [](const kv::Operation& operation) {
     return std::holds_alternative<kv::RangeRequest>(operation);
   };
-  if (compare.key != candidates.KeyForLease(create->lease) ||
-      !std::ranges::all_of(txn.failure, is_read))
-    return;
+  return compare.key == candidates.KeyForLease(create->lease) &&
+         std::ranges::all_of(txn.failure, is_read);
+}
 
+void ProtectAdoptedKey(kv::TxnRequest& txn) {
   txn.failure.emplace_back(
-      kv::PutRequest{.key = compare.key, .ignore_value = true, .ignore_lease = true});
+      kv::PutRequest{.key = txn.compare.front().key, .ignore_value = true, .ignore_lease = true});
 }
 
 }  // namespace synod::api

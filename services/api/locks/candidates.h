@@ -66,9 +66,11 @@ kv::TxnRequest TxnToWithdraw(const kv::KeyValue& own_key);
 // etcd's client library joins a queue with a transaction that creates the candidate's key, or reads
 // the key if it exists. In the second case, the key may be left from a failed Lock or Campaign
 // call, whose withdrawal would later delete it while the library believes that it holds the lock.
-//
-// If `txn` is such a transaction, appends a put to its failure branch that changes only the key's
-// mod revision and version, so that TxnToWithdraw() has no effect.
+// Returns whether `txn` is such a transaction.
+bool MayAdoptKey(const kv::TxnRequest& txn);
+
+// Appends a put to the failure branch that changes only the key's mod revision and version, so that
+// TxnToWithdraw() has no effect. Precondition: MayAdoptKey(txn).
 void ProtectAdoptedKey(kv::TxnRequest& txn);
 
 }  // namespace synod::api

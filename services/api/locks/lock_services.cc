@@ -92,8 +92,9 @@ group::LateResultHandler WithdrawIfCreatedLate(const Call& call, const std::stri
 //      would block the other candidates. If the cluster is unreachable, the key is deleted when its
 //      lease expires.
 //   3. As an exception, a key is never deleted if another call with the same lease may be using it.
-//      There are two such cases: a later call has overwritten the key, or the key was created by an
-//      earlier call and is now first in the queue.
+//      There are three such cases: a later call has overwritten the key, the key was created by
+//      another call and is now first in the queue, or this call found it only after its
+//      cancellation.
 //   4. A call that belongs to a session comes from a balancer, which continues the call on another
 //      member if this member fails. The key therefore keeps its place in the queue unless the
 //      client itself ends the call. The next attempt overwrites the key, and the session prevents
@@ -198,6 +199,9 @@ class Candidate {
         const kv::KeyValue& previous = std::get<kv::RangeResponse>(outcome.responses[0]).kvs.at(0);
         own_key_.create_revision = previous.create_revision;
         own_key_.version = previous.version + 1;
+        // A client that has left may have created this key through etcd's library in the meantime.
+        if (call_.cancelled() && call_.Metadata(etcd::kAlreadyQueuedKey).empty())
+          return call_.Fail(ToStatus(kv::Error::kCancelled));
       }
       // From here on, every failure must go through Leave() (invariant 2).
       call_.PostToLoop([this] {

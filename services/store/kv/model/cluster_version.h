@@ -90,13 +90,15 @@ struct ClusterVersionRules {
   DedupLimits dedup{};
 
   bool compresses_values = false;  // Members may propose compressed values (value_compression.h).
+  bool protects_adopted_keys = false;  // Members apply api::ProtectAdoptedKey().
 };
 
-inline constexpr ClusterVersionRules kVersion2Rules{.state_format = 14, .compresses_values = true};
+inline constexpr ClusterVersionRules kVersion2Rules{
+    .state_format = 14, .compresses_values = true, .protects_adopted_keys = true};
 
 inline constexpr ClusterVersion kInitialClusterVersion = 1;
-// The version of a store that is restored from a backup. It must compress values, or the data might
-// not fit where it came from. Members that restore at different versions reject each other.
+// The version of a store that is restored from a backup. Without compression, it could exceed the
+// disk or the quota of the original. Members that restore at different versions reject each other.
 inline constexpr ClusterVersion kImportedClusterVersion = 2;
 
 // The versions that this release supports. They are defined in version_table.cc.

@@ -25,6 +25,8 @@ class LockServiceTest : public CandidatesTest {
  protected:
   using PendingLock = AsyncCall<v3lockpb::LockResponse>;
 
+  LockServiceTest() { harness.node.Apply(kv::RaiseClusterVersionRequest{2}); }
+
   std::unique_ptr<PendingLock> Lock(int64_t lease) {
     return std::make_unique<PendingLock>([this, lease](auto* context, auto* response) {
       v3lockpb::LockRequest request;
@@ -200,6 +202,26 @@ TEST_F(LockServiceTest, DelayedWithdrawalLeavesKeyThatClientLibraryHasAdopted) {
   EXPECT_EQ(key.kvs[0].create_revision, revision);
   EXPECT_EQ(key.kvs[0].value, "v");
   EXPECT_EQ(key.kvs[0].lease, 2);
+}
+
+TEST_F(LockServiceTest, CanceledCallLeavesKeyThatClientLibraryHasCreatedMeanwhile) {
+  ASSERT_EQ(Lock(1)->Wait(), "OK");
+  harness.node.Stall(true);
+  const auto canceled = Lock(2);
+  ASSERT_TRUE(harness.node.AwaitStalledRequests(1));
+  canceled->Cancel();
+  canceled->Wait();
+  // This call shares the connection, so the server has now seen the cancellation.
+  ASSERT_EQ(Unlock(""), "2 etcdserver: key is not provided");
+  const kv::Revision created = harness.node.Apply(kv::PutRequest{.key = "l/2", .lease = 2});
+  harness.node.Stall(false);
+
+  // A withdrawal would take fewer steps than these calls.
+  for (int i = 0; i < 3; ++i) ASSERT_EQ(Lock(1)->Wait(), "OK");
+  const kv::RangeResponse key = harness.node.View()->Range({.key = "l/2"}).response;
+  ASSERT_EQ(key.count, 1);
+  EXPECT_EQ(key.kvs[0].create_revision, created);
+  EXPECT_EQ(key.kvs[0].version, 2);
 }
 
 TEST_F(LockServiceTest, ReadOfKeyThatIsNotNamedAfterItsLeaseWritesNothing) {
