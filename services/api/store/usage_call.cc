@@ -44,7 +44,10 @@ std::vector<kv::Span> ReadableSpans(const kv::ReadView& view, const std::string&
   if (user.empty()) return {keys};
   const kv::User* const found = view.auth().FindUser(user);
   if (found == nullptr) return {};
-  return view.auth().PermittedKeys(*found, kv::PermissionType::kRead).Within(keys, limit);
+  return view.auth()
+      .PermittedKeys(*found, kv::PermissionType::kRead)
+      .Clip(keys)
+      .Within(keys, limit);
 }
 
 kv::ChildUsage ToChildUsage(const storepb::Size& size, const std::string& name = "") {

@@ -46,7 +46,8 @@ bool MayHaveKeysOf(const ShardView& view, const std::string& name, const std::st
   if (user == nullptr || shard == etcd::kRootShard) return true;
   return std::ranges::any_of(view.map().ranges(), [&](const shardpb::Range& range) {
     const kv::Span span{range.prefix(), etcd::PrefixEnd(range.prefix())};
-    return range.owner() == shard && !WritableKeys(view, *user).Within(span, /*limit=*/1).empty();
+    return range.owner() == shard &&
+           !WritableKeys(view, *user).Clip(span).Within(span, /*limit=*/1).empty();
   });
 }
 

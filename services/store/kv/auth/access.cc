@@ -109,7 +109,7 @@ RequiredAccess CollectAccess(const T& request) {
   return std::move(collector).Take();
 }
 
-absl::StatusOr<bool> CanAccessLeaseKeys(const KeySetUnion& permitted_keys,
+absl::StatusOr<bool> CanAccessLeaseKeys(const KeySet& permitted_keys,
                                         const RequiredAccess::LeaseKeys& keys,
                                         const Versions& versions) {
   if (keys.lease != 0)  // Lease ID 0 stands for all leases.
@@ -163,8 +163,9 @@ absl::StatusOr<Error> CheckAccess(const AuthStore& auth, const Principal& princi
     if (!auth.PermittedKeys(*user, keys.type).Covers(keys.span)) return Error::kPermissionDenied;
   }
   for (const RequiredAccess::LeaseKeys& keys : access.leases) {
-    ASSIGN_OR_RETURN(const bool permitted,
-                     CanAccessLeaseKeys(auth.PermittedKeys(*user, keys.type), keys, versions));
+    ASSIGN_OR_RETURN(
+        const bool permitted,
+        CanAccessLeaseKeys(auth.PermittedKeys(*user, keys.type).Clip({}), keys, versions));
     if (!permitted) return Error::kPermissionDenied;
   }
   return Error::kNone;

@@ -168,7 +168,7 @@ absl::Status WalkLeaseKeys(const Versions& versions, int64_t id,
   return WalkLeaseIndex(versions, **lease, {}, KeyAccess::kOwned, visit);
 }
 
-absl::StatusOr<bool> ContainsAllLeaseKeys(const KeySetUnion& allowed_keys, const Versions& versions,
+absl::StatusOr<bool> ContainsAllLeaseKeys(const KeySet& allowed_keys, const Versions& versions,
                                           int64_t id, int64_t grant_id) {
   ASSIGN_OR_RETURN(std::optional<LeaseRecord> lease,
                    ReadLeaseIfGrantMatches(versions, id, grant_id));

@@ -69,7 +69,7 @@ absl::Status DeleteGrantKeys(Mutation& mutation, LeaseGrantId grant,
 // exist. A `grant_id` of zero matches any lease with this `id`. Only the gaps between the ranges of
 // `allowed_keys` are searched, so the cost is at most one seek per gap, regardless of the number of
 // keys.
-absl::StatusOr<bool> ContainsAllLeaseKeys(const KeySetUnion& allowed_keys, const Versions& versions,
+absl::StatusOr<bool> ContainsAllLeaseKeys(const KeySet& allowed_keys, const Versions& versions,
                                           int64_t id, int64_t grant_id);
 
 // Creates a lease on behalf of the user `owner`. Precondition: no lease has this ID.

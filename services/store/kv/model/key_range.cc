@@ -90,30 +90,15 @@ bool KeySet::Covers(const Span& span) const {
 
 bool KeySetUnion::Covers(const Span& span) const {
   if (std::ranges::any_of(sets_, [&](const KeySet* set) { return set->Covers(span); })) return true;
-  const std::optional<Span> gap = NextGap(span.lower);
-  return !gap || (gap->lower != span.lower && !span.upper.empty() && span.upper <= gap->lower);
+  return sets_.size() > 1 && Clip(span).Covers(span);
 }
 
-std::vector<Span> KeySetUnion::Within(const Span& span, size_t limit) const {
-  if (sets_.size() == 1) return sets_.front()->Within(span, limit);
+KeySet KeySetUnion::Clip(const Span& span) const {
   KeySet merged;
   for (const KeySet* set : sets_) {
     for (Span& part : set->Within(span, SIZE_MAX)) merged.Add(std::move(part));
   }
-  return merged.Within(span, limit);
-}
-
-std::optional<Span> KeySetUnion::NextGap(absl::string_view from) const {
-  // Visit the sets in turn, until all of them have a gap that starts at the same key.
-  Span common{std::string(from), ""};
-  for (size_t i = 0, agreeing = 0; agreeing < sets_.size(); i = (i + 1) % sets_.size()) {
-    const std::optional<Span> gap = sets_[i]->NextGap(common.lower);
-    if (!gap) return std::nullopt;
-    const bool agrees = gap->lower == common.lower;
-    agreeing = agrees ? agreeing + 1 : 1;
-    common = agrees ? Intersect(common, *gap) : *gap;
-  }
-  return common;
+  return merged;
 }
 
 }  // namespace synod::kv

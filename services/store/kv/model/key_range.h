@@ -69,15 +69,15 @@ class KeySet {
   Ranges ranges_;
 };
 
-// Presents several sets as their union, without copying them. The methods match those of KeySet.
+// Presents several sets as their union, without copying them.
 class KeySetUnion {
  public:
   // `set` must outlive this object.
   void Add(const KeySet* set) { sets_.push_back(set); }
 
   bool Covers(const Span& span) const;
-  std::vector<Span> Within(const Span& span, size_t limit) const;
-  std::optional<Span> NextGap(absl::string_view from) const;
+  // Returns a copy of the part of the union that is in `span`.
+  KeySet Clip(const Span& span) const;
 
  private:
   absl::InlinedVector<const KeySet*, 4> sets_;

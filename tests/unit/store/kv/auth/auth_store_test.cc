@@ -257,7 +257,10 @@ TEST(AuthStoreCopyTest, GrantDoesNotReachEarlierCopy) {
     ASSERT_EQ(later.Apply(GrantPermission{"r", {.key = key}}), Error::kNone);
 
   const auto readable_count = [](const AuthStore& auth) {
-    return auth.PermittedKeys(*auth.FindUser("u"), PermissionType::kRead).Within({}, 9).size();
+    return auth.PermittedKeys(*auth.FindUser("u"), PermissionType::kRead)
+        .Clip({})
+        .Within({}, 9)
+        .size();
   };
   EXPECT_EQ(readable_count(earlier), 1u);
   EXPECT_EQ(readable_count(later), 3u);

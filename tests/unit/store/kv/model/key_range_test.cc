@@ -28,8 +28,7 @@ TEST(KeySetUnionTest, BehavesLikeMergedSet) {
     const Span span{random_bound(), random_bound()};
     const size_t limit = 1 + random.Below(3);
     ASSERT_EQ(view.Covers(span), merged.Covers(span)) << round;
-    ASSERT_EQ(view.NextGap(span.lower), merged.NextGap(span.lower)) << round;
-    ASSERT_EQ(view.Within(span, limit), merged.Within(span, limit)) << round;
+    ASSERT_EQ(view.Clip(span).Within({}, limit), merged.Within(span, limit)) << round;
   }
 }
 
