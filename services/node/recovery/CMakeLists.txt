@@ -7,6 +7,7 @@
 #   new_cluster.h   combines the two, and installs the result atomically (replacement.h)
 synod_library(recovery PROFILE light
   SOURCES
-    new_cluster.cc replacement.cc restore.cc selection.cc shard_copies.cc survivor.cc
+    compressed_spool.cc new_cluster.cc replacement.cc restore.cc selection.cc shard_copies.cc
+    survivor.cc
   DEPS synod::etcd_snapshot synod::common synod::storage
   PRIVATE_DEPS synod::cluster synod::datadir synod::rocksdb_engine)

@@ -1,5 +1,6 @@
 #include "services/node/recovery/new_cluster.h"
 
+#include <functional>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -7,6 +8,7 @@
 #include "common/base/status_macros.h"
 #include "services/node/datadir/cluster_files.h"
 #include "services/node/datadir/file_names.h"
+#include "services/node/recovery/compressed_spool.h"
 #include "services/node/recovery/replacement.h"
 #include "services/storage/durable_file.h"
 #include "services/store/etcd_snapshot/backup_file.h"
@@ -16,29 +18,23 @@ namespace {
 
 constexpr char kRecoveredMarker[] = "recovered";
 
-absl::Status SaveSnapshot(const Survivor& survivor, const std::string& path) {
-  ASSIGN_OR_RETURN(const auto file, storage::Env::Posix()->CreateZeroed(path, 0));
-  uint64_t offset = 0;
-  return survivor.WriteSnapshot([&](absl::string_view chunk) {
-    return file->WriteAt(std::exchange(offset, offset + chunk.size()), chunk);
-  });
-}
-
 }  // namespace
 
 absl::StatusOr<NewCluster> CreateNewCluster(std::unique_ptr<Survivor> survivor,
                                             const NewMember& member) {
   storage::Env* const env = storage::Env::Posix();
   ASSIGN_OR_RETURN(const auto work_dir, WorkDirectory::Create(member.data_dir));
-  const std::string snapshot_path = work_dir->path() + "/snapshot.db";
-  RETURN_IF_ERROR(SaveSnapshot(*survivor, snapshot_path));
+  ASSIGN_OR_RETURN(auto file, env->CreateZeroed(work_dir->path() + "/snapshot", 0));
+  CompressedSpool spool(std::move(file));
+  RETURN_IF_ERROR(survivor->WriteSnapshot(std::bind_front(&CompressedSpool::Append, &spool)));
   const std::string token = survivor->report().cluster_token;
   const int64_t revision = survivor->report().revision;
   survivor.reset();  // Frees its disk space and closes the files that may be replaced.
 
-  ASSIGN_OR_RETURN(const auto snapshot,
-                   etcd_snapshot::OpenBackup(snapshot_path, etcd_snapshot::HashCheck::kRequired,
-                                             [](uint64_t) {}));
+  ASSIGN_OR_RETURN(
+      const auto snapshot,
+      etcd_snapshot::OpenBackup({std::bind_front(&CompressedSpool::ReadAt, &spool), spool.size()},
+                                etcd_snapshot::HashCheck::kRequired));
   const std::string new_dir = work_dir->path() + "/new";
   const absl::Time now = SystemClock().Wall();
   const ClusterUuid uuid = ClusterUuid::GenerateRestored(now);

@@ -20,6 +20,10 @@ constexpr double kMinFetchBytesPerSecond = 512 << 10;
 // Readers skip a peer for this long after it has timed out.
 constexpr absl::Duration kSilentPeerPause = absl::Seconds(5);
 
+bool FitsRecord(const std::string& copy, const kv::DamagedValue& value) {
+  return copy.size() + storage::kValueHeaderBytes == value.address.size;
+}
+
 }  // namespace
 
 void CopyFinder::Stop() {
@@ -56,7 +60,7 @@ std::optional<std::string> CopyFinder::Find(const kv::DamagedValue& value) {
   // The error may be transient, a small value has a second copy, and `value` may belong to an
   // incoming snapshot.
   absl::StatusOr<std::string> local = ReadLocalCopy(value.id);
-  if (local.ok()) return *std::move(local);
+  if (local.ok() && FitsRecord(*local, value)) return *std::move(local);
   Backoff backoff(kMinRepairBackoff, kMaxRepairBackoff);
   {
     absl::MutexLock lock(&mutex_);
@@ -91,8 +95,7 @@ ValueCopy CopyFinder::FetchFromAnyPeer(const kv::DamagedValue& value) {
     if (member.id == status.self) continue;
     absl::StatusOr<ValueCopy> copy = Fetch(member.id, value.id, timeout);
     if (!copy.ok()) continue;
-    if (copy->value && copy->value->size() + storage::kValueHeaderBytes == value.address.size)
-      return *std::move(copy);
+    if (copy->value && FitsRecord(*copy->value, value)) return *std::move(copy);
     if (!copy->is_state_damaged) result.applied = std::max(result.applied, copy->applied);
   }
   return result;

@@ -28,8 +28,8 @@ namespace {
 // they are a SHA-256 trailer.
 constexpr uint64_t kSectorBytes = 512;
 
-constexpr size_t kHashChunkBytes = 120
-                                   << 10;  // Stays in the cache, and below malloc's mmap threshold.
+// A chunk stays in the processor's cache, and below malloc's threshold for mmap.
+constexpr size_t kHashChunkBytes = 120 << 10;
 
 // Higher revisions are rejected, so that the restored store's revision cannot overflow.
 constexpr kv::Revision kMaxRevision = kv::Revision{1} << 60;

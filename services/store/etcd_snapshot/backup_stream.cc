@@ -11,7 +11,6 @@
 #include "common/base/status_macros.h"
 #include "etcd/mvcc.pb.h"
 #include "etcd/stored_lease.pb.h"
-#include "google/protobuf/io/coded_stream.h"
 #include "services/store/etcd_snapshot/bolt_writer.h"
 #include "services/store/etcd_snapshot/etcd_store.h"
 #include "services/store/kv/lease_reads.h"
@@ -72,9 +71,8 @@ absl::Status BackupBuilder::AddKey(const kv::KeyValueView& pair, uint32_t sub_re
   return AddKeyRecord(pair, pair.value.size(), sub_revision);
 }
 
-// The record consists of the size of the value (u32), the encoded fields of an mvccpb::KeyValue
-// that precede and follow the value (bytes each), and the value in its stored form. The order of
-// the fields matters, because etcd hashes the encoded message.
+// The record consists of the size of the value (u32), an mvccpb::KeyValue without the value
+// (bytes), and the value, which is compressed if possible.
 absl::Status BackupBuilder::AddKeyRecord(const kv::KeyValueView& pair, size_t value_size,
                                          uint32_t sub_revision) {
   if (pair.lease != 0 && pair.lease != last_placeholder_id_) {
@@ -88,13 +86,13 @@ absl::Status BackupBuilder::AddKeyRecord(const kv::KeyValueView& pair, size_t va
   stored.set_create_revision(pair.create_revision);
   stored.set_mod_revision(pair.mod_revision);
   stored.set_version(pair.version);
+  stored.set_lease(pair.lease);
   record_.clear();
   AppendFixed(record_, static_cast<uint32_t>(value_size));
   AppendBytes(record_, stored.SerializeAsString());
-  stored.Clear();
-  stored.set_lease(pair.lease);
-  AppendBytes(record_, stored.SerializeAsString());
-  record_.append(pair.value.data(), pair.value.size());
+  const bool compresses =
+      !only_verifies() && pair.value.size() == value_size && kv::Compress(pair.value, &block_);
+  absl::StrAppend(&record_, compresses ? block_ : pair.value);
   return Add(kKeys, UniqueRevisionKey({pair.mod_revision, sub_revision}, key_count_++), record_);
 }
 
@@ -270,8 +268,11 @@ class BackupStream::PageGenerator {
     if (key.revision == last_key_.revision)
       key.sub_revision = std::max(key.sub_revision, last_key_.sub_revision + 1);
     last_key_ = key;
-    if (!ExpandKeyRecord(reader_.value()))
-      return absl::DataLossError("a value cannot be decompressed");
+    if (!ExpandKeyRecord(reader_.value())) {
+      return absl::DataLossError(
+          absl::StrCat("cannot decompress a value of revision ", key.revision,
+                       "; overwrite or delete the key that 'synodctl get' reports as damaged"));
+    }
     writer_.Add(EncodeRevisionKey(key), message_);
     return absl::OkStatus();
   }
@@ -280,24 +281,19 @@ class BackupStream::PageGenerator {
   bool ExpandKeyRecord(absl::string_view record) {
     ByteReader fields(record);
     const auto value_size = fields.ReadFixed<uint32_t>();
-    const absl::string_view before = fields.ReadBytes();
-    const absl::string_view after = fields.ReadBytes();
-    absl::string_view value = fields.remaining();
-    if (value.size() != value_size) {
-      plain_value_.resize(value_size);
-      if (!is_dry_run_ && !kv::Decompress(value, value_size, &plain_value_)) return false;
-      value = plain_value_;
-    }
+    const absl::string_view other_fields = fields.ReadBytes();
+    const absl::string_view value = fields.remaining();
+    if (!pair_.ParseFromArray(other_fields.data(), static_cast<int>(other_fields.size())))
+      return false;
 
-    message_.assign(before.data(), before.size());
-    if (!value.empty()) {
-      constexpr uint8_t kLengthDelimited = 2;
-      uint8_t header[6] = {mvccpb::KeyValue::kValueFieldNumber << 3 | kLengthDelimited};
-      message_.append(header, google::protobuf::io::CodedOutputStream::WriteVarint32ToArray(
-                                  value_size, header + 1));
+    if (is_dry_run_) {
+      pair_.mutable_value()->resize(value_size);
+    } else if (value.size() == value_size) {
+      pair_.set_value(value.data(), value.size());
+    } else if (!kv::Decompress(value, value_size, pair_.mutable_value())) {
+      return false;
     }
-    absl::StrAppend(&message_, value, after);
-    return true;
+    return pair_.SerializeToString(&message_);
   }
 
   void AddLeaseUnlessRepeated() {
@@ -308,8 +304,8 @@ class BackupStream::PageGenerator {
 
   const bool is_dry_run_;
   SortedRecords::Reader reader_;
-  std::string plain_value_;
-  std::string message_;  // An encoded mvccpb::KeyValue.
+  mvccpb::KeyValue pair_;
+  std::string message_;  // The encoded `pair_`.
   RevisionKey last_key_;
   std::string last_lease_id_;
   std::string out_;

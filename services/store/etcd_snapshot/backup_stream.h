@@ -144,6 +144,7 @@ class BackupBuilder {
   std::unique_ptr<SortedRecords> records_;  // Null if the builder only verifies.
   std::string sort_key_;
   std::string record_;
+  std::string block_;
   int64_t key_count_ = 0;
   kv::Revision max_mod_revision_ = 1;
   uint64_t lease_count_ = 0;  // Counts the lease records, and makes their ranks unique.

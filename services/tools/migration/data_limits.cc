@@ -113,7 +113,7 @@ void CheckTotalSize(const DataLimits& limits, const storage::VolumeSpace& volume
                     LimitReport& report) {
   if (limits.quota_backend_bytes > 0 && std::cmp_greater(bytes, limits.quota_backend_bytes)) {
     report.violations.push_back(
-        absl::StrCat("database: about ", bytes, " bytes (--quota-backend-bytes is ",
+        absl::StrCat("database: up to ", bytes, " bytes (--quota-backend-bytes is ",
                      limits.quota_backend_bytes, "); the member may raise the NOSPACE alarm"));
   }
   const storage::DiskBudget budget = storage::DiskBudgetFor(volume.total_bytes);

@@ -10,7 +10,7 @@
 namespace synod::kv {
 namespace {
 
-// A smaller value is minor beside the records of its key, and rarely repeats itself.
+// A smaller value compresses poorly, and is minor beside the records of its key.
 constexpr size_t kMinCompressedValueBytes = 256;
 // A value must shrink by this fraction of its size to be worth a decompression on every read.
 constexpr size_t kMinSavingDivisor = 8;

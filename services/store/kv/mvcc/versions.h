@@ -153,7 +153,8 @@ constexpr ReadBound ReadBoundAfter(Revision revision) {
   return {revision + 1, 0};
 }
 
-// kStored leaves a compressed value as it is, for those who verify, move or repair its record.
+// kStored leaves a compressed value as it is. Scrubbing, garbage collection, repairs and backups
+// use that form.
 enum class ValueForm : uint8_t { kPlain, kStored };
 
 // Reads the values that are stored out of line. While the requested values follow each other in the
