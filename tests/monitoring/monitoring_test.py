@@ -5,6 +5,7 @@
 """
 import json
 import math
+import os
 import re
 import subprocess
 import sys
@@ -158,7 +159,7 @@ class RunningClusterTest(unittest.TestCase):
             _increase(leader, "etcd_network_peer_sent_bytes_total", To=_member_id(follower)),
             _increase(follower, "etcd_network_peer_received_bytes_total", From=_member_id(leader)),
             _increase(follower, "etcd_network_client_grpc_sent_bytes_total")]
-        leader.put("large", "x" * size)
+        leader.put("large", os.urandom(size))
         follower.call("kv/range", {"key": encode("large")})
         for counter in counters:
             self.assertGreater(counter(), size)

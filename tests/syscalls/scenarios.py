@@ -2,10 +2,12 @@
 
 The sweep then restarts the affected members, starts the missing ones, and checks the result.
 """
+import base64
 import collections.abc
 import contextlib
 import dataclasses
 import os
+import random
 import re
 import shutil
 import time
@@ -17,9 +19,14 @@ SCRUB = ["--scrub-interval=50ms"]
 WAL_DIR = f"--wal-dir={DATA / 'wal'}"
 
 
+def incompressible(size):
+    """Returns a value for the JSON gateway."""
+    return base64.b64encode(random.Random(size).randbytes(size)).decode()
+
+
 def fill_log(trial, megabytes):
     """Logs values that are never applied."""
-    put = {"request_put": {"key": encode("unused"), "value": encode(os.urandom(1_000_000))}}
+    put = {"request_put": {"key": encode("unused"), "value": incompressible(1_000_000)}}
     for _ in range(megabytes):
         trial.call("n1", "kv/txn", {"failure": [put]})
 
@@ -118,7 +125,7 @@ def flush(trial):
     start_cluster(trial)
     # Leave garbage in the value log, so that the defragmentation has to move values.
     for _ in range(2):
-        trial.call("n1", "kv/put", {"key": encode("garbage"), "value": encode(os.urandom(5000))})
+        trial.call("n1", "kv/put", {"key": encode("garbage"), "value": incompressible(5000)})
     trial.call("n1", "kv/compaction", {"revision": trial.write(3)})
     trial.read(*MEMBERS)
     with trial.phase():

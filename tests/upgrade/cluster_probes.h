@@ -23,18 +23,11 @@ inline kv::ClusterVersion NextClusterVersion() {
   return kv::kNewestClusterVersion + 1;
 }
 
-// Returns the value of a metric without labels, or 0 if the node does not export it.
-inline double MetricOf(const Cluster& cluster, int node, const std::string& name) {
-  const std::string text = testing::HttpGet(cluster.metrics_address(node), "/metrics").body;
-  const size_t offset = text.find("\n" + name + " ");
-  return offset == std::string::npos ? 0 : std::strtod(&text[offset + 1 + name.size()], nullptr);
-}
-
 // Waits until all members export `value` for the metric. Returns false on timeout.
 inline bool AwaitMetric(const Cluster& cluster, const std::string& name, double value) {
   return testing::Await(kUpgradeTimeout, [&] {
     return std::ranges::all_of(cluster.members(),
-                               [&](int node) { return MetricOf(cluster, node, name) == value; });
+                               [&](int node) { return cluster.Metric(node, name) == value; });
   });
 }
 

@@ -42,7 +42,7 @@ class RollingUpgradeTest : public ::testing::Test {
     cluster_.emplace(ClusterOptions{.balancer_flags = {"--socket-reuse-port"},
                                     .security = kTlsAndAuth,
                                     .bin_dir = old_bin_dir_});
-    old_version_ = MetricOf(*cluster_, 1, "synod_cluster_version_max_supported");
+    old_version_ = cluster_->Metric(1, "synod_cluster_version_max_supported");
     ASSERT_TRUE(AwaitMetric(*cluster_, "synod_cluster_version", old_version_));
   }
 
@@ -190,7 +190,7 @@ TEST_F(RollingUpgradeTest, UpgradesRollsBackAndFinalizesUnderLoad) {
   });
   cluster_->SaveBackup();
   EXPECT_TRUE(testing::Await(kUpgradeTimeout, [&] {
-    return MetricOf(*cluster_, 1, "synod_backup_last_success_revision") > 0;
+    return cluster_->Metric(1, "synod_backup_last_success_revision") > 0;
   }));
 }
 

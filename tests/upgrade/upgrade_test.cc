@@ -23,12 +23,12 @@ TEST(ClusterVersionTest, NewAndRestoredClustersUseNewestVersionAndRecordBackups)
                   ::testing::ContainsRegex(absl::StrCat("n3[ |]+1 to ", NextClusterVersion()))));
   EXPECT_EQ(RunSynodctl(cluster, 0, {"cluster-version", "finalize"}).output, version_line);
 
-  EXPECT_EQ(MetricOf(cluster, 1, kBackupTime), 0);
+  EXPECT_EQ(cluster.Metric(1, kBackupTime), 0);
   ASSERT_TRUE(Client(cluster.endpoint()).Put("key", "value", kUpgradeTimeout).ok());
   const auto started = static_cast<double>(absl::ToUnixSeconds(absl::Now()));
   const std::string backup = cluster.SaveBackup();
   ASSERT_TRUE(AwaitMetric(cluster, "synod_backup_last_success_revision", 2));
-  const double backup_time = MetricOf(cluster, 1, kBackupTime);
+  const double backup_time = cluster.Metric(1, kBackupTime);
   EXPECT_GE(backup_time, started);
 
   // A new member receives the version and the record in a snapshot.
@@ -38,7 +38,7 @@ TEST(ClusterVersionTest, NewAndRestoredClustersUseNewestVersionAndRecordBackups)
 
   cluster.RestoreFrom(backup);
   EXPECT_TRUE(AwaitMetric(cluster, "synod_cluster_version", NextClusterVersion()));
-  EXPECT_EQ(MetricOf(cluster, 1, kBackupTime), 0);
+  EXPECT_EQ(cluster.Metric(1, kBackupTime), 0);
 }
 
 // The transaction costs 12 * 128 keys in this release's version, and half as much in the next one.

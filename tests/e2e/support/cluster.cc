@@ -74,6 +74,12 @@ Cluster::Cluster(ClusterOptions options)
     const std::string path = data_dir(node) + "/log/cluster-uuid";
     EXPECT_TRUE(testing::Await(kStartTimeout, [&] { return std::filesystem::exists(path); }))
         << "node " << node << " did not learn the cluster UUID";
+    // A new cluster raises its version at once. That flushes the state, which would disturb a test.
+    const auto has_newest_version = [&] {
+      const double version = Metric(node, "synod_cluster_version");
+      return version > 0 && version == Metric(node, "synod_cluster_version_max_supported");
+    };
+    EXPECT_TRUE(testing::Await(kStartTimeout, has_newest_version)) << "node " << node;
   }
   if (options_.security.auth) EnableAuth();
 }

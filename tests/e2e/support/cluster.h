@@ -150,6 +150,9 @@ class Cluster {
   // revision of a linearizable read through the balancer.
   bool AwaitEqualRevisions(absl::Duration timeout) const;
 
+  // Returns the value of a metric without labels, or 0 if the node does not export it.
+  double Metric(int node, const std::string& name) const;
+
  private:
   struct Node {
     int client_port = 0;

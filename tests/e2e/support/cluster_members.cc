@@ -93,6 +93,12 @@ int Cluster::Leader() const {
   return 0;
 }
 
+double Cluster::Metric(int node, const std::string& name) const {
+  const std::string text = testing::HttpGet(metrics_address(node), "/metrics").body;
+  const size_t offset = text.find("\n" + name + " ");
+  return offset == std::string::npos ? 0 : std::strtod(&text[offset + 1 + name.size()], nullptr);
+}
+
 bool Cluster::AwaitServing(absl::Duration timeout) const {
   Client client(endpoint());
   // Probe with a transaction. The balancer routes transactions like writes, so the probe succeeds
