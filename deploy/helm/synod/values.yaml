@@ -165,7 +165,7 @@ auth:
 backup:
   enabled: false
   schedule: "0 */6 * * *"
-  # Number of backups to keep. The volume must hold one more, each about as large as the data.
+  # Number of backups to keep. The volume must hold one more, each as large as the plain data.
   keep: 8
   # A backup that takes longer fails, so that it cannot block the following ones.
   timeoutSeconds: 1800
