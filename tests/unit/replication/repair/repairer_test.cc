@@ -151,6 +151,7 @@ TEST_F(RepairerTest, ReadRepairsValueInPlace) {
 TEST_F(RepairerTest, ReadRepairsCompressedValueInPlace) {
   kv::Request put = kv::PutRequest{.key = "c", .value = ValueOf("compressed")};
   kv::CompressValues(put);
+  ASSERT_NE(std::get<kv::PutRequest>(put).plain_size, 0);
   Apply(put);
   Damage(std::get<kv::PutRequest>(put).value);
   EXPECT_EQ(state_.View()->Range({.key = "c"}).response.kvs.at(0).value, ValueOf("compressed"));

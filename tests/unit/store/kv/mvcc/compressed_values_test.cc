@@ -65,6 +65,7 @@ TEST(CompressedValuesTest, ResultsAndHashesEqualThoseOfPlainValues) {
                          .sort_target = SortTarget::kValue};
   for (int i = 0; i < 200; ++i) {
     const PutRequest put{.key = random_key(), .value = random_value(), .prev_kv = true};
+    ASSERT_NE(CompressedPut(put.value).plain_size, 0);
     const Request requests[] = {
         put, PutRequest{.key = random_key(), .prev_kv = true, .ignore_value = true},
         DeleteRangeRequest{.key = random_key(), .prev_kv = true},
@@ -89,6 +90,7 @@ TEST(CompressedValuesTest, DefragmentationKeepsValueCompressed) {
   store.machine().SetDefragmenting(true);
   store.SweepAll();
   EXPECT_EQ(ValueLogBytes(store), CompressedPut(value).value.size() + storage::kValueHeaderBytes);
+  EXPECT_LT(ValueLogBytes(store), value.size() / 10);
   ASSERT_TRUE(store.engine().Flush().ok());
   store.Reopen();
   EXPECT_TRUE(store.Get("a").at(0).value == value);
