@@ -94,8 +94,36 @@ std::string DocumentedName(const EtcdFlag& flag) {
 }
 
 std::string DocumentedNote(const EtcdFlag& flag) {
-  if (flag.support == kAlias) return DocumentedName(*FindEtcdFlag(flag.note));
-  return absl::StrReplaceAll(flag.note, {{"<", "&lt;"}});
+  if (flag.support != kAlias) return absl::StrReplaceAll(flag.note, {{"<", "&lt;"}});
+  if (flag.name == absl::StrCat("experimental-", flag.note)) return "The name without the prefix";
+  return DocumentedName(*FindEtcdFlag(flag.note));
+}
+
+// Returns the table rows for one kind of support. Flags with equal descriptions share a row.
+std::string GenerateRows(EtcdFlag::Support support) {
+  auto releases = ReadEtcdReleases();
+  std::vector<std::string> descriptions;  // In the order of their first use.
+  std::map<std::string, std::vector<std::string>> names;
+  for (const EtcdFlag& flag : EtcdFlagTable()) {
+    if (flag.support != support) continue;
+    std::string description = DocumentedNote(flag);
+    if (support == kRejected || support == kNoEffect) {
+      const absl::string_view value = flag.matching_value;
+      const std::string value_cell = value.empty() ? "" : absl::StrCat("`", value, "`");
+      description = absl::StrCat(value_cell, " | ", description);
+    }
+    std::string name = DocumentedName(flag);
+    const std::string versions = absl::StrJoin(releases[std::string(flag.name)], "/");
+    if (versions != "3.5/3.6/3.7") absl::StrAppend(&name, " (", versions, ")");
+    if (!names.contains(description)) descriptions.push_back(description);
+    names[description].push_back(name);
+  }
+  std::string rows;
+  for (const std::string& description : descriptions) {
+    absl::StrAppend(&rows, "| ", absl::StrJoin(names[description], ", "), " | ", description,
+                    " |\n");
+  }
+  return rows;
 }
 
 // Returns the generated part of the document.
@@ -104,27 +132,13 @@ std::string GenerateTables() {
     EtcdFlag::Support support;
     const char* heading;
   } sections[] = {
-      {kImplemented, "Implemented\n\n| Flag or gate | etcd | Remarks |\n|---|---|---|\n"},
-      {kRejected,
-       "Rejected\n\n| Flag or gate | etcd | Accepted value | Reason |\n|---|---|---|---|\n"},
-      {kNoEffect,
-       "No effect\n\n| Flag or gate | etcd | No warning for | Reason |\n|---|---|---|---|\n"},
-      {kAlias, "Earlier names\n\n| Flag | etcd | Treated as |\n|---|---|---|\n"}};
-  auto releases = ReadEtcdReleases();
+      {kImplemented, "Implemented\n\n| Flags and gates | Remarks |\n|---|---|\n"},
+      {kRejected, "Rejected\n\n| Flags and gates | Accepted value | Reason |\n|---|---|---|\n"},
+      {kNoEffect, "No effect\n\n| Flags and gates | No warning for | Reason |\n|---|---|---|\n"},
+      {kAlias, "Earlier names\n\n| Flags | Treated as |\n|---|---|\n"}};
   std::string text;
   for (const auto& [support, heading] : sections) {
-    absl::StrAppend(&text, "\n## ", heading);
-    for (const EtcdFlag& flag : EtcdFlagTable()) {
-      if (flag.support != support) continue;
-      std::vector<std::string> cells = {DocumentedName(flag),
-                                        absl::StrJoin(releases[std::string(flag.name)], ", ")};
-      if (support == kRejected || support == kNoEffect) {
-        const absl::string_view value = flag.matching_value;
-        cells.push_back(value.empty() ? "" : absl::StrCat("`", value, "`"));
-      }
-      cells.push_back(DocumentedNote(flag));
-      absl::StrAppend(&text, "| ", absl::StrJoin(cells, " | "), " |\n");
-    }
+    absl::StrAppend(&text, "\n## ", heading, GenerateRows(support));
   }
   return text;
 }
