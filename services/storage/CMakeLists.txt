@@ -25,7 +25,7 @@ synod_library(storage
 # shared library, each such update requires a call into the dynamic loader.
 synod_library(rocksdb_engine
   SOURCES
-    engine/btree_memtable.cc engine/rocksdb_engine.cc engine/rocksdb_options.cc
+    engine/btree_memtable.cc engine/key_index.cc engine/rocksdb_engine.cc engine/rocksdb_options.cc
     engine/rocksdb_pacing.cc engine/rocksdb_status.cc engine/value_log_manifest.cc
     engine/range_compactor.cc engine/rocksdb_manifest.cc engine/table_parity.cc engine/value_log.cc
     engine/rocksdb_file_system.cc engine/shared_files.cc engine/shortage_waiter.cc

@@ -1,6 +1,5 @@
 #include "services/storage/engine/btree_memtable.h"
 
-#include <endian.h>
 #include <rocksdb/version.h>
 
 #include <algorithm>
@@ -8,15 +7,14 @@
 #include <atomic>
 #include <cstring>
 #include <deque>
-#include <iterator>
 #include <string>
 #include <utility>
 
 #include "absl/base/optimization.h"
 #include "absl/base/thread_annotations.h"
-#include "absl/container/btree_map.h"
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
+#include "services/storage/engine/key_index.h"
 
 namespace synod::storage {
 namespace {
@@ -49,31 +47,14 @@ Entry OlderEntry(Entry entry) {
   return LoadUnaligned<Entry>(entry - sizeof(Entry));
 }
 
-// Bytewise order. For short keys, comparing words costs half as much as calling memcmp().
-struct KeyLess {
-  bool operator()(absl::string_view a, absl::string_view b) const {
-    constexpr size_t kWordBytes = sizeof(uint64_t);
-    const size_t size = std::min(a.size(), b.size());
-    if (size < kWordBytes || size > 4 * kWordBytes) return a < b;
-    for (size_t offset = 0;; offset = std::min(offset + kWordBytes, size - kWordBytes)) {
-      const auto a_word = LoadUnaligned<uint64_t>(a.data() + offset);
-      const auto b_word = LoadUnaligned<uint64_t>(b.data() + offset);
-      if (a_word != b_word) return be64toh(a_word) < be64toh(b_word);
-      if (offset == size - kWordBytes) return a.size() < b.size();
-    }
-  }
-};
-
 struct MemtableIndex {
-  // Maps each key to its newest entry. The key points into its oldest entry.
-  using Tree = absl::btree_map<absl::string_view, Entry, KeyLess>;
-
   explicit MemtableIndex(OverwrittenEntriesCallback callback)
       : on_overwritten_entries(std::move(callback)) {}
 
   const OverwrittenEntriesCallback on_overwritten_entries;
   mutable absl::Mutex mutex;
-  Tree tree ABSL_GUARDED_BY(mutex);
+  // Maps each key to its newest entry. The key points into its oldest entry.
+  KeyIndex tree ABSL_GUARDED_BY(mutex);
 };
 
 // The iterator that this thread is creating sees all writes up to this sequence number. RocksDB
@@ -91,7 +72,7 @@ class BtreeIterator : public rocksdb::MemTableRep::Iterator {
   const char* key() const override { return entry_; }
 
   void SeekToFirst() override {
-    LoadWindow(kMinWindow, [](const Tree& tree) { return tree.begin(); });
+    LoadWindow(kMinWindow, [](const KeyIndex& tree) { return tree.begin(); });
   }
 
   void Seek(const rocksdb::Slice& internal_key, const char* /*memtable_key*/) override {
@@ -99,7 +80,7 @@ class BtreeIterator : public rocksdb::MemTableRep::Iterator {
     if (Valid() && current().key == key && TagOf(entry_) > TagAfter(key)) {
       return SkipNewerThan(TagAfter(key));  // RocksDB seeks to skip the old entries of a key.
     }
-    LoadWindow(kMinWindow, [key](const Tree& tree) { return tree.lower_bound(key); });
+    LoadWindow(kMinWindow, [key](const KeyIndex& tree) { return tree.LowerBound(key); });
     if (Valid() && current().key == key) SkipNewerThan(TagAfter(key));
   }
 
@@ -115,7 +96,7 @@ class BtreeIterator : public rocksdb::MemTableRep::Iterator {
   // Moving backward takes time proportional to the number of entries of a key. The engine does so
   // only at startup.
   void SeekToLast() override {
-    LoadWindow(1, [](const Tree& tree) { return Before(tree, tree.end()); });
+    LoadWindow(1, [](const KeyIndex& tree) { return Before(tree, tree.end()); });
     AdvanceUntilBefore(nullptr);
   }
 
@@ -133,12 +114,11 @@ class BtreeIterator : public rocksdb::MemTableRep::Iterator {
     if (entry_ != current().newest)
       return AdvanceUntilBefore(std::exchange(entry_, current().newest));
     const absl::string_view key = current().key;
-    LoadWindow(1, [key](const Tree& tree) { return Before(tree, tree.lower_bound(key)); });
+    LoadWindow(1, [key](const KeyIndex& tree) { return Before(tree, tree.LowerBound(key)); });
     AdvanceUntilBefore(nullptr);
   }
 
  private:
-  using Tree = MemtableIndex::Tree;
   struct Element {
     absl::string_view key;
     Entry newest;
@@ -147,8 +127,8 @@ class BtreeIterator : public rocksdb::MemTableRep::Iterator {
   static constexpr size_t kMaxWindow = 32;
   static constexpr uint64_t kEntriesPerCallback = 4096;
 
-  static Tree::const_iterator Before(const Tree& tree, Tree::const_iterator it) {
-    return it == tree.begin() ? tree.end() : std::prev(it);
+  static KeyIndex::Iterator Before(const KeyIndex& tree, KeyIndex::Iterator it) {
+    return it == tree.begin() ? tree.end() : --it;
   }
 
   const Element& current() const { return window_[position_]; }
@@ -158,11 +138,11 @@ class BtreeIterator : public rocksdb::MemTableRep::Iterator {
     absl::ReaderMutexLock lock(&index_.mutex);
     position_ = window_size_ = 0;
     for (auto it = find(index_.tree); it != index_.tree.end() && window_size_ < max_size; ++it) {
-      window_[window_size_++] = {it->first, it->second};
+      window_[window_size_++] = {it->key, it->value};
       // The entries are scattered in memory. The key is part of the oldest one.
-      __builtin_prefetch(it->first.data());
-      __builtin_prefetch(it->second - sizeof(Entry));
-      __builtin_prefetch(it->second + ABSL_CACHELINE_SIZE);
+      __builtin_prefetch(it->key.data());
+      __builtin_prefetch(it->value - sizeof(Entry));
+      __builtin_prefetch(it->value + ABSL_CACHELINE_SIZE);
     }
     entry_ = window_size_ == 0 ? nullptr : current().newest;
   }
@@ -173,7 +153,7 @@ class BtreeIterator : public rocksdb::MemTableRep::Iterator {
       return;
     }
     const absl::string_view key = current().key;
-    LoadWindow(kMaxWindow, [key](const Tree& tree) { return tree.upper_bound(key); });
+    LoadWindow(kMaxWindow, [key](const KeyIndex& tree) { return tree.UpperBound(key); });
   }
 
   void SkipNewerThan(uint64_t tag) {
@@ -243,11 +223,10 @@ class BtreeMemtable final : public rocksdb::MemTableRep {
     char* const entry = static_cast<char*>(handle);
     const absl::string_view key = KeyOf(rocksdb::GetLengthPrefixedSlice(entry));
     absl::MutexLock lock(&index_.mutex);
-    // The hint saves the search for history records, which are written in key order.
-    Entry& newest = index_.tree.try_emplace(index_.tree.end(), key, nullptr)->second;
+    Entry& newest = index_.tree.FindOrInsert(key);
     std::memcpy(entry - sizeof(Entry), static_cast<const void*>(&newest), sizeof(Entry));
     newest = entry;
-    key_count_.store(index_.tree.size(), std::memory_order_relaxed);
+    index_bytes_.store(index_.tree.allocated_bytes(), std::memory_order_relaxed);
   }
 
   bool Contains(const char* entry) const override {
@@ -257,10 +236,7 @@ class BtreeMemtable final : public rocksdb::MemTableRep {
     return it.Valid() && rocksdb::GetLengthPrefixedSlice(it.key()) == internal_key;
   }
 
-  size_t ApproximateMemoryUsage() override {
-    constexpr size_t kTreeBytesPerKey = 32;
-    return key_count_.load(std::memory_order_relaxed) * kTreeBytesPerKey;
-  }
+  size_t ApproximateMemoryUsage() override { return index_bytes_.load(std::memory_order_relaxed); }
 
   Iterator* GetIterator(rocksdb::Arena* arena) override {
     return arena == nullptr ? new BtreeIterator(index_) : iterators_.New(index_);
@@ -283,7 +259,7 @@ class BtreeMemtable final : public rocksdb::MemTableRep {
 
  private:
   MemtableIndex index_;
-  std::atomic<size_t> key_count_ = 0;
+  std::atomic<size_t> index_bytes_ = 0;
   IteratorPool iterators_;
 };
 

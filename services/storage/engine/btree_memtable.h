@@ -1,4 +1,4 @@
-// Lets RocksDB index its memtables with Abseil's B-tree instead of a skip list.
+// Lets RocksDB index its memtables with a B-tree (key_index.h) instead of a skip list.
 //
 // Debian builds RocksDB with assertions, so the skip list verifies all of its levels after every
 // insert. That took a quarter of a member's CPU time when applying small puts. The B-tree also has

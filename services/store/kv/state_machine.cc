@@ -3,6 +3,7 @@
 #include <xxhash.h>
 
 #include <algorithm>
+#include <array>
 #include <atomic>
 #include <deque>
 #include <map>
@@ -33,6 +34,7 @@ namespace {
 using storage::Column;
 
 constexpr size_t kMaxBatchBytes = 8 << 20;
+constexpr size_t kPrefetchedCommands = 16;
 constexpr size_t kMaxRetainedViews = 16;
 // A defragmentation waits for the retained views, and etcdctl's default timeout is 5 s.
 constexpr absl::Duration kMaxDefragmentationGrace = absl::Seconds(1);
@@ -289,8 +291,10 @@ class MvccStateMachine final : public StateMachine {
   absl::Status RunSlot(const SlotCommands& slot, CommandRunner& runner, ResponseFilter should_keep,
                        std::vector<Result>& results) const {
     MonotonicTime start = Now();
-    for (const absl::string_view command : slot.commands) {
-      absl::StatusOr<Result> result = runner.Run(command);
+    for (size_t i = 0; i < slot.commands.size(); ++i) {
+      if (i % kPrefetchedCommands == 0)
+        PrefetchKeys(absl::MakeConstSpan(slot.commands).subspan(i, kPrefetchedCommands));
+      absl::StatusOr<Result> result = runner.Run(slot.commands[i]);
       if (!result.ok()) return result.status();
       result->apply_time = Now() - start;
       start += result->apply_time;
@@ -302,6 +306,13 @@ class MvccStateMachine final : public StateMachine {
       results.push_back(*std::move(result));
     }
     return runner.Finish();
+  }
+
+  void PrefetchKeys(absl::Span<const absl::string_view> commands) const {
+    if (commands.size() == 1) return;  // There is nothing to overlap with.
+    std::array<absl::string_view, kPrefetchedCommands> keys;
+    std::ranges::transform(commands, keys.begin(), PeekKey);
+    cache_->Prefetch({keys.data(), commands.size()});
   }
 
   // Commits `writes` and `state` to the engine. A view that is opened during the commit may see

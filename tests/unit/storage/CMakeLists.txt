@@ -1,7 +1,7 @@
 synod_test(storage_engine_test
   SOURCES engine/engine_test.cc engine/rocksdb_engine_test.cc engine/value_log_test.cc
           engine/btree_memtable_test.cc engine/rocksdb_pacing_test.cc support/engine_under_test.cc
-          engine/correction_test.cc engine/failed_calls_test.cc
+          engine/correction_test.cc engine/failed_calls_test.cc engine/key_index_test.cc
   DEPS synod::fault_env synod::memory_engine synod::rocksdb_engine synod::test_support
        RocksDB::rocksdb LOAD light)
 

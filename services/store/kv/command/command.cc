@@ -183,6 +183,16 @@ class Decoder final : public FieldReader<RequestKinds> {
   uint8_t PeekByte() const { return ByteReader(reader_.remaining()).ReadFixed<uint8_t>(); }
 };
 
+// Skips the header of a command, and returns the byte that identifies its request.
+uint8_t ReadUpToRequest(ByteReader& reader) {
+  reader.ReadFixed<uint8_t>();  // The format version.
+  while (true) {
+    const auto tag = reader.ReadFixed<uint8_t>();  // Zero at the end of the input.
+    if ((tag & kHeaderTagBit) == 0) return tag;
+    reader.ReadBytes();
+  }
+}
+
 }  // namespace
 
 uint32_t CommandLimits::AllowanceFor(const Request& request, uint32_t scheduled) const {
@@ -219,13 +229,18 @@ bool IsDecodable(absl::string_view bytes) {
 }
 
 bool MayDiscardHistory(absl::string_view bytes) {
-  for (ByteReader reader(absl::ClippedSubstr(bytes, sizeof kCommandFormatVersion)); reader.ok();
-       reader.ReadBytes()) {
-    const auto tag = reader.ReadFixed<uint8_t>();
-    if ((tag & kHeaderTagBit) == 0)
-      return tag == RequestKinds::Of<CompactRequest>() || tag == RequestKinds::Of<ShardRequest>();
-  }
-  return false;
+  ByteReader reader(bytes);
+  const uint8_t kind = ReadUpToRequest(reader);
+  return kind == RequestKinds::Of<CompactRequest>() || kind == RequestKinds::Of<ShardRequest>();
+}
+
+absl::string_view PeekKey(absl::string_view bytes) {
+  ByteReader reader(bytes);
+  const uint8_t kind = ReadUpToRequest(reader);
+  if (kind == RequestKinds::Of<PutRequest>()) return reader.ReadBytes();
+  if (kind != RequestKinds::Of<TxnRequest>() || reader.ReadFixed<uint32_t>() == 0) return {};
+  reader.ReadFixed<uint16_t>();  // Compare::result and Compare::target.
+  return reader.ReadBytes();
 }
 
 }  // namespace synod::kv

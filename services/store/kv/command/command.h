@@ -128,6 +128,10 @@ bool IsDecodable(absl::string_view bytes);
 // That applies to a CompactRequest, and to a ShardRequest, which may compact or purge.
 bool MayDiscardHistory(absl::string_view bytes);
 
+// Returns the key of a put, or of a transaction's first comparison, without decoding the command.
+// Returns an empty string for other commands. The result is only a hint, and points into `bytes`.
+absl::string_view PeekKey(absl::string_view bytes);
+
 // Part of the encoding, so raising it requires a new cluster version. Protobuf and JSON parsers
 // stop at 100 levels, and a transaction takes three levels in JSON.
 inline constexpr int kMaxTxnDepth = 32;

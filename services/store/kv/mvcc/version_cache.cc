@@ -53,6 +53,19 @@ class alignas(ABSL_CACHELINE_SIZE) VersionCache::Shard {
     return true;
   }
 
+  void PrefetchIndexSet(uint64_t hash) {
+    absl::MutexLock lock(&mutex_);
+    if (!index_.empty()) __builtin_prefetch(&IndexSetFor(hash));
+  }
+
+  void PrefetchEntry(uint64_t hash) {
+    absl::MutexLock lock(&mutex_);
+    if (index_.empty()) return;
+    const char* const entry = EntryOf(SlotFor(hash));
+    __builtin_prefetch(entry);
+    __builtin_prefetch(entry + kEntryAlignment);
+  }
+
   void Insert(uint64_t hash, absl::string_view key, uint64_t batch_number,
               absl::string_view bytes) {
     const Header header{batch_number, static_cast<uint32_t>(key.size()),
@@ -108,9 +121,13 @@ class alignas(ABSL_CACHELINE_SIZE) VersionCache::Shard {
 
   static uint8_t TagOf(uint64_t hash) { return std::max<uint8_t>(1, static_cast<uint8_t>(hash)); }
 
+  IndexSet& IndexSetFor(uint64_t hash) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+    return index_[(hash & 0xffffffff) * index_.size() >> 32];
+  }
+
   // Returns the slot with the tag of `hash`, or else the slot that should be replaced.
   Slot& SlotFor(uint64_t hash) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
-    auto& slots = index_[(hash & 0xffffffff) * index_.size() >> 32].slots;
+    auto& slots = IndexSetFor(hash).slots;
     Slot* oldest = &slots.front();
     for (Slot& slot : slots) {
       if (slot.tag == TagOf(hash)) return slot;
@@ -152,6 +169,15 @@ VersionCache::Shard& VersionCache::ShardOf(uint64_t hash) const {
 bool VersionCache::Find(absl::string_view key, uint64_t batch_number, std::string* bytes) const {
   const uint64_t hash = HashOf(key);
   return ShardOf(hash).Find(hash, key, batch_number, bytes);
+}
+
+void VersionCache::Prefetch(absl::Span<const absl::string_view> keys) const {
+  for (const auto step : {&Shard::PrefetchIndexSet, &Shard::PrefetchEntry}) {
+    for (const absl::string_view key : keys) {
+      const uint64_t hash = HashOf(key);
+      (ShardOf(hash).*step)(hash);
+    }
+  }
 }
 
 void VersionCache::Insert(absl::string_view key, uint64_t batch_number, absl::string_view bytes) {

@@ -17,6 +17,7 @@
 #include <vector>
 
 #include "absl/strings/string_view.h"
+#include "absl/types/span.h"
 
 namespace synod::kv {
 
@@ -28,6 +29,10 @@ class VersionCache {
   // Looks up the record of `key` as of the given batch (State::batch_number). Returns false if the
   // key is not cached or if its entry was written by a later batch.
   bool Find(absl::string_view key, uint64_t batch_number, std::string* bytes) const;
+
+  // Loads the entries of `keys` into the processor's cache. The memory accesses for all keys
+  // overlap, whereas each Find() would wait for two in a row.
+  void Prefetch(absl::Span<const absl::string_view> keys) const;
 
   // Call Insert() when a batch writes `key`, and Erase() when `key` is erased from the engine. When
   // the cache is full, the oldest entries are evicted.
