@@ -7,6 +7,7 @@
 #include <xxhash.h>
 
 #include <cstdint>
+#include <memory>
 
 #include "absl/strings/string_view.h"
 
@@ -26,6 +27,11 @@ namespace synod {
   __builtin_ia32_vzeroupper();
   return hash;
 }
+
+[[gnu::target("avx")]] inline void UpdateXxh3WithAvx(XXH3_state_t* state, absl::string_view bytes) {
+  XXH3_64bits_update_dispatch(state, bytes.data(), bytes.size());
+  __builtin_ia32_vzeroupper();
+}
 #endif
 
 // Returns the same value as XXH3_64bits_withSeed(), which uses only SSE2 on x86-64, but uses the
@@ -36,6 +42,24 @@ inline uint64_t Xxh3(absl::string_view bytes, uint64_t seed = 0) {
 #endif
   return XXH3_64bits_withSeed(bytes.data(), bytes.size(), seed);
 }
+
+// Computes the Xxh3() of bytes that come in several pieces. Not thread-safe.
+class Xxh3Stream {
+ public:
+  Xxh3Stream() { XXH3_64bits_reset(state_.get()); }
+
+  void Add(absl::string_view bytes) {
+#ifdef SYNOD_HAS_XXH3_DISPATCH
+    if (__builtin_cpu_supports("avx")) return UpdateXxh3WithAvx(state_.get(), bytes);
+#endif
+    XXH3_64bits_update(state_.get(), bytes.data(), bytes.size());
+  }
+  uint64_t Digest() const { return XXH3_64bits_digest(state_.get()); }
+
+ private:
+  const std::unique_ptr<XXH3_state_t, XXH_errorcode (*)(XXH3_state_t*)> state_{XXH3_createState(),
+                                                                               XXH3_freeState};
+};
 
 }  // namespace synod
 

@@ -32,6 +32,12 @@ bool GrpcClientCall::Start(ClientConnection* connection, absl::string_view autho
 }
 
 void GrpcClientCall::Send(std::string message) {
+  ByteQueue queue;
+  queue.Append(std::move(message));
+  Send(std::move(queue));
+}
+
+void GrpcClientCall::Send(ByteQueue message) {
   if (status_) return;
   body.Append(std::move(message));
   connection_->session().Resume(this);

@@ -21,7 +21,9 @@ namespace synod {
 
 class GrpcClientCall : private Http2Stream {
  public:
-  explicit GrpcClientCall(size_t max_message_bytes) : reader_(max_message_bytes) {}
+  explicit GrpcClientCall(size_t max_message_bytes) : reader_(max_message_bytes) {
+    reader_.TrustSender();
+  }
 
   // Starts a call to `path` ("/package.Service/Method") on the server named by `authority`. Returns
   // false if the connection is not accepting new calls. Otherwise, OnDone() eventually runs. Each
@@ -31,6 +33,7 @@ class GrpcClientCall : private Http2Stream {
 
   // Sends a message framed by GrpcFrame(). Does nothing once the call is done.
   void Send(std::string message);
+  void Send(ByteQueue message);
 
   // Half-closes the call. No more messages may be sent.
   void CloseSend();

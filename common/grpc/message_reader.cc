@@ -25,19 +25,6 @@ size_t ParseMessageLength(absl::string_view prefix) {
 // The wording is that of gRPC for Go, which etcd uses.
 constexpr absl::string_view kTooLargePrefix = "grpc: received message larger than max (";
 
-// Appends `bytes` to a partially received frame of `frame_bytes` bytes. The capacity grows in steps
-// that end exactly at `frame_bytes`, so no capacity is wasted on a complete frame. Reserving the
-// whole frame at once would let a client claim memory by sending only a length.
-void AppendToFrame(absl::string_view bytes, size_t frame_bytes, std::string& frame) {
-  constexpr size_t kGrowthFactor = 2;
-  if (const size_t needed = frame.size() + bytes.size(); needed > frame.capacity()) {
-    size_t capacity = frame_bytes;
-    while (capacity / kGrowthFactor >= needed) capacity /= kGrowthFactor;
-    frame.reserve(capacity);
-  }
-  frame.append(bytes.data(), bytes.size());
-}
-
 // Decompresses gzip or zlib data. The format is detected from the header.
 absl::Status Decompress(absl::string_view compressed, size_t max_bytes, std::string& out) {
   z_stream stream{};
@@ -107,6 +94,21 @@ size_t GrpcMessageReader::announced_bytes() const {
   return partial_message_.size() < kGrpcPrefixBytes ? 0 : ParseMessageLength(partial_message_);
 }
 
+// Appends `bytes` to a partially received frame of `frame_bytes` bytes. The capacity grows in steps
+// that end exactly at `frame_bytes`, so no capacity is wasted on a complete frame.
+void GrpcMessageReader::AppendToFrame(absl::string_view bytes, size_t frame_bytes) {
+  constexpr size_t kGrowthFactor = 2;
+  constexpr size_t kMaxTrustedBytes = 4 << 20;  // Even a trusted length may have been damaged.
+  const size_t needed = partial_message_.size() + bytes.size();
+  if (needed > partial_message_.capacity()) {
+    const size_t min_capacity = trusts_sender_ ? std::max(needed, kMaxTrustedBytes) : needed;
+    size_t capacity = frame_bytes;
+    while (capacity / kGrowthFactor >= min_capacity) capacity /= kGrowthFactor;
+    partial_message_.reserve(capacity);
+  }
+  partial_message_.append(bytes.data(), bytes.size());
+}
+
 absl::Status GrpcMessageReader::Read(absl::string_view bytes,
                                      absl::FunctionRef<void(absl::string_view)> on_message) {
   while (!bytes.empty()) {
@@ -122,13 +124,13 @@ absl::Status GrpcMessageReader::Read(absl::string_view bytes,
     if (size > max_message_bytes_) return MessageTooLargeError(size, max_message_bytes_);
     const size_t missing_bytes = kGrpcPrefixBytes + size - partial_message_.size();
     if (bytes.size() < missing_bytes) {
-      AppendToFrame(bytes, kGrpcPrefixBytes + size, partial_message_);
+      AppendToFrame(bytes, kGrpcPrefixBytes + size);
       break;
     }
     // Usually the whole message is in `bytes`, so it does not have to be copied.
     absl::string_view frame = bytes.substr(0, missing_bytes);
     if (!partial_message_.empty()) {
-      AppendToFrame(frame, kGrpcPrefixBytes + size, partial_message_);
+      AppendToFrame(frame, kGrpcPrefixBytes + size);
       frame = partial_message_;
     }
     bytes.remove_prefix(missing_bytes);

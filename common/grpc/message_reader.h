@@ -51,6 +51,10 @@ class GrpcMessageReader {
   // Takes effect with the next message. May be called from `on_message`.
   void set_max_message_bytes(size_t bytes) { max_message_bytes_ = bytes; }
 
+  // Allocates the memory for a message as soon as its length is known, which saves copies. By
+  // default, a sender can claim only about twice as much memory as it has sent.
+  void TrustSender() { trusts_sender_ = true; }
+
   // Returns the memory used by a partially received message.
   size_t buffered_bytes() const {
     return partial_message_.empty() ? 0 : partial_message_.capacity();
@@ -63,6 +67,7 @@ class GrpcMessageReader {
   size_t announced_bytes() const;
 
  private:
+  void AppendToFrame(absl::string_view bytes, size_t frame_bytes);
   absl::Status Deliver(absl::string_view frame,
                        absl::FunctionRef<void(absl::string_view)> on_message);
 
@@ -70,6 +75,7 @@ class GrpcMessageReader {
   size_t max_compression_ratio_;
   absl::string_view current_frame_;
   bool compression_enabled_ = false;  // The encoding is gzip or deflate.
+  bool trusts_sender_ = false;
   std::string partial_message_;
   // Total size of all compressed messages so far, before and after decompression. Used to limit the
   // stream's compression ratio.

@@ -159,16 +159,21 @@ void GrpcCall::SendHeaders(const HeaderList& metadata) {
   session_->SubmitResponse(headers, this);
 }
 
-void GrpcCall::EnqueueOutput(std::string messages, std::optional<HeaderList> trailers) {
+void GrpcCall::Send(std::string messages) {
+  EnqueueOutput(std::move(messages), std::nullopt);
+}
+
+void GrpcCall::Send(ByteQueue messages) {
+  EnqueueOutput(std::move(messages), std::nullopt);
+}
+
+template <class Bytes>
+void GrpcCall::EnqueueOutput(Bytes&& messages, std::optional<HeaderList> trailers) {
   EventLoop& loop = connection_->loop();
   const bool on_loop_thread = loop.IsInLoopThread();
   {
     absl::MutexLock lock(&mutex_);
-    if (outbox_.messages.empty()) {
-      outbox_.messages = std::move(messages);
-    } else {
-      outbox_.messages.append(messages);
-    }
+    outbox_.messages.Append(std::forward<Bytes>(messages));
     if (trailers.has_value()) outbox_.trailers = std::move(trailers);
     if (std::exchange(outbox_.flush_scheduled, true)) return;
   }
@@ -180,7 +185,9 @@ void GrpcCall::FlushOutbox() {
   Outbox pending_output;
   {
     absl::MutexLock lock(&mutex_);
-    std::swap(pending_output, outbox_);
+    pending_output.messages = std::move(outbox_.messages);
+    pending_output.trailers.swap(outbox_.trailers);
+    outbox_.flush_scheduled = false;
   }
   const bool is_final = pending_output.trailers.has_value();
   finished_ = is_final;
@@ -190,7 +197,7 @@ void GrpcCall::FlushOutbox() {
   if (is_final && stream_closed_) connection_->loop().Post([this] { connection_->End(this); });
 }
 
-void GrpcCall::Respond(std::string messages, std::optional<HeaderList> trailers) {
+void GrpcCall::Respond(ByteQueue&& messages, std::optional<HeaderList> trailers) {
   trailers_sent_ = trailers.has_value();
   upload_.reset();
   if (trailers_sent_ && mid_message_.load()) return AbandonResponse();
@@ -234,7 +241,7 @@ void GrpcCall::AbortWithStatus(const absl::Status& status, HeaderList trailers) 
   if (!trailers_sent_ && !stream_closed_) {
     AddStatus(WithInferredOutcome(status), trailers);
     RecordStatus(status.code());
-    Respond(std::string(), std::move(trailers));
+    Respond(ByteQueue(), std::move(trailers));
   }
   Cancel();
 }

@@ -90,8 +90,9 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   // Counts this call in `stats`, which must outlive it. Must be called right after construction.
   void RecordStatsIn(GrpcMethodStats* stats);
 
-  // Sends a message framed by GrpcFrame().
-  void Send(std::string message) { EnqueueOutput(std::move(message), std::nullopt); }
+  // Sends messages framed by GrpcFrame().
+  void Send(std::string messages);
+  void Send(ByteQueue messages);
   // Ends the call after all previously sent messages and the optional final `message`. `trailers`
   // holds method-specific metadata. The payloads of `status` are sent as error details. Each
   // payload must be a serialized message keyed by its type URL. For an error, the trailers also
@@ -162,6 +163,8 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
 
   // Overrides the server's maximum request message size for the rest of this call.
   void SetMaxMessageBytes(size_t bytes) { reader_.set_max_message_bytes(bytes); }
+  // See GrpcMessageReader::TrustSender().
+  void TrustClient() { reader_.TrustSender(); }
 
   // Sends the response headers immediately, including `metadata`. Precondition: nothing has been
   // sent yet.
@@ -216,7 +219,7 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
  private:
   // Output from other threads that the loop has not processed yet.
   struct Outbox {
-    std::string messages;  // Concatenated, length-prefixed messages.
+    ByteQueue messages;  // Concatenated, length-prefixed messages.
     std::optional<HeaderList> trailers;
     bool flush_scheduled = false;
   };
@@ -242,9 +245,10 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   void AbandonResponse();
   const absl::Status& OutOfMemoryError() const;  // Also records the limit.
 
-  void EnqueueOutput(std::string messages, std::optional<HeaderList> trailers);
+  template <class Bytes>
+  void EnqueueOutput(Bytes&& messages, std::optional<HeaderList> trailers);
   void FlushOutbox();
-  void Respond(std::string messages, std::optional<HeaderList> trailers);
+  void Respond(ByteQueue&& messages, std::optional<HeaderList> trailers);
   void ReadMessages(absl::string_view bytes);
   void AwaitDecodingTurn(size_t bytes);
   void Cancel();

@@ -200,7 +200,7 @@ void Http1Session::BufferResponse() {
   while (output_.size() < kMaxHttp1OutputBytes && stream.body.unsent_size() > 0) {
     const size_t n = std::min(stream.body.unsent_size(), kChunkBytes);
     if (request.chunked) output_.Append(absl::StrCat(absl::Hex(n), "\r\n"));
-    stream.body.Send(n, output_);
+    stream.body.Send(n, output_, /*may_share=*/false);
     if (request.chunked) output_.Append(kEndOfChunk);
     stream.OnSent(n);
   }
@@ -212,7 +212,7 @@ void Http1Session::BufferResponse() {
 
 bool Http1Session::WriteSome() {
   while (!output_.empty() && !write_blocked_) {
-    const IoResult result = transport_->Write(output_.bytes());
+    const IoResult result = transport_->Write(output_);
     if (result.kind == IoResult::kClosed) {
       CloseConnection(result.error, /*by_peer=*/true);
       return false;

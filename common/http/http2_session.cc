@@ -151,12 +151,17 @@ struct Http2Session::Callbacks {
     if (self->output_.size() >= kOutputLimit) return NGHTTP2_ERR_WOULDBLOCK;
     Http2Stream* stream = self->Find(frame->hd.stream_id);
     if (stream == nullptr) return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
-    // Growing frame by frame would copy a large body a second time. Small frames indicate a small
-    // flow-control window, so they reserve little.
-    self->output_.Reserve(
-        std::min({stream->body.unsent_size(), kOutputLimit - self->output_.size(), 8 * length}));
+    // The memory of a stream is charged to its client only until it is sent, so `output_` shares it
+    // only if it is about to be written. TLS needs contiguous bytes.
+    const bool may_share = !self->write_blocked_ && !self->transport_->uses_tls();
+    if (!may_share || stream->body.is_retaining()) {
+      // Growing frame by frame would copy a large body a second time. Small frames indicate a small
+      // flow-control window, so they reserve little.
+      self->output_.Reserve(
+          std::min({stream->body.unsent_size(), kOutputLimit - self->output_.size(), 8 * length}));
+    }
     self->output_.Append(absl::string_view(reinterpret_cast<const char*>(frame_header), 9));
-    stream->body.Send(length, self->output_);
+    stream->body.Send(length, self->output_, may_share);
     self->bytes_serialized_ += 9 + length;  // An HTTP/2 frame header is 9 bytes long.
     self->uncounted_frame_ = {frame->hd.stream_id, static_cast<int32_t>(length)};
     stream->OnSent(length);
@@ -604,7 +609,7 @@ bool Http2Session::StartNextTurn() {
 // Returns false if the session was closed.
 bool Http2Session::WriteSome() {
   while (!output_.empty()) {
-    const IoResult result = transport_->Write(output_.bytes());
+    const IoResult result = transport_->Write(output_);
     if (result.kind == IoResult::kClosed) {
       // Read the remaining input first. It may contain a GOAWAY that determines how the streams
       // end.
@@ -613,6 +618,7 @@ bool Http2Session::WriteSome() {
       return false;
     }
     if (result.kind == IoResult::kWouldBlock) {
+      output_.Unshare();  // See Callbacks::SendData().
       SetWriteBlocked(true);
       return true;
     }

@@ -26,6 +26,7 @@ class OutgoingBody {
  public:
   void Append(absl::string_view bytes) { bytes_.Append(bytes); }
   void Append(std::string&& bytes) { bytes_.Append(std::move(bytes)); }
+  void Append(ByteQueue&& bytes) { bytes_.Append(std::move(bytes)); }
   void Reserve(size_t n) { bytes_.Reserve(n); }
   // Marks the end of the body. `trailers` may be empty.
   void End(HeaderList trailers) {
@@ -43,16 +44,21 @@ class OutgoingBody {
   const HeaderList& trailers() const { return trailers_; }
 
   // Returns the unsent bytes. The view is valid until the body is modified.
-  absl::string_view unsent_bytes() const { return bytes_.bytes().substr(sent_bytes_); }
+  absl::string_view unsent_bytes() const { return bytes_.Flatten().substr(sent_bytes_); }
   // Marks the next `n` bytes as sent. Precondition: n <= unsent_size().
   void MarkSent(size_t n) {
     sent_bytes_ += n;
     if (!retaining_) DropSent();
   }
-  // Appends the next `n` bytes to `out` and marks them as sent. Precondition: n <= unsent_size().
-  void Send(size_t n, ByteQueue& out) {
-    out.Append(unsent_bytes().substr(0, n));
-    MarkSent(n);
+  // Appends the next `n` bytes to `out` and marks them as sent. If `may_share` is true, `out` may
+  // keep a much larger buffer alive. Precondition: n <= unsent_size().
+  void Send(size_t n, ByteQueue& out, bool may_share) {
+    if (retaining_) {
+      out.Append(unsent_bytes().substr(0, n));
+      return MarkSent(n);
+    }
+    can_rewind_ = can_rewind_ && n == 0;
+    may_share ? bytes_.MoveTo(n, out) : bytes_.CopyTo(n, out);
   }
 
   bool is_retaining() const { return retaining_; }
@@ -79,8 +85,8 @@ class OutgoingBody {
     sent_bytes_ = 0;
   }
 
-  ByteQueue bytes_;
-  size_t sent_bytes_ = 0;  // Always 0 unless retaining_ is set.
+  mutable ByteQueue bytes_;  // unsent_bytes() joins its pieces.
+  size_t sent_bytes_ = 0;    // Always 0 unless retaining_ is set.
   bool retaining_ = false;
   bool can_rewind_ = true;
   bool ended_ = false;

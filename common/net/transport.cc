@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <cerrno>
 #include <climits>
 #include <cstring>
@@ -28,6 +29,8 @@ constexpr char kPeerRevoked[] = "TLS: the peer's certificate has been revoked";
 // Limits on the input that is discarded before a close. A peer could otherwise keep sending.
 constexpr int kMaxDiscardingReads = 16;
 constexpr size_t kDiscardedBytesPerRead = 1 << 20;
+
+constexpr size_t kMaxPiecesPerWrite = 128;
 
 // Converts the return value of recv() or send() to an IoResult.
 IoResult ToIoResult(ssize_t n) {
@@ -132,6 +135,20 @@ IoResult Transport::Write(absl::string_view bytes) {
   if (IsPeerRevoked(tls_.get())) return {.kind = IoResult::kClosed, .error = kPeerRevoked};
   const size_t size = std::min<size_t>(bytes.size(), INT_MAX);
   return ToTlsIoResult(SSL_write(tls_.get(), bytes.data(), static_cast<int>(size)));
+}
+
+IoResult Transport::Write(ByteQueue& queue) {
+  if (tls_ != nullptr || !queue.has_slices()) return Write(queue.Flatten());
+  std::array<iovec, kMaxPiecesPerWrite> pieces;
+  size_t count = 0;
+  queue.VisitPieces([&](absl::string_view piece) {
+    pieces[count++] = {const_cast<char*>(piece.data()), piece.size()};
+    return count < pieces.size();
+  });
+  msghdr message{};
+  message.msg_iov = pieces.data();
+  message.msg_iovlen = count;
+  return ToIoResult(sendmsg(fd_, &message, MSG_NOSIGNAL));
 }
 
 IoResult Transport::ToTlsIoResult(int result) {

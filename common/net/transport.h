@@ -12,6 +12,7 @@
 
 #include "absl/strings/string_view.h"
 #include "absl/types/span.h"
+#include "common/net/byte_queue.h"
 #include "common/tls/tls_session.h"
 
 namespace synod {
@@ -46,6 +47,8 @@ class Transport {
 
   IoResult Read(absl::Span<char> buffer);
   IoResult Write(absl::string_view bytes);
+  // Writes a prefix of `queue`, which the caller must then consume.
+  IoResult Write(ByteQueue& queue);
   // Half-closes the connection. The peer sees EOF after the data written so far. Reading remains
   // possible.
   void ShutdownWrite();

@@ -20,6 +20,7 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "common/base/ids.h"
+#include "common/base/shared_bytes.h"
 
 namespace synod::paxos {
 
@@ -95,6 +96,7 @@ class Value {
 
   // Returns the full encoding, including the kind byte. Never empty.
   absl::string_view bytes() const { return *bytes_; }
+  SharedBytes shared_bytes() const { return SharedBytes(bytes_); }
 
   // Returns the commands in order. The result is empty if kind() is not kCommands. The views remain
   // valid as long as any copy of this value exists.

@@ -60,18 +60,21 @@ void LogIfWatcherSpansShards(WatchStream& stream, const watch::WatcherPlacement&
 }
 
 void AppendEventResponse(const pb::WatchResponse& envelope, const watch::Watcher& watcher,
-                         absl::Span<const watch::Event* const> events, std::string& frames) {
-  const std::string encoded_prefix = envelope.SerializeAsString();
-  size_t size = encoded_prefix.size();
-  for (const watch::Event* event : events) size += watcher.BytesOf(*event).size();
-  frames.reserve(frames.size() + size + 8);
-  AddGrpcPrefix(size, frames);
-  frames.append(encoded_prefix);
-  // Concatenated protobuf encodings are parsed as a single merged message.
+                         absl::Span<const watch::Event* const> events, ByteQueue& frames) {
+  size_t size = envelope.ByteSizeLong();
+  size_t copied_bytes = kGrpcPrefixBytes + size;
   for (const watch::Event* event : events) {
-    const absl::string_view bytes = watcher.BytesOf(*event);
-    frames.append(bytes.data(), bytes.size());
+    const size_t event_bytes = watcher.BytesOf(*event).size();
+    size += event_bytes;
+    if (event_bytes < ByteQueue::kMinSliceBytes) copied_bytes += event_bytes;
   }
+  std::string start;
+  start.reserve(copied_bytes);
+  AddGrpcPrefix(size, start);
+  envelope.AppendToString(&start);
+  frames.Append(std::move(start));
+  // Concatenated protobuf encodings are parsed as a single merged message.
+  for (const watch::Event* event : events) frames.Append(watcher.SharedBytesOf(*event));
 }
 
 }  // namespace
@@ -201,7 +204,7 @@ void WatchStream::SendNext() {
   sending_ = true;
   buffered_frames_.large_event_bytes = 0;
   buffered_frames_.control_bytes = 0;
-  Send(std::exchange(buffered_frames_.bytes, {}));
+  Send(std::move(buffered_frames_.bytes));
 }
 
 void WatchStream::SendResponse(kv::Revision revision, pb::WatchResponse response) {
@@ -216,7 +219,7 @@ void WatchStream::SendResponse(kv::Revision revision, pb::WatchResponse response
         control_memory_.Resize(control_bytes_ + frame.size())) {
       control_bytes_ += frame.size();
       frames.control_bytes += frame.size();
-      frames.bytes.append(frame);
+      frames.bytes.Append(frame);
       return SendNext();
     }
     ended_ = true;  // No further responses may be sent once one has been dropped.
@@ -249,7 +252,7 @@ bool WatchStream::Deliver(const watch::Watcher& watcher,
     if (backpressured_) return false;
   }
   pb::WatchResponse envelope = MakeEnvelope(watcher, events.back()->revision);
-  std::string frames;
+  ByteQueue frames;
   while (!events.empty()) {
     size_t count = events.size();
     if (watcher.request.fragment) {
@@ -269,7 +272,8 @@ bool WatchStream::Deliver(const watch::Watcher& watcher,
   buffered_frames_.large_event_bytes += large_event_bytes;
   RecordLoad(*this, {.response_bytes = frames.size()},
              {watcher.request.key, watcher.request.range_end});
-  BufferAndSend(std::move(frames));
+  buffered_frames_.bytes.Append(std::move(frames));
+  SendNext();
   return true;
 }
 
@@ -278,15 +282,6 @@ bool WatchStream::ReserveEventMemory(size_t bytes) {
   // The memory may be held by the paused streams of the same client.
   if (backpressured_ && !sending_) large_event_memory_.budget()->ReportShortage();
   return !backpressured_;
-}
-
-void WatchStream::BufferAndSend(std::string bytes) {
-  if (buffered_frames_.bytes.empty()) {
-    buffered_frames_.bytes = std::move(bytes);
-  } else {
-    buffered_frames_.bytes.append(bytes);
-  }
-  SendNext();
 }
 
 bool WatchStream::DeliverLargeRevision(const watch::Watcher& watcher, kv::Revision revision) {
@@ -311,7 +306,8 @@ bool WatchStream::DeliverLargeRevision(const watch::Watcher& watcher, kv::Revisi
 void WatchStream::SendPiece(std::string bytes, bool is_mid_message) {
   absl::MutexLock lock(&mutex_);
   set_mid_message(is_mid_message);
-  BufferAndSend(std::move(bytes));
+  buffered_frames_.bytes.Append(std::move(bytes));
+  SendNext();
 }
 
 void WatchStream::EndLargeRevision() {
@@ -319,7 +315,8 @@ void WatchStream::EndLargeRevision() {
   Frames held = *std::exchange(held_frames_, std::nullopt);
   buffered_frames_.control_bytes += held.control_bytes;
   if (!buffered_frames_.bytes.empty()) buffered_frames_.large_event_bytes += held.large_event_bytes;
-  BufferAndSend(std::move(held.bytes));
+  buffered_frames_.bytes.Append(std::move(held.bytes));
+  SendNext();
   if (!sending_) large_event_memory_.Resize(0);
 }
 
@@ -420,7 +417,8 @@ void WatchStream::End(const absl::Status& status) {
     absl::MutexLock lock(&mutex_);
     ended_ = true;
     dropped_requests.swap(pending_requests_);
-    remaining_frames = std::exchange(buffered_frames_.bytes, {});
+    remaining_frames = std::string(buffered_frames_.bytes.Flatten());
+    buffered_frames_.bytes = {};
   }
   Finish(status, {}, std::move(remaining_frames));
 }

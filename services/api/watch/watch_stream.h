@@ -25,6 +25,7 @@
 #include "common/etcd/metadata.h"
 #include "common/grpc/server_call.h"
 #include "common/limits/memory_budget.h"
+#include "common/net/byte_queue.h"
 #include "etcd/watch.pb.h"
 #include "services/api/call/admitted_call.h"
 #include "services/api/call/environment.h"
@@ -114,7 +115,7 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
  private:
   // Buffered gRPC frames, with the number of bytes that are charged to the memory budget.
   struct Frames {
-    std::string bytes{};
+    ByteQueue bytes{};
     size_t large_event_bytes = 0;
     size_t control_bytes = 0;  // Bytes of responses without events.
   };
@@ -138,7 +139,6 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   size_t max_fragment_bytes() const;
   // Reserves additional memory for events. If that fails, marks the stream as full.
   bool ReserveEventMemory(size_t bytes) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  void BufferAndSend(std::string bytes) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void SendNext() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   Owner* const owner_;

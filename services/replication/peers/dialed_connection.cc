@@ -87,7 +87,7 @@ class DialedConnection final : public PeerConnection, private ClientConnection::
     Close(absl::UnavailableError(reason));
   }
 
-  void Write(Channel channel, std::string frame) override {
+  void Write(Channel channel, ByteQueue frame) override {
     (channel == kExchange ? exchange_stream_ : snapshot_stream_).Send(std::move(frame));
   }
   size_t UnsentBytes(Channel channel) const override {

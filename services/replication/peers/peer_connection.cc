@@ -25,6 +25,12 @@ PeerConnection::Channel ChannelOf(const paxos::v1::Request& request) {
   return is_snapshot_request ? PeerConnection::kSnapshots : PeerConnection::kExchange;
 }
 
+ByteQueue Serialize(const paxos::v1::Envelope& envelope) {
+  ByteQueue fields;
+  fields.Append(envelope.SerializeAsString());
+  return fields;
+}
+
 absl::Status StatusOf(const paxos::v1::Response& response) {
   if (response.status_code() > static_cast<uint32_t>(absl::StatusCode::kUnauthenticated)) {
     return absl::UnknownError(response.error_message());
@@ -45,7 +51,7 @@ PeerConnection::PeerConnection(const LinkDeps& deps, NodeId peer, Observer* obse
 void PeerConnection::SendHello() {
   paxos::v1::Envelope envelope;
   *envelope.mutable_hello() = MakeHello(deps_.options, peer_);
-  Write(kExchange, SealFrame(UnsealedFrame(envelope), sent_frames_[kExchange]++));
+  Write(kExchange, SealFields(Serialize(envelope), sent_frames_[kExchange]++));
 }
 
 absl::Status PeerConnection::VerifyChecksum(Channel channel, absl::string_view bytes) {
@@ -58,7 +64,7 @@ void PeerConnection::ScheduleStreamCheck() {
     if (state_ == State::kClosed) return;
     ScheduleStreamCheck();
     if (absl::Status status = CheckStreams(); !status.ok()) return Close(status);
-    if (UnsentBytes(kExchange) == 0) SendFrame(kExchange, UnsealedFrame(paxos::v1::Envelope()));
+    if (UnsentBytes(kExchange) == 0) SendEnvelope(kExchange, {});
   });
 }
 
@@ -105,15 +111,16 @@ void PeerConnection::Close(const absl::Status& reason) {
   observer_->OnClosed(this, reason);
 }
 
-void PeerConnection::SendFrame(Channel channel, std::string frame) {
+void PeerConnection::SendEnvelope(Channel channel, ByteQueue fields) {
+  ByteQueue frame = SealFields(std::move(fields), sent_frames_[channel]++);
   observer_->OnEnvelopeSent(frame.size() - kGrpcPrefixBytes);
-  Write(channel, SealFrame(std::move(frame), sent_frames_[channel]++));
+  Write(channel, std::move(frame));
 }
 
 void PeerConnection::SendMessages(const std::vector<paxos::Message>& messages) {
-  std::string fields(kFrameHeaderBytes, '\0');
+  ByteQueue fields;
   AppendEnvelope(messages, send_envelope_.Reset(), fields);
-  SendFrame(kExchange, std::move(fields));
+  SendEnvelope(kExchange, std::move(fields));
 }
 
 void PeerConnection::Call(paxos::v1::Request request, PeerTransport::ResponseCallback done) {
@@ -121,7 +128,7 @@ void PeerConnection::Call(paxos::v1::Request request, PeerTransport::ResponseCal
   outgoing_calls_[request.id()] = {channel, std::move(done)};
   paxos::v1::Envelope envelope;
   *envelope.mutable_request() = std::move(request);
-  SendFrame(channel, UnsealedFrame(envelope));
+  SendEnvelope(channel, Serialize(envelope));
 }
 
 void PeerConnection::CancelCall(uint64_t id) {
@@ -129,7 +136,7 @@ void PeerConnection::CancelCall(uint64_t id) {
   if (call.empty()) return;
   paxos::v1::Envelope envelope;
   envelope.set_canceled_request_id(id);
-  SendFrame(call.mapped().channel, UnsealedFrame(envelope));
+  SendEnvelope(call.mapped().channel, Serialize(envelope));
 }
 
 void PeerConnection::OnEnvelope(Channel channel, absl::string_view bytes) {
@@ -214,9 +221,9 @@ void PeerConnection::Respond(Channel channel, uint64_t id,
     response.set_error_message(std::string(result.status().message()));
   }
   response.set_id(id);
-  std::string frame = UnsealedFrame(envelope);
-  unsent_response_bytes_[channel] += frame.size();
-  SendFrame(channel, std::move(frame));
+  ByteQueue fields = Serialize(envelope);
+  unsent_response_bytes_[channel] += kFrameHeaderBytes + fields.size();
+  SendEnvelope(channel, std::move(fields));
 }
 
 void PeerConnection::CompleteCall(const paxos::v1::Response& response) {

@@ -23,6 +23,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "common/base/ids.h"
+#include "common/net/byte_queue.h"
 #include "common/net/event_loop.h"
 #include "common/net/task_scope.h"
 #include "google/protobuf/arena.h"
@@ -133,7 +134,7 @@ class PeerConnection : public EventLoop::Handler {
   }
 
   // Queues a framed gRPC message on a stream.
-  virtual void Write(Channel channel, std::string frame) = 0;
+  virtual void Write(Channel channel, ByteQueue frame) = 0;
   virtual size_t UnsentBytes(Channel channel) const = 0;
   // Returns the received part of an incomplete frame.
   virtual absl::string_view PartialFrame(Channel channel) const = 0;
@@ -165,7 +166,7 @@ class PeerConnection : public EventLoop::Handler {
   // Periodically calls CheckStreams() and sends an empty envelope as a keepalive.
   void ScheduleStreamCheck();
   absl::Status CheckStreams();
-  void SendFrame(Channel channel, std::string frame);  // `frame` is not sealed yet.
+  void SendEnvelope(Channel channel, ByteQueue fields);
   absl::Status Dispatch(Channel channel, paxos::v1::Envelope& envelope);
   absl::Status DeliverMessages(paxos::v1::Envelope& envelope);
   absl::Status Serve(Channel channel, const paxos::v1::Request& request);

@@ -263,7 +263,7 @@ class AcceptedConnection final : public PeerConnection {
   using PeerConnection::VerifyChecksum;
 
  private:
-  void Write(Channel channel, std::string frame) override;
+  void Write(Channel channel, ByteQueue frame) override;
   size_t UnsentBytes(Channel channel) const override;
   absl::string_view PartialFrame(Channel channel) const override;
   void EndStreams(const absl::Status& reason) override;
@@ -336,6 +336,7 @@ class AcceptedStream final : public GrpcCall {
   void Attach(AcceptedConnection* connection) {
     connection_ = connection;
     SetMaxMessageBytes(kMaxEnvelopeBytes);
+    TrustClient();
   }
 
   void OnAllSent() override {
@@ -372,7 +373,7 @@ void AcceptedConnection::AttachSnapshots(AcceptedStream* stream) {
   Open();
 }
 
-void AcceptedConnection::Write(Channel channel, std::string frame) {
+void AcceptedConnection::Write(Channel channel, ByteQueue frame) {
   streams_[channel]->Send(std::move(frame));
 }
 

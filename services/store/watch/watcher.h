@@ -15,6 +15,7 @@
 
 #include "absl/strings/string_view.h"
 #include "absl/types/span.h"
+#include "common/base/shared_bytes.h"
 #include "common/limits/client_id.h"
 #include "services/store/kv/model/types.h"
 #include "services/store/watch/range_index.h"
@@ -52,8 +53,8 @@ struct Event {
   kv::Revision revision = 0;
   std::string key{};
   bool deleted = false;
-  std::string bytes{};               // Encoding without prev_kv. Empty if not needed.
-  std::string bytes_with_prev_kv{};  // Encoding with prev_kv. Empty if not needed.
+  SharedBytes bytes{};               // Encoding without prev_kv. Empty if not needed.
+  SharedBytes bytes_with_prev_kv{};  // Encoding with prev_kv. Empty if not needed.
 };
 
 class Watcher final : public IndexedRange {
@@ -70,9 +71,10 @@ class Watcher final : public IndexedRange {
   }
 
   // Returns the encoding of `event` that this watcher requested. The event must match the watcher.
-  absl::string_view BytesOf(const Event& event) const {
+  const SharedBytes& SharedBytesOf(const Event& event) const {
     return request.prev_kv ? event.bytes_with_prev_kv : event.bytes;
   }
+  absl::string_view BytesOf(const Event& event) const { return SharedBytesOf(event).view(); }
 
   static constexpr kv::Revision kNever = std::numeric_limits<kv::Revision>::max();
 

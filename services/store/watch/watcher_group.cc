@@ -177,8 +177,8 @@ void WatcherGroup::OnChange(const kv::Change& change) {
               .deleted = change.deleted};
   for (Watcher* watcher : matching_watchers_) {
     const bool wants_prev_kv = watcher->request.prev_kv;
-    std::string& bytes = wants_prev_kv ? event.bytes_with_prev_kv : event.bytes;
-    if (bytes.empty()) bytes = encode_(change, wants_prev_kv);
+    SharedBytes& bytes = wants_prev_kv ? event.bytes_with_prev_kv : event.bytes;
+    if (bytes.empty()) bytes = SharedBytes(encode_(change, wants_prev_kv));
     MarkPending(watcher);
   }
   const size_t bytes = SizeOf(event);

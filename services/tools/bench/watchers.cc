@@ -14,7 +14,9 @@ namespace synod::bench {
 class Watchers::Stream final : public DedicatedCall {
  public:
   Stream(Watchers* owner, const Endpoint& endpoint, TlsContext* tls)
-      : DedicatedCall(&owner->loop_, endpoint, tls), owner_(*owner), received_(owner->written_) {}
+      : DedicatedCall(&owner->loop_, endpoint, tls), owner_(*owner), received_(owner->written_) {
+    reader_.TrustSender();
+  }
 
   const RevisionTable& received() const { return received_; }
   bool expects_events() const {

@@ -7,7 +7,7 @@ synod_test(common_test
     limits/descriptor_budget_test.cc limits/fair_share_test.cc limits/memory_budget_test.cc
     limits/resource_limits_test.cc
     config/config_file_test.cc config/flags_test.cc log/log_test.cc tls/certificates_test.cc
-    net/dialer_test.cc net/liveness_test.cc net/socket_test.cc net/url_test.cc
+    net/byte_queue_test.cc net/dialer_test.cc net/liveness_test.cc net/socket_test.cc net/url_test.cc
     process/stop_signals_test.cc thread/thread_test.cc
   DEPS
     synod::common

@@ -1,6 +1,7 @@
 #include "services/replication/peers/codec/frame_checksum.h"
 
 #include <cstring>
+#include <utility>
 
 #include "absl/strings/match.h"
 #include "common/base/bytes.h"
@@ -12,9 +13,20 @@ namespace {
 constexpr absl::string_view kTag = "\x81\x05";  // Field 80, wire type 1.
 constexpr size_t kFieldBytes = kFrameHeaderBytes - kGrpcPrefixBytes;
 
+uint64_t MakeField(uint64_t hash, uint32_t index, size_t message_bytes) {
+  return ((hash + index) << 32) | message_bytes;
+}
+
 uint64_t ComputeField(absl::string_view message, uint32_t index) {
-  const uint64_t hash = Xxh3({message.data() + kFieldBytes, message.size() - kFieldBytes});
-  return ((hash + index) << 32) | message.size();
+  return MakeField(Xxh3(message.substr(kFieldBytes)), index, message.size());
+}
+
+std::string FrameHeader(size_t message_bytes, uint64_t field) {
+  std::string header;
+  AddGrpcPrefix(message_bytes, header);
+  header.append(kTag.data(), kTag.size());
+  AppendFixed(header, field);
+  return header;
 }
 
 uint64_t ReadField(absl::string_view message) {
@@ -35,12 +47,26 @@ std::string UnsealedFrame(const google::protobuf::MessageLite& message) {
 
 std::string SealFrame(std::string frame, uint32_t index) {
   const absl::string_view message = absl::string_view(frame).substr(kGrpcPrefixBytes);
-  const uint64_t field = ComputeField(message, index);
-  char* out = frame.data();
-  *out++ = 0;  // Not compressed.
-  for (const int shift : {24, 16, 8, 0}) *out++ = static_cast<char>(message.size() >> shift);
-  std::memcpy(out, kTag.data(), kTag.size());
-  std::memcpy(out + kTag.size(), &field, sizeof field);
+  frame.replace(0, kFrameHeaderBytes, FrameHeader(message.size(), ComputeField(message, index)));
+  return frame;
+}
+
+ByteQueue SealFields(ByteQueue fields, uint32_t index) {
+  uint64_t hash = 0;
+  if (fields.has_slices()) {
+    Xxh3Stream stream;
+    fields.VisitPieces([&stream](absl::string_view piece) {
+      stream.Add(piece);
+      return true;
+    });
+    hash = stream.Digest();
+  } else {
+    hash = Xxh3(fields.Flatten());
+  }
+  const size_t message_bytes = kFieldBytes + fields.size();
+  ByteQueue frame;
+  frame.Append(FrameHeader(message_bytes, MakeField(hash, index, message_bytes)));
+  frame.Append(std::move(fields));
   return frame;
 }
 

@@ -16,6 +16,7 @@
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "common/grpc/message_reader.h"
+#include "common/net/byte_queue.h"
 
 namespace synod::peers {
 
@@ -27,6 +28,9 @@ std::string UnsealedFrame(const google::protobuf::MessageLite& message);
 
 // Fills in the first kFrameHeaderBytes of `frame`, which follows `index` others on its stream.
 std::string SealFrame(std::string frame, uint32_t index = 0);
+
+// Like SealFrame(), for serialized fields without the placeholder.
+ByteQueue SealFields(ByteQueue fields, uint32_t index);
 
 // The error for a failed verification. It is Unavailable, because a retry may succeed.
 inline absl::Status DamagedMessageError() {

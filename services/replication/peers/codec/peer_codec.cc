@@ -221,8 +221,9 @@ void BeginMessage(int body_field, size_t body_bytes, std::string& out) {
   BeginField(body_field, body_bytes, out);
 }
 
-// Protobuf allows fields in any order, so the client data can follow the other fields.
-void AppendAccept(const paxos::Accept& body, wire::Accept& metadata, std::string& out) {
+// Protobuf allows fields in any order, so the client data can follow the other fields. The caller
+// appends the value.
+void BeginAccept(const paxos::Accept& body, wire::Accept& metadata, std::string& out) {
   constexpr int kValueField = wire::Accept::kValueFieldNumber;
   const absl::string_view value = body.value.bytes();
   EncodeMetadata(body, &metadata);
@@ -230,7 +231,6 @@ void AppendAccept(const paxos::Accept& body, wire::Accept& metadata, std::string
                SizeWithField(metadata, kValueField, value.size()), out);
   SYNOD_CHECK(metadata.AppendToString(&out));
   BeginField(kValueField, value.size(), out);
-  out.append(value.data(), value.size());
 }
 
 void AppendForward(const paxos::Forward& body, wire::Forward& metadata, std::string& out) {
@@ -479,21 +479,25 @@ void EncodeMessage(const paxos::Message& message, paxos::v1::Message& out) {
 }
 
 void AppendEnvelope(absl::Span<const paxos::Message> messages, paxos::v1::Envelope& scratch,
-                    std::string& out) {
-  size_t estimated_bytes = out.size();
-  for (const paxos::Message& message : messages) estimated_bytes += SizeOf(message);
-  out.reserve(estimated_bytes);
+                    ByteQueue& out) {
   for (const paxos::Message& message : messages) {
+    std::string bytes;
     wire::Message& encoded = *scratch.add_messages();
     if (const auto* accept = std::get_if<paxos::Accept>(&message.body)) {
-      AppendAccept(*accept, *encoded.mutable_accept(), out);
-    } else if (const auto* forward = std::get_if<paxos::Forward>(&message.body)) {
-      AppendForward(*forward, *encoded.mutable_forward(), out);
+      BeginAccept(*accept, *encoded.mutable_accept(), bytes);
+      out.Append(std::move(bytes));
+      out.Append(accept->value.shared_bytes());
+      continue;
+    }
+    bytes.reserve(SizeOf(message));
+    if (const auto* forward = std::get_if<paxos::Forward>(&message.body)) {
+      AppendForward(*forward, *encoded.mutable_forward(), bytes);
     } else {
       EncodeMessage(message, encoded);
-      BeginField(wire::Envelope::kMessagesFieldNumber, encoded.ByteSizeLong(), out);
-      SYNOD_CHECK(encoded.AppendToString(&out));
+      BeginField(wire::Envelope::kMessagesFieldNumber, encoded.ByteSizeLong(), bytes);
+      SYNOD_CHECK(encoded.AppendToString(&bytes));
     }
+    out.Append(std::move(bytes));
   }
 }
 

@@ -9,11 +9,11 @@
 #define SYNOD_SERVICES_REPLICATION_PEERS_CODEC_PEER_CODEC_H_
 
 #include <cstdint>
-#include <string>
 
 #include "absl/status/statusor.h"
 #include "absl/types/span.h"
 #include "common/base/ids.h"
+#include "common/net/byte_queue.h"
 #include "services/paxos/message.h"
 #include "synod/paxos/v1/peer.pb.h"
 
@@ -32,10 +32,11 @@ inline constexpr uint64_t kWireGroupNumber = 1;
 void EncodeMessage(const paxos::Message& message, paxos::v1::Message& out);
 
 // Appends a serialized Envelope that holds `messages` to `out`. The result is equivalent to using
-// EncodeMessage(), but the value of an Accept and the commands of a Forward are copied only once.
-// `scratch` provides the memory for temporary messages. The caller must clear it between calls.
+// EncodeMessage(), but the commands of a Forward are copied only once, and the value of an Accept
+// is shared. `scratch` provides the memory for temporary messages. The caller must clear it between
+// calls.
 void AppendEnvelope(absl::Span<const paxos::Message> messages, paxos::v1::Envelope& scratch,
-                    std::string& out);
+                    ByteQueue& out);
 
 // Decodes `in` and moves its byte fields into the result. In the following cases, returns an
 // InvalidArgument error that names the invalid field:

@@ -11,45 +11,12 @@
 #include "common/grpc/grpc_headers.h"
 #include "common/http/header_list.h"
 #include "common/http/token_bucket.h"
-#include "common/net/byte_queue.h"
 #include "common/net/event_loop.h"
 #include "common/net/socket.h"
 #include "tests/support/time_points.h"
 
 namespace synod::balancer {
 namespace {
-
-TEST(ByteQueueTest, BehavesLikeStringUnderRandomOperations) {
-  for (uint64_t seed = 1; seed <= 20; ++seed) {
-    Random random(seed);
-    ByteQueue queue;
-    std::string expected_bytes;
-    for (int step = 0; step < 500; ++step) {
-      if (expected_bytes.size() < 200'000 && random.Chance(0.5)) {
-        const std::string bytes(random.Below(random.Chance(0.2) ? 40'000 : 100),
-                                static_cast<char>('a' + step % 26));
-        queue.Append(bytes);
-        expected_bytes += bytes;
-      } else {
-        const size_t num_bytes = random.Below(expected_bytes.size() + 1);
-        queue.Consume(num_bytes);
-        expected_bytes.erase(0, num_bytes);
-      }
-      ASSERT_EQ(queue.bytes(), expected_bytes) << "seed " << seed;
-    }
-  }
-}
-
-// A long-lived watch that once received a large message must not retain the buffer indefinitely.
-TEST(ByteQueueTest, EmptyQueueRetainsOnlySmallBlock) {
-  for (const size_t bytes : {100, 1 << 20}) {
-    ByteQueue queue;
-    queue.Append(std::string(bytes, 'x'));
-    const void* const block = queue.bytes().data();
-    queue.Consume(bytes);
-    EXPECT_EQ(queue.bytes().data() == block, bytes == 100) << bytes;
-  }
-}
 
 TEST(GrpcTimeoutTest, ParsesOnlyValidUnits) {
   EXPECT_EQ(ParseGrpcTimeout("1H"), absl::Hours(1));

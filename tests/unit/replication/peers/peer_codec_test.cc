@@ -116,10 +116,10 @@ TEST(PeerCodecTest, AppendEnvelopeIsEquivalentToEncodeMessage) {
   for (const Message& message : messages) EncodeMessage(message, *expected.add_messages());
 
   paxos::v1::Envelope scratch;
-  std::string bytes;
+  ByteQueue bytes;
   AppendEnvelope(messages, scratch, bytes);
   paxos::v1::Envelope parsed;
-  ASSERT_TRUE(parsed.ParseFromString(bytes));
+  ASSERT_TRUE(parsed.ParseFromString(std::string(bytes.Flatten())));
   EXPECT_EQ(parsed.SerializeAsString(), expected.SerializeAsString());
 }
 
