@@ -3,10 +3,14 @@
 # can include it and name it for license notices and vulnerability scanners. The functions work only
 # on the Debian system that built the programs.
 
+# Prints the name by which the given programs load libcurl on first use. ldd does not show it.
+libcurl_of() { grep -ahoP 'libcurl[a-z-]*\.so\.\d+' "$@" | sort -u; }
+
 # Prints the shared libraries that the given programs load. Fails if one is missing.
 libraries_of() {
   local linkage
-  linkage=$(ldd "$@") && ! grep -F 'not found' <<< "$linkage" >&2 &&
+  linkage=$(LD_PRELOAD=$(libcurl_of "$@") ldd "$@" 2>&1) &&
+    ! grep -E 'not found|cannot be preloaded' <<< "$linkage" >&2 &&
     grep -oP '/\S+(?= \(0x)' <<< "$linkage" | sort -u
 }
 
@@ -19,5 +23,6 @@ owners_of() {
 
 # Prints the packages whose code is compiled into the programs, which ldd does not show.
 embedded_packages() {
-  owners_of /usr/include/{boost/beast.hpp,CLI/CLI.hpp,nlohmann/json.hpp,rocksdb/db.h}
+  owners_of /usr/include/{boost/beast.hpp,CLI/CLI.hpp,nlohmann/json.hpp,rocksdb/db.h} \
+    /usr/include/{absl/base/config.h,google/protobuf/message.h,grpc/grpc.h,re2/re2.h}
 }

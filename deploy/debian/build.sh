@@ -61,7 +61,8 @@ for package in "${embedded[@]}"; do
 done
 # shellcheck disable=SC2016 # dpkg-query expands these fields.
 SYNOD_EMBEDDED=$(dpkg-query -W -f '${source:Package} (= ${source:Version}), ' "${embedded[@]}")
-export SYNOD_EMBEDDED SYNOD_BUILD_DIR=$build_dir
+SYNOD_LIBCURL=$(owners_of "$(libraries_of "$build_dir/bin/synodctl" | grep /libcurl)")
+export SYNOD_EMBEDDED SYNOD_LIBCURL SYNOD_BUILD_DIR=$build_dir
 
 if ! (cd "$scratch/synod" && DEB_RULES_REQUIRES_ROOT=no debian/rules binary) &> "$scratch/log"; then
   tail -n 20 "$scratch/log" >&2

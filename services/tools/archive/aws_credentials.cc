@@ -31,6 +31,7 @@
 #include "common/config/user_file.h"
 #include "services/tools/archive/aws_request.h"
 #include "services/tools/archive/curl_transfer.h"
+#include "services/tools/archive/libcurl.h"
 
 namespace synod::archive {
 namespace {
@@ -356,12 +357,14 @@ absl::StatusOr<AwsProfile> ReadAwsProfile(std::string name) {
 
 bool IsAllowedContainerUrl(const std::string& url) {
   // With any other parser, the request could go to another host than the one that was checked.
-  const std::unique_ptr<CURLU, void (*)(CURLU*)> parsed(curl_url(), curl_url_cleanup);
-  if (curl_url_set(parsed.get(), CURLUPART_URL, url.c_str(), 0) != CURLUE_OK) return false;
+  const std::unique_ptr<CURLU, void (*)(CURLU*)> parsed(SYNOD_CURL(curl_url)(),
+                                                        SYNOD_CURL(curl_url_cleanup));
+  if (SYNOD_CURL(curl_url_set)(parsed.get(), CURLUPART_URL, url.c_str(), 0) != CURLUE_OK)
+    return false;
   const auto part = [&](CURLUPart name) {
     char* text = nullptr;
-    curl_url_get(parsed.get(), name, &text, 0);
-    const absl::Cleanup free_text = [&] { curl_free(text); };
+    SYNOD_CURL(curl_url_get)(parsed.get(), name, &text, 0);
+    const absl::Cleanup free_text = [&] { SYNOD_CURL(curl_free)(text); };
     return absl::AsciiStrToLower(absl::NullSafeStringView(text));
   };
   if (const std::string scheme = part(CURLUPART_SCHEME); scheme != "http") return scheme == "https";

@@ -6,12 +6,13 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
 #include "common/base/status_macros.h"
+#include "services/tools/archive/libcurl.h"
 
 namespace synod::archive {
 
 CurlHandle NewCurlHandle() {
   // The first call also initializes the library, which is thread-safe since libcurl 7.84.
-  CurlHandle handle(curl_easy_init(), curl_easy_cleanup);
+  CurlHandle handle(SYNOD_CURL(curl_easy_init)(), SYNOD_CURL(curl_easy_cleanup));
   SYNOD_CHECK(handle != nullptr);
   return handle;
 }
@@ -34,35 +35,36 @@ CurlTransfer::CurlTransfer(CURL* curl, const std::string& url, const std::string
 }
 
 CurlTransfer::~CurlTransfer() {
-  curl_easy_reset(curl_);
-  curl_slist_free_all(list_);
+  SYNOD_CURL(curl_easy_reset)(curl_);
+  SYNOD_CURL(curl_slist_free_all)(list_);
 }
 
 void CurlTransfer::Append(CURLoption option, const std::string& entry) {
-  list_ = curl_slist_append(list_, entry.c_str());
+  list_ = SYNOD_CURL(curl_slist_append)(list_, entry.c_str());
   Set(option, list_);
 }
 
 absl::StatusOr<CurlTransfer::Result> CurlTransfer::Run() {
   RETURN_IF_ERROR(status_);
-  result_.code = curl_easy_perform(curl_);
+  result_.code = SYNOD_CURL(curl_easy_perform)(curl_);
   RETURN_IF_ERROR(status_);
-  result_.error =
-      absl::CHexEscape(*error_text_ != '\0' ? error_text_ : curl_easy_strerror(result_.code));
-  curl_easy_getinfo(curl_, CURLINFO_RESPONSE_CODE, &result_.http_status);
+  result_.error = absl::CHexEscape(
+      *error_text_ != '\0' ? error_text_ : SYNOD_CURL(curl_easy_strerror)(result_.code));
+  SYNOD_CURL(curl_easy_getinfo)(curl_, CURLINFO_RESPONSE_CODE, &result_.http_status);
   return std::move(result_);
 }
 
 std::string CurlTransfer::Header(const char* name) const {
   curl_header* header = nullptr;
-  return curl_easy_header(curl_, name, 0, CURLH_HEADER, -1, &header) == CURLHE_OK ? header->value
-                                                                                  : "";
+  return SYNOD_CURL(curl_easy_header)(curl_, name, 0, CURLH_HEADER, -1, &header) == CURLHE_OK
+             ? header->value
+             : "";
 }
 
 void CurlTransfer::CheckOption(CURLoption option, CURLcode code) {
   if (code == CURLE_OK) return;
   status_ = absl::InternalError(absl::StrCat("libcurl rejects option ", static_cast<int>(option),
-                                             ": ", curl_easy_strerror(code)));
+                                             ": ", SYNOD_CURL(curl_easy_strerror)(code)));
 }
 
 size_t CurlTransfer::OnReceive(char* buffer, size_t size, size_t count, void* transfer) {

@@ -5,13 +5,12 @@
 #ifndef SYNOD_SERVICES_TOOLS_ARCHIVE_CURL_TRANSFER_H_
 #define SYNOD_SERVICES_TOOLS_ARCHIVE_CURL_TRANSFER_H_
 
-#include <curl/curl.h>
-
 #include <cstddef>
 #include <memory>
 #include <string>
 
 #include "absl/status/statusor.h"
+#include "services/tools/archive/libcurl.h"
 
 namespace synod::archive {
 
@@ -38,7 +37,7 @@ class CurlTransfer {
 
   // Sets an option. libcurl copies strings. If it rejects the option, Run() returns Internal.
   void Set(CURLoption option, auto value) {
-    CheckOption(option, curl_easy_setopt(curl_, option, value));
+    CheckOption(option, SYNOD_CURL(curl_easy_setopt)(curl_, option, value));
   }
   // Appends to an option whose value is a list. A transfer supports only one such option.
   void Append(CURLoption option, const std::string& entry);

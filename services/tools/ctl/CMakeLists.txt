@@ -89,3 +89,15 @@ synod_library(ctl PROFILE light
 # always uses a unity build.
 set_target_properties(synod_ctl PROPERTIES UNITY_BUILD ON)
 synod_binary(synodctl SOURCES main.cc DEPS synod::commit synod::ctl)
+
+# Loading gRPC and its 40 libraries would take a third of a short command's time, so synodctl
+# contains them if the system has their archives. LLD prefers an archive to a later shared library,
+# even for the symbols that later inputs need. OpenSSL stays shared, for its security updates.
+get_target_property(grpc_library gRPC::grpc++ LOCATION)
+cmake_path(GET grpc_library PARENT_PATH grpc_dir)
+if(SYNOD_HAS_LLD AND NOT SYNOD_SANITIZER AND EXISTS ${grpc_dir}/libgrpc++.a)
+  set(archives grpc++ grpc gpr upb* utf8_* address_sorting re2 protobuf absl_*)
+  list(TRANSFORM archives REPLACE ".+" "${grpc_dir}/lib\\0.a")
+  file(GLOB archives ${archives})
+  target_link_options(synodctl PRIVATE ${archives} LINKER:--gc-sections,-z,pack-relative-relocs)
+endif()

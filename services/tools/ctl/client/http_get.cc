@@ -10,6 +10,7 @@
 #include "common/base/status_macros.h"
 #include "common/net/url.h"
 #include "services/tools/archive/curl_transfer.h"
+#include "services/tools/archive/libcurl.h"
 #include "services/tools/archive/s3_config.h"
 
 namespace synod::ctl {
@@ -24,7 +25,7 @@ std::string ExplainHttpFailure(CURL* curl, const archive::CurlTransfer::Result& 
   switch (result.code) {
     case CURLE_COULDNT_CONNECT:
       // libcurl's message omits the reason, such as "connection refused".
-      curl_easy_getinfo(curl, CURLINFO_OS_ERRNO, &os_error);
+      SYNOD_CURL(curl_easy_getinfo)(curl, CURLINFO_OS_ERRNO, &os_error);
       if (os_error == 0) return result.error;
       return absl::AsciiStrToLower(std::strerror(static_cast<int>(os_error)));
     case CURLE_COULDNT_RESOLVE_HOST:
