@@ -64,11 +64,12 @@ absl::Status AtomicFileWriter::Write(absl::string_view bytes) {
     dirty_bytes_ += static_cast<size_t>(n);
   }
 
-  // Keep the disk busy meanwhile, so that the final fsync has little left to write. This call does
-  // not wait for the result, and leaves errors to that fsync.
+  // This call starts to write the new pages, so that the final fsync has little left to do, and
+  // leaves errors to that fsync. It also frees the pages that are on the disk by now. A large
+  // snapshot would otherwise evict the files of a member on the same machine.
   constexpr size_t kWritebackBytes = 8 << 20;
   if (dirty_bytes_ >= kWritebackBytes) {
-    sync_file_range(fd_, 0, 0, SYNC_FILE_RANGE_WRITE);
+    posix_fadvise(fd_, 0, 0, POSIX_FADV_DONTNEED);
     dirty_bytes_ = 0;
   }
   return absl::OkStatus();
