@@ -38,20 +38,46 @@ absl::Status ToStatus(kv::Error error) {
   return kv::ToReadStatus(error);
 }
 
-// Keys that were written in different shards can have the same revision and sub-revision. While the
-// keys are sorted, a sequence number of this size makes their revision keys unique.
-constexpr size_t kSequenceBytes = sizeof(uint64_t);
-
 // Memory is bounded, so the builder cannot remember which leases exist. Instead, every key with a
 // lease adds a placeholder record. Its rank is above those of the real leases, so it is streamed
 // only if the lease is missing.
 constexpr uint64_t kFirstPlaceholderRank = uint64_t{1} << 63;
 
-std::string UniqueRevisionKey(const RevisionKey& key, int64_t sequence) {
-  std::string bytes = EncodeRevisionKey(key);
-  AppendFixed(bytes, static_cast<uint64_t>(sequence));
-  return bytes;
+// Keys that were written in different shards can have the same revision and sub-revision. While the
+// keys are sorted, the key itself follows the revision key, which makes the order deterministic.
+std::string UniqueRevisionKey(const RevisionKey& revision, absl::string_view key) {
+  return absl::StrCat(EncodeRevisionKey(revision), key);
 }
+
+// Sorts versions by the place of their values in the value log.
+class VersionsInLogOrder {
+ public:
+  explicit VersionsInLogOrder(SortedRecords::Options options) : records_(std::move(options)) {}
+
+  absl::Status Add(absl::string_view key, const kv::Version& version) {
+    std::string address;
+    AppendBigEndian(address, version.value_address.file);
+    AppendBigEndian(address, version.value_address.offset);
+    return records_.Add(absl::StrCat(address, key), kv::EncodeNewest({version, {}}));
+  }
+
+  // Must be called once, after the last Add().
+  absl::Status Visit(kv::VersionVisitor visit) {
+    constexpr size_t kAddressBytes = sizeof(uint64_t) + sizeof(uint32_t);
+    RETURN_IF_ERROR(records_.FinishAdding());
+    for (SortedRecords::Reader reader(records_);;) {
+      ASSIGN_OR_RETURN(const bool has_record, reader.Next());
+      if (!has_record) return absl::OkStatus();
+      kv::NewestRecord record;
+      if (!kv::DecodeNewest(reader.value(), &record))
+        return absl::InternalError("a temporary file is damaged");
+      if (!visit(reader.key().substr(kAddressBytes), record.version)) return absl::OkStatus();
+    }
+  }
+
+ private:
+  SortedRecords records_;
+};
 
 }  // namespace
 
@@ -93,7 +119,8 @@ absl::Status BackupBuilder::AddKeyRecord(const kv::KeyValueView& pair, size_t va
   const bool compresses =
       !only_verifies() && pair.value.size() == value_size && kv::Compress(pair.value, &block_);
   absl::StrAppend(&record_, compresses ? block_ : pair.value);
-  return Add(kKeys, UniqueRevisionKey({pair.mod_revision, sub_revision}, key_count_++), record_);
+  ++key_count_;
+  return Add(kKeys, UniqueRevisionKey({pair.mod_revision, sub_revision}, pair.key), record_);
 }
 
 absl::Status BackupBuilder::AddVersion(absl::string_view key, const kv::Version& version) {
@@ -119,18 +146,35 @@ absl::Status BackupBuilder::AddVersion(absl::string_view key, const kv::Version&
   return AddKeyRecord(kv::ViewOf(key, version), version.value_size(), version.position.sub);
 }
 
+// Reading the values in key order would take one disk read per key. The order of the value log is
+// also close to that of the revisions, so the later merge of the runs reads sequentially too.
 absl::Status BackupBuilder::AddKeys(const kv::ReadView& view, const kv::Span& span,
                                     kv::IsCancelled is_cancelled,
                                     std::optional<kv::Revision> revision) {
   absl::Status status;
-  const auto add = [&](absl::string_view key, const kv::Version& version) {
-    status = AddVersion(key, version);
+  const auto succeeds = [&status](const absl::Status& result) {
+    status.Update(result);
     return status.ok();
   };
-  const kv::Error error =
-      kv::WalkReadableKeys(view, span, revision.value_or(view.revision()), add, is_cancelled,
-                           &skipped_keys_, kv::ValueForm::kStored);
-  return status.ok() ? ToStatus(error) : status;
+  const auto walk_in_key_order = [&](kv::VersionVisitor visit) {
+    succeeds(ToStatus(kv::WalkReadableVersions(view, span, revision.value_or(view.revision()),
+                                               visit, is_cancelled, &skipped_keys_)));
+  };
+  const auto walk = [&](kv::VersionVisitor fetch) {
+    if (only_verifies()) return walk_in_key_order(fetch);  // It must not use the disk.
+    VersionsInLogOrder sorted(records_->options());
+    walk_in_key_order([&](absl::string_view key, const kv::Version& version) {
+      const bool has_value = version.value_address.empty() || !version.value.empty();
+      return has_value ? fetch(key, version) : succeeds(sorted.Add(key, version));
+    });
+    if (status.ok()) succeeds(sorted.Visit(fetch));
+  };
+  const auto add = [&](absl::string_view key, const kv::Version& version) {
+    return succeeds(AddVersion(key, version));
+  };
+  succeeds(ToStatus(kv::FetchReadableValues(view, walk, kv::ValueForm::kStored, add, is_cancelled,
+                                            &skipped_keys_)));
+  return status;
 }
 
 absl::Status BackupBuilder::AddLease(const kv::Lease& lease) {
@@ -192,7 +236,7 @@ absl::StatusOr<std::unique_ptr<BackupStream>> BackupBuilder::Finish(kv::Revision
   // bucket. If no live key was modified at the current revision, add a placeholder record with an
   // empty key at that revision, as etcdutl does.
   if (max_mod_revision_ < revision)
-    RETURN_IF_ERROR(Add(kKeys, UniqueRevisionKey({revision}, key_count_), ""));
+    RETURN_IF_ERROR(Add(kKeys, UniqueRevisionKey({revision}, ""), ""));
   RETURN_IF_ERROR(Add(kMeta, kFinishedCompactionKey, EncodeRevisionKey({revision})));
   RETURN_IF_ERROR(Add(kMeta, kScheduledCompactionKey, EncodeRevisionKey({revision})));
   RETURN_IF_ERROR(Add(kMeta, kStorageVersionKey, kBackupVersion));
@@ -260,10 +304,8 @@ class BackupStream::PageGenerator {
  private:
   // Raises the key's sub-revision as far as necessary to make it unique.
   absl::Status AddKey() {
-    absl::string_view bytes = reader_.key().substr(1);
-    bytes.remove_suffix(std::min(bytes.size(), kSequenceBytes));
     RevisionKey key;
-    if (!DecodeRevisionKey(bytes, &key))
+    if (!DecodeRevisionKey(reader_.key().substr(1, kRevisionKeyBytes), &key))
       return absl::DataLossError("a key has an invalid revision");
     if (key.revision == last_key_.revision)
       key.sub_revision = std::max(key.sub_revision, last_key_.sub_revision + 1);

@@ -12,7 +12,6 @@ namespace synod::etcd_snapshot {
 namespace {
 
 constexpr size_t kNumberBytes = 8;
-constexpr size_t kRevisionKeyBytes = 2 * kNumberBytes + 1;  // Revision, '_', sub-revision.
 constexpr char kSeparator = '_';
 constexpr char kTombstone = 't';  // etcd appends this to the revision key of a deletion.
 

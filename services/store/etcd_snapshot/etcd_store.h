@@ -49,6 +49,7 @@ struct RevisionKey {
   int64_t sub_revision = 0;
   bool is_tombstone = false;
 };
+inline constexpr size_t kRevisionKeyBytes = 17;  // Revision, '_', sub-revision; no tombstone.
 std::string EncodeRevisionKey(const RevisionKey& key);
 // Returns false if `bytes` is not a revision key or contains a negative number.
 bool DecodeRevisionKey(absl::string_view bytes, RevisionKey* key);

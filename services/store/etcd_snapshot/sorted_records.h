@@ -34,6 +34,8 @@ class SortedRecords {
   SortedRecords(const SortedRecords&) = delete;
   SortedRecords& operator=(const SortedRecords&) = delete;
 
+  const Options& options() const { return options_; }
+
   // Adds a record. Keys must be unique. Returns ResourceExhausted if there is not enough disk
   // space.
   absl::Status Add(absl::string_view key, absl::string_view value);

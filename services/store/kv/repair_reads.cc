@@ -1,5 +1,6 @@
 #include "services/store/kv/repair_reads.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "common/base/status_macros.h"
@@ -37,18 +38,23 @@ absl::StatusOr<std::string> ReadVersion(const ReadView& view, const VersionId& i
 }
 
 Error WalkReadableKeys(const ReadView& view, const Span& span, Revision revision,
-                       VersionVisitor visit, IsCancelled is_cancelled, SkippedKeys* skipped,
-                       ValueForm form) {
-  if (!view.is_readable()) return view.open_error();
-  const Error error = CheckRevision({.revision = revision}, view.bounds());
-  if (error != Error::kNone) return error;
-  const ReadOptions options{revision < view.revision() ? ReadBoundAfter(revision) : kNewest};
-  return view.ReadVersions({is_cancelled}, [&](const Versions& versions) -> absl::Status {
+                       VersionVisitor visit, IsCancelled is_cancelled, SkippedKeys* skipped) {
+  Error walk_error = Error::kNone;
+  const auto walk = [&](VersionVisitor fetch) {
+    walk_error = WalkReadableVersions(view, span, revision, fetch, is_cancelled, skipped);
+  };
+  const Error error =
+      FetchReadableValues(view, walk, ValueForm::kPlain, visit, is_cancelled, skipped);
+  return error != Error::kNone ? error : walk_error;
+}
+
+Error FetchReadableValues(const ReadView& view, absl::FunctionRef<void(VersionVisitor)> walk,
+                          ValueForm form, VersionVisitor visit, IsCancelled is_cancelled,
+                          SkippedKeys* skipped) {
+  return view.ReadVersions({is_cancelled}, [&](const Versions& versions) {
     ValueReader values(versions, ValueUse::kDecision, form);
     absl::Status fetch_status;
-    std::string next_key = span.lower;
-    const auto visit_version = [&](absl::string_view key, Version version) {
-      next_key.assign(key.data(), key.size()).push_back('\0');
+    walk([&](absl::string_view key, Version version) {
       const absl::Status status = values.Fetch(key, &version);
       if (status.ok()) return visit(key, version);
       if (!IsLostValue(status) && !absl::IsDataLoss(status)) {
@@ -58,11 +64,27 @@ Error WalkReadableKeys(const ReadView& view, const Span& span, Revision revision
       view.ToReadError(status);  // Skipped damage must still be reported.
       skipped->keys.emplace_back(key);
       return true;
+    });
+    std::ranges::sort(skipped->keys);
+    return fetch_status;
+  });
+}
+
+Error WalkReadableVersions(const ReadView& view, const Span& span, Revision revision,
+                           VersionVisitor visit, IsCancelled is_cancelled, SkippedKeys* skipped) {
+  if (!view.is_readable()) return view.open_error();
+  const Error error = CheckRevision({.revision = revision}, view.bounds());
+  if (error != Error::kNone) return error;
+  const ReadOptions options{revision < view.revision() ? ReadBoundAfter(revision) : kNewest};
+  return view.ReadVersions({is_cancelled}, [&](const Versions& versions) -> absl::Status {
+    std::string next_key = span.lower;
+    const auto visit_version = [&](absl::string_view key, const Version& version) {
+      next_key.assign(key.data(), key.size()).push_back('\0');
+      return visit(key, version);
     };
     do {
-      absl::Status status =
+      const absl::Status status =
           WalkLiveKeysInSpan(versions, {next_key, span.upper}, options, visit_version);
-      status.Update(fetch_status);
       if (!absl::IsDataLoss(status)) return status;
       view.ToReadError(status);
       if (is_cancelled()) return absl::CancelledError("read canceled");

@@ -43,8 +43,16 @@ struct SkippedKeys {
 // Visits the keys of `span` that are live at `revision`, with their values and in ascending order,
 // until `visit` returns false. Uses constant memory. Skips damaged data, and adds it to `*skipped`.
 Error WalkReadableKeys(const ReadView& view, const Span& span, Revision revision,
-                       VersionVisitor visit, IsCancelled is_cancelled, SkippedKeys* skipped,
-                       ValueForm form = ValueForm::kPlain);
+                       VersionVisitor visit, IsCancelled is_cancelled, SkippedKeys* skipped);
+
+// The two halves of WalkReadableKeys(), for a caller that reorders the versions between them. The
+// first reads no value from the value log. The second adds the value to each version that `walk`
+// passes to its argument.
+Error WalkReadableVersions(const ReadView& view, const Span& span, Revision revision,
+                           VersionVisitor visit, IsCancelled is_cancelled, SkippedKeys* skipped);
+Error FetchReadableValues(const ReadView& view, absl::FunctionRef<void(VersionVisitor)> walk,
+                          ValueForm form, VersionVisitor visit, IsCancelled is_cancelled,
+                          SkippedKeys* skipped);
 
 }  // namespace synod::kv
 

@@ -118,6 +118,18 @@ TEST_F(BackupTest, PreservesKeysRevisionsAndLeases) {
   }
 }
 
+// A store that exceeds the page cache would otherwise wait for the disk once per key.
+TEST_F(BackupTest, ReadsScatteredValuesInFewRequests) {
+  constexpr int kKeys = 2000;
+  kv::Store store;
+  for (int i = 0; i < kKeys; ++i) store.Put(absl::StrCat(i * 997 % kKeys), std::string(200, 'v'));
+  int checks = 0;  // Each read of the value log checks for cancellation.
+  const auto stream = BackupStream::Create(*store.machine().View(), {.dir = dir_.path()},
+                                           [&checks] { return ++checks < 0; });
+  ASSERT_TRUE(stream.ok()) << stream.status();
+  EXPECT_LT(checks, kKeys / 10);
+}
+
 TEST_F(BackupTest, PreservesUsersAndRoles) {
   kv::Store store;
   for (const kv::AuthChange& change : std::initializer_list<kv::AuthChange>{
