@@ -311,9 +311,14 @@ TEST_F(UndoAcrossShardsTest, DoesNotApplyIfOrderIsUnknown) {
   ASSERT_TRUE(testing::Await(kTimeout, [&] {
     return cluster_.Ctl({"backup", "export", archive, directory_ / "first"}).exit_code == 0;
   }));
-  // An alignment just before the deletion would order the writes.
+  // An alignment just before the deletion would order the writes. Each attempt must create the
+  // orders anew, because a plan ignores a put that leaves the value as it was.
   int64_t revision = 0;
+  etcdserverpb::DeleteRangeRequest all_orders;
+  all_orders.set_key("/app/order/");
+  all_orders.set_range_end("/app/order0");
   ASSERT_TRUE(testing::Await(kTimeout, [&] {
+    Do(client_, &etcdserverpb::KV::Stub::DeleteRange, all_orders);
     revision = WriteOrdersAndMakeMistake(shard_client_, root_client_);
     return WriteUnaligned(shard_client_, kPut, PutOf("/app/order/0")) > revision + 2;
   }));
