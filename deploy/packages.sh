@@ -180,6 +180,7 @@ bench_packages=(
   "${tour_packages[@]}"
   "jq                          computes medians and ratios for the benchmark report"
   "iproute2                    sets up the network namespace of a benchmark"
+  "time                        reports the peak memory of a command"
 )
 bench_unpacked=(
   "${test_unpacked[@]}"

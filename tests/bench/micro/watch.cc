@@ -2,11 +2,11 @@
 // watchers, the event delivery latency, and the speed of history replay.
 //
 //   watch-bench deliver ADDRESS PID
-//   watch-bench replay ADDRESS EVENTS
+//   watch-bench replay ADDRESS EVENTS [REVISION]
 //
 // `deliver` creates 10,000 watchers, one per key, spread across 1,000 streams, and writes their
-// keys. PID is the server's process ID. `replay` watches the keys of synod-bench from the first
-// revision until it has received EVENTS events.
+// keys. PID is the server's process ID. `replay` watches the keys of synod-bench from REVISION
+// (default: 1) until it has received EVENTS events.
 //
 // Prints one line per metric, with the label and the value separated by a tab. For every metric,
 // lower values are better.
@@ -130,13 +130,13 @@ std::shared_ptr<grpc::Channel> Connect(const std::string& address) {
   return grpc::CreateCustomChannel(address, grpc::InsecureChannelCredentials(), arguments);
 }
 
-void MeasureReplay(const std::string& address, int event_count) {
+void MeasureReplay(const std::string& address, int event_count, int64_t revision) {
   pb::WatchRequest request;
   pb::WatchCreateRequest& create_request = *request.mutable_create_request();
   create_request.set_key(Dataset().key_prefix);
   create_request.set_range_end(create_request.key());
   ++create_request.mutable_range_end()->back();
-  create_request.set_start_revision(1);
+  create_request.set_start_revision(revision);
   const auto stub = pb::Watch::NewStub(Connect(address));
   EventCounter counter;
   const SystemClock clock;
@@ -213,14 +213,15 @@ class Bench {
 }  // namespace synod::bench
 
 int main(int argc, char** argv) {
-  const std::string mode = argc == 4 ? argv[1] : "";
+  const std::string mode = argc == 4 || argc == 5 ? argv[1] : "";
   if (mode != "deliver" && mode != "replay") {
-    std::fprintf(stderr, "usage: watch-bench deliver ADDRESS PID | replay ADDRESS EVENTS\n");
+    std::fprintf(stderr,
+                 "usage: watch-bench deliver ADDRESS PID | replay ADDRESS EVENTS [REVISION]\n");
     return 1;
   }
   synod::DisableDeadlockDetection();
   if (mode == "replay") {
-    synod::bench::MeasureReplay(argv[2], std::atoi(argv[3]));
+    synod::bench::MeasureReplay(argv[2], std::atoi(argv[3]), argc == 5 ? std::atoll(argv[4]) : 1);
     return 0;
   }
   synod::bench::Bench bench(argv[2], std::atoi(argv[3]));

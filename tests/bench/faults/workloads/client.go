@@ -12,6 +12,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -140,8 +141,35 @@ var noise = sync.OnceValue(func() string {
 	return string(data)
 })
 
-// value returns incompressible bytes that depend on id.
-func value(id, size int) string { return noise()[id*1_500_007%(len(noise())-size):][:size] }
+// objectText repeats a few structures around unique identifiers, like synod-bench --objects.
+var objectText = sync.OnceValue(func() string {
+	fields := []string{
+		`"f:metadata":{"f:labels":{".":{},"f:app":{}},"name":"`,
+		`{"lastTransitionTime":null,"status":"True","type":"`,
+		`"resources":{"limits":{"cpu":"500m"}},"image":"`,
+		`{"valueFrom":{"secretKeyRef":{"optional":false,"key":"`,
+		`"volumeMounts":[{"readOnly":true,"mountPath":"/var/run/`,
+		`"ownerReferences":[{"kind":"ReplicaSet","uid":"`}
+	random := rand.New(rand.NewPCG(0, 0))
+	var text []byte
+	for len(text) < 32<<20 {
+		text = append(text, fields[random.IntN(len(fields))]...)
+		for range 16 + random.IntN(40) {
+			text = strconv.AppendInt(text, random.Int64N(36), 36)
+		}
+		text = append(text, `"},`...)
+	}
+	return string(text)
+})
+
+// value returns bytes that depend on id. They are incompressible unless --objects is set.
+func value(id, size int) string {
+	source := noise
+	if *useObjects {
+		source = objectText
+	}
+	return source()[id*1_500_007%(len(source())-size):][:size]
+}
 
 // A dataset describes numbered keys and their values.
 type dataset struct {

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sys/unix"
+	"google.golang.org/grpc/metadata"
 
 	"faults/measure"
 )
@@ -69,6 +70,8 @@ var loads = []load{
 	{"put", smallStore, throughput(1, putSmall)},
 	{"keep-alive", smallStore, keepAlive},
 	{"prefix-delete", smallStore, deletePrefixes},
+	{"watch-open", smallStore, openWatches},
+	{"watch-fan-out", smallStore, fanOut},
 	{"restored-pages", restoredStore, throughput(1, listInPages)},
 	{"restored-keys", restoredStore, throughput(1, listKeys)},
 	{"restored-whole", restoredStore, throughput(1, listWhole)},
@@ -140,6 +143,41 @@ func keepAlive(s subject) func() float64 {
 	return func() float64 {
 		return timePerStep(len(leases),
 			func(i, _ int) { must(c.KeepAliveOnce(c.Ctx(), leases[i])) })
+	}
+}
+
+// watchOnStreams watches one prefix on 500 streams of one connection.
+func watchOnStreams(ctx context.Context, c client) []clientv3.WatchChan {
+	watches := make([]clientv3.WatchChan, 500)
+	parallel(len(watches), func(i int) {
+		// The client shares a stream among the watchers whose metadata is equal.
+		watches[i] = c.watch(metadata.AppendToOutgoingContext(ctx, "stream", fmt.Sprint(i)), "/watched/")
+	})
+	return watches
+}
+
+func openWatches(s subject) func() float64 {
+	c := s.connect(0)
+	return func() float64 {
+		ctx, cancel := context.WithCancel(c.Ctx())
+		defer cancel()
+		return measure.Milliseconds(func() { watchOnStreams(ctx, c) })
+	}
+}
+
+// fanOut measures the time until a put of 4 KiB has reached all watchers.
+func fanOut(s subject) func() float64 {
+	c := s.connect(0)
+	return func() float64 {
+		ctx, cancel := context.WithCancel(c.Ctx())
+		defer cancel()
+		watches := watchOnStreams(ctx, c)
+		return timePerStep(1, func(_, n int) {
+			c.put("/watched/key", value(n, 4<<10))
+			for _, watch := range watches {
+				receive(watch, 1)
+			}
+		})
 	}
 }
 

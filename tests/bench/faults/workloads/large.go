@@ -7,6 +7,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -16,6 +17,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"faults/measure"
 	"launch"
@@ -32,13 +35,14 @@ const (
 // withLargeLoad creates a store for target, and fills it.
 func withLargeLoad(target string, run func(subject, *largeLoad)) {
 	s := subject{&store{cluster: newCluster(clusterOptions{
-		etcd: target == "etcd", flags: []string{"--quota-backend-bytes=34359738368"}})}, target}
+		etcd: target == "etcd", flags: []string{"--quota-backend-bytes=68719476736"}})}, target}
 	defer s.close()
 	s.start()
 	var load *largeLoad
 	elapsed := measure.Milliseconds(func() { load = newLargeLoad(s) })
-	printRow(target, "fill", fmt.Sprintf("%.0f s, peak RSS %s MB", elapsed/1000,
-		formatPeaks(s.takePeakRSS())))
+	printRow(target, "fill", fmt.Sprintf("%.0f s, peak RSS %s MB, %.2f bytes on disk per byte",
+		elapsed/1000, formatPeaks(s.takePeakRSS()), diskMegabytes(s.DataDir(s.Members[0]))*1e6/
+			float64(*podCount**podBytes+*nodeCount*load.nodes.valueSize)))
 	syscall.Sync()
 	run(s, load)
 }
@@ -132,9 +136,8 @@ func highestRate(s subject, load *largeLoad) (highest int) {
 	return highest
 }
 
-// timeRecovery starts m after prepare, and waits under load until it serves a linearizable read.
-func timeRecovery(s subject, load *largeLoad, rate int, name string, m *launch.Member,
-	prepare func()) {
+// underLoad prints the duration that work returns, and how the writes fare while work runs.
+func underLoad(s subject, load *largeLoad, rate int, name string, work func() float64) {
 	ctx, stopLoad := context.WithCancel(context.Background())
 	var result largeSamples
 	var elapsed float64
@@ -144,9 +147,21 @@ func timeRecovery(s subject, load *largeLoad, rate int, name string, m *launch.M
 			return
 		}
 		defer stopLoad()
+		elapsed = work()
+	})
+	printRow(s.target, name, fmt.Sprintf(
+		"%.1f s at %d writes/s, p99 %.0f ms, %d errors, peak RSS %s MB", elapsed/1000, rate,
+		measure.Quantile(result.writes.Milliseconds, .99), len(result.errors()),
+		formatPeaks(s.takePeakRSS())))
+}
+
+// timeRecovery starts m after prepare, and waits under load until it serves a linearizable read.
+func timeRecovery(s subject, load *largeLoad, rate int, name string, m *launch.Member,
+	prepare func()) {
+	underLoad(s, load, rate, name, func() float64 {
 		check(m.Stop(syscall.SIGKILL))
 		prepare()
-		elapsed = measure.Milliseconds(func() {
+		return measure.Milliseconds(func() {
 			check(s.StartMember(m))
 			await(name, func() {
 				c := endpoint{Address: m.Address, CAFile: s.CAFile()}.connect()
@@ -157,10 +172,23 @@ func timeRecovery(s subject, load *largeLoad, rate int, name string, m *launch.M
 			})
 		})
 	})
-	printRow(s.target, name, fmt.Sprintf(
-		"%.1f s at %d writes/s, p99 %.0f ms, %d errors, peak RSS %s MB", elapsed/1000, rate,
-		measure.Quantile(result.writes.Milliseconds, .99), len(result.errors()),
-		formatPeaks(s.takePeakRSS())))
+}
+
+// measureFullReads reads the whole store. The list ignores revisions, because they get compacted.
+func measureFullReads(s subject, load *largeLoad, rate int) {
+	c := s.connect(0)
+	underLoad(s, load, rate, "list of all pods", func() float64 {
+		return measure.Milliseconds(func() {
+			end := clientv3.WithRange(clientv3.GetPrefixRangeEnd(load.pods.prefix))
+			for start, more := load.pods.prefix, true; more; {
+				page := c.get(start, end, clientv3.WithLimit(500))
+				start, more = string(page.Kvs[len(page.Kvs)-1].Key)+"\x00", page.More
+			}
+		})
+	})
+	underLoad(s, load, rate, "snapshot", func() float64 {
+		return measure.Milliseconds(func() { must(io.Copy(io.Discard, must(c.Snapshot(c.Ctx())))) })
+	})
 }
 
 func measureRecovery(s subject, load *largeLoad, rate int) {
@@ -187,7 +215,10 @@ func large() {
 			withLargeLoad(target, func(s subject, load *largeLoad) {
 				rate := highestRate(s, load)
 				printRow(target, "highest rate", fmt.Sprint(rate, " writes/s"))
-				measureRecovery(s, load, max(rate/2, 100))
+				if len(s.Members) > 1 {
+					measureRecovery(s, load, max(rate/2, 100))
+				}
+				measureFullReads(s, load, 100)
 			})
 		})
 	}

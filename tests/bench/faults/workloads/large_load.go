@@ -19,7 +19,8 @@ import (
 )
 
 var (
-	podCount  = flag.Int("pods", 1_000_000, "large, soak: number of pods of 4 KiB")
+	podCount  = flag.Int("pods", 1_000_000, "large, soak: number of pods")
+	podBytes  = flag.Int("pod-bytes", 4<<10, "large, soak: size of a pod")
 	nodeCount = flag.Int("nodes", 100_000, "large, soak: number of node leases of 512 bytes")
 )
 
@@ -93,7 +94,7 @@ type largeLoad struct {
 // newLargeLoad fills the store, and then starts the watchers, compactions and leases of events.
 func newLargeLoad(s subject) *largeLoad {
 	l := &largeLoad{
-		pods:      newResource(dataset{"/registry/pods/default/pod-", *podCount, 4 << 10}),
+		pods:      newResource(dataset{"/registry/pods/default/pod-", *podCount, *podBytes}),
 		nodes:     newResource(dataset{"/registry/leases/kube-node-lease/node-", *nodeCount, 512}),
 		events:    dataset{"/registry/events/default/event-", 1 << 40, 1 << 10},
 		podClient: s.connect(0), nodeClient: s.connect(0), eventClient: s.connect(0)}

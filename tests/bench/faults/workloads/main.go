@@ -18,16 +18,17 @@ import (
 )
 
 var (
-	root      = flag.String("root", ".", "root of the repository")
-	binDir    = flag.String("bin", "", "directory of Synod's programs (default: build/release/bin)")
-	etcdPath  = flag.String("etcd", "", "etcd program (default: the output of newest_etcd.sh)")
-	listNames = flag.Bool("list", false, "print the names of the workloads and exit")
-	size      = flag.Int("members", 3, "members per cluster")
-	useTLS    = flag.Bool("tls", false, "connect to the members and the balancer with TLS")
-	useAuth   = flag.Bool("auth", false, "enable authentication, and run as an ordinary user")
-	timeout   = flag.Duration("timeout", 4*time.Minute, "time limit of one workload")
-	rounds    = flag.Int("rounds", 3, "everyday, random: rounds per median")
-	duration  = flag.Duration("duration", 0,
+	root       = flag.String("root", ".", "root of the repository")
+	binDir     = flag.String("bin", "", "directory of Synod's programs (default: build/release/bin)")
+	etcdPath   = flag.String("etcd", "", "etcd program (default: the output of newest_etcd.sh)")
+	listNames  = flag.Bool("list", false, "print the names of the workloads and exit")
+	size       = flag.Int("members", 3, "members per cluster")
+	useTLS     = flag.Bool("tls", false, "connect to the members and the balancer with TLS")
+	useAuth    = flag.Bool("auth", false, "enable authentication, and run as an ordinary user")
+	useObjects = flag.Bool("objects", false, "write values that compress as Kubernetes objects do")
+	timeout    = flag.Duration("timeout", 4*time.Minute, "time limit of one workload")
+	rounds     = flag.Int("rounds", 3, "everyday, random: rounds per median")
+	duration   = flag.Duration("duration", 0,
 		"duration of a round (default: 300ms), a flood (3s), a rate of large (15s) or soak (1h)")
 	at = flag.String("at", "",
 		"comma-separated targets: leader, follower, balancer, etcd (default: leader,balancer)")
