@@ -140,6 +140,24 @@ TEST_P(StreamOrderTest, SmallMessageOvertakesLargeMessages) {
   EXPECT_EQ(Receive(4), 5 * kLargeBytes + 10);
 }
 
+// The budgets count a message only while its stream has it.
+TEST_P(StreamOrderTest, BlockedConnectionKeepsNoAbandonedMessageAlive) {
+  Connect();
+  const auto message = std::make_shared<const std::string>(4 * kLargeBytes, 'x');
+  ByteQueue queue;
+  queue.Append(SharedBytes(message));
+  Http2Stream& stream = sender_.streams[0];
+  stream.body.Append(std::move(queue));
+  sender_.session->Resume(&stream);
+  DriveUntil([&] { return receiver_.received_bytes > 0; });
+  sender_.session->OnEvents(EPOLLIN | EPOLLOUT);
+  sender_.session->OnFlush();
+  sender_.session->OnFlush();
+  ASSERT_GT(message.use_count(), 1);
+  stream.body.Discard();
+  EXPECT_EQ(message.use_count(), 1);
+}
+
 TEST_P(StreamOrderTest, OldestLargeMessageFinishesEarly) {
   Connect();
   for (size_t i = 0; i < 5; ++i) Send(i, kLargeBytes);

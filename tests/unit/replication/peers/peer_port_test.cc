@@ -230,6 +230,18 @@ TEST_F(PeerPortTest, CapsCallTimeout) {
   EXPECT_EQ(node_.change_timeout(), absl::Minutes(5));
 }
 
+TEST(FrameChecksumTest, PiecesGiveSameFrameAsContiguousBytes) {
+  for (const size_t bytes : {0, 100, 100'000}) {
+    const std::string value(bytes, 'v');
+    ByteQueue fields;
+    fields.Append(absl::string_view("before"));
+    fields.Append(SharedBytes(value));
+    fields.Append(absl::string_view("after"));
+    EXPECT_EQ(SealFields(std::move(fields), /*index=*/7).Flatten(),
+              SealFrame(std::string(kFrameHeaderBytes, '\0') + "before" + value + "after", 7));
+  }
+}
+
 TEST(FrameChecksumTest, DetectsEveryFlippedBitAndLostMessage) {
   paxos::v1::Envelope envelope;
   envelope.mutable_response()->mutable_snapshot_chunk()->set_data("balance=1000");

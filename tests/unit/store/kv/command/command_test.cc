@@ -22,6 +22,15 @@ void ExpectRoundTrip(const Request& request) {
   EXPECT_EQ(EncodeCommand(decoded->request, decoded->header), bytes);
 }
 
+TEST(PeekKeyTest, FindsKeyOfPutAndOfFirstComparison) {
+  const std::string put = EncodeCommand(PutRequest{.key = "a"}, {.request_id = "id"});
+  EXPECT_EQ(PeekKey(put), "a");
+  EXPECT_EQ(PeekKey(EncodeCommand(TxnRequest{.compare = {{.key = "b"}}})), "b");
+  EXPECT_EQ(PeekKey(EncodeCommand(TxnRequest{.success = {PutRequest{.key = "c"}}})), "");
+  EXPECT_EQ(PeekKey(EncodeCommand(CompactRequest{.revision = 5})), "");
+  for (size_t size = 0; size < put.find('a'); ++size) EXPECT_EQ(PeekKey(put.substr(0, size)), "");
+}
+
 TxnRequest NestedTxn(int depth) {
   TxnRequest txn;
   if (depth > 1) txn.success.emplace_back(NestedTxn(depth - 1));
