@@ -98,10 +98,11 @@ size_t GrpcMessageReader::announced_bytes() const {
 // that end exactly at `frame_bytes`, so no capacity is wasted on a complete frame.
 void GrpcMessageReader::AppendToFrame(absl::string_view bytes, size_t frame_bytes) {
   constexpr size_t kGrowthFactor = 2;
-  constexpr size_t kMaxTrustedBytes = 4 << 20;  // Even a trusted length may have been damaged.
+  constexpr size_t kMaxTrustedBytes = 8 << 20;  // Even a trusted length may have been damaged.
   const size_t needed = partial_message_.size() + bytes.size();
   if (needed > partial_message_.capacity()) {
-    const size_t min_capacity = trusts_sender_ ? std::max(needed, kMaxTrustedBytes) : needed;
+    const size_t min_capacity =
+        trusts_sender_ ? std::max(needed, kMaxTrustedBytes / kGrowthFactor) : needed;
     size_t capacity = frame_bytes;
     while (capacity / kGrowthFactor >= min_capacity) capacity /= kGrowthFactor;
     partial_message_.reserve(capacity);

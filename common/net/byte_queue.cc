@@ -6,6 +6,11 @@
 #include "common/base/check.h"
 
 namespace synod {
+namespace {
+
+constexpr size_t kMaxSharedBufferBytes = 256 << 10;
+
+}  // namespace
 
 ByteQueue& ByteQueue::operator=(ByteQueue&& other) noexcept {
   max_spare_bytes_ = other.max_spare_bytes_;
@@ -132,7 +137,9 @@ void ByteQueue::CopyTo(size_t n, ByteQueue& out) {
 
 void ByteQueue::MoveTo(size_t n, ByteQueue& out) {
   while (n > 0) {
-    if (!has_slices() && n >= kMinSliceBytes) {  // Turn the buffer itself into a slice.
+    // Turn the buffer itself into a slice. A long backlog stays where it is, because a second
+    // buffer would fill up beside the slice, and double the memory.
+    if (!has_slices() && n >= kMinSliceBytes && buffer_.capacity() <= kMaxSharedBufferBytes) {
       SharedBytes bytes(std::exchange(buffer_, {}));
       bytes.RemovePrefix(std::exchange(consumed_bytes_, 0));
       AppendSlice(std::move(bytes));

@@ -2,9 +2,9 @@
 """Times each feature through each interface, at a usual size and at ten times that size.
 
 Synod and its tools run beside etcd, etcdctl and etcdutl, each with one member. The sides alternate,
-and each figure is the median of the rounds. Prints a Markdown table, and fails if ten times the
-size costs Synod more than twelve times the time or memory. The temporary directory needs about
-eight times the larger size. Requires GNU time.
+and a row has the median time and the peak memory of the rounds. Prints a Markdown table, and fails
+if ten times the size costs Synod more than twelve times the time or memory. The temporary directory
+needs about eight times the larger size. Requires GNU time.
 """
 import argparse
 import contextlib
@@ -24,6 +24,7 @@ from launch.process import ROOT, fetch, request, wait_for
 
 OBJECT_BYTES = 16 << 10
 LISTED_VALUE_BYTES = 1 << 10
+LONG_TIMEOUT_SECONDS = 600
 GROWTH = 10
 MAX_COST_GROWTH = 12
 
@@ -87,6 +88,10 @@ class Side:
         return run(self.client, f"--endpoints={self.node.client_address}", "--command-timeout=10m",
                    *arguments, stdin=stdin)
 
+    def maintain(self, *arguments: object) -> Sample:
+        """Like call(), for a command whose work is the server's."""
+        return serve(self.node, lambda: self.call(*arguments))
+
     def fill(self, first_key: int, keys: int, value_bytes: int) -> None:
         run(self.cluster.programs / "synod-bench", f"--endpoints={self.node.client_address}",
             f"--first-key={first_key}", f"--keys={keys}", f"--value-bytes={value_bytes}",
@@ -100,15 +105,14 @@ class Side:
         return int(self.node.call("kv/range", {"key": encode("key")})["header"]["revision"])
 
     def delete_listed_keys(self) -> Sample:
-        return self.call("del", "--prefix", "bench/")
+        return self.maintain("del", "--prefix", "bench/")
 
     def compact(self) -> Sample:
-        self.node.put("key", "value")
-        return self.call("compaction", "--physical", self.revision())
+        return self.maintain("compaction", "--physical", self.revision())
 
     def save(self) -> Sample:
         self.snapshot.unlink(missing_ok=True)
-        sample = self.call("snapshot", "save", self.snapshot)
+        sample = self.maintain("snapshot", "save", self.snapshot)
         run("cat", self.snapshot)  # Both sides later read their file from the page cache.
         return sample
 
@@ -118,7 +122,9 @@ class Side:
                    *self.restored.identity_flags())
         try:
             self.restored.start()
-            while not is_healthy(self.restored):
+            while not is_healthy(self.restored):  # wait_for() polls too slowly for a timing.
+                if time.monotonic() - start > LONG_TIMEOUT_SECONDS:
+                    raise TimeoutError(f"{self.restored.program} does not serve")
                 time.sleep(0.01)
             return Sample(time.monotonic() - start,
                           max(tool.peak_megabytes, peak_megabytes(self.restored)))
@@ -248,7 +254,8 @@ def archive_works(side: Side) -> dict[str, Work]:
         agent = BackupAgent(side.cluster)
         side.cluster.agents.append(agent)
         agent.start()
-        sample = serve(agent, lambda: wait_for("a backup", lambda: agent.get("/readyz"), 600))
+        sample = serve(agent, lambda: wait_for("a backup", lambda: agent.get("/readyz"),
+                                               LONG_TIMEOUT_SECONDS))
         agent.stop()
         return sample
 
@@ -292,15 +299,16 @@ def measure_size(options: argparse.Namespace, scale: int) -> Results:
         os.sync()
         results |= measure(sides, options.slow_rounds, {
             f"`endpoint hashkv`, {options.megabytes} MB":
-                lambda side: side.call("endpoint", "hashkv"),
+                lambda side: side.maintain("endpoint", "hashkv"),
             "`snapshot save`": Side.save,
             "`snapshot status`":
                 lambda side: run(side.offline_tool, "snapshot", "status", side.snapshot),
-            "`snapshot restore`, until it serves": Side.restore_and_serve,
-            "`compaction`": Side.compact,
-            "`defrag`": lambda side: side.call("defrag")})
+            "`snapshot restore`, until it serves": Side.restore_and_serve})
         results |= measure(sides[:1], options.slow_rounds, archive_works(sides[0]))
-        return results | measure(sides, 1, {"`del --prefix`": Side.delete_listed_keys})
+        # A second round would find nothing to remove.
+        return results | measure(sides, 1, {"`del --prefix`": Side.delete_listed_keys,
+                                            "`compaction`": Side.compact,
+                                            "`defrag`": lambda side: side.maintain("defrag")})
 
 
 def summarize(samples: list[Sample]) -> Sample:

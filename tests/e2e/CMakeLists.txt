@@ -12,7 +12,7 @@ synod_test_library(e2e_support
     support/write_load.cc
   DEPS synod::common synod::stubs synod::test_support absl::synchronization
     GTest::gtest
-  PRIVATE_DEPS PkgConfig::libcurl nlohmann_json::nlohmann_json)
+  PRIVATE_DEPS CURL::libcurl nlohmann_json::nlohmann_json)
 target_compile_definitions(synod_e2e_support PUBLIC
   SYNOD_LOG_DIR="${CMAKE_BINARY_DIR}/e2e-logs"
   SYNOD_FAULTY_RESOLVER="$<TARGET_FILE:faulty_resolver>" SYNOD_SLOW_DISK="$<TARGET_FILE:slow_disk>"

@@ -411,16 +411,16 @@ void WatchStream::Close(const absl::Status& status) {
 }
 
 void WatchStream::End(const absl::Status& status) {
-  std::string remaining_frames;
+  ByteQueue remaining_frames;
   std::list<Request> dropped_requests;  // Freed here rather than on the event loop.
   {
     absl::MutexLock lock(&mutex_);
     ended_ = true;
     dropped_requests.swap(pending_requests_);
-    remaining_frames = std::string(buffered_frames_.bytes.Flatten());
-    buffered_frames_.bytes = {};
+    remaining_frames = std::move(buffered_frames_.bytes);
   }
-  Finish(status, {}, std::move(remaining_frames));
+  if (!remaining_frames.empty()) Send(std::move(remaining_frames));
+  Finish(status);
 }
 
 }  // namespace synod::api

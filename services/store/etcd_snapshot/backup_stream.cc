@@ -70,7 +70,7 @@ class VersionsInLogOrder {
       if (!has_record) return absl::OkStatus();
       kv::NewestRecord record;
       if (!kv::DecodeNewest(reader.value(), &record))
-        return absl::InternalError("a temporary file is damaged");
+        return absl::InternalError("cannot decode a sorted version");
       if (!visit(reader.key().substr(kAddressBytes), record.version)) return absl::OkStatus();
     }
   }
@@ -97,8 +97,8 @@ absl::Status BackupBuilder::AddKey(const kv::KeyValueView& pair, uint32_t sub_re
   return AddKeyRecord(pair, pair.value.size(), sub_revision);
 }
 
-// The record consists of the size of the value (u32), an mvccpb::KeyValue without the value
-// (bytes), and the value, which is compressed if possible.
+// The record consists of the size of the value (u32), an mvccpb::KeyValue without the key and the
+// value (bytes), and the value, which is compressed if possible.
 absl::Status BackupBuilder::AddKeyRecord(const kv::KeyValueView& pair, size_t value_size,
                                          uint32_t sub_revision) {
   if (pair.lease != 0 && pair.lease != last_placeholder_id_) {
@@ -108,7 +108,6 @@ absl::Status BackupBuilder::AddKeyRecord(const kv::KeyValueView& pair, size_t va
   }
   max_mod_revision_ = std::max(max_mod_revision_, pair.mod_revision);
   mvccpb::KeyValue stored;
-  stored.set_key(std::string(pair.key));
   stored.set_create_revision(pair.create_revision);
   stored.set_mod_revision(pair.mod_revision);
   stored.set_version(pair.version);
@@ -310,7 +309,7 @@ class BackupStream::PageGenerator {
     if (key.revision == last_key_.revision)
       key.sub_revision = std::max(key.sub_revision, last_key_.sub_revision + 1);
     last_key_ = key;
-    if (!ExpandKeyRecord(reader_.value())) {
+    if (!ExpandKeyRecord(reader_.key().substr(1 + kRevisionKeyBytes), reader_.value())) {
       return absl::DataLossError(
           absl::StrCat("cannot decompress a value of revision ", key.revision,
                        "; overwrite or delete the key that 'synodctl get' reports as damaged"));
@@ -320,7 +319,7 @@ class BackupStream::PageGenerator {
   }
 
   // Sets `message_` from a result of AddKeyRecord(). An empty record gives an empty message.
-  bool ExpandKeyRecord(absl::string_view record) {
+  bool ExpandKeyRecord(absl::string_view key, absl::string_view record) {
     ByteReader fields(record);
     const auto value_size = fields.ReadFixed<uint32_t>();
     const absl::string_view other_fields = fields.ReadBytes();
@@ -328,6 +327,7 @@ class BackupStream::PageGenerator {
     if (!pair_.ParseFromArray(other_fields.data(), static_cast<int>(other_fields.size())))
       return false;
 
+    pair_.set_key(key.data(), key.size());
     if (is_dry_run_) {
       pair_.mutable_value()->resize(value_size);
     } else if (value.size() == value_size) {

@@ -14,15 +14,24 @@
 #include "common/base/bytes.h"
 #include "common/base/io_error.h"
 #include "common/base/status_macros.h"
+#include "common/base/xxh3.h"
 
 namespace synod::etcd_snapshot {
 namespace {
 
-// Size of the record header, which holds the key length and the value length as u32.
-constexpr size_t kRecordHeaderBytes = 8;
+// Size of the record header, which holds the key length, the value length and a checksum as u32.
+constexpr size_t kRecordHeaderBytes = 12;
 
 constexpr size_t kMinChunkBytes = 4 << 10;
 constexpr size_t kMaxChunkBytes = 256 << 10;
+
+uint32_t RecordChecksum(absl::string_view key, absl::string_view value) {
+  return static_cast<uint32_t>(Xxh3(key) * 31 + Xxh3(value));
+}
+
+absl::Status DamagedTempFileError() {
+  return absl::DataLossError("a temporary file differs from what was written; check the disk");
+}
 
 absl::Status TempFileError(absl::string_view what, absl::string_view dir) {
   return IoError(errno, absl::StrCat(what, " a temporary file in ", dir));
@@ -47,6 +56,7 @@ absl::Status SortedRecords::Add(absl::string_view key, absl::string_view value) 
   const size_t offset = buffer_.size();
   AppendFixed(buffer_, static_cast<uint32_t>(key.size()));
   AppendFixed(buffer_, static_cast<uint32_t>(value.size()));
+  AppendFixed(buffer_, RecordChecksum(key, value));
   buffer_.append(key.data(), key.size());
   buffer_.append(value.data(), value.size());
   buffered_records_.push_back({offset, buffer_.size() - offset, key.size()});
@@ -126,10 +136,14 @@ class SortedRecords::Reader::RunReader {
     ByteReader lengths(absl::string_view(buffer_).substr(record_offset_, kRecordHeaderBytes));
     key_bytes_ = lengths.ReadFixed<uint32_t>();
     value_bytes_ = lengths.ReadFixed<uint32_t>();
+    checksum_ = lengths.ReadFixed<uint32_t>();
     RETURN_IF_ERROR(FillBuffer(kRecordHeaderBytes + key_bytes_));
     return true;
   }
-  absl::Status ReadValue() { return FillBuffer(record_bytes()); }
+  absl::Status ReadValue() {
+    RETURN_IF_ERROR(FillBuffer(record_bytes()));
+    return checksum_ == RecordChecksum(key(), value()) ? absl::OkStatus() : DamagedTempFileError();
+  }
 
   absl::string_view key() const {
     return absl::string_view(buffer_).substr(record_offset_ + kRecordHeaderBytes, key_bytes_);
@@ -152,6 +166,7 @@ class SortedRecords::Reader::RunReader {
     if (buffer_.size() - record_offset_ >= bytes) return absl::OkStatus();
     buffer_.erase(0, std::exchange(record_offset_, 0));
     size_t size = buffer_.size();
+    if (bytes - size > end_offset_ - file_offset_) return DamagedTempFileError();
     buffer_.resize(size + std::min<uint64_t>(std::max(bytes - size, read_chunk_bytes_),
                                              end_offset_ - file_offset_));
     while (size < buffer_.size()) {
@@ -159,7 +174,7 @@ class SortedRecords::Reader::RunReader {
                               static_cast<off_t>(file_offset_));
       if (n < 0 && errno == EINTR) continue;
       if (n < 0) return IoError(errno, "cannot read back a temporary file");
-      if (n == 0) return absl::DataLossError("a temporary file is shorter than what was written");
+      if (n == 0) return DamagedTempFileError();
       size += static_cast<size_t>(n);
       file_offset_ += static_cast<uint64_t>(n);
     }
@@ -175,6 +190,7 @@ class SortedRecords::Reader::RunReader {
   bool started_ = false;
   size_t key_bytes_ = 0;
   size_t value_bytes_ = 0;
+  uint32_t checksum_ = 0;
 };
 
 SortedRecords::Reader::Reader(const SortedRecords& records) {

@@ -50,7 +50,8 @@ class SortedRecords {
     explicit Reader(const SortedRecords& records);
     ~Reader();
 
-    // Advances to the next record. Returns false if there are no more records.
+    // Advances to the next record. Returns false if there are no more records, and DataLoss if the
+    // record does not match its checksum.
     absl::StatusOr<bool> Next();
     absl::string_view key() const;    // Valid until the next call to Next().
     absl::string_view value() const;  // Valid until the next call to Next().

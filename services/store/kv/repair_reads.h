@@ -45,11 +45,13 @@ struct SkippedKeys {
 Error WalkReadableKeys(const ReadView& view, const Span& span, Revision revision,
                        VersionVisitor visit, IsCancelled is_cancelled, SkippedKeys* skipped);
 
-// The two halves of WalkReadableKeys(), for a caller that reorders the versions between them. The
-// first reads no value from the value log. The second adds the value to each version that `walk`
-// passes to its argument.
+// Like WalkReadableKeys(), but reads no value from the value log. The caller can reorder the
+// versions before it passes them to FetchReadableValues().
 Error WalkReadableVersions(const ReadView& view, const Span& span, Revision revision,
                            VersionVisitor visit, IsCancelled is_cancelled, SkippedKeys* skipped);
+
+// Calls `visit` with the value of each version that `walk` passes to its argument. Adds the keys of
+// lost values to `skipped->keys` instead, and sorts that list.
 Error FetchReadableValues(const ReadView& view, absl::FunctionRef<void(VersionVisitor)> walk,
                           ValueForm form, VersionVisitor visit, IsCancelled is_cancelled,
                           SkippedKeys* skipped);

@@ -14,8 +14,12 @@ synod_library(archive PROFILE light
     nlohmann_json::nlohmann_json)
 
 # libcurl is loaded by name (libcurl.h), and that name differs between its builds.
-execute_process(COMMAND ${CMAKE_OBJDUMP} --private-headers ${libcurl_LINK_LIBRARIES}
+get_target_property(libcurl_file CURL::libcurl LOCATION)
+execute_process(COMMAND ${CMAKE_OBJDUMP} --private-headers ${libcurl_file}
   OUTPUT_VARIABLE libcurl_headers COMMAND_ERROR_IS_FATAL ANY)
-string(REGEX MATCH "SONAME +([^\n]+)" libcurl_headers "${libcurl_headers}")
+if(NOT libcurl_headers MATCHES "SONAME +([^\n]+)")
+  message(FATAL_ERROR "${libcurl_file} is not a shared library")
+endif()
 target_compile_definitions(synod_archive PRIVATE SYNOD_LIBCURL_NAME="${CMAKE_MATCH_1}")
-target_include_directories(synod_archive SYSTEM PUBLIC ${libcurl_INCLUDE_DIRS})
+target_include_directories(synod_archive SYSTEM PUBLIC
+  $<TARGET_PROPERTY:CURL::libcurl,INTERFACE_INCLUDE_DIRECTORIES>)

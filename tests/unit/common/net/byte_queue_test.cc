@@ -95,6 +95,18 @@ TEST(ByteQueueTest, PassesLargeValueToSeveralQueuesWithoutCopy) {
   }
 }
 
+TEST(ByteQueueTest, SteadyBacklogTakesLittleMoreMemoryThanItsSize) {
+  constexpr size_t kBacklogBytes = 4 << 20;
+  const std::string frame(16 << 10, 'x');
+  ByteQueue body;
+  for (int i = 0; i < 1000; ++i) {
+    while (body.size() < kBacklogBytes) body.Append(absl::string_view(frame));
+    ASSERT_LT(body.allocated_bytes(), kBacklogBytes + kBacklogBytes / 2);
+    ByteQueue output;
+    body.MoveTo(frame.size(), output);
+  }
+}
+
 TEST(ByteQueueTest, CountsWholeBufferOfSliceUntilItIsUnshared) {
   ByteQueue body;
   body.Append(std::string(1 << 20, 'x'));

@@ -4,8 +4,10 @@
 #include <gtest/gtest.h>
 
 #include <filesystem>
+#include <fstream>
 #include <map>
 #include <string>
+#include <utility>
 
 #include "common/base/random.h"
 #include "tests/support/process/temp_dir.h"
@@ -71,6 +73,28 @@ TEST(SortedRecordsTest, UnlinksTemporaryFile) {
   SortedRecords sorter({.dir = dir.path(), .memory_bytes = 1});
   ASSERT_TRUE(sorter.Add("key", "value").ok());
   EXPECT_TRUE(std::filesystem::is_empty(dir.path()));
+}
+
+TEST(SortedRecordsTest, DetectsDamageInEveryByteOfTemporaryFile) {
+  const testing::TempDir dir;
+  SortedRecords sorter({.dir = dir.path(), .memory_bytes = 1});
+  ASSERT_TRUE(sorter.Add("key", "value").ok());
+  std::filesystem::path path;
+  for (const auto& descriptor : std::filesystem::directory_iterator("/proc/self/fd")) {
+    if (std::filesystem::read_symlink(descriptor).string().starts_with(dir.path()))
+      path = descriptor;
+  }
+  std::fstream file(path);
+  const auto flip_bit = [&file](std::streamoff offset) {
+    const int byte = file.seekg(offset).get();
+    file.seekp(offset).put(static_cast<char>(byte ^ 1)).flush();
+  };
+  for (std::streamoff offset = 0; std::cmp_less(offset, file_size(path)); ++offset) {
+    flip_bit(offset);
+    EXPECT_TRUE(absl::IsDataLoss(SortedRecords::Reader(sorter).Next().status())) << offset;
+    flip_bit(offset);
+  }
+  EXPECT_TRUE(SortedRecords::Reader(sorter).Next().value());
 }
 
 TEST(SortedRecordsTest, FailsIfFreeDiskSpaceWouldDropBelowReserve) {
