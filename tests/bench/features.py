@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Times each feature through each interface, at a usual size and at ten times that size.
 
 Synod and its tools run beside etcd, etcdctl and etcdutl, each with one member. The sides alternate,
@@ -225,7 +225,8 @@ def undo_deletion(side: Side) -> Sample:
     revision = side.revision()
     side.delete_listed_keys()
     plan = side.cluster.directory / f"plan-{revision}"
-    return side.call("undo", "bench/", f"--to-revision={revision}", f"--save-plan={plan}", "--apply")
+    return side.call("undo", "bench/", f"--to-revision={revision}", f"--save-plan={plan}",
+                     "--apply")
 
 
 def synod_works(scale: int) -> dict[str, Work]:
