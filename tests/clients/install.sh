@@ -47,7 +47,7 @@ install_kubernetes() {
 
 install_java() {
   mvn -B -q -f java/pom.xml dependency:copy-dependencies "-DoutputDirectory=$1"
-  javac -cp "$1/*" -d "$1" java/*.java
+  javac --release 25 -cp "$1/*" -d "$1" java/*.java
 }
 
 install_node() {

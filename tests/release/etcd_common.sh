@@ -8,7 +8,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
-version=3.7.4
+version=3.7.5
 module=go.etcd.io/etcd/tests/v3
 dir=$PWD/build/etcd-common
 bin=$dir/$version
