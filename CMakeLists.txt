@@ -1,4 +1,4 @@
-cmake_minimum_required(VERSION 3.25...3.31)
+cmake_minimum_required(VERSION 4.4)
 include(cmake/SelectCompiler.cmake)
 project(synod VERSION 2.0.0 LANGUAGES CXX)
 
@@ -6,6 +6,7 @@ option(BUILD_TESTING "Build the tests, the simulator and the benchmarks" ON)
 option(SYNOD_WERROR "Treat compiler warnings as errors" OFF)
 
 list(APPEND CMAKE_MODULE_PATH ${CMAKE_CURRENT_SOURCE_DIR}/cmake)
+include(StandardLibrary)
 include(SynodBuild)
 include(SynodDependencies)
 

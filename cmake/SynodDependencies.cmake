@@ -4,6 +4,8 @@ find_package(absl CONFIG REQUIRED)
 if(absl_VERSION VERSION_GREATER_EQUAL 20250814)
   # These releases deprecate MutexLock(Mutex*), but Debian's releases lack its replacement.
   add_compile_options(-Wno-deprecated-declarations)
+else()
+  add_compile_options(-Wno-cpp) # Earlier releases include <ciso646>, which has a #warning.
 endif()
 find_package(Boost 1.81 CONFIG REQUIRED)
 find_package(gRPC CONFIG REQUIRED)

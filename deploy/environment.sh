@@ -1,7 +1,10 @@
 # shellcheck shell=bash
-# Selects the tools and libraries in build/conda, if packages.sh has created that environment.
-# Scripts source this file after they have run packages.sh.
-conda_prefix=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)/build/conda
-if [ -e "$conda_prefix/environment.yml" ]; then
-  export PATH=$conda_prefix/bin:$PATH CMAKE_PREFIX_PATH=$conda_prefix CXX=$conda_prefix/bin/g++
+# Selects the tools and libraries that packages.sh has installed under build/. Scripts source this
+# file after they have run packages.sh.
+synod_build=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)/build
+export PATH=$synod_build/toolchain/bin:$PATH
+if [ -e "$synod_build/conda/environment.yml" ]; then
+  export PATH=$synod_build/conda/bin:$PATH CMAKE_PREFIX_PATH=$synod_build/conda \
+    CXX=$synod_build/conda/bin/g++
 fi
+export PATH=$synod_build/python/bin:$PATH

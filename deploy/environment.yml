@@ -9,10 +9,9 @@ dependencies:
   - cli11=2.7.2
   - cmake=4.4.4
   - curl=8
-  - cxx-compiler=2.0.0
   - gmock=1.17.0
   - gtest=1.17.0
-  - gxx=15.3.0
+  - gxx=16.2.0
   - isa-l=2.32.1
   - jemalloc=5.3.0
   - libabseil=20260526.0

@@ -14,12 +14,19 @@ libraries_of() {
     grep -oP '/\S+(?= \(0x)' <<< "$linkage" | sort -u
 }
 
+# Succeeds if the given library belongs to GCC, which is not installed from a Debian package.
+is_gcc_runtime() { [[ $1 = */libstdc++.so.* || $1 = */libgcc_s.so.* ]]; }
+
 # Prints the packages that own the given files. The dpkg database lists a library under either /lib
 # or /usr/lib, and the pattern matches both.
 owners_of() {
-  local paths=("${@#/usr}")
-  dpkg-query --search "${paths[@]/#/*}" | sed '/^diversion /d; s/:.*//' | sort -u
+  local path patterns=()
+  for path; do is_gcc_runtime "$path" || patterns+=("*${path#/usr}"); done
+  dpkg-query --search "${patterns[@]}" | sed '/^diversion /d; s/:.*//' | sort -u
 }
+
+# Copies the license of GCC's runtime libraries to the given path. It is the same in every release.
+copy_gcc_license() { install -D -m 644 /usr/share/doc/libstdc++6/copyright "$1"; }
 
 # Prints the packages whose code is compiled into the programs, which ldd does not show.
 embedded_packages() {

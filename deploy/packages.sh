@@ -6,7 +6,7 @@
 #
 # Missing packages are installed with apt, which requires root or sudo. If that is not possible,
 # the "build" group is also satisfied by libraries that CMake finds, or by the conda environment in
-# environment.yml. Prints nothing if nothing is missing.
+# environment.yml. toolchain.sh provides GCC, CMake and Python. Prints nothing if nothing is missing.
 #
 # An entry may list alternatives and minimum versions, as in "a>=2|b". Apt picks one that it offers.
 # shellcheck disable=SC2034 # The arrays are accessed by name.
@@ -18,8 +18,8 @@ groups=(build clang tour test full lint debian archive package analysis models a
 # Needed to build the programs and to run the quick tests.
 build_packages=(
   # package                    reason
-  "g++                         C++20 compiler and standard library"
-  "cmake>=3.25                 configures the build"
+  "libc6-dev                   C library"
+  "binutils                    archiver and linker"
   "ninja-build                 runs the build"
   "ccache                      speeds up rebuilds"
   "pkgconf|pkg-config          finds the libraries that have no CMake config files"
@@ -55,8 +55,8 @@ build_packages=(
 
 # Installed with the "build" group if apt offers them. Without them, the build uses GCC.
 clang_packages=(
-  "clang-19                    compiles Synod much faster than GCC, and checks the use of mutexes"
-  "lld-19                      links much faster than GNU ld"
+  "clang-22                    compiles Synod much faster than GCC, and checks the use of mutexes"
+  "lld-22                      links much faster than GNU ld"
 )
 
 # Used by docs/introduction/tour.md. up.sh installs these if it can.
@@ -68,9 +68,7 @@ tour_packages=(
 test_packages=(
   "${tour_packages[@]}"
   "git                         creates the repositories that test the embedded commit"
-  "python3                     runs the commands in the operator's guide"
-  "python3-grpcio              runs the Python programs in examples/"
-  "python3-protobuf            runtime of their generated stubs"
+  "python3                     runs the stand-in for systemctl on the guide's machines"
   "iproute2                    connects the network namespaces in which the guide's commands run"
   "mount                       creates the file systems of those commands"
   "procps                      used by those commands"
@@ -100,13 +98,12 @@ full_unpacked=(
   "promtool|prometheus promtool tests the alert rules"
 )
 
-# Debian 12 and 13 both offer Clang 19, so the same formatting is accepted on both.
+# Debian 12 and 13 both offer Clang 22, so the same formatting is accepted on both.
 lint_packages=(
   "${clang_packages[@]}"
-  "clang-format-19             checks the formatting of C++ sources"
-  "clang-tidy-19               static analysis of C++ sources"
+  "clang-format-22             checks the formatting of C++ sources"
+  "clang-tidy-22               static analysis of C++ sources"
   "shellcheck                  static analysis of shell scripts"
-  "python3-pip                 installs ruff and mypy"
 )
 
 debian_packages=(
@@ -135,7 +132,7 @@ package_packages=(
 
 analysis_packages=(
   "${lint_packages[@]}"
-  "libclang-rt-19-dev          AddressSanitizer, UBSan and libFuzzer"
+  "libclang-rt-22-dev          AddressSanitizer, UBSan and libFuzzer"
   "dpkg-dev                    unpacks Abseil's sources, for ThreadSanitizer"
   "gcovr                       coverage reports, for tests/coverage.sh"
 )
@@ -166,7 +163,6 @@ kubernetes_packages=(
 )
 
 applications_packages=(
-  "python3-pip                 installs Patroni"
   "libpq5                      PostgreSQL dependency"
   "libxml2                     PostgreSQL dependency"
   "tzdata                      PostgreSQL dependency"
@@ -274,6 +270,23 @@ provide_build_dependencies() {
   cp "$environment" "$prefix/" # Marks the environment as complete.
 }
 
+# Creates the virtual environment in which the tests run Python.
+provide_python() {
+  local prefix=$root/build/python requirements=$root/examples/requirements.txt
+  if cmp -s "$requirements" "$prefix/requirements.txt" && [ -x "$prefix/bin/python3" ]; then
+    return
+  fi
+  rm -rf "$prefix"
+  "$root/deploy/toolchain.sh" python3
+  echo "installing the packages in examples/requirements.txt into build/python"
+  if ! { PATH=$root/build/toolchain/bin:$PATH python3 -m venv "$prefix" &&
+    "$prefix/bin/python3" -m pip install -r "$requirements"; } &> "$scratch/log"; then
+    tail -n 5 "$scratch/log" >&2
+    fail "could not create build/python; check the network"
+  fi
+  cp "$requirements" "$prefix/" # Marks the environment as complete.
+}
+
 # Downloads the first of the given packages that apt offers into $scratch.
 download() {
   local package
@@ -324,13 +337,18 @@ trap 'rm -rf "$scratch"' EXIT
 # An existing build directory keeps its compiler.
 if [[ -z ${CXX:-} && ! -e $root/build/release/build.ninja ]] && ! is_installed clang; then
   install_with_apt build clang "$@" 2> /dev/null ||
-    echo "Clang 19 cannot be installed; the build takes longer with GCC"
+    echo "Clang 22 cannot be installed; the build takes longer with GCC"
 fi
 if ! is_installed build "$@" && ! install_with_apt build "$@"; then
   if [ ${#required_groups[@]} != 0 ] && ! is_installed "${required_groups[@]}"; then
     command -v apt-get > /dev/null || fail "only up.sh and tests/run.sh --quick work without apt"
     fail "packages are missing; $(advice build "$@")"
   fi
-  is_installed build || provide_build_dependencies
 fi
+if is_installed build; then
+  "$root/deploy/toolchain.sh" g++ cmake
+else
+  provide_build_dependencies
+fi
+[[ " $* " != *" test "* ]] || provide_python
 unpack_packages "$@"

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Applies random one-line mutations to the production code and reports which ones the tests detect.
 
 All mutants are compiled into one build of a copy of the sources. Each mutant is a second version of

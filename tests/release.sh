@@ -25,7 +25,7 @@
 #                 rejection while they keep up
 #   upgrade       a rolling upgrade and a rollback under load, also from the commit
 #                 SYNOD_PREVIOUS_RELEASE if it is set, and the files of earlier releases
-#   integrations  the tests labeled "release": the longest fault tests, a check with GCC, packages,
+#   integrations  the tests labeled "release": the longest fault tests, packages,
 #                 slow third-party clients, and moves between shards under a kube-apiserver
 #   applications  Patroni, Traefik, SeaweedFS and a Go client with auto-sync through leader kills,
 #                 frozen leaders, restarts, moves and an undo
@@ -43,6 +43,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 steps=(asan tsan cores fuzz tidy h2spec etcd seeds models damage syscalls robustness backup joins
   overload upgrade integrations applications kubernetes debian12 debian13 conda arm64)
 logs=build/release-checks
+source deploy/environment.sh
 export CI=true # Makes tests/run.sh fail if a test is skipped.
 
 build() {
@@ -52,7 +53,7 @@ build() {
 
 emulate_many_cores() {
   deploy/packages.sh test
-  "${CXX:-c++}" -std=c++20 -O2 -shared -fPIC tests/release/many_cores.cc -o "$logs/many_cores.so"
+  "${CXX:-c++}" -std=c++23 -O2 -shared -fPIC tests/release/many_cores.cc -o "$logs/many_cores.so"
   export LD_PRELOAD=$PWD/$logs/many_cores.so
 }
 

@@ -67,6 +67,7 @@ jobs:
       SYNOD_WERROR: "ON"
     steps:
       - uses: actions/checkout@v4
+      - uses: ./.github/actions/toolchains
       - run: deploy/local/up.sh && deploy/local/down.sh --wipe
       - run: tests/run.sh
 
@@ -76,6 +77,7 @@ jobs:
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
+      - uses: ./.github/actions/toolchains
       - run: tests/lint/tidy.sh
 
   image:

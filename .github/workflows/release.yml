@@ -24,6 +24,7 @@ jobs:
       SYNOD_COMMIT: ${{ github.sha }}
     steps:
       - uses: actions/checkout@v4
+      - uses: ./.github/actions/toolchains
       - name: Check that the tag matches the version
         run: grep -F "project(synod VERSION ${GITHUB_REF_NAME#v} " CMakeLists.txt
       - run: deploy/archive/build.sh --output build/dist

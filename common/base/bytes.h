@@ -69,18 +69,15 @@ class ByteReader {
 // Big-endian numbers are for keys that must sort numerically, and for the formats of etcd and gRPC.
 template <std::unsigned_integral T>
 void AppendBigEndian(auto& out, T value) {
-  // Reverses the bytes of `value`, because AppendFixed() writes little-endian numbers.
-  AppendFixed(out, static_cast<T>(__builtin_bswap64(value) >> (64 - 8 * sizeof value)));
+  AppendFixed(out, std::byteswap(value));
 }
 
 // Precondition: `bytes` has at least sizeof(T) bytes.
 template <std::unsigned_integral T>
 T ReadBigEndian(absl::string_view bytes) {
   T value = 0;
-  for (size_t i = 0; i < sizeof value; ++i) {
-    value = static_cast<T>(value << 8) | static_cast<uint8_t>(bytes[i]);
-  }
-  return value;
+  std::memcpy(&value, bytes.data(), sizeof value);
+  return std::byteswap(value);
 }
 
 }  // namespace synod

@@ -49,7 +49,7 @@ install --strip -t "$root/bin" "$programs"/{synod-node,synod-balancer,synodctl,s
 # The C library must match the target's dynamic loader and name service modules, so it is left out.
 linkage=$(libraries_of "$root"/bin/*) || fail "the programs were built on another system"
 mapfile -t libraries < <(grep -vFf <(dpkg-query -L libc6 | grep -oP '/[^/]+\.so\.\d+$') <<< "$linkage")
-install -m 644 -t "$root/lib" "${libraries[@]}"
+install --strip -m 644 -t "$root/lib" "${libraries[@]}"
 # Unlike DT_RUNPATH, DT_RPATH also applies to the dependencies of the libraries.
 # shellcheck disable=SC2016 # The dynamic loader expands $ORIGIN.
 patchelf --force-rpath --set-rpath '$ORIGIN/../lib' "$root"/bin/*
@@ -59,6 +59,7 @@ for package in $packages; do
   cp "/usr/share/doc/$package/copyright" "$root/licenses/$package"
   dpkg-query --show "$package" >> "$root/licenses/VERSIONS"
 done
+copy_gcc_license "$root/licenses/gcc"
 cp -rL /usr/share/common-licenses "$root/licenses/"
 
 tar -C "$source_dir" -c --exclude-from="$source_dir/examples/.gitignore" \

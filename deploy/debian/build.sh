@@ -36,6 +36,7 @@ if [ -z "$build_dir" ]; then
   "$source_dir/deploy/build.sh" symbols programs
   build_dir=$source_dir/build/symbols
 fi
+source "$source_dir/deploy/environment.sh"
 [ -x "$build_dir/bin/synod-node" ] || fail "$build_dir/bin/synod-node not found; build it first"
 command -v dh > /dev/null || fail "debhelper is not installed; run: deploy/packages.sh debian"
 read -r _ release _ commit < <("$build_dir/bin/synod-node" --version | tr -d '()')
@@ -59,6 +60,7 @@ mapfile -t embedded < <(embedded_packages)
 for package in "${embedded[@]}"; do
   cp "/usr/share/doc/$package/copyright" "$scratch/synod/licenses/$package"
 done
+copy_gcc_license "$scratch/synod/licenses/gcc"
 # shellcheck disable=SC2016 # dpkg-query expands these fields.
 SYNOD_EMBEDDED=$(dpkg-query -W -f '${source:Package} (= ${source:Version}), ' "${embedded[@]}")
 SYNOD_LIBCURL=$(owners_of "$(libraries_of "$build_dir/bin/synodctl" | grep /libcurl)")

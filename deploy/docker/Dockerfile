@@ -4,16 +4,22 @@
 # The stage that provides the file system: "source" or "prebuilt".
 ARG ROOT=source
 ARG BASE_IMAGE=debian:12
+ARG MICROMAMBA_IMAGE=docker.io/mambaorg/micromamba:2
+
+FROM ${MICROMAMBA_IMAGE} AS micromamba
 
 FROM ${BASE_IMAGE} AS source
 WORKDIR /src
-COPY deploy/packages.sh deploy/
+# Debian's GCC and CMake are too old, so toolchain.sh installs them from conda-forge.
+COPY --from=micromamba /bin/micromamba /usr/local/bin/
+COPY .python-version ./
+COPY deploy/packages.sh deploy/toolchain.sh deploy/
 # The image gets its C library from this stage, so install the pending security updates too.
 RUN deploy/packages.sh build && DEBIAN_FRONTEND=noninteractive apt-get -qq upgrade > /dev/null
 COPY . .
 # The build context does not contain .git.
 ARG SYNOD_COMMIT
-RUN cmake --preset release -DBUILD_TESTING=OFF \
+RUN PATH=/src/build/toolchain/bin:$PATH cmake --preset release -DBUILD_TESTING=OFF \
  && deploy/build.sh release programs \
  && deploy/docker/make-root.sh build/release/bin /out
 

@@ -45,7 +45,15 @@ install -D -m 644 "$source_dir/LICENSE" "$root/usr/share/doc/synod/copyright"
 
 linkage=$(libraries_of "${programs[@]}") || fail "the programs were built on another system"
 mapfile -t libraries <<< "$linkage"
-copy "${libraries[@]}" /etc/os-release /etc/debian_version /usr/share/common-licenses/*
+for library in "${libraries[@]}"; do
+  if is_gcc_runtime "$library"; then
+    install --strip -m 644 --target-directory="$root/usr/lib" "$library"
+  else
+    copy "$library"
+  fi
+done
+copy_gcc_license "$root/usr/share/doc/gcc/copyright"
+copy /etc/os-release /etc/debian_version /usr/share/common-licenses/*
 
 # The bundle in /etc/ssl is not used, because it may contain private CAs of the build machine.
 cat /usr/share/ca-certificates/mozilla/*.crt > "$root/etc/ssl/certs/ca-certificates.crt"

@@ -22,7 +22,7 @@ stamp=$target/packages/stamp
 inputs=$(python3 --version && cat requirements.txt)
 if [ "$(cat "$stamp" 2> /dev/null)" != "$inputs" ]; then
   if ! python3 -m pip --version &> /dev/null; then
-    echo "build.sh: pip not found; install the package python3-pip" >&2
+    echo "build.sh: pip not found; install Python 3.15 with pip" >&2
     exit 77
   fi
   echo "installing MkDocs into build/site/packages"

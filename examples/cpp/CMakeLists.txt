@@ -1,8 +1,8 @@
 # A standalone project. It needs gRPC and Synod's .proto files, but none of Synod's code.
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(synod_examples LANGUAGES C CXX)
 
-set(CMAKE_CXX_STANDARD 20)
+set(CMAKE_CXX_STANDARD 23)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(PROTO_DIR ${PROJECT_SOURCE_DIR}/../../protos CACHE PATH "Directory that contains etcd/*.proto")
 

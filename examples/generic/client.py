@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Calls the Greeter service over one connection and counts the responses of each server."""
 import argparse
 import collections

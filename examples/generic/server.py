@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Serves the Greeter service."""
 import argparse
 from concurrent import futures

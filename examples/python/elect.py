@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Waits to be elected, runs one job per second as the leader, and then resigns."""
 import argparse
 import sys

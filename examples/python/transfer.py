@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Moves an amount between two accounts once for each ID, however often it is run."""
 import argparse
 import sys

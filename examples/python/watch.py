@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Prints the current value of a key and then every change to the key."""
 import argparse
 import sys

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Measures continuous backup to an encrypted archive in a directory, once per value size.
 
 Prints the duration and peak memory of the agent, export, verify and undo, and the agent's lag under

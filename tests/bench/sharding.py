@@ -1,10 +1,12 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Measures sharded clusters on this machine. docs/internals/sharding-protocol.md has results.
 
   scaling    puts per second with 1, 2 and 4 shards and equal CPU limits (needs root for cgroups)
   alternate  the latency of one client that uses one shard, and of one that uses two
   overhead   the CPU time that the root spends on each additional shard
   move       the duration, memory use and write latency of a large move under load
+
+For the package grpcio, run `deploy/packages.sh test` and `source deploy/environment.sh` first.
 """
 import argparse
 import contextlib

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Measures the commands that read the whole store.
 
   du   the duration and memory use of `synodctl du`, and the effect of a flood of it on gets

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Tests that pages are parsed as documented, and that wrong output is detected."""
 import tempfile
 import unittest

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Runs the commands in a page of the documentation and compares their output with the page."""
 import argparse
 import contextlib

@@ -17,7 +17,7 @@ esac
 
 if ! find balancer common examples services tests -path examples/cpp/build -prune -o \
   \( -name '*.cc' -o -name '*.h' \) -print0 |
-  xargs -0 -P "$(nproc)" -n 100 clang-format-19 "${options[@]}"; then
+  xargs -0 -P "$(nproc)" -n 100 clang-format-22 "${options[@]}"; then
   echo "format.sh: some files are not formatted; run tests/lint/format.sh --fix" >&2
   exit 1
 fi

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Checks that references to files in the repository are not broken.
 
 The target of every relative link in a Markdown file must exist, and so must the heading that the

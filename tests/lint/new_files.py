@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Runs a linter on the files that were added after release 2.0.0, including uncommitted ones.
 
     new_files.py                    runs all linters
@@ -23,7 +23,7 @@ _CONFIG = ROOT / "tests/lint"
 _TOOLS = ROOT / "build/lint"
 _BASE_COMMIT = "2be31b42"
 _PACKAGES = {"ruff": ["ruff==0.17.8"], "mypy": ["mypy==2.5.0"],
-             "eslint": ["eslint@9.39.1", "@eslint/js@9.39.1", "globals@16.5.0"]}
+             "eslint": ["eslint@10.17.0", "@eslint/js@10.0.1", "globals@17.16.0"]}
 
 
 def _git(*arguments):
@@ -84,7 +84,7 @@ def clang_tidy(files, build):
     def check(number, flags, sources):
         unit = _TOOLS / f"unit_{number}.cc"
         unit.write_text("".join(f'#include "{source}"\n' for source in sources))
-        return _passes("clang-tidy-19", "--quiet", f"--config-file={ROOT / '.clang-tidy'}",
+        return _passes("clang-tidy-22", "--quiet", f"--config-file={ROOT / '.clang-tidy'}",
                        "--checks=-bugprone-suspicious-include", f"--header-filter={pattern}", unit,
                        "--", *flags, "-Wno-error", "-Qunused-arguments")
 

@@ -20,7 +20,7 @@ deploy/build.sh release programs # Generates the protobuf headers and the precom
 directories=$(IFS='|' && echo "$*")
 sed -n 's/^ *"file": "\(.*\)",\?$/\1/p' build/release/compile_commands.json |
   grep -E "^$PWD/(build/release/)?($directories)" |
-  xargs -P "$(nproc)" -n 1 clang-tidy-19 -p build/release --quiet --config-file=.clang-tidy \
+  xargs -P "$(nproc)" -n 1 clang-tidy-22 -p build/release --quiet --config-file=.clang-tidy \
     --checks=-bugprone-suspicious-include --extra-arg=-Wno-error \
     --extra-arg=-Qunused-arguments 2>&1 |
   sed '/^[0-9]* warnings\? generated\.$/d'

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Tests the console's data page in headless Chromium, and the calls that the admin port relays.
 
     console_data_test.py --programs=DIR --screenshots=DIR [unittest arguments]

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Tests the web console in headless Chromium, against real nodes and a real balancer.
 
     console_test.py --programs=DIR --screenshots=DIR [unittest arguments]

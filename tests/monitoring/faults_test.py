@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Induces ten faults, each in its own cluster. Checks that the console, doctor, lb status and a
 real Prometheus report every one, and prints a Markdown table of what they show."""
 import argparse

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Compares the instructions per get and per put of two builds. Requires valgrind.
 
 Counts all three nodes and the balancer, with 256 concurrent calls through the balancer. Valgrind

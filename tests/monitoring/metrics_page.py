@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Generates docs/reference/metrics.md from the metrics of running programs.
 
     tests/monitoring/metrics_page.py build/release/bin > docs/reference/metrics.md

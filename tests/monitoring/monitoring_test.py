@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Checks the metrics of the programs, and deploy/monitoring against a real Prometheus.
 
     monitoring_test.py PROGRAM_DIRECTORY [UNITTEST_ARGUMENT...]

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Measures the scrubber's CPU use and the time to repair each kind of damage in a large store."""
 import argparse
 import base64

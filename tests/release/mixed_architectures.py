@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Checks that members of two architectures agree on the protocol, the files and the state.
 
     mixed_architectures.py NATIVE_PROGRAMS FOREIGN_PROGRAMS

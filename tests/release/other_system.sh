@@ -1,10 +1,10 @@
 #!/bin/bash
-# Runs the README's two commands on the committed sources, in a bare Debian root, and prints how
-# long each takes. Requires root.
+# Runs the README's two commands on the committed sources, in a Debian root that has only
+# micromamba, and prints how long each takes. Requires root.
 #
 #   other_system.sh debian12    as root, with Debian's packages
 #   other_system.sh debian13    likewise; then also runs the fault tests and the guides
-#   other_system.sh conda       as an ordinary user who has only micromamba; runs the quick tests
+#   other_system.sh conda       as an ordinary user, with conda-forge's libraries; runs the quick tests
 #
 # After a failure, the root remains in build/systems for inspection.
 source "$(dirname "${BASH_SOURCE[0]}")/../package/common.sh"
@@ -22,9 +22,9 @@ require_root
 root=$source_dir/build/systems/$1
 create_root "$suite" "$root"
 git -C "$source_dir" archive --prefix=synod/ HEAD | tar -x -C "$root/srv"
+micromamba=$(type -P micromamba) || fail "micromamba is not installed"
+install "$micromamba" "$root/usr/local/bin/"
 if [ "$1" = conda ]; then
-  micromamba=$(type -P micromamba) || fail "micromamba is not installed"
-  install "$micromamba" "$root/usr/local/bin/"
   cp -r --parents /etc/ssl/certs/ca-certificates.crt /usr/share/zoneinfo "$root"
   echo "$user:x:1000:100::/srv:/bin/bash" >> "$root/etc/passwd"
   chown -R 1000:100 "$root/srv"

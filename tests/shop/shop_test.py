@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Tests examples/shop with its own routes and users, on three nodes and two balancers.
 
     shop_test.py BUILD_DIR [UNITTEST_ARGUMENT...]
@@ -110,8 +110,8 @@ class ShopTest(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.cluster = cluster = cls.enterClassContext(Cluster(PROGRAMS))
-        subprocess.run(["protoc", "-I", EXAMPLE, f"--python_out={cluster.directory}", "shop.proto"],
-                       check=True)
+        subprocess.run([sys.executable, "-m", "grpc_tools.protoc", "-I", EXAMPLE,
+                        f"--python_out={cluster.directory}", "shop.proto"], check=True)
         sys.path.append(str(cluster.directory))
         cls.pb = importlib.import_module("shop_pb2")
 

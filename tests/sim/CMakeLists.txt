@@ -27,7 +27,7 @@ synod_library(sim
     sharding/shard_watch.cc sharded_run.cc sharding/workload.cc
   DEPS synod::sim_cluster
   PRIVATE_DEPS synod::api synod::common synod::sharding_calls)
-# GCC 12 reports the inactive alternative of a moved std::variant as uninitialized.
+# GCC reports the inactive alternative of a moved std::variant as uninitialized.
 foreach(library synod_sim_cluster synod_sim)
   target_compile_options(${library} PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
 endforeach()

@@ -22,7 +22,7 @@ synod_library(reference_model
     model/session_model.cc
   DEPS synod::common absl::statusor absl::strings
   PRIVATE_DEPS PkgConfig::xxhash)
-# GCC 12 wrongly reports the inactive alternative of a moved std::variant as uninitialized.
+# GCC wrongly reports the inactive alternative of a moved std::variant as uninitialized.
 target_compile_options(synod_reference_model PRIVATE
   $<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
 # Adds a cluster version to a program that links this library directly. Object files precede all

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Checks `synodctl convert` with the data directories of Synod 1.x in tests/upgrade/data/release-1.
 
     conversion.py member --programs=DIR    a killed member with every kind of record

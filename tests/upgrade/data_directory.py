@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Creates and checks the data directories in tests/upgrade/data, one per cluster version.
 
     data_directory.py create --programs=DIR   adds the newest version that the programs support

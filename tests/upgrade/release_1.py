@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Checks what this release does with the files of Synod 1.x in tests/upgrade/data/release-1.
 
     release_1.py backups --programs=DIR       snapshots and archives must restore

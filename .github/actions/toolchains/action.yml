@@ -1,13 +1,15 @@
 name: Install toolchains
-description: Installs the toolchains of the third-party clients, because a skipped test fails in CI.
+description: Installs micromamba for deploy/toolchain.sh, and the third-party clients' toolchains.
 runs:
   using: composite
   steps:
     - shell: bash
       run: |
         apt-get update
-        apt-get install -y --no-install-recommends \
-          bzip2 ca-certificates curl default-jdk-headless maven npm python3-pip
+        apt-get install -y --no-install-recommends bzip2 ca-certificates curl
+    - uses: actions/setup-node@v4
+      with:
+        node-version: 26
     - uses: actions/setup-go@v5
       with:
         go-version-file: tests/clients/go/go.mod
@@ -16,3 +18,12 @@ runs:
     - uses: mamba-org/setup-micromamba@v2
       with:
         init-shell: none
+    - uses: actions/setup-java@v4
+      with:
+        distribution: temurin
+        java-version: 25
+    - shell: bash
+      run: |
+        releases=https://repo.maven.apache.org/maven2/org/apache/maven/apache-maven
+        curl -fsSL "$releases/3.10.3/apache-maven-3.10.3-bin.tar.gz" | tar -xzC /opt
+        echo /opt/apache-maven-3.10.3/bin >> "$GITHUB_PATH"

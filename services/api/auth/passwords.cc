@@ -38,7 +38,7 @@ absl::StatusOr<std::string> HashPassword(const std::string& password, int cost) 
   if (password.size() > kMaxPasswordBytes) {
     return absl::UnknownError("bcrypt: password length exceeds 72 bytes");
   }
-  if (password.find('\0') != std::string::npos) {
+  if (password.contains('\0')) {
     return absl::InvalidArgumentError("synod: password must not contain a NUL byte");
   }
   std::string hash = Crypt(password, NewBcryptSetting(cost));
@@ -53,7 +53,7 @@ std::string DummyPasswordHash(const std::string& password, int cost) {
 bool VerifyPassword(const std::string& password, const std::string& hash, int dummy_cost) {
   // Accept only bcrypt hashes. A client can store an arbitrary hash, and some of libcrypt's other
   // algorithms could use unbounded memory to verify a maliciously crafted one.
-  if (!absl::StartsWith(hash, "$2") || password.find('\0') != std::string::npos) {
+  if (!absl::StartsWith(hash, "$2") || password.contains('\0')) {
     DummyPasswordHash(password, dummy_cost);
     return false;
   }

@@ -44,7 +44,7 @@ StatusOrJoinResult MakeJoinResponse(uint64_t member, uint64_t version) {
 class JoiningTest : public ::testing::Test {
  protected:
   JoiningTest() {
-    options_.name = std::string("c");  // Avoids a spurious GCC 12 warning at -O2.
+    options_.name = "c";
     options_.data_dir = dir_ / "data";
     options_.initial_cluster = *ParseCluster("a=http://a:1,b=http://b:1,c=http://c:1,c=http://c:2");
     options_.join_existing = true;
