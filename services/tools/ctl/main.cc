@@ -1,6 +1,7 @@
 #include <malloc.h>
 
 #include <csignal>
+#include <iostream>
 
 #include "common/grpc/library_logging.h"
 #include "common/process/deadlock_detection.h"
@@ -14,5 +15,8 @@ int main(int argc, char** argv) {
   std::signal(SIGCHLD, SIG_DFL);
   synod::DisableDeadlockDetection();
   synod::DisableGrpcLogging();
-  return synod::ctl::Run(argc, argv);
+  const synod::ctl::ExitCode code = synod::ctl::Run(argc, argv);
+  if (std::cout.flush() || code != synod::ctl::kOk) return code;
+  std::cerr << "Error: cannot write to stdout; the output is incomplete\n";
+  return synod::ctl::kError;
 }

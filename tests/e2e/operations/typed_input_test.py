@@ -190,6 +190,20 @@ class ClusterTest(ProgramTestCase):
                 self.assertRegex(lines[0], r"^ {6}REVISION  APPROXIMATE")
                 self.assertRegex(lines[1], r"^\d{14}  \S")
 
+    def test_output_that_cannot_be_written_is_an_error(self):
+        self.ctl("put", "export/small", "x")
+        self.ctl("put", "export/large", "x" * 100_000)
+        for command in ("get export/small", "get export/ --prefix -w json", "member list", "du",
+                        "get export/ --prefix --stream", "watch export/small --rev=1", "--help",
+                        "history export/large", "top --count=1"):
+            with self.subTest(command), open("/dev/full", "wb") as full:
+                result = subprocess.run(
+                    [PROGRAMS / "synodctl", f"--endpoints={self.address}", *command.split()],
+                    stdout=full, stderr=subprocess.PIPE, text=True, env={},
+                    timeout=TIMEOUT_SECONDS, check=False)
+                self.assertIn("cannot write to stdout", result.stderr)
+                self.assertEqual(result.returncode, 1)
+
     def test_value_on_stdin_has_a_limit(self):
         self.assertIn("exceeds the limit of 64 MiB",
                       self.ctl("put", "key", stdin="x" * (65 << 20), code=3))

@@ -153,6 +153,7 @@ absl::Status RunWatchStream(const Session& session, const std::shared_ptr<grpc::
       watch.set_start_revision(response.header().revision() + 1);
     }
     if (!response.created()) Print(session, response);
+    if (!std::cout) return cancel_stream(absl::UnknownError("cannot write to stdout"));
     if (!RunProgramForEachEvent(program, response))
       return cancel_stream(absl::UnknownError("watch stopped because the command failed"));
   }
