@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/copy_file.h"
 #include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/node/datadir/cluster_files.h"
@@ -63,7 +64,7 @@ absl::Status StageLog(storage::Env* env, const std::string& new_dir, const std::
   ASSIGN_OR_RETURN(const auto names, env->List(source));
   std::error_code error;
   for (const std::string& name : names) {
-    fs::copy_file(source / name, staged / name, error);
+    error = CopyWholeFile(source / name, staged / name);
     if (error) return IoError(error.value(), "cannot write to " + staged.string());
     ASSIGN_OR_RETURN(const auto file, env->Open(staged / name));
     RETURN_IF_ERROR(file->Sync());

@@ -8,6 +8,7 @@
 #include <system_error>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/copy_file.h"
 #include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 
@@ -21,7 +22,7 @@ absl::Status CheckpointValueLog(ValueLog& log, const std::string& dir) {
     const std::string path = absl::StrCat(dir, "/", ValueFileName(number));
     std::error_code error;
     std::filesystem::create_hard_link(file->path(), path, error);
-    if (error) std::filesystem::copy_file(file->path(), path, error);
+    if (error) error = CopyWholeFile(file->path(), path);
     if (error) return IoError(error.value(), absl::StrCat("engine: create ", path));
   }
   return absl::OkStatus();

@@ -8,6 +8,7 @@
 
 #include "absl/status/status.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/copy_file.h"
 #include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/storage/env.h"
@@ -20,8 +21,7 @@ inline absl::Status CopyFile(const std::string& from_dir, const std::string& to_
   namespace fs = std::filesystem;
   const std::string from = absl::StrCat(from_dir, "/", name);
   const std::string to = absl::StrCat(to_dir, "/", name);
-  std::error_code error;
-  fs::copy_file(from, to, error);
+  std::error_code error = CopyWholeFile(from, to);
   if (!error) fs::permissions(to, fs::perms::owner_read | fs::perms::owner_write, error);
   if (error) return IoError(error.value(), absl::StrCat("copy ", from, " to ", to_dir));
 
