@@ -1,5 +1,10 @@
 # Selects the standard library of GCC 16, for Clang too. It is newer than Debian's, so the programs
 # load it from the compiler's directory, and an installation gets a copy.
+
+# conda-forge configures the library for an old glibc. Without this macro, condition variables would
+# wait on the wall clock, and all timers would stall if that clock were set back.
+add_compile_definitions(_GLIBCXX_USE_PTHREAD_COND_CLOCKWAIT=1)
+
 if(CMAKE_CROSSCOMPILING) # The toolchain file selects the library.
   return()
 elseif(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")

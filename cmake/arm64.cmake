@@ -6,6 +6,8 @@ get_filename_component(CMAKE_SYSROOT ${CMAKE_CURRENT_LIST_DIR}/../build/arm64-sy
 
 set(CMAKE_CXX_COMPILER clang++-22)
 set(CMAKE_CXX_COMPILER_TARGET aarch64-linux-gnu)
+file(GLOB gcc_directory ${CMAKE_SYSROOT}/opt/gcc/lib/gcc/*/*)
+set(CMAKE_CXX_FLAGS_INIT --gcc-install-dir=${gcc_directory})
 set(CMAKE_EXE_LINKER_FLAGS_INIT -fuse-ld=lld)
 # QEMU's default processor has pointer authentication, which is very slow to emulate.
 set(CMAKE_CROSSCOMPILING_EMULATOR qemu-aarch64 -cpu neoverse-n1 -L ${CMAKE_SYSROOT})

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Cross-compiles Synod with Debian's arm64 libraries, and runs the quick tests and a cluster of
-# arm64 and amd64 members under QEMU. Requires root on an amd64 machine.
+# arm64 and amd64 members under QEMU. Requires root and micromamba on an amd64 machine.
 #
 # Emulation finds dependencies on the ABI, such as the sign of char, but keeps the memory ordering
 # of the host.
@@ -17,7 +17,11 @@ create_sysroot() {
   # gRPC's CMake files check that its code generators exist.
   create_root "$(source /etc/os-release && echo "$VERSION_CODENAME")" "$sysroot" \
     --variant=extract --architectures=arm64 \
-    --include="$libraries libstdc++-$(g++ -dumpversion)-dev protobuf-compiler-grpc"
+    --include="$libraries protobuf-compiler-grpc"
+  micromamba create -q -y -p "$sysroot/opt/gcc" -c conda-forge --platform linux-aarch64 --no-deps \
+    lib{gcc,stdcxx}-devel_linux-aarch64=16
+  cp --remove-destination "$sysroot"/opt/gcc/lib/gcc/*/*/libstdc++.so.6 \
+    "$sysroot/usr/lib/aarch64-linux-gnu/"
   find "$sysroot" -lname '/*' | while read -r link; do
     ln -sfn "$sysroot$(readlink "$link")" "$link"
   done
