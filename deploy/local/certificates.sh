@@ -43,7 +43,7 @@ new_key() {
 if ! [ -e "$dir/ca.crt" ]; then
   new_key "$dir/ca.key"
   quietly openssl req -x509 -new -key "$dir/ca.key" -days 365 -out "$dir/ca.crt" \
-    -subj "/CN=Synod test CA $(openssl rand -hex 4)"
+    -subj "/CN=Synod test CA $(openssl rand -hex 4)" -addext keyUsage=critical,keyCertSign,cRLSign
 fi
 printf '%s\n' "subjectAltName=DNS:localhost,IP:127.0.0.1,IP:::1" \
   "extendedKeyUsage=serverAuth,clientAuth" > "$work/extensions"

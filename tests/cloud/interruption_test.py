@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """Tests what synodctl leaves behind after a signal, a lost lock or a failed request to S3."""
+import ctypes
 import http.server
 import os
 import pty
@@ -174,7 +175,9 @@ class InterruptionTest(CloudTestCase):
                               f"exec 3<&0; {script}", job, stdin=subprocess.PIPE,
                               stdout=subprocess.PIPE, text=True)
         pid, key = lock.stdout.readline().split()
-        descriptor = os.pidfd_open(int(pid))  # Readable once the process has exited.
+        # Readable once the process has exited. Some builds of Python lack os.pidfd_open().
+        descriptor = ctypes.CDLL(None).pidfd_open(int(pid), 0)
+        self.assertGreaterEqual(descriptor, 0)
         self.addCleanup(os.close, descriptor)
         return lock, key.removeprefix("l/"), descriptor
 

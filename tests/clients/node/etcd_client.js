@@ -11,7 +11,8 @@ const [endpoint, caFile, stopFile] = process.argv.slice(2);
 // recovers.
 const tryOnce = { execute: async call => call() };
 const client = new Etcd3({
-  hosts: endpoint,
+  // With TLS, grpc-js sends the host as the server name, where Node.js rejects an IP address.
+  hosts: endpoint.replace('https://127.0.0.1', 'https://localhost'),
   faultHandling: { host: () => tryOnce },
   credentials: caFile ? { rootCertificate: readFileSync(caFile) } : undefined,
 });
