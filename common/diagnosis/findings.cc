@@ -34,8 +34,8 @@ constexpr KindInfo kKinds[] = {
     {Kind::kCorruptAlarm, "corrupt_alarm",
      "Replace the corrupt member, then run 'synodctl alarm disarm'."},
     {Kind::kNoSpaceAlarm, "nospace_alarm",
-     "Free space with 'synodctl compaction' and 'synodctl defrag', or enlarge the volume or "
-     "--quota-backend-bytes. Then run 'synodctl alarm disarm'."},
+     "Free space with 'synodctl compaction' and 'synodctl defrag --cluster', or enlarge the "
+     "volume or --quota-backend-bytes. Then run 'synodctl alarm disarm'."},
     {Kind::kShardUnreachable, "shard_unreachable",
      "Restore the shard's quorum. If it has one, check the network and the certificates between "
      "the client ports of the root and the shard. If its data is lost, see 'Restore one shard' in "
@@ -91,9 +91,10 @@ constexpr KindInfo kKinds[] = {
     {Kind::kUncompactedHistory, "uncompacted_history",
      "Set --auto-compaction-retention on all members, or run 'synodctl compaction' regularly."},
     {Kind::kLowDiskSpace, "low_disk_space",
-     "Enlarge the volume, or free space with 'synodctl compaction' and 'synodctl defrag'."},
+     "Enlarge the volume, or free space with 'synodctl compaction' and "
+     "'synodctl defrag --cluster'."},
     {Kind::kNearQuota, "near_quota",
-     "Free space with 'synodctl compaction' and 'synodctl defrag', or raise "
+     "Free space with 'synodctl compaction' and 'synodctl defrag --cluster', or raise "
      "--quota-backend-bytes."},
     {Kind::kCertificateExpiring, "certificate_expiring",
      "Replace the file. The program reloads it without a restart.", /*title_has_own_time=*/true},

@@ -38,13 +38,16 @@ inline std::shared_ptr<grpc::Channel> Connect() {
   address = address.substr(0, address.find(','));
   if (const size_t end = address.find("://"); end != std::string::npos) address.erase(0, end + 3);
 
+  grpc::ChannelArguments arguments;
+  arguments.SetMaxReceiveMessageSize(-1);  // The default of 4 MiB is too small for long lists.
   const char* ca_file = std::getenv("ETCDCTL_CACERT");
-  if (ca_file == nullptr) return grpc::CreateChannel(address, grpc::InsecureChannelCredentials());
+  if (ca_file == nullptr)
+    return grpc::CreateCustomChannel(address, grpc::InsecureChannelCredentials(), arguments);
   std::ifstream file(ca_file);
   if (!file) Fail(std::string("cannot read ") + ca_file);
   grpc::SslCredentialsOptions tls;
   tls.pem_root_certs.assign(std::istreambuf_iterator<char>(file), {});
-  return grpc::CreateChannel(address, grpc::SslCredentials(tls));
+  return grpc::CreateCustomChannel(address, grpc::SslCredentials(tls), arguments);
 }
 
 #endif  // SYNOD_EXAMPLES_CPP_CLIENT_H_

@@ -5,6 +5,8 @@ import pathlib
 import grpc
 
 TIMEOUT_SECONDS = 5
+# By default, gRPC rejects a response of more than 4 MiB, such as a long list.
+OPTIONS = [("grpc.max_receive_message_length", -1)]
 
 
 def connect():
@@ -13,5 +15,5 @@ def connect():
     address = endpoint.split(",")[0].split("://")[-1]
     if ca_file := os.environ.get("ETCDCTL_CACERT"):
         credentials = grpc.ssl_channel_credentials(pathlib.Path(ca_file).read_bytes())
-        return grpc.secure_channel(address, credentials)
-    return grpc.insecure_channel(address)
+        return grpc.secure_channel(address, credentials, OPTIONS)
+    return grpc.insecure_channel(address, OPTIONS)

@@ -46,7 +46,7 @@ void DiskSpaceMonitor::Poll() {
   CancelDefragmentation();
   logger_
       ->Error(
-          "low on space; raising NOSPACE alarm to stop writes; free up space, then run 'etcdctl "
+          "low on space; raising NOSPACE alarm to stop writes; free up space, then run 'synodctl "
           "alarm disarm'")
       .With("reason", reason);
   const kv::Alarm alarm{self_, kv::AlarmType::kNoSpace};
