@@ -2,7 +2,6 @@
 #ifndef SYNOD_SERVICES_TOOLS_CONVERSION_COPY_FILE_H_
 #define SYNOD_SERVICES_TOOLS_CONVERSION_COPY_FILE_H_
 
-#include <filesystem>
 #include <string>
 #include <system_error>
 
@@ -18,11 +17,9 @@ namespace synod::conversion {
 // Durably copies the file `name` from one directory to another.
 inline absl::Status CopyFile(const std::string& from_dir, const std::string& to_dir,
                              const std::string& name) {
-  namespace fs = std::filesystem;
   const std::string from = absl::StrCat(from_dir, "/", name);
   const std::string to = absl::StrCat(to_dir, "/", name);
-  std::error_code error = CopyWholeFile(from, to);
-  if (!error) fs::permissions(to, fs::perms::owner_read | fs::perms::owner_write, error);
+  const std::error_code error = CopyWholeFile(from, to);
   if (error) return IoError(error.value(), absl::StrCat("copy ", from, " to ", to_dir));
 
   storage::Env* const env = storage::Env::Posix();
