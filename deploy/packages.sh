@@ -6,7 +6,7 @@
 #
 # Missing packages are installed with apt, which requires root or sudo. If that is not possible,
 # the "build" group is also satisfied by libraries that CMake finds, or by the conda environment in
-# environment.yml. toolchain.sh provides GCC, CMake and Python. Prints nothing if nothing is missing.
+# environment.yml. toolchain.sh provides GCC, CMake and Python. Prints nothing if all is present.
 #
 # An entry may list alternatives and minimum versions, as in "a>=2|b". Apt picks one that it offers.
 # shellcheck disable=SC2034 # The arrays are accessed by name.
