@@ -223,6 +223,12 @@ TEST_F(ClusterTest, DefragmentAfterCompactionReclaimsSpace) {
 TEST_F(ClusterTest, RestartRepairsCorruptionFoundDuringApply) {
   DefineCluster(3);
   StartAll();
+  // A new cluster raises its version, which flushes the state. That must not happen between the
+  // puts, because the node would then find the corruption while it starts.
+  ASSERT_EQ(Propose(2, kv::RaiseClusterVersionRequest{2}).failure, group::Failure::kNone);
+  nodes_[2].reset();
+  Start(2);
+  AwaitServing(2);
   const std::string long_key(1000, 'k');  // Long enough for the keys alone to fill entire blocks.
   const auto put_all = [&](const std::string& value) {
     for (int i = 0; i < 10; ++i) MustPut(0, absl::StrCat(i, long_key), value);
