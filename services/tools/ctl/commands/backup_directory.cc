@@ -1,12 +1,14 @@
 #include "services/tools/ctl/commands/backup_directory.h"
 
+#include <fnmatch.h>
+
 #include <algorithm>
 #include <filesystem>
-#include <regex>
 #include <set>
 #include <system_error>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_replace.h"
 #include "absl/strings/strip.h"
 #include "common/base/status_macros.h"
 #include "services/storage/env.h"
@@ -17,9 +19,14 @@ namespace {
 
 // The names sort by time.
 constexpr char kTimeFormat[] = "synod-%E4Y%m%dT%H%M%E3SZ";
-constexpr char kTimePattern[] = R"(synod-\d{8}T\d{6}\.\d{3}Z)";
-// Matches the rest of the name of a temporary file of AtomicFileWriter.
-constexpr char kPartialFilePattern[] = R"((-[0-9a-f]{8})?\.db\.part)";
+constexpr absl::string_view kTimePattern = "synod-########T######.###Z";
+constexpr absl::string_view kAnyClusterPattern = "?(-%%%%%%%%)";
+
+// `pattern` is a glob in which # stands for a decimal digit, and % for a hexadecimal one.
+bool MatchesBackupName(absl::string_view pattern, const std::string& name) {
+  const std::string glob = absl::StrReplaceAll(pattern, {{"#", "[0-9]"}, {"%", "[0-9a-f]"}});
+  return fnmatch(glob.c_str(), name.c_str(), FNM_EXTMATCH) == 0;
+}
 
 // Uses the end of the UUID, which is random.
 std::string ClusterSuffix(ClusterUuid cluster) {
@@ -40,24 +47,25 @@ absl::StatusOr<BackupDirectory> BackupDirectory::Open(const std::string& path,
   RETURN_IF_ERROR(env->CreateDirs(path));
   ASSIGN_OR_RETURN(DirectoryLock lock, DirectoryLock::Acquire(path));
   directory.lock_.emplace(std::move(lock));
+  // These are the temporary files of AtomicFileWriter.
   ASSIGN_OR_RETURN(const auto partial_files,
-                   directory.List(absl::StrCat(kTimePattern, kPartialFilePattern)));
+                   directory.List(absl::StrCat(kTimePattern, kAnyClusterPattern, ".db.part")));
   for (const std::string& file : partial_files) RETURN_IF_ERROR(env->Remove(file));
   return directory;
 }
 
 absl::StatusOr<std::string> BackupDirectory::SelectNewest(std::vector<std::string> names,
                                                           const std::string& cluster_uuid) {
-  const std::regex pattern(absl::StrCat(kTimePattern, R"((?:-([0-9a-f]{8}))?\.db)"));
+  const std::string pattern = absl::StrCat(kTimePattern, kAnyClusterPattern, ".db");
   std::ranges::sort(names);
   std::set<std::string> clusters;
   std::string newest;
   for (const std::string& name : names) {
-    std::smatch match;
-    if (!std::regex_match(name, match, pattern)) continue;
-    if (!cluster_uuid.empty() && !(match[1].matched && cluster_uuid.ends_with(match.str(1))))
-      continue;
-    clusters.insert(match.str(1));
+    if (!MatchesBackupName(pattern, name)) continue;
+    const std::string cluster(
+        absl::StripPrefix(absl::StripSuffix(name, ".db").substr(kTimePattern.size()), "-"));
+    if (!cluster_uuid.empty() && (cluster.empty() || !cluster_uuid.ends_with(cluster))) continue;
+    clusters.insert(cluster);
     newest = name;
   }
   if (clusters.size() <= 1) return newest;
@@ -79,8 +87,7 @@ std::string BackupDirectory::StalePath(absl::string_view path) {
 
 absl::StatusOr<std::vector<std::string>> BackupDirectory::Prune(
     ClusterUuid cluster, size_t keep, const std::string& new_backup) const {
-  ASSIGN_OR_RETURN(auto backups,
-                   List(absl::StrCat(kTimePattern, ClusterSuffix(cluster), R"(\.db)")));
+  ASSIGN_OR_RETURN(auto backups, List(absl::StrCat(kTimePattern, ClusterSuffix(cluster), ".db")));
   keep -= std::erase(backups, new_backup);
   backups.resize(backups.size() - std::min(backups.size(), keep));
   for (const std::filesystem::path file : backups) {
@@ -101,10 +108,9 @@ absl::StatusOr<std::vector<std::string>> BackupDirectory::List(const std::string
   } else {
     ASSIGN_OR_RETURN(names, storage::Env::Posix()->List(path_));
   }
-  const std::regex regex(pattern);
   std::vector<std::string> paths;
   for (const std::string& name : names) {
-    if (!std::regex_match(name, regex)) continue;
+    if (!MatchesBackupName(pattern, name)) continue;
     const std::filesystem::path path = std::filesystem::path(path_) / name;
     std::error_code ignored;
     if (bucket_ || is_regular_file(symlink_status(path, ignored))) paths.push_back(path);
