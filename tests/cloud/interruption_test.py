@@ -22,7 +22,7 @@ class Bucket(http.server.ThreadingHTTPServer):
     def __init__(self):
         super().__init__(("127.0.0.1", 0), BucketHandler)
         self.objects = {}
-        self.archived = set()  # The keys in an archival storage class.
+        self.read_errors = {}  # The status and the error code that a read of each key returns.
         self.open_uploads = 0
         self.is_stalled = threading.Event()
         self.is_closing = threading.Event()
@@ -72,8 +72,9 @@ class BucketHandler(http.server.BaseHTTPRequestHandler):
         elif self.command == "DELETE":
             bucket.objects.pop(key, None)
             self.respond(204)
-        elif key in bucket.archived:
-            self.respond(403, b"<Error><Code>InvalidObjectState</Code></Error>")
+        elif key in bucket.read_errors:
+            status, code = bucket.read_errors[key]
+            self.respond(status, f"<Error><Code>{code}</Code></Error>".encode())
         elif key in bucket.objects:
             self.respond(200, bucket.objects[key])
         else:
@@ -131,6 +132,12 @@ class InterruptionTest(CloudTestCase):
                                     "--initial-advertise-peer-urls=http://127.0.0.1:1")
 
     def test_archival_storage_class_is_not_damage(self):
+        self.expect_failure_but_no_damage(403, "InvalidObjectState")
+
+    def test_throttling_is_not_damage(self):
+        self.expect_failure_but_no_damage(503, "SlowDown")
+
+    def expect_failure_but_no_damage(self, status, code):
         self.start_cluster()
         location = "s3://bucket/archive"
         agent = self.start_agent(location, "--base-interval=1s", "--retention=1h")
@@ -141,9 +148,10 @@ class InterruptionTest(CloudTestCase):
 
         wait_for("two bases", has_two_bases)
         agent.stop()
-        self.bucket.archived = {key for key in self.bucket.objects if "/parts/" in key}
+        self.bucket.read_errors = {key: (status, code)
+                                   for key in self.bucket.objects if "/parts/" in key}
         verify = self.try_ctl("backup", "verify", location)
-        self.assertIn("InvalidObjectState", verify.stderr)
+        self.assertIn(code, verify.stderr)
         self.assertNotIn("damage", (verify.stdout + verify.stderr).lower())
 
         with Bucket() as unused:

@@ -92,7 +92,7 @@ class SecureMissedChangesTest : public MissedChangesTest {
 
 // Tier: default
 TEST_F(MissedChangesTest, StaleVoterFormsQuorumWithNewMembers) {
-  ASSERT_NO_FATAL_FAILURE(ExpectMajorityOfFiveServes());
+  ExpectMajorityOfFiveServes();
   const std::string report = Doctor(4);
   EXPECT_THAT(report, HasSubstr("n1 down"));
   EXPECT_THAT(report, Not(HasSubstr("n3 down")));
