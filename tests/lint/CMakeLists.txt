@@ -30,6 +30,7 @@ synod_command_test(site COMMAND ${CMAKE_SOURCE_DIR}/deploy/site/build.sh
 
 if(TARGET synod_pch_optimized)
   synod_command_test(gcc
-    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/gcc.sh ${CMAKE_BINARY_DIR} -Wall -Wextra -Wshadow -Wno-cpp
-    BUILD programs LABELS lint TIMEOUT 1200)
+    COMMAND nice -n 19 ${CMAKE_CURRENT_SOURCE_DIR}/gcc.sh ${CMAKE_BINARY_DIR}
+      -Wall -Wextra -Wshadow -Wno-cpp
+    BUILD programs LABELS lint TIMEOUT 3000 LOAD light PROPERTIES COST 999)
 endif()
