@@ -50,6 +50,9 @@ endif()
 if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
   # Timestamps in a precompiled header would keep ccache from reusing it.
   add_compile_options("SHELL:-Xclang -fno-pch-timestamp")
+  if(SYNOD_SANITIZER) # The checks prevent the unrolling that libstdc++ requests for some loops.
+    add_compile_options(-Wno-pass-failed)
+  endif()
   add_compile_options(-fdebug-default-version=4) # Debian 12's Valgrind cannot read DWARF 5.
   include(CheckLinkerFlag)
   check_linker_flag(CXX -fuse-ld=lld SYNOD_HAS_LLD)
