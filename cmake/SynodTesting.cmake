@@ -38,7 +38,7 @@ function(synod_add_test name)
   if(ARG_LOAD STREQUAL "machine")
     list(APPEND ARG_PROPERTIES RUN_SERIAL ON)
   elseif(SYNOD_SANITIZER OR NOT ARG_LOAD STREQUAL "light")
-    list(APPEND ARG_PROPERTIES PROCESSORS 2)
+    list(APPEND ARG_PROPERTIES PROCESSORS 3)
   endif()
   add_test(NAME ${name} COMMAND ${ARG_COMMAND})
   set_tests_properties(${name} PROPERTIES LABELS "${ARG_LABELS}" TIMEOUT ${ARG_TIMEOUT}
@@ -51,9 +51,9 @@ endfunction()
 # Defines a test that runs a command. BUILD lists the targets that the command needs. If the command
 # exits with code 77, the test is reported as skipped.
 #
-# LOAD determines how many tests run at once. tests/run.sh gives CTest two slots per core.
+# LOAD determines how many tests run at once. tests/run.sh gives CTest three slots per core.
 #   light     mostly waits, and takes one slot
-#   core      keeps about one core busy, and takes two slots (the default)
+#   core      keeps about one core busy, and takes three slots (the default)
 #   machine   saturates the cores or the disk, or compares latencies, and runs alone
 function(synod_command_test name)
   cmake_parse_arguments(ARG "" "TIMEOUT;LOAD" "COMMAND;BUILD;LABELS;FIXTURES;PROPERTIES" ${ARGN})

@@ -98,6 +98,6 @@ fi
 phase build deploy/build.sh "$preset" "${targets[@]}"
 
 # See LOAD in cmake/SynodTesting.cmake.
-slots=$((2 * $(deploy/max-jobs.sh 1500)))
+slots=$((3 * $(deploy/max-jobs.sh 1500)))
 PATH=$PATH:$PWD/build/third_party/usr/bin \
   ctest --test-dir "build/$preset" --output-on-failure -j "$slots" "${arguments[@]}" | report
