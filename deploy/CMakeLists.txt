@@ -5,6 +5,19 @@ include(GNUInstallDirs)
 set(programs synod-node synod-balancer synodctl synod-bench)
 add_custom_target(programs DEPENDS ${programs})
 install(TARGETS ${programs})
+if(CMAKE_INSTALL_RPATH)
+  # If CMake changed the search path for libraries during the installation, it would end the one in
+  # the build directory with an empty entry, which makes the loader search the working directory.
+  set_target_properties(${programs} PROPERTIES BUILD_WITH_INSTALL_RPATH ON
+    INSTALL_RPATH "${CMAKE_INSTALL_RPATH};${CMAKE_BUILD_RPATH}" INSTALL_RPATH_USE_LINK_PATH ON)
+  install(CODE "
+    set(bin_dir [[${CMAKE_INSTALL_BINDIR}]])
+    cmake_path(ABSOLUTE_PATH bin_dir BASE_DIRECTORY \${CMAKE_INSTALL_PREFIX}/)
+    foreach(program ${programs})
+      file(RPATH_CHANGE FILE \$ENV{DESTDIR}\${bin_dir}/\${program}
+        OLD_RPATH [[${CMAKE_INSTALL_RPATH}:${CMAKE_BUILD_RPATH}]] NEW_RPATH [[${CMAKE_INSTALL_RPATH}]])
+    endforeach()")
+endif()
 install(DIRECTORY config/ DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
 install(DIRECTORY monitoring DESTINATION ${CMAKE_INSTALL_DATADIR}/synod PATTERN README.md EXCLUDE)
 install(DIRECTORY ../docs DESTINATION ${CMAKE_INSTALL_DOCDIR})
