@@ -99,6 +99,7 @@ if(SYNOD_HAS_LLD AND NOT SYNOD_SANITIZER AND EXISTS ${grpc_dir}/libgrpc++.a)
   set(archives grpc++ grpc gpr upb* utf8_* address_sorting re2 protobuf absl_*)
   list(TRANSFORM archives REPLACE ".+" "${grpc_dir}/lib\\0.a")
   file(GLOB archives ${archives})
-  target_link_options(synodctl PRIVATE ${archives}
+  # The loader searches the shared libraries in order, so those with the most symbols come first.
+  target_link_options(synodctl PRIVATE ${archives} LINKER:-lstdc++ ${OPENSSL_CRYPTO_LIBRARY} -lc
     LINKER:--exclude-libs,ALL,--gc-sections,-z,pack-relative-relocs)
 endif()

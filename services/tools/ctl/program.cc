@@ -3,6 +3,7 @@
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <cstdlib>
+#include <functional>
 #include <iostream>
 #include <memory>
 #include <string>
@@ -139,6 +140,59 @@ void AddHelpCommand(CLI::App& app, Action& action) {
   });
 }
 
+// Returns the first word after the global flags, or an empty string if that is uncertain.
+std::string FindCommandName(const CLI::App& app, absl::Span<const char* const> words) {
+  for (size_t i = 1; i < words.size(); ++i) {
+    const std::string word = words[i];
+    if (!word.starts_with('-')) return word;
+    const CLI::Option* const flag = app.get_option_no_throw(word.substr(0, word.find('=')));
+    if (flag == nullptr || flag->get_items_expected_max() == 0) break;
+    if (!word.contains('=')) ++i;
+  }
+  return "";
+}
+
+// Adds the commands up to the one with the given name, or all if there is none. Adding all would
+// take a tenth of a short command's time. `help` comes last, because it describes the others.
+void AddCommands(CLI::App& app, const std::string& name,
+                 const std::vector<std::string>& child_command, Action& action) {
+  using Adder = std::function<void(CLI::App&, Action&)>;
+  const auto with_child_command = [&](auto add) -> Adder {
+    return [add, &child_command](CLI::App& parent, Action& selected) {
+      add(parent, child_command, selected);
+    };
+  };
+  const Adder groups[] = {AddKvCommands,
+                          AddHistoryCommand,
+                          AddLeaseCommands,
+                          with_child_command(AddWatchCommand),
+                          with_child_command(AddLockCommands),
+                          AddClusterCommands,
+                          AddMaintenanceCommands,
+                          AddAuthCommands,
+                          AddUserCommands,
+                          AddRoleCommands,
+                          AddSnapshotCommands,
+                          AddBackupCommands,
+                          with_child_command(AddRestoreCommand),
+                          AddUndoCommand,
+                          AddRecoverCommand,
+                          AddConvertCommand,
+                          AddShardCommands,
+                          AddBalancerCommands,
+                          AddNodeCommands,
+                          AddClusterVersionCommand,
+                          AddDuCommand,
+                          AddTopCommand,
+                          AddCompletionCommand,
+                          AddHelpCommand};
+  const auto has_name = [&](const CLI::App* command) { return command->get_name() == name; };
+  for (const Adder& add : groups) {
+    if (!std::as_const(app).get_subcommands(has_name).empty()) return;
+    add(app, action);
+  }
+}
+
 // The lock and watch commands take a child command to run after "--", and restore takes the flags
 // of a node there. This function removes "--" and the child command from `words`, and returns the
 // child command. The child command must be hidden from CLI11, which would parse an
@@ -200,33 +254,10 @@ ExitCode Run(int argc, const char* const* argv) {
   app.add_subcommand("version", "Prints the version of synodctl")->callback([&action] {
     action = PrintVersion;
   });
-  AddKvCommands(app, action);
-  AddHistoryCommand(app, action);
-  AddLeaseCommands(app, action);
-  std::vector<std::string> child_command;
-  AddWatchCommand(app, child_command, action);
-  AddLockCommands(app, child_command, action);
-  AddClusterCommands(app, action);
-  AddMaintenanceCommands(app, action);
-  AddSnapshotCommands(app, action);
-  AddBackupCommands(app, action);
-  AddRestoreCommand(app, child_command, action);
-  AddUndoCommand(app, action);
-  AddRecoverCommand(app, action);
-  AddConvertCommand(app, action);
-  AddAuthCommands(app, action);
-  AddUserCommands(app, action);
-  AddRoleCommands(app, action);
-  AddShardCommands(app, action);
-  AddBalancerCommands(app, action);
-  AddNodeCommands(app, action);
-  AddClusterVersionCommand(app, action);
-  AddDuCommand(app, action);
-  AddTopCommand(app, action);
-  AddHelpCommand(app, action);
-  AddCompletionCommand(app, action);
-  UseCommonReaders(app);
   absl::Span<const char* const> words(argv, static_cast<size_t>(argc));
+  std::vector<std::string> child_command;
+  AddCommands(app, FindCommandName(app, words), child_command, action);
+  UseCommonReaders(app);
   if (words.size() > 2 && words[1] == absl::string_view("__complete")) {
     PrintCompletions(app, words.subspan(2));
     return kOk;
@@ -257,7 +288,7 @@ ExitCode Run(int argc, const char* const* argv) {
     return Session::FailUsage(DescribeParseError(app, error));
   }
   // The one request of du may have to scan the whole store.
-  if (app.got_subcommand("du") && app.count("--command-timeout") == 0)
+  if (ParsedCommand(app).get_name() == "du" && app.count("--command-timeout") == 0)
     flags.command_timeout = absl::Minutes(10);
   const absl::StatusOr<Session> session = Session::Make(flags);
   if (!session.ok()) return Session::FailUsage(session.status().message());
