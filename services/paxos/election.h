@@ -6,7 +6,7 @@
 //   2. Each attempt uses a new random timeout from a seeded generator, so that dueling proposers do
 //      not livelock.
 //   3. If the leader is reported down, its followers start early pre-votes instead of waiting for
-//      the timeout.
+//      the timeout. So does the only voter of a cluster at startup.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_ELECTION_H_

@@ -13,7 +13,7 @@
 
 namespace synod::paxos {
 
-// The events other than a timeout that make a replica start an election.
+// The events other than a timeout or startup that make a replica start an election.
 enum class ElectionTrigger {
   kLeaderDown,  // See Replica::OnPeerDown().
   kTransfer,    // The leader sent TakeOver.

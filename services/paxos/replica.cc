@@ -76,7 +76,11 @@ class ReplicaImpl final : public Replica {
                       std::move(recovered.incarnations)),
         catch_up_(2 * options_.heartbeat_ticks, std::move(recovered.contacts)),
         log_(&options_, &incarnations_, &outbox_, std::move(recovered)) {
-    if (!is_joining()) OnConfigurationChanged();
+    if (is_joining()) return;
+    OnConfigurationChanged();
+    // The only voter has no leader to wait for.
+    if (log_.history().latest().configuration->voters() == std::vector{options_.self})
+      election_.ScheduleEarlyPreVotes(/*delay_ticks=*/0);
   }
 
   void Step(Message message) override {

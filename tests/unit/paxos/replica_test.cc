@@ -31,6 +31,15 @@ TEST(ReplicaTest, RejectsRequestsWithoutLeader) {
   EXPECT_EQ(replica->Read(1), Admission::kNoLeader);
 }
 
+TEST(ReplicaTest, OnlyVoterLeadsAfterOneTick) {
+  RecoveredState recovered = VoterState();
+  recovered.configurations = ConfigurationHistory(testing::ConfigurationOf({NodeId(1)}));
+  ReplicaHarness replica(1, std::move(recovered));
+  replica->Tick();
+  replica.ProcessReady();
+  EXPECT_TRUE(replica->status().leader_serving);
+}
+
 TEST(ReplicaTest, RejectsRequestsOverLimits) {
   ReplicaOptions options;
   options.max_pending_bytes = 1000;
