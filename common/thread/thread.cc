@@ -2,11 +2,14 @@
 
 #include <pthread.h>
 
+#include <algorithm>
+#include <atomic>
 #include <chrono>
 #include <cstdio>
 #include <cstring>
 #include <system_error>
 #include <utility>
+#include <vector>
 
 #include "common/base/check.h"
 
@@ -38,6 +41,21 @@ std::thread StartThread(const char* name, const std::function<void()>& body) {
     thread = TryStartThread(name, body);
   }
   return thread;
+}
+
+void ParallelFor(const char* name, size_t count, size_t max_threads,
+                 absl::FunctionRef<void(size_t index)> task) {
+  std::atomic<size_t> next_index = 0;
+  const auto run_tasks = [&] {
+    for (size_t index = next_index++; index < count; index = next_index++) task(index);
+  };
+  std::vector<std::thread> threads;
+  while (threads.size() + 1 < std::min(count, max_threads))
+    threads.push_back(TryStartThread(name, run_tasks));
+  run_tasks();
+  for (std::thread& thread : threads) {
+    if (thread.joinable()) thread.join();
+  }
 }
 
 }  // namespace synod

@@ -126,6 +126,7 @@ class ScheduledRead {
   using Subject = std::variant<const kv::RangeRequest*, const kv::TxnRequest*, kv::RequiredAccess>;
 
   // Returns true if the read is abandoned, or is a small read that has exceeded its time limit.
+  // While the read runs, several threads may call it at once.
   struct CancellationCheck {
     bool operator()() const;
     const ScheduledRead& read;

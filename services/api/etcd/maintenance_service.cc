@@ -18,6 +18,7 @@
 #include "common/etcd/metadata.h"
 #include "common/grpc/message_reader.h"
 #include "common/grpc/outcome.h"
+#include "common/limits/resource_limits.h"
 #include "etcd/maintenance.pb.h"
 #include "services/api/call/call.h"
 #include "services/api/call/call_audit.h"
@@ -159,9 +160,19 @@ ReadOptions HashOptions() {
   return {.access = AdminAccess(), .linearizable = false, .kind = ReadKind::kFullScan};
 }
 
+// Unlike the periodic check for corruption, a client waits for this hash, so several threads
+// decompress the values.
+kv::ReadResult<kv::HashResponse> HashForClient(Call& call, const kv::ReadView& view,
+                                               kv::Revision revision) {
+  constexpr int kMaxHashThreads = 4;
+  const int threads = std::min(ResourceLimits::ForProcess().cpus, kMaxHashThreads);
+  return kv::HashStore(view, revision, call.reader().limits(), kv::LostValues::kFail,
+                       static_cast<size_t>(threads));
+}
+
 void Hash(Call& call, const pb::HashRequest&) {
   call.Read(HashOptions(), [&call](const kv::ReadView& view) {
-    const auto [error, result] = kv::HashStore(view, /*revision=*/0, call.reader().limits());
+    const auto [error, result] = HashForClient(call, view, /*revision=*/0);
     if (error != kv::Error::kNone) return call.reader().FailOrRestart(error);
     pb::HashResponse response;
     response.set_hash(result.hash);
@@ -171,7 +182,7 @@ void Hash(Call& call, const pb::HashRequest&) {
 
 void HashKv(Call& call, const pb::HashKVRequest& request) {
   call.Read(HashOptions(), [&call, &request](const kv::ReadView& view) {
-    const auto [error, result] = kv::HashStore(view, request.revision(), call.reader().limits());
+    const auto [error, result] = HashForClient(call, view, request.revision());
     if (error != kv::Error::kNone) return call.reader().FailOrRestart(error);
     pb::HashKVResponse response;
     response.set_hash(result.hash);

@@ -10,7 +10,7 @@
 namespace synod::kv {
 
 ReadResult<HashResponse> HashStore(const ReadView& view, Revision revision, ReadLimits limits,
-                                   LostValues lost_values) {
+                                   LostValues lost_values, size_t max_threads) {
   if (!view.is_readable()) return {view.open_error(), {}};
   if (revision <= 0) revision = view.revision();
   if (revision < view.compact_revision()) return {Error::kCompacted, {}};
@@ -20,7 +20,7 @@ ReadResult<HashResponse> HashStore(const ReadView& view, Revision revision, Read
     OmittedValues omitted;
     ASSIGN_OR_RETURN(const uint32_t hash,
                      HashStore(versions, {view.compact_revision(), revision},
-                               lost_values == LostValues::kOmit ? &omitted : nullptr));
+                               lost_values == LostValues::kOmit ? &omitted : nullptr, max_threads));
     response = {hash, view.compact_revision(), revision, std::move(omitted),
                 MapVersionOf(versions.ownership())};
     return absl::OkStatus();

@@ -22,9 +22,11 @@ enum class LostValues : uint8_t { kFail, kOmit };
 // compaction revision return the same hash for the same `revision`, regardless of what they have
 // applied since. The hash is not compatible with etcd's. The function reads the whole store but
 // uses constant memory. It returns kCompacted if `revision` has been compacted. Shards must
-// also have the same HashResponse::map_version.
+// also have the same HashResponse::map_version. If `max_threads` is greater than 1,
+// `limits.is_cancelled` must be thread-safe.
 ReadResult<HashResponse> HashStore(const ReadView& view, Revision revision, ReadLimits limits,
-                                   LostValues lost_values = LostValues::kFail);
+                                   LostValues lost_values = LostValues::kFail,
+                                   size_t max_threads = 1);
 
 // These functions run their namesakes in read/scrub.h. They return DataLoss to the caller instead
 // of reporting it to the DamageHandler.

@@ -6,10 +6,12 @@
 #include <utility>
 #include <vector>
 
+#include "absl/types/span.h"
 #include "common/base/byte_buffer.h"
 #include "common/base/bytes.h"
 #include "common/base/status_macros.h"
 #include "common/base/xxh3.h"
+#include "common/thread/thread.h"
 #include "services/store/kv/mvcc/format.h"
 
 namespace synod::kv {
@@ -20,7 +22,8 @@ namespace {
 // which differs between replicas.
 class Hasher {
  public:
-  Hasher(const Versions& versions, OmittedValues* omitted) : values_(versions), omitted_(omitted) {}
+  Hasher(const Versions& versions, OmittedValues* omitted, size_t max_threads)
+      : versions_(versions), omitted_(omitted), max_threads_(max_threads) {}
 
   void Add(int64_t number) { AppendFixed(fields_, static_cast<uint64_t>(number)); }
   void Add(absl::string_view bytes) { AppendBytes(fields_, bytes); }
@@ -59,10 +62,16 @@ class Hasher {
     uint64_t index;
     uint32_t key_offset;  // in `unread_keys_`
     uint32_t key_size;
+    std::optional<uint64_t> digest = {};
+
+    Version version() const {
+      return {.position = position, .value_address = address, .plain_size = plain_size};
+    }
   };
 
   static constexpr size_t kFieldChunkBytes = 16 << 10;  // Affects the hash.
   static constexpr size_t kMaxUnreadBytes = 8 << 20;
+  static constexpr size_t kTaskBytes = 4 << 20;
   static constexpr uint32_t kMaxOmittedValues = 1000;
 
   void HashFields() {
@@ -80,27 +89,57 @@ class Hasher {
       return a.address.file != b.address.file ? a.address.file < b.address.file
                                               : a.address.offset < b.address.offset;
     });
-    // Puts with `ignore_value` could otherwise make the hash read one value any number of times.
-    storage::ValueExtent digested_address;
-    uint64_t digest = 0;
-    for (const UnreadValue& unread : unread_values_) {
-      if (unread.address != digested_address) {
+    const std::vector<std::vector<UnreadValue*>> tasks = PlanTasks();
+    ParallelFor("hash", tasks.size(), max_threads_, [&](size_t i) { DigestIntact(tasks[i]); });
+
+    // Only this thread repairs values and reports errors.
+    ValueReader values(versions_);
+    const UnreadValue* digested = nullptr;
+    for (UnreadValue& unread : unread_values_) {
+      if (digested != nullptr && digested->address == unread.address)
+        unread.digest = digested->digest;
+      if (!unread.digest) {
         const absl::string_view key(unread_keys_.data() + unread.key_offset, unread.key_size);
-        Version version{.position = unread.position,
-                        .value_address = unread.address,
-                        .plain_size = unread.plain_size};
-        if (absl::Status status = values_.Fetch(key, &version); !status.ok()) {
+        Version version = unread.version();
+        if (absl::Status status = values.Fetch(key, &version); !status.ok()) {
           if (IsLostValue(status) && Omit(key, version.position)) continue;
           return status;
         }
-        digested_address = unread.address;
-        digest = Xxh3(version.value);
+        unread.digest = Xxh3(version.value);
       }
-      AddValueDigest(unread.index, digest);
+      digested = &unread;
+      AddValueDigest(unread.index, *unread.digest);
     }
     unread_values_.clear();
     unread_keys_.clear();
     return absl::OkStatus();
+  }
+
+  // Divides the sorted values into tasks of similar size. Each address occurs once, because puts
+  // with `ignore_value` could otherwise make the hash read one value any number of times.
+  std::vector<std::vector<UnreadValue*>> PlanTasks() {
+    std::vector<std::vector<UnreadValue*>> tasks;
+    size_t task_bytes = kTaskBytes;
+    for (UnreadValue& unread : unread_values_) {
+      if (!tasks.empty() && tasks.back().back()->address == unread.address) continue;
+      if (task_bytes >= kTaskBytes) {
+        tasks.emplace_back();
+        task_bytes = 0;
+      }
+      tasks.back().push_back(&unread);
+      task_bytes += unread.version().value_size();
+    }
+    return tasks;
+  }
+
+  // Sets the digests, up to the first value that cannot be read.
+  void DigestIntact(absl::Span<UnreadValue* const> task) const {
+    ValueReader values(versions_);
+    for (UnreadValue* const unread : task) {
+      Version version = unread->version();
+      if (!values.FetchLocal(&version).ok()) return;
+      unread->digest = Xxh3(version.value);
+    }
   }
 
   bool Omit(absl::string_view key, Position position) {
@@ -110,8 +149,9 @@ class Hasher {
     return true;
   }
 
-  ValueReader values_;
+  const Versions& versions_;
   OmittedValues* const omitted_;
+  const size_t max_threads_;
   ByteBuffer fields_;  // not yet included in `field_hash_`
   uint64_t field_hash_ = 0;
   uint64_t version_count_ = 0;
@@ -215,8 +255,8 @@ absl::Status HashHistory(const Versions& versions, HashedRange range, Hasher& ha
 }  // namespace
 
 absl::StatusOr<uint32_t> HashStore(const Versions& versions, HashedRange range,
-                                   OmittedValues* omitted) {
-  Hasher hasher(versions, omitted);
+                                   OmittedValues* omitted, size_t max_threads) {
+  Hasher hasher(versions, omitted, max_threads);
   hasher.Add(range.revision);
   hasher.Add(range.compact_revision);
   RETURN_IF_ERROR(HashLiveKeys(versions, range.revision, hasher));

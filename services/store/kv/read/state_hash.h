@@ -5,6 +5,7 @@
 #ifndef SYNOD_SERVICES_STORE_KV_READ_STATE_HASH_H_
 #define SYNOD_SERVICES_STORE_KV_READ_STATE_HASH_H_
 
+#include <cstddef>
 #include <cstdint>
 
 #include "absl/status/statusor.h"
@@ -25,8 +26,9 @@ struct HashedRange {
 // whether keys were deleted individually or in bulk. See mvcc/versions.h for the possible errors.
 // A shard omits the keys and revisions whose history it does not have (mvcc/key_ownership.h).
 // If `omitted` is not null, up to 1,000 lost values are recorded there instead of causing an error.
+// Up to `max_threads` threads call Versions::ReadValues() at once.
 absl::StatusOr<uint32_t> HashStore(const Versions& versions, HashedRange range,
-                                   OmittedValues* omitted = nullptr);
+                                   OmittedValues* omitted = nullptr, size_t max_threads = 1);
 
 }  // namespace synod::kv
 

@@ -23,6 +23,17 @@ std::string CurrentThreadName() {
   return name;
 }
 
+TEST(ParallelForTest, RunsEachTaskOnceAndConcurrently) {
+  constexpr size_t kThreads = 3;
+  absl::Barrier all_running(kThreads);
+  std::vector<int> runs(100);
+  ParallelFor("tested", runs.size(), kThreads, [&](size_t index) {
+    if (index < kThreads) all_running.Block();
+    ++runs[index];
+  });
+  EXPECT_EQ(runs, std::vector<int>(100, 1));
+}
+
 TEST(ThreadWorkerTest, LosesNoWakeup) {
   std::atomic<int> requested = 0;
   std::atomic<int> handled = 0;

@@ -8,6 +8,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/random.h"
+#include "services/store/kv/model/value_compression.h"
 #include "services/store/kv/mvcc/format.h"
 #include "services/store/kv/repair_reads.h"
 #include "tests/unit/store/kv/support/random_requests.h"
@@ -220,6 +221,26 @@ TEST(HashTest, ReadsSharedValueOnceAndMatchesCopiesOfIt) {
   const auto hash = HashStore(*shared.machine().View(), 0, {[&] { return ++reads > 10; }});
   ASSERT_EQ(hash.error, Error::kNone);
   EXPECT_EQ(hash.response.hash, *copied.machine().Hash());
+}
+
+TEST(HashTest, DoesNotDependOnThreadsOrCompression) {
+  Store plain;
+  Store compressed;
+  for (int i = 0; i < 40; ++i) {
+    Request put = PutRequest{.key = absl::StrCat("k", i % 30),
+                             .value = absl::StrCat(i, std::string(500'000, 'v'))};
+    plain.Apply(put);
+    CompressValues(put);
+    ASSERT_NE(std::get<PutRequest>(put).plain_size, 0);
+    compressed.Apply(put);
+  }
+  const auto hash_on_threads = [&](IsCancelled is_canceled) {
+    return HashStore(*compressed.machine().View(), 0, {is_canceled}, LostValues::kFail,
+                     /*max_threads=*/4);
+  };
+  EXPECT_EQ(hash_on_threads(NeverCanceled).response.hash, HashOf(plain));
+  // The walks are too short to check for cancellation, so a read of a value must notice it.
+  EXPECT_EQ(hash_on_threads([] { return true; }).error, Error::kCancelled);
 }
 
 TEST(HashTest, StopsWhenCanceled) {
