@@ -40,12 +40,14 @@ absl::StatusOr<NewCluster> CreateNewCluster(std::unique_ptr<Survivor> survivor,
   const ClusterUuid uuid = ClusterUuid::GenerateRestored(now);
   const int64_t bump =
       member.bump_revision.value_or(DefaultFirstRevision(revision, now) - revision);
-  // A unique token yields IDs that no old member knows, even after repeated recoveries.
+  // A unique token yields IDs that no old member knows, even after repeated recoveries. The
+  // data then needs no fingerprint.
   RETURN_IF_ERROR(RestoreDataDir(snapshot, {.name = member.name,
                                             .data_dir = new_dir,
                                             .initial_advertise_peer_urls = member.peer_urls,
                                             .initial_cluster_token = uuid.ToString(),
                                             .bump_revision = bump,
+                                            .fingerprint = 0,
                                             .cluster_uuid = uuid})
                       .status());
   RETURN_IF_ERROR(datadir::WriteClusterUuid(env, new_dir, uuid));

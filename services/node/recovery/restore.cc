@@ -118,8 +118,13 @@ int64_t DefaultFirstRevision(int64_t revision, absl::Time now) {
   return by_clock > revision ? by_clock : revision + kBumpWithoutClock + by_clock;
 }
 
+absl::Status SetFingerprint(RestoreOptions* options, const etcd_snapshot::BoltFile& backup) {
+  ASSIGN_OR_RETURN(options->fingerprint, etcd_snapshot::HashRecords(backup));
+  return absl::OkStatus();
+}
+
 absl::StatusOr<std::string> RestoreDataDir(const etcd_snapshot::BoltFile& backup,
-                                           const RestoreOptions& options) {
+                                           RestoreOptions options) {
   storage::Env* const env = storage::Env::Posix();
   const std::string name = ValueOrDefault(options.name, kDefaultMemberName);
   const std::string dir = ValueOrDefault(options.data_dir, DefaultDataDir(name));
@@ -130,15 +135,13 @@ absl::StatusOr<std::string> RestoreDataDir(const etcd_snapshot::BoltFile& backup
                            .initial_cluster = options.initial_cluster,
                            .initial_advertise_peer_urls = options.initial_advertise_peer_urls}));
   RETURN_IF_ERROR(CheckDataDirEmpty(dir));
-  const absl::StatusOr<uint32_t> hash = etcd_snapshot::HashRecords(backup);
-  if (!hash.ok()) return AnnotateBackupError(hash.status());
+  if (!options.fingerprint) RETURN_IF_ERROR(AnnotateBackupError(SetFingerprint(&options, backup)));
   cluster::Identity identity =
       cluster::DeriveIdentity(name, members, cluster::RestoredClusterToken(token));
   // Members that restored different data get different cluster IDs, so they reject each other.
   identity.cluster = cluster::RestoredClusterId(
-      identity.cluster,
-      absl::StrCat(options.fingerprint.value_or(*hash), " ", options.bump_revision.value_or(-1),
-                   " ", kv::kImportedClusterVersion));
+      identity.cluster, absl::StrCat(*options.fingerprint, " ", options.bump_revision.value_or(-1),
+                                     " ", kv::kImportedClusterVersion));
   ASSIGN_OR_RETURN(const datadir::DataDirLock lock, LockEmptyDataDir(dir));
 
   // The log gets its name last. A node does not start with a state but no log, so a partial restore

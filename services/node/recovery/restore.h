@@ -51,18 +51,21 @@ struct RestoreOptions {
   int64_t newest_revision = 0;
   absl::Time now = SystemClock().Wall();
 
-  // If set, identifies the data in the new cluster's ID instead of etcd_snapshot::HashRecords().
+  // Identifies the data in the new cluster's ID. The default is that of SetFingerprint().
   std::optional<uint64_t> fingerprint = {};
 
   // If nil, the cluster's first leader chooses the UUID. Must be the same for all members.
   ClusterUuid cluster_uuid = {};
 };
 
+// Sets the fingerprint to etcd_snapshot::HashRecords(), which reads the whole backup.
+absl::Status SetFingerprint(RestoreOptions* options, const etcd_snapshot::BoltFile& backup);
+
 // Restores `backup` and returns the path of the data directory. Invalid options cause the same
 // errors as in synod-node. Returns FailedPrecondition if the directory is not empty. After an error
 // or a crash, the call can be repeated.
 absl::StatusOr<std::string> RestoreDataDir(const etcd_snapshot::BoltFile& backup,
-                                           const RestoreOptions& options);
+                                           RestoreOptions options);
 
 // Returns FailedPrecondition if `dir` exists and is not empty, or the error from listing it. The
 // remnants of an interrupted restore or recovery do not count.

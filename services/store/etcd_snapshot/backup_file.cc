@@ -16,6 +16,7 @@
 #include "common/base/io_error.h"
 #include "common/base/sha256.h"
 #include "common/base/status_macros.h"
+#include "common/thread/thread.h"
 #include "etcd/mvcc.pb.h"
 #include "etcd/stored_lease.pb.h"
 #include "services/store/etcd_snapshot/etcd_store.h"
@@ -168,9 +169,9 @@ absl::Status ReadBucket(const BoltFile& backup, const char* bucket, StoredAuth::
 }  // namespace
 
 absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check,
-                                    ReadProgressCallback on_read) {
+                                    ReadProgressCallback on_read, const Inspection& inspect) {
   ASSIGN_OR_RETURN(const BackupBytes file, OpenBackupBytes(path, std::move(on_read)));
-  return OpenBackup(file, check);
+  return OpenBackup(file, check, inspect);
 }
 
 absl::StatusOr<BackupBytes> OpenBackupBytes(const std::string& path, ReadProgressCallback on_read) {
@@ -184,22 +185,30 @@ absl::StatusOr<BackupBytes> OpenBackupBytes(const std::string& path, ReadProgres
     if (chunk.ok()) on_read(chunk->size());
     return chunk;
   };
-  return BackupBytes{read, static_cast<uint64_t>(file_stat.st_size)};
+  return BackupBytes{read, static_cast<uint64_t>(file_stat.st_size), /*is_thread_safe=*/true};
 }
 
-absl::StatusOr<BoltFile> OpenBackup(const BackupBytes& file, HashCheck check) {
-  auto [read, bytes] = file;
-  const bool has_hash = bytes % kSectorBytes == Sha256::kDigestBytes;
-  if (has_hash) bytes -= Sha256::kDigestBytes;
+absl::StatusOr<BoltFile> OpenBackup(const BackupBytes& file, HashCheck check,
+                                    const Inspection& inspect) {
+  const bool has_hash = file.size % kSectorBytes == Sha256::kDigestBytes;
+  const uint64_t bytes = file.size - (has_hash ? Sha256::kDigestBytes : 0);
   // Parse before checking the hash, to get a clearer error if the file is not a snapshot at all.
-  absl::StatusOr<BoltFile> backup = BoltFile::Open(read, bytes);
-  if (!backup.ok() || check == HashCheck::kSkipped) return backup;
+  ASSIGN_OR_RETURN(BoltFile backup, BoltFile::Open(file.read, bytes));
   if (!has_hash && check == HashCheck::kRequired) {
     return absl::FailedPreconditionError(
         "snapshot has no SHA-256 trailer: it is truncated or was copied from a data directory; "
         "use --skip-hash-check to accept such a copy");
   }
-  if (has_hash) RETURN_IF_ERROR(CheckHash(read, bytes));
+
+  absl::Status hash_status;
+  absl::Status inspection_status;
+  ParallelFor("snapshot-check", /*count=*/2, file.is_thread_safe ? 2 : 1, [&](size_t pass) {
+    if (pass == 0 && has_hash && check != HashCheck::kSkipped)
+      hash_status = CheckHash(file.read, bytes);
+    if (pass == 1 && inspect) inspection_status = inspect(backup);
+  });
+  RETURN_IF_ERROR(hash_status);
+  RETURN_IF_ERROR(inspection_status);
   return backup;
 }
 

@@ -27,21 +27,28 @@ namespace synod::etcd_snapshot {
 enum class HashCheck { kRequired, kIfPresent, kSkipped };
 
 // Called after each read from the file, with the number of bytes that the read returned. The file
-// is read once to verify the hash and again to process its contents.
+// is read once to verify the hash and again to process its contents. Must be thread-safe.
 using ReadProgressCallback = std::function<void(uint64_t bytes)>;
 
+// A pass over a backup that runs while the hash is being verified, possibly on another thread. It
+// may see damaged data, so it must only collect results.
+using Inspection = std::function<absl::Status(const BoltFile& backup)>;
+
 // Opens a backup. The file stays open as long as the returned BoltFile exists. Returns
-// FailedPrecondition if a required hash is missing, or DataLoss if the hash does not match.
+// FailedPrecondition if a required hash is missing, DataLoss if the hash does not match, and
+// otherwise any error of `inspect`.
 absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check,
-                                    ReadProgressCallback on_read);
+                                    ReadProgressCallback on_read, const Inspection& inspect = {});
 
 // The two steps of the function above, for callers that decode the file's bytes in between.
 struct BackupBytes {
   BoltFile::ReadAtFunction read;
   uint64_t size = 0;
+  bool is_thread_safe = false;  // Refers to `read`.
 };
 absl::StatusOr<BackupBytes> OpenBackupBytes(const std::string& path, ReadProgressCallback on_read);
-absl::StatusOr<BoltFile> OpenBackup(const BackupBytes& file, HashCheck check);
+absl::StatusOr<BoltFile> OpenBackup(const BackupBytes& file, HashCheck check,
+                                    const Inspection& inspect = {});
 
 // Returns the CRC-32C of all records.
 absl::StatusOr<uint32_t> HashRecords(const BoltFile& backup);

@@ -22,7 +22,7 @@ inline constexpr char kSnapshotEnvelopeName[] = "snapshot";
 // envelope.h. Pages are decrypted in memory on demand. The result is not thread-safe.
 absl::StatusOr<etcd_snapshot::BoltFile> OpenSnapshotFile(
     const std::string& path, absl::Span<const Identity> identities, etcd_snapshot::HashCheck check,
-    etcd_snapshot::ReadProgressCallback on_read);
+    etcd_snapshot::ReadProgressCallback on_read, const etcd_snapshot::Inspection& inspect = {});
 
 // Verifies the checksums of an encrypted snapshot, which requires no key.
 absl::Status VerifyEncryptedSnapshot(const std::string& path,

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <filesystem>
+#include <functional>
 #include <iostream>
 #include <memory>
 #include <optional>
@@ -209,9 +210,10 @@ absl::Status FillDataDir(const RestoreArguments& arguments, const node::NodeOpti
   ASSIGN_OR_RETURN(const std::string snapshot,
                    FindOrExportSnapshot(source, work_dir->path(), options.newest_revision, result));
   ProgressMeter progress("Restoring");
-  ASSIGN_OR_RETURN(const auto file,
-                   source.OpenSnapshot(snapshot, etcd_snapshot::HashCheck::kRequired,
-                                       SnapshotPasses::kRestore, progress));
+  ASSIGN_OR_RETURN(
+      const auto file,
+      source.OpenSnapshot(snapshot, etcd_snapshot::HashCheck::kRequired, SnapshotPasses::kRestore,
+                          progress, std::bind_front(recovery::SetFingerprint, &options)));
   ASSIGN_OR_RETURN(const std::string origin, etcd_snapshot::ReadClusterUuid(file));
   if (const std::string& wanted = source.options.cluster_uuid;
       !wanted.empty() && ClusterUuid::Parse(origin) != ClusterUuid::Parse(wanted))

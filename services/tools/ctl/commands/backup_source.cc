@@ -119,10 +119,9 @@ absl::StatusOr<std::string> BackupSource::FindSnapshot() const {
   return newest.empty() ? "" : absl::StrCat(absl::StripSuffix(location, "/"), "/", newest);
 }
 
-absl::StatusOr<etcd_snapshot::BoltFile> BackupSource::OpenSnapshot(const std::string& snapshot,
-                                                                   etcd_snapshot::HashCheck check,
-                                                                   SnapshotPasses passes,
-                                                                   ProgressMeter& progress) const {
+absl::StatusOr<etcd_snapshot::BoltFile> BackupSource::OpenSnapshot(
+    const std::string& snapshot, etcd_snapshot::HashCheck check, SnapshotPasses passes,
+    ProgressMeter& progress, const etcd_snapshot::Inspection& inspect) const {
   const auto annotate = [&](const absl::Status& status) {
     return absl::Status(status.code(), absl::StrCat(snapshot, ": ", status.message()));
   };
@@ -140,7 +139,7 @@ absl::StatusOr<etcd_snapshot::BoltFile> BackupSource::OpenSnapshot(const std::st
   progress.Add(0, std::filesystem::file_size(path, ignored));
   auto file = archive::OpenSnapshotFile(
       path, options.identities, check,
-      [&progress, pass_count](uint64_t bytes) { progress.Add(bytes / pass_count); });
+      [&progress, pass_count](uint64_t bytes) { progress.Add(bytes / pass_count); }, inspect);
   RETURN_IF_ERROR(annotate(file.status()));
   return file;
 }

@@ -33,7 +33,7 @@ inline constexpr char kBumpRevisionHelp[] =
     "Amount to add to the latest revision (default: enough to exceed earlier restores too)";
 
 // The number of times that an operation reads a snapshot, including the check of its hash.
-enum class SnapshotPasses { kReadKeys = 2, kStatus = 2, kRestore = 4 };
+enum class SnapshotPasses { kReadKeys = 2, kStatus = 2, kRestore = 3 };
 
 struct BackupSource {
   std::string location;
@@ -46,10 +46,9 @@ struct BackupSource {
 
   // Opens a snapshot, after downloading it to an unlinked file if it is in S3. Its reads advance
   // `progress`, which must outlive the result. Errors name the snapshot.
-  absl::StatusOr<etcd_snapshot::BoltFile> OpenSnapshot(const std::string& snapshot,
-                                                       etcd_snapshot::HashCheck check,
-                                                       SnapshotPasses passes,
-                                                       ProgressMeter& progress) const;
+  absl::StatusOr<etcd_snapshot::BoltFile> OpenSnapshot(
+      const std::string& snapshot, etcd_snapshot::HashCheck check, SnapshotPasses passes,
+      ProgressMeter& progress, const etcd_snapshot::Inspection& inspect = {}) const;
 
   // Writes the target of an archive to `file` as a snapshot, and finishes the file.
   absl::StatusOr<archive::ExportedSnapshot> Export(absl::Span<const archive::Recipient> recipients,

@@ -228,8 +228,11 @@ absl::Status VerifyBackup(const std::string& path, bool is_encrypted) {
   if (is_encrypted) {
     status = archive::VerifyEncryptedSnapshot(path, on_read);
   } else {
-    const auto file = etcd_snapshot::OpenBackup(path, etcd_snapshot::HashCheck::kRequired, on_read);
-    status = file.ok() ? etcd_snapshot::GetBackupStatus(*file).status() : file.status();
+    const auto parse = [](const etcd_snapshot::BoltFile& backup) {
+      return etcd_snapshot::GetBackupStatus(backup).status();
+    };
+    status = etcd_snapshot::OpenBackup(path, etcd_snapshot::HashCheck::kRequired, on_read, parse)
+                 .status();
   }
   return {status.code(), absl::StrCat("cannot verify ", path, ": ", status.message())};
 }
@@ -410,28 +413,26 @@ constexpr NodeFlag kNodeFlags[] = {
     {"--initial-advertise-peer-urls", "URLS", &RestoreOptions::initial_advertise_peer_urls},
 };
 
-absl::StatusOr<etcd_snapshot::BoltFile> FindAndOpenSnapshot(const BackupSource& source,
-                                                            etcd_snapshot::HashCheck check,
-                                                            SnapshotPasses passes,
-                                                            ProgressMeter& progress) {
+absl::StatusOr<etcd_snapshot::BoltFile> FindAndOpenSnapshot(
+    const BackupSource& source, etcd_snapshot::HashCheck check, SnapshotPasses passes,
+    ProgressMeter& progress, const etcd_snapshot::Inspection& inspect) {
   ASSIGN_OR_RETURN(const std::string snapshot, source.FindSnapshot());
-  if (!snapshot.empty()) return source.OpenSnapshot(snapshot, check, passes, progress);
+  if (!snapshot.empty()) return source.OpenSnapshot(snapshot, check, passes, progress, inspect);
   return absl::NotFoundError(
       source.location +
       " has no snapshot; for an archive, use 'synodctl backup list' or 'synodctl restore'");
 }
 
 ExitCode PrintSnapshotStatus(const Session& session, const SnapshotArguments& arguments) {
-  const std::string& location = arguments.source.location;
-  ProgressMeter progress("Reading " + location);
+  ProgressMeter progress("Reading " + arguments.source.location);
+  absl::StatusOr<etcd_snapshot::BackupStatus> info;
+  const auto inspect = [&](const etcd_snapshot::BoltFile& backup) {
+    return (info = etcd_snapshot::GetBackupStatus(backup)).status();
+  };
   const auto file = FindAndOpenSnapshot(arguments.source, etcd_snapshot::HashCheck::kIfPresent,
-                                        SnapshotPasses::kStatus, progress);
-  const auto info = file.ok() ? etcd_snapshot::GetBackupStatus(*file) : file.status();
+                                        SnapshotPasses::kStatus, progress, inspect);
   progress.Stop();
   if (!file.ok()) return Session::Fail(file.status());
-  if (!info.ok())
-    return Session::Fail(
-        {info.status().code(), absl::StrCat(location, ": ", info.status().message())});
   const Row row = {absl::StrCat(absl::Hex(info->hash)), absl::StrCat(info->revision),
                    absl::StrCat(info->key_count), FormatBytes(info->size_bytes), info->version};
   if (session.json()) {
@@ -458,7 +459,7 @@ std::string FormatNodeFlags(const RestoreOptions& options) {
   return absl::StrJoin(flags, " ");
 }
 
-ExitCode RestoreSnapshot(const Session& session, const SnapshotArguments& arguments) {
+ExitCode RestoreSnapshot(const Session& session, SnapshotArguments arguments) {
   if (arguments.restore.bump_revision.value_or(0) < 0) {
     return Session::FailInput(absl::InvalidArgumentError("--bump-revision must be at least 0"));
   }
@@ -470,7 +471,8 @@ ExitCode RestoreSnapshot(const Session& session, const SnapshotArguments& argume
   const auto check = arguments.skip_hash_check ? etcd_snapshot::HashCheck::kSkipped
                                                : etcd_snapshot::HashCheck::kRequired;
   const auto file =
-      FindAndOpenSnapshot(arguments.source, check, SnapshotPasses::kRestore, progress);
+      FindAndOpenSnapshot(arguments.source, check, SnapshotPasses::kRestore, progress,
+                          std::bind_front(recovery::SetFingerprint, &arguments.restore));
   SetPrivateUmask();
   const absl::Status usable =
       file.ok() ? CheckCorruptAlarms(*file, arguments.ignore_corrupt_alarm) : file.status();

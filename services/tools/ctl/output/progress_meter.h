@@ -1,8 +1,8 @@
 // Shows the progress of a long operation on stderr, in one line that is updated in place. The line
 // appears only on a terminal, and is erased when the operation ends.
 //
-// Not thread-safe. An internal thread draws the line, so the elapsed time advances while the caller
-// is blocked. The caller must print only through Note() until the meter has stopped.
+// Only Add() is thread-safe. An internal thread draws the line, so the elapsed time advances while
+// the caller is blocked. The caller must print only through Note() until the meter has stopped.
 #ifndef SYNOD_SERVICES_TOOLS_CTL_OUTPUT_PROGRESS_METER_H_
 #define SYNOD_SERVICES_TOOLS_CTL_OUTPUT_PROGRESS_METER_H_
 

@@ -398,6 +398,15 @@ TEST_F(BackupTest, VerifiesHashOnOpen) {
   EXPECT_THAT(
       open(file_with_hash.substr(0, file_with_hash.size() / 2), HashCheck::kRequired).message(),
       HasSubstr("truncated"));
+
+  // An inspection may fail because of the damage, so a wrong hash takes precedence.
+  const auto inspect = [&](const std::string& bytes) {
+    testing::WriteFile(path, bytes);
+    const auto fail = [](const BoltFile&) { return absl::AbortedError("inspected"); };
+    return OpenBackup(path, HashCheck::kRequired, [](uint64_t) {}, fail).status();
+  };
+  EXPECT_EQ(inspect(file_with_hash), absl::AbortedError("inspected"));
+  EXPECT_THAT(inspect(corrupted).message(), HasSubstr("SHA-256"));
 }
 
 }  // namespace
