@@ -3,7 +3,12 @@
 #include <google/protobuf/unknown_field_set.h>
 
 #include <algorithm>
+#include <deque>
+#include <iterator>
 #include <optional>
+#include <ranges>
+#include <span>
+#include <utility>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
@@ -18,10 +23,11 @@ namespace {
 using google::protobuf::UnknownField;
 using google::protobuf::UnknownFieldSet;
 using TextLines = std::vector<std::string>;
+using LineSpan = std::span<const std::string>;
 
 constexpr int kMaxValueDepth = 32;
 constexpr size_t kSummaryBytes = 48;
-constexpr size_t kMaxDiffCells = 4'000'000;
+constexpr size_t kMaxEditsPerRound = 1000;
 constexpr std::string_view kKubernetesMagic("k8s\0", 4);
 
 // A message often starts with a newline, which is the tag of its first field.
@@ -86,39 +92,71 @@ std::optional<TextLines> ProtobufLines(const std::string& value) {
   return lines;
 }
 
-// Returns all lines of both texts, each with "- ", "+ " or two spaces.
-TextLines AlignLines(const TextLines& before, const TextLines& after) {
-  const size_t start = std::ranges::mismatch(before, after).in1 - before.begin();
-  const size_t tail =
-      std::mismatch(before.rbegin(), before.rend() - start, after.rbegin(), after.rend() - start)
-          .first -
-      before.rbegin();
-  const size_t rows = before.size() - start - tail;
-  const size_t columns = after.size() - start - tail;
-  // The length of the longest common subsequence from each pair of lines on.
-  std::vector<uint16_t> lengths(rows * columns <= kMaxDiffCells ? rows * columns : 0);
-  const auto length = [&](size_t i, size_t j) -> uint16_t {
-    return i < rows && j < columns && !lengths.empty() ? lengths[i * columns + j] : 0;
+// Moves leading lines of both texts to `lines`, by Myers' algorithm. After kMaxEditsPerRound edits,
+// it takes the path that got furthest, so that the time is linear in the size of the texts.
+void AlignLeadingLines(LineSpan& before, LineSpan& after, TextLines& lines) {
+  struct Path {
+    size_t before = 0;  // The numbers of lines that the path has passed.
+    size_t after = 0;
+    const Path* previous = nullptr;  // The same path with one edit less.
+    bool has_removed = false;        // Whether the last edit is a removal.
   };
-  for (size_t cell = lengths.size(); cell-- > 0;) {
-    const size_t i = cell / columns;
-    const size_t j = cell % columns;
-    lengths[cell] = before[start + i] == after[start + j]
-                        ? length(i + 1, j + 1) + 1
-                        : std::max(length(i + 1, j), length(i, j + 1));
-  }
-  TextLines lines;
-  for (size_t i = 0, j = 0; i < before.size() || j < after.size();) {
-    if (i < before.size() && j < after.size() && before[i] == after[j]) {
-      lines.push_back("  " + before[i++]);
-      ++j;
-    } else if (j == after.size() || (i < start + rows && length(i - start + 1, j - start) >=
-                                                             length(i - start, j - start + 1))) {
-      lines.push_back("- " + before[i++]);
-    } else {
-      lines.push_back("+ " + after[j++]);
+  std::deque<Path> paths;
+  const Path* best = nullptr;
+  const auto follow_equal_lines = [&](Path path) {
+    const size_t count =
+        std::ranges::mismatch(before.subspan(path.before), after.subspan(path.after)).in1 -
+        before.begin() - path.before;
+    path.before += count;
+    path.after += count;
+    paths.push_back(path);
+    if (best == nullptr || path.before + path.after > best->before + best->after)
+      best = &paths.back();
+    return &paths.back();
+  };
+  // For each number of removals, the longest path with the current number of edits, or null.
+  std::vector<const Path*> longest = {follow_equal_lines({})};
+  while (longest.size() <= kMaxEditsPerRound &&
+         (best->before < before.size() || best->after < after.size())) {
+    longest.push_back(nullptr);
+    for (size_t removals = longest.size(); removals-- > 0;) {
+      const Path* removing = removals > 0 ? longest[removals - 1] : nullptr;
+      const Path* adding = std::exchange(longest[removals], nullptr);
+      const bool can_add = adding != nullptr && adding->after < after.size();
+      if (removing != nullptr && removing->before < before.size() &&
+          (!can_add || removing->before >= adding->before)) {
+        longest[removals] =
+            follow_equal_lines({removing->before + 1, removing->after, removing, true});
+      } else if (can_add) {
+        longest[removals] = follow_equal_lines({adding->before, adding->after + 1, adding, false});
+      }
     }
   }
+  TextLines reversed;
+  for (const Path* path = best; path != nullptr; path = path->previous) {
+    const Path* const previous = path->previous;
+    const size_t first_equal = previous == nullptr ? 0 : previous->before + path->has_removed;
+    for (size_t i = path->before; i-- > first_equal;) reversed.push_back("  " + before[i]);
+    if (previous == nullptr) continue;
+    reversed.push_back(path->has_removed ? "- " + before[previous->before]
+                                         : "+ " + after[previous->after]);
+  }
+  std::ranges::move(reversed | std::views::reverse, std::back_inserter(lines));
+  before = before.subspan(best->before);
+  after = after.subspan(best->after);
+}
+
+// Returns all lines of both texts, each with "- ", "+ " or two spaces.
+TextLines AlignLines(LineSpan before, LineSpan after) {
+  // Setting the common end aside keeps one long insertion or removal exact.
+  const LineSpan tail = before.last(
+      std::mismatch(before.rbegin(), before.rend(), after.rbegin(), after.rend()).first -
+      before.rbegin());
+  before = before.first(before.size() - tail.size());
+  after = after.first(after.size() - tail.size());
+  TextLines lines;
+  while (!before.empty() || !after.empty()) AlignLeadingLines(before, after, lines);
+  for (const std::string& line : tail) lines.push_back("  " + line);
   return lines;
 }
 

@@ -37,6 +37,20 @@ TEST(ValueTextTest, DiffHasOnlyChangedLinesAndTheirNeighbors) {
             "      ...\n        2,\n        3,\n    -   4\n    +   5\n      ]\n");
 }
 
+TEST(ValueTextTest, DiffOfManyChangesKeepsUnchangedLines) {
+  constexpr int kEntries = 3000;
+  std::string before;
+  std::string after;
+  for (int i = 0; i < kEntries; ++i) {
+    const std::string unchanged = "name: " + std::to_string(i) + "\nretries: 3\n";
+    before += unchanged + "role: primary\n";
+    after += unchanged + "role: standby\n";
+  }
+  const std::string diff = FormatValueDiff(before, after);
+  EXPECT_EQ(std::ranges::count(diff, '-'), kEntries);
+  EXPECT_EQ(std::ranges::count(diff, '+'), kEntries);
+}
+
 TEST(ValueTextTest, EscapeLeavesFollowingDigitsReadable) {
   EXPECT_EQ(EscapeForDisplay(std::string(1, '\0') + "f10"), "\\x00f10");
 }
