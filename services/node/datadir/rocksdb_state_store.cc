@@ -85,10 +85,17 @@ uint64_t ValueFileBytes(const StateSizes& sizes) {
   return std::min(sizes.value_file_bytes, std::max<uint64_t>(sizes.quota_bytes / 32, 1 << 20));
 }
 
+// Memtables count toward the quota with all the memory that they have allocated.
+uint64_t WriteBufferBytes(const StateSizes& sizes) {
+  if (sizes.quota_bytes == 0) return sizes.write_buffer_bytes;
+  return std::min<uint64_t>(sizes.write_buffer_bytes,
+                            std::max<uint64_t>(sizes.quota_bytes / 32, 128 << 10));
+}
+
 absl::StatusOr<std::shared_ptr<group::State>> OpenStateOnce(storage::RocksdbEngineOptions options,
                                                             const StateSizes& sizes) {
   options.block_cache_bytes = sizes.block_cache_bytes;
-  options.write_buffer_bytes = sizes.write_buffer_bytes;
+  options.write_buffer_bytes = WriteBufferBytes(sizes);
   options.max_preload_bytes = sizes.max_preload_bytes;
   const absl::Status mark = CheckNotMarkedCorrupt(options.dir);
   if (!mark.ok() && !IsReadError(mark)) return mark;

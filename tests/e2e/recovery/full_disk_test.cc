@@ -22,6 +22,7 @@
 #include "tests/e2e/support/client.h"
 #include "tests/e2e/support/cluster.h"
 #include "tests/support/await.h"
+#include "tests/support/incompressible.h"
 #include "tests/support/process/http_get.h"
 
 namespace synod::e2e {
@@ -244,6 +245,20 @@ TEST(QuotaTest, DeleteCompactAndDefragmentReclaimSpace) {
   ASSERT_NO_FATAL_FAILURE(ReclaimAllSpace(cluster));
   ASSERT_NO_FATAL_FAILURE(DisarmAlarms(client));
   for (int i = 0; i < 10; ++i) ASSERT_EQ(CodeAndMessage(writer.PutNext()), "0 ");
+}
+
+TEST(QuotaTest, SmallQuotaHoldsDataRatherThanBuffers) {
+  constexpr int64_t kQuotaBytes = 2 * kMiB;
+  constexpr int64_t kValueBytes = 16 << 10;
+  Cluster cluster({.node_flags = {absl::StrCat("--quota-backend-bytes=", kQuotaBytes)}});
+  Client client(cluster.endpoint());
+  for (int64_t bytes = 0; bytes < kQuotaBytes / 2; bytes += kValueBytes) {
+    const std::string value = testing::IncompressibleText(kValueBytes);
+    ASSERT_EQ(CodeAndMessage(client.Put(absl::StrCat("key", bytes), value, kTimeout)), "0 ");
+  }
+  pb::StatusResponse status;
+  ASSERT_TRUE(client.MemberStatus(kTimeout, &status).ok());
+  EXPECT_LT(status.dbsize(), 0.7 * kQuotaBytes);
 }
 
 // Uses default flags. The members are restored onto their volumes from a backup of one key.
