@@ -19,7 +19,8 @@ absl::StatusOr<std::vector<Catalog>> FindCatalogs(ObjectStore& store,
   ASSIGN_OR_RETURN(std::vector<Catalog> catalogs, Catalog::LoadAll(store, cluster));
   if (!catalogs.empty()) return catalogs;
   return absl::NotFoundError(cluster ? "the location has no archive of cluster " + cluster_uuid
-                                     : "the location has no archive; check its path");
+                                     : "the location has no archive; check its path, or use "
+                                       "'synodctl snapshot status' if it holds snapshots");
 }
 
 // Presents the parts of a base as one file. A walk over a snapshot is sequential, except that it

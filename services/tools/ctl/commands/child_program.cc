@@ -68,6 +68,11 @@ ExitCode RunProgram(std::vector<std::string> program, std::vector<std::string> e
   const auto [error, status, has_lost_lock] =
       holder != nullptr ? RunGuarded(spawn, *holder) : RunUnguarded(spawn);
   posix_spawnattr_destroy(&attributes);
+  if (error == E2BIG) {
+    return Session::Fail(absl::ResourceExhaustedError(
+        absl::StrCat(program.front(), ": cannot start, because Linux limits each argument and ",
+                     "environment variable, such as ETCD_WATCH_VALUE, to 128 KiB")));
+  }
   if (error != 0) {
     return Session::Fail(
         absl::UnknownError(absl::StrCat(program.front(), ": ", std::strerror(error))));

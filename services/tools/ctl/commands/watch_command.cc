@@ -187,7 +187,9 @@ void AddWatchCommand(CLI::App& app, const std::vector<std::string>& program, Act
   const auto flags = std::make_shared<WatchFlags>();
   command->footer(
       "A command given after -- runs once per event, with ETCD_WATCH_KEY, ETCD_WATCH_VALUE,\n"
-      "ETCD_WATCH_EVENT_TYPE and ETCD_WATCH_REVISION set in its environment.");
+      "ETCD_WATCH_EVENT_TYPE and ETCD_WATCH_REVISION set in its environment. As with etcdctl,\n"
+      "the first three are quoted and escaped. Linux limits each to 128 KiB. For larger values,\n"
+      "read the output of 'watch -w json' instead.");
   command->add_option("key", flags->key, "Key")->required();
   auto* end = command->add_option("range_end", flags->end, "End of the key range (exclusive)");
   command->add_flag("--prefix", flags->prefix, "Watch all keys with the given prefix")
