@@ -180,6 +180,10 @@ absl::StatusOr<BackupBytes> OpenBackupBytes(const std::string& path, ReadProgres
   const auto file = std::make_shared<const ReadOnlyFile>(descriptor);
   struct stat file_stat;
   if (fstat(descriptor, &file_stat) != 0) return IoError(errno, "cannot stat file");
+  if (S_ISFIFO(file_stat.st_mode)) {
+    return absl::InvalidArgumentError(
+        "a snapshot is read more than once, so it cannot come from a pipe; save it as a file");
+  }
   const BoltFile::ReadAtFunction read = [file, on_read](uint64_t offset, size_t bytes) {
     absl::StatusOr<std::string> chunk = file->ReadAt(offset, bytes);
     if (chunk.ok()) on_read(chunk->size());
@@ -194,7 +198,10 @@ absl::StatusOr<BoltFile> OpenBackup(const BackupBytes& file, HashCheck check,
   const uint64_t bytes = file.size - (has_hash ? Sha256::kDigestBytes : 0);
   // Parse before checking the hash, to get a clearer error if the file is not a snapshot at all.
   ASSIGN_OR_RETURN(BoltFile backup, BoltFile::Open(file.read, bytes));
-  if (!has_hash && check == HashCheck::kRequired) {
+  // Any other remainder shows that the trailer has lost or gained bytes.
+  const bool may_lack_hash = check == HashCheck::kSkipped ||
+                             (check == HashCheck::kIfPresent && file.size % kSectorBytes == 0);
+  if (!has_hash && !may_lack_hash) {
     return absl::FailedPreconditionError(
         "snapshot has no SHA-256 trailer: it is truncated or was copied from a data directory; "
         "use --skip-hash-check to accept such a copy");

@@ -67,7 +67,9 @@ struct BoltFile::WalkState {
 absl::StatusOr<BoltFile> BoltFile::Open(ReadAtFunction read, uint64_t file_bytes) {
   ASSIGN_OR_RETURN(const std::optional<Meta> meta, FindMeta(read));
   if (!meta) {
-    return absl::InvalidArgumentError("not an etcd snapshot: no valid bbolt meta page found");
+    return absl::InvalidArgumentError(
+        "not an etcd snapshot: no valid bbolt meta page found; if the file is compressed, "
+        "decompress it first");
   }
   BoltFile file(std::move(read), *meta);
   const uint64_t page_count = file_bytes / file.meta_.page_bytes;
