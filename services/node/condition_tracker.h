@@ -45,6 +45,7 @@ struct PeerSample {
   bool is_damaged = false;
   // The members that the peer's CORRUPT alarms name. Empty if the peer has not responded.
   std::optional<std::vector<NodeId>> diverged_members = {};
+  bool is_arbiter = false;  // Known only on the leader.
 };
 
 // The measurements that may block on the disk.

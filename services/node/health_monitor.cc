@@ -200,6 +200,10 @@ void HealthMonitor::TakeSample(const cluster::NodeStatus& status,
                       .certificates = deps_.certificates(),
                       .limit_counts = deps_.logger->limit_counts(),
                       .sharding = deps_.sharding()};
+  for (const paxos::MemberProgress& member : deps_.member->progress()) {
+    if (const auto peer = sample.peers.find(member.id); peer != sample.peers.end())
+      peer->second.is_arbiter = member.leader_priority == 0;
+  }
   if (const NodeId successor = handover_.Update(sample, status.is_leader)) {
     deps_.logger
         ->Warn(status.damage.is_impaired() ? "this member is damaged; transferring leadership"

@@ -420,6 +420,7 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
   replica_options.seed = RandomNumber();
   replica_options.candidate_uuid = membership_.identity().GenerateCandidateUuid();
   replica_options.observer = elections_;
+  replica_options.leader_priority = options_.leader_priority;
   ticks.ApplyTo(replica_options);
 
   const cluster::LocalMember::Options options{

@@ -1,6 +1,7 @@
 #include "services/node/stall_handover.h"
 
 #include <algorithm>
+#include <utility>
 
 namespace synod::node {
 namespace {
@@ -30,14 +31,17 @@ NodeId StallHandover::Update(const HealthSample& sample, bool is_leader) {
       sample.time < next_attempt_time_)
     return {};
   NodeId successor;
+  std::pair<bool, bool> lowest_cost;
   for (const auto& [id, peer] : sample.peers) {
     // A peer that runs a release without probes reports no slot.
     const bool is_in_sync = peer.chosen >= min_chosen || (peer.runs_other_build && !peer.chosen);
     const bool is_responsive = peer.is_connected && peer.round_trip < timeout_ / kSlowPeerDivisor;
     if (!peer.is_voter || !is_in_sync || !is_responsive || ineligible_until_.contains(id)) continue;
     // An intact peer is preferred, but a damaged leader is still better than a stalled one.
-    if (is_stalled || !peer.is_damaged) successor = id;
-    if (!peer.is_damaged) break;
+    const std::pair cost(peer.is_damaged, peer.is_arbiter);
+    if ((peer.is_damaged && !is_stalled) || (successor && cost >= lowest_cost)) continue;
+    successor = id;
+    lowest_cost = cost;
   }
   if (!successor) return {};
   ineligible_until_[successor] = eligible_time;

@@ -9,6 +9,7 @@ synod_library(paxos
     incarnations.cc
     election.cc
     leader.cc
+    leader_placement.cc
     learner.cc
     message.cc
     outbox.cc

@@ -4,6 +4,7 @@
 
 #include "absl/container/inlined_vector.h"
 #include "common/base/check.h"
+#include "services/paxos/leader_placement.h"
 
 namespace synod::paxos {
 namespace {
@@ -23,9 +24,6 @@ constexpr uint64_t kSyncsPerTimeout = 4;
 // down if all disks hang.
 constexpr uint64_t kMaxTimeoutFactor = 8;
 
-// The leader's sync is slow if it takes at least this many times as long as the other voters'
-// syncs.
-constexpr uint64_t kSlowSyncFactor = 4;
 // The leader transfers leadership only after this many consecutive slow syncs, which must span this
 // many times ReplicaOptions::election_ticks. A brief slowdown therefore causes no transfer, and two
 // transfers are at least that far apart.
@@ -50,6 +48,8 @@ void ProgressTracker::OnHeartbeatReply(NodeId from, const HeartbeatReply& reply)
   peer.durable_chosen = std::max(peer.durable_chosen, reply.durable_chosen);
   peer.is_log_intact = !reply.lost_through;
   peer.sync_ticks = reply.sync_ticks;
+  peer.leader_priority = reply.leader_priority;
+  peer.is_fit_to_lead = reply.is_fit_to_lead;
 }
 
 CatchUpNotice ProgressTracker::NoticeOf(NodeId member) const {
@@ -71,10 +71,15 @@ std::vector<MemberProgress> ProgressTracker::Report() const {
       recent_watermarks_.empty() ? log_.watermark() : recent_watermarks_.front();
   for (const NodeId member : log_.other_members()) {
     const Peer peer = Get(member);
-    members.push_back({member, peer.incarnation, peer.chosen_through,
-                       static_cast<int>(TicksSinceContact(member))});
-    members.back().follows_live_log =
-        IsResponsive(member) && !NoticeOf(member).first_needed && peer.chosen_through >= min_chosen;
+    members.push_back({.id = member,
+                       .incarnation = peer.incarnation,
+                       .chosen_through = peer.chosen_through,
+                       .ticks_since_contact = static_cast<int>(TicksSinceContact(member)),
+                       .follows_live_log = IsResponsive(member) && !NoticeOf(member).first_needed &&
+                                           peer.chosen_through >= min_chosen,
+                       .sync_ticks = peer.sync_ticks,
+                       .leader_priority = peer.leader_priority,
+                       .is_fit_to_lead = peer.is_fit_to_lead});
   }
   return members;
 }
@@ -148,11 +153,12 @@ NodeId LeadershipTransfer::SuccessorIfNotVoter() {
   // Wait one election timeout between attempts, so that writes can proceed if the transfer fails.
   if (deadline_ != 0 && progress_.now() < deadline_ + timeout_ticks()) return NodeId();
   NodeId most_advanced;
-  Slot max_watermark;
+  std::pair<bool, Slot> best_rank;
   for (const auto& [node, peer] : progress_.peers()) {
-    if (!IsEligible(node) || (most_advanced && peer.chosen_through <= max_watermark)) continue;
+    const std::pair rank(!peer.is_arbiter(), peer.chosen_through);
+    if (!IsEligible(node) || (most_advanced && rank <= best_rank)) continue;
     most_advanced = node;
-    max_watermark = peer.chosen_through;
+    best_rank = rank;
   }
   if (!most_advanced) attempted_successors_.clear();  // Start over on the next tick.
   return most_advanced;
@@ -161,10 +167,8 @@ NodeId LeadershipTransfer::SuccessorIfNotVoter() {
 // The leader applies a value only once it is durable in the local log, so a slow log delays every
 // write even though the other voters form a quorum.
 NodeId LeadershipTransfer::SuccessorIfLogIsSlow(uint64_t own_ticks) {
-  // The comparisons are strict, because a sync measured as N ticks may have taken almost N + 1.
-  uint64_t ticks_to_beat = own_ticks / kSlowSyncFactor;
-  const bool is_slow = own_ticks >= static_cast<uint64_t>(options_.slow_sync_ticks) &&
-                       progress_.SyncTicksOfOtherVoters().value_or(own_ticks) < ticks_to_beat;
+  const bool is_slow =
+      IsMuchSlowerSync(own_ticks, progress_.SyncTicksOfOtherVoters().value_or(own_ticks), options_);
   if (!is_slow || blocks_commands()) {
     slow_sync_count_ = 0;
     return NodeId();
@@ -174,11 +178,15 @@ NodeId LeadershipTransfer::SuccessorIfLogIsSlow(uint64_t own_ticks) {
   if (slow_sync_count_ < kMinSlowSyncs || progress_.now() < earliest_tick) return NodeId();
   slow_sync_count_ = 0;
   NodeId fastest;
+  std::pair<bool, uint64_t> lowest_cost;
   for (const auto& [node, peer] : progress_.peers()) {
     const bool is_lagging = peer.chosen_through + options_.window < log_.watermark();
-    if (!IsEligible(node) || is_lagging || peer.sync_ticks >= ticks_to_beat) continue;
+    if (!IsEligible(node) || is_lagging || !IsMuchSlowerSync(own_ticks, peer.sync_ticks, options_))
+      continue;
+    const std::pair cost(peer.is_arbiter(), peer.sync_ticks);
+    if (fastest && cost >= lowest_cost) continue;
     fastest = node;
-    ticks_to_beat = peer.sync_ticks;
+    lowest_cost = cost;
   }
   if (!fastest) attempted_successors_.clear();  // Start over with the next attempt.
   return fastest;

@@ -31,6 +31,10 @@ class ProgressTracker {
     Slot durable_chosen;
     bool is_log_intact = false;  // The peer's log has no lost votes.
     uint64_t sync_ticks = 0;
+    uint32_t leader_priority = kDefaultLeaderPriority;
+    bool is_fit_to_lead = false;
+
+    bool is_arbiter() const { return leader_priority == 0; }
   };
 
   ProgressTracker(const ReplicaOptions* options, const ReplicatedLog* log)

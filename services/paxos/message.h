@@ -127,6 +127,9 @@ struct Heartbeat {
   bool transferring = false;
 };
 
+// See leader_placement.h. Releases without priorities have this one.
+inline constexpr uint32_t kDefaultLeaderPriority = 1;
+
 struct HeartbeatReply {
   Ballot ballot;
   uint64_t read_round = 0;  // Copied from the heartbeat.
@@ -143,6 +146,8 @@ struct HeartbeatReply {
   // The duration of the sender's last log sync or the age of its oldest pending sync, whichever is
   // greater.
   uint64_t sync_ticks = 0;
+  uint32_t leader_priority = kDefaultLeaderPriority;
+  bool is_fit_to_lead = false;  // See Replica::SetFitToLead().
 };
 
 // Asks the leader for the slot that the follower must apply before it can serve a linearizable

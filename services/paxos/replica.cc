@@ -9,6 +9,7 @@
 #include "common/base/check.h"
 #include "services/paxos/catch_up.h"
 #include "services/paxos/leader.h"
+#include "services/paxos/leader_placement.h"
 #include "services/paxos/replicated_log.h"
 
 namespace synod::paxos {
@@ -19,8 +20,14 @@ namespace {
 class Follower {
  public:
   // The pointers must outlive the follower.
-  Follower(const Incarnations* incarnations, const ReplicatedLog* log, Outbox* outbox)
-      : incarnations_(*incarnations), log_(*log), outbox_(*outbox) {}
+  Follower(uint32_t leader_priority, const Incarnations* incarnations, const ReplicatedLog* log,
+           Outbox* outbox)
+      : leader_priority_(leader_priority),
+        incarnations_(*incarnations),
+        log_(*log),
+        outbox_(*outbox) {}
+
+  void set_fit_to_lead(bool is_fit) { is_fit_to_lead_ = is_fit; }
 
   // Returns the slot of the latest configuration that a leader reported as sealed.
   Slot sealed_slot() const { return sealed_slot_; }
@@ -46,24 +53,29 @@ class Follower {
     const uint64_t round = incarnations_.may_vote() ? heartbeat.read_round : 0;
     const uint64_t sync_ticks = std::max(outbox_.last_sync_ticks(), outbox_.PendingSyncTicks(now));
     outbox_.Send(heartbeat.ballot.node,
-                 HeartbeatReply{.ballot = heartbeat.ballot,
-                                .read_round = round,
-                                .chosen_through = log_.watermark(),
-                                .durable_applied = log_.durable_applied(),
-                                .incarnation = incarnations_.local_incarnation(),
-                                .durable_chosen = log_.durable_chosen(),
-                                .lost_through = log_.lost_through(),
-                                .forwarding_paused = heartbeat.transferring,
-                                .sync_ticks = sync_ticks});
+                 HeartbeatReply{
+                     .ballot = heartbeat.ballot,
+                     .read_round = round,
+                     .chosen_through = log_.watermark(),
+                     .durable_applied = log_.durable_applied(),
+                     .incarnation = incarnations_.local_incarnation(),
+                     .durable_chosen = log_.durable_chosen(),
+                     .lost_through = log_.lost_through(),
+                     .forwarding_paused = heartbeat.transferring,
+                     .sync_ticks = sync_ticks,
+                     .leader_priority = leader_priority_,
+                     .is_fit_to_lead = is_fit_to_lead_ && log_.MayLead() && !log_.lost_through()});
   }
 
  private:
+  const uint32_t leader_priority_;
   const Incarnations& incarnations_;
   const ReplicatedLog& log_;
   Outbox& outbox_;
   uint64_t forward_number_ = 0;  // Sequence number of the last Forward message sent.
   Ballot transferring_ballot_;   // Ballot of the leader, if it is transferring leadership.
   Slot sealed_slot_;
+  bool is_fit_to_lead_ = false;
 };
 
 // Routes each input to the components that it concerns, and changes the node's role. No component
@@ -79,8 +91,7 @@ class ReplicaImpl final : public Replica {
     if (is_joining()) return;
     OnConfigurationChanged();
     // The only voter has no leader to wait for.
-    if (log_.history().latest().configuration->voters() == std::vector{options_.self})
-      election_.ScheduleEarlyPreVotes(/*delay_ticks=*/0);
+    if (is_only_voter()) election_.ScheduleEarlyPreVotes(/*delay_ticks=*/0);
   }
 
   void Step(Message message) override {
@@ -104,6 +115,7 @@ class ReplicaImpl final : public Replica {
     } else if (!leader_->Tick()) {
       StepDown();
     }
+    TickPlacement();
     const auto heartbeat_ticks = static_cast<uint64_t>(options_.heartbeat_ticks);
     if (now_ % heartbeat_ticks == 0) {
       for (const NodeId peer : incarnations_.UnacknowledgedVoters(log_.history())) {
@@ -119,7 +131,7 @@ class ReplicaImpl final : public Replica {
     if (election_.role() != Role::kFollower || election_.leader_ballot().node != peer) return;
     options_.observer->OnTrigger(ElectionTrigger::kLeaderDown);
     StepDown();
-    if (!log_.MayLead()) return;
+    if (!log_.MayLead() || is_arbiter()) return;
     // All followers notice the failure at about the same time. To avoid dueling, each one waits a
     // tick for every other follower with a lower ID. A follower that must catch up goes last.
     const std::vector<NodeId>& voters = log_.history().latest().configuration->voters();
@@ -135,6 +147,7 @@ class ReplicaImpl final : public Replica {
     return queue_.Push(std::move(command)) ? Admission::kAdmitted : Admission::kOverloaded;
   }
   void SetRejectCommands(bool reject) override { queue_.set_rejecting(reject); }
+  void SetFitToLead(bool is_fit) override { follower_.set_fit_to_lead(is_fit); }
 
   void TransferLeadership(NodeId to) override {
     if (is_leader()) leader_->TransferTo(to);
@@ -208,6 +221,7 @@ class ReplicaImpl final : public Replica {
     status.ticks_since_quorum_contact = is_leader() ? leader_->progress().TicksSinceQuorumContact()
                                                     : election_.ticks_since_contact();
     status.slow_log_transfers = slow_log_transfers_;
+    status.priority_transfers = priority_transfers_;
     status.may_vote = incarnations_.may_vote();
     status.wiped = incarnations_.wiped();
     if (log_.history().empty()) return status;
@@ -231,6 +245,10 @@ class ReplicaImpl final : public Replica {
  private:
   bool is_joining() const { return log_.history().empty(); }
   bool is_leader() const { return election_.role() == Role::kLeader; }
+  bool is_only_voter() const {
+    return log_.history().latest().configuration->voters() == std::vector{options_.self};
+  }
+  bool is_arbiter() const { return options_.leader_priority == 0 && !is_only_voter(); }
   bool OwnsBallot(const Ballot& ballot) const { return leader_ && leader_->ballot() == ballot; }
   bool AcceptsCommands() const {
     if (is_leader()) return leader_->accepts_commands();
@@ -263,10 +281,20 @@ class ReplicaImpl final : public Replica {
     return outbox_.PendingSyncTicks(now_) > static_cast<uint64_t>(options_.election_ticks / 2);
   }
 
-  // A leader cannot serve before it has caught up, so the other voters should time out first.
+  // Returns true if the other voters should time out first. A leader cannot serve before it has
+  // caught up, and an arbiter should lead only if no other voter can.
   bool YieldsToOtherCandidates() const {
-    return catch_up_.is_far_behind() &&
+    return (catch_up_.is_far_behind() || is_arbiter()) &&
            election_.ticks_since_contact() < 2 * options_.election_ticks;
+  }
+
+  void TickPlacement() {
+    const Configuration& configuration = *log_.history().latest().configuration;
+    placement_.Tick(std::max(log_.promised(), election_.leader_ballot()), configuration);
+    if (!is_leader() || !leader_->IsRecoveryComplete() || !leader_->accepts_commands()) return;
+    const NodeId successor =
+        placement_.ChooseSuccessor(progress(), configuration, outbox_.last_sync_ticks());
+    if (successor && leader_->TransferTo(successor)) ++priority_transfers_;
   }
 
   void StartPreVote() {
@@ -519,6 +547,7 @@ class ReplicaImpl final : public Replica {
   const uint64_t boot_id_ = Random(options_.seed + 2).Next();  // Identifies this process run.
   uint64_t now_ = 0;                                           // In ticks.
   uint64_t slow_log_transfers_ = 0;
+  uint64_t priority_transfers_ = 0;
 
   Outbox outbox_{options_.self};
   Incarnations incarnations_;
@@ -528,7 +557,8 @@ class ReplicaImpl final : public Replica {
                      Random(options_.seed)};
   CommandQueue queue_{options_.max_pending_bytes};
   ReadRequests local_reads_{Random(options_.seed + 1).Next(), options_.max_pending_reads};
-  Follower follower_{&incarnations_, &log_, &outbox_};
+  Follower follower_{options_.leader_priority, &incarnations_, &log_, &outbox_};
+  LeaderPlacement placement_{&options_};
   std::optional<Leader> leader_;  // Set from the start of phase 1 until the node steps down.
 };
 

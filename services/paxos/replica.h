@@ -38,6 +38,7 @@ struct ReplicaOptions {
   // A leader transfers leadership if its log syncs keep taking at least this long and a quorum of
   // other voters is much faster.
   int slow_sync_ticks = 4;
+  uint32_t leader_priority = kDefaultLeaderPriority;  // See leader_placement.h.
 
   // The pipelining window (α in Paxos Made Simple). The leader proposes at most this many slots
   // beyond the chosen prefix of the log. A configuration chosen in slot N takes effect in slot N +
@@ -74,6 +75,7 @@ struct ReplicaStatus {
   Slot chosen_through;
   int ticks_since_quorum_contact = 0;  // On a follower, ticks since contact with the leader.
   uint64_t slow_log_transfers = 0;  // Leadership transfers started because the local log was slow.
+  uint64_t priority_transfers = 0;  // Those started because a voter has a higher priority.
 
   bool may_vote = false;  // This node may vote (see incarnations.h).
   bool wiped = false;     // This node's log was wiped or replaced. The node must stop.
@@ -97,6 +99,10 @@ struct MemberProgress {
   // The member is responsive, is not catching up, and has all values that were chosen an election
   // timeout ago.
   bool follows_live_log = false;
+  // These fields are from the member's last HeartbeatReply.
+  uint64_t sync_ticks = 0;
+  uint32_t leader_priority = kDefaultLeaderPriority;
+  bool is_fit_to_lead = false;
 };
 
 class Replica {
@@ -133,6 +139,10 @@ class Replica {
 
   // Sets whether new commands, including forwarded ones, are rejected with kOverloaded.
   virtual void SetRejectCommands(bool reject) = 0;
+
+  // Sets whether this node is healthy and connected to a quorum. If not, it receives no leadership
+  // because of its priority. It may still win an election.
+  virtual void SetFitToLead(bool is_fit) = 0;
 
   // Transfers leadership to `to`. All members stop accepting commands for up to one election
   // timeout. To avoid losing commands, the leader waits for all earlier commands to be chosen

@@ -82,6 +82,7 @@ expect_valid_command() {
 
 everything=tls.enabled=true,tls.certManager.enabled=true,backup.enabled=true,nodes.replicas=5
 everything+=,nodes.onePerMachine=true,readReplicas.replicas=2,balancer.autoscaling.enabled=true
+everything+=,nodes.leaderPriorities[0]=2,nodes.leaderPriorities[1]=0
 everything+=,auth.adminSecret=a,auth.balancerSecret=b,image.pullSecrets[0]=c
 everything+=,nodes.nodeSelector.d=e,jobs.tolerations[0].key=f
 everything+=,networkPolicy.clients[0].ipBlock.cidr=::/0
@@ -110,6 +111,8 @@ if [ -n "$programs" ]; then
     expect_valid_flags "$values" balancer synod-balancer
   done
 fi
+
+expect "$everything" node 1 --leader-priority=synod-node-0=2,synod-node-1=0
 
 # The routing is in a file that no flag overrides, and the reconciler validates it.
 balancer_file "$routing" | jq -e '. == {

@@ -37,6 +37,7 @@ RunOptions DrawOptions(uint64_t seed, Random random) {
   MaybeAddApplierStalls(seed, options);
   ConfigureIdentity(seed, options.node);
   ConfigureFailover(seed, options.node);
+  MaybeAddLeaderPriorities(seed, options);
   options.node.finalize_delay = DrawFinalizeDelay(seed);
   if (ShouldInjectDamage(seed)) AddRepairFaults(seed, options);
   if (options.node.expects_damage && ShouldDamageAllNodes(seed)) AddSharedDamage(seed, options);
@@ -122,6 +123,8 @@ void Cluster::MakeNodes() {
   for (int i = 1; i <= options_.num_nodes + options_.num_spares; ++i) {
     NodeOptions node = options_.node;
     node.replica.self = NodeId(static_cast<uint64_t>(i));
+    if (!options_.leader_priorities.empty())
+      node.replica.leader_priority = options_.leader_priorities.at(node.replica.self);
     if (i <= options_.num_nodes) node.voters = voters;
     node.tick_interval *= 1 + options_.clock_drift * (2 * random_.NextDouble() - 1);
     nodes_.push_back(

@@ -22,6 +22,7 @@ class ForwardingReplica : public paxos::Replica {
     return core_->Propose(std::move(command));
   }
   void SetRejectCommands(bool reject) override { core_->SetRejectCommands(reject); }
+  void SetFitToLead(bool is_fit) override { core_->SetFitToLead(is_fit); }
   void TransferLeadership(NodeId to) override { core_->TransferLeadership(to); }
   paxos::Admission Read(uint64_t read_id) override { return core_->Read(read_id); }
   void CancelReads() override { core_->CancelReads(); }

@@ -38,6 +38,9 @@ nodes:
   # Voters are always spread evenly over the schedulable machines. If this is true, a voter stays
   # pending instead of sharing a machine with another voter. Recommended for production.
   onePerMachine: false
+  # The --leader-priority of the pods, in the order of their numbers, such as [2, 1, 0]. A pod stays
+  # in the zone of its volume. The default is 1.
+  leaderPriorities: []
   # Cannot be changed after installation. An empty class name selects the default class.
   storage: { size: 20Gi, className: "" }
   resources:

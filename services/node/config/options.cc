@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <iterator>
 #include <limits>
+#include <set>
 #include <utility>
 
 #include "absl/status/status.h"
@@ -79,6 +80,7 @@ struct RawOptions {
   std::string initial_advertise_peer_urls;
   std::string initial_cluster;
   std::string stopped_root_urls;
+  std::string leader_priority = "1";
   std::string initial_cluster_state = "new";
   std::string auto_compaction_mode = "periodic";
   std::string auto_compaction_retention = "0";
@@ -160,6 +162,9 @@ void DefineMemberFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
             "Interval between leader heartbeats");
   flags.Add("election-timeout=MS|DURATION", &options.election_timeout,
             "Maximum time without a heartbeat before a follower starts an election");
+  flags.Add("leader-priority=N|NAME=N,...", &raw.leader_priority,
+            "The healthy voter with the highest priority becomes the leader, and one with 0 leads "
+            "only if no other can; a list may serve all members, and its default is 1");
   flags.Add("max-learners", &options.max_learners,
             "Maximum number of learners (read replicas); members that await automatic promotion do "
             "not count");
@@ -365,6 +370,28 @@ absl::Status ParseStoppedRootUrls(const RawOptions& raw, NodeOptions& options) {
   auto urls = ParseUrlList(raw.stopped_root_urls);
   if (!urls.ok()) return FlagError("confirm-root-moved", urls.status().message());
   options.stopped_root_urls = *std::move(urls);
+  return absl::OkStatus();
+}
+
+absl::Status ParseLeaderPriority(const RawOptions& raw, NodeOptions& options) {
+  constexpr int64_t kMaxLeaderPriority = 1000;
+  const std::string entries = raw.leader_priority.contains('=')
+                                  ? raw.leader_priority
+                                  : absl::StrCat(options.name, "=", raw.leader_priority);
+  std::set<std::string> names;
+  for (const std::string& entry : SplitList(entries)) {
+    const auto [name, text] = SplitAssignment(entry);
+    const absl::StatusOr<int64_t> priority = ParseInteger(text, 0, kMaxLeaderPriority);
+    if (!priority.ok()) return FlagError("leader-priority", priority.status().message());
+    if (!names.insert(name).second)
+      return FlagError("leader-priority", absl::StrCat("lists ", QuoteValue(name), " twice"));
+    if (name == options.name) options.leader_priority = static_cast<uint32_t>(*priority);
+    if (name != options.name &&
+        std::ranges::count(options.initial_cluster, name, &ClusterMember::name) == 0) {
+      options.warnings.push_back(absl::StrCat("--leader-priority lists ", QuoteValue(name),
+                                              ", which is not in --initial-cluster"));
+    }
+  }
   return absl::OkStatus();
 }
 
@@ -682,6 +709,7 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
     if (has_tls) errors.Add(ParseShardTlsFlags(raw.shard_tls, options));
     if (has_tls && has_members) errors.Add(ValidateAutoJoinFlags(options));
   }
+  errors.Add(ParseLeaderPriority(raw, options));
   errors.Add(ParseRetentionFlags(raw, options));
   errors.Add(ValidateStorageSizes(options));
   ValidateAndClampNumericOptions(options, errors);

@@ -109,6 +109,7 @@ struct NodeOptions {
   int max_learners = 1;
   bool strict_reconfig_check = true;  // See cluster/membership/membership_rules.h.
 
+  uint32_t leader_priority = 1;        // See paxos/leader_placement.h.
   absl::Duration quorum_stop_timeout;  // See Node::WaitUntilDispensable().
 
   absl::Duration heartbeat_interval = absl::Milliseconds(100);

@@ -65,6 +65,7 @@ class LeaseCall final : public LeaderCall {
 LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks callbacks,
                          std::unique_ptr<paxos::Replica> core, group::Group::Recovered recovered)
     : command_limits_(options.command_limits),
+      election_timeout_(options.election_timeout),
       deps_(deps),
       callbacks_(std::move(callbacks)),
       repairer_(
@@ -281,6 +282,15 @@ void LocalMember::OnStatus(const paxos::ReplicaStatus& status, MonotonicTime las
 
 void LocalMember::OnProgress(std::vector<paxos::MemberProgress> progress) {
   deps_.status_cache->PublishProgress(std::move(progress));
+}
+
+bool LocalMember::IsFitToLead(const paxos::Configuration& configuration) const {
+  // A successor skips the pre-vote, so one without a quorum would depose the leader in vain.
+  paxos::Tally connected;
+  connected.Add(deps_.status_cache->leadership().self);
+  for (const auto& [peer, since] : deps_.status_cache->link_up_times()) connected.Add(peer);
+  return connected.IsQuorum(configuration) && !repairer_.report().is_impaired() &&
+         StateStall() < election_timeout_;
 }
 
 void LocalMember::OnResults(absl::Span<const kv::Result> results) {

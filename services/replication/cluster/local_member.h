@@ -125,6 +125,7 @@ class LocalMember final : public Backend, private group::Host {
   void SetImpairedPeers(std::set<NodeId> peers) {
     deps_.status_cache->SetImpairedPeers(std::move(peers));
   }
+  std::vector<paxos::MemberProgress> progress() const { return deps_.status_cache->progress(); }
   CorruptionChecker& corruption_checker() { return corruption_checker_; }
   DamageReport damage() const { return repairer_.report(); }
 
@@ -179,6 +180,7 @@ class LocalMember final : public Backend, private group::Host {
   void FetchSnapshot(const paxos::SnapshotFetch& request) override;
   void OnStatus(const paxos::ReplicaStatus& status, MonotonicTime last_contact) override;
   void OnProgress(std::vector<paxos::MemberProgress> progress) override;
+  bool IsFitToLead(const paxos::Configuration& configuration) const override;
   void OnResults(absl::Span<const kv::Result> results) override;
   void OnApplied() override;
   void OnConfigurationChanged(const paxos::ConfigurationHistory& configurations) override;
@@ -198,6 +200,7 @@ class LocalMember final : public Backend, private group::Host {
   void OnFetchDone(const paxos::SnapshotFetch& request, const absl::StatusOr<Slot>& result);
 
   const kv::CommandLimits command_limits_;
+  const absl::Duration election_timeout_;
   const Deps deps_;
   const Callbacks callbacks_;
   Hook apply_hook_;  // Holds the callback passed to SetApplyCallback().

@@ -1,5 +1,6 @@
 # End-to-end tests of operator tasks.
 synod_e2e_test(local_cluster_test)
+synod_e2e_test(leader_priority_test)
 synod_e2e_test(migration_test)
 synod_e2e_test(stop_signal_test)
 synod_e2e_test(election_trace_test)

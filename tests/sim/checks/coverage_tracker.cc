@@ -23,6 +23,9 @@ void CoverageTracker::OnStatus(NodeId node, const paxos::ReplicaStatus& status,
                                                        : CoveragePoint::kStalledLeaderSteppedDown);
     }
   }
+  if (status.priority_transfers >
+      std::exchange(state.priority_transfers, status.priority_transfers))
+    Hit(CoveragePoint::kPriorityTransfer);
   state.ticks_without_quorum = status.ticks_since_quorum_contact;
   if (status.role == previous_role) return;
   if (status.role == paxos::Role::kLeader) {

@@ -38,6 +38,7 @@ class CoverageTracker {
     paxos::Role role = paxos::Role::kFollower;
     paxos::Ballot leader_ballot;
     int ticks_without_quorum = 0;
+    uint64_t priority_transfers = 0;
     std::map<Slot, paxos::Ballot> votes;  // Votes cast since the node started.
   };
 

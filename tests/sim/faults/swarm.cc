@@ -236,6 +236,15 @@ void ConfigureFailover(uint64_t seed, NodeOptions& node) {
   node.peer_down_probability = OneOf<double>(random, std::array{0.0, 0.5, 1.0});
 }
 
+void MaybeAddLeaderPriorities(uint64_t seed, RunOptions& options) {
+  constexpr uint64_t kSalt = 0x9210;
+  Random random(seed ^ kSalt);
+  if (random.Chance(0.5)) return;
+  for (int i = 1; i <= options.num_nodes + options.num_spares; ++i)
+    options.leader_priorities[NodeId(static_cast<uint64_t>(i))] =
+        static_cast<uint32_t>(random.Below(4));
+}
+
 bool ShouldProposeDirectly(uint64_t seed) {  // Applies to membership changes (see swarm.h).
   constexpr uint64_t kSalt = 0xd12ec7;
   return Random(seed ^ kSalt).Chance(0.5);
@@ -388,7 +397,8 @@ std::string DescribeRun(const RunOptions& options) {
                 " sync=", absl::FormatDuration(options.node.sync_latency),
                 " loss=", options.network.loss_probability,
                 " duplication=", options.network.duplication_probability,
-                " clog=", options.network.clog_probability, " faults=", options.schedule.size());
+                " clog=", options.network.clog_probability, " faults=", options.schedule.size(),
+                options.leader_priorities.empty() ? "" : " priorities=random");
 }
 
 }  // namespace synod::sim

@@ -5,6 +5,7 @@
 #define SYNOD_TESTS_SIM_FAULTS_SWARM_H_
 
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <string>
 
@@ -27,6 +28,7 @@ struct RunOptions {
   int num_clients = 4;
   int num_balancers = 0;  // If zero, clients connect directly to the nodes.
   NodeOptions node;       // Shared by all nodes, except for the ID, voters and clock drift.
+  std::map<NodeId, uint32_t> leader_priorities;  // Empty if all nodes have the default.
   BalancerOptions balancer;
   double clock_drift = 0;  // Maximum relative deviation of each node's tick interval.
   NetworkOptions network;
@@ -55,6 +57,9 @@ void ConfigureIdentity(uint64_t seed, NodeOptions& node);
 
 // Chooses how often nodes are notified of dead or unreachable peers.
 void ConfigureFailover(uint64_t seed, NodeOptions& node);
+
+// For half of the seeds, gives each node a random leader priority, which may be 0.
+void MaybeAddLeaderPriorities(uint64_t seed, RunOptions& options);
 
 // Returns true if the simulated operator (operator.h) should submit membership changes straight to
 // the leader's Paxos core, bypassing the safety checks that client requests go through.

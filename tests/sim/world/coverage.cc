@@ -11,6 +11,7 @@ constexpr std::array<const char*, kNumCoveragePoints> kNames = {
     "two leaders alive",
     "leader without a quorum stepped down",
     "stalled leader stepped down",
+    "leadership transferred to a higher priority",
     "leader paused",
     "dueling proposers",
     "Prepare rejected",

@@ -19,6 +19,7 @@ enum class CoveragePoint {
   kTwoLeadersAlive,            // Two nodes act as leader at the same time.
   kMinorityLeaderSteppedDown,  // A leader without a quorum steps down.
   kStalledLeaderSteppedDown,   // A leader with a stalled log steps down.
+  kPriorityTransfer,           // A leader hands over to a voter with a higher priority.
   kLeaderPaused,               // A leader's process is paused.
   kDuelingProposers,           // Two nodes run phase 1 at the same time.
   kPrepareRejected,            // A candidate learns of a higher ballot.

@@ -26,6 +26,11 @@ class StallHandoverTest : public ::testing::Test {
   PeerSample& third_ = sample_.peers[NodeId(3)] = second_;
 };
 
+TEST_F(StallHandoverTest, TriesArbiterLast) {
+  second_.is_arbiter = true;
+  EXPECT_EQ(Stall(12), "000300200000");
+}
+
 TEST_F(StallHandoverTest, TriesEachVoterOnceAfterTimeout) {
   EXPECT_EQ(Stall(12), "000200300000");
 }

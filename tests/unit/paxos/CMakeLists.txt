@@ -1,6 +1,7 @@
 synod_test(paxos_test
   SOURCES
     incarnations_test.cc
+    leader_placement_test.cc
     membership_test.cc
     components_test.cc
     paxos_paper_test.cc

@@ -57,6 +57,13 @@ data:
 # A removed member stays idle until its pod is replaced, and then joins again.
 - --instance-id=$(POD_UID)
 - --max-learners=16
+{{- $priorities := list }}
+{{- range $ordinal, $priority := $values.leaderPriorities }}
+{{- $priorities = append $priorities (printf "%s-%s-%d=%d" $prefix $component $ordinal (int $priority)) }}
+{{- end }}
+{{- with $priorities }}
+- --leader-priority={{ join "," . }}
+{{- end }}
 {{- if $.Values.reconciler.enabled }}
 # When several voters stop at once, the quorum lasts until the reconciler has removed them.
 - --quorum-stop-timeout={{ int $.Values.reconciler.timeoutSeconds }}s

@@ -4,6 +4,7 @@
 #include <map>
 #include <optional>
 #include <set>
+#include <tuple>
 #include <utility>
 #include <variant>
 #include <vector>
@@ -289,7 +290,8 @@ void MemberChanges::Resign(MonotonicTime deadline, std::function<void()> done) {
 NodeId MemberChanges::ChooseSuccessor(const paxos::Configuration& configuration) const {
   const std::set<NodeId> impaired = deps_.status_cache->impaired_peers();
   const auto rank = [&](const paxos::MemberProgress& member) {
-    return std::pair(!impaired.contains(member.id), member.chosen_through);
+    const uint32_t priority = member.follows_live_log ? member.leader_priority : 0;
+    return std::tuple(!impaired.contains(member.id), priority, member.chosen_through);
   };
   paxos::MemberProgress best;
   for (const paxos::MemberProgress& member : deps_.status_cache->progress()) {

@@ -138,7 +138,12 @@ void Driver::Tick(MonotonicTime now) {
   for (int i = 0; i < due_ticks; ++i) core_->Tick();
   ticked_ = due_ticks > 0;
   if (!ticked_) return;
-  UpdateLeader(core_->status());
+  const paxos::ReplicaStatus status = core_->status();
+  UpdateLeader(status);
+  // A leader with a long backlog would soon reject commands.
+  core_->SetFitToLead(status.configuration != nullptr &&
+                      BacklogBytes() <= options_.reject_commands_backlog_bytes / 2 &&
+                      deps_.host->IsFitToLead(*status.configuration));
 
   deps_.pending->Expire(now);
   deps_.reads->Expire(now);
@@ -203,6 +208,8 @@ void Driver::ProcessStatus(MonotonicTime now) {
         ->Warn("log syncs are much slower than on the other voters; transferring leadership")
         .AsTransition();
   }
+  if (status.priority_transfers != last_status_.priority_transfers)
+    deps_.logger->Info("transferring leadership to a voter with a higher priority");
   if (status.leader_ballot != last_status_.leader_ballot) {
     if (status.leader_ballot) {
       OnNewLeader(status, now);

@@ -38,6 +38,9 @@ class Host {
   // tick.
   virtual void OnProgress(std::vector<paxos::MemberProgress> progress) = 0;
 
+  // See paxos::Replica::SetFitToLead(). Called on every tick.
+  virtual bool IsFitToLead(const paxos::Configuration& /*configuration*/) const { return true; }
+
   // Reports the results of newly applied commands, in order, before any waiter is notified.
   virtual void OnResults(absl::Span<const kv::Result> /*results*/) {}
   // Called when the applied slot has advanced.

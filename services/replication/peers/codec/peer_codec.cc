@@ -128,6 +128,9 @@ class Encoder {
     if (body.lost_through) EncodeField(body.lost_through, out->mutable_lost_through());
     out->set_forwarding_paused(body.forwarding_paused);
     out->set_sync_ticks(body.sync_ticks);
+    if (body.leader_priority != paxos::kDefaultLeaderPriority)
+      out->set_leader_priority(body.leader_priority);
+    out->set_is_fit_to_lead(body.is_fit_to_lead);
   }
   void operator()(const paxos::ReadRequest& body) {
     auto* out = out_.mutable_read_request();
@@ -391,7 +394,9 @@ paxos::HeartbeatReply Decoder::DecodeHeartbeatReply(const wire::HeartbeatReply& 
           DecodeOptionalSlot(in.durable_chosen(), "heartbeat_reply.durable_chosen"),
           DecodeOptionalBallot(in.lost_through(), "heartbeat_reply.lost_through"),
           in.forwarding_paused(),
-          in.sync_ticks()};
+          in.sync_ticks(),
+          in.has_leader_priority() ? in.leader_priority() : paxos::kDefaultLeaderPriority,
+          in.is_fit_to_lead()};
 }
 
 paxos::MessageBody Decoder::DecodeBody(wire::Message& in) {

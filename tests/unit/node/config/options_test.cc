@@ -35,6 +35,14 @@ TEST(BufferMemoryTest, DefaultIsHalfOfMemoryLimit) {
   EXPECT_EQ(Parse({"--buffer-memory-bytes=2GiB"})->options.buffer_memory().total_bytes, 2u << 30);
 }
 
+TEST(NodeOptionsTest, TakesOwnLeaderPriorityFromList) {
+  EXPECT_EQ(Parse({"--leader-priority=0"})->options.leader_priority, 0u);
+  EXPECT_EQ(Parse({"--name=b", "--leader-priority=a=3, b = 2"})->options.leader_priority, 2u);
+  const NodeOptions unlisted = Parse({"--name=b", "--leader-priority=B=0"})->options;
+  EXPECT_EQ(unlisted.leader_priority, 1u);
+  EXPECT_THAT(unlisted.warnings, ::testing::ElementsAre(HasSubstr("lists \"B\"")));
+}
+
 TEST(NodeOptionsTest, DefaultsMatchEtcd) {
   const auto parsed = Parse({});
   ASSERT_TRUE(parsed.ok()) << parsed.status();
@@ -175,6 +183,9 @@ TEST(NodeOptionsTest, ErrorMessageNamesInvalidFlag) {
       {{"--election-timeout=51s"}, "--election-timeout: must be at most 50s"},
       {{"--snapshot-count=0"}, "--snapshot-count: must be at least 1"},
       {{"--max-learners=-1"}, "--max-learners: must be from 0 to 64"},
+      {{"--leader-priority=-1"}, "--leader-priority: "},
+      {{"--leader-priority=a=1,2"}, "--leader-priority: "},
+      {{"--leader-priority=a=1,a=2"}, "--leader-priority: lists \"a\" twice"},
       {{"--max-txn-ops=0"}, "--max-txn-ops: must be at least 1"},
       {{"--max-request-bytes=-1"}, "--max-request-bytes: must be at least 1"},
       {{"--auto-compaction-mode=never"}, "--auto-compaction-mode: \"never\" is not one of"},
