@@ -42,7 +42,8 @@ function(synod_add_test name)
   endif()
   add_test(NAME ${name} COMMAND ${ARG_COMMAND})
   set_tests_properties(${name} PROPERTIES LABELS "${ARG_LABELS}" TIMEOUT ${ARG_TIMEOUT}
-    FIXTURES_REQUIRED "${ARG_FIXTURES}" SKIP_RETURN_CODE 77 ${ARG_PROPERTIES})
+    FIXTURES_REQUIRED "${ARG_FIXTURES}" SKIP_RETURN_CODE 77
+    ENVIRONMENT_MODIFICATION SYNOD_PROGRAMS=set:${CMAKE_RUNTIME_OUTPUT_DIRECTORY} ${ARG_PROPERTIES})
 endfunction()
 
 # synod_command_test(NAME COMMAND program argument ... [BUILD target ...] [LABELS unit]

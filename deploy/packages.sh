@@ -31,7 +31,7 @@ build_packages=(
   "librocksdb-dev              storage engine; takes snapshots with hard links and defragments online"
   "libssl-dev                  TLS, and SHA-1 for cluster IDs"
   "libcrypt-dev                bcrypt for user passwords"
-  "openssl                     generates certificates for local clusters and tests"
+  "openssl                     generates passwords in the examples, and inspects certificates in tests"
   "ca-certificates             public CAs for the container image"
   "libnghttp2-dev              HTTP/2 framing"
   "zlib1g-dev                  decompresses gRPC messages"

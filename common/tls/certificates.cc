@@ -6,7 +6,6 @@
 #include <openssl/x509v3.h>
 
 #include <algorithm>
-#include <ctime>
 #include <map>
 #include <memory>
 #include <optional>
@@ -16,6 +15,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
+#include "common/tls/x509.h"
 
 namespace synod {
 namespace {
@@ -25,23 +25,15 @@ constexpr absl::Duration kExpiryLogInterval = absl::Hours(1);
 constexpr char kTimeFormat[] = "%Y-%m-%dT%H:%M:%SZ";
 constexpr char kCaFlagSuffix[] = "trusted-ca-file";
 
-using Certificate = std::unique_ptr<X509, decltype(&X509_free)>;
-
 std::vector<Certificate> ReadCertificates(const std::string& path) {
   std::vector<Certificate> certificates;
   if (path.empty()) return certificates;
   const std::unique_ptr<BIO, decltype(&BIO_free)> file(BIO_new_file(path.c_str(), "r"), BIO_free);
   while (X509* next = file ? PEM_read_bio_X509(file.get(), nullptr, nullptr, nullptr) : nullptr) {
-    certificates.emplace_back(next, X509_free);
+    certificates.emplace_back(next);
   }
   ERR_clear_error();
   return certificates;
-}
-
-absl::Time ToTime(const ASN1_TIME* time) {
-  std::tm fields{};
-  return ASN1_TIME_to_tm(time, &fields) == 1 ? absl::FromTM(fields, absl::UTCTimeZone())
-                                             : absl::UnixEpoch();
 }
 
 std::string FormatUtcTime(absl::Time time) {
@@ -72,7 +64,7 @@ struct LoadedCertificates {
   }
 
   static void Share(X509* certificate, std::vector<Certificate>& list) {
-    if (X509_up_ref(certificate) == 1) list.emplace_back(certificate, X509_free);
+    if (X509_up_ref(certificate) == 1) list.emplace_back(certificate);
   }
 
   ByPath chains;

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Issues the four certificates that the chart needs if tls.enabled is set, and stores them in
-# Secrets. It is an alternative to cert-manager.
+# Secrets. It is an alternative to cert-manager, and needs synodctl and kubectl.
 #
 #   deploy/helm/create-secrets.sh DIR NAMESPACE NAME [USER...]
 #
@@ -23,39 +23,31 @@ for user in "$@"; do
     exit 1
   fi
 done
-umask 077
-mkdir -p "$dir"
+PATH=$(dirname "${BASH_SOURCE[0]}")/../../build/release/bin:$PATH
+if ! synodctl tls --help &> /dev/null; then
+  echo "create-secrets.sh: needs synodctl 2.1 or later; see docs/operating/install.md" >&2
+  exit 1
+fi
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-# new_certificate PATH COMMON_NAME OPENSSL_ARGUMENT...: writes PATH.crt and PATH.key.
-new_certificate() {
-  openssl req -x509 -config /dev/null -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -noenc \
-    -out "$1.crt" -keyout "$1.key" -subj "/CN=$2" "${@:3}" 2> "$work/errors" || {
-    cat "$work/errors" >&2
-    exit 1
-  }
-}
-
-# issue ROLE CA COMMON_NAME [SUBJECT_ALTERNATIVE_NAMES]: writes the Secret NAME-ROLE-tls.
+# issue ROLE CA COMMON_NAME [HOSTS]: writes the Secret NAME-ROLE-tls.
 issue() {
-  local ca=$dir/$2-ca extensions=(-addext extendedKeyUsage=clientAuth)
-  [ $# = 3 ] ||
-    extensions=(-addext "extendedKeyUsage=clientAuth,serverAuth" -addext "subjectAltName=$4")
-  [ -e "$ca.crt" ] || new_certificate "$ca" "$name-$2-ca" -days 3650 \
-    -addext basicConstraints=critical,CA:TRUE -addext keyUsage=critical,keyCertSign,cRLSign
-  new_certificate "$work/tls" "$3" -days 365 -CA "$ca.crt" -CAkey "$ca.key" "${extensions[@]}"
+  local ca=$dir/$2-ca.crt command=(client)
+  [ $# = 3 ] || command=(server "--host=$4")
+  [ -e "$ca" ] || synodctl tls ca "$2-ca" --dir="$dir" > /dev/null
+  synodctl tls "${command[@]}" "$3" --ca="$ca" --dir="$work" > /dev/null
   kubectl create secret generic "$name-$1-tls" --type=kubernetes.io/tls --dry-run=client -o yaml \
-    --from-file="$work/tls.crt" --from-file="$work/tls.key" --from-file=ca.crt="$ca.crt" |
+    --from-file=tls.crt="$work/$3.crt" --from-file=tls.key="$work/$3.key" --from-file=ca.crt="$ca" |
     kubectl apply --namespace "$namespace" --server-side -f -
 }
 
-balancer_names=DNS:localhost
+balancer_hosts=localhost
 for host in "$name"{,-services}{,".$namespace"{,.svc,.svc.cluster.local}}; do
-  balancer_names+=,DNS:$host
+  balancer_hosts+=,$host
 done
-issue peer peer synod-peer "DNS:*.$namespace.svc"
-issue node client synod-node "DNS:*.$namespace.svc"
-issue balancer client synod-balancer "$balancer_names"
+issue peer peer synod-peer "*.$namespace.svc"
+issue node client synod-node "*.$namespace.svc"
+issue balancer client synod-balancer "$balancer_hosts"
 issue admin client root
 for user in "$@"; do issue "$user" client "$user"; done

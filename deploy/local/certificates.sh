@@ -13,45 +13,15 @@
 #
 #   deploy/local/certificates.sh tls node balancer client
 #   deploy/local/certificates.sh tls/peer node
+#
+# The script runs the synodctl in SYNOD_PROGRAMS, in the build, or on the PATH.
 set -euo pipefail
+# shellcheck source=cluster.sh
+source "$(dirname "${BASH_SOURCE[0]}")/cluster.sh"
 
-[ $# -ge 2 ] || {
-  echo "usage: certificates.sh DIR NAME..." >&2
-  exit 1
-}
-command -v openssl > /dev/null || {
-  echo "certificates.sh: openssl is not installed" >&2
-  exit 1
-}
-dir=$1
-shift
-mkdir -p "$dir"
-work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
-
-quietly() {
-  "$@" 2> "$work/errors" || {
-    cat "$work/errors" >&2
-    exit 1
-  }
-}
-
-new_key() {
-  (umask 077 && quietly openssl ecparam -name prime256v1 -genkey -noout -out "$1")
-}
-
-if ! [ -e "$dir/ca.crt" ]; then
-  new_key "$dir/ca.key"
-  quietly openssl req -x509 -new -key "$dir/ca.key" -days 365 -out "$dir/ca.crt" \
-    -subj "/CN=Synod test CA $(openssl rand -hex 4)" -addext keyUsage=critical,keyCertSign,cRLSign
-fi
-printf '%s\n' "subjectAltName=DNS:localhost,IP:127.0.0.1,IP:::1" \
-  "extendedKeyUsage=serverAuth,clientAuth" > "$work/extensions"
-for name in "$@"; do
-  new_key "$work/key"
-  quietly openssl req -new -key "$work/key" -subj "/CN=$name" -out "$work/request"
-  quietly openssl x509 -req -in "$work/request" -CA "$dir/ca.crt" -CAkey "$dir/ca.key" -days 365 \
-    -set_serial "0x$(openssl rand -hex 16)" -extfile "$work/extensions" -out "$work/certificate"
-  mv "$work/key" "$dir/$name.key"
-  mv "$work/certificate" "$dir/$name.crt"
-done
+[ $# -ge 2 ] || fail "usage: certificates.sh DIR NAME..."
+synodctl=$(PATH=${SYNOD_PROGRAMS:+$SYNOD_PROGRAMS:}$bin:$PATH type -P synodctl) ||
+  fail "synodctl is missing; run deploy/build.sh release synodctl"
+mkdir -p "$1"
+[ -e "$1/ca.crt" ] || "$synodctl" tls ca ca --dir="$1" > /dev/null
+"$synodctl" tls server --dir="$1" --host=localhost,127.0.0.1,::1 -- "${@:2}" > /dev/null

@@ -6,6 +6,7 @@
 #   backup/     the commands `backup` and `restore`
 #   store/      the commands `du`, `history` and `undo`
 #   paxos/      the commands `paxos status` and `paxos trace --election`
+#   tls/        the command `tls`
 #   kubernetes/ the command that keeps the Helm chart from bootstrapping a cluster twice
 #   client/     connections, authentication and retries
 #   output/     JSON, tables and progress
@@ -77,6 +78,7 @@ synod_library(ctl PROFILE light
     store/undo_client.cc
     store/undo_command.cc
     store/undo_report.cc
+    tls/tls_commands.cc
   DEPS
     synod::common
     absl::status absl::statusor absl::strings absl::time synod::stubs

@@ -206,6 +206,17 @@ constexpr Example kExamples[] = {
      "synodctl role grant-permission app readwrite /app/ --prefix"},
     {"role revoke-permission", "Revoke access to a prefix",
      "synodctl role revoke-permission app /app/ --prefix"},
+    {"tls ca", "Create the CAs for clients and for members", "synodctl tls ca --dir=certificates"},
+    {"tls member", "Prepare three machines", "synodctl tls member node1 node2 node3"},
+    {"tls member", "Add an address to a name", "synodctl tls member node1 --host=10.0.0.1"},
+    {"tls balancer", "Prepare two balancers with a common address",
+     "synodctl tls balancer lb1 lb2 --host=synod.example.com"},
+    {"tls client", "Issue certificates for two users", "synodctl tls client root app"},
+    {"tls server", "Issue a certificate for your own service",
+     "synodctl tls server orders --host=orders.example.com"},
+    {"tls renew", "Renew all certificates", "synodctl tls renew --dir=certificates"},
+    {"tls renew", "Renew a CA, whose certificates stay valid",
+     "synodctl tls renew ca.crt --days=3650"},
     {"version", "Print the release and the etcd API version", "synodctl version"},
     {"help", "Print the help of a command", "synodctl help member add"},
     {"help", "Describe all commands in JSON", "synodctl help -w json"},
@@ -240,7 +251,7 @@ constexpr CommandGroup kCommandGroups[] = {
     {"Cluster management commands",
      "member move-leader shard lb compaction defrag cluster-version downgrade"},
     {"Backup and recovery commands", "undo backup restore snapshot recover convert migrate"},
-    {"Access control commands", "auth user role"},
+    {"Access control commands", "auth user role tls"},
 };
 
 std::string HelpSection(absl::string_view heading, const std::string& body) {

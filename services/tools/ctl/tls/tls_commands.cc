@@ -1,0 +1,332 @@
+// The `tls` commands, which keep CAs and their certificates in a directory. None of them connects
+// to a server. A command changes no file unless it can create all of its certificates.
+#include <sys/stat.h>
+
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <cerrno>
+#include <filesystem>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <set>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
+#include "common/base/io_error.h"
+#include "common/base/parse.h"
+#include "common/base/random.h"
+#include "common/base/status_macros.h"
+#include "common/config/user_file.h"
+#include "common/process/private_files.h"
+#include "common/tls/issuer.h"
+#include "services/storage/env.h"
+#include "services/tools/ctl/commands/atomic_file_writer.h"
+#include "services/tools/ctl/commands/commands.h"
+#include "services/tools/ctl/output/json.h"
+
+namespace synod::ctl {
+namespace {
+
+constexpr char kClientCaName[] = "ca";
+constexpr char kPeerCaName[] = "peer-ca";
+
+struct TlsArguments {
+  std::vector<std::string> names;
+  std::string dir = ".";
+  std::string client_ca;  // Empty for the default in `dir`.
+  std::string peer_ca;
+  std::vector<std::string> hosts;
+  int days = 0;
+
+  std::string PathOf(const std::string& name) const {
+    return (std::filesystem::path(dir) / name).lexically_normal();
+  }
+  Validity validity() const { return {absl::Now(), days * absl::Hours(24)}; }
+};
+
+struct PemFile {
+  std::string path;
+  std::string text;
+};
+using PemFiles = std::vector<PemFile>;
+
+absl::Status AboutFile(const std::string& path, const absl::Status& status) {
+  return status.ok() ? status : WithMessage(status, absl::StrCat(path, ": ", status.message()));
+}
+
+// Returns nothing if the file does not exist.
+absl::StatusOr<std::optional<std::string>> ReadPemFile(const std::string& path) {
+  if (struct stat info{}; stat(path.c_str(), &info) != 0) {
+    if (errno == ENOENT) return std::nullopt;
+    return IoError(errno, path);
+  }
+  const absl::StatusOr<std::string> text = ReadUserTextFile(path);
+  RETURN_IF_ERROR(AboutFile(path, text.status()));
+  return *text;
+}
+
+std::string KeyPathOf(const std::string& certificate_path) {
+  return std::filesystem::path(certificate_path).replace_extension(".key");
+}
+
+absl::StatusOr<KeyPair> ReadCa(const std::string& path) {
+  ASSIGN_OR_RETURN(const auto certificate, ReadPemFile(path));
+  ASSIGN_OR_RETURN(const auto key, ReadPemFile(KeyPathOf(path)));
+  if (!certificate || !key) {
+    return absl::NotFoundError(absl::StrCat(certificate ? KeyPathOf(path) : path,
+                                            " does not exist; set --dir to the directory of the "
+                                            "CA, or create one with 'synodctl tls ca'"));
+  }
+  RETURN_IF_ERROR(AboutFile(path, SummarizeCertificate(*certificate).status()));
+  return KeyPair{*certificate, *key};
+}
+
+absl::Status CheckFileName(const std::string& name) {
+  if (!name.empty() && name.front() != '.' && !name.contains('/') &&
+      std::ranges::none_of(name, absl::ascii_iscntrl)) {
+    return absl::OkStatus();
+  }
+  return absl::InvalidArgumentError(absl::StrCat(
+      QuoteValue(name),
+      " must be a name without a slash or a leading period; set the directory with --dir"));
+}
+
+// Adds STEM.crt and STEM.key.
+absl::Status AddLeaf(const std::string& stem, const CertificateSpec& spec, const KeyPair& ca,
+                     PemFiles& files) {
+  ASSIGN_OR_RETURN(const auto old_text, ReadPemFile(stem + ".crt"));
+  if (old_text && SummarizeCertificate(*old_text).value_or(CertificateSummary()).is_ca)
+    return absl::InvalidArgumentError(stem +
+                                      ".crt is a CA, which is never replaced; choose another name");
+  ASSIGN_OR_RETURN(const KeyPair pair, IssueCertificate(spec, &ca));
+  files.push_back({stem + ".key", pair.key});
+  files.push_back({stem + ".crt", pair.certificate});
+  return absl::OkStatus();
+}
+
+absl::StatusOr<PemFiles> PlanCas(const TlsArguments& arguments) {
+  std::set<std::string> names(arguments.names.begin(), arguments.names.end());
+  if (names.empty()) names = {kClientCaName, kPeerCaName};
+  PemFiles files;
+  for (const std::string& name : names) {
+    RETURN_IF_ERROR(CheckFileName(name));
+    const std::string stem = arguments.PathOf(name);
+    for (const std::string& path : {stem + ".crt", stem + ".key"}) {
+      ASSIGN_OR_RETURN(const auto text, ReadPemFile(path));
+      if (text) {
+        return absl::AlreadyExistsError(
+            path + " exists, and a CA is never replaced; choose another name or directory");
+      }
+    }
+    // Verifiers find a CA by its subject, which must differ from that of an earlier CA.
+    const std::string subject =
+        absl::StrCat("Synod ", name, " ", absl::Hex(static_cast<uint32_t>(RandomNumber())));
+    ASSIGN_OR_RETURN(const KeyPair pair, IssueCertificate({.kind = CertificateSpec::Kind::kCa,
+                                                           .name = subject,
+                                                           .validity = arguments.validity()},
+                                                          /*ca=*/nullptr));
+    files.push_back({stem + ".key", pair.key});
+    files.push_back({stem + ".crt", pair.certificate});
+  }
+  return files;
+}
+
+enum class Holder { kMember, kBalancer, kServer, kClient };
+
+absl::StatusOr<PemFiles> PlanLeaves(Holder holder, const TlsArguments& arguments) {
+  const auto read_ca = [&](const std::string& path, const std::string& default_name) {
+    return ReadCa(path.empty() ? arguments.PathOf(default_name + ".crt") : path);
+  };
+  ASSIGN_OR_RETURN(const KeyPair client_ca, read_ca(arguments.client_ca, kClientCaName));
+  KeyPair peer_ca;
+  if (holder == Holder::kMember) {
+    ASSIGN_OR_RETURN(peer_ca, read_ca(arguments.peer_ca, kPeerCaName));
+  }
+
+  PemFiles files;
+  for (const std::string& name : arguments.names) {
+    RETURN_IF_ERROR(CheckFileName(name));
+    CertificateSpec spec{.name = name, .validity = arguments.validity()};
+    for (const std::string& list : arguments.hosts) spec.hosts.insert_range(SplitList(list));
+    const std::string path = arguments.PathOf(name);
+    if (holder == Holder::kServer || holder == Holder::kClient) {
+      if (holder == Holder::kServer && spec.hosts.empty()) spec.hosts = {name};
+      RETURN_IF_ERROR(AddLeaf(path, spec, client_ca, files));
+      continue;
+    }
+    // A machine gets a directory with all that it needs.
+    spec.hosts.insert(name);
+    RETURN_IF_ERROR(AddLeaf(path + "/server", spec, client_ca, files));
+    files.push_back({path + "/ca.crt", client_ca.certificate});
+    if (holder != Holder::kMember) continue;
+    RETURN_IF_ERROR(AddLeaf(path + "/peer", spec, peer_ca, files));
+    files.push_back({path + "/peer-ca.crt", peer_ca.certificate});
+  }
+  return files;
+}
+
+// Returns the files with the extension .crt in `dir`, and in its subdirectories down to `depth`.
+absl::StatusOr<std::set<std::string>> ListCertificateFiles(const std::string& dir, int depth) {
+  std::set<std::string> paths;
+  std::error_code error;
+  for (std::filesystem::recursive_directory_iterator entry(dir, error), end; !error && entry != end;
+       entry.increment(error)) {
+    if (entry.depth() == depth) entry.disable_recursion_pending();
+    if (entry->path().extension() == ".crt") paths.insert(entry->path().lexically_normal());
+  }
+  if (error) return IoError(error.value(), "cannot list " + dir);
+  return paths;
+}
+
+// Returns the CAs in `dir` that have a key.
+absl::StatusOr<std::vector<KeyPair>> FindCas(const std::string& dir) {
+  ASSIGN_OR_RETURN(const auto paths, ListCertificateFiles(dir, /*depth=*/0));
+  std::vector<KeyPair> cas;
+  for (const std::string& path : paths) {
+    const absl::StatusOr<KeyPair> pair = ReadCa(path);
+    if (absl::IsNotFound(pair.status())) continue;
+    RETURN_IF_ERROR(pair.status());
+    if (SummarizeCertificate(pair->certificate)->is_ca) cas.push_back(*pair);
+  }
+  if (cas.empty()) return absl::NotFoundError(dir + " holds no CA with its key; set --dir");
+  return cas;
+}
+
+absl::StatusOr<PemFiles> PlanRenewals(const TlsArguments& arguments) {
+  ASSIGN_OR_RETURN(const std::vector<KeyPair> cas, FindCas(arguments.dir));
+  const bool renews_all = arguments.names.empty();
+  std::set<std::string> paths(arguments.names.begin(), arguments.names.end());
+  if (renews_all) {
+    ASSIGN_OR_RETURN(paths, ListCertificateFiles(arguments.dir, /*depth=*/1));
+  }
+
+  PemFiles files;
+  for (const std::string& path : paths) {
+    ASSIGN_OR_RETURN(const auto text, ReadPemFile(path));
+    if (!text) return absl::NotFoundError(path + " does not exist");
+    const absl::StatusOr<CertificateSummary> summary = SummarizeCertificate(*text);
+    RETURN_IF_ERROR(AboutFile(path, summary.status()));
+    if (renews_all && summary->is_ca) continue;
+    const auto ca = std::ranges::find_if(
+        cas, [&](const KeyPair& candidate) { return IsSignedBy(*text, candidate.certificate); });
+    if (ca == cas.end())
+      return absl::NotFoundError(absl::StrCat("no CA in ", arguments.dir, " has issued ", path,
+                                              "; name the files to renew, or set --dir"));
+    if (text->find("-----BEGIN") != text->rfind("-----BEGIN"))
+      return absl::InvalidArgumentError(
+          path + " holds more than one certificate or key, which a renewal would drop");
+    const absl::StatusOr<std::string> renewed = RenewCertificate(*text, arguments.validity(), *ca);
+    RETURN_IF_ERROR(AboutFile(path, renewed.status()));
+    files.push_back({path, *renewed});
+  }
+  if (files.empty()) return absl::NotFoundError(arguments.dir + " holds no certificate to renew");
+  return files;
+}
+
+// Only the owner can read a key. Everyone who can enter its directory can read a certificate.
+absl::Status WritePemFile(const PemFile& file, bool is_certificate) {
+  AtomicFileWriter writer(file.path);
+  RETURN_IF_ERROR(storage::Env::Posix()->CreateDirs(writer.directory()));
+  RETURN_IF_ERROR(writer.Create());
+  if (is_certificate && chmod(writer.temp_path().c_str(), 0644) != 0)
+    return IoError(errno, "cannot set the mode of " + writer.temp_path());
+  RETURN_IF_ERROR(writer.Write(file.text));
+  return writer.Finish();
+}
+
+ExitCode WritePemFiles(const Session& session, const absl::StatusOr<PemFiles>& files) {
+  if (absl::IsInvalidArgument(files.status())) return Session::FailInput(files.status());
+  if (!files.ok()) return Session::Fail(files.status());
+  SetPrivateUmask();
+  ResultPrinter result(session.json());
+  for (const PemFile& file : *files) {
+    const absl::StatusOr<CertificateSummary> summary = SummarizeCertificate(file.text);
+    if (const absl::Status status = WritePemFile(file, summary.ok()); !status.ok())
+      return Session::Fail(status);
+    if (!summary.ok()) continue;
+    const std::string date = absl::FormatTime("%F", summary->not_after, absl::UTCTimeZone());
+    result.Append("certificates", {{"path", file.path}, {"expires", date}},
+                  absl::StrCat("Wrote ", file.path, ", valid until ", date, "\n"));
+  }
+  return kOk;
+}
+
+// Adds a subcommand with the flags that all of them have.
+template <class Plan>
+std::pair<CLI::App*, TlsArguments*> AddTlsCommand(CLI::App& tls, Action& action, const char* name,
+                                                  const char* description, int days, Plan plan) {
+  const auto arguments = std::make_shared<TlsArguments>();
+  arguments->days = days;
+  CLI::App* const command = tls.add_subcommand(name, description);
+  command->add_option("--dir", arguments->dir, "Directory of the CAs and their certificates")
+      ->type_name("DIR")
+      ->capture_default_str();
+  command->add_option("--days", arguments->days, "Lifetime; a certificate never outlasts its CA")
+      ->check(CLI::Range(1, 36500).description(""))
+      ->capture_default_str();
+  SetAction(command, action, [arguments, plan](const Session& session) {
+    return WritePemFiles(session, plan(*arguments));
+  });
+  return {command, arguments.get()};
+}
+
+constexpr int kLeafDays = 365;
+
+void AddLeafCommand(CLI::App& tls, Action& action, Holder holder, const char* name,
+                    const char* description, const char* names_help) {
+  const auto [command, arguments] =
+      AddTlsCommand(tls, action, name, description, kLeafDays, std::bind_front(PlanLeaves, holder));
+  command->add_option("names", arguments->names, names_help)->type_name("NAME")->required();
+  command
+      ->add_option("--ca", arguments->client_ca,
+                   "CA certificate, with a .key file beside it (default: ca.crt in --dir)")
+      ->type_name("FILE");
+  if (holder == Holder::kMember) {
+    command
+        ->add_option("--peer-ca", arguments->peer_ca,
+                     "Likewise for the peer port (default: peer-ca.crt in --dir)")
+        ->type_name("FILE");
+  }
+  if (holder == Holder::kClient) return;
+  command
+      ->add_option("--host", arguments->hosts,
+                   holder == Holder::kServer ? "Host names and IP addresses (default: the name)"
+                                             : "Further host names and IP addresses")
+      ->type_name("HOST,...")
+      ->allow_extra_args(false);
+}
+
+}  // namespace
+
+void AddTlsCommands(CLI::App& app, Action& action) {
+  CLI::App& tls =
+      *app.add_subcommand("tls", "Issues and renews certificates")->require_subcommand(1);
+  const auto [ca, ca_arguments] = AddTlsCommand(
+      tls, action, "ca", "Creates CAs, as NAME.crt and NAME.key", 10 * kLeafDays, PlanCas);
+  ca->add_option("names", ca_arguments->names, "Default: ca for clients, and peer-ca for members")
+      ->type_name("NAME");
+  AddLeafCommand(tls, action, Holder::kMember, "member",
+                 "Writes a node's certificates, keys and CA certificates into the directory NAME",
+                 "Host names or IP addresses of the nodes");
+  AddLeafCommand(tls, action, Holder::kBalancer, "balancer",
+                 "Writes a balancer's certificate, key and CA certificate into the directory NAME",
+                 "Host names or IP addresses of the balancers");
+  AddLeafCommand(tls, action, Holder::kClient, "client",
+                 "Issues client certificates, as NAME.crt and NAME.key", "User names");
+  AddLeafCommand(tls, action, Holder::kServer, "server",
+                 "Issues certificates for other servers, as NAME.crt and NAME.key", "Common names");
+  const auto [renew, renew_arguments] =
+      AddTlsCommand(tls, action, "renew", "Extends certificates, which keep their names and keys",
+                    kLeafDays, PlanRenewals);
+  renew
+      ->add_option("files", renew_arguments->names,
+                   "Certificates (default: all in --dir and its subdirectories, except for CAs)")
+      ->type_name("FILE");
+}
+
+}  // namespace synod::ctl
