@@ -42,8 +42,10 @@ class AuthStoreBuilder {
       kv::PermissionType& merged =
           types.try_emplace({entry.key(), entry.range_end()}, type).first->second;
       if (merged != type) merged = kv::PermissionType::kReadWrite;
+      const kv::Permission permission{merged, entry.key(), entry.range_end()};
+      // Older releases of etcd stored permissions for empty ranges, which grant nothing.
       valid = valid && authpb::Permission::Type_IsValid(entry.permtype()) &&
-              Apply(kv::GrantPermission{name, {merged, entry.key(), entry.range_end()}});
+              (!kv::HasValidRange(permission) || Apply(kv::GrantPermission{name, permission}));
     }
     return valid ? absl::OkStatus() : InvalidRecordError("role", name);
   }

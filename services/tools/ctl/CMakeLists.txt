@@ -3,7 +3,7 @@
 #   program.h   parses the command line and runs one command
 #   cli/        help, examples, flag types and usage errors
 #   commands/   the flags and the implementation of each command
-#   backup/     the commands `backup` and `restore`
+#   backup/     the commands `backup`, `restore` and `migrate`
 #   store/      the commands `du`, `history` and `undo`
 #   paxos/      the commands `paxos status` and `paxos trace --election`
 #   tls/        the command `tls`
@@ -15,7 +15,9 @@ synod_library(ctl PROFILE light
     backup/backup_commands.cc
     backup/cluster_source.cc
     backup/convert_command.cc
+    backup/import.cc
     backup/keygen_command.cc
+    backup/migrate_command.cc
     backup/restore_command.cc
     cli/archive_flags.cc
     cli/flag_types.cc

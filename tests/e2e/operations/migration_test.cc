@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_replace.h"
 #include "common/base/escaping.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
@@ -209,6 +210,55 @@ TEST_F(MigrationTest, ReportsAllDataThatExceedsLimitsBeforeWriting) {
   ASSERT_NO_FATAL_FAILURE(StartMigratedNode());
   EXPECT_EQ(Get(long_key), "1");
   EXPECT_EQ(Get("large").size(), 2'000'000u);
+}
+
+TEST_F(MigrationTest, AllImportsShareConfigurationAndLimits) {
+  ASSERT_NO_FATAL_FAILURE(StartEtcd());
+  Put("a", std::string(2000, 'v'));
+  Put(std::string(9000, 'k'), "1");
+  Etcdctl({"snapshot", "save", directory_ / "etcd.db"});
+  StopServer();
+  testing::WriteFile(
+      directory_ / "node.yaml",
+      absl::StrCat("name: m1\ndata-dir: \"", new_dir_, "\"\nmax-request-bytes: 1000\n",
+                   "initial-cluster-token: a token\nlisten-peer-urls: http://",
+                   testing::Loopback(ports_[1]), "\n"));
+  for (const std::string verb : {"migrate", "restore", "snapshot restore"}) {
+    SCOPED_TRACE(verb);
+    const std::string command = "synodctl " + verb + " etcd.db --config-file=node.yaml";
+    EXPECT_THAT(Rejection(command), AllOf(HasSubstr("the key has 9000 bytes"),
+                                          HasSubstr("2001 bytes (--max-request-bytes is 1000)")));
+    if (verb != "restore") {
+      EXPECT_THAT(Rejection(command + " --max-request-bytes=4KiB"), Not(HasSubstr("2001 bytes")));
+    }
+    ExpectSuccess(command + " --ignore-limits");
+    ASSERT_NO_FATAL_FAILURE(StartMigratedNode());
+    EXPECT_EQ(Get("a").size(), 2000u);
+    ExpectSuccess("synodctl snapshot save synod.db --endpoints=" + address_);
+    StopServer();
+    fs::remove_all(new_dir_);
+  }
+  // Data that a cluster has held is always restored.
+  ExpectSuccess("synodctl restore synod.db --config-file=node.yaml");
+}
+
+TEST_F(MigrationTest, DropsPermissionsForEmptyRanges) {
+  ASSERT_NO_FATAL_FAILURE(StartEtcd());
+  Etcdctl({"role", "add", "r"});
+  Etcdctl({"role", "grant-permission", "r", "read", "bb", "cc"});
+  Etcdctl({"role", "grant-permission", "r", "read", "xx", "yy"});
+  Etcdctl({"snapshot", "save", directory_ / "etcd.db"});
+  StopServer();
+  // Current releases of etcd reject such a range, so edit the file.
+  testing::WriteFile(directory_ / "etcd.db",
+                     absl::StrReplaceAll(testing::ReadFile(directory_ / "etcd.db"),
+                                         {{"xx\x1a\x02yy", "yy\x1a\x02xx"}}));
+  const std::string command = PrintedCommand();
+  ExpectSuccess("synodctl snapshot restore etcd.db --skip-hash-check" +
+                command.substr(command.find(" '--data-dir")));
+  ASSERT_NO_FATAL_FAILURE(StartMigratedNode());
+  EXPECT_THAT(Shell("synodctl role get r --endpoints=" + address_).output,
+              AllOf(HasSubstr("[bb, cc)"), Not(HasSubstr("xx"))));
 }
 
 TEST_F(MigrationTest, ImportsOversizedAuthStoreOnRequest) {

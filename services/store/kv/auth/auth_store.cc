@@ -10,17 +10,16 @@
 namespace synod::kv {
 namespace {
 
-// Equivalent to etcd's isValidPermissionRange().
-bool HasValidRange(const Permission& permission) {
-  return !permission.key.empty() && !SpanOf({permission.key, permission.range_end}).empty();
-}
-
 bool MatchesRange(const Permission& permission, absl::string_view key,
                   absl::string_view range_end) {
   return permission.key == key && permission.range_end == range_end;
 }
 
 }  // namespace
+
+bool HasValidRange(const Permission& permission) {
+  return !permission.key.empty() && !SpanOf({permission.key, permission.range_end}).empty();
+}
 
 bool HasRole(const User& user, absl::string_view role) {
   return std::binary_search(user.roles.begin(), user.roles.end(), role);

@@ -106,6 +106,9 @@ class AuthStore {
 
 bool HasRole(const User& user, absl::string_view role);
 
+// Equivalent to etcd's isValidPermissionRange().
+bool HasValidRange(const Permission& permission);
+
 }  // namespace synod::kv
 
 #endif  // SYNOD_SERVICES_STORE_KV_AUTH_AUTH_STORE_H_

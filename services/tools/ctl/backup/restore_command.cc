@@ -30,6 +30,7 @@
 #include "services/node/recovery/restore.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/log/identity.h"
+#include "services/tools/ctl/backup/import.h"
 #include "services/tools/ctl/cli/archive_flags.h"
 #include "services/tools/ctl/client/resolve_time.h"
 #include "services/tools/ctl/commands/backup_source.h"
@@ -44,30 +45,11 @@ constexpr int64_t kMinRestoredRevision = 500'000'000;
 struct RestoreArguments {
   BackupSource source;
   std::vector<std::string> identity_files;  // Need not exist unless there is something to restore.
-  std::string config_file;
+  Import import;
   std::vector<std::string> node_flags;
   bool if_empty = false;
   bool is_time_relative = false;
-  bool ignore_corrupt_alarm = false;
-  std::optional<int64_t> bump_revision;
 };
-
-absl::StatusOr<node::NodeOptions> LoadMemberOptions(const RestoreArguments& arguments) {
-  const std::string config_flag = "--config-file=" + arguments.config_file;
-  std::vector<const char*> argv = {"synod-node"};
-  if (!arguments.config_file.empty()) argv.push_back(config_flag.c_str());
-  for (const std::string& flag : arguments.node_flags) argv.push_back(flag.c_str());
-  ASSIGN_OR_RETURN(
-      const node::ParsedOptions parsed,
-      node::ParseNodeOptions(static_cast<int>(argv.size()), argv.data(), ProcessEnvironment()));
-  if (parsed.outcome != FlagsOutcome::kRun ||
-      (argv.size() == 1 && parsed.options.name == kDefaultMemberName)) {
-    return absl::InvalidArgumentError(
-        "the member's configuration is required; pass --config-file, or its flags after --");
-  }
-  RETURN_IF_ERROR(node::CheckNotEtcdDataDir(parsed.options));
-  return parsed.options;
-}
 
 // Any remnant of a member counts, because only the node can tell whether it is usable.
 absl::StatusOr<bool> HasMemberData(const std::string& dir) {
@@ -146,17 +128,6 @@ absl::StatusOr<std::string> FindOrExportSnapshot(const BackupSource& source,
   return path;
 }
 
-recovery::RestoreOptions RestoreOptionsOf(const node::NodeOptions& member) {
-  std::vector<std::string> entries;
-  for (const ClusterMember& peer : member.initial_cluster) {
-    for (const Url& url : peer.peer_urls) entries.push_back(peer.name + "=" + url.ToString());
-  }
-  return {.name = member.name,
-          .initial_cluster = absl::StrJoin(entries, ","),
-          .initial_advertise_peer_urls = absl::StrJoin(node::LocalPeerUrls(member), ","),
-          .initial_cluster_token = member.initial_cluster_token};
-}
-
 absl::Status InstallRestoredFiles(const std::string& new_dir, const node::NodeOptions& member) {
   storage::Env* const env = storage::Env::Posix();
   const std::string& dir = member.data_dir;
@@ -206,7 +177,7 @@ absl::Status FillDataDir(const RestoreArguments& arguments, const node::NodeOpti
   BackupSource source = arguments.source;
   source.options.temp_dir = work_dir->path();
   source.options.min_successor_revision = kMinRestoredRevision;
-  recovery::RestoreOptions options = RestoreOptionsOf(member);
+  recovery::RestoreOptions options = arguments.import.member;
   ASSIGN_OR_RETURN(const std::string snapshot,
                    FindOrExportSnapshot(source, work_dir->path(), options.newest_revision, result));
   ProgressMeter progress("Restoring");
@@ -219,9 +190,8 @@ absl::Status FillDataDir(const RestoreArguments& arguments, const node::NodeOpti
       !wanted.empty() && ClusterUuid::Parse(origin) != ClusterUuid::Parse(wanted))
     return absl::FailedPreconditionError(snapshot + " is not from the cluster in --cluster-uuid");
   ASSIGN_OR_RETURN(const std::string shard_map, etcd_snapshot::ReadShardMap(file));
-  RETURN_IF_ERROR(CheckCorruptAlarms(file, arguments.ignore_corrupt_alarm));
+  RETURN_IF_ERROR(arguments.import.Check(file, progress, result));
   options.data_dir = work_dir->path() + "/new";
-  options.bump_revision = arguments.bump_revision;
   RETURN_IF_ERROR(recovery::RestoreDataDir(file, options).status());
   RETURN_IF_ERROR(InstallRestoredFiles(options.data_dir, member));
   progress.Stop();
@@ -239,8 +209,11 @@ absl::Status FillDataDir(const RestoreArguments& arguments, const node::NodeOpti
 }
 
 ExitCode RestoreMember(const Session& session, RestoreArguments arguments) {
-  const absl::StatusOr<node::NodeOptions> member = LoadMemberOptions(arguments);
+  const absl::StatusOr<node::NodeOptions> member =
+      arguments.import.LoadConfiguration(arguments.node_flags);
   if (!member.ok()) return Session::FailInput(member.status());
+  if (const absl::Status status = node::CheckNotEtcdDataDir(*member); !status.ok())
+    return Session::FailInput(status);
   if (arguments.is_time_relative && member->initial_cluster.size() > 1)
     return Session::FailUsage("--time must be absolute, so that all members get the same state");
   const absl::StatusOr<std::string> reason = FindReasonToSkipRestore(*member, arguments.if_empty);
@@ -276,11 +249,12 @@ void AddRestoreCommand(CLI::App& app, const std::vector<std::string>& node_flags
                    "A snapshot, a directory of snapshots or an archive; local or in S3")
       ->type_name("BACKUP")
       ->required();
-  command->add_option("--config-file", arguments->config_file, "The member's configuration")
-      ->type_name("FILE");
+  arguments->import.AddFlags(*command);
   command->add_flag("--if-empty", arguments->if_empty,
                     "Succeed without restoring if the member has data or can join its cluster");
   AddTargetFlags(*command, source.options);
+  // An age would select another state on each member.
+  command->get_option("--time")->description("Archived time, such as 2026-03-01T14:05:00Z");
   command
       ->add_option("--cluster-uuid", source.options.cluster_uuid,
                    "Cluster to use if the source holds unrelated ones")
@@ -290,10 +264,8 @@ void AddRestoreCommand(CLI::App& app, const std::vector<std::string>& node_flags
                    "Decrypt with this key file from 'backup keygen' (may be repeated)")
       ->type_name("FILE")
       ->allow_extra_args(false);
-  command->add_option("--bump-revision", arguments->bump_revision, kBumpRevisionHelp)
+  command->add_option("--bump-revision", arguments->import.member.bump_revision, kBumpRevisionHelp)
       ->check(CLI::Range(int64_t{0}, int64_t{1} << 60).description(""));
-  command->add_flag(kIgnoreCorruptAlarmFlag, arguments->ignore_corrupt_alarm,
-                    kIgnoreCorruptAlarmHelp);
   AddS3Flags(*command, source.s3);
   SetAction(command, action, [arguments, command, &node_flags](const Session& session) {
     arguments->node_flags = node_flags;

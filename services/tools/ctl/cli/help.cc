@@ -173,6 +173,8 @@ constexpr Example kExamples[] = {
      "synodctl convert /var/lib/synod-1.1 --data-dir=/var/lib/synod"},
     {"migrate", "Check whether etcd's data fits into a quota",
      "synodctl migrate /var/lib/etcd --dry-run --quota-backend-bytes=8GiB"},
+    {"migrate", "Migrate a snapshot for the member that a file configures",
+     "synodctl migrate etcd.db --config-file=/etc/synod/node.json"},
     {"migrate", "Migrate a one-member cluster",
      "synodctl migrate /var/lib/etcd --name=n1 --data-dir=/var/lib/synod"},
     {"undo", "Show what returning to ten minutes ago would change",

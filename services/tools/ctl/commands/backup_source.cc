@@ -18,7 +18,6 @@
 #include "services/tools/ctl/client/resolve_time.h"
 #include "services/tools/ctl/commands/backup_directory.h"
 #include "services/tools/ctl/output/terminal.h"
-#include "services/tools/migration/etcd_source.h"
 
 namespace synod::ctl {
 namespace {
@@ -68,23 +67,6 @@ absl::StatusOr<archive::S3Config> ResolveS3File(const std::string& url,
 
 std::string TemporaryDirectory() {
   return archive::FirstNonempty({archive::EnvironmentValue("TMPDIR"), "/var/tmp"});
-}
-
-absl::Status CheckCorruptAlarms(const etcd_snapshot::BoltFile& database, bool is_ignored) {
-  ASSIGN_OR_RETURN(const std::vector<NodeId> members, migration::CorruptMembers(database));
-  if (members.empty()) return absl::OkStatus();
-  std::string problem = "etcd had a CORRUPT alarm";
-  for (const NodeId member : members) {
-    if (member)
-      absl::StrAppend(&problem, member == members[0] ? "" : " and", " for member ", HexId(member));
-  }
-  if (is_ignored) {
-    std::cerr << "Warning: " << problem << "\n";
-    return absl::OkStatus();
-  }
-  return absl::FailedPreconditionError(absl::StrCat(
-      problem, ", so this data may be wrong; take it from a member that 'etcdctl endpoint hashkv' ",
-      "shows to be intact, and add ", kIgnoreCorruptAlarmFlag));
 }
 
 absl::StatusOr<std::string> BackupSource::FindSnapshot() const {

@@ -22,16 +22,6 @@ absl::StatusOr<archive::S3Config> ResolveS3File(const std::string& url,
 // Returns $TMPDIR, or /var/tmp, because /tmp is often in memory.
 std::string TemporaryDirectory();
 
-// Alarms are not imported, so nothing would show later that the data may be wrong. Returns
-// FailedPrecondition if etcd had a CORRUPT alarm, or only prints a warning if `is_ignored`.
-absl::Status CheckCorruptAlarms(const etcd_snapshot::BoltFile& database, bool is_ignored);
-inline constexpr char kIgnoreCorruptAlarmFlag[] = "--ignore-corrupt-alarm";
-inline constexpr char kIgnoreCorruptAlarmHelp[] =
-    "Accept data with etcd's CORRUPT alarm, if it comes from an intact member";
-
-inline constexpr char kBumpRevisionHelp[] =
-    "Amount to add to the latest revision (default: enough to exceed earlier restores too)";
-
 // The number of times that an operation reads a snapshot, including the check of its hash.
 enum class SnapshotPasses { kReadKeys = 2, kStatus = 2, kRestore = 3 };
 

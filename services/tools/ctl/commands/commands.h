@@ -48,8 +48,10 @@ void AddLockCommands(CLI::App& app, const std::vector<std::string>& program, Act
 void AddClusterCommands(CLI::App& app, Action& action);
 // Adds `alarm {list,disarm}`, `defrag` and `downgrade`.
 void AddMaintenanceCommands(CLI::App& app, Action& action);
-// Adds `snapshot {save,status,restore}` and `migrate`.
+// Adds `snapshot {save,status,restore}`.
 void AddSnapshotCommands(CLI::App& app, Action& action);
+// Adds `migrate`.
+void AddMigrateCommand(CLI::App& app, Action& action);
 // Adds `backup {run,list,verify,export,detach}`, and calls AddKeygenCommand().
 void AddBackupCommands(CLI::App& app, Action& action);
 // Adds `restore`. `node_flags` is like `program` for AddWatchCommand().

@@ -1,5 +1,5 @@
-// The `snapshot` and `migrate` commands. Backups use etcd's snapshot format. Only `snapshot save`
-// connects to a server.
+// The `snapshot` commands. Backups use etcd's snapshot format. Only `snapshot save` connects to a
+// server.
 #include <unistd.h>
 
 #include <CLI/CLI.hpp>
@@ -25,13 +25,13 @@
 #include "common/base/time_text.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/outcome.h"
-#include "common/net/initial_cluster.h"
 #include "common/process/private_files.h"
 #include "etcd/maintenance.grpc.pb.h"
 #include "services/node/recovery/restore.h"
 #include "services/store/etcd_snapshot/backup_file.h"
 #include "services/tools/archive/envelope.h"
 #include "services/tools/archive/snapshot_file.h"
+#include "services/tools/ctl/backup/import.h"
 #include "services/tools/ctl/cli/archive_flags.h"
 #include "services/tools/ctl/cli/flag_types.h"
 #include "services/tools/ctl/client/resolve_time.h"
@@ -44,15 +44,12 @@
 #include "services/tools/ctl/output/json.h"
 #include "services/tools/ctl/output/progress_meter.h"
 #include "services/tools/ctl/output/table.h"
-#include "services/tools/migration/data_limits.h"
-#include "services/tools/migration/etcd_source.h"
 #include "synod/cluster/v1/cluster.grpc.pb.h"
 
 namespace synod::ctl {
 namespace {
 
 using etcdserverpb::Maintenance;
-using recovery::RestoreOptions;
 
 using Channel = std::shared_ptr<grpc::Channel>;
 
@@ -386,31 +383,7 @@ ExitCode SaveSnapshot(const Session& session, SaveArguments arguments) {
 struct SnapshotArguments {
   BackupSource source;
   bool skip_hash_check = false;
-  bool ignore_corrupt_alarm = false;
-  RestoreOptions restore;
-};
-
-struct MigrateArguments {
-  migration::EtcdSourceOptions source;
-  migration::DataLimits limits;
-  RestoreOptions restore = {.name = kDefaultMemberName};
-  bool dry_run = false;
-  bool ignore_limits = false;
-  bool ignore_corrupt_alarm = false;
-};
-
-// A synod-node flag that `snapshot restore` and `migrate` also accept.
-struct NodeFlag {
-  const char* name;
-  const char* type;
-  std::string RestoreOptions::* value;
-};
-constexpr NodeFlag kNodeFlags[] = {
-    {"--name", "NAME", &RestoreOptions::name},
-    {"--data-dir", "DIR", &RestoreOptions::data_dir},
-    {"--initial-cluster", "NAME=URL,...", &RestoreOptions::initial_cluster},
-    {"--initial-cluster-token", "TOKEN", &RestoreOptions::initial_cluster_token},
-    {"--initial-advertise-peer-urls", "URLS", &RestoreOptions::initial_advertise_peer_urls},
+  Import import;
 };
 
 absl::StatusOr<etcd_snapshot::BoltFile> FindAndOpenSnapshot(
@@ -449,146 +422,39 @@ ExitCode PrintSnapshotStatus(const Session& session, const SnapshotArguments& ar
   return kOk;
 }
 
-// Formats the nonempty fields of `options` as synod-node command-line flags.
-std::string FormatNodeFlags(const RestoreOptions& options) {
-  std::vector<std::string> flags;
-  for (const NodeFlag& flag : kNodeFlags) {
-    const std::string& value = options.*flag.value;
-    if (!value.empty()) flags.push_back(absl::StrCat(flag.name, "=", QuoteForShell(value)));
-  }
-  return absl::StrJoin(flags, " ");
-}
-
-ExitCode RestoreSnapshot(const Session& session, SnapshotArguments arguments) {
-  if (arguments.restore.bump_revision.value_or(0) < 0) {
-    return Session::FailInput(absl::InvalidArgumentError("--bump-revision must be at least 0"));
-  }
-  if (arguments.restore.bump_revision == 0) {
-    std::cerr << "Warning: with --bump-revision=0, clients cannot detect the restore; restart "
-                 "those that watch or cache keys\n";
-  }
+absl::Status ImportSnapshot(SnapshotArguments& arguments, ResultPrinter& result) {
+  Import& import = arguments.import;
   ProgressMeter progress("Restoring " + arguments.source.location);
   const auto check = arguments.skip_hash_check ? etcd_snapshot::HashCheck::kSkipped
                                                : etcd_snapshot::HashCheck::kRequired;
-  const auto file =
-      FindAndOpenSnapshot(arguments.source, check, SnapshotPasses::kRestore, progress,
-                          std::bind_front(recovery::SetFingerprint, &arguments.restore));
+  ASSIGN_OR_RETURN(const auto file,
+                   FindAndOpenSnapshot(arguments.source, check, SnapshotPasses::kRestore, progress,
+                                       std::bind_front(recovery::SetFingerprint, &import.member)));
+  RETURN_IF_ERROR(import.Check(file, progress, result));
   SetPrivateUmask();
-  const absl::Status usable =
-      file.ok() ? CheckCorruptAlarms(*file, arguments.ignore_corrupt_alarm) : file.status();
-  const auto dir = usable.ok() ? recovery::RestoreDataDir(*file, arguments.restore) : usable;
+  ASSIGN_OR_RETURN(const std::string dir, recovery::RestoreDataDir(file, import.member));
   progress.Stop();
-  if (!dir.ok()) return Session::Fail(dir.status());
-  const std::string node_flags = FormatNodeFlags(arguments.restore);
-  ResultPrinter(session.json())
-      .Add({{"data_dir", *dir}, {"node_flags", node_flags}},
-           absl::StrCat("Restored into ", *dir, "\nRestore all other members from the same file, ",
-                        "then start each member with:\n  synod-node ", node_flags, " ...\n"));
-  return kOk;
+  const std::string node_flags = import.FormatMemberFlags();
+  result.Add({{"data_dir", dir}, {"node_flags", node_flags}},
+             absl::StrCat("Restored into ", dir, "\nRestore all other members from the same file, ",
+                          "then start each member with:\n  synod-node ", node_flags, " ...\n"));
+  return absl::OkStatus();
 }
 
-// Prints the data that exceeds a limit. Returns an error if the migration must not proceed.
-absl::Status ReportLimits(const etcd_snapshot::BoltFile& database,
-                          const MigrateArguments& arguments, ResultPrinter& result) {
-  ASSIGN_OR_RETURN(const auto report, WithProgress("Checking limits", [&] {
-                     return migration::CheckDataLimits(database, arguments.limits);
-                   }));
-  result.Add({{"keys", report.key_count},
-              {"estimated_bytes", report.estimated_bytes},
-              {"violations", Json::array()}},
-             absl::StrCat("Keys: ", report.key_count, " (about ",
-                          FormatBytes(report.estimated_bytes), ")\n"));
-  for (const std::string& violation : report.violations) {
-    result.Append("violations", violation, "Exceeds a limit: " + violation + "\n");
+ExitCode RestoreSnapshot(const Session& session, const CLI::App& command,
+                         SnapshotArguments arguments) {
+  const std::optional<int64_t> bump = arguments.import.member.bump_revision;
+  if (bump.value_or(0) < 0)
+    return Session::FailInput(absl::InvalidArgumentError("--bump-revision must be at least 0"));
+  if (const absl::Status status = arguments.import.ApplyConfigFile(command); !status.ok())
+    return Session::FailInput(status);
+  if (bump == 0) {
+    std::cerr << "Warning: with --bump-revision=0, clients cannot detect the restore; restart "
+                 "those that watch or cache keys\n";
   }
-  if (report.violations.empty() || (report.can_import && arguments.ignore_limits)) {
-    return absl::OkStatus();
-  }
-  return absl::FailedPreconditionError(
-      absl::StrCat("the data exceeds Synod's limits, so nothing was written; change it in etcd",
-                   report.can_import ? ", or add --ignore-limits to migrate it as it is" : ""));
-}
-
-ExitCode Migrate(const Session& session, MigrateArguments arguments) {
   ResultPrinter result(session.json());
-  RestoreOptions& restore = arguments.restore;
-  const auto members =
-      ParseInitialCluster({.name = restore.name,
-                           .initial_cluster = restore.initial_cluster,
-                           .initial_advertise_peer_urls = restore.initial_advertise_peer_urls});
-  if (!members.ok()) return Session::FailInput(members.status());
-  const bool has_target = !restore.data_dir.empty() || !restore.initial_cluster.empty();
-  if (restore.data_dir.empty()) restore.data_dir = DefaultDataDir(restore.name);
-  // A dry run can check the data before the new cluster has been planned.
-  if (!arguments.dry_run || !restore.initial_cluster.empty()) {
-    arguments.source.new_member_count = members->size();
-  }
-  arguments.limits.data_dir = restore.data_dir;
-
-  const auto database = WithProgress("Reading " + arguments.source.path,
-                                     [&] { return migration::OpenEtcdSource(arguments.source); });
-  if (!database.ok()) return Session::Fail(database.status());
-  if (auto status = CheckCorruptAlarms(*database, arguments.ignore_corrupt_alarm); !status.ok())
-    return Session::Fail(status);
-  if (auto status = ReportLimits(*database, arguments, result); !status.ok()) {
-    return Session::Fail(status);
-  }
-  const absl::StatusOr<uint64_t> fingerprint =
-      WithProgress("Computing the fingerprint", [&] { return migration::Fingerprint(*database); });
-  if (!fingerprint.ok()) return Session::Fail(fingerprint.status());
-  const std::string hex = absl::StrCat(absl::Hex(*fingerprint, absl::kZeroPad16));
-  result.Add({{"fingerprint", hex}},
-             "Fingerprint: " + hex + " (must be the same on all members)\n");
-  if (arguments.dry_run) {
-    if (!has_target) return kOk;
-    const absl::Status status = recovery::CreateTrialDataDir(restore.data_dir).status();
-    return status.ok() ? kOk : Session::Fail(status);
-  }
-
-  restore.fingerprint = *fingerprint;
-  SetPrivateUmask();
-  const auto dir = WithProgress("Writing " + restore.data_dir,
-                                [&] { return recovery::RestoreDataDir(*database, restore); });
-  if (!dir.ok()) return Session::Fail(dir.status());
-  result.Add({{"data_dir", *dir}}, "Migrated. Start synod-node with --data-dir=" + *dir + "\n");
-  return kOk;
-}
-
-void AddNodeFlags(CLI::App& command, RestoreOptions& options) {
-  for (const NodeFlag& flag : kNodeFlags) {
-    command
-        .add_option(flag.name, options.*flag.value,
-                    absl::StrCat("Value of the restored member's ", flag.name, " flag"))
-        ->type_name(flag.type);
-  }
-}
-
-void AddMigrateCommand(CLI::App& app, Action& action) {
-  const auto arguments = std::make_shared<MigrateArguments>();
-  auto* migrate = app.add_subcommand(
-      "migrate", "Checks etcd's data against Synod's limits and copies it into a data directory");
-  SetAction(migrate, action,
-            [arguments](const Session& session) { return Migrate(session, *arguments); });
-  migrate
-      ->add_option("source", arguments->source.path,
-                   "Data directory of a stopped etcd member, or an etcd snapshot file")
-      ->type_name("PATH")
-      ->required();
-  migrate->add_option("--wal-dir", arguments->source.wal_dir, "Value of etcd's --wal-dir flag")
-      ->type_name("DIR");
-  AddNodeFlags(*migrate, arguments->restore);
-  AddSizeFlag(*migrate, "--max-request-bytes", arguments->limits.max_request_bytes,
-              "Value of the restored member's --max-request-bytes flag");
-  AddSizeFlag(*migrate, "--quota-backend-bytes", arguments->limits.quota_backend_bytes,
-              "Value of the restored member's --quota-backend-bytes flag");
-  migrate->add_flag(
-      "--allow-fewer-members", arguments->source.allow_fewer_members,
-      "Migrate a snapshot even if --initial-cluster lists fewer members than etcd had");
-  migrate->add_flag("--dry-run", arguments->dry_run, "Run the checks, but write nothing");
-  migrate->add_flag("--ignore-limits", arguments->ignore_limits,
-                    "Migrate even if data exceeds a limit");
-  migrate->add_flag(kIgnoreCorruptAlarmFlag, arguments->ignore_corrupt_alarm,
-                    kIgnoreCorruptAlarmHelp);
+  const absl::Status status = ImportSnapshot(arguments, result);
+  return status.ok() ? kOk : Session::Fail(status);
 }
 
 void AddSnapshotSaveCommand(CLI::App& snapshot, Action& action) {
@@ -633,15 +499,11 @@ void AddSnapshotSaveCommand(CLI::App& snapshot, Action& action) {
 }  // namespace
 
 void AddSnapshotCommands(CLI::App& app, Action& action) {
-  AddMigrateCommand(app, action);
   auto* snapshot = app.add_subcommand("snapshot", "Saves and restores snapshots in etcd's format")
                        ->require_subcommand(1);
   const auto arguments = std::make_shared<SnapshotArguments>();
-  const auto add_command = [&](const char* name, const char* description, auto command) {
+  const auto add_command = [&](const char* name, const char* description) {
     auto* subcommand = snapshot->add_subcommand(name, description);
-    SetAction(subcommand, action, [arguments, command](const Session& session) {
-      return command(session, *arguments);
-    });
     subcommand
         ->add_option("file", arguments->source.location,
                      "A snapshot, or a directory whose newest one is used; local or in S3")
@@ -652,19 +514,22 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
     return subcommand;
   };
   AddSnapshotSaveCommand(*snapshot, action);
-  add_command("status", "Verifies an etcd or Synod snapshot file and prints its status",
-              PrintSnapshotStatus);
+  SetAction(add_command("status", "Verifies an etcd or Synod snapshot file and prints its status"),
+            action, [arguments](const Session& session) {
+              return PrintSnapshotStatus(session, *arguments);
+            });
   auto* restore = add_command(
       "restore",
-      "Restores an etcd or Synod snapshot into the data directory of a new cluster member",
-      RestoreSnapshot);
-  AddNodeFlags(*restore, arguments->restore);
+      "Restores an etcd or Synod snapshot into the data directory of a new cluster member");
+  SetAction(restore, action, [arguments, restore](const Session& session) {
+    return RestoreSnapshot(session, *restore, *arguments);
+  });
+  arguments->import.AddMemberFlags(*restore);
+  arguments->import.AddFlags(*restore);
   restore->add_flag(
       "--skip-hash-check", arguments->skip_hash_check,
       "Skip the integrity hash check (required for a file copied from a data directory)");
-  restore->add_option("--bump-revision", arguments->restore.bump_revision, kBumpRevisionHelp);
-  restore->add_flag(kIgnoreCorruptAlarmFlag, arguments->ignore_corrupt_alarm,
-                    kIgnoreCorruptAlarmHelp);
+  restore->add_option("--bump-revision", arguments->import.member.bump_revision, kBumpRevisionHelp);
   restore->add_flag("--mark-compacted")
       ->description(
           "Ignored; accepted for etcdutl compatibility (the restored revision is always marked "

@@ -1,0 +1,95 @@
+// `migrate` imports the data directory or the snapshot of an etcd member. Unlike the restore
+// commands, it also checks that all members of etcd are migrated, and with the same data.
+#include <CLI/CLI.hpp>
+#include <memory>
+#include <string>
+
+#include "absl/strings/str_cat.h"
+#include "common/base/status_macros.h"
+#include "common/net/initial_cluster.h"
+#include "common/process/private_files.h"
+#include "services/tools/ctl/backup/import.h"
+#include "services/tools/ctl/commands/commands.h"
+#include "services/tools/ctl/output/progress_meter.h"
+#include "services/tools/migration/etcd_source.h"
+
+namespace synod::ctl {
+namespace {
+
+struct MigrateArguments {
+  migration::EtcdSourceOptions source;
+  Import import;
+  bool dry_run = false;
+};
+
+absl::Status MigrateData(MigrateArguments& arguments, bool has_target, ResultPrinter& result) {
+  recovery::RestoreOptions& member = arguments.import.member;
+  ASSIGN_OR_RETURN(const auto database, WithProgress("Reading " + arguments.source.path, [&] {
+                     return migration::OpenEtcdSource(arguments.source);
+                   }));
+  ProgressMeter progress("Checking limits");
+  RETURN_IF_ERROR(arguments.import.Check(database, progress, result));
+  ASSIGN_OR_RETURN(member.fingerprint, WithProgress("Computing the fingerprint", [&] {
+                     return migration::Fingerprint(database);
+                   }));
+  const std::string hex = absl::StrCat(absl::Hex(*member.fingerprint, absl::kZeroPad16));
+  result.Add({{"fingerprint", hex}},
+             "Fingerprint: " + hex + " (must be the same on all members)\n");
+  if (arguments.dry_run)
+    return has_target ? recovery::CreateTrialDataDir(member.data_dir).status() : absl::OkStatus();
+
+  SetPrivateUmask();
+  ASSIGN_OR_RETURN(const std::string dir, WithProgress("Writing " + member.data_dir, [&] {
+                     return recovery::RestoreDataDir(database, member);
+                   }));
+  result.Add({{"data_dir", dir}}, "Migrated. Start synod-node with --data-dir=" + dir + "\n");
+  return absl::OkStatus();
+}
+
+ExitCode Migrate(const Session& session, const CLI::App& command, MigrateArguments arguments) {
+  if (const absl::Status status = arguments.import.ApplyConfigFile(command); !status.ok())
+    return Session::FailInput(status);
+  recovery::RestoreOptions& member = arguments.import.member;
+  const auto members =
+      ParseInitialCluster({.name = member.name,
+                           .initial_cluster = member.initial_cluster,
+                           .initial_advertise_peer_urls = member.initial_advertise_peer_urls});
+  if (!members.ok()) return Session::FailInput(members.status());
+  const bool has_target = !member.data_dir.empty() || !member.initial_cluster.empty();
+  if (member.data_dir.empty()) member.data_dir = DefaultDataDir(member.name);
+  // A dry run can check the data before the new cluster has been planned.
+  if (!arguments.dry_run || !member.initial_cluster.empty())
+    arguments.source.new_member_count = members->size();
+
+  ResultPrinter result(session.json());
+  const absl::Status status = MigrateData(arguments, has_target, result);
+  return status.ok() ? kOk : Session::Fail(status);
+}
+
+}  // namespace
+
+void AddMigrateCommand(CLI::App& app, Action& action) {
+  const auto arguments = std::make_shared<MigrateArguments>();
+  arguments->import.member.name = kDefaultMemberName;
+  arguments->import.always_checks_limits = true;
+  auto* migrate = app.add_subcommand(
+      "migrate", "Checks etcd's data against Synod's limits and copies it into a data directory");
+  SetAction(migrate, action, [arguments, migrate](const Session& session) {
+    return Migrate(session, *migrate, *arguments);
+  });
+  migrate
+      ->add_option("source", arguments->source.path,
+                   "Data directory of a stopped etcd member, or an etcd snapshot file")
+      ->type_name("PATH")
+      ->required();
+  migrate->add_option("--wal-dir", arguments->source.wal_dir, "Value of etcd's --wal-dir flag")
+      ->type_name("DIR");
+  arguments->import.AddMemberFlags(*migrate);
+  arguments->import.AddFlags(*migrate);
+  migrate->add_flag(
+      "--allow-fewer-members", arguments->source.allow_fewer_members,
+      "Migrate a snapshot even if --initial-cluster lists fewer members than etcd had");
+  migrate->add_flag("--dry-run", arguments->dry_run, "Run the checks, but write nothing");
+}
+
+}  // namespace synod::ctl
