@@ -18,6 +18,7 @@
 #include "common/base/parse.h"
 #include "common/base/status_macros.h"
 #include "common/tls/revocation_list.h"
+#include "common/tls/x509.h"
 
 namespace synod {
 namespace {
@@ -51,12 +52,25 @@ bool IsValidForHost(X509* certificate, absl::string_view name) {
   constexpr int kNotAnAddress = -2;
   const int ip_match = X509_check_ip_asc(certificate, host.c_str(), 0);
   if (ip_match != kNotAnAddress) return ip_match == 1;
-  constexpr unsigned kFlags =
-      X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS;
-  return X509_check_host(certificate, host.data(), host.size(), kFlags, nullptr) == 1;
+  return X509_check_host(certificate, host.data(), host.size(), kHostCheckFlags, nullptr) == 1;
+}
+
+// As in Go, only the extended key usages of the chain restrict the peer's role. OpenSSL's own check
+// also rejects key usages that are common in certificates for etcd, such as keyEncipherment alone.
+bool HasUsageOfPeer(X509_STORE_CTX* store) {
+  const auto* const session = static_cast<const SSL*>(
+      X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx()));
+  const uint32_t usages = XKU_ANYEKU | (SSL_is_server(session) ? XKU_SSL_CLIENT : XKU_SSL_SERVER);
+  const STACK_OF(X509)* const chain = X509_STORE_CTX_get0_chain(store);
+  for (int i = 0; i < sk_X509_num(chain); ++i) {
+    // A certificate without the extension has all usages.
+    if ((X509_get_extended_key_usage(sk_X509_value(chain, i)) & usages) == 0) return false;
+  }
+  return true;
 }
 
 int FindViolation(const PeerRules& rules, X509_STORE_CTX* store) {
+  if (!HasUsageOfPeer(store)) return X509_V_ERR_INVALID_PURPOSE;
   X509* const leaf = X509_STORE_CTX_get0_cert(store);
   if (IsRevoked(rules, leaf, X509_STORE_CTX_get0_untrusted(store))) return X509_V_ERR_CERT_REVOKED;
   const auto& names = rules.common_names;
@@ -70,6 +84,7 @@ int FindViolation(const PeerRules& rules, X509_STORE_CTX* store) {
 }
 
 int VerifyPeer(X509_STORE_CTX* store, void* rules) {
+  X509_VERIFY_PARAM_set_purpose(X509_STORE_CTX_get0_param(store), X509_PURPOSE_ANY);
   if (X509_verify_cert(store) != 1) return 0;
   const int violation = FindViolation(*static_cast<const PeerRules*>(rules), store);
   X509_STORE_CTX_set_error(store, violation);

@@ -14,11 +14,13 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
 #include "absl/synchronization/mutex.h"
 #include "common/base/check.h"
 #include "common/base/parse.h"
 #include "common/base/status_macros.h"
 #include "common/tls/peer_rules.h"
+#include "common/tls/x509.h"
 
 namespace synod {
 namespace {
@@ -193,8 +195,10 @@ class ReloadingTlsContext final : public TlsContext {
     SSL_set_connect_state(session.get());
     X509_VERIFY_PARAM* const params = SSL_get0_param(session.get());
     if (X509_VERIFY_PARAM_set1_ip_asc(params, host.c_str()) != 1) {
-      SSL_set1_host(session.get(), host.c_str());
-      SSL_set_tlsext_host_name(session.get(), host.c_str());
+      const std::string name(absl::StripSuffix(host, "."));  // Certificates omit the root's label.
+      SSL_set_hostflags(session.get(), kHostCheckFlags);
+      SSL_set1_host(session.get(), name.c_str());
+      SSL_set_tlsext_host_name(session.get(), name.c_str());
     }
     return session;
   }

@@ -2,7 +2,7 @@
 #ifndef SYNOD_COMMON_TLS_X509_H_
 #define SYNOD_COMMON_TLS_X509_H_
 
-#include <openssl/x509.h>
+#include <openssl/x509v3.h>
 
 #include <ctime>
 #include <memory>
@@ -19,6 +19,10 @@ template <class T, auto Free>
 using OpenSslPtr = std::unique_ptr<T, OpenSslDeleter<Free>>;
 
 using Certificate = OpenSslPtr<X509, X509_free>;
+
+// Matches host names as Go does, and therefore etcd.
+inline constexpr unsigned kHostCheckFlags =
+    X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS;
 
 // Returns the Unix epoch for a malformed time.
 inline absl::Time ToTime(const ASN1_TIME* time) {

@@ -8,10 +8,10 @@ synod_test(common_test
     limits/resource_limits_test.cc
     config/config_file_test.cc config/flags_test.cc log/log_test.cc tls/certificates_test.cc
     net/byte_queue_test.cc net/dialer_test.cc net/liveness_test.cc net/socket_test.cc net/url_test.cc
-    process/stop_signals_test.cc thread/thread_test.cc
+    process/stop_signals_test.cc thread/thread_test.cc tls/tls_context_test.cc
   DEPS
     synod::common
-    synod::test_support absl::synchronization)
+    synod::test_support absl::synchronization OpenSSL::SSL)
 synod_test(diagnosis_test
   SOURCES diagnosis/diagnose_test.cc diagnosis/shards_test.cc DEPS synod::common)
 synod_test(etcd_test SOURCES etcd/etcd_test.cc DEPS synod::common)
