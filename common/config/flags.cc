@@ -347,10 +347,10 @@ FlagsOutcome Flags::ParseOtherArguments(const std::vector<std::string>& argument
     }
   }
   if (help || short_help || version) {
-    const std::string text = help ? FormatHelp(help_)
-                             : short_help
-                                 ? FormatShortHelp(help_)
-                                 : absl::StrCat(help_.program, " ", BuildDescription(), "\n");
+    const std::string text = help         ? FormatHelp(help_)
+                             : short_help ? FormatShortHelp(help_)
+                                          : absl::StrCat(help_.program, " ", BuildDescription(),
+                                                         "\n", foreign_.version_lines);
     std::fputs(text.c_str(), stdout);
     return FlagsOutcome::kExit;
   }

@@ -175,7 +175,7 @@ void WatchService::OnOpen(WatchStream* stream) {
   ++stream_and_wait_count_;
   // `stream` remains valid until End() is called.
   thread_.Post([this, stream] {
-    streams_[stream->id()] = {stream, NextProgressTime()};
+    streams_[stream->id()] = {stream, FirstProgressTime()};
     if (shut_down_) End(*stream, ToStatus(group::Failure::kStopped));
   });
 }
@@ -480,7 +480,9 @@ void WatchService::SendDueProgressNotifications() {
     if (state.stream->CheckAndClearOutOfMemory() || state.large_revision) Resume(*state.stream);
     if (now >= state.unpin_time) state.pinned_view.reset();
     if (now < state.next_progress_time) continue;
-    state.next_progress_time = NextProgressTime();
+    // Counting from now would round each interval up to the next poll.
+    state.next_progress_time =
+        std::max(state.next_progress_time + environment_.options.watch_progress_interval, now);
     hub_.OnProgressTimer(state.stream);
     Wake();
   }
@@ -521,7 +523,7 @@ void WatchService::EndAll(const absl::Status& status) {
   change_waits_.EndAll(status);
 }
 
-MonotonicTime WatchService::NextProgressTime() {
+MonotonicTime WatchService::FirstProgressTime() {
   const absl::Duration interval = environment_.options.watch_progress_interval;
   return environment_.backend->Now() + interval * (1 + random_.NextDouble() / kJitterDivisor);
 }

@@ -152,7 +152,7 @@ class WatchService final : private WatchStream::Owner {
   void EndAllAfterLosingContact();
   void End(WatchStream& stream, const absl::Status& status);
   void EndAll(const absl::Status& status);
-  MonotonicTime NextProgressTime();
+  MonotonicTime FirstProgressTime();
   void RunOnce();  // Rechecks permissions and delivers new events to the watchers.
 
   const CallEnvironment& environment_;

@@ -7,6 +7,7 @@
 #include "absl/strings/str_join.h"
 #include "common/base/parse.h"
 #include "common/base/status_macros.h"
+#include "common/etcd/etcd_version.h"
 
 namespace synod::node {
 namespace {
@@ -369,6 +370,7 @@ const EtcdFlag* FindEtcdFlag(absl::string_view name) {
 ForeignSyntax EtcdSyntax() {
   ForeignSyntax syntax;
   syntax.environment_prefix = "ETCD";
+  syntax.version_lines = absl::StrCat("etcd Version: ", kEtcdVersion, "\n");  // For installers.
   // Without one of these flags, the node would start with less protection than intended.
   syntax.security_flags = {"auth-token",
                            "auth-token-ttl",

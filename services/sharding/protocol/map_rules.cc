@@ -71,7 +71,8 @@ absl::Status CheckMoveArguments(const shardpb::MoveRequest& request, const Shard
                            ", which must first return to the root and be purged");
     }
   }
-  if (prefix.back() == '/' && !request.force()) {
+  // All keys of Kubernetes start with a slash, whatever its --etcd-prefix.
+  if (prefix.front() == '/' && prefix.back() == '/' && !request.force()) {
     return absl::InvalidArgumentError(
         "synod: a prefix that ends in '/' makes Kubernetes serve stale lists; remove the '/', or "
         "use --force if the keys are not those of Kubernetes");

@@ -156,6 +156,32 @@ class EtcdConfigTest : public ::testing::Test {
   std::unique_ptr<testing::Process> nodes_[kMembers];
 };
 
+TEST_F(EtcdConfigTest, GrowsAsInstallersExpect) {
+  EXPECT_THAT(testing::RunToCompletion({{Program("synod-node"), "--version"}}, kTimeout).output,
+              HasSubstr("\netcd Version: 3.7.0\n"));
+  std::string members;
+  for (int i = 0; i < kMembers; ++i) {
+    const std::string peer_url = "http://" + Loopback(ports_[kMembers + i]);
+    absl::StrAppend(&members, i == 0 ? "" : ",", Name(i), "=", peer_url);
+    // With five election timeouts instead of etcd's five seconds, Ctl() would give up.
+    const std::string endpoints = "--endpoints=" + ClientAddress(0);
+    const std::string added =
+        i == 0 ? ""
+               : Ctl({endpoints, "member", "add", Name(i), "--learner", "--peer-urls=" + peer_url},
+                     {});
+    Start(i, {"--name=" + Name(i), "--data-dir=" + dir_ / Name(i), "--election-timeout=50000",
+              "--heartbeat-interval=500", "--listen-client-urls=http://" + ClientAddress(i),
+              "--listen-peer-urls=" + peer_url, "--initial-cluster=" + members,
+              i == 0 ? "--initial-cluster-state=new" : "--initial-cluster-state=existing"});
+    ASSERT_TRUE(
+        testing::Await(kTimeout, [&] { return absl::StrContains(Log(i), "ready to serve"); }));
+    if (i == 0) continue;
+    const auto promotion = testing::RunToCompletion(
+        {{Program("synodctl"), endpoints, "member", "promote", Name(i)}}, kTimeout);
+    ASSERT_EQ(promotion.exit_code, 0) << added << promotion.error;
+  }
+}
+
 TEST_F(EtcdConfigTest, FormsTlsClusterFromVariables) {
   for (int i = 0; i < kMembers; ++i) {
     Start(i, {},

@@ -242,6 +242,12 @@ TEST_F(MigrationTest, AllImportsShareConfigurationAndLimits) {
   ExpectSuccess("synodctl restore synod.db --config-file=node.yaml");
 }
 
+TEST_F(MigrationTest, DoctorRecognizesEtcd) {
+  ASSERT_NO_FATAL_FAILURE(StartEtcd());
+  EXPECT_THAT(Rejection("synodctl doctor --endpoints=" + address_),
+              HasSubstr(address_ + " is etcd"));
+}
+
 TEST_F(MigrationTest, DropsPermissionsForEmptyRanges) {
   ASSERT_NO_FATAL_FAILURE(StartEtcd());
   Etcdctl({"role", "add", "r"});

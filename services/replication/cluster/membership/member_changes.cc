@@ -29,9 +29,10 @@ constexpr int kAbsentSilenceFactor = 90;
 // How often to check whether the new leader has taken over during a leadership transfer.
 constexpr absl::Duration kSuccessorPollInterval = absl::Milliseconds(10);
 
-// A connection is considered stable once it has been up for this many election timeouts. By
-// default, the total is five seconds, the same as etcd's HealthInterval.
+// A connection is considered stable once it has been up for this many election timeouts, or for
+// etcd's HealthInterval, which is as long as installers wait.
 constexpr int kStableConnectionElectionTimeouts = 5;
+constexpr absl::Duration kEtcdHealthInterval = absl::Seconds(5);
 
 // An automatic promotion is retried if it does not complete within this time.
 constexpr absl::Duration kPromotionTimeout = absl::Seconds(5);
@@ -85,6 +86,7 @@ struct MemberChanges::Call final : LeaderCall {
   // A voter is in sync if it learns `sync_slot` by `sync_deadline`.
   std::optional<Slot> sync_slot;
   MonotonicTime sync_deadline;
+  MonotonicTime report_deadline;  // Until then, a promotion waits for the learner's progress.
 };
 
 MemberChanges::MemberChanges(Options options, Deps deps, Callbacks callbacks)
@@ -107,6 +109,7 @@ void MemberChanges::Change(MemberChange change, MonotonicTime deadline, bool for
   const auto call = std::make_shared<Call>(this, deadline);
   call->change = std::move(change);
   call->forwarded = forwarded;
+  call->report_deadline = Now() + std::min(options_.election_timeout, (deadline - Now()) / 2);
   call->done = [this, done = std::move(done)](MemberOutcome outcome) {
     changes_in_flight_.fetch_sub(1);
     done(std::move(outcome));
@@ -135,6 +138,9 @@ void MemberChanges::ValidateAndPropose(const CallPtr& call) {
   const paxos::Configuration& current = *history.latest().configuration;
   const NextConfiguration next =
       ApplyChange(current, call->change, ObserveMembers(), callbacks_.random_member_id());
+  // A learner serves before its next heartbeat reply shows the leader that it has caught up.
+  if (next.rejection == MemberRejection::kNotReady && Now() < call->report_deadline)
+    return call->RetryLater(Failure::kTimeout);
   if (!next.configuration) return call->done({Failure::kNone, next.rejection, {}, {}});
   if (const auto* removal = std::get_if<RemoveMember>(&call->change);
       removal != nullptr && current.IsVoter(removal->id) && options_.strict_reconfig_check) {
@@ -328,7 +334,8 @@ ObservedMembers MemberChanges::ObserveMembers() const {
   observed.chosen_through = deps_.status_cache->Read(Now()).chosen;
   const std::map<NodeId, MonotonicTime> connected_since = deps_.status_cache->link_up_times();
   const MonotonicTime stable_cutoff =
-      Now() - kStableConnectionElectionTimeouts * options_.election_timeout;
+      Now() -
+      std::min(kStableConnectionElectionTimeouts * options_.election_timeout, kEtcdHealthInterval);
   for (const paxos::MemberProgress& member : deps_.status_cache->progress()) {
     // `ticks_since_contact` alone is not enough, because a new leader resets it even for members
     // that have never responded. The member must also have an established connection.

@@ -73,8 +73,26 @@ cluster::v1::Diagnosis DiagnoseEndpoints(const Session& session,
       results, {}, [](const auto& result) { return diagnosis::ParseSeverity(result.verdict()); });
 }
 
+// etcd responds, but has neither a cluster view nor a diagnosis.
+absl::Status CheckNotEtcd(const Session& session, const diagnosis::Evidence& evidence) {
+  if (std::ranges::any_of(evidence.observations,
+                          [](const auto& seen) { return seen.view != nullptr; }))
+    return absl::OkStatus();
+  for (const std::string& endpoint : ResponsiveEndpoints(session, evidence)) {
+    if (!session.FetchHttp(endpoint, "/version").value_or("").contains("etcdserver") ||
+        !absl::IsUnimplemented(FetchView(session, session.Dial(endpoint)).status()) ||
+        session.FetchHttp(endpoint, "/diagnosis").value_or("").contains("verdict")) {
+      continue;
+    }
+    return absl::UnimplementedError(
+        endpoint + " is etcd, but doctor examines only Synod; use 'synodctl endpoint health'");
+  }
+  return absl::OkStatus();
+}
+
 absl::StatusOr<cluster::v1::Diagnosis> ExamineCluster(const Session& session) {
   ASSIGN_OR_RETURN(auto evidence, Survey(&session).Run());
+  RETURN_IF_ERROR(CheckNotEtcd(session, evidence));
   if (!session.shard().empty()) return diagnosis::Diagnose(evidence);
   const ShardSurvey shards = SurveyShards(session, evidence);
   const cluster::v1::View& root_view = shards.root_view;
