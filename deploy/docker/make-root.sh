@@ -38,7 +38,7 @@ describe_packages() {
 }
 
 install -d "$root"/{etc/ssl/certs,usr/lib/ssl,usr/local/bin,var/lib/dpkg/status.d}
-install -d -m 1777 "$root/tmp"
+install -d -m 1777 "$root/tmp" "$root/var/tmp"
 install -d -m 700 "$output/state/synod"
 install --strip --target-directory="$root/usr/local/bin" "${programs[@]}"
 install -D -m 644 "$source_dir/LICENSE" "$root/usr/share/doc/synod/copyright"

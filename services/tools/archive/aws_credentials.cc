@@ -51,6 +51,7 @@ absl::Status CredentialError(const Parts&... parts) {
 }
 
 // INI parsers reject these files, in which indented lines hold the settings of single services.
+// Their keys become SERVICE.KEY.
 absl::Status ReadProfileSection(const std::string& path, const std::string& section,
                                 AwsProfile& profile) {
   // The files are optional, and a service often has no access to its home directory.
@@ -66,16 +67,22 @@ absl::Status ReadProfileSection(const std::string& path, const std::string& sect
 
   bool is_selected = false;
   size_t key_indent = std::string::npos;
+  std::string outer_key;
   for (const absl::string_view line : absl::StrSplit(*text, '\n')) {
     const size_t indent = line.find_first_not_of(" \t\r");
     if (indent == std::string::npos || line[indent] == '#' || line[indent] == ';') continue;
     if (line[indent] == '[') {
       is_selected = absl::StartsWith(line.substr(indent), "[" + section + "]");
       key_indent = std::string::npos;
-    } else if (is_selected && indent <= key_indent) {
-      key_indent = indent;
-      const auto [key, value] = SplitAssignment(line);
-      profile[absl::AsciiStrToLower(key)] = value;
+    } else if (is_selected) {
+      auto [key, value] = SplitAssignment(line);
+      absl::AsciiStrToLower(&key);
+      if (indent > key_indent) {
+        profile[absl::StrCat(outer_key, ".", key)] = value;
+      } else {
+        key_indent = indent;
+        profile[outer_key = key] = value;
+      }
     }
   }
   return absl::OkStatus();
@@ -256,11 +263,8 @@ FoundCredentials AssumeRole(AwsProfile role, const AwsCredentials* caller,
     ASSIGN_OR_RETURN(const std::string token, ReadTokenFile(role["web_identity_token_file"]));
     add("WebIdentityToken", token);
   }
-  const std::string endpoint =
-      FirstNonempty({EnvironmentValue("AWS_ENDPOINT_URL_STS"), EnvironmentValue("AWS_ENDPOINT_URL"),
-                     role["endpoint_url"],
-                     absl::StrCat("https://sts.", options.region, ".amazonaws.com",
-                                  absl::StartsWith(options.region, "cn-") ? ".cn" : "")});
+  ASSIGN_OR_RETURN(std::string endpoint, FindAwsEndpoint("sts", role));
+  if (endpoint.empty()) endpoint = AmazonEndpoint("sts", options.region);
   AwsRequest request = {"POST",
                         absl::StrCat(absl::StripSuffix(endpoint, "/"), "/"),
                         form,
@@ -306,12 +310,21 @@ FoundCredentials FromProfile(AwsProfile profile, const ChainOptions& options, in
   return absl::NotFoundError("");
 }
 
+std::string SelectedProfileName() {
+  return FirstNonempty({EnvironmentValue("AWS_PROFILE"), EnvironmentValue("AWS_DEFAULT_PROFILE")});
+}
+
+absl::Status CheckProfileExists(const AwsProfile& profile) {
+  const std::string name = SelectedProfileName();
+  if (name.empty() || !profile.empty()) return absl::OkStatus();
+  return CredentialError("the profile ", name, " does not exist; correct AWS_PROFILE");
+}
+
 FoundCredentials FindCredentials(const ChainOptions& options) {
   if (!(EnvironmentValue("AWS_ACCESS_KEY_ID") + EnvironmentValue("AWS_SECRET_ACCESS_KEY")).empty())
     return FromEnvironment();
   ASSIGN_OR_RETURN(AwsProfile profile, ReadAwsProfile());
-  if (const std::string name = EnvironmentValue("AWS_PROFILE"); !name.empty() && profile.empty())
-    return CredentialError("the profile ", name, " does not exist; correct AWS_PROFILE");
+  RETURN_IF_ERROR(CheckProfileExists(profile));
   if (const std::string path = EnvironmentValue("AWS_WEB_IDENTITY_TOKEN_FILE");
       !path.empty() && !profile.contains("role_arn")) {
     profile["web_identity_token_file"] = path;
@@ -342,7 +355,7 @@ std::string FirstNonempty(std::initializer_list<std::string> values) {
 }
 
 absl::StatusOr<AwsProfile> ReadAwsProfile(std::string name) {
-  name = FirstNonempty({name, EnvironmentValue("AWS_PROFILE"), "default"});
+  name = FirstNonempty({name, SelectedProfileName(), "default"});
   const std::string home = EnvironmentValue("HOME");
   const std::string config =
       FirstNonempty({EnvironmentValue("AWS_CONFIG_FILE"), home + "/.aws/config"});
@@ -352,7 +365,44 @@ absl::StatusOr<AwsProfile> ReadAwsProfile(std::string name) {
   RETURN_IF_ERROR(ReadProfileSection(
       FirstNonempty({EnvironmentValue("AWS_SHARED_CREDENTIALS_FILE"), home + "/.aws/credentials"}),
       name, profile));
+  if (const auto services = profile.find("services"); services != profile.end()) {
+    AwsProfile section;
+    RETURN_IF_ERROR(ReadProfileSection(config, "services " + services->second, section));
+    if (section.empty())
+      return CredentialError(config, " has no section [services ", services->second, "]");
+    for (const auto& [key, value] : section) profile["services." + key] = value;
+  }
   return profile;
+}
+
+absl::StatusOr<std::string> FindAwsEndpoint(const std::string& service, AwsProfile profile) {
+  const absl::Status profile_status = CheckProfileExists(profile);
+  const auto is_enabled = [&](const std::string& key) {
+    const std::string variable = "AWS_" + absl::AsciiStrToUpper(key);
+    return absl::EqualsIgnoreCase(FirstNonempty({EnvironmentValue(variable.c_str()), profile[key]}),
+                                  "true");
+  };
+  const std::string variable = "AWS_ENDPOINT_URL_" + absl::AsciiStrToUpper(service);
+  if (!is_enabled("ignore_configured_endpoint_urls")) {
+    const std::string url =
+        FirstNonempty({EnvironmentValue(variable.c_str()), EnvironmentValue("AWS_ENDPOINT_URL"),
+                       profile["services." + service + ".endpoint_url"], profile["endpoint_url"]});
+    if (!url.empty()) return url;
+  }
+
+  // A request must not go to Amazon's usual endpoint if another one may have been intended.
+  RETURN_IF_ERROR(profile_status);
+  for (const char* key :
+       {"use_fips_endpoint", "use_dualstack_endpoint", "use_accelerate_endpoint"}) {
+    if (is_enabled(key) || is_enabled(absl::StrCat(service, ".", key)))
+      return CredentialError(key, " is not supported; set ", variable, " to that endpoint");
+  }
+  return "";
+}
+
+std::string AmazonEndpoint(absl::string_view service, absl::string_view region) {
+  return absl::StrCat("https://", service, ".", region, ".amazonaws.com",
+                      absl::StartsWith(region, "cn-") ? ".cn" : "");
 }
 
 bool IsAllowedContainerUrl(const std::string& url) {

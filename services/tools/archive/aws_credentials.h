@@ -33,6 +33,11 @@ std::string FirstNonempty(std::initializer_list<std::string> values);
 using AwsProfile = std::map<std::string, std::string>;
 absl::StatusOr<AwsProfile> ReadAwsProfile(std::string name = "");
 
+// Returns the URL that the variables or `profile` configure for `service`, such as "s3", or an
+// empty string for AmazonEndpoint(). Fails if a setting that selects an endpoint cannot be honored.
+absl::StatusOr<std::string> FindAwsEndpoint(const std::string& service, AwsProfile profile);
+std::string AmazonEndpoint(absl::string_view service, absl::string_view region);
+
 // Returns whether the container's token may be sent to `url`, and credentials taken from it. Plain
 // HTTP is allowed only for loopback and link-local addresses, which include those of ECS and EKS.
 bool IsAllowedContainerUrl(const std::string& url);

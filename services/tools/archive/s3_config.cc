@@ -23,16 +23,23 @@ bool IsAlphanumericOr(absl::string_view punctuation, absl::string_view text) {
   });
 }
 
+std::string SettingOf(const AwsProfile& profile, const std::string& key) {
+  const auto setting = profile.find(key);
+  return setting == profile.end() ? "" : setting->second;
+}
+
 absl::StatusOr<std::string> MakeBucketUrl(const std::string& bucket, const std::string& region,
-                                          const S3Options& options, AwsProfile& profile) {
-  std::string endpoint =
-      FirstNonempty({options.endpoint, EnvironmentValue("AWS_ENDPOINT_URL_S3"),
-                     EnvironmentValue("AWS_ENDPOINT_URL"), profile["endpoint_url"]});
-  bool virtual_host = options.virtual_host;
+                                          const S3Options& options, const AwsProfile& profile) {
+  std::string endpoint = options.endpoint;
   if (endpoint.empty()) {
-    endpoint = absl::StrCat("https://s3.", region, ".amazonaws.com",
-                            absl::StartsWith(region, "cn-") ? ".cn" : "");
-    virtual_host = IsAlphanumericOr("-", bucket);  // The wildcard certificate covers one label.
+    ASSIGN_OR_RETURN(endpoint, FindAwsEndpoint("s3", profile));
+  }
+  const std::string style = SettingOf(profile, "s3.addressing_style");
+  bool virtual_host = options.virtual_host || style == "virtual";
+  if (endpoint.empty()) {
+    endpoint = AmazonEndpoint("s3", region);
+    // The wildcard certificate covers one label.
+    virtual_host = IsAlphanumericOr("-", bucket) && style != "path";
   }
   const auto [scheme, address] = std::pair<absl::string_view, absl::string_view>(
       absl::StrSplit(absl::StripSuffix(endpoint, "/"), absl::MaxSplits("://", 1)));
@@ -72,17 +79,17 @@ absl::StatusOr<S3Config> ResolveS3Config(absl::string_view location, const S3Opt
     }
     absl::StrAppend(&config.prefix, segment, "/");
   }
-  ASSIGN_OR_RETURN(AwsProfile profile, ReadAwsProfile());
-  config.region =
-      FirstNonempty({options.region, EnvironmentValue("AWS_REGION"),
-                     EnvironmentValue("AWS_DEFAULT_REGION"), profile["region"], "us-east-1"});
+  ASSIGN_OR_RETURN(const AwsProfile profile, ReadAwsProfile());
+  config.region = FirstNonempty({options.region, EnvironmentValue("AWS_REGION"),
+                                 EnvironmentValue("AWS_DEFAULT_REGION"),
+                                 SettingOf(profile, "region"), "us-east-1"});
   if (!IsAlphanumericOr("-_", config.region)) {
     return absl::InvalidArgumentError("the S3 region must be a name such as us-east-1");
   }
   ASSIGN_OR_RETURN(config.bucket_url,
                    MakeBucketUrl(config.bucket, config.region, options, profile));
   config.ca_file = FirstNonempty({options.ca_file, EnvironmentValue("AWS_CA_BUNDLE"),
-                                  profile["ca_bundle"], FindSystemCaBundle()});
+                                  SettingOf(profile, "ca_bundle"), FindSystemCaBundle()});
   config.stall_timeout = options.stall_timeout;
   if (!std::ranges::all_of(options.sse + options.sse_kms_key_id, absl::ascii_isgraph))
     return absl::InvalidArgumentError("--s3-sse-kms-key-id must be a key's ID, alias or ARN");

@@ -17,6 +17,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/clock.h"
 #include "common/base/backoff.h"
+#include "common/base/random.h"
 #include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
 #include "common/process/signal_cleanup.h"
@@ -27,6 +28,11 @@ namespace synod::archive {
 namespace {
 
 constexpr int kMaxS3Attempts = 4;
+// These take about a minute. An archive's agent repeats its own work, but a command that transfers
+// a file would have to start over.
+constexpr int kMaxThrottledFileAttempts = 64;
+// The object's metadata holds a random number for each multipart upload.
+constexpr char kUploadTagHeader[] = "x-amz-meta-synod-upload";
 constexpr size_t kMaxXmlBytes = 8 << 20;  // A page lists up to 1,000 keys of up to 1,024 bytes.
 constexpr uint64_t kFilePartBytes = 16 << 20;
 constexpr uint64_t kMaxFileParts = 10'000;
@@ -47,7 +53,8 @@ absl::Status CurlError(CURLcode code, const std::string& text) {
 }
 
 // Other elements of the error document are omitted, because they may repeat the session token.
-absl::Status S3ResponseError(long status, const std::string& body) {
+absl::Status S3ResponseError(long status, const std::string& body,
+                             const std::string& bucket_region) {
   const absl::StatusOr<XmlTree> parsed = ParseXml(body.substr(0, kMaxErrorBodyBytes));
   const XmlTree xml = parsed.value_or(XmlTree());
   const std::string code = xml.get("Error.Code", "");
@@ -75,6 +82,12 @@ absl::Status S3ResponseError(long status, const std::string& body) {
                                        "; check the S3 credentials and their permissions, and "
                                        "whether the bucket requires --s3-sse");
   }
+  if (const std::string region = xml.get("Error.Region", bucket_region);
+      !region.empty() && (status / 100 == 3 || code == "AuthorizationHeaderMalformed")) {
+    return absl::FailedPreconditionError(
+        absl::StrCat(text, "; the bucket is in another region, so set --s3-region=",
+                     absl::CHexEscape(region.substr(0, kMaxErrorTextBytes))));
+  }
   return absl::FailedPreconditionError(text + "; check --s3-endpoint and --s3-region");
 }
 
@@ -82,6 +95,7 @@ struct S3Response {
   std::string body;
   std::string etag;
   std::string content_range;
+  std::string upload_tag;
 };
 
 // One attempt of a request.
@@ -100,11 +114,21 @@ class S3Transfer {
     ASSIGN_OR_RETURN(CurlTransfer::Result result, transfer.Run());
     RETURN_IF_ERROR(error_);
     if (result.code != CURLE_OK) return CurlError(result.code, result.error);
-    if (result.http_status / 100 != 2)
-      return S3ResponseError(result.http_status, credentials.Redact(result.body));
+    // The completion of a multipart upload can fail after the server has sent the status 200.
+    if (result.http_status / 100 == 2 && request_.method == "POST") {
+      const XmlTree xml = ParseXml(result.body).value_or(XmlTree());
+      if (xml.empty() || xml.count("Error") > 0) result.http_status = 500;
+    }
+    is_throttled_ = result.http_status == 429 || result.http_status == 503;
+    if (result.http_status / 100 != 2) {
+      return S3ResponseError(result.http_status, credentials.Redact(result.body),
+                             transfer.Header("x-amz-bucket-region"));
+    }
     return S3Response{std::move(result.body), transfer.Header("etag"),
-                      transfer.Header("content-range")};
+                      transfer.Header("content-range"), transfer.Header(kUploadTagHeader)};
   }
+
+  bool is_throttled() const { return is_throttled_; }
 
  private:
   void SetOptions(const AwsCredentials& credentials, CurlTransfer& transfer) {
@@ -158,6 +182,7 @@ class S3Transfer {
   const S3Config& config_;
   const AwsRequest& request_;
   const absl::FunctionRef<bool()> is_cancelled_;
+  bool is_throttled_ = false;
   size_t sent_bytes_ = 0;
   curl_off_t transferred_bytes_ = 0;
   std::chrono::steady_clock::time_point last_progress_;
@@ -166,7 +191,8 @@ class S3Transfer {
 
 class S3Store final : public ObjectStore {
  public:
-  explicit S3Store(S3Config config) : config_(std::move(config)) {}
+  S3Store(S3Config config, int max_throttled_attempts)
+      : config_(std::move(config)), max_throttled_attempts_(max_throttled_attempts) {}
 
   absl::Status Put(const std::string& name, absl::string_view contents) override {
     RETURN_IF_ERROR(ValidateObject(name, contents.size()));
@@ -226,14 +252,16 @@ class S3Store final : public ObjectStore {
     // The server keeps the parts of an open upload. A signal must not interrupt its creation
     // either, because aborting it requires the ID.
     const DelayExitOnSignal delay;
+    AwsHeaders headers = config_.encryption_headers;
+    const std::string tag = headers[kUploadTagHeader] = absl::StrCat(RandomNumber());
     ASSIGN_OR_RETURN(const S3Response created,
-                     Send({"POST", FileUrl() + "?uploads=", "", config_.encryption_headers}));
+                     Send({"POST", FileUrl() + "?uploads=", "", headers}));
     ASSIGN_OR_RETURN(const XmlTree xml, ParseXml(created.body));
     const std::string id = xml.get("InitiateMultipartUploadResult.UploadId", "");
     if (id.empty()) return absl::UnimplementedError("the server lacks multipart uploads");
     const std::string upload = "uploadId=" + UriEncode(id);
     stops_on_signal_ = true;
-    absl::Status status = UploadParts(upload, size, read);
+    absl::Status status = UploadParts(upload, tag, size, read);
     stops_on_signal_ = false;
     if (!status.ok()) Send({"DELETE", FileUrl() + "?" + upload}).IgnoreError();
     return status;
@@ -251,7 +279,8 @@ class S3Store final : public ObjectStore {
 
   std::string FileUrl() const { return std::string(absl::StripSuffix(UrlOf(""), "/")); }
 
-  absl::Status UploadParts(const std::string& upload, uint64_t size, FileSource read) {
+  absl::Status UploadParts(const std::string& upload, const std::string& tag, uint64_t size,
+                           FileSource read) {
     const uint64_t part_bytes = std::max(kFilePartBytes, size / kMaxFileParts + 1);
     std::string parts;
     for (uint64_t offset = 0, number = 1; offset < size; offset += part_bytes, ++number) {
@@ -263,11 +292,12 @@ class S3Store final : public ObjectStore {
                       "</ETag></Part>");
     }
     const std::string list = "<CompleteMultipartUpload>" + parts + "</CompleteMultipartUpload>";
-    ASSIGN_OR_RETURN(const S3Response completed, Send({"POST", FileUrl() + "?" + upload, list}));
-    // This request can fail after the server has sent the status 200.
-    ASSIGN_OR_RETURN(const XmlTree result, ParseXml(completed.body));
-    if (!result.empty() && result.count("Error") == 0) return absl::OkStatus();
-    return S3ResponseError(500, completed.body);
+    const absl::Status status = Send({"POST", FileUrl() + "?" + upload, list}).status();
+    if (status.ok()) return status;
+    // If the response to an earlier attempt was lost, the upload is gone and the object exists.
+    const absl::StatusOr<S3Response> object =
+        Send({"GET", FileUrl(), "", {{"range", "bytes=0-0"}}});
+    return object.ok() && object->upload_tag == tag ? absl::OkStatus() : status;
   }
 
   absl::Status Annotate(const char* verb, const std::string& name,
@@ -318,12 +348,17 @@ class S3Store final : public ObjectStore {
       return cancelled_.HasBeenNotified() || (stops_on_signal_ && DelayExitOnSignal::HasSignal());
     };
     for (int attempt = 1;; ++attempt) {
-      response = S3Transfer(config_, request, is_cancelled).Run(curl.get(), max_response_bytes);
+      S3Transfer transfer(config_, request, is_cancelled);
+      response = transfer.Run(curl.get(), max_response_bytes);
       // Credentials can be revoked, or expire early if the local clock is behind.
       const bool has_new_chance = absl::IsPermissionDenied(response.status()) && attempt == 1 &&
                                   config_.credentials->Invalidate();
       if (has_new_chance) continue;
-      if (!absl::IsUnavailable(response.status()) || attempt == kMaxS3Attempts) break;
+      // A signal must not wait long for the requests that create and abort an upload.
+      const bool retries_long = transfer.is_throttled() && !DelayExitOnSignal::HasSignal();
+      if (!absl::IsUnavailable(response.status()) ||
+          attempt >= (retries_long ? max_throttled_attempts_ : kMaxS3Attempts))
+        break;
       cancelled_.WaitWithTimeout(backoff.Next());
     }
     absl::MutexLock lock(&mutex_);
@@ -340,6 +375,7 @@ class S3Store final : public ObjectStore {
   }
 
   const S3Config config_;
+  const int max_throttled_attempts_;
   Event cancelled_;
   std::atomic<bool> stops_on_signal_ = false;
   absl::Mutex mutex_;
@@ -349,15 +385,15 @@ class S3Store final : public ObjectStore {
 }  // namespace
 
 std::unique_ptr<ObjectStore> NewS3Store(S3Config config) {
-  return std::make_unique<S3Store>(std::move(config));
+  return std::make_unique<S3Store>(std::move(config), kMaxS3Attempts);
 }
 
 absl::Status DownloadS3File(S3Config config, FileSink sink) {
-  return S3Store(std::move(config)).Download(sink);
+  return S3Store(std::move(config), kMaxThrottledFileAttempts).Download(sink);
 }
 
 absl::Status UploadS3File(S3Config config, uint64_t size, FileSource read) {
-  return S3Store(std::move(config)).Upload(size, read);
+  return S3Store(std::move(config), kMaxThrottledFileAttempts).Upload(size, read);
 }
 
 }  // namespace synod::archive

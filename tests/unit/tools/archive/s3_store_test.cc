@@ -1,11 +1,15 @@
 // Tests the S3 client with scripted responses. tests/e2e/store/s3_test.cc uses a real server.
+#include "services/tools/archive/s3_store.h"
+
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include <future>
+#include <sstream>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/tools/archive/aws_request.h"
@@ -61,16 +65,43 @@ class S3StoreTest : public ::testing::Test {
     });
   }
 
+  // Starts an upload of two parts, and serves it up to its completion. Returns the header line that
+  // identifies the resulting object.
+  std::string ServeUploadUntilCompletion(std::future<absl::Status>& upload) {
+    upload = std::async(std::launch::async, [this] {
+      const auto config =
+          ResolveS3Config("s3://bucket/file", {.endpoint = "http://" + testing::Loopback(port_)});
+      return UploadS3File(*config, 20 << 20, [](uint64_t, size_t) { return "part"; });
+    });
+    const std::string creation = Respond(
+        200,
+        "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>");
+    for (int part = 0; part < 2; ++part) Respond(200, "");
+    return "x-amz-meta-synod-upload: " + HeaderOf(creation, "x-amz-meta-synod-upload") + "\r\n";
+  }
+
+  static std::string HeaderOf(const std::string& request, const std::string& name) {
+    const size_t line = absl::AsciiStrToLower(request).find("\n" + name + ": ");
+    if (line == std::string::npos) return "";
+    const size_t start = line + name.size() + 3;
+    return request.substr(start, request.find('\r', start) - start);
+  }
+
   // Serves one request and returns its header.
-  std::string Respond(int status, const std::string& body, size_t missing_bytes = 0) {
+  std::string Respond(int status, const std::string& body, size_t missing_bytes = 0,
+                      const std::string& headers = "") {
     const int connection = accept(listener_, nullptr, nullptr);
     std::string request;
     char c = 0;
     while (!absl::EndsWith(request, "\r\n\r\n") && read(connection, &c, 1) == 1) request += c;
-    const std::string response =
-        absl::StrCat("HTTP/1.1 ", status,
-                     " X\r\nConnection: close\r\nContent-Length: ", body.size() + missing_bytes,
-                     "\r\n\r\n", body);
+    // Closing with an unread body would reset the connection.
+    size_t body_bytes = 0;
+    std::istringstream(HeaderOf(request, "content-length")) >> body_bytes;
+    std::string request_body(body_bytes, '\0');
+    if (body_bytes > 0) recv(connection, request_body.data(), body_bytes, MSG_WAITALL);
+    const std::string response = absl::StrCat(
+        "HTTP/1.1 ", status, " X\r\n", headers,
+        "Connection: close\r\nContent-Length: ", body.size() + missing_bytes, "\r\n\r\n", body);
     send(connection, response.data(), response.size(), MSG_NOSIGNAL);
     close(connection);
     return request;
@@ -126,6 +157,56 @@ TEST_F(S3StoreTest, RetriesOverloadAndIncompleteResponse) {
   Respond(200, "te", /*missing_bytes=*/2);
   Respond(200, "text");
   EXPECT_EQ(get.get().value(), "text");
+}
+
+TEST_F(S3StoreTest, CompletesUploadDespiteThrottlingAndErrorInSuccessfulResponse) {
+  std::future<absl::Status> upload;
+  ServeUploadUntilCompletion(upload);
+  Respond(200, " <Error><Code>InternalError</Code></Error>");
+  for (int i = 0; i < 3; ++i) Respond(503, "<Error><Code>SlowDown</Code></Error>");
+  Respond(200, " <CompleteMultipartUploadResult/>");
+  EXPECT_EQ(upload.get(), absl::OkStatus());
+}
+
+TEST_F(S3StoreTest, RecognizesOnlyOwnObjectAfterLostCompletion) {
+  for (const bool is_own : {true, false}) {
+    std::future<absl::Status> upload;
+    const std::string tag = ServeUploadUntilCompletion(upload);
+    Respond(200, "", /*missing_bytes=*/1);
+    Respond(404, "<Error><Code>NoSuchUpload</Code></Error>");
+    Respond(206, "p", 0, is_own ? tag : "x-amz-meta-synod-upload: 0\r\n");
+    if (!is_own) {
+      EXPECT_THAT(Respond(204, ""), ::testing::StartsWith("DELETE"));
+    }
+    EXPECT_EQ(upload.get().ok(), is_own);
+  }
+}
+
+TEST_F(S3StoreTest, HonorsOrRejectsEverySettingOfEndpoint) {
+  environment_.Set("AWS_CONFIG_FILE", directory_ / "config");
+  const auto url_for = [&](const std::string& config) {
+    testing::WriteFile(directory_ / "config", config);
+    const absl::StatusOr<S3Config> resolved = ResolveS3Config("s3://a", {});
+    return resolved.ok() ? resolved->bucket_url : resolved.status().ToString();
+  };
+  const std::string services = "[services own]\ns3 =\n  endpoint_url = http://own\n";
+  const std::string profile = "[default]\nendpoint_url = http://all\nservices = own\n";
+  EXPECT_EQ(url_for(services + profile), "http://own/a");
+  EXPECT_EQ(url_for(services + profile + "s3 =\n\taddressing_style = virtual\n"), "http://a.own");
+  EXPECT_EQ(url_for(services + profile + "ignore_configured_endpoint_urls = true\n"),
+            "https://a.s3.eu-west-1.amazonaws.com");
+  EXPECT_THAT(url_for(profile), HasSubstr("has no section [services own]"));
+  EXPECT_THAT(url_for("[default]\nuse_fips_endpoint = true\n"), HasSubstr("not supported"));
+  EXPECT_THAT(url_for("[default]\ns3 =\n use_dualstack_endpoint = true\n"),
+              HasSubstr("not supported"));
+  environment_.Set("AWS_PROFILE", "misspelled");
+  EXPECT_THAT(url_for(services + profile), HasSubstr("misspelled does not exist"));
+}
+
+TEST_F(S3StoreTest, NamesRegionOfBucket) {
+  auto get = StartGet();
+  Respond(301, "", 0, "x-amz-bucket-region: ap-south-1\r\n");
+  EXPECT_THAT(get.get().message(), HasSubstr("set --s3-region=ap-south-1"));
 }
 
 TEST_F(S3StoreTest, ExplainsPermanentErrors) {
