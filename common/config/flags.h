@@ -97,7 +97,7 @@ struct ForeignSyntax {
   std::map<std::string, std::string> file_keys;  // Maps keys such as "section.key" to flags.
   // Duration flags for which a bare number in a YAML file means nanoseconds.
   std::set<std::string> nanosecond_flags;
-  std::string version_lines;  // Follow the program's own line in the output of --version.
+  std::string version_lines = {};  // Follow the first line in the output of --version.
 };
 
 class Flags {

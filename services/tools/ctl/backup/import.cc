@@ -7,6 +7,7 @@
 #include "common/base/escaping.h"
 #include "common/base/status_macros.h"
 #include "common/net/initial_cluster.h"
+#include "services/node/bootstrap.h"
 #include "services/store/etcd_snapshot/backup_file.h"
 #include "services/tools/ctl/cli/flag_types.h"
 #include "services/tools/ctl/output/table.h"
