@@ -100,9 +100,16 @@ absl::Status CheckFileName(const std::string& name) {
 absl::Status AddLeaf(const std::string& stem, const CertificateSpec& spec, const KeyPair& ca,
                      PemFiles& files) {
   ASSIGN_OR_RETURN(const auto old_text, ReadPemFile(stem + ".crt"));
-  if (old_text && SummarizeCertificate(*old_text).value_or(CertificateSummary()).is_ca)
+  ASSIGN_OR_RETURN(const auto old_key, ReadPemFile(stem + ".key"));
+  const absl::StatusOr<CertificateSummary> old = SummarizeCertificate(old_text.value_or(""));
+  if (old.ok() && old->is_ca)
     return absl::InvalidArgumentError(stem +
                                       ".crt is a CA, which is never replaced; choose another name");
+  // The file may be the key of a CA with another name, or that of encrypted backups.
+  if (old_key && !old.ok()) {
+    return absl::AlreadyExistsError(
+        stem + ".key exists without a certificate; move it away, or choose another name");
+  }
   ASSIGN_OR_RETURN(const KeyPair pair, IssueCertificate(spec, &ca));
   files.push_back({stem + ".key", pair.key});
   files.push_back({stem + ".crt", pair.certificate});

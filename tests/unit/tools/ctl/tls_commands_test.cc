@@ -47,6 +47,12 @@ TEST_F(TlsCommandsTest, MemberGetsSeparateCertificatesForClientsAndPeers) {
   EXPECT_TRUE(Shell("test -z \"$(find . -name '*.key' ! -perm 600)\" && test ! -e a/ca.key"));
 }
 
+TEST_F(TlsCommandsTest, KeepsKeyThatHasNoCertificate) {
+  ASSERT_TRUE(Shell("echo secret > backup.key"));
+  EXPECT_NE(Tls({"client", "backup"}).code, kOk);
+  EXPECT_EQ(Read("backup.key"), "secret\n");
+}
+
 TEST_F(TlsCommandsTest, ClientCannotActAsServer) {
   ASSERT_EQ(Tls({"client", "node1"}).code, kOk);
   EXPECT_TRUE(Verifies("-CAfile ca.crt -purpose sslclient node1.crt"));
