@@ -55,7 +55,7 @@ format_subcommands() {
 write_man_page() {
   local items release
   items=$(help_items "$1")
-  release=$(env -i "$programs/$1" --version | cut -d ' ' -f 2)
+  release=$(env -i "$programs/$1" --version | awk 'NR == 1 { print $2 }')
   mkdir -p "$share/man/man$2"
   {
     printf '%s\n' ".TH ${1^^} $2 \"\" \"Synod $release\" \"Synod Manual\"" .nh '.ad l' \

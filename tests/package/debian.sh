@@ -18,7 +18,7 @@ expect "$(printf '/etc/synod/%s\n' backup{-agent,}.env balancer.json node.json)"
 
 release=$(dpkg-deb --field "$package" Version)
 for program in synod-node synod-balancer synod-bench synodctl; do
-  expect "$program $release (commit *)" "$program" --version
+  expect "$program $release (commit *)*" "$program" --version
   expect '' groff -man -ww -z <(zcat usr/share/man/man?/"$program".?.gz)
   manual=$(zcat usr/share/man/man?/"$program".?.gz | tr -d '\\')
   for flag in $("$program" --help | grep -oP '^  \K--[\w-]+'); do
