@@ -347,6 +347,8 @@ class S3Store final : public ObjectStore {
     const auto is_cancelled = [this] {
       return cancelled_.HasBeenNotified() || (stops_on_signal_ && DelayExitOnSignal::HasSignal());
     };
+    int throttled_count = 0;
+    int failure_count = 0;
     for (int attempt = 1;; ++attempt) {
       S3Transfer transfer(config_, request, is_cancelled);
       response = transfer.Run(curl.get(), max_response_bytes);
@@ -357,7 +359,8 @@ class S3Store final : public ObjectStore {
       // A signal must not wait long for the requests that create and abort an upload.
       const bool retries_long = transfer.is_throttled() && !DelayExitOnSignal::HasSignal();
       if (!absl::IsUnavailable(response.status()) ||
-          attempt >= (retries_long ? max_throttled_attempts_ : kMaxS3Attempts))
+          (retries_long ? ++throttled_count >= max_throttled_attempts_
+                        : ++failure_count >= kMaxS3Attempts))
         break;
       cancelled_.WaitWithTimeout(backoff.Next());
     }
