@@ -289,7 +289,7 @@ bool LocalMember::IsFitToLead(const paxos::Configuration& configuration) const {
   paxos::Tally connected;
   connected.Add(deps_.status_cache->leadership().self);
   for (const auto& [peer, since] : deps_.status_cache->link_up_times()) connected.Add(peer);
-  return connected.IsQuorum(configuration) && !repairer_.report().is_impaired() &&
+  return !has_resigned_ && connected.IsQuorum(configuration) && !repairer_.report().is_impaired() &&
          StateStall() < election_timeout_;
 }
 

@@ -118,6 +118,7 @@ class LocalMember final : public Backend, private group::Host {
   // when the transfer ends, but no later than `deadline`. If there is no transfer, runs `done`
   // immediately.
   void Resign(MonotonicTime deadline, std::function<void()> done) {
+    has_resigned_ = true;
     member_changes_.Resign(deadline, std::move(done));
   }
 
@@ -201,6 +202,7 @@ class LocalMember final : public Backend, private group::Host {
 
   const kv::CommandLimits command_limits_;
   const absl::Duration election_timeout_;
+  std::atomic<bool> has_resigned_ = false;  // The member is about to stop.
   const Deps deps_;
   const Callbacks callbacks_;
   Hook apply_hook_;  // Holds the callback passed to SetApplyCallback().

@@ -295,8 +295,11 @@ void MemberChanges::Resign(MonotonicTime deadline, std::function<void()> done) {
 
 NodeId MemberChanges::ChooseSuccessor(const paxos::Configuration& configuration) const {
   const std::set<NodeId> impaired = deps_.status_cache->impaired_peers();
+  const auto links = deps_.status_cache->link_up_times();
   const auto rank = [&](const paxos::MemberProgress& member) {
-    const uint32_t priority = member.follows_live_log ? member.leader_priority : 0;
+    uint32_t priority =
+        member.follows_live_log && links.contains(member.id) ? member.leader_priority : 0;
+    if (!member.is_fit_to_lead) priority = std::min(priority, paxos::kDefaultLeaderPriority);
     return std::tuple(!impaired.contains(member.id), priority, member.chosen_through);
   };
   paxos::MemberProgress best;
