@@ -14,6 +14,7 @@ set(client_services
   etcd/watch
   synod/balancer/v1/admin
   synod/cluster/v1/cluster
+  synod/cluster/v1/standby
   synod/sharding/v1/admin
   synod/store/v1/store)
 # Services whose gRPC client stubs are used only by tests.

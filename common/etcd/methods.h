@@ -69,7 +69,10 @@ enum class Method : uint8_t {
   kRecordBackup,     // Not part of etcd.
   kTraceWrite,       // Not part of etcd.
   kGrowth,           // Not part of etcd.
-  kAddShard,         // Not part of etcd. This method and the next five administer shards.
+  kGetStandby,       // Not part of etcd. This method and the next two form the Standby service.
+  kMirror,
+  kSwitch,
+  kAddShard,  // Not part of etcd. This method and the next five administer shards.
   kRemoveShard,
   kStartMove,
   kCheckMove,

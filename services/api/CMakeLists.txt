@@ -22,7 +22,7 @@ synod_library(api
     call/call_load.cc call/environment.cc call/move_conflict_detector.cc call/scheduled_read.cc
     call/balancer_directory.cc call/shard_steps.cc call/shard_waits.cc call/write_submitter.cc
     etcd/auth_service.cc etcd/cluster_service.cc etcd/extension_service.cc etcd/kv_response.cc
-    etcd/kv_service.cc etcd/lease_service.cc etcd/maintenance_service.cc
+    etcd/kv_service.cc etcd/lease_service.cc etcd/maintenance_service.cc etcd/standby_service.cc
     locks/candidates.cc locks/lock_services.cc locks/queue_placement.cc locks/queue_wait.cc
     scheduling/large_reads.cc scheduling/read_gate.cc scheduling/write_scheduler.cc
     status/health_service.cc status/view_service.cc

@@ -129,6 +129,7 @@ class LoopService final : public HttpService {
     RegisterAuthService(calls);
     RegisterLockServices(calls, watch);
     RegisterExtensionMethods(calls);
+    RegisterStandbyService(calls);
     RegisterStoreService(calls, store_reads);
     load->Register(calls);
     shards->Register(calls);

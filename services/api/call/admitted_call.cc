@@ -158,7 +158,7 @@ kv::Revision AdmittedCall::ReadRevision(const kv::ReadView& view) const {
 }
 
 size_t AdmittedCall::MaxDecodingOverhead() const {
-  if (method_ == Method::kTxn) return GrpcCall::MaxDecodingOverhead();
+  if (method_ == Method::kTxn || method_ == Method::kMirror) return GrpcCall::MaxDecodingOverhead();
   return options().memory.Grow(kMaxNonTxnFields) * kFieldOverheadBytes;
 }
 

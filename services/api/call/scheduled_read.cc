@@ -73,6 +73,10 @@ void ScheduledRead::RunFrom(Stage first) {
   const std::shared_ptr<const kv::ReadView> view = call_.backend().View();
   if (!CheckClientRevisions(*view)) return;
   if (!CheckAccess(*view)) return;
+  // Only etcd knows the current keys of a standby.
+  if (view->alarms().is_standby() && is_linearizable_ &&
+      !std::holds_alternative<kv::RequiredAccess>(subject_))
+    return Fail(ToStatus(kv::Error::kStandby));
   if (!PlaceKeys(*view)) return;
 
   // Run a copy, because the function may replace `read_` with the next step or destroy the call.

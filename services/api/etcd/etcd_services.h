@@ -25,6 +25,9 @@ void RegisterMaintenanceService(const CallRegistry& calls);
 // Identify, OpenSession, FinalizeUpgrade, RecordBackup and TraceWrite, which extend etcd's API.
 void RegisterExtensionMethods(const CallRegistry& calls);
 
+// GetStandby, Mirror and Switch, which let the cluster follow etcd and take over from it.
+void RegisterStandbyService(const CallRegistry& calls);
+
 }  // namespace synod::api
 
 #endif  // SYNOD_SERVICES_API_ETCD_ETCD_SERVICES_H_

@@ -85,6 +85,7 @@ void LeaseTimeToLive(Call& call, const pb::LeaseTimeToLiveRequest& request) {
       .kind = request.keys() ? ReadKind::kRange : ReadKind::kPoint};
   auto& key_reader = call.Own<LeaseKeyReader>();
   call.Read(options, [&call, &request, &key_reader](const kv::ReadView& view) {
+    if (view.alarms().is_standby()) return call.Fail(ToStatus(kv::Error::kStandby));
     const auto [error, lease] = kv::FindLease(view, request.id());
     if (error != kv::Error::kNone) return call.reader().FailOrRestart(error);
     if (!lease.has_value()) return RespondLeaseNotFound(call, request.id(), view.revision());
@@ -251,6 +252,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
       RETURN_IF_ERROR(authorizer().Authorize(kv::RequiredAccessFor(kv::RenewLeaseAction{id}), *view,
                                              is_cancelled));
     }
+    if (view->alarms().is_standby()) return ToStatus(kv::Error::kStandby);
     const auto lease = kv::FindLease(*view, id);
     if (lease.error != kv::Error::kNone) return ToStatus(lease.error);
     return lease.response.has_value() ? lease.response->grant_id : 0;

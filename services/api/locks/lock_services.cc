@@ -399,6 +399,7 @@ void Leader(Call& call, const v3electionpb::LeaderRequest& request) {
   const auto& candidates = call.Own<CandidateRange>(request.name());
   const ReadOptions options{.access = candidates.RequiredAccess(), .kind = ReadKind::kRange};
   call.Read(options, [&call, &candidates](const kv::ReadView& view) {
+    if (view.alarms().is_standby()) return call.Fail(ToStatus(kv::Error::kStandby));
     call.DetectMoveConflicts(candidates.keys());
     if (auto status = CheckQueueIsHere(view, candidates); !status.ok()) return call.Fail(status);
     auto [error, leader] = FindHolder(view, candidates, call.reader().limits());

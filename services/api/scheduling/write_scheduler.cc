@@ -67,6 +67,10 @@ struct RequestSize {
     for (const kv::Operation& operation : txn.success) std::visit(*this, operation);
     for (const kv::Operation& operation : txn.failure) std::visit(*this, operation);
   }
+  void operator()(const kv::StandbyRequest& request) {
+    Add(0);
+    for (const kv::MirroredChange& change : request.changes) (*this)(change.put);
+  }
   void operator()(const auto&) { Add(0); }
 
   void Add(size_t operation_bytes) {

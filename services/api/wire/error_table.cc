@@ -169,6 +169,10 @@ absl::Status ToStatus(kv::Error error) {
     case kv::Error::kWrongShard:
       return {kFailedPrecondition,
               "synod: this shard does not serve the request; connect through synod-balancer"};
+    case kv::Error::kStandby:
+      return {kFailedPrecondition,
+              "synod: this cluster is a standby of etcd, and serves only watches and serializable "
+              "reads; use etcd, or switch with 'synodctl migrate --follow=ENDPOINTS --switch'"};
     default:
       return AuthErrorToStatus(error);
   }

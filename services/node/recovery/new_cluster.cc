@@ -22,6 +22,12 @@ constexpr char kRecoveredMarker[] = "recovered";
 
 absl::StatusOr<NewCluster> CreateNewCluster(std::unique_ptr<Survivor> survivor,
                                             const NewMember& member) {
+  if (survivor->report().is_standby) {
+    return absl::FailedPreconditionError(
+        "this member belongs to a standby, and the new cluster would accept writes beside etcd; "
+        "import a new snapshot of etcd, or if etcd is lost, restore from 'synodctl recover "
+        "--snapshot'");
+  }
   storage::Env* const env = storage::Env::Posix();
   ASSIGN_OR_RETURN(const auto work_dir, WorkDirectory::Create(member.data_dir));
   ASSIGN_OR_RETURN(auto file, env->CreateZeroed(work_dir->path() + "/snapshot", 0));

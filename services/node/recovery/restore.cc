@@ -54,10 +54,13 @@ absl::StatusOr<RestoredLog> ImportState(const etcd_snapshot::BoltFile& backup,
   const int64_t bump = options.bump_revision.value_or(0);
   RETURN_IF_ERROR(storage::Env::Posix()->CreateDirs(dir));
   ASSIGN_OR_RETURN(auto engine, storage::OpenRocksdbEngine({dir}));
-  RETURN_IF_ERROR(AnnotateBackupError(etcd_snapshot::Import(
-      backup,
-      {.revision_bump = bump, .applied = kRestoredSlot, .configurations = configurations.Encode()},
-      engine.get())));
+  RETURN_IF_ERROR(
+      AnnotateBackupError(etcd_snapshot::Import(backup,
+                                                {.revision_bump = bump,
+                                                 .applied = kRestoredSlot,
+                                                 .configurations = configurations.Encode(),
+                                                 .is_standby = options.is_standby},
+                                                engine.get())));
   if (options.bump_revision == 0) return RestoredLog();
 
   ASSIGN_OR_RETURN(const auto machine, kv::StateMachine::Open(engine.get()));
@@ -140,8 +143,9 @@ absl::StatusOr<std::string> RestoreDataDir(const etcd_snapshot::BoltFile& backup
       cluster::DeriveIdentity(name, members, cluster::RestoredClusterToken(token));
   // Members that restored different data get different cluster IDs, so they reject each other.
   identity.cluster = cluster::RestoredClusterId(
-      identity.cluster, absl::StrCat(*options.fingerprint, " ", options.bump_revision.value_or(-1),
-                                     " ", kv::kImportedClusterVersion));
+      identity.cluster,
+      absl::StrCat(*options.fingerprint, " ", options.bump_revision.value_or(-1), " ",
+                   kv::kImportedClusterVersion, options.is_standby ? " standby" : ""));
   ASSIGN_OR_RETURN(const datadir::DataDirLock lock, LockEmptyDataDir(dir));
 
   // The log gets its name last. A node does not start with a state but no log, so a partial restore

@@ -51,6 +51,9 @@ struct RestoreOptions {
   int64_t newest_revision = 0;
   absl::Time now = SystemClock().Wall();
 
+  // Makes the cluster a standby (kv/standby/standby.h). Requires a `bump_revision` of 0.
+  bool is_standby = false;
+
   // Identifies the data in the new cluster's ID. The default is that of SetFingerprint().
   std::optional<uint64_t> fingerprint = {};
 

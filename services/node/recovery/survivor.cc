@@ -329,6 +329,7 @@ absl::Status Survivor::Load() {
                               log->damage().empty() ? "" : " (" + log->damage().front() + ")");
   }
   report_.revision = report_.last.revision;
+  report_.is_standby = state_->machine->View()->alarms().is_standby();
   absl::Status verified;
   if (const auto view = state_->machine->View(); kv::IsSharded(view->shard_state())) {
     report_.shard = view->shard_state()->name();

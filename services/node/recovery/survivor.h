@@ -63,6 +63,7 @@ struct Report {
   kv::SkippedKeys skipped;  // The keys that are omitted because of damage.
 
   bool auth_enabled = false;
+  bool is_standby = false;            // See kv/standby/standby.h.
   std::vector<std::string> problems;  // Corruption and other problems that were worked around.
 };
 

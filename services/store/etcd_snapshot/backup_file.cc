@@ -13,6 +13,7 @@
 
 #include "absl/container/flat_hash_set.h"
 #include "absl/strings/str_cat.h"
+#include "common/base/bytes.h"
 #include "common/base/io_error.h"
 #include "common/base/sha256.h"
 #include "common/base/status_macros.h"
@@ -308,10 +309,17 @@ absl::Status Import(const BoltFile& backup, const ImportOptions& options, storag
         max_revision = std::max(max_revision, revision_key.revision);
         return ImportVersion(revision_key, kv, store);
       }));
-  RETURN_IF_ERROR(
-      WalkLeases(backup, [&](const kv::Lease& lease) { return store.AddLease(lease); }));
+  RETURN_IF_ERROR(WalkLeases(backup, [&](kv::Lease lease) {
+    if (options.is_standby) lease.remaining_ttl = 0;  // etcd goes on renewing the lease.
+    return store.AddLease(lease);
+  }));
   ASSIGN_OR_RETURN(const kv::AuthStore auth, ReadAuthStore(backup));
   RETURN_IF_ERROR(store.SetAuthStore(auth));
+  if (options.is_standby) {
+    ASSIGN_OR_RETURN(const std::string bytes, FindValue(backup, kAuthBucket, kAuthRevisionKey));
+    if (bytes.size() != sizeof(uint64_t)) return CorruptionError("invalid auth revision");
+    store.MakeStandby(static_cast<int64_t>(ReadBigEndian<uint64_t>(bytes)));
+  }
   if (options.revision_bump < 0 || options.revision_bump > kMaxRevision) {
     return absl::InvalidArgumentError("revision bump must be between 0 and 2^60");
   }

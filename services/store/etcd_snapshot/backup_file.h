@@ -93,6 +93,7 @@ struct ImportOptions {
   kv::Revision revision_bump = 1;
   Slot applied{};                // The imported state is treated as applied through this log slot.
   std::string configurations{};  // The new cluster's encoded membership history.
+  bool is_standby = false;       // See kv/standby/standby.h. Requires a `revision_bump` of 0.
 };
 
 // Durably imports the latest state in the backup into `engine`, which must be empty. Alarms are not

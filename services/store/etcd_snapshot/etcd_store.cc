@@ -16,7 +16,6 @@ constexpr char kSeparator = '_';
 constexpr char kTombstone = 't';  // etcd appends this to the revision key of a deletion.
 
 constexpr absl::string_view kEnabledValue = "\1";
-constexpr char kAuthRevisionKey[] = "authRevision";
 
 uint64_t DecodeRevision(absl::string_view bytes) {
   uint64_t revision = 0;

@@ -43,6 +43,7 @@ inline constexpr char kStorageVersionKey[] = "storageVersion";
 inline constexpr char kClusterUuidKey[] = "synodClusterUuid";  // etcd ignores this key.
 inline constexpr char kShardMapKey[] = "synodShardMap";        // Likewise.
 inline constexpr char kAuthEnabledKey[] = "authEnabled";
+inline constexpr char kAuthRevisionKey[] = "authRevision";
 
 struct RevisionKey {
   kv::Revision revision = 0;

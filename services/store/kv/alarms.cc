@@ -6,6 +6,7 @@
 #include "common/base/status_macros.h"
 #include "services/store/kv/mvcc/format.h"
 #include "services/store/kv/mvcc/versions.h"
+#include "services/store/kv/standby/standby_record.h"
 
 namespace synod::kv {
 namespace {
@@ -25,8 +26,15 @@ bool HasPut(const TxnRequest& request) {
 
 bool ConsumesSpace(const Request& request) {
   if (const auto* txn = std::get_if<TxnRequest>(&request)) return HasPut(*txn);
+  if (const auto* standby = std::get_if<StandbyRequest>(&request))
+    return std::ranges::any_of(standby->changes, &MirroredChange::version);
   return std::holds_alternative<PutRequest>(request) ||
          std::holds_alternative<LeaseGrantRequest>(request);
+}
+
+template <class... Types>
+bool IsOneOf(const Request& request) {
+  return (std::holds_alternative<Types>(request) || ...);
 }
 
 }  // namespace
@@ -52,7 +60,7 @@ std::vector<Alarm> Alarms::List(AlarmType type) const {
 }
 
 ActiveAlarms Alarms::active() const {
-  ActiveAlarms active;
+  ActiveAlarms active{.standby = is_standby_};
   for (const Alarm& alarm : alarms_) {
     active.no_space = active.no_space || alarm.type == AlarmType::kNoSpace;
     active.corrupt = active.corrupt || alarm.type == AlarmType::kCorrupt;
@@ -74,6 +82,8 @@ absl::StatusOr<Alarms> Alarms::Load(const storage::EngineReader& reader) {
   ASSIGN_OR_RETURN(const bool found, reader.Get(storage::Column::kMeta, kAlarmsKey, &bytes));
   Alarms alarms;
   if (found && !alarms.Decode(bytes)) return CorruptRecordError("alarm list", kAlarmsKey);
+  ASSIGN_OR_RETURN(const StandbyState standby, ReadStandbyState(reader));
+  alarms.set_standby(standby.is_read_only());
   return alarms;
 }
 
@@ -90,11 +100,18 @@ bool Alarms::Decode(absl::string_view bytes) {
 
 Error CheckAlarms(ActiveAlarms active, const Request& request) {
   if (std::holds_alternative<AlarmRequest>(request)) return Error::kNone;
-  if (std::holds_alternative<ShardRequest>(request)) return Error::kNone;
+  if (std::holds_alternative<ShardRequest>(request) && !active.standby) return Error::kNone;
   // Always allow InitTokenKey. Without a key for signing auth tokens, the root user could not
   // authenticate and therefore could not disarm the alarm.
   const auto* const auth = std::get_if<AuthRequest>(&request);
   if (auth != nullptr && std::holds_alternative<InitTokenKey>(auth->change)) return Error::kNone;
+  if (active.standby &&
+      !IsOneOf<StandbyRequest, CompactRequest, OpenSessionRequest, ExtendLoginRequest,
+               RaiseClusterVersionRequest, RecordBackupRequest, MarkTimeRequest>(request))
+    return Error::kStandby;
+  // A switch can always be aborted, because etcd accepts no writes until then.
+  const auto* const standby = std::get_if<StandbyRequest>(&request);
+  if (standby != nullptr && standby->step == StandbyStep::kAbortSwitch) return Error::kNone;
   if (active.corrupt) return Error::kCorrupt;
   return active.no_space && ConsumesSpace(request) ? Error::kNoSpace : Error::kNone;
 }

@@ -21,10 +21,11 @@
 
 namespace synod::kv {
 
-// The alarm types that at least one member has raised.
-struct ActiveAlarms {
+// The alarm types that at least one member has raised. The alignment makes it a lock-free atomic.
+struct alignas(4) ActiveAlarms {
   bool no_space = false;
   bool corrupt = false;
+  bool standby = false;
 };
 
 class Alarms {
@@ -42,6 +43,11 @@ class Alarms {
   // checksums match.
   bool HasDiverged(NodeId member) const { return alarms_.contains({member, AlarmType::kCorrupt}); }
 
+  // Following etcd (standby/standby.h) blocks requests as an alarm does. It has its own record, and
+  // is neither listed nor deactivated.
+  bool is_standby() const { return is_standby_; }
+  void set_standby(bool is_standby) { is_standby_ = is_standby; }
+
   friend bool operator==(const Alarms&, const Alarms&) = default;
 
   // The alarms are stored as one record under kAlarmsKey. Encode() builds the record, and Load()
@@ -53,6 +59,7 @@ class Alarms {
 
  private:
   std::set<Alarm> alarms_;
+  bool is_standby_ = false;
 };
 
 // Returns an error if an active alarm blocks `request`, or kNone otherwise.
@@ -61,7 +68,8 @@ class Alarms {
 // (etcd does not check nested transactions). It allows reads, as well as requests that free up
 // space. CORRUPT rejects all writes. Alarm requests are always allowed, and so is InitTokenKey,
 // which sets the key for signing auth tokens. A ShardRequest is also allowed, because a range must
-// be able to leave a full shard. Only an import then fails when it is applied.
+// be able to leave a full shard. Only an import then fails when it is applied. A standby rejects
+// everything that would make its keys, leases or users differ from etcd's.
 Error CheckAlarms(ActiveAlarms active, const Request& request);
 
 }  // namespace synod::kv

@@ -15,6 +15,7 @@
 #include "services/store/kv/mvcc/time_index.h"
 #include "services/store/kv/shard/command_placement.h"
 #include "services/store/kv/shard/grant_fences.h"
+#include "services/store/kv/standby/standby.h"
 
 namespace synod::kv {
 namespace {
@@ -300,6 +301,12 @@ absl::StatusOr<Result> CommandRunner::Handle(const MarkTimeRequest& request) {
   if (is_deposed) return Reject(Error::kLeaderChanged);
   UpdateTimeIndex(writes_, request);
   return MakeResult(MarkTimeResponse());
+}
+
+absl::StatusOr<Result> CommandRunner::Handle(const StandbyRequest& request) {
+  ASSIGN_OR_RETURN(Result result, ApplyStandbyRequest(request, writes_, state_));
+  alarms_.set_standby(std::get<StandbyResponse>(result.response).state.is_read_only());
+  return result;
 }
 
 }  // namespace synod::kv

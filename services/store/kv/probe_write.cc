@@ -83,6 +83,11 @@ class WriteProbe {
     return read_status;
   }
 
+  absl::Status operator()(const StandbyRequest& request) const {
+    for (const MirroredChange& change : request.changes) RETURN_IF_ERROR((*this)(change.put));
+    return absl::OkStatus();
+  }
+
   // The other requests read no keys.
   template <class T>
   absl::Status operator()(const T&) const {

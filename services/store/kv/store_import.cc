@@ -5,6 +5,7 @@
 #include "common/base/status_macros.h"
 #include "services/store/kv/dedup/table.h"
 #include "services/store/kv/mvcc/format.h"
+#include "services/store/kv/standby/standby_record.h"
 
 namespace synod::kv {
 namespace {
@@ -49,6 +50,11 @@ absl::Status StoreImporter::AddLease(const Lease& lease) {
 absl::Status StoreImporter::SetAuthStore(const AuthStore& auth) {
   writes().PutMeta(kAuthKey, auth.Encode());
   return MaybeWriteBatch(0);
+}
+
+void StoreImporter::MakeStandby(int64_t auth_revision) {
+  const StandbyState state{.phase = StandbyPhase::kFollowing, .auth_revision = auth_revision};
+  writes().PutMeta(kStandbyKey, EncodeStandbyState(state));
 }
 
 WriteSet& StoreImporter::writes() {

@@ -40,6 +40,8 @@ class StoreImporter {
   absl::Status Delete(absl::string_view key);
   absl::Status AddLease(const Lease& lease);
   absl::Status SetAuthStore(const AuthStore& auth);
+  // Makes the store a standby (standby/standby.h). `auth_revision` is that of etcd.
+  void MakeStandby(int64_t auth_revision);
 
   // The state of the store after the import. `revision` must not be below that of any key.
   // This revision also becomes the compaction revision, so requests for earlier revisions fail with

@@ -67,6 +67,7 @@ void AppendResponse(std::string&, const kv::AuthResponse&) {}
 void AppendResponse(std::string&, const kv::RecordBackupResponse&) {}
 void AppendResponse(std::string&, const kv::ExtendLoginResponse&) {}
 void AppendResponse(std::string&, const kv::MarkTimeResponse&) {}
+void AppendResponse(std::string&, const kv::StandbyResponse&) {}
 
 void AppendResponse(std::string& out, const kv::RaiseClusterVersionResponse& response) {
   AppendNumber(out, response.version);

@@ -313,6 +313,7 @@ TYPED_TEST(ReflectionTest, ListsAndDescribesServices) {
                                           "v3lockpb.Lock",
                                           "v3electionpb.Election",
                                           "synod.cluster.v1.Cluster",
+                                          "synod.cluster.v1.Standby",
                                           "synod.sharding.v1.ShardPeer",
                                           "synod.sharding.v1.Shards",
                                           "synod.store.v1.Store",

@@ -43,6 +43,8 @@ Lessor::Lessor(const Options& options, group::Group* group)
     : options_(options), group_(group), deps_(group->deps()) {
   group_->leader_tasks().RunEvery(kExpiryPollInterval,
                                   [this](const paxos::ReplicaStatus& status, DoneCallback done) {
+                                    // A standby's leases end when those of etcd do.
+                                    if (deps_.state->View()->alarms().is_standby()) return done();
                                     if (!HasTakenOver(status.leader_ballot))
                                       return TakeOver(status.leader_ballot, std::move(done));
                                     RevokeExpired();

@@ -45,6 +45,7 @@ enum class Kind : uint8_t {
   kExtendLogin = 26,
   kShard = 27,
   kMarkTime = 28,
+  kStandby = 29,  // Only a store of cluster version 2 or later can be a standby.
 };
 
 template <class T>
@@ -65,6 +66,7 @@ constexpr Kind KindOf() {
   if constexpr (std::is_same_v<T, ExtendLoginRequest>) return Kind::kExtendLogin;
   if constexpr (std::is_same_v<T, ShardRequest>) return Kind::kShard;
   if constexpr (std::is_same_v<T, MarkTimeRequest>) return Kind::kMarkTime;
+  if constexpr (std::is_same_v<T, StandbyRequest>) return Kind::kStandby;
   if constexpr (std::is_same_v<T, EnableAuth>) return Kind::kEnableAuth;
   if constexpr (std::is_same_v<T, DisableAuth>) return Kind::kDisableAuth;
   if constexpr (std::is_same_v<T, AddUser>) return Kind::kAddUser;
@@ -304,6 +306,32 @@ void Fields(Codec& codec, Of<Codec, MarkTimeRequest>& request) {
   codec.Number(request.mark.start_revision);
   codec.Number(request.mark.start_time_ms);
   codec.List(request.erased_revisions);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, MirroredChange>& change) {
+  Fields(codec, change.put);
+  codec.Number(change.create_revision);
+  codec.Number(change.mod_revision);
+  codec.Number(change.version);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, MirroredLease>& lease) {
+  codec.Number(lease.id);
+  codec.Number(lease.ttl);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, StandbyRequest>& request) {
+  codec.Enum(request.step, StandbyStep::kAbortSwitch);
+  codec.Number(request.epoch);
+  codec.Number(request.revision);
+  codec.Number(request.staged_changes);
+  codec.Number(request.etcd_cluster_id);
+  codec.List(request.changes);
+  codec.Bool(request.is_partial);
+  codec.List(request.leases);
 }
 
 }  // namespace synod::kv

@@ -158,6 +158,13 @@ struct MaxPutKeyVisitor {
     }
     return max_bytes;
   }
+  size_t operator()(const StandbyRequest& request) const {
+    size_t max_bytes = 0;
+    for (const MirroredChange& change : request.changes) {
+      if (change.version != 0) max_bytes = std::max(max_bytes, change.put.key.size());
+    }
+    return max_bytes;
+  }
   template <class Other>
   size_t operator()(const Other&) const {
     return 0;

@@ -8,6 +8,7 @@
 #include "services/store/kv/command/command.h"
 #include "services/store/kv/command/command_fields.h"
 #include "services/store/kv/command/field_codec.h"
+#include "services/store/kv/standby/standby_record.h"
 
 namespace synod::kv {
 namespace {
@@ -33,6 +34,7 @@ struct ResponseKinds {
     if constexpr (std::is_same_v<T, ExtendLoginResponse>) return 14;
     if constexpr (std::is_same_v<T, ShardResponse>) return 15;
     if constexpr (std::is_same_v<T, MarkTimeResponse>) return 16;
+    if constexpr (std::is_same_v<T, StandbyResponse>) return 17;
   }
 };
 
@@ -143,6 +145,13 @@ void Fields(Codec&, Of<Codec, ExtendLoginResponse>&) {}
 
 template <class Codec>
 void Fields(Codec&, Of<Codec, MarkTimeResponse>&) {}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, StandbyResponse>& response) {
+  codec.Bool(response.is_applied);
+  codec.Bytes(response.diverged_key);
+  StandbyStateFields(codec, response.state);
+}
 
 template <class Codec>
 void Fields(Codec& codec, Of<Codec, ShardResponse>& response) {

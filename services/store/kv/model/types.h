@@ -421,6 +421,57 @@ struct MarkTimeRequest {
 
 struct MarkTimeResponse {};
 
+// A standby is a cluster that was imported in order to follow a running etcd (standby/standby.h).
+enum class StandbyPhase : uint8_t { kNone, kFollowing, kSwitching, kSwitched };
+
+struct StandbyState {
+  bool is_read_only() const {
+    return phase == StandbyPhase::kFollowing || phase == StandbyPhase::kSwitching;
+  }
+
+  StandbyPhase phase = StandbyPhase::kNone;
+  int64_t epoch = 0;            // counts the switches that have begun or been aborted
+  int64_t staged_changes = 0;   // changes of the next revision that are stored but not yet applied
+  int64_t etcd_cluster_id = 0;  // zero until the first request
+  int64_t auth_revision = 0;    // etcd's, at the import
+};
+
+// An event of etcd. For a deletion, only `put.key` and `mod_revision` are set.
+struct MirroredChange {
+  PutRequest put{};
+  Revision create_revision = 0;
+  Revision mod_revision = 0;
+  int64_t version = 0;
+};
+
+struct MirroredLease {
+  int64_t id = 0;
+  int64_t ttl = 0;  // zero if the lease has ended
+};
+
+enum class StandbyStep : uint8_t { kMirror, kBeginSwitch, kCommitSwitch, kAbortSwitch };
+
+struct StandbyRequest {
+  StandbyStep step = StandbyStep::kMirror;
+  // The state on which the sender has based the request.
+  int64_t epoch = 0;
+  Revision revision = 0;
+  int64_t staged_changes = 0;
+  int64_t etcd_cluster_id = 0;
+
+  // The remaining fields apply only to kMirror.
+  std::vector<MirroredChange> changes{};
+  bool is_partial = false;  // the last revision has more changes
+  std::vector<MirroredLease> leases{};
+};
+
+struct StandbyResponse {
+  bool is_applied = false;  // false if the request was based on another state
+  // If set, the next revision does not fit the stored version of this key, and was not applied.
+  std::string diverged_key{};
+  StandbyState state{};  // after the request
+};
+
 // See CommandHeader::lease_grants.
 struct LeaseGrantId {
   int64_t lease = 0;
@@ -457,12 +508,12 @@ using Request =
     std::variant<PutRequest, DeleteRangeRequest, TxnRequest, CompactRequest, AlarmRequest,
                  LeaseGrantRequest, LeaseRevokeRequest, LeaseCheckpointRequest, AuthRequest,
                  OpenSessionRequest, RaiseClusterVersionRequest, RecordBackupRequest,
-                 ExtendLoginRequest, ShardRequest, MarkTimeRequest>;
+                 ExtendLoginRequest, ShardRequest, MarkTimeRequest, StandbyRequest>;
 using Response =
     std::variant<PutResponse, DeleteRangeResponse, TxnResponse, CompactResponse, AlarmResponse,
                  LeaseGrantResponse, LeaseRevokeResponse, LeaseCheckpointResponse, AuthResponse,
                  OpenSessionResponse, RaiseClusterVersionResponse, RecordBackupResponse,
-                 ExtendLoginResponse, ShardResponse, MarkTimeResponse>;
+                 ExtendLoginResponse, ShardResponse, MarkTimeResponse, StandbyResponse>;
 
 // Reasons why the state machine rejects a request. api/wire/error_table.h maps each to etcd's
 // status code and message. The numeric values are persisted in deduplication sessions, so
@@ -518,6 +569,7 @@ enum class Error : uint8_t {
   kWrongShard,          // this shard does not serve the request now (shard/placement.h)
   kStaleLeaseCheck,     // see CommandHeader::lease_check_slot; never stored
   kReadFailed,          // reads only: an I/O error that says nothing about the data, such as ENOMEM
+  kStandby,             // the cluster follows etcd (standby/standby.h)
 };
 
 inline bool IsStorageError(Error error) {

@@ -2,6 +2,7 @@
 
 #include <lz4.h>
 
+#include <type_traits>
 #include <utility>
 #include <variant>
 
@@ -25,6 +26,11 @@ void ForEachPut(RequestOrOperation& request, absl::FunctionRef<void(PutRequest&)
   if (auto* txn = std::get_if<TxnRequest>(&request)) {
     for (Operation& operation : txn->success) ForEachPut(operation, visit);
     for (Operation& operation : txn->failure) ForEachPut(operation, visit);
+  }
+  if constexpr (std::is_same_v<RequestOrOperation, Request>) {
+    if (auto* standby = std::get_if<StandbyRequest>(&request)) {
+      for (MirroredChange& change : standby->changes) visit(change.put);
+    }
   }
 }
 

@@ -24,6 +24,8 @@
 //             "kv.logins." user        -> extended logins (auth/logins.h)
 //             "kv.shard"               -> sharding state (shard/shard_record.h)
 //             "kv.fence." number       -> a slot (shard/grant_fences.h)
+//             "kv.standby"             -> the state of following etcd (standby/standby_record.h)
+//             "kv.staged." number      -> a part of etcd's next revision (standby/standby.h)
 //             "kv.time." revision      -> a time mark (time_index.h)
 //
 // Values are stored in the engine's value log, and versions hold their addresses.

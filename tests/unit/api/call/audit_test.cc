@@ -99,7 +99,8 @@ TEST_F(AuditTest, RecordsEveryAdministrativeCallOfAnonymousClientAsDenied) {
                                     kMemberPromote, kMoveLeader,          kAlarm,
                                     kCompact,       kDefragment,          kSnapshot,
                                     kRecordBackup,  kFinalizeUpgrade,     kAddShard,
-                                    kRemoveShard,   kStartMove,           kAbortMove}) {
+                                    kRemoveShard,   kStartMove,           kAbortMove,
+                                    kSwitch}) {
     const etcd::MethodInfo& info = etcd::GetMethodInfo(method);
     client.AwaitStatus(client.Start(info.method, WithGrpcPrefix("")));
     expected.push_back(StartsWith(

@@ -105,6 +105,9 @@ constexpr AccessCase kCases[] = {
     {kRecordBackup, Effect::kChange, R"({"revision":1})"},
     {kTraceWrite, Effect::kRead},  // The traced write changes nothing.
     {kGrowth, Effect::kRead},
+    {kGetStandby, Effect::kRead},
+    {kMirror, Effect::kChange},
+    {kSwitch, Effect::kChange},
     {kAddShard, Effect::kChange},
     {kRemoveShard, Effect::kChange},
     {kStartMove, Effect::kChange},

@@ -11,6 +11,7 @@ synod_test(kv_test
     mvcc/skip_path_test.cc mvcc/value_collector_test.cc mvcc/version_cache_test.cc
     read/changes_test.cc read/compares_test.cc read/hash_test.cc read/range_test.cc
     mvcc/time_index_test.cc read/key_history_test.cc read/usage_test.cc
+    standby/standby_test.cc
     support/random_requests.cc support/text.cc
   DEPS
     synod::fault_env synod::kv synod::memory_engine synod::reference_model synod::rocksdb_engine

@@ -93,6 +93,10 @@ std::string Text(const MarkTimeResponse&) {
   return "time marked";
 }
 
+std::string Text(const StandbyResponse& response) {
+  return response.is_applied ? "applied" : "not applied";
+}
+
 std::string Text(const ShardResponse& response) {
   return response.is_accepted ? "accepted" : "not accepted";
 }
