@@ -5,9 +5,11 @@
 #   tests/bench/newest_etcd.sh              the server; without Go, falls back to Debian's package
 #   tests/bench/newest_etcd.sh benchmark    etcd's load generator
 #   tests/bench/newest_etcd.sh etcdctl      the client; likewise etcdutl
+#   tests/bench/newest_etcd.sh etcd 3.5     the latest patch of an older release
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-dir=$root/build/third_party/newest-etcd
+version=${2:+v$2}
+dir=$root/build/third_party/newest-etcd${version:+-$version}
 program=${1:-etcd}
 case $program in
   etcd) module=go.etcd.io/etcd/server/v3 package=$module ;;
@@ -26,7 +28,7 @@ build() {
   mkdir -p "$wrapper"
   # Build from a wrapper module, because "go install" rejects the replace directives in etcd's
   # go.mod.
-  (cd "$wrapper" && go mod init peer && go get "$module@latest" &&
+  (cd "$wrapper" && go mod init peer && go get "$module@${version:-latest}" &&
     go build -mod=mod -o "$program" "$package") > "$wrapper/log" 2>&1 ||
     { echo "build failed: $(tail -n 1 "$wrapper/log")" >&2; return 1; }
   mv "$wrapper/$program" "$dir/$program"
@@ -34,7 +36,7 @@ build() {
 
 if [ -x "$dir/$program" ] || build; then
   echo "$dir/$program"
-elif [ "$program" = etcd ]; then
+elif [ "$program" = etcd ] && [ -z "$version" ]; then
   echo "falling back to Debian's etcd" >&2
   PATH=$PATH:$root/build/third_party/usr/bin command -v etcd
 else

@@ -4,6 +4,7 @@
 #   cli/        help, examples, flag types and usage errors
 #   commands/   the flags and the implementation of each command
 #   backup/     the commands `backup`, `restore` and `migrate`
+#   follow/     the command `migrate --follow`
 #   store/      the commands `du`, `history` and `undo`
 #   paxos/      the commands `paxos status` and `paxos trace --election`
 #   tls/        the command `tls`
@@ -63,6 +64,12 @@ synod_library(ctl PROFILE light
     commands/top_command.cc
     commands/txn_script.cc
     commands/watch_command.cc
+    follow/change_stream.cc
+    follow/comparison.cc
+    follow/follow_command.cc
+    follow/followed_etcd.cc
+    follow/follower.cc
+    follow/retrying_client.cc
     kubernetes/bootstrap_recorder.cc
     output/diagnosis.cc
     output/json.cc

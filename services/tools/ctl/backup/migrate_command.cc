@@ -1,8 +1,10 @@
 // `migrate` imports the data directory or the snapshot of an etcd member. Unlike the restore
-// commands, it also checks that all members of etcd are migrated, and with the same data.
+// commands, it also checks that all members of etcd are migrated, and with the same data. With
+// --follow, it works on running clusters instead (follow/follow_command.h).
 #include <CLI/CLI.hpp>
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
@@ -10,6 +12,7 @@
 #include "common/process/private_files.h"
 #include "services/tools/ctl/backup/import.h"
 #include "services/tools/ctl/commands/commands.h"
+#include "services/tools/ctl/follow/follow_command.h"
 #include "services/tools/ctl/output/progress_meter.h"
 #include "services/tools/migration/etcd_source.h"
 
@@ -20,6 +23,7 @@ struct MigrateArguments {
   migration::EtcdSourceOptions source;
   Import import;
   bool dry_run = false;
+  FollowArguments follow;
 };
 
 absl::Status MigrateData(MigrateArguments& arguments, bool has_target, ResultPrinter& result) {
@@ -47,6 +51,11 @@ absl::Status MigrateData(MigrateArguments& arguments, bool has_target, ResultPri
 }
 
 ExitCode Migrate(const Session& session, const CLI::App& command, MigrateArguments arguments) {
+  if (command.count("--follow") > 0) return RunFollowCommand(session, arguments.follow);
+  if (command.count("source") == 0) {
+    return Session::FailUsage(
+        "migrate needs etcd's data directory or snapshot, or --follow; see 'synodctl migrate -h'");
+  }
   if (const absl::Status status = arguments.import.ApplyConfigFile(command); !status.ok())
     return Session::FailInput(status);
   recovery::RestoreOptions& member = arguments.import.member;
@@ -55,6 +64,7 @@ ExitCode Migrate(const Session& session, const CLI::App& command, MigrateArgumen
                            .initial_cluster = member.initial_cluster,
                            .initial_advertise_peer_urls = member.initial_advertise_peer_urls});
   if (!members.ok()) return Session::FailInput(members.status());
+  if (member.is_standby) member.bump_revision = 0;
   const bool has_target = !member.data_dir.empty() || !member.initial_cluster.empty();
   if (member.data_dir.empty()) member.data_dir = DefaultDataDir(member.name);
   // A dry run can check the data before the new cluster has been planned.
@@ -73,15 +83,14 @@ void AddMigrateCommand(CLI::App& app, Action& action) {
   arguments->import.member.name = kDefaultMemberName;
   arguments->import.always_checks_limits = true;
   auto* migrate = app.add_subcommand(
-      "migrate", "Checks etcd's data against Synod's limits and copies it into a data directory");
+      "migrate", "Copies etcd's data into a data directory, or follows a running etcd");
   SetAction(migrate, action, [arguments, migrate](const Session& session) {
     return Migrate(session, *migrate, *arguments);
   });
   migrate
       ->add_option("source", arguments->source.path,
                    "Data directory of a stopped etcd member, or an etcd snapshot file")
-      ->type_name("PATH")
-      ->required();
+      ->type_name("PATH");
   migrate->add_option("--wal-dir", arguments->source.wal_dir, "Value of etcd's --wal-dir flag")
       ->type_name("DIR");
   arguments->import.AddMemberFlags(*migrate);
@@ -90,6 +99,14 @@ void AddMigrateCommand(CLI::App& app, Action& action) {
       "--allow-fewer-members", arguments->source.allow_fewer_members,
       "Migrate a snapshot even if --initial-cluster lists fewer members than etcd had");
   migrate->add_flag("--dry-run", arguments->dry_run, "Run the checks, but write nothing");
+  migrate->add_flag("--standby", arguments->import.member.is_standby,
+                    "Create a read-only cluster that --follow keeps identical to a running etcd");
+
+  const std::vector<CLI::Option*> import_options = migrate->get_options();
+  CLI::Option* const follow = arguments->follow.AddFlags(*migrate);
+  for (CLI::Option* const option : import_options) {
+    if (option != migrate->get_help_ptr()) follow->excludes(option);
+  }
 }
 
 }  // namespace synod::ctl

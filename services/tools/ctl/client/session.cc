@@ -158,6 +158,19 @@ absl::StatusOr<Session> Session::WithAllMembers(std::vector<uint64_t>* omitted_v
   return cluster_session;
 }
 
+absl::StatusOr<Session> Session::ForOtherCluster(const std::string& endpoints,
+                                                 const TlsFiles& tls) const {
+  GlobalFlags flags;
+  flags.endpoints = endpoints;
+  flags.dial_timeout = dial_timeout_;
+  flags.command_timeout = command_timeout_;
+  flags.tls = tls.empty() ? tls_files_ : tls;
+  ASSIGN_OR_RETURN(Session session, Make(flags));
+  session.user_ = user_;
+  session.password_ = password_;
+  return session;
+}
+
 Session Session::NamingShard() const {
   return shard_.empty() ? ForShard(etcd::kRootShard, endpoints_) : *this;
 }

@@ -77,6 +77,9 @@ class Session {
   // Returns a copy of this session that uses `endpoints`, and whose contexts make a balancer select
   // the shard `name`.
   Session ForShard(std::string name, std::vector<std::string> endpoints) const;
+  // Returns a session with the same user and timeouts, for another cluster. Empty `tls` selects the
+  // files of this session. Returns the errors of Make().
+  absl::StatusOr<Session> ForOtherCluster(const std::string& endpoints, const TlsFiles& tls) const;
   // Returns a session that names its shard even if that is the root. A balancer
   // then lists the members' own client URLs instead of its address.
   Session NamingShard() const;

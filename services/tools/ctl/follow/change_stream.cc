@@ -1,0 +1,116 @@
+#include "services/tools/ctl/follow/change_stream.h"
+
+#include <string>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "common/base/backoff.h"
+#include "common/etcd/metadata.h"
+#include "common/thread/thread.h"
+#include "etcd/watch.grpc.pb.h"
+#include "services/tools/ctl/client/failover_channel.h"
+#include "services/tools/ctl/follow/followed_etcd.h"
+#include "services/tools/ctl/follow/retrying_client.h"
+
+namespace synod::ctl {
+namespace {
+
+// Beyond this amount, the changes wait in etcd's history.
+constexpr size_t kMaxQueuedChangeBytes = 16 << 20;
+
+}  // namespace
+
+ChangeStream::ChangeStream(const Session* session, uint64_t cluster_id, int64_t revision)
+    : session_(*session),
+      cluster_id_(cluster_id),
+      revision_(revision),
+      thread_(StartThread("etcd-watch", [this] { Run(); })) {}
+
+ChangeStream::~ChangeStream() {
+  {
+    const absl::MutexLock lock(&mutex_);
+    is_stopping_ = true;
+    if (context_ != nullptr) context_->TryCancel();
+    changed_.SignalAll();
+  }
+  thread_.join();
+}
+
+absl::StatusOr<std::deque<mvccpb::KeyValue>> ChangeStream::Take(absl::Duration timeout) {
+  const absl::MutexLock lock(&mutex_);
+  changed_.Await(&mutex_, timeout, [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+    return !changes_.empty() || !error_.ok();
+  });
+  if (changes_.empty() && !error_.ok()) return error_;
+  bytes_ = 0;
+  changed_.SignalAll();
+  return std::exchange(changes_, {});
+}
+
+// The owner's other calls report an outage, and renew the token.
+void ChangeStream::Run() {
+  FailoverChannel channel(&session_, IsPassingFailure);
+  for (Backoff backoff(absl::Milliseconds(10), kRetryInterval);;) {
+    const absl::Status status = channel.Run([this](const auto& used) { return Watch(used); });
+    const absl::MutexLock lock(&mutex_);
+    if (!IsPassingFailure(status)) {
+      error_ = status;
+      changed_.SignalAll();
+      return;
+    }
+    if (changed_.Await(&mutex_, backoff.Next(),
+                       [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return is_stopping_; }))
+      return;
+  }
+}
+
+// The watch does not ask for fragments, which etcd builds in quadratic time. Every response
+// therefore consists of whole revisions.
+absl::Status ChangeStream::Watch(const std::shared_ptr<grpc::Channel>& channel) {
+  grpc::ClientContext context;
+  session_.AddToken(context);
+  context.AddMetadata(etcd::kHasLeaderKey, "true");  // Leaves a member that is cut off.
+  {
+    const absl::MutexLock lock(&mutex_);
+    if (is_stopping_) return absl::CancelledError();
+    context_ = &context;
+  }
+
+  etcdserverpb::WatchRequest request;
+  request.mutable_create_request()->set_key(std::string(1, '\0'));
+  request.mutable_create_request()->set_range_end(std::string(1, '\0'));
+  request.mutable_create_request()->set_start_revision(revision_ + 1);
+  const auto stream = etcdserverpb::Watch::NewStub(channel)->Watch(&context);
+  stream->Write(request);
+  absl::Status status;
+  for (etcdserverpb::WatchResponse response; status.ok() && stream->Read(&response);)
+    status = Receive(response);
+  if (!status.ok()) context.TryCancel();
+  status.Update(ToAbslStatus(stream->Finish()));
+
+  const absl::MutexLock lock(&mutex_);
+  context_ = nullptr;
+  return status.ok() ? absl::UnavailableError("etcd has closed the watch") : status;
+}
+
+absl::Status ChangeStream::Receive(etcdserverpb::WatchResponse& response) {
+  if (response.header().cluster_id() != cluster_id_)
+    return absl::FailedPreconditionError("the endpoints in --follow belong to different clusters");
+  if (response.compact_revision() != 0) return CompactedPastError(revision_);
+  if (response.canceled()) return absl::UnavailableError(response.cancel_reason());
+
+  const absl::MutexLock lock(&mutex_);
+  changed_.Await(&mutex_, absl::InfiniteDuration(), [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+    return bytes_ < kMaxQueuedChangeBytes || is_stopping_;
+  });
+  if (is_stopping_) return absl::CancelledError();
+  for (mvccpb::Event& event : *response.mutable_events()) {
+    revision_ = event.kv().mod_revision();
+    bytes_ += sizeof(mvccpb::KeyValue) + event.kv().ByteSizeLong();
+    changes_.push_back(std::move(*event.mutable_kv()));
+  }
+  changed_.SignalAll();
+  return absl::OkStatus();
+}
+
+}  // namespace synod::ctl
