@@ -101,9 +101,13 @@ TEST_F(MapRulesTest, RejectsInvalidMoves) {
   EXPECT_TRUE(absl::IsFailedPrecondition(Request("abc", "s2")));
   EXPECT_TRUE(absl::IsInvalidArgument(Request("", "s2")));
   EXPECT_TRUE(absl::IsNotFound(Request("b", "s3")));
-  EXPECT_TRUE(absl::IsInvalidArgument(Request("b/", "s2")));
-  EXPECT_TRUE(Request("b/", "s2", /*force=*/true).ok());
+  EXPECT_TRUE(absl::IsInvalidArgument(Request("/b/", "s2")));
+  EXPECT_TRUE(Request("/b/", "s2", /*force=*/true).ok());
   EXPECT_TRUE(absl::IsAborted(Request("c", "s2")));
+}
+
+TEST_F(MapRulesTest, AllowsTrailingSlashInPrefixThatKubernetesCannotUse) {
+  EXPECT_TRUE(Request("b/", "s2").ok());
 }
 
 TEST_F(MapRulesTest, AllowsOnlyInnerDashesInShardNames) {

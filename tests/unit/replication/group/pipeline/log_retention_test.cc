@@ -210,6 +210,8 @@ TEST(SlowJoinTest, MemberIsPromotableOnlyWhenItFollowsLiveLog) {
   for (int second = 0; second < 40 && !join.is_promotable(); ++second) join.Run(1);
   EXPECT_TRUE(join.is_promotable());
   EXPECT_EQ(join.snapshot_count(), 1);
+  EXPECT_LE(join.lag(), 40u);  // The slots of one election timeout.
+  join.Run(1);
   EXPECT_LE(join.lag(), 2u);
 }
 
