@@ -90,8 +90,10 @@ class ReplicaImpl final : public Replica {
         log_(&options_, &incarnations_, &outbox_, std::move(recovered)) {
     if (is_joining()) return;
     OnConfigurationChanged();
-    // The only voter has no leader to wait for.
-    if (is_only_voter()) election_.ScheduleEarlyPreVotes(/*delay_ticks=*/0);
+    // The only voter has no leader to wait for. A new one may be the wiped founder of a larger
+    // cluster, whose members need the time to reject it.
+    if (is_only_voter() && log_.watermark() > Slot())
+      election_.ScheduleEarlyPreVotes(/*delay_ticks=*/0);
   }
 
   void Step(Message message) override {

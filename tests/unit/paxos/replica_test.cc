@@ -31,13 +31,16 @@ TEST(ReplicaTest, RejectsRequestsWithoutLeader) {
   EXPECT_EQ(replica->Read(1), Admission::kNoLeader);
 }
 
-TEST(ReplicaTest, OnlyVoterLeadsAfterOneTick) {
-  RecoveredState recovered = VoterState();
-  recovered.configurations = ConfigurationHistory(testing::ConfigurationOf({NodeId(1)}));
-  ReplicaHarness replica(1, std::move(recovered));
-  replica->Tick();
-  replica.ProcessReady();
-  EXPECT_TRUE(replica->status().leader_serving);
+TEST(ReplicaTest, OnlyVoterLeadsAfterOneTickUnlessItIsNew) {
+  for (const Slot applied : {Slot(), Slot(1)}) {
+    RecoveredState recovered = VoterState();
+    recovered.configurations = ConfigurationHistory(testing::ConfigurationOf({NodeId(1)}));
+    recovered.applied = applied;
+    ReplicaHarness replica(1, std::move(recovered));
+    replica->Tick();
+    replica.ProcessReady();
+    EXPECT_EQ(replica->status().leader_serving, applied > Slot());
+  }
 }
 
 TEST(ReplicaTest, RejectsRequestsOverLimits) {
