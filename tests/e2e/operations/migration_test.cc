@@ -218,6 +218,7 @@ TEST_F(MigrationTest, AllImportsShareConfigurationAndLimits) {
   Put(std::string(9000, 'k'), "1");
   Etcdctl({"snapshot", "save", directory_ / "etcd.db"});
   StopServer();
+  fs::remove_all(etcd_dir_ + "/member");  // `restore` refuses a directory inside that of etcd.
   testing::WriteFile(
       directory_ / "node.yaml",
       absl::StrCat("name: m1\ndata-dir: \"", new_dir_, "\"\nmax-request-bytes: 1000\n",
