@@ -16,7 +16,6 @@ synod_library(ctl PROFILE light
     backup/backup_commands.cc
     backup/cluster_source.cc
     backup/convert_command.cc
-    backup/import.cc
     backup/keygen_command.cc
     backup/migrate_command.cc
     backup/restore_command.cc
@@ -48,6 +47,7 @@ synod_library(ctl PROFILE light
     commands/completion.cc
     commands/frame.cc
     commands/full_screen.cc
+    commands/import.cc
     commands/kv_commands.cc
     commands/lease_commands.cc
     commands/load_frame.cc

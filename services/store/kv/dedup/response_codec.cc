@@ -8,7 +8,7 @@
 #include "services/store/kv/command/command.h"
 #include "services/store/kv/command/command_fields.h"
 #include "services/store/kv/command/field_codec.h"
-#include "services/store/kv/standby/standby_record.h"
+#include "services/store/kv/command/standby_fields.h"
 
 namespace synod::kv {
 namespace {

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "common/base/status_macros.h"
+#include "services/store/kv/command/standby_fields.h"
 
 namespace synod::kv {
 namespace {

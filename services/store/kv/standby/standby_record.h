@@ -8,22 +8,12 @@
 
 #include "absl/status/statusor.h"
 #include "services/storage/engine/engine.h"
-#include "services/store/kv/command/field_codec.h"
 #include "services/store/kv/model/types.h"
 #include "services/store/kv/mvcc/versions.h"
 
 namespace synod::kv {
 
 inline constexpr char kStandbyKey[] = "kv.standby";
-
-template <class Codec>
-void StandbyStateFields(Codec& codec, Of<Codec, StandbyState>& state) {
-  codec.Enum(state.phase, StandbyPhase::kSwitched);
-  codec.Number(state.epoch);
-  codec.Number(state.staged_changes);
-  codec.Number(state.etcd_cluster_id);
-  codec.Number(state.auth_revision);
-}
 
 std::string EncodeStandbyState(const StandbyState& state);
 

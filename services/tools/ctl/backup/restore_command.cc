@@ -30,11 +30,11 @@
 #include "services/node/recovery/restore.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/log/identity.h"
-#include "services/tools/ctl/backup/import.h"
 #include "services/tools/ctl/cli/archive_flags.h"
 #include "services/tools/ctl/client/resolve_time.h"
 #include "services/tools/ctl/commands/backup_source.h"
 #include "services/tools/ctl/commands/commands.h"
+#include "services/tools/ctl/commands/import.h"
 
 namespace synod::ctl {
 namespace {

@@ -25,7 +25,7 @@ class RetryingClient {
  public:
   struct Options {
     std::string name;                                      // Of the cluster, for messages.
-    absl::Duration retry_timeout;                               // How long a call is repeated.
+    absl::Duration retry_timeout;                          // How long a call is repeated.
     std::function<void(const std::string&)> report_retry;  // Must be thread-safe.
   };
 

@@ -1,4 +1,4 @@
-#include "services/tools/ctl/backup/import.h"
+#include "services/tools/ctl/commands/import.h"
 
 #include <CLI/CLI.hpp>
 
@@ -7,8 +7,6 @@
 #include "common/base/escaping.h"
 #include "common/base/status_macros.h"
 #include "common/net/initial_cluster.h"
-#include "services/node/bootstrap.h"
-#include "services/store/etcd_snapshot/backup_file.h"
 #include "services/tools/ctl/cli/flag_types.h"
 #include "services/tools/ctl/output/table.h"
 #include "services/tools/migration/etcd_source.h"

@@ -2,16 +2,16 @@
 // them imports a database in etcd's format into the data directory of a new member.
 //
 // The functions keep no state, and block on disk I/O.
-#ifndef SYNOD_SERVICES_TOOLS_CTL_BACKUP_IMPORT_H_
-#define SYNOD_SERVICES_TOOLS_CTL_BACKUP_IMPORT_H_
+#ifndef SYNOD_SERVICES_TOOLS_CTL_COMMANDS_IMPORT_H_
+#define SYNOD_SERVICES_TOOLS_CTL_COMMANDS_IMPORT_H_
 
 #include <string>
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "services/node/config/options.h"
+#include "services/node/bootstrap.h"
 #include "services/node/recovery/restore.h"
-#include "services/store/etcd_snapshot/bolt_file.h"
+#include "services/store/etcd_snapshot/backup_file.h"
 #include "services/tools/ctl/output/json.h"
 #include "services/tools/ctl/output/progress_meter.h"
 #include "services/tools/migration/data_limits.h"
@@ -57,4 +57,4 @@ struct Import {
 
 }  // namespace synod::ctl
 
-#endif  // SYNOD_SERVICES_TOOLS_CTL_BACKUP_IMPORT_H_
+#endif  // SYNOD_SERVICES_TOOLS_CTL_COMMANDS_IMPORT_H_
