@@ -358,6 +358,11 @@ func floods() (all []flood) {
 	add("RecordBackup", many, repeat(encode(1)))    // A valid revision.
 	add("TraceWrite", many, repeat(encode(10_000))) // The longest wait.
 
+	service = "synod.cluster.v1.Standby"
+	add("GetStandby", many, repeat(""))
+	add("Mirror", few, repeat(encode(nil, encode(largeText)))) // One change with a large key.
+	add("Switch", many, repeat(encode(nil, 1)))
+
 	service = "grpc.health.v1.Health"
 	add("Check", many, repeat(""))
 	add("Watch", streams, repeat(""))
