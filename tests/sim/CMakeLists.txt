@@ -97,6 +97,9 @@ synod_sim_test(sim_schedule_late-view synod-sim --seed 765381155919 --coverage
   PROPERTIES PASS_REGULAR_EXPRESSION "[1-9][0-9]*  view arrived over a second after its node died"
     FAIL_REGULAR_EXPRESSION FAILED)
 
+# A snapshot must not replace the only good copy of a value while reads of that copy fail.
+synod_sim_test(sim_unreadable_last_copy synod-sim --seed 853438322053)
+
 synod_sim_test(sim_schedule_damaged-leader synod-sim --seed 561658895306
   --schedule ${CMAKE_CURRENT_SOURCE_DIR}/schedules/damaged-leader.txt)
 synod_sim_test(sim_schedule_only-empty-voter-intact synod-sim --seed 73999444741

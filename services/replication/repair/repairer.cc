@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
 #include "common/base/check.h"
 #include "common/base/io_error.h"
 #include "common/base/status_macros.h"
@@ -127,7 +128,18 @@ absl::StatusOr<std::string> Repairer::RepairValue(const kv::DamagedValue& value,
 absl::StatusOr<std::string> Repairer::SnapshotHandler::RepairValue(
     const kv::DamagedValue& value, const storage::EngineReader& reader, bool /*must_wait*/) {
   std::optional<std::string> copy = copies_.Find(value);
-  if (!copy) return kv::LostValueError(value);
+  if (!copy) {
+    // The current state may have the only good copy, although reading it has just failed.
+    absl::StatusOr<std::string> local = copies_.ReadLocalCopy(value.id);
+    if (IoErrorClassOf(local.status()) != IoErrorClass::kNone) {
+      return absl::UnavailableError(absl::StrCat(
+          "a value in the snapshot is damaged, and this member cannot read its own copy (",
+          local.status().message(), "); if that persists, replace the member"));
+    }
+    if (!local.ok() || local->size() + storage::kValueHeaderBytes != value.address.size)
+      return kv::LostValueError(value);
+    copy = *std::move(local);
+  }
   RETURN_IF_ERROR(reader.RewriteValue(value.address, *copy));
   return *std::move(copy);
 }
