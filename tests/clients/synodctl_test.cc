@@ -176,6 +176,14 @@ class SynodctlJsonTest : public ::testing::Test {
     Check("convert", dir_ / "n1" + " --data-dir=" + dir_ / "converted");
   }
 
+  void CheckTlsCommands() {
+    const std::string dir = "--dir=" + dir_.path();
+    Check("tls ca", dir);
+    for (const char* holder : {"member", "balancer", "client", "server"})
+      Check(absl::StrCat("tls ", holder), absl::StrCat("new-", holder, " ", dir));
+    Check("tls renew", dir);
+  }
+
   void CheckArchiveCommands() {
     const std::string archive = dir_ / "archive";
     Check("backup keygen", dir_ / "backup.key");
@@ -213,6 +221,7 @@ TEST_F(SynodctlJsonTest, EveryCommandPrintsJson) {
   CheckBalancerCommands();
   CheckShardCommands();
   CheckBackupCommands();
+  CheckTlsCommands();
   CheckArchiveCommands();
   CheckAuthCommands();
   CheckMemberCommands();
