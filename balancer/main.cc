@@ -69,7 +69,10 @@ std::vector<TlsFlagGroup> TlsFlagGroups(const Options& options,
   std::vector<TlsFlagGroup> groups = {{"", options.client_tls}, {"admin-", options.admin_tls}};
   for (const PoolOptions& pool : pools) {
     const std::string& name = pool.control.pool;
-    groups.push_back({name == kDefaultPool ? "backend-" : "pools." + name + ".backend-", pool.tls});
+    const std::string prefix = name == kDefaultPool ? "backend-"
+                               : name == kEtcdPool  ? "etcd-"
+                                                    : "pools." + name + ".backend-";
+    groups.push_back({prefix, pool.tls});
   }
   return groups;
 }

@@ -30,6 +30,7 @@ struct FlagValues {
   bool console_data = false;
   std::string console_data_clients;
   PoolFlagValues default_pool;
+  PoolFlagValues etcd_pool;
   std::string pools;   // JSON.
   std::string routes;  // JSON.
   bool watch_config_file = false;
@@ -241,6 +242,26 @@ absl::Status ApplyAccessLogFlags(const FlagValues& values, Options& options) {
   return absl::OkStatus();
 }
 
+void AddEtcdFlags(Flags& flags, PoolFlagValues* values) {
+  flags.BeginGroup("Switching from etcd");
+  flags.Add("etcd-endpoints=LIST", &values->backends,
+            "Pass calls through to this etcd until the standby at --backends takes over");
+  flags.Add("etcd-trusted-ca-file=FILE", &values->backend_tls.trusted_ca,
+            "PEM file with the CA that signs etcd's certificates; enables TLS to etcd");
+  flags.Add("etcd-cert-file=FILE", &values->backend_tls.certificate,
+            "PEM file with the client certificate to present to etcd");
+  flags.Add("etcd-key-file=FILE", &values->backend_tls.key,
+            "PEM file with the private key for --etcd-cert-file");
+}
+
+absl::Status ApplyEtcdFlags(const FlagValues& values, std::vector<PoolOptions>& pools) {
+  if (values.etcd_pool.backends.empty()) return absl::OkStatus();
+  if (values.default_pool.backends.empty() || values.default_pool.generic)
+    return absl::InvalidArgumentError("--etcd-endpoints requires a Synod standby in --backends");
+  ASSIGN_OR_RETURN(pools.emplace_back(), ParseEtcdPool(values.etcd_pool, values.tls_policy));
+  return absl::OkStatus();
+}
+
 void AddFlags(Flags& flags, FlagValues* values) {
   AddExamples(flags);
   AddPoolFlags(flags, &values->default_pool);
@@ -256,6 +277,7 @@ void AddFlags(Flags& flags, FlagValues* values) {
             "Second address for clients, which reaches the generic pools but no Synod cluster");
   flags.Add("watch-config-file", &values->watch_config_file,
             "Reload --config-file whenever it changes, as on SIGHUP");
+  AddEtcdFlags(flags, &values->etcd_pool);
 
   flags.BeginGroup("Clients");
   flags.Add("listen=HOST:PORT", &values->listen, "Address to serve clients on");
@@ -355,6 +377,7 @@ absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {
   options.proxy = values.proxy;
   ASSIGN_OR_RETURN(options.pools, ParsePools(values.default_pool, values.pools, values.tls_policy));
   ASSIGN_OR_RETURN(options.routes, ParseRoutes(values.routes, options.pools, options.warnings));
+  RETURN_IF_ERROR(ApplyEtcdFlags(values, options.pools));
   HostPort listen_address;
   AssignOrRecordError("listen", ParseHostPort(values.listen), listen_address, status);
   AssignOrRecordError("admin-listen", ParseHostPort(values.admin_listen), options.admin_listen,
@@ -411,6 +434,7 @@ absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {
 
 std::vector<std::string> FindWarnings(const Options& options) {
   std::set<std::string> used_pools = options.routes.pools();
+  used_pools.insert(kEtcdPool);
   for (const PoolOptions& pool : options.pools) {
     if (pool.control.seeds.registry) used_pools.insert(pool.control.seeds.registry->pool);
   }

@@ -4,7 +4,9 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/str_replace.h"
 #include "balancer/policies/policy.h"
+#include "balancer/proxy/proxy.h"
 #include "common/base/escaping.h"
 #include "common/base/parse.h"
 #include "common/base/status_macros.h"
@@ -281,8 +283,19 @@ bool IsPoolFlag(const std::string& name) {
   return flags.Defines(name) && !is_built_in;
 }
 
+absl::StatusOr<PoolOptions> ParseEtcdPool(PoolFlagValues values, const TlsPolicy& tls_policy) {
+  values.generic = true;
+  absl::StatusOr<PoolOptions> pool = ParsePool(kEtcdPool, values, tls_policy);
+  if (pool.ok() && pool->control.seeds.registry)
+    return absl::InvalidArgumentError("--etcd-endpoints must be addresses or a DNS name");
+  if (pool.ok()) return pool;
+  return absl::InvalidArgumentError(absl::StrReplaceAll(
+      pool.status().message(), {{"--backends", "--etcd-endpoints"}, {"--backend-", "--etcd-"}}));
+}
+
 absl::Status WithPoolName(absl::string_view pool, const absl::Status& status) {
   if (status.ok() || pool == kDefaultPool) return status;
+  if (pool == kEtcdPool) return WithFlagName("etcd-endpoints", status);
   if (absl::string_view message = status.message(); absl::ConsumePrefix(&message, "--"))
     return {status.code(), absl::StrCat("pools.", pool, ".", message)};
   return {status.code(), absl::StrCat("pools.", pool, ": ", status.message())};

@@ -56,6 +56,10 @@ absl::StatusOr<std::vector<PoolOptions>> ParsePools(const PoolFlagValues& defaul
                                                     const std::string& json,
                                                     const TlsPolicy& tls_policy);
 
+// Validates the flags that begin with --etcd-, whose values are in the corresponding fields of
+// `values`. Returns the options of kEtcdPool.
+absl::StatusOr<PoolOptions> ParseEtcdPool(PoolFlagValues values, const TlsPolicy& tls_policy);
+
 // Prefixes an error with the pool's name, unless the pool is that of --backends.
 absl::Status WithPoolName(absl::string_view pool, const absl::Status& status);
 

@@ -48,6 +48,8 @@ class ResumableStream {
   // response is complete.
   void ReleaseResponse(std::string& to_client);
 
+  void set_server_is_etcd(bool is_etcd) { resumer_->set_server_is_etcd(is_etcd); }
+
   // Frees state_bytes(). The stream can no longer be resumed.
   void StopTracking() { resumer_->StopTracking(); }
 

@@ -47,6 +47,10 @@ class Resumer {
   }
   bool is_tracking() const { return is_tracking_; }
 
+  // Says whether the next responses come from etcd instead of a node.
+  void set_server_is_etcd(bool is_etcd) { server_is_etcd_ = is_etcd; }
+  bool server_is_etcd() const { return server_is_etcd_; }
+
   // Returns the reason why the new node rejected the resumed stream, or an empty string if it did
   // not.
   virtual absl::string_view error() const { return {}; }
@@ -58,6 +62,7 @@ class Resumer {
   virtual void Clear() = 0;
 
   bool is_tracking_ = true;
+  bool server_is_etcd_ = false;
 };
 
 // Recreates each watcher at the revision after its last event, and repeats the pending requests.

@@ -1,4 +1,4 @@
-// Resumes Watch streams. Events are never parsed. The resumer relies on these properties of a node:
+// Resumes Watch streams. A node's events are never parsed, because it has these properties:
 //   - Requests are handled in order, and every request to create a watcher gets a response.
 //   - The events are the last field of a response, and the header has the last event's revision.
 //   - The fragments of a response are consecutive and have the same header.
@@ -19,13 +19,22 @@
 namespace synod::balancer {
 namespace {
 
+// Returns the revision of the last event in a WatchResponse, or nullopt if it is malformed.
+std::optional<int64_t> LastEventRevision(absl::string_view message) {
+  etcdserverpb::WatchResponse response;
+  if (!response.ParseFromArray(message.data(), static_cast<int>(message.size())) ||
+      response.events().empty())
+    return std::nullopt;
+  return response.events().rbegin()->kv().mod_revision();
+}
+
 class WatchResumer final : public Resumer {
  public:
   void OnRequest(absl::string_view message) override {
     etcdserverpb::WatchRequest request;
     if (!request.ParseFromArray(message.data(), static_cast<int>(message.size())))
       return StopTracking();
-    if (request.has_progress_request()) awaits_progress_ = true;
+    if (request.has_progress_request()) awaits_progress_ = uses_progress_ = true;
     if (!request.has_create_request() && !request.has_cancel_request()) return;
     // MemoryUsageOf() does not count unknown fields. Unlike a move, a copy also sheds their
     // capacity.
@@ -42,6 +51,7 @@ class WatchResumer final : public Resumer {
       StopTracking();
       return MessageAction::kForward;
     }
+    if (server_is_etcd()) return OnResponseFromEtcd(message, is_complete, has_events);
     if (response_.canceled() && RecordRedirect()) return MessageAction::kDrop;
     if (response_.created() && unconfirmed_restores_ > 0) {
       --unconfirmed_restores_;
@@ -82,6 +92,21 @@ class WatchResumer final : public Resumer {
   bool is_redirected() const override { return is_redirected_; }
 
  private:
+  // etcd's header has the revision of the store, which is ahead of a watcher that is catching up.
+  // Its responses cannot be replayed.
+  MessageAction OnResponseFromEtcd(absl::string_view message, bool is_complete, bool has_events) {
+    if (response_.fragment()) return MessageAction::kHold;
+    if (has_events) {
+      const auto revision = is_complete ? LastEventRevision(message) : std::nullopt;
+      revision ? response_.mutable_header()->set_revision(*revision) : StopTracking();
+    }
+    if (is_tracking()) RecordResponse();
+    const bool is_checkpoint =
+        response_.watch_id() == kAllWatchers && !response_.created() && !response_.canceled();
+    return is_checkpoint && !uses_progress_ && is_tracking() ? MessageAction::kDrop
+                                                             : MessageAction::kForward;
+  }
+
   // Returns false if the response is not a redirect.
   bool RecordRedirect() {
     const auto redirect = etcd::ParseWatchRedirect(response_.cancel_reason());
@@ -157,6 +182,7 @@ class WatchResumer final : public Resumer {
   std::deque<etcdserverpb::WatchRequest> pending_requests_;
   size_t state_bytes_ = 0;
   bool awaits_progress_ = false;  // The client has requested a progress notification.
+  bool uses_progress_ = false;    // The client has ever done so.
   int64_t next_watch_id_ = 0;     // The node never assigns a lower ID again.
   int64_t max_revision_ = 0;      // The highest revision in any response.
   // The number of recreated watchers that the node has not confirmed yet.

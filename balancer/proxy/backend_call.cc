@@ -73,7 +73,7 @@ bool BackendCall::SwitchPool() {
 bool BackendCall::CountsAsLoad(const BackendGate& gate, absl::Duration age) const {
   constexpr absl::Duration kMaxUnknownTime = absl::Seconds(5);
   const auto method = static_cast<uint8_t>(method_id());
-  if (rule_ == nullptr || rule_->is_long_poll) return false;
+  if (rule_ == nullptr || rule_->is_long_poll || this->method() != nullptr) return false;
   if (!pool().view->long_lived_methods[method] || gate.IsOrdinaryWork(method)) return true;
   return gate.has_fixed_limit() && method_id() == MethodId::kOther && age < kMaxUnknownTime;
 }

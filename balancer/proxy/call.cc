@@ -41,7 +41,7 @@ Call::Call(const Args& args)
       method_(args.method),
       first_backend_call_(&pool_, args.client, method_, this, worker_.loop.now()),
       client_connection_(args.client),
-      client_session_(&args.client->session()),
+      client_session_(args.session != nullptr ? args.session : &args.client->session()),
       is_grpc_(args.is_grpc),
       rule_(args.rule),
       retry_memory_(&worker_.retry_memory, client_state_.id()) {
@@ -106,7 +106,8 @@ bool Call::CheckRequest(const HeaderList& headers) {
   using enum absl::StatusCode;
   if (!headers.Has(":path")) {
     Fail({kInvalidArgument, "the request has no :path", "CONNECT is not supported"});
-  } else if (client_connection_->uses_http1() && IsGrpcContentType(headers.Get("content-type"))) {
+  } else if (!is_grpc_ && client_connection_->uses_http1() &&
+             IsGrpcContentType(headers.Get("content-type"))) {
     // The HTTP/1.1 server does not send trailers, so a failed gRPC call would look like a success.
     Fail({.code = kInvalidArgument,
           .reason = "gRPC requires HTTP/2",

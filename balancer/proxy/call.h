@@ -42,6 +42,7 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
     const etcd::MethodInfo* method;  // Null if the method is unknown.
     bool is_grpc;  // The client expects errors as a gRPC status rather than an HTTP status.
     std::shared_ptr<const RouteRule> rule;
+    HttpSession* session = nullptr;  // Carries the stream instead of the client's connection.
   };
   explicit Call(const Args& args);
   ~Call() override;
@@ -113,6 +114,7 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   }
   bool request_ended() const { return request_end_time_.has_value(); }
   bool response_started() const { return phase_ != Phase::kAwaitingResponse; }
+  bool is_response_complete() const { return phase_ >= Phase::kComplete; }
   bool is_client_connected() const { return !client_session_->closed(); }
 
   // The environment of the call, which is fixed at construction.

@@ -42,7 +42,7 @@ bool IsReservedForBalancer(absl::string_view name) {
 
 // The certificate of a proxy does not identify the proxy's clients.
 bool IsFromProxy(const HeaderList& headers) {
-  return headers.Has(etcd::kForwardedKey) || headers.Has("grpcgateway-accept");
+  return headers.Has(etcd::kForwardedKey) || headers.Has(kGatewayHeader);
 }
 
 // Leaves room for shards that have been removed while a client stayed connected.

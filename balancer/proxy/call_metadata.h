@@ -18,6 +18,9 @@
 
 namespace synod::balancer {
 
+// Marks a gRPC call that a JSON gateway makes. etcd ignores the certificate of such a call.
+inline constexpr char kGatewayHeader[] = "grpcgateway-accept";
+
 struct PoolContext;
 
 // Returns true for the headers that servers conventionally trust a proxy to set.

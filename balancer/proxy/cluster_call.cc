@@ -41,6 +41,14 @@ void ClusterCall::CheckMethod() {
 }
 
 void ClusterCall::StartInCluster() {
+  if (!worker_.PassesThrough(pool_, *method_, backend_call_->request_headers()))
+    return StartInSynod();
+  EtcdLeg::Client* const client = this;
+  etcd_leg_ = std::make_unique<EtcdLeg>(worker_.switch_tracker(), backend_call_, client);
+  etcd_leg_->Start();
+}
+
+void ClusterCall::StartInSynod() {
   const etcd::Method method = method_->method;
   HeaderList& headers = backend_call_->request_headers();
   if (IsRoutedByName(method)) {  // An administrative call, which may name its shard.

@@ -8,12 +8,15 @@
 #ifndef SYNOD_BALANCER_PROXY_CLUSTER_CALL_H_
 #define SYNOD_BALANCER_PROXY_CLUSTER_CALL_H_
 
+#include <memory>
+
 #include "balancer/proxy/call.h"
+#include "balancer/proxy/etcd_leg.h"
 #include "balancer/proxy/generic_call.h"
 
 namespace synod::balancer {
 
-class ClusterCall : public Call {
+class ClusterCall : public Call, private EtcdLeg::Client {
  public:
   // Precondition: args.method is not null.
   explicit ClusterCall(const Args& args);
@@ -21,12 +24,13 @@ class ClusterCall : public Call {
   void OnDrain() final;
 
  protected:
-  // Starts `backend_call_`. Unless shards are involved, this amounts to
+  // Starts `backend_call_`. Unless shards or etcd are involved, this amounts to
   // ClusterFailover::StartInSession(). May end the call before returning.
   void StartInCluster();
 
   // Returns false if the shard of `backend_call_` has nothing to do with the call's failures.
   virtual bool uses_one_shard() const { return true; }
+  bool is_on_etcd() const { return etcd_leg_ != nullptr && etcd_leg_->is_active(); }
   bool is_draining() const { return is_draining_; }  // The balancer is shutting down.
 
  private:
@@ -34,7 +38,10 @@ class ClusterCall : public Call {
   bool is_endless() const final;
   bool IsSafeToRepeat() const final;
   void AdjustFailure(CallFailure& failure) const final;
+  bool HasEnded() const final { return is_response_complete(); }
+  void StartInSynod() final;
 
+  std::unique_ptr<EtcdLeg> etcd_leg_;  // Null unless the call began before a switch from etcd.
   bool is_draining_ = false;
 };
 

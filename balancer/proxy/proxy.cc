@@ -8,6 +8,8 @@
 #include "balancer/proxy/worker.h"
 #include "common/base/random.h"
 #include "common/etcd/metadata.h"
+#include "common/grpc/gateway/json_gateway.h"
+#include "common/limits/request_size.h"
 
 namespace synod::balancer {
 namespace {
@@ -70,11 +72,20 @@ absl::StatusOr<std::unique_ptr<Proxy>> Proxy::Start(ProxyOptions options, const 
                                                     const Clock* clock) {
   auto proxy = absl::WrapUnique(new Proxy(std::move(options)));
   const PoolStatsMap stats = proxy->UpdatePoolStats(routing);
+  if (stats.contains(kEtcdPool)) {
+    proxy->json_limits_ = std::make_unique<GrpcServerLimits>(
+        GrpcServerLimits{.max_message_bytes = kRequestBytesLimit,
+                         .request_budget = &proxy->retry_memory_,
+                         .response_budget = &proxy->retry_memory_});
+    proxy->gateway_ = std::make_unique<JsonGateway>(proxy->json_limits_.get());
+  }
   Random seed_generator(static_cast<uint64_t>(absl::ToUnixNanos(clock->Wall())) ^
                         absl::HashOf(proxy->options_.balancer_id));
   auto server = HttpServer::Start(ServerOptions(proxy->options_), clock, [&](EventLoop* loop) {
     auto worker = std::make_unique<ProxyWorker>(
-        loop, ProxyWorker::Shared{proxy->options_, proxy->resolver_, proxy->retry_memory_},
+        loop,
+        ProxyWorker::Shared{proxy->options_, proxy->resolver_, proxy->retry_memory_, *clock,
+                            proxy->gateway_.get()},
         seed_generator.Next());
     worker->SetRouting(routing, stats);
     proxy->workers_.push_back(worker.get());

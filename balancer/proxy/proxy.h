@@ -32,6 +32,11 @@
 #include "common/thread/work_pool.h"
 #include "common/tls/tls_context.h"
 
+namespace synod {
+class JsonGateway;
+struct GrpcServerLimits;
+}  // namespace synod
+
 namespace synod::balancer {
 
 // See ProxyOptions::identify_callers.
@@ -39,6 +44,10 @@ inline constexpr char kCallerAddressKey[] = "synod-caller-address";
 inline constexpr char kCallerCertificateKey[] = "synod-caller-certificate";
 
 inline constexpr char kBalancerIdKey[] = "synod-balancer-id";
+
+// The name of the generic pool that --etcd-endpoints defines, which no other pool can have. Until
+// the switch, it serves the calls that are routed to kDefaultPool (see etcd_leg.h).
+inline constexpr char kEtcdPool[] = "(etcd)";
 
 struct ProxyOptions {
   std::string listen = {};               // host:port. Port 0 selects a free port.
@@ -193,6 +202,8 @@ class Proxy {
   MemoryBudget retry_memory_;
   mutable absl::Mutex mutex_;
   PoolStatsMap pool_stats_ ABSL_GUARDED_BY(mutex_);
+  std::unique_ptr<GrpcServerLimits> json_limits_;
+  std::unique_ptr<JsonGateway> gateway_;  // Null unless there is a kEtcdPool.
   std::unique_ptr<HttpServer> server_;
   std::vector<ProxyWorker*> workers_;  // Owned by server_.
   // Declared after server_ so that it is destroyed before the event loops that it posts to.

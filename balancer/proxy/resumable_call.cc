@@ -6,6 +6,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "balancer/failover/watch_state.h"
 #include "balancer/sharding/shard_router.h"
 #include "common/base/escaping.h"
 #include "common/etcd/metadata.h"
@@ -48,7 +49,7 @@ void ResumableCall::OnRequestEnd(HeaderList&&) {
   std::string to_node;
   stream_.OnRequestEnd(to_node);
   backend_call_->request_body().Append(std::move(to_node));
-  backend_call_->request_body().End(HeaderList());
+  if (ForwardsRequestEnd()) backend_call_->request_body().End(HeaderList());
   backend_call_->OnRequestBodyChanged();
 }
 
@@ -64,7 +65,17 @@ void ResumableCall::PrepareRetry() {
   OutgoingBody& request = backend_call_->request_body();
   request = OutgoingBody();
   request.Append(stream_.Restart(backend_call_->request_headers()));
-  if (request_ended()) request.End(HeaderList());
+  if (request_ended() && ForwardsRequestEnd()) request.End(HeaderList());
+}
+
+// etcd sends no checkpoints by itself. An idle watcher would resume at a compacted revision.
+void ResumableCall::RequestCheckpoint() {
+  OutgoingBody& request = backend_call_->request_body();
+  if (method_->method != etcd::Method::kWatch || !stream_.can_resume() || request.ended() ||
+      request.unsent_size() > 0)
+    return;
+  request.Append(ProgressFrame());
+  backend_call_->OnRequestBodyChanged();
 }
 
 void ResumableCall::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
@@ -79,6 +90,7 @@ void ResumableCall::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
 
 void ResumableCall::OnResponseData(absl::string_view bytes) {
   std::string to_client;
+  stream_.set_server_is_etcd(is_on_etcd());
   const absl::Status status = stream_.OnResponseBytes(bytes, to_client);
   if (!to_client.empty()) is_resuming_ = false;
   if (const int64_t revision = stream_.max_revision(); revision > 0 && !to_client.empty())

@@ -41,6 +41,7 @@ class ResumableCall : public ClusterCall {
   }
   bool CanMove() const override { return CanRetry() && (stream_.can_resume() || IsStarved()); }
   bool ContinueAfterReset() override;
+  void RequestCheckpoint() override;
   void PrepareRetry() override;
   void OnResponseHeaders(HeaderList&& headers, bool end_stream) override;
   void OnResponseData(absl::string_view bytes) override;
@@ -53,6 +54,11 @@ class ResumableCall : public ClusterCall {
   int reset_count_ = 0;  // Since the client last kept up with the stream.
 
  private:
+  // etcd ignores the end of a Watch stream's requests, and RequestCheckpoint() may add more.
+  bool ForwardsRequestEnd() const {
+    return method_->method != etcd::Method::kWatch || !is_on_etcd();
+  }
+
   // True from the loss of an established stream until the client receives another message.
   bool is_resuming_ = false;
 };

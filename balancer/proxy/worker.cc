@@ -8,13 +8,16 @@
 #include "balancer/failover/resumable_stream.h"
 #include "balancer/proxy/backend_call.h"
 #include "balancer/proxy/cluster_call.h"
+#include "balancer/proxy/etcd_leg.h"
 #include "balancer/proxy/forwarded_call.h"
 #include "balancer/proxy/generic_call.h"
 #include "balancer/proxy/local_calls.h"
 #include "balancer/proxy/repeatable_call.h"
 #include "balancer/proxy/resumable_call.h"
+#include "balancer/proxy/switch_tracker.h"
 #include "balancer/proxy/watch_call.h"
 #include "common/etcd/methods.h"
+#include "common/grpc/gateway/json_gateway.h"
 #include "common/grpc/grpc_headers.h"
 
 namespace synod::balancer {
@@ -48,18 +51,38 @@ const RouteRule* FindRule(const RouteTable& routes, absl::string_view path,
 }
 
 // Returns true if the call is a stream that must be able to continue on another node, either after
-// a failure or because its keys have moved to another shard.
-bool NeedsResumption(const Call::Args& args) {
+// a failure or because its keys have moved to another shard or away from etcd.
+bool NeedsResumption(const Call::Args& args, bool passes_through) {
   if (!args.is_grpc || !ResumableStream::Supports(args.method->method)) return false;
   const bool follows_keys = args.method->method != etcd::Method::kLeaseKeepAlive;
-  return args.pool.hides_failures() || (follows_keys && args.pool.shard_map() != nullptr);
+  return passes_through || args.pool.hides_failures() ||
+         (follows_keys && args.pool.shard_map() != nullptr);
 }
 
-std::unique_ptr<Exchange> MakeClusterCall(const Call::Args& args) {
+std::unique_ptr<Exchange> MakeClusterCall(const Call::Args& args, bool passes_through) {
   if (args.method == nullptr) return std::make_unique<UnknownClusterCall>(args);
-  if (!NeedsResumption(args)) return std::make_unique<ForwardedCall>(args);
+  if (!NeedsResumption(args, passes_through)) return std::make_unique<ForwardedCall>(args);
   if (args.method->method == etcd::Method::kWatch) return std::make_unique<WatchCall>(args);
   return std::make_unique<ResumableCall>(args);
+}
+
+// etcd's gateway needs HTTP/1.1, and only a gRPC stream can move to Synod, so the balancer converts
+// the JSON itself.
+std::unique_ptr<Exchange> MakeJsonCallToEtcd(JsonGateway& gateway, const HeaderList& headers,
+                                             Call::Args args) {
+  args.is_grpc = true;
+  const auto make_call = [args](HeaderList& request, HttpSession* session) mutable {
+    request.RemoveIf([](absl::string_view name) {
+      return name == "content-length" || name == "grpc-accept-encoding";
+    });
+    request.SetOrAdd("content-type", "application/grpc");
+    request.SetOrAdd("te", "trailers");
+    request.SetOrAdd(kGatewayHeader, "*/*");
+    args.session = session;
+    return InnerCall{.exchange = MakeClusterCall(args, /*passes_through=*/true),
+                     .is_write = args.method->kind == etcd::MethodKind::kWrite};
+  };
+  return gateway.Begin(headers, args.method->path, args.client, make_call);
 }
 
 std::unique_ptr<Exchange> MakeGenericCall(const Call::Args& args, const RouteRule& rule) {
@@ -177,11 +200,15 @@ ProxyWorker::ProxyWorker(EventLoop* event_loop, const Shared& shared, uint64_t s
       random(seed),
       windows(options),
       connection_resources(event_loop, &shared.resolver, options),
+      clock_(shared.clock),
+      gateway_(shared.gateway),
       local_call_limits_{.max_message_bytes = kMaxLocalRequestBytes,
                          .request_budget = &retry_memory,
                          .response_budget = &retry_memory} {
   Sweep();
 }
+
+ProxyWorker::~ProxyWorker() = default;
 
 void ProxyWorker::SetRouting(const Routing& routing, const PoolStatsMap& stats) {
   routes_ = std::make_shared<RouteTable>(routing.routes);
@@ -194,6 +221,15 @@ void ProxyWorker::SetRouting(const Routing& routing, const PoolStatsMap& stats) 
   for (auto& [name, pool] : previous) {
     if (pool != nullptr) removed_pools_.push_back(std::move(pool));
   }
+  // A reload removes neither of these pools.
+  if (PoolContext* const etcd = FindPool(kEtcdPool); etcd != nullptr && switch_tracker_ == nullptr)
+    switch_tracker_ = std::make_unique<SwitchTracker>(FindPool(kDefaultPool), etcd, &clock_);
+}
+
+bool ProxyWorker::PassesThrough(const PoolContext& pool, const etcd::MethodInfo& method,
+                                const HeaderList& headers) const {
+  return switch_tracker_ != nullptr && !switch_tracker_->has_switched() &&
+         &pool == &switch_tracker_->synod() && PassesThroughToEtcd(method, headers);
 }
 
 PoolContext* ProxyWorker::FindPool(const std::string& name) const {
@@ -263,7 +299,11 @@ std::unique_ptr<Exchange> ProxyWorker::Begin(const HeaderList& headers, ServerCo
     if (!pool.view->generic) {
       // On the JSON gateway's paths, nodes respond with JSON regardless of the content type.
       const bool responds_in_grpc = is_grpc && !etcd::IsGatewayPath(path);
-      return MakeClusterCall({pool, client, method, responds_in_grpc, {routes_, rule}});
+      const Call::Args args{pool, client, method, responds_in_grpc, {routes_, rule}};
+      const bool passes_through = method != nullptr && PassesThrough(pool, *method, headers);
+      if (passes_through && etcd::IsGatewayPath(path))
+        return MakeJsonCallToEtcd(*gateway_, headers, args);
+      return MakeClusterCall(args, passes_through);
     }
     if (MayGoToGenericPool(path, *rule))
       return MakeGenericCall({pool, client, /*method=*/nullptr, is_grpc, {routes_, rule}}, *rule);

@@ -25,6 +25,7 @@
 namespace synod::balancer {
 
 class BackendCall;
+class SwitchTracker;
 
 // What the workers have observed of a pool, apart from its backends. All workers share it.
 struct PoolStats {
@@ -91,14 +92,22 @@ class ProxyWorker final : public HttpService {
     const ProxyOptions& options;
     WorkPool& resolver;
     MemoryBudget& retry_memory;
+    const Clock& clock;
+    JsonGateway* gateway;  // Null unless there is a kEtcdPool.
   };
   ProxyWorker(EventLoop* event_loop, const Shared& shared, uint64_t seed);
+  ~ProxyWorker() override;
 
   // See Proxy::SetRouting(). `stats` has an entry for each pool.
   void SetRouting(const Routing& routing, const PoolStatsMap& stats);
   const RouteTable& routes() const { return *routes_; }
   PoolContext* FindPool(const std::string& name) const;  // Returns null if there is none.
   bool HasClusterPool() const;                           // Whether any pool is a Synod cluster.
+
+  // Returns true if a call that has been routed to `pool` must begin with an EtcdLeg.
+  bool PassesThrough(const PoolContext& pool, const etcd::MethodInfo& method,
+                     const HeaderList& headers) const;
+  SwitchTracker* switch_tracker() const { return switch_tracker_.get(); }  // May be null.
 
   void OnConnection(ServerConnection* client) override;
   std::unique_ptr<Exchange> Begin(const HeaderList& headers, ServerConnection* client) override;
@@ -116,12 +125,15 @@ class ProxyWorker final : public HttpService {
   bool MayGoToGenericPool(absl::string_view path, const RouteRule& rule) const;
   void Sweep();  // Runs periodically to find stalled calls and to free removed pools.
 
+  const Clock& clock_;
+  JsonGateway* const gateway_;
   const GrpcServerLimits local_call_limits_;
   // Every ClientState holds a reference, so the use count follows the number of client connections.
   const std::shared_ptr<const void> client_counter_ = std::make_shared<char>();
   std::shared_ptr<const RouteTable> routes_ = std::make_shared<RouteTable>();
   absl::flat_hash_map<std::string, std::unique_ptr<PoolContext>> pools_;
   std::vector<std::unique_ptr<PoolContext>> removed_pools_;
+  std::unique_ptr<SwitchTracker> switch_tracker_;  // Has calls in the pools.
 };
 
 }  // namespace synod::balancer

@@ -47,9 +47,9 @@ class JsonCall final : public Exchange,
                        private HttpSession,
                        private SlowClientTimer::Delegate {
  public:
-  // All arguments except `args` must outlive the call. `factory` creates the inner call.
+  // All arguments except `factory` and `args` must outlive the call.
   JsonCall(JsonCallEnvironment* environment, const google::protobuf::MethodDescriptor& method,
-           const GrpcMethods::mapped_type& factory, const GrpcCallArgs& args);
+           InnerCallFactory factory, const GrpcCallArgs& args);
 
  private:
   // Interface to the client's stream.
@@ -78,6 +78,9 @@ class JsonCall final : public Exchange,
   // Returns true if another JSON object is expected. Only client-streaming methods accept more than
   // one. For other methods, all input after the first object is ignored.
   bool expects_message() const { return !message_delivered_ || method_.client_streaming(); }
+  bool inner_wants_messages() const {
+    return inner_call_ == nullptr || inner_call_->wants_messages();
+  }
   // Delivers all complete request messages to the inner call.
   void ProcessRequest();
   void Parse(absl::string_view json);
@@ -120,9 +123,9 @@ class JsonCall final : public Exchange,
 
   JsonCallEnvironment& environment_;
   const google::protobuf::MethodDescriptor& method_;
-  const GrpcMethods::mapped_type& factory_;
+  InnerCallFactory factory_;  // Null once it has been called.
   ServerConnection* const connection_;
-  GrpcCall* inner_call_ = nullptr;              // Valid while inner_stream_ is not null.
+  GrpcCall* inner_call_ = nullptr;              // InnerCall::local. Valid with inner_stream_.
   Http2Stream* inner_stream_ = nullptr;         // Null once the inner call is closed.
   uint32_t inner_reset_code_ = NGHTTP2_CANCEL;  // See GrpcCall::cancelled_explicitly().
   bool is_write_ = false;                       // See GrpcCall::IsWrite().
@@ -141,6 +144,7 @@ class JsonCall final : public Exchange,
   bool is_throttled_ = false;
 
   std::string origin_;  // The Origin header, if any. The gateway has already validated it.
+  bool has_inner_response_ = false;  // Until then, a proxy may replace the inner call's body.
   HeaderList inner_response_headers_;
   // Bytes at the front of the inner call's body that have already been converted to JSON.
   size_t converted_bytes_ = 0;
@@ -190,11 +194,11 @@ absl::Status ParseTrailerStatus(const HeaderList& trailers) {
 }
 
 JsonCall::JsonCall(JsonCallEnvironment* environment,
-                   const google::protobuf::MethodDescriptor& method,
-                   const GrpcMethods::mapped_type& factory, const GrpcCallArgs& args)
+                   const google::protobuf::MethodDescriptor& method, InnerCallFactory factory,
+                   const GrpcCallArgs& args)
     : environment_(*environment),
       method_(method),
-      factory_(factory),
+      factory_(std::move(factory)),
       connection_(args.connection),
       splitter_(args.limits.max_decoding_overhead / kFieldOverheadBytes),
       request_memory_(args.limits.request_budget, IdentifyClient(args.headers, connection_),
@@ -209,11 +213,11 @@ void JsonCall::OnHeaders(HeaderList&& headers, bool end_stream) {
   const std::string path = absl::StrCat("/", method_.service()->full_name(), "/", method_.name());
   HeaderList request = MakeInnerCallHeaders(path, headers);
   origin_ = std::string(headers.Get("origin"));
-  std::unique_ptr<GrpcCall> call = factory_({request, connection_, environment_.limits, this});
-  inner_call_ = call.get();
-  is_write_ = call->IsWrite();
-  inner_stream_ = static_cast<Exchange*>(inner_call_)->stream();
-  connection_->Adopt(std::move(call));
+  InnerCall call = std::exchange(factory_, nullptr)(request, this);
+  inner_call_ = call.local;
+  is_write_ = call.is_write;
+  inner_stream_ = call.exchange->stream();
+  connection_->Adopt(std::move(call.exchange));
   inner_stream_->OnHeaders(std::move(request), /*end_stream=*/false);
   SyncClientIdentity();
   if (end_stream) OnEnd(HeaderList());
@@ -226,13 +230,14 @@ void JsonCall::OnRequestResumed() {
 }
 
 void JsonCall::SyncClientIdentity() {
+  if (inner_call_ == nullptr) return;
   request_memory_.Reassign(inner_call_->client());
   response_memory_.Reassign(inner_call_->client());
 }
 
 void JsonCall::OnData(absl::string_view bytes) {
   unreleased_bytes_ += bytes.size();
-  const bool wants_data = !finished_ && inner_call_->wants_messages() && expects_message();
+  const bool wants_data = !finished_ && inner_wants_messages() && expects_message();
   if (wants_data && splitter_.buffered_bytes() == 0) slow_client_timer_.RestartWait();
   if (wants_data) splitter_.Add(bytes);
   ChargeRequestMemory();
@@ -242,6 +247,7 @@ void JsonCall::OnData(absl::string_view bytes) {
 
 // The length of the request may be unknown, so its turn covers the largest message.
 void JsonCall::ThrottleUpload() {
+  if (inner_call_ == nullptr) return;
   const bool is_receiving = !finished_ && !conversion_offloaded_ && expects_message();
   ThrottledUpload* const upload =
       is_receiving ? inner_call_->ThrottleFor(splitter_.buffered_bytes()) : nullptr;
@@ -266,9 +272,11 @@ void JsonCall::OnEnd(HeaderList&&) {
 
 void JsonCall::ChargeRequestMemory() {
   if (conversion_offloaded_ || finished_) return;  // Flow control limits new data in the meantime.
-  if (!inner_call_->wants_messages()) return;
+  if (!inner_wants_messages()) return;
   const size_t buffered_bytes = splitter_.buffered_bytes();
-  const size_t max_bytes = inner_call_->max_message_bytes() / 2 * 3;  // Base64 adds a third.
+  const size_t max_message_bytes = inner_call_ != nullptr ? inner_call_->max_message_bytes()
+                                                          : environment_.limits.max_message_bytes;
+  const size_t max_bytes = max_message_bytes / 2 * 3;  // Base64 adds a third.
   if (buffered_bytes > max_bytes) {
     connection_->RecordLimit(Limit::kRequestSize);
     Finish(MessageTooLargeError(buffered_bytes, max_bytes));
@@ -283,7 +291,7 @@ void JsonCall::ChargeRequestMemory() {
 void JsonCall::ProcessRequest() {
   for (int message_count = 0; !conversion_offloaded_ && !finished_ && !half_close_delivered_;
        ++message_count) {
-    if (inner_call_->paused() || !inner_call_->wants_messages()) break;
+    if (!inner_wants_messages() || (inner_call_ != nullptr && inner_call_->paused())) break;
     if (message_count == kMaxMessagesPerIteration) return ScheduleProcessing();
     absl::StatusOr<std::optional<std::string>> object = std::nullopt;
     if (expects_message()) object = splitter_.Next();
@@ -337,6 +345,7 @@ void JsonCall::EndRequest() {
 // --- Response ------------------------------------------------------------------------------------
 
 void JsonCall::SubmitResponse(const HeaderList& headers, Http2Stream*) {
+  has_inner_response_ = true;
   for (size_t i = 0; i < headers.size(); ++i) {
     const absl::string_view name = headers.name(i);
     if (name != ":status" && name != "content-type")
@@ -367,7 +376,7 @@ bool JsonCall::ReserveJsonMemory(absl::string_view frames) {
 }
 
 void JsonCall::ProcessResponse() {
-  while (!conversion_offloaded_ && !finished_ && body.unsent_size() == 0) {
+  while (has_inner_response_ && !conversion_offloaded_ && !finished_ && body.unsent_size() == 0) {
     OutgoingBody& response = inner_stream_->body;
     if (headers_sent_ && converted_bytes_ > 0) {  // The JSON has been sent.
       const size_t sent_bytes = std::exchange(converted_bytes_, 0);
@@ -383,7 +392,7 @@ void JsonCall::ProcessResponse() {
       return Finish(ParseTrailerStatus(trailers), trailers);
     }
     if (!ReserveJsonMemory(frames)) {
-      inner_call_->ExcuseDelay();
+      if (inner_call_ != nullptr) inner_call_->ExcuseDelay();
       return ScheduleProcessing(kResponseMemoryPollInterval);
     }
     printer_.Add(frames);
@@ -560,6 +569,20 @@ JsonGateway::JsonGateway(const GrpcServerLimits* limits, AllowedOrigins origins)
 std::unique_ptr<Exchange> JsonGateway::Begin(const HeaderList& headers, absl::string_view path,
                                              ServerConnection* connection,
                                              const GrpcMethods& methods) {
+  const auto found = methods.find(path);
+  if (found == methods.end()) return Begin(headers, path, connection, InnerCallFactory());
+  return Begin(
+      headers, path, connection,
+      [this, connection, &make = found->second](HeaderList& request, HttpSession* session) {
+        std::unique_ptr<GrpcCall> call = make({request, connection, environment_.limits, session});
+        GrpcCall* const local = call.get();
+        return InnerCall{.exchange = std::move(call), .is_write = local->IsWrite(), .local = local};
+      });
+}
+
+std::unique_ptr<Exchange> JsonGateway::Begin(const HeaderList& headers, absl::string_view path,
+                                             ServerConnection* connection,
+                                             InnerCallFactory factory) {
   const absl::string_view origin = headers.Get("origin");
   if (!origins_.Allows(headers)) {
     return Reject(
@@ -576,12 +599,11 @@ std::unique_ptr<Exchange> JsonGateway::Begin(const HeaderList& headers, absl::st
   }
   const auto* method = google::protobuf::DescriptorPool::generated_pool()->FindMethodByName(
       absl::StrReplaceAll(path.substr(1), {{"/", "."}}));
-  const auto factory = methods.find(path);
-  if (method == nullptr || factory == methods.end()) {
+  if (method == nullptr || factory == nullptr) {
     return Reject(connection, 501,
                   absl::UnimplementedError(absl::StrCat("synod: ", path, " is not implemented")));
   }
-  return std::make_unique<JsonCall>(&environment_, *method, factory->second,
+  return std::make_unique<JsonCall>(&environment_, *method, std::move(factory),
                                     GrpcCallArgs{headers, connection, environment_.limits});
 }
 

@@ -9,6 +9,7 @@
 #ifndef SYNOD_COMMON_GRPC_GATEWAY_JSON_GATEWAY_H_
 #define SYNOD_COMMON_GRPC_GATEWAY_JSON_GATEWAY_H_
 
+#include <functional>
 #include <memory>
 
 #include "common/grpc/gateway/json_codec.h"
@@ -29,6 +30,16 @@ struct JsonCallEnvironment {
   FairPool conversion_pool;  // Converts messages that are too large to convert inline.
 };
 
+// The gRPC call behind a JSON request.
+struct InnerCall {
+  std::unique_ptr<Exchange> exchange;
+  bool is_write = false;  // See GrpcCall::IsWrite().
+  // The same object as `exchange`, or null if the call is forwarded to another server.
+  GrpcCall* local = nullptr;
+};
+// Creates a call that responds through `session`. May amend the headers that the call will receive.
+using InnerCallFactory = std::function<InnerCall(HeaderList& request, HttpSession* session)>;
+
 class JsonGateway {
  public:
   // `limits` must outlive the gateway, and the gateway must outlive the server. JSON response text
@@ -43,6 +54,9 @@ class JsonGateway {
   // stands for, or empty if there is none. `methods` must outlive the Exchange.
   std::unique_ptr<Exchange> Begin(const HeaderList& headers, absl::string_view path,
                                   ServerConnection* connection, const GrpcMethods& methods);
+  // Likewise, but `factory` creates the call. If it is null, the method is not implemented.
+  std::unique_ptr<Exchange> Begin(const HeaderList& headers, absl::string_view path,
+                                  ServerConnection* connection, InnerCallFactory factory);
 
  private:
   const AllowedOrigins origins_;

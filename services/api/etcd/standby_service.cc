@@ -44,11 +44,17 @@ absl::StatusOr<kv::StandbyState> RequireStandby(const kv::ReadView& view) {
       "'synodctl migrate --standby'");
 }
 
-void GetStandby(Call& call, const cluster::v1::GetStandbyRequest&) {
-  call.Read({.access = AdminAccess()}, [&call](const kv::ReadView& view) {
+void GetStandby(Call& call, const cluster::v1::GetStandbyRequest& request) {
+  const kv::RequiredAccess access =
+      request.phase_only() ? kv::RequiredAccessFor(kv::AuthStatusAction()) : AdminAccess();
+  call.Read({.access = access}, [&call, &request](const kv::ReadView& view) {
     const absl::StatusOr<kv::StandbyState> state = RequireStandby(view);
     if (!state.ok()) return call.Fail(state.status());
-    call.Complete(ToStandbyStatus(call, *state, view.revision()), view.revision());
+    if (!request.phase_only())
+      return call.Complete(ToStandbyStatus(call, *state, view.revision()), view.revision());
+    StandbyStatus status;
+    status.set_phase(static_cast<StandbyStatus::Phase>(state->phase));
+    call.Complete(status, view.revision());
   });
 }
 

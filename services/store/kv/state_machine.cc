@@ -107,7 +107,10 @@ class MvccStateMachine final : public StateMachine {
   }
 
   Error Precheck(const Request& request, const CommandHeader& header) const override {
-    const Error error = CheckAlarms(active_alarms_.load(std::memory_order_relaxed), request);
+    // Only the log rejects a write to a standby, because this member may lag behind a switch.
+    ActiveAlarms alarms = active_alarms_.load(std::memory_order_relaxed);
+    alarms.standby = false;
+    const Error error = CheckAlarms(alarms, request);
     if (error != Error::kNone && IsLocal(request)) return error;
     if (auth_enabled_.load(std::memory_order_relaxed) && !header.is_internal() &&
         header.principal.user.empty()) {

@@ -113,7 +113,9 @@ void Run(absl::string_view input) {
   SteppedLoop stepped_loop(RemoteBehavior(client_input).step_duration);
   MaliciousBackend backend(&stepped_loop.loop(), input);
   MemoryBudget retry_memory(options.retry_memory_bytes);
-  ProxyWorker worker(&stepped_loop.loop(), {options, resolver, retry_memory}, /*seed=*/1);
+  ProxyWorker worker(&stepped_loop.loop(),
+                     {options, resolver, retry_memory, SystemClock(), /*gateway=*/nullptr},
+                     /*seed=*/1);
   worker.SetRouting(balancer::Routing::To({MakeSingleBackendView(stats)}),
                     {{balancer::kDefaultPool, std::make_shared<balancer::PoolStats>()}});
   CloseObserver owner;

@@ -12,6 +12,7 @@
 #include "absl/time/clock.h"
 #include "common/base/clock.h"
 #include "common/base/io_error.h"
+#include "common/etcd/switching.h"
 #include "common/process/stop_signals.h"
 #include "services/tools/ctl/follow/comparison.h"
 #include "services/tools/ctl/follow/follower.h"
@@ -33,7 +34,7 @@ constexpr absl::Duration kMaxOutageDuringSwitch = absl::Seconds(30);
 
 constexpr char kSwitchedText[] =
     "Switched: Synod accepts writes, and etcd rejects them. Stop etcd now, because it still\n"
-    "serves reads and renews leases.\n";
+    "serves reads and renews leases for clients that bypass the balancers.\n";
 constexpr char kSwitchedEarlierText[] =
     "Switched earlier: Synod accepts writes. Make sure that etcd is stopped.\n";
 
@@ -69,6 +70,7 @@ class FollowCommand {
     if (has_switched()) return PrintSwitched(kSwitchedEarlierText);
     RETURN_IF_ERROR(follower_.ReadEtcdRevision().status());
     RETURN_IF_ERROR(follower_.etcd().CheckForOtherAlarms(follower_.status()));
+    RETURN_IF_ERROR(follower_.etcd().CheckRelease());
     // An interrupted switch has compared the keys, and may have left etcd fenced.
     if (follower_.status().phase() == StandbyStatus::FOLLOWING) {
       RETURN_IF_ERROR(CatchUpAndCompare());
@@ -150,8 +152,11 @@ class FollowCommand {
   }
 
   absl::Status FenceAndCommit() {
-    FollowedEtcd& etcd = follower_.etcd();
     RETURN_IF_ERROR(follower_.ChangePhase(SwitchRequest::BEGIN));
+    // The margin allows for a balancer whose clock runs slower.
+    RETURN_IF_ERROR(follower_.CopyChanges(etcd::kSwitchNoticeTime * 1.1));
+    RETURN_IF_ERROR(follower_.CatchUp());
+    FollowedEtcd& etcd = follower_.etcd();
     RETURN_IF_ERROR(etcd.Fence(follower_.status()));
 
     RETURN_IF_ERROR(follower_.CatchUp());
@@ -238,7 +243,9 @@ ExitCode RunFollowCommand(const Session& session, const FollowArguments& argumen
   const bool ends = arguments.verifies || arguments.switches || arguments.aborts;
   // Following has nothing to clean up.
   if (!ends) StopSignals::Install("synodctl").SetGracePeriod(absl::ZeroDuration());
-  FollowCommand command(session, *etcd, ends ? kMaxOutageDuringSwitch : absl::InfiniteDuration());
+  // A balancer passes a call through to etcd unless it names a shard.
+  FollowCommand command(session.NamingShard(), *etcd,
+                        ends ? kMaxOutageDuringSwitch : absl::InfiniteDuration());
   const absl::Status status = arguments.verifies   ? command.Verify()
                               : arguments.switches ? command.Switch()
                               : arguments.aborts   ? command.Abort()

@@ -4,11 +4,14 @@
 #include <memory>
 #include <string>
 
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
 #include "common/base/bytes.h"
 #include "common/base/io_error.h"
 #include "common/base/sha256.h"
 #include "common/etcd/errors.h"
+#include "common/etcd/switching.h"
 #include "common/thread/thread.h"
 #include "etcd/auth.grpc.pb.h"
 #include "etcd/kv.grpc.pb.h"
@@ -155,6 +158,21 @@ absl::Status FollowedEtcd::CheckUsers(const cluster::v1::StandbyStatus& standby)
       "import a new one with 'synodctl migrate --standby'");
 }
 
+absl::Status FollowedEtcd::CheckRelease() {
+  using etcdserverpb::Maintenance;
+  constexpr int kFirstSafePatch = 13;
+  ASSIGN_OR_RETURN(const auto status, client_.Call<Maintenance>(&Maintenance::Stub::Status, {}));
+  absl::string_view version = status.version();
+  int patch = 0;
+  if (!absl::ConsumePrefix(&version, "3.5.") || !absl::SimpleAtoi(version, &patch) ||
+      patch >= kFirstSafePatch)
+    return absl::OkStatus();
+  return absl::FailedPreconditionError(
+      absl::StrCat("etcd ", status.version(),
+                   " can report a watcher's progress before its events, which a switch would then "
+                   "skip; upgrade etcd to 3.5.13 or later"));
+}
+
 absl::Status FollowedEtcd::Fence(const cluster::v1::StandbyStatus& standby) {
   for (const auto type : {etcdserverpb::NOSPACE, etcdserverpb::CORRUPT})
     RETURN_IF_ERROR(CallAlarm(AlarmRequest::ACTIVATE, type, FenceIdOf(standby)).status());
@@ -174,10 +192,8 @@ absl::Status FollowedEtcd::CheckForOtherAlarms(const cluster::v1::StandbyStatus&
 
 absl::Status FollowedEtcd::CheckFenced() {
   using etcdserverpb::KV;
-  etcdserverpb::DeleteRangeRequest empty_range;
-  empty_range.set_key("a");
-  empty_range.set_range_end("a");
-  const absl::Status status = CallAfterRead<KV>(&KV::Stub::DeleteRange, empty_range).status();
+  const absl::Status status =
+      CallAfterRead<KV>(&KV::Stub::DeleteRange, etcd::MakeFenceProbe()).status();
   if (etcd::ErrorOf(status) == etcd::Error::kCorrupt) return absl::OkStatus();
   RETURN_IF_ERROR(status);
   return absl::FailedPreconditionError("etcd accepts writes again; was its alarm disarmed?");

@@ -1,0 +1,209 @@
+#include "balancer/proxy/etcd_leg.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "balancer/failover/cluster_failover.h"
+#include "balancer/failover/resumable_stream.h"
+#include "balancer/proxy/call_metadata.h"
+#include "common/base/escaping.h"
+#include "common/etcd/errors.h"
+#include "common/etcd/metadata.h"
+
+namespace synod::balancer {
+namespace {
+
+// Even with --retry-max-wait=0, a call outlasts a switch.
+constexpr absl::Duration kMinSwitchWait = absl::Seconds(5);
+
+}  // namespace
+
+// Clients that follow the member list must find the balancer there. The fence does not stop changes
+// of users, so they would be lost; the standby rejects them.
+bool PassesThroughToEtcd(const etcd::MethodInfo& method, const HeaderList& headers) {
+  if (absl::StartsWith(method.path, "/etcdserverpb.Cluster/")) return false;
+  if (absl::StartsWith(method.path, "/etcdserverpb.Auth/") &&
+      method.kind != etcd::MethodKind::kRead)
+    return false;
+  return (absl::StartsWith(method.path, "/etcdserverpb.") ||
+          absl::StartsWith(method.path, "/v3")) &&
+         FindClientMetadata(headers, etcd::kShardKey).empty();
+}
+
+EtcdLeg::EtcdLeg(SwitchTracker* tracker, BackendCall* call, Client* client)
+    : tracker_(*tracker),
+      call_(*call),
+      client_(*client),
+      owner_(call->owner()),
+      method_(call->method()->method),
+      is_stream_(ResumableStream::Supports(method_)),
+      is_idempotent_in_synod_(call->retry_state().rules().idempotent),
+      start_time_(tracker->Now()) {}
+
+void EtcdLeg::Start() {
+  tracker_.Add(this);
+  call_.set_owner(this);
+  call_.retry_state().set_idempotent(etcd::IsIdempotent(call_.method(), /*has_request_id=*/false));
+  // With this header, etcd does not take the balancer's certificate for the client's identity.
+  call_.request_headers().SetOrAdd(kGatewayHeader, "*/*");
+  call_.EnterContext(tracker_.etcd());
+  start_time_ <= tracker_.current_until() ? Send() : Wait(State::kWaiting);
+}
+
+void EtcdLeg::Wait(State state) {
+  state_ = state;
+  wait_start_time_ = state == State::kWaiting ? start_time_ : tracker_.Now();
+  tracker_.Await(this);
+}
+
+void EtcdLeg::Send() {
+  state_ = State::kSent;
+  tracker_.StopWaiting(this);
+  call_.retry_state().ResetLimits(tracker_.Now());
+  call_.Start();
+}
+
+void EtcdLeg::OnSwitchProgress() {
+  if (client_.HasEnded()) return Finish();
+  if (tracker_.has_switched()) return MoveToSynod();
+  if (state_ == State::kSent) return ContinueStream();
+
+  if (HasWaitedTooLong(start_time_) || tracker_.Now() >= call_.retry_state().last_useful_time())
+    return call_.Fail({.reason = tracker_.DescribeUncertainty()});
+  if (wait_start_time_ <=
+      (state_ == State::kWaiting ? tracker_.current_until() : tracker_.writable_time()))
+    Send();
+}
+
+void EtcdLeg::ContinueStream() {
+  if (!is_stream_) return;
+  if (!held_renewals_.empty() && held_renewals_.front().first <= tracker_.current_until())
+    return ReleaseRenewals();
+  // Otherwise, a watcher on a fenced etcd would miss Synod's events without noticing.
+  if (HasWaitedTooLong(tracker_.current_until()))
+    return call_.Fail({.reason = tracker_.DescribeUncertainty()});
+  if (tracker_.IsSwitching()) client_.RequestCheckpoint();
+}
+
+bool EtcdLeg::HasWaitedTooLong(MonotonicTime since) const {
+  const absl::Duration limit = std::max(tracker_.synod().worker.options.max_wait, kMinSwitchWait);
+  return tracker_.Now() >= since + limit;
+}
+
+void EtcdLeg::MoveToSynod() {
+  if (state_ == State::kSent) {
+    // Only etcd's response tells whether a write came before the fence. A waiting Lock or Campaign
+    // call keeps its place, because the fence prevents etcd from deleting its key.
+    const bool is_repeatable = is_stream_ || call_.retry_state().rules().idempotent ||
+                               call_.method()->retry_policy == etcd::RetryPolicy::kWithSession;
+    if (call_.is_open() && !is_repeatable) return;
+    if (!owner_.CanRetry()) {
+      if (is_stream_)
+        call_.Fail({.reason = "Synod has taken over from etcd", .advice = "reopen the stream"});
+      return;
+    }
+    call_.Cancel(CallResult::kCancelled);
+  }
+
+  const bool needs_restart = state_ == State::kSent;
+  Finish();
+  if (needs_restart) PrepareRetry();
+  call_.set_owner(&owner_);
+  call_.retry_state().set_idempotent(is_idempotent_in_synod_);
+  call_.request_headers().RemoveIf([](absl::string_view name) { return name == kGatewayHeader; });
+  call_.EnterContext(tracker_.synod());
+  client_.StartInSynod();
+}
+
+void EtcdLeg::Finish() {
+  state_ = State::kDone;
+  tracker_.Remove(this);
+}
+
+// --- etcd's response -----------------------------------------------------------------------------
+
+void EtcdLeg::PrepareRetry() {
+  held_headers_.reset();
+  held_renewals_.clear();
+  held_trailers_.reset();
+  owner_.PrepareRetry();
+}
+
+// Outside a switch, these errors come from alarms of etcd's own, and the client must see them.
+bool EtcdLeg::InterceptFence(const HeaderList& response) {
+  const std::string message = PercentDecode(response.Get("grpc-message"));
+  if (message != MessageOf(etcd::Error::kCorrupt) && message != MessageOf(etcd::Error::kNoSpace))
+    return false;
+  if (!tracker_.IsSwitching() && !tracker_.has_switched()) return false;
+
+  if (!owner_.CanRetry()) {
+    call_.Fail({.reason = "etcd is fenced for a switch to Synod"});
+    return true;
+  }
+  call_.Cancel(CallResult::kCancelled, NGHTTP2_NO_ERROR);
+  PrepareRetry();
+  Wait(State::kRejected);
+  return true;
+}
+
+void EtcdLeg::ReleaseHeaders() {
+  if (held_headers_)
+    owner_.OnResponseHeaders(*std::exchange(held_headers_, std::nullopt), /*end_stream=*/false);
+}
+
+void EtcdLeg::ReleaseRenewals() {
+  std::string bytes;
+  std::erase_if(held_renewals_, [&](const auto& renewal) {
+    const bool is_proven = renewal.first <= tracker_.current_until();
+    if (is_proven) bytes += renewal.second;
+    return is_proven;
+  });
+  owner_.OnResponseData(bytes);
+  if (!held_renewals_.empty()) return;
+
+  tracker_.StopWaiting(this);
+  if (!held_trailers_) return;
+  OnResponseEnd(*std::exchange(held_trailers_, std::nullopt));
+  OnBackendDone(/*failure=*/nullptr);
+}
+
+void EtcdLeg::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
+  if (end_stream) {
+    if (InterceptFence(headers)) return;
+    Finish();
+  } else if (!is_stream_) {
+    held_headers_ = std::move(headers);
+    return;
+  }
+  owner_.OnResponseHeaders(std::move(headers), end_stream);
+}
+
+void EtcdLeg::OnResponseData(absl::string_view bytes) {
+  ReleaseHeaders();
+  // Synod restarts each lease at the commit, which covers only the renewals that were sent earlier.
+  if (method_ != etcd::Method::kLeaseKeepAlive ||
+      (held_renewals_.empty() && tracker_.Now() <= tracker_.current_until()))
+    return owner_.OnResponseData(bytes);
+  held_renewals_.emplace_back(tracker_.Now(), bytes);
+  tracker_.Await(this);
+}
+
+void EtcdLeg::OnResponseEnd(HeaderList&& trailers) {
+  if (InterceptFence(trailers)) return;
+  if (!held_renewals_.empty()) {
+    call_.Cancel(CallResult::kCancelled, NGHTTP2_NO_ERROR);
+    held_trailers_ = std::move(trailers);
+    return;
+  }
+  Finish();
+  ReleaseHeaders();
+  owner_.OnResponseEnd(std::move(trailers));
+}
+
+void EtcdLeg::OnBackendDone(const CallFailure* failure) {
+  Finish();
+  owner_.OnBackendDone(failure);
+}
+
+}  // namespace synod::balancer
