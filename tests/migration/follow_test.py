@@ -1,211 +1,24 @@
 #!/usr/bin/env -S python3 -B
-"""Tests `synodctl migrate --follow` between three members of etcd and three of Synod.
-
-    follow_test.py BUILD_DIR [--etcd-release=3.5] [UNITTEST_ARGUMENT...]
-"""
-import argparse
+"""Tests `synodctl migrate --follow`. See migration.py for the arguments."""
 import contextlib
 import itertools
-import json
 import os
-import pathlib
-import random
-import subprocess
-import sys
-import threading
-import unittest
-import urllib.error
-from concurrent import futures
-
-import grpc
 
 from launch.cluster import Cluster, encode
-from launch.process import ROOT, TIMEOUT_SECONDS, Process, fetch, free_address, wait_for
-
-PARSER = argparse.ArgumentParser()
-PARSER.add_argument("build", type=pathlib.Path)
-PARSER.add_argument("--etcd-release")
-OPTIONS, UNITTEST_ARGUMENTS = PARSER.parse_known_args()
-PROGRAMS = pathlib.Path(os.environ.get("SYNOD_E2E_BIN_DIR", OPTIONS.build / "bin")).resolve()
-ETCDCTL = ROOT / "build/clients/go/etcdctl"
-ETCD = (subprocess.check_output([ROOT / "tests/bench/newest_etcd.sh", "etcd", OPTIONS.etcd_release],
-                                text=True).strip()
-        if OPTIONS.etcd_release else ROOT / "build/clients/go/etcd")
-ALL_KEYS = {"key": encode("\0"), "range_end": encode("\0")}
-
-
-def put(key, value="value", lease=0):
-    return {"key": encode(key), "value": encode(value), "lease": lease}
-
-
-def rejection(server, path, request):
-    """Returns the error message of a call, or an empty string if it succeeds."""
-    try:
-        server.call(path, request)
-    except urllib.error.HTTPError as error:
-        with error:
-            return json.load(error)["message"]
-    return ""
-
-
-def call_any(cluster, path, request):
-    """Repeats a call on the running members until it succeeds."""
-    members = itertools.cycle(node for node in cluster.nodes if node.is_running())
-    return wait_for(path, lambda: next(members).call(path, request))
-
-
-def addresses(servers):
-    return ",".join(server.client_address for server in servers)
-
-
-class Relay:
-    """Forwards gRPC calls to a server, and reports the end of each call before the client sees it.
-
-    If `on_response(method, request)` returns true, the response is lost.
-    """
-
-    def __init__(self, server, on_response):
-        self.client_address = free_address()
-        self._on_response = on_response
-        self._channel = grpc.insecure_channel(server.client_address, [
-            ("grpc.initial_reconnect_backoff_ms", 100), ("grpc.max_reconnect_backoff_ms", 100),
-            ("grpc.enable_http_proxy", 0)])
-        self._server = grpc.server(futures.ThreadPoolExecutor(32), handlers=[self])
-        self._server.add_insecure_port(self.client_address)
-        self._server.start()
-
-    def close(self):
-        self._server.stop(0).wait()
-        self._channel.close()
-
-    def service(self, details):
-        def forward(requests, context):
-            request = next(requests)  # Even the watches of synodctl send only one.
-            ended = threading.Event()
-
-            def stream():
-                yield request
-                if details.method.endswith("/Watch"):
-                    ended.wait()
-
-            responses = self._channel.stream_stream(details.method)(stream())
-            context.add_callback(lambda: (ended.set(), responses.cancel()))
-            try:
-                for response in responses:
-                    if self._on_response(details.method.rpartition("/")[2], request):
-                        context.abort(grpc.StatusCode.UNAVAILABLE, "the response was lost")
-                    yield response
-            except grpc.RpcError as error:
-                context.abort(error.code(), error.details())
-
-        return grpc.stream_stream_rpc_method_handler(forward)
-
-
-class Writer(threading.Thread):
-    """Changes etcd at random, and remembers the acknowledged keys that it never deletes."""
-
-    def __init__(self, etcd):
-        super().__init__()
-        self.acknowledged = []
-        self._etcd = etcd
-        self._stopping = threading.Event()
-
-    def __enter__(self):
-        self.start()
-        return self
-
-    def __exit__(self, *_):
-        self._stopping.set()
-        self.join()
-
-    def await_writes(self, count):
-        target = len(self.acknowledged) + count
-        wait_for("writes to etcd", lambda: len(self.acknowledged) >= target)
-
-    def run(self):
-        choices = random.Random(1)
-        for number in itertools.count():
-            if self._stopping.wait(0.002):
-                return
-            member = choices.choice(self._etcd.nodes)
-            key = f"churn/{choices.randrange(20)}"
-            try:
-                member.put(f"kept/{number}", choices.randbytes(8) * choices.randrange(100))
-                self.acknowledged.append(encode(f"kept/{number}"))
-                lease = member.call("lease/grant", {"TTL": 2})["ID"] if number % 9 == 0 else 0
-                member.call("kv/txn", {"success": [
-                    {"request_put": put(key, str(number), lease)},
-                    {"request_delete_range": {"key": encode(key + "0"),
-                                              "range_end": encode(key + "5")}}]})
-            except urllib.error.HTTPError as error:
-                error.close()
-            except OSError:
-                pass
-
-
-class MigrationTest(unittest.TestCase):
-    def setUp(self):
-        self.etcd = self.enterContext(Cluster(PROGRAMS))
-        for member in self.etcd.nodes:
-            member.program = ETCD
-        self.synod = self.enterContext(Cluster(PROGRAMS))
-        self.snapshot = self.synod.directory / "etcd.db"
-
-    def start_etcd(self, *flags):
-        for member in self.etcd.nodes:
-            member.flags += ["--max-txn-ops=5000", *flags]
-            member.start()
-        for member in self.etcd.nodes:
-            member.wait_for_url(member.metrics_url + "/health")
-
-    def etcdctl(self, *arguments):
-        subprocess.run([ETCDCTL, f"--endpoints={self.etcd.nodes[0].client_address}", *arguments],
-                       check=True, capture_output=True, timeout=TIMEOUT_SECONDS)
-
-    def start_standby(self, *etcdctl_flags):
-        self.etcdctl(*etcdctl_flags, "snapshot", "save", self.snapshot)
-        for node in self.synod.nodes:
-            result = self.synod.synodctl("migrate", self.snapshot, "--standby",
-                                         *node.identity_flags())
-            self.assertEqual(result.returncode, 0, result.stderr)
-        self.synod.start()
-
-    def migrate(self, *flags):
-        """Returns the exit code and the output."""
-        result = self.synod.synodctl("migrate", f"--follow={addresses(self.etcd.nodes)}", *flags)
-        return result.returncode, result.stdout + result.stderr
-
-    def expect_success(self, text, *flags):
-        code, output = self.migrate(*flags)
-        self.assertEqual(code, 0, output)
-        self.assertIn(text, output)
-
-    def expect_failure(self, text, *flags):
-        code, output = self.migrate(*flags)
-        self.assertNotEqual(code, 0, output)
-        self.assertIn(text, output)
-
-    def start_command(self, etcd_servers, synod_servers, *flags):
-        command = Process(PROGRAMS / "synodctl", self.synod.directory / "migrate.log")
-        command.flags = ["migrate", f"--follow={addresses(etcd_servers)}",
-                         f"--endpoints={addresses(synod_servers)}", *flags]
-        self.addCleanup(command.kill)
-        command.start()
-        return command
-
-    @staticmethod
-    def contents(cluster):
-        """Returns the revision, the keys and the lease IDs."""
-        keys = call_any(cluster, "kv/range", ALL_KEYS | {"serializable": True})
-        leases = call_any(cluster, "lease/leases", {}).get("leases", [])
-        return keys["header"]["revision"], keys.get("kvs"), {lease["ID"] for lease in leases}
-
-    def await_equal_contents(self):
-        wait_for("equal contents", lambda: self.contents(self.synod) == self.contents(self.etcd))
-
-    def expect_acknowledged_keys(self, writer):
-        stored = {kv["key"] for kv in call_any(self.synod, "kv/range", ALL_KEYS)["kvs"]}
-        self.assertLessEqual(set(writer.acknowledged), stored)
+from launch.process import fetch, wait_for
+from migration import (
+    ALL_KEYS,
+    ETCD,
+    PROGRAMS,
+    MigrationTest,
+    Relay,
+    Writer,
+    addresses,
+    call_any,
+    main,
+    put,
+    rejection,
+)
 
 
 class FollowTest(MigrationTest):
@@ -304,24 +117,12 @@ class FollowTest(MigrationTest):
         self.assertEqual(rejection(self.etcd.nodes[0], "kv/put", put("key")), "")
 
     def test_follows_over_tls_with_users_and_detects_their_change(self):
-        tls = self.etcd.directory
-        for arguments in (["ca"], ["server", "localhost", "--host=127.0.0.1"], ["client", "tool"]):
-            subprocess.run([PROGRAMS / "synodctl", "tls", *arguments], cwd=tls, check=True,
-                           capture_output=True)
-        for member in self.etcd.nodes:
-            url = f"https://{member.client_address}"
-            member.flags += [f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
-        self.start_etcd(f"--cert-file={tls}/localhost.crt", "--auth-token-ttl=1",
-                        f"--key-file={tls}/localhost.key", f"--trusted-ca-file={tls}/ca.crt")
-        files = [f"cacert={tls}/ca.crt", f"cert={tls}/tool.crt", f"key={tls}/tool.key"]
-        client = [f"--{flag}" for flag in files]
-        self.etcdctl(*client, "user", "add", "root:secret")
-        self.etcdctl(*client, "auth", "enable")
-        client.append("--user=root:secret")
+        files = self.start_etcd_with_tls_and_users()
+        client = [f"--{flag}" for flag in files] + ["--user=root:secret"]
         self.start_standby(*client)
 
         flags = [f"--etcd-{flag}" for flag in files]
-        self.expect_failure("user name is empty", *flags, "--verify")
+        self.expect_failure("authentication failed", *flags, "--user=root:wrong", "--verify")
         flags.append("--user=root:secret")
         self.etcdctl(*client, "put", "key", "value")
         self.expect_success("1 keys", *flags, "--verify")
@@ -421,4 +222,4 @@ class SwitchTest(MigrationTest):
 
 
 if __name__ == "__main__":
-    unittest.main(argv=[sys.argv[0], *UNITTEST_ARGUMENTS])
+    main()

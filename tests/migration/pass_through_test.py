@@ -1,0 +1,267 @@
+#!/usr/bin/env -S python3 -B
+"""Tests balancers with --etcd-endpoints during a switch. See migration.py for the arguments."""
+import base64
+import contextlib
+import itertools
+import json
+import signal
+import subprocess
+import threading
+from concurrent import futures
+
+from launch.cluster import Balancer, encode
+from launch.process import TIMEOUT_SECONDS, Process, free_address, open_url, wait_for
+from migration import ETCDCTL, MigrationTest, Relay, addresses, call_any, main, put, rejection
+
+
+def read(server, key):
+    return server.call("kv/range", {"key": encode(key)})["kvs"][0]
+
+
+def open_stream(server, path, request):
+    return open_url(f"http://{server.client_address}/v3/{path}", json.dumps(request))
+
+
+def next_result(stream):
+    message = json.loads(stream.readline())
+    assert "result" in message, message
+    return message["result"]
+
+
+def watch(server, key):
+    stream = open_stream(server, "watch", {"create_request": {"key": encode(key)}})
+    assert next_result(stream)["created"]
+    return stream
+
+
+class Counter:
+    """Writes a key through one balancer and reads it through another, and never retries."""
+
+    def __init__(self, key, writer, reader):
+        self.key = key
+        self.count = 0
+        self._servers = writer, reader
+        self._stopping = threading.Event()
+        self._executor = futures.ThreadPoolExecutor(1)
+
+    def __enter__(self):
+        self._result = self._executor.submit(self._run)
+        self.await_writes()
+        return self
+
+    def __exit__(self, *_):
+        self._stopping.set()
+        self._executor.shutdown()
+        self._result.result()
+
+    def await_writes(self):
+        target = self.count + 5
+        wait_for("writes", lambda: self.count >= target or self._result.done())
+
+    def _run(self):
+        writer, reader = self._servers
+        while not self._stopping.wait(0.002):
+            error = rejection(writer, "kv/put", put(self.key))
+            assert not error, error
+            self.count += 1
+            # The version shows a lost or repeated write as well as a stale read.
+            version = int(read(reader, self.key)["version"])
+            assert version == self.count, f"version {version} after {self.count} writes"
+
+
+class PassThroughTest(MigrationTest):
+    def start_balancer(self, name, *flags):
+        balancer = Balancer(self.synod, name)
+        balancer.flags += [f"--etcd-endpoints={addresses(self.etcd.nodes)}", *flags]
+        self.addCleanup(balancer.kill)
+        balancer.start()
+        balancer.wait_until_ready()
+        return balancer
+
+    def start_all(self):
+        self.start_etcd()
+        self.start_standby()
+        return self.start_balancer("lb1"), self.start_balancer("lb2")
+
+    def start_etcdctl(self, balancer, *arguments):
+        client = Process(ETCDCTL, self.synod.directory / f"etcdctl-{arguments[0]}.log")
+        client.flags = [f"--endpoints={balancer.client_address}", *arguments]
+        self.addCleanup(client.kill)
+        client.start()
+        return client
+
+    def switch_through(self, balancer):
+        self.expect_success("Switched", "--switch", f"--endpoints={balancer.client_address}")
+
+    def interrupt_switch(self, action):
+        """Calls action(command) once etcd is fenced, and returns when the command has ended."""
+        alarms = itertools.count(1)
+        commands = []
+
+        def on_response(method, request):
+            # Only an activation begins with the field `action`.
+            if method == "Alarm" and request.startswith(b"\x08\x01") and next(alarms) == 2:
+                action(wait_for("the command to start", lambda: commands)[0])
+            return False
+
+        with contextlib.closing(Relay(self.etcd.nodes[0], on_response)) as relay:
+            commands.append(self.start_command([relay], self.synod.nodes, "--switch"))
+            wait_for("the command to end", lambda: not commands[0].is_running())
+        return commands[0].log_path.read_text()
+
+    def test_calls_and_streams_continue(self):
+        first, second = self.start_all()
+        idle_watch = self.enterContext(watch(first, "idle"))
+        busy_watch = self.enterContext(watch(second, "a"))
+        for lease in (1, 2):
+            first.call("lease/grant", {"ID": lease, "TTL": 600})
+        held = first.call("lock/lock", {"name": encode("lock"), "lease": 1})
+        executor = self.enterContext(futures.ThreadPoolExecutor(1))
+        waiter = executor.submit(second.call, "lock/lock", {"name": encode("lock"), "lease": 2})
+        queued = wait_for("the waiter", lambda: first.call(
+            "kv/range", {"key": encode("lock/2")}).get("kvs"))[0]
+        first.call("election/campaign", {"name": encode("e"), "lease": 1, "value": encode("one")})
+        observer = self.enterContext(open_stream(first, "election/observe", {"name": encode("e")}))
+        next_result(observer)
+        first.call("lease/grant", {"ID": 3, "TTL": 9})
+        renewer = self.start_etcdctl(second, "lease", "keep-alive", "3")
+
+        with Counter("a", first, second) as a, Counter("b", second, first) as b:
+            self.assertIn("version", read(self.etcd.nodes[0], "a"))
+            self.expect_success("Equal", "--verify")
+            revision = read(first, "a")["mod_revision"]
+            first.call("kv/compaction", {"revision": revision})
+            self.synod.balancer.call("kv/compaction", {"revision": revision})
+            self.switch_through(first)
+            for member in self.etcd.nodes:
+                member.kill()
+            a.await_writes()
+            b.await_writes()
+
+        versions = []
+        while len(versions) < a.count:
+            versions += [int(event["kv"]["version"]) for event in next_result(busy_watch)["events"]]
+        self.assertEqual(versions, list(range(1, a.count + 1)))
+        second.put("idle", "value")
+        self.assertEqual(next_result(idle_watch)["events"][0]["kv"]["key"], encode("idle"))
+
+        second.call("kv/put", put("e/1", "two", lease=1))
+        self.assertEqual(next_result(observer)["kv"]["value"], encode("two"))
+        self.assertFalse(waiter.done())
+        second.call("lock/unlock", {"key": held["key"]})
+        self.assertEqual(waiter.result(TIMEOUT_SECONDS)["key"], queued["key"])
+        self.assertEqual(read(first, "lock/2")["create_revision"], queued["create_revision"])
+        renewals = renewer.log_path.read_text().count("keepalived")
+        wait_for("a renewal", lambda: renewer.log_path.read_text().count("keepalived") > renewals)
+
+    def test_watcher_that_is_catching_up_misses_nothing(self):
+        first, _ = self.start_all()
+        # etcd sends the history in batches of 1,000 revisions, whose headers are ahead of them.
+        value = "x" * 10_000
+        with futures.ThreadPoolExecutor(8) as executor:
+            list(executor.map(lambda _: self.etcd.nodes[0].put("key", value), range(3100)))
+        stream = self.enterContext(open_stream(
+            first, "watch", {"create_request": {"key": encode("key"), "start_revision": 1}}))
+        self.switch_through(first)
+        first.put("key", "last")
+
+        events = []
+        while not events or events[-1]["kv"]["value"] != encode("last"):
+            events += next_result(stream).get("events", [])
+        self.assertEqual([int(event["kv"]["version"]) for event in events], list(range(1, 3102)))
+
+    def test_clients_do_not_depend_on_the_standby(self):
+        first, second = self.start_all()
+        first.call("lease/grant", {"ID": 1, "TTL": 600})
+        with Counter("a", first, second) as counter:
+            for node in self.synod.nodes:
+                node.send_signal(signal.SIGSTOP)
+            late = self.start_balancer("late")
+            late.put("b", "value")
+            self.assertEqual(late.call("lease/keepalive", {"ID": 1})["result"]["TTL"], "600")
+            for node in self.synod.nodes:
+                node.kill()
+            counter.await_writes()
+        self.assertEqual(read(self.etcd.nodes[1], "b")["version"], "1")
+
+    def test_balancer_that_misses_the_switch_serves_nothing_stale(self):
+        first, paused = self.start_all()
+        cut_off = self.start_balancer("cut-off", f"--backends={free_address()}",
+                                      "--retry-max-wait=0")
+        cut_off.call("lease/grant", {"ID": 1, "TTL": 600})
+        paused.put("key", "old")
+        stream = self.enterContext(watch(cut_off, "key"))
+        paused.send_signal(signal.SIGSTOP)
+        self.switch_through(first)
+        first.put("key", "new")
+        paused.send_signal(signal.SIGCONT)
+
+        self.assertEqual(read(paused, "key")["value"], encode("new"))
+        with futures.ThreadPoolExecutor(2) as executor:
+            errors = executor.map(lambda call: rejection(cut_off, *call),
+                                  [("kv/range", {"key": encode("key")}), ("kv/put", put("key"))])
+            for error in errors:
+                self.assertIn("cannot tell whether Synod has taken over", error)
+        self.assertIn(b"cannot tell whether Synod has taken over", stream.readline())
+
+    def test_held_writes_outlast_an_abort_and_a_killed_balancer(self):
+        first, second = self.start_all()
+        with Counter("a", first, first) as counter:
+            self.interrupt_switch(lambda command: command.kill())
+            self.assertIn("version", read(second, "a"))
+            self.expect_success("etcd is not fenced", "--abort")
+            counter.await_writes()
+            self.assertIn("Switched", self.interrupt_switch(lambda _: second.kill()))
+            counter.await_writes()
+        second.start()
+        second.wait_until_ready()
+        self.assertEqual(int(read(second, "a")["version"]), counter.count)
+
+    def test_alarms_members_and_users_before_the_switch(self):
+        first, _ = self.start_all()
+        members = first.call("cluster/member/list", {})["members"]
+        self.assertIn(f"http://{first.client_address}",
+                      [url for member in members for url in member.get("clientURLs", [])])
+        self.assertIn("standby", rejection(first, "auth/role/add", {"name": "role"}))
+        large = base64.b64encode(bytes(1_400_000)).decode()
+        first.call("kv/put", {"key": encode("large"), "value": large})
+        self.assertEqual(read(first, "large")["value"], large)
+        self.assertIn("key is not provided", rejection(first, "kv/put", {}))
+        self.assertIn("JSON", rejection(first, "kv/put", []))
+
+        call_any(self.etcd, "maintenance/alarm",
+                 {"action": "ACTIVATE", "memberID": 1, "alarm": "NOSPACE"})
+        self.assertIn("space exceeded", rejection(first, "kv/put", put("key")))
+
+    def test_tls_and_users(self):
+        files = self.start_etcd_with_tls_and_users()
+        self.start_standby(*(f"--{flag}" for flag in files))
+        flags = [f"--etcd-{name}-file={flag.partition('=')[2]}"
+                 for name, flag in zip(["trusted-ca", "cert", "key"], files, strict=True)]
+        balancer = self.start_balancer("lb1", *flags)
+        cut_off = self.start_balancer("cut-off", *flags, f"--backends={free_address()}",
+                                      "--retry-max-wait=0")
+
+        def etcdctl(server, *arguments):
+            command = [ETCDCTL, f"--endpoints={server.client_address}", *arguments]
+            result = subprocess.run(command, capture_output=True, text=True,
+                                    timeout=TIMEOUT_SECONDS, check=False)
+            return result.stdout + result.stderr
+
+        # The balancer's certificate has the name root, which its clients must not inherit.
+        self.assertIn("user name is empty", etcdctl(balancer, "put", "key", "value"))
+        self.assertIn("user name is empty", rejection(balancer, "kv/put", put("key")))
+        user = "--user=root:secret"
+        self.assertIn("OK", etcdctl(cut_off, user, "put", "key", "old"))
+        watcher = self.start_etcdctl(balancer, "watch", "key", "--rev=1", user)
+        wait_for("the first event", lambda: "old" in watcher.log_path.read_text())
+
+        self.expect_success("Switched", "--switch", user, *(f"--etcd-{flag}" for flag in files))
+        self.assertIn("OK", etcdctl(balancer, user, "put", "key", "new"))
+        wait_for("the second event", lambda: "new" in watcher.log_path.read_text())
+        self.assertEqual(watcher.log_path.read_text().count("PUT"), 2)
+        self.assertIn("cannot tell", rejection(cut_off, "kv/range", {"key": encode("key")}))
+
+
+if __name__ == "__main__":
+    main()
