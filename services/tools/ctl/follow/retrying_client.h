@@ -24,7 +24,7 @@ bool IsPassingFailure(const absl::Status& status);
 class RetryingClient {
  public:
   struct Options {
-    std::string name;                                      // Of the cluster, for messages.
+    std::string name;                                      // Names the cluster in messages.
     absl::Duration retry_timeout;                          // How long a call is repeated.
     std::function<void(const std::string&)> report_retry;  // Must be thread-safe.
   };
