@@ -162,11 +162,12 @@ TEST_F(ElectionServiceTest, SlowObserverMissesNoUpdates) {
   constexpr int kUpdateCount = 200;
   Observer observer(*election);
   WinElection(1, "one");
+  // A stream starts at the value that is current when the server receives it.
+  ASSERT_EQ(observer.Read(), "e/1 one @2");
   const std::string filler(90'000, 'x');
   for (int i = 0; i < kUpdateCount; ++i) {
     harness.node.Apply(kv::PutRequest{.key = "e/1", .value = absl::StrCat(i, filler), .lease = 1});
   }
-  EXPECT_EQ(observer.Read(), "e/1 one @2");
   for (int i = 0; i < kUpdateCount; ++i) {
     ASSERT_EQ(observer.Read(), absl::StrCat("e/1 ", i, filler, " @", 3 + i));
   }
