@@ -64,8 +64,8 @@ step_install() {
   guide "Install" 1 2
   expect_members 3 0
   guide "Admit clients" 1
-  guide "Enable authentication" 1
-  guide "Check the cluster" 1
+  guide "Enable authentication" 2
+  kubectl exec deploy/synod-balancer -- synodctl lb status
   start_clients tls
 }
 
@@ -106,10 +106,10 @@ step_scale() {
   local before
   before=$(running_containers)
   for _ in 1 2; do # The second round uses the claims of the removed members.
-    guide "Change the number of voters" 1
+    guide "Change the members" 1
     expect_members 5 0
     move_leader synod-node-4
-    guide "Change the number of voters" 2
+    set_values nodes.replicas=3
     expect_members 3 0
     await 120 has_unused_claims synod-node-3 synod-node-4
   done
@@ -122,7 +122,7 @@ step_scale() {
 step_read_replicas() {
   local before
   before=$(running_containers)
-  guide "Add read replicas" 1
+  set_values readReplicas.replicas=2
   expect_members 3 2
   set_values readReplicas.replicas=1
   expect_members 3 1
@@ -143,7 +143,8 @@ serves_certificate() {
 step_rotate_certificates() {
   local before pod
   before=$(running_containers)
-  guide "Rotate the certificates" 1
+  lab hub env HOME="$guide_home" \
+    deploy/helm/create-secrets.sh "$guide_home/synod-ca" synod synod app
   for pod in $(pods node,replica); do
     await 180 serves_certificate "$pod" 2379 node
     await 180 serves_certificate "$pod" 2380 peer
@@ -159,7 +160,7 @@ step_upgrade() {
   await 60 all_pods_run synod:next
   expect_members 3 1
   check_clients
-  guide "Upgrade" 2
+  helm rollback synod --wait
   await 60 all_pods_run "synod:$(sed -n 's/^appVersion: //p' deploy/helm/synod/Chart.yaml)"
   expect_members 3 1
   # A rollback must also remove the members that the older revision does not have.
@@ -219,7 +220,7 @@ step_lose_quorum() {
     --set 'nodes.extraArgs={--no-such-flag}' > /dev/null
   kubectl delete pod synod-node-0 synod-node-1
   await 120 all_voters_crash
-  guide "Upgrade" 3
+  guide "Upgrade" 2
   expect_members 3 1
 }
 
@@ -234,7 +235,7 @@ step_recover() {
     --user="root:$ROOT_PASSWORD" get app/last-write > /dev/null
   kubectl delete pvc data-synod-node-0 data-synod-node-1 --wait=false
   kubectl delete pod synod-node-0 synod-node-1
-  guide "Recover from a lost majority" 1 2
+  guide "Recover from a lost majority" 1
   expect_members 3 1
   expect_value app/last-write yes
   ! helm history synod --output=json | jq -e 'any(.revision == 1)' > /dev/null ||
@@ -280,10 +281,8 @@ step_archive() {
 }
 
 step_development() {
-  guide "Install" 1
-  guide "Install on a development cluster" 1
-  guide "Use passwords without TLS" 1
-  guide "Enable authentication" 1
+  guide "Install" 1 3
+  guide "Enable authentication" 1 2
   start_clients password
   ! helm template synod deploy/helm/synod --set tls.enabled=true |
     kubectl apply --dry-run=server -f - &> /dev/null || fail "tls.enabled can be changed"
@@ -301,18 +300,19 @@ has_policy() { balancer_state "$1" | jq -e ".policy == \"$2\""; }
 
 step_manifests() {
   local before pod
-  guide "Use the plain manifests" 1
+  kubectl apply -k deploy/kubernetes
   expect_members 3 0
   before=$(running_containers)
-  guide "Use the plain manifests" 2
+  kubectl patch configmap synod-balancer \
+    --patch '{"data": {"balancer.json": "{\"policy\": \"round_robin\"}"}}'
   for pod in $(pods balancer); do await 180 has_policy "$pod" round_robin; done
   expect_no_restart "$before"
   synodctl put greeting hello
   replace_volume
   for _ in 1 2; do # The second round uses the volumes of the removed members.
-    guide "Use the plain manifests" 3
+    kubectl scale statefulset synod-node --replicas=5
     expect_members 5 0
-    guide "Use the plain manifests" 4
+    guide "Use the plain manifests" 1
     expect_members 3 0
   done
   # Stopping all pods must not lose the data.

@@ -5,7 +5,7 @@
 #   systemd.sh WORK_DIRECTORY [PAGE ...]
 #
 # WORK_DIRECTORY holds the package that debian.sh built. Without a PAGE, the script runs install.md
-# on a machine that has only apt and systemd, and then systemd.md.
+# on a machine that has only apt and systemd, and then machines.md.
 source "$(dirname "${BASH_SOURCE[0]}")/common.sh"
 require_root
 [ -w /sys/fs/cgroup ] || [ -w /sys/fs/cgroup/systemd ] || skip "cannot create cgroups"
@@ -38,7 +38,7 @@ mkdir -p "$scratch"/{copied/root,installed,work,merged}
 cp "$package" "$scratch/copied/root/"
 if [ $# = 0 ]; then
   run_page "$source_dir/docs/operating/install.md" "$scratch/copied"
-  set -- "$source_dir/docs/operating/systemd.md"
+  set -- "$source_dir/docs/operating/machines.md"
 fi
 
 # This installation runs without systemd, as it does when a machine image is built.
