@@ -143,6 +143,7 @@ step_kubernetes() {
   build programs shop
   tests/kubernetes/scenario.sh
   tests/kubernetes/control-plane.sh
+  tests/kubernetes/control-plane.sh --switch
 }
 
 case ${1:-} in

@@ -1,4 +1,4 @@
-// The access log, which has one JSON line for each selected call. docs/operating/tracing.md lists
+// The access log, which has one JSON line for each selected call. docs/operating/monitoring.md lists
 // the fields. The only request headers that it reveals are the path, the user agent, the request ID
 // and the trace context.
 //

@@ -30,7 +30,7 @@ constexpr KindInfo kKinds[] = {
      "disks. If their data is lost, follow the disaster recovery guide."},
     {Kind::kShardStopped, "shard_stopped",
      "Stop its members and keep their data directories. If the current volumes still exist, start "
-     "from them. Otherwise, see 'A shard has stopped' in docs/operating/disaster-recovery.md."},
+     "from them. Otherwise, see 'A shard has stopped' in docs/operating/recovery.md."},
     {Kind::kCorruptAlarm, "corrupt_alarm",
      "Replace the corrupt member, then run 'synodctl alarm disarm'."},
     {Kind::kNoSpaceAlarm, "nospace_alarm",
@@ -39,7 +39,7 @@ constexpr KindInfo kKinds[] = {
     {Kind::kShardUnreachable, "shard_unreachable",
      "Restore the shard's quorum. If it has one, check the network and the certificates between "
      "the client ports of the root and the shard. If its data is lost, see 'Restore one shard' in "
-     "docs/operating/disaster-recovery.md."},
+     "docs/operating/recovery.md."},
     {Kind::kRootUnreachable, "root_unreachable",
      "Restore the root's quorum. If it has one, check that the shard can reach the root's "
      "--advertise-client-urls and trusts its certificates."},
@@ -59,7 +59,7 @@ constexpr KindInfo kKinds[] = {
     {Kind::kMemberDamaged, "member_damaged",
      "Keep the data directory, and start any member that is down. The log names the keys of lost "
      "values, and the command that saves the readable keys if no member is intact. See "
-     "docs/operating/corruption.md."},
+     "docs/operating/recovery.md."},
     {Kind::kFailingDisk, "failing_disk", "Take a backup, then replace the member's disk."},
     {Kind::kLinkDown, "link_down",
      "Check that both members are running and can reach each other's peer URL."},

@@ -9,7 +9,7 @@
 // Values may come from a hostile client. The logger escapes and truncates them, and it omits empty
 // values. A record must never contain a password, a password hash or a token.
 //
-// The records are documented for operators in docs/operating/logging.md.
+// The records are documented for operators in docs/operating/monitoring.md.
 #ifndef SYNOD_COMMON_LOG_AUDIT_RECORD_H_
 #define SYNOD_COMMON_LOG_AUDIT_RECORD_H_
 

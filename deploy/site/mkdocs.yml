@@ -56,40 +56,22 @@ nav:
       - balancer/console.md
   - Operating:
       - Overview: operating/README.md
-      - Deploy:
-          - operating/hardware.md
-          - operating/install.md
-          - operating/systemd.md
-          - operating/kubernetes.md
-          - operating/configuration.md
-          - operating/migrate.md
-      - Secure:
-          - Threat model and checklist: repository/SECURITY.md
-          - operating/tls.md
-          - operating/authentication.md
-          - operating/encryption.md
-      - Monitor:
-          - operating/monitoring.md
-          - repository/deploy/monitoring/README.md
-          - operating/logging.md
-          - operating/tracing.md
-          - operating/usage.md
-      - Back up:
-          - operating/backup.md
-          - operating/point-in-time-recovery.md
-          - operating/backup-storage.md
-      - Maintain:
-          - operating/maintenance.md
-          - operating/membership.md
-          - operating/sharding.md
-          - operating/upgrade.md
-      - Repair:
-          - operating/troubleshooting.md
-          - operating/runbooks.md
-          - operating/undo.md
-          - operating/corruption.md
-          - operating/disaster-recovery.md
-          - operating/cluster-identity.md
+      - operating/install.md
+      - operating/machines.md
+      - operating/kubernetes.md
+      - operating/tls.md
+      - Threat model and checklist: repository/SECURITY.md
+      - operating/membership.md
+      - operating/upgrade.md
+      - operating/backup.md
+      - operating/undo.md
+      - operating/recovery.md
+      - operating/monitoring.md
+      - repository/deploy/monitoring/README.md
+      - operating/troubleshooting.md
+      - operating/runbooks.md
+      - operating/migrate.md
+      - operating/sharding.md
   - Reference:
       - reference/synodctl.md
       - reference/etcd-flags.md

@@ -2,7 +2,10 @@
 # Runs a Kubernetes control plane whose only store is Synod, and checks that it does not notice
 # failures of the store. Needs root, and changes nothing outside its own namespaces.
 #
-#   tests/kubernetes/control-plane.sh [DIRECTORY_OF_SYNOD_PROGRAMS]
+#   tests/kubernetes/control-plane.sh [--switch] [DIRECTORY_OF_SYNOD_PROGRAMS]
+#
+# With --switch, the control plane starts on etcd, and the check is a switch to a standby, which
+# runs on the ports 3379 to 3381.
 #
 # Every node and Kubernetes component runs with the unmodified command line of the static pod
 # manifest that kubeadm generates for it, and with kubeadm's certificates. Each node has its own
@@ -12,6 +15,9 @@ set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 lab=${SYNOD_LAB_DIR:-$root/build/kubernetes}
 work=$lab/control-plane
+arguments=("$@")
+switches=false ports=2 # The first digit of the nodes' ports.
+[ "${1:-}" != --switch ] || { switches=true ports=3 && shift; }
 bin=$(realpath "${1:-$root/build/release/bin}")
 PATH=$bin:$lab/env/bin:$PATH
 export KUBECONFIG=/etc/kubernetes/super-admin.conf KUBECACHEDIR=$work/kubectl-cache
@@ -122,24 +128,57 @@ manifest_flags() { sed -n 's/^    - --/--/p' "$work/m$1/kubernetes/manifests/$2.
 
 # --- The store ---
 
-# ctl HOST ARGUMENT...
+# ctl HOST[:PORT] ARGUMENT...
 ctl() {
-  synodctl --endpoints="https://$1:2379" --cacert="$etcd_pki/ca.crt" \
+  local endpoint=$1
+  [[ $endpoint = *:* ]] || endpoint+=:2379
+  synodctl --endpoints="https://$endpoint" --cacert="$etcd_pki/ca.crt" \
     --cert="$etcd_pki/healthcheck-client.crt" --key="$etcd_pki/healthcheck-client.key" "${@:2}"
 }
 
 # probe MEMBER PATH: sends a request to the port that kubeadm's probes use.
-probe() { ip netns exec "m$1" curl -fsS --max-time 10 "http://127.0.0.1:2381$2"; }
+probe() { ip netns exec "m$1" curl -fsS --max-time 10 "http://127.0.0.1:${ports}381$2"; }
+
+# endpoints PORT
+endpoints() { echo "$(address 1):$1,$(address 2):$1,$(address 3):$1"; }
+
+node_flags() {
+  manifest_flags "$1" etcd | if $switches; then
+    sed -E 's/:2(379|380|381)/:3\1/g; s|=/var/lib/etcd|&/synod|'
+  else
+    cat
+  fi
+}
 
 start_node() {
   local flags
-  mapfile -t flags < <(manifest_flags "$1" etcd)
+  mapfile -t flags < <(node_flags "$1")
   start "m$1" exec_on "$1" synod-node "${flags[@]}"
 }
 
+start_etcd_and_import_it() {
+  local member flags
+  for member in "${members[@]}"; do
+    mapfile -t flags < <(manifest_flags "$member" etcd)
+    start "etcd$member" exec_on "$member" "$etcd" "${flags[@]}"
+  done
+  await "etcd" ctl "$(address 1)" snapshot save "$work/etcd.db"
+  for member in "${members[@]}"; do
+    mapfile -t flags < <(node_flags "$member" |
+      grep -E '^--(name|data-dir|initial-cluster|initial-advertise-peer-urls)=')
+    (exec_on "$member" synodctl migrate "$work/etcd.db" --standby "${flags[@]}" > /dev/null)
+  done
+}
+
+follow() { ctl "$(address 1):3379" migrate --follow="$(endpoints 2379)" "$@"; }
+
 start_balancer() {
+  local etcd_flags=()
+  ! $switches || etcd_flags=(--etcd-endpoints="$(endpoints 2379)"
+    --etcd-trusted-ca-file="$etcd_pki/ca.crt" --etcd-cert-file="$etcd_pki/healthcheck-client.crt"
+    --etcd-key-file="$etcd_pki/healthcheck-client.key")
   start balancer synod-balancer --listen=127.0.0.1:2379 \
-    --backends="$(address 1):2379,$(address 2):2379,$(address 3):2379" \
+    --backends="$(endpoints "${ports}379")" "${etcd_flags[@]}" \
     --cert-file="$etcd_pki/server.crt" --key-file="$etcd_pki/server.key" \
     --client-cert-auth --trusted-ca-file="$etcd_pki/ca.crt" \
     --backend-cert-file="$etcd_pki/healthcheck-client.crt" \
@@ -251,6 +290,7 @@ update_counter() {
 
 start_control_plane() {
   local member
+  ! $switches || start_etcd_and_import_it
   for member in "${members[@]}"; do start_node "$member"; done
   for member in "${members[@]}"; do await "member $member" probe "$member" /readyz; done
   start_balancer
@@ -308,6 +348,24 @@ kill_leaders() {
   ((failed_updates == 0)) || fail "the balancer did not hide the leader's failure"
 }
 
+# The compaction shows that the watches of idle resources move too.
+switch_from_etcd() {
+  local member revision
+  revision=$(advance_revision)
+  follow --verify
+  ctl 127.0.0.1 compaction "$revision" > /dev/null
+  ctl "$(address 1):3379" compaction "$revision" > /dev/null
+  report_updates
+  follow --switch
+  for member in "${members[@]}"; do
+    stop "etcd$member" KILL
+    unset "pids[etcd$member]"
+  done
+  check "switching from etcd"
+  report_updates
+  ((failed_updates == 0)) || fail "the balancer did not hide the switch"
+}
+
 # A balancer cannot hide its own restart, so updates that are in flight may fail.
 restart_balancer() {
   local signal
@@ -338,6 +396,11 @@ main() {
   echo "synod-node" $(manifest_flags 1 etcd)
   start_control_plane
   check startup
+  if $switches; then
+    switch_from_etcd
+    echo "PASSED in $SECONDS s"
+    return
+  fi
   old_revision=$(advance_revision)
   kill_leaders
   # The API server compacts only every five minutes, so compact in its place. The watches of idle
@@ -355,7 +418,8 @@ if (($$ != 1)); then
   ((EUID == 0)) || { echo "control-plane.sh: must be run as root" >&2 && exit 77; }
   [ -x "$bin/synod-node" ] || { echo "control-plane.sh: no synod-node in $bin" >&2 && exit 1; }
   "$root/tests/kubernetes/install.sh" cluster
-  exec unshare --net --mount --pid --kill-child --mount-proc "$0" "$@"
+  ! $switches || etcd=$("$root/tests/bench/newest_etcd.sh")
+  etcd=${etcd:-} exec unshare --net --mount --pid --kill-child --mount-proc "$0" "${arguments[@]}"
 fi
 trap 'exit 1' INT TERM
 main

@@ -16,7 +16,7 @@ _INTRODUCTION = """\
 # Metrics
 
 Nodes and balancers serve Prometheus metrics at `/metrics`. See
-[Ports](../operating/configuration.md#ports) for the addresses, and
+[Ports](../operating/machines.md#ports) for the addresses, and
 [deploy/monitoring](../../deploy/monitoring/README.md) for alert rules and a dashboard.
 """
 
@@ -72,12 +72,13 @@ def sample_cluster(programs):
         yield cluster, generic
 
 
-def _table(families, names):
-    lines = ["| Name | Type | Labels | Description |", "|---|---|---|---|"]
+def _list(families, names):
+    lines = []
     for name in sorted(names):
         family = families[name]
-        labels = ", ".join(f"`{label}`" for label in family.label_names())
-        lines.append(f"| `{name}` | {family.type} | {labels} | {family.help} |")
+        labels = ",".join(family.label_names())
+        selector = f"{name}{{{labels}}}" if labels else name
+        lines.append(f"- `{selector}` ({family.type}): {family.help}")
     return "\n".join(lines) + "\n"
 
 
@@ -93,16 +94,16 @@ def render(cluster, generic_balancer):
     from_etcd = {name for name in node if name.startswith(("etcd_", "grpc_"))}
     return "\n".join([
         _INTRODUCTION,
-        "## Node metrics shared with etcd\n", _ETCD_NOTES, _table(node, from_etcd),
-        "## Other node metrics\n", _table(node, node.keys() - from_etcd - shared - sharding),
-        "## Node metrics for shards\n", _SHARD_NOTES, _table(leader, sharding),
-        "## Balancer metrics\n", _table(generic, generic.keys() - shared),
+        "## Node metrics shared with etcd\n", _ETCD_NOTES, _list(node, from_etcd),
+        "## Other node metrics\n", _list(node, node.keys() - from_etcd - shared - sharding),
+        "## Node metrics for shards\n", _SHARD_NOTES, _list(leader, sharding),
+        "## Balancer metrics\n", _list(generic, generic.keys() - shared),
         "The following metrics do not exist in [generic mode](../balancer/generic-mode.md).\n",
-        _table(balancer, balancer.keys() - generic.keys()),
-        "## Metrics of both programs\n", _table(node, shared),
+        _list(balancer, balancer.keys() - generic.keys()),
+        "## Metrics of both programs\n", _list(node, shared),
         "## Backup agent metrics\n",
         "`synodctl backup run --listen-metrics` serves these metrics, and those of its process.\n",
-        _table(agent, agent.keys() - shared)])
+        _list(agent, agent.keys() - shared)])
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-// Divides the duration of a request into consecutive phases. docs/operating/tracing.md defines the
+// Divides the duration of a request into consecutive phases. docs/operating/monitoring.md defines the
 // phases.
 //
 // Thread safety: SplitIntoPhases() is thread-safe.

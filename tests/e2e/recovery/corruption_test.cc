@@ -1,5 +1,5 @@
 // Tests corruption that checksums cannot detect. The cluster must identify the corrupt member and
-// reject writes, and the procedure in docs/operating/corruption.md must repair the member.
+// reject writes, and the procedure in docs/operating/recovery.md must repair the member.
 #include <csignal>
 #include <filesystem>
 #include <string>

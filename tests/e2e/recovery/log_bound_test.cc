@@ -34,7 +34,7 @@ using ::testing::HasSubstr;
 using ::testing::IsEmpty;
 
 constexpr uint64_t kMaxLogBytes = 128 * kMiB;  // The minimum that a node accepts.
-// The log may exceed --max-log-bytes by this amount (see docs/operating/hardware.md).
+// The log may exceed --max-log-bytes by this amount (see docs/operating/machines.md).
 constexpr uint64_t kSlackBytes = 288 * kMiB;
 constexpr size_t kValueBytes = 256 << 10;
 constexpr int kLogWriters = 4;

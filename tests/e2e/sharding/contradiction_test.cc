@@ -56,7 +56,7 @@ void ExpectDiagnosis(const ShardedCluster& cluster, const std::string& text) {
     return result.output.find(text) != std::string::npos;
   })) << result.output;
   EXPECT_EQ(result.exit_code, 5);
-  EXPECT_THAT(result.output, HasSubstr("disaster-recovery.md"));
+  EXPECT_THAT(result.output, HasSubstr("recovery.md"));
 }
 
 // Listens on a loopback port, and fills the backlog with a connection of its own.
@@ -470,7 +470,7 @@ TEST(ContradictionTest, ShardThatCannotBeProbedIsDiscardedOnlyByForce) {
   EXPECT_EQ(cluster.Map().shards_size(), 2);
 }
 
-// These are the steps of docs/operating/disaster-recovery.md.
+// These are the steps of docs/operating/recovery.md.
 TEST(ContradictionTest, DiscardedShardIsRestoredFromBackupOrFromItsDisk) {
   ShardedCluster cluster({.shards = 2});
   Cluster& shard = cluster.shard("s1");

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Installs Patroni, PostgreSQL, Traefik and SeaweedFS under build/, builds a Go client, and runs
-# scenario.py. Requires Debian 12, Go, pip, micromamba, and permission to create user namespaces.
+# switch.py and scenario.py. Requires Debian 12, Go, pip, micromamba and user namespaces.
 #
 #   tests/release/applications/run.sh [PROGRAMS]    use this directory (default: build/release/bin)
 #
@@ -22,4 +22,5 @@ fi
 
 rm -rf build/applications
 export PYTHONPATH=$root/build/clients/python
+python3 -B tests/release/applications/switch.py "$programs"
 exec python3 -B tests/release/applications/scenario.py "$programs" build/applications

@@ -152,6 +152,11 @@ TEST_F(KubernetesTest, BalancersKeepServingUntilRemovedFromService) {
       << "the grace period must leave time to drain connections";
 }
 
+TEST_F(KubernetesTest, RollingUpdateWaitsAfterEachPodWithoutMinReadySeconds) {
+  const json& probe = PodSpecOf("StatefulSet/synod-node")["containers"][0]["readinessProbe"];
+  EXPECT_GE((probe.value("successThreshold", 1) - 1) * probe["periodSeconds"].get<int>(), 5);
+}
+
 // Cached DNS records of pod addresses would separate members that restart in quick succession.
 TEST_F(KubernetesTest, UpToFiveVotersHaveStableAddressesBeforeTheyAreReady) {
   EXPECT_EQ(GetObject("StatefulSet/synod-node")["spec"]["podManagementPolicy"], "Parallel");

@@ -44,7 +44,7 @@ TEST_F(CorruptionTest, DetectsAndRepairsCorruptMember) {
   EXPECT_EQ(Put(0, "x", "y").result.error, kv::Error::kCorrupt);
   EXPECT_EQ(Get(0, "k"), "right") << "reads are still served, as in etcd";
 
-  // Follow the repair procedure in docs/operating/corruption.md.
+  // Follow the repair procedure in docs/operating/recovery.md.
   nodes_[2].reset();
   std::filesystem::remove_all(StateDir(2));
   ASSERT_NO_FATAL_FAILURE(Start(2));

@@ -191,8 +191,6 @@ spec:
   # With an explicit partition, every deleted pod returns with the newest template, even if a rolling
   # update is waiting for a quorum.
   updateStrategy: { type: RollingUpdate, rollingUpdate: { partition: 0 } }
-  # Lets the balancers reconnect to an updated pod before the next pod stops.
-  minReadySeconds: 5
   # Stopping a pod does not remove its member, so it must not delete the member's data.
   persistentVolumeClaimRetentionPolicy: { whenScaled: Retain, whenDeleted: Retain }
   selector:
@@ -247,6 +245,9 @@ spec:
             periodSeconds: 1
             timeoutSeconds: 3
             failureThreshold: 5
+            # Lets the balancers reconnect to an updated pod before the next pod stops. Kubernetes
+            # before 1.34 ignores minReadySeconds in a parallel StatefulSet.
+            successThreshold: 6
           volumeMounts:
             {{- include "synod.nodeMounts" . | nindent 12 }}
       {{- $restoreVolumes := and $isRestoring (include "synod.restoreVolumes" $ | trim) }}
