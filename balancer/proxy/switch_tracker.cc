@@ -14,7 +14,8 @@
 namespace synod::balancer {
 namespace {
 
-constexpr absl::Duration kIdleProbeInterval = etcd::kSwitchNoticeTime / 4;
+constexpr absl::Duration kIdleProbeInterval = absl::Milliseconds(250);
+static_assert(kIdleProbeInterval < etcd::kSwitchNoticeTime);
 constexpr absl::Duration kUrgentProbeInterval = absl::Milliseconds(10);
 constexpr absl::Duration kProbeTimeout = absl::Seconds(3);
 // A call that has waited this long for Synod's response does not depend on it any longer.
@@ -67,9 +68,7 @@ void SwitchTracker::Tick() {
   ScheduleTick(interval());
   if (has_switched_) return;
   if (IsDue(synod_probe_, now)) {
-    cluster::v1::GetStandbyRequest request;
-    request.set_phase_only(true);
-    Start(synod_probe_, synod_, etcd::Method::kGetStandby, GrpcFrame(request),
+    Start(synod_probe_, synod_, etcd::Method::kGetPhase, GrpcFrame(cluster::v1::GetPhaseRequest()),
           &SwitchTracker::OnPhase);
   }
   const bool is_synod_silent =
@@ -126,7 +125,7 @@ void SwitchTracker::Start(Probe& probe, PoolContext& pool, etcd::Method method, 
 
 void SwitchTracker::OnPhase(const absl::StatusOr<std::string>& response) {
   using cluster::v1::StandbyStatus;
-  StandbyStatus status;
+  cluster::v1::GetPhaseResponse status;
   if (!response.ok() || !status.ParseFromString(*response)) return;
 
   const MonotonicTime time = synod_probe_.start_time;

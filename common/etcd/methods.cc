@@ -80,6 +80,7 @@ constexpr MethodInfo kMethods[] = {
     {kTraceWrite, "/synod.cluster.v1.Cluster/TraceWrite", "", kWrite, kAlways},
     {kGrowth, "/synod.cluster.v1.Cluster/Growth", "cluster/growth", kMemberLocal, kAlways},
     {kGetStandby, "/synod.cluster.v1.Standby/GetStandby", "", kRead, kAlways},
+    {kGetPhase, "/synod.cluster.v1.Standby/GetPhase", "", kRead, kAlways},
     {kMirror, "/synod.cluster.v1.Standby/Mirror", "", kWrite, kAlways},
     {kSwitch, "/synod.cluster.v1.Standby/Switch", "", kWrite, kAlways},
     {kAddShard, "/synod.sharding.v1.Shards/AddShard", "", kWrite, kAlways},

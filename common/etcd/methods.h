@@ -69,7 +69,8 @@ enum class Method : uint8_t {
   kRecordBackup,     // Not part of etcd.
   kTraceWrite,       // Not part of etcd.
   kGrowth,           // Not part of etcd.
-  kGetStandby,       // Not part of etcd. This method and the next two form the Standby service.
+  kGetStandby,       // Not part of etcd. This method and the next three form the Standby service.
+  kGetPhase,
   kMirror,
   kSwitch,
   kAddShard,  // Not part of etcd. This method and the next five administer shards.

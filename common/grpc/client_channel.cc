@@ -140,7 +140,8 @@ void GrpcChannel::Finish(uint64_t id, absl::StatusOr<std::string> result) {
 }
 
 absl::StatusOr<std::string> BlockingGrpcCall(GrpcChannelOptions options, absl::string_view path,
-                                             std::string frame, absl::Duration timeout) {
+                                             std::string frame, absl::Duration timeout,
+                                             HeaderList metadata) {
   const SystemClock clock;
   EventLoop loop(&clock);
   GrpcChannel channel(&loop, std::move(options));
@@ -150,8 +151,9 @@ absl::StatusOr<std::string> BlockingGrpcCall(GrpcChannelOptions options, absl::s
     loop.Stop();
   };
   // The channel dials at the end of an iteration, so the call must start within one.
-  loop.Post(
-      [&] { channel.Start({path, HeaderList(), std::move(frame), loop.now() + timeout, done}); });
+  loop.Post([&] {
+    channel.Start({path, std::move(metadata), std::move(frame), loop.now() + timeout, done});
+  });
   loop.Run();
   return result;
 }

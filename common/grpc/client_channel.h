@@ -79,7 +79,8 @@ class GrpcChannel final : public EventLoop::Handler, private ClientConnection::O
 // Makes one call on a connection and an event loop of its own, and returns the result that is
 // described at GrpcChannel::Request::done. `timeout` includes name resolution. Thread-safe.
 absl::StatusOr<std::string> BlockingGrpcCall(GrpcChannelOptions options, absl::string_view path,
-                                             std::string frame, absl::Duration timeout);
+                                             std::string frame, absl::Duration timeout,
+                                             HeaderList metadata = {});
 
 }  // namespace synod
 

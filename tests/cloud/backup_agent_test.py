@@ -8,7 +8,7 @@ import signal
 
 from cloud_test_case import BUILD, CloudTestCase, main
 from launch.cluster import encode
-from launch.process import wait_for
+from launch.process import Process, wait_for
 
 CLOCK_AHEAD = {"LD_PRELOAD": str(BUILD / "tests/monitoring/libskewed_clock.so")}
 
@@ -48,6 +48,24 @@ class BackupAgentTest(CloudTestCase):
         new.stop()
         self.start_agent(self.archive, b).stop()
         self.assertEqual(self.try_ctl(*export).stderr, "")
+
+    def test_long_running_commands_follow_the_member_list(self):
+        del self.environment["SYNODCTL_ENDPOINTS"]
+        cluster = self.start_cluster(3)
+        given = cluster.followers()[0]
+        self.environment["SYNODCTL_ENDPOINTS"] = given.client_address
+        self.start_agent(self.archive)
+        watcher = Process(BUILD / "bin/synodctl", self.directory / "watch.log")
+        watcher.flags = ["watch", "key", "--rev=1", f"--endpoints={given.client_address}"]
+        self.addCleanup(watcher.kill)
+        watcher.start()
+        self.await_archived(self.archive, self.put("key", "before"))
+        wait_for("the first event", lambda: "before" in watcher.log_path.read_text())
+
+        given.kill()
+        self.environment["SYNODCTL_ENDPOINTS"] = cluster.leader().client_address
+        self.await_archived(self.archive, self.put("key", "after"))
+        wait_for("the second event", lambda: "after" in watcher.log_path.read_text())
 
     def test_times_come_from_the_cluster(self):
         agent = self.start_agent(self.archive, **CLOCK_AHEAD)

@@ -2,9 +2,9 @@
 foreach(name follow pass_through)
   set(command ${CMAKE_CURRENT_SOURCE_DIR}/${name}_test.py ${CMAKE_BINARY_DIR})
   synod_command_test(${name}_test COMMAND ${command}
-    BUILD synod-node synod-balancer synodctl
+    BUILD synod-node synod-balancer synodctl synod-bench
     LABELS clients TIMEOUT 600 PROPERTIES FIXTURES_REQUIRED go_clients)
   synod_command_test(${name}_etcd_3_5_test COMMAND ${command} --etcd-release=3.5
-    BUILD synod-node synod-balancer synodctl
+    BUILD synod-node synod-balancer synodctl synod-bench
     LABELS release TIMEOUT 1500 PROPERTIES FIXTURES_REQUIRED go_clients)
 endforeach()

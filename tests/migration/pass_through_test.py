@@ -11,7 +11,17 @@ from concurrent import futures
 
 from launch.cluster import Balancer, encode
 from launch.process import TIMEOUT_SECONDS, Process, free_address, open_url, wait_for
-from migration import ETCDCTL, MigrationTest, Relay, addresses, call_any, main, put, rejection
+from migration import (
+    ETCDCTL,
+    PROGRAMS,
+    MigrationTest,
+    Relay,
+    addresses,
+    call_any,
+    main,
+    put,
+    rejection,
+)
 
 
 def read(server, key):
@@ -128,8 +138,8 @@ class PassThroughTest(MigrationTest):
 
         with Counter("a", first, second) as a, Counter("b", second, first) as b:
             self.assertIn("version", read(self.etcd.nodes[0], "a"))
-            self.expect_success("Equal", "--verify")
             revision = read(first, "a")["mod_revision"]
+            self.expect_success("Equal", "--verify")
             first.call("kv/compaction", {"revision": revision})
             self.synod.balancer.call("kv/compaction", {"revision": revision})
             self.switch_through(first)
@@ -261,6 +271,9 @@ class PassThroughTest(MigrationTest):
         wait_for("the second event", lambda: "new" in watcher.log_path.read_text())
         self.assertEqual(watcher.log_path.read_text().count("PUT"), 2)
         self.assertIn("cannot tell", rejection(cut_off, "kv/range", {"key": encode("key")}))
+        subprocess.run([PROGRAMS / "synod-bench", f"--endpoints={balancer.client_address}", user,
+                        "--operation=kubernetes", "--keys=9", "--warmup=0s", "--duration=100ms"],
+                       check=True, capture_output=True, timeout=TIMEOUT_SECONDS)
 
 
 if __name__ == "__main__":

@@ -36,7 +36,8 @@ constexpr absl::Duration kClusterTimePollInterval = absl::Milliseconds(5);
 // Returns whether anyone may call `method`. Credentials are ignored for these methods, because
 // clients still send their old, possibly invalid token when they request a new one.
 bool IsPublic(Method method) {
-  return method == Method::kAuthenticate || method == Method::kAuthStatus;
+  return method == Method::kAuthenticate || method == Method::kAuthStatus ||
+         method == Method::kGetPhase;
 }
 
 // Returns whether `method` rejects unauthenticated callers. As in etcd, an unauthenticated Watch

@@ -25,7 +25,7 @@ void RegisterMaintenanceService(const CallRegistry& calls);
 // Identify, OpenSession, FinalizeUpgrade, RecordBackup and TraceWrite, which extend etcd's API.
 void RegisterExtensionMethods(const CallRegistry& calls);
 
-// GetStandby, Mirror and Switch, which let the cluster follow etcd and take over from it.
+// The calls that let the cluster follow etcd and take over from it.
 void RegisterStandbyService(const CallRegistry& calls);
 
 }  // namespace synod::api

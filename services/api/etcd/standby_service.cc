@@ -44,18 +44,23 @@ absl::StatusOr<kv::StandbyState> RequireStandby(const kv::ReadView& view) {
       "'synodctl migrate --standby'");
 }
 
-void GetStandby(Call& call, const cluster::v1::GetStandbyRequest& request) {
-  const kv::RequiredAccess access =
-      request.phase_only() ? kv::RequiredAccessFor(kv::AuthStatusAction()) : AdminAccess();
-  call.Read({.access = access}, [&call, &request](const kv::ReadView& view) {
+void GetStandby(Call& call, const cluster::v1::GetStandbyRequest&) {
+  call.Read({.access = AdminAccess()}, [&call](const kv::ReadView& view) {
     const absl::StatusOr<kv::StandbyState> state = RequireStandby(view);
     if (!state.ok()) return call.Fail(state.status());
-    if (!request.phase_only())
-      return call.Complete(ToStandbyStatus(call, *state, view.revision()), view.revision());
-    StandbyStatus status;
-    status.set_phase(static_cast<StandbyStatus::Phase>(state->phase));
-    call.Complete(status, view.revision());
+    call.Complete(ToStandbyStatus(call, *state, view.revision()), view.revision());
   });
+}
+
+void GetPhase(Call& call, const cluster::v1::GetPhaseRequest&) {
+  call.Read({.access = {.level = kv::RequiredAccess::Level::kPublic}},
+            [&call](const kv::ReadView& view) {
+              const absl::StatusOr<kv::StandbyState> state = RequireStandby(view);
+              if (!state.ok()) return call.Fail(state.status());
+              cluster::v1::GetPhaseResponse response;
+              response.set_phase(static_cast<StandbyStatus::Phase>(state->phase));
+              call.Complete(response, view.revision());
+            });
 }
 
 // A cluster that is no standby may have members that cannot decode the command.
@@ -119,6 +124,7 @@ void AuditSwitch(const SwitchRequest& request, AuditDetails& details) {
 
 void RegisterStandbyService(const CallRegistry& calls) {
   calls.Add(Method::kGetStandby, GetStandby);
+  calls.Add(Method::kGetPhase, GetPhase);
   calls.Add(Method::kMirror, Mirror);
   calls.Add(Method::kSwitch, Switch, {.audit = AuditSwitch});
 }

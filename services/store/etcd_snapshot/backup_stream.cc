@@ -222,7 +222,8 @@ absl::Status BackupBuilder::CheckDamage(DamagedValues damaged_values) const {
   if (skipped_keys_.empty() || damaged_values == DamagedValues::kSkip) return absl::OkStatus();
   return absl::DataLossError(
       absl::StrCat("damaged keys ", FormatKeyList(skipped_keys_),
-                   "; to omit them, add --skip-damaged-values to ",
+                   only_verifies() ? "; " : "; overwrite or delete them, or, ",
+                   "to omit them, add --skip-damaged-values to ",
                    only_verifies() ? "the command" : "'synodctl snapshot save'"));
 }
 

@@ -102,16 +102,17 @@ void ClientCall::OnClose(const StreamEnd& end) {
   OnDone(response_bytes_, error_);
 }
 
-HeaderList RequestHeaders(absl::string_view authority, absl::string_view path,
+HeaderList RequestHeaders(const Endpoint& endpoint, absl::string_view path,
                           absl::Duration timeout) {
   HeaderList headers;
   headers.Add(":method", "POST");
   headers.Add(":scheme", "http");
   headers.Add(":path", path);
-  headers.Add(":authority", authority);
+  headers.Add(":authority", endpoint.name);
   headers.Add("te", "trailers");
   headers.Add("content-type", "application/grpc");
   if (timeout != absl::InfiniteDuration()) headers.Add("grpc-timeout", FormatGrpcTimeout(timeout));
+  headers.Append(endpoint.metadata);
   return headers;
 }
 
@@ -121,8 +122,9 @@ absl::Status BlockingClient::Call(absl::string_view path,
   const DialerOptions dialer{.host_port = endpoint_.name,
                              .tls = tls_,
                              .tls_server_name = ParseHostPort(endpoint_.name)->host};
-  const absl::StatusOr<std::string> bytes = BlockingGrpcCall(
-      {dialer, kBenchConnectionOptions, kMaxGrpcMessageBytes}, path, GrpcFrame(request), timeout_);
+  const absl::StatusOr<std::string> bytes =
+      BlockingGrpcCall({dialer, kBenchConnectionOptions, kMaxGrpcMessageBytes}, path,
+                       GrpcFrame(request), timeout_, endpoint_.metadata);
   if (bytes.ok() && response->ParseFromString(*bytes)) return absl::OkStatus();
   const absl::string_view error = bytes.ok() ? "malformed response" : bytes.status().message();
   return absl::UnavailableError(absl::StrCat(path, " failed at ", endpoint_.name, ": ", error));

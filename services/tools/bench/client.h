@@ -33,6 +33,7 @@ namespace synod::bench {
 struct Endpoint {
   std::string name;  // host:port
   SocketAddress address;
+  HeaderList metadata = {};  // For every call.
 };
 
 class PersistentConnection final : private ClientConnection::Observer {
@@ -53,7 +54,7 @@ class PersistentConnection final : private ClientConnection::Observer {
   bool is_ready() const {
     return http_ != nullptr && http_->state() == ClientConnection::State::kReady;
   }
-  const std::string& authority() const { return endpoint_.name; }
+  const Endpoint& endpoint() const { return endpoint_; }
   // Returns the reason for the most recent disconnect or failed connection attempt.
   const std::string& last_error() const { return last_error_; }
 
@@ -138,8 +139,7 @@ class DedicatedCall : public ClientCall, private PersistentConnection::Observer 
 };
 
 // Returns the request headers for a call. `timeout` is sent as grpc-timeout unless it is infinite.
-HeaderList RequestHeaders(absl::string_view authority, absl::string_view path,
-                          absl::Duration timeout);
+HeaderList RequestHeaders(const Endpoint& endpoint, absl::string_view path, absl::Duration timeout);
 
 // A blocking gRPC client for the occasional calls that prepare or accompany a measurement. Each
 // call uses a new connection.

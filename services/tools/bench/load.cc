@@ -10,8 +10,10 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/clock.h"
 #include "common/base/status_macros.h"
+#include "common/etcd/metadata.h"
 #include "common/log/logger.h"
 #include "common/net/socket.h"
+#include "etcd/auth.pb.h"
 #include "services/tools/bench/client.h"
 #include "services/tools/bench/compactor.h"
 #include "services/tools/bench/load_worker.h"
@@ -32,6 +34,21 @@ absl::StatusOr<std::vector<Endpoint>> ResolveAll(const std::vector<std::string>&
     endpoints.push_back({name, addresses.front()});
   }
   return endpoints;
+}
+
+// Adds a token to the metadata of each endpoint.
+absl::Status LogIn(const LoadOptions& options, TlsContext* tls, std::vector<Endpoint>& endpoints) {
+  const size_t colon = options.user.find(':');
+  etcdserverpb::AuthenticateRequest request;
+  request.set_name(options.user.substr(0, colon));
+  request.set_password(options.user.substr(colon + 1));
+  for (Endpoint& endpoint : endpoints) {
+    etcdserverpb::AuthenticateResponse response;
+    RETURN_IF_ERROR(BlockingClient(endpoint, tls, options.call_timeout)
+                        .Call("/etcdserverpb.Auth/Authenticate", request, &response));
+    endpoint.metadata.Add(etcd::kTokenKey, response.token());
+  }
+  return absl::OkStatus();
 }
 
 // Preloads all keys. The transactions are small enough to stay within any server's limits. Larger
@@ -287,14 +304,14 @@ absl::Status LoadRun::FinishDiskMeasurement(LoadResult& result) const {
 
 absl::StatusOr<LoadResult> RunLoad(const LoadOptions& options,
                                    const std::function<void(const Progress&)>& progress) {
-  ASSIGN_OR_RETURN(const auto endpoints, ResolveAll(options.endpoints));
+  ASSIGN_OR_RETURN(auto endpoints, ResolveAll(options.endpoints));
   const SystemClock clock;
   Logger log({.level = LogLevel::kError}, &clock);
   std::shared_ptr<TlsContext> tls;
-  if (!options.trusted_ca_file.empty()) {
-    const TlsFiles files{.certificate = {}, .key = {}, .trusted_ca = options.trusted_ca_file};
-    ASSIGN_OR_RETURN(tls, TlsContext::Load(TlsContext::Side::kClient, files, &clock, &log));
+  if (!options.tls.trusted_ca.empty()) {
+    ASSIGN_OR_RETURN(tls, TlsContext::Load(TlsContext::Side::kClient, options.tls, &clock, &log));
   }
+  if (!options.user.empty()) RETURN_IF_ERROR(LogIn(options, tls.get(), endpoints));
   for (const int pid : options.pids) RETURN_IF_ERROR(ProcessCpuTime(pid).status());
   LoadRun run(options, endpoints, tls.get());
   RETURN_IF_ERROR(run.Prepare());

@@ -13,6 +13,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "common/tls/tls_files.h"
 #include "services/tools/bench/histogram.h"
 #include "services/tools/bench/workload.h"
 
@@ -20,7 +21,8 @@ namespace synod::bench {
 
 struct LoadOptions {
   std::vector<std::string> endpoints;  // host:port. Connections are assigned round-robin.
-  std::string trusted_ca_file;         // Path of the CA file. Empty disables TLS.
+  TlsFiles tls;                        // Without a CA file, TLS is disabled.
+  std::string user;                    // NAME:PASSWORD, or empty.
   std::vector<WeightedOperation> mix = {{Operation::kPut, 1}};
   Dataset dataset;
   bool preload_keys = true;  // Write all keys first, so that reads find them.

@@ -100,7 +100,7 @@ LoadWorker::LoadWorker(LoadWorkerOptions options, Schedule schedule, CallSource 
     headers_.push_back(std::make_unique<CallSlot::Headers>());
     for (size_t i = 0; i < kOperationCount; ++i) {
       (*headers_.back())[i] =
-          RequestHeaders(endpoint.name, PathOf(static_cast<Operation>(i)), options_.call_timeout);
+          RequestHeaders(endpoint, PathOf(static_cast<Operation>(i)), options_.call_timeout);
     }
   }
   // Interleave the slots of different connections, so that consecutive calls use different
@@ -223,7 +223,7 @@ void LoadWorker::CheckTimeouts() {
   const bool ends_disconnected =
       schedule_.is_finished(now) && disconnected_slots_.size() == slots_.size();
   if (completed_calls() == 0 && (ends_disconnected || now - start_time_ > options_.call_timeout)) {
-    ++failures_[absl::StrCat("no response from ", connections_[0]->authority(), ": ",
+    ++failures_[absl::StrCat("no response from ", connections_[0]->endpoint().name, ": ",
                              connections_[0]->last_error())];
     return loop_.Stop();
   }

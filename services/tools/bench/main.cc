@@ -70,7 +70,11 @@ absl::Status ValidateNumericFlags(const LoadOptions& load) {
 
 absl::Status ResolveSettings(const Flags& flags, Settings& settings) {
   LoadOptions& load = settings.load;
-  const bool tls = !load.trusted_ca_file.empty();
+  const bool tls = !load.tls.trusted_ca.empty();
+  if (load.tls.certificate.empty() != load.tls.key.empty() || (!tls && !load.tls.key.empty()))
+    return absl::InvalidArgumentError("--cert and --key must be set together, and with --cacert");
+  if (!load.user.empty() && !load.user.contains(':'))
+    return absl::InvalidArgumentError("--user must be NAME:PASSWORD");
   load.endpoints.clear();
   for (const std::string& text : SplitList(settings.endpoints)) {
     ASSIGN_OR_RETURN(const ServerUrl url, ParseEndpoint(text, tls));
@@ -185,8 +189,11 @@ void DefineFlags(Flags& flags, Settings& settings) {
   flags.BeginGroup("Connections");
   flags.Add("endpoints=HOST:PORT,...", &settings.endpoints,
             "Comma-separated host:port list; connections are assigned round-robin");
-  flags.Add("cacert=FILE", &load.trusted_ca_file,
+  flags.Add("cacert=FILE", &load.tls.trusted_ca,
             "PEM file with the CA that signed the server certificates; enables TLS");
+  flags.Add("cert=FILE", &load.tls.certificate, "PEM file with the client certificate");
+  flags.Add("key=FILE", &load.tls.key, "PEM file with the private key for --cert");
+  flags.Add("user=NAME:PASSWORD", &load.user, "Log in as this user");
   flags.Add("connections", &load.connections, "Total number of HTTP/2 connections");
   flags.Add("in-flight", &load.in_flight_per_connection,
             "Maximum number of concurrent calls per connection");

@@ -32,7 +32,7 @@ class Watchers::Stream final : public DedicatedCall {
     ++create.mutable_range_end()->back();
     create.set_start_revision(received_.latest() + 1);
     create.set_prev_kv(true);
-    StartStream(RequestHeaders(connection()->authority(), "/etcdserverpb.Watch/Watch",
+    StartStream(RequestHeaders(connection()->endpoint(), "/etcdserverpb.Watch/Watch",
                                absl::InfiniteDuration()),
                 GrpcFrame(request));
   }

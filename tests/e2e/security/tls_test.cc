@@ -130,6 +130,14 @@ TEST_F(TlsTest, EveryPortSupportsClientCertAuth) {
       export SYNOD_BALANCER_BACKEND_{CERT_FILE=$tls/balancer.crt,KEY_FILE=$tls/balancer.key}
       deploy/local/down.sh && deploy/local/up.sh --tls)"));
   ASSERT_EQ(restart_result.exit_code, 0) << restart_result.error;
+  const std::string bench = absl::StrCat(
+      "build/release/bin/synod-bench --cacert=build/local/tls/ca.crt --keys=1 --warmup=0s ",
+      "--duration=100ms --endpoints=https://127.0.0.1:", cluster_.port(1));
+  const std::string certificate =
+      " --cert=build/local/tls/client.crt --key=build/local/tls/client.key";
+  EXPECT_EQ(Run(bench).exit_code, 1);
+  EXPECT_EQ(Run(bench + certificate).exit_code, 0);
+
   // Use TLS 1.2, because a TLS 1.2 handshake completes only after the server has verified the
   // client's certificate.
   const auto can_connect = [&](int port, const std::string& cert_flags) {

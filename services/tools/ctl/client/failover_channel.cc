@@ -19,6 +19,7 @@ absl::Status FailoverChannel::Run(Session::Attempt attempt) {
     status = RenewToken(used);
     if (status.ok()) status = attempt(used.channel);
   }
+  if (status.ok()) session_.FollowMembers(used.channel);
   if (!status.ok() && should_fail_over_(status)) {
     absl::MutexLock lock(&mutex_);
     if (connection_.dials == used.dials) has_failed_ = true;

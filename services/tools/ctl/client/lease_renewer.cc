@@ -45,8 +45,10 @@ absl::StatusOr<pb::LeaseKeepAliveResponse> LeaseRenewer::Renew() {
   last_renewal_failed_ = !response.ok();
   if (response.ok()) {
     if (response->ttl() > 0) ttl_ = absl::Seconds(response->ttl());
-    absl::MutexLock lock(&mutex_);
+    absl::ReleasableMutexLock lock(&mutex_);
     expiry_ = send_time + absl::Seconds(response->ttl());
+    lock.Release();
+    session_.FollowMembers(*channel);
   } else {
     endpoint_index_ = (endpoint_index_ + 1) % session_.endpoints().size();
   }

@@ -9,6 +9,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/strip.h"
 #include "absl/time/clock.h"
+#include "common/base/clock.h"
 #include "common/base/parse.h"
 #include "common/base/status_macros.h"
 #include "common/config/user_file.h"
@@ -179,6 +180,7 @@ Session Session::ForShard(std::string name, std::vector<std::string> endpoints) 
   Session session = *this;
   session.shard_ = std::move(name);
   session.endpoints_ = std::move(endpoints);
+  session.members_ = std::make_shared<KnownMembers>();
   return session;
 }
 
@@ -304,8 +306,48 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::ConnectStartingAt(size_t
     RETURN_IF_ERROR(EnsureToken(*channel));
     return channel;
   }
+  if (std::shared_ptr<grpc::Channel> channel = ConnectToKnownMember()) return channel;
   return absl::UnavailableError(absl::StrCat("cannot connect to ", absl::StrJoin(failures, " or "),
                                              "; check --endpoints and that the server is running"));
+}
+
+void Session::FollowMembers(const std::shared_ptr<grpc::Channel>& channel) const {
+  using etcdserverpb::Cluster;
+  constexpr absl::Duration kInterval = absl::Seconds(5);
+  const MonotonicTime now = SystemClock().Monotonic();
+  {
+    const absl::MutexLock lock(&members_->mutex);
+    if (now < members_->next_read_time) return;
+    members_->next_read_time = now + kInterval;
+  }
+  const auto list = Call<Cluster>(*this, channel, &Cluster::Stub::MemberList, {});
+  if (!list.ok()) return;
+
+  const absl::MutexLock lock(&members_->mutex);
+  members_->cluster_id = list->header().cluster_id();
+  members_->urls.clear();
+  // A single member often advertises localhost, where this machine may have a cluster of its own.
+  if (list->members_size() == 1) return;
+  for (const etcdserverpb::Member& member : list->members()) {
+    for (const std::string& url : member.clienturls()) {
+      if (absl::StartsWith(url, uses_tls() ? kTlsScheme : "http://")) members_->urls.push_back(url);
+    }
+  }
+}
+
+std::shared_ptr<grpc::Channel> Session::ConnectToKnownMember() const {
+  using etcdserverpb::Cluster;
+  absl::ReleasableMutexLock lock(&members_->mutex);
+  const std::vector<std::string> urls = members_->urls;
+  const uint64_t cluster_id = members_->cluster_id;
+  lock.Release();
+
+  for (const std::string& url : urls) {
+    const auto channel = ConnectTo(url);
+    const auto list = Call<Cluster>(*this, channel, &Cluster::Stub::MemberList, {});
+    if (list.ok() && list->header().cluster_id() == cluster_id) return *channel;
+  }
+  return nullptr;
 }
 
 std::shared_ptr<grpc::Channel> Session::ConnectToMemberWithRole(Role role) const {
@@ -368,6 +410,7 @@ absl::Status RetryWhileUnavailable(const Session& session,
                                    Session::Attempt attempt,
                                    absl::FunctionRef<bool()> is_cancelled) {
   while (true) {
+    if (channel.ok()) session.FollowMembers(*channel);
     absl::Status status =
         channel.ok() ? session.CallWithTokenRefresh(*channel, attempt) : channel.status();
     if (!absl::IsUnavailable(status) || is_cancelled()) return status;

@@ -8,6 +8,7 @@
 
 #include <chrono>
 #include <cstddef>
+#include <cstdint>
 #include <memory>
 #include <string>
 #include <vector>
@@ -18,6 +19,7 @@
 #include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
+#include "common/base/monotonic_time.h"
 #include "common/tls/tls_files.h"
 
 namespace synod::ctl {
@@ -98,6 +100,9 @@ class Session {
   // Like Connect(), but starts with endpoints()[*index] and wraps around. Sets `*index` to the
   // index of the endpoint that accepted the connection.
   absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectStartingAt(size_t* index) const;
+  // Must be called regularly by a command that may outlive the members at its endpoints. Connect()
+  // then also tries the URLs in the member list. Limits its own rate, and ignores errors.
+  void FollowMembers(const std::shared_ptr<grpc::Channel>& channel) const;
   // Like Connect(), but for a specific endpoint. The error message does not name the endpoint, so
   // callers should add it.
   absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectTo(const std::string& endpoint) const;
@@ -167,7 +172,18 @@ class Session {
     std::string value_ ABSL_GUARDED_BY(mutex_);  // Empty if there is no token.
   };
 
+  // The member list as of the last FollowMembers().
+  struct KnownMembers {
+    absl::Mutex mutex;
+    MonotonicTime next_read_time ABSL_GUARDED_BY(mutex) = MonotonicTime::InfinitePast();
+    uint64_t cluster_id ABSL_GUARDED_BY(mutex) = 0;
+    std::vector<std::string> urls ABSL_GUARDED_BY(mutex);
+  };
+
   Session() = default;
+
+  // Returns null if no known member of the same cluster responds.
+  std::shared_ptr<grpc::Channel> ConnectToKnownMember() const;
 
   // Calls Authenticate() if a user is set and there is no token yet.
   absl::Status EnsureToken(const std::shared_ptr<grpc::Channel>& channel) const;
@@ -183,6 +199,7 @@ class Session {
   std::string user_;
   std::string password_;
   std::shared_ptr<Token> token_ = std::make_shared<Token>();
+  std::shared_ptr<KnownMembers> members_ = std::make_shared<KnownMembers>();
 };
 
 // Converts the status of an RPC. A response from an HTTP server without gRPC yields Unimplemented.

@@ -106,6 +106,7 @@ constexpr AccessCase kCases[] = {
     {kTraceWrite, Effect::kRead},  // The traced write changes nothing.
     {kGrowth, Effect::kRead},
     {kGetStandby, Effect::kRead},
+    {kGetPhase, Effect::kLogin},
     {kMirror, Effect::kChange},
     {kSwitch, Effect::kChange},
     {kAddShard, Effect::kChange},
