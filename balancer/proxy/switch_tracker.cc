@@ -139,6 +139,8 @@ void SwitchTracker::OnPhase(const absl::StatusOr<std::string>& response) {
   } else if (status.phase() == StandbyStatus::SWITCHED) {
     has_switched_ = true;
     next_notification_time_ = time;
+  } else {
+    synod_probe_.error = "the cluster is not a standby";
   }
 }
 

@@ -34,11 +34,16 @@ StandbyStatus ToStandbyStatus(Call& call, const kv::StandbyState& state, kv::Rev
   return status;
 }
 
-absl::StatusOr<kv::StandbyState> RequireStandby(const kv::ReadView& view) {
+absl::StatusOr<kv::StandbyState> ReadState(const kv::ReadView& view) {
   if (!view.is_readable()) return ToStatus(view.open_error());
   const auto [error, state] = view.ToReadResult(kv::ReadStandbyState(view.versions()));
   if (error != kv::Error::kNone) return ToStatus(error);
-  if (state.phase != kv::StandbyPhase::kNone) return state;
+  return state;
+}
+
+absl::StatusOr<kv::StandbyState> RequireStandby(const kv::ReadView& view) {
+  absl::StatusOr<kv::StandbyState> state = ReadState(view);
+  if (!state.ok() || state->phase != kv::StandbyPhase::kNone) return state;
   return absl::FailedPreconditionError(
       "synod: this cluster is not a standby; import a snapshot of etcd with "
       "'synodctl migrate --standby'");
@@ -53,14 +58,14 @@ void GetStandby(Call& call, const cluster::v1::GetStandbyRequest&) {
 }
 
 void GetPhase(Call& call, const cluster::v1::GetPhaseRequest&) {
-  call.Read({.access = {.level = kv::RequiredAccess::Level::kPublic}},
-            [&call](const kv::ReadView& view) {
-              const absl::StatusOr<kv::StandbyState> state = RequireStandby(view);
-              if (!state.ok()) return call.Fail(state.status());
-              cluster::v1::GetPhaseResponse response;
-              response.set_phase(static_cast<StandbyStatus::Phase>(state->phase));
-              call.Complete(response, view.revision());
-            });
+  const ReadOptions options{.access = {.level = kv::RequiredAccess::Level::kPublic}};
+  call.Read(options, [&call](const kv::ReadView& view) {
+    const absl::StatusOr<kv::StandbyState> state = ReadState(view);
+    if (!state.ok()) return call.Fail(state.status());
+    cluster::v1::GetPhaseResponse response;
+    response.set_phase(static_cast<StandbyStatus::Phase>(state->phase));
+    call.Complete(response, view.revision());
+  });
 }
 
 // A cluster that is no standby may have members that cannot decode the command.

@@ -360,6 +360,7 @@ func floods() (all []flood) {
 
 	service = "synod.cluster.v1.Standby"
 	add("GetStandby", many, repeat(""))
+	add("GetPhase", many, repeat(""))
 	add("Mirror", few, repeat(encode(nil, encode(largeText)))) // One change with a large key.
 	add("Switch", many, repeat(encode(nil, 1)))
 

@@ -30,7 +30,7 @@ using ::testing::StartsWith;
 
 enum class Effect {
   kNone,    // Reveals no stored data (health checks, reflection, an anonymous WatchView).
-  kLogin,   // Needed to log in, so available to anonymous clients.
+  kLogin,   // Needed before a login, so available to anonymous clients.
   kRead,    // The permission check may use local, possibly stale state.
   kChange,  // The permission check must use up-to-date (linearizable) state.
   kShard,   // Requires a shard's secret instead of a user (see shard_security_test.cc).
