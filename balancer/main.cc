@@ -77,6 +77,11 @@ std::vector<TlsFlagGroup> TlsFlagGroups(const Options& options,
   return groups;
 }
 
+bool HasEtcdPool(const Options& options) {
+  return std::ranges::any_of(
+      options.pools, [](const PoolOptions& pool) { return pool.control.pool == kEtcdPool; });
+}
+
 int CheckConfig(const Options& options) {
   std::vector<std::string> warnings = options.warnings;
   const absl::Status status =
@@ -260,6 +265,8 @@ class Balancer {
 
   absl::Status ApplyFile() {
     ASSIGN_OR_RETURN(const Options next, read_options_());
+    if (HasEtcdPool(next) != HasEtcdPool(options_))
+      return absl::InvalidArgumentError("adding or removing --etcd-endpoints requires a restart");
     RETURN_IF_ERROR(ConfigurePools(next));
     Flags::Values changes;
     std::ranges::set_symmetric_difference(options_.fixed_values, next.fixed_values,

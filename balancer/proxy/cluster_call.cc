@@ -83,10 +83,12 @@ bool ClusterCall::is_endless() const {
   return method_->kind == etcd::MethodKind::kStream || method_->method == kWatchView;
 }
 
-// A session does not make it safe for the client to retry, because that retry is a new write.
+// A session does not make it safe for the client to retry, because that retry is a new write. etcd
+// ignores request IDs.
 bool ClusterCall::IsSafeToRepeat() const {
-  return method_->kind == etcd::MethodKind::kStream ||
-         etcd::IsIdempotent(method_, HasRequestId(backend_call_->request_headers()));
+  const bool is_deduplicated =
+      !backend_call_->pool().view->generic && HasRequestId(backend_call_->request_headers());
+  return method_->kind == etcd::MethodKind::kStream || etcd::IsIdempotent(method_, is_deduplicated);
 }
 
 void ClusterCall::AdjustFailure(CallFailure& failure) const {

@@ -48,13 +48,7 @@ void EtcdLeg::Start() {
   // With this header, etcd does not take the balancer's certificate for the client's identity.
   call_.request_headers().SetOrAdd(kGatewayHeader, "*/*");
   call_.EnterContext(tracker_.etcd());
-  start_time_ <= tracker_.current_until() ? Send() : Wait(State::kWaiting);
-}
-
-void EtcdLeg::Wait(State state) {
-  state_ = state;
-  wait_start_time_ = state == State::kWaiting ? start_time_ : tracker_.Now();
-  tracker_.Await(this);
+  start_time_ <= tracker_.current_until() ? Send() : tracker_.Await(this);
 }
 
 void EtcdLeg::Send() {
@@ -71,8 +65,8 @@ void EtcdLeg::OnSwitchProgress() {
 
   if (HasWaitedTooLong(start_time_) || tracker_.Now() >= call_.retry_state().last_useful_time())
     return call_.Fail({.reason = tracker_.DescribeUncertainty()});
-  if (wait_start_time_ <=
-      (state_ == State::kWaiting ? tracker_.current_until() : tracker_.writable_time()))
+  if (state_ == State::kWaiting ? start_time_ <= tracker_.current_until()
+                                : rejection_time_ <= tracker_.writable_time())
     Send();
 }
 
@@ -95,14 +89,15 @@ void EtcdLeg::MoveToSynod() {
   if (state_ == State::kSent) {
     // Only etcd's response tells whether a write came before the fence. A waiting Lock or Campaign
     // call keeps its place, because the fence prevents etcd from deleting its key.
-    const bool is_repeatable = is_stream_ || call_.retry_state().rules().idempotent ||
-                               call_.method()->retry_policy == etcd::RetryPolicy::kWithSession;
+    const bool is_candidate = call_.method()->retry_policy == etcd::RetryPolicy::kWithSession;
+    const bool is_repeatable = is_stream_ || is_candidate || call_.retry_state().rules().idempotent;
     if (call_.is_open() && !is_repeatable) return;
     if (!owner_.CanRetry()) {
       if (is_stream_)
         call_.Fail({.reason = "Synod has taken over from etcd", .advice = "reopen the stream"});
       return;
     }
+    if (call_.is_open()) call_.retry_state().OnMoved(call_.route(), /*is_sent=*/true);
     call_.Cancel(CallResult::kCancelled);
   }
 
@@ -143,7 +138,9 @@ bool EtcdLeg::InterceptFence(const HeaderList& response) {
   }
   call_.Cancel(CallResult::kCancelled, NGHTTP2_NO_ERROR);
   PrepareRetry();
-  Wait(State::kRejected);
+  state_ = State::kRejected;
+  rejection_time_ = tracker_.Now();
+  if (tracker_.has_switched()) MoveToSynod();
   return true;
 }
 

@@ -57,7 +57,6 @@ class EtcdLeg final : private BackendCall::Owner, private SwitchTracker::Listene
   };
 
   void OnSwitchProgress() override;
-  void Wait(State state);
   void Send();
   void ContinueStream();
   void MoveToSynod();
@@ -87,7 +86,7 @@ class EtcdLeg final : private BackendCall::Owner, private SwitchTracker::Listene
   const bool is_idempotent_in_synod_;
   const MonotonicTime start_time_;
   State state_ = State::kWaiting;
-  MonotonicTime wait_start_time_;
+  MonotonicTime rejection_time_;
   // Headers are held until a message follows, because the trailers may still report the fence.
   std::optional<HeaderList> held_headers_;
   // The bytes of a LeaseKeepAlive response, and their times of arrival. They wait for the proof

@@ -75,8 +75,8 @@ absl::StatusOr<std::unique_ptr<Proxy>> Proxy::Start(ProxyOptions options, const 
   if (stats.contains(kEtcdPool)) {
     proxy->json_limits_ = std::make_unique<GrpcServerLimits>(
         GrpcServerLimits{.max_message_bytes = kRequestBytesLimit,
-                         .request_budget = &proxy->retry_memory_,
-                         .response_budget = &proxy->retry_memory_});
+                         .request_budget = &proxy->json_memory_,
+                         .response_budget = &proxy->json_memory_});
     proxy->gateway_ = std::make_unique<JsonGateway>(proxy->json_limits_.get());
   }
   Random seed_generator(static_cast<uint64_t>(absl::ToUnixNanos(clock->Wall())) ^

@@ -202,6 +202,7 @@ class Proxy {
   MemoryBudget retry_memory_;
   mutable absl::Mutex mutex_;
   PoolStatsMap pool_stats_ ABSL_GUARDED_BY(mutex_);
+  MemoryBudget json_memory_{options_.retry_memory_bytes};
   std::unique_ptr<GrpcServerLimits> json_limits_;
   std::unique_ptr<JsonGateway> gateway_;  // Null unless there is a kEtcdPool.
   std::unique_ptr<HttpServer> server_;

@@ -131,8 +131,7 @@ void SwitchTracker::OnPhase(const absl::StatusOr<std::string>& response) {
   const MonotonicTime time = synod_probe_.start_time;
   if (status.phase() == StandbyStatus::FOLLOWING) {
     current_until_ = std::max(current_until_, time + etcd::kSwitchNoticeTime);
-    writable_time_ = std::max(writable_time_, time);
-    switching_until_ = std::min(switching_until_, time + kMaxLiftingTime);
+    RecordWritable(time);
   } else if (status.phase() == StandbyStatus::SWITCHING) {
     current_until_ = std::max(current_until_, time);
     switching_until_ = MonotonicTime::InfiniteFuture();
@@ -150,7 +149,12 @@ void SwitchTracker::OnEmptyWrite(const absl::StatusOr<std::string>& response) {
   if (!response.ok() && error != etcd::Error::kUserEmpty && error != etcd::Error::kPermissionDenied)
     return;
   current_until_ = std::max(current_until_, etcd_probe_.start_time);
-  writable_time_ = std::max(writable_time_, etcd_probe_.start_time);
+  RecordWritable(etcd_probe_.start_time);
+}
+
+void SwitchTracker::RecordWritable(MonotonicTime time) {
+  writable_time_ = std::max(writable_time_, time);
+  switching_until_ = std::min(switching_until_, time + kMaxLiftingTime);
 }
 
 void SwitchTracker::Notify(const absl::flat_hash_set<Listener*>& listeners) {

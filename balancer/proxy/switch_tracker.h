@@ -32,7 +32,8 @@ class SwitchTracker {
   class Listener {
    public:
     virtual ~Listener() = default;
-    // Called periodically, and after each probe if the listener is waiting. May delete listeners.
+    // Called periodically and at the switch, and after each probe if the listener is waiting. May
+    // delete listeners.
     virtual void OnSwitchProgress() = 0;
   };
 
@@ -79,6 +80,7 @@ class SwitchTracker {
              ResultHandler handler);
   void OnPhase(const absl::StatusOr<std::string>& response);
   void OnEmptyWrite(const absl::StatusOr<std::string>& response);
+  void RecordWritable(MonotonicTime time);
   void Notify(const absl::flat_hash_set<Listener*>& listeners);
 
   PoolContext& synod_;

@@ -10,7 +10,7 @@ import threading
 from concurrent import futures
 
 from launch.cluster import Balancer, encode
-from launch.process import TIMEOUT_SECONDS, Process, free_address, open_url, wait_for
+from launch.process import TIMEOUT_SECONDS, Process, fetch, free_address, open_url, wait_for
 from migration import (
     ETCDCTL,
     PROGRAMS,
@@ -237,11 +237,30 @@ class PassThroughTest(MigrationTest):
         first.call("kv/put", {"key": encode("large"), "value": large})
         self.assertEqual(read(first, "large")["value"], large)
         self.assertIn("key is not provided", rejection(first, "kv/put", {}))
+        renewals = fetch(f"http://{first.client_address}/v3/lease/keepalive", '{"ID":7}' * 20_000)
+        self.assertEqual(renewals.count("result"), 20_000)
         self.assertIn("JSON", rejection(first, "kv/put", []))
 
         call_any(self.etcd, "maintenance/alarm",
                  {"action": "ACTIVATE", "memberID": 1, "alarm": "NOSPACE"})
         self.assertIn("space exceeded", rejection(first, "kv/put", put("key")))
+        self.expect_failure("etcd has a NOSPACE alarm", "--switch")
+
+    def test_reload_cannot_remove_etcd(self):
+        self.start_etcd()
+        self.start_standby()
+        path = self.synod.directory / "balancer.json"
+        path.write_text(json.dumps({"etcd-endpoints": addresses(self.etcd.nodes)}))
+        balancer = self.synod.balancer
+        balancer.flags.append(f"--config-file={path}")
+        balancer.restart()
+        balancer.wait_until_ready()
+        path.write_text("{}")
+        balancer.send_signal(signal.SIGHUP)
+        wait_for("the rejection", lambda: "--etcd-endpoints requires a restart" in
+                 balancer.log_path.read_text())
+        balancer.put("key", "value")
+        balancer.stop()
 
     def test_tls_and_users(self):
         files = self.start_etcd_with_tls_and_users()

@@ -33,6 +33,8 @@
 namespace synod {
 namespace {
 
+constexpr size_t kMaxUnforwardedBytes = 64 << 10;
+
 // Translates a JSON request into a gRPC call, referred to as the inner call. A JsonCall plays two
 // roles: to the client's connection it is an Http2Stream, and to the inner call it is the
 // HttpSession.
@@ -71,7 +73,7 @@ class JsonCall final : public Exchange,
   void SubmitResponse(const HeaderList& headers, Http2Stream* inner_stream) override;
   void Resume(Http2Stream*) override { ScheduleProcessing(); }
   void Reset(Http2Stream*, uint32_t code) override { connection_->session().Reset(this, code); }
-  void Release(Http2Stream*, size_t) override {}  // The inner call receives whole messages.
+  void Release(Http2Stream*, size_t bytes) override;
   void OnRequestResumed() override;
   bool closed() const override { return client_stream_closed_; }
 
@@ -80,6 +82,10 @@ class JsonCall final : public Exchange,
   bool expects_message() const { return !message_delivered_ || method_.client_streaming(); }
   bool inner_wants_messages() const {
     return inner_call_ == nullptr || inner_call_->wants_messages();
+  }
+  // Returns true if a forwarded stream must pass on its requests before it receives more.
+  bool is_backlogged() const {
+    return method_.client_streaming() && unforwarded_bytes_ > kMaxUnforwardedBytes;
   }
   // Delivers all complete request messages to the inner call.
   void ProcessRequest();
@@ -137,6 +143,7 @@ class JsonCall final : public Exchange,
   MemoryShare request_memory_;
   absl::StatusOr<std::string> parsed_message_;  // Result of parsing the last JSON object.
   size_t unreleased_bytes_ = 0;                 // Not yet returned to the flow-control window.
+  size_t unforwarded_bytes_ = 0;                // Delivered, but not released by the inner call.
   bool message_delivered_ = false;              // The inner call has received a message.
   bool client_half_closed_ = false;             // The client has finished sending.
   bool half_close_delivered_ = false;           // The inner call has seen the half-close.
@@ -229,6 +236,12 @@ void JsonCall::OnRequestResumed() {
   ScheduleProcessing();
 }
 
+void JsonCall::Release(Http2Stream*, size_t bytes) {
+  const bool was_backlogged = is_backlogged();
+  unforwarded_bytes_ -= bytes;
+  if (was_backlogged && !is_backlogged() && inner_call_ == nullptr) ScheduleProcessing();
+}
+
 void JsonCall::SyncClientIdentity() {
   if (inner_call_ == nullptr) return;
   request_memory_.Reassign(inner_call_->client());
@@ -292,6 +305,7 @@ void JsonCall::ProcessRequest() {
   for (int message_count = 0; !conversion_offloaded_ && !finished_ && !half_close_delivered_;
        ++message_count) {
     if (!inner_wants_messages() || (inner_call_ != nullptr && inner_call_->paused())) break;
+    if (is_backlogged()) return;
     if (message_count == kMaxMessagesPerIteration) return ScheduleProcessing();
     absl::StatusOr<std::optional<std::string>> object = std::nullopt;
     if (expects_message()) object = splitter_.Next();
@@ -327,6 +341,7 @@ void JsonCall::DeliverMessage() {
   frame.append(*parsed_message_);
   // Free the buffer, because a stream may stay open for days.
   std::string().swap(*parsed_message_);
+  unforwarded_bytes_ += frame.size();
   inner_stream_->OnData(frame);
 }
 

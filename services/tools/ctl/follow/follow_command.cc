@@ -70,6 +70,7 @@ class FollowCommand {
     if (has_switched()) return PrintSwitched(kSwitchedEarlierText);
     RETURN_IF_ERROR(follower_.ReadEtcdRevision().status());
     RETURN_IF_ERROR(follower_.etcd().CheckForOtherAlarms(follower_.status()));
+    RETURN_IF_ERROR(follower_.etcd().CheckNotFull(follower_.status()));
     RETURN_IF_ERROR(follower_.etcd().CheckRelease());
     // An interrupted switch has compared the keys, and may have left etcd fenced.
     if (follower_.status().phase() == StandbyStatus::FOLLOWING) {
@@ -164,6 +165,7 @@ class FollowCommand {
     ASSIGN_OR_RETURN(const LeaseTtls stored, follower_.ReadStandbyLeases());
     RETURN_IF_ERROR(etcd.CheckUsers(follower_.status()));
     RETURN_IF_ERROR(etcd.CheckForOtherAlarms(follower_.status()));
+    RETURN_IF_ERROR(etcd.CheckNotFull(follower_.status()));
     RETURN_IF_ERROR(etcd.CheckFenced());
     ASSIGN_OR_RETURN(const int64_t etcd_revision, follower_.ReadEtcdRevision());
     if (etcd_revision != follower_.revision())

@@ -190,6 +190,16 @@ absl::Status FollowedEtcd::CheckForOtherAlarms(const cluster::v1::StandbyStatus&
   return absl::OkStatus();
 }
 
+// etcd applies the write that exceeds its quota, and yet returns the error of the fence. A balancer
+// would repeat that write in Synod.
+absl::Status FollowedEtcd::CheckNotFull(const cluster::v1::StandbyStatus& standby) {
+  ASSIGN_OR_RETURN(const auto members, CallAlarm(AlarmRequest::GET, etcdserverpb::NOSPACE));
+  if (std::ranges::all_of(members, [&](uint64_t member) { return IsFenceOf(standby, member); }))
+    return absl::OkStatus();
+  return absl::FailedPreconditionError(
+      "etcd has a NOSPACE alarm; free space or raise its quota, and disarm the alarm first");
+}
+
 absl::Status FollowedEtcd::CheckFenced() {
   using etcdserverpb::KV;
   const absl::Status status =

@@ -52,6 +52,8 @@ class FollowedEtcd {
   absl::Status Fence(const cluster::v1::StandbyStatus& standby);
   // Returns FailedPrecondition if etcd has a CORRUPT alarm that is not a fence of `standby`.
   absl::Status CheckForOtherAlarms(const cluster::v1::StandbyStatus& standby);
+  // Likewise for a NOSPACE alarm.
+  absl::Status CheckNotFull(const cluster::v1::StandbyStatus& standby);
   // Returns FailedPrecondition unless etcd rejects a write.
   absl::Status CheckFenced();
   // Lifts the fences of the standby's earlier epochs.
