@@ -264,14 +264,17 @@ void PoolSet::AddEvidence(const std::string& pool, bool is_first,
     }
   }
   // The routes of a new pool are not known until Configure() has added it.
-  evidence.is_spare_pool =
-      Find(pools_, pool) != nullptr && std::ranges::includes(routes_served_elsewhere, own_routes);
+  evidence.is_spare_pool = Find(pools_, pool) != nullptr && pool != kEtcdPool &&
+                           std::ranges::includes(routes_served_elsewhere, own_routes);
 }
 
 std::vector<StateSource> PoolSet::Sources() const {
   const absl::MutexLock lock(&mutex_);
   std::vector<StateSource> sources;
+  const Proxy* const proxy = proxy_.load();
   for (const Pool& pool : pools_) {
+    if (pool.options.control.pool == kEtcdPool && proxy != nullptr && proxy->HasSwitchedFromEtcd())
+      continue;
     sources.push_back(MakeSource(pool.control, pool.traffic, pool.cluster_traffic));
     for (const std::shared_ptr<Control>& shard : pool.control->shards())
       sources.push_back(MakeSource(shard, ShardTraffic(shard->view()->pool)));

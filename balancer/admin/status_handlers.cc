@@ -41,6 +41,11 @@ bool IsGenericPool(const StateSource& pool) {
   return pool.view()->generic;
 }
 
+// Returns true if etcd serves the calls to the default pool.
+bool PassesThrough(const std::vector<StateSource>& pools) {
+  return FindPool(pools, kEtcdPool).ok();
+}
+
 bool CanServe(const Backend& backend) {
   return backend.state == BackendState::kReady ||
          (backend.is_last_resort && backend.role == BackendRole::kVoter);
@@ -59,8 +64,10 @@ HttpResponse ReadinessResponse(const std::vector<StateSource>& pools, bool drain
   has_read_registries = true;
 
   std::vector<Backend> backends;
-  for (const StateSource& pool : pools)
-    std::ranges::copy(pool.view()->backends, std::back_inserter(backends));
+  for (const StateSource& pool : pools) {
+    if (pool.view()->pool != kDefaultPool || !PassesThrough(pools))
+      std::ranges::copy(pool.view()->backends, std::back_inserter(backends));
+  }
   const auto available_count = std::ranges::count_if(backends, CanServe);
   if (available_count > 0) {
     return {.body = absl::StrCat(
@@ -127,7 +134,9 @@ std::map<std::string, HttpHandler> MakeStatusHandlers(PoolSources pools,
   };
   handlers["/healthz"] =
       handlers["/livez"] = [](const HttpQuery&) { return HttpResponse{.body = "ok\n"}; };
-  handlers["/health"] = for_pool([](const StateSource& pool, const HttpQuery& query) {
+  handlers["/health"] = for_pool([pools](const StateSource& pool, const HttpQuery& query) {
+    if (const auto etcd = FindPool(pools(), kEtcdPool); etcd.ok() && !query.contains("pool"))
+      return ClusterHealthResponse(*etcd->view(), query);
     return ClusterHealthResponse(*pool.view(), query);
   });
   handlers["/version"] = [pools](const HttpQuery&) {

@@ -4,6 +4,7 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_replace.h"
 #include "balancer/policies/policy.h"
 #include "balancer/proxy/proxy.h"
@@ -284,6 +285,12 @@ bool IsPoolFlag(const std::string& name) {
 }
 
 absl::StatusOr<PoolOptions> ParseEtcdPool(PoolFlagValues values, const TlsPolicy& tls_policy) {
+  const bool uses_tls = !values.backend_tls.empty();
+  if (absl::StrContains(values.backends, uses_tls ? "http://" : "https://")) {
+    return absl::InvalidArgumentError(
+        "--etcd-endpoints must use https if --etcd-trusted-ca-file is set, and http otherwise");
+  }
+  absl::StrReplaceAll({{"http://", ""}, {"https://", ""}}, &values.backends);
   values.generic = true;
   absl::StatusOr<PoolOptions> pool = ParsePool(kEtcdPool, values, tls_policy);
   if (pool.ok() && pool->control.seeds.registry)

@@ -291,7 +291,7 @@ void ClusterFailover::CreditProgress() {
 
 bool ClusterFailover::IsQuorumMissing() const {
   return call_.retry_state().rules().max_wait > absl::ZeroDuration() &&
-         !HasQuorum(*call_.context().view);
+         !call_.context().view->generic && !HasQuorum(*call_.context().view);
 }
 
 std::optional<CallFailure> ClusterFailover::ExplainOutage() const {

@@ -10,6 +10,7 @@
 #include "common/etcd/metadata.h"
 #include "common/grpc/gateway/json_gateway.h"
 #include "common/limits/request_size.h"
+#include "synod/cluster/v1/standby.pb.h"
 
 namespace synod::balancer {
 namespace {
@@ -119,6 +120,13 @@ void Proxy::SetView(std::shared_ptr<const View> view) {
         pool->SetView(*view, pool->connections.tls());
     });
   }
+}
+
+bool Proxy::HasSwitchedFromEtcd() const {
+  const absl::MutexLock lock(&mutex_);
+  const auto stats = pool_stats_.find(kDefaultPool);
+  return stats != pool_stats_.end() &&
+         stats->second->standby_phase == cluster::v1::StandbyStatus::SWITCHED;
 }
 
 ProxyCounters Proxy::counters(const std::string& pool) const {

@@ -187,6 +187,9 @@ class Proxy {
   // Returns the counters of the whole proxy and of `pool`. Thread-safe.
   ProxyCounters counters(const std::string& pool = kDefaultPool) const;
 
+  // Returns true once the calls no longer go to kEtcdPool. Thread-safe.
+  bool HasSwitchedFromEtcd() const;
+
   // Stops accepting connections, performs HTTP/2's graceful shutdown (two GOAWAY frames) and waits
   // up to drain_timeout for open calls to finish. Streams that would never finish, such as watches,
   // end at once. Then fails the remaining streams with UNAVAILABLE, closes the connections and

@@ -128,6 +128,7 @@ void SwitchTracker::OnPhase(const absl::StatusOr<std::string>& response) {
   cluster::v1::GetPhaseResponse status;
   if (!response.ok() || !status.ParseFromString(*response)) return;
 
+  PublishPhase(status.phase());
   const MonotonicTime time = synod_probe_.start_time;
   if (status.phase() == StandbyStatus::FOLLOWING) {
     current_until_ = std::max(current_until_, time + etcd::kSwitchNoticeTime);
@@ -140,6 +141,22 @@ void SwitchTracker::OnPhase(const absl::StatusOr<std::string>& response) {
     next_notification_time_ = time;
   } else {
     synod_probe_.error = "the cluster is not a standby";
+  }
+}
+
+void SwitchTracker::PublishPhase(int phase) {
+  using cluster::v1::StandbyStatus;
+  int previous = synod_.stats->standby_phase;
+  Logger* const log = synod_.worker.options.log;
+  if (previous == phase || previous == StandbyStatus::SWITCHED ||
+      !synod_.stats->standby_phase.compare_exchange_strong(previous, phase) || log == nullptr)
+    return;
+  if (phase == StandbyStatus::PHASE_UNSPECIFIED) {
+    log->Warn("passing calls through to etcd, but the cluster at --backends is not a standby");
+  } else if (phase == StandbyStatus::SWITCHED) {
+    log->Info("switched from etcd; --etcd-endpoints is no longer needed");
+  } else {
+    log->Info("passing calls through to etcd").With("switching", phase == StandbyStatus::SWITCHING);
   }
 }
 

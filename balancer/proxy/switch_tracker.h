@@ -79,6 +79,8 @@ class SwitchTracker {
   void Start(Probe& probe, PoolContext& pool, etcd::Method method, std::string message,
              ResultHandler handler);
   void OnPhase(const absl::StatusOr<std::string>& response);
+  // Logs a change that no other worker has seen yet.
+  void PublishPhase(int phase);
   void OnEmptyWrite(const absl::StatusOr<std::string>& response);
   void RecordWritable(MonotonicTime time);
   void Notify(const absl::flat_hash_set<Listener*>& listeners);

@@ -35,6 +35,7 @@ struct PoolStats {
 
   GenericMethods generic_methods;
   NewestRevision newest_revision;
+  std::atomic<int> standby_phase{-1};  // The latest StandbyStatus::Phase, if there is a kEtcdPool.
 
  private:
   absl::Mutex mutex_;

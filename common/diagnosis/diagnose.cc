@@ -88,6 +88,16 @@ void CheckReplicatedState(const Roster& roster, std::vector<Finding>& findings) 
   }
   check_alarm("CORRUPT", Kind::kCorruptAlarm, Condition::CORRUPT_ALARM, "writes are rejected");
   check_alarm("NOSPACE", Kind::kNoSpaceAlarm, Condition::NOSPACE_ALARM, "puts are rejected");
+  for (const Condition& condition : source->Conditions(Condition::SWITCHING)) {
+    if (DurationOf(condition) < absl::Seconds(5)) continue;
+    findings.push_back({Kind::kSwitchInterrupted, Severity::kCritical, "",
+                        "switch from etcd unfinished", DurationOf(condition), "",
+                        "etcd may reject writes"});
+  }
+  if (!source->Conditions(Condition::STANDBY).empty()) {
+    findings.push_back({Kind::kStandby, Severity::kWarning, "", "standby of etcd", std::nullopt,
+                        "the cluster rejects writes until the switch"});
+  }
   if (const std::optional<Condition> history = roster.Oldest(Condition::UNCOMPACTED_HISTORY)) {
     findings.push_back({Kind::kUncompactedHistory, Severity::kWarning, "",
                         "history growing without compaction", DurationOf(*history),

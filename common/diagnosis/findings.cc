@@ -36,6 +36,8 @@ constexpr KindInfo kKinds[] = {
     {Kind::kNoSpaceAlarm, "nospace_alarm",
      "Free space with 'synodctl compaction' and 'synodctl defrag --cluster', or enlarge the "
      "volume or --quota-backend-bytes. Then run 'synodctl alarm disarm'."},
+    {Kind::kSwitchInterrupted, "switch_interrupted",
+     "Repeat 'synodctl migrate --follow=ENDPOINTS --switch', or replace --switch with --abort."},
     {Kind::kShardUnreachable, "shard_unreachable",
      "Restore the shard's quorum. If it has one, check the network and the certificates between "
      "the client ports of the root and the shard. If its data is lost, see 'Restore one shard' in "
@@ -101,6 +103,8 @@ constexpr KindInfo kKinds[] = {
     {Kind::kClockSkew, "clock_skew",
      "Synchronize the clocks with NTP. Skew affects the expiry of tokens and certificates."},
     {Kind::kMixedVersions, "mixed_versions", "Finish the upgrade or roll it back."},
+    {Kind::kStandby, "standby",
+     "Keep 'synodctl migrate --follow=ENDPOINTS' running, and check the lag in its output."},
     {Kind::kMoveFailing, "move_failing",
      "Check the load and the health of both shards, or run 'synodctl shard abort'."},
     {Kind::kStaleBackup, "stale_backup",

@@ -262,6 +262,8 @@ void ConditionTracker::ReadCatchUp(const HealthSample& sample, Readings& reading
 void ConditionTracker::ReadStorage(const StorageSample& storage, Readings& readings) const {
   if (storage.nospace_alarm) readings[{Condition::NOSPACE_ALARM, *storage.nospace_alarm}] = 0;
   if (storage.corrupt_alarm) readings[{Condition::CORRUPT_ALARM, *storage.corrupt_alarm}] = 0;
+  if (storage.is_standby) readings[{Condition::STANDBY, {}}] = 0;
+  if (storage.is_switching) readings[{Condition::SWITCHING, {}}] = 0;
   const auto read_headroom = [&](Condition::Kind kind, uint64_t high, uint64_t low, double limit) {
     const auto headroom = static_cast<double>(high - std::min(high, low));
     if (headroom < limit) readings[{kind, {}}] = headroom;

@@ -56,6 +56,8 @@ struct StorageSample {
   // For each active alarm, a member that it was raised for.
   std::optional<NodeId> nospace_alarm = {};
   std::optional<NodeId> corrupt_alarm = {};
+  bool is_standby = false;
+  bool is_switching = false;  // From etcd.
   // The time of the last backup, or of the cluster's creation if `has_backup` is false. Unset if
   // the cluster cannot record backups yet.
   std::optional<absl::Time> backup_time = {};

@@ -11,6 +11,7 @@
 #include "services/store/kv/alarms.h"
 #include "services/store/kv/metadata_reads.h"
 #include "services/store/kv/shard/placement.h"
+#include "services/store/kv/standby/standby_record.h"
 #include "synod/paxos/v1/peer.pb.h"
 
 namespace synod::node {
@@ -263,6 +264,11 @@ void HealthMonitor::SampleStorage(
                        .corrupt_alarm = AlarmOwner(*state, kv::AlarmType::kCorrupt),
                        .revision = is_root ? state->revision() : 0,
                        .compact_revision = state->compact_revision()};
+  sample.is_standby = state->alarms().is_standby();
+  if (sample.is_standby && state->is_readable()) {
+    const absl::StatusOr<kv::StandbyState> standby = kv::ReadStandbyState(state->versions());
+    sample.is_switching = standby.ok() && standby->phase == kv::StandbyPhase::kSwitching;
+  }
   const ClusterUuid uuid = deps_.member->Status().cluster_uuid;
   const kv::ReadResult<kv::BackupRecord> backup = kv::LastBackup(*state);
   if (is_root && uuid && backup.error == kv::Error::kNone) {

@@ -10,7 +10,15 @@ import threading
 from concurrent import futures
 
 from launch.cluster import Balancer, encode
-from launch.process import TIMEOUT_SECONDS, Process, fetch, free_address, open_url, wait_for
+from launch.process import (
+    TIMEOUT_SECONDS,
+    Process,
+    fetch,
+    free_address,
+    open_url,
+    request,
+    wait_for,
+)
 from migration import (
     ETCDCTL,
     PROGRAMS,
@@ -28,8 +36,8 @@ def read(server, key):
     return server.call("kv/range", {"key": encode(key)})["kvs"][0]
 
 
-def open_stream(server, path, request):
-    return open_url(f"http://{server.client_address}/v3/{path}", json.dumps(request))
+def open_stream(server, path, message):
+    return open_url(f"http://{server.client_address}/v3/{path}", json.dumps(message))
 
 
 def next_result(stream):
@@ -108,9 +116,9 @@ class PassThroughTest(MigrationTest):
         alarms = itertools.count(1)
         commands = []
 
-        def on_response(method, request):
+        def on_response(method, message):
             # Only an activation begins with the field `action`.
-            if method == "Alarm" and request.startswith(b"\x08\x01") and next(alarms) == 2:
+            if method == "Alarm" and message.startswith(b"\x08\x01") and next(alarms) == 2:
                 action(wait_for("the command to start", lambda: commands)[0])
             return False
 
@@ -232,6 +240,7 @@ class PassThroughTest(MigrationTest):
         members = first.call("cluster/member/list", {})["members"]
         self.assertIn(f"http://{first.client_address}",
                       [url for member in members for url in member.get("clientURLs", [])])
+        wait_for("the diagnosis", lambda: "standby of etcd" in self.synod.synodctl("doctor").stdout)
         self.assertIn("standby", rejection(first, "auth/role/add", {"name": "role"}))
         large = base64.b64encode(bytes(1_400_000)).decode()
         first.call("kv/put", {"key": encode("large"), "value": large})
@@ -245,6 +254,22 @@ class PassThroughTest(MigrationTest):
                  {"action": "ACTIVATE", "memberID": 1, "alarm": "NOSPACE"})
         self.assertIn("space exceeded", rejection(first, "kv/put", put("key")))
         self.expect_failure("etcd has a NOSPACE alarm", "--switch")
+
+    def test_health_is_that_of_the_store_in_use(self):
+        self.start_etcd()
+        self.start_standby()
+        working = self.start_balancer("working")
+        mistyped = Balancer(self.synod, "mistyped")
+        mistyped.flags.append(f"--etcd-endpoints=http://{free_address()}")
+        self.addCleanup(mistyped.kill)
+        mistyped.start()
+        for path in ("/readyz", "/health"):
+            wait_for(path, lambda path=path: request(mistyped.metrics_url + path)[0] == 503)
+        self.assertIn('"critical"', mistyped.get("/diagnosis"))
+
+        self.switch_through(working)
+        mistyped.wait_until_ready()
+        mistyped.put("key", "value")
 
     def test_reload_cannot_remove_etcd(self):
         self.start_etcd()

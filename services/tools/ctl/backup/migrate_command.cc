@@ -46,7 +46,10 @@ absl::Status MigrateData(MigrateArguments& arguments, bool has_target, ResultPri
   ASSIGN_OR_RETURN(const std::string dir, WithProgress("Writing " + member.data_dir, [&] {
                      return recovery::RestoreDataDir(database, member);
                    }));
-  result.Add({{"data_dir", dir}}, "Migrated. Start synod-node with --data-dir=" + dir + "\n");
+  result.Add(
+      {{"data_dir", dir}},
+      absl::StrCat("Migrated. Start synod-node with --data-dir=", dir, "\n",
+                   member.is_standby ? "Then run 'synodctl migrate --follow=ENDPOINTS'\n" : ""));
   return absl::OkStatus();
 }
 

@@ -279,6 +279,7 @@ absl::StatusOr<Download> SaveToStdout(const Session& session, const SaveArgument
 // warning, because the backup itself is complete. etcd does not have the method.
 void RecordBackup(const Session& session, const Download& download) {
   using cluster::v1::Cluster;
+  if (download.revision == 0) return;  // The snapshot comes from etcd.
   cluster::v1::RecordBackupRequest request;
   request.set_revision(download.revision);
   const absl::Status status =

@@ -78,6 +78,7 @@ class FollowCommand {
       RETURN_IF_ERROR(follower_.CatchUp());
     }
 
+    Note("Switching; if this command is interrupted, repeat it, or run it with --abort");
     const absl::Status status = FenceAndCommit();
     if (status.ok()) return PrintSwitched(kSwitchedText);
     // If another command has taken over, only this one's own fence must go.
@@ -100,7 +101,7 @@ class FollowCommand {
     }
     RETURN_IF_ERROR(follower_.etcd().CheckForOtherAlarms(follower_.status()));
     ResultPrinter(json_).Add({{"switched", false}},
-                             "No switch is in progress, and etcd is not fenced\n");
+                             "Any unfinished switch is aborted, and etcd is not fenced\n");
     return absl::OkStatus();
   }
 

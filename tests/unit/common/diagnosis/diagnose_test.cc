@@ -211,6 +211,14 @@ TEST_P(DiagnoseTest, TakesAlarmsFromMostAdvancedMember) {
   EXPECT_EQ(Result().verdict(), "healthy");
 }
 
+TEST_P(DiagnoseTest, ReportsStandbyAndUnfinishedSwitch) {
+  for (const int member : {1, 2, 3}) Report(member, Condition::STANDBY, 0);
+  EXPECT_EQ(Result().verdict(), "warning");
+  for (const int member : {1, 2, 3}) Report(member, Condition::SWITCHING, 0);
+  EXPECT_EQ(Result().summary(),
+            "Critical: switch from etcd unfinished for 40 s; etcd may reject writes");
+}
+
 TEST_P(DiagnoseTest, ListsProblemsBySeverityWithCausesFirst) {
   Report(1, Condition::STALE_BACKUP, 100'000);
   Report(1, Condition::SLOW_REQUESTS, 0.5);
