@@ -16,6 +16,9 @@ namespace {
 
 // Even with --retry-max-wait=0, a call outlasts a switch.
 constexpr absl::Duration kMinSwitchWait = absl::Seconds(5);
+constexpr absl::Duration kMinCandidateAge = absl::Milliseconds(100);
+// etcd ignores the request while any watcher of the stream is behind, or starts in the future.
+constexpr absl::Duration kCheckpointInterval = absl::Seconds(5);
 
 }  // namespace
 
@@ -38,6 +41,7 @@ EtcdLeg::EtcdLeg(SwitchTracker* tracker, BackendCall* call, Client* client)
       owner_(call->owner()),
       method_(call->method()->method),
       is_stream_(ResumableStream::Supports(method_)),
+      is_candidate_(method_ == etcd::Method::kLock || method_ == etcd::Method::kCampaign),
       is_idempotent_in_synod_(call->retry_state().rules().idempotent),
       start_time_(tracker->Now()) {}
 
@@ -51,9 +55,15 @@ void EtcdLeg::Start() {
   start_time_ <= tracker_.current_until() ? Send() : tracker_.Await(this);
 }
 
+void EtcdLeg::Hold() {
+  state_ = State::kHeld;
+  hold_time_ = tracker_.Now();
+}
+
 void EtcdLeg::Send() {
-  state_ = State::kSent;
   tracker_.StopWaiting(this);
+  if (is_candidate_ && tracker_.IsFenceNear()) return Hold();
+  state_ = State::kSent;
   call_.retry_state().ResetLimits(tracker_.Now());
   call_.Start();
 }
@@ -61,13 +71,26 @@ void EtcdLeg::Send() {
 void EtcdLeg::OnSwitchProgress() {
   if (client_.HasEnded()) return Finish();
   if (tracker_.has_switched()) return MoveToSynod();
-  if (state_ == State::kSent) return ContinueStream();
+  if (state_ == State::kSent) return is_candidate_ ? ContinueCandidate() : ContinueStream();
 
   if (HasWaitedTooLong(start_time_) || tracker_.Now() >= call_.retry_state().last_useful_time())
     return call_.Fail({.reason = tracker_.DescribeUncertainty()});
   if (state_ == State::kWaiting ? start_time_ <= tracker_.current_until()
-                                : rejection_time_ <= tracker_.writable_time())
+                                : hold_time_ <= tracker_.writable_time())
     Send();
+}
+
+// A fenced etcd cannot delete the key of a candidate whose client gives up, and that key would
+// block the queue. A waiting candidate therefore leaves before the fence, and joins again
+// afterward. A younger call may be that of the current holder, whose key must stay.
+void EtcdLeg::ContinueCandidate() {
+  if (!tracker_.IsFenceNear() || !owner_.CanRetry() ||
+      tracker_.Now() - call_.attempt_start_time() < kMinCandidateAge)
+    return;
+  call_.Cancel(CallResult::kCancelled);
+  PrepareRetry();
+  Hold();
+  start_time_ = hold_time_;
 }
 
 void EtcdLeg::ContinueStream() {
@@ -77,7 +100,9 @@ void EtcdLeg::ContinueStream() {
   // Otherwise, a watcher on a fenced etcd would miss Synod's events without noticing.
   if (HasWaitedTooLong(tracker_.current_until()))
     return call_.Fail({.reason = tracker_.DescribeUncertainty()});
-  if (tracker_.IsSwitching()) client_.RequestCheckpoint();
+  if (!tracker_.IsSwitching() && tracker_.Now() < checkpoint_time_ + kCheckpointInterval) return;
+  checkpoint_time_ = tracker_.Now();
+  client_.RequestCheckpoint();
 }
 
 bool EtcdLeg::HasWaitedTooLong(MonotonicTime since) const {
@@ -87,10 +112,10 @@ bool EtcdLeg::HasWaitedTooLong(MonotonicTime since) const {
 
 void EtcdLeg::MoveToSynod() {
   if (state_ == State::kSent) {
-    // Only etcd's response tells whether a write came before the fence. A waiting Lock or Campaign
-    // call keeps its place, because the fence prevents etcd from deleting its key.
-    const bool is_candidate = call_.method()->retry_policy == etcd::RetryPolicy::kWithSession;
-    const bool is_repeatable = is_stream_ || is_candidate || call_.retry_state().rules().idempotent;
+    // Only etcd's response tells whether a write came before the fence. A candidate that is still
+    // there keeps its place, because the fence prevents etcd from deleting its key.
+    const bool is_repeatable =
+        is_stream_ || is_candidate_ || call_.retry_state().rules().idempotent;
     if (call_.is_open() && !is_repeatable) return;
     if (!owner_.CanRetry()) {
       if (is_stream_)
@@ -138,8 +163,7 @@ bool EtcdLeg::InterceptFence(const HeaderList& response) {
   }
   call_.Cancel(CallResult::kCancelled, NGHTTP2_NO_ERROR);
   PrepareRetry();
-  state_ = State::kRejected;
-  rejection_time_ = tracker_.Now();
+  Hold();
   if (tracker_.has_switched()) MoveToSynod();
   return true;
 }

@@ -33,7 +33,7 @@ class EtcdLeg final : private BackendCall::Owner, private SwitchTracker::Listene
     virtual ~Client() = default;
     // Returns true if the call has ended without the leg's involvement.
     virtual bool HasEnded() const = 0;
-    // Called periodically during a switch. Lets a stream record how far it has come.
+    // Called periodically. Lets a stream record how far it has come.
     virtual void RequestCheckpoint() {}
     // Starts the backend call, which belongs to its owner again. May destroy the leg.
     virtual void StartInSynod() = 0;
@@ -50,14 +50,16 @@ class EtcdLeg final : private BackendCall::Owner, private SwitchTracker::Listene
 
  private:
   enum class State : uint8_t {
-    kWaiting,   // For the proof that the call may use etcd.
-    kRejected,  // By the fence. Waits for the end of the switch.
+    kWaiting,  // For the proof that the call may use etcd.
+    kHeld,     // Until the end of the switch.
     kSent,
     kDone,  // etcd has responded, or the call has failed or moved to Synod.
   };
 
   void OnSwitchProgress() override;
   void Send();
+  void Hold();
+  void ContinueCandidate();
   void ContinueStream();
   void MoveToSynod();
   void Finish();
@@ -82,11 +84,13 @@ class EtcdLeg final : private BackendCall::Owner, private SwitchTracker::Listene
   Client& client_;
   BackendCall::Owner& owner_;
   const etcd::Method method_;
-  const bool is_stream_;  // The call lasts until the client ends it.
+  const bool is_stream_;     // The call lasts until the client ends it.
+  const bool is_candidate_;  // A Lock or Campaign call.
   const bool is_idempotent_in_synod_;
-  const MonotonicTime start_time_;
+  MonotonicTime start_time_;  // Restarts when a candidate leaves etcd's queue.
+  MonotonicTime checkpoint_time_ = start_time_;
   State state_ = State::kWaiting;
-  MonotonicTime rejection_time_;
+  MonotonicTime hold_time_;
   // Headers are held until a message follows, because the trailers may still report the fence.
   std::optional<HeaderList> held_headers_;
   // The bytes of a LeaseKeepAlive response, and their times of arrival. They wait for the proof

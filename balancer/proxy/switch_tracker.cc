@@ -34,6 +34,10 @@ SwitchTracker::~SwitchTracker() {
   loop_.CancelTimer(timer_);
 }
 
+bool SwitchTracker::IsFenceNear() const {
+  return IsSwitching() && Now() > following_time_ + etcd::kSwitchNoticeTime / 2;
+}
+
 std::string SwitchTracker::DescribeUncertainty() const {
   if (synod_probe_.error.empty() && IsSwitching()) {
     return "etcd is fenced for a switch to Synod; if 'synodctl migrate --switch' has ended, repeat "
@@ -132,6 +136,7 @@ void SwitchTracker::OnPhase(const absl::StatusOr<std::string>& response) {
   const MonotonicTime time = synod_probe_.start_time;
   if (status.phase() == StandbyStatus::FOLLOWING) {
     current_until_ = std::max(current_until_, time + etcd::kSwitchNoticeTime);
+    following_time_ = time;
     RecordWritable(time);
   } else if (status.phase() == StandbyStatus::SWITCHING) {
     current_until_ = std::max(current_until_, time);

@@ -49,6 +49,8 @@ class SwitchTracker {
   bool has_switched() const { return has_switched_; }
   // Returns true if a switch has begun, or was aborted so recently that its fence may remain.
   bool IsSwitching() const { return Now() < switching_until_; }
+  // Returns true if etcd is fenced, or may be within half of etcd::kSwitchNoticeTime.
+  bool IsFenceNear() const;
   // The calls that have arrived by this time may use etcd.
   MonotonicTime current_until() const { return current_until_; }
   // etcd was not fenced at this time, or soon will not be.
@@ -100,6 +102,7 @@ class SwitchTracker {
   bool has_switched_ = false;
   MonotonicTime switching_until_ = MonotonicTime::InfinitePast();
   MonotonicTime current_until_ = MonotonicTime::InfinitePast();
+  MonotonicTime following_time_ = MonotonicTime::InfinitePast();
   MonotonicTime writable_time_ = MonotonicTime::InfinitePast();
 };
 

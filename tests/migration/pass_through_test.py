@@ -2,6 +2,7 @@
 """Tests balancers with --etcd-endpoints during a switch. See migration.py for the arguments."""
 import base64
 import contextlib
+import http.client
 import itertools
 import json
 import signal
@@ -168,9 +169,26 @@ class PassThroughTest(MigrationTest):
         self.assertFalse(waiter.done())
         second.call("lock/unlock", {"key": held["key"]})
         self.assertEqual(waiter.result(TIMEOUT_SECONDS)["key"], queued["key"])
-        self.assertEqual(read(first, "lock/2")["create_revision"], queued["create_revision"])
         renewals = renewer.log_path.read_text().count("keepalived")
         wait_for("a renewal", lambda: renewer.log_path.read_text().count("keepalived") > renewals)
+
+    def test_candidate_that_gives_up_during_the_fence_leaves_no_key(self):
+        first, _ = self.start_all()
+        for lease in (1, 2):
+            first.call("lease/grant", {"ID": lease, "TTL": 600})
+        first.call("lock/lock", {"name": encode("lock"), "lease": 1})
+        waiter = http.client.HTTPConnection(first.client_address, timeout=TIMEOUT_SECONDS)
+        waiter.request("POST", "/v3/lock/lock", json.dumps({"name": encode("lock"), "lease": 2}))
+        key = {"key": encode("lock/2")}
+        wait_for("the waiter", lambda: "kvs" in first.call("kv/range", key))
+
+        def give_up_and_crash(command):
+            waiter.close()
+            command.kill()
+
+        self.interrupt_switch(give_up_and_crash)
+        self.switch_through(first)
+        wait_for("the key's removal", lambda: "kvs" not in first.call("kv/range", key))
 
     def test_watcher_that_is_catching_up_misses_nothing(self):
         first, _ = self.start_all()
