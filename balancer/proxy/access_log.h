@@ -1,6 +1,6 @@
-// The access log, which has one JSON line for each selected call. docs/operating/monitoring.md lists
-// the fields. The only request headers that it reveals are the path, the user agent, the request ID
-// and the trace context.
+// The access log, which has one JSON line for each selected call. docs/operating/monitoring.md
+// lists the fields. The only request headers that it reveals are the path, the user agent, the
+// request ID and the trace context.
 //
 // A background thread writes the lines. If the output is too slow, lines are dropped and counted,
 // so a worker never waits for I/O.

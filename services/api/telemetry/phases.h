@@ -1,5 +1,5 @@
-// Divides the duration of a request into consecutive phases. docs/operating/monitoring.md defines the
-// phases.
+// Divides the duration of a request into consecutive phases. docs/operating/monitoring.md defines
+// the phases.
 //
 // Thread safety: SplitIntoPhases() is thread-safe.
 #ifndef SYNOD_SERVICES_API_TELEMETRY_PHASES_H_
