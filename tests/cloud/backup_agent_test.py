@@ -6,7 +6,7 @@ import os
 import re
 import signal
 
-from cloud_test_case import BUILD, CloudTestCase, main
+from cloud_test_case import BUILD, PROGRAMS, CloudTestCase, main
 from launch.cluster import encode
 from launch.process import Process, wait_for
 
@@ -55,7 +55,7 @@ class BackupAgentTest(CloudTestCase):
         given = cluster.followers()[0]
         self.environment["SYNODCTL_ENDPOINTS"] = given.client_address
         self.start_agent(self.archive)
-        watcher = Process(BUILD / "bin/synodctl", self.directory / "watch.log")
+        watcher = Process(PROGRAMS / "synodctl", self.directory / "watch.log")
         watcher.flags = ["watch", "key", "--rev=1", f"--endpoints={given.client_address}"]
         self.addCleanup(watcher.kill)
         watcher.start()
