@@ -96,7 +96,7 @@ class EtcdLeg final : private BackendCall::Owner, private SwitchTracker::Listene
   // The bytes of a LeaseKeepAlive response, and their times of arrival. They wait for the proof
   // that etcd still had the leases.
   std::vector<std::pair<MonotonicTime, std::string>> held_renewals_;
-  std::optional<HeaderList> held_trailers_;  // Of that response.
+  std::optional<HeaderList> held_trailers_;  // The end of that response.
 };
 
 }  // namespace synod::balancer
