@@ -80,6 +80,19 @@ groups:
             has been reached.
           runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#nospace-alarm
 
+      - alert: SynodSwitchInterrupted
+        expr: |
+          max by (cluster) (
+            synod_condition_duration_seconds{job=~"synod-node.*", condition="switching"}
+          ) > 10
+        labels: { severity: critical }
+        annotations:
+          summary: A switch from etcd is unfinished.
+          description: >-
+            Neither {{ $labels.cluster }} nor its etcd may accept writes until the switch is
+            repeated or aborted.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#switch-interrupted
+
       - alert: SynodCorruptAlarm
         expr: |
           max by (cluster, shard) (

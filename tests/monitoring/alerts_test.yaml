@@ -167,6 +167,9 @@ tests:
           job="synod-node", cluster="a", instance="n1", condition="corrupt_alarm"}
         values: 5 20 0
       - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="switching"}
+        values: 5 20 0
+      - series: synod_condition_duration_seconds{
           job="synod-node", cluster="a", instance="n1", condition="stale_backup"}
         values: 5 20 0
     promql_expr_test:
@@ -175,6 +178,7 @@ tests:
         exp_samples:
           - { labels: '{alertname="SynodNoSpaceAlarm", cluster="a"}', value: 1 }
           - { labels: '{alertname="SynodCorruptAlarm", cluster="a"}', value: 1 }
+          - { labels: '{alertname="SynodSwitchInterrupted", cluster="a"}', value: 1 }
           - { labels: '{alertname="SynodBackupStale", cluster="a"}', value: 1 }
       - eval_time: 30s
         expr: *firing

@@ -189,9 +189,9 @@ class RunningClusterTest(unittest.TestCase):
         exported = {labels["condition"] for labels, _
                     in self.node.metrics()["synod_condition_duration_seconds"].samples}
         # The certificate alert reads a metric that balancers also export. The alert for limits
-        # reads a metric that names the limit.
+        # reads a metric that names the limit. A standby needs no response.
         self.assertEqual(set(re.findall(r'condition="(\w+)"', rules)),
-                         exported - {"certificate_expiring", "limit_reached"})
+                         exported - {"certificate_expiring", "limit_reached", "standby"})
 
 
 if __name__ == "__main__":
