@@ -499,7 +499,9 @@ TEST_F(UndoCommandTest, SurvivesMoveAndLossOfTokenLeaderAndBalancer) {
   ASSERT_TRUE(cluster_->Move("/a/5", "s1"));
   Compact();
   ASSERT_EQ(testing::RunToCompletion(invalidate_tokens, kTimeout).exit_code, 0);
-  root.KillNode(root.Leader());
+  int leader = 0;
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return (leader = root.Leader()) != 0; }));
+  root.KillNode(leader);
   root.KillBalancer();
   root.StartBalancer();
   undo.Signal(SIGCONT);
