@@ -117,7 +117,7 @@ class FollowTest(MigrationTest):
         self.assertEqual(rejection(self.etcd.nodes[0], "kv/put", put("key")), "")
 
     def test_follows_over_tls_with_users_and_detects_their_change(self):
-        files = self.start_etcd_with_tls_and_users()
+        files = self.start_etcd_with_tls_and_users("--auth-token-ttl=1")
         client = [f"--{flag}" for flag in files] + ["--user=root:secret"]
         self.start_standby(*client)
 

@@ -156,7 +156,7 @@ class MigrationTest(unittest.TestCase):
         for member in self.etcd.nodes:
             member.wait_for_url(member.metrics_url + "/health")
 
-    def start_etcd_with_tls_and_users(self):
+    def start_etcd_with_tls_and_users(self, *flags):
         """Returns a client's TLS flags, without dashes. Its certificate identifies it as root."""
         tls = self.etcd.directory
         for arguments in (["ca"], ["server", "localhost", "--host=127.0.0.1"], ["client", "root"]):
@@ -165,9 +165,9 @@ class MigrationTest(unittest.TestCase):
         for member in self.etcd.nodes:
             url = f"https://{member.client_address}"
             member.flags += [f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
-        self.start_etcd(f"--cert-file={tls}/localhost.crt", "--auth-token-ttl=1",
+        self.start_etcd(f"--cert-file={tls}/localhost.crt", "--client-cert-auth",
                         f"--key-file={tls}/localhost.key", f"--trusted-ca-file={tls}/ca.crt",
-                        "--client-cert-auth")
+                        *flags)
         files = [f"cacert={tls}/ca.crt", f"cert={tls}/root.crt", f"key={tls}/root.key"]
         client = [f"--{flag}" for flag in files]
         self.etcdctl(*client, "user", "add", "root:secret")
