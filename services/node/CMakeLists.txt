@@ -1,4 +1,5 @@
 add_subdirectory(datadir)
+add_subdirectory(migration)
 add_subdirectory(recovery)
 
 # All of the node's code except main() is in a library, so that tests can run a whole cluster in one
@@ -7,7 +8,7 @@ synod_library(node
   SOURCES
     bootstrap.cc http_endpoints.cc load_meter.cc metrics.cc node.cc peer_endpoint.cc
     member_certificates.cc
-    auto_tls.cc etcd_data_dir.cc force_new_cluster.cc threads.cc
+    auto_tls.cc etcd_data_dir.cc etcdutl_restore.cc force_new_cluster.cc threads.cc
     config/etcd_flags.cc
     config/listeners.cc
     config/options.cc
@@ -17,7 +18,7 @@ synod_library(node
     synod::api synod::cluster synod::common synod::peers synod::storage
     synod::sharding_protocol synod::sharding_transport
     synod::datadir absl::synchronization prometheus-cpp::core
-  PRIVATE_DEPS synod::recovery synod::rocksdb_engine
+  PRIVATE_DEPS synod::migration synod::recovery synod::rocksdb_engine
     OpenSSL::SSL)
 
 synod_binary(synod-node SOURCES main.cc

@@ -13,6 +13,7 @@
 #include "common/base/escaping.h"
 #include "common/limits/request_size.h"
 #include "common/net/initial_cluster.h"
+#include "services/node/bootstrap.h"
 #include "services/node/datadir/file_names.h"
 
 namespace synod::node {
@@ -28,7 +29,7 @@ bool HasEntry(const std::string& dir, const char* name) {
 
 // Tests for `member` itself, because only etcd's user may be able to list its contents.
 bool IsEtcdDataDir(const std::string& dir) {
-  return HasEntry(dir, "member");
+  return HasEntry(dir, datadir::kEtcdMemberDir);
 }
 
 // Returns the etcd directory for which --data-dir is the recommended destination, if there is one.
@@ -40,20 +41,24 @@ std::optional<std::string> MigrationSourceOf(const NodeOptions& options) {
   return dir.has_parent_path() ? dir.parent_path().string() : ".";
 }
 
-std::string MigrationCommand(const NodeOptions& options, const std::string& etcd_dir,
-                             const std::string& new_dir) {
+std::string FormatInitialCluster(const NodeOptions& options) {
   std::vector<std::string> members;
   for (const ClusterMember& member : options.initial_cluster) {
     for (const Url& url : member.peer_urls) {
       members.push_back(absl::StrCat(member.name, "=", url.ToString()));
     }
   }
+  return absl::StrJoin(members, ",");
+}
+
+std::string MigrationCommand(const NodeOptions& options, const std::string& etcd_dir,
+                             const std::string& new_dir) {
   std::vector<std::string> words = {"synodctl",
                                     "migrate",
                                     etcd_dir,
                                     "--data-dir=" + new_dir,
                                     "--name=" + options.name,
-                                    "--initial-cluster=" + absl::StrJoin(members, ",")};
+                                    "--initial-cluster=" + FormatInitialCluster(options)};
   if (!options.wal_dir.empty()) words.push_back("--wal-dir=" + options.wal_dir);
   if (options.initial_cluster_token != kDefaultClusterToken) {
     words.push_back("--initial-cluster-token=" + options.initial_cluster_token);
@@ -101,6 +106,14 @@ absl::Status CheckNotEtcdDataDir(const NodeOptions& options) {
       absl::StrCat(problem, "; stop etcd, run this command, and start the node with --data-dir=",
                    QuoteForShell(new_dir), options.wal_dir.empty() ? "" : " and without --wal-dir",
                    ":\n  ", MigrationCommand(options, etcd_dir, new_dir)));
+}
+
+void SetRestoredMember(const NodeOptions& options, recovery::RestoreOptions& member) {
+  member.name = options.name;
+  member.data_dir = options.data_dir;
+  member.initial_cluster = FormatInitialCluster(options);
+  member.initial_advertise_peer_urls = absl::StrJoin(LocalPeerUrls(options), ",");
+  member.initial_cluster_token = options.initial_cluster_token;
 }
 
 }  // namespace synod::node

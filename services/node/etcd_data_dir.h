@@ -8,6 +8,7 @@
 
 #include "absl/status/status.h"
 #include "services/node/config/options.h"
+#include "services/node/recovery/restore.h"
 
 namespace synod::node {
 
@@ -15,6 +16,9 @@ namespace synod::node {
 // migration: the subdirectory `synod` of etcd's directory, or the default data directory next to
 // etcd's default. The message ends with the shell command that migrates the data. Modifies no file.
 absl::Status CheckNotEtcdDataDir(const NodeOptions& options);
+
+// Copies the flags that identify the member, so that an import matches the node that will use it.
+void SetRestoredMember(const NodeOptions& options, recovery::RestoreOptions& member);
 
 }  // namespace synod::node
 

@@ -37,6 +37,7 @@
 #include "services/node/datadir/cluster_files.h"
 #include "services/node/datadir/data_dir.h"
 #include "services/node/etcd_data_dir.h"
+#include "services/node/etcdutl_restore.h"
 #include "services/node/http_endpoints.h"
 #include "services/node/member_certificates.h"
 #include "services/node/node.h"
@@ -357,7 +358,9 @@ absl::Status StopNode(const Process& process, std::unique_ptr<Node> node) {
 
 int Run(const NodeOptions& options, StopSignals& signals) {
   signals.SetGracePeriod(absl::ZeroDuration());
-  if (auto status = CheckNotEtcdDataDir(options); !status.ok()) return Fail(status.message());
+  const bool must_import = HoldsEtcdutlRestore(options);
+  if (auto status = CheckNotEtcdDataDir(options); !status.ok() && !must_import)
+    return Fail(status.message());
   // Precedes every write to the data directory, so that the release that wrote it can still use it.
   if (auto status = datadir::CheckLogFormat(options.data_dir, options.wal_dir); !status.ok())
     return Fail(status.message());
@@ -379,6 +382,10 @@ int Run(const NodeOptions& options, StopSignals& signals) {
       .With("release", BuildRelease())
       .With("commit", BuildCommit());
   for (const std::string& warning : ConfigWarnings(options)) log.Warn(warning);
+  if (must_import) {
+    if (auto status = ImportEtcdutlRestore(options, log); !status.ok())
+      return Fail(status.message());
+  }
   if (auto status = RefreshSelfSignedCertificates(options, clock.Wall()); !status.ok())
     return Fail(status.message());
   CertificateMonitor certificates(TlsFlagGroupsOf(options), &clock, &log);

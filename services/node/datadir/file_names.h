@@ -20,7 +20,9 @@ inline constexpr char kSnapshotsDir[] = "snapshots";
 // Followed by a number. Higher numbers are newer.
 inline constexpr absl::string_view kQuarantinePrefix = "state.damaged-";
 
-// Holds the member's previous data after --force-new-cluster.
+// Holds all files of an etcd member.
+inline constexpr char kEtcdMemberDir[] = "member";
+// Holds the member's previous data after --force-new-cluster, or etcd's files after their import.
 inline constexpr char kPreRecoveryDir[] = "pre-recovery";
 // The subdirectory of a linked log directory in which --force-new-cluster prepares the new log.
 inline constexpr char kStagedLogDir[] = "staged-log";

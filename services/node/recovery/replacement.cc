@@ -98,7 +98,7 @@ absl::Status MoveOldFilesAside(storage::Env* env, const std::string& data_dir) {
   ASSIGN_OR_RETURN(const auto names, env->List(data_dir));
   const std::string old_dir = absl::StrCat(data_dir, "/", datadir::kPreRecoveryDir);
   for (const std::string& name : names) {  // The names are sorted, so the log moves first.
-    if (!datadir::IsMemberData(name)) continue;
+    if (!datadir::IsMemberData(name) && name != datadir::kEtcdMemberDir) continue;
     RETURN_IF_ERROR(env->CreateDirs(old_dir));
     RETURN_IF_ERROR(MoveEntry(env, name, data_dir, old_dir));
   }

@@ -10,11 +10,11 @@
 #include "common/base/status_macros.h"
 #include "common/net/initial_cluster.h"
 #include "common/process/private_files.h"
+#include "services/node/migration/etcd_source.h"
 #include "services/tools/ctl/commands/commands.h"
 #include "services/tools/ctl/commands/import.h"
 #include "services/tools/ctl/follow/follow_command.h"
 #include "services/tools/ctl/output/progress_meter.h"
-#include "services/tools/migration/etcd_source.h"
 
 namespace synod::ctl {
 namespace {

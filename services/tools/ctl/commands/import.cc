@@ -7,9 +7,10 @@
 #include "common/base/escaping.h"
 #include "common/base/status_macros.h"
 #include "common/net/initial_cluster.h"
+#include "services/node/etcd_data_dir.h"
+#include "services/node/migration/etcd_source.h"
 #include "services/tools/ctl/cli/flag_types.h"
 #include "services/tools/ctl/output/table.h"
-#include "services/tools/migration/etcd_source.h"
 
 namespace synod::ctl {
 namespace {
@@ -94,15 +95,7 @@ absl::StatusOr<node::NodeOptions> Import::LoadConfiguration(
         "the member's configuration is required; pass --config-file, or its flags after --");
   }
 
-  std::vector<std::string> entries;
-  for (const ClusterMember& peer : options.initial_cluster) {
-    for (const Url& url : peer.peer_urls) entries.push_back(peer.name + "=" + url.ToString());
-  }
-  member.name = options.name;
-  member.data_dir = options.data_dir;
-  member.initial_cluster = absl::StrJoin(entries, ",");
-  member.initial_advertise_peer_urls = absl::StrJoin(node::LocalPeerUrls(options), ",");
-  member.initial_cluster_token = options.initial_cluster_token;
+  node::SetRestoredMember(options, member);
   limits.max_request_bytes = options.max_request_bytes;
   limits.quota_backend_bytes = options.quota_backend_bytes;
   return options;

@@ -10,11 +10,11 @@
 
 #include "absl/status/statusor.h"
 #include "services/node/bootstrap.h"
+#include "services/node/migration/data_limits.h"
 #include "services/node/recovery/restore.h"
 #include "services/store/etcd_snapshot/backup_file.h"
 #include "services/tools/ctl/output/json.h"
 #include "services/tools/ctl/output/progress_meter.h"
-#include "services/tools/migration/data_limits.h"
 
 namespace CLI {
 class App;

@@ -1,4 +1,4 @@
-#include "services/tools/migration/etcd_source.h"
+#include "services/node/migration/etcd_source.h"
 
 #include <fcntl.h>
 #include <sys/file.h>
@@ -50,6 +50,25 @@ class WalScanner {
  public:
   explicit WalScanner(uint64_t consistent_index) : consistent_index_(consistent_index) {}
 
+  // Returns NotFound if `wal_dir` contains no WAL file, and DataLoss if a record is torn or
+  // malformed, so that later entries cannot be checked.
+  absl::Status Scan(const std::string& wal_dir) {
+    ASSIGN_OR_RETURN(auto names, storage::Env::Posix()->List(wal_dir));
+    std::erase_if(names, [](const std::string& name) { return !absl::EndsWith(name, ".wal"); });
+    if (names.empty()) return absl::NotFoundError(absl::StrCat("no WAL file in ", wal_dir));
+    for (const std::string& name : names)
+      RETURN_IF_ERROR(ScanFile(absl::StrCat(wal_dir, "/", name)));
+    return absl::OkStatus();
+  }
+
+  uint64_t unapplied_records() const { return unapplied_records_; }
+  // A restore logs one membership change for each member, and a snapshot at the last of them. Every
+  // leader of etcd appends another kind of entry.
+  uint64_t restored_members() const {
+    return !has_other_entry_ && snapshot_index_ == membership_changes_ ? membership_changes_ : 0;
+  }
+
+ private:
   // Each record follows a little-endian u64 that holds its length in the lower 56 bits, and the
   // length of its padding in the next 3 bits. Files are preallocated with zeros.
   absl::Status ScanFile(const std::string& path) {
@@ -78,42 +97,37 @@ class WalScanner {
     return file.eof() && file.gcount() == 0 ? absl::OkStatus() : failure();
   }
 
-  uint64_t unapplied_records() const { return unapplied_records_; }
-
- private:
   // Returns false if the record is malformed.
   bool AddRecord(const walpb::Record& record) {
     if (record.type() == walpb::Record::ENTRY) {
       walpb::Entry entry;
       if (!entry.ParseFromString(record.data())) return false;
       if (entry.index() > consistent_index_ && MayChangeData(entry)) ++unapplied_records_;
+      has_other_entry_ |= entry.type() == 0;
+      membership_changes_ += entry.type() != 0;
     } else if (record.type() == walpb::Record::SNAPSHOT) {
       // The member may have received a snapshot from its leader without installing it.
       walpb::Snapshot snapshot;
       if (!snapshot.ParseFromString(record.data())) return false;
       if (snapshot.index() > consistent_index_) ++unapplied_records_;
+      snapshot_index_ = snapshot.index();
     }
     return record.type() != walpb::Record::UNSPECIFIED;
   }
 
   const uint64_t consistent_index_;
   uint64_t unapplied_records_ = 0;
+  uint64_t membership_changes_ = 0;
+  uint64_t snapshot_index_ = 0;
+  bool has_other_entry_ = false;
 };
 
 // Returns OK if no entry above `consistent_index` can change keys, leases, users or roles. The
 // check is conservative: an entry counts even if it was never committed or would have failed.
-// Errors:
-//   - NotFound: `wal_dir` contains no WAL file.
-//   - FailedPrecondition: the database may lack writes.
-//   - DataLoss: a record is torn or malformed, so later entries cannot be checked.
+// Otherwise returns FailedPrecondition, or the error of WalScanner::Scan().
 absl::Status CheckWalApplied(const std::string& wal_dir, uint64_t consistent_index) {
-  ASSIGN_OR_RETURN(auto names, storage::Env::Posix()->List(wal_dir));
-  std::erase_if(names, [](const std::string& name) { return !absl::EndsWith(name, ".wal"); });
-  if (names.empty()) return absl::NotFoundError(absl::StrCat("no WAL file in ", wal_dir));
   WalScanner scanner(consistent_index);
-  for (const std::string& name : names) {
-    RETURN_IF_ERROR(scanner.ScanFile(absl::StrCat(wal_dir, "/", name)));
-  }
+  RETURN_IF_ERROR(scanner.Scan(wal_dir));
   if (scanner.unapplied_records() == 0) return absl::OkStatus();
   return absl::FailedPreconditionError(absl::StrCat("etcd's WAL has ", scanner.unapplied_records(),
                                                     " write(s) that its database may lack"));
@@ -230,6 +244,12 @@ absl::StatusOr<etcd_snapshot::BoltFile> OpenEtcdSource(const EtcdSourceOptions& 
   RETURN_IF_ERROR(CheckDatabaseIsComplete(database, options));
   RETURN_IF_ERROR(CheckAllMembersAreMigrated(database, options));
   return database;
+}
+
+absl::StatusOr<size_t> CountRestoredMembers(const std::string& data_dir) {
+  WalScanner scanner(/*consistent_index=*/0);
+  RETURN_IF_ERROR(scanner.Scan(data_dir + "/member/wal"));
+  return scanner.restored_members();
 }
 
 absl::StatusOr<std::vector<NodeId>> CorruptMembers(const etcd_snapshot::BoltFile& database) {

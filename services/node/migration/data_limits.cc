@@ -1,4 +1,4 @@
-#include "services/tools/migration/data_limits.h"
+#include "services/node/migration/data_limits.h"
 
 #include <xxhash.h>
 

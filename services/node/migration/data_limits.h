@@ -3,8 +3,8 @@
 //
 // Thread safety: keeps no shared state. Blocks on disk I/O, and uses about 60 bytes of memory per
 // key.
-#ifndef SYNOD_SERVICES_TOOLS_MIGRATION_DATA_LIMITS_H_
-#define SYNOD_SERVICES_TOOLS_MIGRATION_DATA_LIMITS_H_
+#ifndef SYNOD_SERVICES_NODE_MIGRATION_DATA_LIMITS_H_
+#define SYNOD_SERVICES_NODE_MIGRATION_DATA_LIMITS_H_
 
 #include <cstdint>
 #include <string>
@@ -37,4 +37,4 @@ absl::StatusOr<LimitReport> CheckDataLimits(const etcd_snapshot::BoltFile& datab
 
 }  // namespace synod::migration
 
-#endif  // SYNOD_SERVICES_TOOLS_MIGRATION_DATA_LIMITS_H_
+#endif  // SYNOD_SERVICES_NODE_MIGRATION_DATA_LIMITS_H_

@@ -2,8 +2,8 @@
 // stopped etcd member. The source is never modified.
 //
 // Thread safety: keeps no shared state. Blocks on disk I/O.
-#ifndef SYNOD_SERVICES_TOOLS_MIGRATION_ETCD_SOURCE_H_
-#define SYNOD_SERVICES_TOOLS_MIGRATION_ETCD_SOURCE_H_
+#ifndef SYNOD_SERVICES_NODE_MIGRATION_ETCD_SOURCE_H_
+#define SYNOD_SERVICES_NODE_MIGRATION_ETCD_SOURCE_H_
 
 #include <cstddef>
 #include <cstdint>
@@ -29,6 +29,10 @@ struct EtcdSourceOptions {
 // the database lags behind the WAL. Error messages say how to proceed.
 absl::StatusOr<etcd_snapshot::BoltFile> OpenEtcdSource(const EtcdSourceOptions& options);
 
+// Returns the number of members for which `etcdutl snapshot restore` has created `data_dir`.
+// Returns 0 if the directory has another origin, or if it has since seen a leader of etcd.
+absl::StatusOr<size_t> CountRestoredMembers(const std::string& data_dir);
+
 // Returns the IDs of the etcd members that have a CORRUPT alarm, or DataLoss if a record is
 // malformed. etcd uses the ID 0 if it cannot tell which member is corrupt.
 absl::StatusOr<std::vector<NodeId>> CorruptMembers(const etcd_snapshot::BoltFile& database);
@@ -40,4 +44,4 @@ absl::StatusOr<uint64_t> Fingerprint(const etcd_snapshot::BoltFile& database);
 
 }  // namespace synod::migration
 
-#endif  // SYNOD_SERVICES_TOOLS_MIGRATION_ETCD_SOURCE_H_
+#endif  // SYNOD_SERVICES_NODE_MIGRATION_ETCD_SOURCE_H_

@@ -1,4 +1,4 @@
-# The checks that `synodctl migrate` runs on etcd's data before it imports the data.
+# The checks that precede an import of etcd's data.
 synod_library(migration PROFILE light
   SOURCES data_limits.cc etcd_source.cc
   DEPS synod::etcd_snapshot
