@@ -305,9 +305,19 @@ class SnapshotCall final : public AdmittedCall {
     const MonotonicTime deadline =
         backend().Now() + (allows_stale() ? kStaleBackupReadTimeout : options().request_timeout);
     read_gate().Await(client(), deadline, [this](group::Failure failure) {
-      if (failure != group::Failure::kNone && !allows_stale()) return End(BackupReadError(failure));
+      if (failure == group::Failure::kNone || allows_stale()) return AcquireBackupPermit();
+      if (!IsQuorumUnavailable(failure) || !expects_local_data())
+        return End(BackupReadError(failure));
+      if (Logger* const logger = options().logger)
+        logger->Warn("sending a backup without a quorum; it may lack acknowledged writes");
       AcquireBackupPermit();
     });
+  }
+
+  // Installers recover a lost quorum from the survivor's `etcdctl snapshot save`, which cannot ask
+  // for stale data. Only etcd's Go client sends this metadata.
+  bool expects_local_data() const {
+    return HasMetadata(etcd::kClientApiVersionKey) && !is_balanced() && !is_sharded();
   }
 
   // Counts this call against the limit on concurrent backups and schedules the copy. Authorization
