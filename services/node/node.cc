@@ -282,13 +282,12 @@ ActivityTotals ReadActivityTotals(const NodeMetrics& metrics) {
           .failed_writes = metrics.calls.write_errors_total()};
 }
 
-cluster::MembershipTracker::Callbacks MakeStopCallbacks(const std::string& data_dir, NodeId self,
-                                                        Logger* logger,
+cluster::MembershipTracker::Callbacks MakeStopCallbacks(const std::string& data_dir, Logger* logger,
                                                         const Node::Callbacks& callbacks) {
-  const auto on_wiped = [=] {
+  const auto on_wiped = [=](NodeId self) {
     callbacks.fatal("joining the cluster", DataDirWipedError(data_dir, self));
   };
-  const auto on_duplicate_cluster = [=](NodeId peer, ClusterUuid existing_uuid) {
+  const auto on_duplicate_cluster = [=](NodeId self, NodeId peer, ClusterUuid existing_uuid) {
     const absl::Status error = DuplicateClusterError(self, peer, existing_uuid);
     const absl::Status marker_status =
         datadir::MarkDuplicateCluster(storage::Env::Posix(), data_dir, error.message());
@@ -393,7 +392,7 @@ Node::Node(const NodeOptions& options, const NodeIdentity& identity,
       status_cache_(MakeInitialStatus(options, identity)),
       membership_(MakeMembershipOptions(identity, *data_dir_),
                   {.status_cache = &status_cache_, .logger = logger, .clock = clock},
-                  MakeStopCallbacks(options.data_dir, identity.self, logger, callbacks)),
+                  MakeStopCallbacks(options.data_dir, logger, callbacks)),
       elections_(std::make_shared<ElectionRecorder>(
           identity.self, std::bind_front(&Node::MemberName, this), clock)),
       shard_transport_(MakeShardTransportOptions(options, logger, clock, callbacks.on_tls_loaded),

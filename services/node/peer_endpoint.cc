@@ -10,8 +10,10 @@
 #include "common/base/status_macros.h"
 #include "services/api/store/load_report.h"
 #include "services/node/auto_tls.h"
+#include "services/node/bootstrap.h"
 #include "services/node/datadir/file_names.h"
 #include "services/replication/cluster/maintenance/corruption_checker.h"
+#include "services/replication/cluster/membership/identity.h"
 #include "services/replication/interface/cluster_time.h"
 #include "services/replication/peers/peer_calls.h"
 
@@ -20,6 +22,18 @@ namespace {
 
 absl::Status NotServingError() {
   return absl::UnavailableError("this node is starting or stopping");
+}
+
+// A restore or a recovery gives a member another ID than its flags yield. If the member loses its
+// data, it therefore returns with the IDs of another cluster, and no handshake would tell it.
+void CheckForLostRestore(const NodeOptions& options, cluster::MembershipTracker* membership,
+                         NodeId from, NodeId to, const cluster::PeerIdentity& remote) {
+  // If two established clusters share several addresses, either may be the outdated one.
+  if (options.initial_cluster.size() > 1 && membership->identity().uuid()) return;
+  for (const std::string& token : {options.initial_cluster_token, remote.cluster_uuid.ToString()}) {
+    if (to == cluster::DeriveMemberId(LocalPeerUrls(options), cluster::RestoredClusterToken(token)))
+      membership->CheckIdentity(to, from, remote);
+  }
 }
 
 // Sets the transport callbacks that do not need the LocalMember. These callbacks can run before the
@@ -96,6 +110,7 @@ absl::StatusOr<std::unique_ptr<PeerEndpoint>> PeerEndpoint::Listen(const NodeOpt
 
   std::unique_ptr<PeerEndpoint> endpoint(new PeerEndpoint(options, status.cluster, deps.clock));
   SetHandshakeHandlers(transport, deps);
+  transport.on_foreign_hello = std::bind_front(CheckForLostRestore, options, deps.membership);
   endpoint->SetRequestHandlers(transport);
   transport.report_load = [sketch = endpoint->load_sketch_, clock = deps.clock](const auto& query) {
     api::LoadReport report(query);

@@ -94,6 +94,7 @@ cluster::PeerMetadata MetadataOf(const paxos::v1::Hello& hello) {
 absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::Hello& hello) {
   RETURN_IF_ERROR(CheckProtocolVersion(options, hello.protocol_version()));
   if (ClusterId(hello.cluster_id()) != options.cluster) {
+    options.on_foreign_hello(NodeId(hello.from()), NodeId(hello.to()), IdentityOf(hello));
     return HelloRejectedError(
         options, "the sender is in cluster ", absl::Hex(hello.cluster_id()),
         ", but this node belongs to ", absl::Hex(options.cluster.value()),

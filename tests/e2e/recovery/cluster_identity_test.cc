@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "absl/strings/match.h"
+#include "common/base/ids.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "tests/e2e/support/client.h"
@@ -174,6 +175,38 @@ TEST(ClusterAdoptionTest, RestoredClusterRejectsMemberOfPreviousRestore) {
   ASSERT_TRUE(testing::Await(kTimeout, [&] { return balancer.Put("new", "", kTimeout).ok(); }));
   for (int i = 0; i < 30; ++i) EXPECT_NE(CountKeys(balancer, "previous"), 1);
   for (const int node : {1, 2, 3}) EXPECT_TRUE(cluster.process(node).IsRunning()) << node;
+}
+
+// The wiped member derives the IDs of a new cluster from its flags, not those of the restored one.
+TEST(WipedAfterRestoreTest, MemberExitsAndNamesItsIdInTheCluster) {
+  Cluster cluster({});
+  cluster.RestoreFrom(cluster.SaveBackup());
+  ASSERT_TRUE(cluster.AwaitServing(kTimeout));
+  etcdserverpb::RangeResponse response;
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
+    return Client(cluster.node_address(3))
+        .Get("key", Read::kLinearizable, kTimeout, &response)
+        .ok();
+  }));
+  cluster.KillNode(3);
+  std::filesystem::remove_all(cluster.data_dir(3));
+  cluster.StartNode(3);
+  ASSERT_EQ(cluster.process(3).WaitForExit(kTimeout), 1);
+  EXPECT_THAT(cluster.LogOf(3),
+              HasSubstr("member remove " + HexId(NodeId(response.header().member_id()))));
+}
+
+TEST(WipedAfterRestoreTest, FounderOfRecoveredClusterExits) {
+  Cluster cluster({.nodes = 1});
+  cluster.StopNodes();
+  cluster.StartNode(1, {"--force-new-cluster"});
+  ASSERT_TRUE(cluster.AwaitServing(kTimeout));
+  ASSERT_EQ(cluster.AddVoter(kTimeout), 2);
+  cluster.KillNode(1);
+  std::filesystem::remove_all(cluster.data_dir(1));
+  cluster.StartNode(1);
+  ASSERT_EQ(cluster.process(1).WaitForExit(kTimeout), 1);
+  EXPECT_THAT(cluster.LogOf(1), HasSubstr("still lists it as a member"));
 }
 
 }  // namespace

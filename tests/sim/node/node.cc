@@ -214,9 +214,9 @@ void Node::CreateMembershipTracker(const paxos::RecoveredState& recovered,
                 retire(CoveragePoint::kMemberRemoved,
                        std::ranges::count(observer_.latest_epoch().members, id()) == 0);
               },
-          .on_wiped = [this, retire] { retire(CoveragePoint::kWipedNodeStopped, wiped_); },
+          .on_wiped = [this, retire](NodeId) { retire(CoveragePoint::kWipedNodeStopped, wiped_); },
           .on_duplicate_cluster =
-              [this, retire](NodeId, ClusterUuid) {
+              [this, retire](NodeId, NodeId, ClusterUuid) {
                 retire(CoveragePoint::kWipedNodeStopped, wiped_);
               }});
 }

@@ -33,12 +33,16 @@ ClusterId ClusterIdOf(const std::vector<IdentifiedMember>& members) {
 
 }  // namespace
 
+NodeId DeriveMemberId(const std::vector<std::string>& sorted_peer_urls, absl::string_view token) {
+  return NodeId(Sha1Prefix(absl::StrCat(absl::StrJoin(sorted_peer_urls, ""), token)));
+}
+
 Identity DeriveIdentity(absl::string_view name, const std::vector<ClusterMember>& members,
                         absl::string_view token) {
   Identity identity;
   for (const ClusterMember& member : members) {
     std::vector<std::string> urls = SortedUrlStrings(member.peer_urls);
-    const NodeId id(Sha1Prefix(absl::StrCat(absl::StrJoin(urls, ""), token)));
+    const NodeId id = DeriveMemberId(urls, token);
     if (member.name == name) identity.self = id;
     identity.members.push_back({id, member.name, std::move(urls)});
   }

@@ -30,6 +30,8 @@ struct Identity {
   std::vector<IdentifiedMember> members;  // Sorted by ID. Includes `self`.
 };
 
+NodeId DeriveMemberId(const std::vector<std::string>& sorted_peer_urls, absl::string_view token);
+
 // Precondition: `members` contains `name` exactly once and has no duplicate URLs.
 Identity DeriveIdentity(absl::string_view name, const std::vector<ClusterMember>& members,
                         absl::string_view token);

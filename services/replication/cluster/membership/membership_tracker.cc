@@ -52,16 +52,16 @@ PeerUrls MembershipTracker::PeersOf(const paxos::ConfigurationHistory& configura
   return peers;
 }
 
-bool MembershipTracker::AcceptIdentity(NodeId peer, const PeerIdentity& remote) {
+bool MembershipTracker::CheckIdentity(NodeId listed_id, NodeId peer, const PeerIdentity& remote) {
   using Verdict = ClusterIdentity::Verdict;
   const Verdict verdict = identity_.Check(peer, remote);
   if (verdict == Verdict::kSameCluster) return true;
   if (verdict == Verdict::kOtherCluster || conflict_reported_.exchange(true)) return false;
   if (verdict == Verdict::kWiped) {  // This node's data directory was lost.
-    callbacks_.on_wiped();
+    callbacks_.on_wiped(listed_id);
   } else {
     // This node bootstrapped a second cluster, but `peer` belongs to the existing one.
-    callbacks_.on_duplicate_cluster(peer, remote.cluster_uuid);
+    callbacks_.on_duplicate_cluster(listed_id, peer, remote.cluster_uuid);
   }
   return false;
 }

@@ -53,11 +53,12 @@ class MembershipTracker {
     std::function<void()> on_removed;
     // This member's data directory was wiped, so it has lost its Paxos promises. This is detected
     // because the other members remember the ID of its previous log.
-    std::function<void()> on_wiped;
+    std::function<void(NodeId listed_id)> on_wiped;
     // This member was started with the bootstrap flags of an existing cluster and has formed a
     // second cluster. `existing_uuid` identifies the existing cluster, and `peer` is one of its
     // members.
-    std::function<void(NodeId peer, ClusterUuid existing_uuid)> on_duplicate_cluster;
+    std::function<void(NodeId listed_id, NodeId peer, ClusterUuid existing_uuid)>
+        on_duplicate_cluster;
   };
 
   MembershipTracker(Options options, const Deps& deps, Callbacks callbacks);
@@ -73,7 +74,11 @@ class MembershipTracker {
   PeerUrls PeersOf(const paxos::ConfigurationHistory& configurations, Slot applied) const;
 
   // Returns whether `peer` belongs to this cluster. May run `on_wiped` or `on_duplicate_cluster`.
-  bool AcceptIdentity(NodeId peer, const PeerIdentity& remote);
+  bool AcceptIdentity(NodeId peer, const PeerIdentity& remote) {
+    return CheckIdentity(options_.self, peer, remote);
+  }
+  // Likewise, for a peer that lists this node under `listed_id`. The callbacks receive that ID.
+  bool CheckIdentity(NodeId listed_id, NodeId peer, const PeerIdentity& remote);
 
   // Passes the member names from `configurations` and from handshakes to the logger. Update() and
   // OnPeerMetadata() do this automatically.
@@ -99,7 +104,7 @@ class MembershipTracker {
   bool AwaitsPromotion() const;
 
   // Handlers for the group::Host notifications with the same names.
-  void OnWiped() { callbacks_.on_wiped(); }
+  void OnWiped() { callbacks_.on_wiped(options_.self); }
   void OnRemoved() { ReportRemoval("applied the membership change that removes this member"); }
 
   // Returns true once `on_removed` has been called.
