@@ -125,6 +125,34 @@ class BackupAgentTest(CloudTestCase):
         agent.stop()
         self.start_agent(self.directory / "second-archive")  # Takes a base.
 
+    def test_lost_value_blocks_a_base_and_a_move_until_its_key_is_deleted(self):
+        self.add_shard("s1")
+        lost = os.urandom(100_000)
+        self.cluster.balancer.put("/jobs/lost", lost)
+        self.put("/jobs/kept", "value")
+        node = self.cluster.nodes[0]
+        node.stop()
+        for path in node.data_dir.rglob("values-*"):
+            # Without the checksum that precedes the value, the node cannot find it in its log.
+            if (start := (contents := path.read_bytes()).find(lost)) >= 0:
+                path.write_bytes(contents[:start - 4] + bytes(100) + contents[start + 96:])
+        node.start()
+        wait_for("the node", lambda: self.try_ctl("get", "/jobs/kept").returncode == 0)
+
+        move = ["shard", "move", "/jobs", "--to=s1", "--observe=0"]
+        self.expect_error('aborted.*key "/jobs/lost".*delete the key', *move)
+        agent = Process(PROGRAMS / "synodctl", self.directory / "agent.log")
+        agent.flags = ["backup", "run", str(self.archive), "--upload-interval=200ms"]
+        agent.environment = self.environment
+        agent.start()
+        self.addCleanup(agent.kill)
+        wait_for("the advice",
+                 lambda: re.search("/jobs/lost.*overwrite or delete", agent.log_path.read_text()))
+
+        self.ctl("del", "/jobs/lost")
+        self.await_archived(self.archive, self.put("/jobs/kept", "new"))
+        self.ctl(*move)
+
     def test_stopping_agent_waits_for_the_cluster(self):
         node = self.cluster.nodes[0]
         agent = self.start_agent(self.archive)

@@ -198,10 +198,8 @@ void Coordinator::AdvanceCopy(const ShardMap& map, const Range& range) {
     case RangeCopy::Progress::kCompacted:
       return Fail(map, MoveRecovery::kRestart,
                   "a compaction removed changes that had not been copied yet");
-    case RangeCopy::Progress::kNoRoom:
-      return Fail(map, MoveRecovery::kAbort,
-                  absl::StrCat("the range does not fit into shard ", range.other(),
-                               "; raise its --quota-backend-bytes"));
+    case RangeCopy::Progress::kFailed:
+      return Fail(map, MoveRecovery::kAbort, copy_->failure());
   }
 }
 

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "absl/strings/str_cat.h"
 #include "common/base/check.h"
 #include "services/store/kv/shard/export.h"
 
@@ -114,7 +115,12 @@ void RangeCopy::OnImported(MonotonicTime deadline,
 void RangeCopy::OnError(const absl::Status& error, MonotonicTime deadline) {
   if (deps_.local->Now() >= deadline) timeout_ = std::min(2 * timeout_, kBulkCallTimeout);
   if (absl::IsOutOfRange(error)) {
-    pending_progress_ = Progress::kNoRoom;
+    pending_progress_ = Progress::kFailed;
+    failure_ = absl::StrCat("the range does not fit into shard ", destination_.name(),
+                            "; raise its --quota-backend-bytes");
+  } else if (absl::IsFailedPrecondition(error)) {
+    pending_progress_ = Progress::kFailed;
+    failure_ = std::string(error.message());
   } else if (!absl::IsAborted(error)) {  // The coordinator handles new maps and alarms itself.
     deps_.local->logger.Warn("failed to copy a page of a range; will retry")
         .With("error", error.message());

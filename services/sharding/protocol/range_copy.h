@@ -15,6 +15,7 @@
 #define SYNOD_SERVICES_SHARDING_PROTOCOL_RANGE_COPY_H_
 
 #include <memory>
+#include <string>
 
 #include "services/sharding/protocol/shard_syncer.h"
 
@@ -37,7 +38,7 @@ class RangeCopy : public std::enable_shared_from_this<RangeCopy> {
     kCaughtUp,   // The destination lacks at most one page. Reported once per export.
     kComplete,   // The destination has everything through the source's frozen revision.
     kCompacted,  // The source has compacted changes that the destination lacks.
-    kNoRoom,     // The next page would bring the destination too close to its quota.
+    kFailed,     // The copy cannot continue without an operator. See failure().
   };
   // Starts the calls that are due, and returns the progress since the previous call.
   // Precondition: the syncer has a status of both shards from the
@@ -45,6 +46,7 @@ class RangeCopy : public std::enable_shared_from_this<RangeCopy> {
   Progress Advance();
 
   int64_t id() const { return id_; }  // See Range.copy_id.
+  const std::string& failure() const { return failure_; }
 
  private:
   enum class ExportState : uint8_t { kIdle, kRunning, kPageReady };
@@ -72,6 +74,7 @@ class RangeCopy : public std::enable_shared_from_this<RangeCopy> {
   // The timeout starts short, so that a lost call is soon repeated, and grows on a slow link.
   absl::Duration timeout_ = kBatchCallTimeout;
   Progress pending_progress_ = Progress::kCopying;  // The next result of Advance().
+  std::string failure_;
 
   ExportState export_state_ = ExportState::kIdle;
   Pace pace_ = Pace::kStreaming;

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "common/net/url.h"
 #include "services/store/kv/alarms.h"
@@ -13,6 +14,7 @@ namespace synod::sharding {
 namespace {
 
 constexpr absl::Duration kDbSizeLifetime = absl::Seconds(1);
+constexpr size_t kMaxNamedKeyBytes = 512;
 
 // Share of the quota that imports may fill. It leaves a margin, because a NOSPACE alarm would also
 // stop the puts of the shard's own ranges.
@@ -172,15 +174,7 @@ void ShardServer::ServeAfterRead(const ShardView& view, const shardpb::Request& 
     case shardpb::Request::kEndLeases:
       return EndLeases(request.end_leases(), deadline, std::move(done));
     case shardpb::Request::kExportPage:
-      return local_.ReadFromDisk<shardpb::Response>(
-          [request](const kv::ReadView& store) {
-            auto [error, page] =
-                kv::ExportPage(store, request.export_page(), request.export_page().max_bytes());
-            kv::ReadResult<shardpb::Response> result{error, {}};
-            *result.response.mutable_export_page() = std::move(page);
-            return result;
-          },
-          std::move(done));
+      return Export(request.export_page(), std::move(done));
     case shardpb::Request::kListGrants:
       return local_.ReadFromDisk<shardpb::Response>(
           [this, request](const kv::ReadView& store) {
@@ -194,6 +188,24 @@ void ShardServer::ServeAfterRead(const ShardView& view, const shardpb::Request& 
     default:  // The member is starting, is stopping, or runs an older release.
       done(absl::UnavailableError("synod: the member does not serve this request"));
   }
+}
+
+void ShardServer::Export(const shardpb::ExportRequest& request, Done done) {
+  const auto lost_key = std::make_shared<std::string>();
+  const auto read = [request, lost_key](const kv::ReadView& store) {
+    auto [error, page] = kv::ExportPage(store, request, request.max_bytes(), lost_key.get());
+    if (error != kv::Error::kUnreadable) lost_key->clear();
+    kv::ReadResult<shardpb::Response> result{error, {}};
+    *result.response.mutable_export_page() = std::move(page);
+    return result;
+  };
+  local_.ReadFromDisk<shardpb::Response>(read, [lost_key, done](auto response) {
+    if (lost_key->empty()) return done(std::move(response));
+    done(absl::FailedPreconditionError(
+        absl::StrCat("no reachable member has a good copy of the value of key \"",
+                     absl::CHexEscape(lost_key->substr(0, kMaxNamedKeyBytes)),
+                     "\"; start stopped members, or overwrite or delete the key")));
+  });
 }
 
 absl::StatusOr<shardpb::Response> ShardServer::Identify(bool lists_urls) const {

@@ -34,6 +34,8 @@ class ShardServer {
   void CommitRevision(const std::vector<kv::Revision>& revisions, ShardCallback<bool> done);
   void ServeAfterRead(const ShardView& view, const shardpb::Request& request,
                       MonotonicTime deadline, Done done);
+  // Fails with FailedPrecondition if the page needs a lost value.
+  void Export(const shardpb::ExportRequest& request, Done done);
   absl::StatusOr<shardpb::Response> Identify(bool lists_urls) const;
   void Join(const shardpb::Join& join, MonotonicTime deadline, Done done);
   void CommitAndReport(const shardpb::Command& command, MonotonicTime deadline, Done done);

@@ -14,9 +14,9 @@ namespace {
 
 constexpr size_t kMaxPurgedKeyBytes = 4 << 20;  // per command
 
-Error ReadToCompletion(const ReadView& view,
-                       absl::FunctionRef<absl::Status(const Versions&)> read) {
-  return view.ReadVersions({[] { return false; }}, read);
+Error ReadToCompletion(const ReadView& view, absl::FunctionRef<absl::Status(const Versions&)> read,
+                       std::string* lost_key = nullptr) {
+  return view.ReadVersions({.is_cancelled = [] { return false; }, .lost_key = lost_key}, read);
 }
 
 void SetGrant(LeaseGrantId grant, shardpb::Grant& out) {
@@ -41,7 +41,7 @@ absl::StatusOr<std::optional<LeaseGrantId>> FindNextGrant(const Versions& versio
 
 ReadResult<shardpb::ExportResponse> ExportPage(const ReadView& view,
                                                const shardpb::ExportRequest& request,
-                                               size_t max_bytes) {
+                                               size_t max_bytes, std::string* lost_key) {
   const shardpb::ShardState& state = *view.shard_state();
   const shardpb::Range* const range = etcd::FindMovingRange(state.map());
   if (range == nullptr || range->owner() != state.name() || range->copy_id() != request.copy_id())
@@ -63,9 +63,10 @@ ReadResult<shardpb::ExportResponse> ExportPage(const ReadView& view,
   shardpb::Import& page = *response.mutable_page();
   page.set_copy_id(request.copy_id());
   *page.mutable_from() = from;
-  const Error error = ReadToCompletion(view, [&](const Versions& versions) {
+  const auto fill = [&](const Versions& versions) {
     return FillExportPage(versions, SpanOfPrefix(range->prefix()), last_revision, max_bytes, page);
-  });
+  };
+  const Error error = ReadToCompletion(view, fill, lost_key);
   if (error != Error::kNone) return {error, {}};
   response.set_is_caught_up(page.to().has_all_keys() && page.to().revision() == last_revision);
   return {Error::kNone, std::move(response)};

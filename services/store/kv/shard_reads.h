@@ -7,6 +7,7 @@
 
 #include <cstddef>
 #include <optional>
+#include <string>
 
 #include "services/store/kv/mvcc/format.h"
 #include "services/store/kv/read_view.h"
@@ -17,10 +18,11 @@ namespace synod::kv {
 
 // Returns the page of about `max_bytes` that follows `request.from`. A page holds the changes to
 // the copied keys, and then further keys if there is room. Returns kWrongShard unless this shard is
-// the source of that copy, and kFutureRevision if the view is older than the cursor.
+// the source of that copy, and kFutureRevision if the view is older than the cursor. For
+// `lost_key`, see ReadLimits.
 ReadResult<shardpb::ExportResponse> ExportPage(const ReadView& view,
                                                const shardpb::ExportRequest& request,
-                                               size_t max_bytes);
+                                               size_t max_bytes, std::string* lost_key = nullptr);
 
 // Returns the command that erases about `max_keys` more records, or nullopt if the purge is
 // complete. Returns kWrongShard unless the map requires this purge of this shard.
