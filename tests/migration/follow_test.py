@@ -10,6 +10,7 @@ from migration import (
     ALL_KEYS,
     ETCD,
     PROGRAMS,
+    SWITCH_STEPS,
     MigrationTest,
     Relay,
     Writer,
@@ -26,7 +27,7 @@ class FollowTest(MigrationTest):
         self.start_etcd()
         for lease in (1, 2):
             call_any(self.etcd, "lease/grant", {"ID": lease, "TTL": 600})
-        with Writer(self.etcd) as writer:
+        with Writer(self.etcd.nodes) as writer:
             writer.await_writes(20)
             self.start_standby()
             follower = self.start_command(self.etcd.nodes, self.synod.nodes)
@@ -136,7 +137,7 @@ class SwitchTest(MigrationTest):
         self.start_etcd()
         self.start_standby()
         follower = self.start_command(self.etcd.nodes, self.synod.nodes)
-        with Writer(self.etcd) as writer:
+        with Writer(self.etcd.nodes) as writer:
             writer.await_writes(50)
             call_any(self.etcd, "lease/grant", {"ID": 1, "TTL": 600})
             call_any(self.etcd, "kv/put", put("lock", lease=1))
@@ -168,10 +169,9 @@ class SwitchTest(MigrationTest):
         relays = [[self.enterContext(contextlib.closing(
                        Relay(node, lambda *call: self.on_response(*call))))
                    for node in cluster.nodes] for cluster in (self.etcd, self.synod)]
-        # These calls follow each other from the begin of a switch to its last check.
-        steps = ["Switch", "Alarm", "Alarm", "ListLeases", "LeaseLeases", "AuthStatus", "Alarm"]
+        steps = SWITCH_STEPS
 
-        with Writer(self.etcd) as writer:
+        with Writer(self.etcd.nodes) as writer:
             for count, victim in itertools.product(range(1, len(steps) + 1),
                                                    ["command", "etcd", "synod"]):
                 self.interrupt_switch(relays, steps, count, victim)

@@ -3,6 +3,7 @@
 Each test takes these arguments: BUILD_DIR [--etcd-release=3.5] [UNITTEST_ARGUMENT...]
 """
 import argparse
+import http.client
 import itertools
 import json
 import os
@@ -26,10 +27,13 @@ PARSER.add_argument("--etcd-release")
 OPTIONS, UNITTEST_ARGUMENTS = PARSER.parse_known_args()
 PROGRAMS = pathlib.Path(os.environ.get("SYNOD_E2E_BIN_DIR", OPTIONS.build / "bin")).resolve()
 ETCDCTL = ROOT / "build/clients/go/etcdctl"
+ETCDUTL = ROOT / "build/clients/go/etcdutl"
 ETCD = (subprocess.check_output([ROOT / "tests/bench/newest_etcd.sh", "etcd", OPTIONS.etcd_release],
                                 text=True).strip()
         if OPTIONS.etcd_release else ROOT / "build/clients/go/etcd")
 ALL_KEYS = {"key": encode("\0"), "range_end": encode("\0")}
+# These calls follow each other from the begin of a switch to its last check.
+SWITCH_STEPS = ["Switch", "Alarm", "Alarm", "ListLeases", "LeaseLeases", "AuthStatus", "Alarm"]
 
 
 def put(key, value="value", lease=0):
@@ -86,7 +90,8 @@ class Relay:
                 if details.method.endswith("/Watch"):
                     ended.wait()
 
-            responses = self._channel.stream_stream(details.method)(stream())
+            metadata = [item for item in details.invocation_metadata if item.key == "synod-shard"]
+            responses = self._channel.stream_stream(details.method)(stream(), metadata=metadata)
             context.add_callback(lambda: (ended.set(), responses.cancel()))
             try:
                 for response in responses:
@@ -100,12 +105,12 @@ class Relay:
 
 
 class Writer(threading.Thread):
-    """Changes etcd at random, and remembers the acknowledged keys that it never deletes."""
+    """Writes at random, and remembers the acknowledged keys that it never deletes."""
 
-    def __init__(self, etcd):
+    def __init__(self, servers):
         super().__init__()
         self.acknowledged = []
-        self._etcd = etcd
+        self._servers = servers
         self._stopping = threading.Event()
 
     def __enter__(self):
@@ -118,14 +123,14 @@ class Writer(threading.Thread):
 
     def await_writes(self, count):
         target = len(self.acknowledged) + count
-        wait_for("writes to etcd", lambda: len(self.acknowledged) >= target)
+        wait_for("writes", lambda: len(self.acknowledged) >= target)
 
     def run(self):
         choices = random.Random(1)
         for number in itertools.count():
             if self._stopping.wait(0.002):
                 return
-            member = choices.choice(self._etcd.nodes)
+            member = choices.choice(self._servers)
             key = f"churn/{choices.randrange(20)}"
             try:
                 member.put(f"kept/{number}", choices.randbytes(8) * choices.randrange(100))
@@ -137,7 +142,7 @@ class Writer(threading.Thread):
                                               "range_end": encode(key + "5")}}]})
             except urllib.error.HTTPError as error:
                 error.close()
-            except OSError:
+            except (OSError, http.client.HTTPException):
                 pass
 
 

@@ -23,8 +23,10 @@ from launch.process import (
 from migration import (
     ETCDCTL,
     PROGRAMS,
+    SWITCH_STEPS,
     MigrationTest,
     Relay,
+    Writer,
     addresses,
     call_any,
     main,
@@ -252,6 +254,33 @@ class PassThroughTest(MigrationTest):
         second.start()
         second.wait_until_ready()
         self.assertEqual(int(read(second, "a")["version"]), counter.count)
+
+    def test_balancer_may_die_at_every_step(self):
+        first, victim = self.start_all()
+        steps = [*SWITCH_STEPS, "Switch"]  # The last one is the commit.
+
+        def restart_victim(method, _):
+            if not steps or method != steps[0]:
+                return False
+            del steps[0]
+            victim.kill()
+            victim.start()
+            wait_for("the balancer", lambda: read(victim, "a"))
+            return True
+
+        # The command reaches the standby through the victim too, and loses each step's response.
+        relays = [[self.enterContext(contextlib.closing(Relay(server, restart_victim)))]
+                  for server in (self.etcd.nodes[0], victim)]
+        with Counter("a", first, first) as counter, Writer([victim]) as writer:
+            writer.await_writes(3)
+            command = self.start_command(*relays, "--switch")
+            wait_for("the switch", lambda: not command.is_running())
+            self.assertIn("Switched", command.log_path.read_text())
+            self.assertEqual(steps, [])
+            counter.await_writes()
+            writer.await_writes(3)
+        self.expect_acknowledged_keys(writer)
+        self.assertIn("corrupt", rejection(self.etcd.nodes[0], "kv/put", put("late")))
 
     def test_alarms_members_and_users_before_the_switch(self):
         first, _ = self.start_all()

@@ -1,0 +1,83 @@
+#!/usr/bin/env -S python3 -B
+"""Recovers Synod with etcdctl and etcdutl, as installers do. See migration.py for the arguments."""
+import shutil
+import subprocess
+
+from launch.process import TIMEOUT_SECONDS, wait_for
+from migration import ALL_KEYS, ETCDCTL, ETCDUTL, MigrationTest, call_any, main, put
+
+
+class EtcdToolsTest(MigrationTest):
+    def save(self, server):
+        return subprocess.run(
+            [ETCDCTL, f"--endpoints={server.client_address}", "snapshot", "save", self.snapshot],
+            capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False)
+
+    def restore(self, node, *flags):
+        shutil.rmtree(node.data_dir, ignore_errors=True)
+        subprocess.run([ETCDUTL, "snapshot", "restore", self.snapshot, *node.identity_flags(),
+                        *flags], check=True, capture_output=True, timeout=TIMEOUT_SECONDS)
+
+    def expect_refusal(self, node, text):
+        node.start()
+        wait_for("the refusal", lambda: not node.is_running())
+        self.assertIn(text, node.log_path.read_text())
+        self.assertTrue((node.data_dir / "member/snap/db").exists())
+
+    def test_survivor_recovers_a_lost_quorum(self):
+        self.synod.start()
+        survivor, *lost = self.synod.nodes
+        survivor.call("lease/grant", {"ID": 1, "TTL": 600})
+        survivor.call("kv/put", put("key", lease=1))
+        revision, *contents = self.contents(self.synod)
+        for node in lost:
+            node.kill()
+        self.assertIn("no quorum", self.save(self.synod.balancer).stderr)
+        self.assertEqual(self.save(survivor).returncode, 0)
+        survivor.stop()
+
+        alone = f"--initial-cluster={survivor.name}={survivor.advertised_peer_url}"
+        self.restore(survivor, alone)
+        self.expect_refusal(survivor, "it is for 1 member(s), but --initial-cluster lists 3")
+        survivor.flags += [alone, "--initial-cluster-state=existing"]
+        survivor.start()
+        new_revision, *new_contents = self.contents(self.synod)
+        self.assertEqual(new_contents, contents)
+        self.assertGreater(int(new_revision), int(revision))
+
+        survivor.put("later", "value")
+        survivor.restart()
+        self.assertEqual(call_any(self.synod, "kv/range", ALL_KEYS)["count"], "2")
+
+    def test_all_members_start_on_a_snapshot_of_etcd(self):
+        self.start_etcd()
+        self.etcd.nodes[0].put("key", "value")
+        self.save(self.etcd.nodes[0])
+        for node in self.synod.nodes:
+            self.restore(node, "--bump-revision=1000", "--mark-compacted")
+        self.synod.start()
+        self.assertEqual(self.contents(self.synod)[1:], self.contents(self.etcd)[1:])
+
+    def test_data_that_needs_an_operator_is_not_imported(self):
+        self.start_etcd()
+        member, node = self.etcd.nodes[0], self.synod.nodes[0]
+        member.put("k" * 9000, "value")
+        self.save(member)
+        self.restore(node)
+        self.expect_refusal(node, "the data exceeds Synod's limits")
+
+        # Once etcd has run on a restore, each member may have different data.
+        member.call("kv/deleterange", ALL_KEYS)
+        self.save(member)
+        for other in self.etcd.nodes:
+            other.kill()
+            self.restore(other)
+        self.start_etcd()
+        member.stop()
+        node.data_dir = member.data_dir
+        node.log_path.unlink()
+        self.expect_refusal(node, "is an etcd data directory")
+
+
+if __name__ == "__main__":
+    main()
