@@ -52,7 +52,7 @@ struct LoadedCertificates {
       std::vector<Certificate>& chain = chains[files.certificate];
       Share(SSL_CTX_get0_certificate(loaded), chain);
       STACK_OF(X509)* issuers = nullptr;
-      SSL_CTX_get0_chain_certs(loaded, &issuers);
+      SSL_CTX_get0_chain_certs(loaded, static_cast<void*>(&issuers));
       for (int i = 0; i < sk_X509_num(issuers); ++i) Share(sk_X509_value(issuers, i), chain);
     }
     if (!files.trusted_ca.empty()) {

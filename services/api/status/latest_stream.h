@@ -46,7 +46,7 @@ class LatestValueStream final : public GrpcCall {
 
   using GrpcCall::Metadata;
   using GrpcCall::request_headers;
-  const ServerConnection* connection() const { return connection_; }
+  const ServerConnection* client_connection() const { return connection_; }
   Credentials credentials() const {
     return {Metadata(etcd::kTokenKey), Metadata(etcd::kAuthorizationKey), certificate_name_};
   }

@@ -158,7 +158,8 @@ void ViewService::UpdateDirectory(const Stream& stream, StreamState& stream_stat
     return;
   stream_state.balancer_auth_version = VersionOf(auth_store);
 
-  bool is_trusted = !auth_store.enabled() || environment_.IsTrustedProxy(*stream.connection());
+  bool is_trusted =
+      !auth_store.enabled() || environment_.IsTrustedProxy(*stream.client_connection());
   if (!is_trusted) {
     const auto [error, caller] =
         ResolvePrincipal(stream.credentials(), environment_.logins, auth_store);
@@ -169,7 +170,8 @@ void ViewService::UpdateDirectory(const Stream& stream, StreamState& stream_stat
                  });
   }
   if (!is_trusted) return environment_.balancers.Remove(&stream);
-  environment_.balancers.Add(&stream, {*stream_state.balancer_url, stream.connection()->host()});
+  environment_.balancers.Add(&stream,
+                             {*stream_state.balancer_url, stream.client_connection()->host()});
 }
 
 void ViewService::PublishTo(Stream& stream, StreamState& stream_state, const Views& views) const {
@@ -213,16 +215,16 @@ void ViewService::OnOpen(Stream* stream, const wire::WatchViewRequest& request) 
   absl::MutexLock lock(&mutex_);
   if (shut_down_) {
     stream->End(ToStatus(group::Failure::kStopped));
-  } else if (streams_.size() >= max_streams && HasStream(stream->connection())) {
+  } else if (streams_.size() >= max_streams && HasStream(stream->client_connection())) {
     stream->RecordLimit(Limit::kStreams);
     stream->End(absl::ResourceExhaustedError(absl::StrCat("synod: too many view streams (limit ",
                                                           max_streams, "); close unused streams")));
   } else {
-    StreamState& stream_state = streams_[{stream->connection(), stream}];
+    StreamState& stream_state = streams_[{stream->client_connection(), stream}];
     if (const auto url = ParseUrl(stream->Metadata(etcd::kBalancerUrlKey)); url.ok())
       stream_state.balancer_url = *url;
     PublishTo(*stream, stream_state, Views(environment_));
-    stream_state.host = stream->connection()->host();
+    stream_state.host = stream->client_connection()->host();
     stream_state.interval = interval;
     ++stream_count_by_host_[stream_state.host];
     stream_state.next_send_time = backend_->Now() + EffectiveInterval(stream_state);
@@ -231,7 +233,7 @@ void ViewService::OnOpen(Stream* stream, const wire::WatchViewRequest& request) 
 
 void ViewService::OnDestroyed(Stream* stream) {
   absl::MutexLock lock(&mutex_);
-  const auto removed = streams_.extract({stream->connection(), stream});
+  const auto removed = streams_.extract({stream->client_connection(), stream});
   if (removed.empty()) return;
   environment_.balancers.Remove(stream);
   const std::string& host = removed.mapped().host;
