@@ -20,11 +20,13 @@ synod_command_test(upgrade_data_directories
     --next-programs=${next_release}
   BUILD synod-node synod-next-node LABELS e2e full)
 
-foreach(files backups directories)
-  synod_command_test(upgrade_release_1_${files}
-    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/release_1.py ${files} --programs=${CMAKE_BINARY_DIR}/bin
-    BUILD synod-node synodctl LABELS e2e full)
-endforeach()
+synod_command_test(upgrade_backups
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/backups.py check --programs=${CMAKE_BINARY_DIR}/bin
+  BUILD synod-node synodctl LABELS e2e full)
+
+synod_command_test(upgrade_release_1_directories
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/release_1.py --programs=${CMAKE_BINARY_DIR}/bin
+  BUILD synod-node synodctl LABELS e2e full)
 
 foreach(data member cluster)
   synod_command_test(upgrade_conversion_${data}
