@@ -23,8 +23,8 @@
 #   joins         joins under load over slow and distant links, with up to 490 MB of data
 #   overload      the goodput and fairness of overloaded services behind the balancer, and no
 #                 rejection while they keep up
-#   upgrade       a rolling upgrade and a rollback under load, also from the commit
-#                 SYNOD_PREVIOUS_RELEASE if it is set, and the files of earlier releases
+#   upgrade       a rolling upgrade from the previous release and a rollback under load, and the
+#                 files of all earlier releases
 #   integrations  the tests labeled "release": the longest fault tests, packages,
 #                 slow third-party clients, and moves between shards under a kube-apiserver
 #   applications  Patroni, Traefik, SeaweedFS and a Go client with auto-sync through leader kills,
@@ -42,6 +42,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 steps=(asan tsan cores fuzz tidy h2spec etcd seeds models damage syscalls robustness backup joins
   overload upgrade integrations applications kubernetes debian12 debian13 conda arm64)
+previous_release=2be31b42 # 2.0.0
 logs=build/release-checks
 source deploy/environment.sh
 export CI=true # Makes tests/run.sh fail if a test is skipped.
@@ -78,7 +79,7 @@ step_cores() {
 
 step_upgrade() {
   tests/run.sh -R '^upgrade_'
-  [ -z "${SYNOD_PREVIOUS_RELEASE:-}" ] || tests/upgrade/run.sh "$SYNOD_PREVIOUS_RELEASE"
+  tests/upgrade/run.sh "$previous_release"
 }
 
 step_h2spec() {

@@ -89,7 +89,8 @@ jobs:
       - run: deploy/docker/build.sh --tag synod:nightly
       - run: docker run --rm synod:nightly synod-node --version | grep -F "${GITHUB_SHA:0:12}"
 
-  # The step "kubernetes" needs cgroup v1, which hosted runners lack. It is run by hand.
+  # The step "tidy" has its own job. The step "kubernetes" needs cgroup v1, which hosted runners
+  # lack, so it is run by hand.
   release-checks:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
     runs-on: ubuntu-24.04
@@ -101,9 +102,9 @@ jobs:
       fail-fast: false
       matrix:
         step:
-          [asan, tsan, fuzz, h2spec, etcd, seeds, damage, robustness, upgrade, integrations,
-           models, syscalls, backup, joins, overload, applications, debian12, debian13, conda,
-           arm64]
+          [asan, tsan, cores, fuzz, h2spec, etcd, seeds, models, damage, syscalls, robustness,
+           backup, joins, overload, upgrade, integrations, applications, debian12, debian13,
+           conda, arm64]
     env:
       SYNOD_FUZZ_SECONDS: 300
       SYNOD_SEEDS: 50000
@@ -112,6 +113,8 @@ jobs:
           apt-get update && apt-get install -y --no-install-recommends ca-certificates git
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # The step "upgrade" builds the previous release.
       - uses: ./.github/actions/toolchains
       - run: tests/release.sh ${{ matrix.step }}
       - if: failure()
