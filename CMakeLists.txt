@@ -1,6 +1,6 @@
 cmake_minimum_required(VERSION 4.4)
 include(cmake/SelectCompiler.cmake)
-project(synod VERSION 2.0.0 LANGUAGES CXX)
+project(synod VERSION 2.1.0 LANGUAGES CXX)
 
 option(BUILD_TESTING "Build the tests, the simulator and the benchmarks" ON)
 option(SYNOD_WERROR "Treat compiler warnings as errors" OFF)

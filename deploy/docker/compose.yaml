@@ -9,7 +9,7 @@
 name: synod
 
 x-synod: &synod
-  image: ${SYNOD_IMAGE:-synod:2.0.0}
+  image: ${SYNOD_IMAGE:-synod:2.1.0}
   restart: unless-stopped
   stop_grace_period: 30s
   read_only: true

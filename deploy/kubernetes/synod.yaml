@@ -452,7 +452,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: balancer
-          image: "synod:2.0.0"
+          image: "synod:2.1.0"
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
@@ -546,7 +546,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
         - name: keep
-          image: "synod:2.0.0"
+          image: "synod:2.1.0"
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
@@ -568,7 +568,7 @@ spec:
             - { name: account, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true }
       initContainers:
         - name: record
-          image: "synod:2.0.0"
+          image: "synod:2.1.0"
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
@@ -659,7 +659,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: node
-          image: "synod:2.0.0"
+          image: "synod:2.1.0"
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
