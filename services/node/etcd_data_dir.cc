@@ -19,10 +19,6 @@
 namespace synod::node {
 namespace {
 
-// The recommended destination of a migration. A subdirectory of etcd's directory is on the same
-// volume even if that directory is a mount point.
-constexpr char kMigrationSubdirectory[] = "synod";
-
 bool HasEntry(const std::string& dir, const char* name) {
   return access(absl::StrCat(dir, "/", name).c_str(), F_OK) == 0;
 }

@@ -12,6 +12,10 @@
 
 namespace synod::node {
 
+// The recommended destination of a migration. A subdirectory of etcd's directory is on the same
+// volume even if that directory is a mount point.
+inline constexpr char kMigrationSubdirectory[] = "synod";
+
 // Returns FailedPrecondition if --data-dir belongs to etcd, or if it is the unused destination of a
 // migration: the subdirectory `synod` of etcd's directory, or the default data directory next to
 // etcd's default. The message ends with the shell command that migrates the data. Modifies no file.

@@ -47,7 +47,7 @@ absl::Status ImportInPlace(const NodeOptions& options, Logger& logger) {
 
   // etcd would ignore the flag. Members with partial lists would form several clusters here.
   ASSIGN_OR_RETURN(const size_t member_count, migration::CountRestoredMembers(dir));
-  if (member_count != options.initial_cluster.size() && !options.force_new_cluster) {
+  if (member_count != options.initial_cluster.size()) {
     return absl::FailedPreconditionError(absl::StrCat(
         "it is for ", member_count, " member(s), but --initial-cluster lists ",
         options.initial_cluster.size(), "; give the node and etcdutl the same --initial-cluster"));
@@ -71,9 +71,13 @@ absl::Status ImportInPlace(const NodeOptions& options, Logger& logger) {
 }  // namespace
 
 bool HoldsEtcdutlRestore(const NodeOptions& options) {
-  using std::filesystem::file_type;
-  const auto log_type = datadir::FileTypeOf(datadir::LogDirOf(options.data_dir));
-  return options.wal_dir.empty() && log_type.value_or(file_type::none) == file_type::not_found &&
+  const auto has_no_store = [](const std::string& dir) {
+    using std::filesystem::file_type;
+    return datadir::FileTypeOf(datadir::LogDirOf(dir)).value_or(file_type::none) ==
+           file_type::not_found;
+  };
+  return options.wal_dir.empty() && has_no_store(options.data_dir) &&
+         has_no_store(absl::StrCat(options.data_dir, "/", kMigrationSubdirectory)) &&
          migration::CountRestoredMembers(options.data_dir).value_or(0) > 0;
 }
 

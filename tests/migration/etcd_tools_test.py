@@ -18,9 +18,9 @@ class EtcdToolsTest(MigrationTest):
         subprocess.run([ETCDUTL, "snapshot", "restore", self.snapshot, *node.identity_flags(),
                         *flags], check=True, capture_output=True, timeout=TIMEOUT_SECONDS)
 
-    def expect_refusal(self, node, text):
+    def expect_rejection(self, node, text):
         node.start()
-        wait_for("the refusal", lambda: not node.is_running())
+        wait_for("the exit", lambda: not node.is_running())
         self.assertIn(text, node.log_path.read_text())
         self.assertTrue((node.data_dir / "member/snap/db").exists())
 
@@ -38,7 +38,7 @@ class EtcdToolsTest(MigrationTest):
 
         alone = f"--initial-cluster={survivor.name}={survivor.advertised_peer_url}"
         self.restore(survivor, alone)
-        self.expect_refusal(survivor, "it is for 1 member(s), but --initial-cluster lists 3")
+        self.expect_rejection(survivor, "it is for 1 member(s), but --initial-cluster lists 3")
         survivor.flags += [alone, "--initial-cluster-state=existing"]
         survivor.start()
         new_revision, *new_contents = self.contents(self.synod)
@@ -58,13 +58,25 @@ class EtcdToolsTest(MigrationTest):
         self.synod.start()
         self.assertEqual(self.contents(self.synod)[1:], self.contents(self.etcd)[1:])
 
+    def test_directory_that_was_migrated_is_not_imported_again(self):
+        self.synod.start()
+        node = self.synod.nodes[0]
+        self.save(node)
+        node.stop()
+        self.restore(node)
+        flags = [flag for flag in node.identity_flags() if not flag.startswith("--data-dir")]
+        result = self.synod.synodctl("migrate", node.data_dir, *flags,
+                                     f"--data-dir={node.data_dir}/synod")
+        self.assertEqual(result.returncode, 0, result.stderr)
+        self.expect_rejection(node, "it has already been migrated")
+
     def test_data_that_needs_an_operator_is_not_imported(self):
         self.start_etcd()
         member, node = self.etcd.nodes[0], self.synod.nodes[0]
         member.put("k" * 9000, "value")
         self.save(member)
         self.restore(node)
-        self.expect_refusal(node, "the data exceeds Synod's limits")
+        self.expect_rejection(node, "the data exceeds Synod's limits")
 
         # Once etcd has run on a restore, each member may have different data.
         member.call("kv/deleterange", ALL_KEYS)
@@ -76,7 +88,7 @@ class EtcdToolsTest(MigrationTest):
         member.stop()
         node.data_dir = member.data_dir
         node.log_path.unlink()
-        self.expect_refusal(node, "is an etcd data directory")
+        self.expect_rejection(node, "is an etcd data directory")
 
 
 if __name__ == "__main__":

@@ -12,6 +12,8 @@ namespace {
 // Pages grow up to this factor while they cannot hold all changes, so that the copy overtakes the
 // writes.
 constexpr size_t kMaxPageGrowth = 4;
+// A value also counts as lost while the members that have a copy are briefly unreachable.
+constexpr absl::Duration kMaxBlockedTime = absl::Seconds(15);
 
 }  // namespace
 
@@ -64,6 +66,7 @@ void RangeCopy::OnExported(MonotonicTime deadline, absl::StatusOr<shardpb::Respo
   SYNOD_CHECK(export_state_ == ExportState::kRunning);
   export_state_ = ExportState::kIdle;
   if (!response.ok()) return OnError(response.status(), deadline);
+  blocked_since_.reset();
   shardpb::ExportResponse& result = *response->mutable_export_page();
   shardpb::Import& page = *result.mutable_page();
   pace_ = result.is_caught_up() ? Pace::kPolling : Pace::kStreaming;
@@ -114,11 +117,13 @@ void RangeCopy::OnImported(MonotonicTime deadline,
 
 void RangeCopy::OnError(const absl::Status& error, MonotonicTime deadline) {
   if (deps_.local->Now() >= deadline) timeout_ = std::min(2 * timeout_, kBulkCallTimeout);
+  if (absl::IsFailedPrecondition(error) && !blocked_since_) blocked_since_ = deps_.local->Now();
   if (absl::IsOutOfRange(error)) {
     pending_progress_ = Progress::kFailed;
     failure_ = absl::StrCat("the range does not fit into shard ", destination_.name(),
                             "; raise its --quota-backend-bytes");
-  } else if (absl::IsFailedPrecondition(error)) {
+  } else if (absl::IsFailedPrecondition(error) &&
+             deps_.local->Now() >= *blocked_since_ + kMaxBlockedTime) {
     pending_progress_ = Progress::kFailed;
     failure_ = std::string(error.message());
   } else if (!absl::IsAborted(error)) {  // The coordinator handles new maps and alarms itself.

@@ -15,6 +15,7 @@
 #define SYNOD_SERVICES_SHARDING_PROTOCOL_RANGE_COPY_H_
 
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "services/sharding/protocol/shard_syncer.h"
@@ -75,6 +76,7 @@ class RangeCopy : public std::enable_shared_from_this<RangeCopy> {
   absl::Duration timeout_ = kBatchCallTimeout;
   Progress pending_progress_ = Progress::kCopying;  // The next result of Advance().
   std::string failure_;
+  std::optional<MonotonicTime> blocked_since_;  // Since when exports have needed an operator.
 
   ExportState export_state_ = ExportState::kIdle;
   Pace pace_ = Pace::kStreaming;

@@ -78,7 +78,7 @@ ClusterIdentity::Verdict ClusterIdentity::Check(NodeId peer, const PeerIdentity&
   // The two nodes belong to different clusters. Keep running if each cluster lists both nodes as
   // members. The peer may be using an outdated data directory, so there is no way to tell which
   // cluster is the original.
-  const bool is_newly_bootstrapped = members_ == options_.bootstrap_members &&
+  const bool is_newly_bootstrapped = !members_.empty() && members_ == options_.bootstrap_members &&
                                      clock_->Wall() - uuid_.generated_at() < kNewClusterPeriod;
   return is_newly_bootstrapped && !members_.contains(peer) ? Verdict::kDuplicateCluster
                                                            : Verdict::kOtherCluster;

@@ -85,6 +85,11 @@ TEST_F(ClusterIdentityTest, PeerWithStaleDataDirDoesNotStopNewCluster) {
   EXPECT_EQ(grown_cluster.Check(NodeId(4), foreign_peer_), Verdict::kOtherCluster);
 }
 
+TEST_F(ClusterIdentityTest, RecoveredMemberIsNotStoppedBeforeItKnowsItsMembers) {
+  const ClusterIdentity identity({.uuid = uuid_, .incarnation = 1}, &clock_);
+  EXPECT_EQ(identity.Check(NodeId(2), foreign_peer_), Verdict::kOtherCluster);
+}
+
 TEST_F(ClusterIdentityTest, MemberRestoredFromBackupIsNeverStoppedByForeignPeer) {
   ClusterIdentity::Options options = BootstrapOptions(1);
   options.restored = true;
