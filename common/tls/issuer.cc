@@ -1,5 +1,6 @@
 #include "common/tls/issuer.h"
 
+#include <arpa/inet.h>
 #include <openssl/bn.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
@@ -58,9 +59,9 @@ absl::StatusOr<Signer> ParseCa(const KeyPair& ca) {
   ERR_clear_error();
   if (X509_check_ca(signer.certificate.get()) == 0)
     return absl::FailedPreconditionError("the CA's certificate may not sign others");
-  if (!has_key)
-    return absl::FailedPreconditionError(
-        "the CA's key is encrypted or does not match its certificate");
+  if (signer.key == nullptr)
+    return absl::FailedPreconditionError("the CA's key is not an unencrypted PEM private key");
+  if (!has_key) return absl::FailedPreconditionError("the CA's key does not match its certificate");
   return signer;
 }
 
@@ -79,6 +80,28 @@ absl::StatusOr<std::string> AlternativeName(absl::string_view host) {
         QuoteValue(host), " is not a host name or an IP address; omit any scheme and port"));
   }
   return absl::StrCat("DNS:", name);
+}
+
+std::set<std::string> HostsOf(const X509* certificate) {
+  const OpenSslPtr<GENERAL_NAMES, GENERAL_NAMES_free> names(static_cast<GENERAL_NAMES*>(
+      X509_get_ext_d2i(certificate, NID_subject_alt_name, nullptr, nullptr)));
+  std::set<std::string> hosts;
+  for (int i = 0; i < sk_GENERAL_NAME_num(names.get()); ++i) {
+    int type = 0;
+    const auto* const value = static_cast<const ASN1_STRING*>(
+        GENERAL_NAME_get0_value(sk_GENERAL_NAME_value(names.get(), i), &type));
+    if (type != GEN_DNS && type != GEN_IPADD) continue;
+    const auto* const bytes = reinterpret_cast<const char*>(ASN1_STRING_get0_data(value));
+    const auto size = static_cast<size_t>(ASN1_STRING_length(value));
+    char address[INET6_ADDRSTRLEN];
+    if (type == GEN_DNS) {
+      hosts.emplace(bytes, size);
+    } else if (size == sizeof(in_addr) || size == sizeof(in6_addr)) {
+      const int family = size == sizeof(in_addr) ? AF_INET : AF_INET6;
+      hosts.emplace(inet_ntop(family, bytes, address, sizeof(address)));
+    }
+  }
+  return hosts;
 }
 
 // Returns the extensions by their numeric IDs, in OpenSSL's configuration syntax.
@@ -186,7 +209,17 @@ absl::StatusOr<std::string> RenewCertificate(const std::string& certificate, Val
 absl::StatusOr<CertificateSummary> SummarizeCertificate(const std::string& certificate) {
   ASSIGN_OR_RETURN(const Certificate parsed, ParseCertificate(certificate));
   return CertificateSummary{X509_check_ca(parsed.get()) != 0,
-                            ToTime(X509_get0_notAfter(parsed.get()))};
+                            ToTime(X509_get0_notBefore(parsed.get())),
+                            ToTime(X509_get0_notAfter(parsed.get())), HostsOf(parsed.get())};
+}
+
+std::string ExtractCertificates(const std::string& text) {
+  const MemoryFile input = OpenText(text);
+  const MemoryFile output(BIO_new(BIO_s_mem()));
+  while (const Certificate certificate{PEM_read_bio_X509(input.get(), nullptr, nullptr, nullptr)})
+    PEM_write_bio_X509(output.get(), certificate.get());
+  ERR_clear_error();
+  return TextOf(output);
 }
 
 bool IsSignedBy(const std::string& certificate, const std::string& ca) {

@@ -49,10 +49,15 @@ absl::StatusOr<std::string> RenewCertificate(const std::string& certificate, Val
 
 struct CertificateSummary {
   bool is_ca = false;
+  absl::Time not_before;
   absl::Time not_after;
+  std::set<std::string> hosts;
 };
 // Describes the first certificate in the text. Returns InvalidArgument if there is none.
 absl::StatusOr<CertificateSummary> SummarizeCertificate(const std::string& certificate);
+
+// Returns the certificates in the text, without any keys.
+std::string ExtractCertificates(const std::string& text);
 
 // Returns whether the key of the first certificate in `ca` has signed the first in `certificate`.
 bool IsSignedBy(const std::string& certificate, const std::string& ca);

@@ -221,6 +221,12 @@ void WarnAboutSkippedEndpoints(const Session& given, const Session& selected) {
             << ": " << absl::StrJoin(skipped, ", ") << "\n";
 }
 
+bool IsOffline(const CLI::App& command) {
+  constexpr absl::string_view kNames[] = {"completion", "convert", "help", "keygen",
+                                          "recover",    "restore", "tls"};
+  return std::ranges::contains(kNames, absl::string_view(command.get_name()));
+}
+
 ExitCode RunOnShard(const Session& session, const std::string& shard, const CLI::App& app,
                     const Action& action) {
   const std::string command = app.get_subcommands().front()->get_name();
@@ -292,6 +298,10 @@ ExitCode Run(int argc, const char* const* argv) {
   // The one request of du may have to scan the whole store.
   if (ParsedCommand(app).get_name() == "du" && app.count("--command-timeout") == 0)
     flags.command_timeout = absl::Minutes(10);
+  if (IsOffline(*app.get_subcommands().front()) || IsOffline(ParsedCommand(app))) {
+    flags.tls = {};  // These files may not exist yet, or any longer.
+    flags.user = flags.password_file = "";
+  }
   const absl::StatusOr<Session> session = Session::Make(flags);
   if (!session.ok()) return Session::FailUsage(session.status().message());
   if (app.count("--shard") == 0) return action(*session);

@@ -34,6 +34,8 @@ namespace {
 
 constexpr char kClientCaName[] = "ca";
 constexpr char kPeerCaName[] = "peer-ca";
+constexpr absl::Duration kDay = absl::Hours(24);
+constexpr int kLeafDays = 365;
 
 struct TlsArguments {
   std::vector<std::string> names;
@@ -41,12 +43,12 @@ struct TlsArguments {
   std::string client_ca;  // Empty for the default in `dir`.
   std::string peer_ca;
   std::vector<std::string> hosts;
-  int days = 0;
+  int days = 0;  // If 0, a renewal chooses.
 
   std::string PathOf(const std::string& name) const {
     return (std::filesystem::path(dir) / name).lexically_normal();
   }
-  Validity validity() const { return {absl::Now(), days * absl::Hours(24)}; }
+  Validity validity() const { return {absl::Now(), days * kDay}; }
 };
 
 struct PemFile {
@@ -83,7 +85,7 @@ absl::StatusOr<KeyPair> ReadCa(const std::string& path) {
                                             "CA, or create one with 'synodctl tls ca'"));
   }
   RETURN_IF_ERROR(AboutFile(path, SummarizeCertificate(*certificate).status()));
-  return KeyPair{*certificate, *key};
+  return KeyPair{ExtractCertificates(*certificate), *key};
 }
 
 absl::Status CheckFileName(const std::string& name) {
@@ -96,9 +98,9 @@ absl::Status CheckFileName(const std::string& name) {
       " must be a name without a slash or a leading period; set the directory with --dir"));
 }
 
-// Adds STEM.crt and STEM.key.
-absl::Status AddLeaf(const std::string& stem, const CertificateSpec& spec, const KeyPair& ca,
-                     PemFiles& files) {
+// Adds STEM.crt and STEM.key. With `keeps_hosts`, the hosts of a replaced certificate remain.
+absl::Status AddLeaf(const std::string& stem, CertificateSpec spec, bool keeps_hosts,
+                     const KeyPair& ca, PemFiles& files) {
   ASSIGN_OR_RETURN(const auto old_text, ReadPemFile(stem + ".crt"));
   ASSIGN_OR_RETURN(const auto old_key, ReadPemFile(stem + ".key"));
   const absl::StatusOr<CertificateSummary> old = SummarizeCertificate(old_text.value_or(""));
@@ -110,6 +112,7 @@ absl::Status AddLeaf(const std::string& stem, const CertificateSpec& spec, const
     return absl::AlreadyExistsError(
         stem + ".key exists without a certificate; move it away, or choose another name");
   }
+  if (keeps_hosts && old.ok() && !old->hosts.empty()) spec.hosts = old->hosts;
   ASSIGN_OR_RETURN(const KeyPair pair, IssueCertificate(spec, &ca));
   files.push_back({stem + ".key", pair.key});
   files.push_back({stem + ".crt", pair.certificate});
@@ -155,6 +158,7 @@ absl::StatusOr<PemFiles> PlanLeaves(Holder holder, const TlsArguments& arguments
     ASSIGN_OR_RETURN(peer_ca, read_ca(arguments.peer_ca, kPeerCaName));
   }
 
+  const bool keeps_hosts = holder != Holder::kClient && arguments.hosts.empty();
   PemFiles files;
   for (const std::string& name : arguments.names) {
     RETURN_IF_ERROR(CheckFileName(name));
@@ -163,15 +167,15 @@ absl::StatusOr<PemFiles> PlanLeaves(Holder holder, const TlsArguments& arguments
     const std::string path = arguments.PathOf(name);
     if (holder == Holder::kServer || holder == Holder::kClient) {
       if (holder == Holder::kServer && spec.hosts.empty()) spec.hosts = {name};
-      RETURN_IF_ERROR(AddLeaf(path, spec, client_ca, files));
+      RETURN_IF_ERROR(AddLeaf(path, spec, keeps_hosts, client_ca, files));
       continue;
     }
     // A machine gets a directory with all that it needs.
     spec.hosts.insert(name);
-    RETURN_IF_ERROR(AddLeaf(path + "/server", spec, client_ca, files));
+    RETURN_IF_ERROR(AddLeaf(path + "/server", spec, keeps_hosts, client_ca, files));
     files.push_back({path + "/ca.crt", client_ca.certificate});
     if (holder != Holder::kMember) continue;
-    RETURN_IF_ERROR(AddLeaf(path + "/peer", spec, peer_ca, files));
+    RETURN_IF_ERROR(AddLeaf(path + "/peer", spec, keeps_hosts, peer_ca, files));
     files.push_back({path + "/peer-ca.crt", peer_ca.certificate});
   }
   return files;
@@ -222,12 +226,17 @@ absl::StatusOr<PemFiles> PlanRenewals(const TlsArguments& arguments) {
     const auto ca = std::ranges::find_if(
         cas, [&](const KeyPair& candidate) { return IsSignedBy(*text, candidate.certificate); });
     if (ca == cas.end())
-      return absl::NotFoundError(absl::StrCat("no CA in ", arguments.dir, " has issued ", path,
-                                              "; name the files to renew, or set --dir"));
+      return absl::NotFoundError(absl::StrCat("no CA with a key in ", arguments.dir, " has issued ",
+                                              path, "; name the files to renew, or set --dir"));
     if (text->find("-----BEGIN") != text->rfind("-----BEGIN"))
       return absl::InvalidArgumentError(
           path + " holds more than one certificate or key, which a renewal would drop");
-    const absl::StatusOr<std::string> renewed = RenewCertificate(*text, arguments.validity(), *ca);
+    Validity validity = arguments.validity();
+    if (arguments.days == 0) {
+      const absl::Duration previous = summary->not_after - summary->not_before;
+      validity.lifetime = std::max(kLeafDays * kDay, absl::Trunc(previous, kDay));
+    }
+    const absl::StatusOr<std::string> renewed = RenewCertificate(*text, validity, *ca);
     RETURN_IF_ERROR(AboutFile(path, renewed.status()));
     files.push_back({path, *renewed});
   }
@@ -282,8 +291,6 @@ std::pair<CLI::App*, TlsArguments*> AddTlsCommand(CLI::App& tls, Action& action,
   return {command, arguments.get()};
 }
 
-constexpr int kLeafDays = 365;
-
 void AddLeafCommand(CLI::App& tls, Action& action, Holder holder, const char* name,
                     const char* description, const char* names_help) {
   const auto [command, arguments] =
@@ -329,7 +336,9 @@ void AddTlsCommands(CLI::App& app, Action& action) {
                  "Issues certificates for other servers, as NAME.crt and NAME.key", "Common names");
   const auto [renew, renew_arguments] =
       AddTlsCommand(tls, action, "renew", "Extends certificates, which keep their names and keys",
-                    kLeafDays, PlanRenewals);
+                    /*days=*/0, PlanRenewals);
+  renew->get_option("--days")->default_str("")->description(
+      "Lifetime (default: the previous one, but at least a year)");
   renew
       ->add_option("files", renew_arguments->names,
                    "Certificates (default: all in --dir and its subdirectories, except for CAs)")

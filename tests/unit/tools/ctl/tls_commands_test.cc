@@ -77,6 +77,38 @@ TEST_F(TlsCommandsTest, RenewalKeepsKeysAndLeavesCas) {
   EXPECT_TRUE(Verifies("-CAfile ca.crt a/server.crt"));
 }
 
+TEST_F(TlsCommandsTest, RenewalShortensLifetimeOnlyOnRequest) {
+  ASSERT_EQ(Tls({"client", "app", "--days=1800"}).code, kOk);
+  const std::string lasts_four_years = "openssl x509 -checkend 130000000 -in ";
+  ASSERT_EQ(Tls({"renew", dir_ / "ca.crt", dir_ / "app.crt"}).code, kOk);
+  EXPECT_TRUE(Shell(lasts_four_years + "ca.crt"));
+  EXPECT_TRUE(Shell(lasts_four_years + "app.crt"));
+  ASSERT_EQ(Tls({"renew", "--days=30"}).code, kOk);
+  EXPECT_FALSE(Shell(lasts_four_years + "app.crt"));
+}
+
+TEST_F(TlsCommandsTest, NewKeyKeepsHostsUnlessOthersAreGiven) {
+  ASSERT_EQ(Tls({"member", "a", "--host=10.0.0.1,::1,*.b.example"}).code, kOk);
+  ASSERT_EQ(Tls({"member", "a"}).code, kOk);
+  EXPECT_TRUE(Verifies("-CAfile ca.crt -verify_ip 10.0.0.1 a/server.crt"));
+  EXPECT_TRUE(Verifies("-CAfile ca.crt -verify_hostname c.b.example a/server.crt"));
+  EXPECT_TRUE(Verifies("-CAfile peer-ca.crt -verify_ip ::1 a/peer.crt"));
+  ASSERT_EQ(Tls({"member", "a", "--host=10.0.0.2"}).code, kOk);
+  EXPECT_FALSE(Verifies("-CAfile ca.crt -verify_ip 10.0.0.1 a/server.crt"));
+}
+
+TEST_F(TlsCommandsTest, MachineGetsCertificatesOfCaFileButNotItsKey) {
+  ASSERT_TRUE(Shell("cat ca.crt peer-ca.crt > expected && cat ca.key peer-ca.crt >> ca.crt"));
+  ASSERT_EQ(Tls({"balancer", "a"}).code, kOk);
+  EXPECT_EQ(Read("a/ca.crt"), Read("expected"));
+}
+
+TEST_F(TlsCommandsTest, IssuesTheFilesThatTheConnectionFlagsName) {
+  EXPECT_EQ(
+      Tls({"client", "root", "--cert=" + dir_ / "root.crt", "--key=" + dir_ / "root.key"}).code,
+      kOk);
+}
+
 TEST_F(TlsCommandsTest, UsesCaFromOpenSslAndNeverOutlastsIt) {
   ASSERT_TRUE(
       Shell("openssl req -x509 -newkey ed25519 -noenc -days 2 -subj /CN=old -keyout old.key -out "
@@ -88,7 +120,8 @@ TEST_F(TlsCommandsTest, UsesCaFromOpenSslAndNeverOutlastsIt) {
 
 TEST_F(TlsCommandsTest, RejectsBadInputWithoutWritingAnything) {
   ASSERT_TRUE(
-      Shell("cat ca.crt peer-ca.crt > both.crt && cp ca.crt odd.crt && cp peer-ca.key odd.key"));
+      Shell("cat ca.crt peer-ca.crt > both.crt && cp ca.crt odd.crt && cp peer-ca.key odd.key && "
+            "cp ca.crt empty.crt && echo > empty.key"));
   const std::string ca = Read("ca.crt") + Read("ca.key");
   const std::vector<std::pair<std::vector<std::string>, std::string>> cases = {
       {{"ca", "a", "ca"}, "a CA is never replaced"},
@@ -99,6 +132,7 @@ TEST_F(TlsCommandsTest, RejectsBadInputWithoutWritingAnything) {
       {{"member", "a", "b,URI:c"}, "is not a host name"},
       {{"client", "a", "--ca=" + dir_ / "none.crt"}, "none.crt does not exist"},
       {{"client", "a", "--ca=" + dir_ / "odd.crt"}, "does not match its certificate"},
+      {{"client", "a", "--ca=" + dir_ / "empty.crt"}, "not an unencrypted PEM"},
       {{"renew", dir_ / "both.crt"}, "more than one certificate"},
       {{"renew"}, "no certificate to renew"}};
   for (const auto& [arguments, message] : cases) {
