@@ -24,16 +24,20 @@ absl::Status NotServingError() {
   return absl::UnavailableError("this node is starting or stopping");
 }
 
-// A restore or a recovery gives a member another ID than its flags yield. If the member loses its
-// data, it therefore returns with the IDs of another cluster, and no handshake would tell it.
-void CheckForLostRestore(const NodeOptions& options, cluster::MembershipTracker* membership,
-                         NodeId from, NodeId to, const cluster::PeerIdentity& remote) {
+// A replacement, a restore or a recovery gives a member another ID than its flags yield. If the
+// member loses its data, it returns with the ID of its flags, so no handshake would tell it.
+void CheckForeignHello(const NodeOptions& options, ClusterId own_cluster,
+                       cluster::MembershipTracker* membership, ClusterId peer_cluster, NodeId from,
+                       NodeId to, const cluster::PeerIdentity& remote) {
   // If two established clusters share several addresses, either may be the outdated one.
   if (options.initial_cluster.size() > 1 && membership->identity().uuid()) return;
-  for (const std::string& token : {options.initial_cluster_token, remote.cluster_uuid.ToString()}) {
-    if (to == cluster::DeriveMemberId(LocalPeerUrls(options), cluster::RestoredClusterToken(token)))
-      membership->CheckIdentity(to, from, remote);
-  }
+  const auto is_restored_with = [&](const std::string& token) {
+    return to ==
+           cluster::DeriveMemberId(LocalPeerUrls(options), cluster::RestoredClusterToken(token));
+  };
+  if (peer_cluster == own_cluster || is_restored_with(options.initial_cluster_token) ||
+      is_restored_with(remote.cluster_uuid.ToString()))
+    membership->CheckIdentity(to, from, remote);
 }
 
 // Sets the transport callbacks that do not need the LocalMember. These callbacks can run before the
@@ -110,7 +114,8 @@ absl::StatusOr<std::unique_ptr<PeerEndpoint>> PeerEndpoint::Listen(const NodeOpt
 
   std::unique_ptr<PeerEndpoint> endpoint(new PeerEndpoint(options, status.cluster, deps.clock));
   SetHandshakeHandlers(transport, deps);
-  transport.on_foreign_hello = std::bind_front(CheckForLostRestore, options, deps.membership);
+  transport.on_foreign_hello =
+      std::bind_front(CheckForeignHello, options, status.cluster, deps.membership);
   endpoint->SetRequestHandlers(transport);
   transport.report_load = [sketch = endpoint->load_sketch_, clock = deps.clock](const auto& query) {
     api::LoadReport report(query);

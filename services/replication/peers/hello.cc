@@ -93,8 +93,11 @@ cluster::PeerMetadata MetadataOf(const paxos::v1::Hello& hello) {
 
 absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::Hello& hello) {
   RETURN_IF_ERROR(CheckProtocolVersion(options, hello.protocol_version()));
-  if (ClusterId(hello.cluster_id()) != options.cluster) {
-    options.on_foreign_hello(NodeId(hello.from()), NodeId(hello.to()), IdentityOf(hello));
+  const ClusterId cluster(hello.cluster_id());
+  const NodeId receiver(hello.to());
+  if (cluster != options.cluster || receiver != options.self)
+    options.on_foreign_hello(cluster, NodeId(hello.from()), receiver, IdentityOf(hello));
+  if (cluster != options.cluster) {
     return HelloRejectedError(
         options, "the sender is in cluster ", absl::Hex(hello.cluster_id()),
         ", but this node belongs to ", absl::Hex(options.cluster.value()),
@@ -103,7 +106,7 @@ absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::He
         "with an empty --data-dir and "
         "--initial-cluster-state=existing");
   }
-  if (NodeId(hello.to()) != options.self) {
+  if (receiver != options.self) {
     return HelloRejectedError(options, "the connection is meant for node ", absl::Hex(hello.to()),
                               "; check the peer URLs in --initial-cluster");
   }

@@ -104,9 +104,9 @@ struct PeerTransportOptions {
   // rejected before the sender's membership is checked.
   std::function<bool(NodeId peer, const cluster::PeerIdentity&)> accept_identity =
       [](NodeId, const cluster::PeerIdentity&) { return true; };
-  // Called before a hello is rejected for its cluster ID.
-  std::function<void(NodeId from, NodeId to, const cluster::PeerIdentity&)> on_foreign_hello =
-      [](NodeId, NodeId, const cluster::PeerIdentity&) {};
+  // Called before a hello is rejected for its cluster ID or its receiver.
+  std::function<void(ClusterId, NodeId from, NodeId to, const cluster::PeerIdentity&)>
+      on_foreign_hello = [](auto&&...) {};
 
   // Called with the metadata that a peer advertised when it connected.
   std::function<void(NodeId peer, cluster::PeerMetadata metadata)> on_peer_metadata;

@@ -177,6 +177,26 @@ TEST(ClusterAdoptionTest, RestoredClusterRejectsMemberOfPreviousRestore) {
   for (const int node : {1, 2, 3}) EXPECT_TRUE(cluster.process(node).IsRunning()) << node;
 }
 
+// The directory that the failed start leaves behind has the ID of the removed member.
+TEST(WipedMemberTest, ExitsAgainIfItsSuccessorReusesTheDirectory) {
+  Cluster cluster({});
+  cluster.KillNode(3);
+  std::filesystem::remove_all(cluster.data_dir(3));
+  cluster.StartNode(3);
+  ASSERT_EQ(cluster.process(3).WaitForExit(kTimeout), 1);
+  const auto succeeds = [&](std::vector<std::string> arguments) {
+    return testing::Await(kTimeout, [&] {
+      return testing::RunToCompletion(cluster.CtlCommand(Program("synodctl"), 1, arguments),
+                                      kTimeout)
+                 .exit_code == 0;
+    });
+  };
+  ASSERT_TRUE(succeeds({"member", "remove", "n3"}));
+  ASSERT_TRUE(succeeds({"member", "add", "n3", "--peer-urls=" + cluster.peer_url(3)}));
+  cluster.StartNode(3, {"--initial-cluster-state=existing"});
+  EXPECT_EQ(cluster.process(3).WaitForExit(kTimeout), 1);
+}
+
 // The wiped member derives the IDs of a new cluster from its flags, not those of the restored one.
 TEST(WipedAfterRestoreTest, MemberExitsAndNamesItsIdInTheCluster) {
   Cluster cluster({});

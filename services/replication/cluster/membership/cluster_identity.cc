@@ -60,10 +60,12 @@ PeerIdentity ClusterIdentity::IdentityFor(NodeId peer) const {
   return {uuid_, options_.incarnation, members_.contains(peer) ? IncarnationOf(peer) : 0};
 }
 
-ClusterIdentity::Verdict ClusterIdentity::Check(NodeId peer, const PeerIdentity& remote) const {
+ClusterIdentity::Verdict ClusterIdentity::Check(NodeId peer, const PeerIdentity& remote,
+                                                bool expects_other_member) const {
   absl::MutexLock lock(&mutex_);
   const bool own_incarnation_mismatch =
-      IsIncarnationMismatch(remote.receiver_incarnation, options_.incarnation);
+      IsIncarnationMismatch(remote.receiver_incarnation, options_.incarnation) ||
+      (expects_other_member && remote.cluster_uuid && !uuid_);
   const bool is_same_cluster =
       uuid_ && remote.cluster_uuid
           ? uuid_ == remote.cluster_uuid

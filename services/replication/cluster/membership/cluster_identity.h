@@ -81,8 +81,9 @@ class ClusterIdentity {
   // Returns the identity that this node sends to `peer`.
   PeerIdentity IdentityFor(NodeId peer) const;
 
-  // Checks the identity received from `peer`.
-  Verdict Check(NodeId peer, const PeerIdentity& remote) const;
+  // Checks the identity received from `peer`. If `expects_other_member`, the peer lists another
+  // member ID at this node's address.
+  Verdict Check(NodeId peer, const PeerIdentity& remote, bool expects_other_member = false) const;
 
   // Returns whether to trust a peer's report that this node was removed. A member that was restored
   // from a backup ignores such reports until it knows its cluster UUID, because the peer may belong

@@ -54,7 +54,7 @@ PeerUrls MembershipTracker::PeersOf(const paxos::ConfigurationHistory& configura
 
 bool MembershipTracker::CheckIdentity(NodeId listed_id, NodeId peer, const PeerIdentity& remote) {
   using Verdict = ClusterIdentity::Verdict;
-  const Verdict verdict = identity_.Check(peer, remote);
+  const Verdict verdict = identity_.Check(peer, remote, listed_id != options_.self);
   if (verdict == Verdict::kSameCluster) return true;
   if (verdict == Verdict::kOtherCluster || conflict_reported_.exchange(true)) return false;
   if (verdict == Verdict::kWiped) {  // This node's data directory was lost.
