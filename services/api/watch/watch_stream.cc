@@ -6,6 +6,7 @@
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_split.h"
+#include "common/base/check.h"
 #include "common/base/utf8.h"
 #include "common/etcd/watch_redirect.h"
 #include "common/grpc/message_reader.h"
@@ -71,7 +72,7 @@ void AppendEventResponse(const pb::WatchResponse& envelope, const watch::Watcher
   std::string start;
   start.reserve(copied_bytes);
   AddGrpcPrefix(size, start);
-  envelope.AppendToString(&start);
+  SYNOD_CHECK(envelope.AppendToString(&start));
   frames.Append(std::move(start));
   // Concatenated protobuf encodings are parsed as a single merged message.
   for (const watch::Event* event : events) frames.Append(watcher.SharedBytesOf(*event));
