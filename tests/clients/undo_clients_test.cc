@@ -123,10 +123,11 @@ TEST_F(ApiServerUndoTest, RestoresConfigMapsFromArchiveAfterCompaction) {
 
   const int64_t revision = nlohmann::json::parse(
       ExpectSuccess(Ctl({"del", kPrefix, "--prefix", "-wjson"})))["header"]["revision"];
-  const std::string target = absl::StrCat("--to-revision=", revision - 1);
-  ASSERT_TRUE(AwaitSuccess(Ctl({"backup", "export", archive, directory_ / "export", target})));
+  ASSERT_TRUE(AwaitSuccess(Ctl(
+      {"backup", "export", archive, directory_ / "export", absl::StrCat("--rev=", revision - 1)})));
   ASSERT_TRUE(testing::Await(kStepTimeout, [&] { return List().empty(); }));
   ASSERT_TRUE(client_.Compact(revision, e2e::kTimeout).ok());
+  const std::string target = absl::StrCat("--to-revision=", revision - 1);
   const Argv undo = Ctl({"undo", kPrefix, target, "--apply", "--save-plan=" + directory_ / "plan"});
   ASSERT_EQ(testing::RunToCompletion({undo}, kStepTimeout).exit_code, 1);
 
