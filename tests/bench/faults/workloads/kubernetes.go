@@ -58,7 +58,8 @@ func startAPIServer(c *cluster, store endpoint) apiServer {
 		"--etcd-servers="+clientURL(store.Address), "--etcd-cafile="+store.CAFile,
 		"--bind-address="+host, "--secure-port="+port, "--advertise-address=192.0.2.1",
 		"--tls-cert-file="+c.Path("server.crt"), "--tls-private-key-file="+key,
-		"--service-account-key-file="+key, "--service-account-signing-key-file="+key,
+		"--service-account-key-file="+c.Path("server.crt"),
+		"--service-account-signing-key-file="+key,
 		"--service-account-issuer=https://kubernetes.default.svc",
 		"--service-cluster-ip-range=10.96.0.0/16", "--token-auth-file="+c.Path("tokens"))))
 	transport := &http.Transport{TLSClientConfig: tlsConfig(c.Path("ca.crt"))}
