@@ -22,6 +22,7 @@ create_sysroot() {
     lib{gcc,stdcxx}-devel_linux-aarch64=16
   cp --remove-destination "$sysroot"/opt/gcc/lib/gcc/*/*/libstdc++.so.6 \
     "$sysroot/usr/lib/aarch64-linux-gnu/"
+  ln -s libatomic.so.1 "$sysroot/usr/lib/aarch64-linux-gnu/libatomic.so" # Abseil links it.
   find "$sysroot" -lname '/*' | while read -r link; do
     ln -sfn "$sysroot$(readlink "$link")" "$link"
   done
