@@ -2,6 +2,7 @@
 // commands, it also checks that all members of etcd are migrated, and with the same data. With
 // --follow, it works on running clusters instead (follow/follow_command.h).
 #include <CLI/CLI.hpp>
+#include <algorithm>
 #include <memory>
 #include <string>
 #include <vector>
@@ -107,8 +108,11 @@ void AddMigrateCommand(CLI::App& app, Action& action) {
 
   const std::vector<CLI::Option*> import_options = migrate->get_options();
   CLI::Option* const follow = arguments->follow.AddFlags(*migrate);
+  // Newer releases of CLI11 also list the global flags.
+  const std::vector<CLI::Option*> global_options = app.get_options();
   for (CLI::Option* const option : import_options) {
-    if (option != migrate->get_help_ptr()) follow->excludes(option);
+    if (option != migrate->get_help_ptr() && !std::ranges::contains(global_options, option))
+      follow->excludes(option);
   }
 }
 
