@@ -273,9 +273,7 @@ bool Leader::Tick() {
   ++now_;
   progress_.Tick();
   const bool lost_quorum = progress_.TicksSinceQuorumContact() > options_.election_ticks;
-  const bool log_stalled =
-      outbox_.PendingSyncTicks(now_) > TimeoutForSyncs(options_.log_stall_ticks);
-  if (lost_quorum || log_stalled || IsStuck()) return false;
+  if (lost_quorum || IsLogStalled() || IsStuck()) return false;
   if (const NodeId successor = transfer_.SuccessorIfNotVoter()) TransferTo(successor);
   const bool has_pending_commands =
       proposer_.HasCommandsInFlight() || (!queue_.empty() && outbox_.IsSyncing());
@@ -292,6 +290,16 @@ bool Leader::Tick() {
     if (resend.to != options_.self) outbox_.Send(resend.to, std::move(resend.accept));
   }
   return true;
+}
+
+bool Leader::IsLogStalled() const {
+  // With one or two voters, every leader needs this log, so stepping down would only fail requests.
+  const Configuration& configuration = *log_.history().latest().configuration;
+  const bool is_in_every_quorum = configuration.IsVoter(options_.self) &&
+                                  configuration.quorum_size() == configuration.voters().size();
+  return outbox_.PendingSyncTicks(now_) >
+         (is_in_every_quorum ? kMaxTimeoutFactor * static_cast<uint64_t>(options_.log_stall_ticks)
+                             : TimeoutForSyncs(options_.log_stall_ticks));
 }
 
 // Returns true if the watermark has not advanced for an election timeout and another leader might

@@ -179,6 +179,7 @@ class Leader {
  private:
   enum class Seal { kPending, kNeedsNoOp, kSealed };  // The state of the latest configuration.
 
+  bool IsLogStalled() const;
   bool IsStuck();
   bool LacksPromises() const;
   uint64_t TimeoutForSyncs(int normal_ticks) const;

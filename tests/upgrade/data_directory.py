@@ -105,8 +105,7 @@ def new_node(programs, directory, *flags):
         node.data_dir = directory
         # The advertised peer URL determines the member ID, so it is fixed. Nothing connects to it.
         node.advertised_peer_url = "http://127.0.0.1:2380"
-        node.flags = ["--bcrypt-cost=4", "--heartbeat-interval=20", "--election-timeout=200",
-                      *flags]
+        node.flags = ["--bcrypt-cost=4", *flags]
         cluster.balancer.flags = [f"--backend-user=root:{PASSWORDS['root']}"]
         yield node
 

@@ -43,6 +43,21 @@ TEST(ReplicaTest, OnlyVoterLeadsAfterOneTickUnlessItIsNew) {
   }
 }
 
+TEST(ReplicaTest, OnlyVoterKeepsLeadingWhileItsLogStallsBriefly) {
+  RecoveredState recovered = VoterState();
+  recovered.configurations = ConfigurationHistory(testing::ConfigurationOf({NodeId(1)}));
+  recovered.applied = Slot(1);
+  ReplicaHarness replica(1, std::move(recovered), {.self = NodeId(1), .log_stall_ticks = 10});
+  replica->Tick();
+  replica.ProcessReady();
+  ASSERT_EQ(replica->Propose({{NodeId(1), 1}, "x"}), Admission::kAdmitted);
+  ASSERT_NE(replica->TakeReady().token, 0u);  // This sync never finishes.
+  for (int tick = 0; tick < 80; ++tick) replica->Tick();
+  EXPECT_TRUE(replica->status().leader_serving);
+  replica->Tick();
+  EXPECT_FALSE(replica->status().leader_serving);
+}
+
 TEST(ReplicaTest, RejectsRequestsOverLimits) {
   ReplicaOptions options;
   options.max_pending_bytes = 1000;
