@@ -44,6 +44,11 @@ jobs=$(deploy/max-jobs.sh "$job_mib")
 export NINJA_STATUS='building: step %f of %t, %e s elapsed|'
 if ! ninja -C "build/$preset" -j "$jobs" "$@" 2>&1 | tee -a "$log" |
   sed -nu 's/|Building CXX.*//p'; then
+  # Ninja misses an upgraded system header, because packages keep the dates of their files.
+  if grep -q 'has been modified since the precompiled header' "$log"; then
+    find "build/$preset" -name '*.pch' -delete
+    fail "a system header has changed, so the precompiled headers were deleted; run this again"
+  fi
   grep -m 10 -E 'error:|FAILED:|undefined reference|Killed|fatal' "$log" >&2 || true
   fail "build failed; see $log (out of memory? try SYNOD_JOBS=1)"
 fi
