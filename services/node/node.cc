@@ -624,7 +624,9 @@ void Node::WaitUntilDispensable() {
     const cluster::NodeStatus status = member_->Status();
     if (status.leader) last_leader_time = now;
     const bool is_quorum_lost = now - last_leader_time > 5 * options_.election_timeout;
-    if (is_quorum_lost || membership_.removed() ||
+    if (is_quorum_lost || membership_.removed()) return;
+    // Until a change is sealed, the quorum of the previous members may need this one.
+    if (status_cache_.IsSealed(status.configuration_version) &&
         !IsNeededForQuorum(options_, tls.get(), status.self, status.members))
       return;
     if (now == start) logger_->Warn("delaying the shutdown, because the quorum needs this member");

@@ -102,6 +102,54 @@ TEST(ReconfigurationTest, NodeRemovedDuringShutdownExitsCleanly) {
   EXPECT_THAT(cluster.LogOf(node), HasSubstr("stopped"));
 }
 
+// The old configuration chooses a few more slots after a removal. With two voters, those need the
+// votes of the removed one, which its slow disk delays.
+class NeededVoterTest : public ::testing::TestWithParam<Security> {
+ protected:
+  void SetUp() override {
+    ASSERT_NE(leader_, 0);
+    cluster_.SetSyncDelay(follower_, absl::Milliseconds(500));
+    ASSERT_TRUE(Client(cluster_.endpoint(follower_)).MemberStatus(kTimeout, &status_).ok());
+  }
+
+  bool RemoveFollowerAt(int node) {
+    Client client(cluster_.endpoint(node));
+    return testing::Await(
+        kTimeout, [&] { return client.MemberRemove(status_.header().member_id(), kTimeout).ok(); });
+  }
+  bool AwaitPutAtLeader() {
+    Client client(cluster_.endpoint(leader_));
+    return testing::Await(kTimeout, [&] { return client.Put("key", "value", kTimeout).ok(); });
+  }
+
+  Cluster cluster_{{.nodes = 2,
+                    .node_flags = {"--quorum-stop-timeout=2m"},
+                    .security = GetParam(),
+                    .allow_sync_delays = true}};
+  const int leader_ = cluster_.Leader();
+  const int follower_ = 3 - leader_;
+  etcdserverpb::StatusResponse status_;
+};
+
+INSTANTIATE_TEST_SUITE_P(With, NeededVoterTest, ::testing::Values(kPlain, kTlsAndExpiringTokens),
+                         ::testing::PrintToStringParamName());
+
+TEST_P(NeededVoterTest, MayBeKilledOnceItsRemovalIsAcknowledged) {
+  ASSERT_TRUE(RemoveFollowerAt(follower_));
+  cluster_.KillNode(follower_);
+  EXPECT_TRUE(AwaitPutAtLeader());
+}
+
+TEST_P(NeededVoterTest, DelaysItsShutdownUntilItsRemovalIsSealed) {
+  cluster_.process(follower_).Signal(SIGTERM);
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
+    return absl::StrContains(cluster_.LogOf(follower_), "delaying the shutdown");
+  }));
+  EXPECT_TRUE(RemoveFollowerAt(leader_));
+  EXPECT_EQ(cluster_.process(follower_).WaitForExit(kTimeout), 0);
+  EXPECT_TRUE(AwaitPutAtLeader());
+}
+
 TEST(ReconfigurationTest, JoiningNodeExitsOnSigtermWhilePeersAreUnreachable) {
   const testing::TempDir directory;
   const std::vector<int> ports = testing::FreePorts(3);

@@ -26,8 +26,8 @@ constexpr int kMaxChangesInFlightForJoin = 8;
 // Options::max_silent_ticks. By default, the total is about one minute.
 constexpr int kAbsentSilenceFactor = 90;
 
-// How often to check whether the new leader has taken over during a leadership transfer.
-constexpr absl::Duration kSuccessorPollInterval = absl::Milliseconds(10);
+// How often to check whether a leadership transfer or a seal is complete.
+constexpr absl::Duration kPollInterval = absl::Milliseconds(10);
 
 // A connection is considered stable once it has been up for this many election timeouts, or for
 // etcd's HealthInterval, which is as long as installers wait.
@@ -142,8 +142,9 @@ void MemberChanges::ValidateAndPropose(const CallPtr& call) {
   if (next.rejection == MemberRejection::kNotReady && Now() < call->report_deadline)
     return call->RetryLater(Failure::kTimeout);
   if (!next.configuration) return call->done({Failure::kNone, next.rejection, {}, {}});
-  if (const auto* removal = std::get_if<RemoveMember>(&call->change);
-      removal != nullptr && current.IsVoter(removal->id) && options_.strict_reconfig_check) {
+  const auto* removal = std::get_if<RemoveMember>(&call->change);
+  const bool removes_voter = removal != nullptr && current.IsVoter(removal->id);
+  if (removes_voter && options_.strict_reconfig_check) {
     // A voter that has just failed still counts as connected. Wait until the remaining voters have
     // responded, or until the rules notice the failure and reject the removal.
     if (!call->removal_valid_since) call->removal_valid_since = Now();
@@ -171,9 +172,10 @@ void MemberChanges::ValidateAndPropose(const CallPtr& call) {
   callbacks_.propose(
       paxos::ConfigurationChange{history.latest().chosen_at, *next.configuration}.Encode(),
       call->deadline(),
-      [this, call, new_member_id = next.added_id](const group::ProposeOutcome& outcome) {
+      [=, this, new_member_id = next.added_id](const group::ProposeOutcome& outcome) {
         if (outcome.failure == Failure::kSuperseded) return call->RetryLater(outcome.failure);
         if (outcome.failure != Failure::kNone) return call->Fail(outcome.failure);
+        if (removes_voter) return AcknowledgeOnceSealed(call);
         if (const auto* join = std::get_if<JoinMember>(&call->change)) {
           deps_.logger->Info("member joined")
               .With("member", join->name)
@@ -183,6 +185,15 @@ void MemberChanges::ValidateAndPropose(const CallPtr& call) {
         call->done({Failure::kNone, MemberRejection::kNone, new_member_id,
                     deps_.status_cache->Read(Now()).members});
       });
+}
+
+void MemberChanges::AcknowledgeOnceSealed(const CallPtr& call) {
+  const uint64_t version = VersionOf(deps_.members->Get());
+  Await([this, version] { return deps_.status_cache->IsSealed(version); }, call->deadline(),
+        [call, members = deps_.status_cache->Read(Now()).members](bool is_sealed) {
+          if (!is_sealed) return call->Fail(Failure::kTimeout);
+          call->done({Failure::kNone, MemberRejection::kNone, {}, members});
+        });
 }
 
 MemberRejection MemberChanges::CheckRemainingVoters(Call& call, const paxos::Configuration& current,
@@ -315,17 +326,20 @@ void MemberChanges::TransferLeadership(NodeId to, MonotonicTime deadline,
                                        std::function<void()> done) {
   deps_.logger->Info("transferring leadership").With("to", to);
   callbacks_.transfer_leadership(to);
-  AwaitSuccessor(std::min(deadline, Now() + options_.election_timeout), std::move(done));
+  const auto has_new_leader = [this] {
+    const NodeId leader = deps_.status_cache->leadership().leader;
+    return leader && leader != options_.self;
+  };
+  Await(has_new_leader, std::min(deadline, Now() + options_.election_timeout),
+        [done = std::move(done)](bool /*has_moved*/) { done(); });
 }
 
-void MemberChanges::AwaitSuccessor(MonotonicTime deadline, std::function<void()> done) {
-  const NodeId leader = deps_.status_cache->Read(Now()).leader;
-  const bool has_new_leader = leader && leader != options_.self;
-  if (has_new_leader || Now() >= deadline ||
-      !deps_.leader_tasks->RunAfter(kSuccessorPollInterval,
-                                    [this, deadline, done] { AwaitSuccessor(deadline, done); })) {
-    done();
-  }
+void MemberChanges::Await(const std::function<bool()>& condition, MonotonicTime deadline,
+                          const std::function<void(bool)>& done) {
+  const bool holds = condition();
+  if (holds || Now() >= deadline ||
+      !deps_.leader_tasks->RunAfter(kPollInterval, [=, this] { Await(condition, deadline, done); }))
+    done(holds);
 }
 
 ObservedMembers MemberChanges::ObserveMembers() const {

@@ -98,6 +98,8 @@ class MemberChanges {
 
   void AttemptAsLeader(const CallPtr& call);
   void ValidateAndPropose(const CallPtr& call);
+  // The cluster may need a removed voter until the seal, and the caller may stop it on the reply.
+  void AcknowledgeOnceSealed(const CallPtr& call);
   // Returns kNone if the voters of `next` are fit to remain, or if the change needs no such check.
   MemberRejection CheckRemainingVoters(Call& call, const paxos::Configuration& current,
                                        const paxos::Configuration& next, std::string& detail);
@@ -110,7 +112,10 @@ class MemberChanges {
   // other member. If it does not move, runs `done` at `deadline` or after one election timeout,
   // whichever is sooner.
   void TransferLeadership(NodeId to, MonotonicTime deadline, std::function<void()> done);
-  void AwaitSuccessor(MonotonicTime deadline, std::function<void()> done);
+  // Polls `condition` until it holds, the deadline passes or the member stops. Passes its last
+  // result to `done`.
+  void Await(const std::function<bool()>& condition, MonotonicTime deadline,
+             const std::function<void(bool)>& done);
   ObservedMembers ObserveMembers() const;
   MonotonicTime Now() const { return deps_.clock->Monotonic(); }
 

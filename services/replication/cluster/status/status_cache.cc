@@ -78,6 +78,11 @@ std::map<NodeId, std::string> StatusCache::names() const {
   return names;
 }
 
+bool StatusCache::IsSealed(uint64_t configuration_version) const {
+  absl::MutexLock lock(&mutex_);
+  return configuration_version <= replica_status_.sealed_slot.next().value();  // See VersionOf().
+}
+
 StatusCache::Leadership StatusCache::leadership() const {
   absl::MutexLock lock(&mutex_);
   return {base_status_.self, replica_status_.leader, replica_status_.leader_serving};

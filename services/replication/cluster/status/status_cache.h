@@ -68,6 +68,9 @@ class StatusCache {
   // slot, the stall duration, the storage sizes and the load.
   NodeStatus Read(MonotonicTime now) const;
 
+  // Returns true if the cluster no longer needs the configurations before this version.
+  bool IsSealed(uint64_t configuration_version) const;
+
   // The fields of NodeStatus that route a request to the leader. Reading them allocates no memory.
   struct Leadership {
     NodeId self;

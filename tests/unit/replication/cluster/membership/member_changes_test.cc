@@ -50,6 +50,7 @@ class MemberChangesTest : public ::testing::Test {
     status.leader_ballot = {++ballot_round_, leader};
     status.leader_serving = leader == kSelf;
     status.chosen_through = chosen_through_;
+    if (is_sealed_) status.sealed_slot = members_.Get().latest().chosen_at;
     status_cache_.Publish(status, clock_.Monotonic());
     tasks_.OnStatus(status);
   }
@@ -105,6 +106,7 @@ class MemberChangesTest : public ::testing::Test {
   group::LeaderTasks tasks_{&clock_, workers_.New(group::WorkerKind::kLeaderTasks)};
   Slot chosen_through_{100};
   uint64_t ballot_round_ = 0;
+  bool is_sealed_ = true;
   StatusCache status_cache_{NodeStatus()};
   AppliedMembers members_{kSelf,
                           ConfigurationHistory(Configuration({Voter(1), Voter(2), Voter(3)})), 0};
@@ -155,6 +157,29 @@ TEST_F(MemberChangesTest, LeaderProposesChangeBasedOnLatestConfiguration) {
   EXPECT_TRUE(proposals_[0].next.Contains(outcome.added_id));
   EXPECT_FALSE(proposals_[0].next.IsVoter(outcome.added_id));
   EXPECT_THAT(forward_targets_, IsEmpty());
+}
+
+TEST_F(MemberChangesTest, AcknowledgesRemovalOfVoterOnceItIsSealed) {
+  is_sealed_ = false;
+  std::optional<MemberOutcome> outcome;
+  changes_.Change(RemoveMember{NodeId(3)}, Deadline(), false,
+                  [&](MemberOutcome result) { outcome = std::move(result); });
+  for (int i = 0; i < 100; ++i) AdvanceTime(absl::Milliseconds(100));
+  ASSERT_EQ(proposals_.size(), 1u);
+  EXPECT_FALSE(outcome);
+  is_sealed_ = true;
+  SetLeader(NodeId(2));  // The seal of a later leader counts too.
+  AdvanceTime(absl::Milliseconds(100));
+  ASSERT_TRUE(outcome);
+  EXPECT_EQ(outcome->failure, Failure::kNone);
+}
+
+TEST_F(MemberChangesTest, OnlyRemovalOfVoterTimesOutWithoutSeal) {
+  is_sealed_ = false;
+  const MemberOutcome added = Change(AddMember{{PeerUrlOf(4)}, false});
+  EXPECT_EQ(added.failure, Failure::kNone);
+  EXPECT_EQ(Change(RemoveMember{added.added_id}).failure, Failure::kNone);
+  EXPECT_EQ(Change(RemoveMember{NodeId(3)}).failure, Failure::kTimeout);
 }
 
 class CheckedRemovalTest : public MemberChangesTest {
