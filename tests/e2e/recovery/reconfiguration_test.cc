@@ -140,6 +140,19 @@ TEST_P(NeededVoterTest, MayBeKilledOnceItsRemovalIsAcknowledged) {
   EXPECT_TRUE(AwaitPutAtLeader());
 }
 
+TEST_P(NeededVoterTest, MayBeKilledOncePruneSucceedsAfterTimeout) {
+  // The call ends between the sync of the removal and that of the following slots.
+  cluster_.SetSyncDelay(follower_, absl::Seconds(3));
+  const testing::ProcessResult result = testing::RunToCompletion(
+      cluster_.CtlCommand(
+          Program("synodctl"), leader_,
+          {"member", "prune", "--keep=n" + std::to_string(leader_), "--command-timeout=4s"}),
+      kTimeout);
+  ASSERT_EQ(result.exit_code, 0) << result.error;
+  cluster_.KillNode(follower_);
+  EXPECT_TRUE(AwaitPutAtLeader());
+}
+
 TEST_P(NeededVoterTest, DelaysItsShutdownUntilItsRemovalIsSealed) {
   cluster_.process(follower_).Signal(SIGTERM);
   ASSERT_TRUE(testing::Await(kTimeout, [&] {

@@ -129,12 +129,10 @@ void MemberChanges::AttemptAsLeader(const CallPtr& call) {
 
 void MemberChanges::ValidateAndPropose(const CallPtr& call) {
   const paxos::ConfigurationHistory history = deps_.members->Get();
-  // Only one change may be in progress. Wait until the previous change has taken effect, which
-  // happens when the log reaches slot `effective_from`.
-  if (history.empty() ||
-      deps_.status_cache->Read(Now()).chosen.next() < history.latest().effective_from) {
+  // Only one change may be in progress. Rejections wait too, because "not found" tells the caller
+  // of a repeated removal that the member may stop.
+  if (history.empty() || !deps_.status_cache->IsSealed(VersionOf(history)))
     return call->RetryLater(Failure::kSuperseded);
-  }
   const paxos::Configuration& current = *history.latest().configuration;
   const NextConfiguration next =
       ApplyChange(current, call->change, ObserveMembers(), callbacks_.random_member_id());

@@ -167,8 +167,10 @@ struct PruneStep {
   size_t remaining = 0;  // Number of members that still have to be removed.
 };
 
-// Removes one member that is not in --keep, if there is one.
-absl::StatusOr<PruneStep> PruneOneMember(const Session& session, const MemberArguments& arguments) {
+// Removes one member that is not in --keep, if there is one. `attempted` is the member whose
+// removal was last requested but not confirmed.
+absl::StatusOr<PruneStep> PruneOneMember(const Session& session, const MemberArguments& arguments,
+                                         std::optional<pb::Member>& attempted) {
   const auto channel = session.Connect();
   pb::MemberListRequest list_request;
   list_request.set_linearizable(true);
@@ -176,6 +178,8 @@ absl::StatusOr<PruneStep> PruneOneMember(const Session& session, const MemberArg
       Call<pb::Cluster>(session, channel, &pb::Cluster::Stub::MemberList, list_request);
   RETURN_IF_ERROR(list.status());
   ASSIGN_OR_RETURN(auto selected, SelectMembersToPrune(*list, arguments));
+  // The list drops a member while the quorum may still need it. Only MemberRemove waits for that.
+  if (selected.empty() && attempted) selected.push_back(*attempted);
   if (selected.empty()) return PruneStep();
   ASSIGN_OR_RETURN(const auto status,
                    Call<pb::Maintenance>(session, channel, &pb::Maintenance::Stub::Status, {}));
@@ -195,10 +199,11 @@ absl::StatusOr<PruneStep> PruneOneMember(const Session& session, const MemberArg
   for (const pb::Member& member : selected) {
     pb::MemberRemoveRequest request;
     request.set_id(member.id());
+    attempted = member;
     error = Call<pb::Cluster>(session, channel, &pb::Cluster::Stub::MemberRemove, request,
                               {{etcd::kKeptVotersKey, absl::StrJoin(kept_voters, ",")}})
                 .status();
-    if (error.ok()) {
+    if (error.ok() || absl::IsNotFound(error)) {  // An earlier attempt may have removed it.
       return PruneStep{.removed = member,
                        .cluster_id = list->header().cluster_id(),
                        .remaining = selected.size() - 1};
@@ -208,20 +213,19 @@ absl::StatusOr<PruneStep> PruneOneMember(const Session& session, const MemberArg
   return error;
 }
 
-// etcd's "not enough started members" has the code Unknown. NotFound means that an earlier attempt
-// or another client has removed the member. Aborted means that the voters to keep are not yet in
-// sync and verified.
+// etcd's "not enough started members" has the code Unknown. Aborted means that the voters to keep
+// are not yet in sync and verified.
 bool ShouldRetryPrune(const absl::Status& error) {
   return absl::IsUnavailable(error) || absl::IsDeadlineExceeded(error) || absl::IsUnknown(error) ||
-         absl::IsResourceExhausted(error) || absl::IsNotFound(error) || absl::IsAborted(error);
+         absl::IsResourceExhausted(error) || absl::IsAborted(error);
 }
 
 ExitCode MemberPrune(const Session& session, const MemberArguments& arguments) {
   const SystemClock clock;
   const MonotonicTime deadline = clock.Monotonic() + arguments.timeout;
   const auto prune_with_retries = [&] {
-    for (;; absl::SleepFor(kRetryInterval)) {
-      auto step = PruneOneMember(session, arguments);
+    for (std::optional<pb::Member> attempted;; absl::SleepFor(kRetryInterval)) {
+      auto step = PruneOneMember(session, arguments, attempted);
       if (!ShouldRetryPrune(step.status()) || clock.Monotonic() >= deadline) return step;
     }
   };

@@ -174,12 +174,13 @@ TEST_F(MemberChangesTest, AcknowledgesRemovalOfVoterOnceItIsSealed) {
   EXPECT_EQ(outcome->failure, Failure::kNone);
 }
 
-TEST_F(MemberChangesTest, OnlyRemovalOfVoterTimesOutWithoutSeal) {
+TEST_F(MemberChangesTest, RemovalOfVoterAndItsRepetitionTimeOutWithoutSeal) {
   is_sealed_ = false;
-  const MemberOutcome added = Change(AddMember{{PeerUrlOf(4)}, false});
-  EXPECT_EQ(added.failure, Failure::kNone);
-  EXPECT_EQ(Change(RemoveMember{added.added_id}).failure, Failure::kNone);
   EXPECT_EQ(Change(RemoveMember{NodeId(3)}).failure, Failure::kTimeout);
+  EXPECT_EQ(Change(RemoveMember{NodeId(3)}).failure, Failure::kSuperseded);
+  is_sealed_ = true;
+  SetLeader(kSelf);
+  EXPECT_EQ(Change(RemoveMember{NodeId(3)}).rejection, MemberRejection::kNotFound);
 }
 
 class CheckedRemovalTest : public MemberChangesTest {
@@ -423,18 +424,16 @@ TEST_F(MemberChangesTest, RecomputesChangeAfterConflict) {
       << "the concurrent removal of member 2 must be preserved";
 }
 
-TEST_F(MemberChangesTest, WaitsForPreviousChangeToTakeEffect) {
-  // The previous change is chosen in slot 101 and takes effect in slot 105.
+TEST_F(MemberChangesTest, WaitsUntilPreviousChangeIsSealed) {
+  is_sealed_ = false;
   proposals_ = {{Slot(), Configuration({Voter(1), Voter(3)})}};
   ApplyLastProposal();
   proposals_.clear();
-  chosen_through_ = Slot(103);
-  SetLeader(kSelf);
   int read_count = 0;
   on_read_ = [&](const group::ReadCallback& done) {
     if (++read_count == 3) {
       EXPECT_THAT(proposals_, IsEmpty());
-      chosen_through_ = Slot(104);
+      is_sealed_ = true;
       SetLeader(kSelf);
     }
     done(Failure::kNone);
