@@ -281,10 +281,20 @@ TEST_F(SharedDamageTest, RejectsOnlyWritesThatNeedLostKeys) {
   ASSERT_NO_FATAL_FAILURE(RestartDamaged());
   ASSERT_TRUE(client.LeaseGrant(2, /*ttl=*/17, kTimeout).ok());
 
+  // The damaged leader may hand over during a call, whose outcome is then unknown.
+  const auto expect_rejection = [&](const auto& call) {
+    grpc::Status status;
+    testing::Await(kTimeout, [&] {
+      status = call();
+      return !absl::StrContains(status.error_message(), "may or may not have been executed");
+    });
+    EXPECT_EQ(status.error_code(), grpc::StatusCode::DATA_LOSS);
+    EXPECT_THAT(status.error_message(), HasSubstr(key));
+  };
   for (const pb::TxnRequest& request : {put, deletion, comparison})
-    EXPECT_THAT(client.Txn(request, kTimeout, nullptr).error_message(), HasSubstr(key));
-  EXPECT_THAT(client.LeaseRevoke(1, kTimeout).error_message(), HasSubstr(key));
-  EXPECT_EQ(client.Put(key, "new", kTimeout).error_code(), grpc::StatusCode::DATA_LOSS);
+    expect_rejection([&] { return client.Txn(request, kTimeout, nullptr); });
+  expect_rejection([&] { return client.LeaseRevoke(1, kTimeout); });
+  expect_rejection([&] { return client.Put(key, "new", kTimeout); });
   EXPECT_EQ(CodeAndMessage(client.Put(key, "old", kTimeout, request_id)), "0 ");
 
   // Overfill the bucket in which the damage begins.
