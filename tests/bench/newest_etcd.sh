@@ -34,6 +34,10 @@ build() {
   mv "$wrapper/$program" "$dir/$program"
 }
 
+# Concurrent tests would delete each other's builds.
+mkdir -p "$dir"
+exec 9> "$dir/$program.lock"
+flock 9
 if [ -x "$dir/$program" ] || build; then
   echo "$dir/$program"
 elif [ "$program" = etcd ] && [ -z "$version" ]; then
