@@ -126,7 +126,9 @@ def flush(trial):
     # Leave garbage in the value log, so that the defragmentation has to move values.
     for _ in range(2):
         trial.call("n1", "kv/put", {"key": encode("garbage"), "value": incompressible(5000)})
-    trial.call("n1", "kv/compaction", {"revision": trial.write(3)})
+    # An attempt that timed out may have taken effect, so each one needs a new revision.
+    trial.wait_for("the compaction", lambda: trial.request(
+        "n1", "/v3/kv/compaction", {"revision": trial.write(3)}))
     trial.read(*MEMBERS)
     with trial.phase():
         trial.in_parallel(lambda member: trial.call(member, "maintenance/defragment", {}))
