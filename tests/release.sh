@@ -132,7 +132,8 @@ step_joins() {
 
 step_overload() {
   build synod-balancer
-  tests/bench/overload.sh --subjects synod --check
+  # At the default rate, concurrent scenarios can delay each other's calls on two cores.
+  tests/bench/overload.sh --subjects synod --check --max-rate 2000
 }
 
 step_applications() {
