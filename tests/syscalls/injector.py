@@ -87,6 +87,7 @@ _RECEIVE, _SEND, _SET_FLAGS = 0xC0502100, 0xC0182101, 0x40082104
 _CONTINUE = _WAKE_SYNCHRONOUSLY = 1
 _REQUEST = struct.Struct("QIIiIQ6Q")
 _RESPONSE = struct.Struct("QqiI")
+_FIRST_ARGUMENT_IS_NOT_STDERR = struct.pack("IIQQ", 0, 1, 2, 0)  # SCMP_A0(SCMP_CMP_NE, 2)
 _AT_FDCWD = -100
 _LOCK_COMMANDS = (fcntl.F_SETLK, fcntl.F_SETLKW, fcntl.F_OFD_SETLK, fcntl.F_OFD_SETLKW)
 
@@ -103,7 +104,10 @@ def _install_filter(operations, channel):
     context = ctypes.c_void_p(_seccomp.seccomp_init(_ALLOW))
     for name, (operation, _, _) in SYSTEM_CALLS.items():
         if operation in operations and _NUMBERS[name] >= 0:  # Some exist only on x86.
-            _seccomp.seccomp_rule_add(context, _NOTIFY, _NUMBERS[name], 0)
+            # An exiting node drops its last message if the write waits, as it would for _serve().
+            condition_count = 1 if name == "write" else 0
+            _seccomp.seccomp_rule_add_array(context, _NOTIFY, _NUMBERS[name], condition_count,
+                                            _FIRST_ARGUMENT_IS_NOT_STDERR)
     # The operations in a ring would bypass the filter. RocksDB falls back to ordinary reads.
     _seccomp.seccomp_rule_add(context, _ERRNO | errno.ENOSYS, _NUMBERS["io_uring_setup"], 0)
     if _seccomp.seccomp_load(context) != 0:
