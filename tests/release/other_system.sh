@@ -24,15 +24,19 @@ create_root "$suite" "$root"
 git -C "$source_dir" archive --prefix=synod/ HEAD | tar -x -C "$root/srv"
 micromamba=$(type -P micromamba) || fail "micromamba is not installed"
 install "$micromamba" "$root/usr/local/bin/"
+# Downloads may pass through a proxy whose CA only the host trusts. Installing ca-certificates
+# regenerates the bundle from the local CAs.
+certificates=/etc/ssl/certs/ca-certificates.crt
+cp -r --parents "$certificates" /usr/local/share/ca-certificates "$root"
 if [ "$1" = conda ]; then
-  cp -r --parents /etc/ssl/certs/ca-certificates.crt /usr/share/zoneinfo "$root"
+  cp -r --parents /usr/share/zoneinfo "$root"
   echo "$user:x:1000:100::/srv:/bin/bash" >> "$root/etc/passwd"
   chown -R 1000:100 "$root/srv"
 fi
 
 run_in_root "$root" "$user" "
   cd /srv/synod
-  export CI=true SYNOD_WERROR=ON
+  export CI=true SYNOD_WERROR=ON PIP_CERT=$certificates
   TIMEFORMAT='deploy/local/up.sh took %0R s'
   time SYNOD_PORT=2179 deploy/local/up.sh
   deploy/local/down.sh --wipe
