@@ -2,17 +2,19 @@
 
 #include <gtest/gtest.h>
 
+#include <boost/algorithm/hex.hpp>
 #include <string>
 #include <utility>
 
 #include "absl/strings/escaping.h"
+#include "absl/strings/str_cat.h"
 #include "common/base/random.h"
 
 namespace synod {
 namespace {
 
 std::string BinaryProxyHeader(absl::string_view hex) {
-  return absl::HexStringToBytes("0d0a0d0a000d0a515549540a") + absl::HexStringToBytes(hex);
+  return boost::algorithm::unhex(absl::StrCat("0d0a0d0a000d0a515549540a", hex));
 }
 
 std::vector<std::pair<std::string, std::string>> ValidProxyHeaders() {
