@@ -73,6 +73,16 @@ class ProgramTest : public ::testing::Test {
   }
   std::string log_file_path() const { return directory_.path() + "/log"; }
 
+  // The log is written asynchronously, so it can lag behind the state.
+  std::string AwaitLogOfReload() const {
+    std::string log;
+    EXPECT_TRUE(Await(kTimeout, [&] {
+      log = synod::testing::ReadFile(log_file_path());
+      return log.contains("configuration reloaded");
+    }));
+    return log;
+  }
+
   nlohmann::json FetchState() const {
     return nlohmann::json::parse(HttpGet(Loopback(ports_[1]), "/state").body, nullptr, false);
   }
@@ -177,7 +187,7 @@ TEST_F(ProgramTest, ReloadWarnsAboutSettingsThatRequireRestart) {
       config_path, R"({"policy": "weighted", "log-level": "info", "drain-timeout": "1s"})");
   process_->Signal(SIGHUP);
   EXPECT_TRUE(Await(kTimeout, [&] { return FetchState()["policy"] == "weighted"; }));
-  const std::string log = synod::testing::ReadFile(log_file_path());
+  const std::string log = AwaitLogOfReload();
   EXPECT_THAT(log, HasSubstr("requires a restart key=drain-timeout"));
   EXPECT_THAT(log, Not(HasSubstr("key=log-level")));
 }
@@ -191,7 +201,7 @@ TEST_F(ProgramTest, ReloadDoesNotOverrideFlags) {
   process_->Signal(SIGHUP);
   EXPECT_TRUE(Await(kTimeout, [&] { return FetchState()["write_routing"] == "policy"; }));
   EXPECT_EQ(FetchState()["policy"], "random");
-  const std::string log = synod::testing::ReadFile(log_file_path());
+  const std::string log = AwaitLogOfReload();
   EXPECT_THAT(log, HasSubstr("config file key ignored"));
   EXPECT_THAT(log, Not(HasSubstr("requires a restart")))
       << "the flag would still override the key after a restart";
