@@ -79,6 +79,10 @@ std::string ExplainShare(const View& view, const Backend& backend, const ProxyCo
   if (backend.slow_start_time) reasons.push_back("in slow start");
   const Score& score = backend.score;
   const PolicyNeeds needs = NeedsOfPolicy(view.policy);
+  if (backend.weight == 0u)
+    reasons.push_back("weight 0, so used only if no other backend is ready");
+  if (backend.weight > 1u && !needs.weights)
+    reasons.push_back("the policy does not use its weight");
   if (needs.costs) {
     reasons.push_back(score.relative_latency == 1
                           ? "typical latency"

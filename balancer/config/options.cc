@@ -445,9 +445,12 @@ std::vector<std::string> FindWarnings(const Options& options) {
       warnings.emplace_back(WithPoolName(control.pool, absl::InvalidArgumentError(text)).message());
     };
     const std::string& policy = control.settings.policy;
-    if (!control.settings.weights.empty() && !NeedsOfPolicy(policy).weights) {
-      warn(absl::StrCat("--weights has no effect under the ", policy,
-                        " policy; only weighted and least_request use weights"));
+    // Weights 0 and 1 have the same effect under every policy.
+    const auto is_heavy = [](const auto& weight) { return weight.second > 1; };
+    if (std::ranges::any_of(control.settings.weights, is_heavy) && !NeedsOfPolicy(policy).weights) {
+      warn(absl::StrCat(
+          "--weights has no effect under the ", policy,
+          " policy, except for weight 0; only weighted and least_request use weights"));
     }
     if (!used_pools.contains(control.pool)) warn("no route sends calls to this pool");
   }

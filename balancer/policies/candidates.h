@@ -7,8 +7,10 @@
 #include <cstdint>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "absl/container/flat_hash_map.h"
+#include "absl/numeric/int128.h"
 #include "absl/types/span.h"
 #include "balancer/policies/policy.h"
 #include "balancer/view/view.h"
@@ -105,6 +107,34 @@ class EffectiveWeights {
  private:
   int64_t mean_weight_ = 0;
   bool use_equal_weights_ = false;
+};
+
+// The candidates of a large pool, prepared once per view for Policy::Draw(). Never empty.
+class CandidateIndex {
+ public:
+  explicit CandidateIndex(absl::Span<const Backend* const> candidates)
+      : backends_(candidates.begin(), candidates.end()), weights_(candidates) {
+    uint64_t sum = 0;
+    for (const Backend* backend : backends_)
+      cumulative_weights_.push_back(sum += static_cast<uint64_t>(weights_.Get(*backend)));
+  }
+
+  absl::Span<const Backend* const> backends() const { return backends_; }
+  const EffectiveWeights& weights() const { return weights_; }
+
+  // Divides the range of uint64_t among the candidates in proportion to their weights, and returns
+  // the one whose part contains `position`.
+  const Backend* AtWeightedPosition(uint64_t position) const {
+    const uint64_t offset =
+        absl::Uint128High64(absl::uint128(position) * cumulative_weights_.back());
+    return backends_[static_cast<size_t>(std::ranges::upper_bound(cumulative_weights_, offset) -
+                                         cumulative_weights_.begin())];
+  }
+
+ private:
+  std::vector<const Backend*> backends_;
+  EffectiveWeights weights_;
+  std::vector<uint64_t> cumulative_weights_;
 };
 
 }  // namespace synod::balancer

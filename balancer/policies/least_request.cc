@@ -23,6 +23,17 @@ class LeastRequestPolicy final : public Policy {
     });
   }
 
+  // Without load, the first draw always wins, so the shares follow the weights.
+  const Backend* Draw(const CandidateIndex& candidates, const PickContext& context) override {
+    const Backend* const first = candidates.AtWeightedPosition(context.random->Next());
+    const Backend* const second = candidates.AtWeightedPosition(context.random->Next());
+    const EffectiveWeights& weights = candidates.weights();
+    return InFlightCalls(*second, context) * weights.Get(*first) <
+                   InFlightCalls(*first, context) * weights.Get(*second)
+               ? second
+               : first;
+  }
+
  private:
   static int InFlightCalls(const Backend& backend, const PickContext& context) {
     return backend.stats->Load(context.method_class);

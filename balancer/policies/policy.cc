@@ -1,7 +1,10 @@
 #include "balancer/policies/policy.h"
 
+#include <array>
+
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "balancer/policies/candidates.h"
 
 // The name and the factory function of each policy. The function is defined in the policy's own
 // source file.
@@ -31,6 +34,13 @@ constexpr PolicyFactory kPolicies[] = {SYNOD_FOR_EACH_POLICY(SYNOD_LIST_FACTORY)
 #undef SYNOD_LIST_FACTORY
 
 }  // namespace
+
+const Backend* Policy::Draw(const CandidateIndex& candidates, const PickContext& context) {
+  std::array<const Backend*, kFullScanLimit> sample;
+  for (const Backend*& backend : sample)
+    backend = candidates.backends()[context.random->Below(candidates.backends().size())];
+  return sample[Pick(sample, context)];
+}
 
 absl::StatusOr<std::unique_ptr<Policy>> MakePolicy(absl::string_view name) {
   for (const PolicyFactory& entry : kPolicies) {

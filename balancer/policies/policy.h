@@ -37,7 +37,7 @@ struct PickContext {
 // name, so that a new policy requires no change outside this directory.
 struct PolicyNeeds {
   bool hash_key = false;      // The proxy must look up PickContext::hash_key.
-  bool weights = false;       // The policy reads Backend::weight.
+  bool weights = false;       // The policy reads Backend::weight. The Router applies weight 0.
   bool load_weights = false;  // Without static weights, Backend::weight follows the reported load.
   bool costs = false;         // The policy reads MethodClassStats::cost.
   // The control plane must set Backend::avoided_methods. A policy that prefers fast backends needs
@@ -45,12 +45,18 @@ struct PolicyNeeds {
   bool method_avoidance = false;
 };
 
+class CandidateIndex;
+
 class Policy {
  public:
   virtual ~Policy() = default;
 
   // Returns an index into `candidates`, which must be non-empty and belong to a single View.
   virtual size_t Pick(absl::Span<const Backend* const> candidates, const PickContext& context) = 0;
+
+  // Replaces Pick() for a call without a hash key if there are too many candidates to look at each
+  // one. Takes at most logarithmic time. By default, applies Pick() to a small random sample.
+  virtual const Backend* Draw(const CandidateIndex& candidates, const PickContext& context);
 
   virtual PolicyNeeds needs() const { return {}; }
 };

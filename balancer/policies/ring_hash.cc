@@ -30,6 +30,10 @@ class RingHashPolicy final : public Policy {
     return best_index;
   }
 
+  const Backend* Draw(const CandidateIndex& candidates, const PickContext& context) override {
+    return rotation_->Draw(candidates, context);
+  }
+
   PolicyNeeds needs() const override { return {.hash_key = true}; }
 
  private:

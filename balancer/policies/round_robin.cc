@@ -3,6 +3,7 @@
 // starts with a random order, so that the workers do not all begin with the same backend.
 #include <array>
 #include <limits>
+#include <optional>
 
 #include "balancer/policies/candidates.h"
 #include "balancer/policies/policy.h"
@@ -31,10 +32,19 @@ class RoundRobinPolicy final : public Policy {
     return best_index;
   }
 
+  // In a large pool, a change of the backends shifts the rotation, which costs each at most a turn.
+  const Backend* Draw(const CandidateIndex& candidates, const PickContext& context) override {
+    std::optional<uint64_t>& cursor = rotations_[static_cast<size_t>(context.method_class)].cursor;
+    const size_t count = candidates.backends().size();
+    cursor = cursor ? (*cursor + 1) % count : context.random->Below(count);
+    return candidates.backends()[*cursor];
+  }
+
  private:
   struct Rotation {
     BackendStateMap<uint64_t> last_picks;
     uint64_t sequence = uint64_t{1} << 32;  // See LastPickOf() for the initial value.
+    std::optional<uint64_t> cursor;         // The result of the last Draw().
   };
 
   // Returns the sequence number of the last pick of `backend`. A new backend gets a random number

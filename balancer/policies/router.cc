@@ -13,6 +13,17 @@ namespace {
 
 // Fraction of its full share that a backend receives at the beginning of slow start.
 constexpr double kMinSlowStartFraction = 0.1;
+// If a pick in a large pool draws this many unsuitable backends, it looks at all of them.
+constexpr int kMaxDraws = 32;
+constexpr size_t kMaxBackendsInError = 16;
+
+bool HasZeroWeight(const Backend* backend) {
+  return backend->weight == 0u;
+}
+
+bool IsInSlowStart(const Backend* backend) {
+  return backend->slow_start_time.has_value();
+}
 
 bool WasTried(const Attempt& attempt, const Backend& backend) {
   return std::ranges::count(attempt.tried_addresses, backend.address) > 0;
@@ -62,8 +73,10 @@ absl::string_view SuggestFix(const View& view, MethodClass method_class) {
 
 std::string NoBackendError(const View& view, const Attempt& attempt, MethodClass method_class) {
   std::vector<std::string> descriptions;
-  for (const Backend& backend : view.backends)
+  for (const Backend& backend : absl::MakeConstSpan(view.backends).subspan(0, kMaxBackendsInError))
     descriptions.push_back(DescribeBackend(backend, attempt));
+  if (view.backends.size() > kMaxBackendsInError)
+    descriptions.push_back(absl::StrCat(view.backends.size() - kMaxBackendsInError, " more"));
   return absl::StrCat(
       "no backend available for ", attempt.path,
       view.pool == kDefaultPool ? "" : " in pool " + view.pool, ": ",
@@ -109,7 +122,7 @@ Router::Router(std::shared_ptr<const View> view, uint64_t seed) : random_(seed) 
 
 void Router::SetView(std::shared_ptr<const View> view) {
   view_ = std::move(view);
-  candidates_.clear();
+  IndexBackends();
   avoided_methods_.reset();
   for (const Backend& backend : view_->backends) avoided_methods_ |= backend.avoided_methods;
   const bool has_slow_start = std::ranges::any_of(
@@ -122,6 +135,24 @@ void Router::SetView(std::shared_ptr<const View> view) {
   policy_name_ = view_->policy;
 }
 
+void Router::IndexBackends() {
+  readiness_ = Readiness::kNone;
+  for (const Backend& backend : view_->backends) {
+    if (backend.role != BackendRole::kVoter || backend.state != BackendState::kReady) continue;
+    readiness_ = std::max(
+        readiness_, HasZeroWeight(&backend) ? Readiness::kOnlyZeroWeights : Readiness::kReady);
+  }
+
+  FindCandidates({}, MethodClass::kRead);
+  ApplyZeroWeights();
+  active_ = candidates_;
+  large_pool_.reset();
+  if (!view_->generic || view_->backends.size() <= kMaxScannedBackends) return;
+  // Without a warm backend among the preferred ones, slow start must spill over to other zones.
+  const absl::Span<const Backend* const> preferred = PreferLocalZone();
+  if (!std::ranges::all_of(preferred, IsInSlowStart)) large_pool_.emplace(preferred);
+}
+
 Route Router::Pick(const Attempt& attempt, MonotonicTime now) {
   Route route;
   route.view = view_;
@@ -129,23 +160,42 @@ Route Router::Pick(const Attempt& attempt, MonotonicTime now) {
   route.load_class = view_->long_lived_methods[static_cast<size_t>(attempt.method)]
                          ? MethodClass::kStream
                          : route.method_class;
+  const PickContext context{route.load_class, now, &random_, attempt.hash_key};
+  if (large_pool_) route.backend = PickInLargePool(attempt, context);
+  if (route.backend != nullptr) return route;
+
   FindCandidates(attempt, route.method_class);
-  if (route.method_class == MethodClass::kStream && view_->leader_index && candidates_.size() > 1 &&
-      ShouldAvoidLeader(attempt.path)) {
-    std::erase(candidates_, &view_->backends[*view_->leader_index]);
-  }
-  if (const auto method = static_cast<size_t>(attempt.method); avoided_methods_[method]) {
-    const auto is_avoided = [method](const Backend* b) { return b->avoided_methods[method]; };
-    if (!std::ranges::all_of(candidates_, is_avoided)) std::erase_if(candidates_, is_avoided);
-  }
-  // A call with a hash key would rather wait for its backend than go to another one.
-  if (view_->generic && attempt.hash_key.empty()) KeepShortestBacklogs();
   if (candidates_.empty()) {
     route.error = NoBackendError(*view_, attempt, route.method_class);
-  } else {
-    route.backend = Choose(attempt.path, {route.load_class, now, &random_, attempt.hash_key});
+    return route;
   }
+  if (!view_->generic) route.backend = FindDesignatedMember(attempt, route.method_class);
+  if (route.backend != nullptr) return route;
+
+  ApplyZeroWeights();
+  DropAvoidedCandidates(attempt, route.method_class);
+  // A call with a hash key would rather wait for its backend than go to another one.
+  if (view_->generic && attempt.hash_key.empty()) KeepShortestBacklogs();
+  route.backend = Choose(context);
   return route;
+}
+
+// Returns null if the pick needs to look at all backends.
+const Backend* Router::PickInLargePool(const Attempt& attempt, const PickContext& context) {
+  if (!attempt.hash_key.empty())
+    return attempt.tried_addresses.empty() ? active_[policy_->Pick(active_, context)] : nullptr;
+
+  for (int i = 0; i < kMaxDraws; ++i) {
+    const Backend* const backend = policy_->Draw(*large_pool_, context);
+    if (WasTried(attempt, *backend)) continue;
+    if (backend->avoided_methods[static_cast<size_t>(attempt.method)]) continue;
+    // A draw compares only a few backends, so an idle one cannot keep winning after a rejection.
+    if (context.method_class == MethodClass::kStream || !IsInSlowStart(backend) ||
+        random_.Chance(SlowStartFraction(*backend, context.now))) {
+      return backend;
+    }
+  }
+  return nullptr;
 }
 
 // Fills candidates_ with the backends not yet tried by this call, from the first non-empty group:
@@ -180,6 +230,49 @@ void Router::FindCandidates(const Attempt& attempt, MethodClass method_class) {
   collect([](const Backend& b) { return b.is_last_resort && b.state != BackendState::kDraining; });
 }
 
+// Returns the member that must serve the call regardless of the policy and the weights, or null.
+const Backend* Router::FindDesignatedMember(const Attempt& attempt,
+                                            MethodClass method_class) const {
+  const Backend* leader = view_->leader_index ? &view_->backends[*view_->leader_index] : nullptr;
+  if (!std::ranges::contains(candidates_, leader)) leader = nullptr;
+  // Send member-local calls, such as Defragment, to the first candidate, so that they consistently
+  // reach the same member even if the leader is unavailable.
+  if (method_class == MethodClass::kMemberLocal)
+    return leader != nullptr ? leader : candidates_.front();
+  if (leader == nullptr || view_->write_routing != WriteRouting::kLeader ||
+      !IsForwardedToLeader(attempt.path, method_class)) {
+    return nullptr;
+  }
+  const auto is_avoided = [method = static_cast<size_t>(attempt.method)](const Backend* backend) {
+    return backend->avoided_methods[method];
+  };
+  return !is_avoided(leader) || std::ranges::all_of(candidates_, is_avoided) ? leader : nullptr;
+}
+
+// Keeps either the candidates with weight 0 or the others. A ready backend with weight 0 is
+// preferred only to one that has a weight but is not ready.
+void Router::ApplyZeroWeights() {
+  if (std::ranges::none_of(candidates_, HasZeroWeight)) return;
+  const Backend* const best = std::ranges::min(candidates_, {}, [](const Backend* backend) {
+    return std::pair(backend->state != BackendState::kReady, HasZeroWeight(backend));
+  });
+  std::erase_if(candidates_, [best](const Backend* backend) {
+    return HasZeroWeight(backend) != HasZeroWeight(best);
+  });
+}
+
+// Leaves at least one candidate.
+void Router::DropAvoidedCandidates(const Attempt& attempt, MethodClass method_class) {
+  if (method_class == MethodClass::kStream && view_->leader_index && candidates_.size() > 1 &&
+      ShouldAvoidLeader(attempt.path)) {
+    std::erase(candidates_, &view_->backends[*view_->leader_index]);
+  }
+  const auto method = static_cast<size_t>(attempt.method);
+  if (!avoided_methods_[method] || !attempt.hash_key.empty()) return;
+  const auto is_avoided = [method](const Backend* b) { return b->avoided_methods[method]; };
+  if (!std::ranges::all_of(candidates_, is_avoided)) std::erase_if(candidates_, is_avoided);
+}
+
 void Router::KeepShortestBacklogs() {
   const auto has_backlog = [](const Backend* b) { return b->stats->gate.backlog() > 0; };
   if (std::ranges::none_of(candidates_, has_backlog)) return;
@@ -199,19 +292,10 @@ void Router::KeepShortestBacklogs() {
 }
 
 // Requires at least one candidate.
-const Backend* Router::Choose(absl::string_view path, const PickContext& context) {
-  const bool prefers_leader = context.method_class == MethodClass::kMemberLocal ||
-                              (IsForwardedToLeader(path, context.method_class) &&
-                               view_->write_routing == WriteRouting::kLeader);
-  if (prefers_leader && view_->leader_index) {
-    const Backend* leader = &view_->backends[*view_->leader_index];
-    if (std::count(candidates_.begin(), candidates_.end(), leader) != 0) return leader;
-  }
-  // Send member-local calls, such as Defragment, to the first candidate, so that they consistently
-  // reach the same member even if the leader is unavailable.
-  if (context.method_class == MethodClass::kMemberLocal) return candidates_.front();
-  if (!slow_start_credits_.empty() && context.method_class != MethodClass::kStream &&
-      context.hash_key.empty())
+const Backend* Router::Choose(const PickContext& context) {
+  // Balancers differ in their zones and in when they saw a backend start, but must agree on a key.
+  if (!context.hash_key.empty()) return candidates_[policy_->Pick(candidates_, context)];
+  if (!slow_start_credits_.empty() && context.method_class != MethodClass::kStream)
     return ChooseWithSlowStart(context);
   const absl::Span<const Backend* const> preferred = PreferLocalZone();
   return preferred[policy_->Pick(preferred, context)];
@@ -222,10 +306,8 @@ absl::Span<const Backend* const> Router::PreferLocalZone() {
   if (view_->zone.empty()) return candidates_;
   local_candidates_.clear();
   for (const Backend* backend : candidates_) {
-    if (backend->zone == view_->zone && backend->state == BackendState::kReady &&
-        backend->weight != 0u) {
+    if (backend->zone == view_->zone && backend->state == BackendState::kReady)
       local_candidates_.push_back(backend);
-    }
   }
   return local_candidates_.empty() ? candidates_ : local_candidates_;
 }
@@ -236,22 +318,36 @@ const Backend* Router::ChooseWithSlowStart(const PickContext& context) {
   const auto credit = [this](const Backend* backend) -> double& {
     return slow_start_credits_[static_cast<size_t>(backend - view_->backends.data())];
   };
-  const auto fraction = [&](const Backend* backend) {
-    if (!backend->slow_start_time) return 1.;
-    return std::clamp(
-        absl::FDivDuration(context.now - *backend->slow_start_time, view_->slow_start),
-        kMinSlowStartFraction, 1.);
+  // A share is a fraction of what the backend will get when it is warm, given its zone and weight.
+  const absl::Span<const Backend* const> peers = PreferLocalZone();
+  const EffectiveWeights weights(peers);
+  const bool uses_weights = policy_->needs().weights;
+  const auto full_weight = [&](const Backend* backend) {
+    return uses_weights ? static_cast<double>(weights.Get(*backend)) : 1;
   };
+  const auto weight = [&](const Backend* backend) {
+    return full_weight(backend) * SlowStartFraction(*backend, context.now);
+  };
+  // If the whole zone is in slow start, the other zones take the calls beyond its shares.
+  const bool spills =
+      peers.size() < candidates_.size() && std::ranges::all_of(peers, IsInSlowStart);
   double total = 0;
-  for (const Backend* backend : candidates_) total += fraction(backend);
-  for (const Backend* backend : candidates_)
-    credit(backend) = std::min(2., credit(backend) + fraction(backend) / total);
+  for (const Backend* backend : peers) total += spills ? full_weight(backend) : weight(backend);
+  for (const Backend* backend : peers)
+    credit(backend) = std::min(2., credit(backend) + weight(backend) / total);
+
   const auto must_wait = [&](const Backend* b) { return b->slow_start_time && credit(b) < 1; };
   if (!std::ranges::all_of(candidates_, must_wait)) std::erase_if(candidates_, must_wait);
   const absl::Span<const Backend* const> preferred = PreferLocalZone();
   const Backend* const backend = preferred[policy_->Pick(preferred, context)];
   credit(backend) = std::max(0., credit(backend) - 1);
   return backend;
+}
+
+double Router::SlowStartFraction(const Backend& backend, MonotonicTime now) const {
+  if (!backend.slow_start_time) return 1;
+  return std::clamp(absl::FDivDuration(now - *backend.slow_start_time, view_->slow_start),
+                    kMinSlowStartFraction, 1.);
 }
 
 }  // namespace synod::balancer

@@ -6,10 +6,12 @@
 #define SYNOD_BALANCER_POLICIES_ROUTER_H_
 
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "absl/strings/string_view.h"
+#include "balancer/policies/candidates.h"
 #include "balancer/policies/policy.h"
 #include "balancer/view/view.h"
 #include "common/base/monotonic_time.h"
@@ -41,10 +43,21 @@ struct Route {
 
 class Router {
  public:
+  // Whether the view has a ready voter, from worst to best.
+  enum class Readiness : uint8_t { kNone, kOnlyZeroWeights, kReady };
+
+  // In a larger generic pool, a pick samples the backends instead of looking at each one.
+  static constexpr size_t kMaxScannedBackends = 128;
+
   Router(std::shared_ptr<const View> view, uint64_t seed);
 
   // Sets the view for subsequent picks. Creates a new policy instance if the policy name changed.
   void SetView(std::shared_ptr<const View> view);
+
+  const View& view() const { return *view_; }
+  Readiness readiness() const { return readiness_; }
+  // Returns the number of candidates for the first attempt of a generic call, in all zones.
+  size_t active_count() const { return active_.size(); }
 
   // Picks the backend for an attempt.
   //
@@ -60,24 +73,37 @@ class Router {
   // Snapshot calls avoid the leader unless there is no other candidate. The policy decides all
   // other cases. In generic mode (see View::generic), every call is treated as kRead.
   //
+  // Under every policy, a backend with weight 0 is a candidate only if no ready backend with
+  // another weight is. A call with a hash key then goes to the same candidate on every balancer, so
+  // none of the following applies to it.
+  //
   // If some candidates are ready and in the balancer's zone, the policy chooses only among those. A
-  // backend receives a reduced share of the calls during View::slow_start. Streams and calls with a
-  // hash key are exempt. Backend::avoided_methods applies unless it would leave no candidate. If
+  // backend receives a reduced share of the calls, except streams, during View::slow_start.
+  // Backend::avoided_methods applies unless it would leave no candidate. If
   // some generic backends are at their limit, the policy chooses among the others, or else among
   // those with the shortest wait.
   Route Pick(const Attempt& attempt, MonotonicTime now);
 
  private:
+  void IndexBackends();
+  const Backend* PickInLargePool(const Attempt& attempt, const PickContext& context);
   void FindCandidates(const Attempt& attempt, MethodClass method_class);
+  const Backend* FindDesignatedMember(const Attempt& attempt, MethodClass method_class) const;
+  void ApplyZeroWeights();
+  void DropAvoidedCandidates(const Attempt& attempt, MethodClass method_class);
   void KeepShortestBacklogs();
-  const Backend* Choose(absl::string_view path, const PickContext& context);
+  const Backend* Choose(const PickContext& context);
   absl::Span<const Backend* const> PreferLocalZone();
   const Backend* ChooseWithSlowStart(const PickContext& context);
+  double SlowStartFraction(const Backend& backend, MonotonicTime now) const;
 
   std::shared_ptr<const View> view_;
   std::string policy_name_;
   std::unique_ptr<Policy> policy_;
   Random random_;
+  Readiness readiness_ = Readiness::kNone;
+  std::vector<const Backend*> active_;        // See active_count().
+  std::optional<CandidateIndex> large_pool_;  // The preferred ones of `active_`, in a large pool.
   std::bitset<kMethodIdCount> avoided_methods_;  // The union over all backends.
   // The number of calls that each backend may receive before it exceeds its share, by index in the
   // view. Empty unless a backend is in slow start.

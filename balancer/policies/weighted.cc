@@ -6,6 +6,7 @@
 // already ejects failing backends.
 #include <algorithm>
 #include <array>
+#include <optional>
 
 #include "balancer/policies/candidates.h"
 #include "balancer/policies/policy.h"
@@ -49,6 +50,14 @@ class WeightedPolicy final : public Policy {
     return best_index;
   }
 
+  // Steps of the golden ratio cover any range evenly, however few of them are taken.
+  const Backend* Draw(const CandidateIndex& candidates, const PickContext& context) override {
+    constexpr uint64_t kGoldenRatioStep = 0x9e3779b97f4a7c15;
+    std::optional<uint64_t>& position = positions_[static_cast<size_t>(context.method_class)];
+    position = position ? *position + kGoldenRatioStep : context.random->Next();
+    return candidates.AtWeightedPosition(*position);
+  }
+
  private:
   struct State {
     int64_t weight = 0;
@@ -57,6 +66,7 @@ class WeightedPolicy final : public Policy {
   using States = BackendStateMap<State>;
 
   std::array<States, kMethodClassCount> states_;
+  std::array<std::optional<uint64_t>, kMethodClassCount> positions_;  // Of the last Draw().
 };
 
 }  // namespace

@@ -70,8 +70,12 @@ void RepeatableCall::StartAttempt() {
   call->set_method_id(backend_call_->method_id());
   call->request_body() = backend_call_->request_body();
   call->request_body().Rewind();
+  // A slow backend is still available, so a hedge starts over instead of using one with weight 0.
+  const bool starts_over = is_hedge && attempts_.size() >= pool_.router.active_count();
   for (const Attempt& attempt : attempts_) {
-    if (const Backend* backend = attempt.call.route().backend) call->retry_state().Avoid(*backend);
+    const Backend* const backend = attempt.call.route().backend;
+    if (backend != nullptr && !(starts_over && attempt.is_running))
+      call->retry_state().Avoid(*backend);
   }
   if (!is_hedge) {
     backend_call_->request_body().Discard();

@@ -55,7 +55,7 @@ void PrintPool(const State& state) {
   std::string reasons;
   for (const auto& backend : state.backends()) {
     ready_count += backend.state() == "ready";
-    has_weights = has_weights || backend.has_weight();
+    has_weights = has_weights || backend.weight() > 1;  // Every policy honors 0 and 1.
     rows.push_back({BackendLabel(backend),
                     backend.address() == backend.name() ? "" : backend.address(), backend.state(),
                     backend.has_weight() ? absl::StrCat(backend.weight()) : "",
@@ -70,7 +70,8 @@ void PrintPool(const State& state) {
   }
   std::cout << ready_count << " of " << state.backends_size() << " backends ready\n";
   if (has_weights && state.policy() != "weighted" && state.policy() != "least_request") {
-    std::cout << "weights have no effect: only the weighted and least_request policies use them\n";
+    std::cout << "weights have no effect, except for weight 0: only the weighted and "
+                 "least_request policies use them\n";
   }
   std::cout << FormatColumns({"BACKEND", "ADDRESS", "STATE", "WEIGHT", "OPEN", "CALLS", "FAILURES",
                               "READ P50/P99", "WRITE P50/P99", "SHARE"},

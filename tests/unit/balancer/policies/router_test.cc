@@ -213,6 +213,125 @@ TEST_F(RouterTest, PrefersOwnZoneAndSpillsOver) {
   EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre("b", "c"));
 }
 
+TEST_F(RouterTest, BalancersInDifferentZonesAgreeOnHashKey) {
+  view_.policy = "ring_hash";
+  view_.backends[0].zone = "east";
+  view_.backends[1].zone = "west";
+  for (int i = 0; i < 30; ++i) {
+    const std::string key = std::to_string(i);
+    view_.zone = "east";
+    const std::set<std::string> in_east = PickedBackends({.path = kRange, .hash_key = key});
+    view_.zone = "west";
+    EXPECT_EQ(PickedBackends({.path = kRange, .hash_key = key}), in_east) << key;
+  }
+  EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre("b")) << "without a key";
+}
+
+TEST_F(RouterTest, WeightZeroGetsCallsOnlyIfNoOtherBackendIsAvailable) {
+  view_.zone = view_.backends[1].zone = "east";
+  view_.backends[1].weight = 0;
+  for (const std::string& policy : PolicyNames()) {
+    SCOPED_TRACE(policy);
+    view_.policy = policy;
+    SetStates(kReady, kReady, kReady);
+    EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre("a", "c"));
+    EXPECT_THAT(PickedBackends({kPut}), UnorderedElementsAre("b")) << "writes go to the leader";
+    SetStates(kEjected, kReady, kDraining);
+    EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre("b"));
+  }
+}
+
+TEST_F(RouterTest, SlowStartDoesNotSendCallsToWeightZero) {
+  view_.policy = "weighted";
+  view_.slow_start = absl::Seconds(10);
+  view_.backends[0].slow_start_time = AtSecond(1);
+  view_.backends[1].weight = view_.backends[2].weight = 0;
+  EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre("a"));
+}
+
+class RouterShareTest : public RouterTest {
+ protected:
+  // Returns the fraction of the calls that goes to each backend, halfway through a slow start that
+  // began at second 100.
+  std::vector<double> MeasureShares(int count = 3000) {
+    view_.generic = true;
+    view_.slow_start = absl::Seconds(10);
+    Router router(std::make_shared<View>(view_), /*seed=*/1);
+    std::vector<double> shares(view_.backends.size());
+    for (int i = 0; i < count; ++i) {
+      const Route route = router.Pick({kRange}, AtSecond(105));
+      shares[static_cast<size_t>(route.backend - route.view->backends.data())] += 1. / count;
+    }
+    return shares;
+  }
+};
+
+TEST_F(RouterShareTest, SlowStartScalesShareThatWeightGives) {
+  view_.policy = "weighted";
+  view_.backends[0].weight = 8;
+  view_.backends[1].weight = view_.backends[2].weight = 1;
+  view_.backends[0].slow_start_time = AtSecond(100);
+  EXPECT_NEAR(MeasureShares()[0], 4 / 6., 0.02);
+}
+
+TEST_F(RouterShareTest, SlowStartScalesShareWithinZone) {
+  view_.backends = ReadyBackends(6);
+  view_.zone = view_.backends[0].zone = "east";
+  view_.backends[0].slow_start_time = AtSecond(100);
+  EXPECT_NEAR(MeasureShares()[0], 0.5, 0.02) << "other zones take the rest";
+  view_.backends[1].zone = "east";
+  const std::vector<double> shares = MeasureShares();
+  EXPECT_NEAR(shares[0], 1 / 3., 0.02);
+  EXPECT_NEAR(shares[1], 2 / 3., 0.02);
+}
+
+TEST_F(RouterShareTest, LargePoolHonorsWeightsZonesAndSlowStart) {
+  enum Group { kPlain, kHeavy, kStarting, kZeroWeight, kRemote, kDown, kGroupCount };
+  view_.backends = ReadyBackends(50 * kGroupCount);
+  view_.zone = "east";
+  for (size_t i = 0; i < view_.backends.size(); ++i) {
+    Backend& backend = view_.backends[i];
+    const size_t group = i % kGroupCount;
+    backend.weight = group == kHeavy ? 3 : group == kZeroWeight ? 0 : 1;
+    backend.zone = group == kRemote ? "west" : "east";
+    if (group == kStarting) backend.slow_start_time = AtSecond(100);
+    if (group == kDown) backend.state = kConnecting;
+  }
+  for (const std::string& policy : PolicyNames()) {
+    SCOPED_TRACE(policy);
+    view_.policy = policy;
+    const std::vector<double> shares = MeasureShares(/*count=*/10'000);
+    std::vector<double> groups(kGroupCount);
+    for (size_t i = 0; i < shares.size(); ++i) {
+      groups[i % kGroupCount] += shares[i];
+      EXPECT_EQ(shares[i] > 0, i % kGroupCount <= kStarting) << i;
+    }
+    const double heavy_weight = NeedsOfPolicy(policy).weights ? 3 : 1;
+    EXPECT_NEAR(groups[kHeavy], heavy_weight / (heavy_weight + 1.5), 0.02);
+    EXPECT_NEAR(groups[kStarting], 0.5 / (heavy_weight + 1.5), 0.02);
+  }
+}
+
+TEST_F(RouterShareTest, LargePoolAvoidsBusyBackends) {
+  view_.backends = ReadyBackends(2 * Router::kMaxScannedBackends);
+  for (size_t i = 0; i < view_.backends.size(); i += 8)
+    view_.backends[i].stats->ForClass(MethodClass::kRead).in_flight.Add(10);
+  for (const char* policy : {"performance", "least_request"}) {
+    view_.policy = policy;
+    const std::vector<double> shares = MeasureShares();
+    double busy_share = 0;
+    for (size_t i = 0; i < shares.size(); i += 8) busy_share += shares[i];
+    EXPECT_LT(busy_share, 0.03) << policy;
+  }
+}
+
+TEST_F(RouterTest, ErrorListsOnlySomeBackendsOfLargePool) {
+  view_.generic = true;
+  view_.backends = ReadyBackends(200);
+  for (Backend& backend : view_.backends) backend.state = kUnhealthy;
+  EXPECT_THAT(Pick({kRange}).error, HasSubstr("; 184 more; check that the backends are running"));
+}
+
 TEST_F(RouterTest, PassesHashKeyToPolicy) {
   view_.policy = "ring_hash";
   EXPECT_EQ(PickedBackends({.path = kRange, .hash_key = "tenant"}).size(), 1);
