@@ -5,10 +5,15 @@
 #include <deque>
 #include <initializer_list>
 #include <nlohmann/json.hpp>
+#include <ranges>
+#include <tuple>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_join.h"
+#include "balancer/policies/authority.h"
+#include "balancer/policies/policy.h"
 #include "balancer/proxy/call_metadata.h"
 #include "common/base/escaping.h"
 #include "common/base/parse.h"
@@ -21,8 +26,10 @@ namespace {
 constexpr int64_t kMaxRouteAttempts = 5;  // gRFC A6 treats a larger value as this one.
 constexpr int64_t kMaxSplitWeight = 1'000'000;
 constexpr int64_t kMaxRouteRate = 1'000'000'000;
-// A call is compared with each of these routes that has its service or method.
-constexpr size_t kMaxHeaderRoutes = 1000;
+// Limit on the combinations of a name, headers and a pool. Each has its own counters and metrics.
+constexpr size_t kMaxRouteTargets = 10'000;
+constexpr size_t kMaxPoolsInError = 20;
+constexpr char kListedTwice[] = "is listed twice; the case of a key does not matter";
 
 bool IsNameCharacter(unsigned char c) {
   return absl::ascii_isalnum(c) || c == '_' || c == '.' || c == '-';
@@ -36,9 +43,26 @@ class Field {
   bool exists() const { return value_ != nullptr; }
   const nlohmann::json& json() const { return *value_; }
 
-  Field operator[](const std::string& key) const {
-    return {exists() && value_->contains(key) ? &value_->at(key) : nullptr,
-            absl::StrCat(path_, ".", EscapeForDisplay(key))};
+  // Returns a field of a message. As in grpc-go, the case of its name does not matter, and null
+  // means that it is not set.
+  Field operator[](absl::string_view key) const {
+    if (exists() && value_->is_object()) {
+      for (const auto& [name, value] : value_->items()) {
+        if (absl::EqualsIgnoreCase(name, key) && !value.is_null()) return Element(name);
+      }
+    }
+    return {nullptr, absl::StrCat(path_, ".", key)};
+  }
+  // Returns the value of a key that the map has.
+  Field Element(const std::string& key) const {
+    return {&value_->at(key), absl::StrCat(path_, ".", EscapeForDisplay(key))};
+  }
+  // Returns true if the message has the field, even if it is null.
+  bool Mentions(absl::string_view key) const {
+    for (const auto& item : value_->items()) {
+      if (absl::EqualsIgnoreCase(item.key(), key)) return true;
+    }
+    return false;
   }
 
   absl::Status Error(absl::string_view problem) const {
@@ -50,11 +74,16 @@ class Field {
   }
 
   absl::Status CheckMap(std::initializer_list<absl::string_view> allowed_keys) const {
-    const std::string allowed = absl::StrJoin(allowed_keys, ", ");
-    if (!value_->is_object()) return Expected("a map with the keys " + allowed);
-    for (const auto& [key, value] : value_->items()) {
-      if (std::ranges::count(allowed_keys, absl::string_view(key)) == 0)
-        return (*this)[key].Error("unknown key; allowed: " + allowed);
+    const auto allowed = [&] { return absl::StrJoin(allowed_keys, ", "); };
+    if (!value_->is_object()) return Expected("a map with the keys " + allowed());
+    std::set<absl::string_view> seen;
+    for (const auto& item : value_->items()) {
+      const auto key = std::ranges::find_if(allowed_keys, [&](absl::string_view other) {
+        return absl::EqualsIgnoreCase(item.key(), other);
+      });
+      if (key == allowed_keys.end())
+        return Element(item.key()).Error("unknown key; allowed: " + allowed());
+      if (!seen.insert(*key).second) return Element(item.key()).Error(kListedTwice);
     }
     return absl::OkStatus();
   }
@@ -98,18 +127,20 @@ class Field {
 // Parses the keys that both kinds of policy have.
 absl::StatusOr<RepeatPolicy> ParseAttemptsAndCodes(const Field& field,
                                                    const std::string& codes_key) {
-  ASSIGN_OR_RETURN(const int64_t attempts, field["maxAttempts"].Integer(2, INT32_MAX));
+  ASSIGN_OR_RETURN(const int64_t attempts, field["maxAttempts"].Integer(2, INT64_MAX));
   RepeatPolicy policy{.max_attempts = static_cast<size_t>(std::min(attempts, kMaxRouteAttempts))};
   ASSIGN_OR_RETURN(const std::vector<Field> codes, field[codes_key].List());
   for (const Field& element : codes) {
     const std::string text = absl::AsciiStrToUpper(element.Text());
-    size_t code = 1;
-    while (text != absl::StrCat(code) &&
+    size_t code = 0;
+    while (code < kStatusCodeCount && text != absl::StrCat(code) &&
            text != absl::StatusCodeToString(static_cast<absl::StatusCode>(code))) {
-      if (++code == kStatusCodeCount)
-        return element.Expected("a gRPC error code such as \"UNAVAILABLE\"");
+      ++code;
     }
-    policy.codes.set(code);
+    // grpc-go accepts OK, but never repeats a call that has succeeded.
+    if (code == kStatusCodeCount || (code == 0 && codes.size() == 1))
+      return element.Expected("a gRPC error code such as \"UNAVAILABLE\"");
+    if (code != 0) policy.codes.set(code);
   }
   return policy;
 }
@@ -140,31 +171,62 @@ absl::StatusOr<RepeatPolicy> ParseHedgingPolicy(const Field& field) {
   return policy;
 }
 
-absl::StatusOr<std::map<std::string, std::string>> ParseHeaders(const Field& field) {
-  std::map<std::string, std::string> headers;
+absl::StatusOr<absl::Duration> ParseRouteTimeout(const Field& field) {
+  // In grpc-go, a negative timeout means none.
+  const std::string text = field.Text();
+  const bool is_negative =
+      text.starts_with('-') &&
+      ParseDuration(text.substr(1)).value_or(absl::ZeroDuration()) > absl::ZeroDuration();
+  return !field.exists() || is_negative ? absl::InfiniteDuration() : field.Duration();
+}
+
+absl::Status AddHostHeader(const Field& field, RouteHeaders& headers) {
+  const std::optional<Authority> authority = ParseAuthority(field.Text());
+  if (!authority) return field.Expected("HOST or HOST:PORT, without a scheme or wildcards");
+  if (!headers.emplace(kRouteHostKey, authority->host).second)
+    return field.Error("is listed twice; host is another name for :authority");
+  if (authority->port) headers[kRoutePortKey] = absl::StrCat(*authority->port);
+  return absl::OkStatus();
+}
+
+absl::StatusOr<RouteHeaders> ParseHeaders(const Field& field) {
+  RouteHeaders headers;
   if (!field.exists()) return headers;
   if (!field.json().is_object() || field.json().empty())
     return field.Expected("a map from metadata keys to values");
   for (const auto& [key, json] : field.json().items()) {
+    const Field header = field.Element(key);
     const std::string name = absl::AsciiStrToLower(key);
-    const std::string value = field[key].Text();
+    const std::string value = header.Text();
     if (name != ":authority" && (name.empty() || !std::ranges::all_of(name, IsNameCharacter)))
-      return field[key].Error("a key is :authority, or consists of letters, digits and \"-_.\"");
+      return header.Error("a key is :authority, or consists of letters, digits and \"-_.\"");
     if (DescribesCaller(name))
-      return field[key].Error(
-          "cannot select a route, because any client could claim that identity");
+      return header.Error("cannot select a route, because any client could claim that identity");
     if (!json.is_primitive() || value.empty() || value != absl::StripAsciiWhitespace(value) ||
         !std::ranges::all_of(value, absl::ascii_isprint))
-      return field[key].Expected("one value in printable ASCII, without surrounding spaces");
-    if (!headers.emplace(name, value).second)
-      return field[key].Error("is listed twice; the case of a key does not matter");
+      return header.Expected("one value in printable ASCII, without surrounding spaces");
+
+    if (name == ":authority" || name == "host") {
+      RETURN_IF_ERROR(AddHostHeader(header, headers));
+    } else if (!headers.emplace(name, value).second) {
+      return header.Error(kListedTwice);
+    }
   }
   return headers;
 }
 
-absl::StatusOr<std::shared_ptr<RateLimiter>> ParseRateLimit(const Field& field) {
-  if (!field.exists()) return nullptr;
-  RETURN_IF_ERROR(field.CheckMap({"callsPerSecond", "burst"}));
+// Requires `rule.headers` to be set.
+absl::Status ParseRateLimit(const Field& field, RouteRule& rule) {
+  if (!field.exists()) return absl::OkStatus();
+  RETURN_IF_ERROR(field.CheckMap({"callsPerSecond", "burst", "inherit"}));
+  ASSIGN_OR_RETURN(const std::optional<bool> inherits, field["inherit"].Bool());
+  rule.inherits_rate_limits = inherits.value_or(true);
+  if (!rule.inherits_rate_limits && !rule.headers.empty()) {
+    return field["inherit"].Error(
+        "cannot be false on a route with headers, because any client could send them");
+  }
+  if (!rule.inherits_rate_limits && field.json().size() == 1) return absl::OkStatus();
+
   double rate = 0;
   if (!absl::SimpleAtod(field["callsPerSecond"].Text(), &rate) ||
       !(rate >= 0.001 && rate <= kMaxRouteRate))
@@ -173,7 +235,28 @@ absl::StatusOr<std::shared_ptr<RateLimiter>> ParseRateLimit(const Field& field) 
   if (field["burst"].exists()) {
     ASSIGN_OR_RETURN(burst, field["burst"].Integer(1, kMaxRouteRate));
   }
-  return std::make_shared<RateLimiter>(rate, burst);
+  rule.rate_limiter = std::make_shared<RateLimiter>(rate, burst);
+  return absl::OkStatus();
+}
+
+// Returns the list of routes, which may be the methodConfig of a whole service config.
+absl::StatusOr<std::vector<Field>> ListRoutes(const Field& field,
+                                              std::vector<std::string>& warnings) {
+  if (!field.json().is_object()) return field.List();
+  if (!field["methodConfig"].exists())
+    return field.Expected("a list, or a service config with a methodConfig");
+  RETURN_IF_ERROR(field.CheckMap({"methodConfig", "loadBalancingConfig", "loadBalancingPolicy",
+                                  "retryThrottling", "healthCheckConfig"}));
+  for (const auto& [key, replacement] :
+       {std::pair("loadBalancingConfig", "a pool's policy"),
+        std::pair("loadBalancingPolicy", "a pool's policy"),
+        std::pair("retryThrottling", "--retry-budget"),
+        std::pair("healthCheckConfig", "a pool's health-check-service")}) {
+    if (!field[key].exists()) continue;
+    warnings.emplace_back(
+        field[key].Error(absl::StrCat("applies only to clients; use ", replacement)).message());
+  }
+  return field["methodConfig"].List();
 }
 
 class RouteParser {
@@ -181,32 +264,33 @@ class RouteParser {
   RouteParser(const std::vector<PoolOptions>& pools, std::vector<std::string>* warnings)
       : warnings_(*warnings) {
     for (const PoolOptions& pool : pools) {
-      pools_.insert(pool.control.pool);
+      pools_[pool.control.pool] = &pool.control.settings;
       if (!pool.control.generic) clusters_.insert(pool.control.pool);
     }
   }
 
   absl::StatusOr<RouteTable> Parse(const Field& field) {
-    ASSIGN_OR_RETURN(const std::vector<Field> routes, field.List());
+    ASSIGN_OR_RETURN(const std::vector<Field> routes, ListRoutes(field, warnings_));
     for (const Field& route : routes) {
       ASSIGN_OR_RETURN(const RouteRule rule, ParseRule(route));
       ASSIGN_OR_RETURN(std::vector<Field> names, route["name"].List());
-      if (!route["name"].exists()) names.push_back(route["name"]);
-      if (names.empty())
-        return route["name"].Error("must not be empty; omit it to match all other calls");
+      if (!route.Mentions("name")) names.push_back(route["name"]);
+      // grpc-go accepts such an entry too.
+      if (names.empty()) Warn(route["name"], "is empty, so the route matches no calls");
       for (const Field& name : names) RETURN_IF_ERROR(AddEntry(route, name, rule));
     }
 
-    for (const Entry& entry : entries_) {
-      RETURN_IF_ERROR(entry.rule.targets.empty() ? AddInheritingRules(entry)
-                                                 : AddRule(entry, entry.rule));
-      WarnIfBypassing(entry);
+    for (const Entry* entry : RankEntries()) {
+      RETURN_IF_ERROR(entry->rule.targets.empty() ? AddInheritingRules(*entry)
+                                                  : AddRule(*entry, entry->rule));
+      WarnIfBypassing(*entry);
+      WarnIfRateIsCapped(*entry);
     }
-    if (pools_.contains(kDefaultPool) || routes.empty()) {
+    if (pools_.contains(kDefaultPool) || entries_.empty()) {
       if (ImplicitPool().empty()) return field.Error("is required if there are several pools");
       table_.Add("", "", {.targets = {{ImplicitPool()}}});
     }
-    return table_;
+    return std::move(table_);
   }
 
  private:
@@ -216,18 +300,61 @@ class RouteParser {
     std::string service;
     std::string method;
     RouteRule rule;
+    size_t position = 0;  // In the file.
+    size_t rank = 0;      // Among entries with the same name, the lower rank takes precedence.
   };
+
+  // The entries that have the same name.
+  struct Siblings {
+    std::map<RouteHeaders, const Entry*> by_headers;
+    // Those that name a pool, by the key and the value of their last header. Both are empty for an
+    // entry without headers.
+    std::map<std::string, std::map<std::string, std::vector<const Entry*>>> with_pool;
+    std::set<std::string> pools;  // Those that routes with a narrower name may inherit.
+    bool diverts_calls = false;   // An entry sends only some of the calls to one of `pools`.
+  };
+
+  void Warn(const Field& field, absl::string_view problem) {
+    warnings_.emplace_back(field.Error(problem).message());
+  }
+
+  // Returns the entries with the most headers first, and otherwise in the order of the file. An
+  // entry for HOST:PORT moves before the same entry for HOST, which would take all of its calls.
+  std::vector<Entry*> RankEntries() {
+    std::map<std::tuple<ptrdiff_t, size_t, bool, size_t>, Entry*> sorted;
+    for (Entry& entry : entries_) {
+      const auto& by_headers = entries_by_name_[{entry.service, entry.method}].by_headers;
+      RouteHeaders any_port = entry.rule.headers;
+      const bool has_port = any_port.erase(kRoutePortKey) > 0;
+      const auto twin = by_headers.find(any_port);
+      const size_t position = twin == by_headers.end()
+                                  ? entry.position
+                                  : std::min(entry.position, twin->second->position);
+      sorted[{-std::ssize(any_port), position, !has_port, entry.position}] = &entry;
+    }
+
+    std::vector<Entry*> ranked;
+    for (Entry* const entry : std::views::values(sorted)) {
+      entry->rank = ranked.size();
+      ranked.push_back(entry);
+    }
+    return ranked;
+  }
 
   // Returns the pool of a route that names none and inherits none, or an empty string.
   std::string ImplicitPool() const {
     if (pools_.contains(kDefaultPool)) return kDefaultPool;
-    return pools_.size() == 1 ? *pools_.begin() : "";
+    return pools_.size() == 1 ? pools_.begin()->first : "";
   }
 
   bool MayInheritFrom(const Entry& entry, const Entry& other) const {
-    if (&other == &entry || other.rule.targets.empty()) return false;
+    const auto conflicts = [&entry](const auto& header) {
+      const auto own = entry.rule.headers.find(header.first);
+      return own != entry.rule.headers.end() && own->second != header.second;
+    };
+    if (std::ranges::any_of(other.rule.headers, conflicts)) return false;
     if (other.service == entry.service && other.method == entry.method)
-      return other.rule.headers.size() <= entry.rule.headers.size();
+      return other.rank > entry.rank;
     if (!other.service.empty()) return true;
     // A route without a name must never get the credentials in the calls to a cluster.
     if (!clusters_.empty() && IsClusterApiPath("/" + entry.service + "/")) return false;
@@ -235,22 +362,39 @@ class RouteParser {
   }
 
   static bool DivertsCalls(const Entry& entry) {
-    return entry.route["split"].exists() || !entry.rule.headers.empty();
+    return !entry.rule.headers.empty() || entry.route["split"].exists();
+  }
+
+  // Returns the entries with the name of `entry` and with each wider name, the narrowest first.
+  std::vector<const Siblings*> FindScopes(const Entry& entry) const {
+    std::vector<const Siblings*> scopes;
+    const std::set<std::pair<std::string, std::string>, std::greater<>> names = {
+        {entry.service, entry.method}, {entry.service, ""}, {"", ""}};
+    for (const auto& name : names) {
+      if (const auto found = entries_by_name_.find(name); found != entries_by_name_.end())
+        scopes.push_back(&found->second);
+    }
+    return scopes;
   }
 
   // Returns the other entries that name a pool for the calls of `entry`, in order of precedence.
   std::vector<const Entry*> FindEnclosing(const Entry& entry) const {
     std::vector<const Entry*> enclosing;
-    const std::set<std::pair<std::string, std::string>, std::greater<>> names = {
-        {entry.service, entry.method}, {entry.service, ""}, {"", ""}};
-    for (const auto& name : names) {
-      const auto found = entries_by_name_.find(name);
-      if (found == entries_by_name_.end()) continue;
-      const auto first = static_cast<ptrdiff_t>(enclosing.size());
-      std::ranges::copy_if(found->second, std::back_inserter(enclosing),
+    const auto add = [&](const std::vector<const Entry*>& others) {
+      std::ranges::copy_if(others, std::back_inserter(enclosing),
                            [&](const Entry* other) { return MayInheritFrom(entry, *other); });
-      std::ranges::stable_sort(enclosing.begin() + first, enclosing.end(), std::greater(),
-                               [](const Entry* other) { return other->rule.headers.size(); });
+    };
+    for (const Siblings* scope : FindScopes(entry)) {
+      const auto first = std::ssize(enclosing);
+      for (const auto& [key, by_value] : scope->with_pool) {
+        // One tenant's route need not look at the routes of all other tenants.
+        if (const auto own = entry.rule.headers.find(key); own == entry.rule.headers.end()) {
+          std::ranges::for_each(std::views::values(by_value), add);
+        } else if (const auto same = by_value.find(own->second); same != by_value.end()) {
+          add(same->second);
+        }
+      }
+      std::ranges::sort(enclosing.begin() + first, enclosing.end(), {}, &Entry::rank);
     }
     return enclosing;
   }
@@ -262,8 +406,7 @@ class RouteParser {
       RouteRule rule = entry.rule;
       rule.targets = other->rule.targets;
       rule.headers.insert(other->rule.headers.begin(), other->rule.headers.end());
-      if (!std::ranges::includes(rule.headers, other->rule.headers)) continue;  // They conflict.
-      rule.inherited_header_count = rule.headers.size() - entry.rule.headers.size();
+      rule.inherited_header_count = CountHeaders(rule.headers) - CountHeaders(entry.rule.headers);
       RETURN_IF_ERROR(AddRule(entry, rule));
       if (rule.headers == entry.rule.headers) return absl::OkStatus();
     }
@@ -275,19 +418,42 @@ class RouteParser {
 
   void WarnIfBypassing(const Entry& entry) {
     if (entry.service.empty() || !entry.route["pool"].exists() || DivertsCalls(entry)) return;
-    const std::vector<const Entry*> enclosing = FindEnclosing(entry);
     // A route to an unrelated pool is meant to be an exception.
-    const auto has_pool = [&](const Entry* other) {
-      return std::ranges::count(other->rule.targets, entry.rule.targets.front().pool,
-                                &RouteRule::Target::pool) > 0;
-    };
-    if (std::ranges::none_of(enclosing, has_pool) ||
-        std::ranges::none_of(enclosing, [](const Entry* other) { return DivertsCalls(*other); }))
-      return;
-    const absl::Status warning = entry.route["pool"].Error(absl::StrCat(
-        "keeps ", entry.method.empty() ? entry.service : entry.method,
-        " out of the split or the header routes that would apply; remove the key to follow them"));
-    warnings_.emplace_back(warning.message());
+    bool shares_pool = false;
+    bool is_diverted = false;
+    for (const Siblings* scope : FindScopes(entry) | std::views::drop(1)) {
+      const Entry& other = *scope->by_headers.begin()->second;
+      if (other.service.empty() && !clusters_.empty() &&
+          IsClusterApiPath("/" + entry.service + "/"))
+        continue;
+      shares_pool |= scope->pools.contains(entry.rule.targets.front().pool);
+      is_diverted |= scope->diverts_calls;
+    }
+    if (!shares_pool || !is_diverted) return;
+    Warn(entry.route["pool"],
+         absl::StrCat("keeps ", entry.method.empty() ? entry.service : entry.method,
+                      " out of the split or the header routes that would apply; remove the key to "
+                      "follow them"));
+  }
+
+  void WarnIfRateIsCapped(const Entry& entry) {
+    const RateLimiter* const limiter = entry.rule.rate_limiter.get();
+    if (limiter == nullptr) return;
+    for (const Siblings* scope : FindScopes(entry)) {
+      const auto general = scope->by_headers.find({});
+      if (general == scope->by_headers.end()) continue;
+      const RouteRule& other = general->second->rule;
+      if (other.rate_limiter != nullptr &&
+          other.rate_limiter->calls_per_second() < limiter->calls_per_second()) {
+        return Warn(entry.route["rateLimit"],
+                    absl::StrCat("cannot be reached, because the limit of ",
+                                 other.rate_limiter->calls_per_second(),
+                                 " calls per second on a less specific route applies too; raise "
+                                 "that limit",
+                                 entry.rule.headers.empty() ? ", or add inherit: false" : ""));
+      }
+      if (!other.inherits_rate_limits) return;
+    }
   }
 
   absl::Status AddRule(const Entry& entry, const RouteRule& rule) {
@@ -303,30 +469,46 @@ class RouteParser {
               absl::StrCat("does not apply to a Synod cluster, whose ", reason));
       }
     }
-    if (!rule.headers.empty() && ++header_rule_count_ > kMaxHeaderRoutes) {
-      return entry.route.Error(absl::StrCat(
-          "at most ", kMaxHeaderRoutes, " routes may have headers, or inherit them with a pool"));
-    }
+    if ((target_count_ += rule.targets.size()) > kMaxRouteTargets) return TooLarge(entry.route);
     table_.Add(entry.service, entry.method, rule);
     return absl::OkStatus();
   }
 
+  static absl::Status TooLarge(const Field& route) {
+    return route.Error(absl::StrCat(
+        "exceeds the limit of ", kMaxRouteTargets,
+        " routes; a route counts once for each name, each pool of a split, and each header route "
+        "that it follows"));
+  }
+
   absl::Status CheckPool(const Field& field, const std::string& name) const {
     if (pools_.contains(name)) return absl::OkStatus();
-    return field.Error(
-        absl::StrCat(name.empty() ? "is missing" : "unknown pool " + QuoteValue(name),
-                     "; valid pools: ", absl::StrJoin(pools_, ", ")));
+    const std::vector<std::string> listed(
+        std::from_range, std::views::keys(pools_) | std::views::take(kMaxPoolsInError));
+    return field.Error(absl::StrCat(
+        name.empty() ? "is missing" : "unknown pool " + QuoteValue(name), "; valid pools: ",
+        absl::StrJoin(listed, ", "), listed.size() < pools_.size() ? ", ..." : ""));
   }
 
   absl::StatusOr<std::vector<RouteRule::Target>> ParseSplit(const Field& split) const {
     if (!split.json().is_object()) return split.Expected("a map from pools to weights");
     std::vector<RouteRule::Target> targets;
+    std::set<std::string> hash_keys;
     for (const auto& [pool, value] : split.json().items()) {
       RETURN_IF_ERROR(CheckPool(split, pool));
+      const Field share = split.Element(pool);
       if (clusters_.contains(pool))
-        return split[pool].Error("a Synod cluster cannot share its calls with another pool");
-      ASSIGN_OR_RETURN(const int64_t weight, split[pool].Integer(0, kMaxSplitWeight));
-      if (weight > 0) targets.push_back({pool, static_cast<uint32_t>(weight)});
+        return share.Error("a Synod cluster cannot share its calls with another pool");
+      ASSIGN_OR_RETURN(const int64_t weight, share.Integer(0, kMaxSplitWeight));
+      if (weight == 0) continue;
+      targets.push_back({pool, static_cast<uint32_t>(weight)});
+      const Settings& settings = *pools_.at(pool);
+      if (NeedsOfPolicy(settings.policy).hash_key) hash_keys.insert(settings.hash_metadata_key);
+    }
+    if (hash_keys.size() > 1) {
+      return split.Error(absl::StrCat(
+          "the pools hash different keys (", EscapeForDisplay(absl::StrJoin(hash_keys, ", ")),
+          "), so a session could reach several of them; give them the same hash-metadata-key"));
     }
     if (targets.empty()) return split.Error("needs a pool with a positive weight");
     // If no pool is ready, the first one gets the calls.
@@ -338,6 +520,11 @@ class RouteParser {
     RETURN_IF_ERROR(route.CheckMap(
         {"name", "pool", "split", "timeout", "retryPolicy", "hedgingPolicy", "waitForReady",
          "maxRequestMessageBytes", "maxResponseMessageBytes", "headers", "longPoll", "rateLimit"}));
+    // Ignoring one of these keys would send calls to the wrong pool, or lift a limit.
+    for (const char* key : {"pool", "split", "headers", "rateLimit"}) {
+      if (route.Mentions(key) && !route[key].exists())
+        return route[key].Error("has no value; set one, or remove the key");
+    }
     for (const auto& [a, b] :
          {std::pair("pool", "split"), std::pair("retryPolicy", "hedgingPolicy")}) {
       if (route[a].exists() && route[b].exists())
@@ -350,9 +537,7 @@ class RouteParser {
       rule.targets.push_back({route["pool"].Text()});
       RETURN_IF_ERROR(CheckPool(route["pool"], rule.targets.front().pool));
     }
-    if (route["timeout"].exists()) {
-      ASSIGN_OR_RETURN(rule.timeout, route["timeout"].Duration());
-    }
+    ASSIGN_OR_RETURN(rule.timeout, ParseRouteTimeout(route["timeout"]));
     for (const auto& [key, parse] : {std::pair("retryPolicy", &ParseRetryPolicy),
                                      std::pair("hedgingPolicy", &ParseHedgingPolicy)}) {
       if (!route[key].exists()) continue;
@@ -367,14 +552,15 @@ class RouteParser {
     ASSIGN_OR_RETURN(rule.wait_for_ready, route["waitForReady"].Bool());
     ASSIGN_OR_RETURN(const std::optional<bool> is_long_poll, route["longPoll"].Bool());
     rule.is_long_poll = is_long_poll.value_or(false);
-    ASSIGN_OR_RETURN(rule.rate_limiter, ParseRateLimit(route["rateLimit"]));
+    RETURN_IF_ERROR(ParseRateLimit(route["rateLimit"], rule));
     for (const auto& [key, limit] :
          {std::pair("maxRequestMessageBytes", &rule.max_request_bytes),
           std::pair("maxResponseMessageBytes", &rule.max_response_bytes)}) {
       if (!route[key].exists()) continue;
       const int64_t bytes = ParseSize(route[key].Text()).value_or(-1);
-      if (bytes < 0 || bytes > UINT32_MAX) return route[key].Expected("a size of less than 4GiB");
-      *limit = static_cast<uint32_t>(bytes);
+      if (bytes < 0) return route[key].Expected("a size such as 4MiB");
+      // The length of a gRPC message has 32 bits, so any larger value means no limit.
+      *limit = static_cast<uint32_t>(std::min<int64_t>(bytes, UINT32_MAX));
     }
     return absl::OkStatus();
   }
@@ -388,22 +574,33 @@ class RouteParser {
     const std::string service = name["service"].Text();
     const std::string method = name["method"].Text();
     if (service.empty() && !method.empty()) return name["service"].Expected("the method's service");
-    std::vector<const Entry*>& same_name = entries_by_name_[{service, method}];
-    if (same_name.size() > kMaxHeaderRoutes)
-      return route.Error(absl::StrCat("at most ", kMaxHeaderRoutes, " routes may have headers"));
-    if (std::ranges::any_of(same_name,
-                            [&](const Entry* e) { return e->rule.headers == rule.headers; }))
+    // Checked before the rule is copied, because a split may be large and have many names.
+    if ((entry_target_count_ += std::max<size_t>(1, rule.targets.size())) > kMaxRouteTargets)
+      return TooLarge(route);
+
+    const Entry& entry = entries_.emplace_back(route, service, method, rule, entries_.size());
+    Siblings& siblings = entries_by_name_[{service, method}];
+    if (!siblings.by_headers.emplace(rule.headers, &entry).second)
       return name.Error("an earlier route matches the same calls");
-    same_name.push_back(&entries_.emplace_back(Entry{route, service, method, rule}));
+    if (rule.targets.empty()) return absl::OkStatus();
+
+    const auto [key, value] =
+        rule.headers.empty() ? RouteHeaders::value_type() : *rule.headers.rbegin();
+    siblings.with_pool[key][value].push_back(&entry);
+    siblings.diverts_calls |= DivertsCalls(entry);
+    if (!service.empty() || ImplicitPool().empty() || DivertsCalls(entry)) {
+      for (const RouteRule::Target& target : rule.targets) siblings.pools.insert(target.pool);
+    }
     return absl::OkStatus();
   }
 
-  std::set<std::string> pools_;
+  std::map<std::string, const Settings*> pools_;
   std::set<std::string> clusters_;  // The pools that are not generic.
   std::vector<std::string>& warnings_;
   std::deque<Entry> entries_;
-  std::map<std::pair<std::string, std::string>, std::vector<const Entry*>> entries_by_name_;
-  size_t header_rule_count_ = 0;
+  std::map<std::pair<std::string, std::string>, Siblings> entries_by_name_;
+  size_t entry_target_count_ = 0;  // A lower bound on the final `target_count_`.
+  size_t target_count_ = 0;
   RouteTable table_;
 };
 
@@ -419,8 +616,7 @@ absl::StatusOr<RouteTable> ParseRoutes(const std::string& json,
 }
 
 const PoolOptions* FindDataPool(const RouteTable& routes, const std::vector<PoolOptions>& pools) {
-  const RouteRule* rule = routes.FindNamed("/etcdserverpb.KV/Range");
-  if (rule == nullptr) rule = routes.FindCatchAll();
+  const RouteRule* rule = routes.Find("/etcdserverpb.KV/Range").rule;
   if (rule == nullptr) return nullptr;
   for (const PoolOptions& pool : pools) {
     if (pool.control.pool == rule->targets.front().pool && !pool.control.generic) return &pool;

@@ -38,6 +38,24 @@ class RateLimiter {
     return true;
   }
 
+  // Takes back the charge for a call that was admitted, because another limit has rejected it.
+  void Refund(uint64_t client) {
+    const absl::MutexLock lock(&mutex_);
+    if (const auto found = paid_until_.find(client); found != paid_until_.end())
+      found->second -= interval_;
+  }
+
+  // If `previous` has the same rate and burst, its clients keep their charges in this limiter.
+  void Continue(RateLimiter& previous) {
+    if (previous.interval_ != interval_ || previous.max_debt_ != max_debt_) return;
+    absl::ReleasableMutexLock previous_lock(&previous.mutex_);
+    auto charges = previous.paid_until_;
+    previous_lock.Release();
+
+    const absl::MutexLock lock(&mutex_);
+    paid_until_.merge(charges);
+  }
+
  private:
   const double calls_per_second_;
   const absl::Duration interval_;

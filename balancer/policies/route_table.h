@@ -16,6 +16,7 @@
 #include <vector>
 
 #include "absl/container/flat_hash_map.h"
+#include "absl/container/inlined_vector.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "balancer/overload/rate_limiter.h"
@@ -36,6 +37,17 @@ struct RepeatPolicy {
   double backoff_multiplier = 1;
 };
 
+// The values that a call must have, by metadata key. kRouteHostKey stands for the host in the
+// call's :authority, in the form of Authority::host, and kRoutePortKey for its port.
+using RouteHeaders = std::map<std::string, std::string>;
+inline constexpr char kRouteHostKey[] = ":authority";
+inline constexpr char kRoutePortKey[] = ":port";
+
+// Counts a host and its port as one header.
+inline size_t CountHeaders(const RouteHeaders& headers) {
+  return headers.size() - headers.count(kRoutePortKey);
+}
+
 struct RouteRule {
   struct Target {
     std::string pool;
@@ -48,41 +60,66 @@ struct RouteRule {
   // The remaining fields apply only to generic pools. If `wait_for_ready` is unset, calls wait only
   // at the start of an outage.
   std::optional<bool> wait_for_ready = {};
-  uint32_t max_request_bytes = UINT32_MAX;  // Per message.
-  uint32_t max_response_bytes = UINT32_MAX;
+  std::optional<uint32_t> max_request_bytes = {};  // Per message.
+  std::optional<uint32_t> max_response_bytes = {};
   bool is_long_poll = false;  // The calls do not count toward the limits of the backends.
 
-  std::shared_ptr<RateLimiter> rate_limiter = {};   // May be null. Applies to every kind of pool.
-  std::map<std::string, std::string> headers = {};  // The metadata that a call must have.
+  std::shared_ptr<RateLimiter> rate_limiter = {};  // May be null. Applies to every kind of pool.
+  bool inherits_rate_limits = true;  // The limits of the less specific rules apply too.
+  RouteHeaders headers = {};
   size_t inherited_header_count = 0;  // Those of `headers` that do not add to its precedence.
   // Set by RouteTable::Add().
   std::string name = {};  // See RouteResult::route.
   bool is_catch_all = false;
 };
 
+// The limits of one call, which may come from any of the rules that match it. The pointers are
+// valid for as long as the table is.
+struct RouteLimits {
+  // Charges the call to all of its rate limits and returns null. If the client has exhausted one of
+  // them, charges nothing and returns its rule.
+  const RouteRule* ChargeRates(uint64_t client, MonotonicTime now) const;
+
+  absl::InlinedVector<const RouteRule*, 2> rate_limited_rules = {};  // One for each limiter.
+  // From the most specific rule that sets them. They apply only to generic pools.
+  uint32_t max_request_bytes = UINT32_MAX;
+  uint32_t max_response_bytes = UINT32_MAX;
+};
+
+struct RouteMatch {
+  const RouteRule* rule = nullptr;  // The most specific one. Null if no rule matches.
+  RouteLimits limits = {};
+};
+
 // Returns true if `path` belongs to a service of a Synod or etcd cluster, or to its JSON gateway.
 // Includes the health and reflection services.
 bool IsClusterApiPath(absl::string_view path);
 
+// The time of a lookup depends on the number of different metadata keys in the rules for its path,
+// but not on the number of rules.
 class RouteTable {
  public:
-  // Adds a rule for a method, for a whole service if `method` is empty, or for all other calls if
+  // Adds a rule for a method, for a whole service if `method` is empty, or for all calls if
   // `service` is empty too. An earlier rule for exactly the same calls stays in effect.
   void Add(absl::string_view service, absl::string_view method, RouteRule rule);
 
-  // Returns the rule for the method in `path` (/package.Service/Method), or else for its service,
-  // or else null. Among rules with the same name, the one with the most headers that `headers` all
-  // has comes first, and then the one that was added first.
+  // Finds the rules that match a call to `path` (/package.Service/Method). The most specific one is
+  // for its method, or else for its service, or else for all calls. Among rules with the same name,
+  // the one with the most headers comes first, and then the one that was added first.
+  RouteMatch Find(absl::string_view path, const HeaderList& headers = {}) const;
+  // Returns the most specific rule, unless that is one for all calls.
   const RouteRule* FindNamed(absl::string_view path, const HeaderList& headers = {}) const;
-  // Likewise, for the rules without a name.
-  const RouteRule* FindCatchAll(const HeaderList& headers = {}) const;
 
   // Pairs each rule of `next` with the rule of this table that names the same calls, if any.
   std::vector<std::pair<const RouteRule*, const RouteRule*>> MatchRules(
       const RouteTable& next) const;
+  // Charges the clients' recent calls to the rate limits that `next` has left unchanged.
+  void CarryRatesOverTo(const RouteTable& next) const;
 
-  // Returns the pools that receive any calls to `service`. Takes time linear in the table's size.
+  // Returns the pools that receive any calls to `service`.
   std::set<std::string> PoolsOf(absl::string_view service) const;
+  // Equivalent to PoolsOf(service).contains(pool), without the copy.
+  bool IsPoolOf(absl::string_view service, const std::string& pool) const;
   // Returns the pools that receive any calls.
   const std::set<std::string>& pools() const { return pools_; }
 
@@ -91,11 +128,38 @@ class RouteTable {
   std::vector<RouteResult> Results(MonotonicTime now) const;
 
  private:
+  class CallHeaders;
+  using Matches = absl::InlinedVector<const RouteRule*, 4>;
+
+  // The rules that have the same name.
+  class RuleList {
+   public:
+    // Returns null if an earlier rule has the same headers.
+    RouteRule* Add(const std::string& calls, RouteRule rule);
+    const RouteRule* FindExactly(const RouteHeaders& headers) const;
+    // Appends the rules that match, in order of precedence.
+    void AppendMatches(CallHeaders& headers, Matches& matches) const;
+    const std::vector<RouteRule>& rules() const { return rules_; }
+
+   private:
+    std::vector<RouteRule> rules_;  // In the order in which they were added.
+    std::map<RouteHeaders, size_t> by_headers_;
+    // Lists each rule with headers under one of them, by key and value.
+    std::map<std::string, absl::flat_hash_map<std::string, std::vector<size_t>>> by_one_header_;
+    std::map<std::string, size_t> name_counts_;
+  };
+
+  const RuleList* FindList(absl::string_view key) const;
+  const RouteRule* FindExactly(absl::string_view key, const RouteHeaders& headers) const;
+
   std::shared_ptr<RouteStats> unmatched_stats_ = std::make_shared<RouteStats>();
-  // Each list is in order of precedence.
-  absl::flat_hash_map<std::string, std::vector<RouteRule>> named_rules_;  // By /Service/[Method].
-  std::vector<RouteRule> catch_all_rules_;
+  // Keyed by /Service/Method or /Service/. The rules for all calls are in `catch_all_rules_`.
+  absl::flat_hash_map<std::string, RuleList> named_rules_;
+  RuleList catch_all_rules_;
+  bool has_limits_ = false;
   std::set<std::string> pools_;
+  // The empty name stands for the rules for all calls.
+  absl::flat_hash_map<std::string, std::set<std::string>> pools_by_service_;
 };
 
 }  // namespace synod::balancer

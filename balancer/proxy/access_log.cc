@@ -52,6 +52,13 @@ std::string DescribeAttemptResult(CallResult result, std::optional<absl::StatusC
   }
 }
 
+void AddCaller(const CallerNames& caller, LogEntry& entry) {
+  entry.With("client", caller.address);
+  if (!caller.certificate.empty())
+    entry.With("certificate", caller.certificate.substr(0, kMaxLoggedHeaderBytes));
+  if (!caller.proxy.empty()) entry.With("proxy", caller.proxy);
+}
+
 AccessLog::AccessLog(const AccessLogOptions& options, const Clock* clock, Logger::Sink sink)
     : options_(options),
       clock_(clock),
@@ -84,8 +91,9 @@ void AccessLog::Record(const AccessRecord& call, Random& random) {
   entry.AlreadyRateLimited(*suppressed_count)
       .With("path", path.substr(0, std::min(path.find('?'), kMaxLoggedHeaderBytes)))
       .With("code", absl::StatusCodeToString(call.code))
-      .WithMilliseconds("duration_ms", call.duration)
-      .With("client", call.client)
+      .WithMilliseconds("duration_ms", call.duration);
+  AddCaller(call.caller, entry);
+  entry
       .With("request_id",
             call.request_headers.Get(kLoggedRequestIdKey).substr(0, kMaxLoggedHeaderBytes))
       .With("pool", call.pool)

@@ -52,12 +52,21 @@ struct AttemptRecord {
 // Returns the name of `code`, or else why the attempt has ended without a status.
 std::string DescribeAttemptResult(CallResult result, std::optional<absl::StatusCode> code);
 
+// How the logs name the sender of a call.
+struct CallerNames {
+  absl::string_view address = {};
+  absl::string_view certificate = {};  // The name in the client's certificate, or empty.
+  absl::string_view proxy = {};        // The trusted proxy that has reported `address`, or empty.
+};
+
+void AddCaller(const CallerNames& caller, LogEntry& entry);
+
 struct AccessRecord {
   const HeaderList& request_headers;
   absl::StatusCode code = absl::StatusCode::kOk;
-  absl::string_view client = {};
+  CallerNames caller = {};
   absl::string_view backend = {};  // The last attempt's backend. Empty if none was available.
-  absl::string_view pool = {};
+  absl::string_view pool = {};     // Both are empty if the call has no route.
   absl::string_view route = {};
   uint64_t attempt_count = 0;
   absl::Span<const AttemptRecord> attempts = {};

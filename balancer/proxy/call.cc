@@ -44,6 +44,7 @@ Call::Call(const Args& args)
       client_session_(args.session != nullptr ? args.session : &args.client->session()),
       is_grpc_(args.is_grpc),
       rule_(args.rule),
+      limits_(args.limits),
       retry_memory_(&worker_.retry_memory, client_state_.id()) {
   ++worker_.counters.total;
   ++worker_.counters.open;
@@ -80,9 +81,9 @@ void Call::OnHeaders(HeaderList&& received_headers, bool end_stream) {
   // The headers are stored first, because even a rejection is logged with its path and ID.
   HeaderList& headers = backend_call_->request_headers() = std::move(received_headers);
   if (log_state_ != nullptr) AssignRequestId(headers, worker_.random);
-  const ClientId client = client_state_.IdentifyClient(headers);
-  backend_call_->SetOrigin(rule_.get(), client, log_state_ ? &log_state_->attempts : nullptr);
-  if (!CheckRequest(headers) || !CheckRate(client)) return;
+  caller_ = client_state_.IdentifyClient(headers);
+  backend_call_->SetOrigin(rule_.get(), caller_.id, log_state_ ? &log_state_->attempts : nullptr);
+  if (!CheckRequest(headers) || !CheckRate()) return;
   client_state_.PrepareRequest(pool_, method_, is_grpc_, headers);
   if (pool_.view->generic && !CheckForLoop(headers)) return;
 
@@ -126,16 +127,18 @@ bool Call::CheckRequest(const HeaderList& headers) {
   return !response_started();
 }
 
-bool Call::CheckRate(const ClientId& client) {
-  RateLimiter* const limiter = rule_->rate_limiter.get();
-  if (limiter == nullptr || limiter->Admit(client.principal, worker_.loop.now())) return true;
+bool Call::CheckRate() {
+  const RouteRule* const exhausted = limits_.ChargeRates(caller_.id.principal, worker_.loop.now());
+  if (exhausted == nullptr) return true;
+
+  shedding_rule_ = exhausted;
+  const double rate = exhausted->rate_limiter->calls_per_second();
   Fail({.code = absl::StatusCode::kResourceExhausted,
-        .reason = absl::StrCat("the client exceeds the limit of ", limiter->calls_per_second(),
-                               " calls per second on route ", rule_->name),
+        .reason = absl::StrCat("the client exceeds the limit of ", rate,
+                               " calls per second on route ", exhausted->name),
         .advice = "retry later",
         .shedding = Shedding::kRateLimit,
-        .retry_delay =
-            absl::Seconds((1 + worker_.random.NextDouble()) / limiter->calls_per_second())});
+        .retry_delay = absl::Seconds((1 + worker_.random.NextDouble()) / rate)});
   return false;
 }
 
@@ -186,7 +189,7 @@ void Call::OnData(absl::string_view bytes) {
   client_state_.queued_request_bytes += bytes.size();
   if (received_bytes_ > kInitialWindowBytes) worker_.windows.NarrowIfBacklogged(client_state_);
   if (discarding_request_) return ReleaseRequestWindow(0);
-  const uint32_t max_bytes = rule_->max_request_bytes;
+  const uint32_t max_bytes = limits_.max_request_bytes;
   // Some servers accept messages under any content type, so any other body counts as one message.
   if (max_bytes != UINT32_MAX &&
       (is_grpc_ ? !request_messages_.Add(bytes, max_bytes) : received_bytes_ > max_bytes)) {
@@ -279,12 +282,12 @@ void Call::EndResponse(HeaderList trailers) {
 }
 
 bool Call::CountResponseMessages(absl::string_view bytes) {
-  if (response_messages_.Add(bytes, is_grpc_ ? rule_->max_response_bytes : UINT32_MAX)) {
+  if (response_messages_.Add(bytes, is_grpc_ ? limits_.max_response_bytes : UINT32_MAX)) {
     if (response_messages_.count() > 1) backend_call_->MarkAsStream();
     return true;
   }
   backend_call_->OnLimit(Limit::kResponseSize);
-  FailOversizedMessage("maxResponseMessageBytes", rule_->max_response_bytes);
+  FailOversizedMessage("maxResponseMessageBytes", limits_.max_response_bytes);
   return false;
 }
 
@@ -415,8 +418,7 @@ void Call::Fail(CallFailure failure) {
   // RESOURCE_EXHAUSTED with a pushback invites a retry of a call that was never executed.
   shedding_ = failure.shedding;
   if (shedding_ && may_have_executed()) failure = {.reason = std::move(failure.reason)};
-  if (shedding_)
-    backend_call_->OnLimit(shedding_ == Shedding::kOverload ? Limit::kOverload : Limit::kRouteRate);
+  if (shedding_) LogShedding();
   if (log_state_ != nullptr) log_state_->error = failure.reason;
   RecordCompletion(failure.code);
   HeaderList headers;
@@ -439,6 +441,14 @@ void Call::Fail(CallFailure failure) {
   if (is_grpc_) return EndResponse(std::move(headers));
   phase_ = Phase::kComplete;
   client_session_->Reset(this, NGHTTP2_INTERNAL_ERROR);
+}
+
+// Names the client as the rate limit and the queue count it.
+void Call::LogShedding() {
+  LogEntry entry = Logger::LimitReached(
+      worker_.options.log, shedding_ == Shedding::kOverload ? Limit::kOverload : Limit::kRouteRate);
+  entry.With("pool", backend_call_->pool().view->pool).With("route", shedding_rule_->name);
+  AddCaller(client_state_.Describe(caller_), entry);
 }
 
 // The message says what failed, whether the call was executed, and whether a retry is safe.
@@ -498,19 +508,24 @@ void Call::ResetStream(uint32_t reset_code) {
   client_session_->Reset(this, reset_code);
 }
 
+// Returns the statistics for the pool of the call, or for any pool if `rule` leads elsewhere.
+RouteStats& Call::StatsOf(const RouteRule& rule) const {
+  auto target = rule.targets.begin();
+  while (target + 1 != rule.targets.end() && target->pool != backend_call_->pool().view->pool)
+    ++target;
+  return *target->stats;
+}
+
 // A node explains its own errors, and any client can provoke them. Of its calls, only those with an
 // unknown method suggest a wrong route. Synod's tools probe every endpoint for a cluster view.
 void Call::RecordRouteResult(absl::StatusCode code) {
   if (code == absl::StatusCode::kCancelled) return;
-  auto target = rule_->targets.begin();
-  while (target + 1 != rule_->targets.end() && target->pool != backend_call_->pool().view->pool)
-    ++target;
-  if (code == absl::StatusCode::kOk) return target->stats->RecordSuccess();
+  if (code == absl::StatusCode::kOk) return StatsOf(*rule_).RecordSuccess();
   const absl::string_view path = backend_call_->request_headers().Get(":path");
   if (path == etcd::GetMethodInfo(etcd::Method::kWatchView).path) return;
-  if (shedding_) target->stats->RecordShedding(*shedding_, worker_.loop.now());
-  target->stats->RecordError(code, path, is_grpc_ && method_ == nullptr && !shedding_,
-                             worker_.loop.now());
+  if (shedding_) StatsOf(*shedding_rule_).RecordShedding(*shedding_, worker_.loop.now());
+  StatsOf(*rule_).RecordError(code, path, is_grpc_ && method_ == nullptr && !shedding_,
+                              worker_.loop.now());
 }
 
 void Call::RecordCompletion(absl::StatusCode code) {
@@ -553,7 +568,7 @@ void Call::WriteAccessLog() {
   worker_.options.access_log->Record(
       {.request_headers = backend_call_->request_headers(),
        .code = log_state_->code,
-       .client = client_connection_->host(),
+       .caller = client_state_.Describe(caller_),
        .backend = backend != nullptr ? backend->name : absl::string_view(),
        .pool = backend_call_->pool().view->pool,
        .route = rule_->name,

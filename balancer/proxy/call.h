@@ -41,7 +41,8 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
     ServerConnection* client;
     const etcd::MethodInfo* method;  // Null if the method is unknown.
     bool is_grpc;  // The client expects errors as a gRPC status rather than an HTTP status.
-    std::shared_ptr<const RouteRule> rule;
+    std::shared_ptr<const RouteRule> rule;  // Keeps its table alive.
+    RouteLimits limits = {};
     HttpSession* session = nullptr;  // Carries the stream instead of the client's connection.
   };
   explicit Call(const Args& args);
@@ -150,12 +151,14 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   std::string AddErrorHeaders(const CallFailure& failure, HeaderList& headers) const;
   // Returns false if it has failed the call.
   bool CheckRequest(const HeaderList& headers);
-  bool CheckRate(const ClientId& client);
+  bool CheckRate();
   // Marks a call that the balancer may repeat. Returns false if it has failed the call.
   bool CheckForLoop(HeaderList& headers);
   void ApplyRouteTimeout(HeaderList& headers);
   void OnRouteTimeout();
   void FailOversizedMessage(absl::string_view key, uint32_t max_bytes);
+  void LogShedding();
+  RouteStats& StatsOf(const RouteRule& rule) const;
   void RecordRouteResult(absl::StatusCode code);
   void UpdateRequestWindow();
   void DiscardRemainingRequest();
@@ -184,6 +187,9 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   HttpSession* const client_session_;
   const bool is_grpc_;
   const std::shared_ptr<const RouteRule> rule_;
+  const RouteLimits limits_;
+  const RouteRule* shedding_rule_ = rule_.get();  // A less specific rule's rate limit may apply.
+  Caller caller_;
   std::optional<EventLoop::TimerId> timeout_timer_;
   MemoryShare retry_memory_;
   Phase phase_ = Phase::kAwaitingResponse;

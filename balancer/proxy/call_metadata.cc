@@ -11,6 +11,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "balancer/failover/call_state_machine.h"
+#include "balancer/policies/authority.h"
 #include "balancer/proxy/client_urls.h"
 #include "balancer/proxy/worker.h"
 #include "common/base/escaping.h"
@@ -64,6 +65,42 @@ void AppendElement(absl::string_view name, absl::string_view element, HeaderList
   headers.Add(name, absl::StrCat(list, element));
 }
 
+// Each proxy appends the address of its own client to x-forwarded-for. An element is therefore
+// reliable only if all later ones are trusted proxies, and the client may have made up the rest.
+// Returns the last reliable address, or nullopt if there is none.
+std::optional<std::string> FindForwardedClient(const HeaderList& headers,
+                                               const AddressRanges& trusted_proxies) {
+  std::optional<std::string> client;
+  for (size_t i = headers.size(); i-- > 0;) {
+    if (headers.name(i) != kForwardedForKey) continue;
+    for (absl::string_view list = headers.value(i); !list.empty();) {
+      const size_t start = list.rfind(',') + 1;
+      const absl::string_view element = absl::StripAsciiWhitespace(list.substr(start));
+      list = list.substr(0, start == 0 ? 0 : start - 1);
+      if (element.empty()) continue;
+
+      std::optional<Authority> hop = ParseAuthority(element);
+      if (!hop || !hop->is_ip_address) return client;  // Such as "unknown".
+      client = std::move(hop->host);
+      if (!trusted_proxies.Contains(*client)) return client;
+    }
+  }
+  return client;
+}
+
+// Returns the first URI of a certificate, such as its SPIFFE ID, or else its first DNS name.
+absl::string_view FindAlternativeName(absl::string_view identity) {
+  // The subject may contain any delimiter, and ends at the last quotation mark.
+  identity.remove_prefix(identity.rfind('"') + 1);
+  for (const absl::string_view label : {";URI=", ";DNS="}) {
+    const size_t position = identity.find(label);
+    if (position == identity.npos) continue;
+    identity.remove_prefix(position + label.size());
+    return identity.substr(0, identity.find(';'));
+  }
+  return "";
+}
+
 // Implements ProxyOptions::identify_callers.
 void IdentifyCaller(const ServerConnection& connection, HeaderList& headers) {
   headers.RemoveIf([](absl::string_view name) {
@@ -95,19 +132,34 @@ ClientState::ClientState(ServerConnection* connection, const ProxyOptions& optio
       id_header_(absl::StrCat(connection->host(), "/",
                               absl::Hex(static_cast<uint32_t>(id_.connection)))) {}
 
-ClientId ClientState::IdentifyClient(const HeaderList& headers) const {
-  ClientId client = id_;
-  if (is_trusted_proxy_ && headers.Has(kForwardedForKey)) {
-    // Only the last element comes from the proxy. Its client may have made up the others.
-    absl::string_view list;
-    for (size_t i = 0; i < headers.size(); ++i) {
-      if (headers.name(i) == kForwardedForKey) list = headers.value(i);
-    }
-    client.principal = absl::HashOf(absl::StripAsciiWhitespace(list.substr(list.rfind(',') + 1)));
-  } else if (!connection_.peer_name().empty()) {
-    client.principal = absl::HashOf(connection_.peer_name(), /*is_name=*/true);
+const std::string& ClientState::certificate_identity() {
+  if (!certificate_identity_) certificate_identity_ = connection_.session().PeerIdentity();
+  return *certificate_identity_;
+}
+
+const std::string& ClientState::certificate_name() {
+  if (!connection_.peer_name().empty()) return connection_.peer_name();
+  if (!certificate_name_) certificate_name_.emplace(FindAlternativeName(certificate_identity()));
+  return *certificate_name_;
+}
+
+Caller ClientState::IdentifyClient(const HeaderList& headers) {
+  Caller caller{id_};
+  if (is_trusted_proxy_)
+    caller.forwarded_address = FindForwardedClient(headers, options_.trusted_proxies);
+  if (caller.forwarded_address) {
+    caller.id.principal = absl::HashOf(*caller.forwarded_address);
+  } else if (const std::string& name = certificate_name(); !name.empty()) {
+    caller.id.principal = absl::HashOf(name, /*is_name=*/true);
   }
-  return client;
+  return caller;
+}
+
+CallerNames ClientState::Describe(const Caller& caller) {
+  // The certificate of a proxy does not identify the proxy's clients.
+  if (caller.forwarded_address)
+    return {.address = *caller.forwarded_address, .proxy = connection_.host()};
+  return {.address = connection_.host(), .certificate = certificate_name()};
 }
 
 void ClientState::SetForwardedHeaders(HeaderList& headers) {
@@ -116,19 +168,18 @@ void ClientState::SetForwardedHeaders(HeaderList& headers) {
   AppendElement(kForwardedForKey,
                 absl::StripSuffix(absl::StripPrefix(connection_.host(), "["), "]"), headers);
   AppendElement("via", kViaBalancer, headers);
-  const absl::string_view identity = SplitDescription(*certificate_identity_).identity;
+  const absl::string_view identity = SplitDescription(certificate_identity()).identity;
   if (!identity.empty()) AppendElement(kForwardedCertificateKey, identity, headers);
 }
 
 void ClientState::PrepareRequest(const PoolContext& pool, const etcd::MethodInfo* method,
                                  bool is_grpc, HeaderList& headers) {
   headers.RemoveIf(IsReservedForBalancer);
-  if (!certificate_identity_) certificate_identity_ = connection_.session().PeerIdentity();
   if (pool.view->generic) {
     SetForwardedHeaders(headers);
-  } else if (!certificate_identity_->empty()) {
+  } else if (!certificate_identity().empty()) {
     // A value that is already present is kept, because it may come from another balancer.
-    headers.Add(kForwardedSerialsKey, SplitDescription(*certificate_identity_).serials,
+    headers.Add(kForwardedSerialsKey, SplitDescription(certificate_identity()).serials,
                 /*never_index=*/counter_.use_count() > kMaxIndexedClients);
   }
   if (options_.identify_callers) IdentifyCaller(connection_, headers);

@@ -6,6 +6,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -26,6 +27,14 @@ struct PoolContext;
 // Returns true for the headers that servers conventionally trust a proxy to set.
 bool DescribesCaller(absl::string_view name);
 
+// The client whose share a call uses.
+struct Caller {
+  // The principal is `forwarded_address`, or else the name in the client's certificate, or else the
+  // address of its connection.
+  ClientId id;
+  std::optional<std::string> forwarded_address = {};  // As reported by trusted proxies.
+};
+
 // The balancer's state for one client connection.
 class ClientState : public std::enable_shared_from_this<ClientState> {
  public:
@@ -35,9 +44,10 @@ class ClientState : public std::enable_shared_from_this<ClientState> {
   ClientState(ServerConnection* connection, const ProxyOptions& options,
               std::shared_ptr<const void> counter);
 
-  // Returns the client whose share a request uses. Its principal is the name in its certificate, or
-  // else its address. Must precede PrepareRequest().
-  ClientId IdentifyClient(const HeaderList& headers) const;
+  // Must precede PrepareRequest().
+  Caller IdentifyClient(const HeaderList& headers);
+  // The result points into `caller`, which is from IdentifyClient(), and into this object.
+  CallerNames Describe(const Caller& caller);
 
   // Removes the metadata that only a balancer may set, and adds this balancer's own. `method` is
   // null if the method is unknown.
@@ -77,6 +87,8 @@ class ClientState : public std::enable_shared_from_this<ClientState> {
     int64_t revision;
   };
 
+  const std::string& certificate_identity();
+  const std::string& certificate_name();
   void SetForwardedHeaders(HeaderList& headers);
   // Keeps a client that follows the member list behind the balancers.
   void SetClientUrls(HeaderList& headers) const;
@@ -88,6 +100,7 @@ class ClientState : public std::enable_shared_from_this<ClientState> {
   ClientId id_;
   std::string id_header_;                            // The value of kClientKey.
   std::optional<std::string> certificate_identity_;  // Caches HttpSession::PeerIdentity().
+  std::optional<std::string> certificate_name_;
   std::vector<ClusterRevision> revisions_;  // One for each shard that has responded, oldest first.
   MethodId large_response_method_ = MethodId::kOther;
   size_t large_response_bytes_ = 0;

@@ -23,6 +23,24 @@ using grpc::health::v1::HealthCheckResponse;
 
 constexpr absl::Duration kHealthWatchInterval = absl::Milliseconds(500);
 
+// Writes the access log's line for a call that no route takes, and returns its request ID.
+HeaderList LogUnroutedCall(ProxyWorker& worker, const HeaderList& request_headers,
+                           ServerConnection& connection, const absl::Status& status) {
+  HeaderList id;
+  if (worker.options.access_log == nullptr) return id;
+  HeaderList headers = request_headers;
+  AssignRequestId(headers, worker.random);
+  ClientState& client = ClientState::Of(connection);
+  const Caller caller = client.IdentifyClient(headers);
+  worker.options.access_log->Record({.request_headers = headers,
+                                     .code = status.code(),
+                                     .caller = client.Describe(caller),
+                                     .error = status.message()},
+                                    worker.random);
+  id.Add(kLoggedRequestIdKey, headers.Get(kLoggedRequestIdKey), /*never_index=*/true);
+  return id;
+}
+
 class LocalCall : public GrpcCall {
  public:
   LocalCall(ProxyWorker* worker, const GrpcCallArgs& args) : GrpcCall(args), worker_(*worker) {
@@ -41,9 +59,9 @@ class LocalCall : public GrpcCall {
     if (!has_ended_) timer_ = worker_.loop.AddTimer(delay, std::move(callback));
   }
 
-  void End(const absl::Status& status) {
+  void End(const absl::Status& status, HeaderList trailers = {}) {
     worker_.loop.CancelTimer(timer_);
-    if (!std::exchange(has_ended_, true)) Finish(status);
+    if (!std::exchange(has_ended_, true)) Finish(status, std::move(trailers));
   }
 
   bool uses_service_port() { return ClientState::Of(connection()).uses_service_port(); }
@@ -64,11 +82,14 @@ class UnroutedCall final : public LocalCall {
     ++worker_.counters.rejections_total;
     if (IsOwnHealthCheck(worker_.options, request_headers()))
       return End(absl::UnavailableError("the address leads back to this balancer"));
-    End(absl::UnimplementedError(
-        absl::StrCat("synod-balancer: no route for ", Metadata(":path"),
-                     uses_service_port() && IsClusterApiPath(Metadata(":path"))
-                         ? " on this port, which does not serve a Synod cluster"
-                         : "")));
+    const absl::string_view path = Metadata(":path");
+    const absl::string_view reason = uses_service_port() && IsClusterApiPath(path)
+                                         ? " on this port, which does not serve a Synod cluster"
+                                         : "";
+    // The log's error omits the path, whose query string may contain credentials.
+    End(absl::UnimplementedError(absl::StrCat("synod-balancer: no route for ", path, reason)),
+        LogUnroutedCall(worker_, request_headers(), connection(),
+                        absl::UnimplementedError(absl::StrCat("no route", reason))));
   }
 };
 
@@ -105,11 +126,14 @@ class HealthCall final : public LocalCall {
 
   HealthCheckResponse::ServingStatus CurrentStatus() const {
     const RouteTable& routes = worker_.routes();
-    const std::set<std::string> pools =
-        request_.service().empty() ? routes.pools() : routes.PoolsOf(request_.service());
+    if (request_.service().empty()) return StatusOf(routes.pools());
+    return StatusOf(routes.PoolsOf(request_.service()));
+  }
+
+  HealthCheckResponse::ServingStatus StatusOf(const std::set<std::string>& pools) const {
     if (pools.empty()) return HealthCheckResponse::SERVICE_UNKNOWN;
     const auto is_ready = [this](const std::string& pool) {
-      return worker_.FindPool(pool)->view->ReadyVoterCount() > 0;
+      return worker_.FindPool(pool)->router.readiness() != Router::Readiness::kNone;
     };
     return std::ranges::any_of(pools, is_ready) ? HealthCheckResponse::SERVING
                                                 : HealthCheckResponse::NOT_SERVING;
@@ -209,10 +233,11 @@ class ReflectionCall final : public LocalCall {
 
   // More servers implement v1alpha than v1. The messages are the same.
   void AskPool(etcd::Method version = etcd::Method::kReflectionV1Alpha) {
-    std::erase_if(query_->pools, [this](const std::string& name) {
+    const auto is_unusable = [this](const std::string& name) {
       const PoolContext* const pool = worker_.FindPool(name);
       return pool == nullptr || (uses_service_port() && !pool->view->generic);
-    });
+    };
+    while (!query_->pools.empty() && is_unusable(query_->pools.back())) query_->pools.pop_back();
     if (query_->pools.empty()) return Respond(query_->services ? MakeList() : query_->failure);
     PoolContext* const pool = worker_.FindPool(query_->pools.back());
     const etcd::MethodInfo& method = etcd::GetMethodInfo(version);
@@ -252,7 +277,7 @@ class ReflectionCall final : public LocalCall {
       for (const auto& service : response.list_services_response().service()) {
         if (absl::StartsWith(service.name(), "grpc.reflection.") ||
             service.name() == "grpc.health.v1.Health" ||
-            worker_.routes().PoolsOf(service.name()).contains(pool)) {
+            worker_.routes().IsPoolOf(service.name(), pool)) {
           query_->services->insert(service.name());
         }
       }
@@ -300,8 +325,10 @@ bool SpansPools(const etcd::MethodInfo* method) {
 
 std::unique_ptr<Exchange> MakeLocalCall(ProxyWorker* worker, const etcd::MethodInfo* method,
                                         bool is_grpc, const GrpcCallArgs& args) {
-  if (!is_grpc)
+  if (!is_grpc) {
+    LogUnroutedCall(*worker, args.headers, *args.connection, absl::NotFoundError("no route"));
     return RejectRequest(args.connection, {.status = 404, .body = "no route for this path\n"});
+  }
   if (!SpansPools(method)) return std::make_unique<UnroutedCall>(worker, args);
   if (absl::StartsWith(method->path, "/grpc.health."))
     return std::make_unique<HealthCall>(worker, args);

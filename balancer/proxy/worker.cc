@@ -6,6 +6,7 @@
 #include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
 #include "balancer/failover/resumable_stream.h"
+#include "balancer/policies/split.h"
 #include "balancer/proxy/backend_call.h"
 #include "balancer/proxy/cluster_call.h"
 #include "balancer/proxy/etcd_leg.h"
@@ -40,14 +41,15 @@ bool HasNewlyReadyBackend(const View& before, const View& after) {
   });
 }
 
-// Returns null if no route matches, or if the response must describe several pools.
-const RouteRule* FindRule(const RouteTable& routes, absl::string_view path,
-                          const HeaderList& headers, const etcd::MethodInfo* method, bool is_grpc) {
+// Finds no rule if the response must describe several pools.
+RouteMatch MatchCall(const RouteTable& routes, absl::string_view path, const HeaderList& headers,
+                     const etcd::MethodInfo* method, bool is_grpc) {
   // A call to the JSON gateway takes the route of its gRPC method.
-  if (const RouteRule* rule = routes.FindNamed(method != nullptr ? method->path : path, headers))
-    return rule;
-  if (is_grpc && routes.pools().size() > 1 && SpansPools(method)) return nullptr;
-  return routes.FindCatchAll(headers);
+  RouteMatch match = routes.Find(method != nullptr ? method->path : path, headers);
+  if (match.rule != nullptr && match.rule->is_catch_all && is_grpc && routes.pools().size() > 1 &&
+      SpansPools(method))
+    return {};
+  return match;
 }
 
 // Returns true if the call is a stream that must be able to continue on another node, either after
@@ -190,7 +192,8 @@ absl::Duration PoolContext::MaxBackendWait(const RouteRule& rule) const {
   if (rule.wait_for_ready.has_value())
     return *rule.wait_for_ready ? absl::InfiniteDuration() : absl::ZeroDuration();
   const absl::Duration limit = std::min(worker.options.max_wait, kBackendRestartTime);
-  return view->ReadyVoterCount() > 0 ? limit : last_ready_time + limit - worker.loop.now();
+  const bool is_ready = router.readiness() != Router::Readiness::kNone;
+  return is_ready ? limit : last_ready_time + limit - worker.loop.now();
 }
 
 ProxyWorker::ProxyWorker(EventLoop* event_loop, const Shared& shared, uint64_t seed)
@@ -221,6 +224,8 @@ void ProxyWorker::SetRouting(const Routing& routing, const PoolStatsMap& stats) 
   for (auto& [name, pool] : previous) {
     if (pool != nullptr) removed_pools_.push_back(std::move(pool));
   }
+  has_cluster_pool_ =
+      std::ranges::any_of(pools_, [](const auto& pool) { return !pool.second->view->generic; });
   // A reload removes neither of these pools.
   if (PoolContext* const etcd = FindPool(kEtcdPool); etcd != nullptr && switch_tracker_ == nullptr)
     switch_tracker_ = std::make_unique<SwitchTracker>(FindPool(kDefaultPool), etcd, &clock_);
@@ -237,10 +242,6 @@ PoolContext* ProxyWorker::FindPool(const std::string& name) const {
   return found == pools_.end() ? nullptr : found->second.get();
 }
 
-bool ProxyWorker::HasClusterPool() const {
-  return std::ranges::any_of(pools_, [](const auto& pool) { return !pool.second->view->generic; });
-}
-
 void ProxyWorker::Sweep() {
   loop.AddTimer(kSweepInterval, [this] { Sweep(); });
   for (const auto& [name, pool] : pools_) pool->Sweep();
@@ -252,18 +253,11 @@ void ProxyWorker::OnConnection(ServerConnection* client) {
   windows.Widen(ClientState::Of(*client));
 }
 
-// A pool without a ready backend passes its share on to the other pools of the split.
-PoolContext& ProxyWorker::ChoosePool(const RouteRule& rule) {
-  PoolContext* chosen = FindPool(rule.targets.front().pool);
-  if (rule.targets.size() == 1) return *chosen;
-  uint64_t total_weight = 0;
-  for (const RouteRule::Target& target : rule.targets) {
-    PoolContext* const pool = FindPool(target.pool);
-    if (pool->view->ReadyVoterCount() == 0) continue;
-    total_weight += target.weight;
-    if (random.Below(total_weight) < target.weight) chosen = pool;
-  }
-  return *chosen;
+PoolContext& ProxyWorker::ChoosePool(const RouteRule& rule, const HeaderList& headers) {
+  const auto router_of = [this](const std::string& pool) -> const Router& {
+    return FindPool(pool)->router;
+  };
+  return *FindPool(ChooseTarget(rule, headers, router_of, random).pool);
 }
 
 bool ProxyWorker::MayGoToGenericPool(absl::string_view path, const RouteRule& rule) const {
@@ -289,8 +283,8 @@ std::unique_ptr<Exchange> ProxyWorker::Begin(const HeaderList& headers, ServerCo
   if (IsOwnHealthCheck(options, headers))
     return MakeLocalCall(this, /*method=*/nullptr, is_grpc, {headers, client, local_call_limits_});
 
-  if (const RouteRule* const rule = FindRule(*routes_, path, headers, method, is_grpc)) {
-    PoolContext& pool = ChoosePool(*rule);
+  if (auto [rule, limits] = MatchCall(*routes_, path, headers, method, is_grpc); rule != nullptr) {
+    PoolContext& pool = ChoosePool(*rule, headers);
     // Even a generic pool may consist of etcd servers.
     const bool is_hidden = ClientState::Of(*client).uses_service_port() &&
                            (!pool.view->generic || (IsClusterApiPath(path) && !SpansPools(method)));
@@ -299,14 +293,22 @@ std::unique_ptr<Exchange> ProxyWorker::Begin(const HeaderList& headers, ServerCo
     if (!pool.view->generic) {
       // On the JSON gateway's paths, nodes respond with JSON regardless of the content type.
       const bool responds_in_grpc = is_grpc && !etcd::IsGatewayPath(path);
-      const Call::Args args{pool, client, method, responds_in_grpc, {routes_, rule}};
+      // The nodes limit the size of their messages themselves.
+      const Call::Args args{pool,
+                            client,
+                            method,
+                            responds_in_grpc,
+                            {routes_, rule},
+                            {.rate_limited_rules = std::move(limits.rate_limited_rules)}};
       const bool passes_through = method != nullptr && PassesThrough(pool, *method, headers);
       if (passes_through && etcd::IsGatewayPath(path))
         return MakeJsonCallToEtcd(*gateway_, headers, args);
       return MakeClusterCall(args, passes_through);
     }
-    if (MayGoToGenericPool(path, *rule))
-      return MakeGenericCall({pool, client, /*method=*/nullptr, is_grpc, {routes_, rule}}, *rule);
+    if (MayGoToGenericPool(path, *rule)) {
+      return MakeGenericCall(
+          {pool, client, /*method=*/nullptr, is_grpc, {routes_, rule}, std::move(limits)}, *rule);
+    }
   }
   // No pool takes the call, so the balancer serves or rejects it.
   if (is_grpc && !SpansPools(method)) {

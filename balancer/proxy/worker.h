@@ -102,8 +102,8 @@ class ProxyWorker final : public HttpService {
   // See Proxy::SetRouting(). `stats` has an entry for each pool.
   void SetRouting(const Routing& routing, const PoolStatsMap& stats);
   const RouteTable& routes() const { return *routes_; }
-  PoolContext* FindPool(const std::string& name) const;  // Returns null if there is none.
-  bool HasClusterPool() const;                           // Whether any pool is a Synod cluster.
+  PoolContext* FindPool(const std::string& name) const;      // Returns null if there is none.
+  bool HasClusterPool() const { return has_cluster_pool_; }  // Whether any is a Synod cluster.
 
   // Returns true if a call that has been routed to `pool` must begin with an EtcdLeg.
   bool PassesThrough(const PoolContext& pool, const etcd::MethodInfo& method,
@@ -122,7 +122,7 @@ class ProxyWorker final : public HttpService {
   CallCounters<std::atomic<uint64_t>> counters;
 
  private:
-  PoolContext& ChoosePool(const RouteRule& rule);
+  PoolContext& ChoosePool(const RouteRule& rule, const HeaderList& headers);
   bool MayGoToGenericPool(absl::string_view path, const RouteRule& rule) const;
   void Sweep();  // Runs periodically to find stalled calls and to free removed pools.
 
@@ -133,6 +133,7 @@ class ProxyWorker final : public HttpService {
   const std::shared_ptr<const void> client_counter_ = std::make_shared<char>();
   std::shared_ptr<const RouteTable> routes_ = std::make_shared<RouteTable>();
   absl::flat_hash_map<std::string, std::unique_ptr<PoolContext>> pools_;
+  bool has_cluster_pool_ = false;
   std::vector<std::unique_ptr<PoolContext>> removed_pools_;
   std::unique_ptr<SwitchTracker> switch_tracker_;  // Has calls in the pools.
 };

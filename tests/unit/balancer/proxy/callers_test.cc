@@ -23,6 +23,24 @@ class CallersTest : public ScriptedProxyTest {
     Settle();
   }
 
+  // Makes a call that the balancer rejects, and returns its line in the access log.
+  nlohmann::json LogLineOf(const test::Headers& request) {
+    const SystemClock clock;
+    absl::Notification is_logged;
+    nlohmann::json line;
+    const auto sink = [&](absl::string_view text) {
+      line = nlohmann::json::parse(text);
+      is_logged.Notify();
+    };
+    Start({.trusted_proxies = *AddressRanges::Parse("127.0.0.1,10.0.0.0/8,fd00::/8"),
+           .access_log = std::make_shared<AccessLog>(AccessLogOptions(), &clock, sink)});
+    Route({.targets = {{"both"}}, .max_request_bytes = 0});
+    AwaitStatus(client_->Request(request, std::string("\0\0\0\0\1x", 6)));
+    proxy_.reset();  // Flushes the log.
+    EXPECT_TRUE(is_logged.HasBeenNotified());
+    return line;
+  }
+
   static RouteRule Retrying() {
     return {.targets = {{"both"}}, .repeat = RepeatPolicy{3, /*codes=*/1 << 14}};
   }
@@ -38,6 +56,50 @@ TEST_F(CallersTest, ProxyProtocolNamesClientWhoCannotForgeHeaders) {
   const ScriptedBackend::Call call = NextCall();
   EXPECT_EQ(call.stream().Header("x-forwarded-for"), "192.0.2.7");
   EXPECT_EQ(call.stream().Header("x-forwarded-client-cert"), "");
+}
+
+TEST_F(CallersTest, RateLimitCountsClientsBehindSeveralTrustedProxies) {
+  Start({.trusted_proxies = *AddressRanges::Parse("127.0.0.1,10.0.0.0/8")});
+  Route({.targets = {{"both"}}, .rate_limiter = std::make_shared<RateLimiter>(0.001, 1)});
+  for (const auto& [list, status] : {std::pair("192.0.2.1, 10.0.0.1", "0"),
+                                     {"192.0.2.2, 10.0.0.1", "0"},
+                                     {"192.0.2.3, 192.0.2.1:4711, 10.0.0.2", "8"},
+                                     {"::ffff:192.0.2.2", "8"}}) {
+    const int32_t id = client_->Request(GrpcRequest("/x.S/M", {{"x-forwarded-for", list}}), "");
+    ASSERT_TRUE(Run([&] {
+      for (const auto& call : std::exchange(new_calls_, {})) call.Succeed("");
+      return client_->stream(id).ended;
+    }));
+    EXPECT_EQ(AwaitStatus(id), status) << list;
+  }
+}
+
+TEST_F(CallersTest, AccessLogNamesLastAddressThatIsNotTrustedProxy) {
+  const std::pair<std::vector<std::string>, std::string> cases[] = {
+      {{"203.0.113.9, 192.0.2.1", "10.0.0.1,, [fd00::1]:443"}, "192.0.2.1"},
+      {{"2001:DB8:0::1"}, "[2001:db8::1]"},
+      {{"10.0.0.2, 10.0.0.1"}, "10.0.0.2"},
+      {{"192.0.2.1, unknown, 10.0.0.1"}, "10.0.0.1"},
+      {{"\"><script>"}, "127.0.0.1"},
+  };
+  for (const auto& [lists, client] : cases) {
+    test::Headers headers;
+    for (const std::string& list : lists) headers.emplace_back("x-forwarded-for", list);
+    EXPECT_EQ(LogLineOf(GrpcRequest("/x.S/M", headers))["client"], client);
+  }
+}
+
+TEST_F(CallersTest, AccessLogHasCallsWithoutRoute) {
+  nlohmann::json line = LogLineOf(GrpcRequest("/x.Other/M"));
+  EXPECT_EQ(line["path"], "/x.Other/M");
+  EXPECT_EQ(line["code"], "UNIMPLEMENTED");
+  EXPECT_EQ(line["error"], "no route");
+  EXPECT_EQ(line["client"], "127.0.0.1");
+  EXPECT_EQ(line["request_id"], client_->stream(1).Header("x-request-id"));
+
+  test::Headers json = GrpcRequest("/other");
+  json[4].second = "application/json";
+  EXPECT_EQ(LogLineOf(json)["code"], "NOT_FOUND");
 }
 
 TEST_F(CallersTest, ListedProxyMustSendHeader) {

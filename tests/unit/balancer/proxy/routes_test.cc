@@ -2,6 +2,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <set>
 #include <string>
 #include <vector>
 
@@ -81,6 +82,44 @@ TEST_F(RoutesTest, SplitsByWeightAmongPoolsThatAreReady) {
   for (int i = 0; i < 1000; ++i) Send();
   ASSERT_TRUE(Run([&] { return new_calls_.size() == 1000; }));
   EXPECT_NEAR(proxy_->stats(b_.listener.address()).calls_total.Sum(), 100, 60);  // Six sigma.
+}
+
+TEST_F(RoutesTest, SplitKeepsHashKeyInOnePool) {
+  Routing routing;
+  routing.routes.Add("", "", {{{"a"}, {"b"}}});
+  for (const auto& [name, backend] : {std::pair("a", &a_), std::pair("b", &b_)}) {
+    const std::shared_ptr<View> view =
+        proxy_->MakeView({backend->listener.address()}, kGenericMode);
+    view->pool = name;
+    view->policy = "ring_hash";
+    view->hash_metadata_key = "session";
+    routing.pools.push_back({view});
+  }
+  (*proxy_)->SetRouting(routing);
+  Settle();
+  std::set<std::pair<int, bool>> placements;
+  for (int i = 0; i < 100; ++i) {
+    client_->Request(GrpcRequest("/x.S/M", {{"session", std::to_string(i % 10)}}), "");
+    placements.emplace(i % 10, IsAtA(NextCall()));
+  }
+  EXPECT_EQ(placements.size(), 10u);
+}
+
+TEST_F(RoutesTest, MethodKeepsRateAndSizeLimitsOfItsService) {
+  routes_.Add("x.S", "",
+              {.targets = {{"a"}},
+               .max_request_bytes = 1,
+               .rate_limiter = std::make_shared<RateLimiter>(0.001, 1)});
+  routes_.Add("x.S", "M", {.targets = {{"a"}}, .timeout = kDelay});
+  Apply();
+  for (const char* error : {"maxRequestMessageBytes of 1", "calls per second on route x.S/*"}) {
+    const int32_t id = Send("/x.S/M", FrameMessage("too long"));
+    EXPECT_EQ(AwaitStatus(id), "8");
+    EXPECT_THAT(client_->stream(id).Header("grpc-message"), ::testing::HasSubstr(error));
+  }
+  const std::vector<RouteResult> results = routes_.Results(MonotonicTime());
+  EXPECT_EQ(results.at(0).route, "x.S/*");
+  EXPECT_EQ(results.at(0).shed_calls[static_cast<size_t>(Shedding::kRateLimit)], 1u);
 }
 
 TEST_F(RoutesTest, CallOutlivesItsPool) {
@@ -191,6 +230,23 @@ TEST_F(RoutesTest, FirstResponseToHedgedCallCancelsOtherAttempt) {
     EXPECT_EQ(AwaitStatus(id), "0");
     EXPECT_TRUE(Run([&] { return attempts[1 - winner].stream().reset_code == NGHTTP2_CANCEL; }));
   }
+}
+
+TEST_F(RoutesTest, WeightZeroGetsRetryButNoHedge) {
+  Hedge();
+  const std::shared_ptr<View> view =
+      proxy_->MakeView({a_.listener.address(), b_.listener.address()}, kGenericMode);
+  view->pool = "both";
+  for (Backend& backend : view->backends) backend.weight = backend.address == a_.listener.address();
+  (*proxy_)->SetView(view);
+  Settle();
+
+  Send();
+  NextCall().Fail("14");
+  EXPECT_FALSE(IsAtA(NextCall()));
+  EXPECT_TRUE(GoesToA("/x.S/M"));
+  Advance(kDelay);
+  EXPECT_TRUE(IsAtA(NextCall()));
 }
 
 TEST_F(RoutesTest, NonfatalFailureOfHedgeLeavesFirstAttemptRunning) {

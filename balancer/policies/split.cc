@@ -1,0 +1,68 @@
+#include "balancer/policies/split.h"
+
+#include <xxhash.h>
+
+#include <algorithm>
+#include <cmath>
+#include <limits>
+
+#include "absl/container/inlined_vector.h"
+
+namespace synod::balancer {
+namespace {
+
+using SplitTargets = absl::InlinedVector<const RouteRule::Target*, 4>;
+
+// Weighted rendezvous hashing (Schindelhauer and Schomaker, 2005). Each pool's distance from the
+// key is exponentially distributed with its weight as the rate, so a pool is the nearest one in
+// proportion to its weight.
+const RouteRule::Target& NearestTarget(const SplitTargets& targets, absl::string_view key) {
+  const uint64_t key_hash = XXH64(key.data(), key.size(), /*seed=*/0);
+  const auto distance = [key_hash](const RouteRule::Target* target) {
+    constexpr int kBits = std::numeric_limits<double>::digits;
+    const uint64_t hash = XXH64(target->pool.data(), target->pool.size(), key_hash);
+    const double uniform = std::ldexp(static_cast<double>((hash >> (64 - kBits)) + 1), -kBits);
+    return -std::log(uniform) / target->weight;
+  };
+  return *std::ranges::min(targets, {}, distance);
+}
+
+const RouteRule::Target& RandomTarget(const SplitTargets& targets, Random& random) {
+  const RouteRule::Target* chosen = targets.front();
+  uint64_t total_weight = 0;
+  for (const RouteRule::Target* target : targets) {
+    total_weight += target->weight;
+    if (random.Below(total_weight) < target->weight) chosen = target;
+  }
+  return *chosen;
+}
+
+}  // namespace
+
+const RouteRule::Target& ChooseTarget(
+    const RouteRule& rule, const HeaderList& headers,
+    absl::FunctionRef<const Router&(const std::string& pool)> router_of, Random& random) {
+  if (rule.targets.size() == 1) return rule.targets.front();
+
+  SplitTargets eligible;
+  Router::Readiness best = Router::Readiness::kNone;
+  absl::string_view key_name;
+  for (const RouteRule::Target& target : rule.targets) {
+    const Router& router = router_of(target.pool);
+    if (router.readiness() > best) eligible.clear();
+    best = std::max(best, router.readiness());
+    if (router.readiness() == best) eligible.push_back(&target);
+
+    // The pools can disagree on the key only after a policy has changed at run time. The order of
+    // the targets must not decide then, because it changes with the weights.
+    const std::string& name = router.view().hash_metadata_key;
+    if (!name.empty() && (key_name.empty() || name < key_name) && !headers.Get(name).empty())
+      key_name = name;
+  }
+
+  if (best == Router::Readiness::kNone) return rule.targets.front();
+  return key_name.empty() ? RandomTarget(eligible, random)
+                          : NearestTarget(eligible, headers.Get(key_name));
+}
+
+}  // namespace synod::balancer
