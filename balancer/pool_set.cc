@@ -134,6 +134,7 @@ absl::Status PoolSet::Configure(const std::vector<PoolOptions>& pools, const Rou
   RETURN_IF_ERROR(AwaitNewPools(next));
   RETURN_IF_ERROR(CheckHandover(next, routes));
 
+  routes_.CarryRatesOverTo(routes);
   data_pool_ = options_.console_data.enabled && data_pool != nullptr ? data_pool->control.pool : "";
   absl::ReleasableMutexLock lock(&mutex_);
   routes_ = routes;
@@ -248,7 +249,8 @@ void PoolSet::AddEvidence(const std::string& pool, bool is_first,
   std::set<std::string> routes_served_elsewhere;
   for (const RouteResult& result : routes_.Results(clock_->Monotonic())) {
     if (result.is_failing && (result.pool.empty() ? is_first : result.pool == pool))
-      evidence.failing_routes[result.pool.empty() ? "" : result.route] = result.last_error;
+      evidence.failing_routes[result.pool.empty() ? "" : result.route] = {result.last_error,
+                                                                          result.failure_code};
     if (result.pool == pool) {
       // Only the calls that ask for it take a route with headers. If they fail, that is reported.
       if (!result.has_headers) own_routes.insert(result.route);

@@ -32,6 +32,7 @@ struct RouteResult {
   bool has_headers = false;
   std::array<uint64_t, kSheddingNames.size()> shed_calls = {};  // Indexed by Shedding.
   std::array<bool, kSheddingNames.size()> is_shedding = {};     // Within the last few seconds.
+  absl::StatusCode failure_code = {};  // Of the last error that counts toward `is_failing`.
 };
 
 class RouteStats {
@@ -39,7 +40,7 @@ class RouteStats {
   // A failure counts toward RouteResult::is_failing only if `may_be_misrouted`.
   void RecordError(absl::StatusCode code, absl::string_view path, bool may_be_misrouted,
                    MonotonicTime now);
-  // The call must also be recorded as an error.
+  // The call must also be recorded as an error, on the route that it has taken.
   void RecordShedding(Shedding reason, MonotonicTime now);
   void RecordSuccess() {
     calls_.Add(1);
@@ -57,6 +58,7 @@ class RouteStats {
   // The first and the last of the consecutive errors.
   MonotonicTime first_error_time_ ABSL_GUARDED_BY(mutex_);
   MonotonicTime last_error_time_ ABSL_GUARDED_BY(mutex_);
+  absl::StatusCode failure_code_ ABSL_GUARDED_BY(mutex_) = {};
   std::array<uint64_t, kSheddingNames.size()> shed_calls_ ABSL_GUARDED_BY(mutex_) = {};
   std::array<MonotonicTime, kSheddingNames.size()> shedding_times_ ABSL_GUARDED_BY(mutex_);
 };

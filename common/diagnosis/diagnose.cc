@@ -586,6 +586,28 @@ std::string HealthySummary(const Roster& roster) {
   return summary;
 }
 
+// Returns an empty string if the usual remedy, which is for UNIMPLEMENTED, applies.
+std::string RemedyForRouteError(absl::StatusCode code) {
+  using enum absl::StatusCode;
+  switch (code) {
+    case kUnimplemented:
+      return "";
+    case kUnavailable:
+      return "Check that the pool's backends are ready, and that their own dependencies are up.";
+    case kDeadlineExceeded:
+      return "Find out why the backends are slow, or raise the route's timeout or the client's "
+             "deadline.";
+    case kResourceExhausted:
+      return "Check the backends' quotas, and the limits on the size of messages in the backends "
+             "and the routes.";
+    case kUnauthenticated:
+    case kPermissionDenied:
+      return "Check the clients' credentials, and the permissions that the backends give them.";
+    default:
+      return "Look for this error in the backends' logs, and check the clients' requests.";
+  }
+}
+
 }  // namespace
 
 cluster::v1::Diagnosis Diagnose(const Evidence& evidence) {
@@ -615,7 +637,9 @@ cluster::v1::Diagnosis Diagnose(const Evidence& evidence) {
     findings.push_back(
         {Kind::kRouteFailing, route.empty() ? Severity::kWarning : Severity::kDegraded, "",
          route.empty() ? "calls match no route" : "all calls fail for route " + route, std::nullopt,
-         "the last error was " + error});
+         "the last error was " + error.description, /*impact=*/"",
+         route.empty() ? "Compare the path with the names and the headers of the routes."
+                       : RemedyForRouteError(error.code)});
   }
   for (const auto& [route, count] : evidence.overloaded_routes) {
     findings.push_back({Kind::kPoolOverloaded, Severity::kDegraded, "",

@@ -11,6 +11,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/status/status.h"
 #include "absl/time/time.h"
 #include "synod/cluster/v1/cluster.pb.h"
 
@@ -42,6 +43,11 @@ struct Observation {
   bool is_silent = false;  // Set by synodctl if it could not even establish a connection.
 };
 
+struct RouteFailure {
+  std::string description;  // A status code and a path.
+  absl::StatusCode code;
+};
+
 struct Evidence {
   // Several addresses may lead to the same node. The last of their views is used.
   std::vector<Observation> observations;
@@ -53,7 +59,7 @@ struct Evidence {
   std::map<std::string, std::vector<cluster::v1::Condition>> other_conditions = {};
   // The last error of each route whose recent calls have all failed, keyed by the route. The empty
   // key stands for the calls that match no route.
-  std::map<std::string, std::string> failing_routes = {};
+  std::map<std::string, RouteFailure> failing_routes = {};
   // The routes to the pool on which the balancer has just rejected calls, with the number of calls
   // that it has rejected for that reason so far.
   std::map<std::string, uint64_t> overloaded_routes = {};

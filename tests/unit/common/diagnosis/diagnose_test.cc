@@ -343,6 +343,19 @@ TEST(GenericDiagnoseTest, JudgesBackendsByTheirState) {
   EXPECT_EQ(Diagnose(evidence).verdict(), "critical");
 }
 
+TEST(GenericDiagnoseTest, RemedyForFailingRouteFitsItsError) {
+  using enum absl::StatusCode;
+  for (const auto& [code, advice] : {std::pair(kUnimplemented, "names in the routes"),
+                                     {kUnavailable, "backends are ready"},
+                                     {kDeadlineExceeded, "timeout"},
+                                     {kPermissionDenied, "credentials"},
+                                     {kInternal, "backends' logs"}}) {
+    const Evidence evidence{
+        .observations = {{"a:1"}}, .generic = true, .failing_routes = {{"S/*", {"error", code}}}};
+    EXPECT_THAT(Diagnose(evidence).problems(0).remedy(), HasSubstr(advice));
+  }
+}
+
 TEST(GenericDiagnoseTest, EmptyPoolIsCriticalOnlyIfCallsDependOnIt) {
   Evidence evidence{.observations = {}, .generic = true, .registry_prefix = "canary/"};
   EXPECT_EQ(Diagnose(evidence).summary(), "Critical: no backend is registered");
