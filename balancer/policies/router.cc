@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/hash/hash.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "common/base/check.h"
@@ -15,6 +16,8 @@ namespace {
 constexpr double kMinSlowStartFraction = 0.1;
 // If a pick in a large pool draws this many unsuitable backends, it looks at all of them.
 constexpr int kMaxDraws = 32;
+// Keeps the remembered keys of a large pool smaller than the view of its backends.
+constexpr size_t kRememberedKeysPerBackend = 8;
 constexpr size_t kMaxBackendsInError = 16;
 
 bool HasZeroWeight(const Backend* backend) {
@@ -147,6 +150,7 @@ void Router::IndexBackends() {
   ApplyZeroWeights();
   active_ = candidates_;
   large_pool_.reset();
+  key_owners_.clear();
   if (!view_->generic || view_->backends.size() <= kMaxScannedBackends) return;
   // Without a warm backend among the preferred ones, slow start must spill over to other zones.
   const absl::Span<const Backend* const> preferred = PreferLocalZone();
@@ -183,7 +187,7 @@ Route Router::Pick(const Attempt& attempt, MonotonicTime now) {
 // Returns null if the pick needs to look at all backends.
 const Backend* Router::PickInLargePool(const Attempt& attempt, const PickContext& context) {
   if (!attempt.hash_key.empty())
-    return attempt.tried_addresses.empty() ? active_[policy_->Pick(active_, context)] : nullptr;
+    return attempt.tried_addresses.empty() ? FindOwnerOfKey(context) : nullptr;
 
   for (int i = 0; i < kMaxDraws; ++i) {
     const Backend* const backend = policy_->Draw(*large_pool_, context);
@@ -196,6 +200,14 @@ const Backend* Router::PickInLargePool(const Attempt& attempt, const PickContext
     }
   }
   return nullptr;
+}
+
+// Rendezvous hashing looks at every backend, so only the first call of a key pays for it.
+const Backend* Router::FindOwnerOfKey(const PickContext& context) {
+  if (key_owners_.size() >= kRememberedKeysPerBackend * active_.size()) key_owners_.clear();
+  const Backend*& owner = key_owners_[absl::HashOf(context.hash_key)];
+  if (owner == nullptr) owner = active_[policy_->Pick(active_, context)];
+  return owner;
 }
 
 // Fills candidates_ with the backends not yet tried by this call, from the first non-empty group:

@@ -10,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/container/flat_hash_map.h"
 #include "absl/strings/string_view.h"
 #include "balancer/policies/candidates.h"
 #include "balancer/policies/policy.h"
@@ -87,6 +88,7 @@ class Router {
  private:
   void IndexBackends();
   const Backend* PickInLargePool(const Attempt& attempt, const PickContext& context);
+  const Backend* FindOwnerOfKey(const PickContext& context);
   void FindCandidates(const Attempt& attempt, MethodClass method_class);
   const Backend* FindDesignatedMember(const Attempt& attempt, MethodClass method_class) const;
   void ApplyZeroWeights();
@@ -104,6 +106,8 @@ class Router {
   Readiness readiness_ = Readiness::kNone;
   std::vector<const Backend*> active_;        // See active_count().
   std::optional<CandidateIndex> large_pool_;  // The preferred ones of `active_`, in a large pool.
+  // The backends of the recent keys in a large pool, by a hash of the key.
+  absl::flat_hash_map<size_t, const Backend*> key_owners_;
   std::bitset<kMethodIdCount> avoided_methods_;  // The union over all backends.
   // The number of calls that each backend may receive before it exceeds its share, by index in the
   // view. Empty unless a backend is in slow start.

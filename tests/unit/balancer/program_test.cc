@@ -423,6 +423,48 @@ TEST_F(ProgramTest, CountsRejectionsAndShowsThemInVerdict) {
   EXPECT_THAT(FetchState().dump(), HasSubstr("a client exceeds the rate limit of route *"));
 }
 
+TEST_F(ProgramTest, ReloadGrantsNoNewBurst) {
+  const std::string path = directory_.path() + "/balancer.yaml";
+  synod::testing::WriteFile(path, "routes: [{rateLimit: {callsPerSecond: 0.001}}]");
+  StartBalancer({"--config-file=" + path});
+  ASSERT_TRUE(CallOnce().ok());
+  synod::testing::WriteFile(path, "routes: [{rateLimit: {callsPerSecond: 0.001}, timeout: 9s}]");
+  process_->Signal(SIGHUP);
+  AwaitLogOfReload();
+  EXPECT_EQ(CallOnce().error_code(), grpc::StatusCode::RESOURCE_EXHAUSTED);
+}
+
+TEST_F(ProgramTest, LogsNameCertificateOfCaller) {
+  using ::synod::testing::ReadFile;
+  // One self-signed certificate serves as the CA, the balancer's and the client's.
+  const std::string certificate = directory_.path() + "/certificate.pem";
+  const std::string key = directory_.path() + "/key.pem";
+  for (const auto& [subject, name] :
+       {std::pair("/CN=orders", "orders"), {"/O=;URI=forged", "spiffe://shop.test/cart"}}) {
+    const synod::testing::Command openssl{
+        {"openssl", "req", "-x509", "-nodes", "-newkey", "ec", "-pkeyopt",
+         "ec_paramgen_curve:P-256", "-subj", subject, "-addext",
+         "subjectAltName=IP:127.0.0.1,URI:spiffe://shop.test/cart", "-out", certificate, "-keyout",
+         key}};
+    ASSERT_EQ(RunToCompletion(openssl, kTimeout).exit_code, 0);
+    StartBalancer({"--cert-file=" + certificate, "--key-file=" + key, "--client-cert-auth",
+                   "--trusted-ca-file=" + certificate, "--access-log-outputs=stdout",
+                   R"(--routes=[{"rateLimit": {"callsPerSecond": 0.001}}])"});
+    stub_ = grpc::health::v1::Health::NewStub(grpc::CreateChannel(
+        Loopback(ports_[0]),
+        grpc::SslCredentials({ReadFile(certificate), ReadFile(key), ReadFile(certificate)})));
+    EXPECT_EQ(CallOnce().error_message(), "");
+    EXPECT_EQ(CallOnce().error_code(), grpc::StatusCode::RESOURCE_EXHAUSTED);
+
+    EXPECT_TRUE(Await(kTimeout, [&] {
+      const std::string log = ReadFile(log_file_path());
+      return log.contains(absl::StrCat(R"("certificate":")", name, "\"")) &&
+             log.contains(absl::StrCat("route=* client=127.0.0.1 certificate=", name));
+    })) << ReadFile(log_file_path());
+    process_.reset();
+  }
+}
+
 TEST_F(ProgramTest, ReloadsPoolsAndRoutesWithoutFailingCalls) {
   const std::string path = directory_.path() + "/balancer.yaml";
   synod::testing::WriteFile(path, "{}");

@@ -325,6 +325,21 @@ TEST_F(RouterShareTest, LargePoolAvoidsBusyBackends) {
   }
 }
 
+TEST_F(RouterTest, HashKeyInLargePoolFollowsChangesOfView) {
+  view_.generic = true;
+  view_.policy = "ring_hash";
+  view_.backends = ReadyBackends(200);
+  Attempt attempt{.path = kRange, .hash_key = "tenant"};
+  const std::string owner = Pick(attempt).backend->address;
+  EXPECT_EQ(Pick(attempt).backend->address, owner);
+  const std::string successor = Pick({kRange, {owner}, attempt.hash_key}).backend->address;
+  EXPECT_NE(successor, owner);
+
+  std::ranges::find(view_.backends, owner, &Backend::address)->state = kDraining;
+  router_->SetView(std::make_shared<View>(view_));
+  EXPECT_EQ(Pick(attempt).backend->address, successor);
+}
+
 TEST_F(RouterTest, ErrorListsOnlySomeBackendsOfLargePool) {
   view_.generic = true;
   view_.backends = ReadyBackends(200);
