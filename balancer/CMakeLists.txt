@@ -15,7 +15,7 @@ file(GLOB policy_sources CONFIGURE_DEPENDS policies/*.cc)
 synod_library(balancer
   SOURCES
     view/backend_stats.cc view/completed_calls.cc view/view.cc
-    overload/backend_gate.cc overload/concurrency_limit.cc
+    overload/backend_gate.cc overload/concurrency_limit.cc overload/miss_detector.cc
     ${policy_sources}
     failover/call_result.cc failover/call_state_machine.cc failover/cluster_failover.cc
     failover/delivered_prefix.cc

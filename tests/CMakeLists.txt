@@ -1,6 +1,7 @@
 include(SynodTesting)
 
 add_subdirectory(support)
+add_subdirectory(balancing)
 add_subdirectory(unit)
 add_subdirectory(lint)
 add_subdirectory(scenarios)

@@ -75,21 +75,16 @@ void CallStateMachine::EnterContext(CallContext& next) {
   retry_state_.ResetLimits(Now());
 }
 
-void CallStateMachine::AwaitAdmission(absl::Duration timeout) {
-  admission_deadline_ = Now() + timeout;
-  Wait(State::kQueued, timeout);
-}
-
 void CallStateMachine::LeaveQueueForIdleBackend() {
-  const auto has_room = [this](const Backend& backend) {
+  if (state_ != State::kQueued || !hash_key().empty()) return;
+  const BackendGate::Call call = DescribeForGate();
+  const auto has_room = [&](const Backend& backend) {
     return backend.state == BackendState::kReady && backend.weight != 0u &&
            !backend.avoided_methods[static_cast<size_t>(method_id_)] &&
            !retry_state_.HasTried(backend) && backend.address != route_.backend->address &&
-           backend.stats->gate.backlog() == 0;
+           backend.stats->gate.OutlookFor(call) == BackendGate::Outlook::kRoom;
   };
-  if (state_ == State::kQueued && hash_key().empty() && route_.backend->stats->gate.is_limited() &&
-      std::ranges::any_of(context_->view->backends, has_room))
-    SetTimer(absl::ZeroDuration());
+  if (std::ranges::any_of(context_->view->backends, has_room)) SetTimer(absl::ZeroDuration());
 }
 
 void CallStateMachine::Shed(const CallFailure& failure) {
@@ -103,7 +98,8 @@ void CallStateMachine::Dispatch() {
 
   // Use the reference count of this worker's copy of the view (via shared_ptr's aliasing
   // constructor), so that workers do not contend for a shared counter.
-  stats_ = ActiveCall({route_.view, route_.backend->stats.get()}, route_.load_class, method_id_);
+  stats_ = ActiveCall({route_.view, route_.backend->stats.get()}, route_.load_class, method_id_,
+                      hash_key());
   StartLatencyTimer();
   attempt_start_time_ = Now();
   ++attempt_count_;
@@ -344,9 +340,6 @@ void CallStateMachine::OnTimer() {
   if (state_ >= State::kConnecting) return MoveOrRebalance();
   if (state_ == State::kQueued) {
     Cancel(CallResult::kCancelled);
-    if (hash_key().empty() && Now() >= admission_deadline_ &&
-        route_.backend->stats->gate.is_limited())
-      retry_state_.Avoid(*route_.backend);  // Another one may be faster.
     return Start();
   }
   if (is_suspended()) return protocol_->OnWaitEnded();
@@ -360,7 +353,8 @@ bool CallStateMachine::DetectStall(absl::Duration silence) {
   const bool is_unary =
       (route_.load_class == MethodClass::kRead || route_.load_class == MethodClass::kWrite) &&
       method_id_ != MethodId::kOther;
-  if (!is_unary || stall_ != Stall::kNone || response_ != Response::kNone) return false;
+  if (!is_unary || stall_ != Stall::kNone || response_ != Response::kNone || stats_.is_finished())
+    return false;
   BackendStats& stats = *route_.backend->stats;
   const MethodClassStats& class_stats = stats.ForClass(route_.load_class);
   if (silence < kStallLatencyFactor * absl::Seconds(class_stats.mean_latency_seconds.load()))
@@ -368,7 +362,8 @@ bool CallStateMachine::DetectStall(absl::Duration silence) {
   if (protocol_->HasReasonToBeSlow(silence)) return false;
 
   // If the method has become slow on all backends, this one is not to blame.
-  if (!view.long_lived_methods[static_cast<size_t>(method_id_)]) ++stats.consecutive_failures;
+  if (!view.long_lived_methods[static_cast<size_t>(method_id_)] && stats_.IsNewFailure())
+    ++stats.consecutive_failures;
   const RetryRules& rules = retry_state_.rules();
   stall_ = rules.idempotent && rules.max_wait > absl::ZeroDuration() ? Stall::kMovePending
                                                                      : Stall::kHandled;

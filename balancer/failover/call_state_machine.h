@@ -230,11 +230,16 @@ class CallStateMachine {
 
   // Routes the call again after `timeout`, or if its backend becomes unusable, unless Dispatch() is
   // called first.
-  void AwaitAdmission(absl::Duration timeout);
+  void AwaitAdmission(absl::Duration timeout) { Wait(State::kQueued, timeout); }
   // Routes a queued call again if another backend has room. Only schedules work.
   void LeaveQueueForIdleBackend();
   void Dispatch();                        // Starts the attempt on route().
   void Shed(const CallFailure& failure);  // Fails a call that route().backend has no room for.
+
+  BackendGate::Call DescribeForGate() const {
+    return {headers_.Get(":path"), retry_state_.rules().timeout, start_time_};
+  }
+  int concurrency() const { return stats_.concurrency(); }  // Describes the latest attempt.
 
   void OnTimer();
   void OnConnected();
@@ -296,7 +301,6 @@ class CallStateMachine {
   Route route_;
   ActiveCall stats_;
   bool has_connected_ = false;
-  MonotonicTime admission_deadline_;
   MonotonicTime attempt_start_time_;
   Response response_ = Response::kNone;
 };

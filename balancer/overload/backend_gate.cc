@@ -1,181 +1,261 @@
 #include "balancer/overload/backend_gate.h"
 
 #include <algorithm>
-#include <bit>
-#include <climits>
 #include <cmath>
+#include <utility>
+
+#include "common/base/check.h"
 
 namespace synod::balancer {
 namespace {
 
-// Without a limit, at most one batch of calls is sampled in each interval.
-constexpr int kSampleBatchSize = 16;
-constexpr int64_t kSampleIntervalMs = 20;
+using Phase = ConcurrencyLimit::Phase;
 
-double SecondsOf(MonotonicTime time) {
-  return absl::ToDoubleSeconds(time.SinceOrigin());
-}
+constexpr int kLatencyWindow = 8;  // In calls.
 
-double TimeoutOf(const BackendGate::Call& call) {
-  const bool has_deadline = call.timeout != absl::InfiniteDuration();
-  return absl::ToDoubleSeconds(has_deadline ? call.timeout : BackendGate::kImpliedTimeout);
+// A queued call keeps this many deviations of the latency in reserve. The call at the front of the
+// queue belongs to a client that uses less than its share, and gets the benefit of the doubt.
+constexpr double kReservedDeviations = 3;
+constexpr double kReservedDeviationsAtFront = 1;
+
+// Any call may wait for this share of its timeout. Otherwise, a method whose latency is
+// overestimated would never be sent again, and the estimate would never be corrected.
+constexpr double kBriefWait = 0.125;
+// While the latency is unknown, a call may wait for this share of its timeout.
+constexpr double kLongWait = 0.875;
+
+// The overload counts as lasting for this long after a rejection.
+constexpr absl::Duration kSheddingTime = absl::Seconds(1);
+
+// After this many misses in a row, a rejection blames the backend's silence instead of the load.
+constexpr int kMissesOfUnresponsiveBackend = 3;
+
+// Every worker reads the atomic fields for each call, so they are written only if they change.
+template <class T>
+void Publish(std::atomic<T>& field, T value) {
+  if (field.load(std::memory_order_relaxed) != value) field.store(value, std::memory_order_relaxed);
 }
 
 }  // namespace
 
+void BackendGate::Latency::Add(absl::Duration sample) {
+  count = std::min(count + 1, kLatencyWindow);
+  mean += (sample - mean) / count;
+  deviation += (absl::AbsDuration(sample - mean) - deviation) / count;
+}
+
 BackendGate::Admission BackendGate::Enter(Ticket& ticket, const Call& call, MonotonicTime now) {
   const absl::MutexLock lock(&mutex_);
-  ticket.concurrency_ = 0;
-  if (queue_.size() == 0 && HasRoom()) {
-    Admit(ticket);
-    Advance();
-    return {};
-  }
-  if (!estimator_.limit()) return Hold(ticket, call, SecondsOf(now));
+  SYNOD_CHECK(!ticket.is_limited_);
+  Advance(now);
+  if (!IsLimited(call)) return {};
 
-  // A call at the front of the queue belongs to a client that uses less than its share, and gets
-  // the benefit of the doubt. Any call may wait briefly, or else a method whose latency is
-  // overestimated would never be sent again, and the estimate would never be corrected.
-  const size_t calls_ahead = queue_.CountTurns(ticket.client) - 1;
-  const double time_needed = estimator_.TimeNeeded(call.method, calls_ahead == 0 ? 1 : 4);
-  const double timeout = TimeoutOf(call);
-  const double brief_wait = timeout > estimator_.UnloadedLatency(call.method) ? timeout / 8 : 0;
-  const double max_wait =
-      std::max(timeout - time_needed, brief_wait) - absl::ToDoubleSeconds(call.elapsed);
-
-  // A burst may use all of that time. If the overload lasts, a long queue only delays every call.
-  // The margin then makes most rejections immediate, instead of letting calls expire in the queue.
-  // Until then, it favors the call, because one rejection would cut the whole burst short.
-  const bool is_shedding = estimator_.IsShedding(SecondsOf(now));
-  const double interval = estimator_.CompletionInterval();
-  const double wait = (is_shedding ? 1.2 : 0.9) * interval * static_cast<double>(calls_ahead);
-  const bool is_too_long =
-      is_shedding && wait > std::max(2 * estimator_.TimeNeeded(call.method, 0), timeout / 8);
-  if (wait >= max_wait || is_too_long) {
-    estimator_.OnRejection(SecondsOf(now));
-    const double time_to_drain = interval * static_cast<double>(queue_.size() + 1);
-    return {Admission::Kind::kRejected, absl::Seconds(time_to_drain)};
-  }
-  return Enqueue(ticket, max_wait);
-}
-
-BackendGate::Admission BackendGate::Hold(Ticket& ticket, const Call& call, double now) {
-  const double time_left = absl::ToDoubleSeconds(call.timeout - call.elapsed + call.queued);
-  const double queued = absl::ToDoubleSeconds(call.queued);
-  const double max_hold =
-      std::isinf(time_left) ? 0 : estimator_.MaxHold(call.method, time_left, now - queued);
-  const double remaining = max_hold - queued;
-  if (remaining > 0) return Enqueue(ticket, remaining);
-
-  // The backend has shown no queue, so it gets the call.
-  if (max_hold > 0) estimator_.OnHoldExpired(max_hold, demand(), now);
-  Admit(ticket);
-  Advance();
-  return {};
-}
-
-BackendGate::Admission BackendGate::Enqueue(Ticket& ticket, double max_wait) {
-  ticket.position_ = queue_.Push(ticket.client, &ticket);
-  Advance();
-  return {Admission::Kind::kQueued, absl::Seconds(max_wait)};
-}
-
-void BackendGate::LeaveQueue(Ticket& ticket) {
-  const absl::MutexLock lock(&mutex_);
-  if (ticket.concurrency_ == 0) {
-    queue_.Erase(ticket.client, ticket.position_);
+  ticket.kind_ = KindOf(call.path, call.timeout);
+  ticket.method_ = HashOfMethod(call.path);
+  ticket.timeout_ = call.timeout;
+  ticket.start_time_ = call.start_time;
+  Admission admission;
+  if (HasRoom(now)) {
+    SYNOD_CHECK(queue_.size() == 0);
+    Admit(ticket, now);
   } else {
-    in_flight_.Subtract(1);
+    const size_t calls_ahead = queue_.CountTurns(ticket.client) - 1;
+    const absl::Duration max_wait =
+        MaxWait(ticket, calls_ahead == 0 ? kReservedDeviationsAtFront : kReservedDeviations, now);
+    if (max_wait <= absl::ZeroDuration() ||
+        ShouldRejectEarly(ticket, TimeToComplete(calls_ahead), max_wait, now))
+      return Reject(ticket, now);
+
+    ticket.place_ = Ticket::Place::kQueue;
+    ticket.position_ = queue_.Push(ticket.client, &ticket);
+    admission = {Admission::Kind::kQueued, max_wait};
   }
-  Advance();
+  ticket.is_limited_ = true;
+  Advance(now);
+  return admission;
 }
 
-void BackendGate::Leave() {
-  in_flight_.Subtract(1);
-  // A queue that appears at this moment can leave the slot unused, but only until Update().
-  if (!is_queueing()) return;
+void BackendGate::Leave(Ticket& ticket, MonotonicTime now) {
+  if (!ticket.is_limited_) return;
   const absl::MutexLock lock(&mutex_);
-  estimator_.OnUnmeasuredCall();
-  Advance();
+  Release(ticket);
+  Advance(now);
 }
 
-BackendGate::Result BackendGate::Finish(const Ticket& ticket, const Call& call, Result result,
-                                        MonotonicTime now) {
-  constexpr double kMinLatency = 1e-5;  // The clock of an event loop may not have advanced.
+bool BackendGate::Finish(Ticket& ticket, const Call& call, const Result& result,
+                         MonotonicTime now) {
+  CallSample sample{.timeout = call.timeout,
+                    .latency = result.latency,
+                    .is_miss = result.is_miss,
+                    .concurrency = static_cast<double>(result.concurrency),
+                    .was_limited = ticket.is_limited_};
+  if (!sample.is_miss) successes_.Add(1);
+  if (!sample.was_limited && sample.is_fast() && !MayContain(watched_kinds_, call)) return false;
+
   const absl::MutexLock lock(&mutex_);
-  estimator_.Record({.method = call.method,
-                     .concurrency = ticket.concurrency_,
-                     .latency = std::max(kMinLatency, absl::ToDoubleSeconds(call.elapsed)),
-                     .timeout = TimeoutOf(call),
-                     .timed_out = result == Result::kTimedOut,
-                     .is_probe = ticket.is_probe_},
-                    demand(), SecondsOf(now));
-  in_flight_.Subtract(1);
-  ordinary_methods_[call.method] = estimator_.IsOrdinaryWork(call.method);
-  if (sample_count_++ % kSampleBatchSize == 0)
-    batch_start_ms_ = absl::ToInt64Milliseconds(now.SinceOrigin());
-  if (sample_count_ == kSampleBatchSize) {
-    sample_count_ = 0;
-    next_sample_ms_ = batch_start_ms_ + kSampleIntervalMs;
-  }
-  Advance();
-  const bool is_overload =
-      result == Result::kTimedOut && estimator_.IsSaturated(call.method, ticket.concurrency_);
-  return is_overload ? Result::kOverload : result;
-}
-
-void BackendGate::Update(int fixed_limit, MonotonicTime now) {
-  const absl::MutexLock lock(&mutex_);
-  estimator_.set_fixed_limit(fixed_limit);
-  has_fixed_limit_ = fixed_limit > 0;
-  if (queue_.size() == 0) estimator_.Expire(SecondsOf(now));
-  Advance();
-}
-
-void BackendGate::StartLike(const BackendGate& other, MonotonicTime now) {
-  absl::ReleasableMutexLock other_lock(&other.mutex_);
-  const ConcurrencyLimit estimator = other.estimator_;
-  other_lock.Release();
-  const absl::MutexLock lock(&mutex_);
-  estimator_.StartLike(estimator, SecondsOf(now));
-  Advance();
-}
-
-void BackendGate::Admit(Ticket& ticket) {
-  Count(ticket, in_flight());
-  ticket.is_probe_ = estimator_.OnAdmission();
-}
-
-bool BackendGate::HasRoom() const {
-  return in_flight() < estimator_.limit().value_or(estimator_.window());
-}
-
-void BackendGate::Advance() {
-  while (queue_.size() > 0 && HasRoom()) {
-    Ticket& ticket = *queue_.Pop();
-    Admit(ticket);
-    ticket.on_admitted();
+  sample.kind = KindOf(call.path, call.timeout);
+  consecutive_misses_ = sample.is_miss ? consecutive_misses_ + 1 : 0;
+  if (sample.was_limited) {
+    sample.concurrency = ticket.concurrency_;
+    if (!sample.is_miss) {
+      if (method_latencies_.size() >= kMaxCallKinds) method_latencies_.clear();
+      method_latencies_[ticket.method_].Add(sample.latency);
+      latency_.Add(sample.latency);
+    }
+    Release(ticket);
   }
 
-  const int limit = estimator_.limit().value_or(0);
-  // Rounding down keeps the value steady. A call above it is checked again under the lock.
-  const int window =
-      limit > 0 ? INT_MIN
-                : static_cast<int>(std::bit_floor(static_cast<unsigned>(estimator_.window())));
-  uint32_t backlog = 0;
-  if (limit > 0 && !HasRoom()) {
-    constexpr double kUnknownInterval = 0.1;
-    const double interval =
-        estimator_.has_samples() ? estimator_.CompletionInterval() : kUnknownInterval;
-    const double turns = demand().total() - limit + 1;
-    backlog = static_cast<uint32_t>(std::clamp(turns * interval * 1e6, 1., 1e9));
+  // A call that has spent most of its time before it was sent misses through no fault of this
+  // backend. The detector also runs under a fixed limit, in order to recognize saturation.
+  const bool was_sent_late = sample.is_miss && sample.latency < sample.timeout / 2;
+  if (call.has_deadline() && !was_sent_late) automatic_.Record(sample, now);
+  const bool is_saturated = sample.is_miss && (automatic_.ExplainsMiss(sample, now) ||
+                                               (was_sent_late && sample.was_limited));
+  Advance(now);
+  return is_saturated;
+}
+
+// A call is rejected only if every backend is full, so the rejection concerns all of them.
+void BackendGate::UpdateAll(absl::Span<BackendGate* const> gates, int fixed_limit,
+                            MonotonicTime now) {
+  std::set<CallKind> rejected_kinds;
+  for (BackendGate* gate : gates) {
+    if (gate->is_idle()) continue;
+    const absl::MutexLock lock(&gate->mutex_);
+    rejected_kinds.merge(std::exchange(gate->rejected_kinds_, {}));
   }
-  // Every worker reads these fields for each call, so they are written only if they change.
-  if (limit_ != limit) limit_ = limit;
-  if (window_ != window) window_ = window;
-  if (const bool is_queueing = limit > 0 || queue_.size() > 0; is_queueing_ != is_queueing)
-    is_queueing_ = is_queueing;
-  if (backlog_ != backlog) backlog_ = backlog;
+
+  for (BackendGate* gate : gates) {
+    const absl::MutexLock lock(&gate->mutex_);
+    gate->fixed_limit_ = fixed_limit;
+    gate->automatic_.set_enabled(fixed_limit == 0);
+    if (!gate->HasRoom(now)) {
+      for (const CallKind kind : rejected_kinds) gate->automatic_.OnRejection(kind, now);
+    }
+    gate->automatic_.Update(gate->successes_.Sum(), now);
+    gate->Advance(now);
+    Publish(gate->is_saturated_, gate->automatic_.IsSaturated(now));
+  }
+}
+
+BackendGate::Outlook BackendGate::OutlookFor(const Call& call) const {
+  if (!is_full_.load(std::memory_order_relaxed) || TryEnter(call)) return Outlook::kRoom;
+  const absl::ReaderMutexLock lock(&mutex_);
+  if (!IsLimited(call)) return Outlook::kRoom;
+  return IsUnresponsive() ? Outlook::kQueueWithoutProgress : Outlook::kQueue;
+}
+
+bool BackendGate::HasServed(absl::string_view path) const {
+  const absl::ReaderMutexLock lock(&mutex_);
+  return method_latencies_.contains(HashOfMethod(path));
+}
+
+bool BackendGate::IsLimited(const Call& call) const {
+  return fixed_limit_ > 0 || automatic_.Covers(KindOf(call.path, call.timeout));
+}
+
+bool BackendGate::IsProbing() const {
+  return automatic_.phase() == Phase::kProbing;
+}
+
+bool BackendGate::IsUnresponsive() const {
+  return consecutive_misses_ >= kMissesOfUnresponsiveBackend && (fixed_limit_ > 0 || IsProbing());
+}
+
+bool BackendGate::HasRoom(MonotonicTime now) const {
+  if (fixed_limit_ > 0) return used_slots_ < fixed_limit_;
+  if (automatic_.phase() == Phase::kOff) return true;
+  return used_slots_ < std::max(1., std::round(automatic_.value())) &&
+         now - admission_time_ >= automatic_.pacing_interval();
+}
+
+absl::Duration BackendGate::MaxWait(const Ticket& ticket, double deviations,
+                                    MonotonicTime now) const {
+  const absl::Duration elapsed = now - ticket.start_time_;
+  if (ticket.timeout_ == absl::InfiniteDuration()) return kMaxWaitWithoutDeadline - elapsed;
+  if (latency_.count == 0) return kLongWait * ticket.timeout_ - elapsed;
+
+  const auto found = method_latencies_.find(ticket.method_);
+  const Latency& latency = found != method_latencies_.end() ? found->second : latency_;
+  const absl::Duration deviation = std::max(latency.deviation, latency.mean / 16);
+  const absl::Duration time_needed = latency.mean + deviations * deviation;
+  return std::max(ticket.timeout_ - time_needed, kBriefWait * ticket.timeout_) - elapsed;
+}
+
+absl::Duration BackendGate::TimeToComplete(size_t calls) const {
+  const double limit = fixed_limit_ > 0 ? fixed_limit_ : automatic_.value();
+  return latency_.mean * (static_cast<double>(calls) / limit);
+}
+
+bool BackendGate::ShouldRejectEarly(const Ticket& ticket, absl::Duration wait,
+                                    absl::Duration max_wait, MonotonicTime now) const {
+  // A limit that is still growing will serve the queue sooner than its value suggests.
+  if (fixed_limit_ == 0 && automatic_.phase() != Phase::kHolding) return false;
+
+  // A burst may use all the time that it has.
+  if (now - rejection_time_ >= kSheddingTime) return wait > max_wait;
+
+  // If the overload lasts, a long queue only delays every call. A short one makes most rejections
+  // immediate, and leaves the admitted calls time to spare.
+  const absl::Duration brief_wait = kBriefWait * std::min(ticket.timeout_, kMaxWaitWithoutDeadline);
+  return wait > std::min(max_wait / 2, std::max(2 * latency_.mean, brief_wait));
+}
+
+BackendGate::Admission BackendGate::Reject(const Ticket& ticket, MonotonicTime now) {
+  automatic_.OnRejection(ticket.kind_, now);
+  if (automatic_.Covers(ticket.kind_)) rejected_kinds_.insert(ticket.kind_);
+  rejection_time_ = now;
+  if (IsUnresponsive())
+    return {Admission::Kind::kUnresponsive, std::min(ticket.timeout_, kMaxWaitWithoutDeadline)};
+  return {Admission::Kind::kOverloaded, TimeToComplete(queue_.size() + 1)};
+}
+
+void BackendGate::Admit(Ticket& ticket, MonotonicTime now) {
+  ticket.place_ = Ticket::Place::kSlot;
+  ticket.concurrency_ = ++used_slots_;
+  if (automatic_.phase() != Phase::kOff)
+    ticket.concurrency_ = std::min(ticket.concurrency_, automatic_.value());
+  admission_time_ = now;
+}
+
+void BackendGate::Release(Ticket& ticket) {
+  if (ticket.place_ == Ticket::Place::kQueue) queue_.Erase(ticket.client, ticket.position_);
+  if (ticket.place_ == Ticket::Place::kSlot) --used_slots_;
+  SYNOD_CHECK(used_slots_ >= 0);
+  ticket.place_ = Ticket::Place::kNone;
+  ticket.is_limited_ = false;
+}
+
+void BackendGate::Advance(MonotonicTime now) {
+  const bool has_limit = fixed_limit_ > 0 || automatic_.phase() != Phase::kOff;
+  // The latencies from before an outage or under an earlier limit predict nothing.
+  if (!has_limit || IsProbing()) {
+    latency_ = {};
+    method_latencies_.clear();
+  }
+
+  while (queue_.size() > 0 && HasRoom(now)) {
+    // A probe should have its whole timeout. The older calls keep waiting for the recovery.
+    Ticket& ticket = *(IsProbing() ? queue_.PopNewest() : queue_.Pop());
+    ticket.place_ = Ticket::Place::kNone;
+    if (has_limit && MaxWait(ticket, /*deviations=*/0, now) < absl::ZeroDuration()) {
+      ticket.on_dequeued(Reject(ticket, now));
+    } else {
+      Admit(ticket, now);
+      ticket.on_dequeued({});
+    }
+  }
+
+  if (!HasRoom(now)) automatic_.OnFull();
+
+  const int automatic_limit = has_limit ? static_cast<int>(std::lround(automatic_.value())) : 0;
+  Publish(limit_, fixed_limit_ > 0 ? fixed_limit_ : std::max(automatic_limit, has_limit ? 1 : 0));
+  Publish(limited_kinds_, fixed_limit_ > 0 ? KindFilter::kAll : automatic_.covered_kinds());
+  Publish(watched_kinds_, automatic_.watched_kinds());
+  Publish(queued_calls_, static_cast<int>(queue_.size()));
+  Publish(is_full_, !HasRoom(now));
+  Publish(is_idle_, automatic_.is_idle() && !is_saturated_);
+  Publish(has_fixed_limit_, fixed_limit_ > 0);
 }
 
 }  // namespace synod::balancer

@@ -1,175 +1,125 @@
-// Estimates how many calls one generic backend should have in flight.
+// Decides whether one generic backend needs a limit on its calls in flight, and how high it is.
 //
-// There is no limit until calls queue inside the backend and are about to miss their deadlines.
-// From then on, Little's law gives the limit: the backend's throughput times a target latency. The
-// target is somewhat above the latency of an unloaded backend, so the backend stays busy while its
-// queue stays short. A backend with spare capacity responds sooner than the target, which raises
-// the limit. Deadlines decide only when limiting starts, so a client with short deadlines cannot
-// push the limit below the backend's capacity.
+// From outside, a queue and a slow dependency look alike, so the limit acts on harm and never on a
+// forecast:
 //
-// A queue shows only after a few calls have completed, and a surge can bring many deadlines' worth
-// of work by then. The *window* covers that time, and equals the calls that the backend has
-// proven to complete within a deadline. Further calls are held back briefly, but never rejected.
+// 1. It begins only when calls keep missing their deadlines (miss_detector.h), and it covers only
+//    the kinds of call that do. They share it, because they share the backend's workers.
+// 2. It is an experiment. If it costs throughput without making the calls faster, the backend has
+//    no queue. The limit is then withdrawn, and the next experiment has to wait.
+// 3. It ends quickly. A kind is released once its calls have not missed their deadlines or been
+//    rejected for a few timeouts, and the limit ends with the last kind.
 //
-// docs/internals/balancer-protocol.md compares this with a limit that follows only the timeouts.
+// The limit changes after each *round*, which is about one limit's worth of calls that were sent
+// under its current value. A call's *share* is its latency divided by its timeout.
 //
-// Source: Cardwell et al., "BBR: Congestion-Based Congestion Control", 2016.
-// Deterministic and not thread-safe. All times are in seconds.
+// Deterministic and not thread-safe.
 #ifndef SYNOD_BALANCER_OVERLOAD_CONCURRENCY_LIMIT_H_
 #define SYNOD_BALANCER_OVERLOAD_CONCURRENCY_LIMIT_H_
 
-#include <algorithm>
 #include <cstdint>
-#include <limits>
+#include <map>
 #include <optional>
 
-#include "absl/container/flat_hash_map.h"
+#include "absl/time/time.h"
+#include "balancer/overload/call_sample.h"
+#include "balancer/overload/miss_detector.h"
+#include "common/base/monotonic_time.h"
 
 namespace synod::balancer {
 
-// A call that has succeeded or has missed its deadline.
-struct CallSample {
-  uint8_t method = 0;
-  int concurrency = 1;  // The calls in flight when this one was sent, including itself.
-  double latency = 0;   // From sending the call to its response or its deadline.
-  double timeout = 0;   // The client's whole timeout.
-  bool timed_out = false;
-  bool is_probe = false;  // See ConcurrencyLimit::OnAdmission().
-};
-
-// The current calls of a backend.
-struct Demand {
-  int total() const { return in_flight + queued; }
-
-  int in_flight = 0;
-  int queued = 0;  // In the balancer.
-};
-
 class ConcurrencyLimit {
  public:
-  // Returns nullopt while there is no limit.
-  std::optional<int> limit() const;
+  enum class Phase : uint8_t {
+    kOff,
+    kProbing,  // No call succeeds. The backend is working off a backlog, or it has an outage.
+    kGrowing,  // Calls succeed, and the limit has not yet reached the backend's capacity.
+    kHolding,  // The limit keeps the backend's queue short.
+  };
 
-  // Applies while there is no limit, and only to calls with a deadline.
-  int window() const;
-  // Returns how long a call that began to wait at `start_time` may wait for room in the window. The
-  // result can be negative, and can grow during the wait.
-  double MaxHold(uint8_t method, double timeout, double start_time) const;
-  // Reports that a call has been held for all of `max_hold`. Unless a call has succeeded in that
-  // time, nothing will widen the window, so it opens for all of `demand`.
-  void OnHoldExpired(double max_hold, Demand demand, double now);
-  // Reports that a call has ended without a sample while others wait. If all calls do, as streams
-  // and errors do, the window doubles in each round.
-  void OnUnmeasuredCall();
-
-  // A positive value replaces the estimate, and 0 restores it.
-  void set_fixed_limit(int limit) { fixed_limit_ = limit; }
-
-  void Record(const CallSample& sample, Demand demand, double now);
-  // Must be called for each call that is sent under a limit. Returns true if the limit is currently
-  // lowered in order to measure the latency of the unloaded backend.
-  bool OnAdmission();
+  // Fast successes may be omitted unless they were limited or watched_kinds() contains them.
+  void Record(const CallSample& sample, MonotonicTime now);
+  // Reports that the limit is used up, and therefore may grow.
+  void OnFull() { round_.was_full = true; }
   // Reports that the limit has cost a call, which shows that the overload continues.
-  void OnRejection(double now) { rejection_time_ = now; }
-  // Removes an estimated limit that has not been needed for a while, and ages the window.
-  void Expire(double now);
-  // Lets a backend that has served no call yet start with the limit of an overloaded one.
-  void StartLike(const ConcurrencyLimit& other, double now);
+  void OnRejection(CallKind kind, MonotonicTime now);
+  // Must be called periodically while the backend has calls, and until is_idle(). `successes` is
+  // the total so far, including those that were not recorded.
+  void Update(uint64_t successes, MonotonicTime now);
+  // While disabled, there is no limit, but saturation is still recognized.
+  void set_enabled(bool is_enabled) { is_enabled_ = is_enabled; }
 
-  bool has_samples() const { return latency_.count > 0; }
-  // Returns true if the calls of `method` must count however long they last. They are slow because
-  // of a queue, or they have succeeded as unary calls under a fixed limit.
-  bool IsOrdinaryWork(uint8_t method) const;
-  // Returns true if a timeout of a call with this concurrency is explained by the load.
-  bool IsSaturated(uint8_t method, int concurrency) const;
+  Phase phase() const { return phase_; }
+  // The mean number of calls in flight that is allowed. It can be below 1, because many balancers
+  // can share a backend with few workers. Meaningless while phase() is kOff.
+  double value() const { return value_; }
+  // The time between two calls that spreads them evenly, or zero if the value alone suffices.
+  // Precondition: phase() is not kOff.
+  absl::Duration pacing_interval() const;
 
-  // Returns the mean time between two completions while the backend is at its limit.
-  double CompletionInterval() const;
-  // Returns the mean latency of `method` under the limit, plus a multiple of its mean deviation.
-  double TimeNeeded(uint8_t method, double deviations) const;
-  // Returns true if calls have just been rejected.
-  bool IsShedding(double now) const { return now - rejection_time_ < 1; }
-  // Returns the latency of `method` on the unloaded backend, or 0 if it is unknown.
-  double UnloadedLatency(uint8_t method) const;
+  bool Covers(CallKind kind) const { return covered_.contains(kind); }
+  KindFilter covered_kinds() const;
+  KindFilter watched_kinds() const { return detector_.watched_kinds(); }
+  bool is_idle() const { return phase_ == Phase::kOff && watched_kinds() == KindFilter::kNone; }
+
+  // Returns true if the load explains this miss, so that it is no fault of the backend.
+  bool ExplainsMiss(const CallSample& miss, MonotonicTime now) const;
+  // Returns true if the backend appears to receive more calls than it can serve.
+  bool IsSaturated(MonotonicTime now) const;
 
  private:
-  // A moving average. Until it has `window` values, it is their plain mean.
-  struct Average {
-    void Add(double sample, double window) {
-      count = std::min(count + 1, window);
-      value += (sample - value) / count;
-    }
-
-    double value = 0;
-    double count = 0;
+  struct CoveredKind {
+    absl::Duration timeout;
+    MonotonicTime harm_time;  // When a call last missed its deadline or was rejected.
+    MonotonicTime success_time = MonotonicTime::InfinitePast();    // Under this limit.
+    MonotonicTime fast_send_time = MonotonicTime::InfinitePast();  // Of the latest fast success.
   };
 
-  // The consecutive calls of a method that took clearly longer than on the unloaded backend.
-  struct Streak {
-    int length = 0;
-    int timeouts = 0;
-    double min_latency = std::numeric_limits<double>::infinity();  // Among the successes.
-    // The lowest ratio of latency to concurrency. In a queue, it is the time per call ahead.
-    double min_interval = std::numeric_limits<double>::infinity();
-    // The value of `min_interval` when it last fell markedly, and that call's time and concurrency.
-    double level_interval = std::numeric_limits<double>::infinity();
-    double level_time = 0;
-    int level_concurrency = 0;
-    int max_concurrency = 0;
-    bool was_held = false;  // Calls have waited for the window during the streak.
+  struct Round {
+    double concurrency() const { return concurrency_sum / calls; }
+    double share() const { return share_sum / calls; }
+    absl::Duration latency() const { return latency_sum / calls; }
+
+    MonotonicTime start_time;
+    bool was_full = false;
+    int calls = 0;
+    int successes = 0;
+    double concurrency_sum = 0;
+    double share_sum = 0;  // A miss has a share of 1.
+    absl::Duration latency_sum = {};
   };
 
-  struct Method {
-    Average unloaded_latency;
-    Average latency;
-    Average deviation;           // From `latency`.
-    Average prompt_concurrency;  // The concurrency of the calls that are not part of a streak.
-    Average streak_length;       // Streaks occur by chance if the latency varies.
-    Streak streak;
-    double success_time = 0;
-    int slow_unloaded_calls = 0;  // The consecutive ones that far exceed `unloaded_latency`.
-  };
+  void Begin(double onset_concurrency, const CallSample& miss, MonotonicTime now);
+  void CoverMissingKinds(MonotonicTime now);
+  void AddToRound(const CallSample& sample, MonotonicTime now);
+  // Returns true if the round adds to the evidence against a queue, and that evidence now suffices.
+  bool RefutesQueue(const Round& round);
+  void ShrinkAfterMisses();
+  void ShrinkAfterSlowRound(const Round& round);
+  void GrowAfterFastRound(const Round& round);
+  void Withdraw(absl::Duration timeout, MonotonicTime now);
+  void End();
 
-  const Method* FindMethod(uint8_t method) const;
-  // Returns true if successful calls of `method` have shown that a queue is building up.
-  bool IsQueueing(uint8_t method) const;
-  void RecordSuccess(const CallSample& sample, Method& method);
-  bool ShowsUnloadedLatency(const CallSample& sample);
-  // Extends or ends the method's streak. Returns true if the streak proves an overload.
-  static bool DetectOverload(const CallSample& sample, Demand demand, double now, Method& method);
-  void Engage(double now);
-  void Adjust(const CallSample& sample, double now);
-  double Throughput() const { return concurrency_.value / latency_.value; }
-  // Unlike the throughput, this does not depend on the mix of fast and slow methods.
-  double BusySlots() const { return Throughput() * unloaded_latency_.value; }
-  double TargetLatency() const;
+  bool is_enabled_ = true;
+  MissDetector detector_;
+  double peak_throughput_ = 0;  // In successes per second. Fades, because capacity can change.
+  uint64_t counted_successes_ = 0;
+  MonotonicTime count_time_;
+  MonotonicTime next_experiment_time_;
+  int failed_experiments_ = 0;  // In a row.
 
-  absl::flat_hash_map<uint8_t, Method> methods_;
-  // These four describe the successful calls of all methods.
-  Average concurrency_;
-  Average latency_;
-  Average unloaded_latency_;  // Each call contributes the value of its method.
-  Average timeout_;
-
-  // These two fade, because the backend's capacity can change.
-  double peak_throughput_ = 0;
-  double min_window_ = 0;
-  double fade_time_ = 0;
-  int unmeasured_calls_ = 0;  // Since the last sample.
-
-  int fixed_limit_ = 0;
-  double estimate_ = 0;           // 0 while there is no estimated limit.
-  double recent_busy_slots_ = 0;  // Follows increases at once, and decreases slowly.
-  bool has_seen_queue_ = false;   // False if only timeouts have led to the estimate.
-  bool has_hung_ = false;
-  int consecutive_timeouts_ = 0;
-  double success_time_ = 0;
-  double engage_time_ = 0;
-  double rejection_time_ = -std::numeric_limits<double>::infinity();
-  double cut_time_ = 0;
-  double probe_time_ = 0;
-  int probe_limit_ = 0;
-  int remaining_probes_ = 0;
+  // The remaining fields describe the current limit.
+  Phase phase_ = Phase::kOff;
+  std::map<CallKind, CoveredKind> covered_;
+  double value_ = 0;
+  double min_probing_value_ = 0;
+  double resume_value_ = 0;     // The value to continue with when probing ends.
+  absl::Duration latency_;      // The mean of the latest round.
+  MonotonicTime success_time_;  // Or else the beginning of the limit.
+  Round round_;
+  std::optional<Round> fastest_round_;  // Since the limit last shrank.
+  std::optional<double> slow_share_;    // Of the latest slow round, until a cut has an effect.
+  int costly_rounds_ = 0;               // Since a cut last had an effect.
 };
 
 }  // namespace synod::balancer

@@ -85,15 +85,15 @@ void RetryState::ResetLimits(MonotonicTime now) {
 Route RetryState::Pick(Router& router, absl::string_view path, MonotonicTime now,
                        absl::string_view hash_key, MethodId method) {
   ++attempt_count_;
-  Route route = router.Pick(
-      {.path = path, .tried_addresses = tried_addresses_, .hash_key = hash_key, .method = method},
-      now);
+  Attempt attempt{path, tried_addresses_, hash_key, method, rules_.timeout};
+  Route route = router.Pick(attempt, now);
   if (route.backend != nullptr || tried_addresses_.empty()) return route;
   // Every backend has been tried, so start over. A backend that closed one connection may still
   // serve the call on a new connection.
   tried_all_backends_ = true;
   tried_addresses_.clear();
-  return router.Pick({.path = path, .hash_key = hash_key, .method = method}, now);
+  attempt.tried_addresses.clear();
+  return router.Pick(attempt, now);
 }
 
 RetryState::Verdict RetryState::OnFailure(const FailedAttempt& attempt, const Route& route,

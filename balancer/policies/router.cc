@@ -28,6 +28,12 @@ bool IsInSlowStart(const Backend* backend) {
   return backend->slow_start_time.has_value();
 }
 
+using Outlook = BackendGate::Outlook;
+
+Outlook OutlookAt(const Backend& backend, const Attempt& attempt) {
+  return backend.stats->gate.OutlookFor({attempt.path, attempt.timeout});
+}
+
 bool WasTried(const Attempt& attempt, const Backend& backend) {
   return std::ranges::count(attempt.tried_addresses, backend.address) > 0;
 }
@@ -178,9 +184,8 @@ Route Router::Pick(const Attempt& attempt, MonotonicTime now) {
 
   ApplyZeroWeights();
   DropAvoidedCandidates(attempt, route.method_class);
-  // A call with a hash key would rather wait for its backend than go to another one.
-  if (view_->generic && attempt.hash_key.empty()) KeepShortestBacklogs();
   route.backend = Choose(context);
+  if (KeepLessCongested(attempt, *route.backend)) route.backend = Choose(context);
   return route;
 }
 
@@ -189,17 +194,22 @@ const Backend* Router::PickInLargePool(const Attempt& attempt, const PickContext
   if (!attempt.hash_key.empty())
     return attempt.tried_addresses.empty() ? FindOwnerOfKey(context) : nullptr;
 
+  const Backend* full_backend = nullptr;
   for (int i = 0; i < kMaxDraws; ++i) {
     const Backend* const backend = policy_->Draw(*large_pool_, context);
     if (WasTried(attempt, *backend)) continue;
     if (backend->avoided_methods[static_cast<size_t>(attempt.method)]) continue;
     // A draw compares only a few backends, so an idle one cannot keep winning after a rejection.
-    if (context.method_class == MethodClass::kStream || !IsInSlowStart(backend) ||
-        random_.Chance(SlowStartFraction(*backend, context.now))) {
-      return backend;
+    if (context.method_class != MethodClass::kStream && IsInSlowStart(backend) &&
+        !random_.Chance(SlowStartFraction(*backend, context.now))) {
+      continue;
     }
+
+    const Outlook outlook = OutlookAt(*backend, attempt);
+    if (outlook == Outlook::kRoom) return backend;
+    if (full_backend == nullptr || outlook == Outlook::kQueue) full_backend = backend;
   }
-  return nullptr;
+  return full_backend;
 }
 
 // Rendezvous hashing looks at every backend, so only the first call of a key pays for it.
@@ -285,22 +295,13 @@ void Router::DropAvoidedCandidates(const Attempt& attempt, MethodClass method_cl
   if (!std::ranges::all_of(candidates_, is_avoided)) std::erase_if(candidates_, is_avoided);
 }
 
-void Router::KeepShortestBacklogs() {
-  const auto has_backlog = [](const Backend* b) { return b->stats->gate.backlog() > 0; };
-  if (std::ranges::none_of(candidates_, has_backlog)) return;
-
-  // Other threads change the backlogs, so each one is read only once.
-  const bool uses_weights = policy_->needs().weights;
-  uint32_t shortest = UINT32_MAX;
-  size_t count = 0;
-  for (const Backend* backend : candidates_) {
-    const uint32_t backlog =
-        uses_weights && backend->weight == 0u ? UINT32_MAX : backend->stats->gate.backlog();
-    if (backlog < shortest) count = 0;
-    shortest = std::min(shortest, backlog);
-    if (backlog == shortest) candidates_[count++] = backend;
-  }
-  candidates_.resize(count);
+// Returns true if the call would have to wait for `chosen`, and the remaining candidates are
+// better. A call with a hash key would rather wait for its backend than go to another one.
+bool Router::KeepLessCongested(const Attempt& attempt, const Backend& chosen) {
+  const Outlook outlook = OutlookAt(chosen, attempt);
+  if (outlook == Outlook::kRoom || !attempt.hash_key.empty()) return false;
+  std::erase_if(candidates_, [&](const Backend* b) { return OutlookAt(*b, attempt) >= outlook; });
+  return !candidates_.empty();
 }
 
 // Requires at least one candidate.

@@ -30,6 +30,7 @@ struct Attempt {
   // Value of the request metadata named by View::hash_metadata_key, or empty.
   absl::string_view hash_key = {};
   MethodId method = MethodId::kOther;
+  absl::Duration timeout = absl::InfiniteDuration();  // The client's whole timeout.
 };
 
 struct Route {
@@ -80,9 +81,8 @@ class Router {
   //
   // If some candidates are ready and in the balancer's zone, the policy chooses only among those. A
   // backend receives a reduced share of the calls, except streams, during View::slow_start.
-  // Backend::avoided_methods applies unless it would leave no candidate. If
-  // some generic backends are at their limit, the policy chooses among the others, or else among
-  // those with the shortest wait.
+  // Backend::avoided_methods applies unless it would leave no candidate. If the call would have to
+  // wait for the chosen backend, the policy chooses again among those that have room.
   Route Pick(const Attempt& attempt, MonotonicTime now);
 
  private:
@@ -93,7 +93,7 @@ class Router {
   const Backend* FindDesignatedMember(const Attempt& attempt, MethodClass method_class) const;
   void ApplyZeroWeights();
   void DropAvoidedCandidates(const Attempt& attempt, MethodClass method_class);
-  void KeepShortestBacklogs();
+  bool KeepLessCongested(const Attempt& attempt, const Backend& chosen);
   const Backend* Choose(const PickContext& context);
   absl::Span<const Backend* const> PreferLocalZone();
   const Backend* ChooseWithSlowStart(const PickContext& context);

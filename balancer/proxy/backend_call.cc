@@ -68,96 +68,99 @@ bool BackendCall::SwitchPool() {
 // --- Admission to a generic backend --------------------------------------------------------------
 
 // The type of a generic method is unknown, and a method is taken for a stream if its calls last
-// long. So do the calls in a queue, and those of a slow method under a fixed limit. A method that
-// has never responded may be either, and under a fixed limit it is given some time to do so.
+// long. That matters only under a fixed limit, which would otherwise be used up by silent streams.
+// The calls of a slow unary method last long too. A method that has never responded may be either,
+// and is given some time to do so.
 bool BackendCall::CountsAsLoad(const BackendGate& gate, absl::Duration age) const {
   constexpr absl::Duration kMaxUnknownTime = absl::Seconds(5);
-  const auto method = static_cast<uint8_t>(method_id());
-  if (rule_ == nullptr || rule_->is_long_poll || this->method() != nullptr) return false;
-  if (!pool().view->long_lived_methods[method] || gate.IsOrdinaryWork(method)) return true;
-  return gate.has_fixed_limit() && method_id() == MethodId::kOther && age < kMaxUnknownTime;
+  if (rule_ == nullptr || rule_->is_long_poll || method() != nullptr) return false;
+  if (!gate.has_fixed_limit() || !pool().view->long_lived_methods[static_cast<size_t>(method_id())])
+    return true;
+  return (method_id() == MethodId::kOther && age < kMaxUnknownTime) ||
+         gate.HasServed(request_headers().Get(":path"));
 }
 
 void BackendCall::MarkAsStream() {
-  if (gate_ != nullptr && is_open()) std::exchange(gate_, nullptr)->Leave();
+  if (gate_ != nullptr && is_open()) std::exchange(gate_, nullptr)->Leave(ticket_, Now());
 }
 
 bool BackendCall::Admit() {
   BackendGate& gate = route().backend->stats->gate;
   if (!CountsAsLoad(gate, /*age=*/absl::ZeroDuration())) return true;
-  if (!gate.TryEnter(ticket_, retry_state().rules().timeout) && !EnterBusyGate(gate)) return false;
+  if (!gate.TryEnter(DescribeForGate()) && !EnterLimitedGate(gate)) return false;
   gate_ = &gate;
   return true;
 }
 
-// A method gets its ID with its first success, which may have come after this call started.
-uint8_t BackendCall::FindGateMethod(bool exists) {
-  if (method_id() != MethodId::kOther) return static_cast<uint8_t>(method_id());
-  return static_cast<uint8_t>(pool().stats->generic_methods.Find(
-      request_headers().Get(":path"), exists, pool().generic_method_cache));
-}
-
-bool BackendCall::EnterBusyGate(BackendGate& gate) {
-  auto admission = std::make_unique<TaskScope>(&worker_.loop);
-  ticket_.on_admitted = [this, poster = admission->poster()] {
-    poster.Post([this] {
+bool BackendCall::EnterLimitedGate(BackendGate& gate) {
+  using enum BackendGate::Admission::Kind;
+  auto scope = std::make_unique<TaskScope>(&worker_.loop);
+  ticket_.on_dequeued = [this, poster = scope->poster()](BackendGate::Admission admission) {
+    poster.Post([this, admission] {
+      if (admission.kind != kAdmitted) return Reject(admission);
       admission_time_ = Now();
       admission_.reset();
       Dispatch();
     });
   };
-  queue_time_ = std::min(queue_time_, Now());
-  const auto [kind, delay] =
-      gate.Enter(ticket_,
-                 {FindGateMethod(/*exists=*/false), retry_state().rules().timeout,
-                  Now() - start_time(), Now() - queue_time_},
-                 Now());
-  if (kind == BackendGate::Admission::Kind::kAdmitted) return true;
-  if (kind == BackendGate::Admission::Kind::kQueued) {
+
+  const BackendGate::Admission admission = gate.Enter(ticket_, DescribeForGate(), Now());
+  if (admission.kind == kAdmitted) return true;
+  if (admission.kind == kQueued) {
     gate_ = &gate;
-    admission_ = std::move(admission);
-    AwaitAdmission(delay + absl::Milliseconds(1));
-    return false;
+    admission_ = std::move(scope);
+    AwaitAdmission(admission.delay + absl::Milliseconds(1));
+  } else {
+    Reject(admission);
   }
+  return false;
+}
+
+void BackendCall::Reject(const BackendGate::Admission& admission) {
+  // A backend that fails its health checks is used only as a last resort.
+  if (admission.kind == BackendGate::Admission::Kind::kUnresponsive ||
+      route().backend->is_last_resort) {
+    return Shed({.reason = absl::StrCat("backend ", route().backend->NameAndAddress(),
+                                        " is not responding to its calls in time"),
+                 .advice = "retry later, and check the backend and what it depends on"});
+  }
+
+  const std::string effect =
+      DescribeForGate().has_deadline()
+          ? "the call could not finish in time"
+          : absl::StrCat("the call would have to wait for more than ",
+                         absl::FormatDuration(BackendGate::kMaxWaitWithoutDeadline));
   // The jitter keeps the rejected calls from returning together.
   Shed({.code = absl::StatusCode::kResourceExhausted,
-        .reason = absl::StrCat("pool ", pool().view->pool,
-                               " is overloaded, and the call could not finish in time"),
+        .reason = absl::StrCat("pool ", pool().view->pool, " is overloaded, and ", effect),
         .advice = "retry later, or add backends",
         .shedding = Shedding::kOverload,
-        .retry_delay = delay * (1 + worker_.random.NextDouble())});
-  return false;
+        .retry_delay = admission.delay * (1 + worker_.random.NextDouble())});
 }
 
 CallResult BackendCall::LeaveGate(CallResult result, std::optional<absl::StatusCode> code) {
   BackendGate& gate = *std::exchange(gate_, nullptr);
-  const absl::Duration timeout = retry_state().rules().timeout;
   const bool succeeded = result == CallResult::kCompleted;
   // A server ends an expired call with DEADLINE_EXCEEDED or with a reset, unless the client does.
-  const bool timed_out =
+  const bool is_miss =
       !succeeded && result != CallResult::kFailed &&
       code.value_or(absl::StatusCode::kDeadlineExceeded) == absl::StatusCode::kDeadlineExceeded &&
       received_bytes_ == 0 && IsPastDeadline();
-  const bool is_informative = (succeeded || timed_out) && request_sent_time_ <= Now() &&
-                              request_sent_time_ >= attempt_start_time() &&
-                              (timeout != absl::InfiniteDuration() || gate.is_limited());
-  if (!is_informative || !gate.WantsSample(Now())) {
-    gate.Leave();
+  const bool was_sent = attempt_start_time() <= request_sent_time_ && request_sent_time_ <= Now();
+  if (!was_sent || (!succeeded && !is_miss)) {
+    gate.Leave(ticket_, Now());
     return result;
   }
 
   const MonotonicTime end_time =
       received_bytes_ > 0 ? std::max(first_data_time_, request_sent_time_) : Now();
-  using enum BackendGate::Result;
-  const BackendGate::Call call{FindGateMethod(/*exists=*/succeeded), timeout,
-                               end_time - request_sent_time_};
+  const bool is_saturated = gate.Finish(
+      ticket_, DescribeForGate(), {is_miss, end_time - request_sent_time_, concurrency()}, Now());
   // Saturation is not a fault, and ejecting the backend would only overload the others.
-  const auto verdict = gate.Finish(ticket_, call, succeeded ? kSucceeded : kTimedOut, Now());
-  return verdict == kOverload ? CallResult::kClientCancelled : result;
+  return is_saturated ? CallResult::kClientCancelled : result;
 }
 
 CallResult BackendCall::OnAttemptEnded(CallResult result, std::optional<absl::StatusCode> code) {
-  queue_time_ = MonotonicTime::InfiniteFuture();
   if (attempts_ != nullptr && attempts_->size() < kMaxLoggedAttempts) {
     attempts_->push_back({route().backend->name, DescribeAttemptResult(result, code),
                           attempt_start_time() - start_time(), Now() - attempt_start_time()});
@@ -230,7 +233,7 @@ void BackendCall::OnLimit(Limit limit) {
 void BackendCall::ReleaseStream(State state, uint32_t reset_code) {
   Unregister();  // See stream_shares.h.
   if (state == State::kQueued) {
-    std::exchange(gate_, nullptr)->LeaveQueue(ticket_);
+    std::exchange(gate_, nullptr)->Leave(ticket_, Now());
     admission_.reset();
     admission_time_ = Now();
   } else if (state == State::kConnecting) {

@@ -118,8 +118,8 @@ class BackendCall final : public CallStateMachine,
 
   // Returns false for the calls that the limits of generic backends do not apply to.
   bool CountsAsLoad(const BackendGate& gate, absl::Duration age) const;
-  uint8_t FindGateMethod(bool exists);
-  bool EnterBusyGate(BackendGate& gate);
+  bool EnterLimitedGate(BackendGate& gate);
+  void Reject(const BackendGate::Admission& admission);
   // Frees the call's slot. Returns the result that counts in the backend's statistics.
   CallResult LeaveGate(CallResult result, std::optional<absl::StatusCode> code);
   void LeavePool();
@@ -140,7 +140,6 @@ class BackendCall final : public CallStateMachine,
   std::vector<AttemptRecord>* attempts_ = nullptr;
   BackendGate* gate_ = nullptr;  // Set while the call is queued there, or has a slot.
   BackendGate::Ticket ticket_;
-  MonotonicTime queue_time_ = MonotonicTime::InfiniteFuture();    // When the attempt began to wait.
   MonotonicTime admission_time_ = MonotonicTime::InfinitePast();  // When it last left a queue.
   std::unique_ptr<TaskScope> admission_;                          // Set while the call is queued.
 };

@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "balancer/failover/call_result.h"
+#include "balancer/view/saturation.h"
 
 namespace synod::balancer {
 
@@ -62,6 +63,7 @@ void RepeatableCall::StartAttempt() {
     return ScheduleAttempt(*repeats_.hedging_delay() - age);
   if (is_hedge && !(pool_.retry_budget.allows_retry() && pool_.hedging_budget.allows_retry()))
     return backend_call_->OnLimit(Limit::kRetryBudget);
+  if (is_hedge && IsSaturated(*pool_.view)) return;
   if (is_hedge && !UpdateBuffers()) return backend_call_->OnLimit(Limit::kRetryBuffer);
 
   BackendCall* const call = AddBackendCall();

@@ -4,6 +4,8 @@
 #include <cmath>
 #include <utility>
 
+#include "absl/hash/hash.h"
+
 namespace synod::balancer {
 
 namespace {
@@ -35,11 +37,12 @@ uint32_t BackendStats::in_flight() const {
 }
 
 ActiveCall::ActiveCall(std::shared_ptr<BackendStats> stats, MethodClass method_class,
-                       MethodId method)
+                       MethodId method, absl::string_view hash_key)
     : stats_(std::move(stats)),
       method_class_(method_class),
       method_(method),
       concurrency_(stats_->Load(method_class) + 1) {
+  if (!hash_key.empty()) key_hash_ = absl::HashOf(hash_key);
   stats_->calls_total.Add(1);
   stats_->ForClass(method_class_).in_flight.Add(1);
   stats_->samples.Update(method_, [this](MethodSamples& samples) {
@@ -59,6 +62,7 @@ ActiveCall& ActiveCall::operator=(ActiveCall&& other) noexcept {
   method_class_ = other.method_class_;
   method_ = other.method_;
   concurrency_ = other.concurrency_;
+  key_hash_ = other.key_hash_;
   start_time_ = other.start_time_;
   response_time_ = other.response_time_;
   return *this;
@@ -81,6 +85,11 @@ void ActiveCall::OnResponseStarted(MonotonicTime now) {
 void ActiveCall::Finish(CallResult result, MonotonicTime now) {
   using enum CallResult;
   if (!stats_) return;
+  if (result == kFailed || result == kServerError) {
+    ++stats_->failures_total;
+    if (!IsNewFailure()) result = kCancelled;
+  }
+
   MethodClassStats& class_stats = stats_->ForClass(method_class_);
   const absl::Duration elapsed =
       start_time_ ? response_time_.value_or(now) - *start_time_ : absl::ZeroDuration();
@@ -99,10 +108,7 @@ void ActiveCall::Finish(CallResult result, MonotonicTime now) {
     if (start_time_ && is_timed)
       samples.latency.Add({1, seconds, std::sqrt(seconds), static_cast<double>(concurrency_)});
   });
-  if (is_error) {
-    ++stats_->failures_total;
-    ++stats_->unscored_errors;
-  }
+  if (is_error) ++stats_->unscored_errors;
   RecordHealth(result, elapsed, now);
   class_stats.in_flight.Subtract(1);
   stats_.reset();
@@ -135,7 +141,11 @@ void ActiveCall::RecordTimeout(MonotonicTime now) {
     since_ms = start_ms;
   if (now.SinceOrigin() - absl::Milliseconds(since_ms) < BackendStats::kUnresponsiveThreshold)
     return;
-  stats_->consecutive_failures.fetch_add(1, std::memory_order_relaxed);
+  if (IsNewFailure()) stats_->consecutive_failures.fetch_add(1, std::memory_order_relaxed);
+}
+
+bool ActiveCall::IsNewFailure() {
+  return !key_hash_ || stats_->failed_keys.Add(*key_hash_);
 }
 
 }  // namespace synod::balancer

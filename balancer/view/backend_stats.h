@@ -22,6 +22,7 @@
 #include "balancer/overload/backend_gate.h"
 #include "balancer/view/call_samples.h"
 #include "balancer/view/completed_calls.h"
+#include "balancer/view/failed_keys.h"
 #include "common/base/monotonic_time.h"
 #include "common/etcd/methods.h"
 #include "common/thread/sharded_counter.h"
@@ -80,6 +81,7 @@ struct BackendStats {
   std::atomic<uint64_t> failures_total{0};
   CompletedCalls completed;  // Client calls whose last attempt went to this backend.
   CallSamples samples;
+  FailedKeys failed_keys;
   BackendGate gate;                     // Used only in generic mode.
   LoadReportSlot load_report;           // Used only in generic mode.
   std::atomic<int> unscored_errors{0};  // Server errors that `cost` does not reflect yet.
@@ -102,11 +104,12 @@ struct BackendStats {
   }
 
   // Returns the number of calls that a new call competes with. A recent error counts as a call in
-  // flight, because a backend that fails quickly would otherwise appear idle.
+  // flight, because a backend that fails quickly would otherwise appear idle. So does a queued
+  // call, because a limit would otherwise make its backend attract more calls.
   int Load(MethodClass method_class) {
     const MethodClassStats& stats = ForClass(method_class);
     return std::max(0, static_cast<int>(stats.in_flight.Sum()) - stats.long_lived_calls) +
-           unscored_errors;
+           unscored_errors + gate.queued_calls();
   }
 
   uint32_t in_flight() const;  // Returns the total across all method classes.
@@ -130,7 +133,8 @@ class ActiveCall {
  public:
   ActiveCall() = default;
   // Registers the call as in flight. Latency measurement begins with StartLatencyTimer().
-  ActiveCall(std::shared_ptr<BackendStats> stats, MethodClass method_class, MethodId method);
+  ActiveCall(std::shared_ptr<BackendStats> stats, MethodClass method_class, MethodId method,
+             absl::string_view hash_key = {});
   ActiveCall(ActiveCall&& other) noexcept;
   ActiveCall& operator=(ActiveCall&& other) noexcept;
   ~ActiveCall();
@@ -143,7 +147,12 @@ class ActiveCall {
   // Records the arrival of response data. The first call stops the latency timer.
   void OnResponseStarted(MonotonicTime now);
 
+  int concurrency() const { return concurrency_; }  // BackendStats::Load(), including this call.
   bool is_finished() const { return stats_ == nullptr; }
+
+  // Reports a failure of this call. Returns false if it only repeats a failure of the same hash
+  // key, which must not count against the backend. Precondition: !is_finished().
+  bool IsNewFailure();
 
   // Records the result and unregisters the call. Only the first Finish() has any effect.
   void Finish(CallResult result, MonotonicTime now);
@@ -157,6 +166,7 @@ class ActiveCall {
   MethodClass method_class_ = MethodClass::kRead;
   MethodId method_ = MethodId::kOther;
   int concurrency_ = 1;
+  std::optional<size_t> key_hash_;
   std::optional<MonotonicTime> start_time_;
   std::optional<MonotonicTime> response_time_;
 };

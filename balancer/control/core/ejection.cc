@@ -6,7 +6,8 @@
 namespace synod::balancer {
 
 void OutlierDetector::UpdateEjections(const std::vector<Candidate>& candidates,
-                                      size_t min_active_backends, MonotonicTime now) {
+                                      size_t min_active_backends, MonotonicTime now,
+                                      bool is_saturated) {
   std::set<absl::string_view> addresses;
   for (const Candidate& candidate : candidates) addresses.insert(candidate.address);
   std::erase_if(records_, [&](const auto& record) { return !addresses.contains(record.first); });
@@ -14,14 +15,20 @@ void OutlierDetector::UpdateEjections(const std::vector<Candidate>& candidates,
   std::vector<std::pair<double, const Candidate*>> failing_backends;
   for (const Candidate& candidate : candidates) {
     Record& record = records_[candidate.address];
+    if (is_saturated && record.ejected && record.serves_most_calls) {
+      record.ejection_end_time = now;
+      record.needed_until = now + kNeededTime;
+    }
     ExpireEjectionOrDecayMultiplier(record, *candidate.stats, now);
     if (record.ejected) continue;
     if (candidate.is_voter) ++active_count;
     const uint32_t failures = candidate.stats->consecutive_failures.load(std::memory_order_relaxed);
     if (options_.consecutive_failures == 0) continue;
+    const bool is_needed = is_saturated || now < record.needed_until;
     if (failures >= options_.consecutive_failures) {
       failing_backends.emplace_back(failures, &candidate);
-    } else if (candidate.excess_error_rate >= kMinExcessErrorRate) {
+    } else if (candidate.excess_error_rate >=
+               (is_needed ? kMinExcessErrorRateIfNeeded : kMinExcessErrorRate)) {
       failing_backends.emplace_back(candidate.excess_error_rate, &candidate);
     }
   }
@@ -35,6 +42,7 @@ void OutlierDetector::UpdateEjections(const std::vector<Candidate>& candidates,
     Record& record = records_[candidate->address];
     ++record.multiplier;  // Repeated ejections last longer.
     record.ejected = true;
+    record.serves_most_calls = failures < kMinExcessErrorRateIfNeeded;
     record.ejection_end_time =
         now + std::min(record.multiplier * options_.base_time, options_.max_time);
   }

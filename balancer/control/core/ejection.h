@@ -43,6 +43,11 @@ class OutlierDetector {
   // A lower error rate does not justify losing the backend's capacity.
   static constexpr double kMinExcessErrorRate = 0.08;
 
+  // A saturated pool needs the capacity of a backend whose error rate is below this one.
+  static constexpr double kMinExcessErrorRateIfNeeded = 0.5;
+  // If an ejection has saturated the pool, the backend counts as needed for this long.
+  static constexpr absl::Duration kNeededTime = absl::Minutes(1);
+
   // A backend that is either ready or currently ejected.
   struct Candidate {
     std::string address;
@@ -58,9 +63,9 @@ class OutlierDetector {
   // Returns ejected backends to service once their ejection time has elapsed. Then ejects failing
   // backends, starting with the one with the most failures, as long as at least
   // `min_active_backends` voters remain in service. Forgets any backend that is not in
-  // `candidates`.
+  // `candidates`. For `is_saturated`, see view/saturation.h.
   void UpdateEjections(const std::vector<Candidate>& candidates, size_t min_active_backends,
-                       MonotonicTime now);
+                       MonotonicTime now, bool is_saturated = false);
 
   bool IsEjected(const std::string& address) const;
 
@@ -70,6 +75,8 @@ class OutlierDetector {
     MonotonicTime ejection_end_time;  // End of the ejection, if ejected.
     MonotonicTime next_decay_time;    // Time of the next multiplier decrement, if not ejected.
     int multiplier = 0;
+    bool serves_most_calls = false;  // If ejected.
+    MonotonicTime needed_until;
   };
 
   void ExpireEjectionOrDecayMultiplier(Record& record, BackendStats& stats, MonotonicTime now);

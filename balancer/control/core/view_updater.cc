@@ -3,19 +3,15 @@
 #include <algorithm>
 #include <utility>
 
+#include "balancer/view/saturation.h"
+
 namespace synod::balancer {
 namespace {
 
 void UpdateGates(const View& view, int fixed_limit, MonotonicTime now) {
-  const auto overloaded = std::ranges::find_if(
-      view.backends, [](const Backend& backend) { return backend.stats->gate.backlog() > 0; });
-  for (const Backend& backend : view.backends) {
-    BackendGate& gate = backend.stats->gate;
-    gate.Update(fixed_limit, now);
-    // Without a limit, a new backend would attract all the calls that the others have no room for.
-    if (overloaded != view.backends.end() && !gate.is_limited())
-      gate.StartLike(overloaded->stats->gate, now);
-  }
+  std::vector<BackendGate*> gates;
+  for (const Backend& backend : view.backends) gates.push_back(&backend.stats->gate);
+  BackendGate::UpdateAll(gates, fixed_limit, now);
 }
 
 }  // namespace
@@ -127,6 +123,7 @@ void ViewUpdater::UpdateSlowStart(View& view, MonotonicTime now) {
   }
   std::erase_if(ready_times_,
                 [&](const auto& entry) { return !inputs_.stats.contains(entry.first); });
+  if (IsSaturated(view)) return;
   for (Backend& backend : view.backends) {
     const auto found = ready_times_.find(backend.address);
     if (found != ready_times_.end() && now - found->second < view.slow_start &&
@@ -148,7 +145,7 @@ void ViewUpdater::UpdateEjections(const View& view, MonotonicTime now) {
                             backend.score.current_excess_error_rate});
     }
   }
-  outlier_detector_.UpdateEjections(candidates, MinActiveBackends(view), now);
+  outlier_detector_.UpdateEjections(candidates, MinActiveBackends(view), now, IsSaturated(view));
 }
 
 }  // namespace synod::balancer

@@ -16,10 +16,11 @@ class SheddingTest : public ScriptedProxyTest {
  protected:
   void SetUp() override {
     Start({.threads = 2});
-    proxy_->stats(a_.listener.address()).gate.Update(/*fixed_limit=*/1, MonotonicTime());
+    BackendGate::UpdateAll({&gate()}, /*fixed_limit=*/1, MonotonicTime());
     routes_.Add("", "", {{{"a"}}});
   }
 
+  BackendGate& gate() { return proxy_->stats(a_.listener.address()).gate; }
   void Apply(const std::vector<std::string>& backends = {}) {
     proxy_->SetPools({{"a", backends.empty() ? std::vector{a_.listener.address()} : backends}},
                      routes_);
@@ -34,7 +35,7 @@ class SheddingTest : public ScriptedProxyTest {
     return call;
   }
   void AwaitQueue() {
-    ASSERT_TRUE(Run([&] { return proxy_->stats(a_.listener.address()).gate.backlog() > 1; }));
+    ASSERT_TRUE(Run([&] { return gate().queued_calls() > 0; }));
   }
 
   RouteTable routes_;
@@ -59,13 +60,51 @@ TEST_F(SheddingTest, RejectsCallThatWaitsTooLongWithoutBlamingBackend) {
   NextCompleteCall();
   const int32_t id = client_->Request(GrpcRequest("/x.S/M"), "second");
   AwaitQueue();
-  Advance(BackendGate::kImpliedTimeout + absl::Milliseconds(10));
+  Advance(BackendGate::kMaxWaitWithoutDeadline + absl::Milliseconds(10));
   EXPECT_EQ(AwaitStatus(id), "8");
-  EXPECT_THAT(client_->stream(id).Header("grpc-message"), HasSubstr("the call was not executed"));
+  EXPECT_THAT(client_->stream(id).Header("grpc-message"),
+              HasSubstr("would have to wait for more than 10s; the call was not executed"));
   EXPECT_NE(client_->stream(id).Header("grpc-retry-pushback-ms"), "");
   EXPECT_EQ(proxy_->limit_count(Limit::kOverload), 1u);
   EXPECT_EQ(proxy_->stats(a_.listener.address()).failures_total, 0u);
   EXPECT_EQ(routes_.Results(MonotonicTime()).at(0).shed_calls[0], 1u);
+}
+
+TEST_F(SheddingTest, LongCallWithoutDeadlineWaitsForSlot) {
+  Apply();
+  for (const absl::Duration wait : {absl::ZeroDuration(), absl::Seconds(2)}) {
+    client_->Request(GrpcRequest("/x.S/M"), "first");
+    const ScriptedBackend::Call first = NextCompleteCall();
+    Advance(absl::Seconds(12) - wait);
+    const int32_t id = client_->Request(GrpcRequest("/x.S/M"), "second");
+    Advance(wait);
+    first.Succeed("");
+    const ScriptedBackend::Call second = NextCompleteCall();
+    Advance(absl::Seconds(12));
+    second.Succeed("");
+    EXPECT_EQ(AwaitStatus(id), "0");
+  }
+}
+
+TEST_F(SheddingTest, FrozenBackendIsNotCalledOverloaded) {
+  Apply();
+  const auto send = [&] {
+    return client_->Request(GrpcRequest("/x.S/M", {{"grpc-timeout", "1S"}}), "");
+  };
+  for (int i = 0; i < 3; ++i) {
+    const int32_t id = send();
+    NextCompleteCall();
+    Advance(absl::Seconds(1));
+    client_->Reset(id, NGHTTP2_CANCEL);
+  }
+  send();
+  NextCompleteCall();
+  const int32_t id = send();
+  AwaitQueue();
+  Advance(absl::Milliseconds(900));
+  EXPECT_EQ(AwaitStatus(id), "14");
+  EXPECT_THAT(client_->stream(id).Header("grpc-message"), HasSubstr("is not responding"));
+  EXPECT_EQ(proxy_->limit_count(Limit::kOverload), 0u);
 }
 
 TEST_F(SheddingTest, CanceledCallsFreeTheirPlaces) {
