@@ -9,7 +9,7 @@
 #   --scenario A,B      names or patterns such as 'keep-up-*' (default: all)
 #   --list              print the scenarios
 #   --subjects A,B      synod, haproxy or both (default)
-#   --seconds N         the duration of each load (default: 14)
+#   --seconds N         how long each load continues after its first ten deadlines (default: 20)
 #   --max-rate N        run scenarios concurrently, up to N calls per second in total
 #                       (default: 6000); 0 runs one at a time
 #   --summary           also print one row per scenario, with the subjects side by side

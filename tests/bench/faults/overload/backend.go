@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"time"
 
@@ -20,6 +21,11 @@ const (
 	methodSlow  = "Slow"
 	methodPoll  = "Poll" // Waits without occupying a slot.
 )
+
+// maxMethods is the number of variants of methodWork.
+const maxMethods = 20
+
+func variant(i int) string { return fmt.Sprint(methodWork, i) }
 
 type job struct {
 	arrival  time.Time
@@ -88,7 +94,11 @@ func (b backend) start(ctx context.Context, address string) {
 	}
 
 	description := grpc.ServiceDesc{ServiceName: serviceName}
-	for _, method := range []string{methodWork, methodFast, methodSlow, methodPoll} {
+	methods := []string{methodWork, methodFast, methodSlow, methodPoll}
+	for i := range maxMethods {
+		methods = append(methods, variant(i))
+	}
+	for _, method := range methods {
 		handle := func(_ any, call context.Context, decode func(any) error,
 			_ grpc.UnaryServerInterceptor) (any, error) {
 			var work durationpb.Duration

@@ -44,6 +44,9 @@ func (f flow) schedule(run time.Duration, seed uint64) (calls []call) {
 	for due, until := f.active.bounds(run); due < until; {
 		for range max(f.burst, 1) {
 			work := f.work
+			if f.workAt != nil {
+				work = f.workAt(due)
+			}
 			if f.variable {
 				work = scale(work, random.ExpFloat64())
 			}
@@ -94,7 +97,11 @@ func (f flow) send(calls []call, conns []*grpc.ClientConn, rejection codes.Code,
 				ctx, cancel = context.WithTimeout(context.Background(), f.deadline)
 				defer cancel()
 			}
-			err := conns[i%len(conns)].Invoke(ctx, "/"+serviceName+"/"+f.method,
+			method := f.method
+			if f.methods > 0 {
+				method = variant(i % f.methods)
+			}
+			err := conns[i%len(conns)].Invoke(ctx, "/"+serviceName+"/"+method,
 				durationpb.New(c.work), &emptypb.Empty{})
 			c.end = time.Since(origin)
 

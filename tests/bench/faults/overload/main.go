@@ -27,7 +27,7 @@ var (
 	patterns     = flag.String("scenario", "*", "names or patterns of scenarios")
 	list         = flag.Bool("list", false, "print the scenarios")
 	subjectNames = flag.String("subjects", synod+","+haproxy, "proxies to measure")
-	seconds      = flag.Int("seconds", 14, "duration of each load")
+	seconds      = flag.Int("seconds", 20, "duration of each load after its first ten deadlines")
 	maxRate      = flag.Float64("max-rate", 6000, "total calls per second of concurrent runs")
 	summary      = flag.Bool("summary", false, "also print one row per scenario")
 	timeline     = flag.Bool("timeline", false, "also print the goodput of each second")
@@ -71,18 +71,25 @@ func prepare(ctx context.Context, c *launch.Cluster, r *result) (func(), error) 
 		})
 	}
 
-	name, subject := r.name+"."+r.subject, subjects[r.subject]
-	os.Remove(c.Path(name + ".log")) // The ejections of an earlier run must not count.
-	address, err := subject.start(c, name, r.scenario, addresses)
-	if err != nil {
-		return nil, err
-	}
+	subject := subjects[r.subject]
+	var names []string
 	conns := make([][]*grpc.ClientConn, len(r.flows))
+	for proxy := range max(r.balancers, 1) {
+		name := fmt.Sprint(r.name, ".", r.subject, ".", proxy)
+		names = append(names, name)
+		os.Remove(c.Path(name + ".log")) // The ejections of an earlier run must not count.
+		address, err := subject.start(c, name, r.scenario, addresses)
+		if err != nil {
+			return nil, err
+		}
+		for i, f := range r.flows {
+			for range max(f.connections, 1) {
+				conns[i] = append(conns[i], connect(ctx, address, f.client))
+			}
+		}
+	}
 	for i, f := range r.flows {
 		r.calls = append(r.calls, f.schedule(r.duration, uint64(i)))
-		for range max(f.connections, 1) {
-			conns[i] = append(conns[i], connect(ctx, address, f.client))
-		}
 	}
 
 	return func() {
@@ -95,7 +102,9 @@ func prepare(ctx context.Context, c *launch.Cluster, r *result) (func(), error) 
 			group.Go(func() { f.send(r.calls[i], conns[i], subject.rejection, origin) })
 		}
 		group.Wait()
-		r.ejections = subject.countEjections(c.Path(name + ".log"))
+		for _, name := range names {
+			r.ejections += subject.countEjections(c.Path(name + ".log"))
+		}
 	}, nil
 }
 
@@ -162,8 +171,8 @@ func selectRuns() (results []*result) {
 	for _, s := range scenarios() {
 		for _, name := range []string{synod, haproxy} {
 			if selected[s.name] && slices.Contains(names, name) {
-				results = append(results,
-					&result{scenario: s, subject: name, duration: time.Duration(*seconds) * time.Second})
+				duration := cmp.Or(s.length, s.settleTime()+time.Duration(*seconds)*time.Second)
+				results = append(results, &result{scenario: s, subject: name, duration: duration})
 			}
 		}
 	}
@@ -204,7 +213,7 @@ func main() {
 		log.Fatal("--seconds must be at least 5")
 	case *list:
 		for _, s := range scenarios() {
-			fmt.Printf("%-22s%s\n", s.name, s.description)
+			fmt.Printf("%-28s%s\n", s.name, s.description)
 		}
 		return
 	}

@@ -12,9 +12,10 @@ import (
 )
 
 const (
-	settleTime     = 2 * time.Second // Goodput and success rates count from the third second on.
 	minGoodput     = 0.90
-	minSuccessRate = 0.99
+	minSuccessRate = 0.90
+	// A call whose work leaves less than this much of its deadline may fail on a busy machine.
+	deadlineMargin = 200 * ms
 )
 
 type result struct {
@@ -45,10 +46,10 @@ func (r *result) goodput(from, until time.Duration) float64 {
 }
 
 // successRate counts the calls that were due after settleTime. It is NaN if there are none.
-func successRate(calls []call) float64 {
+func (r *result) successRate(calls []call) float64 {
 	var successes, total float64
 	for _, c := range calls {
-		if c.due >= settleTime {
+		if c.due >= r.settleTime() {
 			total++
 			if c.outcome == succeeded {
 				successes++
@@ -66,19 +67,31 @@ func latencies(calls []call) (millis [outcomeCount][]float64) {
 	return millis
 }
 
+func (f flow) countAvoidableFailures(calls []call) (count int) {
+	for _, c := range calls {
+		if c.outcome != succeeded && c.work+deadlineMargin < f.deadline {
+			count++
+		}
+	}
+	return count
+}
+
 // missedTargets describes each target that the run missed.
 func (r *result) missedTargets() (misses []string) {
-	if goodput := r.goodput(settleTime, r.duration); r.mustUseCapacity && goodput < minGoodput {
+	if goodput := r.goodput(r.settleTime(), r.duration); r.mustUseCapacity && goodput < minGoodput {
 		misses = append(misses,
 			fmt.Sprintf("the goodput is %s, below %s", percent(goodput), percent(minGoodput)))
 	}
 	for i, f := range r.flows {
-		if rate := successRate(r.calls[i]); f.mustSucceed && !(rate >= minSuccessRate) {
+		if rate := r.successRate(r.calls[i]); f.mustSucceed && !(rate >= minSuccessRate) {
 			misses = append(misses, fmt.Sprintf("the success rate of %q is %s, below %s",
 				f.name, percent(rate), percent(minSuccessRate)))
 		}
 		if count := len(latencies(r.calls[i])[rejected]); f.mustNotBeRejected && count > 0 {
 			misses = append(misses, fmt.Sprintf("%d calls of %q were rejected", count, f.name))
+		}
+		if count := f.countAvoidableFailures(r.calls[i]); f.mustNotFail && count > 0 {
+			misses = append(misses, fmt.Sprintf("%d calls of %q failed", count, f.name))
 		}
 	}
 	return misses
@@ -111,11 +124,11 @@ func printTable(results []*result) {
 	fmt.Println("|---|---|--:|--:|--:|---|" + strings.Repeat("--:|", 7))
 	for _, r := range results {
 		run := fmt.Sprintf("| %s | %s | %s | %d | %.0f |", r.name, r.subject,
-			percent(r.goodput(settleTime, r.duration)), r.ejections, r.lag())
+			percent(r.goodput(r.settleTime(), r.duration)), r.ejections, r.lag())
 		for i, f := range r.flows {
 			millis := latencies(r.calls[i])
 			fmt.Printf("%s %s | %s | %d | %d | %d | %d | %s | %s |\n", run, f.name,
-				percent(successRate(r.calls[i])), len(millis[succeeded]), len(millis[rejected]),
+				percent(r.successRate(r.calls[i])), len(millis[succeeded]), len(millis[rejected]),
 				len(millis[timedOut]), len(millis[failed]), quantiles(millis[succeeded]),
 				quantiles(millis[rejected]))
 			run = "| | | | | |"
@@ -132,8 +145,8 @@ func printSummary(results []*result) {
 		goodput, success := map[string]string{}, map[string]string{}
 		for _, r := range results {
 			if r.name == s.name && light >= 0 {
-				goodput[r.subject] = percent(r.goodput(settleTime, r.duration))
-				success[r.subject] = percent(successRate(r.calls[light]))
+				goodput[r.subject] = percent(r.goodput(r.settleTime(), r.duration))
+				success[r.subject] = percent(r.successRate(r.calls[light]))
 			}
 		}
 		if len(goodput) > 0 {

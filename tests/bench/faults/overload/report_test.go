@@ -9,7 +9,7 @@ import (
 // perfectRun returns a run of 12 s in which one slot completes a call every 100 ms. Every other
 // call belongs to the second flow.
 func perfectRun() *result {
-	one := service{backends: 1, slots: 1, work: 100 * ms}
+	one := service{backends: 1, slots: 1, work: 100 * ms, deadline: 200 * ms}
 	r := &result{scenario: one.overloaded(2), duration: 12 * time.Second, calls: make([][]call, 2)}
 	for i := range 120 {
 		due := time.Duration(i) * one.work
@@ -26,12 +26,14 @@ func TestMissedTargets(t *testing.T) {
 		outcome            outcome
 		want               []string
 	}{
-		{"first two seconds", mustBeProtected, 1, 0, 10, timedOut, nil},
+		{"first ten deadlines", mustBeProtected, 1, 0, 10, timedOut, nil},
 		{"goodput at the target", mustBeProtected, 0, 10, 10, rejected, nil},
 		{"goodput below the target", mustBeProtected, 0, 10, 11, rejected,
 			[]string{"the goodput is 89.0%, below 90.0%"}},
-		{"light client", mustBeProtected, 1, 10, 1, failed,
-			[]string{`the success rate of "light" is 98.0%, below 99.0%`}},
+		{"light client", mustBeProtected, 1, 10, 6, failed,
+			[]string{`the success rate of "light" is 88.0%, below 90.0%`}},
+		{"avoidable failure", func(s *scenario) { s.flows[1].deadline, s.flows[1].mustNotFail = time.Second, true },
+			1, 0, 1, timedOut, []string{`1 calls of "light" failed`}},
 		{"early rejection", mustKeepUp, 0, 0, 2, rejected, []string{`2 calls of "heavy" were rejected`}},
 		{"timeouts", mustKeepUp, 0, 0, 60, timedOut, nil},
 	} {

@@ -80,8 +80,10 @@ func queueTimeout(s scenario) time.Duration {
 // startHAProxy tunes HAProxy with knowledge of the slots, the time per call and the deadline.
 func startHAProxy(c *launch.Cluster, name string, s scenario, backends []string) (string, error) {
 	settings := []string{"balance leastconn", "option abortonclose", "option redispatch 1",
-		"http-reuse always", "tune.h2.max-concurrent-streams 20000",
-		fmt.Sprint("timeout queue ", queueTimeout(s).Milliseconds())}
+		"http-reuse always", "tune.h2.max-concurrent-streams 20000"}
+	if !s.isUntuned {
+		settings = append(settings, fmt.Sprint("timeout queue ", queueTimeout(s).Milliseconds()))
+	}
 	if s.marksLongPolls {
 		// A second entry for one backend exempts the long polls from the limit.
 		settings = append(settings, "server polls "+backends[0]+" proto h2 weight 0",
@@ -89,8 +91,10 @@ func startHAProxy(c *launch.Cluster, name string, s scenario, backends []string)
 	}
 	servers := slices.Clone(backends)
 	for i, b := range s.backends {
-		servers[i] += fmt.Sprint(" check inter 1s fastinter 100ms downinter 250ms maxconn ",
-			b.slots+*haproxyExtra)
+		servers[i] += " check inter 1s fastinter 100ms downinter 250ms"
+		if proxies := max(s.balancers, 1); !s.isUntuned {
+			servers[i] += fmt.Sprint(" maxconn ", (b.slots+*haproxyExtra+proxies-1)/proxies)
+		}
 	}
 
 	address, err := c.StartHAProxy(name, servers, settings...)
