@@ -16,6 +16,7 @@
 #include "services/tools/ctl/client/unary_call.h"
 #include "services/tools/ctl/commands/commands.h"
 #include "services/tools/ctl/output/diagnosis.h"
+#include "services/tools/ctl/output/json.h"
 #include "services/tools/ctl/output/table.h"
 #include "synod/balancer/v1/admin.grpc.pb.h"
 
@@ -149,7 +150,13 @@ ExitCode CallAdmin(const Session& session, const std::string& pool,
     }
     succeeded.push_back(admin.endpoint);
     if (admins->size() > 1) notes << "balancer " << admin.endpoint << "\n";
-    PrintResponse(session, state, [](const State& result) { PrintState(result, !kIsChange); });
+    if (!session.json()) {
+      PrintState(*state, !kIsChange);
+      continue;
+    }
+    Json json = {{"balancer", admin.endpoint}};
+    json.update(Json::parse(ToJson(*state)));
+    PrintJson(json);
   }
   if (kIsChange && !succeeded.empty()) {
     notes << "updated " << succeeded.size() << " of " << admins->size()
