@@ -44,11 +44,14 @@ synod_raise_inlining_limit(synod_balancer)
 # sources need the headers of the gRPC library.
 synod_library(control PROFILE light
   SOURCES
-    control/backend_monitor.cc control/control.cc control/evidence_collector.cc
-    control/fallback_address.cc control/core/registration.cc
+    control/backend_monitor.cc control/control.cc control/control_loop.cc
+    control/evidence_collector.cc control/fallback_address.cc control/health_checker.cc
+    control/core/backend_selection.cc control/core/registration.cc control/core/registry_state.cc
+    control/prefix_watch.cc
     control/from_proto.cc control/registry_watcher.cc control/shard_controls.cc control/timeline.cc
     admin/admin_actions.cc admin/admin_server.cc admin/console_controls.cc admin/console_data.cc
-    admin/metrics.cc admin/state.cc admin/status_handlers.cc admin/traffic_history.cc
+    admin/metrics.cc admin/route_report.cc admin/state.cc admin/status_handlers.cc
+    admin/traffic_history.cc
     config/options.cc config/pool_options.cc config/route_options.cc pool_set.cc
   DEPS synod::balancer synod::grpc_credentials synod::stubs
   PRIVATE_DEPS

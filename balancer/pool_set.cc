@@ -5,10 +5,11 @@
 #include <utility>
 
 #include "balancer/config/route_options.h"
+#include "balancer/control/control_resources.h"
+#include "balancer/control/registry_watcher.h"
 #include "common/base/status_macros.h"
 #include "common/diagnosis/diagnose.h"
 #include "common/etcd/shard_map.h"
-#include "common/grpc/credentials.h"
 
 namespace synod::balancer {
 namespace {
@@ -17,39 +18,59 @@ namespace {
 constexpr absl::Duration kNodeDiscoveryTimeout = absl::Seconds(5);
 // Waiting for a backend avoids rejecting the calls that arrive right after a start or a reload.
 constexpr absl::Duration kBackendReadyTimeout = absl::Seconds(2);
+// Only the verdicts in the log and in the timeline use a report of this age.
+constexpr absl::Duration kMaxRouteReportAge = absl::Milliseconds(500);
 
 }  // namespace
 
+PoolSet::PoolSet(const Options* options, CertificateMonitor* certificates, Logger* log,
+                 const Clock* clock)
+    : options_(*options),
+      resources_(std::make_shared<ControlResources>()),
+      certificates_(*certificates),
+      log_(log),
+      clock_(clock) {}
+
 PoolSet::~PoolSet() {
-  // The control loops read `pools_` until they have stopped.
-  std::vector<Pool> stopping;
+  // The controls read `pools_` until they have stopped.
+  Pools stopping;
   const absl::MutexLock lock(&mutex_);
-  stopping.swap(pools_);
+  std::swap(stopping, pools_);
 }
 
-const PoolSet::Pool* PoolSet::Find(const std::vector<Pool>& pools, const std::string& name) {
-  for (const Pool& pool : pools) {
-    if (pool.options.control.pool == name) return &pool;
+PoolSet::Pool& PoolSet::Pools::Add(Pool pool) {
+  indexes_[pool.options.control.pool] = pools_.size();
+  return pools_.emplace_back(std::move(pool));
+}
+
+const PoolSet::Pool* PoolSet::Pools::Find(const std::string& name) const {
+  const auto found = indexes_.find(name);
+  return found == indexes_.end() ? nullptr : &pools_[found->second];
+}
+
+absl::StatusOr<std::shared_ptr<const BackendCredentials>> PoolSet::LoadCredentials(
+    const TlsFiles& files, const Pool* existing, const Pools& prepared) const {
+  if (files.empty()) return nullptr;
+  if (existing != nullptr && existing->options.tls == files)
+    return existing->options.control.monitor.access.credentials;
+  for (const Pool& other : prepared) {
+    if (other.options.tls == files) return other.options.control.monitor.access.credentials;
   }
-  return nullptr;
+  ASSIGN_OR_RETURN(const std::shared_ptr<TlsContext> context,
+                   TlsContext::Load(TlsContext::Side::kClient, files, clock_, log_));
+  certificates_.Track(files, context);
+  return std::make_shared<const BackendCredentials>(files, context);
 }
 
-absl::StatusOr<PoolSet::Pool> PoolSet::Prepare(const PoolOptions& options,
-                                               const std::vector<Pool>& prepared,
+absl::StatusOr<PoolSet::Pool> PoolSet::Prepare(const PoolOptions& options, const Pools& prepared,
                                                bool serves_keys) const {
   Pool pool{options};
   ControlOptions& control = pool.options.control;
   BackendAccess& access = control.monitor.access;
-  const Pool* const existing = Find(pools_, control.pool);
-  if (existing != nullptr && existing->options.tls == options.tls) {
-    pool.tls.context = existing->tls.context;
-    access.credentials = existing->options.control.monitor.access.credentials;
-  } else if (!options.tls.empty()) {
-    ASSIGN_OR_RETURN(pool.tls.context,
-                     TlsContext::Load(TlsContext::Side::kClient, options.tls, clock_, log_));
-    certificates_.Track(options.tls, pool.tls.context);
-    access.credentials = ChannelCredentials(options.tls);
-  }
+  const Pool* const existing = pools_.Find(control.pool);
+  ASSIGN_OR_RETURN(access.credentials, LoadCredentials(options.tls, existing, prepared));
+  if (access.credentials != nullptr) pool.tls.context = access.credentials->context();
+  control.resources = resources_;
   control.monitor.health_check.metadata[kBalancerIdKey] = options_.proxy.balancer_id;
   control.monitor.addresses = addresses_;
   if (serves_keys) control.monitor.balancer_url = options_.proxy.announced_url;
@@ -57,7 +78,7 @@ absl::StatusOr<PoolSet::Pool> PoolSet::Prepare(const PoolOptions& options,
   pool.tls.authority = access.authority;
   pool.tls.has_client_certificate = !options.tls.certificate.empty();
   if (control.seeds.registry)
-    control.registry = Find(prepared, control.seeds.registry->pool)->control;
+    control.registry = prepared.Find(control.seeds.registry->pool)->watcher;
 
   pool.traffic = existing != nullptr ? existing->traffic
                                      : std::make_shared<TrafficHistory>(
@@ -85,14 +106,14 @@ absl::StatusOr<PoolSet::Pool> PoolSet::Prepare(const PoolOptions& options,
   return pool;
 }
 
-absl::Status PoolSet::AwaitNewPools(const std::vector<Pool>& pools) const {
+absl::Status PoolSet::AwaitNewPools(const Pools& pools) const {
   const MonotonicTime start_time = clock_->Monotonic();
   const auto remaining = [&](absl::Duration timeout) {
     return std::max(absl::ZeroDuration(), start_time + timeout - clock_->Monotonic());
   };
   for (const Pool& pool : pools) {
     const ControlOptions& options = pool.options.control;
-    if (Find(pools_, options.pool) != nullptr) continue;
+    if (pools_.Find(options.pool) != nullptr) continue;
     // A registry lists only the backends that are running at the moment.
     if (!options.seeds.registry) {
       RETURN_IF_ERROR(WithPoolName(
@@ -103,16 +124,18 @@ absl::Status PoolSet::AwaitNewPools(const std::vector<Pool>& pools) const {
   return absl::OkStatus();
 }
 
-absl::Status PoolSet::CheckHandover(const std::vector<Pool>& pools,
-                                    const RouteTable& routes) const {
-  const auto is_ready = [](const Pool* pool) {
-    return pool->control->view()->ReadyVoterCount() > 0;
+absl::Status PoolSet::CheckHandover(const Pools& pools, const RouteTable& routes) const {
+  std::map<const Pool*, bool> readiness;  // Many routes may lead to one large pool.
+  const auto is_ready = [&readiness](const Pool* pool) {
+    const auto [entry, is_new] = readiness.try_emplace(pool);
+    if (is_new) entry->second = pool->control->view()->ReadyVoterCount() > 0;
+    return entry->second;
   };
   for (const auto& [before, after] : routes_.MatchRules(routes)) {
     const bool was_served = std::ranges::any_of(
-        before->targets, [&](const auto& target) { return is_ready(Find(pools_, target.pool)); });
+        before->targets, [&](const auto& target) { return is_ready(pools_.Find(target.pool)); });
     const bool would_fail = std::ranges::all_of(after->targets, [&](const auto& target) {
-      return Find(pools_, target.pool) == nullptr && !is_ready(Find(pools, target.pool));
+      return pools_.Find(target.pool) == nullptr && !is_ready(pools.Find(target.pool));
     });
     if (!was_served || !would_fail) continue;
     return absl::FailedPreconditionError(
@@ -125,11 +148,19 @@ absl::Status PoolSet::CheckHandover(const std::vector<Pool>& pools,
 
 absl::Status PoolSet::Configure(const std::vector<PoolOptions>& pools, const RouteTable& routes) {
   const PoolOptions* const data_pool = FindDataPool(routes, pools);
-  std::vector<Pool> next;
+  std::set<std::string> stores;
   for (const PoolOptions& options : pools) {
-    absl::StatusOr<Pool> pool = Prepare(options, next, /*serves_keys=*/&options == data_pool);
-    if (!pool.ok()) return WithPoolName(options.control.pool, pool.status());
-    next.push_back(*std::move(pool));
+    if (options.control.seeds.registry) stores.insert(options.control.seeds.registry->pool);
+  }
+  Pools next;
+  for (const PoolOptions& options : pools) {
+    const std::string& name = options.control.pool;
+    absl::StatusOr<Pool> prepared = Prepare(options, next, /*serves_keys=*/&options == data_pool);
+    if (!prepared.ok()) return WithPoolName(name, prepared.status());
+    Pool& pool = next.Add(*std::move(prepared));
+    if (!stores.contains(name)) continue;
+    if (const Pool* const existing = pools_.Find(name)) pool.watcher = existing->watcher;
+    if (pool.watcher == nullptr) pool.watcher = RegistryWatcher::Start(pool.control, log_, clock_);
   }
   RETURN_IF_ERROR(AwaitNewPools(next));
   RETURN_IF_ERROR(CheckHandover(next, routes));
@@ -138,7 +169,8 @@ absl::Status PoolSet::Configure(const std::vector<PoolOptions>& pools, const Rou
   data_pool_ = options_.console_data.enabled && data_pool != nullptr ? data_pool->control.pool : "";
   absl::ReleasableMutexLock lock(&mutex_);
   routes_ = routes;
-  const std::vector<Pool> previous = std::exchange(pools_, std::move(next));
+  route_report_ = nullptr;
+  const Pools previous = std::exchange(pools_, std::move(next));
   lock.Release();  // The steps below wait for other threads, which must not delay Sources().
   if (proxy_ == nullptr) return absl::OkStatus();
 
@@ -158,7 +190,7 @@ Routing PoolSet::routing() const {
 }
 
 Routing PoolSet::admin_routing() const {
-  const Pool* const pool = Find(pools_, data_pool_);
+  const Pool* const pool = pools_.Find(data_pool_);
   return pool == nullptr ? Routing() : Routing::To({pool->control->view(), pool->tls});
 }
 
@@ -188,9 +220,19 @@ std::shared_ptr<TrafficHistory> PoolSet::ShardTraffic(const std::string& pool) c
 }
 
 void PoolSet::UpdateTraffic() {
+  // The margin keeps a call that comes slightly early from being skipped.
+  if (clock_->Monotonic() < next_traffic_time_) return;
+  next_traffic_time_ = clock_->Monotonic() + TrafficHistory::kUpdateInterval * 0.9;
+
   std::set<std::string> shard_pools;
-  for (const Pool& pool : pools_) {
+  for (Pool& pool : pools_) {
     const std::shared_ptr<const View> view = pool.control->view();
+    // While a pool has calls, and shortly afterward, each tick produces a new view.
+    if (std::exchange(pool.sampled_view, view).lock() == view && view->generic) {
+      pool.traffic->UpdateIdle(proxy_.load()->counters(view->pool).unrouted_calls,
+                               clock_->Monotonic());
+      continue;
+    }
     std::vector<TrafficHistory::Shard> shards;
     const auto update = [&](const std::string& name, const View& shard, TrafficHistory& traffic) {
       shards.push_back({name, &shard, proxy_.load()->counters(shard.pool).unrouted_calls});
@@ -212,8 +254,9 @@ void PoolSet::UpdateTraffic() {
 StateSource PoolSet::MakeSource(const std::shared_ptr<Control>& control,
                                 const std::shared_ptr<TrafficHistory>& traffic,
                                 const std::shared_ptr<TrafficHistory>& cluster_traffic) const {
+  const std::string name = control->view()->pool;
   // An HTTP handler of the proxy may run before Attach().
-  const auto counters = [proxy = proxy_.load(), name = control->view()->pool] {
+  const auto counters = [proxy = proxy_.load(), name] {
     return proxy != nullptr ? proxy->counters(name) : ProxyCounters();
   };
   return {.view = [control, traffic, cluster_traffic] { return control->view(); },
@@ -225,14 +268,27 @@ StateSource PoolSet::MakeSource(const std::shared_ptr<Control>& control,
           .control = control.get(),
           .reload_failed = !reload_error_.empty(),
           .console_data = options_.console_data.enabled,
-          .routes = [this] { return RouteResults(); },
+          .routes = [this] { return ReportRoutes()->all(); },
+          .own_routes = [this, name] { return ReportRoutes()->Of(name); },
           .cluster_traffic = cluster_traffic.get(),
           .shard_diagnosis = [control] { return control->DiagnoseWithoutShards(); }};
 }
 
-std::vector<RouteResult> PoolSet::RouteResults() const {
+std::shared_ptr<const RouteReport> PoolSet::ReportRoutes() const {
   const absl::MutexLock lock(&mutex_);
-  return routes_.Results(clock_->Monotonic());
+  const MonotonicTime now = clock_->Monotonic();
+  if (route_report_ != nullptr && now - route_report_time_ < kMaxRouteReportAge)
+    return route_report_;
+
+  RouteReport::Readiness readiness;
+  for (const Pool& pool : pools_) {
+    const std::shared_ptr<const View> view = pool.control->view();
+    readiness[view->pool] = std::ranges::any_of(view->backends, [](const Backend& backend) {
+      return backend.role == BackendRole::kVoter && backend.state == BackendState::kReady;
+    });
+  }
+  route_report_time_ = now;
+  return route_report_ = std::make_shared<RouteReport>(routes_.Results(now), std::move(readiness));
 }
 
 void PoolSet::SetReloadStatus(const absl::Status& status) {
@@ -242,36 +298,16 @@ void PoolSet::SetReloadStatus(const absl::Status& status) {
 
 void PoolSet::AddEvidence(const std::string& pool, bool is_first,
                           diagnosis::Evidence& evidence) const {
+  // Only the first pool reports the calls that match no route, because any client can cause them.
+  ReportRoutes()->AddEvidence(pool, /*with_unrouted_calls=*/is_first, evidence);
+  if (pool == kEtcdPool) evidence.is_spare_pool = false;
   const absl::MutexLock lock(&mutex_);
-  if (is_first) evidence.reload_error = reload_error_;
-
-  std::set<std::string> own_routes;
-  std::set<std::string> routes_served_elsewhere;
-  for (const RouteResult& result : routes_.Results(clock_->Monotonic())) {
-    if (result.is_failing && (result.pool.empty() ? is_first : result.pool == pool))
-      evidence.failing_routes[result.pool.empty() ? "" : result.route] = {result.last_error,
-                                                                          result.failure_code};
-    if (result.pool == pool) {
-      // Only the calls that ask for it take a route with headers. If they fail, that is reported.
-      if (!result.has_headers) own_routes.insert(result.route);
-      for (const auto& [reason, routes] :
-           {std::pair(Shedding::kOverload, &evidence.overloaded_routes),
-            std::pair(Shedding::kRateLimit, &evidence.rate_limited_routes)}) {
-        const auto index = static_cast<size_t>(reason);
-        if (result.is_shedding[index]) (*routes)[result.route] = result.shed_calls[index];
-      }
-    } else if (const Pool* const other = Find(pools_, result.pool);
-               other != nullptr && other->control->view()->ReadyVoterCount() > 0) {
-      routes_served_elsewhere.insert(result.route);
-    }
-  }
-  // The routes of a new pool are not known until Configure() has added it.
-  evidence.is_spare_pool = Find(pools_, pool) != nullptr && pool != kEtcdPool &&
-                           std::ranges::includes(routes_served_elsewhere, own_routes);
+  evidence.reload_error = reload_error_;
 }
 
 std::vector<StateSource> PoolSet::Sources() const {
   const absl::MutexLock lock(&mutex_);
+  route_report_ = nullptr;
   std::vector<StateSource> sources;
   const Proxy* const proxy = proxy_.load();
   for (const Pool& pool : pools_) {

@@ -1,4 +1,4 @@
-// The running pools of the balancer. Each has a control loop and a traffic history.
+// The running pools of the balancer. Each has a control and a traffic history.
 //
 // Thread safety: Sources() is thread-safe. The other methods must be called from one thread.
 #ifndef SYNOD_BALANCER_POOL_SET_H_
@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "absl/synchronization/mutex.h"
+#include "balancer/admin/route_report.h"
 #include "balancer/admin/state.h"
 #include "balancer/config/options.h"
 #include "common/tls/certificates.h"
@@ -20,8 +21,8 @@ namespace synod::balancer {
 class PoolSet {
  public:
   // The arguments must outlive the set. `options` provides the settings that never change.
-  PoolSet(const Options* options, CertificateMonitor* certificates, Logger* log, const Clock* clock)
-      : options_(*options), certificates_(*certificates), log_(log), clock_(clock) {}
+  PoolSet(const Options* options, CertificateMonitor* certificates, Logger* log,
+          const Clock* clock);
   ~PoolSet();
 
   // Starts, updates and stops pools to match the arguments, or returns an error and changes
@@ -59,19 +60,40 @@ class PoolSet {
     std::shared_ptr<TrafficHistory> traffic = {};
     std::shared_ptr<TrafficHistory> cluster_traffic = {};  // Covers all shards. May be null.
     std::shared_ptr<Control> control = {};
+    std::shared_ptr<RegistryWatcher> watcher = {};  // Set if other pools register in this one.
+    std::weak_ptr<const View> sampled_view = {};    // As of the last UpdateTraffic().
   };
 
-  static const Pool* Find(const std::vector<Pool>& pools, const std::string& name);
+  // Pools in the order of the configuration, with an index of their names.
+  class Pools {
+   public:
+    Pool& Add(Pool pool);
+    const Pool* Find(const std::string& name) const;  // Returns null if there is none.
+    bool empty() const { return pools_.empty(); }
+    auto begin() const { return pools_.begin(); }
+    auto end() const { return pools_.end(); }
+    auto begin() { return pools_.begin(); }
+    auto end() { return pools_.end(); }
+
+   private:
+    std::vector<Pool> pools_;
+    std::map<std::string, size_t> indexes_;
+  };
+
   // Starts a new pool, or checks the options of an existing one without applying them.
   // `serves_keys` is true for the pool to which the routes send etcd's clients.
-  absl::StatusOr<Pool> Prepare(const PoolOptions& options, const std::vector<Pool>& prepared,
+  absl::StatusOr<Pool> Prepare(const PoolOptions& options, const Pools& prepared,
                                bool serves_keys) const;
-  absl::Status AwaitNewPools(const std::vector<Pool>& pools) const;
+  // Returns null if `files` is empty. Pools with the same files share their credentials.
+  absl::StatusOr<std::shared_ptr<const BackendCredentials>> LoadCredentials(
+      const TlsFiles& files, const Pool* existing, const Pools& prepared) const;
+  absl::Status AwaitNewPools(const Pools& pools) const;
   // Fails if a working route would move to new pools that cannot serve it.
-  absl::Status CheckHandover(const std::vector<Pool>& pools, const RouteTable& routes) const;
+  absl::Status CheckHandover(const Pools& pools, const RouteTable& routes) const;
   void PublishViews();
-  std::vector<RouteResult> RouteResults() const;  // Thread-safe.
-  // See ControlOptions::add_evidence. The first pool reports what concerns the whole balancer.
+  // Returns the state of the routes as of the last Sources() or later. Thread-safe.
+  std::shared_ptr<const RouteReport> ReportRoutes() const;
+  // See ControlOptions::add_evidence.
   void AddEvidence(const std::string& pool, bool is_first, diagnosis::Evidence& evidence) const;
   StateSource MakeSource(const std::shared_ptr<Control>& control,
                          const std::shared_ptr<TrafficHistory>& traffic,
@@ -81,12 +103,14 @@ class PoolSet {
 
   const Options& options_;
   const std::shared_ptr<AddressMemory> addresses_ = std::make_shared<AddressMemory>();
+  const std::shared_ptr<ControlResources> resources_;
   CertificateMonitor& certificates_;
   Logger* const log_;
   const Clock* const clock_;
   std::atomic<Proxy*> proxy_ = nullptr;
   Proxy* admin_proxy_ = nullptr;
   RouteTable routes_;
+  MonotonicTime next_traffic_time_ = MonotonicTime::InfinitePast();
   std::string data_pool_;  // The pool of the data page. Empty if there is none.
   mutable absl::Mutex shard_traffic_mutex_;
   mutable std::map<std::string, std::shared_ptr<TrafficHistory>> shard_traffic_
@@ -94,7 +118,10 @@ class PoolSet {
   // Held to change `routes_` and the following fields, and to read them on other threads.
   mutable absl::Mutex mutex_;
   std::string reload_error_;
-  std::vector<Pool> pools_;
+  Pools pools_;
+  // Every pool's diagnosis needs the routes, so all of them share one reading. May be null.
+  mutable std::shared_ptr<const RouteReport> route_report_;
+  mutable MonotonicTime route_report_time_;
 };
 
 }  // namespace synod::balancer

@@ -92,7 +92,7 @@ prometheus::MetricFamily ConditionMetrics(const TrafficHistory& traffic) {
 MetricFamily SheddingMetrics(const StateSource& source, const View& view) {
   MetricFamily family = CounterFamily("synod_balancer_shed_calls_total",
                                       "Calls rejected because of an overload or a rate limit");
-  for (const RouteResult& result : source.routes()) {
+  for (const RouteResult& result : source.own_routes()) {
     if (result.pool != view.pool) continue;
     for (size_t i = 0; i < kSheddingNames.size(); ++i)
       AddSample(family, {{"route", result.route}, {"reason", kSheddingNames[i]}},
@@ -164,9 +164,20 @@ std::vector<MetricFamily> PoolMetrics(const StateSource& source, const View& vie
   AddMetric(families, "synod_balancer_ready_backends",
             "Backends that are ready; also exported for a pool without backends", kGauge,
             std::ranges::count(view.backends, BackendState::kReady, &Backend::state));
+  const cluster::v1::Diagnosis health = source.diagnosis();
+  const auto has_problem = [&health](const char* kind) {
+    return std::ranges::any_of(health.problems(),
+                               [kind](const auto& problem) { return problem.kind() == kind; });
+  };
+  AddMetric(families, "synod_balancer_discovery_failing",
+            "1 if the pool cannot follow its registry, DNS name or shard map, otherwise 0", kGauge,
+            has_problem("discovery_failing"));
+  AddMetric(families, "synod_balancer_registrations_expired",
+            "1 if the pool uses backends whose keys have expired after an outage, otherwise 0",
+            kGauge, has_problem("registrations_expired"));
   AddMetric(families, "synod_balancer_verdict",
             "Health of the backends: 0 healthy, 1 warning, 2 degraded, 3 critical", kGauge,
-            static_cast<int>(diagnosis::ParseSeverity(source.diagnosis().verdict())));
+            static_cast<int>(diagnosis::ParseSeverity(health.verdict())));
   AddMetric(families, "synod_balancer_view_version",
             "Version of the routing view; increases with every routing change", kGauge,
             view.version);

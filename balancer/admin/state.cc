@@ -132,6 +132,32 @@ std::map<std::string, double> SharesByAddress(const View& view, const TrafficSam
   return shares;
 }
 
+struct ListedBackend {
+  const Backend& backend;
+  uint32_t calls_in_flight;
+};
+
+// Returns the pool's backends, and then those that have left it but still have open calls. If a
+// backend has returned, its earlier calls count toward its new entry.
+std::vector<ListedBackend> ListBackends(const View& view) {
+  std::vector<ListedBackend> listed;
+  for (const Backend& backend : view.backends)
+    listed.push_back({backend, backend.stats->in_flight()});
+  std::map<absl::string_view, size_t> departed_indexes;
+  for (const Backend& backend : view.departed_backends) {
+    const uint32_t calls = backend.stats->in_flight();
+    if (calls == 0) continue;
+    const Backend* const returned = view.Find(backend.address);
+    const size_t index =
+        returned != nullptr
+            ? static_cast<size_t>(returned - view.backends.data())
+            : departed_indexes.try_emplace(backend.address, listed.size()).first->second;
+    if (index == listed.size()) listed.push_back({backend, 0});
+    listed[index].calls_in_flight += calls;
+  }
+  return listed;
+}
+
 nlohmann::json BackendJson(const View& view, const Backend& backend,
                            const ProxyCounters& counters) {
   return {
@@ -149,7 +175,6 @@ nlohmann::json BackendJson(const View& view, const Backend& backend,
       {"commit", backend.commit},
       {"leader", &backend == view.ConfirmedLeader()},
       {"weight", ToJsonOrNull(backend.weight)},
-      {"calls_in_flight", backend.stats->in_flight()},
       {"calls_total", backend.stats->calls_total.Sum()},
       {"failures_total", backend.stats->failures_total.load(std::memory_order_relaxed)},
       {"lag_slots", backend.lag_slots},
@@ -162,8 +187,9 @@ nlohmann::json BackendsJson(const View& view, const TrafficSample& recent,
                             const ProxyCounters& counters) {
   std::map<std::string, double> shares = SharesByAddress(view, recent);
   nlohmann::json backends = nlohmann::json::array();
-  for (const Backend& backend : view.backends) {
+  for (const auto& [backend, calls_in_flight] : ListBackends(view)) {
     nlohmann::json& json = backends.emplace_back(BackendJson(view, backend, counters));
+    json["calls_in_flight"] = calls_in_flight;
     json["share"] = shares[backend.address];
     json.update(TrafficJson(recent.Of(backend.name), view.generic));
   }
@@ -307,7 +333,7 @@ absl::StatusOr<StateSource> FindPool(const std::vector<StateSource>& pools,
     if (name.empty() || names.emplace_back(pool.view()->pool) == name) return pool;
   }
   return absl::NotFoundError(
-      absl::StrCat("unknown pool \"", name, "\"; valid pools: ", absl::StrJoin(names, ", ")));
+      absl::StrCat("unknown pool \"", name, "\"; valid pools: ", ListNames(names)));
 }
 
 absl::StatusOr<StateSource> FindPoolOrRoot(const std::vector<StateSource>& pools,
@@ -333,16 +359,24 @@ std::string CombinedDiagnosisJson(const std::vector<StateSource>& pools) {
   if (pools.size() == 1) return serialize(pools.front().diagnosis());
   cluster::v1::Diagnosis combined = diagnosis::Summarize(
       {}, absl::StrCat("the backends of all ", pools.size(), " pools are ready"));
+  bool has_rejected_reload = false;
   for (const StateSource& pool : pools) {
     if (!pool.view()->shard.empty()) continue;  // The root's diagnosis covers the shard.
     const cluster::v1::Diagnosis part = pool.diagnosis();
     const std::string suffix = absl::StrCat(" (pool ", pool.view()->pool, ")");
-    for (const cluster::v1::Problem& problem : part.problems())
-      (*combined.add_problems() = problem).mutable_title()->append(suffix);
+    for (const cluster::v1::Problem& problem : part.problems()) {
+      // Every pool reports a rejected reload, which concerns the whole balancer.
+      if (problem.kind() != "reload_rejected") {
+        (*combined.add_problems() = problem).mutable_title()->append(suffix);
+      } else if (!std::exchange(has_rejected_reload, true)) {
+        *combined.add_problems() = problem;
+      }
+    }
     if (diagnosis::ParseSeverity(part.verdict()) <= diagnosis::ParseSeverity(combined.verdict()))
       continue;
     combined.set_verdict(part.verdict());
-    combined.set_summary(part.summary() + suffix);
+    const bool is_about_pool = part.problems(0).kind() != "reload_rejected";
+    combined.set_summary(is_about_pool ? part.summary() + suffix : part.summary());
   }
   return serialize(std::move(combined));
 }
@@ -358,8 +392,7 @@ void FillState(const StateSource& source, v1::State* state) {
   state->set_commit(BuildCommit());
   state->set_pool(view.pool);
   state->set_shard(ShardLabel(view));
-  for (const RouteResult& result : source.routes()) {
-    if (!result.pool.empty() && result.pool != view.pool) continue;
+  for (const RouteResult& result : source.own_routes()) {
     v1::RouteResult& route = *state->add_routes();
     route.set_route(result.route);
     route.set_pool(result.pool);
@@ -375,7 +408,7 @@ void FillState(const StateSource& source, v1::State* state) {
   state->set_cluster_uuid(view.cluster_uuid);
   state->set_leader_ballot_round(view.leader_ballot_round);
   if (const Backend* leader = view.ConfirmedLeader()) state->set_leader(leader->name);
-  for (const Backend& backend : view.backends) {
+  for (const auto& [backend, calls_in_flight] : ListBackends(view)) {
     v1::Backend* backend_proto = state->add_backends();
     backend_proto->set_name(backend.name);
     backend_proto->set_address(backend.address);
@@ -391,7 +424,7 @@ void FillState(const StateSource& source, v1::State* state) {
     backend_proto->set_commit(backend.commit);
     backend_proto->set_leader(&backend == view.ConfirmedLeader());
     if (backend.weight) backend_proto->set_weight(*backend.weight);
-    backend_proto->set_calls_in_flight(backend.stats->in_flight());
+    backend_proto->set_calls_in_flight(calls_in_flight);
     backend_proto->set_calls_total(backend.stats->calls_total.Sum());
     backend_proto->set_failures_total(
         backend.stats->failures_total.load(std::memory_order_relaxed));

@@ -32,6 +32,8 @@ struct StateSource {
   bool console_data = false;
   // The routes of all pools.
   std::function<std::vector<RouteResult>()> routes = [] { return std::vector<RouteResult>(); };
+  // The routes that lead to this pool or to none.
+  std::function<std::vector<RouteResult>()> own_routes = routes;
   // The traffic of all shards, if the pool is a root. `traffic` covers only the pool's own shard.
   const TrafficHistory* cluster_traffic = nullptr;
   // The diagnosis of the pool's own shard. For a root, `diagnosis` covers all shards.

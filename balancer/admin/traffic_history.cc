@@ -73,6 +73,26 @@ Traffic ToTraffic(const CallCountsByMethod& by_method, absl::Duration period) {
   return traffic;
 }
 
+// Adds the calls that have completed since `previous` to `increments[label]`.
+void AddIncrement(const std::string& label, CallCountsByMethod current,
+                  CallCountsByMethod& previous,
+                  std::map<std::string, CallCountsByMethod>& increments) {
+  for (const auto& [id, counts] : current) {
+    if (counts.by_code != previous[id].by_code) (increments[label][id] += counts) -= previous[id];
+  }
+  previous = std::move(current);
+}
+
+void KeepBusiest(size_t count, std::map<std::string, Traffic>& by_backend) {
+  if (by_backend.size() <= count) return;
+  std::vector<std::map<std::string, Traffic>::iterator> entries;
+  for (auto entry = by_backend.begin(); entry != by_backend.end(); ++entry)
+    entries.push_back(entry);
+  std::ranges::stable_sort(entries, std::greater(),
+                           [](const auto& entry) { return entry->second.calls_per_second; });
+  for (size_t i = count; i < entries.size(); ++i) by_backend.erase(entries[i]);
+}
+
 }  // namespace
 
 Traffic TrafficSample::Of(const std::string& backend) const {
@@ -95,22 +115,27 @@ void TrafficHistory::Update(const View& view, CallCountsByMethod unrouted_calls,
   UpdateShards({{/*name=*/"", &view, std::move(unrouted_calls)}}, now);
 }
 
+void TrafficHistory::UpdateIdle(CallCountsByMethod unrouted_calls, MonotonicTime now) {
+  const absl::MutexLock lock(&mutex_);
+  if (now - update_time_ < kUpdateInterval / 2) return;
+  Increment& increment = BeginIncrement(now);
+  AddIncrement(kNoBackendLabel, std::move(unrouted_calls), unrouted_totals_[""],
+               increment.by_backend);
+  EndIncrement(now);
+}
+
 void TrafficHistory::UpdateShards(std::vector<Shard> shards, MonotonicTime now) {
   const absl::MutexLock lock(&mutex_);
   if (now - update_time_ < kUpdateInterval / 2) return;  // Bounds the number of increments.
-  Increment& increment = increments_.emplace_back(Increment{std::exchange(update_time_, now), now});
+  Increment& increment = BeginIncrement(now);
   auto previous_unrouted = std::exchange(unrouted_totals_, {});
   std::set<std::string> rotation;
   uint64_t failures = 0;
   for (Shard& shard : shards) {
     const auto add = [&](const std::string& backend, CallCountsByMethod& previous,
                          CallCountsByMethod current) {
-      const std::string& label = shard.name.empty() ? backend : shard.name;
-      for (const auto& [id, counts] : current) {
-        if (counts.by_code != previous[id].by_code)
-          (increment.by_backend[label][id] += counts) -= previous[id];
-      }
-      previous = std::move(current);
+      AddIncrement(shard.name.empty() ? backend : shard.name, std::move(current), previous,
+                   increment.by_backend);
     };
     add(kNoBackendLabel, unrouted_totals_[shard.name] = std::move(previous_unrouted[shard.name]),
         std::move(shard.unrouted_calls));
@@ -127,9 +152,17 @@ void TrafficHistory::UpdateShards(std::vector<Shard> shards, MonotonicTime now) 
   // A backend can leave the view and return with the same counters for as long as they have an
   // owner.
   std::erase_if(totals_, [](const auto& entry) { return entry.first.expired(); });
+  EndIncrement(now);
+}
 
+TrafficHistory::Increment& TrafficHistory::BeginIncrement(MonotonicTime now) {
+  return increments_.emplace_back(Increment{std::exchange(update_time_, now), now});
+}
+
+void TrafficHistory::EndIncrement(MonotonicTime now) {
   if (now - sample_time_ >= kSampleInterval) {
     samples_.push_back(SummarizeSince(std::exchange(sample_time_, now)));
+    KeepBusiest(kMaxSampledBackends, samples_.back().by_backend);
     while (samples_.front().end_time <= now - kRetention) samples_.pop_front();
   }
   while (increments_.front().end_time <= now - kRecentPeriod) increments_.pop_front();

@@ -62,6 +62,7 @@ class TrafficHistory {
   static constexpr absl::Duration kSampleInterval = absl::Seconds(5);
   static constexpr absl::Duration kRecentPeriod = absl::Seconds(10);
   static constexpr absl::Duration kRetention = absl::Minutes(15);
+  static constexpr size_t kMaxSampledBackends = 100;  // A chart cannot show more.
 
   // If `slow_threshold` is zero, no call counts as slow.
   explicit TrafficHistory(MonotonicTime now, absl::Duration slow_threshold = {})
@@ -69,6 +70,10 @@ class TrafficHistory {
 
   // Reads the counters. Must be called about every kUpdateInterval.
   void Update(const View& view, CallCountsByMethod unrouted_calls, MonotonicTime now);
+
+  // Like Update(), if it is known that neither the backends nor their counters have changed. It
+  // takes constant time.
+  void UpdateIdle(CallCountsByMethod unrouted_calls, MonotonicTime now);
 
   // Takes the place of Update() in a history that covers all shards of a cluster.
   struct Shard {
@@ -82,7 +87,7 @@ class TrafficHistory {
   // rotation, because earlier calls no longer show where the traffic goes.
   TrafficSample Recent() const;
 
-  // Returns one sample per kSampleInterval, oldest first.
+  // Returns one sample per kSampleInterval, oldest first. Each has the busiest kMaxSampledBackends.
   std::vector<TrafficSample> samples() const;
 
   // Returns HIGH_ERROR_RATE and SLOW_REQUESTS if more than 5% of one method's calls were affected
@@ -99,6 +104,8 @@ class TrafficHistory {
     bool has_backend_failures = false;  // See BackendStats::failures_total.
   };
 
+  Increment& BeginIncrement(MonotonicTime now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void EndIncrement(MonotonicTime now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Combines the increments that ended after `time`.
   TrafficSample SummarizeSince(MonotonicTime time) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 

@@ -1,11 +1,13 @@
 #include "balancer/config/pool_options.h"
 
 #include <algorithm>
+#include <map>
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_replace.h"
+#include "balancer/control/core/backend_selection.h"
 #include "balancer/policies/policy.h"
 #include "balancer/proxy/proxy.h"
 #include "common/base/escaping.h"
@@ -161,7 +163,7 @@ absl::StatusOr<PoolOptions> ParsePool(const std::string& name, const PoolFlagVal
   }
   options.tls = backend_tls;
   options.tls.policy = tls_policy;
-  RETURN_IF_ERROR(TlsContext::Check(options.tls));
+  if (!options.tls.empty()) RETURN_IF_ERROR(TlsContext::Check(options.tls));
 
   BackendAccess& access = control.monitor.access;
   access.tls_server_name = values.backend_tls_server_name;
@@ -222,13 +224,22 @@ absl::StatusOr<PoolOptions> ParseNamedPool(const std::string& name, const nlohma
   return pool.ok() ? pool : WithPoolName(name, pool.status());
 }
 
+// Maps each name that a registry's URL may have to the pools that it selects.
+using StoreNames = std::multimap<std::string, std::string>;
+
+StoreNames ListStores(const std::vector<PoolOptions>& pools) {
+  StoreNames stores;
+  for (const PoolOptions& pool : pools) {
+    if (pool.control.seeds.registry) continue;
+    stores.emplace(pool.control.pool, pool.control.pool);
+    if (!pool.control.generic) stores.emplace("", pool.control.pool);
+  }
+  return stores;
+}
+
 // Checks that `registry` names a pool, or sets the name if there is only one Synod cluster.
-absl::Status ResolveRegistry(const std::vector<PoolOptions>& pools, RegistryTarget& registry) {
-  const auto matches = [&registry](const PoolOptions& pool) {
-    return !pool.control.seeds.registry &&
-           (registry.pool.empty() ? !pool.control.generic : pool.control.pool == registry.pool);
-  };
-  if (std::ranges::count_if(pools, matches) != 1) {
+absl::Status ResolveRegistry(const StoreNames& stores, RegistryTarget& registry) {
+  if (stores.count(registry.pool) != 1) {
     return absl::InvalidArgumentError(
         registry.pool.empty()
             ? "--backends: etcd:///PREFIX requires exactly one pool with \"generic\": false; "
@@ -238,7 +249,7 @@ absl::Status ResolveRegistry(const std::vector<PoolOptions>& pools, RegistryTarg
                            "without a pool, "
                            "write three slashes, as in etcd:///services/a"));
   }
-  registry.pool = std::ranges::find_if(pools, matches)->control.pool;
+  registry.pool = stores.find(registry.pool)->second;
   return absl::OkStatus();
 }
 
@@ -317,6 +328,10 @@ absl::StatusOr<std::vector<PoolOptions>> ParsePools(const PoolFlagValues& defaul
   const nlohmann::json& named_pools = *document;
   if (!named_pools.is_object())
     return absl::InvalidArgumentError("pools: must be a map from names to settings");
+  if (const size_t count = named_pools.size() + !default_pool.backends.empty(); count > kMaxPools) {
+    return absl::InvalidArgumentError(absl::StrCat("pools: ", count, " pools exceed the limit of ",
+                                                   kMaxPools, "; move some to another balancer"));
+  }
   std::vector<PoolOptions> pools;
   if (!default_pool.backends.empty() || named_pools.empty()) {
     ASSIGN_OR_RETURN(pools.emplace_back(), ParsePool(kDefaultPool, default_pool, tls_policy));
@@ -324,9 +339,17 @@ absl::StatusOr<std::vector<PoolOptions>> ParsePools(const PoolFlagValues& defaul
   for (const auto& [name, settings] : named_pools.items()) {
     ASSIGN_OR_RETURN(pools.emplace_back(), ParseNamedPool(name, settings, tls_policy));
   }
+  size_t backend_count = 0;
+  for (const PoolOptions& pool : pools) backend_count += pool.control.seeds.addresses.size();
+  if (backend_count > kMaxBackends) {
+    return absl::InvalidArgumentError(
+        absl::StrCat("backends: ", backend_count, " addresses in all pools exceed the limit of ",
+                     kMaxBackends, "; move some to another balancer"));
+  }
+  const StoreNames stores = ListStores(pools);
   for (PoolOptions& pool : pools) {
     if (std::optional<RegistryTarget>& registry = pool.control.seeds.registry)
-      RETURN_IF_ERROR(WithPoolName(pool.control.pool, ResolveRegistry(pools, *registry)));
+      RETURN_IF_ERROR(WithPoolName(pool.control.pool, ResolveRegistry(stores, *registry)));
   }
   // A Synod cluster comes first, because /health and /state describe the first pool.
   std::ranges::stable_sort(pools, {}, [](const PoolOptions& pool) {

@@ -8,7 +8,6 @@
 
 #include <algorithm>
 #include <atomic>
-#include <optional>
 #include <utility>
 
 #include "absl/synchronization/notification.h"
@@ -18,6 +17,7 @@
 #include "common/base/monotonic_time.h"
 #include "common/etcd/continuation.h"
 #include "common/etcd/metadata.h"
+#include "common/grpc/credentials.h"
 #include "common/net/socket.h"
 #include "etcd/auth.grpc.pb.h"
 #include "grpc/health/v1/health.grpc.pb.h"
@@ -100,24 +100,18 @@ namespace health = grpc::health::v1;
 
 class GrpcBackendMonitor final : public BackendMonitor {
  public:
-  GrpcBackendMonitor(std::string address, const BackendMonitorOptions& options, bool generic,
+  GrpcBackendMonitor(std::string address, const BackendMonitorOptions& options,
                      UpdateCallback on_update, const Clock* clock)
       : address_(std::move(address)),
         options_(options),
-        generic_(generic),
         on_update_([this, forward = std::move(on_update)](const auto& change) {
           if (cancellation_ == Cancellation::kStop) return;
           forward([&](ObservedBackend& observed) {
             change(observed);
-            const bool was_connected = is_connected_.exchange(observed.connected);
-            // Only a node proves that it is still the same server when it returns.
-            if (generic_ && was_connected && observed.is_gone() && options_.addresses != nullptr)
-              options_.addresses->Forget(address_);
+            is_connected_ = observed.connected;
           });
         }),
         clock_(clock) {
-    health_request_.set_service(options_.health_check.service);
-    if (!options_.health_check.enabled) ReportHealth(Health::kUnknown);
     Reconnect();
     Tick();
   }
@@ -127,7 +121,6 @@ class GrpcBackendMonitor final : public BackendMonitor {
   void Tick() override {
     const MonotonicTime now = clock_->Monotonic();
     if (fallback_.Update(is_connected_, now)) Reconnect();
-    if (generic_) return PollHealth(now);
     if (received_since_tick_.exchange(false)) last_receive_time_ = now;
     if (now - last_receive_time_ > options_.idle_timeout) {
       Reconnect();
@@ -137,7 +130,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
     if (ScheduleIfDue(view_stream_, now, options_.retry_interval, next_view_watch_time_)) {
       WatchView();
     }
-    if (!supports_health_watch_) return PollHealth(now);
+    if (!supports_health_watch_) return;
     if (ScheduleIfDue(health_stream_, now, options_.retry_interval, next_health_watch_time_))
       WatchHealth();
   }
@@ -169,12 +162,10 @@ class GrpcBackendMonitor final : public BackendMonitor {
     cancellation_ = Cancellation::kReconnect;
     view_stream_.reset();
     health_stream_.reset();
-    health_check_call_.reset();
     login_call_.reset();
     cancellation_ = Cancellation::kNone;
-    // The check must time out first, or a paused backend would look like one that is gone.
-    const absl::Duration timeout = generic_ ? 10 * options_.health_check.timeout : absl::Seconds(1);
-    const auto channel = options_.access.Connect(address_, timeout, fallback_.address());
+    supports_health_watch_ = true;  // Another server may have taken over the address.
+    const auto channel = options_.access.Connect(address_, absl::Seconds(1), fallback_.address());
     cluster_stub_ = cluster::v1::Cluster::NewStub(channel);
     health_stub_ = health::Health::NewStub(channel);
     auth_stub_ = etcdserverpb::Auth::NewStub(channel);
@@ -284,91 +275,19 @@ class GrpcBackendMonitor final : public BackendMonitor {
                grpc::ClientReadReactor<health::HealthCheckResponse>* reactor) {
           health_stub_->async()->Watch(context, &health_request_, reactor);
         },
-        [this](const health::HealthCheckResponse& response) { OnHealthResponse(response); },
-        [this](const grpc::Status& status) {
-          if (status.error_code() == grpc::StatusCode::UNIMPLEMENTED) {
-            supports_health_watch_ = false;
-          } else {
-            ReportUnreachable(status);
-          }
-        });
-  }
-
-  void PollHealth(MonotonicTime now) {
-    const HealthCheckOptions& check = options_.health_check;
-    // After a failure, check sooner, in order to confirm it or to notice the recovery.
-    const absl::Duration interval = remaining_failures_ == check.failures
-                                        ? check.interval
-                                        : std::min(check.interval, options_.retry_interval);
-    if (!check.enabled || now < health_check_time_ + interval) return;
-    if (health_check_call_ != nullptr && !health_check_call_->ended()) return;
-    health_check_time_ = now;
-    if (check_timed_out_.exchange(false)) Reconnect();
-    health_check_call_ = std::make_unique<PendingCall<health::HealthCheckResponse>>(
-        [&](grpc::ClientContext* context, health::HealthCheckResponse* response, auto on_end) {
-          for (const auto& [key, value] : check.metadata) context->AddMetadata(key, value);
-          health_stub_->async()->Check(context, &health_request_, response, std::move(on_end));
+        [this](const health::HealthCheckResponse& response) {
+          const bool is_serving = response.status() == health::HealthCheckResponse::SERVING;
+          ReportHealth(is_serving ? Health::kServing : Health::kNotServing);
         },
-        check.timeout,
-        [this](const grpc::Status& status, const health::HealthCheckResponse& response) {
-          if (status.ok()) return OnHealthResponse(response);
-          OnCheckFailed(status);
+        [this](const grpc::Status& status) {
+          supports_health_watch_ = status.error_code() != grpc::StatusCode::UNIMPLEMENTED;
+          ReportHealth(Health::kUnknown);
         });
   }
 
-  void OnCheckFailed(const grpc::Status& status) {
-    switch (status.error_code()) {
-      case grpc::StatusCode::DEADLINE_EXCEEDED:
-        check_timed_out_ = generic_;
-        [[fallthrough]];
-      case grpc::StatusCode::UNAVAILABLE:
-        has_health_service_ = false;  // Another server may take over the address.
-        [[fallthrough]];
-      case grpc::StatusCode::CANCELLED:
-      case grpc::StatusCode::INTERNAL:
-        if (--remaining_failures_ <= 0) ReportUnreachable(status);
-        return;
-      case grpc::StatusCode::NOT_FOUND:
-        return ReportHealth(health_request_.service().empty() ? Health::kUnknown
-                                                              : Health::kServiceUnknown);
-      case grpc::StatusCode::UNKNOWN:
-        // This is a plain error, either from the health service or from a token check before it.
-        return ReportHealth(has_health_service_ ? Health::kNotServing : Health::kUnknown);
-      default:
-        return ReportHealth(Health::kUnknown);
-    }
-  }
-
-  void OnHealthResponse(const health::HealthCheckResponse& response) {
-    has_health_service_ = true;
-    ReportHealth(response.status() == health::HealthCheckResponse::SERVING ? Health::kServing
-                                                                           : Health::kNotServing);
-  }
-
-  // `state` is kUnknown if the backend responded but rejected the check.
+  // Only the view stream determines whether the node is connected.
   void ReportHealth(Health state) {
-    remaining_failures_ = options_.health_check.failures;
-    // Every report costs the control loop an iteration over all backends.
-    if (generic_ && reported_health_ == state) return;
-    if (generic_) reported_health_ = state;
-    on_update_([&](ObservedBackend& observed) {
-      observed.health = state;
-      // For a Synod node, only the view stream determines whether the node is connected.
-      if (!generic_) return;
-      observed.connected = true;
-      observed.timed_out = false;
-      observed.error.clear();
-    });
-  }
-
-  void ReportUnreachable(const grpc::Status& status) {
-    if (generic_) reported_health_.reset();
-    on_update_([&](ObservedBackend& observed) {
-      observed.health = Health::kUnknown;
-      if (!generic_) return;
-      MarkDisconnected(status, observed);
-      observed.timed_out = status.error_code() == grpc::StatusCode::DEADLINE_EXCEEDED;
-    });
+    on_update_([state](ObservedBackend& observed) { observed.health = state; });
   }
 
   void MarkDisconnected(const grpc::Status& status, ObservedBackend& observed) const {
@@ -380,7 +299,6 @@ class GrpcBackendMonitor final : public BackendMonitor {
 
   const std::string address_;
   const BackendMonitorOptions options_;
-  const bool generic_;
   const UpdateCallback on_update_;
   const Clock* const clock_;
   FallbackAddress fallback_{address_, options_.addresses};
@@ -400,22 +318,16 @@ class GrpcBackendMonitor final : public BackendMonitor {
 
   cluster::v1::WatchViewRequest view_request_;
   health::HealthCheckRequest health_request_;
-  std::optional<Health> reported_health_;  // Used only by one check of a generic backend at a time.
-  std::atomic<int64_t> remaining_failures_{0};
-  std::atomic<bool> has_health_service_{false};  // The server has returned a health status.
-  std::atomic<bool> check_timed_out_{false};
   std::atomic<Cancellation> cancellation_{Cancellation::kNone};
   std::atomic<bool> supports_health_watch_{true};
   std::atomic<bool> received_since_tick_{true};  // Cleared by each Tick().
   MonotonicTime last_receive_time_;
   MonotonicTime next_view_watch_time_ = MonotonicTime::InfinitePast();
   MonotonicTime next_health_watch_time_ = MonotonicTime::InfinitePast();
-  MonotonicTime health_check_time_ = MonotonicTime::InfinitePast();
 
   // Declared last so that they are destroyed before the members that their callbacks use.
   std::unique_ptr<Subscription<cluster::v1::View>> view_stream_;
   std::unique_ptr<Subscription<health::HealthCheckResponse>> health_stream_;
-  std::unique_ptr<PendingCall<health::HealthCheckResponse>> health_check_call_;
   std::unique_ptr<PendingCall<etcdserverpb::AuthenticateResponse>> login_call_;
 };
 
@@ -423,10 +335,14 @@ class GrpcBackendMonitor final : public BackendMonitor {
 
 std::unique_ptr<BackendMonitor> BackendMonitor::Start(const std::string& address,
                                                       const BackendMonitorOptions& options,
-                                                      bool generic, UpdateCallback on_update,
+                                                      UpdateCallback on_update,
                                                       const Clock* clock) {
-  return std::make_unique<GrpcBackendMonitor>(address, options, generic, std::move(on_update),
-                                              clock);
+  return std::make_unique<GrpcBackendMonitor>(address, options, std::move(on_update), clock);
+}
+
+std::shared_ptr<grpc::ChannelCredentials> BackendCredentials::ForGrpc() const {
+  std::call_once(grpc_once_, [this] { grpc_credentials_ = ChannelCredentials(files_); });
+  return grpc_credentials_;
 }
 
 std::shared_ptr<grpc::Channel> BackendAccess::Connect(const std::string& address,
@@ -450,9 +366,9 @@ std::shared_ptr<grpc::Channel> BackendAccess::Connect(const std::string& address
   // Ignore the HTTP proxy environment variables, because forwarded calls do not use them either.
   arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
   arguments.SetInt(GRPC_ARG_SERVICE_CONFIG_DISABLE_RESOLUTION, 1);
-  return grpc::CreateCustomChannel(resolved_address.empty() ? address : resolved_address,
-                                   credentials ? credentials : grpc::InsecureChannelCredentials(),
-                                   arguments);
+  return grpc::CreateCustomChannel(
+      resolved_address.empty() ? address : resolved_address,
+      credentials ? credentials->ForGrpc() : grpc::InsecureChannelCredentials(), arguments);
 }
 
 }  // namespace synod::balancer

@@ -1,10 +1,6 @@
-// Monitors one backend. The monitor receives the node's view of the cluster from a WatchView
+// Monitors one Synod node. The monitor receives the node's view of the cluster from a WatchView
 // stream, and tracks the node's health with grpc.health.v1.Health.Watch. It reconnects if it
-// receives no view within the idle timeout.
-//
-// A generic backend is only polled with Health.Check, because an open stream would block its
-// graceful shutdown. If it rejects the check, for example because it has no health service or
-// requires a token, it counts as healthy. The monitor reconnects if a check times out.
+// receives no view within the idle timeout. For generic backends, see health_checker.h.
 //
 // Thread safety: Tick() and the destructor must be called from the same thread. That thread must
 // not hold any lock that the UpdateCallback acquires.
@@ -14,12 +10,15 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <mutex>
 #include <string>
+#include <utility>
 
 #include "absl/time/time.h"
 #include "balancer/control/core/observed.h"
 #include "common/base/clock.h"
 #include "common/net/address_memory.h"
+#include "common/tls/tls_context.h"
 
 namespace grpc {
 class Channel;
@@ -27,6 +26,23 @@ class ChannelCredentials;
 }  // namespace grpc
 
 namespace synod::balancer {
+
+// The TLS files of one or more pools, as loaded. Thread-safe.
+class BackendCredentials {
+ public:
+  BackendCredentials(TlsFiles files, std::shared_ptr<TlsContext> context)
+      : files_(std::move(files)), context_(std::move(context)) {}
+
+  const std::shared_ptr<TlsContext>& context() const { return context_; }
+  // These credentials are created on first use, because the gRPC library runs a thread for each.
+  std::shared_ptr<grpc::ChannelCredentials> ForGrpc() const;
+
+ private:
+  const TlsFiles files_;
+  const std::shared_ptr<TlsContext> context_;
+  mutable std::once_flag grpc_once_;
+  mutable std::shared_ptr<grpc::ChannelCredentials> grpc_credentials_;
+};
 
 // How the control plane connects and logs in to the backends of a pool.
 struct BackendAccess {
@@ -38,7 +54,7 @@ struct BackendAccess {
                                          absl::Duration timeout = absl::Seconds(1),
                                          const std::string& resolved_address = "") const;
 
-  std::shared_ptr<grpc::ChannelCredentials> credentials = {};  // Null disables TLS.
+  std::shared_ptr<const BackendCredentials> credentials = {};  // Null disables TLS.
   std::string tls_server_name = {};                            // See BackendTls::server_name.
   // If `user` is not empty, the balancer authenticates whenever a node requires it.
   std::string user = {};
@@ -79,14 +95,13 @@ class BackendMonitor {
   // Starts monitoring `address`. `clock` and the objects referenced by `on_update` must outlive the
   // monitor.
   static std::unique_ptr<BackendMonitor> Start(const std::string& address,
-                                               const BackendMonitorOptions& options, bool generic,
+                                               const BackendMonitorOptions& options,
                                                UpdateCallback on_update, const Clock* clock);
 
   // Cancels outstanding calls and waits for them to finish. Their end is not reported.
   virtual ~BackendMonitor() = default;
 
-  // Must be called periodically. Reopens streams that have ended, and starts a health check if one
-  // is due.
+  // Must be called periodically. Reopens streams that have ended.
   virtual void Tick() = 0;
 };
 

@@ -1,9 +1,10 @@
-// The control loop of one pool. It monitors the backends and publishes the result as a View, the
+// The control plane of one pool. It monitors the backends and publishes the result as a View, the
 // immutable snapshot that the proxy uses to route calls.
 //
-// One thread owns the cluster map (core/cluster_map.h), the backend monitors and the outlier
-// detection state. That thread wakes up when a monitor reports an update or a setting changes. It
-// then computes a new view with BuildView() and publishes it.
+// Each step computes a new view from the cluster map (core/cluster_map.h), the monitors' reports
+// and the statistics of the calls. A step runs when a monitor reports or a setting changes, and
+// every `tick_interval` while the pool has calls or is a Synod cluster. The pools share their
+// threads (control_resources.h).
 //
 // Thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_CONTROL_H_
@@ -34,14 +35,17 @@ namespace synod::balancer {
 using ResolveFunction = std::function<absl::StatusOr<std::vector<std::string>>(const HostPort&)>;
 absl::StatusOr<std::vector<std::string>> SystemResolve(const HostPort& name);
 
-class Control;
+class RegistryWatcher;
+struct ControlResources;
 
 struct ControlOptions {
   std::string pool = kDefaultPool;
   Seeds seeds;           // Where discovery starts (core/settings.h).
   bool generic = false;  // --generic: the backends are arbitrary gRPC servers, not Synod nodes.
   Settings settings;     // Must pass CheckSettings().
-  std::shared_ptr<const Control> registry = {};  // The pool that `seeds.registry` refers to.
+  std::shared_ptr<RegistryWatcher> registry = {};  // Reads the pool that `seeds.registry` names.
+  // Shared by all pools. If null, the pool has resources of its own. Never changes after the start.
+  std::shared_ptr<ControlResources> resources = {};
   EjectionOptions ejection = {};
   BackendMonitorOptions monitor;
   absl::Duration tick_interval = absl::Milliseconds(50);
@@ -71,7 +75,7 @@ class Control {
   virtual ~Control() = default;
 
   // Calls `publish` with the current View, and again whenever the routing changes. The callback
-  // runs on the loop thread. A null callback stops the calls, and must precede another callback.
+  // may run on any thread, but only on one at a time. A null callback stops the calls.
   virtual void SetPublishCallback(PublishCallback publish) = 0;
 
   // Returns the latest View. It may be newer than the last published View, but the two differ only

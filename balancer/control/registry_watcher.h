@@ -1,10 +1,11 @@
-// Follows the backends that register under a key prefix of a Synod or etcd cluster. See
-// core/registration.h for the values.
+// Follows the backends that register in one Synod or etcd cluster, the store, for all pools that
+// use that store. Each pool has a key prefix. See core/registration.h for the values.
 //
-// The watcher lists the prefix, waits for a watch event or a short time, and lists it again. It
+// The watcher has one connection and one watch stream per shard. It lists a prefix whenever the
+// stream reports a change, and also lists the prefixes in turn, at a fixed maximum rate. It
 // therefore needs no separate handling for compactions, restores, expired tokens or silent nodes.
 //
-// Thread safety: the watcher runs on its own thread.
+// Thread-safe. The watcher runs on its own thread.
 #ifndef SYNOD_BALANCER_CONTROL_REGISTRY_WATCHER_H_
 #define SYNOD_BALANCER_CONTROL_REGISTRY_WATCHER_H_
 
@@ -14,24 +15,28 @@
 
 #include "absl/status/statusor.h"
 #include "balancer/control/control.h"
-#include "balancer/control/core/registration.h"
+#include "balancer/control/core/registry_state.h"
+#include "common/base/lifetime_guard.h"
 #include "common/log/logger.h"
 
 namespace synod::balancer {
 
 class RegistryWatcher {
  public:
-  // Receives all registered backends, or the reason why the store cannot be read.
-  using Callback = std::function<void(absl::StatusOr<DiscoveredBackends>)>;
+  // Receives all registered backends, or the reason why the store cannot be read, whenever that
+  // changes.
+  using Callback = std::function<void(const absl::StatusOr<Discovery>&)>;
 
-  // `prefix` must end with a slash. An invalid value is reported to `log`, which must outlive the
-  // watcher, and leaves the key's last valid value in effect.
-  static std::unique_ptr<RegistryWatcher> Start(std::shared_ptr<const Control> store,
-                                                std::string prefix, Logger* log,
-                                                Callback on_result);
+  // Invalid values are reported to `log`. `log` and `clock` must outlive the watcher.
+  static std::shared_ptr<RegistryWatcher> Start(std::shared_ptr<const Control> store, Logger* log,
+                                                const Clock* clock);
 
-  // Waits for a callback in progress.
   virtual ~RegistryWatcher() = default;
+
+  // Follows `prefix`, which must end with a slash, until the result is destroyed. That waits for a
+  // callback in progress. For `uses_tls`, see ParseRegistration().
+  virtual std::unique_ptr<LifetimeGuard> Follow(std::string prefix, bool uses_tls,
+                                                Callback on_result) = 0;
 };
 
 }  // namespace synod::balancer

@@ -62,7 +62,7 @@ void ShardControls::Start(const std::string& uuid, const ControlOptions& options
       .uuid = uuid, .seeds = options.seeds.addresses, .control = control, .view = control->view()};
   absl::ReleasableMutexLock lock(&mutex_);
   Shard* const shard = &(shards_[options.shard] = std::move(started));
-  lock.Release();  // The callback takes the mutex, and SetPublishCallback() waits for its thread.
+  lock.Release();  // The callback takes the mutex, and SetPublishCallback() calls it.
   control->SetPublishCallback([this, shard](std::shared_ptr<const View> view) {
     {
       const absl::MutexLock view_lock(&mutex_);

@@ -28,7 +28,7 @@ class ShardControls {
   // Starts, updates and removes the loops to match the map and the policy in `root_view`. The
   // shards inherit all of `root_options` except the seeds and the weights.
   void Sync(const View& root_view, const ControlOptions& root_options);
-  // Stops the loops that Sync() has removed. Blocks while their threads end.
+  // Stops the loops that Sync() has removed. Blocks while their monitors end.
   void StopRemoved();
   // Makes the next Sync() apply `root_options` to all running loops.
   void OnOptionsChanged() { has_new_options_ = true; }

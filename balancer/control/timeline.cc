@@ -26,8 +26,8 @@ void Shorten(std::string& text, size_t max_bytes) {
 const Backend* FindSameBackend(const View* view, const Backend& backend) {
   if (view == nullptr) return nullptr;
   const Backend* match = nullptr;
-  for (const Backend& candidate : view->backends) {
-    if (candidate.address != backend.address) continue;
+  for (const Backend& candidate :
+       std::ranges::equal_range(view->backends, backend.address, {}, &Backend::address)) {
     if (match == nullptr || (candidate.name == backend.name && candidate.role == backend.role))
       match = &candidate;
   }

@@ -8,6 +8,7 @@
 #include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
 #include "balancer/proxy/flow_window.h"
+#include "balancer/view/pool_activity.h"
 #include "common/base/backoff.h"
 #include "common/etcd/metadata.h"
 #include "common/limits/descriptor_budget.h"
@@ -69,9 +70,13 @@ class ConnectionPool::ConnectionGroup final : public ClientConnection::Observer 
         name_(backend.name),
         dialer_(shared_.loop,
                 BackendDialerOptions(shared_.options, address_, tls_, shared_.resolver),
-                [this](Dialer::Result transport) { OnDialed(std::move(transport)); }) {}
+                [this](Dialer::Result transport) { OnDialed(std::move(transport)); }),
+        use_position_(shared_.groups_by_use.end()) {}
 
-  ~ConnectionGroup() override { shared_.loop->CancelTimer(lookup_timer_); }
+  ~ConnectionGroup() override {
+    shared_.loop->CancelTimer(lookup_timer_);
+    ForgetUse();
+  }
 
   void RequestStream(Waiter* waiter);
   void CancelRequest(Waiter* waiter);
@@ -90,6 +95,9 @@ class ConnectionPool::ConnectionGroup final : public ClientConnection::Observer 
  private:
   void AssignStream(Waiter* waiter, ClientConnection* connection);
   void PreemptOrReject(Waiter* waiter);
+  void RecordUse();
+  void ForgetUse();
+  bool RetireIdleConnection();  // Of any group. Returns false if it finds none.
   ClientConnection* FindLeastLoaded() const;
   int ConnectingCount() const;      // Returns the number of connections being established.
   int LiveConnectionCount() const;  // Counts connections that are connecting or ready.
@@ -111,6 +119,7 @@ class ConnectionPool::ConnectionGroup final : public ClientConnection::Observer 
   std::string name_;  // Used in log lines.
   std::vector<std::unique_ptr<ClientConnection>> connections_;
   Dialer dialer_;
+  std::list<ConnectionGroup*>::iterator use_position_;  // In Shared::groups_by_use, or its end.
   EventLoop::TimerId lookup_timer_{};
   std::deque<Waiter*> waiters_;
   StreamShares stream_shares_;  // Picks the stream to preempt when all streams are in use.
@@ -120,9 +129,11 @@ class ConnectionPool::ConnectionGroup final : public ClientConnection::Observer 
 };
 
 void ConnectionPool::ConnectionGroup::RequestStream(Waiter* waiter) {
+  RecordUse();
   if (ClientConnection* best = FindLeastLoaded()) return AssignStream(waiter, best);
   if (ConnectingCount() == 0) {
-    if (!CanOpenConnection()) return PreemptOrReject(waiter);
+    if (!CanOpenConnection() && (LiveConnectionCount() > 0 || !RetireIdleConnection()))
+      return PreemptOrReject(waiter);
     if (shared_.loop->now() >= next_connect_time_) OpenConnection();
     if (ConnectingCount() == 0) return waiter->OnNoConnection(/*unreachable=*/true, last_error_);
   }
@@ -130,6 +141,44 @@ void ConnectionPool::ConnectionGroup::RequestStream(Waiter* waiter) {
   if (dialer_.is_resolving() && lookup_timer_ == EventLoop::TimerId())
     lookup_timer_ =
         shared_.loop->AddTimer(shared_.options.connect_timeout, [this] { OnSlowLookup(); });
+}
+
+void ConnectionPool::ConnectionGroup::RecordUse() {
+  std::list<ConnectionGroup*>& groups = shared_.groups_by_use;
+  if (use_position_ == groups.end()) {
+    use_position_ = groups.insert(groups.end(), this);
+  } else {
+    groups.splice(groups.end(), groups, use_position_);
+  }
+}
+
+void ConnectionPool::ConnectionGroup::ForgetUse() {
+  std::list<ConnectionGroup*>& groups = shared_.groups_by_use;
+  if (use_position_ != groups.end()) groups.erase(std::exchange(use_position_, groups.end()));
+}
+
+// A retired connection without streams closes at the end of this turn of the event loop.
+bool ConnectionPool::ConnectionGroup::RetireIdleConnection() {
+  constexpr int kMaxBusyGroups = 64;  // Bounds the work for one call if all connections are in use.
+  const auto is_idle = [](const std::unique_ptr<ClientConnection>& connection) {
+    return connection->state() == ClientConnection::State::kReady &&
+           connection->stream_count() == 0;
+  };
+  for (int busy_count = 0; busy_count < kMaxBusyGroups && !shared_.groups_by_use.empty();) {
+    ConnectionGroup& group = *shared_.groups_by_use.front();
+    if (const auto idle = std::ranges::find_if(group.connections_, is_idle);
+        idle != group.connections_.end()) {
+      (*idle)->Retire();
+      return true;
+    }
+    if (&group != this && group.LiveConnectionCount() == 0) {
+      group.ForgetUse();
+    } else {
+      group.RecordUse();
+      ++busy_count;
+    }
+  }
+  return false;
 }
 
 // A lookup cannot be interrupted. Only the calls that have no other backend keep waiting for it.
@@ -333,6 +382,7 @@ void ConnectionPool::RequestStream(const Backend& backend, TrafficClass traffic_
   std::unique_ptr<ConnectionGroup>& group =
       groups_[static_cast<size_t>(traffic_class)][backend.address];
   if (group == nullptr) group = std::make_unique<ConnectionGroup>(this, backend);
+  if (activity_ != nullptr) activity_->OnCall();
   group->RequestStream(waiter);
 }
 
@@ -379,6 +429,7 @@ void ConnectionPool::SetTls(const BackendTls& tls) {
 
 void ConnectionPool::SetView(const View& view) {
   generic_ = view.generic;
+  activity_ = view.activity;
   // If the cluster has changed, no watch or keep-alive stream may stay connected to the old one.
   const bool is_replaced = !cluster_uuid_.empty() && cluster_uuid_ != view.cluster_uuid;
   cluster_uuid_ = view.cluster_uuid;

@@ -7,6 +7,9 @@
 // that has tried all backends may take a stream from a client that holds more than its fair share
 // (see stream_shares.h).
 //
+// The file descriptors may not suffice for a connection to every backend. The first connection to
+// a backend then replaces the idle connection that the worker has not used for the longest time.
+//
 // Long-lived streams do not share connections with unary calls, so that bulk reads cannot starve a
 // watch. Lease renewals have their own connections, so that bulk events cannot delay them.
 //
@@ -21,6 +24,7 @@
 
 #include <algorithm>
 #include <array>
+#include <list>
 #include <memory>
 #include <string>
 #include <vector>
@@ -38,6 +42,8 @@
 namespace synod::balancer {
 
 class ConnectionPool {
+  class ConnectionGroup;
+
  public:
   enum class TrafficClass { kUnary, kLongLived, kRenewal };
 
@@ -66,6 +72,8 @@ class ConnectionPool {
     const ProxyOptions& options;
     const size_t max_connections;  // Derived from the file descriptor limit.
     size_t total_connections = 0;  // Includes retired connections.
+    // The groups that may have an idle connection, starting with the least recently used.
+    std::list<ConnectionGroup*> groups_by_use;
   };
 
   explicit ConnectionPool(Shared* shared);
@@ -96,7 +104,6 @@ class ConnectionPool {
   }
 
  private:
-  class ConnectionGroup;
   using ConnectionGroupMap = absl::flat_hash_map<std::string, std::unique_ptr<ConnectionGroup>>;
 
   void CloseAll(absl::string_view reason);
@@ -106,6 +113,7 @@ class ConnectionPool {
   Shared& shared_;
   BackendTls tls_;
   bool generic_ = false;
+  std::shared_ptr<PoolActivity> activity_;    // May be null.
   std::string cluster_uuid_;                  // Cluster UUID in the latest view.
   std::array<ConnectionGroupMap, 3> groups_;  // Indexed by TrafficClass.
   std::vector<std::unique_ptr<ConnectionGroup>> retired_groups_;

@@ -87,10 +87,15 @@ enum class WriteRouting : uint8_t { kLeader, kPolicy };
 // The name of the pool that --backends defines.
 inline constexpr char kDefaultPool[] = "default";
 
+class PoolActivity;
+
 struct View {
   std::string pool = kDefaultPool;
   uint64_t version = 0;
   std::vector<Backend> backends;  // Sorted by address. Empty only before any address is known.
+  // Backends that have left the pool, but may still have open calls. Not used for routing.
+  std::vector<Backend> departed_backends = {};
+  std::shared_ptr<PoolActivity> activity = {};       // May be null.
   std::vector<std::string> members_without_address;  // Member names.
   // The leader's index in `backends`. This is the leader with the highest ballot seen so far.
   std::optional<size_t> leader_index;

@@ -627,6 +627,19 @@ cluster::v1::Diagnosis Diagnose(const Evidence& evidence) {
                         "cannot update the list of backends", std::nullopt,
                         evidence.discovery_error});
   }
+  if (const size_t count = evidence.expired_registration_count; count > 0) {
+    findings.push_back({Kind::kRegistrationsExpired, Severity::kWarning, "",
+                        absl::StrCat(count, count == 1 ? " registration" : " registrations",
+                                     " expired after an outage of the store"),
+                        std::nullopt,
+                        absl::StrCat("no key under \"", evidence.registry_prefix, "\" was renewed"),
+                        "the backends stay in use while they pass their health checks"});
+  }
+  if (const size_t count = evidence.invalid_registration_count; count > 0) {
+    findings.push_back({Kind::kRegistrationInvalid, Severity::kWarning, "",
+                        absl::StrCat(count, " invalid registration", count == 1 ? "" : "s"),
+                        std::nullopt, evidence.invalid_registration});
+  }
   if (!evidence.reload_error.empty()) {
     findings.push_back({Kind::kReloadRejected, Severity::kWarning, "",
                         "the balancer rejected its configuration file", std::nullopt,

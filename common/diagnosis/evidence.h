@@ -65,6 +65,10 @@ struct Evidence {
   std::map<std::string, uint64_t> overloaded_routes = {};
   std::map<std::string, uint64_t> rate_limited_routes = {};
   std::string registry_prefix = {};  // The keys that list the addresses, if any.
+  // The backends that are still in use although their keys have expired after an outage.
+  size_t expired_registration_count = 0;
+  size_t invalid_registration_count = 0;
+  std::string invalid_registration = {};  // The key and the error of one of them.
   // Why a balancer has rejected the latest version of its configuration file, or empty.
   std::string reload_error = {};
   // True if every route to this pool of generic backends has another pool that can serve it.

@@ -121,6 +121,11 @@ constexpr KindInfo kKinds[] = {
     {Kind::kRegistryEmpty, "registry_empty",
      "Register the backends under that prefix. For keys that start with a slash, write four "
      "slashes, as in etcd:////services/a."},
+    {Kind::kRegistrationsExpired, "registrations_expired",
+     "Make the backends register again, for example by restarting them. A service should do so "
+     "whenever its lease ends."},
+    {Kind::kRegistrationInvalid, "registration_invalid",
+     "Correct the value, or delete the key. See 'Service registration' in docs/balancer/pools.md."},
     {Kind::kRouteFailing, "route_failing",
      "Compare the path with the names in the routes and with the pool's services. Behind an "
      "ingress, set backend-authority."},

@@ -62,6 +62,8 @@ enum class Kind : uint8_t {
   kReloadRejected,
   kDiscoveryFailing,
   kRegistryEmpty,
+  kRegistrationsExpired,
+  kRegistrationInvalid,
   kRouteFailing,
   kPoolOverloaded,
   kRateLimited,

@@ -1,7 +1,13 @@
-// Parses the value with which a backend registers itself. It is either a plain host:port, or a JSON
-// object such as {"Addr": "10.0.0.7:50051", "Metadata": {"weight": 2, "zone": "a", "drain": true}}.
+// Parses the value with which a backend registers itself. It is a plain host:port, or a JSON object
+// in one of these formats:
 //
-// Source: etcd-io/etcd, client/v3/naming/endpoints.
+//   etcd      {"Addr": "H:P", "Metadata": {"weight": 2, "zone": "a", "drain": true}}
+//   Kratos    {"endpoints": ["http://H:P", "grpc://H:P"], "metadata": {"weight": "2"}}
+//   go-micro  {"nodes": [{"address": "H:P", "metadata": {"protocol": "grpc"}}], "metadata": {}}
+//   Kitex     {"address": "H:P", "weight": 10, "tags": {"zone": "a"}}
+//
+// Sources: etcd-io/etcd, client/v3/naming/endpoints; go-kratos/kratos, registry/registry.go and
+// internal/endpoint; micro/go-micro, registry/etcd; kitex-contrib/registry-etcd.
 // Thread safety: the function is pure.
 #ifndef SYNOD_BALANCER_CONTROL_CORE_REGISTRATION_H_
 #define SYNOD_BALANCER_CONTROL_CORE_REGISTRATION_H_
@@ -23,18 +29,26 @@ struct BackendAttributes {
   std::optional<uint32_t> weight = {};
   std::string zone = {};
   bool is_draining = false;
+  // Takes the place of a missing weight if another backend has registered one. Each framework has
+  // its own scale.
+  uint32_t default_weight = 1;
+  bool has_expired = false;  // See registry_state.h.
 };
 
 using DiscoveredBackends = std::map<std::string, BackendAttributes>;  // Keyed by host:port.
 
 struct Registration {
-  std::string address = {};  // Empty if the value has no valid address.
-  BackendAttributes attributes = {};
-  absl::Status error = {};  // If it is set, the attributes are the defaults.
+  DiscoveredBackends backends = {};
+  absl::Status error = {};  // The first problem, if any.
 };
 
+// `previous` is the result for the key's previous value. If the new value has an error, each of its
+// valid fields applies, and all else stays as it was. If a value has gRPC endpoints with and
+// without TLS, `uses_tls` selects one.
+//
 // Other keys and other kinds of metadata are allowed, because other programs read the value too.
-Registration ParseRegistration(absl::string_view value);
+Registration ParseRegistration(absl::string_view value, const DiscoveredBackends& previous = {},
+                               bool uses_tls = false);
 
 }  // namespace synod::balancer
 

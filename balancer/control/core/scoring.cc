@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/container/flat_hash_map.h"
 #include "balancer/control/core/estimators/error_rate.h"
 #include "balancer/control/core/estimators/latency.h"
 #include "balancer/control/core/estimators/long_lived_methods.h"
@@ -19,10 +20,11 @@ void SyncRecords(PoolRecord& pool, const View& view) {
   if (!std::ranges::equal(pool.backends, view.backends, {}, &BackendRecord::stats,
                           &Backend::stats)) {
     std::vector<BackendRecord> previous = std::exchange(pool.backends, {});
+    absl::flat_hash_map<const BackendStats*, BackendRecord*> records;
+    for (BackendRecord& record : previous) records[record.stats.get()] = &record;
     for (const Backend& backend : view.backends) {
-      const auto found = std::ranges::find(previous, backend.stats, &BackendRecord::stats);
-      pool.backends.push_back(found == previous.end() ? BackendRecord{backend.stats}
-                                                      : std::move(*found));
+      const auto found = records.extract(backend.stats.get());
+      pool.backends.push_back(found ? std::move(*found.mapped()) : BackendRecord{backend.stats});
     }
   }
   // The calls that failed or waited during an outage say nothing about the backend afterward.
@@ -84,7 +86,9 @@ void Scorer::Update(MonotonicTime now, View& view) {
     // The order matters. The errors depend on the avoided methods, and the costs depend on the
     // errors and on the long-lived methods.
     if (view.generic) {
-      FindLongLivedMethods(pool_, seconds);
+      // An idle pool is not updated, so after a long gap, the calls in flight have only just begun.
+      constexpr double kMaxOpenSeconds = 0.25;
+      FindLongLivedMethods(pool_, std::min(seconds, kMaxOpenSeconds));
       for (BackendRecord& record : pool_.backends) record.avoided_methods.reset();
       if (NeedsOfPolicy(view.policy).method_avoidance) FindAvoidedMethods(pool_);
     }

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <iterator>
+#include <set>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
@@ -98,13 +99,21 @@ absl::string_view WriteRoutingName(WriteRouting routing) {
   return routing == WriteRouting::kLeader ? "leader" : "policy";
 }
 
+std::string ListNames(const std::vector<std::string>& names) {
+  constexpr size_t kMaxListedNames = 20;
+  if (names.size() <= kMaxListedNames) return absl::StrJoin(names, ", ");
+  return absl::StrCat(absl::StrJoin(names.begin(), names.begin() + kMaxListedNames, ", "), " and ",
+                      names.size() - kMaxListedNames, " more");
+}
+
 absl::Status CheckWeightNames(const WeightMap& weights,
                               const std::vector<std::string>& valid_names) {
+  const std::set<absl::string_view> names(valid_names.begin(), valid_names.end());
   for (const auto& [name, weight] : weights) {
-    if (std::find(valid_names.begin(), valid_names.end(), name) != valid_names.end()) continue;
-    return absl::InvalidArgumentError(
-        absl::StrCat("cannot set a weight for unknown backend ", QuoteValue(name),
-                     "; valid backends: ", absl::StrJoin(valid_names, ", ")));
+    if (names.contains(name)) continue;
+    return absl::InvalidArgumentError(absl::StrCat("cannot set a weight for unknown backend ",
+                                                   QuoteValue(name),
+                                                   "; valid backends: ", ListNames(valid_names)));
   }
   return absl::OkStatus();
 }

@@ -67,6 +67,9 @@ absl::StatusOr<ZoneMap> ParseZones(absl::string_view text);
 absl::StatusOr<WriteRouting> ParseWriteRouting(absl::string_view text);
 absl::string_view WriteRoutingName(WriteRouting routing);
 
+// Joins `names` for an error message. Of a long list, only the beginning is included.
+std::string ListNames(const std::vector<std::string>& names);
+
 // Returns InvalidArgument if a key of `weights` is not in `valid_names`. The error contains the
 // first unknown name and the valid names.
 absl::Status CheckWeightNames(const WeightMap& weights,

@@ -26,14 +26,15 @@ class ViewBuilder {
     view.slow_start = settings.slow_start;
     view.generic = inputs_.generic;  // True if the backends are arbitrary gRPC servers.
     if (inputs_.generic || inputs_.cluster.members().empty()) {
+      view.backends.reserve(inputs_.desired.seeds.size());
       for (const std::string& seed : inputs_.desired.seeds)
         view.backends.push_back(MakeSeedBackend(seed));
     } else {
       AddMembers(view);
       AddNonMembers(view);
     }
-    std::sort(view.backends.begin(), view.backends.end(),
-              [](const Backend& a, const Backend& b) { return a.address < b.address; });
+    if (!std::ranges::is_sorted(view.backends, {}, &Backend::address))
+      std::ranges::sort(view.backends, {}, &Backend::address);
     if (inputs_.generic) return view;
     SetLeader(view);
     SetAlarms(view);
@@ -119,7 +120,7 @@ class ViewBuilder {
     return backend;
   }
 
-  // If some backends have a static or registered weight, the others get weight 1. Otherwise,
+  // If some backends have a static or registered weight, the others get a default. Otherwise,
   // setting a single weight would have no effect. Load-based weights are used only if the policy
   // needs them, because they would add noise to the least_request policy.
   std::optional<uint32_t> WeightOf(const Backend& backend) const {
@@ -128,7 +129,8 @@ class ViewBuilder {
       if (const auto found = weights.find(key); found != weights.end()) return found->second;
     }
     if (const std::optional<uint32_t> weight = RegistrationOf(backend).weight) return weight;
-    if (!weights.empty() || has_registered_weights_) return 1;
+    if (!weights.empty()) return 1;
+    if (has_registered_weights_) return RegistrationOf(backend).default_weight;
     if (!needs_.load_weights) return std::nullopt;
     const auto found = inputs_.load_weights.find(backend.address);
     if (found == inputs_.load_weights.end()) return std::nullopt;

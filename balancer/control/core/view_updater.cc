@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "balancer/view/saturation.h"
+#include "common/base/check.h"
 
 namespace synod::balancer {
 namespace {
@@ -21,25 +22,47 @@ std::shared_ptr<const View> ViewUpdater::Update(const DesiredState& desired,
                                                 const std::function<void(View&)>& complete) {
   if (!inputs_.generic) inputs_.cluster.Update(observed, desired.seeds);  // Synod backends only.
   SyncStats(desired.seeds);
-  if (latest_view_ != nullptr) load_weights_.Update(observed, latest_view_->backends, now);
   UpdateSilentNodes(observed);
   inputs_.desired = desired;
   const ObservedBackends previously_observed = std::exchange(inputs_.observed, observed);
-  inputs_.load_weights = load_weights_.weights();
+  built_view_.reset();
+  return BuildNext(previously_observed, now, complete);
+}
+
+std::shared_ptr<const View> ViewUpdater::Refresh(MonotonicTime now,
+                                                 const std::function<void(View&)>& complete) {
+  // The state of a Synod node also depends on the time.
+  SYNOD_CHECK(inputs_.generic && built_view_.has_value());
+  return BuildNext(inputs_.observed, now, complete);
+}
+
+std::shared_ptr<const View> ViewUpdater::BuildNext(const ObservedBackends& previously_observed,
+                                                   MonotonicTime now,
+                                                   const std::function<void(View&)>& complete) {
+  const DesiredState& desired = inputs_.desired;
   inputs_.now = now;
-  inputs_.ejected.clear();
-  for (const auto& [address, stats] : inputs_.stats) {
-    if (outlier_detector_.IsEjected(address)) inputs_.ejected.insert(address);
-  }
-  auto view = std::make_shared<View>(BuildView(inputs_));
-  replica_tracker_.Update(observed, now, *view);
-  if (latest_view_ != nullptr) {
+  if (latest_view_ != nullptr) load_weights_.Update(inputs_.observed, latest_view_->backends, now);
+  const bool is_rebuilt = RebuildIfOutdated();
+  auto view = std::make_shared<View>(*built_view_);
+  replica_tracker_.Update(inputs_.observed, now, *view);
+  if (is_rebuilt && latest_view_ != nullptr) {
     ResetFailuresOnReconnect(*view);
-    UpdateLag(previously_observed, *view);
+    if (!view->generic) UpdateLag(previously_observed, *view);
+    RecordDepartures(now);
   }
+
+  // A worker that has not received the new view yet may still start a call.
+  constexpr absl::Duration kMinDepartureTime = absl::Seconds(1);
+  std::erase_if(departures_, [&](const auto& entry) {
+    return now - entry.first >= kMinDepartureTime && entry.second.stats->in_flight() == 0;
+  });
+  for (const auto& [time, backend] : departures_) view->departed_backends.push_back(backend);
+
   scorer_.Update(now, *view);
   if (view->generic) UpdateGates(*view, desired.settings.max_calls_per_backend, now);
-  UpdateSlowStart(*view, now);
+  const auto is_starting = [](const Backend& b) { return b.slow_start_time.has_value(); };
+  if (is_rebuilt || std::ranges::any_of(latest_view_->backends, is_starting))
+    UpdateSlowStart(*view, now);
   UpdateEjections(*view, now);
   if (complete != nullptr) complete(*view);
   const bool same_routing = latest_view_ != nullptr && HasSameRouting(*latest_view_, *view);
@@ -48,9 +71,39 @@ std::shared_ptr<const View> ViewUpdater::Update(const DesiredState& desired,
   return latest_view_;
 }
 
+bool ViewUpdater::RebuildIfOutdated() {
+  std::set<std::string> ejected;
+  for (const auto& [address, stats] : inputs_.stats) {
+    if (outlier_detector_.IsEjected(address)) ejected.insert(address);
+  }
+  if (built_view_ && inputs_.ejected == ejected && inputs_.load_weights == load_weights_.weights())
+    return false;
+  inputs_.ejected = std::move(ejected);
+  inputs_.load_weights = load_weights_.weights();
+  built_view_ = BuildView(inputs_);
+  return true;
+}
+
+// Operators need to see a backend for as long as it has open calls, even after it has left.
+void ViewUpdater::RecordDepartures(MonotonicTime now) {
+  for (const Backend& backend : latest_view_->backends) {
+    if (inputs_.stats.contains(backend.address)) continue;
+    departures_.emplace_back(now, Backend{.name = backend.name,
+                                          .address = backend.address,
+                                          .state = BackendState::kDraining,
+                                          .reason = "has left the pool, but still has open calls",
+                                          .role = BackendRole::kNonMember,
+                                          .weight = std::nullopt,
+                                          .zone = backend.zone,
+                                          .quorum_contact_age = absl::ZeroDuration(),
+                                          .stats = backend.stats});
+  }
+}
+
 // Keeps one BackendStats for each seed address and member address. Drops the stats of all other
 // addresses.
 void ViewUpdater::SyncStats(const std::vector<std::string>& seeds) {
+  if (inputs_.generic && seeds == inputs_.desired.seeds) return;
   std::set<std::string> addresses(seeds.begin(), seeds.end());
   for (const Member& member : inputs_.cluster.members()) {
     addresses.insert(member.client_addresses.begin(), member.client_addresses.end());

@@ -9,7 +9,9 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "balancer/control/core/cluster_map.h"
@@ -40,6 +42,11 @@ class ViewUpdater {
                                      MonotonicTime now,
                                      const std::function<void(View&)>& complete = nullptr);
 
+  // Like Update() with the previous `desired` and `observed`, but cheaper. Precondition: the pool
+  // is generic, and Update() has been called.
+  std::shared_ptr<const View> Refresh(MonotonicTime now,
+                                      const std::function<void(View&)>& complete = nullptr);
+
   void SetEjectionOptions(const EjectionOptions& options) {
     outlier_detector_.set_options(options);
   }
@@ -53,6 +60,11 @@ class ViewUpdater {
   const ClusterMap& cluster() const { return inputs_.cluster; }
 
  private:
+  std::shared_ptr<const View> BuildNext(const ObservedBackends& previously_observed,
+                                        MonotonicTime now,
+                                        const std::function<void(View&)>& complete);
+  bool RebuildIfOutdated();
+  void RecordDepartures(MonotonicTime now);
   void SyncStats(const std::vector<std::string>& seeds);
   void UpdateSilentNodes(const ObservedBackends& observed);
   void ResetFailuresOnReconnect(const View& view);
@@ -67,6 +79,8 @@ class ViewUpdater {
   SilenceDetector silence_detector_;
   std::map<std::string, MonotonicTime> ready_times_;  // Keyed by address.
   ViewInputs inputs_;  // Inputs of the last Update(). Owns the cluster map and the stats.
+  std::optional<View> built_view_;  // BuildView(inputs_), unless the inputs have changed.
+  std::vector<std::pair<MonotonicTime, Backend>> departures_;
   std::shared_ptr<const View> latest_view_;
 };
 

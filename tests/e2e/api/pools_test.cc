@@ -29,8 +29,8 @@ class PoolsTest : public ::testing::Test {
     cluster_.balancer().Signal(SIGHUP);
   }
 
-  void Register(const std::string& address, int64_t lease) {
-    ASSERT_TRUE(client_.LeaseGrant(lease, /*ttl=*/600, kTimeout).ok());
+  void Register(const std::string& address, int64_t lease, int64_t ttl = 600) {
+    ASSERT_TRUE(client_.LeaseGrant(lease, ttl, kTimeout).ok());
     etcdserverpb::PutRequest put;
     put.set_key("services/echo/" + address);
     put.set_value(absl::StrCat(R"({"Op":0,"Addr":")", address, R"(","Metadata":null})"));
@@ -131,6 +131,84 @@ TEST_F(PoolsTest, TakesWeightZoneAndDrainFromRegistrations) {
   ASSERT_TRUE(client_.Put("services/echo/1", first_.address(), kTimeout).ok());
   ASSERT_TRUE(AwaitBackends({first_.address(), second_.address()}));
   EXPECT_EQ(describe_second(), "7zdraining");
+  EXPECT_THAT(RunLb({"status"}), HasSubstr("services/echo/2: Metadata.weight must be an integer"));
+
+  ASSERT_TRUE(
+      client_.Put("services/echo/2", value + R"({"weight":0.5,"drain":false}})", kTimeout).ok());
+  EXPECT_TRUE(testing::Await(kTimeout, [&] { return describe_second() == "7zready"; }));
+}
+
+TEST_F(PoolsTest, FollowsRegistrationsOfKratosGoMicroAndKitex) {
+  for (const auto& [key, value] :
+       {std::pair("kratos", R"({"endpoints":["http://127.0.0.1:9","grpc://127.0.0.1:1"]})"),
+        std::pair("micro", R"({"endpoints":[],"nodes":[{"address":"127.0.0.1:2"}]})"),
+        std::pair("kitex", R"({"network":"tcp","address":"127.0.0.1:3","weight":10})")}) {
+    ASSERT_TRUE(client_.Put(absl::StrCat("services/echo/", key), value, kTimeout).ok());
+  }
+  EXPECT_TRUE(AwaitBackends({"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"}));
+}
+
+TEST_F(PoolsTest, KeepsBackendWhoseLeaseExpiresAfterOutage) {
+  Register(first_.address(), 1, /*ttl=*/4);
+  ASSERT_TRUE(AwaitBackends({first_.address()}));
+  cluster_.KillNode(1);
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
+    return Get("/metrics").contains(R"(synod_balancer_discovery_failing{pool="echo"} 1)");
+  }));
+
+  cluster_.StartNode(1);
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
+    return Get("/metrics").contains(R"(synod_balancer_registrations_expired{pool="echo"} 1)");
+  })) << Get("/state?pool=echo");
+  EXPECT_THAT(RunLb({"status"}), HasSubstr("1 registration expired after an outage"));
+  CallEcho();
+
+  Register(second_.address(), 2);
+  EXPECT_TRUE(AwaitBackends({second_.address()}));
+}
+
+TEST_F(PoolsTest, ShowsDeregisteredBackendWhileItHasOpenStream) {
+  Register(first_.address(), 1);
+  ASSERT_TRUE(AwaitBackends({first_.address()}));
+  CallEcho();
+  test::EchoClient client(Connect());
+  test::EchoClient::Chat chat(&client, "/test.Echo/Chat");
+  std::string message;
+  ASSERT_TRUE(chat.Write("hello") && chat.Read(&message));
+
+  ASSERT_TRUE(client_.LeaseRevoke(1, kTimeout).ok());
+  ASSERT_TRUE(testing::Await(
+      kTimeout, [&] { return RunLb({"status"}).contains("no backend is registered"); }));
+  EXPECT_THAT(RunLb({"status"}), ::testing::ContainsRegex(first_.address() + " +draining +1 "));
+
+  ASSERT_TRUE(chat.WritesDone());
+  EXPECT_TRUE(chat.Finish().ok());
+  EXPECT_TRUE(AwaitBackends({}));
+}
+
+TEST_F(PoolsTest, FollowsManyPrefixesOfOneStoreAcrossReload) {
+  constexpr int kPoolCount = 200;
+  std::string pools = "echo: {backends: 'etcd:///services/echo', health-check: false}";
+  for (int i = 0; i < kPoolCount; ++i)
+    absl::StrAppend(&pools, ", p", i, ": {backends: 'etcd:///p", i, "', health-check: false}");
+  const auto has_pools = [&] { return Get("/state?pool=p0").starts_with("{"); };
+  testing::WriteFile(cluster_.balancer_config_path(), "pools: {" + pools + "}");
+  cluster_.balancer().Signal(SIGHUP);
+  ASSERT_TRUE(testing::Await(kTimeout, has_pools));
+
+  // Listing all prefixes in turn would take longer than the timeout, so this needs the watchers.
+  for (int i = 0; i < kPoolCount; ++i)
+    ASSERT_TRUE(client_.Put(absl::StrCat("p", i, "/a"), first_.address(), kTimeout).ok());
+  ASSERT_TRUE(testing::Await(absl::Seconds(30), [&] {
+    return Get("/readyz") == absl::StrCat("ok: ", kPoolCount + 1, " backends available\n");
+  }));
+
+  testing::WriteFile(cluster_.balancer_config_path(),
+                     "pools: {" + pools.substr(0, pools.find(", p0")) + "}");
+  cluster_.balancer().Signal(SIGHUP);
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return !has_pools(); }));
+  Register(second_.address(), 1);
+  EXPECT_TRUE(AwaitBackends({second_.address()}));
 }
 
 TEST_F(PoolsTest, UndrainsBackendThatHasDeregistered) {

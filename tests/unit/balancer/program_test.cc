@@ -54,6 +54,7 @@ class ProgramTest : public ::testing::Test {
                                      "--admin-grpc-listen=" + Loopback(ports_[2]),
                                      "--generic",
                                      "--threads=1"};
+    argv.insert(argv.begin(), launcher_.begin(), launcher_.end());
     argv.insert(argv.end(), flags.begin(), flags.end());
     process_ = std::make_unique<Process>(synod::testing::Command{argv, {}, {}}, log_file_path());
     ASSERT_TRUE(Await(kTimeout, [this] {
@@ -113,6 +114,7 @@ class ProgramTest : public ::testing::Test {
   const std::vector<int> ports_;
   const synod::testing::TempDir directory_;
   std::vector<std::unique_ptr<FakeNode>> nodes_;
+  std::vector<std::string> launcher_;  // A command that executes the balancer.
   std::unique_ptr<Process> process_;
   std::shared_ptr<grpc::Channel> channel_;
   std::unique_ptr<grpc::health::v1::Health::Stub> stub_;
@@ -462,6 +464,93 @@ TEST_F(ProgramTest, LogsNameCertificateOfCaller) {
              log.contains(absl::StrCat("route=* client=127.0.0.1 certificate=", name));
     })) << ReadFile(log_file_path());
     process_.reset();
+  }
+}
+
+TEST_F(ProgramTest, PoolsHaveNoThreadsOfTheirOwn) {
+  nlohmann::json config;
+  for (int i = 0; i < 1000; ++i) {
+    const std::string name = absl::StrCat("p", i);
+    config["pools"][name] = {{"backends", (i % 2 == 0 ? "" : "dns:///") + nodes_[0]->address()},
+                             {"health-check", false}};
+    config["routes"].push_back({{"name", {{{"service", name}}}}, {"pool", name}});
+  }
+  const std::string path = directory_.path() + "/balancer.json";
+  synod::testing::WriteFile(path, config.dump());
+  StartBalancer({"--config-file=" + path});
+  EXPECT_THAT(HttpGet(Loopback(ports_[1]), "/metrics").body,
+              HasSubstr(R"(synod_balancer_ready_backends{pool="p999"} 1)"));
+  // The gRPC library has a few threads for each core.
+  const std::filesystem::directory_iterator threads(
+      absl::StrCat("/proc/", process_->pid(), "/task"));
+  EXPECT_LT(std::distance(begin(threads), end(threads)),
+            100 + 4 * std::thread::hardware_concurrency());
+}
+
+TEST_F(ProgramTest, RejectsMorePoolsOrBackendsThanItsLimits) {
+  const auto check = [&](int pool_count, int backends_per_pool) {
+    std::vector<std::string> backends;
+    for (int i = 1; i <= backends_per_pool; ++i) backends.push_back(Loopback(i));
+    nlohmann::json config = {{"routes", {{{"pool", "p0"}}}}};
+    for (int i = 0; i < pool_count; ++i)
+      config["pools"][absl::StrCat("p", i)]["backends"] = backends;
+    const std::string path = directory_.path() + "/balancer.json";
+    synod::testing::WriteFile(path, config.dump());
+    const auto result = RunToCompletion(
+        {{SYNOD_BIN_DIR "/synod-balancer", "--check-config", "--config-file=" + path}, {}, {}},
+        kTimeout);
+    return result.output + result.error;
+  };
+  EXPECT_THAT(check(2000, 10), HasSubstr("the configuration is valid"));
+  EXPECT_THAT(check(2001, 1), HasSubstr("2001 pools exceed the limit of 2000"));
+  EXPECT_THAT(check(3, 6667), HasSubstr("20001 addresses in all pools exceed the limit of 20000"));
+}
+
+TEST_F(ProgramTest, EveryPoolShowsRejectedReloadAndDoctorShowsItOnce) {
+  const std::string path = directory_.path() + "/balancer.yaml";
+  synod::testing::WriteFile(path, "pools: {b: {backends: '" + nodes_[0]->address() + "'}}");
+  StartBalancer({"--config-file=" + path});
+  synod::testing::WriteFile(path, "pools: {b: {}}");
+  process_->Signal(SIGHUP);
+  const auto get = [&](const std::string& url) { return HttpGet(Loopback(ports_[1]), url).body; };
+  ASSERT_TRUE(Await(kTimeout, [&] { return get("/state").contains("reload_rejected"); }));
+  EXPECT_THAT(get("/state?pool=b"), HasSubstr("reload_rejected"));
+  const auto diagnosis = nlohmann::json::parse(get("/diagnosis"));
+  EXPECT_EQ(diagnosis["problems"].size(), 1);
+  EXPECT_THAT(diagnosis.dump(), Not(HasSubstr("(pool")));
+}
+
+TEST_F(ProgramTest, StatusAsJsonNamesBalancer) {
+  StartBalancer({});
+  const std::string admin = Loopback(ports_[2]);
+  const auto result = RunToCompletion(
+      {{SYNOD_BIN_DIR "/synodctl", "--admin=" + admin, "lb", "status", "-w", "json"}, {}, {}},
+      kTimeout);
+  const auto status = nlohmann::json::parse(result.output);
+  EXPECT_EQ(status.value("balancer", ""), admin);
+  EXPECT_EQ(status["backends"].size(), 3);
+}
+
+// With 256 descriptors, a balancer has room for 112 connections to backends.
+TEST_F(ProgramTest, ReachesMorePoolsThanItHasDescriptors) {
+  constexpr int kPoolCount = 300;
+  nlohmann::json config;
+  for (int i = 0; i < kPoolCount; ++i) {
+    const std::string name = absl::StrCat("p", i);
+    config["pools"][name] = {{"backends", nodes_[0]->address()}, {"health-check", false}};
+    config["routes"].push_back({{"name", {{{"service", "grpc.health.v1.Health"}}}},
+                                {"headers", {{"x-pool", name}}},
+                                {"pool", name}});
+  }
+  const std::string path = directory_.path() + "/balancer.json";
+  synod::testing::WriteFile(path, config.dump());
+  launcher_ = {"/bin/sh", "-c", R"(ulimit -n 256 && exec "$0" "$@")"};
+  StartBalancer({"--config-file=" + path});
+  for (int i = 0; i < kPoolCount; ++i) {
+    grpc::ClientContext context;
+    context.AddMetadata("x-pool", absl::StrCat("p", i));
+    grpc::health::v1::HealthCheckResponse response;
+    ASSERT_EQ(stub_->Check(&context, {}, &response).error_message(), "") << i;
   }
 }
 

@@ -13,8 +13,9 @@ synod_test_library(test_fake_node SOURCES fake_node.cc
 synod_test(balancer_control_test
   SOURCES
     backend_monitor_test.cc control_test.cc fallback_address_test.cc from_proto_test.cc
-    registration_test.cc route_options_test.cc routing_model_test.cc shard_controls_test.cc
-  DEPS synod::control synod::test_fake_node synod::test_support)
+    registration_test.cc registry_state_test.cc route_options_test.cc routing_model_test.cc
+    shard_controls_test.cc
+  DEPS synod::control synod::test_fake_node synod::test_http2 synod::test_support)
 synod_test(balancer_admin_test
   SOURCES admin_test.cc history_test.cc
   DEPS

@@ -12,6 +12,7 @@
 #include "grpc/health/v1/health.grpc.pb.h"
 #include "gtest/gtest.h"
 #include "tests/support/await.h"
+#include "tests/support/http2/raw_peer.h"
 #include "tests/support/process/delay_proxy.h"
 #include "tests/support/process/tcp_ports.h"
 #include "tests/unit/balancer/control/control_fixture.h"
@@ -289,6 +290,30 @@ TEST_F(ControlTest, GenericBackendStaysReadyUntilEnoughHealthChecksFail) {
   const int earlier_checks = server.checks;
   EXPECT_TRUE(Await(kTimeout, [&] { return server.checks > earlier_checks + 3; }));
   EXPECT_EQ(GetBackend(server.address()).state, BackendState::kReady);
+  control_.reset();
+}
+
+TEST_F(ControlTest, IngressWithoutRouteForHealthChecksIsReadyUnlessItsBackendIsMissing) {
+  test::RawListener ingress;
+  ControlOptions options;
+  options.generic = true;
+  options.monitor.health_check.timeout = kTimeout;
+  Start({ingress.address()}, options);
+  const std::unique_ptr<test::RawPeer> peer = ingress.Accept();
+  ASSERT_NE(peer, nullptr);
+
+  const auto respond_until = [&](const std::string& http_status, const std::string& reason) {
+    return test::RunUntil({peer.get()}, [&] {
+      for (const auto& [id, stream] : peer->streams()) {
+        if (stream.ended && peer->responded_streams.insert(id).second)
+          peer->Respond(id, {{":status", http_status}}, /*end=*/true);
+      }
+      return GetBackend(ingress.address()).reason == reason;
+    });
+  };
+  EXPECT_TRUE(respond_until("503", "cannot be reached: HTTP status 503"));
+  EXPECT_TRUE(respond_until("404", ""));
+  EXPECT_EQ(GetBackend(ingress.address()).state, BackendState::kReady);
   control_.reset();
 }
 

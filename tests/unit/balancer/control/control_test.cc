@@ -7,6 +7,8 @@
 #include <vector>
 
 #include "absl/synchronization/mutex.h"
+#include "balancer/control/control_resources.h"
+#include "balancer/view/pool_activity.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "tests/support/await.h"
@@ -225,6 +227,56 @@ TEST_F(ControlTest, EjectsFailingBackendsButKeepsQuorum) {
   EXPECT_TRUE(AwaitState("n1", kEjected));
   EXPECT_EQ(GetBackend("n2").state, kReady);
   EXPECT_EQ(GetBackend("n3").state, kReady);
+}
+
+TEST_F(ControlTest, IdlePoolSleepsUntilCallWakesIt) {
+  ControlOptions options;
+  options.generic = true;
+  options.monitor.health_check.enabled = false;
+  options.resources = std::make_shared<ControlResources>();
+  Start({"127.0.0.1:1", "127.0.0.1:2"}, options);
+  ASSERT_TRUE(AwaitState("127.0.0.1:1", kReady));
+
+  // Each step makes a new view. A task on the same loop counts twenty ticks without one.
+  std::atomic<int> quiet_ticks = 0;
+  std::shared_ptr<const View> view;
+  ControlLoop::Task observer(&options.resources->generic_loop);
+  observer.Start([&] {
+    const bool is_same = std::exchange(view, control_->view()) == control_->view();
+    quiet_ticks = is_same ? quiet_ticks + 1 : 0;
+    return absl::Milliseconds(5);
+  });
+  ASSERT_TRUE(Await(kTimeout, [&] { return quiet_ticks >= 20; }));
+  observer.Stop();
+
+  // The step that ejects the backend does not show it yet, so this also needs the ticks.
+  view->backends[0].stats->calls_total.Add(5);
+  view->backends[0].stats->consecutive_failures = 5;
+  view->activity->OnCall();
+  ASSERT_TRUE(AwaitState("127.0.0.1:1", kEjected));
+  clock_.Advance(EjectionOptions().base_time);
+  EXPECT_TRUE(AwaitState("127.0.0.1:1", kReady));
+}
+
+TEST_F(ControlTest, ReportsDiscoveredBackendsBeyondLimitAndAddsThemOnceThereIsRoom) {
+  ControlOptions options;
+  options.generic = true;
+  options.monitor.health_check.enabled = false;
+  options.resources = std::make_shared<ControlResources>(/*max_backends=*/3);
+  options.seeds.addresses = {"127.0.0.1:1", "127.0.0.1:2"};
+  std::unique_ptr<Control> other = Control::Start(options, &log_, &clock_);
+  options.seeds.dns_target = HostPort{"nodes.example", 2379};
+  options.resolve = [](const HostPort&) {
+    return std::vector<std::string>{"127.0.0.1:3", "127.0.0.1:4", "127.0.0.1:5"};
+  };
+  Start({}, options);
+  ASSERT_TRUE(AwaitState("127.0.0.1:3", kReady));
+  EXPECT_EQ(control_->view()->backends.size(), 1);
+  EXPECT_THAT(control_->Diagnose().SerializeAsString(),
+              HasSubstr("2 backends are not used, because a balancer has at most 3"));
+
+  other.reset();
+  EXPECT_TRUE(AwaitState("127.0.0.1:5", kReady));
 }
 
 TEST_F(ControlTest, ResolvesDnsNamePeriodicallyAndIgnoresEmptyResult) {
