@@ -448,6 +448,45 @@ groups:
             pool {{ or $labels.pool "default" }}.
           runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#pool-empty
 
+      - alert: SynodReloadRejected
+        expr: synod_balancer_config_reload_failed{job=~"synod-balancer.*"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A balancer has rejected its configuration file.
+          description: >-
+            The balancer {{ $labels.instance }} of {{ $labels.cluster }} runs with its previous
+            settings, and may fail to restart. Run `synodctl lb status` for the error.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#reload-rejected
+
+      # One store or name server may serve all pools, so there is one alert for each balancer.
+      - alert: SynodDiscoveryFailing
+        expr: |
+          count by (cluster, instance) (
+            synod_balancer_discovery_failing{job=~"synod-balancer.*"} == 1)
+          unless on (cluster) ALERTS{alertname="SynodNoQuorum"}
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A balancer cannot read a registry or resolve a name.
+          description: >-
+            The balancer {{ $labels.instance }} of {{ $labels.cluster }} cannot update the backends
+            of {{ $value }} of its pools. Run `synodctl lb status` for the error.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#discovery-failing
+
+      - alert: SynodRegistrationsExpired
+        expr: |
+          max by (cluster, pool) (
+            synod_balancer_registrations_expired{job=~"synod-balancer.*"}) == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: A service has not registered again after an outage.
+          description: >-
+            The pool {{ $labels.pool }} of {{ $labels.cluster }} uses backends whose keys have
+            expired. A balancer that restarts will not find them.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#registrations-expired
+
       - alert: SynodShardUnreachable
         expr: |
           max by (cluster) (

@@ -424,6 +424,39 @@ tests:
         exp_samples:
           - { labels: '{alertname="SynodSparePoolEmpty", cluster="a", instance="lb"}', value: 1 }
 
+  - name: a rejected reload, an unreadable registry and expired keys fire until they end
+    interval: 15s
+    input_series:
+      - series: up{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: etcd_server_has_leader{job="synod-node", cluster="a", instance="n1"}
+        values: 1x60
+      - series: synod_balancer_config_reload_failed{
+          job="synod-balancer", cluster="a", instance="lb"}
+        values: 1x28 0x31
+      - series: synod_balancer_discovery_failing{
+          job="synod-balancer", cluster="a", instance="lb", pool="cart"}
+        values: 1x28 0x31
+      - series: synod_balancer_discovery_failing{
+          job="synod-balancer", cluster="a", instance="lb", pool="orders"}
+        values: 1x28 0x31
+      - series: synod_balancer_registrations_expired{
+          job="synod-balancer", cluster="a", instance="lb", pool="cart"}
+        values: 1x28 0x31
+    promql_expr_test:
+      - eval_time: 1m
+        expr: *firing
+        exp_samples: []
+      - eval_time: 6m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodReloadRejected", cluster="a", instance="lb"}', value: 1 }
+          - { labels: '{alertname="SynodDiscoveryFailing", cluster="a", instance="lb"}', value: 1 }
+          - { labels: '{alertname="SynodRegistrationsExpired", cluster="a"}', value: 1 }
+      - eval_time: 9m
+        expr: *firing
+        exp_samples: []
+
   - name: a backend is unavailable unless it is drained
     interval: 15s
     input_series:
