@@ -259,6 +259,71 @@ class DataPageTest(PageTestCase):
         self.balancer.call("lease/revoke", {"ID": str(_LEASE)})
         self.expect("#leases details > div", "^The lease has ended.$")
 
+    def test_marks_lease_that_ends_while_it_is_collapsed(self):
+        self.start("--console-data")
+        for lease in 1, 2, _LEASE:
+            self.put_with_lease(lease)
+        self.open_page()
+        self.expect("#leases summary .note", "^(granted for 3,600 s ?){3}$")
+        # These fill more than a page between the leases that are shown.
+        for lease in range(3, 60):
+            self.put_with_lease(lease)
+        self.balancer.call("lease/revoke", {"ID": "2"})
+        self.expect("#leases summary .note", "^granted for 3,600 s ended granted for 3,600 s$")
+        self.check_page("ended-lease")
+        self.balancer.kill()
+        self.expect("#leases summary .note", "^state unknown ended state unknown$")
+
+    def test_few_keys_with_one_separator_do_not_dissolve_prefixes_of_the_other(self):
+        self.start("--console-data")
+        self.put_all([f"{prefix}{i}" for prefix in ("logs/", "tenant:files/") for i in range(250)] +
+                     ["user:1", "user:2", "user:3", "user:4"])
+        self.open_page()
+        self.expect("#tree", "^logs/ 250 keys tenant:files/ 250 keys user:1 ")
+        self.search("tenant:")
+        self.expect("#tree", "^tenant:files/ 250 keys$")
+
+    def test_shows_version_that_survived_a_compaction(self):
+        self.start("--console-data")
+        for key, value in ("k", "dropped"), ("k", "survivor"), ("other", ""), ("k", "newest"):
+            self.balancer.put(key, value)
+        self.open_page()
+        self.follow("#tree", "k")
+        self.expect("#value", "survivor newest")
+        self.synodctl("compaction 4")
+        self.click("#versions .row:nth-child(2)")
+        self.expect("#value", "^No earlier version is stored. survivor$")
+        self.click("#versions .row:nth-child(3)")
+        self.expect("#value", "^This version has been compacted.$")
+        self.click("#refresh")
+        self.expect("#versions", "^Revision 5 .* Revision 3 .* ended by revision 4 ")
+
+    def test_diff_shows_added_and_removed_newlines(self):
+        self.start("--console-data")
+        cases = {"added": ("a", "a\n", "^a a↵$"), "removed": ("a\n", "a", "^a↵ a$"),
+                 "blank": ("a\n", "a\n\n", "^↵$"), "json": ('{"a":1}', '{"a":1}\n', "^} }↵$")}
+        for key, (before, after, _) in cases.items():
+            self.balancer.put(key, before)
+            self.balancer.put(key, after)
+        self.open_page()
+        for key, (_, _, expected) in cases.items():
+            self.follow("#tree", key)
+            self.expect("#value :is(del, ins)", expected)
+        self.check_page("newline")
+
+    def test_search_for_prefix_works_for_user_who_may_read_a_part_of_it(self):
+        self.start_secured()
+        self.open_page()
+        self.log_in("alice")
+        self.expect("#tree", "config")
+        self.search("/")
+        self.expect("#tree", "^app/ 3 keys$")
+        self.expect("#key-panel", "^Versions Select a key to see its versions.$")
+        self.browser.take_errors()
+        self.check_page("partial")
+        self.search("/private/key")
+        self.expect("#treemap", "permission denied")
+
     def test_counts_moved_keys_once(self):
         self.start("--console-data")
         shard = self.enterContext(Cluster(self.options.programs, size=1)).nodes[0]

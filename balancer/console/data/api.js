@@ -5,6 +5,8 @@
 import { formatBytes } from "../format.js";
 
 const MAX_RESPONSE_BYTES = 32_000_000;
+export const PERMISSION_DENIED = 7;
+export const OUT_OF_RANGE = 11;
 const UNAUTHENTICATED = 16;
 // These errors also require a new login, although etcd's API reports them as invalid arguments.
 const LOGIN_ERRORS = [
@@ -25,8 +27,8 @@ async function readBody(response) {
   throw new Error(`the response exceeds ${formatBytes(MAX_RESPONSE_BYTES)}; use synodctl`);
 }
 
-// Throws an error for the viewer if the call fails. If the viewer must log in again, also sends the
-// event "login-expired" to the document.
+// Throws an error for the viewer if the call fails, with the gRPC status in `code` if there is one.
+// If the viewer must log in again, also sends the event "login-expired" to the document.
 export async function call(path, request = {}, { signal, shard, timeoutSeconds = 60 } = {}) {
   const headers = { "grpc-timeout": `${timeoutSeconds}S` };
   if (token) headers.authorization = token;
@@ -44,7 +46,7 @@ export async function call(path, request = {}, { signal, shard, timeoutSeconds =
   if (code === UNAUTHENTICATED || LOGIN_ERRORS.includes(message)) {
     document.dispatchEvent(new Event("login-expired"));
   }
-  throw new Error(message);
+  throw Object.assign(new Error(message), { code });
 }
 
 // Returns true if the user has the root role.

@@ -27,17 +27,19 @@ export function formatsFor(values) {
   return present.every(isJson) ? ["JSON", "Text", "Hex"] : ["Text", "Hex"];
 }
 
-// Changes only whitespace. JSON.stringify() would round large numbers and drop duplicate names.
+// Changes only whitespace, and keeps that at the end, which tools often add or remove.
+// JSON.stringify() would round large numbers and drop duplicate names.
 function indentJson(json) {
   const breaks = Array.from({ length: MAX_INDENT_LEVELS }, (_, i) => `\n${"  ".repeat(i)}`);
   const lineBreak = level => breaks[level] ?? " ";
   let level = 0;
-  return json.replace(JSON_TOKEN, token => {
+  const text = json.trimEnd();
+  return text.replace(JSON_TOKEN, token => {
     if (token === "{" || token === "[") return token + lineBreak(++level);
     if (token === "}" || token === "]") return lineBreak(--level) + token;
     if (token === ",") return token + lineBreak(level);
     return token === ":" ? ": " : token.trim();
-  });
+  }) + json.slice(text.length);
 }
 
 // Returns the rows with their offsets and line numbers. No row extends across the offset `cut`.
@@ -103,6 +105,8 @@ export class Diff {
   rowCount = 0;
   #isHex;
   #blocks = [];
+  // A changed row has no newline, so the others must show theirs, or two rows could look the same.
+  #showsNewlines = false;
 
   // If `before` is null, the rows are those of `after`. `format` must be one of formatsFor().
   constructor(before, after, format) {
@@ -125,7 +129,7 @@ export class Diff {
     this.#addMatches(a, b, matches ?? matchEnds(a.rows, b.rows));
   }
 
-  // Returns {kind, label, text}, where `kind` is "same", "removed", "added" or "skipped".
+  // Returns {kind, label, text, showsNewline}. `kind` is "same", "removed", "added" or "skipped".
   row(index) {
     const { kind, side, start, end, first } = this.#blocks.findLast(block => block.first <= index);
     if (kind === "skipped") return { kind, label: "", text: `${end - start} unchanged rows` };
@@ -133,7 +137,9 @@ export class Diff {
     const bytes = side.rows[i];
     if (!this.#isHex) {
       const text = bytes.replace(/\n$/, "").split("\t").map(escapeBytes).join("\t");
-      return { kind, label: String(side.lines[i]), text };
+      const showsNewline =
+        kind !== "same" && bytes.endsWith("\n") && (this.#showsNewlines || !text);
+      return { kind, label: String(side.lines[i]), text, showsNewline };
     }
     const hex = Array.from(bytes, toHex).join("").replace(/.{4}/g, "$& ");
     const text = `${hex.padEnd(2.5 * HEX_ROW_BYTES)} ${bytes.replace(/[^ -~]/g, ".")}`;
@@ -143,6 +149,9 @@ export class Diff {
   #add(kind, side, start, end) {
     if (start === end) return;
     this.#blocks.push({ kind, side, start, end, first: this.rowCount });
+    if (kind === "removed" || kind === "added") {
+      this.#showsNewlines ||= side.rows.slice(start, end).some(row => !row.endsWith("\n"));
+    }
     this.rowCount += kind === "skipped" ? 1 : end - start;
   }
 

@@ -59,19 +59,29 @@ async function fetchUsage(prefix, separator, signal, paging = {}) {
   };
 }
 
-// Returns true if most children are keys such as "user:1", and colons would group them.
-function prefersColons({ prefix, children }) {
+// Returns true if most children are single keys, such as "user:1", that `separator` would group.
+function mayGroupAt(separator, { prefix, children }) {
   const groups = children
-    .filter(({ kind, path }) => kind === "key" && path.includes(":", prefix.length))
-    .map(({ path }) => path.slice(0, path.indexOf(":", prefix.length)));
+    .filter(({ kind, path }) => kind === "key" && path.includes(separator, prefix.length))
+    .map(({ path }) => path.slice(0, path.indexOf(separator, prefix.length)));
   return 2 * groups.length > children.length && 2 * new Set(groups).size <= groups.length;
 }
 
-// Uses the viewer's separator, or else chooses between slashes and colons.
+// Returns the number of keys or bytes in the children that are prefixes.
+const grouped = ({ children }, field) => children
+  .reduce((sum, child) => child.kind === "prefix" ? sum + child[field] : sum, 0);
+
+// Uses the viewer's separator, or else chooses between slashes and colons. The other separator
+// dissolves the prefixes of the usual one, so it must group more than that does.
 async function fetchLevel(prefix, signal) {
-  const separator = place.separator || (prefix.endsWith(":") ? ":" : "");
-  const usage = await fetchUsage(prefix, separator || "/", signal);
-  return !separator && prefersColons(usage) ? fetchUsage(prefix, ":", signal) : usage;
+  if (place.separator) return fetchUsage(prefix, place.separator, signal);
+  const [usual, other] = prefix.endsWith(":") ? [":", "/"] : ["/", ":"];
+  const usage = await fetchUsage(prefix, usual, signal);
+  if (!mayGroupAt(other, usage)) return usage;
+  const alternative = await fetchUsage(prefix, other, signal);
+  const isBetter = ["keys", "bytes"]
+    .every(field => grouped(alternative, field) >= grouped(usage, field));
+  return isBetter ? alternative : usage;
 }
 
 // Skips the top levels while they have only one child, such as "/" and "/registry/".

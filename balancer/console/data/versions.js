@@ -2,12 +2,12 @@
 
 import { badge, byId, html, note, strong } from "../dom.js";
 import { formatBytes, formatDateTime } from "../format.js";
-import { call } from "./api.js";
+import { OUT_OF_RANGE, PERMISSION_DENIED, call } from "./api.js";
 import { copyableKey } from "./bytes.js";
 import { Diff, formatsFor } from "./diff.js";
 import { leaseText } from "./leases.js";
 import { jumpTo, paginate, paginateItems } from "./pager.js";
-import { memory } from "./place.js";
+import { changePlace, memory, place } from "./place.js";
 import { describeObject } from "./protobuf.js";
 import { button, keyText, link, load, replace } from "./widgets.js";
 
@@ -16,10 +16,26 @@ const ROWS_PER_PAGE = 200;
 const SELECT_HINT = "Select a key to see its versions.";
 const ROW_TAGS = { added: "ins", removed: "del", same: "span", skipped: "span" };
 
+// Returns a page of the versions up to `revision`. A compaction makes the revisions before it
+// unreadable, but keeps the version that was current. That version is read at the compaction.
+async function fetchHistory(key, revision, options, signal) {
+  const read = at =>
+    call("store/history", { key: btoa(key), revision: at, ...options }, { signal });
+  try {
+    return await read(revision);
+  } catch (error) {
+    if (error.code !== OUT_OF_RANGE) throw error;
+    const { compact_revision = 0 } = await read(undefined);
+    if (BigInt(compact_revision) <= BigInt(revision)) throw error;
+    const { versions = [] } = await read(compact_revision);
+    const survivors = versions.filter(({ kv }) => BigInt(kv.mod_revision) <= BigInt(revision));
+    return { versions: survivors.length > 0 ? survivors : undefined, compact_revision };
+  }
+}
+
 // Returns {value, isDeletion}, or null if no version exists at `revision`.
 async function fetchVersion(key, revision, signal) {
-  const { versions } =
-    await call("store/history", { key: btoa(key), revision, limit: 1 }, { signal });
+  const { versions } = await fetchHistory(key, revision, { limit: 1 }, signal);
   return versions ? { value: atob(versions[0].kv.value ?? ""), isDeletion: !versions[0].kv.version }
                   : null;
 }
@@ -33,8 +49,9 @@ function showDiff(container, before, { value: after, isDeletion }, format) {
   const diff = new Diff(before, after, format);
   const rows = html("div", { class: `diff ${format.toLowerCase()}`, tabindex: 0 });
   paginateItems(rows, diff.rowCount, ROWS_PER_PAGE, index => {
-    const { kind, label, text } = diff.row(index);
-    return html("div", { class: kind, "data-label": label }, html(ROW_TAGS[kind], {}, text));
+    const { kind, label, text, showsNewline } = diff.row(index);
+    return html("div", { class: kind, "data-label": label }, html(ROW_TAGS[kind], {}, text,
+      showsNewline && html("span", { class: "note", title: "Newline" }, "↵")));
   });
   const object = describeObject(after || before || "");
   replace(container,
@@ -115,14 +132,23 @@ export function showKey(key) {
   paginate(byId("versions"), async (revision, signal) => {
     replace(byId("version"));
     if (!key) return { items: note(SELECT_HINT) };
-    const request = { key: btoa(key), revision, limit: VERSIONS_PER_PAGE, max_value_bytes: 1 };
-    const page = await call("store/history", request, { signal });
-    const { versions, next_revision: next, compact_revision } = page;
+    const options = { limit: VERSIONS_PER_PAGE, max_value_bytes: 1 };
+    const page = await fetchHistory(key, revision, options, signal).catch(error => {
+      // A search selects its text as a key too, but the viewer may be able to read only below it.
+      if (error.code !== PERMISSION_DENIED || key !== place.prefix) throw error;
+    });
     signal.throwIfAborted();
+    if (!page) {
+      changePlace({ key: null });
+      replace(byId("key-name"));
+      return { items: note(SELECT_HINT) };
+    }
+    const { versions, next_revision: next, compact_revision } = page;
     const items = [
       versions ? versionRows(key, page)
                : note(revision ? "No older versions" : `No key has this name. ${SELECT_HINT}`),
-      !next && compact_revision > 0 && note(`History is compacted before ${compact_revision}.`),
+      !next && compact_revision > 0 &&
+        note(`Versions that ended by revision ${compact_revision} are no longer stored.`),
     ];
     return { items, next };
   }, { jump: { label: "Go to revision", toPosition }, memory: memory("versions", "page") });
