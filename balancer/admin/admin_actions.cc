@@ -7,12 +7,42 @@
 #include "absl/strings/str_join.h"
 #include "balancer/control/core/view_builder.h"
 #include "common/base/status_macros.h"
+#include "common/etcd/shard_map.h"
 
 namespace synod::balancer {
+namespace {
+
+// Returns the error that Control::ChangeWeights() would return.
+absl::Status CheckNewWeights(const Control& control, WeightMap weights) {
+  Settings settings = control.settings();
+  const WeightMap current = std::exchange(settings.weights, weights);
+  RETURN_IF_ERROR(CheckSettings(settings));
+  for (const auto& [name, weight] : current) weights.erase(name);
+  return CheckWeightNames(weights, ValidWeightNames(*control.view()));
+}
+
+AuditRecord::Details DetailsOf(const WeightChange& change) {
+  return {{"weights", FormatWeights(change.weights)},
+          {"replaces", absl::StrJoin(change.removed, ",")}};
+}
+
+}  // namespace
 
 AdminActions::Result AdminActions::SetPolicy(const AdminCaller& caller, const std::string& pool,
                                              const std::string& policy) const {
-  return Apply(caller, "SetPolicy", {{"policy", policy}}, SelectPools(pool),
+  Result selected = SelectPools(pool);
+  if (pool.ends_with(absl::StrCat("/", etcd::kRootShard))) {
+    return Apply(caller, "SetPolicy", {{"policy", policy}, {"shard", etcd::kRootShard}}, selected,
+                 [&](Control& control) { return control.SetRootPolicy(policy); });
+  }
+  // The shards inherit only a change of the root's policy, and may have been given another since.
+  if (selected.ok()) {
+    const std::string shard_prefix = selected->front().view()->pool + "/";
+    for (StateSource& source : pools_()) {
+      if (source.view()->pool.starts_with(shard_prefix)) selected->push_back(std::move(source));
+    }
+  }
+  return Apply(caller, "SetPolicy", {{"policy", policy}}, selected,
                [&](Control& control) { return control.SetPolicy(policy); });
 }
 
@@ -22,13 +52,26 @@ AdminActions::Result AdminActions::SetWeights(const AdminCaller& caller, const s
                [&](Control& control) { return control.SetWeights(weights); });
 }
 
-AdminActions::Result AdminActions::ChangeWeights(const AdminCaller& caller, const std::string& pool,
-                                                 const WeightMap& weights,
-                                                 const std::vector<std::string>& removed) const {
-  return Apply(caller, "SetWeights",
-               {{"weights", FormatWeights(weights)}, {"replaces", absl::StrJoin(removed, ",")}},
-               SelectPools(pool),
-               [&](Control& control) { return control.ChangeWeights(weights, removed); });
+AdminActions::Result AdminActions::ChangeWeights(const AdminCaller& caller,
+                                                 const std::vector<WeightChange>& changes) const {
+  std::vector<StateSource> pools;
+  for (const WeightChange& change : changes) {
+    const Result selected = SelectPools(change.pool);
+    const absl::Status status = selected.ok()
+                                    ? CheckNewWeights(*selected->front().control, change.weights)
+                                    : selected.status();
+    if (!status.ok()) return Audit(caller, "SetWeights", DetailsOf(change), status);
+    pools.push_back(selected->front());
+  }
+
+  for (size_t i = 0; i < changes.size(); ++i) {
+    const auto apply = [&change = changes[i]](Control& control) {
+      return control.ChangeWeights(change.weights, change.removed);
+    };
+    RETURN_IF_ERROR(
+        Apply(caller, "SetWeights", DetailsOf(changes[i]), std::vector{pools[i]}, apply).status());
+  }
+  return pools;
 }
 
 AdminActions::Result AdminActions::SetDrained(const AdminCaller& caller, const std::string& pool,
@@ -48,10 +91,10 @@ AdminActions::Result AdminActions::SelectPools(const std::string& pool,
                                                const std::string& backend) const {
   std::vector<StateSource> pools = pools_();
   if (!pool.empty()) {
-    ASSIGN_OR_RETURN(const StateSource named_pool, FindPool(pools, pool));
+    ASSIGN_OR_RETURN(const StateSource named_pool, FindPoolOrRoot(pools, pool));
     return std::vector{named_pool};
   }
-  // The shards inherit the policy of their root.
+  // A cluster with shards counts as one pool.
   if (backend.empty())
     std::erase_if(pools, [](const StateSource& source) { return !source.view()->shard.empty(); });
   if (pools.size() == 1) return pools;

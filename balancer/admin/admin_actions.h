@@ -24,6 +24,13 @@ struct AdminCaller {
   std::string certificate;  // The common name in the verified client certificate, if any.
 };
 
+// The arguments of Control::ChangeWeights() for one pool.
+struct WeightChange {
+  std::string pool;
+  WeightMap weights;
+  std::vector<std::string> removed;
+};
+
 class AdminActions {
  public:
   using Result = absl::StatusOr<std::vector<StateSource>>;  // The pools that were changed.
@@ -32,13 +39,13 @@ class AdminActions {
   AdminActions(PoolSources pools, Logger* log) : pools_(std::move(pools)), log_(log) {}
 
   // These methods block and fail like the methods of Control with the same names. For the meaning
-  // of an empty `pool`, see admin.proto.
+  // of `pool`, see admin.proto.
   Result SetPolicy(const AdminCaller& caller, const std::string& pool,
                    const std::string& policy) const;
   Result SetWeights(const AdminCaller& caller, const std::string& pool,
                     const WeightMap& weights) const;
-  Result ChangeWeights(const AdminCaller& caller, const std::string& pool, const WeightMap& weights,
-                       const std::vector<std::string>& removed) const;
+  // If one of the changes is invalid, applies none of them.
+  Result ChangeWeights(const AdminCaller& caller, const std::vector<WeightChange>& changes) const;
   Result SetDrained(const AdminCaller& caller, const std::string& pool, const std::string& backend,
                     bool drained) const;
   Result AdoptCluster(const AdminCaller& caller, const std::string& pool,

@@ -49,7 +49,7 @@ class AdminService final : public proto::Admin::Service {
   grpc::Status GetState(grpc::ServerContext*, const proto::GetStateRequest* request,
                         proto::State* state) override {
     if (request->pool().empty()) return RespondWithState(pools_(), state);
-    const absl::StatusOr<StateSource> pool = FindPool(pools_(), request->pool());
+    const absl::StatusOr<StateSource> pool = FindPoolOrRoot(pools_(), request->pool());
     if (!pool.ok()) return RespondWithState(pool.status(), state);
     return RespondWithState(std::vector{*pool}, state);
   }

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <iterator>
 #include <string>
+#include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "common/base/parse.h"
@@ -18,22 +19,46 @@ struct ControlRoute {
   const char* parameter;
   AdminActions::Result (*apply)(const AdminActions&, const AdminCaller&, const std::string& pool,
                                 const std::string& value, const HttpQuery& query);
+  bool is_repeatable = false;  // The parameter may appear more than once.
 };
+
+// Returns the values of a repeated parameter, in the order of the request.
+std::vector<std::string> ValuesOf(const HttpQuery& query, const std::string& name) {
+  std::vector<std::string> values;
+  for (auto [entry, end] = query.equal_range(name); entry != end; ++entry)
+    values.push_back(entry->second);
+  return values;
+}
+
+AdminActions::Result ApplyWeights(const AdminActions& actions, const AdminCaller& caller,
+                                  const std::string& pool, const std::string& /*first_weights*/,
+                                  const HttpQuery& query) {
+  const std::vector<std::string> texts = ValuesOf(query, "weights");
+  const std::vector<std::string> pools = ValuesOf(query, "pool");
+  const std::vector<std::string> replaced = ValuesOf(query, "replaces");
+  if (texts.size() > 1 && (pools.size() != texts.size() || replaced.size() != texts.size())) {
+    return actions.Audit(
+        caller, "SetWeights", {},
+        absl::InvalidArgumentError("expected pool, weights and replaces once for each pool"));
+  }
+
+  std::vector<WeightChange> changes;
+  for (size_t i = 0; i < texts.size(); ++i) {
+    const absl::StatusOr<WeightMap> weights = ParseWeights(texts[i]);
+    if (!weights.ok())
+      return actions.Audit(caller, "SetWeights", {{"weights", texts[i]}}, weights.status());
+    if (replaced.empty()) return actions.SetWeights(caller, pool, *weights);
+    changes.push_back({pools.empty() ? "" : pools[i], *weights, SplitList(replaced[i])});
+  }
+  return actions.ChangeWeights(caller, changes);
+}
 
 constexpr ControlRoute kControlRoutes[] = {
     {"/control/policy", "SetPolicy", "policy",
      [](auto& actions, auto& caller, auto& pool, auto& policy, auto& /*query*/) {
        return actions.SetPolicy(caller, pool, policy);
      }},
-    {"/control/weights", "SetWeights", "weights",
-     [](auto& actions, auto& caller, auto& pool, auto& text, auto& query) -> AdminActions::Result {
-       const absl::StatusOr<WeightMap> weights = ParseWeights(text);
-       if (!weights.ok())
-         return actions.Audit(caller, "SetWeights", {{"weights", text}}, weights.status());
-       const auto replaced = query.find("replaces");
-       if (replaced == query.end()) return actions.SetWeights(caller, pool, *weights);
-       return actions.ChangeWeights(caller, pool, *weights, SplitList(replaced->second));
-     }},
+    {"/control/weights", "SetWeights", "weights", ApplyWeights, /*is_repeatable=*/true},
     {"/control/drain", "Drain", "backend",
      [](auto& actions, auto& caller, auto& pool, auto& name, auto& /*query*/) {
        return actions.SetDrained(caller, pool, name, true);
@@ -70,7 +95,8 @@ std::unique_ptr<Exchange> ConsoleControls::Begin(const HeaderList& headers,
         ToHttpResponse(actions.Audit(caller, route->action, {{"origin", origin}}, status)));
   }
   const auto handler = [actions, caller, route](const HttpQuery& query) {
-    if (query.count(route->parameter) != 1) {
+    const size_t count = query.count(route->parameter);
+    if (count == 0 || (count > 1 && !route->is_repeatable)) {
       const absl::Status error = absl::InvalidArgumentError(
           absl::StrCat("expected one query parameter named ", route->parameter));
       return ToHttpResponse(actions.Audit(caller, route->action, {}, error));

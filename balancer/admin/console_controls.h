@@ -6,7 +6,8 @@
 //   POST /control/undrain?backend=NAME
 //
 // The optional parameter `pool` selects a pool. With `replaces`, the backends that neither
-// parameter lists keep their weights.
+// parameter lists keep their weights. One request changes the weights of several pools, or of none
+// if it is invalid, by repeating `pool`, `weights` and `replaces` for each.
 //
 // Any web page can make a browser send such a request, even with the user's client certificate. A
 // request is therefore accepted only if its Origin header, which a page cannot forge, names this

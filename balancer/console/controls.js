@@ -28,24 +28,30 @@ export function drainButton(backend) {
 function weightChanges(shard, fields) {
   const edited = fields.filter(({ backend, input }) =>
     backend.shard === shard && input.value !== input.defaultValue);
-  return edited.length === 0 ? [] : [{
+  return edited.length === 0 ? [] : Object.entries({
     pool: shard.pool,
     weights: edited.filter(({ input }) => input.value !== "")
       .map(({ backend, input }) => `${backend.name}=${input.valueAsNumber}`).join(),
     replaces: edited.flatMap(({ backend }) => [backend.name, backend.address]).join(),
-  }];
+  });
 }
 
 // Each function returns the title and the fields of a dialog, and a function that returns the
-// parameters of each request.
+// parameters of the request. One request carries the whole change, so that it applies or fails as a
+// whole.
 const DIALOGS = {
-  policy({ policies, policy, pool }) {
-    const select = html("select", {}, policies.map(name => html("option", {}, name)));
+  policy({ policies, policy, tab, allShards, shard, shards }) {
+    const select = html("select", { required: "" }, policies.map(name => html("option", {}, name)));
     select.value = policy;
+    const scope = allShards ? "all shards" : shard;
+    const differences = shards.map(({ name, policy }) => `${name} has ${policy}`).join(", ");
     return {
-      title: "Change the policy",
-      fields: [html("label", {}, "Policy for new calls", select)],
-      requests: () => [{ pool, policy: select.value }],
+      title: scope ? `Change the policy of ${scope}` : "Change the policy",
+      fields: [
+        ...policy ? [] : [html("p", {}, `The policies differ: ${differences}.`)],
+        html("label", {}, "Policy for new calls", select),
+      ],
+      parameters: () => ({ pool: tab, policy: select.value }),
     };
   },
 
@@ -62,7 +68,7 @@ const DIALOGS = {
           "counts as 1. Clear all fields to remove the weights."),
         ...fields.map(({ backend, input }) => html("label", {}, fullName(backend), input)),
       ],
-      requests: () => shards.flatMap(shard => weightChanges(shard, fields)),
+      parameters: () => shards.flatMap(shard => weightChanges(shard, fields)),
     };
   },
 
@@ -73,7 +79,7 @@ const DIALOGS = {
       title: `Drain ${fullName(backend)}`,
       fields: [isLast ? html("strong", {}, "No other backend is ready, so new calls will fail.")
                       : html("p", {}, "New calls will go to the other backends.")],
-      requests: () => [{ pool: backend.shard.pool, backend: backend.name }],
+      parameters: () => ({ pool: backend.shard.pool, backend: backend.name }),
     };
   },
 
@@ -81,7 +87,7 @@ const DIALOGS = {
     return {
       title: `Undrain ${fullName(backend)}`,
       fields: [html("p", {}, "The backend will receive calls again while it is healthy.")],
-      requests: () => [{ pool: backend.shard.pool, backend: backend.name }],
+      parameters: () => ({ pool: backend.shard.pool, backend: backend.name }),
     };
   },
 };
@@ -89,7 +95,7 @@ const DIALOGS = {
 // Returns an error message, or null on success.
 async function sendChange(action, parameters) {
   try {
-    const response = await fetch(`control/${action}?${new URLSearchParams(parameters)}`,
+    const response = await fetch(`control/${action}?${parameters}`,
       { method: "POST", signal: AbortSignal.timeout(CHANGE_TIMEOUT_MS) });
     return response.ok ? null : await response.text() || `HTTP status ${response.status}`;
   } catch (error) {
@@ -99,8 +105,8 @@ async function sendChange(action, parameters) {
 
 async function apply(action, dialog) {
   byId("dialog-apply").disabled = true;
-  let error = null;
-  for (const parameters of dialog.requests()) error ??= await sendChange(action, parameters);
+  const parameters = new URLSearchParams(dialog.parameters());
+  const error = parameters.size > 0 ? await sendChange(action, parameters) : null;
   if (dialog !== currentDialog || !byId("dialog").open) {
     // The operator has closed this dialog, and may be using another one.
     if (error) render(byId("late-error"), `“${dialog.title}” failed: ${error}`);

@@ -52,10 +52,9 @@ function renderTabs() {
     if (!root_verdict) return [[name, shard ? label(shard) : name, verdict]];
     return [[name, label("All shards"), verdict], [`${name}/root`, label("root"), root_verdict]];
   });
-  const current = model.shard === "root" ? `${model.pool}/root` : model.pool;
   byId("pools").hidden = tabs.length < 2;
   render(byId("pools"), tabs.map(([name, label, verdict]) => html("a",
-    { href: poolLink(name), "aria-current": name === current, "data-key": name },
+    { href: poolLink(name), "aria-current": name === model.tab, "data-key": name },
     label, " ", badge(verdict))));
 }
 
@@ -84,6 +83,9 @@ function renderHistory() {
 
 function renderUnknown(summary, title, detail, remedy) {
   document.body.classList.add("stale");
+  for (const element of byId("pools").querySelectorAll(".badge")) {
+    element.replaceWith(badge("unknown"));
+  }
   renderDiagnosis({
     verdict: "unknown",
     summary: `Unknown: ${summary}`,

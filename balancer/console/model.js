@@ -16,6 +16,8 @@ function displayState({ name, state }, shard) {
 
 // Returns `state` with these changes:
 //
+//   tab             The name of the page, and of the pool for a change of the policy.
+//   policy          Null if the shards on the page have different policies.
 //   allShards       True if the page covers several shards.
 //   shards          The shards on the page. Any other pool counts as one shard without a name.
 //   backends        The backends of all of them. Each has its `shard`, a unique `key`, a `tone`,
@@ -38,7 +40,9 @@ export function toModel(state) {
     })));
   const hasUnroutedCalls = shards.some(shard => shard.unrouted_calls_per_second > 0);
   const unroutedShare = hasUnroutedCalls ? 1 - sum(backends.map(backend => backend.share)) : 0;
-  return { ...state, allShards, shards, backends, unroutedShare };
+  const tab = state.shard === "root" ? `${state.pool}/root` : state.pool;
+  const policy = shards.every(shard => shard.policy === state.policy) ? state.policy : null;
+  return { ...state, tab, policy, allShards, shards, backends, unroutedShare };
 }
 
 // Returns the current figures in the format of a sample of /history.

@@ -65,12 +65,18 @@ export function renderSummary(model) {
       `${formatPercent(errorShare)} of calls`, errorShare >= 0.01));
 }
 
+// Only a split has weights.
+function describeTarget({ pool, weight, total_weight }) {
+  return [pool, weight < total_weight &&
+    note(`weight ${formatCount(weight)} (${formatPercent(weight / total_weight)})`)];
+}
+
 export function renderRoutes({ routes, generic }) {
   const isTrivial = routes.length < 2 && !generic;
   byId("routes-panel").hidden = isTrivial;
   renderTable(byId("routes"), [
     ["Route", r => [html("code", {}, r.route), " ", r.is_failing && badge("failing", "critical")]],
-    ["Pool", r => r.pool],
+    ["Pool", describeTarget],
     ["Calls", r => formatCount(r.calls)],
     ["Errors", r => formatCount(r.errors)],
     ["Last error", r => note(r.last_error)],

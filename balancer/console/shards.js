@@ -57,6 +57,7 @@ export function renderShards({ allShards, backends, sharding }) {
     ["Ranges", s => rangesOf(s, sharding.ranges)],
     ["Leader", s => s.leader || badge("none", "critical")],
     ["Backends ready", s => readyCount(s, backends)],
+    ["Policy", s => s.policy],
     ["Size", s => [s.alarms.map(alarm => [badge(alarm, "critical"), " "]),
       formatBytes(s.db_size_bytes)]],
     ["Calls/s", s => formatRate(s.calls_per_second)],

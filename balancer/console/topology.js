@@ -82,7 +82,7 @@ export function renderTopology(model) {
   render(byId("topology"),
     html("div", { class: "balancer" },
       strong("Balancer"),
-      note(`${model.policy} policy`),
+      note(model.policy ? `${model.policy} policy` : "policy differs by shard"),
       !generic && note(model.write_routing === "leader" ? "writes to leader" : "writes by policy"),
       unroutedShare > 0 && badge(`${formatPercent(unroutedShare)} reach no backend`, "critical")),
     flows(backends),

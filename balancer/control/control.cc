@@ -156,8 +156,16 @@ class LoopControl final : public Control {
   }
 
   absl::Status SetPolicy(absl::string_view name) override {
-    return ModifySettings(
-        [name](Settings& current) { current.policy = absl::StrReplaceAll(name, {{"-", "_"}}); });
+    return ModifySettings([name](Settings& current) {
+      current.shard_policy.reset();
+      current.policy = absl::StrReplaceAll(name, {{"-", "_"}});
+    });
+  }
+  absl::Status SetRootPolicy(absl::string_view name) override {
+    return ModifySettings([name](Settings& current) {
+      if (!current.shard_policy) current.shard_policy = current.policy;
+      current.policy = absl::StrReplaceAll(name, {{"-", "_"}});
+    });
   }
   absl::Status SetWeights(const WeightMap& weights) override {
     return ModifySettings([&weights](Settings& current) { current.weights = weights; });
@@ -295,8 +303,10 @@ class LoopControl final : public Control {
     absl::ReleasableMutexLock lock(&mutex_);
     const ControlOptions previous = std::exchange(options_, std::move(options));
     const Settings current = std::exchange(desired_.settings, options_.settings);
-    if (options_.settings.policy == previous.settings.policy)
+    if (options_.settings.policy == previous.settings.policy) {
       desired_.settings.policy = current.policy;
+      desired_.settings.shard_policy = current.shard_policy;
+    }
     if (options_.settings.weights == previous.settings.weights)
       desired_.settings.weights = current.weights;
     if (options_.seeds.Source().empty()) {
@@ -543,7 +553,8 @@ class LoopControl final : public Control {
     shard_tracker_.Update(observed, /*can_log_in=*/!options_.monitor.access.user.empty(), now,
                           view);
     if (!view.shard.empty()) return;
-    shards_.Sync(view, options_);
+    const Settings current = settings();
+    shards_.Sync(view, options_, current.shard_policy.value_or(current.policy));
     view.shards = shards_.Views();
   }
 

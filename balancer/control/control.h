@@ -99,6 +99,8 @@ class Control {
   // change nothing if the policy is unknown or a new weight refers to an unknown member. The error
   // lists the valid values.
   virtual absl::Status SetPolicy(absl::string_view name) = 0;
+  // Unlike SetPolicy(), leaves the policy that shards() inherit as it is.
+  virtual absl::Status SetRootPolicy(absl::string_view name) = 0;
   virtual absl::Status SetWeights(const WeightMap& weights) = 0;
   // Removes the weights in `removed`, sets those in `weights`, and keeps all others.
   virtual absl::Status ChangeWeights(const WeightMap& weights,

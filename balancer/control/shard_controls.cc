@@ -31,11 +31,11 @@ ShardControls::~ShardControls() {
   StopRemoved();
 }
 
-void ShardControls::Sync(const View& root_view, const ControlOptions& root_options) {
+void ShardControls::Sync(const View& root_view, const ControlOptions& root_options,
+                         const std::string& policy) {
   RemoveUnlisted(root_view.shard_map.get());
   if (root_view.shard_map == nullptr) return;
-  if (policy_ != root_view.policy) has_new_options_ = true;
-  policy_ = root_view.policy;
+  if (std::exchange(policy_, policy) != policy) has_new_options_ = true;
   for (const shardpb::Shard& listed : root_view.shard_map->shards()) {
     if (listed.name() == etcd::kRootShard) continue;
     const auto found = shards_.find(listed.name());

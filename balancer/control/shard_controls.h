@@ -25,9 +25,9 @@ class ShardControls {
       : on_change_(std::move(on_change)), log_(log), clock_(clock) {}
   ~ShardControls();
 
-  // Starts, updates and removes the loops to match the map and the policy in `root_view`. The
-  // shards inherit all of `root_options` except the seeds and the weights.
-  void Sync(const View& root_view, const ControlOptions& root_options);
+  // Starts, updates and removes the loops to match the map in `root_view`. The shards inherit
+  // `policy`, and all of `root_options` except the policy, the seeds and the weights.
+  void Sync(const View& root_view, const ControlOptions& root_options, const std::string& policy);
   // Stops the loops that Sync() has removed. Blocks while their monitors end.
   void StopRemoved();
   // Makes the next Sync() apply `root_options` to all running loops.

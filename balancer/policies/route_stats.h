@@ -30,6 +30,8 @@ struct RouteResult {
   std::string last_error = {};  // A status code and a path.
   bool is_failing = false;      // All recent calls have failed.
   bool has_headers = false;
+  uint32_t weight = 0;        // That of `pool` in the route's split.
+  uint64_t total_weight = 0;  // That of all pools of the route.
   std::array<uint64_t, kSheddingNames.size()> shed_calls = {};  // Indexed by Shedding.
   std::array<bool, kSheddingNames.size()> is_shedding = {};     // Within the last few seconds.
   absl::StatusCode failure_code = {};  // Of the last error that counts toward `is_failing`.

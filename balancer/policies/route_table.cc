@@ -252,9 +252,13 @@ void RouteTable::CarryRatesOverTo(const RouteTable& next) const {
 std::vector<RouteResult> RouteTable::Results(MonotonicTime now) const {
   std::vector<RouteResult> results;
   const auto add = [&](const RouteRule& rule) {
+    uint64_t total_weight = 0;
+    for (const RouteRule::Target& target : rule.targets) total_weight += target.weight;
     for (const RouteRule::Target& target : rule.targets) {
       results.push_back(target.stats->Read(rule.name, target.pool, now));
       results.back().has_headers = !rule.headers.empty();
+      results.back().weight = target.weight;
+      results.back().total_weight = total_weight;
     }
   };
   std::vector<const RouteRule*> rules;

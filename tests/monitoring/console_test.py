@@ -161,6 +161,112 @@ class ConsoleTest(PageTestCase):
         self.expect("pre", r"^\{.*\}$")
         self.assertEqual(json.loads(self.browser.text("pre"))["pool"], "default/s1")
 
+    def start_with_shard(self):
+        self.start(["n1"], "--console-controls")
+        shard = self.enterContext(Cluster(self.options.programs, size=1)).nodes[0]
+        shard.start()
+        shard.wait_until_ready()
+        self.synodctl("shard", "add", "s1", f"--shard-endpoints=http://{shard.client_address}")
+        self.expect("#summary", "Backends ready 2 of 2")
+
+    def of_shards(self, field):
+        return [json.loads(self.cluster.balancer.get(f"/state?pool=default/{name}"))[field]
+                for name in ("root", "s1")]
+
+    def choose_policy(self, policy):
+        self.browser.click("[data-action=policy]")
+        self.browser.click(f"dialog option:nth-child({self.state()['policies'].index(policy) + 1})")
+        self.browser.click("#dialog-apply")
+        self.expect("dialog[open]", "^$")
+
+    def test_policy_of_all_shards_shows_and_replaces_that_of_each_shard(self):
+        self.start_with_shard()
+        self.control("policy?pool=default/s1&policy=random")
+        self.expect("#topology", "policy differs by shard")
+        self.expect("#shards [data-label=Policy]", "^performance random$")
+        for width in 1100, 390:
+            self.check_page(f"shard-policies-{width}", width)
+        self.browser.click("[data-action=policy]")
+        self.expect("dialog", "root has performance, s1 has random")
+        self.browser.screenshot(self.options.screenshots / "shard-policies-dialog.png")
+        self.browser.click("#dialog-cancel")
+        self.choose_policy("performance")
+        self.assertEqual(self.of_shards("policy"), ["performance", "performance"])
+
+    def test_policy_on_tab_of_root_changes_only_the_root(self):
+        self.start_with_shard()
+        self.browser.click("#pools a:nth-child(2)")
+        self.expect("#pools [aria-current=true]", "^root")
+        self.choose_policy("weighted")
+        self.assertEqual(self.of_shards("policy"), ["weighted", "performance"])
+        self.cluster.balancer.send_signal(signal.SIGHUP)
+        self.expect_log("configuration reloaded")
+        self.assertEqual(self.of_shards("policy"), ["weighted", "performance"])
+
+    def test_rejected_weights_change_no_shard(self):
+        self.start_with_shard()
+        self.browser.click("[data-action=weights]")
+        self.browser.type("dialog label:first-of-type input", "5")
+        self.browser.type("dialog label:last-of-type input", "5000")
+        self.browser.click("#dialog-apply")
+        self.expect("#dialog-error", "1000")
+        self.assertEqual(self.of_shards("static_weights"), [{}, {}])
+        unknown = "pool=default&weights=n1=5&replaces=&pool=default/s1&weights=n9=1&replaces="
+        status, body = request(f"{self.url}/control/weights?{unknown}", b"",
+                               headers={"Origin": self.url})
+        self.assertEqual((status, "n9" in body), (400, True))
+        self.assertEqual(self.of_shards("static_weights"), [{}, {}])
+
+        self.browser.type("dialog label:last-of-type input", "7")
+        self.apply("Weights set to n1=7")
+        self.assertEqual(self.of_shards("static_weights"), [{"n1": 5}, {"n1": 7}])
+
+    def test_tabs_have_no_verdict_while_the_balancer_is_dead(self):
+        self.start_with_shard()
+        self.expect("#pools", "^All shards healthy root healthy s1 healthy$")
+        self.cluster.balancer.kill()
+        self.expect("#pools", "^All shards unknown root unknown s1 unknown$")
+        self.browser.screenshot(self.options.screenshots / "shards-stale.png")
+        self.cluster.balancer.start()
+        self.expect("#pools", "^All shards healthy root healthy s1 healthy$")
+
+    def test_shows_split_over_registry_pool_with_tls_and_users(self):
+        cluster = self.enterContext(Cluster(self.options.programs, size=1))
+        node, balancer = cluster.nodes[0], cluster.balancer
+        url = f"https://{node.client_address}"
+        trusted = {"backend-trusted-ca-file": f"{self.tls}/ca.crt"}
+        pools = {"stable": {"backends": node.client_address, **trusted},
+                 "canary": {"backends": "etcd:///canary", **trusted}}
+        routes = [{"name": [{"service": "shop.Cart"}], "split": {"stable": 3, "canary": 1}},
+                  {"pool": "default"}]
+        node.flags += [f"--listen-client-urls={url}", f"--advertise-client-urls={url}",
+                       f"--cert-file={self.tls}/admin.crt", f"--key-file={self.tls}/admin.key",
+                       "--bcrypt-cost=4"]
+        balancer.flags += [
+            f"--pools={json.dumps(pools)}", f"--routes={json.dumps(routes)}", "--console-controls",
+            f"--backend-trusted-ca-file={self.tls}/ca.crt", "--backend-user=root:secret",
+            f"--admin-cert-file={self.tls}/admin.crt", f"--admin-key-file={self.tls}/admin.key"]
+        self.url = balancer.metrics_url = f"https://{balancer.metrics_address}"
+        self.cluster = cluster
+        cluster.start()
+        for command in "user add root:secret", "user grant-role root root", "auth enable":
+            self.synodctl(*command.split())
+        self.synodctl("--user=root:secret", "put", "canary/a",
+                      json.dumps({"Addr": node.client_address}))
+        self.browser.open(self.url)
+        self.expect("#pools", "canary healthy")
+        self.expect("#routes [data-label=Pool]",
+                    r"^stable weight 3 \(75%\) canary weight 1 \(25%\) default$")
+        self.check_page("split")
+        self.check_page("split-phone", width=360)
+
+        self.browser.emulate()
+        self.browser.click("#pools [data-key=canary]")
+        self.expect("#pools [aria-current=true]", "^canary")
+        self.choose_policy("random")
+        self.expect("#topology", "random policy")
+        self.assertEqual(self.state()["policy"], "performance")
+
     def test_backend_has_no_share_as_soon_as_its_state_changes(self):
         self.start(["n1", "n2", "n3"], "--console-controls", "--policy=round_robin",
                    "--slow-start=0s")

@@ -36,6 +36,8 @@ struct Settings {
   std::string hash_metadata_key = "x-hash-key";   // Lowercase. Used by the ring_hash policy.
   absl::Duration slow_start = absl::Seconds(10);  // See View::slow_start.
   int max_calls_per_backend = 0;  // If 0, the limit is automatic. See overload/backend_gate.h.
+  // What the other shards inherit instead of `policy`, after that was changed for the root alone.
+  std::optional<std::string> shard_policy = {};
 };
 
 // The keys under which backends register. See control/registry_watcher.h.
