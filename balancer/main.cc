@@ -172,6 +172,7 @@ class Balancer {
           now - certificate_poll_time >= CertificateMonitor::kPollInterval) {
         certificate_poll_time = now;
         certificate_monitor_.Poll();
+        pools_.ReconnectAfterCaRemovals();
       }
       pools_.UpdateTraffic();
     }

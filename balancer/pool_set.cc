@@ -70,6 +70,8 @@ absl::StatusOr<PoolSet::Pool> PoolSet::Prepare(const PoolOptions& options, const
   const Pool* const existing = pools_.Find(control.pool);
   ASSIGN_OR_RETURN(access.credentials, LoadCredentials(options.tls, existing, prepared));
   if (access.credentials != nullptr) pool.tls.context = access.credentials->context();
+  if (existing != nullptr && existing->tls.context == pool.tls.context)
+    pool.ca_removal_count = existing->ca_removal_count;
   control.resources = resources_;
   control.monitor.health_check.metadata[kBalancerIdKey] = options_.proxy.balancer_id;
   control.monitor.addresses = addresses_;
@@ -181,6 +183,20 @@ absl::Status PoolSet::Configure(const std::vector<PoolOptions>& pools, const Rou
   admin_proxy_->SetRouting(admin_routing());
   PublishViews();
   return absl::OkStatus();
+}
+
+void PoolSet::ReconnectAfterCaRemovals() {
+  // Pools that share a context keep sharing their credentials.
+  std::map<const TlsContext*, std::shared_ptr<const BackendCredentials>> replacements;
+  for (Pool& pool : pools_) {
+    const uint64_t count = pool.tls.context == nullptr ? 0 : pool.tls.context->CaRemovalCount();
+    if (std::exchange(pool.ca_removal_count, count) == count) continue;
+    std::shared_ptr<const BackendCredentials>& credentials = replacements[pool.tls.context.get()];
+    if (credentials == nullptr)
+      credentials = std::make_shared<const BackendCredentials>(pool.options.tls, pool.tls.context);
+    pool.options.control.monitor.access.credentials = credentials;
+    pool.control->Reconfigure(pool.options.control);
+  }
 }
 
 Routing PoolSet::routing() const {

@@ -40,6 +40,10 @@ class PoolSet {
   // Records the outcome of the latest reload, for the verdict and the metrics.
   void SetReloadStatus(const absl::Status& status);
 
+  // Replaces the control plane's connections in each pool that has stopped
+  // trusting a CA. Unlike the proxy, the gRPC library never verifies a connection again.
+  void ReconnectAfterCaRemovals();
+
   // Calls TrafficHistory::Update() for every pool and shard. Precondition: Attach() was called.
   void UpdateTraffic();
 
@@ -57,6 +61,7 @@ class PoolSet {
   struct Pool {
     PoolOptions options;
     BackendTls tls = {};
+    uint64_t ca_removal_count = 0;  // That of `tls.context` when the credentials were created.
     std::shared_ptr<TrafficHistory> traffic = {};
     std::shared_ptr<TrafficHistory> cluster_traffic = {};  // Covers all shards. May be null.
     std::shared_ptr<Control> control = {};

@@ -27,8 +27,8 @@ synod_library(common
     net/address_memory.cc net/liveness.cc net/socket.cc net/transport.cc net/url.cc
     process/service_manager.cc process/signal_cleanup.cc process/stop_signals.cc
     thread/task_queue.cc thread/thread.cc thread/thread_worker.cc thread/work_pool.cc
-    tls/certificates.cc tls/issuer.cc tls/peer_rules.cc tls/revocation_list.cc tls/tls_context.cc
-    tls/tls_files.cc
+    tls/certificates.cc tls/issuer.cc tls/peer_rules.cc tls/revocation_list.cc tls/spiffe.cc
+    tls/tls_context.cc tls/tls_files.cc
   DEPS
     synod::protos absl::flat_hash_map absl::flat_hash_set absl::function_ref absl::inlined_vector
     absl::span absl::status absl::statusor absl::strings absl::synchronization absl::time

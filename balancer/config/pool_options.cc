@@ -14,6 +14,7 @@
 #include "common/base/parse.h"
 #include "common/base/status_macros.h"
 #include "common/config/config_file.h"
+#include "common/tls/spiffe.h"
 #include "common/tls/tls_context.h"
 
 namespace synod::balancer {
@@ -137,6 +138,17 @@ absl::StatusOr<HealthCheckOptions> ParseHealthCheck(const PoolFlagValues& values
   return check;
 }
 
+// Like TlsContext::Check(), but an error that concerns a file names its flag.
+absl::Status CheckBackendTls(const TlsFiles& files) {
+  const absl::Status status = TlsContext::Check(files);
+  if (status.ok()) return status;
+  if (const absl::Status ca = TlsContext::Check({"", "", files.trusted_ca}); !ca.ok())
+    return WithFlagName("backend-trusted-ca-file", ca);
+  if (const absl::Status own = TlsContext::Check({files.certificate, files.key, ""}); !own.ok())
+    return WithFlagName("backend-cert-file or --backend-key-file", own);
+  return status;
+}
+
 absl::StatusOr<PoolOptions> ParsePool(const std::string& name, const PoolFlagValues& values,
                                       const TlsPolicy& tls_policy) {
   if (values.backends.empty()) {
@@ -163,10 +175,21 @@ absl::StatusOr<PoolOptions> ParsePool(const std::string& name, const PoolFlagVal
   }
   options.tls = backend_tls;
   options.tls.policy = tls_policy;
-  if (!options.tls.empty()) RETURN_IF_ERROR(TlsContext::Check(options.tls));
+  if (!options.tls.empty()) RETURN_IF_ERROR(CheckBackendTls(options.tls));
 
   BackendAccess& access = control.monitor.access;
-  access.tls_server_name = values.backend_tls_server_name;
+  if (const std::string& expected = values.backend_tls_server_name; !expected.contains('/')) {
+    access.tls_server_name = expected;
+  } else if (!IsSpiffeId(expected)) {
+    return absl::InvalidArgumentError(
+        absl::StrCat("--backend-tls-server-name: ", QuoteValue(expected),
+                     " is neither a host name nor a SPIFFE ID such as spiffe://example.org/cart"));
+  } else if (backend_tls.trusted_ca.empty()) {
+    return absl::InvalidArgumentError(
+        "--backend-tls-server-name: a SPIFFE ID requires --backend-trusted-ca-file");
+  } else {
+    options.tls.spiffe_id = expected;
+  }
   access.authority = values.backend_authority;
   const absl::StatusOr<HostPort> authority = ParseHostPort(access.authority);
   if (!access.authority.empty() && !authority.ok() && !IsPlainName(access.authority))
@@ -284,7 +307,8 @@ void AddPoolFlags(Flags& flags, PoolFlagValues* values) {
             "PEM file with the private key for --backend-cert-file");
   flags.Add("backend-tls-server-name=NAME", &values->backend_tls_server_name,
             "Name in the certificates of backends that have an IP address (default: "
-            "--backend-authority, the name in dns:///, or the address)");
+            "--backend-authority, the name in dns:///, or the address), or the SPIFFE ID that all "
+            "backends must have instead of a name");
 }
 
 bool IsPoolFlag(const std::string& name) {

@@ -19,12 +19,12 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
 #include "common/tls/peer_rules.h"
+#include "common/tls/tls_context.h"
 
 namespace synod {
 namespace {
 
 constexpr char kClosedByPeer[] = "the peer closed the connection";
-constexpr char kPeerRevoked[] = "TLS: the peer's certificate has been revoked";
 
 // Limits on the input that is discarded before a close. A peer could otherwise keep sending.
 constexpr int kMaxDiscardingReads = 16;
@@ -57,6 +57,13 @@ std::string TlsError(const SSL* tls) {
   const char* const reason = ERR_reason_error_string(error);
   if (reason != nullptr) return absl::StrCat("TLS: ", reason);
   return errno == 0 ? kClosedByPeer : std::strerror(errno);
+}
+
+// Returns why an established session must carry no more data, or null if it may.
+const char* FindReasonToDistrust(SSL* tls) {
+  if (IsPeerRevoked(tls)) return "TLS: the peer's certificate has been revoked";
+  if (HasLostTrust(tls)) return "TLS: the CA of the peer's certificate is no longer trusted";
+  return nullptr;
 }
 
 const X509* VerifiedCertificate(const SSL* tls) {
@@ -116,7 +123,8 @@ IoResult Transport::Read(absl::Span<char> buffer) {
 
 // Reads TLS records until the buffer has no room for another full record.
 IoResult Transport::ReadTls(absl::Span<char> buffer) {
-  if (IsPeerRevoked(tls_.get())) return {.kind = IoResult::kClosed, .error = kPeerRevoked};
+  if (const char* const reason = FindReasonToDistrust(tls_.get()))
+    return {.kind = IoResult::kClosed, .error = reason};
   size_t bytes_read = 0;
   while (buffer.size() - bytes_read >= kMinReadBufferBytes) {
     const size_t available = std::min<size_t>(buffer.size() - bytes_read, INT_MAX);
@@ -132,7 +140,8 @@ IoResult Transport::ReadTls(absl::Span<char> buffer) {
 
 IoResult Transport::Write(absl::string_view bytes) {
   if (tls_ == nullptr) return ToIoResult(send(fd_, bytes.data(), bytes.size(), MSG_NOSIGNAL));
-  if (IsPeerRevoked(tls_.get())) return {.kind = IoResult::kClosed, .error = kPeerRevoked};
+  if (const char* const reason = FindReasonToDistrust(tls_.get()))
+    return {.kind = IoResult::kClosed, .error = reason};
   const size_t size = std::min<size_t>(bytes.size(), INT_MAX);
   return ToTlsIoResult(SSL_write(tls_.get(), bytes.data(), static_cast<int>(size)));
 }

@@ -18,6 +18,7 @@
 #include "common/base/parse.h"
 #include "common/base/status_macros.h"
 #include "common/tls/revocation_list.h"
+#include "common/tls/spiffe.h"
 #include "common/tls/x509.h"
 
 namespace synod {
@@ -27,6 +28,7 @@ struct PeerRules {
   std::shared_ptr<RevocationList> revocations;  // May be null.
   std::vector<std::string> common_names;
   std::vector<std::string> hostnames;
+  std::string spiffe_id;  // May be empty.
 };
 
 // Returns the serial numbers of `leaf` and of the other certificates that were presented with it.
@@ -73,6 +75,8 @@ int FindViolation(const PeerRules& rules, X509_STORE_CTX* store) {
   if (!HasUsageOfPeer(store)) return X509_V_ERR_INVALID_PURPOSE;
   X509* const leaf = X509_STORE_CTX_get0_cert(store);
   if (IsRevoked(rules, leaf, X509_STORE_CTX_get0_untrusted(store))) return X509_V_ERR_CERT_REVOKED;
+  if (!rules.spiffe_id.empty() && !HasSpiffeId(leaf, rules.spiffe_id))
+    return X509_V_ERR_APPLICATION_VERIFICATION;
   const auto& names = rules.common_names;
   const auto& hosts = rules.hostnames;
   if (names.empty() && hosts.empty()) return X509_V_OK;
@@ -108,6 +112,7 @@ absl::Status InstallPeerRules(SSL_CTX* context, const TlsFiles& files) {
   auto rules = std::make_unique<PeerRules>();
   rules->common_names = SplitList(files.allowed_common_names);
   rules->hostnames = SplitList(files.allowed_hostnames);
+  rules->spiffe_id = files.spiffe_id;
   ASSIGN_OR_RETURN(rules->revocations, RevocationList::Load(files.crl));
   SSL_CTX_set_cert_verify_callback(context, VerifyPeer, rules.get());
   SYNOD_CHECK(SSL_CTX_set_ex_data(context, RulesExDataIndex(), rules.release()) == 1);

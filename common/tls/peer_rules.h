@@ -17,8 +17,8 @@ struct x509_st;     // OpenSSL's X509
 
 namespace synod {
 
-// Configures `context` to enforce the certificate revocation list (CRL) and the allowed names from
-// `files` in every handshake. If the peer violates a rule, verification fails with
+// Configures `context` to enforce the certificate revocation list (CRL), the allowed names and the
+// SPIFFE ID from `files` in every handshake. If the peer violates a rule, verification fails with
 // X509_V_ERR_CERT_REVOKED or X509_V_ERR_APPLICATION_VERIFICATION. If the CRL cannot be parsed,
 // returns an InvalidArgument error that names the file.
 absl::Status InstallPeerRules(ssl_ctx_st* context, const TlsFiles& files);

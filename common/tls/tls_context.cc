@@ -6,11 +6,13 @@
 #include <openssl/x509v3.h>
 #include <sys/stat.h>
 
+#include <algorithm>
 #include <array>
 #include <cerrno>
 #include <cstring>
 #include <fstream>
 #include <utility>
+#include <vector>
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
@@ -172,8 +174,67 @@ FileStamps StatFiles(const TlsFiles& files) {
   return stamps;
 }
 
-class ReloadingTlsContext final : public TlsContext {
+std::vector<Certificate> TrustedCasOf(SSL_CTX* context) {
+  STACK_OF(X509)* const stack = X509_STORE_get1_all_certs(SSL_CTX_get_cert_store(context));
+  std::vector<Certificate> cas;
+  while (sk_X509_num(stack) > 0) cas.emplace_back(sk_X509_pop(stack));
+  sk_X509_free(stack);
+  return cas;
+}
+
+bool RemovesCa(SSL_CTX* before, SSL_CTX* after) {
+  const std::vector<Certificate> remaining = TrustedCasOf(after);
+  return std::ranges::any_of(TrustedCasOf(before), [&](const Certificate& ca) {
+    return std::ranges::none_of(
+        remaining, [&](const Certificate& other) { return X509_cmp(ca.get(), other.get()) == 0; });
+  });
+}
+
+// Returns whether the CAs of `context` verify the certificate that the peer of `session` presented.
+bool TrustsPeer(SSL_CTX* context, const SSL* session) {
+  X509* const leaf = SSL_get0_peer_certificate(session);
+  if (leaf == nullptr || SSL_get_verify_mode(session) == SSL_VERIFY_NONE) return true;
+  const OpenSslPtr<X509_STORE_CTX, X509_STORE_CTX_free> verification(X509_STORE_CTX_new());
+  SYNOD_CHECK(verification != nullptr &&
+              X509_STORE_CTX_init(verification.get(), SSL_CTX_get_cert_store(context), leaf,
+                                  SSL_get_peer_cert_chain(session)) == 1);
+  // A connection may outlast its certificate, and the removal of another CA must not change that.
+  X509_STORE_CTX_set_flags(verification.get(),
+                           X509_V_FLAG_PARTIAL_CHAIN | X509_V_FLAG_NO_CHECK_TIME);
+  const bool is_trusted = X509_verify_cert(verification.get()) == 1;
+  ERR_clear_error();
+  return is_trusted;
+}
+
+class ReloadingTlsContext;
+
+// What a session knows about the CAs that its peer was last verified with.
+struct SessionTrust {
+  std::weak_ptr<ReloadingTlsContext> source;
+  const Clock* clock;
+  MonotonicTime next_check_time;  // The source does not reload its files before this time.
+  uint64_t ca_removal_count;
+};
+
+// Returns the ex_data index under which a session owns its SessionTrust.
+int SessionTrustIndex() {
+  static const int index = SSL_get_ex_new_index(
+      0, nullptr, nullptr, nullptr,
+      [](void*, void* trust, CRYPTO_EX_DATA*, int, long, void*) {  // NOLINT(google-runtime-int)
+        delete static_cast<SessionTrust*>(trust);
+      });
+  return index;
+}
+
+class ReloadingTlsContext final : public TlsContext,
+                                  public std::enable_shared_from_this<ReloadingTlsContext> {
  public:
+  struct Loaded {
+    SslContext context;
+    MonotonicTime next_check_time;  // When the files are next compared with `context`.
+    uint64_t ca_removal_count = 0;
+  };
+
   ReloadingTlsContext(Side side, TlsFiles files, const Clock* clock, Logger* logger,
                       const FileStamps& stamps, SslContext context)
       : side_(side),
@@ -181,8 +242,7 @@ class ReloadingTlsContext final : public TlsContext {
         clock_(clock),
         logger_(logger),
         stamps_(stamps),
-        last_check_time_(clock->Monotonic()),
-        context_(std::move(context)) {}
+        loaded_{std::move(context), clock->Monotonic() + kReloadCheckInterval} {}
 
   TlsSession Accept(int fd) override {
     TlsSession session = NewSession(fd);
@@ -200,36 +260,55 @@ class ReloadingTlsContext final : public TlsContext {
       SSL_set1_host(session.get(), name.c_str());
       SSL_set_tlsext_host_name(session.get(), name.c_str());
     }
+    if (!files_.spiffe_id.empty()) {
+      // The peer rules check the ID instead. The host remains the name that the client requests.
+      X509_VERIFY_PARAM_set1_ip(params, nullptr, 0);
+      X509_VERIFY_PARAM_set1_host(params, nullptr, 0);
+    }
     return session;
   }
 
- private:
-  TlsSession NewSession(int fd) {
-    TlsSession session(SSL_new(CurrentContext().get()));
-    SYNOD_CHECK(session != nullptr) << TakeLastOpenSslError();
-    SYNOD_CHECK(SSL_set_fd(session.get(), fd) == 1);
-    return session;
-  }
+  uint64_t CaRemovalCount() override { return Current().ca_removal_count; }
 
-  SslContext CurrentContext() {
+  // Reloads the files if they have changed and a check is due.
+  Loaded Current() {
     absl::MutexLock lock(&mutex_);
     const MonotonicTime now = clock_->Monotonic();
-    if (now - last_check_time_ < kReloadCheckInterval) return context_;
-    last_check_time_ = now;
+    if (now < loaded_.next_check_time) return loaded_;
+    loaded_.next_check_time = now + kReloadCheckInterval;
     const FileStamps stamps = StatFiles(files_);
-    if (stamps == stamps_) return context_;
+    if (stamps == stamps_) return loaded_;
     // A failure may end without a change of the files, so the next check tries again.
     auto reloaded = MakeContext(side_, files_);
     const bool is_new_error = std::exchange(reload_status_, reloaded.status()) != reloaded.status();
     if (reloaded.ok()) {
-      stamps_ = stamps;
-      context_ = *std::move(reloaded);
       logger_->Info("reloaded certificates").With("file", files_.certificate);
+      if (!files_.trusted_ca.empty() && RemovesCa(loaded_.context.get(), reloaded->get())) {
+        ++loaded_.ca_removal_count;
+        logger_->Info("a CA was removed; closing the connections that depend on it")
+            .With("file", files_.trusted_ca);
+      }
+      stamps_ = stamps;
+      loaded_.context = *std::move(reloaded);
     } else if (is_new_error) {
       logger_->Error("failed to reload certificates; keeping the previous ones")
           .With("error", reloaded.status().message());
     }
-    return context_;
+    return loaded_;
+  }
+
+ private:
+  TlsSession NewSession(int fd) {
+    const Loaded loaded = Current();
+    TlsSession session(SSL_new(loaded.context.get()));
+    SYNOD_CHECK(session != nullptr) << TakeLastOpenSslError();
+    SYNOD_CHECK(SSL_set_fd(session.get(), fd) == 1);
+    if (!files_.trusted_ca.empty()) {
+      auto* const trust = new SessionTrust{weak_from_this(), clock_, loaded.next_check_time,
+                                           loaded.ca_removal_count};
+      SYNOD_CHECK(SSL_set_ex_data(session.get(), SessionTrustIndex(), trust) == 1);
+    }
+    return session;
   }
 
   const Side side_;
@@ -237,17 +316,34 @@ class ReloadingTlsContext final : public TlsContext {
   const Clock* const clock_;
   Logger* const logger_;
   absl::Mutex mutex_;
-  // Stamps of the files that `context_` was made from.
+  // Stamps of the files that `loaded_` was made from.
   FileStamps stamps_ ABSL_GUARDED_BY(mutex_);
   absl::Status reload_status_ ABSL_GUARDED_BY(mutex_);
-  MonotonicTime last_check_time_ ABSL_GUARDED_BY(mutex_);
-  SslContext context_ ABSL_GUARDED_BY(mutex_);
+  Loaded loaded_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace
 
 void FreeTlsSession::operator()(ssl_st* session) const {
   SSL_free(session);
+}
+
+bool HasLostTrust(SSL* session) {
+  auto* const trust = static_cast<SessionTrust*>(SSL_get_ex_data(session, SessionTrustIndex()));
+  if (trust == nullptr || trust->clock->Monotonic() < trust->next_check_time) return false;
+  // A handshake uses the CAs of its start, so the first check must follow its end.
+  if (SSL_is_init_finished(session) != 1) return false;
+  const std::shared_ptr<ReloadingTlsContext> source = trust->source.lock();
+  if (source == nullptr) return false;
+
+  const ReloadingTlsContext::Loaded loaded = source->Current();
+  if (loaded.ca_removal_count != trust->ca_removal_count &&
+      !TrustsPeer(loaded.context.get(), session)) {
+    return true;
+  }
+  trust->next_check_time = loaded.next_check_time;
+  trust->ca_removal_count = loaded.ca_removal_count;
+  return false;
 }
 
 absl::Status TlsContext::Check(const TlsFiles& files) {

@@ -4,12 +4,14 @@
 // Files that change on disk are reloaded within a second, and the changes apply to new connections.
 // While the files are inconsistent (for example, a new certificate with the old key), the previous
 // configuration stays in use. Sessions are not resumed, so every connection is checked against the
-// current CAs, certificate revocation list, and allowed names.
+// current CAs, certificate revocation list, and allowed names. After a CA has been removed from its
+// file, established connections are checked again (see HasLostTrust()).
 //
 // Thread safety: safe for concurrent use, but each session must be used by only one thread.
 #ifndef SYNOD_COMMON_TLS_TLS_CONTEXT_H_
 #define SYNOD_COMMON_TLS_TLS_CONTEXT_H_
 
+#include <cstdint>
 #include <memory>
 #include <string>
 
@@ -38,9 +40,18 @@ class TlsContext {
   // Returns a server session for the accepted socket `fd`.
   virtual TlsSession Accept(int fd) = 0;
   // Returns a client session for `fd`. The server's certificate must be valid for `host`, which is
-  // a DNS name or an IP address.
+  // a DNS name or an IP address, or else have TlsFiles::spiffe_id if that is set.
   virtual TlsSession Connect(int fd, const std::string& host) = 0;
+
+  // Returns the number of reloads that have removed a trusted CA. Whoever has passed the same files
+  // to the gRPC library must reconnect when this number changes.
+  virtual uint64_t CaRemovalCount() = 0;
 };
+
+// Returns whether the CA that verified the peer in the handshake has been removed from its file,
+// and no remaining CA verifies the peer. The dates of the certificates are not checked again.
+// Usually only reads the clock, so it can precede every read and write.
+bool HasLostTrust(ssl_st* session);
 
 }  // namespace synod
 

@@ -40,6 +40,10 @@ struct TlsFiles {
   std::string allowed_common_names = {};  // Comma-separated. If empty, any name is allowed.
   std::string allowed_hostnames = {};     // Likewise, for subject alternative names.
 
+  // If not empty, a client requires a server's certificate to have this ID (see spiffe.h) instead
+  // of the server's host name. This also applies to connections that use the gRPC library.
+  std::string spiffe_id = {};
+
   bool operator==(const TlsFiles&) const = default;
   bool empty() const { return certificate.empty() && key.empty() && trusted_ca.empty(); }
 };

@@ -52,6 +52,7 @@ class UnverifiedTlsContext final : public TlsContext {
     SSL_set_verify(session.get(), SSL_VERIFY_NONE, nullptr);
     return session;
   }
+  uint64_t CaRemovalCount() override { return base_->CaRemovalCount(); }
 
  private:
   const std::shared_ptr<TlsContext> base_;

@@ -59,6 +59,7 @@ class MembersOnlyContext final : public TlsContext {
     return session;
   }
   TlsSession Connect(int fd, const std::string& host) override { return base_->Connect(fd, host); }
+  uint64_t CaRemovalCount() override { return base_->CaRemovalCount(); }
 
  private:
   static int ContextIndex() {
