@@ -31,12 +31,14 @@
 #include "balancer/pool_set.h"
 #include "balancer/proxy/proxy.h"
 #include "common/base/clock.h"
+#include "common/base/escaping.h"
 #include "common/base/random.h"
 #include "common/base/status_macros.h"
 #include "common/base/version.h"
 #include "common/config/flags.h"
 #include "common/etcd/methods.h"
 #include "common/grpc/gateway/gateway_errors.h"
+#include "common/grpc/grpc_headers.h"
 #include "common/grpc/library_logging.h"
 #include "common/http/server/endpoint_exchange.h"
 #include "common/http/server/endpoints.h"
@@ -94,6 +96,27 @@ int CheckConfig(const Options& options) {
   return EXIT_SUCCESS;
 }
 
+std::unique_ptr<Exchange> RejectRequest(ServerConnection* client, const absl::Status& status) {
+  return std::make_unique<EndpointExchange>(
+      client, HttpResponse{HttpStatusFor(status.code()), "application/json", GatewayError(status)});
+}
+
+// Returns null if `allowed` contains the client.
+std::unique_ptr<Exchange> RejectUnlistedClient(const AddressRanges& allowed,
+                                               const HeaderList& headers,
+                                               ServerConnection* client) {
+  if (allowed.Contains(client->host())) return nullptr;
+  const absl::Status status = absl::PermissionDeniedError(
+      absl::StrCat("the address ", client->host(), " is not listed in --allowed-clients"));
+  if (!IsGrpcContentType(headers.Get("content-type"))) return RejectRequest(client, status);
+  // Without a body, these headers are gRPC's "Trailers-Only" response.
+  return std::make_unique<EndpointExchange>(
+      client, HttpResponse{.content_type = "application/grpc",
+                           .body = "",
+                           .headers = {{"grpc-status", absl::StrCat(status.raw_code())},
+                                       {"grpc-message", PercentEncode(status.message())}}});
+}
+
 // Returns the options of the HTTP admin port, given those of the client port.
 ProxyOptions AdminProxyOptions(const Options& options, ProxyOptions proxy,
                                ConsoleControls controls) {
@@ -117,10 +140,7 @@ ProxyOptions AdminProxyOptions(const Options& options, ProxyOptions proxy,
                         ServerConnection* client) -> std::unique_ptr<Exchange> {
     if (!etcd::IsGatewayPath(headers.Get(":path"))) return controls.Begin(headers, client);
     const absl::Status status = data.Check(headers, client->host());
-    if (status.ok()) return nullptr;
-    return std::make_unique<EndpointExchange>(
-        client,
-        HttpResponse{HttpStatusFor(status.code()), "application/json", GatewayError(status)});
+    return status.ok() ? nullptr : RejectRequest(client, status);
   };
   return proxy;
 }
@@ -213,6 +233,8 @@ class Balancer {
     ProxyOptions options = options_.proxy;
     options.log = &log_;
     options.resolve = pools_.resolver();
+    if (options_.allowed_clients)
+      options.intercept = std::bind_front(RejectUnlistedClient, *options_.allowed_clients);
     if (!options_.access_log_outputs.empty()) {
       ASSIGN_OR_RETURN(auto sink,
                        OpenLogOutputs("--access-log-outputs", options_.access_log_outputs));

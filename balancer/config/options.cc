@@ -34,6 +34,7 @@ struct FlagValues {
   std::string pools;   // JSON.
   std::string routes;  // JSON.
   bool watch_config_file = false;
+  std::string allowed_clients;
   std::string trusted_proxies;
   std::string accept_proxy_protocol;
   std::string host_whitelist = "*";
@@ -281,6 +282,9 @@ void AddFlags(Flags& flags, FlagValues* values) {
 
   flags.BeginGroup("Clients");
   flags.Add("listen=HOST:PORT", &values->listen, "Address to serve clients on");
+  flags.Add("allowed-clients=LIST", &values->allowed_clients,
+            "Addresses and CIDR ranges that may make calls (empty means all); required if remote "
+            "clients without a certificate would reach a backend with the balancer's certificate");
   flags.Add("advertise-client-urls=URLS", &values->advertise_client_urls,
             "Comma-separated URLs that replace the members' client URLs in the member list; by "
             "default, the URL that the client has used and the addresses of the other balancers");
@@ -341,6 +345,10 @@ bool IsLoopbackListener(const HostPort& address) {
 absl::string_view FindMissingAdminProtection(const Options& options, const HostPort& listen) {
   if (IsLoopbackListener(listen) && !IsLoopbackListener(options.admin_listen))
     return "a loopback address in --admin-listen";
+  if (options.allowed_clients && !IsLoopbackListener(options.admin_listen) &&
+      options.admin_tls.trusted_ca.empty()) {
+    return "--admin-trusted-ca-file";
+  }
   for (const auto& [setting, flag] :
        {std::pair(&TlsFiles::certificate, "--admin-cert-file"),
         std::pair(&TlsFiles::trusted_ca, "--admin-trusted-ca-file"),
@@ -350,6 +358,32 @@ absl::string_view FindMissingAdminProtection(const Options& options, const HostP
     if (!(options.client_tls.*setting).empty() && (options.admin_tls.*setting).empty()) return flag;
   }
   return "";
+}
+
+// A backend that requires a certificate admits everyone whose calls the balancer forwards with its
+// own. Returns an error if that includes anonymous clients on other machines, and the operator has
+// not listed them. `service_listen` is ignored unless that port is enabled.
+absl::Status CheckCertificateIsNotLent(const Options& options, const HostPort& listen,
+                                       const HostPort& service_listen) {
+  if (options.allowed_clients || !options.client_tls.trusted_ca.empty()) return absl::OkStatus();
+  const bool has_remote_service_port =
+      !options.proxy.service_listen.empty() && !IsLoopbackListener(service_listen);
+  for (const PoolOptions& pool : options.pools) {
+    const std::string& name = pool.control.pool;
+    const bool is_etcd = name == kEtcdPool;  // It takes the place of the default pool.
+    const bool is_routed = options.routes.pools().contains(is_etcd ? kDefaultPool : name);
+    if (pool.tls.certificate.empty() || !is_routed) continue;
+    const bool is_service = pool.control.generic && !is_etcd;
+    if (IsLoopbackListener(listen) && !(is_service && has_remote_service_port)) continue;
+    const absl::Status error = absl::InvalidArgumentError(absl::StrCat(
+        is_etcd ? "--etcd-cert-file" : "--backend-cert-file",
+        " would be lent to every client that can reach ",
+        IsLoopbackListener(listen) ? "--service-listen" : "--listen",
+        "; require client certificates with --trusted-ca-file, or list the trusted addresses in "
+        "--allowed-clients"));
+    return is_etcd ? error : WithPoolName(name, error);
+  }
+  return absl::OkStatus();
 }
 
 absl::Status ApplyConsoleDataFlags(const FlagValues& values, const HostPort& listen,
@@ -388,6 +422,10 @@ absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {
                       options.proxy.trusted_proxies, status);
   AssignOrRecordError("accept-proxy-protocol", AddressRanges::Parse(values.accept_proxy_protocol),
                       options.proxy.proxy_protocol_senders, status);
+  if (!values.allowed_clients.empty()) {
+    AssignOrRecordError("allowed-clients", AddressRanges::Parse(values.allowed_clients),
+                        options.allowed_clients.emplace(), status);
+  }
   HostPort service_address;
   if (!values.service_listen.empty()) {
     AssignOrRecordError("service-listen", ParseHostPort(values.service_listen), service_address,
@@ -413,6 +451,7 @@ absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {
     files->policy = values.tls_policy;
     RETURN_IF_ERROR(TlsContext::Check(*files));
   }
+  RETURN_IF_ERROR(CheckCertificateIsNotLent(options, listen_address, service_address));
   options.console_controls = values.console_controls;
   options.proxy.listen = listen_address.ToString();
   if (options.proxy.advertised_urls.empty() && listen_address.port != 0) {

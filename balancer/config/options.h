@@ -2,7 +2,7 @@
 #ifndef SYNOD_BALANCER_CONFIG_OPTIONS_H_
 #define SYNOD_BALANCER_CONFIG_OPTIONS_H_
 
-#include <set>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -22,6 +22,8 @@ struct Options {
   ProxyOptions proxy;
   HostPort admin_listen;
   HostPort admin_grpc_listen;
+  // The clients that may call through the client ports. If unset, all may.
+  std::optional<AddressRanges> allowed_clients;
   bool console_controls = false;
   ConsoleDataPolicy console_data;
   // Each of these is empty if TLS is disabled for the corresponding connections.

@@ -99,6 +99,7 @@ balancer:
   # With tls.enabled, it requires authentication, because viewers present no certificate.
   consoleData: false
   # Secrets to mount under /etc/synod/secrets/NAME, such as the TLS files of a pool.
+  # Without tls.enabled, a pool with backend-cert-file requires --allowed-clients in extraArgs.
   secrets: []
   # Worker threads per pod. 0 starts one for each core of the machine.
   threads: 2
