@@ -7,8 +7,8 @@
 //
 // On SIGHUP, or on a change with --watch-config-file, the process rereads the configuration file
 // and applies its pools and routes. A setting made through the admin API survives unless the file
-// changes it. If the file is invalid, the current settings remain in effect.
-#include <algorithm>
+// changes it. If the file is invalid or changes any other key, the reload is rejected, and all
+// current settings remain in effect.
 #include <atomic>
 #include <cstdio>
 #include <cstdlib>
@@ -79,11 +79,6 @@ std::vector<TlsFlagGroup> TlsFlagGroups(const Options& options,
   return groups;
 }
 
-bool HasEtcdPool(const Options& options) {
-  return std::ranges::any_of(
-      options.pools, [](const PoolOptions& pool) { return pool.control.pool == kEtcdPool; });
-}
-
 int CheckConfig(const Options& options) {
   std::vector<std::string> warnings = options.warnings;
   const absl::Status status =
@@ -148,7 +143,7 @@ ProxyOptions AdminProxyOptions(const Options& options, ProxyOptions proxy,
 // The running balancer. Members are destroyed in reverse order of declaration.
 class Balancer {
  public:
-  using OptionsReader = std::function<absl::StatusOr<Options>()>;
+  using OptionsReader = std::function<absl::StatusOr<Options>(const ConfigSnapshot* running)>;
 
   Balancer(Options options, OptionsReader read_options, StopSignals* signals,
            Logger::Sink audit_sink)
@@ -220,6 +215,7 @@ class Balancer {
 
   absl::Status ConfigurePools(const Options& options) {
     RETURN_IF_ERROR(pools_.Configure(options.pools, options.routes));
+    running_config_ = options.snapshot;
     for (const std::string& warning : options.warnings)
       log_.Warn("questionable setting").With("reason", warning);
     return absl::OkStatus();
@@ -287,19 +283,8 @@ class Balancer {
   }
 
   absl::Status ApplyFile() {
-    ASSIGN_OR_RETURN(const Options next, read_options_());
-    if (HasEtcdPool(next) != HasEtcdPool(options_))
-      return absl::InvalidArgumentError("adding or removing --etcd-endpoints requires a restart");
+    ASSIGN_OR_RETURN(const Options next, read_options_(&running_config_));
     RETURN_IF_ERROR(ConfigurePools(next));
-    Flags::Values changes;
-    std::ranges::set_symmetric_difference(options_.fixed_values, next.fixed_values,
-                                          std::inserter(changes, changes.end()));
-    for (const auto& [key, value] : changes)
-      log_.Warn("config file change requires a restart").With("key", key);
-    for (const std::string& key : next.overridden_file_keys) {
-      log_.Warn("config file key ignored; overridden by a flag or environment variable")
-          .With("key", key);
-    }
     certificate_monitor_.SetGroups(TlsFlagGroups(options_, next.pools));
     return absl::OkStatus();
   }
@@ -323,6 +308,7 @@ class Balancer {
       log_.Info("configuration reloaded").With("policy", settings.policy);
     } else {
       log_.Error("failed to reload configuration; keeping the previous settings")
+          .AsTransition()
           .With("error", status.message());
     }
     NotifyServiceManager(
@@ -330,7 +316,8 @@ class Balancer {
         status.ok() ? "serving" : "serving with the previous settings; reload failed", log_);
   }
 
-  Options options_;
+  Options options_;                // As of the start.
+  ConfigSnapshot running_config_;  // As of the last accepted reload.
   std::shared_ptr<TlsContext> admin_tls_;
   const OptionsReader read_options_;
   std::optional<FileWatcher> file_watcher_;
@@ -350,8 +337,8 @@ class Balancer {
 
 int Main(int argc, const char* const* argv) {
   StopSignals& signals = StopSignals::Install("synod-balancer");
-  const auto read_options = [argc, argv] { return ParseOptions(argc, argv); };
-  auto options = read_options();
+  const auto read_options = std::bind_front(ParseOptions, argc, argv);
+  auto options = read_options(/*running=*/nullptr);
   if (!options.ok()) return ReportFailure(options.status());
   if (options->action == FlagsOutcome::kExit) return EXIT_SUCCESS;
   if (options->action == FlagsOutcome::kCheckConfig) return CheckConfig(*options);

@@ -4,7 +4,8 @@ synod_library(common
   SOURCES
     base/byte_size.cc base/check.cc base/cluster_uuid.cc base/escaping.cc base/parse.cc
     base/random.cc base/suggestion.cc base/time_text.cc base/utf8.cc base/version.cc
-    config/config_file.cc config/flag_help.cc config/flags.cc config/user_file.cc
+    config/config_file.cc config/flag_help.cc config/flags.cc config/reload.cc
+    config/user_file.cc
     diagnosis/diagnose.cc diagnosis/findings.cc diagnosis/roster.cc diagnosis/shards.cc
     diagnosis/election.cc
     etcd/errors.cc etcd/http_responses.cc etcd/methods.cc etcd/revision_clock.cc

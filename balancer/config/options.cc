@@ -1,6 +1,7 @@
 #include "balancer/config/options.h"
 
 #include <algorithm>
+#include <set>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -9,6 +10,7 @@
 #include "balancer/policies/policy.h"
 #include "balancer/proxy/flow_window.h"
 #include "common/base/status_macros.h"
+#include "common/config/reload.h"
 #include "common/limits/resource_limits.h"
 #include "common/log/log_outputs.h"
 #include "common/tls/tls_context.h"
@@ -493,24 +495,37 @@ std::vector<std::string> FindWarnings(const Options& options) {
     }
     if (!used_pools.contains(control.pool)) warn("no route sends calls to this pool");
   }
+  for (const auto& [key, overridden] : options.snapshot.overridden_keys)
+    warnings.push_back(absl::StrCat(overridden.source, " overrides the key \"", key, "\""));
   return warnings;
+}
+
+// A reload applies the pools and the routes. Any other key, including a new one, requires a
+// restart.
+absl::Status CheckOnlyPoolsChange(const ConfigSnapshot& running, const ConfigSnapshot& next) {
+  const bool keeps_etcd_pool =
+      !running.values.at("etcd-endpoints").empty() && !next.values.at("etcd-endpoints").empty();
+  return CheckReload(running, next, [keeps_etcd_pool](const std::string& key) {
+    return key == "pools" || key == "routes" || IsPoolFlag(key) ||
+           (keeps_etcd_pool && key.starts_with("etcd-"));
+  });
 }
 
 }  // namespace
 
-absl::StatusOr<Options> ParseOptions(int argc, const char* const* argv) {
+absl::StatusOr<Options> ParseOptions(int argc, const char* const* argv,
+                                     const ConfigSnapshot* running) {
   FlagValues values;
   Flags flags("synod-balancer", "SYNOD_BALANCER",
               "Load-balances individual calls to a Synod cluster or any other gRPC service.");
   AddFlags(flags, &values);
   ASSIGN_OR_RETURN(const FlagsOutcome action, flags.Parse(argc, argv, ProcessEnvironment()));
+  if (running != nullptr) RETURN_IF_ERROR(CheckOnlyPoolsChange(*running, flags.snapshot()));
   ASSIGN_OR_RETURN(Options options,
                    action == FlagsOutcome::kExit ? Options() : OptionsFromFlags(values));
   options.action = action;
   for (const auto& [name, setting] : flags.settings()) {
-    if (!IsPoolFlag(name)) {
-      if (name != "pools" && name != "routes") options.fixed_values[name] = setting.value;
-    } else if (values.default_pool.backends.empty() && !setting.value.empty()) {
+    if (values.default_pool.backends.empty() && !setting.value.empty() && IsPoolFlag(name)) {
       return absl::InvalidArgumentError(
           setting.source +
           " applies only to the pool of --backends, which is not set; set it in each pool instead");
@@ -522,7 +537,7 @@ absl::StatusOr<Options> ParseOptions(int argc, const char* const* argv) {
       return absl::InvalidArgumentError("--watch-config-file requires --config-file");
     options.watched_file = file->value;
   }
-  options.overridden_file_keys = flags.overridden_file_keys();
+  options.snapshot = flags.snapshot();
   options.warnings = FindWarnings(options);
   return options;
 }

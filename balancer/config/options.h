@@ -38,13 +38,16 @@ struct Options {
   std::string audit_log_outputs;  // See common/log/log_outputs.h.
 
   std::vector<std::string> warnings;  // Settings that are valid but probably not intended.
-  Flags::Values fixed_values;         // The flags that are set and that a reload cannot change.
-  std::set<std::string> overridden_file_keys;
+  ConfigSnapshot snapshot;
 };
 
 // Reads the arguments, the environment and the file, and validates them without starting any
 // service. If a flag is invalid, returns an InvalidArgument error that names the flag.
-absl::StatusOr<Options> ParseOptions(int argc, const char* const* argv);
+//
+// For a reload, `running` is the snapshot of the options in effect. The result is then an error
+// (see common/config/reload.h) unless its pools and routes are all that has changed.
+absl::StatusOr<Options> ParseOptions(int argc, const char* const* argv,
+                                     const ConfigSnapshot* running = nullptr);
 
 }  // namespace synod::balancer
 

@@ -220,9 +220,12 @@ absl::StatusOr<FlagsOutcome> Flags::Parse(int argc, const char* const* argv,
   // Apply the sources in order of increasing precedence. Overridden values are still validated, so
   // that a flag cannot hide a typo in the file or the environment.
   Apply(file);
+  const Values file_values = CurrentValues();
   for (const Settings* source : overrides) Apply(*source);
+  snapshot_ = {.values = CurrentValues(), .overridden_keys = {}};
   for (const auto& [name, setting] : file) {
-    if (Find(name)->source != setting.source) overridden_file_keys_.insert(name);
+    if (file_values.at(name) != snapshot_.values.at(name))
+      snapshot_.overridden_keys[name] = {file_values.at(name), Find(name)->source};
   }
   if (!config_file_.empty() && !foreign_.environment_prefix.empty()) {
     CheckFileOverrides(file, foreign_variables, command_line);
@@ -438,6 +441,13 @@ void Flags::Apply(const Settings& settings) {
     }
     errors_.Add(WithSource(setting, status));
   }
+}
+
+Flags::Values Flags::CurrentValues() const {
+  Values values;
+  for (const auto& [name, setting] : settings_) values[name] = setting.value;
+  for (const auto& [name, flag] : flags_) values[name] = FlagValueText(flag.target);
+  return values;
 }
 
 std::string Flags::UnknownNameHint(absl::string_view name,

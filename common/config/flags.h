@@ -100,6 +100,21 @@ struct ForeignSyntax {
   std::string version_lines = {};  // Follow the first line in the output of --version.
 };
 
+// The result of parsing a configuration, in the form that a reload compares (see reload.h). Values
+// are normalized, so "1s" equals "1000ms", and a missing key equals its default.
+struct ConfigSnapshot {
+  struct OverriddenKey {
+    bool operator==(const OverriddenKey&) const = default;
+
+    std::string file_value;
+    std::string source;  // The flag or the variable whose value is in effect instead.
+  };
+
+  std::map<std::string, std::string> values;  // By flag name. Has a foreign flag only if it is set.
+  // The keys whose value in the file differs from the value in effect.
+  std::map<std::string, OverriddenKey> overridden_keys;
+};
+
 class Flags {
  public:
   // Maps names to unparsed values.
@@ -159,8 +174,8 @@ class Flags {
   // Returns the settings that took effect in Parse(), keyed by flag name.
   const std::map<std::string, Setting>& settings() const { return settings_; }
 
-  // Returns the keys in the file that the command line or the environment has overridden.
-  const std::set<std::string>& overridden_file_keys() const { return overridden_file_keys_; }
+  // Returns the values of all flags at the end of Parse().
+  const ConfigSnapshot& snapshot() const { return snapshot_; }
 
  private:
   struct Flag {
@@ -184,6 +199,7 @@ class Flags {
   void CheckFileOverrides(const Settings& file, const Settings& foreign_variables,
                           const Settings& command_line);
   void Apply(const Settings& settings);
+  Values CurrentValues() const;  // See ConfigSnapshot::values.
   // Returns the end of the error message for the unknown flag `name`: a suggestion and the allowed
   // names. `spell` converts a flag name to the form that the source of the setting uses.
   std::string UnknownNameHint(absl::string_view name,
@@ -197,7 +213,7 @@ class Flags {
   std::map<std::string, Flag> flags_;
   Settings settings_;
   std::set<std::string> structured_flags_;
-  std::set<std::string> overridden_file_keys_;
+  ConfigSnapshot snapshot_;
   std::vector<std::string> warnings_;
   ConfigErrors errors_;
   bool has_listed_names_ = false;

@@ -265,6 +265,9 @@ void CheckLocalCondition(const std::string& name, const Condition& condition,
                               value < 0 ? " expired " : " expires in ", FormatSeconds(value),
                               value < 0 ? " ago" : ""),
                  "");
+    case Condition::RELOAD_REJECTED:
+      return add(Kind::kReloadRejected, kWarning, name + " rejected its configuration file",
+                 condition.reason());
     default:
       return;
   }

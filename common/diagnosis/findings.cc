@@ -114,7 +114,8 @@ constexpr KindInfo kKinds[] = {
      "Start 'synodctl backup run', or read its log. If you no longer use it, run 'synodctl backup "
      "detach'."},
     {Kind::kReloadRejected, "reload_rejected",
-     "Correct the configuration file, or start the backends that it needs. Then reload it."},
+     "Correct the configuration file, or start the backends that it needs, and reload it. If a key "
+     "requires a restart, restart the server instead."},
     {Kind::kDiscoveryFailing, "discovery_failing",
      "Check the DNS name, or the registry and the permission to read it. The last known backends "
      "stay in use, unless the name no longer exists."},

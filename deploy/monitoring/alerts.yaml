@@ -304,6 +304,17 @@ groups:
             {{ $value | humanizeDuration }}. Complete the upgrade or roll it back.
           runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#mixed-versions
 
+      - alert: SynodNodeReloadRejected
+        expr: |
+          synod_condition_duration_seconds{job=~"synod-node.*", condition="reload_rejected"} > 300
+        labels: { severity: warning }
+        annotations:
+          summary: A node has rejected its configuration file.
+          description: >-
+            The node {{ $labels.instance }} of {{ $labels.cluster }} runs with its previous
+            settings. Run `synodctl doctor` for the keys that require a restart.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#reload-rejected
+
       - alert: SynodBackupStale
         expr: |
           max by (cluster) (

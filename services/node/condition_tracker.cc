@@ -109,6 +109,11 @@ std::vector<Condition> ConditionTracker::Update(const HealthSample& sample) {
     conditions.push_back(MakeCondition(key.first, sample.time - entry.start_time, entry.value));
     conditions.back().set_peer_id(key.second.value());
   }
+  if (const std::optional<ReloadRejection>& rejection = sample.reload_rejection) {
+    const absl::Duration age = std::max(sample.time - rejection->start_time, absl::Milliseconds(1));
+    conditions.push_back(MakeCondition(Condition::RELOAD_REJECTED, age, 0));
+    conditions.back().set_reason(rejection->reason);
+  }
   AppendLimits(sample, conditions);
   AppendShardConditions(sample.sharding, conditions);
   return conditions;

@@ -14,6 +14,7 @@
 #include <deque>
 #include <map>
 #include <optional>
+#include <string>
 #include <utility>
 #include <vector>
 
@@ -79,6 +80,11 @@ struct ActivityTotals {
   uint64_t failed_writes = 0;
 };
 
+struct ReloadRejection {
+  MonotonicTime start_time;  // Of the first in a series of rejections.
+  std::string reason;        // See Condition::reason.
+};
+
 struct HealthSample {
   MonotonicTime time;
   absl::Time wall_time;
@@ -94,6 +100,7 @@ struct HealthSample {
   std::vector<CertificateExpiry> certificates = {};
   LimitCounts limit_counts = {};
   ShardSample sharding = {};
+  std::optional<ReloadRejection> reload_rejection = {};
 };
 
 class ConditionTracker {

@@ -30,7 +30,8 @@ std::string ConditionName(Condition::Kind kind) {
 // Returns true if the component that detects the condition logs it in more detail.
 bool IsLoggedElsewhere(Condition::Kind kind) {
   return kind == Condition::NO_LEADER || kind == Condition::PEER_UNREACHABLE ||
-         kind == Condition::CERTIFICATE_EXPIRING || kind == Condition::LIMIT_REACHED;
+         kind == Condition::CERTIFICATE_EXPIRING || kind == Condition::LIMIT_REACHED ||
+         kind == Condition::RELOAD_REJECTED;
 }
 
 std::optional<NodeId> AlarmOwner(const kv::ReadView& state, kv::AlarmType type) {
@@ -200,7 +201,8 @@ void HealthMonitor::TakeSample(const cluster::NodeStatus& status,
                       .peers = std::move(peers),
                       .certificates = deps_.certificates(),
                       .limit_counts = deps_.logger->limit_counts(),
-                      .sharding = deps_.sharding()};
+                      .sharding = deps_.sharding(),
+                      .reload_rejection = deps_.reload_rejection()};
   for (const paxos::MemberProgress& member : deps_.member->progress()) {
     if (const auto peer = sample.peers.find(member.id); peer != sample.peers.end())
       peer->second.is_arbiter = member.leader_priority == 0;

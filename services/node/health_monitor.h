@@ -84,6 +84,7 @@ class HealthMonitor {
     std::function<ActivityTotals()> totals;
     std::function<std::vector<CertificateExpiry>()> certificates;
     std::function<ShardSample()> sharding;
+    std::function<std::optional<ReloadRejection>()> reload_rejection;
     Logger* logger;
     const Clock* clock;
     ClusterClock* cluster_clock;  // Poll() adjusts it.

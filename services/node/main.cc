@@ -42,6 +42,7 @@
 #include "services/node/member_certificates.h"
 #include "services/node/node.h"
 #include "services/node/peer_endpoint.h"
+#include "services/node/reloader.h"
 #include "services/replication/peers/peer_calls.h"
 #include "services/sharding/calls/attachment.h"
 
@@ -117,7 +118,8 @@ int CheckConfig(const NodeOptions& options) {
   return 0;
 }
 
-Node::Callbacks MakeNodeCallbacks(StopSignals* signals, CertificateMonitor* certificates) {
+Node::Callbacks MakeNodeCallbacks(StopSignals* signals, CertificateMonitor* certificates,
+                                  const Reloader* reloader) {
   // It is not safe to keep running, or to clean up, after an error such as a failed disk sync.
   const auto fatal = [signals](absl::string_view operation, const absl::Status& reason) {
     signals->ExitWithError(absl::StrCat("stopped: ", operation, " failed: ", reason.message()));
@@ -126,7 +128,8 @@ Node::Callbacks MakeNodeCallbacks(StopSignals* signals, CertificateMonitor* cert
           .on_removed = [signals] { signals->RequestStop(); },
           .stop_requested = [signals] { return signals->stop_requested(); },
           .certificates = [certificates] { return certificates->expiries(); },
-          .on_tls_loaded = std::bind_front(&CertificateMonitor::Track, certificates)};
+          .on_tls_loaded = std::bind_front(&CertificateMonitor::Track, certificates),
+          .reload_rejection = [reloader] { return reloader->rejection(); }};
 }
 
 // Shuts down gracefully. If this node is the leader, it first transfers leadership. RPCs that are
@@ -187,6 +190,7 @@ struct Process {
   const Clock& clock;
   Logger& log;
   CertificateMonitor& certificates;
+  Reloader& reloader;
   std::shared_ptr<TlsContext> client_tls = {};
 };
 
@@ -220,7 +224,7 @@ absl::StatusOr<std::unique_ptr<Node>> StartNode(const Process& process) {
     if (!startup_server.ok()) return startup_server.status();
   }
   return Node::Start(process.options, &process.log, &process.clock,
-                     MakeNodeCallbacks(&process.signals, &process.certificates));
+                     MakeNodeCallbacks(&process.signals, &process.certificates, &process.reloader));
 }
 
 // Records --instance-id once the node has proved to be a current member. If the member was
@@ -279,7 +283,8 @@ void PollCertificates(const Process& process) {
   process.certificates.Poll();
 }
 
-// Waits for a stop request. Meanwhile, reports the end of the startup and polls the certificates.
+// Waits for a stop request. Meanwhile, reports the end of the startup, polls the certificates and
+// handles SIGHUP.
 void WaitForStopRequest(const Process& process, const Node& node, const api::ClientServer& server) {
   bool must_record_instance_id = !process.options.auto_join.instance_id.empty();
   StartupReporter startup(process);
@@ -297,9 +302,7 @@ void WaitForStopRequest(const Process& process, const Node& node, const api::Cli
       next_certificate_poll = now + CertificateMonitor::kPollInterval;
       PollCertificates(process);
     }
-    if (request == StopSignals::Request::kReload) {
-      process.log.Warn("ignoring SIGHUP; flags are read only at startup");
-    }
+    if (request == StopSignals::Request::kReload) process.reloader.Reload();
   }
 }
 
@@ -356,7 +359,9 @@ absl::Status StopNode(const Process& process, std::unique_ptr<Node> node) {
   return RetireIfRemoved(process.options, deps, member, status.members).status();
 }
 
-int Run(const NodeOptions& options, StopSignals& signals) {
+// For `check_reload`, see Reloader.
+int Run(const NodeOptions& options, std::function<absl::Status()> check_reload,
+        StopSignals& signals) {
   signals.SetGracePeriod(absl::ZeroDuration());
   const bool must_import = HoldsEtcdutlRestore(options);
   if (auto status = CheckNotEtcdDataDir(options); !status.ok() && !must_import)
@@ -389,7 +394,8 @@ int Run(const NodeOptions& options, StopSignals& signals) {
   if (auto status = RefreshSelfSignedCertificates(options, clock.Wall()); !status.ok())
     return Fail(status.message());
   CertificateMonitor certificates(TlsFlagGroupsOf(options), &clock, &log);
-  Process process{options, signals, clock, log, certificates};
+  Reloader reloader(std::move(check_reload), &log, &clock);
+  Process process{options, signals, clock, log, certificates, reloader};
   if (!options.client_tls.empty()) {
     auto tls = TlsContext::Load(TlsContext::Side::kServer, options.client_tls, &clock, &log);
     if (!tls.ok()) return Fail(tls.status().message());
@@ -419,7 +425,10 @@ int Main(int argc, char** argv) {
   if (auto status = CheckMembersAreIdentifiable(parsed->options); !status.ok())
     return Fail(status.message());
   if (parsed->outcome == FlagsOutcome::kCheckConfig) return CheckConfig(parsed->options);
-  return Run(parsed->options, signals);
+  const auto check_reload = [&] {
+    return ParseNodeOptions(argc, argv, ProcessEnvironment(), &parsed->snapshot).status();
+  };
+  return Run(parsed->options, check_reload, signals);
 }
 
 }  // namespace

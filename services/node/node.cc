@@ -524,6 +524,7 @@ void Node::StartHealthMonitor(const Callbacks& callbacks) {
                           .totals = [this] { return ReadActivityTotals(metrics_); },
                           .certificates = callbacks.certificates,
                           .sharding = [this] { return shard_monitor_->Poll(); },
+                          .reload_rejection = callbacks.reload_rejection,
                           .logger = logger_,
                           .clock = clock_,
                           .cluster_clock = &cluster_clock_,

@@ -49,6 +49,8 @@ class Node {
     };
     // Receives the contexts of the connections to members and shards. Must be thread-safe.
     TlsContextObserver on_tls_loaded = [](const auto&, const auto&) {};
+    // See Reloader::rejection(). Must be thread-safe.
+    std::function<std::optional<ReloadRejection>()> reload_rejection = [] { return std::nullopt; };
   };
 
   // Determines the node's identity (bootstrap.h), opens the data directory, listens for peers and

@@ -656,3 +656,26 @@ tests:
         expr: group by (alertname, cluster) (ALERTS{alertstate="firing", alertname=~"SynodArch.*"})
         exp_samples:
           - { labels: '{alertname="SynodArchiveMaintenanceFailing", cluster="stuck"}', value: 1 }
+
+  - name: a node's rejected reload fires after five minutes, until it ends
+    interval: 1m
+    input_series:
+      - series: up{job="synod-node", cluster="a", instance="n1"}
+        values: 1x10
+      - series: etcd_server_has_leader{job="synod-node", cluster="a", instance="n1"}
+        values: 1x10
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="reload_rejected"}
+        values: 0+60x7 0x2
+    promql_expr_test:
+      - eval_time: 4m
+        expr: *firing
+        exp_samples: []
+      - eval_time: 7m
+        expr: *firing
+        exp_samples:
+          - labels: '{alertname="SynodNodeReloadRejected", cluster="a", instance="n1"}'
+            value: 1
+      - eval_time: 9m
+        expr: *firing
+        exp_samples: []

@@ -1,11 +1,13 @@
 #include "services/node/config/options.h"
 
 #include <algorithm>
+#include <filesystem>
 #include <iterator>
 #include <limits>
 #include <set>
 #include <utility>
 
+#include "absl/hash/hash.h"
 #include "absl/status/status.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
@@ -13,6 +15,8 @@
 #include "common/base/escaping.h"
 #include "common/base/parse.h"
 #include "common/base/status_macros.h"
+#include "common/config/reload.h"
+#include "common/config/user_file.h"
 #include "common/limits/resource_limits.h"
 #include "common/log/log_outputs.h"
 #include "common/net/address_ranges.h"
@@ -673,10 +677,28 @@ void ValidateAndClampNumericOptions(NodeOptions& options, ConfigErrors& errors) 
   }
 }
 
+// Extends the snapshot of `flags` by what can change without a change of any flag's value.
+ConfigSnapshot TakeSnapshot(const Flags& flags, const NodeOptions& options, const RawOptions& raw) {
+  ConfigSnapshot snapshot = flags.snapshot();
+  // Setting this flag to its default disables etcd's flags for the same purpose.
+  absl::StrAppend(&snapshot.values.at("slow-request-threshold"), " ",
+                  absl::FormatDuration(raw.log.SlowRequestThreshold(flags)));
+  // Unlike certificates, the keys of tokens are read only at startup. A pipe can be read only once.
+  for (const std::string& item : SplitList(options.auth_token)) {
+    const auto [name, path] = SplitAssignment(item);
+    std::error_code error;
+    if (!name.ends_with("-key") || !std::filesystem::is_regular_file(path, error)) continue;
+    absl::StrAppend(&snapshot.values.at("auth-token"), " ",
+                    absl::HashOf(ReadUserFile(path).value_or("")));
+  }
+  return snapshot;
+}
+
 }  // namespace
 
 absl::StatusOr<ParsedOptions> ParseNodeOptions(
-    int argc, const char* const* argv, const std::map<std::string, std::string>& environment) {
+    int argc, const char* const* argv, const std::map<std::string, std::string>& environment,
+    const ConfigSnapshot* running) {
   RawOptions raw;
   Flags flags("synod-node", "SYNOD_NODE",
               "Runs one member of a Synod cluster and serves the etcd v3 API. Also accepts etcd's "
@@ -690,6 +712,10 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
   if (!errors.Add(outcome.status()) && flags.settings().empty()) return errors.status();
   parsed.outcome = outcome.value_or(FlagsOutcome::kRun);
   if (parsed.outcome == FlagsOutcome::kExit) return parsed;
+  if (outcome.ok()) parsed.snapshot = TakeSnapshot(flags, options, raw);
+  if (outcome.ok() && running != nullptr)
+    RETURN_IF_ERROR(
+        CheckReload(*running, parsed.snapshot, [](const std::string&) { return false; }));
 
   if (const absl::Status status = CheckMemberName(options.name); !status.ok())
     return FlagError("name", status.message());

@@ -181,13 +181,18 @@ TlsFiles SuppliedTlsFiles(TlsFiles files, const NodeOptions& options);
 struct ParsedOptions {
   FlagsOutcome outcome = FlagsOutcome::kRun;
   NodeOptions options;  // Filled in and validated unless `outcome` is kExit.
+  ConfigSnapshot snapshot;
 };
 
 // Parses the flags, the environment (SYNOD_NODE_* and ETCD_*) and the configuration file. Returns
 // InvalidArgument for unknown, malformed or conflicting options, and for etcd flags that Synod does
 // not support. The message has one line per problem, which says how to fix it.
+//
+// For a reload, `running` is the snapshot of the options in effect. Any change then results in the
+// error of CheckReload() (common/config/reload.h).
 absl::StatusOr<ParsedOptions> ParseNodeOptions(
-    int argc, const char* const* argv, const std::map<std::string, std::string>& environment);
+    int argc, const char* const* argv, const std::map<std::string, std::string>& environment,
+    const ConfigSnapshot* running = nullptr);
 
 }  // namespace synod::node
 

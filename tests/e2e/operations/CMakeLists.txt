@@ -15,3 +15,6 @@ synod_e2e_test(etcd_config_test
 synod_command_test(typed_input_test
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/typed_input_test.py ${CMAKE_BINARY_DIR}
   BUILD synod-node synod-balancer synodctl LABELS e2e LOAD light)
+synod_command_test(reload_test
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/reload_test.py ${CMAKE_BINARY_DIR}
+  BUILD synod-node synod-balancer synodctl LABELS e2e LOAD light)

@@ -65,7 +65,7 @@ TEST_P(MembershipTest, GrowsFromOneToFiveAndBackToThreeUnderLoad) {
 }
 
 // Sends SIGTERM to a node whose shutdown is delayed by an open stream, and removes the node from
-// the cluster during that delay. Also checks that the node ignores SIGHUP.
+// the cluster during that delay. Also checks that the node survives SIGHUP.
 TEST(ReconfigurationTest, NodeRemovedDuringShutdownExitsCleanly) {
   Cluster cluster({});
   Client client(cluster.endpoint());
@@ -94,7 +94,7 @@ TEST(ReconfigurationTest, NodeRemovedDuringShutdownExitsCleanly) {
                           [&] { return cluster.LogOf(node).find(text) != std::string::npos; });
   };
   cluster.process(node).Signal(SIGHUP);
-  ASSERT_TRUE(await_log_message("ignoring SIGHUP"));
+  ASSERT_TRUE(await_log_message("configuration reloaded"));
   cluster.process(node).Signal(SIGTERM);
   ASSERT_TRUE(await_log_message("stopping"));
   EXPECT_TRUE(client.MemberRemove(id, kTimeout).ok());

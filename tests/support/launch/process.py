@@ -69,7 +69,7 @@ def request(url, body=None, **options):
         return response.status, response.read().decode()
 
 
-def wait_for(description, condition, timeout=TIMEOUT_SECONDS):
+def wait_for(description, condition, timeout=TIMEOUT_SECONDS, interval=0.1):
     """Polls `condition` and returns its first true result. An OSError counts as false."""
     deadline = time.monotonic() + timeout
     while True:
@@ -80,7 +80,7 @@ def wait_for(description, condition, timeout=TIMEOUT_SECONDS):
             result = error
         if time.monotonic() > deadline:
             raise AssertionError(f"timed out waiting for {description}; last result: {result!r}")
-        time.sleep(0.1)
+        time.sleep(interval)
 
 
 class Process:

@@ -181,34 +181,6 @@ TEST_F(ProgramTest, ReloadSwitchesPolicyWithoutFailingCalls) {
   EXPECT_EQ(failed_calls, 0);
 }
 
-TEST_F(ProgramTest, ReloadWarnsAboutSettingsThatRequireRestart) {
-  const std::string config_path = directory_.path() + "/balancer.json";
-  synod::testing::WriteFile(config_path, R"({"policy": "random", "log-level": "info"})");
-  StartBalancer({"--config-file=" + config_path});
-  synod::testing::WriteFile(
-      config_path, R"({"policy": "weighted", "log-level": "info", "drain-timeout": "1s"})");
-  process_->Signal(SIGHUP);
-  EXPECT_TRUE(Await(kTimeout, [&] { return FetchState()["policy"] == "weighted"; }));
-  const std::string log = AwaitLogOfReload();
-  EXPECT_THAT(log, HasSubstr("requires a restart key=drain-timeout"));
-  EXPECT_THAT(log, Not(HasSubstr("key=log-level")));
-}
-
-TEST_F(ProgramTest, ReloadDoesNotOverrideFlags) {
-  const std::string config_path = directory_.path() + "/balancer.json";
-  synod::testing::WriteFile(config_path, R"({"policy": "weighted", "write-routing": "leader"})");
-  StartBalancer({"--config-file=" + config_path, "--policy=random", "--drain-timeout=2s"});
-  synod::testing::WriteFile(
-      config_path, R"({"policy": "weighted", "write-routing": "policy", "drain-timeout": "1s"})");
-  process_->Signal(SIGHUP);
-  EXPECT_TRUE(Await(kTimeout, [&] { return FetchState()["write_routing"] == "policy"; }));
-  EXPECT_EQ(FetchState()["policy"], "random");
-  const std::string log = AwaitLogOfReload();
-  EXPECT_THAT(log, HasSubstr("config file key ignored"));
-  EXPECT_THAT(log, Not(HasSubstr("requires a restart")))
-      << "the flag would still override the key after a restart";
-}
-
 TEST_F(ProgramTest, ReloadKeepsPolicySetAtRunTimeUnlessFileChangesIt) {
   const std::string config_path = directory_.path() + "/balancer.json";
   synod::testing::WriteFile(config_path, R"({"policy": "random"})");

@@ -164,7 +164,9 @@ TEST_F(FlagsTest, ReportsWhichFlagsOverrideConfigFile) {
                      WriteConfigFile(R"({"policy": "random", "threads": 2})")},
                     {{"SYNOD_TEST_THREADS", "3"}})
                   .ok());
-  EXPECT_EQ(flags_.overridden_file_keys(), std::set<std::string>{"threads"});
+  const std::map<std::string, ConfigSnapshot::OverriddenKey> expected = {
+      {"threads", {.file_value = "2", .source = "SYNOD_TEST_THREADS"}}};
+  EXPECT_EQ(flags_.snapshot().overridden_keys, expected);
 }
 
 TEST_F(FlagsTest, RecognizesCheckConfigFlag) {
