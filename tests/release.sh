@@ -22,7 +22,7 @@
 #   backup        continuous backup to S3 under faults, also for SYNOD_E2E_SECONDS, and a restore
 #   joins         joins under load over slow and distant links, with up to 490 MB of data
 #   overload      the goodput and fairness of overloaded services behind the balancer, and no
-#                 rejection while they keep up
+#                 rejection while they keep up, also on 2,000 random workloads
 #   upgrade       a rolling upgrade from the previous release and a rollback under load, and the
 #                 files of all earlier releases
 #   integrations  the tests labeled "release": the longest fault tests, packages,
@@ -131,7 +131,8 @@ step_joins() {
 }
 
 step_overload() {
-  build synod-balancer
+  build synod-balancer balancing-sweep
+  build/release/bin/balancing-sweep 2000
   # At the default rate, concurrent scenarios can delay each other's calls on two cores.
   tests/bench/overload.sh --subjects synod --check --max-rate 2000
 }

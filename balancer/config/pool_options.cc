@@ -48,7 +48,7 @@ void AddRoutingFlags(Flags& flags, PoolFlagValues* values) {
             "Time over which a new backend's share of the calls grows; 0 disables slow start");
   flags.Add("max-calls-per-backend", &values->max_calls_per_backend,
             "Calls that this balancer sends to one generic backend at a time, while others wait; 0 "
-            "sets a limit automatically once calls are about to miss their deadlines");
+            "sets a limit automatically while calls miss their deadlines");
 
   flags.BeginGroup("Ejection of failing backends");
   flags.Add("ejection-failures", &values->ejection_failures,

@@ -2,6 +2,7 @@
 #ifndef SYNOD_BALANCER_OVERLOAD_CALL_SAMPLE_H_
 #define SYNOD_BALANCER_OVERLOAD_CALL_SAMPLE_H_
 
+#include <algorithm>
 #include <bit>
 #include <cstdint>
 #include <functional>
@@ -38,6 +39,8 @@ inline bool MayContain(KindFilter filter, CallKind kind) {
 
 // A call with a deadline that has either succeeded or missed that deadline at the backend.
 struct CallSample {
+  // Returns the part of its timeout that the call has used. A client need not enforce its timeout.
+  double share() const { return is_miss ? 1 : std::min(1., absl::FDivDuration(latency, timeout)); }
   // Returns true if the call succeeded with so much time to spare that no harmful queue held it up.
   bool is_fast() const { return !is_miss && latency <= timeout / 2; }
 

@@ -136,7 +136,7 @@ void ConcurrencyLimit::AddToRound(const CallSample& sample, MonotonicTime now) {
   ++round_.calls;
   round_.successes += sample.is_miss ? 0 : 1;
   round_.concurrency_sum += sample.concurrency;
-  round_.share_sum += sample.is_miss ? 1 : absl::FDivDuration(sample.latency, sample.timeout);
+  round_.share_sum += sample.share();
   round_.latency_sum += sample.latency;
   if (round_.calls < std::max(value_, kMinRoundCalls) &&
       now - round_.start_time < kMaxRoundTimeouts * sample.timeout)

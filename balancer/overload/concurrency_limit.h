@@ -11,7 +11,7 @@
 //    rejected for a few timeouts, and the limit ends with the last kind.
 //
 // The limit changes after each *round*, which is about one limit's worth of calls that were sent
-// under its current value. A call's *share* is its latency divided by its timeout.
+// under its current value. Latencies count as a CallSample::share() of their timeouts.
 //
 // Deterministic and not thread-safe.
 #ifndef SYNOD_BALANCER_OVERLOAD_CONCURRENCY_LIMIT_H_
@@ -85,7 +85,7 @@ class ConcurrencyLimit {
     int calls = 0;
     int successes = 0;
     double concurrency_sum = 0;
-    double share_sum = 0;  // A miss has a share of 1.
+    double share_sum = 0;
     absl::Duration latency_sum = {};
   };
 

@@ -278,7 +278,8 @@ func scenarios() (all []scenario) {
 	add("harm-slowdown", "one method slows from 0.2 to 3 s within 5 s, and meets its deadline",
 		slowDependency(200*ms, 3000*ms, 5*time.Second))
 	add("harm-gradual-slowdown", "one method slows from 50 ms to 2 s within 20 s",
-		slowDependency(50*ms, 2000*ms, 20*time.Second))
+		slowDependency(50*ms, 2000*ms, 20*time.Second),
+		func(s *scenario) { s.flows[0].rate, s.flows[0].deadline = 60, 5*time.Second })
 	add("harm-bursts", "500 calls of 300 ms every 14 s on 24 slots, with a deadline of 12 s",
 		harmless(50*time.Second, 6, 4,
 			flow{name: "bursts", method: methodWork, work: 300 * ms, deadline: 12 * time.Second,
