@@ -165,8 +165,11 @@ bool BackendGate::IsUnresponsive() const {
 bool BackendGate::HasRoom(MonotonicTime now) const {
   if (fixed_limit_ > 0) return used_slots_ < fixed_limit_;
   if (automatic_.phase() == Phase::kOff) return true;
+
+  // Each worker has its own clock, which can lag behind the time of the latest admission.
+  const absl::Duration pause = std::max(now - admission_time_, absl::ZeroDuration());
   return used_slots_ < std::max(1., std::round(automatic_.value())) &&
-         now - admission_time_ >= automatic_.pacing_interval();
+         pause >= automatic_.pacing_interval();
 }
 
 absl::Duration BackendGate::MaxWait(const Ticket& ticket, double deviations,
