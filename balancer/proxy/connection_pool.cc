@@ -22,6 +22,14 @@ namespace {
 constexpr absl::Duration kInitialBackoff = absl::Milliseconds(50);
 constexpr absl::Duration kMaxBackoff = absl::Seconds(1);
 
+// Idle connections are pinged, which keeps a worker busy if there are thousands. A Synod cluster
+// has only a few, so this applies only to generic backends.
+constexpr absl::Duration kMaxIdleTime = absl::Minutes(1);
+
+bool IsIdleConnection(const std::unique_ptr<ClientConnection>& connection) {
+  return connection->state() == ClientConnection::State::kReady && connection->stream_count() == 0;
+}
+
 // Of the file descriptors reserved for backend connections, 7/8 are divided among the workers. The
 // rest are left for the control plane.
 size_t MaxConnectionsPerWorker(int threads) {
@@ -82,6 +90,8 @@ class ConnectionPool::ConnectionGroup final : public ClientConnection::Observer 
   void CancelRequest(Waiter* waiter);
   void Retire();  // Retires all connections and fails the waiting calls.
   void CheckLiveness();
+  // Retires the idle connections of all generic groups that have had no call for kMaxIdleTime.
+  static void RetireUnused(Shared& shared);
   void set_name(const std::string& name) { name_ = name; }
   const std::vector<std::unique_ptr<ClientConnection>>& connections() const { return connections_; }
   bool empty() const {
@@ -120,6 +130,7 @@ class ConnectionPool::ConnectionGroup final : public ClientConnection::Observer 
   std::vector<std::unique_ptr<ClientConnection>> connections_;
   Dialer dialer_;
   std::list<ConnectionGroup*>::iterator use_position_;  // In Shared::groups_by_use, or its end.
+  MonotonicTime use_time_;
   EventLoop::TimerId lookup_timer_{};
   std::deque<Waiter*> waiters_;
   StreamShares stream_shares_;  // Picks the stream to preempt when all streams are in use.
@@ -144,6 +155,7 @@ void ConnectionPool::ConnectionGroup::RequestStream(Waiter* waiter) {
 }
 
 void ConnectionPool::ConnectionGroup::RecordUse() {
+  use_time_ = shared_.loop->now();
   std::list<ConnectionGroup*>& groups = shared_.groups_by_use;
   if (use_position_ == groups.end()) {
     use_position_ = groups.insert(groups.end(), this);
@@ -157,16 +169,23 @@ void ConnectionPool::ConnectionGroup::ForgetUse() {
   if (use_position_ != groups.end()) groups.erase(std::exchange(use_position_, groups.end()));
 }
 
+void ConnectionPool::ConnectionGroup::RetireUnused(Shared& shared) {
+  while (!shared.groups_by_use.empty()) {
+    ConnectionGroup& group = *shared.groups_by_use.front();
+    if (shared.loop->now() - group.use_time_ < kMaxIdleTime) return;
+    for (const auto& connection : group.connections_) {
+      if (group.generic_ && IsIdleConnection(connection)) connection->Retire();
+    }
+    group.LiveConnectionCount() == 0 ? group.ForgetUse() : group.RecordUse();
+  }
+}
+
 // A retired connection without streams closes at the end of this turn of the event loop.
 bool ConnectionPool::ConnectionGroup::RetireIdleConnection() {
   constexpr int kMaxBusyGroups = 64;  // Bounds the work for one call if all connections are in use.
-  const auto is_idle = [](const std::unique_ptr<ClientConnection>& connection) {
-    return connection->state() == ClientConnection::State::kReady &&
-           connection->stream_count() == 0;
-  };
   for (int busy_count = 0; busy_count < kMaxBusyGroups && !shared_.groups_by_use.empty();) {
     ConnectionGroup& group = *shared_.groups_by_use.front();
-    if (const auto idle = std::ranges::find_if(group.connections_, is_idle);
+    if (const auto idle = std::ranges::find_if(group.connections_, IsIdleConnection);
         idle != group.connections_.end()) {
       (*idle)->Retire();
       return true;
@@ -410,6 +429,7 @@ void ConnectionPool::RetireAll() {
 
 // A retired group gains a connection if it was still dialing.
 void ConnectionPool::FreeRetired() {
+  ConnectionGroup::RetireUnused(shared_);
   for (const auto& group : retired_groups_) group->Retire();
   std::erase_if(retired_groups_, [](const auto& group) { return group->empty(); });
 }

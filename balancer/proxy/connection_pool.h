@@ -1,5 +1,5 @@
-// One worker's connections to the backends of one pool. Connections are opened on demand and kept
-// open. The pool adds connections when the existing ones reach their stream limit.
+// One worker's connections to the backends of one pool. Connections are opened on demand and then
+// reused. The pool adds connections when the existing ones reach their stream limit.
 //
 // A call is queued only while a connection is being established. The wait is limited to
 // connect_timeout, unless the call has no other backend. If all streams are in use and no more
@@ -97,7 +97,8 @@ class ConnectionPool {
   const BackendTls& tls() const { return tls_; }
 
   void RetireAll();
-  // Frees the state of removed backends that have no connections left. Must be called periodically.
+  // Frees the state of removed backends that have no connections left, and retires the connections
+  // to generic backends that have long been idle. Must be called periodically.
   void FreeRetired();
   bool empty() const {
     return std::ranges::all_of(groups_, std::ranges::empty) && retired_groups_.empty();

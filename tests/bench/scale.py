@@ -30,7 +30,7 @@ MAX_COST_GROWTH = 12
 MAX_IDLE_PERCENT = 5
 CALLS_PER_SECOND = 50
 MAX_TXN_OPS = 128
-SETTLE_SECONDS = 2
+SETTLE_SECONDS = 3
 
 # HTTP/2 frame types and flags (RFC 9113, section 6).
 DATA, HEADERS, SETTINGS, PING, WINDOW_UPDATE = 0, 1, 4, 6, 8
@@ -115,10 +115,10 @@ def serve(listener: socket.socket) -> None:
     while True:
         for key, _ in selector.select():
             if key.fileobj is listener:
-                accepted = listener.accept()[0]
-                selector.register(accepted, selectors.EVENT_READ, (accepted, bytearray()))
                 with contextlib.suppress(OSError):
-                    accepted.sendall(GREETING)
+                    while accepted := listener.accept()[0]:
+                        selector.register(accepted, selectors.EVENT_READ, (accepted, bytearray()))
+                        accepted.sendall(GREETING)
                 continue
             connection, buffer = key.data
             with contextlib.suppress(OSError):
@@ -136,6 +136,7 @@ def backend_port() -> Iterator[int]:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b"lo")
         listener.bind(("", 0))
         listener.listen(socket.SOMAXCONN)
+        listener.setblocking(False)
         server = multiprocessing.get_context("fork").Process(target=serve, args=(listener,))
         server.start()
         try:

@@ -38,6 +38,24 @@ TEST(ConnectFailureTest, RetryUsesNewConnectionAfterConnectionLoss) {
   EXPECT_EQ(client->stream(1).data, "response");
 }
 
+using IdleConnectionTest = ScriptedProxyTest;
+
+TEST_F(IdleConnectionTest, ClosesConnectionToGenericBackendOnlyAfterItsLastCall) {
+  Start();
+  const int32_t first = client_->Request(GrpcRequest("/a.B/C"), "x");
+  const ScriptedBackend::Call call = NextCall();
+  Advance(absl::Minutes(2));
+  call.Succeed("ok");
+  EXPECT_EQ(AwaitStatus(first), "0");
+  EXPECT_EQ(call.peer->goaway_count(), 0);
+
+  Advance(absl::Minutes(2));
+  EXPECT_TRUE(Run([&] { return call.peer->closed(); }));
+  const int32_t second = client_->Request(GrpcRequest("/a.B/C"), "x");
+  NextCall().Succeed("ok");
+  EXPECT_EQ(AwaitStatus(second), "0");
+}
+
 TEST(ConnectFailureTest, RetriesWhenBackendIsDown) {
   uint16_t dead_port = 0;
   {
