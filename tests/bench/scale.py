@@ -13,7 +13,6 @@ import itertools
 import json
 import multiprocessing
 import pathlib
-import re
 import resource
 import selectors
 import signal
@@ -171,7 +170,8 @@ def call_pools(balancer: Balancer, pool_count: int, seconds: float) -> None:
             assert body == SERVING, f"call {i} failed"
 
 
-def configure(cluster: Cluster, scenario: Scenario, port: int) -> pathlib.Path:
+def configure(cluster: Cluster, scenario: Scenario, port: int,
+              check_seconds: float) -> pathlib.Path:
     """Writes the configuration file, and registers the backends if they come from a registry."""
     addresses = [f"127.1.{i // 250}.{i % 250 + 1}:{port}" for i in range(scenario.backends)]
     pools: dict[str, dict[str, object]] = {}
@@ -180,7 +180,10 @@ def configure(cluster: Cluster, scenario: Scenario, port: int) -> pathlib.Path:
         own = addresses[i::scenario.pools]
         backends = {"static": ",".join(own), "dns": f"dns:///localhost:{port}",
                     "registry": f"etcd:///services/p{i}"}[scenario.source]
-        pools[f"p{i}"] = {"backends": backends, "health-check": scenario.has_checks}
+        pools[f"p{i}"] = {"backends": backends, "health-check": scenario.has_checks,
+                          "health-check-interval": f"{check_seconds}s",
+                          "health-check-timeout": f"{check_seconds}s",
+                          "slow-start": "0s"}  # It would outlast the start of the measurement.
         puts += [{"request_put": {"key": encode(f"services/p{i}/{address}"),
                                   "value": encode(address)}} for address in own]
     if scenario.source == "registry":
@@ -202,16 +205,18 @@ def status_field(pid: int, name: str) -> int:
     return int(pathlib.Path(f"/proc/{pid}/status").read_text().split(f"{name}:")[1].split()[0])
 
 
-def measure(programs: pathlib.Path, scenario: Scenario, port: int, seconds: float) -> Costs:
+def measure(programs: pathlib.Path, scenario: Scenario, port: int, seconds: float,
+            check_seconds: float) -> Costs:
     with Cluster(programs, size=1) as cluster:
         cluster.nodes[0].start()
         cluster.nodes[0].wait_until_ready()
         balancer = cluster.balancer
-        balancer.flags = [f"--config-file={configure(cluster, scenario, port)}", "--threads=2"]
+        path = configure(cluster, scenario, port, check_seconds)
+        balancer.flags = [f"--config-file={path}", "--threads=2"]
 
         def has_all_backends() -> bool:
-            count = re.search(r"\d+", balancer.get("/readyz"))
-            return count is not None and int(count[0]) > scenario.backends  # The node counts too.
+            # The node counts too.
+            return balancer.log_path.read_text().count("state=ready") > scenario.backends
 
         def cpu_ms(work: Callable[[], object]) -> float:
             before = cpu_seconds(balancer.pid)
@@ -224,6 +229,7 @@ def measure(programs: pathlib.Path, scenario: Scenario, port: int, seconds: floa
                      lambda: "configuration reloaded" in balancer.log_path.read_text())
 
         balancer.start()
+        balancer.wait_until_ready()
         wait_for("all backends", has_all_backends)
         start_ms = 1000 * cpu_seconds(balancer.pid)
         time.sleep(SETTLE_SECONDS)
@@ -253,6 +259,8 @@ def main() -> int:
     parser.add_argument("programs", type=pathlib.Path, help="such as build/release/bin")
     parser.add_argument("--only", nargs="+", choices=SCENARIOS, default=list(SCENARIOS))
     parser.add_argument("--seconds", type=float, default=10, help="duration of each measurement")
+    parser.add_argument("--check-seconds", type=float, default=1,
+                        help="interval of the health checks; at 1, their server needs a whole core")
     parser.add_argument("--small", action="store_true", help="omit the larger size")
     arguments = parser.parse_args()
     _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -266,7 +274,8 @@ def main() -> int:
             scenario = SCENARIOS[name]
             results = []
             for size in [scenario] if arguments.small else [scenario, scenario.grown()]:
-                results.append(measure(arguments.programs, size, port, arguments.seconds))
+                results.append(measure(arguments.programs, size, port, arguments.seconds,
+                                       arguments.check_seconds))
                 percent, *others = dataclasses.astuple(results[-1])
                 print(f"| {name} | {size.pools} | {size.backends} | {percent:.1f} |",
                       " | ".join(f"{value:.0f}" for value in others), "|", flush=True)
