@@ -4,6 +4,7 @@
 #ifndef SYNOD_BALANCER_CONTROL_PREFIX_WATCH_H_
 #define SYNOD_BALANCER_CONTROL_PREFIX_WATCH_H_
 
+#include <grpcpp/channel.h>
 #include <grpcpp/client_context.h>
 #include <grpcpp/support/client_callback.h>
 
