@@ -177,8 +177,16 @@ absl::Status PoolSet::Configure(const std::vector<PoolOptions>& pools, const Rou
   if (proxy_ == nullptr) return absl::OkStatus();
 
   // The proxy must receive the routes, the TLS settings and the new backends in one step.
-  for (const Pool& pool : previous) pool.control->SetPublishCallback(nullptr);
-  for (const Pool& pool : pools_) pool.control->Reconfigure(pool.options.control);
+  // Synod clusters come last, so that a failover does not wait for thousands of generic pools.
+  for (const bool is_generic : {true, false}) {
+    for (const Pool& pool : previous) {
+      if (pool.options.control.generic == is_generic) pool.control->SetPublishCallback(nullptr);
+    }
+    for (const Pool& pool : pools_) {
+      if (pool.options.control.generic == is_generic)
+        pool.control->Reconfigure(pool.options.control);
+    }
+  }
   proxy_.load()->SetRouting(routing());
   admin_proxy_->SetRouting(admin_routing());
   PublishViews();
@@ -298,10 +306,7 @@ std::shared_ptr<const RouteReport> PoolSet::ReportRoutes() const {
 
   RouteReport::Readiness readiness;
   for (const Pool& pool : pools_) {
-    const std::shared_ptr<const View> view = pool.control->view();
-    readiness[view->pool] = std::ranges::any_of(view->backends, [](const Backend& backend) {
-      return backend.role == BackendRole::kVoter && backend.state == BackendState::kReady;
-    });
+    readiness[pool.options.control.pool] = pool.control->view()->ReadyVoterCount() > 0;
   }
   route_report_time_ = now;
   return route_report_ = std::make_shared<RouteReport>(routes_.Results(now), std::move(readiness));

@@ -34,6 +34,7 @@ namespace {
 constexpr absl::Duration kVerdictCheckInterval = absl::Milliseconds(500);
 // Limits the lookups that failing backends cause.
 constexpr absl::Duration kMinResolveInterval = absl::Milliseconds(500);
+constexpr absl::Duration kSlowLookupTime = absl::Seconds(1);
 // The steps go on for this long after the last call, so that its result takes effect.
 constexpr absl::Duration kIdleDelay = absl::Seconds(1);
 // An idle pool still has slow timers, such as the decay of its ejection times.
@@ -362,16 +363,20 @@ class LoopControl final : public Control {
 
     is_resolving_ = true;
     has_failed_call_ = false;
-    resources_->resolver.Post([this, lifetime = lookup_lifetime_.token(),
-                               source = options_.seeds.Source(), resolve = options_.resolve,
-                               name = *options_.seeds.dns_target] {
-      lifetime.RunIfAlive([&] { OnResolved(source, name, resolve(name)); });
+    WorkPool& resolver = was_lookup_slow_ ? resources_->slow_resolver : resources_->resolver;
+    resolver.Post([this, lifetime = lookup_lifetime_.token(), source = options_.seeds.Source(),
+                   resolve = options_.resolve, name = *options_.seeds.dns_target] {
+      lifetime.RunIfAlive([&] {
+        const MonotonicTime start_time = clock_->Monotonic();
+        OnResolved(source, name, resolve(name), start_time);
+      });
     });
     return absl::InfiniteDuration();
   }
 
   void OnResolved(const std::string& source, const HostPort& name,
-                  const absl::StatusOr<std::vector<std::string>>& addresses) {
+                  const absl::StatusOr<std::vector<std::string>>& addresses,
+                  MonotonicTime start_time) {
     if (!addresses.ok()) {
       OnDiscovered(source, addresses.status());
     } else if (addresses->empty()) {
@@ -384,6 +389,7 @@ class LoopControl final : public Control {
 
     const absl::MutexLock lock(&mutex_);
     is_resolving_ = false;
+    was_lookup_slow_ = clock_->Monotonic() - start_time >= kSlowLookupTime;
     // The interval starts now, because a lookup can take longer than the interval itself.
     if (source == options_.seeds.Source()) last_resolve_time_ = clock_->Monotonic();
     resolve_task_.Wake();
@@ -643,6 +649,7 @@ class LoopControl final : public Control {
   BackendQuota::Share quota_share_ ABSL_GUARDED_BY(mutex_){&resources_->quota};
   size_t excess_count_ ABSL_GUARDED_BY(mutex_) = 0;  // See BackendSelection.
   bool is_resolving_ ABSL_GUARDED_BY(mutex_) = false;
+  bool was_lookup_slow_ ABSL_GUARDED_BY(mutex_) = false;
   bool lacks_backend_ ABSL_GUARDED_BY(mutex_) = false;
   bool has_failed_call_ ABSL_GUARDED_BY(mutex_) = false;  // Since the last lookup.
   MonotonicTime last_resolve_time_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfinitePast();

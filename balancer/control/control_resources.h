@@ -33,8 +33,10 @@ struct ControlResources {
   ControlLoop cluster_loop{/*max_rest=*/absl::ZeroDuration()};
   ControlLoop generic_loop{/*max_rest=*/absl::Milliseconds(100)};
   HealthChecker health_checker{MaxIdleHealthConnections()};
-  // Each pool has at most one pending lookup.
+  // Each pool has at most one pending lookup. The names whose previous lookup was slow have threads
+  // of their own, because many of them would occupy all threads.
   WorkPool resolver{"resolver", kResolverThreads, /*max_tasks=*/SIZE_MAX};
+  WorkPool slow_resolver{"resolver", kResolverThreads, /*max_tasks=*/SIZE_MAX};
 };
 
 }  // namespace synod::balancer

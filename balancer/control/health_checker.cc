@@ -6,6 +6,7 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
+#include "balancer/failover/call_result.h"
 #include "common/base/backoff.h"
 #include "common/base/escaping.h"
 #include "common/base/lifetime_guard.h"
@@ -27,19 +28,11 @@ constexpr size_t kDialBatchSize = 32;
 constexpr absl::Duration kDialBatchInterval = absl::Milliseconds(2);
 // A backend that is down is checked at least this often, so that its return is noticed soon.
 constexpr absl::Duration kMaxRecheckDelay = absl::Seconds(1);
+// After the process has run out of descriptors, checks keep fewer connections for this long.
+constexpr absl::Duration kShortageTime = absl::Minutes(1);
 constexpr int kHealthResolverThreads = 16;  // A few lookups that hang must not block the others.
 constexpr size_t kMaxHealthResponseBytes = 64 << 10;
 constexpr size_t kMaxHealthErrorBytes = 300;
-
-// An ingress in front of a backend may respond without a gRPC status.
-absl::StatusCode CodeOfHttpStatus(absl::string_view status) {
-  if (status == "400") return absl::StatusCode::kInternal;
-  if (status == "401" || status == "403") return absl::StatusCode::kPermissionDenied;
-  if (status == "404") return absl::StatusCode::kUnimplemented;
-  const bool is_transient =
-      status == "429" || status == "502" || status == "503" || status == "504";
-  return is_transient ? absl::StatusCode::kUnavailable : absl::StatusCode::kUnknown;
-}
 
 HeaderList HealthCheckHeaders(const std::string& address, const BackendMonitorOptions& options) {
   const BackendAccess& access = options.access;
@@ -80,8 +73,11 @@ class HealthCall final : public Http2Stream {
  private:
   void OnHeaders(HeaderList&& headers, bool end_stream) override {
     const absl::string_view http_status = headers.Get(":status");
-    if (http_status != "200" && !headers.Has("grpc-status"))
-      return Fail({CodeOfHttpStatus(http_status), absl::StrCat("HTTP status ", http_status)});
+    // An ingress in front of a backend may respond without a gRPC status.
+    if (http_status != "200" && !headers.Has("grpc-status")) {
+      return Fail({FindStatusCode(headers).value_or(absl::StatusCode::kUnknown),
+                   absl::StrCat("HTTP status ", http_status)});
+    }
     if (end_stream) return OnEnd(std::move(headers));
     if (!reader_.SetEncoding(headers.Get("grpc-encoding")))
       Fail(absl::InternalError("the response has an unknown grpc-encoding"));
@@ -208,6 +204,11 @@ class HealthChecker::Probe final : private ClientConnection::Observer {
   }
 
   void OnDialed(Dialer::Result transport) {
+    // The balancer's own lack of descriptors says nothing about the backend.
+    if (absl::IsResourceExhausted(transport.status()) && is_checking_) {
+      checker_.OnDescriptorShortage();
+      return ScheduleNext(options_->retry_interval);
+    }
     if (!transport.ok()) return OnConnectFailed(transport.status().message());
     // The check must time out first, or a paused backend would look like one that is gone.
     const ClientConnectionOptions options{.connect_timeout = 10 * check_.timeout};
@@ -253,8 +254,7 @@ class HealthChecker::Probe final : private ClientConnection::Observer {
 
   void OnCallDone(absl::StatusOr<bool> is_serving, bool was_refused) {
     call_ = nullptr;
-    if (was_refused || checker_.connection_count_ > checker_.max_idle_connections_)
-      connection_->Retire();
+    if (was_refused || checker_.HasTooManyConnections()) connection_->Retire();
     // Servers end old connections routinely, and a check may cross their notice.
     is_repeated_ = was_refused && !is_repeated_;
     if (is_repeated_) return ScheduleNext(absl::ZeroDuration());
@@ -416,6 +416,16 @@ std::unique_ptr<BackendMonitor> HealthChecker::Monitor(
     const std::string& address, std::shared_ptr<const BackendMonitorOptions> options,
     BackendMonitor::UpdateCallback on_update) {
   return std::make_unique<Handle>(this, address, std::move(options), std::move(on_update));
+}
+
+void HealthChecker::OnDescriptorShortage() {
+  if (loop_.now() >= shortage_end_time_) shortage_connections_ = connection_count_ / 2;
+  shortage_end_time_ = loop_.now() + kShortageTime;
+}
+
+bool HealthChecker::HasTooManyConnections() const {
+  return connection_count_ >
+         (loop_.now() < shortage_end_time_ ? shortage_connections_ : max_idle_connections_);
 }
 
 void HealthChecker::QueueDial(const Handle* handle) {

@@ -39,6 +39,8 @@ class HealthChecker {
   class Handle;
   class Probe;
 
+  void OnDescriptorShortage();
+  bool HasTooManyConnections() const;
   void QueueDial(const Handle* handle);
   void DialBatch();
 
@@ -51,6 +53,8 @@ class HealthChecker {
   std::deque<const Handle*> dial_queue_;
   bool has_dial_timer_ = false;
   size_t connection_count_ = 0;
+  size_t shortage_connections_ = 0;  // Replaces the maximum until `shortage_end_time_`.
+  MonotonicTime shortage_end_time_;
 
   WorkPool resolver_;
   std::thread thread_;

@@ -84,6 +84,7 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
     MonotonicTime login_time = MonotonicTime::InfinitePast();
     std::unique_ptr<PrefixWatch> watch;
     std::string watch_token;  // A stream keeps the token with which it was opened.
+    bool was_list_slow = false;
     MonotonicTime next_relist_time = MonotonicTime::InfinitePast();
   };
 
@@ -244,7 +245,9 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
         prefix.due_time = prefix.list_time + kListRetryDelay;
       return Report(prefix, list.status());
     }
-    if (prefix.list_time - start_time >= kOutageListTime) {
+    // If the store is slow for every list, more lists would only add to its load.
+    const bool is_slow = prefix.list_time - start_time >= kOutageListTime;
+    if (!std::exchange(link.was_list_slow, is_slow) && is_slow) {
       for (auto& [other_tag, other] : prefixes_) {
         other.state.OnOutage(start_time);
         if (&other != &prefix) other.due_time = MonotonicTime::InfinitePast();

@@ -78,13 +78,12 @@ void CallStateMachine::EnterContext(CallContext& next) {
 void CallStateMachine::LeaveQueueForIdleBackend() {
   if (state_ != State::kQueued || !hash_key().empty()) return;
   const BackendGate::Call call = DescribeForGate();
-  const auto has_room = [&](const Backend& backend) {
-    return backend.state == BackendState::kReady && backend.weight != 0u &&
-           !backend.avoided_methods[static_cast<size_t>(method_id_)] &&
-           !retry_state_.HasTried(backend) && backend.address != route_.backend->address &&
-           backend.stats->gate.OutlookFor(call) == BackendGate::Outlook::kRoom;
-  };
-  if (std::ranges::any_of(context_->view->backends, has_room)) SetTimer(absl::ZeroDuration());
+  const Route route = context_->router.Pick(
+      {.path = call.path, .method = method_id_, .timeout = call.timeout}, Now());
+  if (route.backend != nullptr && route.backend->address != route_.backend->address &&
+      !retry_state_.HasTried(*route.backend) &&
+      route.backend->stats->gate.OutlookFor(call) == BackendGate::Outlook::kRoom)
+    SetTimer(absl::ZeroDuration());
 }
 
 void CallStateMachine::Shed(const CallFailure& failure) {

@@ -36,6 +36,7 @@ class BackendGate {
 
     absl::string_view path;
     absl::Duration timeout;  // The client's whole timeout. May be infinite.
+    // When the timeout began. Without a deadline, when the attempt first waited for a limit.
     MonotonicTime start_time = {};
   };
 

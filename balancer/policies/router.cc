@@ -209,7 +209,8 @@ const Backend* Router::PickInLargePool(const Attempt& attempt, const PickContext
     if (outlook == Outlook::kRoom) return backend;
     if (full_backend == nullptr || outlook == Outlook::kQueue) full_backend = backend;
   }
-  return full_backend;
+  // Another zone may have room.
+  return large_pool_->backends().size() < active_.size() ? nullptr : full_backend;
 }
 
 // Rendezvous hashing looks at every backend, so only the first call of a key pays for it.

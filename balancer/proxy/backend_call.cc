@@ -54,7 +54,9 @@ bool BackendCall::SwitchPool() {
       std::ranges::find(targets, pool().view->pool, &RouteRule::Target::pool) - targets.begin();
   for (size_t i = 1; i < targets.size() && pool_switches_ < 2 * targets.size(); ++i) {
     PoolContext* const next = worker_.FindPool(targets[(current + i) % targets.size()].pool);
-    if (next == nullptr || !next->view->generic || next->view->ReadyVoterCount() == 0) continue;
+    if (next == nullptr || !next->view->generic ||
+        next->router.readiness() == Router::Readiness::kNone)
+      continue;
     ++pool_switches_;
     set_method_id(MethodId::kOther);  // Each pool numbers its own methods.
     if (next->connections.tls().has_client_certificate)
@@ -104,7 +106,10 @@ bool BackendCall::EnterLimitedGate(BackendGate& gate) {
     });
   };
 
-  const BackendGate::Admission admission = gate.Enter(ticket_, DescribeForGate(), Now());
+  BackendGate::Call call = DescribeForGate();
+  queue_time_ = std::min(queue_time_, Now());
+  if (!call.has_deadline()) call.start_time = queue_time_;
+  const BackendGate::Admission admission = gate.Enter(ticket_, call, Now());
   if (admission.kind == kAdmitted) return true;
   if (admission.kind == kQueued) {
     gate_ = &gate;
@@ -161,6 +166,7 @@ CallResult BackendCall::LeaveGate(CallResult result, std::optional<absl::StatusC
 }
 
 CallResult BackendCall::OnAttemptEnded(CallResult result, std::optional<absl::StatusCode> code) {
+  queue_time_ = MonotonicTime::InfiniteFuture();
   if (attempts_ != nullptr && attempts_->size() < kMaxLoggedAttempts) {
     attempts_->push_back({route().backend->name, DescribeAttemptResult(result, code),
                           attempt_start_time() - start_time(), Now() - attempt_start_time()});

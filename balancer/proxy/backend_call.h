@@ -140,6 +140,7 @@ class BackendCall final : public CallStateMachine,
   std::vector<AttemptRecord>* attempts_ = nullptr;
   BackendGate* gate_ = nullptr;  // Set while the call is queued there, or has a slot.
   BackendGate::Ticket ticket_;
+  MonotonicTime queue_time_ = MonotonicTime::InfiniteFuture();    // When the attempt began to wait.
   MonotonicTime admission_time_ = MonotonicTime::InfinitePast();  // When it last left a queue.
   std::unique_ptr<TaskScope> admission_;                          // Set while the call is queued.
 };

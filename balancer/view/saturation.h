@@ -13,7 +13,9 @@ namespace synod::balancer {
 inline bool IsSaturated(const View& view) {
   size_t ready = 0;
   size_t saturated = 0;
-  for (const Backend& backend : view.backends) {
+  constexpr size_t kMaxSamples = 128;  // A hedge in a large pool must not look at every backend.
+  for (size_t i = 0; i < view.backends.size(); i += view.backends.size() / kMaxSamples + 1) {
+    const Backend& backend = view.backends[i];
     if (backend.state != BackendState::kReady) continue;
     ++ready;
     saturated += backend.stats->gate.is_saturated() ? 1 : 0;

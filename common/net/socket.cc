@@ -249,7 +249,12 @@ std::string PeerAddress(int fd) {
 
 absl::StatusOr<int> StartConnect(const SocketAddress& address) {
   const int fd = socket(address.storage.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-  if (fd < 0) return absl::UnavailableError(absl::StrCat("socket: ", std::strerror(errno)));
+  if (fd < 0) {
+    const bool lacks_descriptors = errno == EMFILE || errno == ENFILE;
+    return absl::Status(
+        lacks_descriptors ? absl::StatusCode::kResourceExhausted : absl::StatusCode::kUnavailable,
+        absl::StrCat("socket: ", std::strerror(errno)));
+  }
   SetConnectionOptions(fd);
   if (connect(fd, reinterpret_cast<const sockaddr*>(&address.storage), address.size) != 0 &&
       errno != EINPROGRESS) {

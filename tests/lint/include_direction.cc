@@ -120,7 +120,8 @@ const std::vector<Rule>& Rules() {
        {"common", "protos", "balancer/view", "balancer/policies", "balancer/failover",
         "balancer/sharding"}},
       {"balancer/control/core", {"common", "balancer/view", "balancer/policies"}},
-      {"balancer/control", {"common", "protos", "balancer/view", "balancer/policies"}},
+      {"balancer/control",
+       {"common", "protos", "balancer/view", "balancer/policies", "balancer/failover"}},
       {"balancer/admin", {"common", "protos", "balancer"}},
       {"balancer", {"common"}},
   };

@@ -325,6 +325,20 @@ TEST_F(RouterShareTest, LargePoolAvoidsBusyBackends) {
   }
 }
 
+TEST_F(RouterShareTest, CallTakesFreeSlotInAnotherZone) {
+  for (const size_t count : {size_t{4}, 2 * Router::kMaxScannedBackends}) {
+    view_.backends = ReadyBackends(count);
+    view_.zone = view_.backends[0].zone = "east";
+    BackendGate& gate = view_.backends[0].stats->gate;
+    BackendGate::UpdateAll({&gate}, /*fixed_limit=*/1, MonotonicTime());
+    EXPECT_NEAR(MeasureShares(/*count=*/10)[0], 1, 1e-9) << count;
+
+    BackendGate::Ticket ticket;
+    gate.Enter(ticket, {kRange, absl::Seconds(1)}, MonotonicTime());
+    EXPECT_EQ(MeasureShares(/*count=*/10)[0], 0) << count;
+  }
+}
+
 TEST_F(RouterTest, HashKeyInLargePoolFollowsChangesOfView) {
   view_.generic = true;
   view_.policy = "ring_hash";

@@ -2,6 +2,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <array>
 #include <string>
 
 #include "tests/unit/balancer/proxy/proxy_fixture.h"
@@ -84,6 +85,19 @@ TEST_F(SheddingTest, LongCallWithoutDeadlineWaitsForSlot) {
     second.Succeed("");
     EXPECT_EQ(AwaitStatus(id), "0");
   }
+}
+
+TEST_F(SheddingTest, WaitForReadyDoesNotUseUpWaitForSlot) {
+  routes_.Add("x.S", "Patient", {.targets = {{"a"}}, .wait_for_ready = true});
+  proxy_->SetPools({{"a", {}}}, routes_);
+  Settle();
+  const std::array ids = {client_->Request(GrpcRequest("/x.S/Patient"), ""),
+                          client_->Request(GrpcRequest("/x.S/Patient"), "")};
+  Advance(absl::Seconds(30));
+  Apply();
+  NextCompleteCall().Succeed("");
+  NextCompleteCall().Succeed("");
+  for (const int32_t id : ids) EXPECT_EQ(AwaitStatus(id), "0");
 }
 
 TEST_F(SheddingTest, FrozenBackendIsNotCalledOverloaded) {
