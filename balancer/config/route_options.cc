@@ -286,6 +286,7 @@ class RouteParser {
       WarnIfBypassing(*entry);
       WarnIfRateIsCapped(*entry);
     }
+    WarnIfHostsAreOverridden();
     if (pools_.contains(kDefaultPool) || entries_.empty()) {
       if (ImplicitPool().empty()) return field.Error("is required if there are several pools");
       table_.Add("", "", {.targets = {{ImplicitPool()}}});
@@ -472,6 +473,30 @@ class RouteParser {
     if ((target_count_ += rule.targets.size()) > kMaxRouteTargets) return TooLarge(entry.route);
     table_.Add(entry.service, entry.method, rule);
     return absl::OkStatus();
+  }
+
+  // A route for a whole host looks absolute, but any route with a name and a pool comes first.
+  void WarnIfHostsAreOverridden() {
+    std::vector<const Entry*> named_entries;
+    for (const Entry& entry : entries_) {
+      if (!entry.service.empty() && entry.rule.headers.empty() && !entry.rule.targets.empty() &&
+          !clusters_.contains(entry.rule.targets.front().pool))
+        named_entries.push_back(&entry);
+    }
+    for (const Entry& host : entries_) {
+      if (!host.service.empty() || !host.rule.headers.contains(kRouteHostKey) ||
+          host.rule.targets.empty())
+        continue;
+      const auto winner = std::ranges::find_if(named_entries, [&](const Entry* named) {
+        return !entries_by_name_.at({named->service, named->method})
+                    .by_headers.contains(host.rule.headers);
+      });
+      if (winner == named_entries.end()) continue;
+      Warn(host.route["headers"], absl::StrCat("does not apply to ", (*winner)->service,
+                                               ", whose own route sends this host's calls to pool ",
+                                               (*winner)->rule.targets.front().pool,
+                                               "; add a route with that name and these headers"));
+    }
   }
 
   static absl::Status TooLarge(const Field& route) {

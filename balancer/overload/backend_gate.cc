@@ -49,14 +49,17 @@ BackendGate::Admission BackendGate::Enter(Ticket& ticket, const Call& call, Mono
   SYNOD_CHECK(!ticket.is_limited_);
   Advance(now);
   if (!IsLimited(call)) return {};
+  // The methods that kept the backend busy earlier say nothing about the next queue.
+  if (fixed_limit_ > 0 && used_slots_ == 0) latency_ = {};
 
   ticket.kind_ = KindOf(call.path, call.timeout);
   ticket.method_ = HashOfMethod(call.path);
   ticket.timeout_ = call.timeout;
   ticket.start_time_ = call.start_time;
   Admission admission;
-  if (HasRoom(now)) {
-    SYNOD_CHECK(queue_.size() == 0);
+  // A probe must have nearly its whole timeout, or its miss would prove nothing.
+  if (HasRoom(now) && (!IsProbing() || now - call.start_time <= kBriefWait * call.timeout)) {
+    SYNOD_CHECK(queue_.size() == 0 || IsProbing());
     Admit(ticket, now);
   } else {
     const size_t calls_ahead = queue_.CountTurns(ticket.client) - 1;
@@ -145,11 +148,6 @@ BackendGate::Outlook BackendGate::OutlookFor(const Call& call) const {
   return IsUnresponsive() ? Outlook::kQueueWithoutProgress : Outlook::kQueue;
 }
 
-bool BackendGate::HasServed(absl::string_view path) const {
-  const absl::ReaderMutexLock lock(&mutex_);
-  return method_latencies_.contains(HashOfMethod(path));
-}
-
 bool BackendGate::IsLimited(const Call& call) const {
   return fixed_limit_ > 0 || automatic_.Covers(KindOf(call.path, call.timeout));
 }
@@ -176,10 +174,10 @@ absl::Duration BackendGate::MaxWait(const Ticket& ticket, double deviations,
                                     MonotonicTime now) const {
   const absl::Duration elapsed = now - ticket.start_time_;
   if (ticket.timeout_ == absl::InfiniteDuration()) return kMaxWaitWithoutDeadline - elapsed;
-  if (latency_.count == 0) return kLongWait * ticket.timeout_ - elapsed;
 
   const auto found = method_latencies_.find(ticket.method_);
   const Latency& latency = found != method_latencies_.end() ? found->second : latency_;
+  if (latency.count == 0) return kLongWait * ticket.timeout_ - elapsed;
   const absl::Duration deviation = std::max(latency.deviation, latency.mean / 16);
   const absl::Duration time_needed = latency.mean + deviations * deviation;
   return std::max(ticket.timeout_ - time_needed, kBriefWait * ticket.timeout_) - elapsed;
@@ -237,9 +235,9 @@ void BackendGate::Advance(MonotonicTime now) {
     method_latencies_.clear();
   }
 
-  while (queue_.size() > 0 && HasRoom(now)) {
-    // A probe should have its whole timeout. The older calls keep waiting for the recovery.
-    Ticket& ticket = *(IsProbing() ? queue_.PopNewest() : queue_.Pop());
+  // Only new calls serve as probes. The queued ones keep waiting for the recovery.
+  while (queue_.size() > 0 && HasRoom(now) && !IsProbing()) {
+    Ticket& ticket = *queue_.Pop();
     ticket.place_ = Ticket::Place::kNone;
     if (has_limit && MaxWait(ticket, /*deviations=*/0, now) < absl::ZeroDuration()) {
       ticket.on_dequeued(Reject(ticket, now));

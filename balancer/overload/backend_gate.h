@@ -104,8 +104,6 @@ class BackendGate {
   int limit() const { return limit_; }                 // 0 if there is none.
   int queued_calls() const { return queued_calls_.load(std::memory_order_relaxed); }
   bool has_fixed_limit() const { return has_fixed_limit_.load(std::memory_order_relaxed); }
-  // Returns true if a unary call of this method has succeeded under the current limit.
-  bool HasServed(absl::string_view path) const;
 
  private:
   // The moving mean of the latency under the limit, and of the deviation from that mean.

@@ -57,14 +57,6 @@ class CallQueue {
     return call;
   }
 
-  // Like Pop(), but takes the newest call of the client whose turn it is.
-  Call* PopNewest() {
-    std::list<Call*>& calls = principals_.Serve().Serve();
-    Call* const call = calls.back();
-    calls.pop_back();
-    return call;
-  }
-
  private:
   // Takes turns among groups of calls. The caller of Grow(), Shrink() and Serve() must add or
   // remove one call in the group that they return.

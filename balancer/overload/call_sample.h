@@ -13,7 +13,7 @@
 
 namespace synod::balancer {
 
-// Identifies the calls of one method whose timeouts lie between the same powers of two. A client
+// Identifies the calls of one method whose timeouts lie in the same half of an octave. A client
 // with a short timeout says nothing about one with a long timeout, so each kind is judged alone.
 enum class CallKind : uint64_t {};
 
@@ -22,8 +22,10 @@ inline uint64_t HashOfMethod(absl::string_view path) {
 }
 
 inline CallKind KindOf(absl::string_view path, absl::Duration timeout) {
-  const auto milliseconds = static_cast<uint64_t>(absl::ToInt64Milliseconds(timeout));
-  return CallKind{HashOfMethod(path) + static_cast<uint64_t>(std::bit_width(milliseconds))};
+  const auto milliseconds =
+      static_cast<uint64_t>(std::min<int64_t>(absl::ToInt64Milliseconds(timeout), UINT32_MAX));
+  const int half_octave = std::bit_width(milliseconds * milliseconds);
+  return CallKind{HashOfMethod(path) + static_cast<uint64_t>(half_octave)};
 }
 
 // A superset of some kinds of call, in one word that threads can share without a lock.

@@ -168,8 +168,9 @@ bool ConcurrencyLimit::RefutesQueue(const Round& round) {
     return false;
   }
 
-  // Little's law gives the rate at which the limit lets calls through.
-  const double throughput = round.concurrency() / absl::ToDoubleSeconds(round.latency());
+  // Little's law gives the rate at which calls succeed under the limit.
+  const double throughput =
+      round.concurrency() / absl::ToDoubleSeconds(round.latency()) * round.successes / round.calls;
   const bool is_costly = throughput < kCostlyThroughput * peak_throughput_ || value_ <= kMinValue;
   return is_costly && !is_faster && ++costly_rounds_ >= kCostlyRoundsToWithdraw;
 }

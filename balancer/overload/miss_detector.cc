@@ -16,10 +16,12 @@ constexpr double kMinRunDuration = 0.25;
 // A limit costs the calls that would have succeeded anyway, so it needs a high miss rate.
 constexpr double kMinMissRateForLimit = 0.8;
 constexpr int kMinMissesForLimit = 8;
-// It needs this many more misses for each one that has recently occurred in a row by chance.
-constexpr int kMissesPerChanceMiss = 4;
-constexpr int kMaxChanceMisses = 16;
+// If the latency has a long tail, shorter runs of misses occur by chance.
+constexpr int kMinMissesWithLongTail = 64;
 constexpr double kMinMissRateOfMissingKind = 0.5;
+
+// A queue that makes most calls miss lets no call succeed within this share of its timeout.
+constexpr double kMaxShareBesideMisses = 0.8;
 
 // A queue builds up gradually, so calls succeed slowly before they miss. Misses that begin abruptly
 // suggest an outage, which no limit helps. A balancer with few calls can also overlook the slow
@@ -32,8 +34,16 @@ constexpr absl::Duration kMinSilence = absl::Seconds(3);  // Other kinds may jus
 void MissDetector::Record(const CallSample& sample, MonotonicTime now) {
   awaits_success_ = sample.is_miss;
   if (!sample.is_miss) success_time_ = now;
-  if (sample.is_fast()) return EndRun(sample, now);
-  if (sample.is_miss) CheckForLongTail(sample, now);
+  const MonotonicTime send_time = now - sample.latency;
+  if (sample.share() <= kMaxShareBesideMisses) {
+    runs_.erase(sample.kind);
+    timely_kind_ = sample.kind;
+    timely_send_time_ = send_time;
+  } else if (sample.is_miss && sample.kind == timely_kind_ && send_time < timely_send_time_) {
+    // A later call has overtaken this one, so calls miss here even without a queue.
+    long_tail_end_time_ = now + kSilentTimeouts * sample.timeout;
+  }
+  if (sample.is_fast()) return;
   if (runs_.size() >= kMaxCallKinds && !runs_.contains(sample.kind)) return;
 
   Run& run = runs_[sample.kind];
@@ -52,20 +62,6 @@ void MissDetector::Record(const CallSample& sample, MonotonicTime now) {
     run.onset_concurrency = sample.concurrency;
   run.first_miss_time = std::min(run.first_miss_time, now);
   run.last_miss_time = now;
-}
-
-void MissDetector::EndRun(const CallSample& fast_success, MonotonicTime now) {
-  const auto run = runs_.extract(fast_success.kind);
-  if (!run.empty() && run.mapped().misses > 0)
-    ended_run_ = {fast_success.kind, run.mapped().misses, now - fast_success.latency};
-}
-
-// If the fast success that ended a run has overtaken this call, the run was not due to a queue.
-void MissDetector::CheckForLongTail(const CallSample& miss, MonotonicTime now) {
-  if (miss.kind != ended_run_.kind || now - miss.latency >= ended_run_.send_time) return;
-  if (now >= chance_expiry_time_) chance_misses_ = 0;
-  chance_misses_ = std::clamp(ended_run_.misses, chance_misses_, kMaxChanceMisses);
-  chance_expiry_time_ = now + kSilentTimeouts * miss.timeout;
 }
 
 void MissDetector::Expire(MonotonicTime now) {
@@ -111,9 +107,8 @@ std::optional<double> MissDetector::SuspectQueue(MonotonicTime now) const {
         has_slowed_down || silence >= std::max(kSilentTimeouts * run.timeout, kMinSilence);
   }
 
-  const int chance_misses = now < chance_expiry_time_ ? chance_misses_ : 0;
-  if (!has_sign_of_queue || misses < kMinMissesForLimit + kMissesPerChanceMiss * chance_misses)
-    return std::nullopt;
+  const int min_misses = now < long_tail_end_time_ ? kMinMissesWithLongTail : kMinMissesForLimit;
+  if (!has_sign_of_queue || misses < min_misses) return std::nullopt;
   return onset_concurrency;
 }
 

@@ -1,8 +1,9 @@
 // Tracks which kinds of call are missing their deadlines on one backend, and decides whether a
 // queue inside the backend may be the cause.
 //
-// The detector keeps one *run* for each kind: its calls since the last fast success. A healthy
-// backend therefore has no state, and its calls need not be reported (see watched_kinds()).
+// The detector keeps one *run* for each kind: its calls since the last one that succeeded with
+// time to spare. A fast success leaves no run, so a healthy backend has no state, and its calls
+// need not be reported (see watched_kinds()).
 //
 // Deterministic and not thread-safe.
 #ifndef SYNOD_BALANCER_OVERLOAD_MISS_DETECTOR_H_
@@ -66,19 +67,10 @@ class MissDetector {
     MonotonicTime first_success_time = MonotonicTime::InfiniteFuture();
   };
 
-  struct EndedRun {
-    CallKind kind = {};
-    int misses = 0;
-    MonotonicTime send_time;  // Of the fast success that ended it.
-  };
-
-  void EndRun(const CallSample& fast_success, MonotonicTime now);
-  void CheckForLongTail(const CallSample& miss, MonotonicTime now);
-
   std::map<CallKind, Run> runs_;
-  EndedRun ended_run_;     // The latest one that had misses.
-  int chance_misses_ = 0;  // The most in a recent run that a long tail of the latency has caused.
-  MonotonicTime chance_expiry_time_;
+  CallKind timely_kind_ = {};  // These two describe the latest call that has ended a run.
+  MonotonicTime timely_send_time_ = MonotonicTime::InfinitePast();
+  MonotonicTime long_tail_end_time_;
   MonotonicTime success_time_ = MonotonicTime::InfinitePast();  // Of any kind.
   bool awaits_success_ = false;                                 // The latest sample was a miss.
 };

@@ -79,7 +79,7 @@ bool BackendCall::CountsAsLoad(const BackendGate& gate, absl::Duration age) cons
   if (!gate.has_fixed_limit() || !pool().view->long_lived_methods[static_cast<size_t>(method_id())])
     return true;
   return (method_id() == MethodId::kOther && age < kMaxUnknownTime) ||
-         gate.HasServed(request_headers().Get(":path"));
+         pool().stats->unary_methods[static_cast<size_t>(method_id())];
 }
 
 void BackendCall::MarkAsStream() {
@@ -155,6 +155,13 @@ CallResult BackendCall::LeaveGate(CallResult result, std::optional<absl::StatusC
   if (!was_sent || (!succeeded && !is_miss)) {
     gate.Leave(ticket_, Now());
     return result;
+  }
+
+  if (succeeded && gate.has_fixed_limit()) {
+    // A method gets its ID with its first success, which may be this one.
+    const MethodId method = pool().stats->generic_methods.Find(
+        request_headers().Get(":path"), /*exists=*/true, pool().generic_method_cache);
+    pool().stats->unary_methods[static_cast<size_t>(method)] = true;
   }
 
   const MonotonicTime end_time =

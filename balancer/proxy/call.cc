@@ -92,6 +92,7 @@ void Call::OnHeaders(HeaderList&& received_headers, bool end_stream) {
       method_, headers, pool_.hides_failures() ? worker_.options.max_wait : absl::ZeroDuration());
   rules.crash_threshold = worker_.options.crash_threshold;
   if (pool_.view->generic && is_grpc_) {
+    if (rules.timeout == absl::InfiniteDuration() && !CheckTimeout(headers)) return;
     rules.max_backend_wait = pool_.MaxBackendWait(*rule_);
     backend_call_->set_method_id(pool_.stats->generic_methods.Find(
         headers.Get(":path"), /*exists=*/false, pool_.generic_method_cache));
@@ -125,6 +126,16 @@ bool Call::CheckRequest(const HeaderList& headers) {
     CheckMethod();
   }
   return !response_started();
+}
+
+// Some servers would also fail the later calls on that connection, which other clients share.
+bool Call::CheckTimeout(const HeaderList& headers) {
+  const absl::string_view timeout = headers.Get("grpc-timeout");
+  if (!headers.Has("grpc-timeout") || ParseGrpcTimeout(timeout)) return true;
+  Fail({.code = absl::StatusCode::kInvalidArgument,
+        .reason = absl::StrCat("the grpc-timeout ", QuoteValue(timeout), " is malformed"),
+        .advice = "send up to eight digits and a unit, such as 500m"});
+  return false;
 }
 
 bool Call::CheckRate() {
@@ -523,7 +534,12 @@ void Call::RecordRouteResult(absl::StatusCode code) {
   if (code == absl::StatusCode::kOk) return StatsOf(*rule_).RecordSuccess();
   const absl::string_view path = backend_call_->request_headers().Get(":path");
   if (path == etcd::GetMethodInfo(etcd::Method::kWatchView).path) return;
-  if (shedding_) StatsOf(*shedding_rule_).RecordShedding(*shedding_, worker_.loop.now());
+  if (shedding_) {
+    // The rejection must show in the call's own pool, which a less specific route need not have.
+    const bool has_pool =
+        std::ranges::contains(shedding_rule_->targets, pool_.view->pool, &RouteRule::Target::pool);
+    StatsOf(has_pool ? *shedding_rule_ : *rule_).RecordShedding(*shedding_, worker_.loop.now());
+  }
   StatsOf(*rule_).RecordError(code, path, is_grpc_ && method_ == nullptr && !shedding_,
                               worker_.loop.now());
 }

@@ -151,6 +151,7 @@ class Call : public Exchange, protected BackendCall::Owner, private Http2Stream 
   std::string AddErrorHeaders(const CallFailure& failure, HeaderList& headers) const;
   // Returns false if it has failed the call.
   bool CheckRequest(const HeaderList& headers);
+  bool CheckTimeout(const HeaderList& headers);
   bool CheckRate();
   // Marks a call that the balancer may repeat. Returns false if it has failed the call.
   bool CheckForLoop(HeaderList& headers);

@@ -6,6 +6,7 @@
 #ifndef SYNOD_BALANCER_PROXY_WORKER_H_
 #define SYNOD_BALANCER_PROXY_WORKER_H_
 
+#include <array>
 #include <atomic>
 #include <memory>
 #include <string>
@@ -34,6 +35,8 @@ struct PoolStats {
   std::shared_ptr<CompletedCalls> UnroutedCalls(const std::string& pool);
 
   GenericMethods generic_methods;
+  // The methods that have succeeded as unary calls under a fixed limit. Indexed by MethodId.
+  std::array<std::atomic<bool>, kMethodIdCount> unary_methods = {};
   NewestRevision newest_revision;
   std::atomic<int> standby_phase{-1};  // The latest StandbyStatus::Phase, if there is a kEtcdPool.
 

@@ -331,7 +331,8 @@ Finding TotalOutage(const Evidence& evidence, std::string title) {
   if (std::ranges::count(evidence.observations, Observation::State::kDrained, &Observation::state) >
       0) {
     finding.kind = Kind::kBackendDrained;
-    finding.remedy = "Run 'synodctl lb undrain' for at least one backend.";
+    finding.remedy =
+        "Run 'synodctl lb undrain' for at least one backend, or change its registration.";
   } else if (failures.empty() && !evidence.discovery_error.empty()) {
     finding.kind = Kind::kDiscoveryFailing;
     finding.remedy = "Check the DNS name, or the registry and the permission to read it.";
@@ -386,7 +387,7 @@ Finding DescribeEmptyPool(const Evidence& evidence) {
   }
   if (evidence.is_spare_pool) {
     finding.severity = Severity::kWarning;
-    finding.impact = "other pools take its share";
+    finding.impact = "other pools take its share, except for calls that select it by headers";
   }
   return finding;
 }

@@ -135,7 +135,7 @@ constexpr KindInfo kKinds[] = {
     {Kind::kRateLimited, "rate_limited",
      "Find the client in the balancer's log. Reduce its calls, or raise the route's rateLimit."},
     {Kind::kBackendDrained, "backend_drained",
-     "Run 'synodctl lb undrain' when the maintenance is complete."},
+     "Run 'synodctl lb undrain' when the maintenance is complete, or change the registration."},
     {Kind::kUnusedAddress, "unused_address",
      "Start the server, or remove the address from --endpoints or --backends."},
     {Kind::kMembersUnchecked, "members_unchecked",

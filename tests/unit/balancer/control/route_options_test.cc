@@ -105,6 +105,17 @@ TEST_F(RouteOptionsTest, WarnsIfMethodNamesOnePoolOfSplit) {
   EXPECT_THAT(warnings_, ElementsAre(HasSubstr("routes[1].pool: keeps Get out of the split")));
 }
 
+TEST_F(RouteOptionsTest, WarnsIfRouteOfServiceOverridesRouteOfHost) {
+  const std::string routes = R"([{"headers": {":authority": "staging.test"}, "pool": "canary"},
+                                 {"name": [{"service": "S"}], "pool": "stable"})";
+  ASSERT_TRUE(Parse(routes + R"(, {"name": [{"service": "S"}], "pool": "canary",
+                                   "headers": {":authority": "staging.test"}}])")
+                  .ok());
+  EXPECT_THAT(warnings_, ElementsAre());
+  ASSERT_TRUE(Parse(routes + "]").ok());
+  EXPECT_THAT(warnings_, ElementsAre(HasSubstr("routes[0].headers: does not apply to S")));
+}
+
 TEST_F(RouteOptionsTest, HostMatchesInEverySpelling) {
   const struct {
     std::string route;

@@ -77,6 +77,24 @@ TEST(HarmTest, KindThatAlwaysTimesOutDoesNotAffectOthers) {
                    .servers = kAmpleServers});
 }
 
+TEST(HarmTest, CallsThatOnlyJustSucceedSurviveBesideHopelessOnes) {
+  for (const double hopeless_timeout : {0.6, 1.}) {
+    const Workload workload{
+        .flows = {{.rate = 3, .work = 0.7}, {.rate = 27, .work = 2, .timeout = hopeless_timeout}},
+        .servers = {{}},
+        .duration = 45};
+    EXPECT_GT(Simulate(workload).flows[0].success_rate(), 0.9) << workload.Describe();
+  }
+}
+
+TEST(HarmTest, FixedLimitForgetsSlowCallsOnceIdle) {
+  const Workload workload{.flows = {{.work = 0.02, .bursts = {{1, 4}, {30, 40}}},
+                                    {.work = 4, .timeout = 10, .bursts = {{2, 4}}, .method = 1}},
+                          .servers = {{}},
+                          .fixed_limit = 4};
+  EXPECT_EQ(Simulate(workload).Total().success_rate(), 1);
+}
+
 TEST(HarmTest, LimitIsWithdrawnIfCallsDoNotBecomeFaster) {
   const Workload workload{
       .flows = {{.rate = 100, .work = {{8, 0.1}, {12, 1.2}, {16, 1.2}, {20, 0.8}}}},

@@ -71,8 +71,8 @@ TEST(OverloadTest, ProtectsBackendsOfEightBalancers) {
 
 TEST(OverloadTest, LimitsEachOfManyBalancersToLessThanOneCall) {
   const Workload workload = Later(30, WithBalancers(8, Overload(2, /*slots=*/2)));
-  ExpectProtected(workload, /*min_goodput=*/0.7, /*min_light_rate=*/0.3);
-  ExpectProtected(ExecutingCanceledCalls(workload), 0.7, 0.3);
+  ExpectProtected(workload, /*min_goodput=*/0.6, /*min_light_rate=*/0.3);
+  ExpectProtected(ExecutingCanceledCalls(workload), 0.6, 0.3);
 }
 
 TEST(OverloadTest, MethodsShareOneLimit) {

@@ -195,6 +195,33 @@ TEST_F(SheddingTest, FixedLimitHoldsForSlowUnaryMethod) {
   }
 }
 
+TEST_F(SheddingTest, FixedLimitHoldsForSlowUnaryMethodOnNewBackend) {
+  Apply();
+  const int32_t id = Send("known");
+  NextCompleteCall().Succeed("");
+  ASSERT_EQ(AwaitStatus(id), "0");
+
+  BackendGate& new_gate = proxy_->stats(b_.listener.address()).gate;
+  BackendGate::UpdateAll({&new_gate}, /*fixed_limit=*/1, MonotonicTime());
+  const auto view = proxy_->MakeView({b_.listener.address()}, kGenericMode);
+  view->pool = "a";
+  view->long_lived_methods.set();
+  (*proxy_)->SetView(view);
+  Settle();
+  Send("first");
+  NextCompleteCall();
+  Send("second");
+  EXPECT_TRUE(Run([&] { return new_gate.queued_calls() == 1; }));
+}
+
+TEST_F(SheddingTest, MalformedTimeoutNeverReachesBackend) {
+  Apply();
+  for (const char* timeout : {"0", "-1S", ""})
+    EXPECT_EQ(AwaitStatus(client_->Request(GrpcRequest("/x.S/M", {{"grpc-timeout", timeout}}), "")),
+              "3");
+  EXPECT_TRUE(new_calls_.empty());
+}
+
 TEST_F(SheddingTest, StreamsGiveUpTheirSlots) {
   Apply();
   client_->Request(GrpcRequest("/x.S/Upload"), "", /*end=*/false);

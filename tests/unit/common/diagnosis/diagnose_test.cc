@@ -314,7 +314,8 @@ TEST_P(DiagnoseTest, DrainingAllBackendsIsCritical) {
   EXPECT_EQ(Result().summary(), "Warning: n1 drained");
   observations_[2].state = observations_[3].state = Observation::State::kDrained;
   EXPECT_EQ(Result().summary(), "Critical: no backend in rotation");
-  EXPECT_EQ(Result().problems(0).remedy(), "Run 'synodctl lb undrain' for at least one backend.");
+  EXPECT_EQ(Result().problems(0).remedy(),
+            "Run 'synodctl lb undrain' for at least one backend, or change its registration.");
 }
 
 TEST_P(DiagnoseTest, LearnerThatNeverJoinedIsNotToBeRestarted) {
@@ -361,7 +362,8 @@ TEST(GenericDiagnoseTest, EmptyPoolIsCriticalOnlyIfCallsDependOnIt) {
   EXPECT_EQ(Diagnose(evidence).summary(), "Critical: no backend is registered");
   evidence.is_spare_pool = true;
   EXPECT_EQ(Diagnose(evidence).summary(),
-            "Warning: no backend is registered; other pools take its share");
+            "Warning: no backend is registered; other pools take its share, except for calls that "
+            "select it by headers");
 }
 
 TEST(GenericDiagnoseTest, BlamesDiscoveryIfNoAddressIsKnown) {
