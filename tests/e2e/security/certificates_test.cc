@@ -293,8 +293,9 @@ TEST_F(CertificateReloadTest, RetriesUnreadableFiles) {
 
   MustRun("chmod 600 node.key crl");
   for (const Port port : kPorts) {
-    ASSERT_TRUE(testing::Await(kTimeout, [&] { return Reports(port, "new"); })) << port;
-    EXPECT_TRUE(Presents(port, "new")) << port;
+    // Each user of the files reloads them at its own time within a second.
+    const auto is_renewed = [&] { return Reports(port, "new") && Presents(port, "new"); };
+    ASSERT_TRUE(testing::Await(kTimeout, is_renewed)) << port;
     EXPECT_FALSE(AcceptsCertificate(port, "alice")) << port;
   }
 }
