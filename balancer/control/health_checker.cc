@@ -56,6 +56,8 @@ HeaderList HealthCheckHeaders(const std::string& address, const BackendMonitorOp
   return headers;
 }
 
+}  // namespace
+
 // One check on the wire. GrpcClientCall is not used, because it reports every HTTP error alike.
 class HealthCall final : public Http2Stream {
  public:
@@ -128,8 +130,6 @@ class HealthCall final : public Http2Stream {
   std::optional<absl::Status> status_;
   std::optional<bool> is_serving_;
 };
-
-}  // namespace
 
 // The checks of one backend. There is at most one check and one connection at a time.
 class HealthChecker::Probe final : private ClientConnection::Observer {
