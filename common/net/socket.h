@@ -65,7 +65,7 @@ std::string LocalAddress(int fd);
 std::string PeerAddress(int fd);
 
 // Starts a non-blocking connect. The socket becomes writable when the attempt completes. Returns
-// Unavailable if the attempt fails immediately.
+// ResourceExhausted without a free descriptor, or Unavailable if the attempt fails immediately.
 absl::StatusOr<int> StartConnect(const SocketAddress& address);
 
 // Enables TCP_NODELAY and TCP keepalive. Used for both accepted and outgoing connections.
