@@ -99,7 +99,8 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
     std::optional<absl::StatusOr<Discovery>> result = {};  // As last reported.
     MonotonicTime list_time = MonotonicTime::InfinitePast();
     MonotonicTime rest_end_time = MonotonicTime::InfinitePast();
-    MonotonicTime due_time = MonotonicTime::InfinitePast();  // Of a list that cannot wait its turn.
+    // The time of the next list that a change or a failure requires.
+    MonotonicTime due_time = MonotonicTime::InfinitePast();
   };
 
   absl::Duration RunOnce() {

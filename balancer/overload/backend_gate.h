@@ -160,7 +160,7 @@ class BackendGate {
   MonotonicTime rejection_time_ ABSL_GUARDED_BY(mutex_) = MonotonicTime::InfinitePast();
   std::set<CallKind> rejected_kinds_ ABSL_GUARDED_BY(mutex_);  // Since the last UpdateAll().
   int consecutive_misses_ ABSL_GUARDED_BY(mutex_) = 0;
-  Latency latency_ ABSL_GUARDED_BY(mutex_);                               // Of all methods.
+  Latency latency_ ABSL_GUARDED_BY(mutex_);                               // Covers all methods.
   std::map<uint64_t, Latency> method_latencies_ ABSL_GUARDED_BY(mutex_);  // By HashOfMethod().
 };
 

@@ -62,7 +62,7 @@ class ConcurrencyLimit {
   KindFilter watched_kinds() const { return detector_.watched_kinds(); }
   bool is_idle() const { return phase_ == Phase::kOff && watched_kinds() == KindFilter::kNone; }
 
-  // Returns true if the load explains this miss, so that it is no fault of the backend.
+  // Returns true if the load explains this miss, so that the backend is not at fault.
   bool ExplainsMiss(const CallSample& miss, MonotonicTime now) const;
   // Returns true if the backend appears to receive more calls than it can serve.
   bool IsSaturated(MonotonicTime now) const;
@@ -71,8 +71,9 @@ class ConcurrencyLimit {
   struct CoveredKind {
     absl::Duration timeout;
     MonotonicTime harm_time;  // When a call last missed its deadline or was rejected.
-    MonotonicTime success_time = MonotonicTime::InfinitePast();    // Under this limit.
-    MonotonicTime fast_send_time = MonotonicTime::InfinitePast();  // Of the latest fast success.
+    MonotonicTime success_time = MonotonicTime::InfinitePast();  // Under this limit.
+    // The time at which the latest fast success was sent.
+    MonotonicTime fast_send_time = MonotonicTime::InfinitePast();
   };
 
   struct Round {
@@ -118,7 +119,7 @@ class ConcurrencyLimit {
   MonotonicTime success_time_;  // Or else the beginning of the limit.
   Round round_;
   std::optional<Round> fastest_round_;  // Since the limit last shrank.
-  std::optional<double> slow_share_;    // Of the latest slow round, until a cut has an effect.
+  std::optional<double> slow_share_;    // From the latest slow round, until a cut has an effect.
   int costly_rounds_ = 0;               // Since a cut last had an effect.
 };
 

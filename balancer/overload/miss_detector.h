@@ -71,7 +71,7 @@ class MissDetector {
   CallKind timely_kind_ = {};  // These two describe the latest call that has ended a run.
   MonotonicTime timely_send_time_ = MonotonicTime::InfinitePast();
   MonotonicTime long_tail_end_time_;
-  MonotonicTime success_time_ = MonotonicTime::InfinitePast();  // Of any kind.
+  MonotonicTime success_time_ = MonotonicTime::InfinitePast();  // Latest success of any kind.
   bool awaits_success_ = false;                                 // The latest sample was a miss.
 };
 

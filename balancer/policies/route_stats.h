@@ -34,7 +34,7 @@ struct RouteResult {
   uint64_t total_weight = 0;  // That of all pools of the route.
   std::array<uint64_t, kSheddingNames.size()> shed_calls = {};  // Indexed by Shedding.
   std::array<bool, kSheddingNames.size()> is_shedding = {};     // Within the last few seconds.
-  absl::StatusCode failure_code = {};  // Of the last error that counts toward `is_failing`.
+  absl::StatusCode failure_code = {};  // From the last error that counts toward `is_failing`.
 };
 
 class RouteStats {

@@ -66,7 +66,7 @@ class WeightedPolicy final : public Policy {
   using States = BackendStateMap<State>;
 
   std::array<States, kMethodClassCount> states_;
-  std::array<std::optional<uint64_t>, kMethodClassCount> positions_;  // Of the last Draw().
+  std::array<std::optional<uint64_t>, kMethodClassCount> positions_;  // Set by the last Draw().
 };
 
 }  // namespace

@@ -107,7 +107,7 @@ class ConnectionPool::ConnectionGroup final : public ClientConnection::Observer 
   void PreemptOrReject(Waiter* waiter);
   void RecordUse();
   void ForgetUse();
-  bool RetireIdleConnection();  // Of any group. Returns false if it finds none.
+  bool RetireIdleConnection();  // Searches all groups. Returns false if it finds none.
   ClientConnection* FindLeastLoaded() const;
   int ConnectingCount() const;      // Returns the number of connections being established.
   int LiveConnectionCount() const;  // Counts connections that are connecting or ready.

@@ -43,8 +43,8 @@ class TlsContext {
   // a DNS name or an IP address, or else have TlsFiles::spiffe_id if that is set.
   virtual TlsSession Connect(int fd, const std::string& host) = 0;
 
-  // Returns the number of reloads that have removed a trusted CA. Whoever has passed the same files
-  // to the gRPC library must reconnect when this number changes.
+  // Returns the number of reloads that have removed a trusted CA. A caller that passes the same
+  // files to the gRPC library must reconnect when this number changes.
   virtual uint64_t CaRemovalCount() = 0;
 };
 

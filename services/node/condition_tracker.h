@@ -81,7 +81,7 @@ struct ActivityTotals {
 };
 
 struct ReloadRejection {
-  MonotonicTime start_time;  // Of the first in a series of rejections.
+  MonotonicTime start_time;  // The time of the first rejection in a series.
   std::string reason;        // See Condition::reason.
 };
 

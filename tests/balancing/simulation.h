@@ -28,7 +28,7 @@ struct FlowResult {
   int successes = 0;
   int rejections = 0;
   int delays = 0;          // Attempts that waited for a limit.
-  double useful_work = 0;  // Of the successful calls.
+  double useful_work = 0;  // The work of the successful calls.
 };
 
 struct Result {

@@ -39,7 +39,7 @@ struct Flow {
   Curve rate = 0;                                   // Calls per second.
   Curve work = 0.2;                                 // The median time that a call occupies a slot.
   double timeout = 1;                               // May be kForever.
-  double spread = 0.02;                             // Of the logarithm of the work.
+  double spread = 0.02;                             // Deviation of the logarithm of the work.
   std::vector<std::pair<double, int>> bursts = {};  // The time and the number of further calls.
   int method = 0;
   std::optional<uint64_t> client = {};  // By default, each flow has its own.

@@ -1,7 +1,7 @@
 // Turns the keys under one prefix of a registry into backends.
 //
-// An outage of the store can outlast the leases of healthy backends. Many clients then stop
-// renewing for good, and all keys expire one TTL after the store has recovered. To keep the pool
+// An outage of the store can outlast the leases of healthy backends. Many clients then never
+// renew again, and all keys expire one TTL after the store has recovered. To keep the pool
 // from becoming empty, the backends of such keys stay listed, with BackendAttributes::has_expired,
 // until there is a registration that the outage has not affected.
 //

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Tests whom the servers trust: removed CAs, SPIFFE IDs, and clients without a certificate.
+"""Tests certificate trust: removed CAs, SPIFFE IDs, and clients without a certificate.
 
     trust_test.py BUILD_DIR [UNITTEST_ARGUMENT...]
 """
