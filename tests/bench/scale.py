@@ -17,6 +17,7 @@ import resource
 import selectors
 import signal
 import socket
+import statistics
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -30,6 +31,7 @@ MAX_IDLE_PERCENT = 5
 CALLS_PER_SECOND = 50
 MAX_TXN_OPS = 128
 SETTLE_SECONDS = 3
+REQUEST_REPETITIONS = 5
 
 # HTTP/2 frame types and flags (RFC 9113, section 6).
 DATA, HEADERS, SETTINGS, PING, WINDOW_UPDATE = 0, 1, 4, 6, 8
@@ -223,10 +225,13 @@ def measure(programs: pathlib.Path, scenario: Scenario, port: int, seconds: floa
             work()
             return 1000 * (cpu_seconds(balancer.pid) - before)
 
+        def count_reloads() -> int:
+            return balancer.log_path.read_text().count("configuration reloaded")
+
         def reload() -> None:
+            earlier_count = count_reloads()
             balancer.send_signal(signal.SIGHUP)
-            wait_for("the reload",
-                     lambda: "configuration reloaded" in balancer.log_path.read_text())
+            wait_for("the reload", lambda: count_reloads() > earlier_count)
 
         balancer.start()
         balancer.wait_until_ready()
@@ -236,13 +241,23 @@ def measure(programs: pathlib.Path, scenario: Scenario, port: int, seconds: floa
         start = time.monotonic()
         steady_ms = cpu_ms(lambda: call_pools(balancer, scenario.pools, seconds)
                            if scenario.has_calls else time.sleep(seconds))
-        return Costs(percent_of_core=steady_ms / 10 / (time.monotonic() - start),
+        steady_ms_per_second = steady_ms / (time.monotonic() - start)
+
+        def request_ms(request: Callable[[], object]) -> float:
+            """Returns the median CPU time, without the health checks that run meanwhile."""
+            samples = []
+            for _ in range(REQUEST_REPETITIONS):
+                start = time.monotonic()
+                samples.append(cpu_ms(request) - steady_ms_per_second * (time.monotonic() - start))
+            return statistics.median(samples)
+
+        return Costs(percent_of_core=steady_ms_per_second / 10,
                      megabytes=status_field(balancer.pid, "VmRSS") * 1024 / 1e6,
                      threads=status_field(balancer.pid, "Threads"),
                      start_ms=start_ms,
-                     metrics_ms=cpu_ms(lambda: balancer.get("/metrics")),
-                     state_ms=cpu_ms(lambda: fetch(f"{balancer.metrics_url}/state?pool=p0")),
-                     reload_ms=cpu_ms(reload))
+                     metrics_ms=request_ms(lambda: balancer.get("/metrics")),
+                     state_ms=request_ms(lambda: fetch(f"{balancer.metrics_url}/state?pool=p0")),
+                     reload_ms=request_ms(reload))
 
 
 def find_excesses(scenario: Scenario, small: Costs, large: Costs) -> list[str]:
