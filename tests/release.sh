@@ -29,6 +29,8 @@
 #                 slow third-party clients, and moves between shards under a kube-apiserver
 #   applications  Patroni, Traefik, SeaweedFS and a Go client with auto-sync through leader kills,
 #                 frozen leaders, restarts, moves and an undo
+#   rollout       updates of the chart and the manifests, also from the previous release, under the
+#                 StatefulSet controllers of two Kubernetes releases
 #   kubernetes    the operator's guide and the shop on a real Kubernetes, and a control plane on
 #                 Synod
 #   debian12      the README's two commands in a bare Debian 12 root, with their durations
@@ -41,8 +43,8 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 steps=(asan tsan cores fuzz tidy h2spec etcd seeds models damage syscalls robustness backup joins
-  overload upgrade integrations applications kubernetes debian12 debian13 conda arm64)
-previous_release=2be31b42 # 2.0.0
+  overload upgrade integrations applications rollout kubernetes debian12 debian13 conda arm64)
+previous_release=40f2766b # 2.1.0
 logs=build/release-checks
 source deploy/environment.sh
 export CI=true # Makes tests/run.sh fail if a test is skipped.
@@ -140,6 +142,12 @@ step_overload() {
 step_applications() {
   build programs
   tests/release/applications/run.sh
+}
+
+step_rollout() {
+  build synod-node synodctl
+  tests/kubernetes/rollout_test.py "$previous_release" lab
+  tests/kubernetes/rollout_test.py "$previous_release" newest
 }
 
 step_kubernetes() {

@@ -103,8 +103,8 @@ jobs:
       matrix:
         step:
           [asan, tsan, cores, fuzz, h2spec, etcd, seeds, models, damage, syscalls, robustness,
-           backup, joins, overload, upgrade, integrations, applications, debian12, debian13,
-           conda, arm64]
+           backup, joins, overload, upgrade, integrations, applications, rollout, debian12,
+           debian13, conda, arm64]
     env:
       SYNOD_FUZZ_SECONDS: 300
       SYNOD_SEEDS: 50000

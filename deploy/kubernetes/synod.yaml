@@ -141,6 +141,17 @@ metadata:
     app.kubernetes.io/name: synod
 automountServiceAccountToken: false
 ---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: "synod-updater"
+  namespace: "synod"
+  labels:
+    app.kubernetes.io/component: updater
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
+automountServiceAccountToken: false
+---
 # The balancers reload this file, so their pod template must not depend on its contents.
 apiVersion: v1
 kind: ConfigMap
@@ -181,7 +192,7 @@ metadata:
     app.kubernetes.io/instance: synod
     app.kubernetes.io/name: synod
 rules:
-  - apiGroups: [apps]
+  - apiGroups: ["apps"]
     resources: [statefulsets]
     resourceNames: ["synod-node"]
     verbs: [get]
@@ -189,6 +200,29 @@ rules:
     resources: [configmaps]
     resourceNames: ["synod-seeds"]
     verbs: [get, patch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: "synod-updater"
+  namespace: "synod"
+  labels:
+    app.kubernetes.io/component: updater
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
+rules:
+  - apiGroups: ["apps"]
+    resources: [statefulsets]
+    resourceNames: ["synod-node"]
+    verbs: [get]
+  - apiGroups: [""]
+    resources: [pods]
+    resourceNames: ["synod-node-0","synod-node-1","synod-node-2","synod-node-3","synod-node-4","synod-node-5","synod-node-6"]
+    verbs: [get]
+  - apiGroups: [""]
+    resources: [pods/eviction]
+    resourceNames: ["synod-node-0","synod-node-1","synod-node-2","synod-node-3","synod-node-4","synod-node-5","synod-node-6"]
+    verbs: [create]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -202,6 +236,19 @@ metadata:
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: synod-recorder }
 subjects:
   - { kind: ServiceAccount, name: synod-recorder, namespace: "synod" }
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: "synod-updater"
+  namespace: "synod"
+  labels:
+    app.kubernetes.io/component: updater
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: synod-updater }
+subjects:
+  - { kind: ServiceAccount, name: synod-updater, namespace: "synod" }
 ---
 apiVersion: v1
 kind: Service
@@ -518,7 +565,10 @@ metadata:
     app.kubernetes.io/name: synod
 spec:
   replicas: 1
+  # A rollback must not find its old pod still ready.
   strategy: { type: Recreate }
+  # Means no deadline. The duration of the work depends on the number and size of the members.
+  progressDeadlineSeconds: 2147483647
   selector:
     matchLabels:
       app.kubernetes.io/name: "synod"
@@ -567,7 +617,7 @@ spec:
           volumeMounts:
             - { name: account, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true }
       initContainers:
-        - name: record
+        - name: once
           image: "synod:2.1.0"
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
@@ -596,6 +646,97 @@ spec:
               - configMap: { name: kube-root-ca.crt }
 ---
 apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: "synod-updater"
+  namespace: "synod"
+  labels:
+    app.kubernetes.io/component: updater
+    app.kubernetes.io/instance: synod
+    app.kubernetes.io/name: synod
+spec:
+  replicas: 1
+  # A rollback must not find its old pod still ready.
+  strategy: { type: Recreate }
+  # Means no deadline. The duration of the work depends on the number and size of the members.
+  progressDeadlineSeconds: 2147483647
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: "synod"
+      app.kubernetes.io/instance: "synod"
+      app.kubernetes.io/component: updater
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/component: updater
+        app.kubernetes.io/instance: synod
+        app.kubernetes.io/name: synod
+    spec:
+      automountServiceAccountToken: false
+      # Service links would add SYNOD_* variables, which the programs reject as unknown settings.
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
+      serviceAccountName: "synod-updater"
+      terminationGracePeriodSeconds: 1
+      containers:
+        - name: keep
+          image: "synod:2.1.0"
+          imagePullPolicy: IfNotPresent
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            limits:
+              memory: 512Mi
+            requests:
+              cpu: 50m
+              memory: 64Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          command: [synodctl, __update-pods]
+          args:
+            - --namespace=synod
+            - --stateful-sets=synod-node=610192ca32911fae
+            - --once=false
+          volumeMounts:
+            - { name: account, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true }
+      initContainers:
+        - name: once
+          image: "synod:2.1.0"
+          imagePullPolicy: IfNotPresent
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            limits:
+              memory: 512Mi
+            requests:
+              cpu: 50m
+              memory: 64Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          command: [synodctl, __update-pods]
+          args:
+            - --namespace=synod
+            - --stateful-sets=synod-node=610192ca32911fae
+            - --once=true
+          volumeMounts:
+            - { name: account, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true }
+      volumes:
+        - name: account
+          projected:
+            sources:
+              - serviceAccountToken: { path: token }
+              - configMap: { name: kube-root-ca.crt }
+---
+apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: "synod-node"
@@ -604,14 +745,16 @@ metadata:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: synod
     app.kubernetes.io/name: synod
+  annotations:
+    synod/spec-hash: 610192ca32911fae
 spec:
   serviceName: synod-node
   replicas: 3
   # An ordered start would wait forever for the first pod, which is not ready without a quorum.
   podManagementPolicy: Parallel
-  # With an explicit partition, every deleted pod returns with the newest template, even if a rolling
-  # update is waiting for a quorum.
-  updateStrategy: { type: RollingUpdate, rollingUpdate: { partition: 0 } }
+  # The updater replaces the pods. Since Kubernetes 1.37, RollingUpdate replaces all unready pods at
+  # once, and so all voters after a moment without a quorum.
+  updateStrategy: { type: OnDelete }
   # Stopping a pod does not remove its member, so it must not delete the member's data.
   persistentVolumeClaimRetentionPolicy: { whenScaled: Retain, whenDeleted: Retain }
   selector:
@@ -720,8 +863,7 @@ spec:
             periodSeconds: 1
             timeoutSeconds: 3
             failureThreshold: 5
-            # Lets the balancers reconnect to an updated pod before the next pod stops. Kubernetes
-            # before 1.34 ignores minReadySeconds in a parallel StatefulSet.
+            # Lets the balancers reconnect to an updated pod before the next pod stops.
             successThreshold: 6
           volumeMounts:
             - { name: data, mountPath: /var/lib/synod }

@@ -244,6 +244,19 @@ expect "$shards" shards 1 "synod-shard-s2-seeds, key: allow-bootstrap, optional:
 expect "$shards" node 1 "synod-seeds, key: allow-bootstrap, optional: true"
 expect "$shards" seeds 0 allow-bootstrap
 
+# Only the updater replaces members. It covers every StatefulSet, and restarts when one changes.
+members="readReplicas.replicas=1,$shards"
+for template in node replica; do expect "$members" $template 1 "{ type: OnDelete }"; done
+expect "$members" shards 2 "{ type: OnDelete }"
+updated_sets() { render "$1" updater | sed -n 's/.*--stateful-sets=//p' | sort -u; }
+[ "$(updated_sets "$members")" = "$(render "$members" node replica shards | tr -d '"' |
+  awk '/^  name:/ { name = $2 } /spec-hash:/ { print name "=" $2 }' | paste -sd ,)" ] ||
+  fail "the updater expects other StatefulSets"
+for change in nodes.replicas=5 'nodes.extraArgs={--a}' readReplicas.podLabels.a=b; do
+  [ "$(updated_sets "$members")" != "$(updated_sets "$members,$change")" ] ||
+    fail "the updater does not wait for $change"
+done
+
 # Names stay text, even if YAML would read them as numbers or booleans.
 cat > "$work/text.yaml" << EOF
 nameOverride: "1e3"

@@ -3,19 +3,16 @@
 
     recorder_test.py BUILD_DIR [UNITTEST_ARGUMENT...]
 """
-import http.server
-import json
 import os
 import pathlib
 import shutil
-import ssl
 import subprocess
 import sys
-import threading
 import unittest
 
 from launch.cluster import Cluster, encode
-from launch.process import ROOT, TIMEOUT_SECONDS, Process, wait_for
+from launch.process import TIMEOUT_SECONDS, Process, wait_for
+from mock_api import MockApi, wait_for_log
 
 BUILD = pathlib.Path(sys.argv.pop(1)).resolve()
 PROGRAMS = pathlib.Path(os.environ.get("SYNOD_E2E_BIN_DIR", BUILD / "bin"))
@@ -23,69 +20,28 @@ SEEDS = "/api/v1/namespaces/1234/configmaps/kv-seeds"
 VOTERS = "/apis/apps/v1/namespaces/1234/statefulsets/kv-node"
 
 
-class MockApi(http.server.BaseHTTPRequestHandler):
-    def respond(self):
-        is_allowed = self.headers["Authorization"] == "Bearer " + self.server.token
-        body = json.dumps(self.server.objects[self.path] if is_allowed else {}).encode()
-        self.send_response(200 if is_allowed else 401)
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def do_GET(self):
-        self.respond()
-
-    def do_PATCH(self):
-        patch = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        if self.headers["Content-Type"] == "application/merge-patch+json":
-            self.server.objects[self.path]["data"].update(patch["data"])
-        self.respond()
-
-    def log_message(self, *_):
-        pass
-
-
 class RecorderTest(unittest.TestCase):
     def setUp(self):
         self.cluster = self.enterContext(Cluster(PROGRAMS))
 
-    def start_api(self, account):
-        subprocess.run([ROOT / "deploy/local/certificates.sh", account, "api"], check=True)
-        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        tls.load_cert_chain(account / "api.crt", account / "api.key")
-        api = self.enterContext(http.server.HTTPServer(("127.0.0.1", 0), MockApi))
-        api.socket = tls.wrap_socket(api.socket, server_side=True)
-        api.token = "current"
-        api.objects = {SEEDS: {"data": {"initial-cluster": "a"}}, VOTERS: {"status": {}}}
-        threading.Thread(target=api.serve_forever).start()
-        self.addCleanup(api.shutdown)
-        return api
-
-    def wait_for_log(self, process, text):
-        def has_text():
-            log = process.log_path.read_text()
-            self.assertTrue(text in log or process.is_running(), log)
-            return text in log
-        wait_for(text, has_text)
-
     def test_records_a_cluster_only_after_it_has_a_quorum(self):
         account = self.cluster.directory / "account"
-        api = self.start_api(account)
+        api = self.enterContext(MockApi(account))
+        api.objects = {SEEDS: {"data": {"initial-cluster": "a"}}, VOTERS: {"status": {}}}
         (account / "token").write_text("expired")
         recorder = Process(PROGRAMS / "synodctl", self.cluster.directory / "recorder.log")
         recorder.flags = ["__record-bootstrap", "--namespace=1234", "--clusters=kv-node=kv-seeds",
-                          "--once=true", f"--account-dir={account}",
-                          f"--api-server=https://127.0.0.1:{api.server_port}"]
+                          "--once=true", *api.flags]
         recorder.start()
         self.addCleanup(recorder.kill)
-        self.wait_for_log(recorder, "HTTP status 401")
+        wait_for_log(recorder, "HTTP status 401")
 
         (account / "token").write_text(api.token)
-        self.wait_for_log(recorder, "waiting for a ready pod")
+        wait_for_log(recorder, "waiting for a ready pod")
         self.assertEqual(api.objects[SEEDS]["data"], {"initial-cluster": "a"})
 
         api.objects[VOTERS] = {"status": {"readyReplicas": 1}}
-        self.wait_for_log(recorder, "kv-node: recorded")
+        wait_for_log(recorder, "kv-node: recorded")
         self.assertEqual(api.objects[SEEDS]["data"],
                          {"initial-cluster": "a", "allow-bootstrap": "false"})
         wait_for("the recorder to exit", lambda: not recorder.is_running())
@@ -106,7 +62,7 @@ class RecorderTest(unittest.TestCase):
         for node in nodes:
             node.start()
         for node in nodes:
-            self.wait_for_log(node, "no member has data, and --allow-bootstrap is false")
+            wait_for_log(node, "no member has data, and --allow-bootstrap is false")
 
         for node in nodes:
             node.kill()

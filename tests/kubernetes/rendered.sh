@@ -20,7 +20,7 @@ sync_manifests() {
   local object
   echo "sync $*"
   render "$@" | kubectl apply -f - > /dev/null
-  for object in $(kubectl get statefulsets,deployments -o name); do
+  for object in $(kubectl get deployments -o name); do
     kubectl rollout status "$object" > /dev/null
   done
 }

@@ -214,18 +214,27 @@ has_one_endpoint() {
     jq -e '[.items[].endpoints[] | select(.conditions.ready)] | length == 1'
 }
 
-# A bad flag reaches every voter.
+# A bad flag reaches one voter, and a rollback repairs it. Then it reaches every voter.
 step_lose_quorum() {
-  helm upgrade synod deploy/helm/synod --reset-then-reuse-values \
-    --set 'nodes.extraArgs={--no-such-flag}' > /dev/null
-  kubectl delete pod synod-node-0 synod-node-1
-  await 120 all_voters_crash
+  set_bad_flag
+  await 120 has_crashing_voters 1
   guide "Upgrade" 2
+  expect_members 3 1
+  set_bad_flag
+  kubectl delete pod synod-node-0 synod-node-1 synod-node-2
+  await 120 has_crashing_voters 3
+  guide "Upgrade" 3
   expect_members 3 1
 }
 
-all_voters_crash() {
-  [ "$(pod_column 'status.containerStatuses[0].restartCount' node | grep -c '^[1-9]')" = 3 ]
+set_bad_flag() {
+  helm upgrade synod deploy/helm/synod --reset-then-reuse-values \
+    --set 'nodes.extraArgs={--no-such-flag}' > /dev/null
+}
+
+has_crashing_voters() {
+  [ "$(pod_column 'status.containerStatuses[0].state.waiting.reason' node |
+    grep -c CrashLoopBackOff)" = "$1" ]
 }
 
 step_recover() {

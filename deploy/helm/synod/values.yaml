@@ -23,8 +23,9 @@ image:
   pullSecrets: []
 imagePullSecrets: []
 
-# The account of all pods but the recorder. It needs no Kubernetes permissions. It can carry a cloud
-# role for the bucket, with annotations such as { eks.amazonaws.com/role-arn: ARN }.
+# The account of all pods but the recorder and the updater. It needs no Kubernetes permissions. It
+# can carry a cloud role for the bucket, with annotations such as
+# { eks.amazonaws.com/role-arn: ARN }.
 serviceAccount:
   create: false
   # The default is the prefix of the names if `create` is true, and otherwise the default account.
@@ -254,7 +255,13 @@ reconciler:
 recorder:
   enabled: true
 
-# The pods of the reconciler, the recorder and the scheduled backups.
+# Replaces the members' pods after a change, each only while all others are ready. Its Role covers
+# only the release's StatefulSets and their pods. Without it, a change applies to a pod when you
+# delete that pod, and `helm --wait` does not wait for the members.
+updater:
+  enabled: true
+
+# The pods of the reconciler, the recorder, the updater and the scheduled backups.
 jobs:
   extraEnv: []
   podLabels: {}

@@ -71,6 +71,9 @@ synod_library(ctl PROFILE light
     follow/follower.cc
     follow/retrying_client.cc
     kubernetes/bootstrap_recorder.cc
+    kubernetes/control_loop.cc
+    kubernetes/kubernetes_api.cc
+    kubernetes/pod_updater.cc
     output/diagnosis.cc
     output/json.cc
     output/progress_meter.cc

@@ -23,6 +23,7 @@
 #include "services/tools/ctl/client/shard_lookup.h"
 #include "services/tools/ctl/commands/commands.h"
 #include "services/tools/ctl/kubernetes/bootstrap_recorder.h"
+#include "services/tools/ctl/kubernetes/pod_updater.h"
 #include "services/tools/ctl/output/json.h"
 
 namespace synod::ctl {
@@ -273,6 +274,9 @@ ExitCode Run(int argc, const char* const* argv) {
   if (words.size() == 2 && words[1] == absl::string_view("__pause")) return PauseUntilStopped();
   if (words.size() > 1 && words[1] == absl::string_view("__record-bootstrap")) {
     return RecordBootstrap(words.subspan(1));
+  }
+  if (words.size() > 1 && words[1] == absl::string_view("__update-pods")) {
+    return UpdatePods(words.subspan(1));
   }
   if (words.size() <= 1) {
     std::cout << FormatHelp(app);

@@ -132,8 +132,6 @@ or the voters of a shard ("shard-NAME").
 {{- $name := printf "%s-%s" $prefix $component -}}
 {{- $metadata := include "synod.metadata" (list $ $component (printf "-%s" $component)) -}}
 {{- $labels := include "synod.labels" (list $ $component) -}}
-{{- $scheme := include "synod.scheme" $ -}}
-{{- $isRestoring := and (eq $component "node") $.Values.restore.source -}}
 apiVersion: v1
 kind: Service
 metadata:
@@ -182,15 +180,31 @@ spec:
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  {{- $metadata | nindent 2 }}
+  {{- $hash := dict "synod/spec-hash" (include "synod.specHash" .) }}
+  {{- include "synod.metadata" (list $ $component (printf "-%s" $component) $hash) | nindent 2 }}
+{{ include "synod.statefulSetSpec" . }}
+{{- end -}}
+
+{{/* (list $ COMPONENT VALUES). Ties an updater to the StatefulSets of the same values. */}}
+{{- define "synod.specHash" -}}
+{{- include "synod.statefulSetSpec" . | sha256sum | trunc 16 -}}
+{{- end -}}
+
+{{/* (list $ COMPONENT VALUES) */}}
+{{- define "synod.statefulSetSpec" -}}
+{{- $ := first . -}}
+{{- $component := index . 1 -}}
+{{- $values := last . -}}
+{{- $labels := include "synod.labels" (list $ $component) -}}
+{{- $isRestoring := and (eq $component "node") $.Values.restore.source -}}
 spec:
-  serviceName: {{ $name }}
+  serviceName: {{ include "synod.name" $ }}-{{ $component }}
   replicas: {{ $values.replicas }}
   # An ordered start would wait forever for the first pod, which is not ready without a quorum.
   podManagementPolicy: Parallel
-  # With an explicit partition, every deleted pod returns with the newest template, even if a rolling
-  # update is waiting for a quorum.
-  updateStrategy: { type: RollingUpdate, rollingUpdate: { partition: 0 } }
+  # The updater replaces the pods. Since Kubernetes 1.37, RollingUpdate replaces all unready pods at
+  # once, and so all voters after a moment without a quorum.
+  updateStrategy: { type: OnDelete }
   # Stopping a pod does not remove its member, so it must not delete the member's data.
   persistentVolumeClaimRetentionPolicy: { whenScaled: Retain, whenDeleted: Retain }
   selector:
@@ -245,8 +259,7 @@ spec:
             periodSeconds: 1
             timeoutSeconds: 3
             failureThreshold: 5
-            # Lets the balancers reconnect to an updated pod before the next pod stops. Kubernetes
-            # before 1.34 ignores minReadySeconds in a parallel StatefulSet.
+            # Lets the balancers reconnect to an updated pod before the next pod stops.
             successThreshold: 6
           volumeMounts:
             {{- include "synod.nodeMounts" . | nindent 12 }}
@@ -272,7 +285,7 @@ spec:
         annotations:
           {{- include "synod.keep" $ | nindent 10 }}
           # The cluster stores its peer URLs, so this immutable field blocks a change of tls.enabled.
-          synod/peer-scheme: {{ $scheme }}
+          synod/peer-scheme: {{ include "synod.scheme" $ }}
       spec:
         {{- include "synod.claimSpec" (list $ $values.storage) | nindent 8 }}
 {{- end -}}
