@@ -1,6 +1,7 @@
 # Runs the commands in the operator's guide, one test per page (docs/internals/testing.md).
 file(GLOB pages CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/docs/operating/*.md)
 list(FILTER pages EXCLUDE REGEX "/install\\.md$")  # Needs real machines; see tests/package.
+list(FILTER pages EXCLUDE REGEX "/kubeadm\\.md$")  # See tests/kubernetes/kubeadm.sh.
 foreach(page IN LISTS pages)
   get_filename_component(name ${page} NAME_WE)
   string(MAKE_C_IDENTIFIER guide_${name} name)
