@@ -228,8 +228,25 @@ expect fullnameOverride=kv network-policy 2 "podSelector: {}" 1 '{ kv.synod/clie
 expect "$everything" network-policy 0 "podSelector: {}" 0 /client 2 "cidr: ::/0"
 expect_rejected balancer.service.type=LoadBalancer "requires networkPolicy.clients"
 
+# A Service that hides its clients' addresses needs a filter of its own.
+for pair in service:clients userServices:serviceClients; do
+  service=balancer.${pair%:*}
+  peers="networkPolicy.${pair#*:}[0].ipBlock.cidr=10.0.0.0/8"
+  ranges="$service.loadBalancerSourceRanges={192.0.2.0/24}"
+  local_only=$service.externalTrafficPolicy=Local
+  for type in NodePort LoadBalancer; do
+    expect_rejected "$peers,$service.type=$type" "$service.externalTrafficPolicy=Local"
+    expect "$peers,$service.type=$type,$local_only" balancer 1 "externalTrafficPolicy: Local"
+  done
+  expect_rejected "$peers,$service.type=NodePort,${local_only/Local/Cluster}" "Policy=Local"
+  expect "$peers,$service.type=LoadBalancer,$ranges" balancer 1 'SourceRanges: ["192.0.2.0/24"]'
+  expect_rejected "$peers,$service.type=NodePort,$local_only,$ranges" "requires the type LoadBalancer"
+  expect_rejected "$local_only" "requires the type NodePort or LoadBalancer"
+done
+
 # Exposing the users' services does not expose the store.
 public=balancer.userServices.type=LoadBalancer,networkPolicy.serviceClients[0].ipBlock.cidr=::/0
+public+=,balancer.userServices.externalTrafficPolicy=Local
 expect "$public" balancer 1 "type: LoadBalancer" 1 "type: ClusterIP" \
   1 --service-listen=0.0.0.0:50051 1 "targetPort: grpc-services" 1 "grpc-services, containerPort: 50051"
 [ "$(render "$public" network-policy | awk -v RS='\n---\n' '/cidr/' | grep -o 'port: .*')" = \

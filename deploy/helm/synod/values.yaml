@@ -117,11 +117,18 @@ balancer:
     targetCPUUtilizationPercentage: 80
   # The Service NAME, on port 2379. It reaches the store and all pools.
   service:
+    # With networkPolicy, NodePort and LoadBalancer require its clients and one of the next two.
     type: ClusterIP
+    # Local keeps the clients' addresses, so that networkPolicy sees them.
+    externalTrafficPolicy: ""
+    # The CIDRs that a LoadBalancer admits.
+    loadBalancerSourceRanges: []
     annotations: {}
   # The Service NAME-services, on port 50051. It reaches only your own services.
   userServices:
     type: ClusterIP
+    externalTrafficPolicy: ""
+    loadBalancerSourceRanges: []
     annotations: {}
   resources:
     requests: { cpu: 250m, memory: 128Mi }

@@ -124,3 +124,35 @@ volumeMounts:
 - { name: secret-{{ $i }}, secret: { secretName: {{ quote $secret }} } }
 {{- end }}
 {{- end -}}
+
+{{/* (list $ KEY). The fields that decide who reaches the Service with the values balancer.KEY. */}}
+{{- define "synod.exposure" -}}
+{{- $key := print "balancer." (last .) -}}
+{{- $service := get (first .).Values.balancer (last .) -}}
+type: {{ $service.type }}
+{{- with $service.externalTrafficPolicy }}
+{{- if eq $service.type "ClusterIP" }}{{ fail (print $key ".externalTrafficPolicy requires the type NodePort or LoadBalancer") }}{{ end }}
+externalTrafficPolicy: {{ . }}
+{{- end }}
+{{- with $service.loadBalancerSourceRanges }}
+{{- if ne $service.type "LoadBalancer" }}{{ fail (print $key ".loadBalancerSourceRanges requires the type LoadBalancer") }}{{ end }}
+loadBalancerSourceRanges: {{ toJson . }}
+{{- end }}
+{{- end -}}
+
+{{/*
+(list $ KEY PEERS_KEY). Fails unless networkPolicy.PEERS_KEY can admit the intended clients of the
+Service with the values balancer.KEY, and something can keep the others out.
+*/}}
+{{- define "synod.checkExposure" -}}
+{{- $key := print "balancer." (index . 1) -}}
+{{- $service := get (first .).Values.balancer (index . 1) -}}
+{{- if ne $service.type "ClusterIP" -}}
+{{- if not (get (first .).Values.networkPolicy (last .)) -}}
+{{- fail (printf "%s.type requires networkPolicy.%s to admit the clients outside Kubernetes, as in [{ ipBlock: { cidr: 192.0.2.0/24 } }]" $key (last .)) -}}
+{{- end -}}
+{{- if not (or (eq (print $service.externalTrafficPolicy) "Local") $service.loadBalancerSourceRanges) -}}
+{{- fail (printf "the type %s replaces the clients' addresses with those of machines, so networkPolicy.%s cannot tell clients apart; set %s.externalTrafficPolicy=Local%s" $service.type (last .) $key (ternary (printf " or %s.loadBalancerSourceRanges" $key) "" (eq $service.type "LoadBalancer"))) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}

@@ -16,7 +16,7 @@ kind: Service
 metadata:
   {{- include "synod.metadata" (list $ "balancer" "" $values.service.annotations) | nindent 2 }}
 spec:
-  type: {{ $values.service.type }}
+  {{- include "synod.exposure" (list $ "service") | nindent 2 }}
   {{- include "synod.ipFamilies" $ }}
   selector:
     {{- $labels | nindent 4 }}
@@ -29,7 +29,7 @@ kind: Service
 metadata:
   {{- include "synod.metadata" (list $ "balancer" "-services" $values.userServices.annotations) | nindent 2 }}
 spec:
-  type: {{ $values.userServices.type }}
+  {{- include "synod.exposure" (list $ "userServices") | nindent 2 }}
   {{- include "synod.ipFamilies" $ }}
   selector:
     {{- $labels | nindent 4 }}

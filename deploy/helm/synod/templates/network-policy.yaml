@@ -1,4 +1,6 @@
 {{- if .Values.networkPolicy.enabled -}}
+{{- include "synod.checkExposure" (list $ "service" "clients") -}}
+{{- include "synod.checkExposure" (list $ "userServices" "serviceClients") -}}
 {{- $labels := include "synod.releaseLabels" . -}}
 {{- $values := .Values.networkPolicy -}}
 {{- $clusters := dict "node" "node, replica" -}}
@@ -55,9 +57,6 @@ spec:
               {{- $labels | nindent 14 }}
         {{- toYaml . | nindent 8 }}
         {{- else }}
-        {{- if ne .Values.balancer.service.type "ClusterIP" }}
-        {{- fail "balancer.service.type requires networkPolicy.clients to admit the clients outside Kubernetes, as in [{ ipBlock: { cidr: 10.0.0.0/8 } }]" }}
-        {{- end }}
         - podSelector: {}
         - namespaceSelector:
             matchLabels: { {{ include "synod.clientLabel" $ }}: "true" }
@@ -83,9 +82,6 @@ spec:
     - ports:
         - { protocol: TCP, port: grpc-services }
       from:
-        {{- if and (ne .Values.balancer.userServices.type "ClusterIP") (not $values.serviceClients) }}
-        {{- fail "balancer.userServices.type requires networkPolicy.serviceClients to admit the callers outside Kubernetes, as in [{ ipBlock: { cidr: 10.0.0.0/8 } }]" }}
-        {{- end }}
         {{- with $values.serviceClients | default $values.clients }}
         {{- toYaml . | nindent 8 }}
         {{- else }}
