@@ -32,10 +32,10 @@ jobs:
       - run: |
           apt-get update && apt-get install -y --no-install-recommends ca-certificates git
           git config --global safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
-      - uses: actions/cache@v4
+      - uses: actions/cache@v6
         with:
           path: /tmp/ccache
           key: ccache-${{ github.sha }}
@@ -43,7 +43,7 @@ jobs:
       - uses: ./.github/actions/toolchains
       - run: .ci/run
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: test-logs
           path: |
@@ -66,7 +66,7 @@ jobs:
       CXX: ${{ matrix.compiler }}
       SYNOD_WERROR: "ON"
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/toolchains
       - run: deploy/local/up.sh && deploy/local/down.sh --wipe
       - run: tests/run.sh
@@ -76,7 +76,7 @@ jobs:
     container: debian:12
     timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/toolchains
       - run: tests/lint/tidy.sh
 
@@ -85,7 +85,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: deploy/docker/build.sh --tag synod:nightly
       - run: docker run --rm synod:nightly synod-node --version | grep -F "${GITHUB_SHA:0:12}"
 
@@ -112,13 +112,13 @@ jobs:
       - run: |
           apt-get update && apt-get install -y --no-install-recommends ca-certificates git
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # The step "upgrade" builds the previous release.
       - uses: ./.github/actions/toolchains
       - run: tests/release.sh ${{ matrix.step }}
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.step }}-reports
           path: |

@@ -23,13 +23,13 @@ jobs:
     env:
       SYNOD_COMMIT: ${{ github.sha }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/toolchains
       - name: Check that the tag matches the version
         run: grep -F "project(synod VERSION ${GITHUB_REF_NAME#v} " CMakeLists.txt
       - run: deploy/archive/build.sh --output build/dist
       - run: deploy/debian/build.sh --output build/dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: dist-${{ runner.arch }}
           path: build/dist
@@ -47,7 +47,7 @@ jobs:
     env:
       GH_TOKEN: ${{ github.token }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Publish the image of one architecture
         run: |
           image=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/synod:${GITHUB_REF_NAME#v}-$(dpkg --print-architecture)
@@ -65,13 +65,13 @@ jobs:
     env:
       GH_TOKEN: ${{ github.token }}
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           pattern: dist-*
           merge-multiple: true
           path: build/dist
-      - uses: azure/setup-helm@v4
+      - uses: azure/setup-helm@v5
         with:
           version: v4.2.0
       - name: Publish the image and the chart

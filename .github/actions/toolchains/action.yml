@@ -7,18 +7,18 @@ runs:
       run: |
         apt-get update
         apt-get install -y --no-install-recommends bzip2 ca-certificates curl
-    - uses: actions/setup-node@v4
+    - uses: actions/setup-node@v7
       with:
         node-version: 26
-    - uses: actions/setup-go@v5
+    - uses: actions/setup-go@v7
       with:
         go-version-file: tests/clients/go/go.mod
         cache-dependency-path: tests/clients/go/go.sum
     - uses: dtolnay/rust-toolchain@stable
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with:
         init-shell: none
-    - uses: actions/setup-java@v4
+    - uses: actions/setup-java@v6
       with:
         distribution: temurin
         java-version: 25
