@@ -25,6 +25,8 @@
 #                 rejection while they keep up, also on 2,000 random workloads
 #   upgrade       a rolling upgrade from the previous release and a rollback under load, and the
 #                 files of all earlier releases
+#   guides        the previous release's guide and examples against the new programs, where each
+#                 failure needs an upgrade step in the changelog
 #   integrations  the tests labeled "release": the longest fault tests, packages,
 #                 slow third-party clients, and moves between shards under a kube-apiserver
 #   applications  Patroni, Traefik, SeaweedFS and a Go client with auto-sync through leader kills,
@@ -43,7 +45,8 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 steps=(asan tsan cores fuzz tidy h2spec etcd seeds models damage syscalls robustness backup joins
-  overload upgrade integrations applications rollout kubernetes debian12 debian13 conda arm64)
+  overload upgrade guides integrations applications rollout kubernetes debian12 debian13 conda
+  arm64)
 previous_release=40f2766b # 2.1.0
 logs=build/release-checks
 source deploy/environment.sh
@@ -82,6 +85,12 @@ step_cores() {
 step_upgrade() {
   tests/run.sh -R '^upgrade_'
   tests/upgrade/run.sh "$previous_release"
+}
+
+step_guides() {
+  build programs shop
+  tests/clients/install.sh go
+  tests/guide/previous_release.py "$previous_release"
 }
 
 step_h2spec() {

@@ -103,8 +103,8 @@ jobs:
       matrix:
         step:
           [asan, tsan, cores, fuzz, h2spec, etcd, seeds, models, damage, syscalls, robustness,
-           backup, joins, overload, upgrade, integrations, applications, rollout, debian12,
-           debian13, conda, arm64]
+           backup, joins, overload, upgrade, guides, integrations, applications, rollout,
+           debian12, debian13, conda, arm64]
     env:
       SYNOD_FUZZ_SECONDS: 300
       SYNOD_SEEDS: 50000
@@ -114,7 +114,7 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v7
         with:
-          fetch-depth: 0 # The step "upgrade" builds the previous release.
+          fetch-depth: 0 # Several steps need the previous release.
       - uses: ./.github/actions/toolchains
       - run: tests/release.sh ${{ matrix.step }}
       - if: failure()

@@ -1,5 +1,6 @@
 """Parses a page of the operator's guide into steps. See docs/internals/testing.md."""
 import dataclasses
+import itertools
 import pathlib
 import re
 import textwrap
@@ -96,6 +97,15 @@ def _parse_block(block, directive, path, line):
         raise PageError(f"{path}:{line}: label this block 'console' or one of "
                         f"{sorted(_DATA_LANGUAGES)}, or name its test with 'tested-by'")
     return []
+
+
+def commands_tested_elsewhere(path: pathlib.Path) -> list[str]:
+    """Returns the commands in the page's console blocks that have the directive `tested-by`."""
+    elements = _ELEMENT.finditer(path.read_text(encoding="utf-8"))
+    return [step.command for comment, block in itertools.pairwise(elements)
+            if (comment["directive"] or "").startswith("tested-by")
+            and block["language"] == "console"
+            for step in _parse_session(block["body"], path, 0, set())]
 
 
 def parse(path):
