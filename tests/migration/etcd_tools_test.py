@@ -1,7 +1,10 @@
 #!/usr/bin/env -S python3 -B
 """Recovers Synod with etcdctl and etcdutl, as installers do. See migration.py for the arguments."""
+import os
 import shutil
+import signal
 import subprocess
+import time
 
 from launch.process import TIMEOUT_SECONDS, wait_for
 from migration import ALL_KEYS, ETCDCTL, ETCDUTL, MigrationTest, call_any, main, put
@@ -24,6 +27,25 @@ class EtcdToolsTest(MigrationTest):
         self.assertIn(text, node.log_path.read_text())
         self.assertTrue((node.data_dir / "member/snap/db").exists())
 
+    def test_member_that_missed_a_write_gives_no_backup_without_a_quorum(self):
+        self.synod.start()
+        leader = self.synod.leader()
+        lagging, other = self.synod.followers()
+        lagging.send_signal(signal.SIGSTOP)
+        leader.put("acknowledged", "value")
+        leader.kill()
+        other.kill()
+        lagging.send_signal(signal.SIGCONT)
+
+        # The request of an earlier recovery has expired.
+        request = lagging.data_dir / "allow-stale-backup"
+        request.touch()
+        os.utime(request, (time.time() - 2 * 3600,) * 2)
+        result = self.save(lagging)
+        self.assertNotEqual(result.returncode, 0)
+        self.assertRegex(result.stderr, "no quorum.*touch the file allow-stale-backup")
+        self.assertFalse(os.path.exists(self.snapshot))
+
     def test_survivor_recovers_a_lost_quorum(self):
         self.synod.start()
         survivor, *lost = self.synod.nodes
@@ -32,6 +54,8 @@ class EtcdToolsTest(MigrationTest):
         revision, *contents = self.contents(self.synod)
         for node in lost:
             node.kill()
+        self.assertIn("no quorum", self.save(survivor).stderr)
+        (survivor.data_dir / "allow-stale-backup").touch()
         self.assertIn("no quorum", self.save(self.synod.balancer).stderr)
         self.assertEqual(self.save(survivor).returncode, 0)
         survivor.stop()

@@ -1,9 +1,12 @@
 #include <algorithm>
 #include <atomic>
+#include <chrono>
+#include <filesystem>
 #include <functional>
 #include <memory>
 #include <optional>
 #include <string>
+#include <system_error>
 #include <utility>
 #include <variant>
 #include <vector>
@@ -256,13 +259,27 @@ constexpr absl::Duration kStaleBackupReadTimeout = absl::Seconds(2);
 
 constexpr absl::Duration kBackupPermitRetryInterval = absl::Seconds(1);
 
-absl::Status BackupReadError(group::Failure failure) {
-  if (!IsQuorumUnavailable(failure)) return ToStatus(failure);
+// Installers recover a lost quorum from the survivor's `etcdctl snapshot save`, which cannot ask
+// for stale data. An operator asks on its behalf with this file in the data directory. A flag would
+// need a restart, after which a member without a quorum serves nothing. The request expires, so
+// that a forgotten file does not affect the backups during a later outage.
+constexpr char kStaleBackupRequestFile[] = "allow-stale-backup";
+constexpr std::chrono::hours kStaleBackupRequestLifetime{1};
+
+bool IsStaleBackupRequested(const std::filesystem::path& data_dir) {
+  std::error_code error;
+  const auto time = std::filesystem::last_write_time(data_dir / kStaleBackupRequestFile, error);
+  return !error &&
+         std::chrono::abs(std::chrono::file_clock::now() - time) < kStaleBackupRequestLifetime;
+}
+
+absl::Status NoQuorumForBackupError(absl::string_view other_remedy = "") {
   // etcdctl would retry UNAVAILABLE indefinitely. The outcome lets a balancer try another member,
   // which may still be in contact with a quorum.
-  return rpc::WithOutcome(absl::FailedPreconditionError(
+  return rpc::WithOutcome(absl::FailedPreconditionError(absl::StrCat(
                               "synod: no quorum, so a backup might lack acknowledged writes (use "
-                              "`synodctl snapshot save --force` to accept that)"),
+                              "`synodctl snapshot save --force` to accept that",
+                              other_remedy, ")")),
                           rpc::Reason::kIsolated, rpc::Execution::kNotExecuted);
 }
 
@@ -306,17 +323,15 @@ class SnapshotCall final : public AdmittedCall {
         backend().Now() + (allows_stale() ? kStaleBackupReadTimeout : options().request_timeout);
     read_gate().Await(client(), deadline, [this](group::Failure failure) {
       if (failure == group::Failure::kNone || allows_stale()) return AcquireBackupPermit();
-      if (!IsQuorumUnavailable(failure) || !expects_local_data())
-        return End(BackupReadError(failure));
-      if (Logger* const logger = options().logger)
-        logger->Warn("sending a backup without a quorum; it may lack acknowledged writes");
+      if (!IsQuorumUnavailable(failure)) return End(ToStatus(failure));
+      if (!may_be_installer()) return End(NoQuorumForBackupError());
+      needs_stale_request_ = true;  // A worker checks that, because it reads the disk.
       AcquireBackupPermit();
     });
   }
 
-  // Installers recover a lost quorum from the survivor's `etcdctl snapshot save`, which cannot ask
-  // for stale data. Only etcd's Go client sends this metadata.
-  bool expects_local_data() const {
+  // See kStaleBackupRequestFile. Only etcd's Go client sends this metadata.
+  bool may_be_installer() const {
     return HasMetadata(etcd::kClientApiVersionKey) && !is_balanced() && !is_sharded();
   }
 
@@ -381,6 +396,14 @@ class SnapshotCall final : public AdmittedCall {
   void CopyStore() {
     const std::shared_ptr<const kv::ReadView> view = backend().View();
     if (const absl::Status status = AuthorizeBackup(*view); !status.ok()) return End(status);
+    if (needs_stale_request_) {
+      if (!IsStaleBackupRequested(options().backups.dir)) {
+        return End(NoQuorumForBackupError(absl::StrCat(
+            ", or touch the file ", kStaleBackupRequestFile, " in this member's data directory")));
+      }
+      if (Logger* const logger = options().logger)
+        logger->Warn("sending a backup without a quorum; it may lack acknowledged writes");
+    }
     // A rebuild waits for the backups in progress, so new ones could postpone it.
     if (backend().Status().damage.is_draining) {
       return End(rpc::WithOutcome(
@@ -452,7 +475,7 @@ class SnapshotCall final : public AdmittedCall {
       error = rpc::WithOutcome(error, rpc::Reason::kUnavailable, rpc::Execution::kNotExecuted);
     } else if (absl::IsDataLoss(error)) {  // Another member may be intact.
       error = rpc::WithOutcome(error, rpc::Reason::kInternal, rpc::Execution::kNotExecuted);
-    } else if (absl::IsUnavailable(error) && sharded_backup_) {  // See BackupReadError().
+    } else if (absl::IsUnavailable(error) && sharded_backup_) {  // See NoQuorumForBackupError().
       error = rpc::WithOutcome(absl::FailedPreconditionError(error.message()),
                                rpc::Reason::kUnhealthy, rpc::Execution::kNotExecuted);
     }
@@ -487,6 +510,7 @@ class SnapshotCall final : public AdmittedCall {
   std::unique_ptr<ShardedCalls::Task> sharded_backup_;
   etcd_snapshot::DamagedValues damaged_values_ = etcd_snapshot::DamagedValues::kFail;
   std::optional<kv::Revision> exact_revision_;  // See BackupStream::Create().
+  bool needs_stale_request_ = false;  // There is no quorum, and the caller may be an installer.
   std::unique_ptr<etcd_snapshot::BackupStream> stream_;
 
   absl::Mutex mutex_;

@@ -99,16 +99,14 @@ TEST_F(SnapshotServiceTest, SendsLocalDataWithoutQuorumOnRequest) {
   EXPECT_TRUE(download->reader->Read(&response));
 }
 
-TEST_F(SnapshotServiceTest, SendsLocalDataToEtcdctlOnlyWithoutQuorum) {
-  for (const auto& [failure, is_sent] : {std::pair(group::Failure::kNoLeader, true),
-                                         std::pair(group::Failure::kOverloaded, false)}) {
-    harness_.node.FailWith(failure);
-    const auto download = std::make_unique<Download>();
-    download->context.AddMetadata("client-api-version", "3.7");
-    download->reader = maintenance_->Snapshot(&download->context, {});
-    pb::SnapshotResponse response;
-    EXPECT_EQ(download->reader->Read(&response), is_sent);
-  }
+TEST_F(SnapshotServiceTest, RejectsEtcdctlWithoutQuorum) {
+  harness_.node.FailWith(group::Failure::kNoLeader);
+  const auto download = std::make_unique<Download>();
+  download->context.AddMetadata("client-api-version", "3.7");
+  download->reader = maintenance_->Snapshot(&download->context, {});
+  pb::SnapshotResponse response;
+  ASSERT_FALSE(download->reader->Read(&response));
+  EXPECT_EQ(download->reader->Finish().error_code(), grpc::StatusCode::FAILED_PRECONDITION);
 }
 
 // Each connection is limited to two concurrent backups. Stalled downloads count toward this limit
