@@ -8,16 +8,19 @@
 
 #include <algorithm>
 #include <memory>
+#include <tuple>
 #include <utility>
 #include <vector>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "common/base/parse.h"
 #include "common/base/status_macros.h"
+#include "common/tls/revocation_list.h"
 #include "common/tls/x509.h"
 
 namespace synod {
@@ -25,6 +28,8 @@ namespace {
 
 using PrivateKey = OpenSslPtr<EVP_PKEY, EVP_PKEY_free>;
 using MemoryFile = OpenSslPtr<BIO, BIO_free>;
+using Crl = OpenSslPtr<X509_CRL, X509_CRL_free>;
+using Asn1Integer = OpenSslPtr<ASN1_INTEGER, ASN1_INTEGER_free>;
 
 MemoryFile OpenText(const std::string& text) {
   return MemoryFile(BIO_new_mem_buf(text.data(), static_cast<int>(text.size())));
@@ -154,6 +159,40 @@ absl::StatusOr<std::string> Sign(X509* certificate, Validity validity, const X50
   return TextOf(pem);
 }
 
+absl::StatusOr<std::vector<Crl>> ParseCrls(const std::string& text) {
+  const MemoryFile input = OpenText(text);
+  std::vector<Crl> lists;
+  while (Crl list{PEM_read_bio_X509_CRL(input.get(), nullptr, nullptr, nullptr)})
+    lists.push_back(std::move(list));
+  const bool is_at_end = ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
+  ERR_clear_error();
+  // OpenSSL ignores a last list that is cut within its first line.
+  if (text.empty() ||
+      (is_at_end && absl::EndsWith(absl::StripAsciiWhitespace(text), "-----END X509 CRL-----"))) {
+    return lists;
+  }
+  return absl::InvalidArgumentError("not a complete revocation list in PEM");
+}
+
+// Does nothing if `list` already has the hexadecimal `serial`. Returns false if OpenSSL fails.
+bool AddCrlEntry(const std::string& serial, ASN1_TIME* now, X509_CRL* list) {
+  const Asn1Integer number(s2i_ASN1_INTEGER(nullptr, ("0x" + serial).c_str()));
+  if (!number) return false;
+  const STACK_OF(X509_REVOKED)* const entries = X509_CRL_get_REVOKED(list);
+  for (int i = 0; i < sk_X509_REVOKED_num(entries); ++i) {
+    const X509_REVOKED* const entry = sk_X509_REVOKED_value(entries, i);
+    if (ASN1_INTEGER_cmp(X509_REVOKED_get0_serialNumber(entry), number.get()) == 0) return true;
+  }
+  OpenSslPtr<X509_REVOKED, X509_REVOKED_free> entry(X509_REVOKED_new());
+  if (!entry || !X509_REVOKED_set_serialNumber(entry.get(), number.get()) ||
+      !X509_REVOKED_set_revocationDate(entry.get(), now) ||
+      !X509_CRL_add0_revoked(list, entry.get())) {
+    return false;
+  }
+  std::ignore = entry.release();  // The list owns it.
+  return true;
+}
+
 }  // namespace
 
 absl::StatusOr<KeyPair> IssueCertificate(const CertificateSpec& spec, const KeyPair* ca) {
@@ -206,11 +245,42 @@ absl::StatusOr<std::string> RenewCertificate(const std::string& certificate, Val
               signer.key.get());
 }
 
+absl::StatusOr<std::string> AddRevocations(const std::string& lists,
+                                           const std::vector<std::string>& serials, absl::Time now,
+                                           const KeyPair& ca) {
+  ASSIGN_OR_RETURN(const Signer signer, ParseCa(ca));
+  ASSIGN_OR_RETURN(std::vector<Crl> parsed, ParseCrls(lists));
+  const auto own = std::ranges::find_if(
+      parsed, [&](const Crl& list) { return X509_CRL_verify(list.get(), signer.key.get()) == 1; });
+  ERR_clear_error();
+  X509_CRL* const list = (own != parsed.end() ? *own : parsed.emplace_back(X509_CRL_new())).get();
+
+  // The list lasts as long as its CA, because nothing would refresh it.
+  const X509* const issuer = signer.certificate.get();
+  const OpenSslPtr<ASN1_TIME, ASN1_TIME_free> time(ASN1_TIME_set(nullptr, absl::ToTimeT(now)));
+  bool is_complete = list != nullptr && time && X509_CRL_set_version(list, X509_CRL_VERSION_2) &&
+                     X509_CRL_set_issuer_name(list, X509_get_subject_name(issuer)) &&
+                     X509_CRL_set1_lastUpdate(list, time.get()) &&
+                     X509_CRL_set1_nextUpdate(list, X509_get0_notAfter(issuer));
+  for (const std::string& serial : serials)
+    is_complete = is_complete && AddCrlEntry(serial, time.get(), list);
+  is_complete =
+      is_complete && X509_CRL_sort(list) && X509_CRL_sign(list, signer.key.get(), /*md=*/nullptr);
+
+  const MemoryFile pem(BIO_new(BIO_s_mem()));
+  for (const Crl& each : parsed)
+    is_complete = is_complete && pem && PEM_write_bio_X509_CRL(pem.get(), each.get());
+  if (!is_complete) return OpenSslFailure("sign the revocation list");
+  return TextOf(pem);
+}
+
 absl::StatusOr<CertificateSummary> SummarizeCertificate(const std::string& certificate) {
   ASSIGN_OR_RETURN(const Certificate parsed, ParseCertificate(certificate));
   return CertificateSummary{X509_check_ca(parsed.get()) != 0,
                             ToTime(X509_get0_notBefore(parsed.get())),
-                            ToTime(X509_get0_notAfter(parsed.get())), HostsOf(parsed.get())};
+                            ToTime(X509_get0_notAfter(parsed.get())),
+                            HostsOf(parsed.get()),
+                            {SerialOf(parsed.get()), KeySerialOf(parsed.get())}};
 }
 
 std::string ExtractCertificates(const std::string& text) {

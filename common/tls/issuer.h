@@ -1,4 +1,4 @@
-// Creates X.509 certificates with P-256 keys. All certificates and keys are PEM text.
+// Creates X.509 certificates with P-256 keys, and revocation lists. All of them are PEM text.
 //
 // Thread safety: the functions keep no state.
 #ifndef SYNOD_COMMON_TLS_ISSUER_H_
@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <set>
 #include <string>
+#include <vector>
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
@@ -47,11 +48,19 @@ absl::StatusOr<KeyPair> IssueCertificate(const CertificateSpec& spec, const KeyP
 absl::StatusOr<std::string> RenewCertificate(const std::string& certificate, Validity validity,
                                              const KeyPair& ca);
 
+// Returns `lists`, a sequence of revocation lists, with `serials` added to the list of `ca`.
+// Creates that list if there is none. Returns InvalidArgument if `lists` is malformed or truncated,
+// and FailedPrecondition if `ca` is unusable.
+absl::StatusOr<std::string> AddRevocations(const std::string& lists,
+                                           const std::vector<std::string>& serials, absl::Time now,
+                                           const KeyPair& ca);
+
 struct CertificateSummary {
   bool is_ca = false;
   absl::Time not_before;
   absl::Time not_after;
   std::set<std::string> hosts;
+  std::vector<std::string> serials;  // SerialOf() and KeySerialOf() (revocation_list.h).
 };
 // Describes the first certificate in the text. Returns InvalidArgument if there is none.
 absl::StatusOr<CertificateSummary> SummarizeCertificate(const std::string& certificate);

@@ -31,9 +31,10 @@ struct PeerRules {
   std::string spiffe_id;  // May be empty.
 };
 
-// Returns the serial numbers of `leaf` and of the other certificates that were presented with it.
+// Returns the serial numbers of `leaf`, of its key, and of the other certificates that were
+// presented with it.
 std::vector<std::string> SerialsOf(const X509* leaf, const STACK_OF(X509) * chain) {
-  std::vector<std::string> serials = {SerialOf(leaf)};
+  std::vector<std::string> serials = {SerialOf(leaf), KeySerialOf(leaf)};
   for (int i = 0; i < sk_X509_num(chain); ++i) {
     if (sk_X509_value(chain, i) != leaf) serials.push_back(SerialOf(sk_X509_value(chain, i)));
   }
@@ -43,6 +44,7 @@ std::vector<std::string> SerialsOf(const X509* leaf, const STACK_OF(X509) * chai
 bool IsRevoked(const PeerRules& rules, const X509* leaf, const STACK_OF(X509) * chain) {
   if (rules.revocations == nullptr) return false;
   const auto revoked = rules.revocations->Current();
+  if (revoked->empty()) return false;  // Saves a hash for each read and write.
   return std::ranges::any_of(SerialsOf(leaf, chain),
                              [&](const std::string& serial) { return revoked->contains(serial); });
 }

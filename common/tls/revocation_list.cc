@@ -7,6 +7,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/clock.h"
+#include "common/base/sha256.h"
 
 namespace synod {
 namespace {
@@ -42,6 +43,16 @@ bool ReadSerials(const std::string& path, RevocationList::Serials& serials) {
 
 std::string SerialOf(const X509* certificate) {
   return FormatSerial(X509_get0_serialNumber(certificate));
+}
+
+std::string KeySerialOf(const X509* certificate) {
+  constexpr size_t kSerialBytes = 19;  // With the prefix, the 20 bytes that RFC 5280 allows.
+  const ASN1_BIT_STRING* const key = X509_get0_pubkey_bitstr(certificate);
+  Sha256 hash;
+  hash.Add({reinterpret_cast<const char*>(ASN1_STRING_get0_data(key)),
+            static_cast<size_t>(ASN1_STRING_length(key))});
+  // The prefix keeps leading zeros from being dropped.
+  return "01" + absl::BytesToHexString(hash.Finish().substr(0, kSerialBytes));
 }
 
 absl::StatusOr<std::shared_ptr<RevocationList>> RevocationList::Load(const std::string& path) {

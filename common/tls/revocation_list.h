@@ -1,6 +1,7 @@
 // A file of certificate revocation lists (CRLs): any number in PEM format, or one in DER format. As
 // in etcd, the file is trusted like the rest of the configuration, so neither its signatures nor
-// its dates are checked, and a certificate is identified by its serial number alone.
+// its dates are checked, and a certificate is identified by its serial number or by KeySerialOf(),
+// regardless of its issuer.
 //
 // Thread safety: safe for concurrent use.
 #ifndef SYNOD_COMMON_TLS_REVOCATION_LIST_H_
@@ -30,6 +31,11 @@ inline constexpr char kForwardedSerialsKey[] = "synod-forwarded-serials";
 
 // Returns the certificate's serial number in hexadecimal.
 std::string SerialOf(const x509_st* certificate);
+
+// Returns a serial number that stands for all certificates with the same public key. It is a hash
+// of that key, so a list can revoke the certificates that a renewal has replaced, whose own serial
+// numbers are not recorded.
+std::string KeySerialOf(const x509_st* certificate);
 
 class RevocationList {
  public:

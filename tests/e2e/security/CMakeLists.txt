@@ -7,3 +7,6 @@ synod_e2e_test(tls_test)
 synod_command_test(trust_test
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/trust_test.py ${CMAKE_BINARY_DIR}
   BUILD synod-node synod-balancer synodctl LABELS e2e LOAD light)
+synod_command_test(revocation_test
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/revocation_test.py ${CMAKE_BINARY_DIR}
+  BUILD synod-node synod-balancer synodctl LABELS e2e LOAD light)

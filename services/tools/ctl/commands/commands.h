@@ -73,7 +73,7 @@ void AddAuthCommands(CLI::App& app, Action& action);
 void AddUserCommands(CLI::App& app, Action& action);
 // Adds `role {add,delete,get,list,grant-permission,revoke-permission}`.
 void AddRoleCommands(CLI::App& app, Action& action);
-// Adds `tls {ca,member,balancer,client,server,renew}`.
+// Adds `tls {ca,member,balancer,client,server,renew,revoke}`.
 void AddTlsCommands(CLI::App& app, Action& action);
 // Adds `member {add,remove,update,promote,prune}` and `move-leader`.
 void AddMemberCommands(CLI::App& app, CLI::App& member, Action& action);

@@ -7,6 +7,8 @@
 #include <cerrno>
 #include <filesystem>
 #include <functional>
+#include <iostream>
+#include <map>
 #include <memory>
 #include <optional>
 #include <set>
@@ -22,8 +24,10 @@
 #include "common/base/random.h"
 #include "common/base/status_macros.h"
 #include "common/config/user_file.h"
+#include "common/process/directory_lock.h"
 #include "common/process/private_files.h"
 #include "common/tls/issuer.h"
+#include "common/tls/revocation_list.h"
 #include "services/storage/env.h"
 #include "services/tools/ctl/commands/atomic_file_writer.h"
 #include "services/tools/ctl/commands/commands.h"
@@ -34,6 +38,7 @@ namespace {
 
 constexpr char kClientCaName[] = "ca";
 constexpr char kPeerCaName[] = "peer-ca";
+constexpr char kRevocationListName[] = "revoked.crl";  // Has one list for each CA.
 constexpr absl::Duration kDay = absl::Hours(24);
 constexpr int kLeafDays = 365;
 
@@ -181,14 +186,15 @@ absl::StatusOr<PemFiles> PlanLeaves(Holder holder, const TlsArguments& arguments
   return files;
 }
 
-// Returns the files with the extension .crt in `dir`, and in its subdirectories down to `depth`.
-absl::StatusOr<std::set<std::string>> ListCertificateFiles(const std::string& dir, int depth) {
+// Returns the files with `extension` in `dir`, and in its subdirectories down to `depth`.
+absl::StatusOr<std::set<std::string>> ListPemFiles(const std::string& dir, const char* extension,
+                                                   int depth) {
   std::set<std::string> paths;
   std::error_code error;
   for (std::filesystem::recursive_directory_iterator entry(dir, error), end; !error && entry != end;
        entry.increment(error)) {
     if (entry.depth() == depth) entry.disable_recursion_pending();
-    if (entry->path().extension() == ".crt") paths.insert(entry->path().lexically_normal());
+    if (entry->path().extension() == extension) paths.insert(entry->path().lexically_normal());
   }
   if (error) return IoError(error.value(), "cannot list " + dir);
   return paths;
@@ -196,7 +202,7 @@ absl::StatusOr<std::set<std::string>> ListCertificateFiles(const std::string& di
 
 // Returns the CAs in `dir` that have a key.
 absl::StatusOr<std::vector<KeyPair>> FindCas(const std::string& dir) {
-  ASSIGN_OR_RETURN(const auto paths, ListCertificateFiles(dir, /*depth=*/0));
+  ASSIGN_OR_RETURN(const auto paths, ListPemFiles(dir, ".crt", /*depth=*/0));
   std::vector<KeyPair> cas;
   for (const std::string& path : paths) {
     const absl::StatusOr<KeyPair> pair = ReadCa(path);
@@ -208,35 +214,74 @@ absl::StatusOr<std::vector<KeyPair>> FindCas(const std::string& dir) {
   return cas;
 }
 
+struct CertificateFile {
+  std::string text;
+  CertificateSummary summary;
+};
+
+absl::StatusOr<CertificateFile> ReadCertificateFile(const std::string& path) {
+  ASSIGN_OR_RETURN(const auto text, ReadPemFile(path));
+  if (!text) return absl::NotFoundError(path + " does not exist");
+  const absl::StatusOr<CertificateSummary> summary = SummarizeCertificate(*text);
+  RETURN_IF_ERROR(AboutFile(path, summary.status()));
+  return CertificateFile{*text, *summary};
+}
+
+// Returns null if none of the `cas` has issued the certificate.
+const KeyPair* FindIssuer(const std::vector<KeyPair>& cas, const std::string& certificate) {
+  const auto ca = std::ranges::find_if(cas, [&](const KeyPair& candidate) {
+    return IsSignedBy(certificate, candidate.certificate);
+  });
+  return ca == cas.end() ? nullptr : &*ca;
+}
+
+// Reads every list in `dir`, including those of other tools.
+absl::StatusOr<RevocationList::Serials> ReadRevokedSerials(const std::string& dir) {
+  ASSIGN_OR_RETURN(const auto paths, ListPemFiles(dir, ".crl", /*depth=*/0));
+  RevocationList::Serials serials;
+  for (const std::string& path : paths) {
+    ASSIGN_OR_RETURN(const auto list, RevocationList::Load(path));
+    const auto current = list->Current();
+    serials.insert(current->begin(), current->end());
+  }
+  return serials;
+}
+
 absl::StatusOr<PemFiles> PlanRenewals(const TlsArguments& arguments) {
   ASSIGN_OR_RETURN(const std::vector<KeyPair> cas, FindCas(arguments.dir));
+  ASSIGN_OR_RETURN(const RevocationList::Serials revoked, ReadRevokedSerials(arguments.dir));
   const bool renews_all = arguments.names.empty();
   std::set<std::string> paths(arguments.names.begin(), arguments.names.end());
   if (renews_all) {
-    ASSIGN_OR_RETURN(paths, ListCertificateFiles(arguments.dir, /*depth=*/1));
+    ASSIGN_OR_RETURN(paths, ListPemFiles(arguments.dir, ".crt", /*depth=*/1));
   }
 
   PemFiles files;
   for (const std::string& path : paths) {
-    ASSIGN_OR_RETURN(const auto text, ReadPemFile(path));
-    if (!text) return absl::NotFoundError(path + " does not exist");
-    const absl::StatusOr<CertificateSummary> summary = SummarizeCertificate(*text);
-    RETURN_IF_ERROR(AboutFile(path, summary.status()));
-    if (renews_all && summary->is_ca) continue;
-    const auto ca = std::ranges::find_if(
-        cas, [&](const KeyPair& candidate) { return IsSignedBy(*text, candidate.certificate); });
-    if (ca == cas.end())
+    ASSIGN_OR_RETURN(const CertificateFile file, ReadCertificateFile(path));
+    const auto& [text, summary] = file;
+    if (renews_all && summary.is_ca) continue;
+    if (std::ranges::any_of(summary.serials,
+                            [&](const auto& serial) { return revoked.contains(serial); })) {
+      if (!renews_all)
+        return absl::InvalidArgumentError(path +
+                                          " is revoked; issue it again, which replaces its key");
+      std::cerr << "Note: skipping " << path << ", which is revoked\n";
+      continue;
+    }
+    const KeyPair* const ca = FindIssuer(cas, text);
+    if (ca == nullptr)
       return absl::NotFoundError(absl::StrCat("no CA with a key in ", arguments.dir, " has issued ",
                                               path, "; name the files to renew, or set --dir"));
-    if (text->find("-----BEGIN") != text->rfind("-----BEGIN"))
+    if (text.find("-----BEGIN") != text.rfind("-----BEGIN"))
       return absl::InvalidArgumentError(
           path + " holds more than one certificate or key, which a renewal would drop");
     Validity validity = arguments.validity();
     if (arguments.days == 0) {
-      const absl::Duration previous = summary->not_after - summary->not_before;
+      const absl::Duration previous = summary.not_after - summary.not_before;
       validity.lifetime = std::max(kLeafDays * kDay, absl::Trunc(previous, kDay));
     }
-    const absl::StatusOr<std::string> renewed = RenewCertificate(*text, validity, *ca);
+    const absl::StatusOr<std::string> renewed = RenewCertificate(text, validity, *ca);
     RETURN_IF_ERROR(AboutFile(path, renewed.status()));
     files.push_back({path, *renewed});
   }
@@ -244,20 +289,23 @@ absl::StatusOr<PemFiles> PlanRenewals(const TlsArguments& arguments) {
   return files;
 }
 
-// Only the owner can read a key. Everyone who can enter its directory can read a certificate.
-absl::Status WritePemFile(const PemFile& file, bool is_certificate) {
+// Only the owner can read a key. Everyone who can enter its directory can read a public file.
+absl::Status WritePemFile(const PemFile& file, bool is_public) {
   AtomicFileWriter writer(file.path);
   RETURN_IF_ERROR(storage::Env::Posix()->CreateDirs(writer.directory()));
   RETURN_IF_ERROR(writer.Create());
-  if (is_certificate && chmod(writer.temp_path().c_str(), 0644) != 0)
+  if (is_public && chmod(writer.temp_path().c_str(), 0644) != 0)
     return IoError(errno, "cannot set the mode of " + writer.temp_path());
   RETURN_IF_ERROR(writer.Write(file.text));
   return writer.Finish();
 }
 
+ExitCode FailTlsCommand(const absl::Status& status) {
+  return absl::IsInvalidArgument(status) ? Session::FailInput(status) : Session::Fail(status);
+}
+
 ExitCode WritePemFiles(const Session& session, const absl::StatusOr<PemFiles>& files) {
-  if (absl::IsInvalidArgument(files.status())) return Session::FailInput(files.status());
-  if (!files.ok()) return Session::Fail(files.status());
+  if (!files.ok()) return FailTlsCommand(files.status());
   SetPrivateUmask();
   ResultPrinter result(session.json());
   for (const PemFile& file : *files) {
@@ -272,16 +320,75 @@ ExitCode WritePemFiles(const Session& session, const absl::StatusOr<PemFiles>& f
   return kOk;
 }
 
-// Adds a subcommand with the flags that all of them have.
+absl::Status RevokeKeys(const TlsArguments& arguments, ResultPrinter& result) {
+  // Concurrent commands would overwrite each other's revocations.
+  ASSIGN_OR_RETURN(const DirectoryLock lock, DirectoryLock::Acquire(arguments.dir));
+  ASSIGN_OR_RETURN(const std::vector<KeyPair> cas, FindCas(arguments.dir));
+  std::map<const KeyPair*, std::vector<std::string>> serials;
+  for (const std::string& path : arguments.names) {
+    ASSIGN_OR_RETURN(const CertificateFile file, ReadCertificateFile(path));
+    if (file.summary.is_ca)
+      return absl::InvalidArgumentError(
+          path + " is a CA; remove it from the servers' trusted CAs instead");
+    const KeyPair* const ca = FindIssuer(cas, file.text);
+    if (ca == nullptr) {
+      return absl::NotFoundError(
+          absl::StrCat("no CA with a key in ", arguments.dir, " has issued ", path, "; set --dir"));
+    }
+    serials[ca].append_range(file.summary.serials);
+  }
+
+  const std::string path = arguments.PathOf(kRevocationListName);
+  ASSIGN_OR_RETURN(const std::optional<std::string> previous, ReadPemFile(path));
+  if (previous == "")
+    return absl::InvalidArgumentError(path + " is empty; restore it from a server's copy");
+  std::string lists = previous.value_or("");
+  for (const KeyPair& ca : cas) {
+    absl::StatusOr<std::string> extended = AddRevocations(lists, serials[&ca], absl::Now(), ca);
+    RETURN_IF_ERROR(AboutFile(path, extended.status()));
+    lists = *std::move(extended);
+  }
+  RETURN_IF_ERROR(WritePemFile({path, lists}, /*is_public=*/true));
+
+  for (const std::string& name : arguments.names)
+    result.Append("revoked", name, "Revoked all certificates with the key of " + name + "\n");
+  result.Add({{"list", path}}, "Wrote " + path +
+                                   "; it takes effect on the servers whose --client-crl-file or "
+                                   "--peer-crl-file you replace with it\n");
+  return absl::OkStatus();
+}
+
+void AddTlsDirFlag(CLI::App& command, TlsArguments& arguments) {
+  command.add_option("--dir", arguments.dir, "Directory of the CAs and their certificates")
+      ->type_name("DIR")
+      ->capture_default_str();
+}
+
+void AddRevokeCommand(CLI::App& tls, Action& action) {
+  const auto arguments = std::make_shared<TlsArguments>();
+  CLI::App* const command = tls.add_subcommand(
+      "revoke", "Adds the keys of certificates to the revocation list, revoked.crl");
+  command->footer(
+      "The list covers every certificate with the same key, including those that a renewal has "
+      "replaced. Revoke a certificate before you issue it again, because that replaces its key.");
+  command->add_option("files", arguments->names, "Certificates (default: only write the list)")
+      ->type_name("FILE");
+  AddTlsDirFlag(*command, *arguments);
+  SetAction(command, action, [arguments](const Session& session) {
+    ResultPrinter result(session.json());
+    const absl::Status status = RevokeKeys(*arguments, result);
+    return status.ok() ? kOk : FailTlsCommand(status);
+  });
+}
+
+// Adds a subcommand that writes the certificates that `plan` returns.
 template <class Plan>
 std::pair<CLI::App*, TlsArguments*> AddTlsCommand(CLI::App& tls, Action& action, const char* name,
                                                   const char* description, int days, Plan plan) {
   const auto arguments = std::make_shared<TlsArguments>();
   arguments->days = days;
   CLI::App* const command = tls.add_subcommand(name, description);
-  command->add_option("--dir", arguments->dir, "Directory of the CAs and their certificates")
-      ->type_name("DIR")
-      ->capture_default_str();
+  AddTlsDirFlag(*command, *arguments);
   command->add_option("--days", arguments->days, "Lifetime; a certificate never outlasts its CA")
       ->check(CLI::Range(1, 36500).description(""))
       ->capture_default_str();
@@ -319,7 +426,7 @@ void AddLeafCommand(CLI::App& tls, Action& action, Holder holder, const char* na
 
 void AddTlsCommands(CLI::App& app, Action& action) {
   CLI::App& tls =
-      *app.add_subcommand("tls", "Issues and renews certificates")->require_subcommand(1);
+      *app.add_subcommand("tls", "Issues, renews and revokes certificates")->require_subcommand(1);
   const auto [ca, ca_arguments] = AddTlsCommand(
       tls, action, "ca", "Creates CAs, as NAME.crt and NAME.key", 10 * kLeafDays, PlanCas);
   ca->add_option("names", ca_arguments->names, "Default: ca for clients, and peer-ca for members")
@@ -341,8 +448,10 @@ void AddTlsCommands(CLI::App& app, Action& action) {
       "Lifetime (default: the previous one, but at least a year)");
   renew
       ->add_option("files", renew_arguments->names,
-                   "Certificates (default: all in --dir and its subdirectories, except for CAs)")
+                   "Certificates (default: all in --dir and its subdirectories, except for CAs and "
+                   "revoked ones)")
       ->type_name("FILE");
+  AddRevokeCommand(tls, action);
 }
 
 }  // namespace synod::ctl
