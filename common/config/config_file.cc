@@ -97,6 +97,14 @@ std::string YamlSyntaxHint(absl::string_view text, size_t error_line) {
   return "";
 }
 
+// Returns the line and the column of the byte at `offset`. Both count from 0.
+yaml_mark_t MarkAtOffset(absl::string_view text, size_t offset) {
+  const absl::string_view before = text.substr(0, offset);
+  return {.index = offset,
+          .line = static_cast<size_t>(std::ranges::count(before, '\n')),
+          .column = before.size() - (before.rfind('\n') + 1)};
+}
+
 // Converts a YAML document to a JSON value in which every scalar is a string or null. It reads
 // parser events instead of loading the document, so that it can stop as soon as the input is too
 // deep or too large.
@@ -144,6 +152,11 @@ class YamlReader {
     if (!status_.ok()) return false;
     yaml_event_delete(&event_);
     if (yaml_parser_parse(&parser_, &event_) == 1) return true;
+    if (parser_.error == YAML_READER_ERROR) {  // Such an error has an offset instead of a mark.
+      FailAt(MarkAtOffset(text_, parser_.problem_offset),
+             absl::StrCat(parser_.problem, "; save the file as plain text in UTF-8"));
+      return false;
+    }
     FailAt(parser_.problem_mark,
            absl::StrCat(parser_.problem == nullptr ? "out of memory" : parser_.problem,
                         YamlSyntaxHint(text_, parser_.problem_mark.line)));

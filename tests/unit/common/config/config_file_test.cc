@@ -42,6 +42,8 @@ TEST(ConfigFileTest, RejectsTextThatWouldHideSettings) {
       {"  a: 1\nb: 2\n", "YAML error at line 2"},
       {"a: 1\n---\nb: 2\n", "more than one document"},
       {"a:\n\tb: 1\n", "YAML error at line 2"},
+      {"a: 1\nb: 2\nc: gr\xfcn\n", "YAML error at line 3, column 6"},
+      {"a: 1\nb: 2\nc: caf\xe9\nd: 4\n", "YAML error at line 3"},
       {"a: *undefined\n", "the alias is not defined"},
       {"a: &self [*self]\n", "the alias is not defined"},
       {"[a]: 1\n", "the key is not a name"},
