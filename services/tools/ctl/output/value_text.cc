@@ -92,6 +92,64 @@ std::optional<TextLines> ProtobufLines(const std::string& value) {
   return lines;
 }
 
+// Indents a JSON object or array while it is parsed. Building a Json value first would take
+// quadratic time, because its objects find their keys by a linear search.
+class JsonIndenter final : public Json::json_sax_t {
+ public:
+  TextLines TakeLines() { return std::move(lines_); }
+
+  bool start_object(size_t /*size*/) override { return Open("{"); }
+  bool start_array(size_t /*size*/) override { return Open("["); }
+  bool end_object() override { return Close('}'); }
+  bool end_array() override { return Close(']'); }
+  bool key(std::string& name) override {
+    key_ = Dump(name) + ": ";
+    return true;
+  }
+  bool null() override { return AddScalar(nullptr); }
+  bool boolean(bool value) override { return AddScalar(value); }
+  bool number_integer(int64_t value) override { return AddScalar(value); }
+  bool number_unsigned(uint64_t value) override { return AddScalar(value); }
+  bool number_float(double value, const std::string& /*text*/) override { return AddScalar(value); }
+  bool string(std::string& value) override { return AddScalar(value); }
+  bool binary(Json::binary_t& /*value*/) override { return false; }
+  bool parse_error(size_t /*position*/, const std::string& /*token*/,
+                   const Json::exception& /*error*/) override {
+    return false;
+  }
+
+ private:
+  static std::string Dump(const Json& scalar) {
+    return scalar.dump(-1, ' ', /*ensure_ascii=*/true);
+  }
+  std::string Indentation() const { return std::string(2 * static_cast<size_t>(depth_), ' '); }
+
+  void AddElement(const std::string& text) {
+    if (!std::exchange(is_container_empty_, false)) lines_.back() += ',';
+    lines_.push_back(absl::StrCat(Indentation(), std::exchange(key_, {}), text));
+  }
+  bool AddScalar(const Json& value) {
+    AddElement(Dump(value));
+    return depth_ > 0;  // A scalar by itself is shown as text.
+  }
+  bool Open(const std::string& bracket) {
+    AddElement(bracket);
+    is_container_empty_ = true;
+    return ++depth_ <= kMaxValueDepth;  // Limits the bytes spent on indentation.
+  }
+  bool Close(char bracket) {
+    --depth_;
+    if (!std::exchange(is_container_empty_, false)) lines_.push_back(Indentation());
+    lines_.back() += bracket;
+    return true;
+  }
+
+  TextLines lines_;
+  std::string key_;  // Precedes the next element.
+  int depth_ = 0;
+  bool is_container_empty_ = true;  // Refers to the innermost open one.
+};
+
 // Moves leading lines of both texts to `lines`, by Myers' algorithm. After kMaxEditsPerRound edits,
 // it takes the path that got furthest, so that the time is linear in the size of the texts.
 void AlignLeadingLines(LineSpan& before, LineSpan& after, TextLines& lines) {
@@ -165,12 +223,7 @@ TextLines AlignLines(LineSpan before, LineSpan after) {
 TextLines ValueLines(const std::string& value) {
   if (value.empty()) return {};
   if (std::optional<TextLines> lines = ProtobufLines(value)) return *std::move(lines);
-  bool is_too_deep = false;  // Printing is recursive.
-  const Json json = Json::parse(
-      value, [&](int depth, auto&&...) { return !(is_too_deep |= depth > kMaxValueDepth); },
-      /*allow_exceptions=*/false);
-  if (json.is_structured() && !is_too_deep)
-    return absl::StrSplit(json.dump(2, ' ', /*ensure_ascii=*/true), '\n');
+  if (JsonIndenter indenter; Json::sax_parse(value, &indenter)) return indenter.TakeLines();
   TextLines lines = absl::StrSplit(value, '\n');
   for (std::string& line : lines) line = EscapeForDisplay(line);
   return lines;

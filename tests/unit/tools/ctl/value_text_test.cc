@@ -6,7 +6,9 @@
 #include <random>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/str_join.h"
 #include "common/base/escaping.h"
+#include "services/tools/ctl/output/json.h"
 
 namespace synod::ctl {
 namespace {
@@ -49,6 +51,20 @@ TEST(ValueTextTest, DiffOfManyChangesKeepsUnchangedLines) {
   const std::string diff = FormatValueDiff(before, after);
   EXPECT_EQ(std::ranges::count(diff, '-'), kEntries);
   EXPECT_EQ(std::ranges::count(diff, '+'), kEntries);
+}
+
+TEST(ValueTextTest, IndentsJsonAsTheLibraryDoes) {
+  for (const char* text : {"{}", "[[],{}]", R"({"b":[1,-2,0.5,{"\u00e4":null}],"a":{},"c":true})"})
+    EXPECT_EQ(absl::StrJoin(ValueLines(text), "\n"), Json::parse(text).dump(2, ' ', true));
+  EXPECT_THAT(ValueLines(R"({"a": 1} text)"), ::testing::ElementsAre(R"({"a": 1} text)"));
+}
+
+// A parser that takes quadratic time exceeds the test's time limit.
+TEST(ValueTextTest, DiffsObjectWithVeryManyFields) {
+  std::string fields = "{";
+  for (int i = 0; i < 300'000; ++i) fields += "\"field" + std::to_string(i) + "\":0,";
+  EXPECT_THAT(FormatValueDiff(fields + R"("last":1})", fields + R"("last":2})"),
+              ::testing::EndsWith("-   \"last\": 1\n    +   \"last\": 2\n      }\n"));
 }
 
 TEST(ValueTextTest, EscapeLeavesFollowingDigitsReadable) {
