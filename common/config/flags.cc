@@ -23,6 +23,7 @@
 #include "common/base/suggestion.h"
 #include "common/base/version.h"
 #include "common/config/config_file.h"
+#include "common/config/service_variables.h"
 #include "common/config/user_file.h"
 
 namespace synod {
@@ -102,19 +103,6 @@ std::string FlagNameOf(absl::string_view argument) {
 
 std::string VariableNameOf(absl::string_view prefix, absl::string_view flag) {
   return absl::StrCat(prefix, "_", absl::AsciiStrToUpper(absl::StrReplaceAll(flag, {{"-", "_"}})));
-}
-
-// Kubernetes sets these variables in every container for each Service in the pod's namespace:
-// NAME_SERVICE_HOST, NAME_SERVICE_PORT[_...], NAME_PORT=tcp://... and NAME_PORT_<number>_...
-bool IsKubernetesServiceVariable(absl::string_view name, absl::string_view value) {
-  if (absl::EndsWith(name, "_SERVICE_HOST") || absl::StrContains(name, "_SERVICE_PORT")) {
-    return true;
-  }
-  if (absl::EndsWith(name, "_PORT") && absl::StrContains(value, "://")) return true;
-  for (char digit = '1'; digit <= '9'; ++digit) {
-    if (absl::StrContains(name, std::string("_PORT_") + digit)) return true;
-  }
-  return false;
 }
 
 // Adds a setting, unless the same source has given the flag another value under another name.

@@ -20,7 +20,7 @@ synod_library(ctl PROFILE light
     backup/migrate_command.cc
     backup/restore_command.cc
     cli/archive_flags.cc
-    cli/flag_types.cc
+    cli/environment.cc cli/flag_types.cc
     cli/help.cc
     cli/misread_words.cc
     cli/parse_error.cc

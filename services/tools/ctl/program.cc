@@ -2,7 +2,6 @@
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
-#include <cstdlib>
 #include <functional>
 #include <iostream>
 #include <memory>
@@ -10,12 +9,12 @@
 #include <utility>
 #include <vector>
 
-#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "common/base/version.h"
 #include "common/etcd/etcd_version.h"
 #include "common/process/stop_signals.h"
+#include "services/tools/ctl/cli/environment.h"
 #include "services/tools/ctl/cli/flag_types.h"
 #include "services/tools/ctl/cli/help.h"
 #include "services/tools/ctl/cli/misread_words.h"
@@ -83,24 +82,6 @@ void AddGlobalFlags(CLI::App& app, GlobalFlags& flags) {
       ->envname("SYNODCTL_WRITE_OUT")
       ->check(CLI::IsMember({"simple", "json", "table"}))
       ->capture_default_str();
-}
-
-// Makes etcdctl's variables the defaults, so that both tools reach the same cluster. They are
-// ignored if synodctl has endpoints of its own, which must not receive another cluster's
-// credentials.
-void ImportEtcdctlVariables(absl::Span<const char* const> words) {
-  const auto is_set = [&](const char* variable, absl::string_view flag) {
-    return std::getenv(variable) != nullptr ||
-           std::ranges::any_of(words, [&](auto word) { return absl::StartsWith(word, flag); });
-  };
-  if (is_set("SYNODCTL_ENDPOINTS", "--endpoints")) return;
-  const bool has_login = is_set("SYNODCTL_USER", "--user") || is_set("SYNODCTL_PASSWORD", "--pass");
-  for (const std::string name : {"ENDPOINTS", "CACERT", "CERT", "KEY", "USER", "PASSWORD",
-                                 "DIAL_TIMEOUT", "COMMAND_TIMEOUT"}) {
-    const char* const value = std::getenv(("ETCDCTL_" + name).c_str());
-    if (value == nullptr || (has_login && (name == "USER" || name == "PASSWORD"))) continue;
-    setenv(("SYNODCTL_" + name).c_str(), value, /*replace=*/0);
-  }
 }
 
 // Keeps a pod alive after its init containers have done the work. The image has no shell.
@@ -305,6 +286,8 @@ ExitCode Run(int argc, const char* const* argv) {
   if (IsOffline(*app.get_subcommands().front()) || IsOffline(ParsedCommand(app))) {
     flags.tls = {};  // These files may not exist yet, or any longer.
     flags.user = flags.password_file = "";
+  } else if (const absl::Status status = CheckVariables(app); !status.ok()) {
+    return Session::FailUsage(status.message());
   }
   const absl::StatusOr<Session> session = Session::Make(flags);
   if (!session.ok()) return Session::FailUsage(session.status().message());
