@@ -182,6 +182,7 @@ class SynodctlJsonTest : public ::testing::Test {
     for (const char* holder : {"member", "balancer", "client", "server"})
       Check(absl::StrCat("tls ", holder), absl::StrCat("new-", holder, " ", dir));
     Check("tls renew", dir);
+    Check("tls revoke", dir_ / "new-client.crt" + " " + dir);
   }
 
   void CheckArchiveCommands() {
@@ -207,12 +208,13 @@ TEST_F(SynodctlJsonTest, EveryCommandPrintsJson) {
   AddUntested(Check("help"));
   for (const char* name :
        {"help", "version", "doctor", "paxos status", "paxos trace", "endpoint status",
-        "endpoint health", "endpoint hashkv", "alarm list", "alarm disarm", "member list",
-        "user list", "role list", "auth status", "cluster-version"}) {
+        "endpoint health", "alarm list", "alarm disarm", "member list", "user list", "role list",
+        "auth status", "cluster-version"}) {
     Check(name);
   }
   Check("top", "-n 1");
-  Check("defrag", "--command-timeout=1m");
+  Check("endpoint hashkv", "--cluster");
+  Check("defrag", "--cluster --command-timeout=1m");
   CheckEventually("cluster-version finalize", "");
   Check("downgrade validate", "3.6");
   CheckRejected("downgrade enable", "3.6");

@@ -14,6 +14,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "absl/synchronization/mutex.h"
 #include "common/base/utf8.h"
@@ -30,6 +31,7 @@
 #include "services/api/call/sharded_calls.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/api/wire/error_table.h"
+#include "services/replication/interface/sharding.h"
 #include "services/store/etcd_snapshot/backup_stream.h"
 #include "services/store/kv/alarms.h"
 #include "services/store/kv/repair_reads.h"
@@ -49,6 +51,49 @@ void FillAlarm(const kv::Alarm& alarm, pb::AlarmMember& out) {
 std::string FormatAlarm(const kv::Alarm& alarm) {
   return absl::StrCat("memberID:", alarm.member.value(),
                       " alarm:", pb::AlarmType_Name(static_cast<pb::AlarmType>(alarm.type)), " ");
+}
+
+// Returns whether the caller takes this member for all shards, because it has reached the member
+// through a balancer without naming a shard.
+bool StandsForAllShards(const Call& call) {
+  return call.is_balanced() && call.is_sharded() && call.Metadata(etcd::kShardKey).empty();
+}
+
+// A client of a balancer cannot ask the other members, so one member's status must not hide them.
+void AddAbsentMembers(const Call& call, const cluster::NodeStatus& status,
+                      pb::StatusResponse& response) {
+  for (const cluster::Member& member : status.members) {
+    // The versions of a member are known only while there is a connection to it.
+    if (member.id == status.self || member.supported_versions.is_known()) continue;
+    response.add_errors(absl::StrCat(
+        "synod: member ", member.name.empty() ? HexId(member.id) : member.name, " is unreachable"));
+  }
+
+  const cluster::Sharding* const sharding = call.backend().sharding();
+  if (!StandsForAllShards(call) || sharding == nullptr) return;
+  const shardpb::Report report = sharding->report().value_or(shardpb::Report());
+  for (const shardpb::Report::ShardState& shard : report.shards()) {
+    if (!shard.error().empty())
+      response.add_errors(absl::StrCat("synod: shard ", shard.name(), " is unavailable"));
+  }
+}
+
+// Defragment and the hashes apply to one member. Through a balancer, their success would pass for
+// that of the whole cluster. `command` is the equivalent in synodctl. The caller must be
+// authorized, because the error lists the members.
+absl::Status CheckCoversAllMembers(const Call& call, absl::string_view command) {
+  if (!call.is_balanced()) return absl::OkStatus();
+  const std::vector<cluster::Member> members = call.backend().Status().members;
+  if (members.size() == 1 && !StandsForAllShards(call)) return absl::OkStatus();
+
+  std::vector<std::string> urls;
+  for (const cluster::Member& member : members) {
+    if (!member.client_urls.empty()) urls.push_back(member.client_urls.front());
+  }
+  const bool lists_all = urls.size() == members.size() && !StandsForAllShards(call);
+  return absl::FailedPreconditionError(absl::StrCat(
+      "synod: through a balancer, this call would reach only one member; run `synodctl ", command,
+      " --cluster`", lists_all ? ", or use --endpoints=" + absl::StrJoin(urls, ",") : ""));
 }
 
 pb::StatusResponse DescribeMember(const Call& call, const kv::ReadView& view) {
@@ -78,6 +123,7 @@ pb::StatusResponse DescribeMember(const Call& call, const kv::ReadView& view) {
   }
   if (const absl::Status stop = CheckNotStopped(view); !stop.ok())
     response.add_errors(std::string(stop.message()));
+  if (call.is_balanced()) AddAbsentMembers(call, status, response);
   response.mutable_downgradeinfo();  // Always empty because downgrades are not supported.
   call.FillHeader(view.revision(), response.mutable_header());
   return response;
@@ -149,6 +195,8 @@ void Defragment(Call& call, const pb::DefragmentRequest&) {
   call.OnAbandon([is_abandoned] { is_abandoned->store(true); });
 
   call.Authorize({.access = AdminAccess()}, [&call, is_abandoned] {
+    if (const absl::Status status = CheckCoversAllMembers(call, "defrag"); !status.ok())
+      return call.Fail(status);
     call.backend().Defragment(is_abandoned, [&call](const absl::Status& status) {
       if (!status.ok())
         return call.Fail({status.code(), absl::StrCat("synod: ", status.message())});
@@ -175,6 +223,8 @@ kv::ReadResult<kv::HashResponse> HashForClient(Call& call, const kv::ReadView& v
 
 void Hash(Call& call, const pb::HashRequest&) {
   call.Read(HashOptions(), [&call](const kv::ReadView& view) {
+    if (const absl::Status status = CheckCoversAllMembers(call, "endpoint hashkv"); !status.ok())
+      return call.Fail(status);
     const auto [error, result] = HashForClient(call, view, /*revision=*/0);
     if (error != kv::Error::kNone) return call.reader().FailOrRestart(error);
     pb::HashResponse response;
@@ -185,6 +235,8 @@ void Hash(Call& call, const pb::HashRequest&) {
 
 void HashKv(Call& call, const pb::HashKVRequest& request) {
   call.Read(HashOptions(), [&call, &request](const kv::ReadView& view) {
+    if (const absl::Status status = CheckCoversAllMembers(call, "endpoint hashkv"); !status.ok())
+      return call.Fail(status);
     const auto [error, result] = HashForClient(call, view, request.revision());
     if (error != kv::Error::kNone) return call.reader().FailOrRestart(error);
     pb::HashKVResponse response;

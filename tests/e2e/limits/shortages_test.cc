@@ -58,7 +58,7 @@ TEST(ThreadShortageTest, ClusterServesFailsOverAndStopsWithoutNewThreads) {
   std::string backup;
   EXPECT_TRUE(client.Snapshot(kTimeout, &backup).ok());
   EXPECT_TRUE(client.Compact(kListKeys, kTimeout).ok());
-  EXPECT_TRUE(client.Defragment(kTimeout).ok());
+  EXPECT_TRUE(Client(cluster.endpoint(1)).Defragment(kTimeout).ok());
 
   cluster.KillNode(cluster.Leader());
   EXPECT_TRUE(client.Put("k", "v", kTimeout).ok());

@@ -61,9 +61,14 @@ var loads = []load{
 		objects.verifyCount(int(c.list(objects.prefix, clientv3.WithCountOnly()).Count))
 	})},
 	{"list-namespace", churnedStore, throughput(1, listNamespace)},
-	{"hash", churnedStore, throughput(1, func(c client, _ int) {
-		must(c.HashKV(c.Ctx(), c.Endpoints()[0], 0))
-	})},
+	{"hash", churnedStore, func(s subject) func() float64 {
+		if s.target == "balancer" { // It rejects the calls for one member.
+			s.target = "leader"
+		}
+		return throughput(1, func(c client, _ int) {
+			must(c.HashKV(c.Ctx(), c.Endpoints()[0], 0))
+		})(s)
+	}},
 	{"first-key", churnedStore, firstKeyAfterCompaction},
 	{"get", smallStore, throughput(1, getSmall)},
 	{"get-1mib", smallStore, throughput(1, func(c client, _ int) { c.get("/large") })},

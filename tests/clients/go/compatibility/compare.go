@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log"
 	"math/rand/v2"
+	"strings"
 
 	. "clients/script"
 
@@ -39,8 +40,10 @@ func (c *comparison) call(user, name string, request proto.Message) proto.Messag
 	m := methodNamed(name)
 	etcdResp, etcdErr := invoke(c.etcd.servers[0], c.etcd.tokens[user], m, request)
 	synodResp, synodErr := invoke(pick(&c.gen, c.synod.servers...), c.synod.tokens[user], m, request)
-	for _, server := range c.synod.servers { // If a follower rejected the call, find the leader.
-		if errors.Is(synodErr, rpctypes.ErrGRPCNotLeader) {
+	// A follower rejects the calls for the leader, and the balancer those for one member.
+	for _, server := range c.synod.servers {
+		if errors.Is(synodErr, rpctypes.ErrGRPCNotLeader) ||
+			strings.Contains(fmt.Sprint(synodErr), "would reach only one member") {
 			synodResp, synodErr = invoke(server, c.synod.tokens[user], m, request)
 		}
 	}
