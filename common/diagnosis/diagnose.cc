@@ -268,6 +268,11 @@ void CheckLocalCondition(const std::string& name, const Condition& condition,
     case Condition::RELOAD_REJECTED:
       return add(Kind::kReloadRejected, kWarning, name + " rejected its configuration file",
                  condition.reason());
+    case Condition::PEER_URL_CHANGED:
+      return add(Kind::kPeerUrlChanged, kWarning, "peer URL of " + name + " changed",
+                 absl::StrCat("the other members dial the URL in 'synodctl member list'",
+                              condition.reason().empty() ? "" : ", but the node advertises ",
+                              condition.reason()));
     default:
       return;
   }
@@ -540,16 +545,18 @@ void CheckMember(const RosterEntry& member, const Roster& roster, const VoterCen
   }
 }
 
-void CheckCoverage(const Roster& roster, std::vector<Finding>& findings) {
+void CheckCoverage(const Evidence& evidence, const Roster& roster, std::vector<Finding>& findings) {
+  const Severity unchecked =
+      evidence.must_cover_all_members ? Severity::kDegraded : Severity::kWarning;
   for (const Observation* observation : roster.unused) {
     findings.push_back(
-        {Kind::kUnusedAddress, Severity::kWarning, "",
+        {Kind::kUnusedAddress, observation->is_silent ? unchecked : Severity::kWarning, "",
          "address " + observation->address + " unusable", observation->duration,
          observation->reason.empty() ? "the node is not a member" : observation->reason});
   }
   if (roster.unlisted_count == 0) return;
   findings.push_back(
-      {Kind::kMembersUnchecked, Severity::kWarning, "",
+      {Kind::kMembersUnchecked, unchecked, "",
        absl::StrCat(roster.unlisted_count, " of ", roster.members.size() + roster.unlisted_count,
                     " members not checked"),
        std::nullopt, "the member list requires authentication and a node that has started"});
@@ -571,7 +578,7 @@ void CheckCluster(const Evidence& evidence, const Roster& roster, std::vector<Fi
     if (has_quorum || member.view() == nullptr) CheckMember(member, roster, voters, findings);
   }
   CheckConditions(roster, findings);
-  CheckCoverage(roster, findings);
+  CheckCoverage(evidence, roster, findings);
   // A critical problem is a sufficient explanation for failed and slow requests.
   if (std::ranges::count(findings, Severity::kCritical, &Finding::severity) == 0) return;
   std::erase_if(findings, [](const Finding& finding) {

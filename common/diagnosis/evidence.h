@@ -73,6 +73,9 @@ struct Evidence {
   std::string reload_error = {};
   // True if every route to this pool of generic backends has another pool that can serve it.
   bool is_spare_pool = false;
+  // True if the verdict vouches for all members, as that of synodctl does. A balancer can serve its
+  // clients although it cannot list the members.
+  bool must_cover_all_members = false;
 };
 
 }  // namespace synod::diagnosis

@@ -102,6 +102,9 @@ constexpr KindInfo kKinds[] = {
      "Replace the file. The program reloads it without a restart.", /*title_has_own_time=*/true},
     {Kind::kClockSkew, "clock_skew",
      "Synchronize the clocks with NTP. Skew affects the expiry of tokens and certificates."},
+    {Kind::kPeerUrlChanged, "peer_url_changed",
+     "If the member has moved, run 'synodctl member update NAME --peer-urls=URL'. Otherwise, "
+     "correct its --initial-advertise-peer-urls and --initial-cluster."},
     {Kind::kMixedVersions, "mixed_versions", "Finish the upgrade or roll it back."},
     {Kind::kStandby, "standby",
      "Keep 'synodctl migrate --follow=ENDPOINTS' running, and check the lag in its output."},

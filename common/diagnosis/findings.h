@@ -54,6 +54,7 @@ enum class Kind : uint8_t {
   kNearQuota,
   kCertificateExpiring,
   kClockSkew,
+  kPeerUrlChanged,
   kMixedVersions,
   kStandby,
   kMoveFailing,

@@ -76,21 +76,28 @@ Diagnosis DiagnoseShards(const Diagnosis& root,
   return result;
 }
 
-void AddUnreadableShardMap(const std::string& balancer, Diagnosis& diagnosis) {
-  Diagnosis added = Summarize(
-      {{Kind::kDiscoveryFailing, Severity::kCritical, "", balancer + " cannot read the shard map",
-        std::nullopt, "authentication is enabled, and the balancer has no valid credentials",
-        "moved ranges may be unreachable",
-        "Give every balancer a valid --backend-user or a client certificate."}},
-      "");
-  // Another critical problem comes first, because it may be the reason why the login fails.
+void AddFinding(Finding finding, Diagnosis& diagnosis) {
+  const Severity severity = finding.severity;
+  const Diagnosis added = Summarize({std::move(finding)}, "");
+  // A problem of the same severity comes first, because it may be the cause.
   auto& problems = *diagnosis.mutable_problems();
-  const auto position = std::ranges::count(problems, added.verdict(), &Problem::severity);
+  const auto position = std::ranges::count_if(problems, [&](const Problem& problem) {
+    return ParseSeverity(problem.severity()) >= severity;
+  });
   *problems.Add() = added.problems(0);
   std::rotate(problems.begin() + position, problems.end() - 1, problems.end());
   if (position > 0) return;
   diagnosis.set_verdict(added.verdict());
   diagnosis.set_summary(added.summary());
+}
+
+void AddUnreadableShardMap(const std::string& balancer, Diagnosis& diagnosis) {
+  AddFinding(
+      {Kind::kDiscoveryFailing, Severity::kCritical, "", balancer + " cannot read the shard map",
+       std::nullopt, "authentication is enabled, and the balancer has no valid credentials",
+       "moved ranges may be unreachable",
+       "Give every balancer a valid --backend-user or a client certificate."},
+      diagnosis);
 }
 
 }  // namespace synod::diagnosis

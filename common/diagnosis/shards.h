@@ -7,6 +7,7 @@
 #include <map>
 #include <string>
 
+#include "common/diagnosis/findings.h"
 #include "synod/cluster/v1/diagnosis.pb.h"
 #include "synod/sharding/v1/map.pb.h"
 
@@ -19,6 +20,9 @@ cluster::v1::Diagnosis DiagnoseShards(
     const cluster::v1::Diagnosis& root,
     const std::map<std::string, cluster::v1::Diagnosis>& other_shards,
     const sharding::v1::ShardMap& map, const sharding::v1::Report* report);
+
+// Inserts `finding` among the problems, and makes it the verdict if it is the most severe one.
+void AddFinding(Finding finding, cluster::v1::Diagnosis& diagnosis);
 
 // Adds the critical problem that `balancer`, a display name, lacks the credentials to read the
 // shard map.

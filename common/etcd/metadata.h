@@ -50,6 +50,8 @@ inline constexpr char kResumeRevisionKey[] = "synod-resume-revision";
 // Set on a MemberRemove call to the comma-separated decimal IDs of the voters that must be in sync
 // and verified.
 inline constexpr char kKeptVotersKey[] = "synod-kept-voters";
+// If this is "true", MemberList returns only the members that the latest changes have removed.
+inline constexpr char kListRemovedKey[] = "synod-list-removed";
 // A balancer sets this to the UUID of its cluster. A node that belongs to a different cluster
 // resets the stream with REFUSED_STREAM.
 inline constexpr char kClusterKey[] = "synod-cluster";

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "absl/strings/str_join.h"
 #include "common/diagnosis/diagnose.h"
 
 namespace synod::node {
@@ -86,6 +87,7 @@ std::vector<Condition> ConditionTracker::Update(const HealthSample& sample) {
   ReadStorage(sample.storage, readings);
   ReadHistory(sample, readings);
   if (sample.sharding.has_stopped) readings[{Condition::SHARD_STOPPED, NodeId()}] = 0;
+  if (!sample.unlisted_peer_urls.empty()) readings[{Condition::PEER_URL_CHANGED, NodeId()}] = 0;
   Debounce(readings, sample.time);
 
   // The durations for certificates and backups follow from dates, so they survive a restart.
@@ -108,6 +110,8 @@ std::vector<Condition> ConditionTracker::Update(const HealthSample& sample) {
     if (!entry.is_active || sample.time > entry.visible_until) continue;
     conditions.push_back(MakeCondition(key.first, sample.time - entry.start_time, entry.value));
     conditions.back().set_peer_id(key.second.value());
+    if (key.first == Condition::PEER_URL_CHANGED)
+      conditions.back().set_reason(absl::StrJoin(sample.unlisted_peer_urls, ","));
   }
   if (const std::optional<ReloadRejection>& rejection = sample.reload_rejection) {
     const absl::Duration age = std::max(sample.time - rejection->start_time, absl::Milliseconds(1));

@@ -101,6 +101,8 @@ struct HealthSample {
   LimitCounts limit_counts = {};
   ShardSample sharding = {};
   std::optional<ReloadRejection> reload_rejection = {};
+  // The peer URLs that the node's flags advertise, if the member list has none of them.
+  std::vector<std::string> unlisted_peer_urls = {};
 };
 
 class ConditionTracker {

@@ -203,6 +203,11 @@ void HealthMonitor::TakeSample(const cluster::NodeStatus& status,
                       .limit_counts = deps_.logger->limit_counts(),
                       .sharding = deps_.sharding(),
                       .reload_rejection = deps_.reload_rejection()};
+  const auto self = std::ranges::find(status.members, status.self, &cluster::Member::id);
+  if (self != status.members.end() &&
+      std::ranges::find_first_of(self->peer_urls, deps_.peer_urls) == self->peer_urls.end()) {
+    sample.unlisted_peer_urls = deps_.peer_urls;
+  }
   for (const paxos::MemberProgress& member : deps_.member->progress()) {
     if (const auto peer = sample.peers.find(member.id); peer != sample.peers.end())
       peer->second.is_arbiter = member.leader_priority == 0;
@@ -312,6 +317,7 @@ void HealthMonitor::LogChanges(const std::vector<Condition>& before,
     entry.AsTransition().With("condition", ConditionName(condition.kind()));
     if (condition.peer_id() != 0) entry.With("member", NodeId(condition.peer_id()));
     if (!condition.shard().empty()) entry.With("shard", condition.shard());
+    if (began && !condition.reason().empty()) entry.With("detail", condition.reason());
     if (began && condition.value() != 0) entry.With("value", condition.value());
   };
   for (const Condition& condition : before) log_if_missing(condition, after, /*began=*/false);

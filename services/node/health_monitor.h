@@ -85,6 +85,7 @@ class HealthMonitor {
     std::function<std::vector<CertificateExpiry>()> certificates;
     std::function<ShardSample()> sharding;
     std::function<std::optional<ReloadRejection>()> reload_rejection;
+    std::vector<std::string> peer_urls;  // Those that the flags advertise. May be empty.
     Logger* logger;
     const Clock* clock;
     ClusterClock* cluster_clock;  // Poll() adjusts it.

@@ -40,6 +40,7 @@
 #include "services/node/etcdutl_restore.h"
 #include "services/node/http_endpoints.h"
 #include "services/node/member_certificates.h"
+#include "services/node/nested_data_dir.h"
 #include "services/node/node.h"
 #include "services/node/peer_endpoint.h"
 #include "services/node/reloader.h"
@@ -322,6 +323,7 @@ absl::Status Serve(const Process& process, Node& node) {
   client_options.observer = node.call_observer();
   client_options.conditions = [&node] { return node.health().conditions(); };
   client_options.elections = [&node] { return node.elections().Report(); };
+  client_options.removed_members = [&node] { return node.RemovedMembers(); };
   client_options.is_named_by_leader = [&node] { return node.health().is_named_by_leader(); };
   client_options.append_size_history =
       std::bind_front(&HealthMonitor::AppendSizeHistory, &node.health());
@@ -365,6 +367,8 @@ int Run(const NodeOptions& options, std::function<absl::Status()> check_reload,
   signals.SetGracePeriod(absl::ZeroDuration());
   const bool must_import = HoldsEtcdutlRestore(options);
   if (auto status = CheckNotEtcdDataDir(options); !status.ok() && !must_import)
+    return Fail(status.message());
+  if (auto status = CheckNotNestedDataDir(options.data_dir); !status.ok())
     return Fail(status.message());
   // Precedes every write to the data directory, so that the release that wrote it can still use it.
   if (auto status = datadir::CheckLogFormat(options.data_dir, options.wal_dir); !status.ok())

@@ -1,6 +1,8 @@
 #include "services/node/node.h"
 
 #include <algorithm>
+#include <map>
+#include <ranges>
 #include <string>
 #include <utility>
 
@@ -518,23 +520,40 @@ void Node::StartHealthMonitor(const Callbacks& callbacks) {
                                .max_backup_age = options_.max_backup_age,
                                .has_auto_compaction = has_auto_compaction,
                                .stall_timeout = kStallTimeoutFactor * options_.election_timeout},
-      HealthMonitor::Deps{.member = member_.get(),
-                          .transport = peer_endpoint_->transport(),
-                          .registry = &metrics_.registry,
-                          .totals = [this] { return ReadActivityTotals(metrics_); },
-                          .certificates = callbacks.certificates,
-                          .sharding = [this] { return shard_monitor_->Poll(); },
-                          .reload_rejection = callbacks.reload_rejection,
-                          .logger = logger_,
-                          .clock = clock_,
-                          .cluster_clock = &cluster_clock_,
-                          .publish_diverged_members = std::bind_front(
-                              &PeerEndpoint::SetDivergedMembers, peer_endpoint_.get())});
+      HealthMonitor::Deps{
+          .member = member_.get(),
+          .transport = peer_endpoint_->transport(),
+          .registry = &metrics_.registry,
+          .totals = [this] { return ReadActivityTotals(metrics_); },
+          .certificates = callbacks.certificates,
+          .sharding = [this] { return shard_monitor_->Poll(); },
+          .reload_rejection = callbacks.reload_rejection,
+          .peer_urls = options_.has_advertised_peer_urls ? LocalPeerUrls(options_)
+                                                         : std::vector<std::string>(),
+          .logger = logger_,
+          .clock = clock_,
+          .cluster_clock = &cluster_clock_,
+          .publish_diverged_members =
+              std::bind_front(&PeerEndpoint::SetDivergedMembers, peer_endpoint_.get())});
   health_worker_ = threads_->New(group::WorkerKind::kHealth);
   health_worker_->Start([this] {
     CopyElectionRecord();
     return health_->Poll();
   });
+}
+
+std::vector<cluster::Member> Node::RemovedMembers() const {
+  const paxos::ConfigurationHistory history = membership_.members().Get();
+  std::map<NodeId, std::string> names = status_cache_.names();
+  std::map<NodeId, cluster::Member> removed;
+  for (const paxos::ConfigurationHistory::Epoch& epoch : history) {
+    for (cluster::Member& member : cluster::MembersOf(*epoch.configuration)) {
+      if (history.latest().configuration->Contains(member.id)) continue;
+      if (!names[member.id].empty()) member.name = names[member.id];
+      removed[member.id] = member;
+    }
+  }
+  return std::ranges::to<std::vector>(std::views::values(removed));
 }
 
 void Node::CopyElectionRecord() {

@@ -68,6 +68,8 @@ class Node {
   cluster::Backend& backend() const { return *member_; }
 
   const cluster::MembershipTracker& membership() const { return membership_; }
+  // Returns the members that the latest changes have removed. A name is empty if it is unknown.
+  std::vector<cluster::Member> RemovedMembers() const;
   const HealthMonitor& health() const { return *health_; }
   const ElectionRecorder& elections() const { return *elections_; }
   const storage::DiskBudget& disk_budget() const { return disk_budget_; }

@@ -27,6 +27,7 @@
 #include "services/api/telemetry/call_observer.h"
 #include "services/api/telemetry/load_sketch.h"
 #include "services/api/telemetry/write_trace.h"
+#include "services/replication/interface/member_change.h"
 #include "services/store/kv/model/cluster_version.h"
 #include "synod/cluster/v1/cluster.pb.h"
 #include "synod/store/v1/store.pb.h"
@@ -123,6 +124,10 @@ struct ClientServerOptions {
   std::function<std::vector<cluster::v1::Condition>()> conditions;
   // Returns the elections that the node's view reports. Must be thread-safe. May be null.
   std::function<cluster::v1::Elections()> elections;
+  // Returns the members that the latest changes have removed. Must be thread-safe.
+  std::function<std::vector<cluster::Member>()> removed_members = [] {
+    return std::vector<cluster::Member>();
+  };
   // Returns whether the leader reports a CORRUPT alarm for this member. Must be thread-safe.
   std::function<bool()> is_named_by_leader = [] { return false; };
   // Appends the earlier sizes of the database. Must be thread-safe. May be null.

@@ -88,7 +88,10 @@ void MemberList(Call& call, const pb::MemberListRequest& request) {
                             .linearizable = request.linearizable()};
   call.Read(options, [&call](const kv::ReadView& view) {
     const cluster::NodeStatus status = call.backend().Status();
-    call.Complete(ListOfMembers<pb::MemberListResponse>(call, status.members, status.leader),
+    const std::vector<cluster::Member> members = call.Metadata(etcd::kListRemovedKey) == "true"
+                                                     ? call.options().removed_members()
+                                                     : status.members;
+    call.Complete(ListOfMembers<pb::MemberListResponse>(call, members, status.leader),
                   view.revision());
   });
 }

@@ -94,6 +94,7 @@ wire::View ToRestrictedView(wire::View view) {
   for (wire::Condition& condition : *view.mutable_conditions()) {
     condition.clear_peer_id();
     condition.clear_shard();
+    if (condition.kind() == wire::Condition::PEER_URL_CHANGED) condition.clear_reason();
   }
   if (view.has_shard_stop()) view.mutable_shard_stop()->clear_evidence();
   view.clear_shard_report();

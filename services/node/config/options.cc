@@ -435,6 +435,8 @@ absl::Status ParseClusterFlags(const RawOptions& raw, NodeOptions& options) {
                             .listen_peer_urls = default_peer_urls,
                             .is_joining = options.join_existing};
   auto members = ParseInitialCluster(flags);
+  options.has_advertised_peer_urls =
+      !raw.initial_advertise_peer_urls.empty() || (members.ok() && !raw.initial_cluster.empty());
   if (members.ok()) {
     options.initial_cluster = *std::move(members);
     return absl::OkStatus();

@@ -98,6 +98,7 @@ struct NodeOptions {
   std::vector<ClusterMember> initial_cluster;
   // Set only if `initial_cluster` does not list this node's URLs. See LocalPeerUrls().
   std::vector<Url> unlisted_peer_urls;
+  bool has_advertised_peer_urls = false;  // If false, LocalPeerUrls() is only the listen address.
   AutoJoinOptions auto_join;
   std::string initial_cluster_token = kDefaultClusterToken;
   bool join_existing = false;          // --initial-cluster-state=existing
