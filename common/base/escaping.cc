@@ -58,7 +58,7 @@ std::string QuoteForShell(absl::string_view bytes) {
   if (!bytes.empty() && std::ranges::all_of(bytes, is_plain)) return std::string(bytes);
   if (std::ranges::all_of(bytes, absl::ascii_isprint))
     return absl::StrCat("'", absl::StrReplaceAll(bytes, {{"'", "'\\''"}}), "'");
-  return absl::StrCat("$'", absl::CEscape(bytes), "'");
+  return absl::StrCat("$'", absl::StrReplaceAll(EscapeForDisplay(bytes), {{"'", "\\'"}}), "'");
 }
 
 }  // namespace synod

@@ -20,7 +20,7 @@ std::string PercentDecode(absl::string_view text);
 std::string EscapeForDisplay(absl::string_view bytes);
 
 // Returns a word of printable ASCII that the shell expands to `bytes`. The word uses Bash's $'...'
-// only if `bytes` is not printable.
+// only if `bytes` is not printable, with the escapes of EscapeForDisplay().
 std::string QuoteForShell(absl::string_view bytes);
 
 }  // namespace synod

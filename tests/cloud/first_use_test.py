@@ -83,9 +83,10 @@ class FirstUseTest(CloudTestCase):
     def test_top_covers_all_shards(self):
         self.start_cluster()
         shard = self.add_shard("s1")
-        wait_for("both shards", lambda: re.search("(?s)^Healthy.*s1/n1", self.ctl("top", "-n1")))
+        wait_for("both shards",
+                 lambda: re.search("(?s)^Healthy.*s1/n1", self.try_ctl("top", "-n1").stdout))
         shard.nodes[0].kill()
-        self.assertRegex(self.ctl("top", "-n1"), "^Critical: .*s1")
+        self.assertRegex(self.try_ctl("top", "-n1").stdout, "^Critical: .*s1")
 
     def test_time_before_the_cluster_only_makes_a_plan(self):
         self.start_cluster()

@@ -199,10 +199,7 @@ absl::StatusOr<BoltFile> OpenBackup(const BackupBytes& file, HashCheck check,
   const uint64_t bytes = file.size - (has_hash ? Sha256::kDigestBytes : 0);
   // Parse before checking the hash, to get a clearer error if the file is not a snapshot at all.
   ASSIGN_OR_RETURN(BoltFile backup, BoltFile::Open(file.read, bytes));
-  // Any other remainder shows that the trailer has lost or gained bytes.
-  const bool may_lack_hash = check == HashCheck::kSkipped ||
-                             (check == HashCheck::kIfPresent && file.size % kSectorBytes == 0);
-  if (!has_hash && !may_lack_hash) {
+  if (!has_hash && check == HashCheck::kRequired) {
     return absl::FailedPreconditionError(
         "snapshot has no SHA-256 trailer: it is truncated or was copied from a data directory; "
         "use --skip-hash-check to accept such a copy");

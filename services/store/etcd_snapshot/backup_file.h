@@ -24,7 +24,7 @@
 namespace synod::etcd_snapshot {
 
 // How to treat the snapshot's SHA-256 trailer. A copy of a member's database file has no trailer.
-enum class HashCheck { kRequired, kIfPresent, kSkipped };
+enum class HashCheck { kRequired, kSkipped };
 
 // Called after each read from the file, with the number of bytes that the read returned. The file
 // is read once to verify the hash and again to process its contents. Must be thread-safe.

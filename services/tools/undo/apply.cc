@@ -83,8 +83,8 @@ struct Task {
   Change change;
   uint64_t index = 0;             // The position in the plan.
   bool is_first_attempt = false;  // This run has set the key's entry in the RestoreRecord.
-  bool may_be_repeated = false;   // Only an earlier attempt suggests that the key has changed.
-  bool guard_failed = false;      // The key has changed since the plan was made.
+  bool guard_failed = false;      // The key has changed since the plan was made, or may have.
+  Outcome mismatch = Outcome::kConflict;  // The outcome then, unless the key has the planned state.
   std::optional<Outcome> outcome = {};
 };
 
@@ -95,6 +95,7 @@ class BatchRunner {
               RestoreRecord* record)
       : drop_ended_leases_(options.drop_ended_leases),
         check_history_(options.check_history),
+        allow_compacted_(options.allow_compacted),
         plan_revision_(plan_revision),
         store_(*store),
         record_(*record),
@@ -130,10 +131,13 @@ class BatchRunner {
       if (!check_history_) continue;
       ASSIGN_OR_RETURN(const LiveStore::LastChange last,
                        store_.FindLastChange(task.change.key, /*max_revision=*/0));
-      const bool has_changed = last.revision > plan_revision_;
-      task.may_be_repeated =
-          was_attempted && !has_changed && last.compact_revision > plan_revision_;
-      task.guard_failed = has_changed || task.may_be_repeated;
+      if (last.revision > plan_revision_) {
+        task.guard_failed = true;
+      } else if (last.compact_revision > plan_revision_ && (was_attempted || !allow_compacted_)) {
+        task.guard_failed = true;
+        task.mismatch = was_attempted ? Outcome::kRepeated : Outcome::kCompacted;
+        task.is_first_attempt = false;  // A later run may be allowed to restore the key.
+      }
     }
     if (std::ranges::none_of(tasks, &Task::is_first_attempt)) return absl::OkStatus();
     for (const Task& task : tasks) {
@@ -233,8 +237,7 @@ class BatchRunner {
       // An earlier attempt may have dropped a lease that ended after the plan was made.
       ASSIGN_OR_RETURN(matches, store_.HasLeaseEnded(task.change.lease));
     }
-    Outcome mismatch = task.guard_failed ? Outcome::kConflict : Outcome::kLeaseEnded;
-    if (task.may_be_repeated) mismatch = Outcome::kRepeated;
+    const Outcome mismatch = task.guard_failed ? task.mismatch : Outcome::kLeaseEnded;
     task.outcome = matches ? Outcome::kAlreadyApplied : mismatch;
     return absl::OkStatus();
   }
@@ -257,6 +260,7 @@ class BatchRunner {
 
   const bool drop_ended_leases_;
   const bool check_history_;
+  const bool allow_compacted_;
   const int64_t plan_revision_;
   LiveStore& store_;
   RestoreRecord& record_;

@@ -7,8 +7,8 @@
 //
 // An absent key has no mod_revision, so its guard also holds if the key has been created and
 // deleted again. Only the key's history shows that, and reading it is not atomic with the write.
-// Without the history, a key is restored only if no earlier run may have done so
-// (restore_record.h).
+// Without the history, a key is restored only on request, and only if no earlier run may have done
+// so (restore_record.h).
 //
 // A server does not publish its limits, so a rejected batch is split, and later batches are
 // smaller.
@@ -37,6 +37,7 @@ enum class Outcome : uint8_t {
   kLeaseDenied,  // The user may not write the key or another key of its lease.
   kTooLarge,     // The change exceeds the server's --max-request-bytes.
   kRepeated,     // The key is absent, but an earlier run may have restored it.
+  kCompacted,    // The key is absent, but another client may have deleted it since the plan.
 };
 
 struct ApplyOptions {
@@ -44,6 +45,7 @@ struct ApplyOptions {
   bool drop_ended_leases = false;  // Writes a key without its lease instead of skipping it.
   // Restores a key only if its history has no change after the plan. Costs one call per such key.
   bool check_history = false;
+  bool allow_compacted = false;  // Restores a key although that history has been compacted.
   // Limit on the keys per transaction, which share a revision. A client such as Kubernetes resumes
   // a watch after the revision of the last event that it received, and would miss the other keys.
   size_t max_txn_keys = 1;

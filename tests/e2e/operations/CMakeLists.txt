@@ -18,3 +18,13 @@ synod_command_test(typed_input_test
 synod_command_test(reload_test
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/reload_test.py ${CMAKE_BINARY_DIR}
   BUILD synod-node synod-balancer synodctl LABELS e2e LOAD light)
+synod_command_test(operator_mistakes_test
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/operator_mistakes_test.py ${CMAKE_BINARY_DIR}
+  BUILD synod-node synod-balancer synodctl LABELS e2e LOAD light)
+set(exit_codes ${CMAKE_CURRENT_SOURCE_DIR}/exit_codes_test.py ${CMAKE_BINARY_DIR})
+synod_command_test(exit_codes_test COMMAND ${exit_codes} TableTest TruncatedInputTest
+  BUILD synod-node synod-balancer synodctl LOAD light
+  LABELS clients PROPERTIES FIXTURES_REQUIRED go_clients)
+synod_command_test(exit_codes_during_faults_test COMMAND ${exit_codes} ClusterTest
+  BUILD synod-node synod-balancer synodctl
+  LABELS release TIMEOUT 600 PROPERTIES FIXTURES_REQUIRED go_clients)

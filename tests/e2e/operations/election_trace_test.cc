@@ -67,7 +67,8 @@ TEST(ElectionTraceTest, ShowsRecoveryOfUndecidedSlot) {
 
   // The dead member is listed, but JSON still has one view per endpoint.
   const auto status = run(0, {"paxos", "status", "--dial-timeout=1s"});
-  EXPECT_EQ(status.exit_code, 0) << status.error;
+  EXPECT_EQ(status.exit_code, 2);
+  EXPECT_THAT(status.error, HasSubstr("no response from n1"));
   EXPECT_THAT(status.output, AllOf(ContainsRegex(" n1 \\|[^|]+\\| +down "),
                                    ContainsRegex(" n[23] \\|[^|]+\\| +leader "),
                                    ContainsRegex(" n[23] \\|[^|]+\\| +follower ")));

@@ -105,7 +105,7 @@ TEST(ShardOperationsTest, KeyCountIsNotMistakenForAClient) {
   const std::string dry_run = "shard move --to=s1 --dry-run --observe=0 ";
   for (const int node : {0, 1})
     EXPECT_THAT(TryOperate(root, dry_run + "/a", node).error, HasSubstr("prefix /a: 1\n"));
-  EXPECT_THAT(TryOperate(root, dry_run + "/a*").error, HasSubstr("prefix /a*: 0"));
+  EXPECT_THAT(TryOperate(root, dry_run + "/a*").error, HasSubstr("prefix '/a*': 0"));
   ASSERT_TRUE(observe().ok());
   EXPECT_THAT(observed.conflicts(), IsEmpty());
 }
@@ -129,7 +129,7 @@ TEST(ShardOperationsTest, MaintenanceReachesShardThroughBalancerAndRoot) {
   const Cluster& root = cluster.root();
   const Cluster& shard = cluster.shard("s1");
   Operate(shard, "endpoint health", 1);
-  EXPECT_THAT(TryOperate(shard, "doctor", 1).error, HasSubstr("only shard s1 was checked"));
+  EXPECT_THAT(TryOperate(shard, "doctor", 1).output, HasSubstr("only shard s1 was checked"));
   for (const char* path : {"/health", "/readyz"}) {
     EXPECT_EQ(testing::HttpGet(shard.metrics_address(1), path).status, 200) << path;
   }

@@ -61,7 +61,7 @@ TEST_F(DuTest, PrintsLargestChildrenWithOwners) {
             "     KEYS     LIVE  HISTORY  SHARD    PREFIX\n"
             "        2    300 B    100 B  root,s1  /a/\n"
             "        0      0 B    100 B  root     /gone/\n"
-            "        1     50 B      0 B  root     /\\x1b[m\n"
+            "        1     50 B      0 B  root     $'/\\x1b[m'\n"
             "        4    352 B    200 B           (total, including 1 more; see --limit)\n");
   EXPECT_THAT(cluster_.Ctl({"du", "-w", "json"}).output,
               HasSubstr(R"("total":{"keys":4,"live_bytes":352,"history_bytes":200})"));

@@ -20,8 +20,9 @@ using ::testing::HasSubstr;
 std::string SummarizeTop(const ShardedCluster& cluster, const std::string& by) {
   const auto result =
       cluster.Ctl({"top", "--by=" + by, "/", "--depth=1", "--window=1m", "-n1", "-wjson"});
-  if (result.exit_code != 0) return result.error;
+  if (result.output.empty()) return result.error;
   auto sample = nlohmann::json::parse(result.output);
+  EXPECT_EQ(result.exit_code, sample["missing"].empty() ? 0 : 2);
   std::string summary;
   for (auto& entry : sample["entries"]) {
     absl::StrAppend(&summary, entry["name"].get<std::string>(), " ",
@@ -68,7 +69,7 @@ TEST(TopByTest, ShardReportsUserOfLoadAndOfRangeDelete) {
   ExpectTop(cluster, "user", "root ");
   EXPECT_TRUE(testing::Await(kTimeout, [&] {
     return absl::StrContains(cluster.Ctl({"top", "--by=prefix", "--window=1m", "-n1"}).output,
-                             "  s1       /a/\\x1b[2J\n");
+                             "  s1       $'/a/\\x1b[2J'\n");
   }));
 
   const auto result = cluster.Ctl({"del", "/a/", "--prefix", "-wjson"});

@@ -112,7 +112,7 @@ TEST_F(UndoCommandTest, ReviewedPlanOutlivesCompactionAndReportsSkippedKeys) {
   Ctl({"lease", "revoke", "7"});
 
   const std::string plan = Ctl({"undo", "/a/", target, "--save-plan=plan"});
-  EXPECT_THAT(plan, HasSubstr(R"(restore  $'/a/\033[2J\377')"));
+  EXPECT_THAT(plan, HasSubstr(R"(restore  $'/a/\x1b[2J\xff')"));
   EXPECT_THAT(plan, HasSubstr("and 97 more (--list shows all)\n102 to restore, 0 to revert"));
   EXPECT_THAT(Ctl({"undo", "--plan=plan", "--list"}), HasSubstr("/a/leased (lease ended)"));
   EXPECT_TRUE(Contents().empty());
@@ -122,12 +122,12 @@ TEST_F(UndoCommandTest, ReviewedPlanOutlivesCompactionAndReportsSkippedKeys) {
   Put("/a/50", "new");
   Compact();
   EXPECT_THAT(Ctl({"undo", "/a/", target}, 1), HasSubstr("has been compacted; use --from"));
-  const std::string result = Ctl({"undo", "--plan=plan", "--apply"}, 5);
-  EXPECT_THAT(result, HasSubstr("the history since the plan has been compacted"));
+  const std::string result = Ctl({"undo", "--plan=plan", "--apply", "--allow-compacted"}, 5);
   EXPECT_THAT(result, HasSubstr("conflict /a/50\n"));
   EXPECT_THAT(result, HasSubstr("100 applied, 0 already applied, 2 skipped"));
-  EXPECT_THAT(Ctl({"undo", "--plan=plan", "--apply", "--drop-ended-leases"}, 5),
-              HasSubstr("1 applied, 100 already applied, 1 skipped"));
+  EXPECT_THAT(
+      Ctl({"undo", "--plan=plan", "--apply", "--allow-compacted", "--drop-ended-leases"}, 5),
+      HasSubstr("1 applied, 100 already applied, 1 skipped"));
   EXPECT_EQ(Contents()["/a/50"], "new");
 }
 
@@ -176,7 +176,9 @@ TEST_F(UndoCommandTest, ReturnsToTime) {
   Put("/a", "old");
   const absl::Time time = AwaitTimeOf("/a");
   Put("/a", "new");
-  Ctl({"undo", "/", "--to-time=" + absl::FormatTime(time), "--apply"});
+  // The second write is so close to the time that the plan may need a confirmation.
+  Ctl({"undo", "/", "--to-time=" + absl::FormatTime(time), "--save-plan=plan"});
+  Ctl({"undo", "--plan=plan", "--apply"});
   EXPECT_EQ(Contents()["/a"], "old");
   Compact();
   EXPECT_THAT(Ctl({"undo", "/", "--to-time=1h"}, 1), HasSubstr("use --from"));

@@ -127,6 +127,12 @@ void PrintCatalog(const archive::Catalog& catalog, ResultPrinter& result) {
   result.Append("clusters", json, text);
 }
 
+absl::Status CheckIntactAndReadable(const archive::Catalog& catalog) {
+  if (const std::vector<std::string> problems = catalog.Problems(); !problems.empty())
+    return absl::DataLossError("the archive is damaged: " + problems.front());
+  return catalog.read_errors().empty() ? absl::OkStatus() : catalog.read_errors().front();
+}
+
 absl::Status ListBackups(const Session& session, const BackupArguments& arguments) {
   ASSIGN_OR_RETURN(const auto store, archive::OpenObjectStore(arguments.location, arguments.s3));
   ASSIGN_OR_RETURN(const auto catalogs,
@@ -135,6 +141,7 @@ absl::Status ListBackups(const Session& session, const BackupArguments& argument
   for (const archive::Catalog& catalog : catalogs) PrintCatalog(catalog, result);
   if (const auto policy = archive::ReadPolicy(*store); policy.ok())
     result.Add({{"policy", policy->ToString()}}, "Policy: " + policy->ToString() + "\n");
+  for (const archive::Catalog& catalog : catalogs) RETURN_IF_ERROR(CheckIntactAndReadable(catalog));
   return absl::OkStatus();
 }
 
@@ -154,11 +161,8 @@ absl::Status VerifyBackups(const Session& session, const BackupArguments& argume
     progress.Stop();
     unencrypted += reader.unencrypted_reads();
     PrintCatalog(catalog, result);
-    if (const std::vector<std::string> problems = catalog.Problems(); !problems.empty()) {
-      verdict.Update(absl::DataLossError("the archive is damaged: " + problems.front()));
-    } else if (!catalog.read_errors().empty()) {
-      verdict.Update(catalog.read_errors().front());
-    } else if (catalog.Windows().empty()) {
+    verdict.Update(CheckIntactAndReadable(catalog));
+    if (catalog.Windows().empty()) {
       verdict.Update(absl::FailedPreconditionError(
           absl::StrCat("cluster ", catalog.cluster().ToString(), " has no base yet")));
     }
@@ -276,7 +280,8 @@ void AddBackupCommands(CLI::App& app, Action& action) {
                      "Cluster to use if the archive holds several")
         ->type_name("UUID");
     return SetAction(command, action, [=](const Session& session) {
-      return exit_code(function(session, *arguments));
+      const absl::Status status = function(session, *arguments);
+      return status.ok() ? kOk : Session::FailReadingBackup(status);
     });
   };
 

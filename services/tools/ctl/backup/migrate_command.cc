@@ -77,7 +77,7 @@ ExitCode Migrate(const Session& session, const CLI::App& command, MigrateArgumen
 
   ResultPrinter result(session.json());
   const absl::Status status = MigrateData(arguments, has_target, result);
-  return status.ok() ? kOk : Session::Fail(status);
+  return status.ok() ? kOk : Session::FailReadingBackup(status);
 }
 
 }  // namespace

@@ -27,6 +27,7 @@
 #include "services/node/datadir/file_names.h"
 #include "services/node/datadir/wal_dir.h"
 #include "services/node/etcd_data_dir.h"
+#include "services/node/nested_data_dir.h"
 #include "services/node/recovery/restore.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/log/identity.h"
@@ -181,10 +182,9 @@ absl::Status FillDataDir(const RestoreArguments& arguments, const node::NodeOpti
   ASSIGN_OR_RETURN(const std::string snapshot,
                    FindOrExportSnapshot(source, work_dir->path(), options.newest_revision, result));
   ProgressMeter progress("Restoring");
-  ASSIGN_OR_RETURN(
-      const auto file,
-      source.OpenSnapshot(snapshot, etcd_snapshot::HashCheck::kRequired, SnapshotPasses::kRestore,
-                          progress, std::bind_front(recovery::SetFingerprint, &options)));
+  ASSIGN_OR_RETURN(const auto file,
+                   source.OpenSnapshot(snapshot, SnapshotPasses::kRestore, progress,
+                                       std::bind_front(recovery::SetFingerprint, &options)));
   ASSIGN_OR_RETURN(const std::string origin, etcd_snapshot::ReadClusterUuid(file));
   if (const std::string& wanted = source.options.cluster_uuid;
       !wanted.empty() && ClusterUuid::Parse(origin) != ClusterUuid::Parse(wanted))
@@ -214,6 +214,8 @@ ExitCode RestoreMember(const Session& session, RestoreArguments arguments) {
   if (!member.ok()) return Session::FailInput(member.status());
   if (const absl::Status status = node::CheckNotEtcdDataDir(*member); !status.ok())
     return Session::FailInput(status);
+  if (const absl::Status status = node::CheckNotNestedDataDir(member->data_dir); !status.ok())
+    return Session::FailInput(status);
   if (arguments.is_time_relative && member->initial_cluster.size() > 1)
     return Session::FailUsage("--time must be absolute, so that all members get the same state");
   const absl::StatusOr<std::string> reason = FindReasonToSkipRestore(*member, arguments.if_empty);
@@ -232,7 +234,7 @@ ExitCode RestoreMember(const Session& session, RestoreArguments arguments) {
   const absl::Status status = FillDataDir(arguments, *member, result);
   if (status.ok()) return kOk;
   if (is_new_directory) rmdir(member->data_dir.c_str());
-  return Session::Fail(status);
+  return Session::FailReadingBackup(status);
 }
 
 }  // namespace

@@ -49,12 +49,9 @@ void WarnIfTimeIsUncertain(const ResolvedTime& resolved, absl::Time requested,
   std::cerr << "Warning: " << warning << "\n";
 }
 
-bool IsTimeTooUncertain(const ResolvedTime& resolved, absl::Time requested) {
-  return resolved.uncertain_revision != 0 && requested - resolved.time > kMaxNormalTimeUncertainty;
-}
-
 absl::Status CheckTimeUncertainty(const ResolvedTime& resolved, absl::Time requested) {
-  if (!IsTimeTooUncertain(resolved, requested)) return absl::OkStatus();
+  if (resolved.uncertain_revision == 0 || requested - resolved.time <= kMaxNormalTimeUncertainty)
+    return absl::OkStatus();
   return absl::FailedPreconditionError(
       absl::StrCat("the time is too uncertain; choose a revision from ", resolved.revision, " to ",
                    resolved.uncertain_revision, " with --rev"));

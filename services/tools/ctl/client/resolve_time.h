@@ -32,10 +32,8 @@ absl::StatusOr<ResolvedTime> ResolveTime(const Session& session, const std::stri
 void WarnIfTimeIsUncertain(const ResolvedTime& resolved, absl::Time requested,
                            absl::string_view revision_flag, ResultPrinter& result);
 
-// Returns true if the uncertainty exceeds the few seconds that any busy prefix has.
-bool IsTimeTooUncertain(const ResolvedTime& resolved, absl::Time requested);
-
-// Returns FailedPrecondition in that case. The error recommends --rev.
+// Returns FailedPrecondition if the uncertainty exceeds the few seconds that any busy prefix has.
+// The error recommends --rev.
 absl::Status CheckTimeUncertainty(const ResolvedTime& resolved, absl::Time requested);
 
 // Returns whether the order of the shards' writes around `revision` is unknown (see

@@ -144,7 +144,7 @@ absl::StatusOr<Session> Session::Make(const GlobalFlags& flags) {
   return session;
 }
 
-absl::StatusOr<Session> Session::WithAllMembers(std::vector<uint64_t>* omitted_voters) const {
+absl::StatusOr<Session> Session::WithAllMembers() const {
   using etcdserverpb::Cluster;
   ASSIGN_OR_RETURN(const auto list,
                    Call<Cluster>(NamingShard(), Connect(), &Cluster::Stub::MemberList, {}));
@@ -153,8 +153,6 @@ absl::StatusOr<Session> Session::WithAllMembers(std::vector<uint64_t>* omitted_v
   for (const etcdserverpb::Member& member : list.members()) {
     cluster_session.endpoints_.insert(cluster_session.endpoints_.end(), member.clienturls().begin(),
                                       member.clienturls().end());
-    if (omitted_voters != nullptr && member.clienturls().empty() && !member.islearner())
-      omitted_voters->push_back(member.id());
   }
   return cluster_session;
 }
@@ -398,6 +396,10 @@ ExitCode Session::FailEndpoint(absl::string_view operation, const std::string& e
 ExitCode Session::FailInput(const absl::Status& status) {
   Fail(status);
   return kInvalidInput;
+}
+
+ExitCode Session::FailReadingBackup(const absl::Status& status) {
+  return absl::IsDataLoss(status) ? FailInput(status) : Fail(status);
 }
 
 ExitCode Session::FailUsage(absl::string_view message) {

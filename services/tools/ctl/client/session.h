@@ -72,9 +72,9 @@ class Session {
   // Returns InvalidArgument for a malformed endpoint or an invalid TLS file.
   static absl::StatusOr<Session> Make(const GlobalFlags& flags);
 
-  // Fetches the member list and returns a copy of this session whose endpoints are the client URLs
-  // of all members. Appends the IDs of the voters whose URLs are unknown to `omitted_voters`.
-  absl::StatusOr<Session> WithAllMembers(std::vector<uint64_t>* omitted_voters = nullptr) const;
+  // Fetches the member list and returns a copy of this session whose endpoints are the members'
+  // known client URLs.
+  absl::StatusOr<Session> WithAllMembers() const;
 
   // Returns a copy of this session that uses `endpoints`, and whose contexts make a balancer select
   // the shard `name`.
@@ -151,6 +151,9 @@ class Session {
                                const absl::Status& status);
   // Like Fail(), but for invalid input that synodctl detects itself. Returns kInvalidInput.
   static ExitCode FailInput(const absl::Status& status);
+  // Like Fail(), but for a command that reads a backup. Damage is invalid input there, and not the
+  // failure of a server.
+  static ExitCode FailReadingBackup(const absl::Status& status);
   // Like Fail(), but for an invalid command line. Returns kBadArguments.
   static ExitCode FailUsage(absl::string_view message);
 

@@ -2,14 +2,13 @@
 
 #include <algorithm>
 #include <future>
-#include <iostream>
 #include <tuple>
 #include <utility>
 
 #include "absl/strings/ascii.h"
-#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
+#include "common/base/escaping.h"
 #include "common/base/status_macros.h"
 #include "common/diagnosis/diagnose.h"
 #include "common/diagnosis/shards.h"
@@ -58,14 +57,20 @@ std::vector<std::string> OtherShards(const cluster::v1::View& view) {
   return names;
 }
 
-void WarnIfShardsAreHidden(const cluster::v1::View& view) {
+absl::Status AboutShard(const std::string& name, const absl::Status& status) {
+  return {status.code(), absl::StrCat("shard ", name, ": ", status.message())};
+}
+
+absl::Status CheckListsAllShards(const cluster::v1::View& view) {
   if (ShardOf(view) != etcd::kRootShard) {
-    std::cerr << "Warning: only shard " << absl::CHexEscape(view.shard_name())
-              << " was checked; to check all shards, set --endpoints to a balancer or the root\n";
+    const std::string name = EscapeForDisplay(view.shard_name());
+    return absl::FailedPreconditionError(
+        absl::StrCat("only shard ", name, " was checked; add --shard=", name,
+                     ", or set --endpoints to a balancer or the root"));
   }
-  if (view.shard_name() != etcd::kRootShard || !view.has_restriction()) return;
-  std::cerr << "Warning: only the root shard was checked: " << CheckUnrestricted(view).message()
-            << "\n";
+  if (view.shard_name().empty() || !view.has_restriction()) return absl::OkStatus();
+  const absl::Status cause = CheckUnrestricted(view);
+  return {cause.code(), absl::StrCat("only the root shard was checked: ", cause.message())};
 }
 
 // No shard has the name "?", so a balancer responds by itself, even if its map is outdated or a
@@ -96,7 +101,20 @@ absl::StatusOr<Session> SelectShard(const Session& session, const std::string& n
 }
 
 cluster::v1::Diagnosis ShardSurvey::Diagnose(const diagnosis::Evidence& root) const {
-  if (others.empty()) return diagnosis::Diagnose(root);
+  if (others.empty()) {
+    cluster::v1::Diagnosis result = diagnosis::Diagnose(root);
+    if (const absl::Status status = CheckListsAllShards(root_view); !status.ok()) {
+      diagnosis::AddFinding(
+          {.kind = diagnosis::Kind::kMembersUnchecked,
+           .severity = diagnosis::Severity::kDegraded,
+           .member = "",
+           .title = "other shards not checked",
+           .detail = std::string(status.message()),
+           .remedy = "Set --endpoints to a balancer or the root, and log in with --user."},
+          result);
+    }
+    return result;
+  }
   std::map<std::string, cluster::v1::Diagnosis> results;
   for (const auto& [name, evidence] : others) {
     const std::string error(evidence.status().message());
@@ -111,6 +129,14 @@ cluster::v1::Diagnosis ShardSurvey::Diagnose(const diagnosis::Evidence& root) co
   }
   return diagnosis::DiagnoseShards(diagnosis::Diagnose(root), results, root_view.shard_map(),
                                    &root_view.shard_report());
+}
+
+absl::Status ShardSurvey::CheckComplete(const diagnosis::Evidence& root) const {
+  RETURN_IF_ERROR(CheckReachedAll(root));
+  for (const auto& [name, evidence] : others)
+    RETURN_IF_ERROR(
+        AboutShard(name, evidence.ok() ? CheckReachedAll(*evidence) : evidence.status()));
+  return CheckListsAllShards(root_view);
 }
 
 ShardSurvey SurveyShards(const Session& session, diagnosis::Evidence& root) {

@@ -23,9 +23,12 @@ std::string ShardOf(const cluster::v1::View& view);
 // Returns the names of the other shards if `view` is from the root, and nothing otherwise.
 std::vector<std::string> OtherShards(const cluster::v1::View& view);
 
-// Prints a warning if the cluster may have shards that OtherShards() does not return, because
-// `view` is restricted or is not from the root.
-void WarnIfShardsAreHidden(const cluster::v1::View& view);
+// Adds the shard's name to the message of an error.
+absl::Status AboutShard(const std::string& name, const absl::Status& status);
+
+// Returns an error with a remedy if the cluster may have shards that OtherShards() does not return,
+// because `view` is restricted or is not from the root.
+absl::Status CheckListsAllShards(const cluster::v1::View& view);
 
 // Returns those of `endpoints` that are balancers without the credentials to read the shard map.
 std::vector<std::string> BalancersWithoutCredentials(const Session& session,
@@ -43,6 +46,8 @@ struct ShardSurvey {
 
   // Returns one verdict for the `root` and all other shards.
   cluster::v1::Diagnosis Diagnose(const diagnosis::Evidence& root) const;
+  // Returns an error unless all members of the `root` and of all other shards have responded.
+  absl::Status CheckComplete(const diagnosis::Evidence& root) const;
 };
 
 // Surveys the other shards that `root` knows concurrently. Removes their members from `root`, where

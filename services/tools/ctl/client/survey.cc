@@ -6,10 +6,13 @@
 #include <utility>
 #include <vector>
 
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "absl/strings/strip.h"
 #include "absl/time/clock.h"
 #include "common/base/status_macros.h"
 #include "common/diagnosis/diagnose.h"
+#include "common/diagnosis/roster.h"
 #include "synod/cluster/v1/cluster.grpc.pb.h"
 
 namespace synod::ctl {
@@ -125,6 +128,24 @@ absl::Status CheckUnrestricted(const Session& session, const cluster::v1::View& 
   return CheckUnrestricted(view);
 }
 
+absl::Status CheckReachedAll(const diagnosis::Evidence& evidence) {
+  const diagnosis::Roster roster = diagnosis::BuildRoster(evidence);
+  std::vector<std::string> missing;
+  for (const diagnosis::RosterEntry& member : roster.members) {
+    if (member.view() == nullptr) missing.push_back(member.name);
+  }
+  for (const Observation* observation : roster.unused) {
+    if (observation->is_silent) missing.push_back(observation->address);
+  }
+  if (!missing.empty())
+    return absl::UnavailableError("no response from " + absl::StrJoin(missing, ", "));
+  if (roster.members.empty()) return absl::UnavailableError("no member has responded");
+  if (roster.unlisted_count == 0) return absl::OkStatus();
+  return absl::UnavailableError(absl::StrCat(
+      roster.unlisted_count, " of ", roster.unlisted_count + roster.members.size(),
+      " members are not listed; that requires --user, a quorum and a node that has started"));
+}
+
 absl::StatusOr<diagnosis::Evidence> Survey::Run() {
   const std::set<std::string> endpoints(session_.endpoints().begin(), session_.endpoints().end());
   std::set<std::string> members;
@@ -141,6 +162,7 @@ absl::StatusOr<diagnosis::Evidence> Survey::Run() {
   if (!addresses.empty()) members = addresses;
 
   diagnosis::Evidence evidence;
+  evidence.must_cover_all_members = true;
   for (const std::string& endpoint : endpoints) {
     if (members.contains(endpoint)) continue;
     const Observation& observation = evidence.observations.emplace_back(observations[endpoint]);

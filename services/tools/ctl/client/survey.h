@@ -33,6 +33,9 @@ absl::Status CheckUnrestricted(const cluster::v1::View& view);
 // Likewise for a view that FetchFullestView() has returned for `session`.
 absl::Status CheckUnrestricted(const Session& session, const cluster::v1::View& view);
 
+// Returns Unavailable unless every member, and every other address in `evidence`, has responded.
+absl::Status CheckReachedAll(const diagnosis::Evidence& evidence);
+
 class Survey {
  public:
   // `session` must outlive the survey.

@@ -102,8 +102,8 @@ absl::StatusOr<std::string> BackupSource::FindSnapshot() const {
 }
 
 absl::StatusOr<etcd_snapshot::BoltFile> BackupSource::OpenSnapshot(
-    const std::string& snapshot, etcd_snapshot::HashCheck check, SnapshotPasses passes,
-    ProgressMeter& progress, const etcd_snapshot::Inspection& inspect) const {
+    const std::string& snapshot, SnapshotPasses passes, ProgressMeter& progress,
+    const etcd_snapshot::Inspection& inspect) const {
   const auto annotate = [&](const absl::Status& status) {
     return absl::Status(status.code(), absl::StrCat(snapshot, ": ", status.message()));
   };
@@ -119,9 +119,14 @@ absl::StatusOr<etcd_snapshot::BoltFile> BackupSource::OpenSnapshot(
   std::error_code ignored;
   const uint64_t pass_count = static_cast<uint64_t>(passes) + !options.identities.empty();
   progress.Add(0, std::filesystem::file_size(path, ignored));
+  const auto check =
+      skip_hash_check ? etcd_snapshot::HashCheck::kSkipped : etcd_snapshot::HashCheck::kRequired;
   auto file = archive::OpenSnapshotFile(
       path, options.identities, check,
       [&progress, pass_count](uint64_t bytes) { progress.Add(bytes / pass_count); }, inspect);
+  // A missing checksum is most likely a truncation.
+  if (absl::IsFailedPrecondition(file.status()))
+    return annotate(absl::DataLossError(file.status().message()));
   RETURN_IF_ERROR(annotate(file.status()));
   return file;
 }

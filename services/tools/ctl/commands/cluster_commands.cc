@@ -17,6 +17,7 @@
 #include "etcd/kv.grpc.pb.h"
 #include "etcd/maintenance.grpc.pb.h"
 #include "services/tools/ctl/cli/flag_types.h"
+#include "services/tools/ctl/client/shard_lookup.h"
 #include "services/tools/ctl/client/survey.h"
 #include "services/tools/ctl/client/unary_call.h"
 #include "services/tools/ctl/commands/commands.h"
@@ -148,10 +149,9 @@ absl::Status CheckEndpointHealth(const Session& session, const std::string& endp
   std::string names;
   for (const auto& alarm : response.alarms())
     names += " " + etcdserverpb::AlarmType_Name(alarm.alarm());
-  if (!session.shard().empty()) {  // A stopped shard still lists its members.
-    const auto view = FetchView(session, channel);
-    if (view.ok() && view->has_shard_stop()) names += " STOPPED";
-  }
+  // A stopped shard still lists its members.
+  if (const auto view = FetchView(session, channel); view.ok() && view->has_shard_stop())
+    names += " STOPPED";
   return names.empty() ? absl::OkStatus() : absl::UnavailableError("Active Alarm(s):" + names);
 }
 
@@ -199,24 +199,82 @@ ExitCode EndpointHashKv(const Session& session, int64_t revision) {
       });
 }
 
+// The client URLs that --cluster stands for, and the reasons why there may be more members.
+struct MemberEndpoints {
+  std::vector<std::string> urls;
+  std::vector<absl::Status> gaps;
+};
+
+// Fails only if not even a possibly outdated list is available, so that an operator can inspect the
+// members during an outage.
+absl::StatusOr<MemberEndpoints> ListMemberEndpoints(const Session& session) {
+  ASSIGN_OR_RETURN(const auto channel, session.Connect());
+  const auto list_members = [&](bool linearizable) {
+    etcdserverpb::MemberListRequest request;
+    request.set_linearizable(linearizable);
+    return Call<Cluster>(session.NamingShard(), channel, &Cluster::Stub::MemberList, request);
+  };
+  MemberEndpoints found;
+  auto list = list_members(/*linearizable=*/true);
+  if (!list.ok()) {
+    found.gaps.emplace_back(list.status().code(), absl::StrCat("the member list may be outdated: ",
+                                                               list.status().message()));
+    list = list_members(/*linearizable=*/false);
+  }
+  RETURN_IF_ERROR(list.status());
+
+  for (const etcdserverpb::Member& member : list->members()) {
+    found.urls.append_range(member.clienturls());
+    if (!member.clienturls().empty()) continue;
+    found.gaps.push_back(absl::FailedPreconditionError(absl::StrFormat(
+        "skipped member %x, whose client URLs are unknown; run 'synodctl doctor'", member.id())));
+  }
+  return found;
+}
+
+void AddEndpointsOfOtherShards(const Session& session, MemberEndpoints& all) {
+  const auto view = FetchFullestView(session, session.Connect());
+  if (absl::IsUnimplemented(view.status())) return;  // The server is etcd.
+  if (const absl::Status status = view.ok() ? CheckListsAllShards(*view) : view.status();
+      !status.ok())
+    return all.gaps.push_back(status);
+
+  for (const std::string& name : OtherShards(*view)) {
+    const absl::StatusOr<Session> shard = SelectShard(session, name);
+    const auto found = shard.ok() ? ListMemberEndpoints(*shard) : shard.status();
+    if (!found.ok()) {
+      all.gaps.push_back(AboutShard(name, found.status()));
+      continue;
+    }
+    // etcdctl's output has no column for this, and hashes are comparable only within a shard.
+    std::cerr << "Note: shard " << name << " is " << absl::StrJoin(found->urls, ", ") << "\n";
+    all.urls.append_range(found->urls);
+    for (const absl::Status& gap : found->gaps) all.gaps.push_back(AboutShard(name, gap));
+  }
+}
+
+ExitCode RunOnAllMembers(const Session& session, const Action& action) {
+  absl::StatusOr<MemberEndpoints> members = ListMemberEndpoints(session);
+  if (!members.ok()) return Session::Fail(members.status());
+  if (session.shard().empty()) AddEndpointsOfOtherShards(session, *members);
+
+  ExitCode code = action(session.ForShard(session.shard(), members->urls));
+  for (const absl::Status& gap : members->gaps) {
+    const ExitCode gap_code = Session::Fail(gap);
+    if (code == kOk) code = gap_code;
+  }
+  return code;
+}
+
 }  // namespace
 
 std::function<Action(Action)> AddClusterFlag(CLI::App& command) {
   const CLI::Option* flag =
-      command.add_flag("--cluster")->description("Use all endpoints from the cluster member list");
+      command.add_flag("--cluster")
+          ->description("Use the endpoints of all members, in all shards unless --shard is set");
   return [flag](Action action) -> Action {
     if (!flag->as<bool>()) return action;
-    return [action](const Session& session) {
-      std::vector<uint64_t> omitted_voters;
-      const absl::StatusOr<Session> cluster_session = session.WithAllMembers(&omitted_voters);
-      if (!cluster_session.ok()) return Session::Fail(cluster_session.status());
-      const ExitCode code = action(*cluster_session);
-      for (const uint64_t id : omitted_voters) {
-        std::cerr << "Error: skipped member " << absl::StrFormat("%x", id)
-                  << ", whose client URLs are unknown; run 'synodctl doctor'\n";
-      }
-      return code == kOk && !omitted_voters.empty() ? kError : code;
-    };
+    return [action](const Session& session) { return RunOnAllMembers(session, action); };
   };
 }
 

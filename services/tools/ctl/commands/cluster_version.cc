@@ -42,7 +42,17 @@ void PrintClusterVersion(const cluster::v1::View& view) {
 }
 
 ExitCode ShowClusterVersion(const Session& session) {
-  return PrintResponse(session, FetchViewWithVersions(session), PrintClusterVersion);
+  const absl::StatusOr<cluster::v1::View> view = FetchViewWithVersions(session);
+  if (const ExitCode code = PrintResponse(session, view, PrintClusterVersion); code != kOk)
+    return code;
+
+  if (view->leader_id() == 0)
+    return Session::Fail(
+        absl::UnavailableError("there is no leader, so the version may be outdated"));
+  if (std::ranges::count(view->members(), 0, &cluster::v1::Member::max_cluster_version) == 0)
+    return kOk;
+  return Session::Fail(
+      absl::UnavailableError("not all members are reachable; run 'synodctl doctor'"));
 }
 
 ExitCode FinalizeUpgrade(const Session& session) {

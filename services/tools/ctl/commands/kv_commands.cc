@@ -18,6 +18,7 @@
 #include "services/tools/ctl/client/unary_call.h"
 #include "services/tools/ctl/commands/commands.h"
 #include "services/tools/ctl/commands/txn_script.h"
+#include "services/tools/ctl/output/terminal.h"
 
 namespace synod::ctl {
 namespace {
@@ -40,7 +41,7 @@ ExitCode CallKv(const Session& session, UnaryMethod<KV, Request, Response> metho
 }
 
 void Print(const mvccpb::KeyValue& kv, bool value_only = false) {
-  if (!value_only) std::cout << kv.key() << "\n";
+  if (!value_only) std::cout << KeyForStdout(kv.key()) << "\n";
   std::cout << kv.value() << "\n";
 }
 

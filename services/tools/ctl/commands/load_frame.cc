@@ -70,7 +70,8 @@ std::vector<std::string> FormatFrame(const LoadSample& sample, const FrameOption
   const char* const unnamed =
       sample.by == LoadRequest::PREFIX ? "(no common prefix)" : "(anonymous)";
   for (const LoadEntry& entry : load.entries()) {
-    const std::string name = entry.name().empty() ? unnamed : EscapeForDisplay(entry.name());
+    const auto escape = sample.by == LoadRequest::PREFIX ? QuoteForShell : EscapeForDisplay;
+    const std::string name = entry.name().empty() ? unnamed : escape(entry.name());
     add_row(FormatLoadRates(entry), FormatLoadOwners(entry),
             std::string(2 * entry.level(), ' ') + name);
   }

@@ -1,7 +1,6 @@
 // The `alarm list`, `alarm disarm`, `defrag` and `downgrade` commands, modeled on etcdctl.
 #include <CLI/CLI.hpp>
 #include <iostream>
-#include <map>
 #include <memory>
 #include <nlohmann/json.hpp>
 #include <string>
@@ -15,7 +14,6 @@
 #include "services/tools/ctl/client/unary_call.h"
 #include "services/tools/ctl/commands/commands.h"
 #include "services/tools/ctl/output/progress_meter.h"
-#include "synod/sharding/v1/admin.grpc.pb.h"
 
 namespace synod::ctl {
 namespace {
@@ -45,73 +43,63 @@ AlarmResult DisarmAlarms(const Session& session, const std::shared_ptr<grpc::Cha
   return disarmed_alarms;
 }
 
-AlarmResult RunInShard(const Session& session, const std::string& name, AlarmOperation operation) {
-  ASSIGN_OR_RETURN(const Session shard, SelectShard(session, name));
-  ASSIGN_OR_RETURN(const auto channel, shard.Connect());
-  return operation(shard, channel);
-}
-
 std::string FormatAlarm(const etcdserverpb::AlarmMember& alarm) {
   return absl::StrCat("memberID:", alarm.memberid(),
                       " alarm:", etcdserverpb::AlarmType_Name(alarm.alarm()), " ");
 }
 
-// Returns the shards that have stopped, by name.
-std::map<std::string, shardpb::Stop> FindStops(const Session& session,
-                                               const cluster::v1::View& view) {
-  if (view.has_shard_stop()) return {{view.shard_name(), view.shard_stop()}};
-  if (OtherShards(view).empty()) return {};
-  using shardpb::Shards;
-  const auto list = Call<Shards>(session, session.Connect(), &Shards::Stub::ListShards, {});
-  if (!list.ok()) return {};  // That needs the root role.
-  std::map<std::string, shardpb::Stop> stops;
-  for (const auto& shard : list->report().shards()) {
-    if (shard.has_stop()) stops[shard.name()] = shard.stop();
+// Lists the stop of the shard that sent `view`, if it has stopped. A stop cannot be disarmed.
+absl::Status ReportStop(const cluster::v1::View& view, AlarmOperation operation,
+                        ResultPrinter& result) {
+  if (!view.has_shard_stop()) return absl::OkStatus();
+  const std::string& shard = view.shard_name();
+  if (operation != ListAlarms) return etcd::ShardStoppedError(shard, view.shard_stop());
+  const std::string cause(etcd::DescribeStopReason(view.shard_stop().reason()));
+  result.Append(
+      "alarms", {{"alarm", "STOPPED"}, {"shard", shard}, {"cause", cause}},
+      absl::StrCat("alarm:STOPPED shard:", shard, " (", cause, "; run 'synodctl doctor')\n"));
+  return absl::OkStatus();
+}
+
+absl::Status RunInOtherShard(const Session& session, const std::string& name,
+                             AlarmOperation operation, ResultPrinter& result) {
+  ASSIGN_OR_RETURN(const Session shard, SelectShard(session, name));
+  ASSIGN_OR_RETURN(const auto channel, shard.Connect());
+  ASSIGN_OR_RETURN(const auto view, FetchView(shard, channel));
+  const absl::Status stop = ReportStop(view, operation, result);
+  ASSIGN_OR_RETURN(const auto response, operation(shard, channel));
+  for (const auto& alarm : response.alarms()) {
+    result.Append("alarms",
+                  {{"memberID", alarm.memberid()}, {"alarm", alarm.alarm()}, {"shard", name}},
+                  absl::StrCat(FormatAlarm(alarm), "shard:", name, "\n"));
   }
-  return stops;
+  return stop;
 }
 
 // Runs `operation` and prints the alarms that it returns. Covers all shards unless one is selected,
 // because an empty list must mean that no alarm is blocking writes.
 ExitCode RunAlarmCommand(const Session& session, AlarmOperation operation) {
   const auto channel = session.Connect();
-  AlarmResult response =
+  const AlarmResult response =
       channel.ok() ? operation(session.NamingShard(), *channel) : channel.status();
   if (!response.ok()) return Session::Fail(response.status());
   std::string text;
   for (const auto& alarm : response->alarms()) text += FormatAlarm(alarm) + "\n";
   ResultPrinter result(session.json());
   result.Add(Json::parse(ToJson(*response)), text);
-  if (!session.shard().empty()) return kOk;
 
   const auto view = FetchFullestView(session, channel);
   if (absl::IsUnimplemented(view.status())) return kOk;  // The server is etcd.
   if (!view.ok()) return Session::Fail(view.status());
-  WarnIfShardsAreHidden(*view);
   ExitCode code = kOk;
-  for (const auto& [shard, stop] : FindStops(session, *view)) {  // A stop cannot be disarmed.
-    if (operation != ListAlarms) {
-      code = Session::Fail(etcd::ShardStoppedError(shard, stop));
-      continue;
-    }
-    const std::string cause(etcd::DescribeStopReason(stop.reason()));
-    result.Append(
-        "alarms", {{"alarm", "STOPPED"}, {"shard", shard}, {"cause", cause}},
-        absl::StrCat("alarm:STOPPED shard:", shard, " (", cause, "; run 'synodctl doctor')\n"));
-  }
-  for (const std::string& shard : OtherShards(*view)) {
-    response = RunInShard(session, shard, operation);
-    if (!response.ok()) {
-      code = Session::Fail({response.status().code(),
-                            absl::StrCat("shard ", shard, ": ", response.status().message())});
-      continue;
-    }
-    for (const auto& alarm : response->alarms()) {
-      result.Append("alarms",
-                    {{"memberID", alarm.memberid()}, {"alarm", alarm.alarm()}, {"shard", shard}},
-                    absl::StrCat(FormatAlarm(alarm), "shard:", shard, "\n"));
-    }
-  }
+  const auto record = [&code](const absl::Status& status) {
+    if (!status.ok()) code = Session::Fail(status);
+  };
+  record(ReportStop(*view, operation, result));
+  if (!session.shard().empty()) return code;
+  record(CheckListsAllShards(*view));
+  for (const std::string& shard : OtherShards(*view))
+    record(AboutShard(shard, RunInOtherShard(session, shard, operation, result)));
   return code;
 }
 

@@ -46,12 +46,29 @@ struct MemberArguments {
   absl::Duration timeout = absl::Minutes(2);
 };
 
+// An outdated list could map a name to an earlier member.
+absl::StatusOr<pb::MemberListResponse> ListCurrentMembers(
+    const Session& session, const absl::StatusOr<std::shared_ptr<grpc::Channel>>& channel) {
+  pb::MemberListRequest request;
+  request.set_linearizable(true);
+  return Call<pb::Cluster>(session, channel, &pb::Cluster::Stub::MemberList, request);
+}
+
+// The list drops a member while the quorum may still need it. Only MemberRemove waits until that
+// has ended, which it does even before it reports an unknown ID.
+absl::Status AwaitEarlierRemovals(const Session& session,
+                                  const std::shared_ptr<grpc::Channel>& channel) {
+  const absl::Status status =
+      Call<pb::Cluster>(session, channel, &pb::Cluster::Stub::MemberRemove, {}).status();
+  return absl::IsNotFound(status) ? absl::OkStatus() : status;
+}
+
 // Looks up the member in `arguments` and calls `run` with its ID.
 ExitCode WithMemberId(
     const Session& session, const MemberArguments& arguments,
     absl::FunctionRef<ExitCode(const std::shared_ptr<grpc::Channel>&, uint64_t)> run) {
   const auto channel = session.Connect();
-  const auto list = Call<pb::Cluster>(session, channel, &pb::Cluster::Stub::MemberList, {});
+  const auto list = ListCurrentMembers(session, channel);
   if (!list.ok()) return Session::Fail(list.status());
   const absl::StatusOr<uint64_t> id = FindMemberId(*list, arguments.name_or_id);
   return id.ok() ? run(*channel, *id) : Session::FailInput(id.status());
@@ -120,7 +137,35 @@ ExitCode ChangeMember(const Session& session, const MemberArguments& arguments,
   });
 }
 
+// Returns the ID of the first member that matches, if there is one.
+std::optional<uint64_t> FindListedId(const pb::MemberListResponse& list,
+                                     const std::string& name_or_id) {
+  for (const pb::Member& member : list.members()) {
+    const bool has_name = !member.name().empty() && member.name() == name_or_id;
+    if (has_name || member.id() == ParseHexId(name_or_id).value_or(0)) return member.id();
+  }
+  return std::nullopt;
+}
+
+// A repetition finishes a removal that has timed out, although the member is no longer listed.
 ExitCode MemberRemove(const Session& session, const MemberArguments& arguments) {
+  const auto channel = session.Connect();
+  const auto list = ListCurrentMembers(session, channel);
+  if (!list.ok()) return Session::Fail(list.status());
+  if (!FindListedId(*list, arguments.name_or_id)) {
+    const auto removed = Call<pb::Cluster>(session, channel, &pb::Cluster::Stub::MemberList, {},
+                                           {{etcd::kListRemovedKey, "true"}});
+    if (!removed.ok()) return Session::Fail(removed.status());
+    // This precedes "unknown member" too, because a restarted node may have forgotten the name.
+    if (const absl::Status status = AwaitEarlierRemovals(session, *channel); !status.ok())
+      return Session::Fail(status);
+    if (const std::optional<uint64_t> id = FindListedId(*removed, arguments.name_or_id)) {
+      return PrintResponse(session, list, [&](const pb::MemberListResponse& response) {
+        std::cout << "Member " << Hex(*id) << " removed from cluster "
+                  << Hex(response.header().cluster_id()) << "\n";
+      });
+    }
+  }
   return ChangeMember(session, arguments, &pb::Cluster::Stub::MemberRemove,
                       pb::MemberRemoveRequest(), "removed from");
 }
@@ -172,15 +217,13 @@ struct PruneStep {
 absl::StatusOr<PruneStep> PruneOneMember(const Session& session, const MemberArguments& arguments,
                                          std::optional<pb::Member>& attempted) {
   const auto channel = session.Connect();
-  pb::MemberListRequest list_request;
-  list_request.set_linearizable(true);
-  const auto list =
-      Call<pb::Cluster>(session, channel, &pb::Cluster::Stub::MemberList, list_request);
+  const auto list = ListCurrentMembers(session, channel);
   RETURN_IF_ERROR(list.status());
   ASSIGN_OR_RETURN(auto selected, SelectMembersToPrune(*list, arguments));
-  // The list drops a member while the quorum may still need it. Only MemberRemove waits for that.
-  if (selected.empty() && attempted) selected.push_back(*attempted);
-  if (selected.empty()) return PruneStep();
+  if (selected.empty()) {
+    RETURN_IF_ERROR(AwaitEarlierRemovals(session, *channel));
+    return PruneStep{.removed = attempted, .cluster_id = list->header().cluster_id()};
+  }
   ASSIGN_OR_RETURN(const auto status,
                    Call<pb::Maintenance>(session, channel, &pb::Maintenance::Stub::Status, {}));
   // The member that serves these requests goes last, because it may be the only endpoint. The

@@ -96,7 +96,6 @@ absl::StatusOr<cluster::v1::Diagnosis> ExamineCluster(const Session& session) {
   if (!session.shard().empty()) return diagnosis::Diagnose(evidence);
   const ShardSurvey shards = SurveyShards(session, evidence);
   const cluster::v1::View& root_view = shards.root_view;
-  WarnIfShardsAreHidden(root_view);
   cluster::v1::Diagnosis result = shards.Diagnose(evidence);
   if (!shards.others.empty() || (root_view.has_restriction() && !root_view.shard_name().empty())) {
     for (const std::string& endpoint :

@@ -14,7 +14,6 @@
 #include <utility>
 
 #include "absl/cleanup/cleanup.h"
-#include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
@@ -188,7 +187,7 @@ absl::Status DescribeLoss(const Session& session, const ShardArguments& argument
   }
   for (const shardpb::Range& range : list.map().ranges()) {
     if (range.owner() != name) continue;
-    const std::string prefix = absl::CHexEscape(range.prefix());
+    const std::string prefix = QuoteForShell(range.prefix());
     std::cerr << "Discarding loses all keys with the prefix " << prefix << "\n";
     if (range.phase() != shardpb::Range::MOVED) continue;
     if (range.final_revision() < list.report().compact_revision()) {
@@ -234,14 +233,20 @@ ExitCode ShardAbort(const Session& session, const ShardArguments& arguments) {
   request.set_prefix(arguments.prefix);
   const auto map = ShardAdminClient(&session, "Aborting the move")
                        .Call(&Shards::Stub::AbortMove, request, arguments.timeout);
-  return PrintMapChange(session, map, "Aborted the move of " + absl::CHexEscape(arguments.prefix));
+  return PrintMapChange(session, map, "Aborted the move of " + QuoteForShell(arguments.prefix));
 }
 
 ExitCode ShardList(const Session& session, const ShardArguments&) {
   const auto list = ShardAdminClient(&session, "Contacting the shards")
                         .Call(&Shards::Stub::ListShards, {}, absl::ZeroDuration());
-  return PrintResponse(session, list,
-                       [](const auto& value) { std::cout << FormatShardList(value); });
+  ExitCode code =
+      PrintResponse(session, list, [](const auto& value) { std::cout << FormatShardList(value); });
+  if (code != kOk) return code;
+  for (const shardpb::Report::ShardState& shard : list->report().shards()) {
+    if (!shard.error().empty())
+      code = Session::Fail(AboutShard(shard.name(), absl::UnavailableError(shard.error())));
+  }
+  return code;
 }
 
 shardpb::MoveRequest BuildMoveRequest(const ShardArguments& arguments) {
@@ -277,7 +282,7 @@ absl::Status PrintKeyCount(const Session& session, const std::string& prefix) {
   // Without the metadata, a running move would count this call as bypassing the balancer.
   const auto response =
       Call<KV>(session, channel, &KV::Stub::Range, request, {{etcd::kMapVersionKey, "0"}});
-  std::cerr << "Keys with the prefix " << absl::CHexEscape(prefix) << ": ";
+  std::cerr << "Keys with the prefix " << QuoteForShell(prefix) << ": ";
   if (response.ok()) {
     std::cerr << response->count()
               << (response->count() == 0 ? " (the prefix is matched literally)\n" : "\n");
@@ -324,7 +329,7 @@ absl::StatusOr<shardpb::CheckMoveResponse> ObserveClients(const Session& session
 
 ExitCode ShardDryRun(const Session& session, const ShardArguments& arguments) {
   const auto result = ObserveClients(session, arguments);
-  const ExitCode code = PrintResponse(session, result, [&](const auto& response) {
+  ExitCode code = PrintResponse(session, result, [&](const auto& response) {
     if (!response.conflicts().empty()) {
       std::cout << FormatConflicts(response);
       return;
@@ -332,15 +337,15 @@ ExitCode ShardDryRun(const Session& session, const ShardArguments& arguments) {
     std::cout << (arguments.observe == absl::ZeroDuration()
                       ? "Calls were not observed (--observe=0). Found no open watcher"
                       : "In " + absl::FormatDuration(arguments.observe) + ", found no client")
-              << " that would break if " << absl::CHexEscape(arguments.prefix) << " moved from "
+              << " that would break if " << QuoteForShell(arguments.prefix) << " moved from "
               << response.source() << " to " << arguments.name << "\n";
   });
   if (code != kOk) return code;
   if (!result->unobserved_members().empty()) {
-    std::cerr << "Warning: the clients of these members were not observed: "
-              << ToSingleLine(absl::StrJoin(result->unobserved_members(), ", ")) << "\n";
+    code = Session::Fail(absl::UnavailableError("the clients of these members were not observed: " +
+                                                absl::StrJoin(result->unobserved_members(), ", ")));
   }
-  if (result->conflicts().empty()) return kOk;
+  if (result->conflicts().empty()) return code;
   return Session::Fail(absl::FailedPreconditionError(
       "the move would break these clients; change them or choose another prefix"));
 }
@@ -414,7 +419,7 @@ ExitCode ShardMove(const Session& session, const ShardArguments& arguments) {
   const auto owner = [&](const shardpb::ShardMap& map) {
     return etcd::ShardFor(etcd::FindRange(map, arguments.prefix));
   };
-  const std::string prefix = absl::CHexEscape(arguments.prefix);
+  const std::string prefix = QuoteForShell(arguments.prefix);
 
   ShardAdminClient client(&session, "Starting the move");
   auto map = client.Call(&Shards::Stub::StartMove, BuildMoveRequest(arguments), arguments.timeout);

@@ -383,15 +383,14 @@ ExitCode SaveSnapshot(const Session& session, SaveArguments arguments) {
 
 struct SnapshotArguments {
   BackupSource source;
-  bool skip_hash_check = false;
   Import import;
 };
 
 absl::StatusOr<etcd_snapshot::BoltFile> FindAndOpenSnapshot(
-    const BackupSource& source, etcd_snapshot::HashCheck check, SnapshotPasses passes,
-    ProgressMeter& progress, const etcd_snapshot::Inspection& inspect) {
+    const BackupSource& source, SnapshotPasses passes, ProgressMeter& progress,
+    const etcd_snapshot::Inspection& inspect) {
   ASSIGN_OR_RETURN(const std::string snapshot, source.FindSnapshot());
-  if (!snapshot.empty()) return source.OpenSnapshot(snapshot, check, passes, progress, inspect);
+  if (!snapshot.empty()) return source.OpenSnapshot(snapshot, passes, progress, inspect);
   return absl::NotFoundError(
       source.location +
       " has no snapshot; for an archive, use 'synodctl backup list' or 'synodctl restore'");
@@ -403,10 +402,10 @@ ExitCode PrintSnapshotStatus(const Session& session, const SnapshotArguments& ar
   const auto inspect = [&](const etcd_snapshot::BoltFile& backup) {
     return (info = etcd_snapshot::GetBackupStatus(backup)).status();
   };
-  const auto file = FindAndOpenSnapshot(arguments.source, etcd_snapshot::HashCheck::kIfPresent,
-                                        SnapshotPasses::kStatus, progress, inspect);
+  const auto file =
+      FindAndOpenSnapshot(arguments.source, SnapshotPasses::kStatus, progress, inspect);
   progress.Stop();
-  if (!file.ok()) return Session::Fail(file.status());
+  if (!file.ok()) return Session::FailReadingBackup(file.status());
   const Row row = {absl::StrCat(absl::Hex(info->hash)), absl::StrCat(info->revision),
                    absl::StrCat(info->key_count), FormatBytes(info->size_bytes), info->version};
   if (session.json()) {
@@ -426,10 +425,8 @@ ExitCode PrintSnapshotStatus(const Session& session, const SnapshotArguments& ar
 absl::Status ImportSnapshot(SnapshotArguments& arguments, ResultPrinter& result) {
   Import& import = arguments.import;
   ProgressMeter progress("Restoring " + arguments.source.location);
-  const auto check = arguments.skip_hash_check ? etcd_snapshot::HashCheck::kSkipped
-                                               : etcd_snapshot::HashCheck::kRequired;
   ASSIGN_OR_RETURN(const auto file,
-                   FindAndOpenSnapshot(arguments.source, check, SnapshotPasses::kRestore, progress,
+                   FindAndOpenSnapshot(arguments.source, SnapshotPasses::kRestore, progress,
                                        std::bind_front(recovery::SetFingerprint, &import.member)));
   RETURN_IF_ERROR(import.Check(file, progress, result));
   SetPrivateUmask();
@@ -455,7 +452,7 @@ ExitCode RestoreSnapshot(const Session& session, const CLI::App& command,
   }
   ResultPrinter result(session.json());
   const absl::Status status = ImportSnapshot(arguments, result);
-  return status.ok() ? kOk : Session::Fail(status);
+  return status.ok() ? kOk : Session::FailReadingBackup(status);
 }
 
 void AddSnapshotSaveCommand(CLI::App& snapshot, Action& action) {
@@ -510,6 +507,8 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
                      "A snapshot, or a directory whose newest one is used; local or in S3")
         ->type_name("BACKUP")
         ->required();
+    subcommand->add_flag("--skip-hash-check", arguments->source.skip_hash_check,
+                         kSkipHashCheckHelp);
     AddIdentityFlag(*subcommand, arguments->source.options.identities);
     AddS3Flags(*subcommand, arguments->source.s3);
     return subcommand;
@@ -527,9 +526,6 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
   });
   arguments->import.AddMemberFlags(*restore);
   arguments->import.AddFlags(*restore);
-  restore->add_flag(
-      "--skip-hash-check", arguments->skip_hash_check,
-      "Skip the integrity hash check (required for a file copied from a data directory)");
   restore->add_option("--bump-revision", arguments->import.member.bump_revision, kBumpRevisionHelp);
   restore->add_flag("--mark-compacted")
       ->description(

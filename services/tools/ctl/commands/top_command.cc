@@ -66,6 +66,7 @@ class ClusterSampler {
     const auto shards = session_.shard().empty() ? SurveyShards(session_, evidence) : ShardSurvey();
     last_ = BuildSample(evidence, time, last_);
     last_.diagnosis = shards.Diagnose(evidence);
+    completeness_ = shards.CheckComplete(evidence);
     for (const auto& [name, other] : shards.others) {
       if (!other.ok()) continue;
       for (const MemberSample& member : BuildSample(*other, time, {}).members)
@@ -79,6 +80,9 @@ class ClusterSampler {
     for (const std::future<void>& request : requests) request.wait();
     return last_;
   }
+
+  // Returns an error if the last sample lacks a member or a shard.
+  const absl::Status& completeness() const { return completeness_; }
 
  private:
   // Uses the survey's auth token without refreshing it, which would stall if there is no quorum.
@@ -98,6 +102,7 @@ class ClusterSampler {
   Survey survey_;
   MonotonicTime due_ = clock_.Monotonic();
   ClusterSample last_;
+  absl::Status completeness_;
 };
 
 // Like ClusterSampler, for --by.
@@ -121,14 +126,21 @@ class LoadSampler {
     due_ = clock_.Monotonic() + interval_;
     ASSIGN_OR_RETURN(auto load, CallStore(session_, session_.Connect(),
                                           &store::v1::Store::Stub::Load, request_));
+    completeness_ =
+        load.missing().empty()
+            ? absl::OkStatus()
+            : absl::UnavailableError("no response from " + absl::StrJoin(load.missing(), ", "));
     return LoadSample{absl::Now(), request_.by(), std::move(load)};
   }
+
+  const absl::Status& completeness() const { return completeness_; }
 
  private:
   const Session& session_;
   const absl::Duration interval_;
   const SystemClock clock_;
   store::v1::LoadRequest request_;
+  absl::Status completeness_;
   MonotonicTime due_ = clock_.Monotonic();
 };
 
@@ -149,7 +161,7 @@ ExitCode PrintSamples(const Session& session, const TopFlags& flags) {
     }
     if (!std::cout) return Session::Fail(absl::UnknownError("cannot write to stdout"));
   }
-  return kOk;
+  return sampler.completeness().ok() ? kOk : Session::Fail(sampler.completeness());
 }
 
 template <class Sample>

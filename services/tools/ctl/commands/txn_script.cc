@@ -286,7 +286,13 @@ absl::StatusOr<std::string> ReadTxnScript(int fd) {
     const ssize_t size = read(fd, buffer.data(), buffer.size());
     if (size < 0 && errno == EINTR) continue;
     if (size < 0) return absl::ErrnoToStatus(errno, "txn: cannot read the script");
-    if (size == 0) return script;
+    if (size == 0) {
+      // The beginning of a request can be valid too, with a shorter key or value.
+      const absl::string_view last_line = absl::string_view(script).substr(script.rfind('\n') + 1);
+      if (!script.empty() && absl::StripAsciiWhitespace(last_line).empty()) return script;
+      return absl::InvalidArgumentError(
+          "txn: the script is empty or lacks its final newline, so it may be truncated");
+    }
 
     const absl::string_view piece(buffer.data(), size);
     absl::StrAppend(&script, piece);

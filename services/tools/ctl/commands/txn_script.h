@@ -27,8 +27,9 @@ namespace synod::ctl {
 
 inline constexpr size_t kMaxTxnScriptBytes = size_t{64} << 20;
 
-// Reads `fd` to its end, or a terminal to the end of the third section. Fails if a read fails,
-// because a partial script is a different transaction, or if the script exceeds the limit.
+// Reads `fd` to its end, or a terminal to the end of the third section. Fails if a read fails or
+// the last line is incomplete, because a partial script is a different transaction. Also fails if
+// the script exceeds the limit.
 absl::StatusOr<std::string> ReadTxnScript(int fd);
 
 // Returns InvalidArgument with the offending line if the script is malformed or ambiguous.

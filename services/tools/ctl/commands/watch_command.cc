@@ -20,6 +20,7 @@
 #include "services/tools/ctl/commands/commands.h"
 #include "services/tools/ctl/commands/txn_script.h"
 #include "services/tools/ctl/output/json.h"
+#include "services/tools/ctl/output/terminal.h"
 
 namespace synod::ctl {
 namespace {
@@ -47,7 +48,7 @@ pb::WatchCreateRequest MakeWatchRequest(const WatchFlags& flags) {
 }
 
 void PrintKeyValue(const mvccpb::KeyValue& kv) {
-  std::cout << kv.key() << "\n" << kv.value() << "\n";
+  std::cout << KeyForStdout(kv.key()) << "\n" << kv.value() << "\n";
 }
 
 // Formats `response` as JSON. As in etcdctl, the top-level keys are Go field names.

@@ -66,7 +66,7 @@ std::string FormatShardList(const shardpb::ListShardsResponse& list) {
   int64_t required_compaction = 0;
   for (const shardpb::Range& range : list.map().ranges()) {
     ranges.push_back(
-        {EscapeForDisplay(range.prefix()), range.owner(), DescribeRange(range, list.report())});
+        {QuoteForShell(range.prefix()), range.owner(), DescribeRange(range, list.report())});
     if (range.phase() != shardpb::Range::MOVED) continue;
     required_compaction = std::max(required_compaction, range.final_revision() + 1);
   }
@@ -80,7 +80,7 @@ std::string FormatShardList(const shardpb::ListShardsResponse& list) {
   }
   const shardpb::Move& move = list.map().move();
   if (!move.error().empty() && move.state() != shardpb::Move::COMPLETED) {
-    absl::StrAppend(&notes, "The move of ", EscapeForDisplay(move.prefix()), " to ",
+    absl::StrAppend(&notes, "The move of ", QuoteForShell(move.prefix()), " to ",
                     move.destination());
     absl::StrAppend(
         &notes, move.state() == shardpb::Move::RUNNING ? " is being retried: " : " was aborted: ",
@@ -93,9 +93,9 @@ std::string FormatShardList(const shardpb::ListShardsResponse& list) {
 std::string FormatConflicts(const shardpb::CheckMoveResponse& response) {
   std::vector<Row> rows;
   for (const shardpb::Conflict& conflict : response.conflicts()) {
-    std::string keys = EscapeForDisplay(conflict.key());
+    std::string keys = QuoteForShell(conflict.key());
     if (!conflict.range_end().empty()) {
-      keys = absl::StrCat("[", keys, ", ", EscapeForDisplay(conflict.range_end()), ")");
+      keys = absl::StrCat("[", keys, ", ", QuoteForShell(conflict.range_end()), ")");
     }
     const bool spans = conflict.kind() == shardpb::Conflict::SPANS_BOUNDARY;
     rows.push_back({ToSingleLine(conflict.address()), EscapeForDisplay(conflict.user()),

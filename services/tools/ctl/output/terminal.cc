@@ -9,6 +9,8 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
+#include "common/base/escaping.h"
+#include "common/base/utf8.h"
 
 namespace synod::ctl {
 
@@ -33,6 +35,12 @@ std::vector<std::string> WrapWords(absl::string_view text, size_t width) {
     }
   }
   return lines;
+}
+
+std::string KeyForStdout(const std::string& key) {
+  static const bool is_terminal = isatty(STDOUT_FILENO) == 1;
+  if (!is_terminal || (IsUtf8(key) && std::ranges::none_of(key, absl::ascii_iscntrl))) return key;
+  return QuoteForShell(key);
 }
 
 std::string ToSingleLine(absl::string_view text) {

@@ -28,6 +28,11 @@ TerminalSize GetTerminalSize(int fd);
 // Splits `text` at whitespace into lines of at most `width` bytes. A longer word is not split.
 std::vector<std::string> WrapWords(absl::string_view text, size_t width);
 
+// Returns the form in which the commands that etcdctl also has print `key` to stdout. As in
+// etcdctl, a program receives the bytes. On a terminal, a key that is not text is quoted as in the
+// other commands (QuoteForShell()).
+std::string KeyForStdout(const std::string& key);
+
 // Replaces ASCII control characters with spaces, so that text from a server stays on one line and
 // cannot contain escape sequences.
 std::string ToSingleLine(absl::string_view text);

@@ -45,8 +45,8 @@ std::string DescribeBuild(const cluster::v1::View& view) {
 
 // Appends the members of the cluster `uuid`. The nodes of another cluster must be left out, because
 // two clusters can have the same member IDs.
-void AddClusterMembers(const Session& session, diagnosis::Evidence evidence,
-                       const std::string& uuid, std::vector<MemberStatus>& members) {
+void AddClusterMembers(diagnosis::Evidence evidence, const std::string& uuid,
+                       std::vector<MemberStatus>& members) {
   std::erase_if(evidence.observations, [&](const diagnosis::Observation& observation) {
     const cluster::v1::View* const view = observation.current_view();
     return view != nullptr && !view->cluster_uuid().empty() && view->cluster_uuid() != uuid;
@@ -66,32 +66,23 @@ void AddClusterMembers(const Session& session, diagnosis::Evidence evidence,
   for (const diagnosis::Observation* observation : roster.unused) {
     if (observation->current_view()) add(observation->view->name(), "non-member", observation);
   }
-  if (roster.unlisted_count > 0) {
-    std::cerr << "Warning: " << roster.unlisted_count << " of "
-              << roster.unlisted_count + roster.members.size() << " members are not listed: "
-              << CheckUnrestricted(session, *responder->view).message() << "\n";
-  }
 }
 
-void AddMembers(const Session& session, const diagnosis::Evidence& evidence,
-                std::vector<MemberStatus>& members) {
+void AddMembers(const diagnosis::Evidence& evidence, std::vector<MemberStatus>& members) {
   std::set<std::string> uuids;
   for (const diagnosis::Observation& observation : evidence.observations) {
     if (const auto* view = observation.current_view()) uuids.insert(view->cluster_uuid());
   }
   if (uuids.size() > 1) uuids.erase("");  // A node that is joining does not know its UUID yet.
-  for (const std::string& uuid : uuids) AddClusterMembers(session, evidence, uuid, members);
+  for (const std::string& uuid : uuids) AddClusterMembers(evidence, uuid, members);
 }
 
-std::vector<MemberStatus> ListMembers(const Session& session, diagnosis::Evidence evidence) {
-  const ShardSurvey shards =
-      session.shard().empty() ? SurveyShards(session, evidence) : ShardSurvey();
-  WarnIfShardsAreHidden(shards.root_view);
+std::vector<MemberStatus> ListMembers(const diagnosis::Evidence& root, const ShardSurvey& shards) {
   std::vector<MemberStatus> members;
-  AddMembers(session, evidence, members);
+  AddMembers(root, members);
   for (const auto& [name, shard] : shards.others) {
     const size_t count = members.size();
-    if (shard.ok()) AddMembers(session, *shard, members);
+    if (shard.ok()) AddMembers(*shard, members);
     if (members.size() == count) members.push_back({name, "", "-", "-", "unreachable", {}});
   }
   return members;
@@ -159,7 +150,9 @@ Json MembersToJson(const std::vector<MemberStatus>& members) {
 ExitCode PaxosStatus(const Session& session) {
   const absl::StatusOr<diagnosis::Evidence> evidence = Survey(&session).Run();
   if (!evidence.ok()) return Session::Fail(evidence.status());
-  const std::vector<MemberStatus> members = ListMembers(session, *evidence);
+  diagnosis::Evidence root = *evidence;
+  const ShardSurvey shards = session.shard().empty() ? SurveyShards(session, root) : ShardSurvey();
+  const std::vector<MemberStatus> members = ListMembers(root, shards);
 
   ExitCode code = kOk;
   for (const std::string& endpoint : session.endpoints()) {
@@ -178,7 +171,8 @@ ExitCode PaxosStatus(const Session& session) {
     }
   }
   if (!session.json()) PrintMemberTable(members);
-  return code;
+  const absl::Status completeness = shards.CheckComplete(root);
+  return code != kOk || completeness.ok() ? code : Session::Fail(completeness);
 }
 
 }  // namespace synod::ctl

@@ -41,9 +41,8 @@ void PrintUsageOfChildren(const store::v1::UsageResponse& usage) {
   for (const auto& child : usage.children()) {
     const std::string shards = EscapeForDisplay(absl::StrJoin(child.shards(), ","));
     if (!shards.empty()) shard_width = std::max({shard_width, shards.size(), rows[0][3].size()});
-    rows.push_back(
-        UsageRow(child.size(), shards,
-                 EscapeForDisplay(child.prefix()) + (child.is_truncated() ? "..." : "")));
+    rows.push_back(UsageRow(child.size(), shards,
+                            QuoteForShell(child.prefix()) + (child.is_truncated() ? "..." : "")));
   }
   const int64_t omitted = usage.omitted_children();
   rows.push_back(

@@ -56,6 +56,7 @@ struct UndoArguments {
   std::string from;
   std::string snapshot;  // The snapshot that `from` refers to, if any.
   archive::S3Options s3;
+  bool skip_hash_check = false;
   bool only_deleted = false;
   bool allow_unordered = false;
   std::string save_plan;
@@ -136,11 +137,14 @@ class UndoCommand {
     if (resolved_time_) {
       const absl::Time requested = *arguments_.target.time;
       WarnIfTimeIsUncertain(*resolved_time_, requested, "--to-revision", report_.printer());
-      if (arguments_.apply && IsTimeTooUncertain(*resolved_time_, requested)) {
+      // The plan would revert the writes in question, although they may precede the time.
+      if (arguments_.apply && resolved_time_->uncertain_revision != 0) {
         PrintApplyCommand("Nothing was changed. To apply this plan");
-        return Session::FailInput(
-            absl::InvalidArgumentError("the time is too uncertain; use --to-revision, or review "
-                                       "the plan and apply it with --plan"));
+        return Session::FailInput(absl::InvalidArgumentError(absl::StrCat(
+            "the time is too uncertain; list the writes in doubt with 'synodctl history PREFIX "
+            "--prefix --rev=",
+            resolved_time_->uncertain_revision,
+            "' and use --to-revision, or review the plan and apply it with --plan")));
       }
     }
     if (report_.planned_keys() == 0) {
@@ -316,9 +320,10 @@ class UndoCommand {
       ASSIGN_OR_RETURN(const auto store, archive::OpenObjectStore(from, arguments_.s3));
       return archive::ReadKeys(*store, options, span, visit);
     }
-    const auto snapshot = BackupSource{from, arguments_.s3, options}.OpenSnapshot(
-        arguments_.snapshot, etcd_snapshot::HashCheck::kIfPresent, SnapshotPasses::kReadKeys,
-        progress);
+    const BackupSource source = {from, arguments_.s3, options, arguments_.skip_hash_check};
+    const auto snapshot =
+        source.OpenSnapshot(arguments_.snapshot, SnapshotPasses::kReadKeys, progress);
+    if (absl::IsDataLoss(snapshot.status())) return snapshot.status();
     if (!snapshot.ok()) return absl::InvalidArgumentError(snapshot.status().message());
     ASSIGN_OR_RETURN(const auto corrupt_members, migration::CorruptMembers(*snapshot));
     if (!corrupt_members.empty())
@@ -347,14 +352,6 @@ class UndoCommand {
                      client_.CurrentRevision(UndoSpan(info.prefix, info.is_exact)));
     // A plan that this command has just made is too recent to justify a call per key.
     options.check_history = !arguments_.plan.empty() && start_revision > info.revision;
-    ASSIGN_OR_RETURN(const bool is_compacted,
-                     options.check_history
-                         ? client_.IsCompacted(UndoSpan(info.prefix, info.is_exact), info.revision)
-                         : false);
-    if (is_compacted) {
-      std::cerr << "Warning: the history since the plan has been compacted, so a key that another "
-                   "client has written and deleted again in that time is restored too.\n";
-    }
 
     ProgressMeter progress("Applying");
     if (arguments_.list) progress.Stop();
@@ -378,6 +375,7 @@ class UndoCommand {
     std::string command = "synodctl undo --plan=" + QuoteForShell(path_);
     if (options.include_leased) command += " --include-leased";
     if (options.drop_ended_leases) command += " --drop-ended-leases";
+    if (options.allow_compacted) command += " --allow-compacted";
     if (options.max_txn_keys > 1)
       absl::StrAppend(&command, " --max-txn-keys=", options.max_txn_keys);
     report_.printer().Add({{"plan", path_}},
@@ -446,6 +444,7 @@ void AddUndoPlanningFlags(CLI::App& command, UndoArguments& arguments) {
                   "Cluster to read if the archive holds several")
       ->type_name("UUID")
       ->needs(from);
+  command.add_flag("--skip-hash-check", arguments.skip_hash_check, kSkipHashCheckHelp)->needs(from);
   command.add_flag("--only-deleted", arguments.only_deleted,
                    "Restore deleted keys, and leave all existing keys alone");
   command.add_flag("--allow-unordered", arguments.allow_unordered,
@@ -474,6 +473,8 @@ void AddUndoCommand(CLI::App& app, Action& action) {
                     "Also change keys with a live lease, which can break locks and elections");
   command->add_flag("--drop-ended-leases", arguments->apply_options.drop_ended_leases,
                     "If a key's lease has ended, write the key without a lease");
+  command->add_flag("--allow-compacted", arguments->apply_options.allow_compacted,
+                    "Restore keys even if the history since the plan has been compacted");
   command
       ->add_option(
           "--max-txn-keys", arguments->apply_options.max_txn_keys,
@@ -491,7 +492,9 @@ void AddUndoCommand(CLI::App& app, Action& action) {
     }
     if (const auto problem = arguments->FindProblem()) return Session::FailUsage(*problem);
     const absl::StatusOr<ExitCode> code = UndoCommand(&session, arguments.get()).Run();
-    return code.ok() ? *code : Session::Fail(code.status());
+    if (code.ok()) return *code;
+    return arguments->from.empty() ? Session::Fail(code.status())
+                                   : Session::FailReadingBackup(code.status());
   });
 }
 

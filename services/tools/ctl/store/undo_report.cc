@@ -20,7 +20,7 @@ constexpr int64_t kSampledKeysPerLabel = 5;
 constexpr const char* kChangeLabels[] = {"restore", "revert", "delete"};
 constexpr const char* kOutcomeLabels[] = {"applied",   "already_applied", "conflict",
                                           "leased",    "lease_ended",     "lease_denied",
-                                          "too_large", "repeated"};
+                                          "too_large", "repeated",        "compacted"};
 
 const char* ExplainSkipped(undo::Outcome outcome) {
   switch (outcome) {
@@ -40,6 +40,10 @@ const char* ExplainSkipped(undo::Outcome outcome) {
     case undo::Outcome::kRepeated:
       return "may have been restored by an earlier run and changed since, which the compacted "
              "history no longer shows; to restore them again, delete the plan's .applied file";
+    case undo::Outcome::kCompacted:
+      return "may have been written and deleted by another client since the plan was made, which "
+             "the "
+             "compacted history no longer shows; --allow-compacted restores them";
   }
   return nullptr;
 }

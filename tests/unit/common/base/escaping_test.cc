@@ -22,7 +22,7 @@ TEST(QuoteForShellTest, QuotesOnlyAsMuchAsNeeded) {
   EXPECT_EQ(QuoteForShell(""), "''");
   EXPECT_EQ(QuoteForShell("a $b"), "'a $b'");
   EXPECT_EQ(QuoteForShell("it's"), R"('it'\''s')");
-  EXPECT_EQ(QuoteForShell("it's\n\xff"), R"($'it\'s\n\377')");
+  EXPECT_EQ(QuoteForShell("it's\n\xff"), R"($'it\'s\n\xff')");
 }
 
 }  // namespace

@@ -390,9 +390,8 @@ TEST_F(BackupTest, VerifiesHashOnOpen) {
   };
   EXPECT_TRUE(open(file_with_hash, HashCheck::kRequired).ok());
   EXPECT_TRUE(open(file, HashCheck::kSkipped).ok());
-  EXPECT_TRUE(open(file, HashCheck::kIfPresent).ok());
   EXPECT_THAT(open(file, HashCheck::kRequired).message(), HasSubstr("--skip-hash-check"));
-  EXPECT_THAT(open(file_with_hash + "\n", HashCheck::kIfPresent).message(), HasSubstr("trailer"));
+  EXPECT_THAT(open(file_with_hash + "\n", HashCheck::kRequired).message(), HasSubstr("trailer"));
   std::string corrupted = file_with_hash;
   corrupted[corrupted.size() - 1000] ^= 1;  // This byte is in the padding of a page.
   EXPECT_THAT(open(corrupted, HashCheck::kRequired).message(), HasSubstr("SHA-256"));

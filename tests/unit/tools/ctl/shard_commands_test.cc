@@ -134,7 +134,8 @@ TEST(ShardCommandsTest, DryRunKeepsConflictsOfMemberThatFails) {
       {{R"(conflicts { address: '10.0.0.7' method: 'Watch' key: '\033' range_end: 'z' })"},
        {"unobserved_members: 'n2'"}});
   EXPECT_EQ(outcome.code, kError);
-  for (const char* text : {"10.0.0.7", R"([\x1b, z))", "spans the boundary", "not observed: n2"}) {
+  for (const char* text :
+       {"10.0.0.7", R"([$'\x1b', z))", "spans the boundary", "not observed: n2"}) {
     EXPECT_THAT(outcome.output, HasSubstr(text));
   }
 }

@@ -270,7 +270,8 @@ TEST_F(UndoTest, ContinuesAfterRejectionAndCompaction) {
   ApplyPlan({}, full);
   store_.check_keys = nullptr;
   state_.Compact(state_.Put("other", "v").revision);
-  EXPECT_EQ(ApplyPlan({.check_history = true}), (Outcomes{{kApplied, 3}}));
+  EXPECT_EQ(ApplyPlan({.check_history = true}), (Outcomes{{kCompacted, 3}}));
+  EXPECT_EQ(ApplyPlan({.check_history = true, .allow_compacted = true}), (Outcomes{{kApplied, 3}}));
 }
 
 TEST_F(UndoTest, RepeatsWriteWithUnknownOutcomeOnlyIfHistoryShowsThatItFailed) {
