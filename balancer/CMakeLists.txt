@@ -24,7 +24,7 @@ synod_library(balancer
     sharding/shard_key.cc sharding/shard_route.cc sharding/shard_router.cc
     sharding/watch_multiplexer.cc
     proxy/access_log.cc proxy/backend_call.cc proxy/call.cc proxy/call_metadata.cc
-    proxy/client_urls.cc
+    proxy/abandoned_keys.cc proxy/client_urls.cc
     proxy/cluster_call.cc proxy/connection_pool.cc proxy/etcd_leg.cc proxy/flow_window.cc
     proxy/forwarded_call.cc proxy/generic_call.cc proxy/internal_call.cc
     proxy/local_calls.cc proxy/proxy.cc proxy/repeatable_call.cc proxy/resumable_call.cc

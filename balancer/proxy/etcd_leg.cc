@@ -4,21 +4,30 @@
 #include <utility>
 
 #include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
 #include "balancer/failover/cluster_failover.h"
 #include "balancer/failover/resumable_stream.h"
 #include "balancer/proxy/call_metadata.h"
 #include "common/base/escaping.h"
 #include "common/etcd/errors.h"
 #include "common/etcd/metadata.h"
+#include "common/etcd/queue_entry.h"
+#include "common/grpc/message_reader.h"
+#include "etcd/lock.pb.h"
 
 namespace synod::balancer {
 namespace {
 
 // Even with --retry-max-wait=0, a call outlasts a switch.
 constexpr absl::Duration kMinSwitchWait = absl::Seconds(5);
-constexpr absl::Duration kMinCandidateAge = absl::Milliseconds(100);
 // etcd ignores the request while any watcher of the stream is behind, or starts in the future.
 constexpr absl::Duration kCheckpointInterval = absl::Seconds(5);
+
+// Returns false unless `frame` is one uncompressed message with gRPC framing.
+bool ParseUnaryMessage(absl::string_view frame, google::protobuf::MessageLite& message) {
+  return frame.size() >= kGrpcPrefixBytes && frame.front() == '\0' &&
+         message.ParseFromString(std::string(frame.substr(kGrpcPrefixBytes)));
+}
 
 }  // namespace
 
@@ -62,16 +71,16 @@ void EtcdLeg::Hold() {
 
 void EtcdLeg::Send() {
   tracker_.StopWaiting(this);
-  if (is_candidate_ && tracker_.IsFenceNear()) return Hold();
   state_ = State::kSent;
   call_.retry_state().ResetLimits(tracker_.Now());
   call_.Start();
 }
 
 void EtcdLeg::OnSwitchProgress() {
-  if (client_.HasEnded()) return Finish();
+  if (client_.HasEnded()) return Abandon();
+  ReadQueueKey();
   if (tracker_.has_switched()) return MoveToSynod();
-  if (state_ == State::kSent) return is_candidate_ ? ContinueCandidate() : ContinueStream();
+  if (state_ == State::kSent) return ContinueStream();
 
   if (HasWaitedTooLong(start_time_) || tracker_.Now() >= call_.retry_state().last_useful_time())
     return call_.Fail({.reason = tracker_.DescribeUncertainty()});
@@ -80,17 +89,23 @@ void EtcdLeg::OnSwitchProgress() {
     Send();
 }
 
-// A fenced etcd cannot delete the key of a candidate whose client gives up, and that key would
-// block the queue. A waiting candidate therefore leaves before the fence, and joins again
-// afterward. A younger call may be that of the current holder, whose key must stay.
-void EtcdLeg::ContinueCandidate() {
-  if (!tracker_.IsFenceNear() || !owner_.CanRetry() ||
-      tracker_.Now() - call_.attempt_start_time() < kMinCandidateAge)
-    return;
-  call_.Cancel(CallResult::kCancelled);
-  PrepareRetry();
-  Hold();
-  start_time_ = hold_time_;
+void EtcdLeg::OnRequestSent() {
+  ReadQueueKey();
+  owner_.OnRequestSent();
+}
+
+void EtcdLeg::ReadQueueKey() {
+  if (!is_candidate_ || queue_key_ || !call_.request_body().ended()) return;
+  queue_key_.emplace();
+  if (!call_.request_body().can_rewind()) return;
+  OutgoingBody body = call_.request_body();
+  body.Rewind();
+  // A CampaignRequest begins with the same fields. Without a lease, etcd grants one of its own.
+  v3lockpb::LockRequest request;
+  if (!ParseUnaryMessage(body.unsent_bytes(), request) || request.lease() == 0) return;
+  const auto lease = static_cast<uint64_t>(request.lease());
+  queue_key_ = request.lease() > 0 ? absl::StrCat(request.name(), "/", absl::Hex(lease))
+                                   : absl::StrCat(request.name(), "/-", absl::Hex(-lease));
 }
 
 void EtcdLeg::ContinueStream() {
@@ -111,11 +126,18 @@ bool EtcdLeg::HasWaitedTooLong(MonotonicTime since) const {
 }
 
 void EtcdLeg::MoveToSynod() {
-  if (state_ == State::kSent) {
-    // Only etcd's response tells whether a write came before the fence. A candidate that is still
-    // there keeps its place, because the fence prevents etcd from deleting its key.
-    const bool is_repeatable =
-        is_stream_ || is_candidate_ || call_.retry_state().rules().idempotent;
+  if (state_ == State::kSent && is_candidate_) {
+    if (call_.is_open() && (queue_key_.value_or("").empty() || !owner_.CanRetry())) {
+      return call_.Fail({.reason = "Synod has taken over from etcd, and a call without a lease, or "
+                                   "with a compressed or large request, cannot keep its place",
+                         .advice = "repeat the call"});
+    }
+    if (!owner_.CanRetry()) return;
+    if (call_.is_open()) call_.request_headers().SetOrAdd(etcd::kAlreadyQueuedKey, "1");
+    call_.Cancel(CallResult::kCancelled);
+  } else if (state_ == State::kSent) {
+    // Only etcd's response tells whether a write came before the fence.
+    const bool is_repeatable = is_stream_ || call_.retry_state().rules().idempotent;
     if (call_.is_open() && !is_repeatable) return;
     if (!owner_.CanRetry()) {
       if (is_stream_)
@@ -134,6 +156,13 @@ void EtcdLeg::MoveToSynod() {
   call_.request_headers().RemoveIf([](absl::string_view name) { return name == kGatewayHeader; });
   call_.EnterContext(tracker_.synod());
   client_.StartInSynod();
+}
+
+// A fenced etcd cannot delete the key of a candidate, which would then block the queue.
+void EtcdLeg::Abandon() {
+  if (state_ == State::kSent && tracker_.IsSwitching() && !queue_key_.value_or("").empty())
+    tracker_.WithdrawAfterSwitch(*queue_key_);
+  Finish();
 }
 
 void EtcdLeg::Finish() {

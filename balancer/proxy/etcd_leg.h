@@ -5,6 +5,11 @@
 // etcd has neither sessions nor resumable streams. If one of its members fails, the client
 // therefore sees what it would see without the balancer, except that reads are retried.
 //
+// A waiting Lock or Campaign call, a candidate, stays in etcd's queue until the commit. etcd
+// deletes the key of a canceled call at some later time, even if another attempt is using it by
+// then, so the leg cancels an attempt only once etcd is fenced for good. The standby has a copy of
+// the key, with which the call keeps its place.
+//
 // Not thread-safe. Each leg belongs to one worker.
 #ifndef SYNOD_BALANCER_PROXY_ETCD_LEG_H_
 #define SYNOD_BALANCER_PROXY_ETCD_LEG_H_
@@ -41,7 +46,7 @@ class EtcdLeg final : private BackendCall::Owner, private SwitchTracker::Listene
 
   // The arguments must outlive the leg. Precondition: !tracker->has_switched().
   EtcdLeg(SwitchTracker* tracker, BackendCall* call, Client* client);
-  ~EtcdLeg() override { tracker_.Remove(this); }
+  ~EtcdLeg() override { Abandon(); }
 
   // Takes the place of CallStateMachine::Start(). May end the call before returning.
   void Start();
@@ -59,9 +64,11 @@ class EtcdLeg final : private BackendCall::Owner, private SwitchTracker::Listene
   void OnSwitchProgress() override;
   void Send();
   void Hold();
-  void ContinueCandidate();
+  void ReadQueueKey();
   void ContinueStream();
   void MoveToSynod();
+  // Ends the leg of a call that has ended without etcd's response.
+  void Abandon();
   void Finish();
   // If `response` is a rejection by the fence, prepares another attempt and returns true.
   bool InterceptFence(const HeaderList& response);
@@ -73,7 +80,7 @@ class EtcdLeg final : private BackendCall::Owner, private SwitchTracker::Listene
   bool CanRetry() const override { return owner_.CanRetry(); }
   bool CanMove() const override { return owner_.CanMove(); }
   void PrepareRetry() override;
-  void OnRequestSent() override { owner_.OnRequestSent(); }
+  void OnRequestSent() override;
   void OnResponseHeaders(HeaderList&& headers, bool end_stream) override;
   void OnResponseData(absl::string_view bytes) override;
   void OnResponseEnd(HeaderList&& trailers) override;
@@ -87,7 +94,9 @@ class EtcdLeg final : private BackendCall::Owner, private SwitchTracker::Listene
   const bool is_stream_;     // The call lasts until the client ends it.
   const bool is_candidate_;  // A Lock or Campaign call.
   const bool is_idempotent_in_synod_;
-  MonotonicTime start_time_;  // Restarts when a candidate leaves etcd's queue.
+  const MonotonicTime start_time_;
+  // Set once a candidate's request is complete. Empty if the request does not determine the key.
+  std::optional<std::string> queue_key_;
   MonotonicTime checkpoint_time_ = start_time_;
   State state_ = State::kWaiting;
   MonotonicTime hold_time_;

@@ -9,6 +9,17 @@
 
 namespace synod::balancer {
 
+HeaderList MakeOwnRequestHeaders(const PoolContext& pool, etcd::Method method) {
+  HeaderList headers;
+  headers.Add(":method", "POST");
+  headers.Add(":path", etcd::GetMethodInfo(method).path);
+  headers.Add(":scheme", pool.connections.tls().context != nullptr ? "https" : "http");
+  headers.Add(":authority", "localhost");
+  headers.Add("content-type", "application/grpc");
+  headers.Add("te", "trailers");
+  return headers;
+}
+
 InternalCall::InternalCall(PoolContext* pool, HeaderList headers, std::string message,
                            absl::Duration max_wait, Callback on_done)
     : call_(pool, /*client=*/nullptr,

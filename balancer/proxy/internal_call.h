@@ -13,6 +13,9 @@
 
 namespace synod::balancer {
 
+// Returns the headers of a call to `pool` that carries no credentials of a client.
+HeaderList MakeOwnRequestHeaders(const PoolContext& pool, etcd::Method method);
+
 class InternalCall final : private BackendCall::Owner {
  public:
   // Receives the response message without its gRPC framing. Must not delete the call.

@@ -34,10 +34,6 @@ SwitchTracker::~SwitchTracker() {
   loop_.CancelTimer(timer_);
 }
 
-bool SwitchTracker::IsFenceNear() const {
-  return IsSwitching() && Now() > following_time_ + etcd::kSwitchNoticeTime / 2;
-}
-
 std::string SwitchTracker::DescribeUncertainty() const {
   if (synod_probe_.error.empty() && IsSwitching()) {
     return "etcd is fenced for a switch to Synod; if 'synodctl migrate --switch' has ended, repeat "
@@ -59,8 +55,14 @@ void SwitchTracker::Await(Listener* listener) {
   ScheduleTick(absl::ZeroDuration());
 }
 
+void SwitchTracker::WithdrawAfterSwitch(std::string key) {
+  abandoned_keys_.Add(std::move(key), revision_, Now());
+}
+
 void SwitchTracker::Tick() {
   const MonotonicTime now = Now();
+  abandoned_keys_.DropBefore(writable_time_);
+  if (has_switched_) abandoned_keys_.Withdraw();
   Notify(waiters_);
   if (now >= next_notification_time_) {
     next_notification_time_ = now + kIdleProbeInterval;
@@ -105,19 +107,11 @@ bool SwitchTracker::IsDue(Probe& probe, MonotonicTime now) {
 
 void SwitchTracker::Start(Probe& probe, PoolContext& pool, etcd::Method method, std::string message,
                           ResultHandler handler) {
-  const BackendTls& tls = pool.connections.tls();
-  HeaderList headers;
-  headers.Add(":method", "POST");
-  headers.Add(":path", etcd::GetMethodInfo(method).path);
-  headers.Add(":scheme", tls.context != nullptr ? "https" : "http");
-  headers.Add(":authority", "localhost");
-  headers.Add("content-type", "application/grpc");
-  headers.Add("te", "trailers");
-
   probe.start_time = Now();
   probe.is_running = true;
   probe.call = std::make_unique<InternalCall>(
-      &pool, std::move(headers), std::move(message), /*max_wait=*/absl::ZeroDuration(),
+      &pool, MakeOwnRequestHeaders(pool, method), std::move(message),
+      /*max_wait=*/absl::ZeroDuration(),
       [this, &probe, handler](const absl::StatusOr<std::string>& response) {
         probe.is_running = false;
         probe.error = std::string(response.status().message());
@@ -133,10 +127,10 @@ void SwitchTracker::OnPhase(const absl::StatusOr<std::string>& response) {
   if (!response.ok() || !status.ParseFromString(*response)) return;
 
   PublishPhase(status.phase());
+  revision_ = std::max(revision_, status.revision());
   const MonotonicTime time = synod_probe_.start_time;
   if (status.phase() == StandbyStatus::FOLLOWING) {
     current_until_ = std::max(current_until_, time + etcd::kSwitchNoticeTime);
-    following_time_ = time;
     RecordWritable(time);
   } else if (status.phase() == StandbyStatus::SWITCHING) {
     current_until_ = std::max(current_until_, time);

@@ -20,6 +20,7 @@
 #include "absl/container/flat_hash_set.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "balancer/proxy/abandoned_keys.h"
 #include "balancer/proxy/internal_call.h"
 #include "common/base/clock.h"
 #include "common/etcd/methods.h"
@@ -49,8 +50,6 @@ class SwitchTracker {
   bool has_switched() const { return has_switched_; }
   // Returns true if a switch has begun, or was aborted so recently that its fence may remain.
   bool IsSwitching() const { return Now() < switching_until_; }
-  // Returns true if etcd is fenced, or may be within half of etcd::kSwitchNoticeTime.
-  bool IsFenceNear() const;
   // The calls that have arrived by this time may use etcd.
   MonotonicTime current_until() const { return current_until_; }
   // etcd was not fenced at this time, or soon will not be.
@@ -63,6 +62,8 @@ class SwitchTracker {
   // Starts a probe as soon as possible, and repeats it frequently until StopWaiting().
   void Await(Listener* listener);
   void StopWaiting(Listener* listener) { waiters_.erase(listener); }
+  // See AbandonedKeys.
+  void WithdrawAfterSwitch(std::string key);
 
  private:
   struct Probe {
@@ -92,6 +93,7 @@ class SwitchTracker {
   const Clock& clock_;
   EventLoop& loop_;
   EventLoop::TimerId timer_{};
+  AbandonedKeys abandoned_keys_{&synod_};
   Probe synod_probe_;
   Probe etcd_probe_;
   absl::flat_hash_set<Listener*> listeners_;
@@ -102,7 +104,7 @@ class SwitchTracker {
   bool has_switched_ = false;
   MonotonicTime switching_until_ = MonotonicTime::InfinitePast();
   MonotonicTime current_until_ = MonotonicTime::InfinitePast();
-  MonotonicTime following_time_ = MonotonicTime::InfinitePast();
+  int64_t revision_ = 0;  // etcd has reached this revision.
   MonotonicTime writable_time_ = MonotonicTime::InfinitePast();
 };
 

@@ -174,6 +174,66 @@ class PassThroughTest(MigrationTest):
         renewals = renewer.log_path.read_text().count("keepalived")
         wait_for("a renewal", lambda: renewer.log_path.read_text().count("keepalived") > renewals)
 
+    def queue(self, server):
+        """Returns the keys and creation revisions of the candidates for "lock", in their order."""
+        keys = server.call("kv/range", {"key": encode("lock/"), "range_end": encode("lock0"),
+                                        "sort_target": "CREATE", "sort_order": "ASCEND"})
+        return [(kv["key"], kv["create_revision"]) for kv in keys.get("kvs", [])]
+
+    def enqueue(self, balancers, count, path="lock/lock"):
+        """Returns the futures of `count` candidates, of which the first is the holder."""
+        executor = futures.ThreadPoolExecutor(count)
+        self.addCleanup(executor.shutdown, wait=False)
+        calls = []
+        for lease, balancer in zip(range(1, count + 1), itertools.cycle(balancers)):
+            balancer.call("lease/grant", {"ID": lease, "TTL": 600})
+            calls.append(executor.submit(balancer.call, path,
+                                         {"name": encode("lock"), "lease": lease}))
+            wait_for("the candidate", lambda: len(self.queue(balancers[0])) == len(calls))
+        return calls
+
+    def expect_turns(self, balancer, calls, queue):
+        """Expects that the candidates still form `queue`, and succeed one at a time."""
+        for position, call in enumerate(calls):
+            self.assertEqual(self.queue(balancer), queue[position:])
+            call.result(TIMEOUT_SECONDS)
+            self.assertFalse(any(later.done() for later in calls[position + 1:]))
+            balancer.call("lock/unlock", {"key": queue[position][0]})
+
+    def test_candidates_keep_their_order(self):
+        balancers = self.start_all()
+        calls = self.enqueue(balancers, 7, "election/campaign")
+        queue = self.queue(balancers[0])
+        self.switch_through(balancers[0])
+        self.expect_turns(balancers[0], calls, queue)
+
+    def test_lock_has_one_holder_after_an_abort_with_a_stalled_member(self):
+        self.start_etcd()
+        self.start_standby()
+        stalled, healthy = self.etcd.followers()
+        self.etcd.nodes.sort(key=lambda member: member is not healthy)
+        balancers = [self.start_balancer(member.name + "-lb",
+                                         f"--etcd-endpoints={member.client_address}")
+                     for member in (healthy, stalled)]
+        calls = self.enqueue(balancers, 7)
+        queue = self.queue(healthy)
+
+        stalled.send_signal(signal.SIGSTOP)
+        self.interrupt_switch(lambda command: command.kill())
+        self.expect_success("etcd is not fenced", "--abort")
+        stalled.send_signal(signal.SIGCONT)
+        self.expect_turns(stalled, calls, queue)
+
+    def test_waiting_call_without_a_lease_fails_instead_of_losing_its_place(self):
+        first, _ = self.start_all()
+        self.enqueue([first], 1)
+        with futures.ThreadPoolExecutor(1) as executor:
+            waiter = executor.submit(rejection, first, "lock/lock", {"name": encode("lock")})
+            wait_for("the waiter", lambda: len(self.queue(first)) == 2)
+            self.switch_through(first)
+            first.call("lease/revoke", {"ID": 1})
+            self.assertIn("cannot keep its place", waiter.result(TIMEOUT_SECONDS))
+
     def test_candidate_that_gives_up_during_the_fence_leaves_no_key(self):
         first, _ = self.start_all()
         for lease in (1, 2):

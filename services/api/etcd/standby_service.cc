@@ -64,6 +64,7 @@ void GetPhase(Call& call, const cluster::v1::GetPhaseRequest&) {
     if (!state.ok()) return call.Fail(state.status());
     cluster::v1::GetPhaseResponse response;
     response.set_phase(static_cast<StandbyStatus::Phase>(state->phase));
+    if (state->is_read_only()) response.set_revision(view.revision());
     call.Complete(response, view.revision());
   });
 }
