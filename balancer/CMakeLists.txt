@@ -28,8 +28,8 @@ synod_library(balancer
     proxy/cluster_call.cc proxy/connection_pool.cc proxy/etcd_leg.cc proxy/flow_window.cc
     proxy/forwarded_call.cc proxy/generic_call.cc proxy/internal_call.cc
     proxy/local_calls.cc proxy/proxy.cc proxy/repeatable_call.cc proxy/resumable_call.cc
-    proxy/session_broker.cc proxy/stream_shares.cc proxy/switch_tracker.cc proxy/watch_call.cc
-    proxy/worker.cc
+    proxy/session_broker.cc proxy/stream_shares.cc proxy/switch_evidence.cc
+    proxy/switch_tracker.cc proxy/watch_call.cc proxy/worker.cc
     control/core/cluster_map.cc control/core/ejection.cc control/core/load_weights.cc
     control/core/replica_tracker.cc control/core/scoring.cc control/core/settings.cc
     control/core/shard_tracker.cc control/core/silence_detector.cc control/core/view_builder.cc

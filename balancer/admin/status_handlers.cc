@@ -46,6 +46,12 @@ bool PassesThrough(const std::vector<StateSource>& pools) {
   return FindPool(pools, kEtcdPool).ok();
 }
 
+// Returns the reason why the balancer may use neither etcd nor its standby, if there is one.
+std::optional<absl::string_view> FindEtcdConflict(const std::vector<StateSource>& pools) {
+  const absl::StatusOr<StateSource> standby = FindPool(pools, kDefaultPool);
+  return PassesThrough(pools) && standby.ok() ? standby->counters().etcd_conflict : std::nullopt;
+}
+
 bool CanServe(const Backend& backend) {
   return backend.state == BackendState::kReady ||
          (backend.is_last_resort && backend.role == BackendRole::kVoter);
@@ -62,6 +68,8 @@ HttpResponse ReadinessResponse(const std::vector<StateSource>& pools, bool drain
             .body = absl::StrCat("pool ", pool.view()->pool, " has not read its registry yet\n")};
   }
   has_read_registries = true;
+  if (const auto conflict = FindEtcdConflict(pools))
+    return {.status = 503, .body = absl::StrCat(*conflict, "\n")};
 
   std::vector<Backend> backends;
   for (const StateSource& pool : pools) {
@@ -135,8 +143,10 @@ std::map<std::string, HttpHandler> MakeStatusHandlers(PoolSources pools,
   handlers["/healthz"] =
       handlers["/livez"] = [](const HttpQuery&) { return HttpResponse{.body = "ok\n"}; };
   handlers["/health"] = for_pool([pools](const StateSource& pool, const HttpQuery& query) {
-    if (const auto etcd = FindPool(pools(), kEtcdPool); etcd.ok() && !query.contains("pool"))
-      return ClusterHealthResponse(*etcd->view(), query);
+    if (const auto etcd = FindPool(pools(), kEtcdPool); etcd.ok() && !query.contains("pool")) {
+      if (!FindEtcdConflict(pools())) return ClusterHealthResponse(*etcd->view(), query);
+      return MakeHealthResponse(query, {}, [](bool) -> std::string { return "SWITCH CONFLICT"; });
+    }
     return ClusterHealthResponse(*pool.view(), query);
   });
   handlers["/version"] = [pools](const HttpQuery&) {

@@ -51,6 +51,8 @@ EtcdLeg::EtcdLeg(SwitchTracker* tracker, BackendCall* call, Client* client)
       method_(call->method()->method),
       is_stream_(ResumableStream::Supports(method_)),
       is_candidate_(method_ == etcd::Method::kLock || method_ == etcd::Method::kCampaign),
+      is_administrative_(call->method()->kind == etcd::MethodKind::kMemberLocal ||
+                         method_ == etcd::Method::kAlarm || method_ == etcd::Method::kAuthenticate),
       is_idempotent_in_synod_(call->retry_state().rules().idempotent),
       start_time_(tracker->Now()) {}
 
@@ -61,7 +63,7 @@ void EtcdLeg::Start() {
   // With this header, etcd does not take the balancer's certificate for the client's identity.
   call_.request_headers().SetOrAdd(kGatewayHeader, "*/*");
   call_.EnterContext(tracker_.etcd());
-  start_time_ <= tracker_.current_until() ? Send() : tracker_.Await(this);
+  start_time_ <= usable_until() ? Send() : tracker_.Await(this);
 }
 
 void EtcdLeg::Hold() {
@@ -71,6 +73,8 @@ void EtcdLeg::Hold() {
 
 void EtcdLeg::Send() {
   tracker_.StopWaiting(this);
+  const bool is_write = is_candidate_ || call_.method()->kind == etcd::MethodKind::kWrite;
+  if (is_write && !is_administrative_ && tracker_.outlook().holds_writes) return Hold();
   state_ = State::kSent;
   call_.retry_state().ResetLimits(tracker_.Now());
   call_.Start();
@@ -80,13 +84,30 @@ void EtcdLeg::OnSwitchProgress() {
   if (client_.HasEnded()) return Abandon();
   ReadQueueKey();
   if (tracker_.has_switched()) return MoveToSynod();
-  if (state_ == State::kSent) return ContinueStream();
+  if (state_ == State::kSent) return is_candidate_ ? ContinueCandidate() : ContinueStream();
 
-  if (HasWaitedTooLong(start_time_) || tracker_.Now() >= call_.retry_state().last_useful_time())
+  if (HasWaitedTooLong(start_time_) || tracker_.Now() >= call_.retry_state().last_useful_time() ||
+      (tracker_.outlook().conflict && !is_administrative_))
     return call_.Fail({.reason = tracker_.DescribeUncertainty()});
-  if (state_ == State::kWaiting ? start_time_ <= tracker_.current_until()
-                                : hold_time_ <= tracker_.writable_time())
+  if (state_ == State::kWaiting ? start_time_ <= usable_until()
+                                : hold_time_ <= tracker_.outlook().writable_time)
     Send();
+}
+
+// An operator must be able to examine and disarm an etcd that has an alarm or no quorum.
+MonotonicTime EtcdLeg::usable_until() const {
+  const SwitchOutlook& outlook = tracker_.outlook();
+  return is_administrative_ ? std::max(outlook.current_until, outlook.uncommitted_time)
+                            : outlook.current_until;
+}
+
+// A candidate would wait forever in an etcd from which a standby has taken over.
+void EtcdLeg::ContinueCandidate() {
+  const SwitchOutlook& outlook = tracker_.outlook();
+  if (outlook.conflict ||
+      (outlook.is_fenced &&
+       HasWaitedTooLong(std::max(outlook.current_until, outlook.uncommitted_time))))
+    call_.Fail({.reason = tracker_.DescribeUncertainty()});
 }
 
 void EtcdLeg::OnRequestSent() {
@@ -110,10 +131,10 @@ void EtcdLeg::ReadQueueKey() {
 
 void EtcdLeg::ContinueStream() {
   if (!is_stream_) return;
-  if (!held_renewals_.empty() && held_renewals_.front().first <= tracker_.current_until())
+  if (!held_renewals_.empty() && held_renewals_.front().first <= usable_until())
     return ReleaseRenewals();
   // Otherwise, a watcher on a fenced etcd would miss Synod's events without noticing.
-  if (HasWaitedTooLong(tracker_.current_until()))
+  if (tracker_.outlook().conflict || HasWaitedTooLong(usable_until()))
     return call_.Fail({.reason = tracker_.DescribeUncertainty()});
   if (!tracker_.IsSwitching() && tracker_.Now() < checkpoint_time_ + kCheckpointInterval) return;
   checkpoint_time_ = tracker_.Now();
@@ -205,7 +226,7 @@ void EtcdLeg::ReleaseHeaders() {
 void EtcdLeg::ReleaseRenewals() {
   std::string bytes;
   std::erase_if(held_renewals_, [&](const auto& renewal) {
-    const bool is_proven = renewal.first <= tracker_.current_until();
+    const bool is_proven = renewal.first <= usable_until();
     if (is_proven) bytes += renewal.second;
     return is_proven;
   });
@@ -233,7 +254,7 @@ void EtcdLeg::OnResponseData(absl::string_view bytes) {
   ReleaseHeaders();
   // Synod restarts each lease at the commit, which covers only the renewals that were sent earlier.
   if (method_ != etcd::Method::kLeaseKeepAlive ||
-      (held_renewals_.empty() && tracker_.Now() <= tracker_.current_until()))
+      (held_renewals_.empty() && tracker_.Now() <= usable_until()))
     return owner_.OnResponseData(bytes);
   held_renewals_.emplace_back(tracker_.Now(), bytes);
   tracker_.Await(this);

@@ -65,6 +65,7 @@ class EtcdLeg final : private BackendCall::Owner, private SwitchTracker::Listene
   void Send();
   void Hold();
   void ReadQueueKey();
+  void ContinueCandidate();
   void ContinueStream();
   void MoveToSynod();
   // Ends the leg of a call that has ended without etcd's response.
@@ -74,6 +75,8 @@ class EtcdLeg final : private BackendCall::Owner, private SwitchTracker::Listene
   bool InterceptFence(const HeaderList& response);
   void ReleaseHeaders();
   void ReleaseRenewals();
+  // The call may use etcd if it has arrived by this time.
+  MonotonicTime usable_until() const;
   bool HasWaitedTooLong(MonotonicTime since) const;
 
   // BackendCall::Owner implementation.
@@ -91,8 +94,9 @@ class EtcdLeg final : private BackendCall::Owner, private SwitchTracker::Listene
   Client& client_;
   BackendCall::Owner& owner_;
   const etcd::Method method_;
-  const bool is_stream_;     // The call lasts until the client ends it.
-  const bool is_candidate_;  // A Lock or Campaign call.
+  const bool is_stream_;          // The call lasts until the client ends it.
+  const bool is_candidate_;       // A Lock or Campaign call.
+  const bool is_administrative_;  // The call neither reads nor writes keys or leases.
   const bool is_idempotent_in_synod_;
   const MonotonicTime start_time_;
   // Set once a candidate's request is complete. Empty if the request does not determine the key.

@@ -1,6 +1,8 @@
 #include "balancer/proxy/internal_call.h"
 
+#include <algorithm>
 #include <utility>
+#include <vector>
 
 #include "balancer/failover/call_result.h"
 #include "common/base/escaping.h"
@@ -31,6 +33,17 @@ InternalCall::InternalCall(PoolContext* pool, HeaderList headers, std::string me
   call_.request_body().StartRetaining();
   call_.request_body().Append(std::move(message));
   call_.request_body().End(HeaderList());
+}
+
+void InternalCall::PreferBackend(size_t turn) {
+  const std::vector<Backend>& backends = call_.context().view->backends;
+  const auto ready_count =
+      static_cast<size_t>(std::ranges::count(backends, BackendState::kReady, &Backend::state));
+  size_t index = 0;
+  for (const Backend& backend : backends) {
+    if (backend.state == BackendState::kReady && index++ != turn % ready_count)
+      call_.retry_state().Avoid(backend);
+  }
 }
 
 void InternalCall::Cancel() {

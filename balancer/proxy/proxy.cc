@@ -10,7 +10,6 @@
 #include "common/etcd/metadata.h"
 #include "common/grpc/gateway/json_gateway.h"
 #include "common/limits/request_size.h"
-#include "synod/cluster/v1/standby.pb.h"
 
 namespace synod::balancer {
 namespace {
@@ -125,8 +124,7 @@ void Proxy::SetView(std::shared_ptr<const View> view) {
 bool Proxy::HasSwitchedFromEtcd() const {
   const absl::MutexLock lock(&mutex_);
   const auto stats = pool_stats_.find(kDefaultPool);
-  return stats != pool_stats_.end() &&
-         stats->second->standby_phase == cluster::v1::StandbyStatus::SWITCHED;
+  return stats != pool_stats_.end() && stats->second->switch_evidence.outlook().has_switched;
 }
 
 ProxyCounters Proxy::counters(const std::string& pool) const {
@@ -137,6 +135,8 @@ ProxyCounters Proxy::counters(const std::string& pool) const {
   if (stats != pool_stats_.end()) {
     sum.unrouted_calls = stats->second->UnroutedCalls(pool)->Sum();
     sum.generic_paths = stats->second->generic_methods.paths();
+    const SwitchOutlook outlook = stats->second->switch_evidence.outlook();
+    sum.etcd_conflict = outlook.conflict;
   }
   if (options_.log != nullptr) sum.limits = options_.log->limit_counts();
   if (options_.access_log) sum.access_log_dropped_total = options_.access_log->dropped_total();

@@ -12,6 +12,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -158,6 +159,7 @@ struct ProxyCounters {
   CallCountsByMethod unrouted_calls = {};
   std::vector<std::string> generic_paths = {};  // See MethodLabel().
   uint64_t access_log_dropped_total = 0;
+  std::optional<absl::string_view> etcd_conflict = {};  // See SwitchOutlook.
 };
 
 struct PoolStats;

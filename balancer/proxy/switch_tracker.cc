@@ -1,32 +1,35 @@
 #include "balancer/proxy/switch_tracker.h"
 
-#include <algorithm>
 #include <utility>
 #include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "common/etcd/errors.h"
-#include "common/etcd/metadata.h"
 #include "common/etcd/switching.h"
 #include "common/grpc/message_reader.h"
+#include "etcd/kv.pb.h"
+#include "etcd/maintenance.pb.h"
 #include "synod/cluster/v1/standby.pb.h"
 
 namespace synod::balancer {
 namespace {
 
-constexpr absl::Duration kIdleProbeInterval = absl::Milliseconds(250);
-static_assert(kIdleProbeInterval < etcd::kSwitchNoticeTime);
-constexpr absl::Duration kUrgentProbeInterval = absl::Milliseconds(10);
-constexpr absl::Duration kProbeTimeout = absl::Seconds(3);
-// A call that has waited this long for Synod's response does not depend on it any longer.
+constexpr absl::Duration kIdleTickInterval = absl::Milliseconds(100);
+constexpr absl::Duration kUrgentTickInterval = absl::Milliseconds(10);
+// The interval of the standby's probes outside a switch, and of the notifications of all calls.
+constexpr absl::Duration kIdleProbeInterval = absl::Milliseconds(200);
+// A probe of the standby that takes longer is overtaken by one to the next member.
 constexpr absl::Duration kMaxPhaseDelay = absl::Milliseconds(50);
-// An abort is recorded before its fence is lifted.
-constexpr absl::Duration kMaxLiftingTime = absl::Seconds(5);
+constexpr absl::Duration kProbeTimeout = absl::Seconds(3);
 
 }  // namespace
 
 SwitchTracker::SwitchTracker(PoolContext* synod, PoolContext* etcd, const Clock* clock)
-    : synod_(*synod), etcd_(*etcd), clock_(*clock), loop_(synod->worker.loop) {
+    : synod_{*synod},
+      etcd_{*etcd},
+      evidence_(synod->stats->switch_evidence),
+      clock_(*clock),
+      loop_(synod->worker.loop) {
   timer_ = loop_.AddTimer(absl::ZeroDuration(), [this] { Tick(); });
 }
 
@@ -35,13 +38,18 @@ SwitchTracker::~SwitchTracker() {
 }
 
 std::string SwitchTracker::DescribeUncertainty() const {
-  if (synod_probe_.error.empty() && IsSwitching()) {
+  if (outlook_.conflict) return std::string(*outlook_.conflict);
+  if (synod_.error.empty() && etcd_.error.empty() && IsSwitching()) {
     return "etcd is fenced for a switch to Synod; if 'synodctl migrate --switch' has ended, repeat "
            "it, or run it with --abort";
   }
+  const auto describe = [](const Target& target, const char* otherwise) {
+    return target.error.empty() ? otherwise : target.error;
+  };
   return absl::StrCat(
-      "cannot tell whether Synod has taken over from etcd (Synod: ", synod_probe_.error,
-      "; etcd: ", etcd_probe_.error, "); if it has, remove --etcd-endpoints");
+      "cannot tell whether Synod has taken over from etcd (Synod: ", describe(synod_, "responds"),
+      "; etcd: ", describe(etcd_, outlook_.is_fenced ? "fenced" : "responds"),
+      "); if it has, remove --etcd-endpoints");
 }
 
 void SwitchTracker::Remove(Listener* listener) {
@@ -56,34 +64,39 @@ void SwitchTracker::Await(Listener* listener) {
 }
 
 void SwitchTracker::WithdrawAfterSwitch(std::string key) {
-  abandoned_keys_.Add(std::move(key), revision_, Now());
+  abandoned_keys_.Add(std::move(key), outlook_.revision, Now());
 }
 
 void SwitchTracker::Tick() {
   const MonotonicTime now = Now();
-  abandoned_keys_.DropBefore(writable_time_);
-  if (has_switched_) abandoned_keys_.Withdraw();
+  const bool had_switched = has_switched();
+  outlook_ = evidence_.Conclude(now, synod().worker.options.log);
+  abandoned_keys_.DropBefore(outlook_.writable_time);
   Notify(waiters_);
-  if (now >= next_notification_time_) {
+  if (now >= next_notification_time_ || has_switched() != had_switched) {
     next_notification_time_ = now + kIdleProbeInterval;
     Notify(listeners_);
   }
-  if (has_switched_ && listeners_.empty()) return;
 
-  // A probe that fails at once schedules an earlier tick.
-  ScheduleTick(interval());
-  if (has_switched_) return;
-  if (IsDue(synod_probe_, now)) {
-    Start(synod_probe_, synod_, etcd::Method::kGetPhase, GrpcFrame(cluster::v1::GetPhaseRequest()),
-          &SwitchTracker::OnPhase);
+  RemoveEndedProbes(synod_, now);
+  RemoveEndedProbes(etcd_, now);
+  if (has_switched()) {
+    abandoned_keys_.Withdraw();
+    if (!listeners_.empty() || !synod_.probes.empty() || !etcd_.probes.empty())
+      ScheduleTick(kUrgentTickInterval);
+    return;
   }
-  const bool is_synod_silent =
-      !synod_probe_.error.empty() ||
-      (synod_probe_.is_running && now - synod_probe_.start_time >= kMaxPhaseDelay);
-  if (is_synod_silent && now > current_until_ && !listeners_.empty() && IsDue(etcd_probe_, now)) {
-    Start(etcd_probe_, etcd_, etcd::Method::kDeleteRange, GrpcFrame(etcd::MakeFenceProbe()),
-          &SwitchTracker::OnEmptyWrite);
+
+  // A probe that fails at once schedules an earlier tick. A conflict lasts until an operator acts.
+  const bool is_urgent = IsUrgent() && !outlook_.conflict;
+  ScheduleTick(is_urgent ? kUrgentTickInterval : kIdleTickInterval);
+  if (IsPhaseProbeDue(now, is_urgent)) {
+    phase_probe_time_ = Now();
+    Start(synod_, etcd::Method::kGetPhase, evidence_.MakePhaseRequest(phase_probe_time_),
+          phase_probe_time_, &SwitchTracker::OnPhase);
   }
+  if (evidence_.TakeEtcdProbeTurn(is_urgent, now))
+    Start(etcd_, etcd::Method::kTxn, etcd::MakeFenceProbe(), Now(), &SwitchTracker::OnEmptyWrite);
 }
 
 void SwitchTracker::ScheduleTick(absl::Duration delay) {
@@ -91,86 +104,75 @@ void SwitchTracker::ScheduleTick(absl::Duration delay) {
   timer_ = loop_.AddTimer(delay, [this] { Tick(); });
 }
 
-absl::Duration SwitchTracker::interval() const {
-  return !waiters_.empty() || IsSwitching() ? kUrgentProbeInterval : kIdleProbeInterval;
+bool SwitchTracker::IsPhaseProbeDue(MonotonicTime now, bool is_urgent) const {
+  if (!synod_.probes.empty() && now < synod_.probes.back().start_time + kMaxPhaseDelay)
+    return false;
+  return last_wait_time_ > phase_probe_time_ ||
+         now >= phase_probe_time_ + (is_urgent ? kUrgentTickInterval : kIdleProbeInterval);
 }
 
-bool SwitchTracker::IsDue(Probe& probe, MonotonicTime now) {
-  if (probe.is_running && now - probe.start_time >= kProbeTimeout) {
+void SwitchTracker::RemoveEndedProbes(Target& target, MonotonicTime now) {
+  for (Probe& probe : target.probes) {
+    if (!probe.is_running || now < probe.start_time + kProbeTimeout) continue;
     probe.call->Cancel();
     probe.is_running = false;
-    probe.error = "no response";
+    target.error = "no response";
+    if (&target == &etcd_) evidence_.OnEtcdFailure(now);
   }
-  return !probe.is_running &&
-         (last_wait_time_ > probe.start_time || now - probe.start_time >= interval());
+  target.probes.remove_if([](const Probe& probe) { return !probe.is_running; });
 }
 
-void SwitchTracker::Start(Probe& probe, PoolContext& pool, etcd::Method method, std::string message,
+void SwitchTracker::Start(Target& target, etcd::Method method,
+                          const google::protobuf::MessageLite& request, MonotonicTime start,
                           ResultHandler handler) {
-  probe.start_time = Now();
-  probe.is_running = true;
+  Probe& probe = target.probes.emplace_back(Probe{.call = nullptr, .start_time = start});
   probe.call = std::make_unique<InternalCall>(
-      &pool, MakeOwnRequestHeaders(pool, method), std::move(message),
+      &target.pool, MakeOwnRequestHeaders(target.pool, method), GrpcFrame(request),
       /*max_wait=*/absl::ZeroDuration(),
-      [this, &probe, handler](const absl::StatusOr<std::string>& response) {
+      [this, &target, &probe, handler](const Response& response) {
         probe.is_running = false;
-        probe.error = std::string(response.status().message());
-        (this->*handler)(response);
+        target.error = std::string(response.status().message());
+        (this->*handler)(response, probe.start_time);
         ScheduleTick(absl::ZeroDuration());
       });
+  probe.call->PreferBackend(target.turn++);
   probe.call->Start();
 }
 
-void SwitchTracker::OnPhase(const absl::StatusOr<std::string>& response) {
-  using cluster::v1::StandbyStatus;
+void SwitchTracker::OnPhase(const Response& response, MonotonicTime start) {
   cluster::v1::GetPhaseResponse status;
   if (!response.ok() || !status.ParseFromString(*response)) return;
-
-  PublishPhase(status.phase());
-  revision_ = std::max(revision_, status.revision());
-  const MonotonicTime time = synod_probe_.start_time;
-  if (status.phase() == StandbyStatus::FOLLOWING) {
-    current_until_ = std::max(current_until_, time + etcd::kSwitchNoticeTime);
-    RecordWritable(time);
-  } else if (status.phase() == StandbyStatus::SWITCHING) {
-    current_until_ = std::max(current_until_, time);
-    switching_until_ = MonotonicTime::InfiniteFuture();
-  } else if (status.phase() == StandbyStatus::SWITCHED) {
-    has_switched_ = true;
-    next_notification_time_ = time;
-  } else {
-    synod_probe_.error = "the cluster is not a standby";
-  }
+  evidence_.OnPhase(status, start, Now());
+  if (status.phase() == cluster::v1::StandbyStatus::PHASE_UNSPECIFIED)
+    synod_.error = "the cluster is not a standby";
 }
 
-void SwitchTracker::PublishPhase(int phase) {
-  using cluster::v1::StandbyStatus;
-  int previous = synod_.stats->standby_phase;
-  Logger* const log = synod_.worker.options.log;
-  if (previous == phase || previous == StandbyStatus::SWITCHED ||
-      !synod_.stats->standby_phase.compare_exchange_strong(previous, phase) || log == nullptr)
-    return;
-  if (phase == StandbyStatus::PHASE_UNSPECIFIED) {
-    log->Warn("passing calls through to etcd, but the cluster at --backends is not a standby");
-  } else if (phase == StandbyStatus::SWITCHED) {
-    log->Info("switched from etcd; --etcd-endpoints is no longer needed");
-  } else {
-    log->Info("passing calls through to etcd").With("switching", phase == StandbyStatus::SWITCHING);
-  }
+void SwitchTracker::OnEmptyWrite(const Response& response, MonotonicTime start) {
+  if (etcdserverpb::TxnResponse result; response.ok() && result.ParseFromString(*response))
+    return evidence_.OnWritable(result.header(), start, Now());
+  if (etcd::ErrorOf(response.status()) != etcd::Error::kCorrupt)
+    return evidence_.OnEtcdFailure(Now());
+
+  etcd_.error.clear();
+  etcdserverpb::AlarmRequest request;
+  request.set_action(etcdserverpb::AlarmRequest::GET);
+  request.set_alarm(etcdserverpb::CORRUPT);
+  Start(etcd_, etcd::Method::kAlarm, request, start, &SwitchTracker::OnAlarms);
 }
 
-// etcd checks its alarms before the credentials, so the probe needs none.
-void SwitchTracker::OnEmptyWrite(const absl::StatusOr<std::string>& response) {
+void SwitchTracker::OnAlarms(const Response& response, MonotonicTime start) {
   const auto error = etcd::ErrorOf(response.status());
-  if (!response.ok() && error != etcd::Error::kUserEmpty && error != etcd::Error::kPermissionDenied)
-    return;
-  current_until_ = std::max(current_until_, etcd_probe_.start_time);
-  RecordWritable(etcd_probe_.start_time);
-}
+  if (error == etcd::Error::kUserEmpty || error == etcd::Error::kPermissionDenied) {
+    etcd_.error.clear();
+    return evidence_.OnFenced(std::nullopt, start, Now());
+  }
 
-void SwitchTracker::RecordWritable(MonotonicTime time) {
-  writable_time_ = std::max(writable_time_, time);
-  switching_until_ = std::min(switching_until_, time + kMaxLiftingTime);
+  // An empty list means that the fence has just been lifted.
+  etcdserverpb::AlarmResponse list;
+  if (!response.ok() || !list.ParseFromString(*response) || list.alarms().empty()) return;
+  std::vector<uint64_t> fences;
+  for (const etcdserverpb::AlarmMember& alarm : list.alarms()) fences.push_back(alarm.memberid());
+  evidence_.OnFenced(std::move(fences), start, Now());
 }
 
 void SwitchTracker::Notify(const absl::flat_hash_set<Listener*>& listeners) {

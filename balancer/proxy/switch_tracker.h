@@ -1,19 +1,15 @@
-// Finds out whether etcd or Synod has the current data, while a balancer passes calls through to
-// the etcd that its cluster follows. See "Passing through to etcd" in
-// docs/internals/balancer-protocol.md.
+// Probes etcd and the standby while a balancer passes calls through to etcd, and notifies the calls
+// that depend on the result. switch_evidence.h says what the probes prove.
 //
-// A fenced etcd rejects writes, but goes on serving reads and renewals. A call may therefore use
-// etcd only if the switch had not been committed when the call arrived. Each of these results of a
-// probe proves that for the calls that arrived before the probe began:
-//   - Synod is FOLLOWING. This proof also covers the next etcd::kSwitchNoticeTime.
-//   - Synod is SWITCHING.
-//   - etcd is not fenced. This probe runs only if Synod does not respond, so that an outage of the
-//     standby does not affect etcd's clients.
+// The probes visit the members in turn, and may overlap. A stalled member therefore delays nothing,
+// and every member of the standby learns whether this balancer's etcd accepts writes.
 //
 // Not thread-safe. Each tracker belongs to one worker.
 #ifndef SYNOD_BALANCER_PROXY_SWITCH_TRACKER_H_
 #define SYNOD_BALANCER_PROXY_SWITCH_TRACKER_H_
 
+#include <cstddef>
+#include <list>
 #include <memory>
 #include <string>
 
@@ -22,6 +18,7 @@
 #include "absl/time/time.h"
 #include "balancer/proxy/abandoned_keys.h"
 #include "balancer/proxy/internal_call.h"
+#include "balancer/proxy/switch_evidence.h"
 #include "common/base/clock.h"
 #include "common/etcd/methods.h"
 #include "common/net/event_loop.h"
@@ -42,18 +39,14 @@ class SwitchTracker {
   SwitchTracker(PoolContext* synod, PoolContext* etcd, const Clock* clock);
   ~SwitchTracker();
 
-  PoolContext& synod() const { return synod_; }
-  PoolContext& etcd() const { return etcd_; }
+  PoolContext& synod() const { return synod_.pool; }
+  PoolContext& etcd() const { return etcd_.pool; }
   // Unlike the loop's time, this includes a pause of the process during the current iteration.
   MonotonicTime Now() const { return clock_.Monotonic(); }
 
-  bool has_switched() const { return has_switched_; }
-  // Returns true if a switch has begun, or was aborted so recently that its fence may remain.
-  bool IsSwitching() const { return Now() < switching_until_; }
-  // The calls that have arrived by this time may use etcd.
-  MonotonicTime current_until() const { return current_until_; }
-  // etcd was not fenced at this time, or soon will not be.
-  MonotonicTime writable_time() const { return writable_time_; }
+  const SwitchOutlook& outlook() const { return outlook_; }
+  bool has_switched() const { return outlook_.has_switched; }
+  bool IsSwitching() const { return Now() < outlook_.switching_until; }
   // Returns one line that says why a call can use neither cluster.
   std::string DescribeUncertainty() const;
 
@@ -68,44 +61,43 @@ class SwitchTracker {
  private:
   struct Probe {
     std::unique_ptr<InternalCall> call;
-    MonotonicTime start_time = MonotonicTime::InfinitePast();
-    bool is_running = false;
-    std::string error;  // Empty unless the last probe has failed.
+    MonotonicTime start_time;
+    bool is_running = true;
   };
-  using ResultHandler = void (SwitchTracker::*)(const absl::StatusOr<std::string>&);
+  struct Target {
+    PoolContext& pool;
+    std::list<Probe> probes = {};  // The newest one is last.
+    size_t turn = 0;               // Selects the member for the next probe.
+    std::string error = {};        // Empty unless the last probe has failed.
+  };
+  using Response = absl::StatusOr<std::string>;
+  using ResultHandler = void (SwitchTracker::*)(const Response&, MonotonicTime start);
 
   void Tick();
   void ScheduleTick(absl::Duration delay);
-  absl::Duration interval() const;
-  // Returns true if the previous probe has ended, and a new one could tell more.
-  bool IsDue(Probe& probe, MonotonicTime now);
-  void Start(Probe& probe, PoolContext& pool, etcd::Method method, std::string message,
-             ResultHandler handler);
-  void OnPhase(const absl::StatusOr<std::string>& response);
-  // Logs a change that no other worker has seen yet.
-  void PublishPhase(int phase);
-  void OnEmptyWrite(const absl::StatusOr<std::string>& response);
-  void RecordWritable(MonotonicTime time);
+  bool IsUrgent() const { return !waiters_.empty() || IsSwitching(); }
+  bool IsPhaseProbeDue(MonotonicTime now, bool is_urgent) const;
+  void RemoveEndedProbes(Target& target, MonotonicTime now);
+  void Start(Target& target, etcd::Method method, const google::protobuf::MessageLite& request,
+             MonotonicTime start, ResultHandler handler);
+  void OnPhase(const Response& response, MonotonicTime start);
+  void OnEmptyWrite(const Response& response, MonotonicTime start);
+  void OnAlarms(const Response& response, MonotonicTime start);
   void Notify(const absl::flat_hash_set<Listener*>& listeners);
 
-  PoolContext& synod_;
-  PoolContext& etcd_;
+  Target synod_;
+  Target etcd_;
+  SwitchEvidence& evidence_;
   const Clock& clock_;
   EventLoop& loop_;
   EventLoop::TimerId timer_{};
-  AbandonedKeys abandoned_keys_{&synod_};
-  Probe synod_probe_;
-  Probe etcd_probe_;
+  SwitchOutlook outlook_;
+  AbandonedKeys abandoned_keys_{&synod_.pool};
   absl::flat_hash_set<Listener*> listeners_;
   absl::flat_hash_set<Listener*> waiters_;
   MonotonicTime last_wait_time_ = MonotonicTime::InfinitePast();
+  MonotonicTime phase_probe_time_ = MonotonicTime::InfinitePast();
   MonotonicTime next_notification_time_ = MonotonicTime::InfinitePast();
-
-  bool has_switched_ = false;
-  MonotonicTime switching_until_ = MonotonicTime::InfinitePast();
-  MonotonicTime current_until_ = MonotonicTime::InfinitePast();
-  int64_t revision_ = 0;  // etcd has reached this revision.
-  MonotonicTime writable_time_ = MonotonicTime::InfinitePast();
 };
 
 }  // namespace synod::balancer

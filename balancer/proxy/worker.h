@@ -18,6 +18,7 @@
 #include "balancer/proxy/flow_window.h"
 #include "balancer/proxy/proxy.h"
 #include "balancer/proxy/session_broker.h"
+#include "balancer/proxy/switch_evidence.h"
 #include "balancer/sharding/newest_revision.h"
 #include "balancer/sharding/shard_router.h"
 #include "common/grpc/server_call.h"
@@ -38,7 +39,7 @@ struct PoolStats {
   // The methods that have succeeded as unary calls under a fixed limit. Indexed by MethodId.
   std::array<std::atomic<bool>, kMethodIdCount> unary_methods = {};
   NewestRevision newest_revision;
-  std::atomic<int> standby_phase{-1};  // The latest StandbyStatus::Phase, if there is a kEtcdPool.
+  SwitchEvidence switch_evidence;  // Used in kDefaultPool, if there is a kEtcdPool.
 
  private:
   absl::Mutex mutex_;

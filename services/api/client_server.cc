@@ -112,7 +112,8 @@ class LoopService final : public HttpService {
  public:
   LoopService(EventLoop* loop, CallEnvironment& call_environment, const GrpcServerLimits* limits,
               JsonGateway* gateway, HealthService* health, ViewService* view, ShardedCalls* shards,
-              StoreReads* store_reads, LoadService* load, WatchService* watch)
+              StoreReads* store_reads, LoadService* load, WatchService* watch,
+              UnfencedEtcdReports* etcd_reports)
       : read_gate_(call_environment.backend, loop,
                    call_environment.options.memory.Scale(ReadGate::kMaxChargedReads)),
         revocation_monitor_(call_environment.backend, loop,
@@ -129,7 +130,7 @@ class LoopService final : public HttpService {
     RegisterAuthService(calls);
     RegisterLockServices(calls, watch);
     RegisterExtensionMethods(calls);
-    RegisterStandbyService(calls);
+    RegisterStandbyService(calls, etcd_reports);
     RegisterStoreService(calls, store_reads);
     load->Register(calls);
     shards->Register(calls);
@@ -202,14 +203,14 @@ class GrpcClientServer final : public ClientServer {
 
   absl::Status Start() {
     UpdateDivergence();
-    ASSIGN_OR_RETURN(server_, HttpServer::Start(ToHttpServerOptions(environment_.options), &clock_,
-                                                [this](EventLoop* loop) {
-                                                  return std::make_unique<LoopService>(
-                                                      loop, environment_, &grpc_limits_, &gateway_,
-                                                      &health_service_, &view_service_,
-                                                      sharded_calls_.get(), &store_reads_,
-                                                      &load_service_, watch_services_.Assign());
-                                                }));
+    ASSIGN_OR_RETURN(
+        server_, HttpServer::Start(
+                     ToHttpServerOptions(environment_.options), &clock_, [this](EventLoop* loop) {
+                       return std::make_unique<LoopService>(
+                           loop, environment_, &grpc_limits_, &gateway_, &health_service_,
+                           &view_service_, sharded_calls_.get(), &store_reads_, &load_service_,
+                           watch_services_.Assign(), &etcd_reports_);
+                     }));
     environment_.backend->SetStatusChangeCallback([this] {
       has_status_changed_ = true;
       status_worker_.Wake();
@@ -296,6 +297,7 @@ class GrpcClientServer final : public ClientServer {
   const std::unique_ptr<ShardedCalls> sharded_calls_;
   StoreReads store_reads_{&environment_, StoreServiceReaders()};
   LoadService load_service_{&environment_};
+  UnfencedEtcdReports etcd_reports_;
   UploadThrottle upload_throttle_{&environment_.request_budget,
                                   environment_.options.memory.requests(), kStreamWindowBytes};
   const GrpcServerLimits grpc_limits_ = MakeGrpcLimits(&environment_.response_budget);

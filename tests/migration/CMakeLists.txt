@@ -1,5 +1,5 @@
 # Tests of following a real etcd cluster, of switching from it, and of recovering with its tools.
-foreach(name etcd_tools follow pass_through)
+foreach(name etcd_tools follow mistakes pass_through)
   set(command ${CMAKE_CURRENT_SOURCE_DIR}/${name}_test.py ${CMAKE_BINARY_DIR})
   synod_command_test(${name}_test COMMAND ${command}
     BUILD synod-node synod-balancer synodctl synod-bench

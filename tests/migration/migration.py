@@ -1,8 +1,9 @@
-"""The fixture of the tests in this directory, with three members of etcd and three of Synod.
+"""The fixture of the tests in this directory, with a cluster of etcd and one of Synod.
 
 Each test takes these arguments: BUILD_DIR [--etcd-release=3.5] [UNITTEST_ARGUMENT...]
 """
 import argparse
+import contextlib
 import http.client
 import itertools
 import json
@@ -18,8 +19,8 @@ from concurrent import futures
 
 import grpc
 
-from launch.cluster import Cluster, encode
-from launch.process import ROOT, TIMEOUT_SECONDS, Process, free_address, wait_for
+from launch.cluster import Balancer, Cluster, encode
+from launch.process import ROOT, TIMEOUT_SECONDS, Process, free_address, open_url, wait_for
 
 PARSER = argparse.ArgumentParser()
 PARSER.add_argument("build", type=pathlib.Path)
@@ -58,6 +59,26 @@ def call_any(cluster, path, request):
 
 def addresses(servers):
     return ",".join(server.client_address for server in servers)
+
+
+def read(server, key):
+    return server.call("kv/range", {"key": encode(key)})["kvs"][0]
+
+
+def open_stream(server, path, message):
+    return open_url(f"http://{server.client_address}/v3/{path}", json.dumps(message))
+
+
+def next_result(stream):
+    message = json.loads(stream.readline())
+    assert "result" in message, message
+    return message["result"]
+
+
+def watch(server, key):
+    stream = open_stream(server, "watch", {"create_request": {"key": encode(key)}})
+    assert next_result(stream)["created"]
+    return stream
 
 
 class Relay:
@@ -147,11 +168,13 @@ class Writer(threading.Thread):
 
 
 class MigrationTest(unittest.TestCase):
+    MEMBERS = 3
+
     def setUp(self):
-        self.etcd = self.enterContext(Cluster(PROGRAMS))
+        self.etcd = self.enterContext(Cluster(PROGRAMS, size=self.MEMBERS))
         for member in self.etcd.nodes:
             member.program = ETCD
-        self.synod = self.enterContext(Cluster(PROGRAMS))
+        self.synod = self.enterContext(Cluster(PROGRAMS, size=self.MEMBERS))
         self.snapshot = self.synod.directory / "etcd.db"
 
     def start_etcd(self, *flags):
@@ -213,6 +236,30 @@ class MigrationTest(unittest.TestCase):
         self.addCleanup(command.kill)
         command.start()
         return command
+
+    def start_balancer(self, name, *flags):
+        balancer = Balancer(self.synod, name)
+        balancer.flags += [f"--etcd-endpoints={addresses(self.etcd.nodes)}", *flags]
+        self.addCleanup(balancer.kill)
+        balancer.start()
+        balancer.wait_until_ready()
+        return balancer
+
+    def interrupt_at_fence(self, action):
+        """Calls action(command) once etcd is fenced, and returns when the command has ended."""
+        alarms = itertools.count(1)
+        commands = []
+
+        def on_response(method, message):
+            # Only an activation begins with the field `action`.
+            if method == "Alarm" and message.startswith(b"\x08\x01") and next(alarms) == 2:
+                action(wait_for("the command to start", lambda: commands)[0])
+            return False
+
+        with contextlib.closing(Relay(self.etcd.nodes[0], on_response)) as relay:
+            commands.append(self.start_command([relay], self.synod.nodes, "--switch"))
+            wait_for("the command to end", lambda: not commands[0].is_running())
+        return commands[0].log_path.read_text()
 
     @staticmethod
     def contents(cluster):

@@ -16,7 +16,6 @@ from launch.process import (
     Process,
     fetch,
     free_address,
-    open_url,
     request,
     wait_for,
 )
@@ -30,29 +29,13 @@ from migration import (
     addresses,
     call_any,
     main,
+    next_result,
+    open_stream,
     put,
+    read,
     rejection,
+    watch,
 )
-
-
-def read(server, key):
-    return server.call("kv/range", {"key": encode(key)})["kvs"][0]
-
-
-def open_stream(server, path, message):
-    return open_url(f"http://{server.client_address}/v3/{path}", json.dumps(message))
-
-
-def next_result(stream):
-    message = json.loads(stream.readline())
-    assert "result" in message, message
-    return message["result"]
-
-
-def watch(server, key):
-    stream = open_stream(server, "watch", {"create_request": {"key": encode(key)}})
-    assert next_result(stream)["created"]
-    return stream
 
 
 class Counter:
@@ -91,14 +74,6 @@ class Counter:
 
 
 class PassThroughTest(MigrationTest):
-    def start_balancer(self, name, *flags):
-        balancer = Balancer(self.synod, name)
-        balancer.flags += [f"--etcd-endpoints={addresses(self.etcd.nodes)}", *flags]
-        self.addCleanup(balancer.kill)
-        balancer.start()
-        balancer.wait_until_ready()
-        return balancer
-
     def start_all(self):
         self.start_etcd()
         self.start_standby()
@@ -113,22 +88,6 @@ class PassThroughTest(MigrationTest):
 
     def switch_through(self, balancer):
         self.expect_success("Switched", "--switch", f"--endpoints={balancer.client_address}")
-
-    def interrupt_switch(self, action):
-        """Calls action(command) once etcd is fenced, and returns when the command has ended."""
-        alarms = itertools.count(1)
-        commands = []
-
-        def on_response(method, message):
-            # Only an activation begins with the field `action`.
-            if method == "Alarm" and message.startswith(b"\x08\x01") and next(alarms) == 2:
-                action(wait_for("the command to start", lambda: commands)[0])
-            return False
-
-        with contextlib.closing(Relay(self.etcd.nodes[0], on_response)) as relay:
-            commands.append(self.start_command([relay], self.synod.nodes, "--switch"))
-            wait_for("the command to end", lambda: not commands[0].is_running())
-        return commands[0].log_path.read_text()
 
     def test_calls_and_streams_continue(self):
         first, second = self.start_all()
@@ -219,7 +178,7 @@ class PassThroughTest(MigrationTest):
         queue = self.queue(healthy)
 
         stalled.send_signal(signal.SIGSTOP)
-        self.interrupt_switch(lambda command: command.kill())
+        self.interrupt_at_fence(lambda command: command.kill())
         self.expect_success("etcd is not fenced", "--abort")
         stalled.send_signal(signal.SIGCONT)
         self.expect_turns(stalled, calls, queue)
@@ -248,7 +207,7 @@ class PassThroughTest(MigrationTest):
             waiter.close()
             command.kill()
 
-        self.interrupt_switch(give_up_and_crash)
+        self.interrupt_at_fence(give_up_and_crash)
         self.switch_through(first)
         wait_for("the key's removal", lambda: "kvs" not in first.call("kv/range", key))
 
@@ -305,11 +264,11 @@ class PassThroughTest(MigrationTest):
     def test_held_writes_outlast_an_abort_and_a_killed_balancer(self):
         first, second = self.start_all()
         with Counter("a", first, first) as counter:
-            self.interrupt_switch(lambda command: command.kill())
+            self.interrupt_at_fence(lambda command: command.kill())
             self.assertIn("version", read(second, "a"))
             self.expect_success("etcd is not fenced", "--abort")
             counter.await_writes()
-            self.assertIn("Switched", self.interrupt_switch(lambda _: second.kill()))
+            self.assertIn("Switched", self.interrupt_at_fence(lambda _: second.kill()))
             counter.await_writes()
         second.start()
         second.wait_until_ready()

@@ -3,6 +3,7 @@
 #define SYNOD_SERVICES_API_ETCD_ETCD_SERVICES_H_
 
 #include "services/api/call/registry.h"
+#include "services/api/etcd/unfenced_etcd_reports.h"
 
 namespace synod::api {
 
@@ -25,8 +26,8 @@ void RegisterMaintenanceService(const CallRegistry& calls);
 // Identify, OpenSession, FinalizeUpgrade, RecordBackup and TraceWrite, which extend etcd's API.
 void RegisterExtensionMethods(const CallRegistry& calls);
 
-// The calls that let the cluster follow etcd and take over from it.
-void RegisterStandbyService(const CallRegistry& calls);
+// The calls that let the cluster follow etcd and take over from it. `reports` must outlive them.
+void RegisterStandbyService(const CallRegistry& calls, UnfencedEtcdReports* reports);
 
 }  // namespace synod::api
 

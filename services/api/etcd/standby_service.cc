@@ -4,6 +4,7 @@
 #include <variant>
 
 #include "absl/strings/str_cat.h"
+#include "common/etcd/switching.h"
 #include "services/api/call/call.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/api/wire/error_table.h"
@@ -57,7 +58,16 @@ void GetStandby(Call& call, const cluster::v1::GetStandbyRequest&) {
   });
 }
 
-void GetPhase(Call& call, const cluster::v1::GetPhaseRequest&) {
+uint64_t FenceIdInEpoch(Call& call, int64_t epoch) {
+  return etcd::FenceId(call.backend().Status().cluster_uuid.ToString(), epoch);
+}
+
+void GetPhase(Call& call, const cluster::v1::GetPhaseRequest& request,
+              UnfencedEtcdReports* reports) {
+  if (request.has_etcd_write_age_ms()) {
+    reports->Add(call.connection().host(),
+                 call.backend().Now() - absl::Milliseconds(request.etcd_write_age_ms()));
+  }
   const ReadOptions options{.access = {.level = kv::RequiredAccess::Level::kPublic}};
   call.Read(options, [&call](const kv::ReadView& view) {
     const absl::StatusOr<kv::StandbyState> state = ReadState(view);
@@ -65,6 +75,8 @@ void GetPhase(Call& call, const cluster::v1::GetPhaseRequest&) {
     cluster::v1::GetPhaseResponse response;
     response.set_phase(static_cast<StandbyStatus::Phase>(state->phase));
     if (state->is_read_only()) response.set_revision(view.revision());
+    response.set_fence_id(FenceIdInEpoch(call, state->epoch));
+    response.set_etcd_cluster_id(static_cast<uint64_t>(state->etcd_cluster_id));
     call.Complete(response, view.revision());
   });
 }
@@ -114,10 +126,33 @@ void Mirror(Call& call, cluster::v1::MirrorRequest& request) {
   });
 }
 
-void Switch(Call& call, const SwitchRequest& request) {
-  call.Authorize({.access = AdminAccess()}, [&call, &request] {
+// Returns FailedPrecondition if the step would not be safe. An abort always is.
+absl::Status CheckSwitchStep(Call& call, const SwitchRequest& request,
+                             const UnfencedEtcdReports& reports) {
+  const kv::ActiveAlarms alarms = call.backend().View()->alarms().active();
+  if (!alarms.standby || request.step() == SwitchRequest::ABORT) return absl::OkStatus();
+  if (request.step() != SwitchRequest::COMMIT) return absl::OkStatus();
+
+  if (request.fence_id() != FenceIdInEpoch(call, request.from().epoch())) {
+    return absl::FailedPreconditionError(
+        "synod: the command has not seen this standby's fence in etcd; list only one standby in "
+        "--endpoints, and use the synodctl of the standby's release");
+  }
+  if (const auto host = reports.FindAfter(call.backend().Now() - etcd::kMinFenceTime)) {
+    return absl::FailedPreconditionError(absl::StrCat(
+        "synod: the etcd behind the balancer on ", *host,
+        " accepts writes despite the fence, so it is not the etcd that the standby follows; "
+        "compare --follow with that balancer's --etcd-endpoints"));
+  }
+  return absl::OkStatus();
+}
+
+void Switch(Call& call, const SwitchRequest& request, UnfencedEtcdReports* reports) {
+  call.Authorize({.access = AdminAccess()}, [&call, &request, reports] {
     if (request.step() < SwitchRequest::BEGIN || request.step() > SwitchRequest::ABORT)
       return call.Fail(absl::InvalidArgumentError("synod: step must be BEGIN, COMMIT or ABORT"));
+    if (const absl::Status status = CheckSwitchStep(call, request, *reports); !status.ok())
+      return call.Fail(status);
     TakeStandbyStep(call, request.from(), {.step = static_cast<kv::StandbyStep>(request.step())});
   });
 }
@@ -128,11 +163,11 @@ void AuditSwitch(const SwitchRequest& request, AuditDetails& details) {
 
 }  // namespace
 
-void RegisterStandbyService(const CallRegistry& calls) {
+void RegisterStandbyService(const CallRegistry& calls, UnfencedEtcdReports* reports) {
   calls.Add(Method::kGetStandby, GetStandby);
-  calls.Add(Method::kGetPhase, GetPhase);
+  calls.Add(Method::kGetPhase, GetPhase, {}, reports);
   calls.Add(Method::kMirror, Mirror);
-  calls.Add(Method::kSwitch, Switch, {.audit = AuditSwitch});
+  calls.Add(Method::kSwitch, Switch, {.audit = AuditSwitch}, reports);
 }
 
 }  // namespace synod::api

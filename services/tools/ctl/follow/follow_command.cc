@@ -31,6 +31,12 @@ constexpr absl::Duration kFollowPollInterval = absl::Seconds(1);
 constexpr absl::Duration kFollowReportInterval = absl::Seconds(10);
 // The commands that end by themselves outlast an election or a restart of either cluster.
 constexpr absl::Duration kMaxOutageDuringSwitch = absl::Seconds(30);
+// In this time before the fence, the balancers learn that they must hold the writes that it
+// rejects.
+constexpr absl::Duration kSwitchNoticeTime = absl::Seconds(1);
+// The standby rejects a commit until the balancers' reports from before the fence have expired.
+constexpr absl::Duration kMaxCommitDelay = absl::Seconds(2);
+constexpr absl::Duration kCommitRetryInterval = absl::Milliseconds(100);
 
 constexpr char kSwitchedText[] =
     "Switched: Synod accepts writes, and etcd rejects them. Stop etcd now, because it still\n"
@@ -155,25 +161,36 @@ class FollowCommand {
 
   absl::Status FenceAndCommit() {
     RETURN_IF_ERROR(follower_.ChangePhase(SwitchRequest::BEGIN));
-    // The margin allows for a balancer whose clock runs slower.
-    RETURN_IF_ERROR(follower_.CopyChanges(etcd::kSwitchNoticeTime * 1.1));
+    RETURN_IF_ERROR(follower_.CopyChanges(kSwitchNoticeTime));
     RETURN_IF_ERROR(follower_.CatchUp());
     FollowedEtcd& etcd = follower_.etcd();
     RETURN_IF_ERROR(etcd.Fence(follower_.status()));
+    // The margin allows for a balancer whose clock runs slower.
+    const MonotonicTime commit_time = SystemClock().Monotonic() + etcd::kMinFenceTime * 1.1;
 
     RETURN_IF_ERROR(follower_.CatchUp());
     ASSIGN_OR_RETURN(const LeaseTtls leases, follower_.CopyLeases());
     ASSIGN_OR_RETURN(const LeaseTtls stored, follower_.ReadStandbyLeases());
+    if (stored != leases) return DivergenceError("the leases differ");
+    absl::SleepFor(commit_time - SystemClock().Monotonic());
+
+    const MonotonicTime deadline = SystemClock().Monotonic() + kMaxCommitDelay;
+    for (;; absl::SleepFor(kCommitRetryInterval)) {
+      RETURN_IF_ERROR(CheckFence());
+      const absl::Status status = follower_.ChangePhase(SwitchRequest::COMMIT);
+      if (!absl::IsFailedPrecondition(status) || SystemClock().Monotonic() >= deadline)
+        return status;
+    }
+  }
+
+  absl::Status CheckFence() {
+    FollowedEtcd& etcd = follower_.etcd();
     RETURN_IF_ERROR(etcd.CheckUsers(follower_.status()));
     RETURN_IF_ERROR(etcd.CheckForOtherAlarms(follower_.status()));
     RETURN_IF_ERROR(etcd.CheckNotFull(follower_.status()));
-    RETURN_IF_ERROR(etcd.CheckFenced());
-    ASSIGN_OR_RETURN(const int64_t etcd_revision, follower_.ReadEtcdRevision());
-    if (etcd_revision != follower_.revision())
-      return absl::FailedPreconditionError("etcd has accepted a write despite its CORRUPT alarm");
-    if (stored != leases) return DivergenceError("the leases differ");
-
-    return follower_.ChangePhase(SwitchRequest::COMMIT);
+    ASSIGN_OR_RETURN(const int64_t etcd_revision, etcd.ReadFencedRevision(follower_.status()));
+    if (etcd_revision == follower_.revision()) return absl::OkStatus();
+    return absl::FailedPreconditionError("etcd has accepted a write despite its CORRUPT alarm");
   }
 
   // The standby decides first, so that a fence is lifted only if its switch can no longer commit.

@@ -7,9 +7,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
-#include "common/base/bytes.h"
 #include "common/base/io_error.h"
-#include "common/base/sha256.h"
 #include "common/etcd/errors.h"
 #include "common/etcd/switching.h"
 #include "common/thread/thread.h"
@@ -25,17 +23,9 @@ namespace {
 using etcdserverpb::AlarmRequest;
 
 constexpr size_t kMaxConcurrentTtlRequests = 16;
-constexpr uint64_t kFenceEpochMask = 0xffffff;
-
-uint64_t FenceIdOf(const cluster::v1::StandbyStatus& standby) {
-  Sha256 hash;
-  hash.Add(standby.cluster_uuid());
-  return (ReadBigEndian<uint64_t>(hash.Finish()) & ~kFenceEpochMask) |
-         (static_cast<uint64_t>(standby.position().epoch()) & kFenceEpochMask);
-}
 
 bool IsFenceOf(const cluster::v1::StandbyStatus& standby, uint64_t member) {
-  return (member ^ FenceIdOf(standby)) <= kFenceEpochMask;
+  return etcd::AreFencesOfOneStandby(member, FenceIdOf(standby));
 }
 
 // A read whose cost does not depend on the size of the store.
@@ -48,6 +38,10 @@ etcdserverpb::RangeRequest ProbeRequest(int64_t revision = 0) {
 }
 
 }  // namespace
+
+uint64_t FenceIdOf(const cluster::v1::StandbyStatus& standby) {
+  return etcd::FenceId(standby.cluster_uuid(), standby.position().epoch());
+}
 
 absl::Status CompactedPastError(int64_t standby_revision) {
   return absl::FailedPreconditionError(absl::StrCat(
@@ -200,13 +194,31 @@ absl::Status FollowedEtcd::CheckNotFull(const cluster::v1::StandbyStatus& standb
       "etcd has a NOSPACE alarm; free space or raise its quota, and disarm the alarm first");
 }
 
-absl::Status FollowedEtcd::CheckFenced() {
+absl::StatusOr<int64_t> FollowedEtcd::ReadFencedRevision(
+    const cluster::v1::StandbyStatus& standby) {
   using etcdserverpb::KV;
-  const absl::Status status =
-      CallAfterRead<KV>(&KV::Stub::DeleteRange, etcd::MakeFenceProbe()).status();
-  if (etcd::ErrorOf(status) == etcd::Error::kCorrupt) return absl::OkStatus();
-  RETURN_IF_ERROR(status);
-  return absl::FailedPreconditionError("etcd accepts writes again; was its alarm disarmed?");
+  using etcdserverpb::Maintenance;
+  AlarmRequest list;
+  list.set_alarm(etcdserverpb::CORRUPT);
+  etcdserverpb::RangeResponse read;
+  // One connection serves all three calls, because --follow may list copies of one cluster.
+  RETURN_IF_ERROR(client_.Run([&](const std::shared_ptr<grpc::Channel>& channel) {
+    etcdserverpb::TxnResponse written;
+    const absl::Status write =
+        client_.CallOnce<KV>(channel, &KV::Stub::Txn, etcd::MakeFenceProbe(), written);
+    if (etcd::ErrorOf(write) != etcd::Error::kCorrupt) RETURN_IF_ERROR(write);
+    etcdserverpb::AlarmResponse alarms;
+    RETURN_IF_ERROR(
+        client_.CallOnce<Maintenance>(channel, &Maintenance::Stub::Alarm, list, alarms));
+    if (write.ok() || !std::ranges::contains(alarms.alarms(), FenceIdOf(standby),
+                                             &etcdserverpb::AlarmMember::memberid)) {
+      return absl::FailedPreconditionError(
+          "etcd has lost the fence; was its alarm disarmed, or does --follow list two clusters?");
+    }
+    return client_.CallOnce<KV>(channel, &KV::Stub::Range, ProbeRequest(), read);
+  }));
+  RETURN_IF_ERROR(CheckCluster(read.header()));
+  return read.header().revision();
 }
 
 absl::Status FollowedEtcd::LiftFences(const cluster::v1::StandbyStatus& standby) {

@@ -1,8 +1,8 @@
 // The requests that a standby's follower sends to etcd. Only Fence() and LiftFences() change etcd.
 //
-// The fence is a CORRUPT alarm, with which etcd rejects all changes of keys and leases. Its member
-// ID identifies the standby and the epoch, so that a late request cannot lift a later fence. A
-// NOSPACE alarm precedes it, because etcd 3.5 forgets the CORRUPT alarm at its first NOSPACE alarm.
+// See common/etcd/switching.h for the fence. Its ID includes the epoch, so that a late request
+// cannot lift a later fence. A NOSPACE alarm precedes it, because etcd 3.5 forgets the CORRUPT
+// alarm at its first NOSPACE alarm.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_TOOLS_CTL_FOLLOW_FOLLOWED_ETCD_H_
@@ -24,6 +24,9 @@ using LeaseTtls = std::map<int64_t, int64_t>;  // The granted TTLs, by lease ID.
 
 // The error for a standby that needs history which etcd has compacted.
 absl::Status CompactedPastError(int64_t standby_revision);
+
+// Returns the ID of the fence for the standby's current epoch.
+uint64_t FenceIdOf(const cluster::v1::StandbyStatus& standby);
 
 class FollowedEtcd {
  public:
@@ -54,8 +57,9 @@ class FollowedEtcd {
   absl::Status CheckForOtherAlarms(const cluster::v1::StandbyStatus& standby);
   // Likewise for a NOSPACE alarm.
   absl::Status CheckNotFull(const cluster::v1::StandbyStatus& standby);
-  // Returns FailedPrecondition unless etcd rejects a write.
-  absl::Status CheckFenced();
+  // Returns etcd's last revision. Returns FailedPrecondition unless the same member rejects a write
+  // and has the fence of the standby's epoch.
+  absl::StatusOr<int64_t> ReadFencedRevision(const cluster::v1::StandbyStatus& standby);
   // Lifts the fences of the standby's earlier epochs.
   absl::Status LiftFences(const cluster::v1::StandbyStatus& standby);
 

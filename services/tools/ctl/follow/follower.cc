@@ -195,6 +195,7 @@ absl::Status Follower::ChangePhase(cluster::v1::SwitchRequest::Step step) {
   using cluster::v1::SwitchRequest;
   SwitchRequest request;
   request.set_step(step);
+  if (step == SwitchRequest::COMMIT) request.set_fence_id(FenceIdOf(status_));
   *request.mutable_from() = status_.position();
   request.mutable_from()->set_etcd_cluster_id(etcd_.cluster_id());
   ASSIGN_OR_RETURN(const auto response, synod_.Call<Standby>(&Standby::Stub::Switch, request));

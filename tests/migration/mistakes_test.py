@@ -1,0 +1,73 @@
+#!/usr/bin/env -S python3 -B
+"""Tests a switch from etcd against the mistakes of an operator. See migration.py for the arguments."""
+import signal
+
+from launch.cluster import Balancer, Cluster, Server, encode
+from launch.process import request, wait_for
+from migration import (
+    ETCD,
+    PROGRAMS,
+    MigrationTest,
+    addresses,
+    main,
+    put,
+    read,
+    rejection,
+)
+
+KEY = {"key": encode("key")}
+
+
+class WrongClusterTest(MigrationTest):
+    MEMBERS = 1
+
+    def start_twin(self) -> Server:
+        """Returns another etcd with the same cluster ID and member ID."""
+        twin = self.enterContext(Cluster(PROGRAMS, size=1)).nodes[0]
+        twin.program = ETCD
+        twin.advertised_peer_url = self.etcd.nodes[0].advertised_peer_url
+        twin.start()
+        twin.wait_for_url(twin.metrics_url + "/health")
+        self.assertEqual(twin.call("kv/range", KEY)["header"],
+                         self.etcd.nodes[0].call("kv/range", KEY)["header"])
+        return twin
+
+    def expect_conflict(self, balancer: Balancer, text: str) -> None:
+        wait_for("the conflict", lambda: request(balancer.metrics_url + "/readyz")[0] == 503,
+                 timeout=10)
+        self.assertIn(text, rejection(balancer, "kv/range", KEY))
+        self.assertIn(text, rejection(balancer, "kv/put", put("key")))
+        self.assertEqual(request(balancer.metrics_url + "/health")[0], 503)
+
+    def test_switch_fails_if_a_balancer_uses_another_etcd(self) -> None:
+        self.start_etcd()
+        production = self.start_twin()
+        self.start_standby()
+        balancer = self.start_balancer("lb", f"--etcd-endpoints={addresses([production])}")
+        balancer.put("key", "acknowledged")
+
+        self.expect_failure("it is not the etcd that the standby follows", "--switch")
+        self.assertEqual(read(balancer, "key")["value"], encode("acknowledged"))
+        balancer.put("key", "next")
+        self.assertEqual(read(production, "key")["version"], "2")
+        self.assertEqual(rejection(self.etcd.nodes[0], "kv/put", put("key")), "")
+
+    def test_balancer_of_another_etcd_does_not_follow_a_switch(self) -> None:
+        self.start_etcd()
+        production = self.start_twin()
+        self.start_standby()
+        balancer = self.start_balancer("lb", f"--etcd-endpoints={addresses([production])}")
+        balancer.put("key", "acknowledged")
+
+        balancer.send_signal(signal.SIGSTOP)
+        self.expect_success("Switched", "--switch")
+        balancer.send_signal(signal.SIGCONT)
+        self.expect_conflict(balancer, "so it is another cluster")
+        balancer.restart()
+        self.expect_conflict(balancer, "so it is another cluster")
+        production.kill()
+        self.expect_conflict(balancer, "so it is another cluster")
+
+
+if __name__ == "__main__":
+    main()
