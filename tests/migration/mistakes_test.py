@@ -13,6 +13,7 @@ from migration import (
     put,
     read,
     rejection,
+    watch,
 )
 
 KEY = {"key": encode("key")}
@@ -67,6 +68,32 @@ class WrongClusterTest(MigrationTest):
         self.expect_conflict(balancer, "so it is another cluster")
         production.kill()
         self.expect_conflict(balancer, "so it is another cluster")
+
+    def test_fence_of_another_standby_stops_the_balancer(self) -> None:
+        self.start_etcd()
+        self.start_standby()
+        balancer = self.start_balancer("lb")
+        balancer.call("lease/grant", {"ID": 1, "TTL": 600})
+        balancer.put("key", "old")
+        stream = self.enterContext(watch(balancer, "key"))
+
+        self.synod = self.enterContext(Cluster(PROGRAMS, size=1))
+        self.start_standby()
+        self.expect_success("Switched", "--switch")
+        self.synod.balancer.put("key", "new")
+        self.assertNotEqual(rejection(balancer, "kv/range", KEY), "")
+        self.expect_conflict(balancer, "not from the standby at --backends")
+        self.assertIn(b"not from the standby", stream.readline())
+        _, renewal = request(f"http://{balancer.client_address}/v3/lease/keepalive", b'{"ID":1}')
+        self.assertIn("not from the standby", renewal)
+
+    def test_balancer_that_starts_after_etcd_has_stopped_uses_synod(self) -> None:
+        self.start_etcd()
+        self.etcd.nodes[0].put("key", "value")
+        self.start_standby()
+        self.expect_success("Switched", "--switch")
+        self.etcd.nodes[0].kill()
+        self.assertEqual(read(self.start_balancer("lb"), "key")["value"], encode("value"))
 
 
 if __name__ == "__main__":
