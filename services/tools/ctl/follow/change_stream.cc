@@ -1,5 +1,6 @@
 #include "services/tools/ctl/follow/change_stream.h"
 
+#include <algorithm>
 #include <string>
 #include <utility>
 
@@ -18,7 +19,23 @@ namespace {
 // Beyond this amount, the changes wait in etcd's history.
 constexpr size_t kMaxQueuedChangeBytes = 16 << 20;
 
+// etcd reads either amount in a few tenths of a second.
+constexpr int64_t kMaxLagRevisions = 20'000;
+constexpr size_t kMaxLagBytes = 256 << 20;
+constexpr int64_t kEtcdRevisionsPerResponse = 1000;
+
 }  // namespace
+
+absl::Status CheckLag(int64_t revisions, size_t bytes_per_revision) {
+  const auto limit =
+      std::min(kMaxLagRevisions,
+               static_cast<int64_t>(kMaxLagBytes / std::max<size_t>(bytes_per_revision, 1)));
+  if (revisions <= limit) return absl::OkStatus();
+  return absl::FailedPreconditionError(absl::StrCat(
+      "the standby is ", revisions, " revisions behind etcd, and catching up on more than ", limit,
+      " would stall etcd's writes; import a new snapshot with 'synodctl migrate --standby', and "
+      "follow at once"));
+}
 
 ChangeStream::ChangeStream(const Session* session, uint64_t cluster_id, int64_t revision)
     : session_(*session),
@@ -98,6 +115,14 @@ absl::Status ChangeStream::Receive(etcdserverpb::WatchResponse& response) {
     return absl::FailedPreconditionError("the endpoints in --follow belong to different clusters");
   if (response.compact_revision() != 0) return CompactedPastError(revision_);
   if (response.canceled()) return absl::UnavailableError(response.cancel_reason());
+
+  // The header has etcd's current revision. Only a full response is a sample of the backlog.
+  const int64_t last_revision = response.events().empty()
+                                    ? revision_.load()
+                                    : response.events().rbegin()->kv().mod_revision();
+  const bool is_full = last_revision - revision_ >= kEtcdRevisionsPerResponse;
+  RETURN_IF_ERROR(CheckLag(response.header().revision() - last_revision,
+                           is_full ? response.ByteSizeLong() / kEtcdRevisionsPerResponse : 0));
 
   const absl::MutexLock lock(&mutex_);
   changed_.Await(&mutex_, absl::InfiniteDuration(), [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {

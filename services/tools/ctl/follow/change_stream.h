@@ -4,6 +4,7 @@
 #ifndef SYNOD_SERVICES_TOOLS_CTL_FOLLOW_CHANGE_STREAM_H_
 #define SYNOD_SERVICES_TOOLS_CTL_FOLLOW_CHANGE_STREAM_H_
 
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <deque>
@@ -21,6 +22,11 @@
 
 namespace synod::ctl {
 
+// For a watcher that is behind, etcd reads all missing revisions ten times per second, although it
+// sends only 1,000 of them, and blocks its writes meanwhile. Returns FailedPrecondition if that
+// would stall etcd. `bytes_per_revision` is an estimate, or 0 if there is none.
+absl::Status CheckLag(int64_t revisions, size_t bytes_per_revision = 0);
+
 class ChangeStream {
  public:
   // Delivers the changes after `revision`. `session` must outlive the stream.
@@ -28,8 +34,10 @@ class ChangeStream {
   ~ChangeStream();
 
   // Returns the next whole revisions, or none after `timeout`. A deletion has only a key and a
-  // `mod_revision`. Fails once no further change can arrive.
+  // `mod_revision`. Fails once no further change can arrive, or CheckLag() has failed.
   absl::StatusOr<std::deque<mvccpb::KeyValue>> Take(absl::Duration timeout);
+
+  int64_t last_received_revision() const { return revision_; }
 
  private:
   void Run();
@@ -38,7 +46,7 @@ class ChangeStream {
 
   const Session& session_;
   const uint64_t cluster_id_;
-  int64_t revision_;  // The last one received. Used only by `thread_`.
+  std::atomic<int64_t> revision_;
 
   absl::Mutex mutex_;
   SteadyCondVar changed_;

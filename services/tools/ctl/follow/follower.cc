@@ -63,6 +63,7 @@ absl::StatusOr<int64_t> Follower::ReadEtcdRevision() {
   if (etcd_.cluster_id() == 0)
     RETURN_IF_ERROR(CompareFirstKeys(synod_, etcd_.client(), revision()));
   etcd_.set_cluster_id(header.cluster_id());
+  RETURN_IF_ERROR(CheckLag(header.revision() - revision()));
   return header.revision();
 }
 
@@ -73,7 +74,13 @@ absl::Status Follower::CopyChanges(absl::Duration duration, std::optional<int64_
     if (remaining <= absl::ZeroDuration()) break;
     if (!stream_) stream_.emplace(&etcd_.client().session(), etcd_.cluster_id(), revision());
     if (pending_.empty()) {
-      ASSIGN_OR_RETURN(pending_, stream_->Take(remaining));
+      auto changes = stream_->Take(remaining);
+      // Another follower may have copied the history that this stream can no longer receive.
+      if (!changes.ok() && stream_->last_received_revision() < revision()) {
+        stream_.reset();
+        continue;
+      }
+      ASSIGN_OR_RETURN(pending_, std::move(changes));
     }
     RETURN_IF_ERROR(DropAppliedChanges());
     if (!pending_.empty()) RETURN_IF_ERROR(SendPendingChanges());

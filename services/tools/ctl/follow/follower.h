@@ -29,7 +29,8 @@ class Follower {
 
   // Reads status(). Does not call etcd.
   absl::Status Attach();
-  // Returns etcd's revision, provided that etcd is the cluster which the standby follows.
+  // Returns etcd's revision, provided that etcd is the cluster which the standby follows, and that
+  // the standby is close enough to catch up (see CheckLag()).
   absl::StatusOr<int64_t> ReadEtcdRevision();
 
   // Applies the changes that arrive within `duration`, and stops early at `last_revision`. This
