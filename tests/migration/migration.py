@@ -84,10 +84,12 @@ def watch(server, key):
 class Relay:
     """Forwards gRPC calls to a server, and reports the end of each call before the client sees it.
 
-    If `on_response(method, request)` returns true, the response is lost.
+    If `on_response(method, request)` returns true, the response is lost. `suffixes` maps a method to
+    bytes that are appended to its responses, where they override fields.
     """
 
-    def __init__(self, server, on_response):
+    def __init__(self, server, on_response, suffixes=None):
+        self._suffixes = suffixes or {}
         self.client_address = free_address()
         self._on_response = on_response
         self._channel = grpc.insecure_channel(server.client_address, [
@@ -111,14 +113,16 @@ class Relay:
                 if details.method.endswith("/Watch"):
                     ended.wait()
 
-            metadata = [item for item in details.invocation_metadata if item.key == "synod-shard"]
+            method = details.method.rpartition("/")[2]
+            metadata = [item for item in details.invocation_metadata
+                        if item.key in ("synod-shard", "token")]
             responses = self._channel.stream_stream(details.method)(stream(), metadata=metadata)
             context.add_callback(lambda: (ended.set(), responses.cancel()))
             try:
                 for response in responses:
-                    if self._on_response(details.method.rpartition("/")[2], request):
+                    if self._on_response(method, request):
                         context.abort(grpc.StatusCode.UNAVAILABLE, "the response was lost")
-                    yield response
+                    yield response + self._suffixes.get(method, b"")
             except grpc.RpcError as error:
                 context.abort(error.code(), error.details())
 

@@ -1,5 +1,6 @@
 #!/usr/bin/env -S python3 -B
 """Tests a switch from etcd against the mistakes of an operator. See migration.py for the arguments."""
+import contextlib
 import itertools
 import signal
 
@@ -12,6 +13,7 @@ from migration import (
     ETCD,
     PROGRAMS,
     MigrationTest,
+    Relay,
     addresses,
     main,
     put,
@@ -127,6 +129,38 @@ class HarmToEtcdTest(MigrationTest):
         self.write_revisions(1000, bytes(32 << 10))
         self.write_revisions(9000, b"value")
         self.expect_failure("9000 revisions behind etcd", "--verify")
+
+
+class ReleaseTest(MigrationTest):
+    def follow_releases(self, *versions: str) -> str:
+        """Returns a value of --follow at which the first members report these versions."""
+        relays = []
+        for member, version in zip(self.etcd.nodes, versions, strict=False):
+            # Sets the field `version`, and clears `storageVersion`.
+            fields = b"\x12" + bytes([len(version)]) + version.encode() + b"\x5a\0"
+            relays.append(self.enterContext(contextlib.closing(
+                Relay(member, lambda *_: False, {"Status": fields}))))
+        return addresses(relays)
+
+    def test_every_member_needs_a_safe_release(self) -> None:
+        self.start_etcd()
+        self.etcdctl("user", "add", "root:secret")
+        self.etcdctl("auth", "enable")
+        user = "--user=root:secret"
+        self.start_standby(user)
+
+        def expect_refusal(text: str, versions: list[str], *flags: str) -> None:
+            result = self.synod.synodctl("migrate", f"--follow={self.follow_releases(*versions)}",
+                                         user, *flags)
+            self.assertIn(text, result.stderr)
+            self.assertNotEqual(result.returncode, 0)
+
+        expect_refusal("n2 runs etcd 3.5.35, which would stop checking permissions",
+                       ["3.5.36", "3.5.35"], "--switch")
+        expect_refusal("n2 runs etcd 3.5.17, whose watches can omit", ["3.5.36", "3.5.17"])
+        self.etcd.nodes[2].kill()
+        expect_refusal("cannot check the release of etcd's member n3", ["3.5.36"], "--switch")
+        self.etcdctl(user, "put", "key", "value")
 
 
 if __name__ == "__main__":

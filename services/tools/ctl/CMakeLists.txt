@@ -66,6 +66,7 @@ synod_library(ctl PROFILE light
     commands/watch_command.cc
     follow/change_stream.cc
     follow/comparison.cc
+    follow/etcd_releases.cc
     follow/follow_command.cc
     follow/followed_etcd.cc
     follow/follower.cc

@@ -15,6 +15,7 @@
 #include "common/etcd/switching.h"
 #include "common/process/stop_signals.h"
 #include "services/tools/ctl/follow/comparison.h"
+#include "services/tools/ctl/follow/etcd_releases.h"
 #include "services/tools/ctl/follow/follower.h"
 #include "services/tools/ctl/output/json.h"
 #include "services/tools/ctl/output/progress_meter.h"
@@ -77,7 +78,8 @@ class FollowCommand {
     RETURN_IF_ERROR(follower_.ReadEtcdRevision().status());
     RETURN_IF_ERROR(follower_.etcd().CheckForOtherAlarms(follower_.status()));
     RETURN_IF_ERROR(follower_.etcd().CheckNotFull(follower_.status()));
-    RETURN_IF_ERROR(follower_.etcd().CheckRelease());
+    RETURN_IF_ERROR(CheckEtcdReleases(
+        etcd_, {.is_for_switch = true, .has_authentication = follower_.status().auth_enabled()}));
     // An interrupted switch has compared the keys, and may have left etcd fenced.
     if (follower_.status().phase() == StandbyStatus::FOLLOWING) {
       RETURN_IF_ERROR(CatchUpAndCompare());
@@ -119,6 +121,7 @@ class FollowCommand {
     const bool must_report = start - report_time_ >= kFollowReportInterval;
     ASSIGN_OR_RETURN(const int64_t etcd_revision, follower_.ReadEtcdRevision());
     const int64_t lag = etcd_revision - follower_.revision();
+    if (!std::exchange(has_checked_releases_, true)) RETURN_IF_ERROR(CheckEtcdReleases(etcd_, {}));
     if (must_report) RETURN_IF_ERROR(follower_.etcd().CheckUsers(follower_.status()));
     ASSIGN_OR_RETURN(leases_, follower_.CopyLeases(leases_));
     RETURN_IF_ERROR(follower_.CopyCompaction());
@@ -224,6 +227,7 @@ class FollowCommand {
   LeaseTtls leases_;
   MonotonicTime report_time_ = MonotonicTime::InfinitePast();
   bool has_caught_up_ = false;
+  bool has_checked_releases_ = false;
 };
 
 }  // namespace

@@ -4,9 +4,7 @@
 #include <memory>
 #include <string>
 
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/strip.h"
 #include "common/base/io_error.h"
 #include "common/etcd/errors.h"
 #include "common/etcd/switching.h"
@@ -150,21 +148,6 @@ absl::Status FollowedEtcd::CheckUsers(const cluster::v1::StandbyStatus& standby)
   return absl::FailedPreconditionError(
       "etcd's users or roles have changed since the import, and only a snapshot contains them; "
       "import a new one with 'synodctl migrate --standby'");
-}
-
-absl::Status FollowedEtcd::CheckRelease() {
-  using etcdserverpb::Maintenance;
-  constexpr int kFirstSafePatch = 13;
-  ASSIGN_OR_RETURN(const auto status, client_.Call<Maintenance>(&Maintenance::Stub::Status, {}));
-  absl::string_view version = status.version();
-  int patch = 0;
-  if (!absl::ConsumePrefix(&version, "3.5.") || !absl::SimpleAtoi(version, &patch) ||
-      patch >= kFirstSafePatch)
-    return absl::OkStatus();
-  return absl::FailedPreconditionError(
-      absl::StrCat("etcd ", status.version(),
-                   " can report a watcher's progress before its events, which a switch would then "
-                   "skip; upgrade etcd to 3.5.13 or later"));
 }
 
 absl::Status FollowedEtcd::Fence(const cluster::v1::StandbyStatus& standby) {

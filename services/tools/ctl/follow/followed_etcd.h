@@ -49,9 +49,6 @@ class FollowedEtcd {
   // Returns FailedPrecondition if etcd's users or roles have changed since the import.
   absl::Status CheckUsers(const cluster::v1::StandbyStatus& standby);
 
-  // Returns FailedPrecondition if balancers cannot move the watchers of this release of etcd.
-  absl::Status CheckRelease();
-
   absl::Status Fence(const cluster::v1::StandbyStatus& standby);
   // Returns FailedPrecondition if etcd has a CORRUPT alarm that is not a fence of `standby`.
   absl::Status CheckForOtherAlarms(const cluster::v1::StandbyStatus& standby);
