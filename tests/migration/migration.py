@@ -85,10 +85,12 @@ class Relay:
     """Forwards gRPC calls to a server, and reports the end of each call before the client sees it.
 
     If `on_response(method, request)` returns true, the response is lost. `suffixes` maps a method to
-    bytes that are appended to its responses, where they override fields.
+    bytes that are appended to its responses, where they override fields. `on_request(method,
+    request)` runs before a call is forwarded.
     """
 
-    def __init__(self, server, on_response, suffixes=None):
+    def __init__(self, server, on_response, suffixes=None, on_request=lambda *_: None):
+        self._on_request = on_request
         self._suffixes = suffixes or {}
         self.client_address = free_address()
         self._on_response = on_response
@@ -114,6 +116,7 @@ class Relay:
                     ended.wait()
 
             method = details.method.rpartition("/")[2]
+            self._on_request(method, request)
             metadata = [item for item in details.invocation_metadata
                         if item.key in ("synod-shard", "token")]
             responses = self._channel.stream_stream(details.method)(stream(), metadata=metadata)

@@ -3,12 +3,14 @@
 import contextlib
 import itertools
 import signal
+from collections.abc import Callable
+from concurrent import futures
 
 import grpc
 from google.protobuf.wrappers_pb2 import BytesValue
 
 from launch.cluster import Balancer, Cluster, Server, encode
-from launch.process import request, wait_for
+from launch.process import TIMEOUT_SECONDS, request, wait_for
 from migration import (
     ETCD,
     PROGRAMS,
@@ -23,6 +25,11 @@ from migration import (
 )
 
 KEY = {"key": encode("key")}
+BEGIN, COMMIT = b"\x10\1", b"\x10\2"  # The field `step` of a SwitchRequest.
+
+
+def is_step(message: bytes, step: bytes) -> bool:
+    return message[2 + message[1]:].startswith(step)  # Skips the field `from`.
 
 
 class WrongClusterTest(MigrationTest):
@@ -161,6 +168,74 @@ class ReleaseTest(MigrationTest):
         self.etcd.nodes[2].kill()
         expect_refusal("cannot check the release of etcd's member n3", ["3.5.36"], "--switch")
         self.etcdctl(user, "put", "key", "value")
+
+
+class LateChangeTest(MigrationTest):
+    MEMBERS = 1
+
+    def switch_with(self, step: bytes, action: Callable[[], object]) -> tuple[int, str]:
+        """Calls `action` before the standby receives `step`. Returns the exit code and the output."""
+        actions = [action]
+
+        def on_request(method: str, message: bytes) -> None:
+            if method == "Switch" and is_step(message, step) and actions:
+                actions.pop()()
+
+        relay = self.enterContext(contextlib.closing(
+            Relay(self.synod.nodes[0], lambda *_: False, on_request=on_request)))
+        return self.migrate("--switch", f"--endpoints={relay.client_address}")
+
+    def test_write_during_the_commit_is_reported(self) -> None:
+        self.start_etcd()
+        self.start_standby()
+
+        def disarm_and_write() -> None:
+            self.etcdctl("alarm", "disarm")
+            self.etcd.nodes[0].put("key", "lost")
+
+        code, output = self.switch_with(COMMIT, disarm_and_write)
+        self.assertIn("it has accepted the revisions 2 to 2", output)
+        self.assertNotEqual(code, 0)
+        self.assertIn("corrupt", rejection(self.etcd.nodes[0], "kv/put", put("key")))
+
+    def test_balancer_holds_writes_although_the_alarms_are_disarmed(self) -> None:
+        self.start_etcd()
+        self.start_standby()
+        balancer = self.start_balancer("lb")
+        executor = self.enterContext(futures.ThreadPoolExecutor(1))
+        writes = []
+
+        def disarm_and_write() -> None:
+            self.etcdctl("alarm", "disarm")
+            writes.append(executor.submit(balancer.put, "key", "acknowledged"))
+            wait_for("the call", lambda: writes[0].done() or
+                     balancer.metrics()["synod_balancer_streams_open"].sum() > 0)
+            read_count = 10  # Gives the write time to reach etcd.
+            for _ in range(read_count):
+                balancer.call("kv/range", KEY)
+
+        self.switch_with(COMMIT, disarm_and_write)
+        writes[0].result(TIMEOUT_SECONDS)
+        self.assertIn("kvs", balancer.call("kv/range", KEY))
+
+    def test_full_standby_does_not_take_over(self) -> None:
+        self.start_etcd()
+        self.start_standby()
+        code, output = self.switch_with(COMMIT, lambda: self.synod.nodes[0].call(
+            "maintenance/alarm", {"action": "ACTIVATE", "memberID": 1, "alarm": "NOSPACE"}))
+        self.assertIn("the standby has a NOSPACE alarm", output)
+        self.assertNotEqual(code, 0)
+        self.assertEqual(rejection(self.etcd.nodes[0], "kv/put", put("key")), "")
+
+    def test_compaction_during_the_switch_is_kept(self) -> None:
+        self.start_etcd()
+        self.start_standby()
+        etcd = self.etcd.nodes[0]
+        for value in "abc":
+            etcd.put("key", value)
+        code, output = self.switch_with(BEGIN, lambda: etcd.call("kv/compaction", {"revision": 4}))
+        self.assertEqual(code, 0, output)
+        self.assertIn("compacted", rejection(self.synod.balancer, "kv/range", KEY | {"revision": 3}))
 
 
 if __name__ == "__main__":

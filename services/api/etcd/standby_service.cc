@@ -131,6 +131,11 @@ absl::Status CheckSwitchStep(Call& call, const SwitchRequest& request,
                              const UnfencedEtcdReports& reports) {
   const kv::ActiveAlarms alarms = call.backend().View()->alarms().active();
   if (!alarms.standby || request.step() == SwitchRequest::ABORT) return absl::OkStatus();
+  if (alarms.no_space) {
+    return absl::FailedPreconditionError(
+        "synod: the standby has a NOSPACE alarm, and would reject writes; give it more space, and "
+        "run 'synodctl alarm disarm' on it");
+  }
   if (request.step() != SwitchRequest::COMMIT) return absl::OkStatus();
 
   if (request.fence_id() != FenceIdInEpoch(call, request.from().epoch())) {

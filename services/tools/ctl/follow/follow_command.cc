@@ -5,6 +5,8 @@
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <iostream>
+#include <iterator>
+#include <optional>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -88,11 +90,11 @@ class FollowCommand {
 
     Note("Switching; if this command is interrupted, repeat it, or run it with --abort");
     const absl::Status status = FenceAndCommit();
-    if (status.ok()) return PrintSwitched(kSwitchedText);
+    if (status.ok()) return ConfirmSwitch();
     // If another command has taken over, only this one's own fence must go.
     const bool is_superseded = absl::IsAborted(status);
     const absl::Status abort_status = AbortUnlessSwitched(/*ends_epoch=*/!is_superseded);
-    if (has_switched()) return PrintSwitched(kSwitchedText);
+    if (has_switched()) return ConfirmSwitch();
     if (is_superseded && abort_status.ok()) return status;
     return WithMessage(
         status, absl::StrCat(status.message(),
@@ -172,9 +174,11 @@ class FollowCommand {
     const MonotonicTime commit_time = SystemClock().Monotonic() + etcd::kMinFenceTime * 1.1;
 
     RETURN_IF_ERROR(follower_.CatchUp());
-    ASSIGN_OR_RETURN(const LeaseTtls leases, follower_.CopyLeases());
+    RETURN_IF_ERROR(follower_.CopyCompaction());
+    ASSIGN_OR_RETURN(leases_, follower_.CopyLeases());
     ASSIGN_OR_RETURN(const LeaseTtls stored, follower_.ReadStandbyLeases());
-    if (stored != leases) return DivergenceError("the leases differ");
+    if (stored != leases_) return DivergenceError("the leases differ");
+    fenced_standby_ = follower_.status();
     absl::SleepFor(commit_time - SystemClock().Monotonic());
 
     const MonotonicTime deadline = SystemClock().Monotonic() + kMaxCommitDelay;
@@ -194,6 +198,43 @@ class FollowCommand {
     ASSIGN_OR_RETURN(const int64_t etcd_revision, etcd.ReadFencedRevision(follower_.status()));
     if (etcd_revision == follower_.revision()) return absl::OkStatus();
     return absl::FailedPreconditionError("etcd has accepted a write despite its CORRUPT alarm");
+  }
+
+  absl::Status ConfirmSwitch() {
+    const bool is_own_commit =
+        fenced_standby_.has_value() &&
+        fenced_standby_->position().epoch() == follower_.status().position().epoch();
+    if (!is_own_commit) return PrintSwitched(kSwitchedEarlierText);
+    const absl::Status status = CheckEtcdIsUnchanged();
+    if (status.ok()) return PrintSwitched(kSwitchedText);
+    return WithMessage(
+        status, absl::StrCat("the switch is committed, but Synod may lack etcd's last changes: ",
+                             status.message()));
+  }
+
+  // The alarms may have been disarmed between the last check and the commit. Raising them again
+  // limits the damage.
+  absl::Status CheckEtcdIsUnchanged() {
+    FollowedEtcd& etcd = follower_.etcd();
+    RETURN_IF_ERROR(etcd.Fence(*fenced_standby_));
+    ASSIGN_OR_RETURN(const int64_t revision, etcd.ReadFencedRevision(*fenced_standby_));
+    if (const int64_t copied = fenced_standby_->position().revision(); revision != copied) {
+      return absl::FailedPreconditionError(absl::StrCat(
+          "etcd's alarms were disarmed, and it has accepted the revisions ", copied + 1, " to ",
+          revision,
+          "; it is fenced again, so repeat in Synod what 'etcdctl watch --prefix \"\" --rev=",
+          copied + 1, "' prints there"));
+    }
+    RETURN_IF_ERROR(etcd.CheckUsers(*fenced_standby_));
+
+    ASSIGN_OR_RETURN(const LeaseTtls leases, etcd.ReadLeases());
+    LeaseTtls differences;
+    std::ranges::set_symmetric_difference(leases, leases_,
+                                          std::inserter(differences, differences.end()));
+    if (differences.empty()) return absl::OkStatus();
+    return absl::FailedPreconditionError(absl::StrCat(
+        differences.size(), " leases, such as ", absl::Hex(differences.begin()->first),
+        ", were granted or revoked in etcd after they were copied; restart their clients"));
   }
 
   // The standby decides first, so that a fence is lifted only if its switch can no longer commit.
@@ -224,7 +265,8 @@ class FollowCommand {
   RetryingClient synod_;
   RetryingClient etcd_;
   Follower follower_{&synod_, &etcd_};
-  LeaseTtls leases_;
+  LeaseTtls leases_;                             // As last copied.
+  std::optional<StandbyStatus> fenced_standby_;  // The state that this command tries to commit.
   MonotonicTime report_time_ = MonotonicTime::InfinitePast();
   bool has_caught_up_ = false;
   bool has_checked_releases_ = false;
