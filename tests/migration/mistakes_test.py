@@ -237,6 +237,36 @@ class LateChangeTest(MigrationTest):
         self.assertEqual(code, 0, output)
         self.assertIn("compacted", rejection(self.synod.balancer, "kv/range", KEY | {"revision": 3}))
 
+    def test_writes_do_not_pause_for_the_ttls_of_many_leases(self) -> None:
+        self.start_etcd("--unsafe-no-fsync")
+        etcd = self.etcd.nodes[0]
+        for lease in range(1, 1003):
+            etcd.call("lease/grant", {"ID": lease, "TTL": 600})
+        self.start_standby()
+
+        def count_ttl_requests() -> float:
+            return sum(float(line.split()[-1]) for line in etcd.get("/metrics").splitlines()
+                       if line.startswith('grpc_server_started_total{grpc_method="LeaseTimeToLive"'))
+
+        counts = []
+
+        def on_request(method: str, _: bytes) -> None:
+            if method != "Switch":
+                return
+            counts.append(count_ttl_requests())
+            if len(counts) == 1:
+                etcd.call("lease/revoke", {"ID": 1})
+                for lease in (1, 2000):
+                    etcd.call("lease/grant", {"ID": lease, "TTL": 900})
+
+        relay = self.enterContext(contextlib.closing(
+            Relay(self.synod.nodes[0], lambda *_: False, on_request=on_request)))
+        _, output = self.migrate("--switch", f"--endpoints={relay.client_address}")
+        self.assertEqual(counts[1] - counts[0], 1)  # Only the new ID.
+        self.assertEqual(self.synod.balancer.call("lease/timetolive", {"ID": 2000})["grantedTTL"],
+                         "900")
+        self.assertIn("1 leases, such as 1, were granted or revoked", output)
+
 
 if __name__ == "__main__":
     main()

@@ -40,6 +40,8 @@ constexpr absl::Duration kSwitchNoticeTime = absl::Seconds(1);
 // The standby rejects a commit until the balancers' reports from before the fence have expired.
 constexpr absl::Duration kMaxCommitDelay = absl::Seconds(2);
 constexpr absl::Duration kCommitRetryInterval = absl::Milliseconds(100);
+// Each TTL takes a request. This many fit into etcd::kMinFenceTime, for which writes pause anyway.
+constexpr size_t kMaxLeasesToReadUnderFence = 1000;
 
 constexpr char kSwitchedText[] =
     "Switched: Synod accepts writes, and etcd rejects them. Stop etcd now, because it still\n"
@@ -152,9 +154,9 @@ class FollowCommand {
     // Leases have no revision, so only those that outlast the comparison must be in the standby.
     ASSIGN_OR_RETURN(const LeaseTtls before, follower_.CopyLeases());
     ASSIGN_OR_RETURN(const LeaseTtls stored, follower_.ReadStandbyLeases());
-    ASSIGN_OR_RETURN(const LeaseTtls after, follower_.etcd().ReadLeases(before));
+    ASSIGN_OR_RETURN(leases_, follower_.etcd().ReadLeases(before));
     for (const auto& [id, ttl] : before) {
-      if (after.contains(id) && (!stored.contains(id) || stored.at(id) != ttl))
+      if (leases_.contains(id) && (!stored.contains(id) || stored.at(id) != ttl))
         return DivergenceError(absl::StrCat("the lease ", absl::Hex(id), " differs"));
     }
     ResultPrinter(json_).Add(
@@ -175,7 +177,9 @@ class FollowCommand {
 
     RETURN_IF_ERROR(follower_.CatchUp());
     RETURN_IF_ERROR(follower_.CopyCompaction());
-    ASSIGN_OR_RETURN(leases_, follower_.CopyLeases());
+    // A TTL changes only if its lease is granted again, which the check after the commit detects.
+    if (leases_.size() <= kMaxLeasesToReadUnderFence) leases_.clear();
+    ASSIGN_OR_RETURN(leases_, follower_.CopyLeases(leases_));
     ASSIGN_OR_RETURN(const LeaseTtls stored, follower_.ReadStandbyLeases());
     if (stored != leases_) return DivergenceError("the leases differ");
     fenced_standby_ = follower_.status();
