@@ -49,6 +49,11 @@ class ResumableStream {
   void ReleaseResponse(std::string& to_client);
 
   void set_server_is_etcd(bool is_etcd) { resumer_->set_server_is_etcd(is_etcd); }
+  // See Resumer.
+  std::string RequestLastCheckpoint(int64_t revision) {
+    return resumer_->RequestLastCheckpoint(revision);
+  }
+  bool awaits_last_checkpoint() const { return resumer_->awaits_last_checkpoint(); }
 
   // Frees state_bytes(). The stream can no longer be resumed.
   void StopTracking() { resumer_->StopTracking(); }

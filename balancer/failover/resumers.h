@@ -34,6 +34,12 @@ class Resumer {
   virtual std::string Replay(HeaderList& /*headers*/) { return {}; }
   virtual bool can_replay() const { return false; }
 
+  // etcd sends no checkpoint while a watcher of the stream starts in the future. Returns the framed
+  // requests that cancel the watchers beyond `revision` in etcd alone, and ask for a checkpoint for
+  // the others, or an empty string if none is needed. Restart() must follow.
+  virtual std::string RequestLastCheckpoint(int64_t /*revision*/) { return {}; }
+  virtual bool awaits_last_checkpoint() const { return false; }
+
   // Returns the highest revision in the responses to watchers.
   virtual int64_t max_revision() const { return 0; }
 

@@ -8,6 +8,7 @@
 #include <deque>
 #include <map>
 #include <optional>
+#include <set>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -67,6 +68,8 @@ class WatchResumer final : public Resumer {
   }
 
   std::string Restart(HeaderList& headers) override {
+    detached_.clear();
+    awaited_checkpoint_.reset();
     unconfirmed_restores_ = watchers_.size();
     SetResumeHeaders(etcd::kForwardedWatch, watchers_.size(), next_watch_id_, max_revision_,
                      headers);
@@ -86,6 +89,22 @@ class WatchResumer final : public Resumer {
   }
   bool can_replay() const override { return partial_ && watchers_.contains(partial_->watch_id); }
 
+  std::string RequestLastCheckpoint(int64_t revision) override {
+    std::string frames;
+    for (const auto& [id, watcher] : watchers_) {
+      if (watcher.next_revision() <= revision) continue;
+      detached_.insert(id);
+      etcdserverpb::WatchRequest request;
+      request.mutable_cancel_request()->set_watch_id(id);
+      frames += GrpcFrame(request);
+    }
+    if (detached_.size() == watchers_.size()) detached_.clear();
+    if (detached_.empty()) return {};
+    awaited_checkpoint_ = revision;
+    return frames + ProgressFrame();
+  }
+  bool awaits_last_checkpoint() const override { return awaited_checkpoint_.has_value(); }
+
   int64_t max_revision() const override { return max_revision_; }
   size_t state_bytes() const override { return state_bytes_; }
   absl::string_view error() const override { return error_; }
@@ -100,11 +119,24 @@ class WatchResumer final : public Resumer {
       const auto revision = is_complete ? LastEventRevision(message) : std::nullopt;
       revision ? response_.mutable_header()->set_revision(*revision) : StopTracking();
     }
-    if (is_tracking()) RecordResponse();
     const bool is_checkpoint =
         response_.watch_id() == kAllWatchers && !response_.created() && !response_.canceled();
+    if (response_.canceled() && !response_.created() && detached_.contains(response_.watch_id()))
+      return MessageAction::kDrop;
+    if (is_checkpoint && !detached_.empty()) {
+      RecordLastCheckpoint(HeaderRevision(response_));
+      return MessageAction::kDrop;  // The client would take it to cover the detached watchers.
+    }
+    if (is_tracking()) RecordResponse();
     return is_checkpoint && !uses_progress_ && is_tracking() ? MessageAction::kDrop
                                                              : MessageAction::kForward;
+  }
+
+  void RecordLastCheckpoint(int64_t revision) {
+    for (auto& [id, watcher] : watchers_) {
+      if (!detached_.contains(id)) watcher.AdvanceTo(revision + 1);
+    }
+    if (awaited_checkpoint_ <= revision) awaited_checkpoint_.reset();
   }
 
   // Returns false if the response is not a redirect.
@@ -180,6 +212,8 @@ class WatchResumer final : public Resumer {
   std::map<int64_t, WatcherRecord> watchers_;  // The watchers that the client knows, by ID.
   // The creations and cancellations that await a response, in the order in which they were sent.
   std::deque<etcdserverpb::WatchRequest> pending_requests_;
+  std::set<int64_t> detached_;  // The watchers that RequestLastCheckpoint() has canceled.
+  std::optional<int64_t> awaited_checkpoint_;
   size_t state_bytes_ = 0;
   bool awaits_progress_ = false;  // The client has requested a progress notification.
   bool uses_progress_ = false;    // The client has ever done so.

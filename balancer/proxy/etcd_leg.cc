@@ -22,6 +22,8 @@ namespace {
 constexpr absl::Duration kMinSwitchWait = absl::Seconds(5);
 // etcd ignores the request while any watcher of the stream is behind, or starts in the future.
 constexpr absl::Duration kCheckpointInterval = absl::Seconds(5);
+// After this time, the watchers continue from their earlier positions, unless those are compacted.
+constexpr absl::Duration kMaxLastCheckpointDelay = absl::Seconds(1);
 
 // Returns false unless `frame` is one uncompressed message with gRPC framing.
 bool ParseUnaryMessage(absl::string_view frame, google::protobuf::MessageLite& message) {
@@ -83,7 +85,10 @@ void EtcdLeg::Send() {
 void EtcdLeg::OnSwitchProgress() {
   if (client_.HasEnded()) return Abandon();
   ReadQueueKey();
-  if (tracker_.has_switched()) return MoveToSynod();
+  if (tracker_.has_switched()) {
+    if (!AwaitLastCheckpoint()) MoveToSynod();
+    return;
+  }
   if (state_ == State::kSent) return is_candidate_ ? ContinueCandidate() : ContinueStream();
 
   if (HasWaitedTooLong(start_time_) || tracker_.Now() >= call_.retry_state().last_useful_time() ||
@@ -144,6 +149,16 @@ void EtcdLeg::ContinueStream() {
 bool EtcdLeg::HasWaitedTooLong(MonotonicTime since) const {
   const absl::Duration limit = std::max(tracker_.synod().worker.options.max_wait, kMinSwitchWait);
   return tracker_.Now() >= since + limit;
+}
+
+bool EtcdLeg::AwaitLastCheckpoint() {
+  if (!is_stream_ || state_ != State::kSent || !call_.is_open()) return false;
+  if (!last_checkpoint_deadline_) {
+    last_checkpoint_deadline_ = tracker_.Now() + kMaxLastCheckpointDelay;
+    client_.RequestLastCheckpoint(tracker_.outlook().revision);
+    tracker_.Await(this);
+  }
+  return client_.AwaitsLastCheckpoint() && tracker_.Now() < *last_checkpoint_deadline_;
 }
 
 void EtcdLeg::MoveToSynod() {

@@ -40,6 +40,9 @@ class EtcdLeg final : private BackendCall::Owner, private SwitchTracker::Listene
     virtual bool HasEnded() const = 0;
     // Called periodically. Lets a stream record how far it has come.
     virtual void RequestCheckpoint() {}
+    // Called once after the commit. See Resumer::RequestLastCheckpoint().
+    virtual void RequestLastCheckpoint(int64_t /*revision*/) {}
+    virtual bool AwaitsLastCheckpoint() const { return false; }
     // Starts the backend call, which belongs to its owner again. May destroy the leg.
     virtual void StartInSynod() = 0;
   };
@@ -67,6 +70,8 @@ class EtcdLeg final : private BackendCall::Owner, private SwitchTracker::Listene
   void ReadQueueKey();
   void ContinueCandidate();
   void ContinueStream();
+  // Returns true if the stream should stay on etcd a little longer.
+  bool AwaitLastCheckpoint();
   void MoveToSynod();
   // Ends the leg of a call that has ended without etcd's response.
   void Abandon();
@@ -102,6 +107,7 @@ class EtcdLeg final : private BackendCall::Owner, private SwitchTracker::Listene
   // Set once a candidate's request is complete. Empty if the request does not determine the key.
   std::optional<std::string> queue_key_;
   MonotonicTime checkpoint_time_ = start_time_;
+  std::optional<MonotonicTime> last_checkpoint_deadline_;
   State state_ = State::kWaiting;
   MonotonicTime hold_time_;
   // Headers are held until a message follows, because the trailers may still report the fence.

@@ -78,6 +78,12 @@ void ResumableCall::RequestCheckpoint() {
   backend_call_->OnRequestBodyChanged();
 }
 
+void ResumableCall::RequestLastCheckpoint(int64_t revision) {
+  if (!stream_.can_resume() || backend_call_->request_body().ended()) return;
+  backend_call_->request_body().Append(stream_.RequestLastCheckpoint(revision));
+  backend_call_->OnRequestBodyChanged();
+}
+
 void ResumableCall::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
   StayInShard(*backend_call_);  // Only this shard can tell at which revision to continue elsewhere.
   if (!response_started()) return StartResponse(headers, end_stream);

@@ -42,6 +42,8 @@ class ResumableCall : public ClusterCall {
   bool CanMove() const override { return CanRetry() && (stream_.can_resume() || IsStarved()); }
   bool ContinueAfterReset() override;
   void RequestCheckpoint() override;
+  void RequestLastCheckpoint(int64_t revision) override;
+  bool AwaitsLastCheckpoint() const override { return stream_.awaits_last_checkpoint(); }
   void PrepareRetry() override;
   void OnResponseHeaders(HeaderList&& headers, bool end_stream) override;
   void OnResponseData(absl::string_view bytes) override;

@@ -2,6 +2,7 @@
 """Tests a switch from etcd against the mistakes of an operator. See migration.py for the arguments."""
 import contextlib
 import itertools
+import json
 import signal
 from collections.abc import Callable
 from concurrent import futures
@@ -10,7 +11,7 @@ import grpc
 from google.protobuf.wrappers_pb2 import BytesValue
 
 from launch.cluster import Balancer, Cluster, Server, encode
-from launch.process import TIMEOUT_SECONDS, request, wait_for
+from launch.process import TIMEOUT_SECONDS, open_url, request, wait_for
 from migration import (
     ETCD,
     PROGRAMS,
@@ -18,6 +19,7 @@ from migration import (
     Relay,
     addresses,
     main,
+    next_result,
     put,
     read,
     rejection,
@@ -266,6 +268,33 @@ class LateChangeTest(MigrationTest):
         self.assertEqual(self.synod.balancer.call("lease/timetolive", {"ID": 2000})["grantedTTL"],
                          "900")
         self.assertIn("1 leases, such as 1, were granted or revoked", output)
+
+
+class BalancerTest(MigrationTest):
+    MEMBERS = 1
+
+    def test_idle_watcher_continues_beside_one_that_starts_in_the_future(self) -> None:
+        self.start_etcd()
+        self.start_standby()
+        balancer = self.start_balancer("lb")
+        requests = [{"key": encode("future"), "start_revision": 8}, {"key": encode("idle")}]
+        stream = self.enterContext(open_url(
+            f"http://{balancer.client_address}/v3/watch",
+            "".join(json.dumps({"create_request": request}) for request in requests)))
+        for _ in requests:
+            self.assertTrue(next_result(stream)["created"])
+        for value in "abcd":
+            balancer.put("key", value)
+        self.expect_success("Equal", "--verify")
+        for server in (balancer, self.synod.balancer):
+            server.call("kv/compaction", {"revision": 5})
+
+        self.expect_success("Switched", "--switch")
+        for key in ("idle", "future", "future"):
+            balancer.put(key, "value")
+        events = [event["kv"] for _ in requests for event in next_result(stream).get("events", [])]
+        self.assertCountEqual([(kv["key"], kv["mod_revision"]) for kv in events],
+                              [(encode("idle"), "6"), (encode("future"), "8")])
 
 
 if __name__ == "__main__":
