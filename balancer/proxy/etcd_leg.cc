@@ -5,6 +5,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
 #include "balancer/failover/cluster_failover.h"
 #include "balancer/failover/resumable_stream.h"
 #include "balancer/proxy/call_metadata.h"
@@ -13,6 +14,7 @@
 #include "common/etcd/metadata.h"
 #include "common/etcd/queue_entry.h"
 #include "common/grpc/message_reader.h"
+#include "etcd/cluster.pb.h"
 #include "etcd/lock.pb.h"
 
 namespace synod::balancer {
@@ -33,10 +35,14 @@ bool ParseUnaryMessage(absl::string_view frame, google::protobuf::MessageLite& m
 
 }  // namespace
 
-// Clients that follow the member list must find the balancer there. The fence does not stop changes
-// of users, so they would be lost; the standby rejects them.
+// Only etcd can check the token of a MemberList call. The fence does not stop changes of users, so
+// they would be lost; the standby rejects them.
 bool PassesThroughToEtcd(const etcd::MethodInfo& method, const HeaderList& headers) {
-  if (absl::StartsWith(method.path, "/etcdserverpb.Cluster/")) return false;
+  const bool has_token =
+      !FindClientMetadata(headers, etcd::kTokenKey).empty() || headers.Has(etcd::kAuthorizationKey);
+  if (absl::StartsWith(method.path, "/etcdserverpb.Cluster/") &&
+      !(method.method == etcd::Method::kMemberList && has_token))
+    return false;
   if (absl::StartsWith(method.path, "/etcdserverpb.Auth/") &&
       method.kind != etcd::MethodKind::kRead)
     return false;
@@ -210,6 +216,7 @@ void EtcdLeg::Finish() {
 
 void EtcdLeg::PrepareRetry() {
   held_headers_.reset();
+  member_list_.clear();
   held_renewals_.clear();
   held_trailers_.reset();
   owner_.PrepareRetry();
@@ -265,7 +272,28 @@ void EtcdLeg::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
   owner_.OnResponseHeaders(std::move(headers), end_stream);
 }
 
+// Clients that follow the member list must find the balancer there, and nothing else. As in the
+// list of a node, only one member has its URLs.
+bool EtcdLeg::ReleaseMemberList() {
+  etcdserverpb::MemberListResponse list;
+  if (!ParseUnaryMessage(std::exchange(member_list_, {}), list)) {
+    call_.Fail({.reason = "cannot read etcd's member list", .advice = "do not compress the call"});
+    return false;
+  }
+  const std::vector<std::string> urls =
+      absl::StrSplit(call_.request_headers().Get(etcd::kClientUrlsKey), ',', absl::SkipEmpty());
+  for (etcdserverpb::Member& member : *list.mutable_members()) {
+    member.clear_clienturls();
+    if (member.id() == list.header().member_id())
+      member.mutable_clienturls()->Assign(urls.begin(), urls.end());
+  }
+  ReleaseHeaders();
+  owner_.OnResponseData(GrpcFrame(list));
+  return true;
+}
+
 void EtcdLeg::OnResponseData(absl::string_view bytes) {
+  if (method_ == etcd::Method::kMemberList) return absl::StrAppend(&member_list_, bytes);
   ReleaseHeaders();
   // Synod restarts each lease at the commit, which covers only the renewals that were sent earlier.
   if (method_ != etcd::Method::kLeaseKeepAlive ||
@@ -282,6 +310,7 @@ void EtcdLeg::OnResponseEnd(HeaderList&& trailers) {
     held_trailers_ = std::move(trailers);
     return;
   }
+  if (!member_list_.empty() && !ReleaseMemberList()) return;
   Finish();
   ReleaseHeaders();
   owner_.OnResponseEnd(std::move(trailers));

@@ -79,6 +79,7 @@ class EtcdLeg final : private BackendCall::Owner, private SwitchTracker::Listene
   // If `response` is a rejection by the fence, prepares another attempt and returns true.
   bool InterceptFence(const HeaderList& response);
   void ReleaseHeaders();
+  bool ReleaseMemberList();  // Returns false if the call has failed.
   void ReleaseRenewals();
   // The call may use etcd if it has arrived by this time.
   MonotonicTime usable_until() const;
@@ -112,6 +113,7 @@ class EtcdLeg final : private BackendCall::Owner, private SwitchTracker::Listene
   MonotonicTime hold_time_;
   // Headers are held until a message follows, because the trailers may still report the fence.
   std::optional<HeaderList> held_headers_;
+  std::string member_list_;  // The bytes of a MemberList response.
   // The bytes of a LeaseKeepAlive response, and their times of arrival. They wait for the proof
   // that etcd still had the leases.
   std::vector<std::pair<MonotonicTime, std::string>> held_renewals_;

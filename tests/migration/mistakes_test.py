@@ -296,6 +296,21 @@ class BalancerTest(MigrationTest):
         self.assertCountEqual([(kv["key"], kv["mod_revision"]) for kv in events],
                               [(encode("idle"), "6"), (encode("future"), "8")])
 
+    def test_member_list_accepts_etcds_token(self) -> None:
+        self.start_etcd()
+        self.etcdctl("user", "add", "root:secret")
+        self.etcdctl("auth", "enable")
+        self.start_standby("--user=root:secret")
+        balancer = self.start_balancer("lb")
+        token = balancer.call("auth/authenticate", {"name": "root", "password": "secret"})["token"]
+        url = f"http://{balancer.client_address}"
+
+        status, body = request(url + "/v3/cluster/member/list", b"{}",
+                               headers={"Authorization": token})
+        self.assertEqual(status, 200, body)
+        self.assertEqual([member["clientURLs"] for member in json.loads(body)["members"]], [[url]])
+        self.assertIn("user name is empty", rejection(balancer, "cluster/member/list", {}))
+
 
 if __name__ == "__main__":
     main()
