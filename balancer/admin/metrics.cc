@@ -259,6 +259,13 @@ std::vector<MetricFamily> CollectMetrics(const std::vector<StateSource>& pools) 
   AddMetric(families, "synod_balancer_config_reload_failed",
             "1 if the last reload of the configuration file was rejected, otherwise 0", kGauge,
             pools.front().reload_failed);
+  if (FindPool(pools, kEtcdPool).ok()) {
+    if (const auto lag = FindPool(pools, kDefaultPool)->counters().standby_lag) {
+      AddMetric(families, "synod_balancer_standby_lag_revisions",
+                "Revisions by which the standby is behind the etcd at --etcd-endpoints", kGauge,
+                static_cast<double>(*lag));
+    }
+  }
   for (const StateSource& pool : pools) {
     const std::shared_ptr<const View> view = pool.view();
     for (MetricFamily& family : PoolMetrics(pool, *view)) {

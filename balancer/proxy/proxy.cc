@@ -137,6 +137,7 @@ ProxyCounters Proxy::counters(const std::string& pool) const {
     sum.generic_paths = stats->second->generic_methods.paths();
     const SwitchOutlook outlook = stats->second->switch_evidence.outlook();
     sum.etcd_conflict = outlook.conflict;
+    sum.standby_lag = outlook.lag;
   }
   if (options_.log != nullptr) sum.limits = options_.log->limit_counts();
   if (options_.access_log) sum.access_log_dropped_total = options_.access_log->dropped_total();

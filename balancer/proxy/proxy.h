@@ -160,6 +160,7 @@ struct ProxyCounters {
   std::vector<std::string> generic_paths = {};  // See MethodLabel().
   uint64_t access_log_dropped_total = 0;
   std::optional<absl::string_view> etcd_conflict = {};  // See SwitchOutlook.
+  std::optional<int64_t> standby_lag = {};              // Likewise.
 };
 
 struct PoolStats;

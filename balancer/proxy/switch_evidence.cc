@@ -174,6 +174,10 @@ SwitchOutlook SwitchEvidence::Conclude(MonotonicTime now, Logger* log) {
   outlook_.is_fenced = is_fenced();
   // Only under a fence is the standby's revision known to be one of this etcd.
   if (HasSeenCurrentFence()) outlook_.revision = std::max(outlook_.revision, standby_.revision());
+  // A standby that is silent keeps its last revision, so that the lag grows.
+  outlook_.lag.reset();
+  if (standby_.revision() != 0 && write_time_ != kNever)
+    outlook_.lag = std::max<int64_t>(outlook_.revision - standby_.revision(), 0);
   if (log != nullptr) LogChange(*log);
   return outlook_;
 }

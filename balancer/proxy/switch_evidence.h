@@ -49,6 +49,7 @@ struct SwitchOutlook {
   MonotonicTime uncommitted_time = MonotonicTime::InfinitePast();  // The standby had not committed.
   MonotonicTime writable_time = MonotonicTime::InfinitePast();     // etcd was open for writes.
   int64_t revision = 0;                                            // etcd has reached this one.
+  std::optional<int64_t> lag;  // The number of revisions by which the standby is behind etcd.
 };
 
 class SwitchEvidence {

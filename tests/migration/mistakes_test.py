@@ -311,6 +311,17 @@ class BalancerTest(MigrationTest):
         self.assertEqual([member["clientURLs"] for member in json.loads(body)["members"]], [[url]])
         self.assertIn("user name is empty", rejection(balancer, "cluster/member/list", {}))
 
+    def test_metric_shows_the_lag_without_a_follower(self) -> None:
+        self.start_etcd()
+        self.start_standby()
+        balancer = self.start_balancer("lb")
+        for value in "abc":
+            self.etcd.nodes[0].put("key", value)
+        metric = "\nsynod_balancer_standby_lag_revisions "
+        wait_for("the lag", lambda: metric + "3\n" in balancer.get("/metrics"), timeout=10)
+        self.expect_success("Equal", "--verify")
+        wait_for("no lag", lambda: metric + "0\n" in balancer.get("/metrics"))
+
 
 if __name__ == "__main__":
     main()
