@@ -1,6 +1,7 @@
 """The fixture of the tests in this directory, with a cluster of etcd and one of Synod.
 
 Each test takes these arguments: BUILD_DIR [--etcd-release=3.5] [UNITTEST_ARGUMENT...]
+histories_test.py also takes --seeds N...
 """
 import argparse
 import contextlib
@@ -25,6 +26,7 @@ from launch.process import ROOT, TIMEOUT_SECONDS, Process, free_address, open_ur
 PARSER = argparse.ArgumentParser()
 PARSER.add_argument("build", type=pathlib.Path)
 PARSER.add_argument("--etcd-release")
+PARSER.add_argument("--seeds", type=int, nargs="+", default=range(1, 13))
 OPTIONS, UNITTEST_ARGUMENTS = PARSER.parse_known_args()
 PROGRAMS = pathlib.Path(os.environ.get("SYNOD_E2E_BIN_DIR", OPTIONS.build / "bin")).resolve()
 ETCDCTL = ROOT / "build/clients/go/etcdctl"
@@ -84,9 +86,9 @@ def watch(server, key):
 class Relay:
     """Forwards gRPC calls to a server, and reports the end of each call before the client sees it.
 
-    If `on_response(method, request)` returns true, the response is lost. `suffixes` maps a method to
-    bytes that are appended to its responses, where they override fields. `on_request(method,
-    request)` runs before a call is forwarded.
+    If `on_response(method, request)` returns true, the response is lost. `suffixes` maps a method
+    to bytes that are appended to its responses, where they override fields.
+    `on_request(method, request)` runs before a call is forwarded.
     """
 
     def __init__(self, server, on_response, suffixes=None, on_request=lambda *_: None):

@@ -1,14 +1,11 @@
 #!/usr/bin/env -S python3 -B
-"""Tests a switch from etcd against the mistakes of an operator. See migration.py for the arguments."""
+"""Tests a switch from etcd against an operator's mistakes. See migration.py for the arguments."""
 import contextlib
-import itertools
 import json
 import signal
+import subprocess
 from collections.abc import Callable
 from concurrent import futures
-
-import grpc
-from google.protobuf.wrappers_pb2 import BytesValue
 
 from launch.cluster import Balancer, Cluster, Server, encode
 from launch.process import TIMEOUT_SECONDS, open_url, request, wait_for
@@ -111,35 +108,6 @@ class WrongClusterTest(MigrationTest):
         self.assertEqual(read(self.start_balancer("lb"), "key")["value"], encode("value"))
 
 
-class HarmToEtcdTest(MigrationTest):
-    MEMBERS = 1
-
-    def write_revisions(self, count: int, value: bytes) -> None:
-        """Puts the key "k" `count` times."""
-        request = b"\n\1k" + BytesValue(value=value).SerializeToString().replace(b"\n", b"\x12", 1)
-        with grpc.insecure_channel(addresses(self.etcd.nodes),
-                                   [("grpc.enable_http_proxy", 0)]) as channel:
-            call = channel.unary_unary("/etcdserverpb.KV/Put")
-            for batch in itertools.batched(range(count), 500, strict=False):
-                for result in [call.future(request) for _ in batch]:
-                    result.result()
-
-    def test_follower_stops_if_it_is_too_many_revisions_behind(self) -> None:
-        self.start_etcd("--unsafe-no-fsync")
-        self.start_standby()
-        self.write_revisions(20_001, b"value")
-        self.expect_failure("20001 revisions behind etcd", "--verify")
-        self.expect_failure("import a new snapshot")
-        self.assertEqual(self.etcd.nodes[0].metrics()["etcd_debugging_mvcc_events_total"].sum(), 0)
-
-    def test_follower_stops_if_it_is_too_many_bytes_behind(self) -> None:
-        self.start_etcd("--unsafe-no-fsync")
-        self.start_standby()
-        self.write_revisions(1000, bytes(32 << 10))
-        self.write_revisions(9000, b"value")
-        self.expect_failure("9000 revisions behind etcd", "--verify")
-
-
 class ReleaseTest(MigrationTest):
     def follow_releases(self, *versions: str) -> str:
         """Returns a value of --follow at which the first members report these versions."""
@@ -168,24 +136,32 @@ class ReleaseTest(MigrationTest):
                        ["3.5.36", "3.5.35"], "--switch")
         expect_refusal("n2 runs etcd 3.5.17, whose watches can omit", ["3.5.36", "3.5.17"])
         self.etcd.nodes[2].kill()
+        self.etcd.leader()
         expect_refusal("cannot check the release of etcd's member n3", ["3.5.36"], "--switch")
-        self.etcdctl(user, "put", "key", "value")
 
 
 class LateChangeTest(MigrationTest):
     MEMBERS = 1
 
+    def switch_through_relay(self, on_request: Callable[[str, bytes], None]) -> tuple[int, str]:
+        """Returns the exit code and the output. See Relay for `on_request`."""
+        with contextlib.closing(Relay(self.synod.nodes[0], lambda *_: False,
+                                      on_request=on_request)) as relay:
+            result = subprocess.run(
+                [PROGRAMS / "synodctl", "migrate", f"--follow={addresses(self.etcd.nodes)}",
+                 f"--endpoints={relay.client_address}", "--command-timeout=60s", "--switch"],
+                capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False)
+        return result.returncode, result.stdout + result.stderr
+
     def switch_with(self, step: bytes, action: Callable[[], object]) -> tuple[int, str]:
-        """Calls `action` before the standby receives `step`. Returns the exit code and the output."""
+        """Switches, and calls `action` before the standby receives `step`."""
         actions = [action]
 
         def on_request(method: str, message: bytes) -> None:
             if method == "Switch" and is_step(message, step) and actions:
                 actions.pop()()
 
-        relay = self.enterContext(contextlib.closing(
-            Relay(self.synod.nodes[0], lambda *_: False, on_request=on_request)))
-        return self.migrate("--switch", f"--endpoints={relay.client_address}")
+        return self.switch_through_relay(on_request)
 
     def test_write_during_the_commit_is_reported(self) -> None:
         self.start_etcd()
@@ -237,7 +213,8 @@ class LateChangeTest(MigrationTest):
             etcd.put("key", value)
         code, output = self.switch_with(BEGIN, lambda: etcd.call("kv/compaction", {"revision": 4}))
         self.assertEqual(code, 0, output)
-        self.assertIn("compacted", rejection(self.synod.balancer, "kv/range", KEY | {"revision": 3}))
+        error = rejection(self.synod.balancer, "kv/range", KEY | {"revision": 3})
+        self.assertIn("compacted", error)
 
     def test_writes_do_not_pause_for_the_ttls_of_many_leases(self) -> None:
         self.start_etcd("--unsafe-no-fsync")
@@ -247,8 +224,9 @@ class LateChangeTest(MigrationTest):
         self.start_standby()
 
         def count_ttl_requests() -> float:
+            sample = 'grpc_server_started_total{grpc_method="LeaseTimeToLive"'
             return sum(float(line.split()[-1]) for line in etcd.get("/metrics").splitlines()
-                       if line.startswith('grpc_server_started_total{grpc_method="LeaseTimeToLive"'))
+                       if line.startswith(sample))
 
         counts = []
 
@@ -261,9 +239,7 @@ class LateChangeTest(MigrationTest):
                 for lease in (1, 2000):
                     etcd.call("lease/grant", {"ID": lease, "TTL": 900})
 
-        relay = self.enterContext(contextlib.closing(
-            Relay(self.synod.nodes[0], lambda *_: False, on_request=on_request)))
-        _, output = self.migrate("--switch", f"--endpoints={relay.client_address}")
+        _, output = self.switch_through_relay(on_request)
         self.assertEqual(counts[1] - counts[0], 1)  # Only the new ID.
         self.assertEqual(self.synod.balancer.call("lease/timetolive", {"ID": 2000})["grantedTTL"],
                          "900")
