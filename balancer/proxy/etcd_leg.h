@@ -7,8 +7,8 @@
 //
 // A waiting Lock or Campaign call, a candidate, stays in etcd's queue until the commit. etcd
 // deletes the key of a canceled call at some later time, even if another attempt is using it by
-// then, so the leg cancels an attempt only once etcd is fenced for good. The standby has a copy of
-// the key, with which the call keeps its place.
+// then, so the leg cancels an attempt only once etcd is fenced permanently. The standby has a copy
+// of the key, with which the call keeps its place.
 //
 // Not thread-safe. Each leg belongs to one worker.
 #ifndef SYNOD_BALANCER_PROXY_ETCD_LEG_H_

@@ -31,8 +31,8 @@ class InternalCall final : private BackendCall::Owner {
     InheritShardRoute(call_, original);
   }
 
-  // Makes the first attempt go to one of the ready backends. Successive values of `turn` select all
-  // of them. Must precede Start().
+  // Makes the first attempt go to one of the ready backends. Successive values of `turn` select
+  // each in order. Must precede Start().
   void PreferBackend(size_t turn);
 
   // Calls `on_done` once unless the call is canceled, possibly before returning.

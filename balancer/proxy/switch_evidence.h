@@ -11,8 +11,8 @@
 //      are disarmed, because the commit may already be under way.
 //
 // With authentication, etcd lists its alarms only to a balancer with a client certificate. Any
-// other balancer sees that etcd is fenced, but not by whom. It holds reads too, and takes any fence
-// during its standby's switch for that standby's, provided that the cluster IDs match.
+// other balancer sees that etcd is fenced, but not by which standby. It holds reads too, and takes
+// any fence during its standby's switch for that standby's, provided that the cluster IDs match.
 //
 // Thread-safe. All workers share one instance. Each `start` is the time at which a probe was sent.
 #ifndef SYNOD_BALANCER_PROXY_SWITCH_EVIDENCE_H_
