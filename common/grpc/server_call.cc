@@ -406,6 +406,7 @@ void GrpcCall::OnData(absl::string_view bytes) {
 
 void GrpcCall::ReadMessages(absl::string_view bytes) {
   if (!AwaitsWholeRequest() && reader_.buffered_bytes() == 0) slow_client_timer_.RestartWait();
+  slow_client_timer_.OnReceived(bytes.size());
   bool memory_reserved = true;
   bool has_extra_message = false;
   const size_t old_decompressed_bytes = reader_.decompressed_bytes();

@@ -47,9 +47,10 @@ inline absl::Status RequestTooSlowError(absl::Duration timeout) {
 //
 // While a call has memory reserved from a MemoryBudget, the timer checks the call once per second.
 // It evicts the call if two conditions hold: the budget has run short since the previous check, and
-// the call has waited for more than one second plus one second per 2 MiB of data. When memory is
-// plentiful, a reader may take any time, and a sender has the much longer TransferTimeout(). The
-// call enforces that timeout itself, in Exchange::CheckStall().
+// the call has waited for more than one second plus one second per 2 MiB of data. It spares a
+// sender that has made progress since the previous check. When memory is plentiful, a reader may
+// take any time, and a sender has the much longer TransferTimeout(). The call enforces that timeout
+// itself, in Exchange::CheckStall().
 //
 // Not thread-safe. Use it only on the call's event loop.
 class SlowClientTimer {
@@ -85,7 +86,12 @@ class SlowClientTimer {
 
   // Resets elapsed() to zero. Use this when the call starts waiting for the client to send a
   // message or read a response.
-  void RestartWait() { wait_start_time_ = loop_->now(); }
+  void RestartWait() {
+    wait_start_time_ = loop_->now();
+    received_bytes_ = 0;
+  }
+  // Records that a part of the request has arrived.
+  void OnReceived(size_t bytes) { received_bytes_ += bytes; }
   // Returns the time since the wait started.
   absl::Duration elapsed() const { return loop_->now() - wait_start_time_; }
 
@@ -101,6 +107,7 @@ class SlowClientTimer {
   Delegate* const delegate_;
   MonotonicTime wait_start_time_;
   std::optional<EventLoop::TimerId> next_check_;
+  size_t received_bytes_ = 0;         // Since the previous check.
   uint64_t last_shortage_count_ = 0;  // MemoryBudget::shortage_count() at the previous check.
 };
 

@@ -27,8 +27,11 @@ bool UploadThrottle::AdmitDecoding(size_t bytes, MemoryShare& turn) {
 bool UploadThrottle::TakeTurn(size_t bytes, MemoryShare& turn) {
   const uint64_t shortage_count = turn.budget()->shortage_count();
   if (turn.Resize(bytes)) return true;
-  // Evict the senders that do not use their turns while other clients wait.
-  if (turn.budget()->shortage_count() != shortage_count) request_budget_.ReportShortage();
+  // Evict the senders that do not use their turns while other clients wait. Some clients send one
+  // stream at a time, so leave them alone as long as half of the memory is free.
+  if (turn.budget()->shortage_count() != shortage_count &&
+      request_budget_.used() > 2 * threshold_bytes_)
+    request_budget_.ReportShortage();
   return false;
 }
 

@@ -252,7 +252,10 @@ void JsonCall::OnData(absl::string_view bytes) {
   unreleased_bytes_ += bytes.size();
   const bool wants_data = !finished_ && inner_wants_messages() && expects_message();
   if (wants_data && splitter_.buffered_bytes() == 0) slow_client_timer_.RestartWait();
-  if (wants_data) splitter_.Add(bytes);
+  if (wants_data) {
+    slow_client_timer_.OnReceived(bytes.size());
+    splitter_.Add(bytes);
+  }
   ChargeRequestMemory();
   ProcessRequest();
   ThrottleUpload();

@@ -120,6 +120,23 @@ TEST_F(SlowClientsTest, EvictsSlowClientsUnderMemoryPressure) {
   EXPECT_TRUE(reader->stream(unread_stream_id).reset_code.has_value());
 }
 
+TEST_F(SlowClientsTest, UploadThatMakesProgressIsNotEvicted) {
+  constexpr size_t kPieceBytes = 30'000;
+  const auto sender = RawPeer::Connect(port());
+  const std::string message = Frame(std::string(300'000, 'x'));
+  const int32_t id = sender->Request(RequestHeaders("/test/Unary"), "", /*end=*/false);
+  for (size_t sent = 0; sent < message.size(); sent += kPieceBytes) {
+    sender->Send(id, message.substr(sent, kPieceBytes), sent + kPieceBytes >= message.size());
+    ASSERT_TRUE(RunUntil({sender.get()}, [&] { return sender->bytes_unsent(id) == 0; }));
+    ASSERT_TRUE(test::SyncWithServer(*sender));
+    EXPECT_FALSE(MemoryShare(&memory_budget_, ClientId{}).Resize(2 << 20));
+    clock_.Advance(absl::Seconds(1));
+    ASSERT_TRUE(test::SyncWithServer(*sender));
+  }
+  ASSERT_TRUE(RunUntil({sender.get()}, [&] { return sender->stream(id).ended; }));
+  EXPECT_EQ(StatusOf(sender->stream(id)), "0 ");
+}
+
 TEST_F(SlowClientsTest, UnfinishedResponseIsEvictedWithinSecondsOnlyIfItsReaderPauses) {
   const auto paused = RawPeer::Connect(port(), {.auto_window_update = false});
   const auto slow = RawPeer::Connect(port(), {.auto_window_update = false});
