@@ -92,6 +92,22 @@ bool MustAlignWrite(const AdmittedCall& call) {
          !ShardMapOf(*call.backend().View()).ranges().empty();
 }
 
+void AlignBeforeWrite(const AdmittedCall& call, std::function<void(group::Failure)> done) {
+  cluster::Backend& backend = call.backend();
+  const auto finish =
+      OnLoopOf(call, [&backend, done = std::move(done)](const absl::Status& status) {
+        if (status.ok()) return done(group::Failure::kNone);
+        done(backend.has_leader() ? group::Failure::kTimeout : group::Failure::kNoLeader);
+      });
+  const MonotonicTime deadline = backend.Now() + call.options().request_timeout;
+  backend.sharding()->AlignReachable(
+      deadline, [=, &backend](const absl::StatusOr<cluster::Alignment>& alignment) {
+        if (!alignment.ok()) return finish(alignment.status());
+        // The root does not raise a shard that it still considers silent.
+        backend.sharding()->RaiseRevision(alignment->revision, deadline, finish);
+      });
+}
+
 void AlignWrite(const AdmittedCall& call, std::function<void(const absl::Status&)> done) {
   auto on_aligned = [&call,
                      done = std::move(done)](const absl::StatusOr<cluster::Alignment>& result) {

@@ -61,8 +61,11 @@ void AwaitRevision(cluster::Backend& backend, const etcd::CallerClock& clock, kv
 void AwaitRevision(const AdmittedCall& call, kv::Revision revision, MonotonicTime deadline,
                    std::function<void(RevisionWait)> done);
 
-// Returns whether a write of keys, which `call` has applied, needs AlignWrite().
+// Returns whether a write of keys by `call` needs the two functions below.
 bool MustAlignWrite(const AdmittedCall& call);
+// Raises this shard to the highest revision of the reachable shards. Clients may have seen one that
+// no alignment has covered, for example after a lease has expired or this shard was silent.
+void AlignBeforeWrite(const AdmittedCall& call, std::function<void(group::Failure)> done);
 // Waits until the reachable shards have reached the revision of that write, so that every later
 // write gets a higher one. `done` receives OK or the error for the client.
 void AlignWrite(const AdmittedCall& call, std::function<void(const absl::Status&)> done);

@@ -107,6 +107,12 @@ bool ApplyPlacement(api::Call& call, const absl::StatusOr<PlacedRead>& placed,
   return true;
 }
 
+bool WritesKeys(const kv::Request& request) {
+  return std::holds_alternative<kv::PutRequest>(request) ||
+         std::holds_alternative<kv::DeleteRangeRequest>(request) ||
+         std::holds_alternative<kv::TxnRequest>(request);
+}
+
 class Attachment final : public api::ShardedCalls {
  public:
   explicit Attachment(api::CallEnvironment* environment)
@@ -136,13 +142,18 @@ class Attachment final : public api::ShardedCalls {
                                  : api::UserToCheckInShards(*view, header.principal);
     if (call.is_in_root() && user.empty()) needs.leases.clear();
     const bool changes_auth = std::holds_alternative<kv::AuthRequest>(request);
-    if (needs.leases.empty() && !changes_auth && !is_behind()) return true;
+    const bool must_align = !header.member && WritesKeys(request) && api::MustAlignWrite(call);
+    if (needs.leases.empty() && !changes_auth && !is_behind() && !must_align) return true;
     const auto proceed = [&call, &header, resume, user, changes_auth,
                           leases = std::move(needs.leases)](group::Failure failure) {
       if (failure != group::Failure::kNone) return resume(call.RecordFailure(failure));
       if (changes_auth) return RequireAllShards(call, resume);
       CheckLeases(call, leases, user, header, resume);
     };
+    if (must_align) {
+      call.loop().Post([&call, proceed] { api::AlignBeforeWrite(call, proceed); });
+      return false;
+    }
     const auto align_if_behind = [&call, revision, is_behind, proceed](group::Failure failure) {
       if (failure != group::Failure::kNone || !is_behind()) return proceed(failure);
       api::AwaitRevision(call, revision, call.deadline().value(),

@@ -109,6 +109,27 @@ TEST_F(RevisionClockTest, AlternatingWritesThroughTwoBalancersRiseAndReachWatche
   }
 }
 
+TEST_F(RevisionClockTest, WatcherFromRevisionOfExpiryMissesNoLaterWrite) {
+  for (int64_t lease = 1; lease <= 4; ++lease) {
+    ASSERT_TRUE(root_client_.LeaseGrant(lease, 1, kTimeout).ok());
+    const int64_t put = Do(root_client_, kPut, PutOf("/leased", "", lease)).header().revision();
+    const int64_t expiry = FirstEvent(root_client_, "/leased", put + 1, [] {});
+    const int64_t written = RevisionOfPut(shard_client_, "/app/k");
+    ASSERT_GT(written, expiry);
+    ASSERT_EQ(FirstEvent(client_, "/app/k", expiry + 1, [] {}), written);
+  }
+}
+
+TEST_F(RevisionClockTest, WriteAfterPauseOfItsShardGetsHigherRevision) {
+  for (int i = 0; i < 2; ++i) {
+    cluster_.shard("s1").process(1).Signal(SIGSTOP);
+    int64_t in_root = 0;
+    for (int j = 0; j < 5; ++j) in_root = RevisionOfPut(root_client_, "/root");
+    cluster_.shard("s1").process(1).Signal(SIGCONT);
+    ASSERT_GT(RevisionOfPut(shard_client_, "/app/k"), in_root);
+  }
+}
+
 TEST_F(RevisionClockTest, EveryKindOfWriteRaisesAllShards) {
   ASSERT_TRUE(cluster_.Move("/other", "s2"));
   Client observer(cluster_.shard("s2").endpoint(1));

@@ -282,7 +282,7 @@ TEST_F(MovingRangeTest, AlignsOnceBeforeRejectingFutureRevision) {
   EXPECT_THAT(Get("a", 0, {{etcd::kMinRevisionKey, "99"}}), HasSubstr("is ahead"));
   EXPECT_THAT(Put("a", {{etcd::kRequestIdKey, "99/x"}}), HasSubstr("future revision"));
   EXPECT_EQ(Put("a", {{etcd::kRequestIdKey, "1/x"}}), "OK");
-  EXPECT_EQ(sharding.alignment_count, 4);  // The successful put is aligned too.
+  EXPECT_EQ(sharding.alignment_count, 5);  // The successful put is aligned before and after.
 }
 
 TEST_F(MovingRangeTest, ListsLeaseKeysAgainIfMapChanges) {
