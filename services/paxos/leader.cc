@@ -166,7 +166,7 @@ NodeId LeadershipTransfer::SuccessorIfNotVoter() {
 
 // The leader applies a value only once it is durable in the local log, so a slow log delays every
 // write even though the other voters form a quorum.
-NodeId LeadershipTransfer::SuccessorIfLogIsSlow(uint64_t own_ticks) {
+NodeId LeadershipTransfer::SuccessorIfLogIsSlow(uint64_t own_ticks, int doublings) {
   const bool is_slow =
       IsMuchSlowerSync(own_ticks, progress_.SyncTicksOfOtherVoters().value_or(own_ticks), options_);
   if (!is_slow || blocks_commands()) {
@@ -174,7 +174,8 @@ NodeId LeadershipTransfer::SuccessorIfLogIsSlow(uint64_t own_ticks) {
     return NodeId();
   }
   if (slow_sync_count_++ == 0) slow_since_tick_ = progress_.now();
-  const uint64_t earliest_tick = slow_since_tick_ + kMinSlowElectionTimeouts * timeout_ticks();
+  const uint64_t earliest_tick =
+      slow_since_tick_ + (kMinSlowElectionTimeouts * timeout_ticks() << doublings);
   if (slow_sync_count_ < kMinSlowSyncs || progress_.now() < earliest_tick) return NodeId();
   slow_sync_count_ = 0;
   NodeId fastest;
@@ -382,8 +383,8 @@ bool Leader::TransferTo(NodeId successor) {
   return true;
 }
 
-bool Leader::TransferIfLogIsSlow() {
-  const NodeId successor = transfer_.SuccessorIfLogIsSlow(outbox_.last_sync_ticks());
+bool Leader::TransferIfLogIsSlow(int doublings) {
+  const NodeId successor = transfer_.SuccessorIfLogIsSlow(outbox_.last_sync_ticks(), doublings);
   return successor && TransferTo(successor);
 }
 

@@ -90,7 +90,7 @@ class LeadershipTransfer {
   // These methods return the voter that should take over now, or NodeId() if there is none. The
   // first must be called on each tick. The second must be called with the duration of each sync.
   NodeId SuccessorIfNotVoter();
-  NodeId SuccessorIfLogIsSlow(uint64_t own_ticks);
+  NodeId SuccessorIfLogIsSlow(uint64_t own_ticks, int doublings);
 
   // Blocks new commands for one election timeout. The transfer is "draining" until FinishDraining()
   // returns the successor, to which the caller then sends TakeOver.
@@ -163,7 +163,7 @@ class Leader {
 
   // Both methods return true if they start a transfer. The second must be called after each sync.
   bool TransferTo(NodeId successor);
-  bool TransferIfLogIsSlow();
+  bool TransferIfLogIsSlow(int doublings);  // See LeaderPlacement::SlowLogDoublings().
 
   // Proposals and read rounds are deferred until Flush(), so that they can be batched.
   bool NeedsFlush() const;

@@ -25,6 +25,17 @@ void LeaderPlacement::Tick(const Ballot& ballot, const Configuration& configurat
     recent_terms_.erase(ballot_.node);
 }
 
+int LeaderPlacement::SlowLogDoublings() const {
+  const bool is_recent =
+      std::cmp_less(now_ - slow_log_transfer_tick_, kSlowLogMemoryTime * options_.election_ticks);
+  return is_recent ? slow_log_doublings_ : 0;
+}
+
+void LeaderPlacement::OnSlowLogTransfer() {
+  slow_log_doublings_ = std::min(SlowLogDoublings() + 1, kMaxSlowLogDoublings);
+  slow_log_transfer_tick_ = now_;
+}
+
 NodeId LeaderPlacement::ChooseSuccessor(const std::vector<MemberProgress>& members,
                                         const Configuration& configuration,
                                         uint64_t own_sync_ticks) {

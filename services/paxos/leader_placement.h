@@ -32,6 +32,8 @@ class LeaderPlacement {
   static constexpr int kMinHoldTime = 8;
   static constexpr int kStableTermTime = 90;
   static constexpr int kMaxHoldDoublings = 7;
+  static constexpr int kMaxSlowLogDoublings = 5;
+  static constexpr int kSlowLogMemoryTime = 60 * kStableTermTime;
 
   // `options` must outlive this object.
   explicit LeaderPlacement(const ReplicaOptions* options) : options_(*options) {}
@@ -45,6 +47,11 @@ class LeaderPlacement {
   NodeId ChooseSuccessor(const std::vector<MemberProgress>& members,
                          const Configuration& configuration, uint64_t own_sync_ticks);
 
+  // Returns how often the time doubles for which this node tolerates a slow log as the leader. Each
+  // recent transfer for that reason adds one, because every disk may be slow under a leader's load.
+  int SlowLogDoublings() const;
+  void OnSlowLogTransfer();
+
  private:
   const ReplicaOptions& options_;
   uint64_t now_ = 0;
@@ -52,6 +59,8 @@ class LeaderPlacement {
   uint64_t ballot_tick_ = 0;            // When `ballot_` last changed.
   std::map<NodeId, int> recent_terms_;  // Since the voter's last stable term.
   NodeId successor_;                    // Its next term is already counted.
+  int slow_log_doublings_ = 0;
+  uint64_t slow_log_transfer_tick_ = 0;
   // The first and the last tick of each candidate's latest period of fitness.
   std::map<NodeId, std::pair<uint64_t, uint64_t>> fit_periods_;
 };

@@ -174,7 +174,10 @@ class ReplicaImpl final : public Replica {
     log_.OnPersisted();
     // The replies of the local acceptor count only once their records are durable.
     while (auto body = outbox_.TakeSelfMessage()) Dispatch(options_.self, *body);
-    if (is_leader() && leader_->TransferIfLogIsSlow()) ++slow_log_transfers_;
+    if (is_leader() && leader_->TransferIfLogIsSlow(placement_.SlowLogDoublings())) {
+      placement_.OnSlowLogTransfer();
+      ++slow_log_transfers_;
+    }
   }
 
   void OnApplied(Slot durable_slot) override {

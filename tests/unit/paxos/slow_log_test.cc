@@ -23,6 +23,19 @@ TEST_F(SlowLogTest, SlowLeaderTransfersLeadershipOnce) {
   ExpectStableLeader();
 }
 
+TEST_F(SlowLogTest, TransfersBackOffIfEveryLeaderBecomesSlow) {
+  RunTicks(100);
+  const uint64_t first_round = LeaderStatus().leader_ballot.round;
+  for (int second = 0; second < 300; ++second) {
+    SetAllSyncTicks(0);
+    if (const NodeId leader = LeaderStatus().leader) SetSyncTicks(leader, 20);
+    RunTicks(kTicksPerSecond);
+  }
+  const uint64_t transfers = LeaderStatus().leader_ballot.round - first_round;
+  EXPECT_GE(transfers, 5u);
+  EXPECT_LE(transfers, 15u) << "without a backoff, there is one every six seconds";
+}
+
 TEST_F(SlowLogTest, BriefSlowdownsCauseNoTransfer) {
   RunTicks(100);
   const Ballot ballot = LeaderStatus().leader_ballot;
