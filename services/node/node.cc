@@ -27,6 +27,7 @@
 #include "services/replication/peers/peer_calls.h"
 #include "services/sharding/protocol/shard_member.h"
 #include "services/storage/read_watch.h"
+#include "services/store/kv/command/command.h"
 
 namespace synod::node {
 namespace {
@@ -422,6 +423,9 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
   replica_options.candidate_uuid = membership_.identity().GenerateCandidateUuid();
   replica_options.observer = elections_;
   replica_options.leader_priority = options_.leader_priority;
+  // A write reads its large or historical results from the state after its slot, so no compaction
+  // may follow it there.
+  replica_options.starts_slot = kv::MayDiscardHistory;
   ticks.ApplyTo(replica_options);
 
   const cluster::LocalMember::Options options{

@@ -14,7 +14,7 @@ bool CommandQueue::Push(Command command) {
   return true;
 }
 
-std::vector<Command> CommandQueue::Take(size_t max_bytes) {
+std::vector<Command> CommandQueue::Take(size_t max_bytes, bool (*starts_batch)(absl::string_view)) {
   SYNOD_CHECK(!empty());
   std::vector<Command> batch;
   size_t batch_bytes = 0;
@@ -22,6 +22,7 @@ std::vector<Command> CommandQueue::Take(size_t max_bytes) {
     const size_t command_bytes = SizeOf(commands_.front());
     if (!batch.empty() && (batch_bytes + command_bytes > max_bytes || next_kind() != batch[0].kind))
       break;
+    if (!batch.empty() && starts_batch != nullptr && starts_batch(commands_.front().payload)) break;
     batch_bytes += command_bytes;
     batch.push_back(std::move(commands_.front()));
     commands_.pop_front();

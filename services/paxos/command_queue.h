@@ -8,6 +8,7 @@
 #include <deque>
 #include <vector>
 
+#include "absl/strings/string_view.h"
 #include "common/base/ids.h"
 #include "services/paxos/value.h"
 
@@ -23,8 +24,9 @@ class CommandQueue {
 
   // Removes and returns a batch that starts with the first command. Subsequent commands of the same
   // kind are added as long as the batch fits in `max_bytes`. A configuration change is never
-  // batched. Precondition: !empty().
-  std::vector<Command> Take(size_t max_bytes);
+  // batched. The batch also ends before a command whose payload satisfies `starts_batch`.
+  // Precondition: !empty().
+  std::vector<Command> Take(size_t max_bytes, bool (*starts_batch)(absl::string_view) = nullptr);
 
   // Drops all commands that did not originate at `origin`. A leader that steps down uses this to
   // discard the commands that other nodes forwarded to it.

@@ -461,7 +461,9 @@ Value Leader::TakeNextValue() {
   if (incarnations_proposal_) return *std::exchange(incarnations_proposal_, {});
   const bool is_no_op = MustProposeNoOp();
   if (seal_ == Seal::kNeedsNoOp) seal_ = Seal::kPending;
-  return is_no_op ? Value() : Value::FromCommands(queue_.Take(options_.max_batch_bytes));
+  return is_no_op
+             ? Value()
+             : Value::FromCommands(queue_.Take(options_.max_batch_bytes, options_.starts_slot));
 }
 
 bool Leader::MustAnnounceWatermark() const {

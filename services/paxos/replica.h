@@ -15,6 +15,7 @@
 #include <memory>
 #include <vector>
 
+#include "absl/strings/string_view.h"
 #include "common/base/cluster_uuid.h"
 #include "common/base/ids.h"
 #include "services/paxos/ballot.h"
@@ -49,6 +50,9 @@ struct ReplicaOptions {
   size_t max_batch_bytes = 256 << 10;   // Limit per slot. A larger command gets its own slot.
   size_t max_pending_bytes = 64 << 20;  // Above this queue size, Propose() returns kOverloaded.
   size_t max_pending_reads = 4096;      // Above this many reads, Read() returns kOverloaded.
+
+  // Returns true for the payload of a command that must be the first in its slot.
+  bool (*starts_slot)(absl::string_view payload) = nullptr;
 
   // Seed for election timeouts and nonces. Must differ between nodes and between restarts.
   uint64_t seed = 1;

@@ -5,3 +5,7 @@ synod_e2e_test(lock_test)
 synod_e2e_test(policies_test LOAD machine)
 synod_e2e_test(pools_test DEPS synod::test_http2)
 synod_e2e_test(watch_e2e_test)
+synod_command_test(compaction_race_test
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/compaction_race_test.py ${CMAKE_RUNTIME_OUTPUT_DIRECTORY}
+    $<TARGET_FILE:slow_disk>
+  BUILD synod-node slow_disk LABELS e2e LOAD light)
