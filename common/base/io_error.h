@@ -33,6 +33,7 @@ enum class IoErrorClass : uint8_t {
   kResources,   // Unavailable. The process or the system lacks descriptors, memory or locks.
   kNotFound,    // NotFound.
   kOther,
+  kPastShortage,  // Unavailable. See MakePermanent().
 };
 
 inline constexpr absl::string_view kIoErrorClassUrl = "synod/io-error-class";
@@ -116,6 +117,13 @@ inline bool IsDeviceError(const absl::Status& status) {
 // Returns whether a call has failed for lack of space or resources. It may succeed later.
 inline bool IsShortage(const absl::Status& status) {
   return absl::IsResourceExhausted(status) || IoErrorClassOf(status) == IoErrorClass::kResources;
+}
+
+// Returns the error to keep after a write that cannot be repeated. It is never a shortage, because
+// callers would wait for its end. Only a restart can recover.
+inline absl::Status MakePermanent(absl::Status status) {
+  if (!IsShortage(status)) return status;
+  return WithIoErrorClass(absl::UnavailableError(status.message()), IoErrorClass::kPastShortage);
 }
 
 // Follows symbolic links. Returns false only if the file system says that `path` is absent.

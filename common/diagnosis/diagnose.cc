@@ -505,13 +505,17 @@ void CheckMember(const RosterEntry& member, const Roster& roster, const VoterCen
   const auto add = [&](Kind kind, const char* state, std::optional<absl::Duration> duration,
                        std::string detail) {
     const bool is_failed = kind == Kind::kMemberDown || kind == Kind::kMemberNotStarted ||
-                           kind == Kind::kMemberIsolated;
+                           kind == Kind::kMemberIsolated || kind == Kind::kMemberDroppedOut;
     findings.push_back({kind, Severity::kDegraded, member.name, member.name + state, duration,
                         std::move(detail),
                         is_failed && has_no_margin ? "one more failure stops writes" : ""});
   };
   if (member.observation != nullptr && member.observation->is_connecting)
     return add(Kind::kBackendUnavailable, " connecting", {}, DescribeFailure(member.observation));
+  for (const Condition& condition : member.Conditions(Condition::DROPPED_OUT)) {
+    return add(Kind::kMemberDroppedOut, " dropped out", DurationOf(condition),
+               "it lacks " + condition.reason());
+  }
   switch (member.state) {
     case MemberState::kServing:
       return CheckRotation(member.name, *member.observation, findings);

@@ -53,6 +53,9 @@ constexpr KindInfo kKinds[] = {
      "Start the new member with the settings that 'synodctl member add' printed. If it is running, "
      "check its peer URL and certificate. If it is not needed, run 'synodctl member remove'."},
     {Kind::kLeaderElection, "leader_election", "Wait. Calls resume when the election ends."},
+    {Kind::kMemberDroppedOut, "member_dropped_out",
+     "Free up space on the member's volume, or raise its limit on open files. It then returns by "
+     "itself."},
     {Kind::kMemberIsolated, "member_isolated",
      "Check the member's network, peer URL and peer certificate. Its log shows the connection "
      "errors."},

@@ -35,6 +35,7 @@ enum class Kind : uint8_t {
   kMemberDown,
   kMemberNotStarted,
   kLeaderElection,
+  kMemberDroppedOut,
   kMemberIsolated,
   kMemberStalled,
   kMemberDamaged,

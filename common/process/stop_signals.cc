@@ -7,6 +7,7 @@
 #include <csignal>
 #include <cstdlib>
 #include <ctime>
+#include <memory>
 #include <thread>
 #include <tuple>
 #include <utility>
@@ -83,21 +84,26 @@ StopSignals::Request StopSignals::Wait(absl::Duration timeout) {
   return std::exchange(request_, Request::kNone);
 }
 
-void StopSignals::ExitWithError(absl::string_view reason) const {
+void StopSignals::PrintError(absl::string_view reason) const {
   // A write to stderr blocks if it is a full pipe or a file on a hung disk, so another thread does
   // it. That thread avoids stdio, whose lock the logger may be holding.
-  const std::string line = absl::StrCat(program_, ": ", reason, "\n");
-  Event written;
-  const auto write_line = [&] {
+  const auto written = std::make_shared<Event>();
+  const auto write_line = [written, line = absl::StrCat(program_, ": ", reason, "\n")] {
     std::ignore = write(STDERR_FILENO, line.data(), line.size());
-    written.Notify();
+    written->Notify();
   };
-  const std::thread writer = TryStartThread("exit", write_line);
-  if (!writer.joinable()) {
-    alarm(1);  // Ends the process if the write blocks.
-    write_line();
+  if (std::thread writer = TryStartThread("exit", write_line); writer.joinable()) {
+    writer.detach();
+    written->WaitWithTimeout(kMessageTimeout);
+    return;
   }
-  written.WaitWithTimeout(kMessageTimeout);
+  alarm(1);  // Ends the process if the write blocks.
+  write_line();
+  alarm(0);
+}
+
+void StopSignals::ExitWithError(absl::string_view reason) const {
+  PrintError(reason);
   _exit(EXIT_FAILURE);
 }
 

@@ -47,8 +47,10 @@ class StopSignals {
   // has been requested, every call returns kStop.
   Request Wait(absl::Duration timeout);
 
-  // Prints "<program>: <reason>" and exits with status 1 without running any cleanup. The message
-  // is dropped if stderr blocks.
+  // Prints "<program>: <reason>". Returns after a short time even if stderr blocks.
+  void PrintError(absl::string_view reason) const;
+
+  // Calls PrintError(), and exits with status 1 without running any cleanup.
   [[noreturn]] void ExitWithError(absl::string_view reason) const;
 
  private:

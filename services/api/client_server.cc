@@ -242,7 +242,8 @@ class GrpcClientServer final : public ClientServer {
     const MonotonicTime now = environment_.backend->Now();
     if (status.leader) last_leader_seen_time_ = now;
     const bool is_responsive = status.quorum_contact_age <= server_options.quorum_contact_timeout &&
-                               status.stall_duration <= server_options.stall_timeout;
+                               status.stall_duration <= server_options.stall_timeout &&
+                               !status.drop_out_cause;
     if (environment_.HasClusterTime())
       environment_.startup_gate.Probe(*environment_.backend, server_options.request_timeout);
     const bool is_ready = ready();

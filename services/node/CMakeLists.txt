@@ -7,7 +7,7 @@ add_subdirectory(recovery)
 synod_library(node
   SOURCES
     bootstrap.cc http_endpoints.cc load_meter.cc metrics.cc node.cc peer_endpoint.cc
-    member_certificates.cc nested_data_dir.cc reloader.cc
+    member_certificates.cc nested_data_dir.cc reloader.cc restarter.cc
     auto_tls.cc etcd_data_dir.cc etcdutl_restore.cc force_new_cluster.cc threads.cc
     config/etcd_flags.cc
     config/listeners.cc

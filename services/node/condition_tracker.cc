@@ -20,8 +20,6 @@ constexpr uint64_t kMinTransferBytes = 1 << 20;  // Less is received while no tr
 constexpr uint64_t kFullVolumeFreeBytes = 16 << 20;
 constexpr double kMaxSlowFraction = 0.01;
 constexpr double kMaxFailedFraction = 0.05;
-constexpr double kMinVolumeHeadroomFraction = 0.1;
-constexpr double kAmpleVolumeHeadroomBytes = 4.0 * (1 << 30);
 constexpr double kMinQuotaHeadroomFraction = 0.2;
 constexpr absl::Duration kMaxShardSilence = absl::Seconds(5);  // Longer than an election.
 constexpr absl::Duration kMaxFreezeTime = absl::Seconds(10);
@@ -78,6 +76,11 @@ void AppendShardConditions(const ShardSample& sample, std::vector<Condition>& co
 
 }  // namespace
 
+uint64_t MinVolumeHeadroom(uint64_t volume_bytes) {
+  constexpr uint64_t kAmpleHeadroomBytes = uint64_t{4} << 30;
+  return std::min(volume_bytes / 10, kAmpleHeadroomBytes);
+}
+
 std::vector<Condition> ConditionTracker::Update(const HealthSample& sample) {
   Readings readings;
   ReadFaults(sample, readings);
@@ -112,6 +115,11 @@ std::vector<Condition> ConditionTracker::Update(const HealthSample& sample) {
     conditions.back().set_peer_id(key.second.value());
     if (key.first == Condition::PEER_URL_CHANGED)
       conditions.back().set_reason(absl::StrJoin(sample.unlisted_peer_urls, ","));
+    if (key.first == Condition::DROPPED_OUT) {
+      conditions.back().set_reason(sample.drop_out_cause == cluster::Shortage::kDescriptors
+                                       ? "file descriptors"
+                                       : "disk space");
+    }
   }
   if (const std::optional<ReloadRejection>& rejection = sample.reload_rejection) {
     const absl::Duration age = std::max(sample.time - rejection->start_time, absl::Milliseconds(1));
@@ -167,6 +175,7 @@ void ConditionTracker::ReadFaults(const HealthSample& sample, Readings& readings
   for (const auto& [id, peer] : sample.peers) {
     if (peer.state_stall > limits_.stall_timeout) readings[{Condition::STALLED, id}] = 0;
   }
+  if (sample.drop_out_cause) readings[{Condition::DROPPED_OUT, {}}] = 0;
   const cluster::DamageReport& damage = sample.damage;
   if (damage.lost_values > 0 || damage.is_state_damaged) {
     readings[{Condition::DAMAGED, {}}] = static_cast<double>(damage.lost_values);
@@ -228,7 +237,7 @@ void ConditionTracker::ReadReplication(const HealthSample& sample, Readings& rea
     }
   }
   // Lag is judged by time, because the number of slots in flight grows with the load.
-  if (sample.applied < std::min(chosen, previous_chosen_)) {
+  if (sample.applied < std::min(chosen, previous_chosen_) && !sample.drop_out_cause) {
     readings[{Condition::LAGGING, {}}] =
         static_cast<double>(chosen.value() - sample.applied.value());
   }
@@ -278,8 +287,7 @@ void ConditionTracker::ReadStorage(const StorageSample& storage, Readings& readi
     if (headroom < limit) readings[{kind, {}}] = headroom;
   };
   read_headroom(Condition::LOW_DISK_SPACE, storage.free_bytes, limits_.reserve_bytes,
-                std::min(kMinVolumeHeadroomFraction * static_cast<double>(storage.volume_bytes),
-                         kAmpleVolumeHeadroomBytes));
+                static_cast<double>(MinVolumeHeadroom(storage.volume_bytes)));
   read_headroom(Condition::NEAR_QUOTA, limits_.quota_bytes, storage.database_bytes,
                 kMinQuotaHeadroomFraction * static_cast<double>(limits_.quota_bytes));
 }

@@ -94,6 +94,7 @@ struct HealthSample {
   absl::Duration log_stall = {};    // How long the current log write has been running.
   absl::Duration state_stall = {};  // Age of the oldest apply operation or disk read in progress.
   cluster::DamageReport damage = {};
+  std::optional<cluster::Shortage> drop_out_cause = {};
   ActivityTotals totals = {};
   StorageSample storage = {};
   std::map<NodeId, PeerSample> peers = {};
@@ -104,6 +105,9 @@ struct HealthSample {
   // The peer URLs that the node's flags advertise, if the member list has none of them.
   std::vector<std::string> unlisted_peer_urls = {};
 };
+
+// Returns the free space above the reserve below which a volume is low on space.
+uint64_t MinVolumeHeadroom(uint64_t volume_bytes);
 
 class ConditionTracker {
  public:

@@ -31,7 +31,7 @@ std::string ConditionName(Condition::Kind kind) {
 bool IsLoggedElsewhere(Condition::Kind kind) {
   return kind == Condition::NO_LEADER || kind == Condition::PEER_UNREACHABLE ||
          kind == Condition::CERTIFICATE_EXPIRING || kind == Condition::LIMIT_REACHED ||
-         kind == Condition::RELOAD_REJECTED;
+         kind == Condition::RELOAD_REJECTED || kind == Condition::DROPPED_OUT;
 }
 
 std::optional<NodeId> AlarmOwner(const kv::ReadView& state, kv::AlarmType type) {
@@ -197,6 +197,7 @@ void HealthMonitor::TakeSample(const cluster::NodeStatus& status,
                       .log_stall = deps_.member->group().log_writer().stalled_for(),
                       .state_stall = deps_.member->StateStall(),
                       .damage = status.damage,
+                      .drop_out_cause = status.drop_out_cause,
                       .totals = deps_.totals(),
                       .peers = std::move(peers),
                       .certificates = deps_.certificates(),

@@ -19,6 +19,7 @@ constexpr absl::Duration kHealthReadTimeout = absl::Seconds(1);
 
 // Attempts a linearizable read. Returns the reason for the failure, or an empty string on success.
 std::string CheckLinearizableRead(cluster::Backend& backend) {
+  if (backend.Status().drop_out_cause) return "DROPPED OUT";
   if (!backend.has_leader()) return "NO LEADER";
   // Shared with the callback, which may run after the wait has timed out.
   struct PendingRead {

@@ -12,7 +12,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
+#include "absl/time/clock.h"
 #include "common/base/clock.h"
+#include "common/base/io_error.h"
 #include "common/base/parse.h"
 #include "common/base/status_macros.h"
 #include "common/base/steady_wait.h"
@@ -44,6 +46,7 @@
 #include "services/node/node.h"
 #include "services/node/peer_endpoint.h"
 #include "services/node/reloader.h"
+#include "services/node/restarter.h"
 #include "services/replication/peers/peer_calls.h"
 #include "services/sharding/calls/attachment.h"
 
@@ -120,10 +123,11 @@ int CheckConfig(const NodeOptions& options) {
 }
 
 Node::Callbacks MakeNodeCallbacks(StopSignals* signals, CertificateMonitor* certificates,
-                                  const Reloader* reloader) {
+                                  const Reloader* reloader, const Restarter* restarter) {
   // It is not safe to keep running, or to clean up, after an error such as a failed disk sync.
-  const auto fatal = [signals](absl::string_view operation, const absl::Status& reason) {
-    signals->ExitWithError(absl::StrCat("stopped: ", operation, " failed: ", reason.message()));
+  const auto fatal = [restarter](absl::string_view operation, const absl::Status& reason) {
+    restarter->RestartOrExit(
+        WithMessage(reason, absl::StrCat("stopped: ", operation, " failed: ", reason.message())));
   };
   return {.fatal = fatal,
           .on_removed = [signals] { signals->RequestStop(); },
@@ -192,6 +196,7 @@ struct Process {
   Logger& log;
   CertificateMonitor& certificates;
   Reloader& reloader;
+  const Restarter& restarter;
   std::shared_ptr<TlsContext> client_tls = {};
 };
 
@@ -225,7 +230,8 @@ absl::StatusOr<std::unique_ptr<Node>> StartNode(const Process& process) {
     if (!startup_server.ok()) return startup_server.status();
   }
   return Node::Start(process.options, &process.log, &process.clock,
-                     MakeNodeCallbacks(&process.signals, &process.certificates, &process.reloader));
+                     MakeNodeCallbacks(&process.signals, &process.certificates, &process.reloader,
+                                       &process.restarter));
 }
 
 // Records --instance-id once the node has proved to be a current member. If the member was
@@ -362,47 +368,38 @@ absl::Status StopNode(const Process& process, std::unique_ptr<Node> node) {
 }
 
 // For `check_reload`, see Reloader.
-int Run(const NodeOptions& options, std::function<absl::Status()> check_reload,
-        StopSignals& signals) {
+absl::Status Run(const NodeOptions& options, std::function<absl::Status()> check_reload,
+                 StopSignals& signals, const Restarter& restarter) {
   signals.SetGracePeriod(absl::ZeroDuration());
+  if (restarter.is_restart()) absl::SleepFor(Restarter::kDelay);
   const bool must_import = HoldsEtcdutlRestore(options);
-  if (auto status = CheckNotEtcdDataDir(options); !status.ok() && !must_import)
-    return Fail(status.message());
-  if (auto status = CheckNotNestedDataDir(options.data_dir); !status.ok())
-    return Fail(status.message());
+  if (auto status = CheckNotEtcdDataDir(options); !status.ok() && !must_import) return status;
+  RETURN_IF_ERROR(CheckNotNestedDataDir(options.data_dir));
   // Precedes every write to the data directory, so that the release that wrote it can still use it.
-  if (auto status = datadir::CheckLogFormat(options.data_dir, options.wal_dir); !status.ok())
-    return Fail(status.message());
+  RETURN_IF_ERROR(datadir::CheckLogFormat(options.data_dir, options.wal_dir));
   // Check before the data directory is created, so that a port conflict leaves no files behind.
-  if (auto status = CheckCanListenOnAll(options.listen); !status.ok())
-    return Fail(status.message());
+  RETURN_IF_ERROR(CheckCanListenOnAll(options.listen));
   ExcludeMemoryFromCoreDumps();
   SetPrivateUmask();
 
   SystemClock clock;
-  auto log_sink = OpenLogOutputs("--log-outputs", options.log_outputs);
-  if (!log_sink.ok()) return Fail(log_sink.status().message());
-  auto audit_sink = OpenAuditLogOutputs(options.audit_log_outputs);
-  if (!audit_sink.ok()) return Fail(audit_sink.status().message());
-  Logger log(options.log, &clock, *std::move(log_sink), *std::move(audit_sink));
+  ASSIGN_OR_RETURN(auto log_sink, OpenLogOutputs("--log-outputs", options.log_outputs));
+  ASSIGN_OR_RETURN(auto audit_sink, OpenAuditLogOutputs(options.audit_log_outputs));
+  Logger log(options.log, &clock, std::move(log_sink), std::move(audit_sink));
   log.Info("starting")
       .With("name", options.name)
       .With("data_dir", options.data_dir)
       .With("release", BuildRelease())
       .With("commit", BuildCommit());
   for (const std::string& warning : ConfigWarnings(options)) log.Warn(warning);
-  if (must_import) {
-    if (auto status = ImportEtcdutlRestore(options, log); !status.ok())
-      return Fail(status.message());
-  }
-  if (auto status = RefreshSelfSignedCertificates(options, clock.Wall()); !status.ok())
-    return Fail(status.message());
+  if (must_import) RETURN_IF_ERROR(ImportEtcdutlRestore(options, log));
+  RETURN_IF_ERROR(RefreshSelfSignedCertificates(options, clock.Wall()));
   CertificateMonitor certificates(TlsFlagGroupsOf(options), &clock, &log);
   Reloader reloader(std::move(check_reload), &log, &clock);
-  Process process{options, signals, clock, log, certificates, reloader};
+  Process process{options, signals, clock, log, certificates, reloader, restarter};
   if (!options.client_tls.empty()) {
     auto tls = TlsContext::Load(TlsContext::Side::kServer, options.client_tls, &clock, &log);
-    if (!tls.ok()) return Fail(tls.status().message());
+    if (!tls.ok()) return tls.status();
     process.client_tls = *std::move(tls);
     certificates.Track(options.client_tls, process.client_tls);
   }
@@ -410,15 +407,14 @@ int Run(const NodeOptions& options, std::function<absl::Status()> check_reload,
   auto node = StartNode(process);
   if (absl::IsCancelled(node.status())) {
     log.Info("stopped").With("reason", node.status().message());
-    return 0;
+    return absl::OkStatus();
   }
-  if (!node.ok()) return Fail(node.status().message());
-  if (auto status = Serve(process, **node); !status.ok()) return Fail(status.message());
+  if (!node.ok()) return node.status();
+  RETURN_IF_ERROR(Serve(process, **node));
 
-  if (auto status = StopNode(process, *std::move(node)); !status.ok())
-    return Fail(status.message());
+  RETURN_IF_ERROR(StopNode(process, *std::move(node)));
   log.Info("stopped");
-  return 0;
+  return absl::OkStatus();
 }
 
 int Main(int argc, char** argv) {
@@ -432,7 +428,12 @@ int Main(int argc, char** argv) {
   const auto check_reload = [&] {
     return ParseNodeOptions(argc, argv, ProcessEnvironment(), &parsed->snapshot).status();
   };
-  return Run(parsed->options, check_reload, signals);
+  const Restarter restarter(argv, parsed->options.data_dir, &signals);
+  const absl::Status status = Run(parsed->options, check_reload, signals, restarter);
+  if (status.ok()) return 0;
+  // The same error in the first run is more likely a mistake, which should end the program.
+  if (restarter.is_restart()) restarter.RestartOrExit(status);
+  return Fail(status.message());
 }
 
 }  // namespace

@@ -1,6 +1,10 @@
 #include "services/node/node.h"
 
+#include <sys/eventfd.h>
+#include <unistd.h>
+
 #include <algorithm>
+#include <cerrno>
 #include <map>
 #include <ranges>
 #include <string>
@@ -58,6 +62,16 @@ constexpr int kNoLeaderTimeoutFactor = 3;
 // How long an operation may run before the member is stalled, as a multiple of the election
 // timeout. A stalled member reports itself as unhealthy, so that clients move to another one.
 constexpr int kStallTimeoutFactor = 3;
+
+// See DiskSpaceMonitor::Limits::settle_time. It covers an election among the other members.
+constexpr int kSettleTimeFactor = 2;
+
+bool LacksDescriptors() {
+  const int descriptor = eventfd(0, EFD_CLOEXEC);
+  if (descriptor < 0) return errno == EMFILE || errno == ENFILE;
+  close(descriptor);
+  return false;
+}
 
 int CpuCoreCount() {
   return ResourceLimits::ForProcess().cpus;
@@ -584,6 +598,20 @@ bool Node::ShouldRetryState() {
          data_dir_->MayRegainStateByRestart();
 }
 
+bool Node::CanOthersServe() {
+  const paxos::ConfigurationHistory history = membership_.members().Get();
+  if (history.empty()) return false;
+  const paxos::Configuration& configuration = *history.latest().configuration;
+  std::vector<NodeId> others = configuration.voters();
+  std::erase(others, member_->Status().self);
+
+  paxos::Tally serving;
+  for (const NodeId voter :
+       peers::FindServingMembers(peer_endpoint_->transport(), others, options_.election_timeout))
+    serving.Add(voter);
+  return serving.IsQuorum(configuration);
+}
+
 void Node::StartMaintenance(group::FatalHandler fatal) {
   logger_->Info("disk budget")
       .With("reserve_bytes", disk_budget_.reserve_bytes)
@@ -593,13 +621,24 @@ void Node::StartMaintenance(group::FatalHandler fatal) {
     ASSIGN_OR_RETURN(const auto volume, datadir::MeasureVolumes(options_.data_dir));
     return volume.free_bytes;
   };
+  const bool has_peers = member_->Status().members.size() != 1;
   disk_space_monitor_.emplace(
       cluster::DiskSpaceMonitor::Limits{
           .reserve_bytes = disk_budget_.reserve_bytes,
-          .quota_bytes = static_cast<uint64_t>(options_.quota_backend_bytes)},
+          .quota_bytes = static_cast<uint64_t>(options_.quota_backend_bytes),
+          .headroom_bytes = MinVolumeHeadroom(disk_budget_.volume_bytes),
+          .settle_time = kSettleTimeFactor * options_.election_timeout,
+          .awaits_peers = has_peers},
       cluster::DiskSpaceMonitor::Probes{
           .free_bytes = free_bytes,
-          .log_low_on_space = [this] { return data_dir_->log()->low_on_space(); }},
+          .log_low_on_space = [this] { return data_dir_->log()->low_on_space(); },
+          .lacks_descriptors = LacksDescriptors,
+          .can_others_serve = [this] { return CanOthersServe(); }},
+      cluster::DiskSpaceMonitor::Actions{
+          .report_spare_resources =
+              std::bind_front(&PeerEndpoint::SetHasSpareResources, peer_endpoint_.get()),
+          .drop_out = std::bind_front(&cluster::LocalMember::DropOut, member_.get()),
+          .come_back = std::bind_front(&cluster::LocalMember::Return, member_.get())},
       member_.get(), logger_);
   alarm_cleaner_.emplace(member_.get(), logger_);
   maintenance_worker_ = threads_->New(group::WorkerKind::kMaintenance);

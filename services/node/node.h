@@ -103,6 +103,8 @@ class Node {
   void StartHealthMonitor(const Callbacks& callbacks);
   // Starts periodic housekeeping, such as disk space checks.
   void StartMaintenance(group::FatalHandler fatal);
+  // Asks the other voters whether they form a healthy quorum. Blocks for up to an election timeout.
+  bool CanOthersServe();
   // Returns true if a state that was unreadable at startup should be tried again.
   bool ShouldRetryState();
   cluster::LoadReport MeasureLoad();

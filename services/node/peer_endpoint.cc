@@ -126,7 +126,7 @@ absl::StatusOr<std::unique_ptr<PeerEndpoint>> PeerEndpoint::Listen(const NodeOpt
                                                        transport.hash_store};
   const auto receive = [self = endpoint.get()](std::vector<paxos::Message> messages) {
     cluster::LocalMember* const member = self->member_.load();
-    if (member != nullptr) member->group().Receive(std::move(messages));
+    if (member != nullptr) member->Receive(std::move(messages));
   };
   ASSIGN_OR_RETURN(endpoint->transport_,
                    peers::PeerTransport::Start(std::move(transport), receive));
@@ -137,6 +137,7 @@ absl::StatusOr<std::unique_ptr<PeerEndpoint>> PeerEndpoint::Listen(const NodeOpt
 
 PeerEndpoint::PeerEndpoint(const NodeOptions& options, ClusterId cluster_id, const Clock* clock)
     : allow_auto_join_(options.auto_join.allow_others),
+      election_timeout_(options.election_timeout),
       load_sketch_(std::make_shared<api::LoadSketch>(RandomNumber())),
       snapshots_(
           {options.data_dir + "/" + datadir::kSnapshotsDir, cluster_id}, storage::Env::Posix(),
@@ -160,6 +161,7 @@ void PeerEndpoint::SetRequestHandlers(peers::PeerTransportOptions& transport) {
     cluster::LocalMember* const member = member_.load();
     return member != nullptr && member->damage().is_impaired();
   };
+  transport.can_serve = std::bind_front(&PeerEndpoint::CanServe, this);
   transport.diverged_members = [this] {
     const absl::MutexLock lock(&mutex_);
     return diverged_members_;
@@ -207,6 +209,16 @@ void PeerEndpoint::SetRequestHandlers(peers::PeerTransportOptions& transport) {
     if (member == nullptr) return done(std::vector<cluster::LeaseResult>(queries.size()));
     member->HandleForwardedQueries(std::move(queries), timeout, std::move(done));
   };
+}
+
+bool PeerEndpoint::CanServe() const {
+  const cluster::LocalMember* const member = member_.load();
+  if (member == nullptr || !has_spare_resources_) return false;
+  // As for its own health check, the member may be between two leaders.
+  const absl::Duration timeout = 3 * election_timeout_;
+  const cluster::NodeStatus status = member->Status();
+  return status.quorum_contact_age <= timeout && status.stall_duration <= timeout &&
+         !status.damage.is_state_damaged;
 }
 
 absl::Status PeerEndpoint::AutoJoin(cluster::JoinMember joiner, ClusterUuid uuid,

@@ -84,6 +84,9 @@ class PeerEndpoint {
   // Sets the members that the responses to probes report as diverged. Thread-safe.
   void SetDivergedMembers(std::vector<NodeId> members);
 
+  // Sets whether the responses to probes may report that this member can serve. Thread-safe.
+  void SetHasSpareResources(bool has_spare) { has_spare_resources_ = has_spare; }
+
   // Returns the sketch from which the endpoint reports load to its peers.
   const std::shared_ptr<api::LoadSketch>& load_sketch() const { return load_sketch_; }
 
@@ -100,14 +103,17 @@ class PeerEndpoint {
 
   // Sets the transport callbacks that pass requests to the member.
   void SetRequestHandlers(peers::PeerTransportOptions& transport);
+  bool CanServe() const;  // See ProbeResponse.
   absl::Status AutoJoin(cluster::JoinMember joiner, ClusterUuid uuid, absl::Duration timeout,
                         cluster::MemberChangeCallback done);
   absl::StatusOr<kv::HashResponse> HashStore(kv::Revision revision, kv::IsCancelled is_cancelled);
 
   const bool allow_auto_join_;
+  const absl::Duration election_timeout_;
   const std::shared_ptr<api::LoadSketch> load_sketch_;
   std::atomic<cluster::LocalMember*> member_{nullptr};  // Null unless the endpoint is serving.
   std::atomic<bool> canceled_{false};
+  std::atomic<bool> has_spare_resources_{false};
   absl::Mutex mutex_;
   std::vector<NodeId> diverged_members_ ABSL_GUARDED_BY(mutex_);
   group::SnapshotStore snapshots_;

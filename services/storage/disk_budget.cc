@@ -35,7 +35,8 @@ DiskBudget DiskBudgetFor(uint64_t volume_bytes) {
   // Choose the interval so that a disk that writes 500 MiB/s uses a quarter of the reserve between
   // two checks.
   const absl::Duration check_interval = absl::Seconds(1) * (reserve_bytes / 4 / kMiB) / 500;
-  return {.segment_bytes = segment_bytes,
+  return {.volume_bytes = volume_bytes,
+          .segment_bytes = segment_bytes,
           .max_log_bytes = std::clamp(volume_bytes / 8, 4 * segment_bytes, 1024 * kMiB),
           .flush_threshold_bytes = 2 * segment_bytes,
           .write_buffer_bytes = segment_bytes / 4,

@@ -30,6 +30,7 @@ absl::StatusOr<VolumeSpace> MeasureVolume(const std::string& path);
 inline constexpr uint64_t kLargeSegmentBytes = 64 << 20;
 
 struct DiskBudget {
+  uint64_t volume_bytes = 0;
   uint64_t segment_bytes = 0;  // Size of a new log segment.
   // A log that exceeds this size is truncated to half of it, even if an unavailable member still
   // needs the truncated slots. That member then catches up from a snapshot.
@@ -40,7 +41,7 @@ struct DiskBudget {
   // Size of a memtable of the storage engine. It also determines how much temporary space a
   // compaction needs.
   uint64_t write_buffer_bytes = 0;
-  // The member raises the NOSPACE alarm when less space is free. The reserve has room for two log
+  // With less free space, the member drops out or raises NOSPACE. The reserve has room for two log
   // segments, one flush with its compactions, and the data written between two checks.
   uint64_t reserve_bytes = 0;
   absl::Duration check_interval;  // Interval between two checks of the free space.

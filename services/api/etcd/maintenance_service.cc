@@ -121,6 +121,8 @@ pb::StatusResponse DescribeMember(const Call& call, const kv::ReadView& view) {
       status.damage.has_damaged_files) {
     response.add_errors("synod: member is damaged; run synodctl doctor");
   }
+  if (status.drop_out_cause)
+    response.add_errors("synod: member has dropped out; run synodctl doctor");
   if (const absl::Status stop = CheckNotStopped(view); !stop.ok())
     response.add_errors(std::string(stop.message()));
   if (call.is_balanced()) AddAbsentMembers(call, status, response);

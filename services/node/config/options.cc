@@ -188,9 +188,9 @@ void DefineStorageFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
       "quota-backend-bytes", AsSize{&options.quota_backend_bytes},
       "Raise the NOSPACE alarm when the database reaches this size; 0 or less means no limit");
   flags.Add("disk-reserve-bytes", AsSizeOrAuto{&options.disk_reserve_bytes},
-            "Raise the NOSPACE alarm when free space on the data directory's file system falls "
-            "below this size; 0 disables the check; auto is a quarter of the volume, up to "
-            "512 MiB");
+            "Drop out, or raise the NOSPACE alarm if the quorum needs this member, when free space "
+            "on the data directory's file system falls below this size; 0 disables the check; auto "
+            "is a quarter of the volume, up to 512 MiB");
   flags.Add("max-log-bytes", AsSizeOrAuto{&options.max_log_bytes},
             "Maximum log size retained for offline members; members further behind catch up from a "
             "snapshot; auto is an eighth of the volume, up to 1 GiB");

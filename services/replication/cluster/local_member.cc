@@ -170,6 +170,24 @@ void LocalMember::Stop() {
   deps_.state->Get()->machine->SetDamageHandler(nullptr);
 }
 
+void LocalMember::DropOut(Shortage cause) {
+  // The delay lets balancers notice, and is short because writes use up the reserve meanwhile.
+  const bool is_leader = deps_.status_cache->Read(Now()).is_leader;
+  if (!drop_out_cause_.load() || is_leader) drop_out_time_ = Now() + election_timeout_ / 2;
+  if (drop_out_cause_.exchange(cause) != cause) deps_.status_cache->NotifyChange();
+  if (is_leader) member_changes_.Resign(Now() + election_timeout_, [] {});
+  ignores_messages_ = Now() >= drop_out_time_;
+}
+
+void LocalMember::Return() {
+  ignores_messages_ = false;
+  drop_out_cause_ = std::nullopt;
+}
+
+void LocalMember::Receive(std::vector<paxos::Message> messages) {
+  if (!ignores_messages_) group_.Receive(std::move(messages));
+}
+
 // --- client requests ---------------------------------------------------------------------------
 
 void LocalMember::ProposeWithOptions(kv::Command command, MonotonicTime deadline,
@@ -229,6 +247,7 @@ NodeStatus LocalMember::Status() const {
   status.load = callbacks_.measure_load();
   status.damage = repairer_.report();
   status.damage.is_state_damaged |= repairer_.awaits_new_state();
+  status.drop_out_cause = drop_out_cause_;
   return status;
 }
 
@@ -289,8 +308,8 @@ bool LocalMember::IsFitToLead(const paxos::Configuration& configuration) const {
   paxos::Tally connected;
   connected.Add(deps_.status_cache->leadership().self);
   for (const auto& [peer, since] : deps_.status_cache->link_up_times()) connected.Add(peer);
-  return !has_resigned_ && connected.IsQuorum(configuration) && !repairer_.report().is_impaired() &&
-         StateStall() < election_timeout_;
+  return !has_resigned_ && !drop_out_cause_.load() && connected.IsQuorum(configuration) &&
+         !repairer_.report().is_impaired() && StateStall() < election_timeout_;
 }
 
 void LocalMember::OnResults(absl::Span<const kv::Result> results) {

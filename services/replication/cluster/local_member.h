@@ -122,6 +122,16 @@ class LocalMember final : public Backend, private group::Host {
     member_changes_.Resign(deadline, std::move(done));
   }
 
+  // Makes the member report itself as unhealthy and transfer its leadership. Once its calls have
+  // had time to finish, it ignores the other members' messages, so that it writes nothing. To them,
+  // it is then a member behind a partition. Each call takes one of these steps, so repeat it. One
+  // thread must make all calls of these two methods.
+  void DropOut(Shortage cause);
+  void Return();
+
+  // Passes messages of other members to the consensus core, unless this member has dropped out.
+  void Receive(std::vector<paxos::Message> messages);
+
   // See StatusCache::SetImpairedPeers().
   void SetImpairedPeers(std::set<NodeId> peers) {
     deps_.status_cache->SetImpairedPeers(std::move(peers));
@@ -203,6 +213,9 @@ class LocalMember final : public Backend, private group::Host {
   const kv::CommandLimits command_limits_;
   const absl::Duration election_timeout_;
   std::atomic<bool> has_resigned_ = false;  // The member is about to stop.
+  std::atomic<std::optional<Shortage>> drop_out_cause_{std::nullopt};
+  MonotonicTime drop_out_time_;  // Used only by DropOut().
+  std::atomic<bool> ignores_messages_ = false;
   const Deps deps_;
   const Callbacks callbacks_;
   Hook apply_hook_;  // Holds the callback passed to SetApplyCallback().

@@ -3,6 +3,7 @@
 #define SYNOD_SERVICES_REPLICATION_INTERFACE_NODE_STATUS_H_
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -37,6 +38,9 @@ struct DamageReport {
   bool is_impaired() const { return is_state_damaged || lost_values > 0 || is_disk_failing; }
 };
 
+// A resource for lack of which a member has dropped out. See DiskSpaceMonitor.
+enum class Shortage : uint8_t { kDiskSpace, kDescriptors };
+
 // An approximate snapshot of the node's state. Used for the Status and WatchView RPCs and for
 // response headers.
 struct NodeStatus {
@@ -57,6 +61,7 @@ struct NodeStatus {
   uint64_t db_size_quota_bytes = 0;    // 0 means no quota.
   LoadReport load;
   DamageReport damage = {};
+  std::optional<Shortage> drop_out_cause = {};
 };
 
 }  // namespace synod::cluster

@@ -218,6 +218,26 @@ absl::StatusOr<cluster::ValueCopy> FetchValue(Callee callee, const kv::VersionId
                             Slot(in.applied_slot()), in.is_state_damaged(), in.is_verified()};
 }
 
+std::vector<NodeId> FindServingMembers(PeerTransport* transport, const std::vector<NodeId>& members,
+                                       absl::Duration timeout) {
+  paxos::v1::Request request;
+  request.mutable_probe();
+  std::deque<PendingCall> calls;
+  for (const NodeId member : members) calls.emplace_back(Callee{transport, member}, request);
+
+  const SystemClock clock;
+  const MonotonicTime deadline = clock.Monotonic() + timeout;
+  std::vector<NodeId> serving;
+  for (size_t i = 0; i < members.size(); ++i) {
+    const auto response = calls[i].done()
+                              ? calls[i].TakeResponse(paxos::v1::Response::kProbe)
+                              : calls[i].Wait(paxos::v1::Response::kProbe,
+                                              deadline - clock.Monotonic(), [] { return false; });
+    if (response.ok() && response->probe().can_serve()) serving.push_back(members[i]);
+  }
+  return serving;
+}
+
 absl::StatusOr<group::SlotTimes> FetchSlotTimes(Callee callee, Slot slot, absl::Duration timeout,
                                                 kv::IsCancelled is_cancelled) {
   paxos::v1::Request request = RequestWithTimeout(timeout);

@@ -57,6 +57,11 @@ absl::StatusOr<cluster::ValueCopy> FetchValue(Callee callee, const kv::VersionId
 absl::StatusOr<group::SlotTimes> FetchSlotTimes(Callee callee, Slot slot, absl::Duration timeout,
                                                 kv::IsCancelled is_cancelled);
 
+// Probes `members` concurrently, and returns those that report within `timeout` that they can
+// serve. See ProbeResponse.
+std::vector<NodeId> FindServingMembers(PeerTransport* transport, const std::vector<NodeId>& members,
+                                       absl::Duration timeout);
+
 // Fetches the load of the callee's clients, without blocking. `done` runs exactly once, on the
 // transport's event loop, and the transport must exist until then.
 void FetchLoad(Callee callee, const store::v1::LoadRequest& query, absl::Duration timeout,

@@ -80,6 +80,7 @@ struct PeerTransportOptions {
   // Returns the value of ProbeResponse.stall_ms.
   std::function<absl::Duration()> state_stall = absl::ZeroDuration;
   std::function<bool()> is_damaged = [] { return false; };      // See ProbeResponse.
+  std::function<bool()> can_serve = [] { return false; };       // See ProbeResponse.
   std::function<std::vector<NodeId>()> diverged_members = [] {  // See ProbeResponse.
     return std::vector<NodeId>();
   };

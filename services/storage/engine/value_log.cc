@@ -305,7 +305,7 @@ absl::Status ValueLog::Sync() {
     }
     if (!status.ok()) {
       // The failure is permanent, so it must not look like a shortage, which callers wait out.
-      sync_status_ = IsShortage(status) ? absl::InternalError(status.message()) : status;
+      sync_status_ = MakePermanent(status);
       return sync_status_;
     }
     last_synced_ = extent;

@@ -115,8 +115,7 @@ class SegmentedLog final : public AcceptorLog {
   absl::Status LatchError(absl::Status status) {
     if (status.ok()) return status;
     absl::MutexLock lock(&mutex_);
-    // The failure is permanent, so it must not look like a shortage, which callers wait out.
-    failure_.Update(IsShortage(status) ? absl::UnavailableError(status.message()) : status);
+    failure_.Update(MakePermanent(std::move(status)));
     return failure_;
   }
 

@@ -28,3 +28,7 @@ synod_command_test(exit_codes_test COMMAND ${exit_codes} TableTest TruncatedInpu
 synod_command_test(exit_codes_during_faults_test COMMAND ${exit_codes} ClusterTest
   BUILD synod-node synod-balancer synodctl
   LABELS release TIMEOUT 600 PROPERTIES FIXTURES_REQUIRED go_clients)
+synod_command_test(sick_member_test
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/sick_member_test.py ${CMAKE_RUNTIME_OUTPUT_DIRECTORY}
+    $<TARGET_FILE:slow_disk>
+  BUILD synod-node synod-balancer slow_disk LABELS e2e faults full TIMEOUT 600 LOAD light)

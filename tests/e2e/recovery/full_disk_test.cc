@@ -1,6 +1,7 @@
-// Tests a node whose disk fills up. Writes must be rejected before the node runs out of space, but
-// other requests must still succeed. Writes must resume once space is freed and the alarm is
-// disarmed. The node's disk is a small tmpfs in a private mount namespace, which requires root.
+// Tests a full disk of a node that the quorum needs. Writes must be rejected before the node runs
+// out of space, but other requests must still succeed. Writes must resume once space is freed and
+// the alarm is disarmed. The node's disk is a small tmpfs in a private mount namespace, which
+// requires root.
 #include <fcntl.h>
 #include <sched.h>
 #include <sys/mount.h>
@@ -131,7 +132,8 @@ std::vector<std::string> MemberStatusErrors(const Endpoint& endpoint) {
 
 TEST(FullDiskTest, RejectsWritesButServesReadsAndLosesNoData) {
   if (!EnterMountNamespace()) GTEST_SKIP() << "mounting a tmpfs requires root";
-  Cluster cluster({.node_flags = {absl::StrCat("--disk-reserve-bytes=", kReserveBytes)},
+  Cluster cluster({.nodes = 2,
+                   .node_flags = {absl::StrCat("--disk-reserve-bytes=", kReserveBytes)},
                    .security = kExpiringTokens});
   const Endpoint small_disk_node = cluster.endpoint(1);
   cluster.KillNode(1);
@@ -289,8 +291,8 @@ TEST(SmallVolumeTest, DefaultsWorkOn512MiB) {
       kTimeout, [&] { return absl::StrContains(cluster.LogOf(3), "snapshot installed"); }));
   EXPECT_GT(fs::file_size(cluster.SaveBackup()), writer.bytes());
 
-  // Shorten the way to the default reserve of 128 MiB. The filler file stays in place.
-  disks.front().FillLeavingFree(160 * kMiB);
+  // Shorten the way to the default reserve of 128 MiB. The filler files stay in place.
+  for (SmallDisk& disk : disks) disk.FillLeavingFree(160 * kMiB);
   grpc::Status put_status;
   while (put_status.ok() && writer.bytes() < 512 * kMiB) put_status = writer.PutNext();
   ASSERT_EQ(CodeAndMessage(put_status), absl::StrCat("8 ", kSpaceExceeded));

@@ -4,9 +4,9 @@
 //   (none)   A number of milliseconds, by which every call of fdatasync() is delayed.
 //   .fault   "EFFECT OPERATION WORD". The operation (read, write or sync) is affected on each file
 //            whose path contains the word. The effect "fail" returns EIO, "full" returns ENOSPC,
-//            "starve" returns ENOMEM, and "block" waits until the fault is removed. "medium" is a
-//            bad sector under a cached page: only direct reads fail, with ENODATA, and a write to
-//            the file ends the fault.
+//            "protect" returns EROFS, "starve" returns ENOMEM, and "block" waits until the fault is
+//            removed. "medium" is a bad sector under a cached page: only direct reads fail, with
+//            ENODATA, and a write to the file ends the fault.
 //   .hit     Created by this library when the fault affects a call.
 #include <dlfcn.h>
 #include <fcntl.h>
@@ -53,6 +53,7 @@ auto CallWithFault(const char* symbol, const char* operation, int fd, Arguments.
   errno = saved_errno;
   if (effect == "fail") errno = EIO;
   if (effect == "full") errno = ENOSPC;
+  if (effect == "protect") errno = EROFS;
   if (effect == "starve") errno = ENOMEM;
   if (effect == "medium") errno = ENODATA;
   return effect.empty() ? real(fd, arguments...) : -1;

@@ -3,6 +3,8 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <optional>
+#include <utility>
 #include <vector>
 
 #include "common/base/await_result.h"
@@ -20,8 +22,16 @@ class DiskSpaceMonitorTest : public ::testing::Test {
  protected:
   // TestNode reports a database size of 4096 bytes.
   DiskSpaceMonitor MakeMonitor(DiskSpaceMonitor::Limits limits) {
-    return {
-        limits, {[this] { return free_bytes_; }, [this] { return log_space_low_; }}, &node_, &log_};
+    return {limits,
+            {.free_bytes = [this] { return free_bytes_; },
+             .log_low_on_space = [this] { return log_space_low_; },
+             .lacks_descriptors = [this] { return lacks_descriptors_; },
+             .can_others_serve = [this] { return can_others_serve_; }},
+            {.report_spare_resources = [this](bool has_spare) { has_spare_ = has_spare; },
+             .drop_out = [this](Shortage cause) { drop_out_cause_ = cause; },
+             .come_back = [this] { drop_out_cause_.reset(); }},
+            &node_,
+            &log_};
   }
 
   std::vector<kv::Alarm> ActiveAlarms() {
@@ -44,6 +54,10 @@ class DiskSpaceMonitorTest : public ::testing::Test {
   SystemClock clock_;
   absl::StatusOr<uint64_t> free_bytes_ = 100;
   bool log_space_low_ = false;
+  bool lacks_descriptors_ = false;
+  bool can_others_serve_ = false;
+  bool has_spare_ = false;
+  std::optional<Shortage> drop_out_cause_;
   api::TestNode node_;
   Logger log_{{}, &clock_, [](absl::string_view) {}};
 };
@@ -55,6 +69,79 @@ TEST_F(DiskSpaceMonitorTest, RaisesAlarmWhenFreeSpaceIsBelowReserve) {
   free_bytes_ = 99;
   monitor.Poll();
   EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+}
+
+TEST_F(DiskSpaceMonitorTest, DropsOutInsteadOfRaisingAlarmAndReturnsWithMargin) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 100});
+  can_others_serve_ = true;
+  for (const auto& [free_bytes, is_out] :
+       {std::pair(100u, false), {99u, true}, {124u, true}, {125u, false}, {100u, false}}) {
+    free_bytes_ = free_bytes;
+    monitor.Poll();
+    EXPECT_EQ(drop_out_cause_ == Shortage::kDiskSpace, is_out) << free_bytes;
+  }
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+}
+
+TEST_F(DiskSpaceMonitorTest, RaisesAlarmOnlyWhileQuorumNeedsMember) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
+  for (const bool can_others_serve : {true, false, true}) {
+    can_others_serve_ = can_others_serve;
+    monitor.Poll();
+    EXPECT_EQ(drop_out_cause_.has_value(), can_others_serve);
+    EXPECT_EQ(ActiveAlarms().empty(), can_others_serve);
+  }
+}
+
+TEST_F(DiskSpaceMonitorTest, BriefFailureOfOthersDoesNotEndDropOut) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000, .settle_time = absl::Hours(1)});
+  can_others_serve_ = true;
+  monitor.Poll();
+  can_others_serve_ = false;
+  monitor.Poll();
+  EXPECT_EQ(drop_out_cause_, Shortage::kDiskSpace);
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+}
+
+TEST_F(DiskSpaceMonitorTest, NeverDisarmsAlarmOfOperator) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
+  monitor.Poll();
+  DisarmAlarm();
+  free_bytes_ = 1000;
+  monitor.Poll();
+
+  node_.Apply(kv::AlarmRequest{.alarm = kOwnAlarm});
+  free_bytes_ = 999;
+  can_others_serve_ = true;
+  monitor.Poll();
+  EXPECT_EQ(drop_out_cause_, std::nullopt);
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+}
+
+TEST_F(DiskSpaceMonitorTest, DoesNotDropOutAtQuota) {
+  can_others_serve_ = true;
+  MakeMonitor({.quota_bytes = 4096}).Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+}
+
+TEST_F(DiskSpaceMonitorTest, LackOfDescriptorsNeverRaisesAlarm) {
+  DiskSpaceMonitor monitor = MakeMonitor({});
+  lacks_descriptors_ = true;
+  for (const bool can_others_serve : {true, false}) {
+    can_others_serve_ = can_others_serve;
+    monitor.Poll();
+    EXPECT_EQ(drop_out_cause_ == Shortage::kDescriptors, can_others_serve);
+  }
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+}
+
+TEST_F(DiskSpaceMonitorTest, OffersToTakeOverOnlyWithHeadroom) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 50, .headroom_bytes = 50});
+  monitor.Poll();
+  EXPECT_TRUE(has_spare_);
+  free_bytes_ = 99;
+  monitor.Poll();
+  EXPECT_FALSE(has_spare_);
 }
 
 TEST_F(DiskSpaceMonitorTest, RaisesAlarmWhenDatabaseReachesQuota) {
@@ -141,7 +228,7 @@ TEST_F(DiskSpaceMonitorTest, RechecksFreeSpaceBeforeRaisingAlarm) {
   // disarmed the alarm. The second measurement is up to date.
   int measurement_count = 0;
   const auto measure_free_bytes = [&] { return ++measurement_count == 1 ? 100 : 5000; };
-  DiskSpaceMonitor monitor({.reserve_bytes = 1000}, {measure_free_bytes, [] { return false; }},
+  DiskSpaceMonitor monitor({.reserve_bytes = 1000}, {measure_free_bytes, [] { return false; }}, {},
                            &node_, &log_);
   monitor.Poll();
   EXPECT_EQ(measurement_count, 2);
