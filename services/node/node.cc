@@ -603,7 +603,7 @@ bool Node::CanOthersServe() {
   if (history.empty()) return false;
   const paxos::Configuration& configuration = *history.latest().configuration;
   std::vector<NodeId> others = configuration.voters();
-  std::erase(others, member_->Status().self);
+  if (std::erase(others, member_->Status().self) == 0) return true;  // No quorum needs a non-voter.
 
   paxos::Tally serving;
   for (const NodeId voter :

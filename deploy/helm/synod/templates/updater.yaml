@@ -1,7 +1,7 @@
 {{- /*
 Performs the rolling updates of the members (services/tools/ctl/kubernetes/pod_updater.h). The hashes
 in its arguments restart it whenever a StatefulSet changes, so it is ready once the update is done.
-It runs the members' image, so an image that cannot start reaches no member.
+It runs the members' image, so it replaces no pod if that image cannot start.
 
 `helm upgrade --reuse-values` can lack the key `updater`.
 */ -}}

@@ -76,6 +76,12 @@ std::optional<DiskSpaceMonitor::Lack> DiskSpaceMonitor::FindLack(uint64_t min_fr
 }
 
 bool DiskSpaceMonitor::IsDispensable() {
+  // An earlier run of this member may have raised the alarm for the disk.
+  const bool is_below_quota = limits_.quota_bytes == 0 || QuotaReason().empty();
+  if (!earliest_disarm_time_ && IsAlarmActive() && is_below_quota &&
+      !DiskReason(limits_.reserve_bytes).empty())
+    earliest_disarm_time_ = backend_->Now() + disarm_delay_;
+
   // During any other alarm, the member stays to apply the deletes that free its space.
   const bool is_in = !drop_out_cause_;
   if (is_in && (earliest_disarm_time_ ? backend_->Now() < *earliest_disarm_time_ : IsAlarmActive()))

@@ -103,19 +103,16 @@ TEST_F(DiskSpaceMonitorTest, BriefFailureOfOthersDoesNotEndDropOut) {
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
 }
 
-TEST_F(DiskSpaceMonitorTest, NeverDisarmsAlarmOfOperator) {
-  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
-  monitor.Poll();
-  DisarmAlarm();
-  free_bytes_ = 1000;
-  monitor.Poll();
-
-  node_.Apply(kv::AlarmRequest{.alarm = kOwnAlarm});
-  free_bytes_ = 999;
+TEST_F(DiskSpaceMonitorTest, DisarmsAlarmOfEarlierRunUnlessQuotaIsReached) {
+  MakeMonitor({.reserve_bytes = 1000}).Poll();
   can_others_serve_ = true;
-  monitor.Poll();
+  MakeMonitor({.reserve_bytes = 1000, .quota_bytes = 4096}).Poll();
   EXPECT_EQ(drop_out_cause_, std::nullopt);
   EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+
+  MakeMonitor({.reserve_bytes = 1000}).Poll();
+  EXPECT_EQ(drop_out_cause_, Shortage::kDiskSpace);
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
 }
 
 TEST_F(DiskSpaceMonitorTest, DoesNotDropOutAtQuota) {
