@@ -363,7 +363,8 @@ class PassThroughTest(MigrationTest):
                                       "--retry-max-wait=0")
 
         def etcdctl(server, *arguments):
-            command = [ETCDCTL, f"--endpoints={server.client_address}", *arguments]
+            command = [ETCDCTL, f"--endpoints={server.client_address}", "--dial-timeout=30s",
+                       *arguments]
             result = subprocess.run(command, capture_output=True, text=True,
                                     timeout=TIMEOUT_SECONDS, check=False)
             return result.stdout + result.stderr
