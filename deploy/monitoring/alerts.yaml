@@ -39,10 +39,22 @@ groups:
             targets.{{ end }}
           runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#member-down
 
+      - alert: SynodMemberDroppedOut
+        expr: synod_condition_duration_seconds{job=~"synod-node.*", condition="dropped_out"} > 0
+        for: 30s
+        labels: { severity: warning }
+        annotations:
+          summary: A member has dropped out.
+          description: >-
+            {{ $labels.instance }} in {{ $labels.cluster }} lacks disk space or file descriptors,
+            and does not count toward the quorum.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#member-dropped-out
+
       - alert: SynodMemberIsolated
         expr: |
           synod_condition_duration_seconds{job=~"synod-node.*", condition="no_leader"} > 0
           and on (cluster, shard) etcd_server_has_leader{job=~"synod-node.*"} == 1
+          unless on (cluster, instance) ALERTS{alertname="SynodMemberDroppedOut"}
         for: 45s
         labels: { severity: warning }
         annotations:
@@ -315,6 +327,17 @@ groups:
             settings. Run `synodctl doctor` for the keys that require a restart.
           runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#reload-rejected
 
+      - alert: SynodPeerUrlChanged
+        expr: |
+          synod_condition_duration_seconds{job=~"synod-node.*", condition="peer_url_changed"} > 300
+        labels: { severity: warning }
+        annotations:
+          summary: A node's peer URL is not in the member list.
+          description: >-
+            The other members of {{ $labels.cluster }} dial {{ $labels.instance }} at another URL
+            than the one that it advertises.
+          runbook_url: file:///usr/share/doc/synod/docs/operating/runbooks.md#peer-url-changed
+
       - alert: SynodBackupStale
         expr: |
           max by (cluster) (
@@ -415,7 +438,8 @@ groups:
         expr: |
           synod_balancer_backend_ready{job=~"synod-balancer.*"} == 0
           unless synod_balancer_backend_draining{job=~"synod-balancer.*"} == 1
-          unless on (cluster) ALERTS{alertname=~"SynodNoQuorum|SynodMemberDown|SynodMemberIsolated"}
+          unless on (cluster)
+            ALERTS{alertname=~"SynodNoQuorum|SynodMember(Down|DroppedOut|Isolated)"}
           or
           max by (cluster, instance, pool) (
             synod_balancer_backend_ready{job=~"synod-balancer.*"}) == 0

@@ -657,6 +657,29 @@ tests:
         exp_samples:
           - { labels: '{alertname="SynodArchiveMaintenanceFailing", cluster="stuck"}', value: 1 }
 
+  - name: a member that has dropped out is not also reported as isolated
+    interval: 1m
+    input_series:
+      - series: up{job="synod-node", cluster="a", instance="n1"}
+        values: 1x10
+      - series: etcd_server_has_leader{job="synod-node", cluster="a", instance="n1"}
+        values: 1x10
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n1", condition="peer_url_changed"}
+        values: 0+60x10
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n2", condition="dropped_out"}
+        values: 0+60x10
+      - series: synod_condition_duration_seconds{
+          job="synod-node", cluster="a", instance="n2", condition="no_leader"}
+        values: 0+60x10
+    promql_expr_test:
+      - eval_time: 7m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="SynodMemberDroppedOut", cluster="a", instance="n2"}', value: 1 }
+          - { labels: '{alertname="SynodPeerUrlChanged", cluster="a", instance="n1"}', value: 1 }
+
   - name: a node's rejected reload fires after five minutes, until it ends
     interval: 1m
     input_series:
