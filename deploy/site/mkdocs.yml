@@ -71,6 +71,7 @@ nav:
       - operating/troubleshooting.md
       - operating/runbooks.md
       - operating/migrate.md
+      - operating/kubeadm.md
       - operating/sharding.md
   - Reference:
       - reference/synodctl.md

@@ -16,7 +16,7 @@ build_controller() {
   mkdir -p "$dir/controller"
   cd "$dir/controller"
   rm -f go.mod go.sum
-  cp "$root/tests/kubernetes/statefulset_controller.go" .
+  cp "$root/tests/kubernetes/statefulset_controller.go.in" statefulset_controller.go
   go mod init controller
   go mod edit -require="k8s.io/kubernetes@v1.$1"
   # Kubernetes replaces its staging modules with directories, which other modules cannot use.

@@ -87,7 +87,8 @@ TEST(ElectionTraceTest, ShowsRecoveryOfUndecidedSlot) {
   EXPECT_EQ(denied.output, "");
   EXPECT_EQ(denied.error, "Error: authentication is enabled; set --user\n");
   EXPECT_EQ(run_anonymously({"status"}).error,
-            "Warning: 2 of 3 members are not listed: authentication is enabled; set --user\n");
+            "Error: 2 of 3 members are not listed; that requires --user, a quorum and a node that "
+            "has started\n");
   const auto stub = cluster::v1::Cluster::NewStub(
       grpc::CreateChannel(cluster.node_address(2), grpc::InsecureChannelCredentials()));
   grpc::ClientContext context;
