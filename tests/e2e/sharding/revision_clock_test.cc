@@ -112,11 +112,12 @@ TEST_F(RevisionClockTest, AlternatingWritesThroughTwoBalancersRiseAndReachWatche
 TEST_F(RevisionClockTest, WatcherFromRevisionOfExpiryMissesNoLaterWrite) {
   for (int64_t lease = 1; lease <= 4; ++lease) {
     ASSERT_TRUE(root_client_.LeaseGrant(lease, 1, kTimeout).ok());
-    const int64_t put = Do(root_client_, kPut, PutOf("/leased", "", lease)).header().revision();
-    const int64_t expiry = FirstEvent(root_client_, "/leased", put + 1, [] {});
-    const int64_t written = RevisionOfPut(shard_client_, "/app/k");
+    const int64_t put =
+        Do(shard_client_, kPut, PutOf("/app/leased", "", lease)).header().revision();
+    const int64_t expiry = FirstEvent(shard_client_, "/app/leased", put + 1, [] {});
+    const int64_t written = RevisionOfPut(root_client_, "/root");
     ASSERT_GT(written, expiry);
-    ASSERT_EQ(FirstEvent(client_, "/app/k", expiry + 1, [] {}), written);
+    ASSERT_EQ(FirstEvent(client_, "/root", expiry + 1, [] {}), written);
   }
 }
 
