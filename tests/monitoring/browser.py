@@ -6,7 +6,26 @@ import os
 import pathlib
 import tempfile
 
-from launch.process import Process, find_tool, free_address, request
+from launch.process import Process, find_tool, free_address, request, wait_for
+
+# Suppresses the next click unless it is on the selected element. endClickGuard() returns whether it
+# has done so.
+_GUARD_CLICK = """selector => {
+  const element = document.querySelector(selector);
+  const target = element?.closest("select") ?? element;
+  let hasMissed = false;
+  const guard = event => {
+    hasMissed = !target.contains(event.target);
+    if (!hasMissed) return;
+    event.preventDefault();
+    event.stopPropagation();
+  };
+  addEventListener("click", guard, { capture: true, once: true });
+  window.endClickGuard = () => {
+    removeEventListener("click", guard, { capture: true });
+    return hasMissed;
+  };
+}"""
 
 
 class Browser(contextlib.ExitStack):
@@ -78,7 +97,13 @@ class Browser(contextlib.ExitStack):
                                       ".map(element => element.innerText).join(' ')").split())
 
     def click(self, selector):
-        self._call(self._element(selector) + "/click")
+        """WebDriver locates an element before it clicks, and a refresh of the page can move the
+        element in between. Such a click is discarded and repeated."""
+        def hits():
+            self.evaluate(f"({_GUARD_CLICK})({selector!r})")
+            self._call(self._element(selector) + "/click")
+            return not self.evaluate("window.endClickGuard?.()")
+        wait_for(f"a click on {selector}", hits)
 
     def type(self, selector, text):
         self._call(self._element(selector) + "/clear")
