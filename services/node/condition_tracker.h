@@ -44,6 +44,7 @@ struct PeerSample {
   uint64_t received_bytes = 0;   // Total that this node has received from the peer.
   bool lacks_log_space = false;  // See group::LogRetention::MembersLackingSpace().
   bool is_damaged = false;
+  bool has_dropped_out = false;
   // The members that the peer's CORRUPT alarms name. Empty if the peer has not responded.
   std::optional<std::vector<NodeId>> diverged_members = {};
   bool is_arbiter = false;  // Known only on the leader.

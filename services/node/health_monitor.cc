@@ -134,6 +134,7 @@ void PeerProber::OnResponse(NodeId id, const absl::StatusOr<paxos::v1::Response>
   peer.sample.chosen = Slot(probe.chosen_slot());
   peer.sample.state_stall = absl::Milliseconds(static_cast<double>(probe.stall_ms()));
   peer.sample.is_damaged = probe.is_damaged();
+  peer.sample.has_dropped_out = probe.has_dropped_out();
   peer.sample.diverged_members.emplace(probe.diverged_members().begin(),
                                        probe.diverged_members().end());
   peer.sample.chosen_bytes = probe.chosen_bytes();
@@ -232,13 +233,16 @@ void HealthMonitor::TakeSample(const cluster::NodeStatus& status,
   const std::vector<NodeId> lacking_space =
       deps_.member->group().log_retention().MembersLackingSpace(sample.time);
   std::set<NodeId> impaired_peers;
+  std::set<NodeId> dropped_out_peers;
   for (auto& [id, peer] : sample.peers) {
     if (peer.is_damaged || peer.state_stall > ConditionTracker::kSampleInterval)
       impaired_peers.insert(id);
+    if (peer.has_dropped_out) dropped_out_peers.insert(id);
     peer.received_bytes = traffic[id].received_bytes;
     peer.lacks_log_space = std::ranges::count(lacking_space, id) > 0;
   }
   deps_.member->SetImpairedPeers(std::move(impaired_peers));
+  deps_.member->SetDroppedOutPeers(std::move(dropped_out_peers));
   const absl::MutexLock lock(&mutex_);
   sample.storage = storage_;
   const std::vector<Condition> previous = std::exchange(conditions_, tracker_.Update(sample));

@@ -162,6 +162,16 @@ void PeerEndpoint::SetRequestHandlers(peers::PeerTransportOptions& transport) {
     return member != nullptr && member->damage().is_impaired();
   };
   transport.can_serve = std::bind_front(&PeerEndpoint::CanServe, this);
+  transport.has_dropped_out = [this] {
+    cluster::LocalMember* const member = member_.load();
+    return member != nullptr && member->Status().drop_out_cause.has_value();
+  };
+  // A member that wants to stop counts those that it can discover toward the quorum.
+  transport.discover = [discover = transport.discover, has_dropped_out = transport.has_dropped_out](
+                           const std::vector<std::string>& peer_urls) {
+    return has_dropped_out() ? absl::UnavailableError("the member has dropped out")
+                             : discover(peer_urls);
+  };
   transport.diverged_members = [this] {
     const absl::MutexLock lock(&mutex_);
     return diverged_members_;

@@ -64,9 +64,11 @@ void AddAbsentMembers(const Call& call, const cluster::NodeStatus& status,
                       pb::StatusResponse& response) {
   for (const cluster::Member& member : status.members) {
     // The versions of a member are known only while there is a connection to it.
-    if (member.id == status.self || member.supported_versions.is_known()) continue;
-    response.add_errors(absl::StrCat(
-        "synod: member ", member.name.empty() ? HexId(member.id) : member.name, " is unreachable"));
+    const bool is_connected = member.id == status.self || member.supported_versions.is_known();
+    if (is_connected && !member.has_dropped_out) continue;
+    response.add_errors(absl::StrCat("synod: member ",
+                                     member.name.empty() ? HexId(member.id) : member.name,
+                                     is_connected ? " has dropped out" : " is unreachable"));
   }
 
   const cluster::Sharding* const sharding = call.backend().sharding();

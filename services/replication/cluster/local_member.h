@@ -136,6 +136,9 @@ class LocalMember final : public Backend, private group::Host {
   void SetImpairedPeers(std::set<NodeId> peers) {
     deps_.status_cache->SetImpairedPeers(std::move(peers));
   }
+  void SetDroppedOutPeers(std::set<NodeId> peers) {
+    deps_.status_cache->SetDroppedOutPeers(std::move(peers));
+  }
   std::vector<paxos::MemberProgress> progress() const { return deps_.status_cache->progress(); }
   CorruptionChecker& corruption_checker() { return corruption_checker_; }
   DamageReport damage() const { return repairer_.report(); }

@@ -23,6 +23,7 @@ struct Member {
   // Unknown while there is no connection to the member, because it may restart with another
   // release.
   kv::ClusterVersionRange supported_versions = {};
+  bool has_dropped_out = false;  // According to the last probe of another member.
 };
 
 // Adds a member. Every new member starts as a non-voting member (a learner in etcd). Unless

@@ -37,6 +37,7 @@ paxos::v1::Response MakeProbeResponse(const PeerTransportOptions& options) {
   probe.set_stall_ms(static_cast<uint64_t>(absl::ToInt64Milliseconds(options.state_stall())));
   probe.set_is_damaged(options.is_damaged());
   probe.set_can_serve(options.can_serve());
+  probe.set_has_dropped_out(options.has_dropped_out());
   probe.set_chosen_bytes(options.chosen_bytes());
   const auto [applied, digest] = options.log_digest();
   probe.set_applied_slot(applied.value());

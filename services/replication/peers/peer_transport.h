@@ -79,9 +79,10 @@ struct PeerTransportOptions {
 
   // Returns the value of ProbeResponse.stall_ms.
   std::function<absl::Duration()> state_stall = absl::ZeroDuration;
-  std::function<bool()> is_damaged = [] { return false; };      // See ProbeResponse.
-  std::function<bool()> can_serve = [] { return false; };       // See ProbeResponse.
-  std::function<std::vector<NodeId>()> diverged_members = [] {  // See ProbeResponse.
+  std::function<bool()> is_damaged = [] { return false; };       // See ProbeResponse.
+  std::function<bool()> can_serve = [] { return false; };        // See ProbeResponse.
+  std::function<bool()> has_dropped_out = [] { return false; };  // See ProbeResponse.
+  std::function<std::vector<NodeId>()> diverged_members = [] {   // See ProbeResponse.
     return std::vector<NodeId>();
   };
   // Returns the applied slot and its digest, also for probes.

@@ -12,6 +12,7 @@ import os
 import pathlib
 import resource
 import shutil
+import signal
 import subprocess
 import sys
 import threading
@@ -175,6 +176,11 @@ class SickMemberTest(unittest.TestCase):
         wait_for("the member to drop out", lambda: "dropping out" in full.log_path.read_text())
         self.assertEqual(request(f"{full.metrics_url}/health")[0], 503)
         self.cluster.balancer.put("key", "value")
+        wait_for("an error in the status", lambda: self.cluster.balancer.call(
+            "maintenance/status", {}).get("errors") == [f"synod: member {full.name} has dropped out"])
+        result = self.cluster.synodctl("paxos", "status")
+        self.assertEqual(result.returncode, 2)
+        self.assertIn(f"{full.name} has dropped out", result.stderr)
 
         other.kill()
         wait_for("the alarm", lambda: "NOSPACE" in request(f"{full.metrics_url}/health")[1])
@@ -182,6 +188,19 @@ class SickMemberTest(unittest.TestCase):
 
         other.start()
         wait_for("the end of the alarm", lambda: not self.alarms())
+        self.cluster.balancer.put("key", "value")
+
+    def test_stopping_member_waits_for_one_that_has_dropped_out(self):
+        full, other = self.cluster.followers()
+        other.flags.append("--quorum-stop-timeout=10m")
+        other.restart()
+        other.wait_until_ready()
+        with full_disk(full):
+            wait_for("the member to drop out", lambda: "dropping out" in full.log_path.read_text())
+            other.send_signal(signal.SIGTERM)
+            wait_for("a delay", lambda: "delaying the shutdown" in other.log_path.read_text())
+            self.cluster.balancer.put("key", "value")
+        wait_for("the shutdown", lambda: not other.is_running())
         self.cluster.balancer.put("key", "value")
 
     def test_equal_disks_raise_alarm(self):

@@ -52,6 +52,11 @@ std::set<NodeId> StatusCache::impaired_peers() const {
   return impaired_peers_;
 }
 
+void StatusCache::SetDroppedOutPeers(std::set<NodeId> peers) {
+  absl::MutexLock lock(&mutex_);
+  dropped_out_peers_ = std::move(peers);
+}
+
 void StatusCache::SetLinkState(NodeId peer, bool up, MonotonicTime now) {
   absl::MutexLock lock(&mutex_);
   if (up) {
@@ -92,6 +97,7 @@ NodeStatus StatusCache::Read(MonotonicTime now) const {
   absl::MutexLock lock(&mutex_);
   NodeStatus status = base_status_;
   for (Member& member : status.members) {
+    member.has_dropped_out = dropped_out_peers_.contains(member.id);
     const auto metadata = peer_metadata_.find(member.id);
     if (metadata == peer_metadata_.end()) continue;
     if (member.name.empty()) member.name = metadata->second.name;

@@ -54,6 +54,7 @@ class StatusCache {
   // Sets the peers that are damaged or stalled. They are the last choice for a leader's successor.
   void SetImpairedPeers(std::set<NodeId> peers);
   std::set<NodeId> impaired_peers() const;
+  void SetDroppedOutPeers(std::set<NodeId> peers);  // See Member::has_dropped_out.
 
   // Returns, for each connected peer, the time at which the current connection was established.
   std::map<NodeId, MonotonicTime> link_up_times() const;
@@ -99,6 +100,7 @@ class StatusCache {
   std::vector<paxos::MemberProgress> progress_ ABSL_GUARDED_BY(mutex_);
   std::map<NodeId, MonotonicTime> link_up_times_ ABSL_GUARDED_BY(mutex_);
   std::set<NodeId> impaired_peers_ ABSL_GUARDED_BY(mutex_);
+  std::set<NodeId> dropped_out_peers_ ABSL_GUARDED_BY(mutex_);
   MonotonicTime last_contact_ ABSL_GUARDED_BY(mutex_);
 
   Hook change_hook_;

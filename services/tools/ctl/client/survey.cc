@@ -139,6 +139,10 @@ absl::Status CheckReachedAll(const diagnosis::Evidence& evidence) {
   }
   if (!missing.empty())
     return absl::UnavailableError("no response from " + absl::StrJoin(missing, ", "));
+  for (const diagnosis::RosterEntry& member : roster.members) {
+    if (!member.Conditions(cluster::v1::Condition::DROPPED_OUT).empty())
+      return absl::UnavailableError(member.name + " has dropped out, so its data is out of date");
+  }
   if (roster.members.empty()) return absl::UnavailableError("no member has responded");
   if (roster.unlisted_count == 0) return absl::OkStatus();
   return absl::UnavailableError(absl::StrCat(
