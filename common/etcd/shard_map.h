@@ -31,6 +31,11 @@ inline bool HasShards(const shardpb::ShardMap& map) {
   return map.shards_size() > 1 || map.ranges_size() > 0;
 }
 
+// Returns the highest revision that the shards may have used out of order, or 0.
+inline int64_t LastUnorderedRevision(const shardpb::ShardMap& map) {
+  return map.unordered().empty() ? 0 : map.unordered().rbegin()->last();
+}
+
 // These functions return null if there is no match.
 const shardpb::Shard* FindShard(const shardpb::ShardMap& map, absl::string_view name);
 const shardpb::Range* FindRange(const shardpb::ShardMap& map, absl::string_view key);

@@ -240,6 +240,8 @@ std::string ShardedRun::FindUnfinishedWork() const {
       return Concat("L6: shard ", shard.name(), " does not catch up with the root");
   }
   if (!workload_.is_idle()) return "B4: a call does not end";
+  if (const auto revision = world_.checker.FindUnsafeWatchRevision())
+    return Concat("H11: a watcher from revision ", *revision, " silently misses a later write");
   if (!world_.root().lease_checker.HaveAllLeasesEnded())
     return "T3: a lease that is no longer renewed did not expire";
   if (const auto key = world_.checker.FindKeyOfEndedLease())

@@ -69,7 +69,7 @@ void EndLeaseInAllShards(Call& call, absl::StatusOr<kv::Result> result, const Wr
     kv::Result everywhere = in_root;
     everywhere.revision = *ended;
     if (!MustAlignWrite(call)) return then(std::move(everywhere));
-    AlignWrite(call, [then, everywhere](const absl::Status& status) {
+    AlignWrite(call, *ended, [then, everywhere](const absl::Status& status) {
       status.ok() ? then(everywhere) : then(status);
     });
   };

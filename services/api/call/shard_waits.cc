@@ -86,29 +86,27 @@ void AwaitRevision(const AdmittedCall& call, kv::Revision revision, MonotonicTim
                 OnLoopOf(call, std::move(done)));
 }
 
-// A range that moves later starts above the revision of its source.
+// A range that moves later starts above the revision of its source. A member of another shard may
+// receive a write before it has applied the map with that range.
 bool MustAlignWrite(const AdmittedCall& call) {
   return call.is_sharded() && call.Metadata(etcd::kAlignWritesKey) != "false" &&
-         !ShardMapOf(*call.backend().View()).ranges().empty();
+         (!call.is_in_root() || !ShardMapOf(*call.backend().View()).ranges().empty());
 }
 
 void AlignBeforeWrite(const AdmittedCall& call, std::function<void(group::Failure)> done) {
   cluster::Backend& backend = call.backend();
-  const auto finish =
-      OnLoopOf(call, [&backend, done = std::move(done)](const absl::Status& status) {
-        if (status.ok()) return done(group::Failure::kNone);
-        done(backend.has_leader() ? group::Failure::kTimeout : group::Failure::kNoLeader);
-      });
-  const MonotonicTime deadline = backend.Now() + call.options().request_timeout;
-  backend.sharding()->AlignReachable(
-      deadline, [=, &backend](const absl::StatusOr<cluster::Alignment>& alignment) {
-        if (!alignment.ok()) return finish(alignment.status());
-        // The root does not raise a shard that it still considers silent.
-        backend.sharding()->RaiseRevision(alignment->revision, deadline, finish);
-      });
+  auto on_aligned = [&backend,
+                     done = std::move(done)](const absl::StatusOr<cluster::Alignment>& result) {
+    if (result.ok()) return done(group::Failure::kNone);
+    done(backend.has_leader() ? group::Failure::kTimeout : group::Failure::kNoLeader);
+  };
+  backend.sharding()->AlignWrite(backend.View()->revision() + 1,
+                                 backend.Now() + call.options().request_timeout,
+                                 OnLoopOf(call, std::move(on_aligned)));
 }
 
-void AlignWrite(const AdmittedCall& call, std::function<void(const absl::Status&)> done) {
+void AlignWrite(const AdmittedCall& call, kv::Revision revision,
+                std::function<void(const absl::Status&)> done) {
   auto on_aligned = [&call,
                      done = std::move(done)](const absl::StatusOr<cluster::Alignment>& result) {
     done(result.ok() ? absl::OkStatus()
@@ -116,7 +114,7 @@ void AlignWrite(const AdmittedCall& call, std::function<void(const absl::Status&
   };
   // The client's deadline does not apply, because a short one would skip a healthy shard.
   const MonotonicTime deadline = call.backend().Now() + call.options().request_timeout;
-  call.backend().sharding()->AlignReachable(deadline, OnLoopOf(call, std::move(on_aligned)));
+  call.backend().sharding()->AlignWrite(revision, deadline, OnLoopOf(call, std::move(on_aligned)));
 }
 
 std::string UserToCheckInShards(const kv::ReadView& view, const kv::Principal& principal) {

@@ -66,9 +66,10 @@ bool MustAlignWrite(const AdmittedCall& call);
 // Raises this shard to the highest revision of the reachable shards. Clients may have seen one that
 // no alignment has covered, for example after a lease has expired or this shard was silent.
 void AlignBeforeWrite(const AdmittedCall& call, std::function<void(group::Failure)> done);
-// Waits until the reachable shards have reached the revision of that write, so that every later
+// Waits until the reachable shards have reached `revision`, that of the write, so that every later
 // write gets a higher one. `done` receives OK or the error for the client.
-void AlignWrite(const AdmittedCall& call, std::function<void(const absl::Status&)> done);
+void AlignWrite(const AdmittedCall& call, kv::Revision revision,
+                std::function<void(const absl::Status&)> done);
 
 // Returns the user whose permissions on a lease's keys in other shards must be checked, or an empty
 // string if `principal` may write all keys or no key is outside the root.

@@ -403,11 +403,12 @@ void WriteSubmitter::Acknowledge(kv::Result&& result) {
   // No client receives the revision of a write on behalf of this member.
   if (!IsKeyResponse(result.response) || header_.member || !MustAlignWrite(call_))
     return std::exchange(then_, nullptr)(std::move(result));
+  const kv::Revision revision = result.revision;
   auto done = [this,
                held = std::make_shared<kv::Result>(std::move(result))](const absl::Status& status) {
     status.ok() ? std::exchange(then_, nullptr)(std::move(*held)) : Fail(status);
   };
-  AlignWrite(call_, std::move(done));
+  AlignWrite(call_, revision, std::move(done));
 }
 
 }  // namespace synod::api

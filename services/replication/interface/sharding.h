@@ -21,8 +21,8 @@
 namespace synod::cluster {
 
 struct Alignment {
-  kv::Revision revision = 0;
-  bool is_complete = false;  // No shard was skipped.
+  kv::Revision revision = 0;  // 0 if the root did not respond.
+  bool is_complete = false;   // No shard was skipped.
 };
 
 class Sharding {
@@ -72,6 +72,11 @@ class Sharding {
   // a second, or sooner if `deadline` is near. Later calls skip that shard at once, until it
   // responds. Fails only if this member's own shard does. Concurrent calls are batched.
   virtual void AlignReachable(MonotonicTime deadline, ShardCallback<Alignment> done) = 0;
+  // Aligns the reachable shards before or after a write at or above `revision`, and raises this
+  // member to the result. If the root does not respond, records durably that the write is out of
+  // order, so that the watchers that may miss a write are canceled once the root is back.
+  virtual void AlignWrite(kv::Revision revision, MonotonicTime deadline,
+                          ShardCallback<Alignment> done) = 0;
 
   // The remaining methods fail with FailedPrecondition unless this member belongs to the root.
 

@@ -29,12 +29,13 @@ using shardpb::ShardMap;
 void Coordinator::Advance(const ShardView& view) {
   const ShardMap& map = view.map();
   // All shards follow the highest revision, because Kubernetes compacts all of them at one
-  // revision.
-  kv::Revision revision = view.store->revision();
+  // revision. They must also pass the unordered revisions, from which no watcher can start.
+  kv::Revision revision = std::max(view.store->revision(), etcd::LastUnorderedRevision(map) + 1);
   for (const shardpb::Shard& shard : map.shards())
     revision = std::max(revision, deps_.syncer->StatusOf(shard).revision());
   for (const shardpb::Shard& shard : map.shards()) MaybeSync(map, shard, revision);
   MaybeRecordCheckpoints(map);
+  for (const shardpb::Shard& shard : map.shards()) MaybeCoverIsolation(shard);
   AdvanceMove(map);
   for (const Range& range : map.ranges()) AdvancePurge(map, range);
 }
@@ -98,6 +99,22 @@ void Coordinator::MaybeRecordCheckpoints(const ShardMap& map) {
                                     is_recording_checkpoints_ = false;
                                     deps_.wake();
                                   });
+}
+
+void Coordinator::MaybeCoverIsolation(const shardpb::Shard& shard) {
+  const shardpb::Status& status = deps_.syncer->StatusOf(shard);
+  if (status.isolation().count() <= shard.isolation_count() ||
+      std::exchange(is_covering_isolation_, true))
+    return;
+  // The read follows the status, so it covers what clients saw here before the shard's writes.
+  const auto on_read = [this, self = shared_from_this(), uuid = shard.uuid(),
+                        status](const absl::StatusOr<ShardView>& view) {
+    is_covering_isolation_ = false;
+    if (!view.ok()) return;
+    const kv::Revision revision = std::max(status.revision(), view->store->revision());
+    Change(view->map(), std::bind_front(CoverIsolation, uuid, status.isolation(), revision));
+  };
+  local_.Read(local_.Now() + kBatchCallTimeout, on_read);
 }
 
 void Coordinator::MaybeUpdateUrls(const ShardMap& map, const std::string& name) {

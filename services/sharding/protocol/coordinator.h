@@ -72,6 +72,8 @@ class Coordinator : public std::enable_shared_from_this<Coordinator> {
   void RepeatJoin(const std::string& name);
   // Records the checkpoints of all shards that need one, unless another record is pending.
   void MaybeRecordCheckpoints(const shardpb::ShardMap& map);
+  // Adds the revisions at which `shard` has written without the root to the unordered ones.
+  void MaybeCoverIsolation(const shardpb::Shard& shard);
   // Copies changes of a shard's membership into the map, from which balancers learn them.
   void MaybeUpdateUrls(const shardpb::ShardMap& map, const std::string& name);
   // Returns null unless the shard has responded to this coordinator and knows the phase of `range`.
@@ -100,6 +102,7 @@ class Coordinator : public std::enable_shared_from_this<Coordinator> {
   std::map<std::string, ShardWork> work_;
   bool is_changing_map_ = false;
   bool is_recording_checkpoints_ = false;
+  bool is_covering_isolation_ = false;
   std::shared_ptr<RangeCopy> copy_;
   Observation observation_;
   // The moving range's phase, and when this coordinator first saw it.

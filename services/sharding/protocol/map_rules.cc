@@ -296,4 +296,24 @@ void FinishPurge(absl::string_view prefix, ShardMap& map) {
   }
 }
 
+void CoverIsolation(absl::string_view uuid, const shardpb::Isolation& isolation,
+                    kv::Revision last_revision, shardpb::ShardMap& map) {
+  auto& shards = *map.mutable_shards();
+  const auto shard = std::find_if(shards.begin(), shards.end(),
+                                  [&](const auto& entry) { return entry.uuid() == uuid; });
+  if (shard == shards.end() || shard->isolation_count() >= isolation.count()) return;
+  shard->set_isolation_count(isolation.count());
+
+  // The end is always higher than the previous one, so that a hub can tell which spans are new.
+  const kv::Revision last = std::max(last_revision, etcd::LastUnorderedRevision(map) + 1);
+  shardpb::RevisionSpan& span = *map.add_unordered();
+  span.set_first(isolation.first_revision());
+  span.set_last(last);
+
+  auto& spans = *map.mutable_unordered();
+  if (spans.size() <= kMaxUnorderedSpans) return;
+  spans[1].set_first(std::min(spans[0].first(), spans[1].first()));
+  spans.erase(spans.begin());
+}
+
 }  // namespace synod::sharding

@@ -16,10 +16,13 @@
 #include "common/etcd/shard_map.h"
 #include "services/store/kv/model/types.h"
 #include "synod/sharding/v1/admin.pb.h"
+#include "synod/sharding/v1/state.pb.h"
 
 namespace synod::sharding {
 
 inline constexpr int kMaxMoveRetries = 3;
+// Beyond this number, the oldest two spans of unordered revisions are merged.
+inline constexpr int kMaxUnorderedSpans = 32;
 
 // Returns `prefix`, which may be binary, as quoted ASCII for an error message.
 std::string QuotePrefix(absl::string_view prefix);
@@ -64,6 +67,11 @@ void FailMove(MoveRecovery recovery, const std::string& error, shardpb::ShardMap
 void StartPurge(absl::string_view prefix, shardpb::ShardMap& map);
 // Makes the range STABLE, or removes it from the map if the root owns it.
 void FinishPurge(absl::string_view prefix, shardpb::ShardMap& map);
+
+// Records that the revisions from the start of `isolation` through `last_revision` are unordered.
+// `uuid` names the shard that has reported the isolation.
+void CoverIsolation(absl::string_view uuid, const shardpb::Isolation& isolation,
+                    kv::Revision last_revision, shardpb::ShardMap& map);
 
 }  // namespace synod::sharding
 

@@ -20,6 +20,12 @@ void LogMapChanges(const shardpb::ShardMap& before, const shardpb::ShardMap& aft
     if (etcd::FindShard(after, shard.name()) == nullptr)
       logger.Info("shard removed").With("shard", shard.name());
   }
+  if (etcd::LastUnorderedRevision(after) > etcd::LastUnorderedRevision(before)) {
+    logger.Warn("a shard has written without the root; canceling watchers that start in between")
+        .AsTransition()
+        .With("first_revision", after.unordered().rbegin()->first())
+        .With("last_revision", after.unordered().rbegin()->last());
+  }
   for (const shardpb::Range& range : before.ranges()) {
     if (etcd::FindRange(after, range.prefix()) == nullptr)
       logger.Info("range merged into the root").With("prefix", range.prefix());
@@ -293,9 +299,17 @@ void ShardMember::ServeAlign(const shardpb::AlignRequest& request, MonotonicTime
     response.mutable_align()->set_is_incomplete(!alignment.is_complete);
     done(response);
   };
-  if (request.only_reachable()) return syncer_.AlignReachable(deadline, OrFail(done, respond));
-  Align({request.shards().begin(), request.shards().end()}, deadline,
-        OrFail(done, [respond](kv::Revision revision) { respond({revision, true}); }));
+  if (!request.only_reachable()) {
+    return Align({request.shards().begin(), request.shards().end()}, deadline,
+                 OrFail(done, [respond](kv::Revision revision) { respond({revision, true}); }));
+  }
+  // The alignment may skip the caller, but later writes must still follow the caller's.
+  const auto cover_caller = [=, this, revision = request.revision()](cluster::Alignment alignment) {
+    server_.RaiseRevision(revision, deadline, [=](const absl::Status& status) {
+      status.ok() ? respond(alignment) : done(status);
+    });
+  };
+  syncer_.AlignReachable(deadline, OrFail(done, cover_caller));
 }
 
 void ShardMember::Call(std::string shard, shardpb::Request request, MonotonicTime deadline,
@@ -317,6 +331,21 @@ void ShardMember::RaiseRevision(kv::Revision revision, MonotonicTime deadline,
 
 void ShardMember::AlignReachable(MonotonicTime deadline, ShardCallback<cluster::Alignment> done) {
   Run(std::move(done), std::bind_front(&ShardSyncer::AlignReachable, &syncer_, deadline));
+}
+
+void ShardMember::AlignWrite(kv::Revision revision, MonotonicTime deadline,
+                             ShardCallback<cluster::Alignment> done) {
+  Run(std::move(done), [=, this](ShardCallback<cluster::Alignment> complete) {
+    const auto on_aligned = [=, this](cluster::Alignment alignment) {
+      const auto finish = [=](const absl::Status& status) {
+        status.ok() ? complete(alignment) : complete(status);
+      };
+      if (alignment.revision == 0) return server_.RecordIsolation(revision, deadline, finish);
+      // The root does not raise a shard that it still considers silent.
+      server_.RaiseRevision(alignment.revision, deadline, finish);
+    };
+    syncer_.AlignReachable(deadline, OrFail(complete, on_aligned));
+  });
 }
 
 void ShardMember::Align(std::vector<std::string> shards, MonotonicTime deadline,

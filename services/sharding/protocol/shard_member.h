@@ -59,6 +59,8 @@ class ShardMember final : public cluster::ShardingLayer {
                    ShardCallback<std::vector<kv::LeaseGrantId>> done) override;
   void RaiseRevision(kv::Revision revision, MonotonicTime deadline, StatusCallback done) override;
   void AlignReachable(MonotonicTime deadline, ShardCallback<cluster::Alignment> done) override;
+  void AlignWrite(kv::Revision revision, MonotonicTime deadline,
+                  ShardCallback<cluster::Alignment> done) override;
   void Align(std::vector<std::string> shards, MonotonicTime deadline,
              ShardCallback<kv::Revision> done) override;
   void Sync(MonotonicTime deadline, StatusCallback done) override;

@@ -124,7 +124,8 @@ std::vector<std::string> ShardUrlsOf(absl::Span<const cluster::Member> members) 
 ShardServer::ShardServer(LocalShard* local, ShardCaller* caller)
     : local_(*local),
       caller_(*caller),
-      raises_(local, "of this member", std::bind_front(&ShardServer::CommitRevision, this)) {}
+      raises_(local, "of this member", std::bind_front(&ShardServer::CommitRevision, this)),
+      isolations_(local, "of this member", std::bind_front(&ShardServer::CommitIsolation, this)) {}
 
 void ShardServer::RaiseRevision(kv::Revision revision, MonotonicTime deadline,
                                 StatusCallback done) {
@@ -138,6 +139,19 @@ void ShardServer::CommitRevision(const std::vector<kv::Revision>& revisions,
   shardpb::Command command;
   command.mutable_sync()->set_revision(std::ranges::max(revisions));
   if (local_.View().store->revision() >= command.sync().revision()) return done(true);
+  local_.Commit(command, local_.Now() + kBatchCallTimeout, std::move(done));
+}
+
+void ShardServer::RecordIsolation(kv::Revision revision, MonotonicTime deadline,
+                                  StatusCallback done) {
+  isolations_.Add(revision, deadline,
+                  [done](const absl::StatusOr<bool>& result) { done(result.status()); });
+}
+
+void ShardServer::CommitIsolation(const std::vector<kv::Revision>& revisions,
+                                  ShardCallback<bool> done) {
+  shardpb::Command command;
+  command.mutable_sync()->set_isolated_revision(std::ranges::min(revisions));
   local_.Commit(command, local_.Now() + kBatchCallTimeout, std::move(done));
 }
 
@@ -274,6 +288,7 @@ absl::StatusOr<shardpb::Response> ShardServer::ReportStatus() {
   status.set_frozen_revision(view.state().frozen_revision());
   *status.mutable_copy() = view.state().copy();
   *status.mutable_checkpoint() = view.state().checkpoint();
+  if (view.state().has_isolation()) *status.mutable_isolation() = view.state().isolation();
   if (view.has_stopped()) *status.mutable_stop() = view.state().stop();
   if (const shardpb::Range* range = etcd::FindMovingRange(view.map())) {
     const std::string end = etcd::PrefixEnd(range->prefix());

@@ -29,9 +29,12 @@ class ShardServer {
 
   // See Sharding::RaiseRevision().
   void RaiseRevision(kv::Revision revision, MonotonicTime deadline, StatusCallback done);
+  // Commits that this shard writes at or above `revision` without the root.
+  void RecordIsolation(kv::Revision revision, MonotonicTime deadline, StatusCallback done);
 
  private:
   void CommitRevision(const std::vector<kv::Revision>& revisions, ShardCallback<bool> done);
+  void CommitIsolation(const std::vector<kv::Revision>& revisions, ShardCallback<bool> done);
   void ServeAfterRead(const ShardView& view, const shardpb::Request& request,
                       MonotonicTime deadline, Done done);
   // Fails with FailedPrecondition if the page needs a lost value.
@@ -52,6 +55,7 @@ class ShardServer {
   LocalShard& local_;
   ShardCaller& caller_;
   CallBatcher<kv::Revision, bool> raises_;
+  CallBatcher<kv::Revision, bool> isolations_;
   // The size is cached, because Backend::Size() is too expensive for every sync.
   uint64_t db_size_bytes_ = 0;
   MonotonicTime db_size_expiry_;

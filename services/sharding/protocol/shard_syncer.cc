@@ -287,6 +287,7 @@ void ShardSyncer::AlignInRoot(MonotonicTime deadline, ShardCallback<cluster::Ali
 void ShardSyncer::AlignThroughRoot(ShardCallback<cluster::Alignment> done) {
   shardpb::Request request;
   request.mutable_align()->set_only_reachable(true);
+  request.mutable_align()->set_revision(local_.View().store->revision());
   const absl::Duration max_wait = 2 * kMaxBriefSyncWait;  // The root may wait for another shard.
   if (caller_.HasTimedOut(etcd::kRootShard, max_wait)) {
     // One call at a time is enough to notice that the root is back.

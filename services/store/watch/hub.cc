@@ -24,6 +24,10 @@ const std::string& NulKey() {
   return nul_key;
 }
 
+std::optional<kv::Revision> SafeStartOf(const Watcher& watcher, const shardpb::ShardMap& map) {
+  return FindSafeStart(map, watcher.request.start_revision, watcher.checked_revision);
+}
+
 }  // namespace
 
 // Client requests.
@@ -76,6 +80,13 @@ Hub::CreateResult Hub::Create(Stream* stream, WatchRequest request, kv::Revision
   ++watcher_count_;
   AssignToGroup(watcher.get());
   if (NeedsRevisionBelow(*watcher, compact_revision)) late_watchers_.push_back(watcher.get());
+  if (shard_state != nullptr) {
+    // A resumed watcher continues from its own last revision, and the previous node checked its
+    // start.
+    if (watcher->request.is_resumed)
+      watcher->checked_revision = etcd::LastUnorderedRevision(shard_state->map());
+    has_leaving_watchers_ |= SafeStartOf(*watcher, shard_state->map()).has_value();
+  }
   watchers.emplace(id, std::move(watcher));
   return {Rejection::kNone, id, std::move(placement)};
 }
@@ -461,7 +472,8 @@ WatcherPlacement Hub::PlacementOf(const Watcher& watcher, const kv::ReadView& vi
 }
 
 void Hub::UpdatePlacements(const kv::ReadView& view) {
-  const int64_t version = view.shard_state()->map().version();
+  const shardpb::ShardMap& map = view.shard_state()->map();
+  const int64_t version = map.version();
   const bool is_new_map = map_version_ != version;
   if (!has_leaving_watchers_ && !is_new_map) return;
   map_version_ = version;
@@ -471,6 +483,13 @@ void Hub::UpdatePlacements(const kv::ReadView& view) {
   // Destroy() fills the gap with the last watcher, which has then been visited.
   for (size_t i = all_watchers_.size(); i-- > 0;) {
     Watcher* const watcher = all_watchers_[i];
+    if (const std::optional<kv::Revision> safe_start = SafeStartOf(*watcher, map)) {
+      watcher->stream->OnCompacted(*watcher, std::max(*safe_start, view.compact_revision()));
+      Destroy(watcher);
+      continue;
+    }
+    watcher->checked_revision = etcd::LastUnorderedRevision(map);
+
     const RevisionLimit& limit = watcher->limit;
     if (is_new_map || (limit.is_final && NextRevisionOf(*watcher) > limit.max_revision)) {
       UpdatePlacement(watcher, view, checkpointed_streams);

@@ -169,7 +169,7 @@ class Hub {
   kv::Revision NextRevisionOf(const Watcher& watcher) const;
 
   // These methods require that `view` has a shard state. UpdatePlacements() applies a new map, and
-  // cancels the watchers that have reached their final limit.
+  // cancels the watchers that have reached their final limit or start at an unordered revision.
   void UpdatePlacements(const kv::ReadView& view);
   void UpdatePlacement(Watcher* watcher, const kv::ReadView& view,
                        std::set<const Stream*>& checkpointed_streams);
@@ -190,9 +190,10 @@ class Hub {
   // New watchers that start at a compacted revision. As in etcd, RunOnce() cancels them, even if
   // that revision is pinned for others.
   std::vector<Watcher*> late_watchers_;
-  int64_t map_version_ = -1;           // The latest map by which all watchers have been placed.
-  bool is_sharded_ = false;            // According to that map.
-  bool has_leaving_watchers_ = false;  // An unblocked watcher may have a final limit.
+  int64_t map_version_ = -1;  // The latest map by which all watchers have been placed.
+  bool is_sharded_ = false;   // According to that map.
+  // An unblocked watcher may have a final limit, or a new one may start at an unordered revision.
+  bool has_leaving_watchers_ = false;
 };
 
 }  // namespace synod::watch

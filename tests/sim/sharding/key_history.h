@@ -48,8 +48,9 @@ struct KeyOperation {
   kv::Revision min_revision = 0;  // KeyHistory::AcknowledgedRevision() at `start_time`.
   // The highest revision that its balancer had received from any shard by `start_time`.
   kv::Revision clock_revision = 0;
-  kv::Revision aligned_revision = 0;  // ShardedWorld::aligned_revision at `start_time`.
-  bool is_aligned = false;  // The node aligns the shards before it acknowledges the write.
+  kv::Revision aligned_revision = 0;       // ShardedWorld::aligned_revision at `start_time`.
+  kv::Revision acknowledged_revision = 0;  // Likewise.
+  bool is_aligned = false;                 // The node aligns the shards before and after the write.
 
   std::optional<kv::Result> result{};  // Set once `shard` has executed the write.
   std::string shard{};

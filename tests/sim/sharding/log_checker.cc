@@ -1,9 +1,11 @@
 #include "tests/sim/sharding/log_checker.h"
 
 #include <algorithm>
+#include <ranges>
 #include <utility>
 
 #include "common/base/check.h"
+#include "services/store/watch/watcher_placement.h"
 #include "tests/sim/checks/change_text.h"
 #include "tests/sim/checks/serialize_result.h"
 #include "tests/sim/world/format.h"
@@ -139,6 +141,15 @@ void LogChecker::Apply(Replica& replica, paxos::CommandId id, kv::Command comman
                 history_.compact_revision() + offset);
 }
 
+std::optional<kv::Revision> LogChecker::FindUnsafeWatchRevision() const {
+  // A lost shard cannot report its writes.
+  if (std::ranges::any_of(replicas_ | std::views::values, &Replica::is_lost)) return std::nullopt;
+  for (const kv::Revision revision : undercut_revisions_) {
+    if (!watch::FindSafeStart(map(), revision + 1, /*checked_revision=*/0)) return revision + 1;
+  }
+  return std::nullopt;
+}
+
 bool LogChecker::WasRemoved(const std::string& shard, int64_t after_version) const {
   return std::any_of(maps_.begin() + after_version, maps_.end(), [&](const auto& later_map) {
     return etcd::FindShard(later_map, shard) == nullptr;
@@ -177,6 +188,10 @@ void LogChecker::CheckWrite(Replica& replica, const std::shared_ptr<KeyOperation
          Concat("executes operation ", operation.id, " below its balancer's clock"));
   if (old_revision < operation.aligned_revision)
     Fail(replica, "H10", Concat("executes operation ", operation.id, " below an earlier write"));
+  if (old_revision < operation.acknowledged_revision) {
+    coverage_.Hit(ShardPoint::kWriteOutOfOrder);
+    undercut_revisions_.insert(operation.acknowledged_revision);
+  }
   if (operation.result)
     Fail(replica, "H7", Concat("repeats operation ", operation.id, " of shard ", operation.shard));
   const auto* const put = std::get_if<kv::PutRequest>(&*operation.write);

@@ -1,4 +1,4 @@
-// Checks the invariants of docs/internals/sharding-protocol.md (H1 to H10) after every command of
+// Checks the invariants of docs/internals/sharding-protocol.md (H1 to H11) after every command of
 // every shard.
 //
 // The checker keeps one additional replica of each shard, which applies each command by itself as
@@ -14,6 +14,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -50,6 +51,8 @@ class LogChecker {
   const kv::ReadView& ViewOf(const std::string& shard) const { return *replicas_.at(shard).view; }
   // Returns a key whose lease has ended, or nullopt if there is none.
   std::optional<std::string> FindKeyOfEndedLease() const;
+  // Returns a start revision from which a watcher would miss a later write without being canceled.
+  std::optional<kv::Revision> FindUnsafeWatchRevision() const;
 
  private:
   using Pairs = std::array<kv::KeyValue, kNumKeys>;  // A missing key has the default value.
@@ -108,6 +111,8 @@ class LogChecker {
   ShardCoverage& coverage_;
   Random random_{1};
   std::map<std::string, Replica> replicas_;
+  // The revisions of acknowledged writes that a later write did not exceed.
+  std::set<kv::Revision> undercut_revisions_;
   std::vector<shardpb::ShardMap> maps_ = {shardpb::ShardMap()};  // Indexed by version.
   std::vector<std::function<void()>> map_hooks_;
   std::map<int64_t, Grant> grants_;  // By grant ID.

@@ -61,6 +61,7 @@ class ShardedWorld : public World {
   // The highest revision of the aligned writes that nodes have acknowledged, except for those that
   // had to skip a shard because of a fault.
   kv::Revision aligned_revision = 0;
+  kv::Revision acknowledged_revision = 0;  // Likewise, but without that exception.
   ShardCoverage shard_coverage;
   KeyHistory history{*this};
   LogChecker checker{*this, history, shard_coverage};

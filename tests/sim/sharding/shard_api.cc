@@ -74,22 +74,26 @@ bool InjectWriteBugs(const NodeCall& call, kv::CommandHeader& header) {
 
 void ServeAdmittedCall(const SharedNodeCall& call);
 
+bool MustAlign(const NodeCall& call) {
+  const auto view = call.node.member().View();
+  const shardpb::ShardState* const state = view->shard_state();
+  return call.operation->is_aligned && state != nullptr &&
+         (!kv::IsRoot(state) || !state->map().ranges().empty());
+}
+
 void AlignAndRespond(const SharedNodeCall& call, WriteReply reply) {
-  const auto view = call->node.member().View();
-  if (view->shard_state() == nullptr || view->shard_state()->map().ranges().empty())
-    return call->respond(absl::OkStatus(), std::move(reply));
-  call->node.member().sharding()->AlignReachable(
-      DeadlineOf(*call), [call, reply](const absl::StatusOr<cluster::Alignment>& alignment) {
-        if (!alignment.ok()) {
-          return call->respond(
-              api::OtherShardError(alignment.status(), api::ChangeState::kCommitted),
-              WriteReply{Outcome::kAmbiguous, {}});
-        }
-        ShardedWorld& world = call->world;
-        if (alignment->is_complete || !world.has_faults)
-          world.aligned_revision = std::max(world.aligned_revision, reply.result.revision);
-        call->respond(absl::OkStatus(), reply);
-      });
+  const auto on_aligned = [call, reply](const absl::StatusOr<cluster::Alignment>& alignment) {
+    if (!alignment.ok()) {
+      return call->respond(api::OtherShardError(alignment.status(), api::ChangeState::kCommitted),
+                           WriteReply{Outcome::kAmbiguous, {}});
+    }
+    ShardedWorld& world = call->world;
+    if (alignment->is_complete || !world.has_faults)
+      world.aligned_revision = std::max(world.aligned_revision, reply.result.revision);
+    world.acknowledged_revision = std::max(world.acknowledged_revision, reply.result.revision);
+    call->respond(absl::OkStatus(), reply);
+  };
+  call->node.member().sharding()->AlignWrite(reply.result.revision, DeadlineOf(*call), on_aligned);
 }
 
 void ProposeWrite(const SharedNodeCall& call, std::vector<kv::LeaseGrantId> grants,
@@ -107,7 +111,7 @@ void ProposeWrite(const SharedNodeCall& call, std::vector<kv::LeaseGrantId> gran
     const absl::Status status = reply.failure != group::Failure::kNone
                                     ? api::ToStatus(reply.failure)
                                     : api::WriteError(reply.result, is_in_session);
-    if (status.ok() && call->operation->is_aligned) return AlignAndRespond(call, std::move(reply));
+    if (status.ok() && MustAlign(*call)) return AlignAndRespond(call, std::move(reply));
     call->respond(status, std::move(reply));
   };
   const auto record_attempt = [call](paxos::CommandId id) {
@@ -117,8 +121,7 @@ void ProposeWrite(const SharedNodeCall& call, std::vector<kv::LeaseGrantId> gran
   call->node.Submit({*call->operation->write, std::move(header)}, record_attempt, done);
 }
 
-void ServeAdmittedCall(const SharedNodeCall& call) {
-  if (!call->operation->write) return ServeRead(*call);
+void CheckLeaseAndPropose(const SharedNodeCall& call) {
   const auto* const put = std::get_if<kv::PutRequest>(&*call->operation->write);
   if (put == nullptr || put->lease == 0 || kv::IsRoot(call->node.member().View()->shard_state()))
     return ProposeWrite(call, {}, Slot());
@@ -133,6 +136,17 @@ void ServeAdmittedCall(const SharedNodeCall& call) {
         const absl::Duration delay = absl::Milliseconds(call->operation->id % 3 == 0 ? 600 : 0);
         call->node.After(delay, [=] { ProposeWrite(call, *grants, slot); });
       });
+}
+
+void ServeAdmittedCall(const SharedNodeCall& call) {
+  if (!call->operation->write) return ServeRead(*call);
+  if (!MustAlign(*call)) return CheckLeaseAndPropose(call);
+  cluster::Backend& member = call->node.member();
+  member.sharding()->AlignWrite(member.View()->revision() + 1, DeadlineOf(*call),
+                                [call](const absl::StatusOr<cluster::Alignment>& alignment) {
+                                  if (alignment.ok()) return CheckLeaseAndPropose(call);
+                                  RejectCall(*call, api::ToStatus(group::Failure::kTimeout));
+                                });
 }
 
 }  // namespace

@@ -406,7 +406,11 @@ void ShardWatch::CheckCancellation(const Watcher& watcher, const WatchResponse& 
                                                              world_.history.compact_revision() + 1);
   const bool spans_shards =
       MaySpanShards(watcher.keys) && !etcd::ParseWatchRedirect(response.cancel_reason());
-  if (watcher.is_canceling || is_compacted || spans_shards) return;
+  const bool is_unordered =
+      std::ranges::any_of(world_.checker.map().unordered(), [&](const auto& span) {
+        return span.first() < watcher.next_revision && span.last() < response.compact_revision();
+      });
+  if (watcher.is_canceling || is_compacted || spans_shards || is_unordered) return;
   world_.verdict.Fail(Concat("W7: a watcher of ", DescribeKeys(watcher.keys), " at revision ",
                              watcher.next_revision,
                              " was canceled: ", response.ShortDebugString()));

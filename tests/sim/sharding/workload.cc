@@ -145,6 +145,7 @@ void Workload::Begin(KeyOperation operation, ShardBalancer& balancer) {
   if (has_clocks_) operation.clock_revision = newest_revisions_[&balancer];
   operation.is_aligned = aligns_writes_;
   operation.aligned_revision = world_.aligned_revision;
+  operation.acknowledged_revision = world_.acknowledged_revision;
   world_.Record(NodeId(), operation.write ? "write" : "read",
                 {{"operation", operation.id},
                  {"keys", operation.keys.to_ullong(),

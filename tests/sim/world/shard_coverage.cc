@@ -30,6 +30,7 @@ constexpr std::array<const char*, kNumShardPoints> kShardPointNames = {
     "read served by the previous owner",
     "call across shards rejected",
     "revisions aligned",
+    "write out of order",
     "watcher redirected",
     "progress verified on a stream with several shards",
 };

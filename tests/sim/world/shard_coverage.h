@@ -55,6 +55,7 @@ enum class ShardPoint {
   kReadFromPreviousOwner,
   kSpanningCallRejected,
   kRevisionsAligned,
+  kWriteOutOfOrder,
   kWatcherRedirected,
   kWatchProgress,
 };

@@ -38,6 +38,9 @@ bool IsValidMap(const shardpb::ShardMap& map) {
   for (const shardpb::Shard& shard : map.shards()) {
     if (shard.name().empty() || etcd::FindShard(map, shard.name()) != &shard) return false;
   }
+  for (const shardpb::RevisionSpan& span : map.unordered()) {
+    if (!IsValidCounter(span.last())) return false;
+  }
   absl::string_view previous;
   int moving_count = 0;
   for (const shardpb::Range& range : map.ranges()) {
@@ -65,6 +68,11 @@ bool IsValidPage(const shardpb::Import& page, absl::string_view prefix) {
   };
   return IsValidCounter(page.to().revision()) &&
          std::all_of(page.keys().begin(), page.keys().end(), is_valid);
+}
+
+int64_t CoveredIsolationCount(const shardpb::ShardState& state) {
+  const shardpb::Shard* const shard = etcd::FindShard(state.map(), state.name());
+  return shard != nullptr ? shard->isolation_count() : 0;
 }
 
 bool MustPurge(const shardpb::Range& range, absl::string_view name) {
@@ -179,6 +187,7 @@ absl::StatusOr<bool> ShardCommands::Sync(const shardpb::Sync& sync) {
   const bool is_accepted = !sync.has_checkpoint() || AcceptCheckpoint(sync);
   if (current().has_stop()) return true;  // The status tells the root.
   RaiseRevision(sync.revision());
+  if (sync.isolated_revision() > 0) RecordIsolation(sync.isolated_revision());
   if (!is_accepted) return true;
   if (sync.compact_revision() > std::max<Revision>(state.compact_revision, 0)) {
     state.compact_revision = sync.compact_revision();
@@ -187,6 +196,15 @@ absl::StatusOr<bool> ShardCommands::Sync(const shardpb::Sync& sync) {
   if (has_new_map) InstallMap(current(), sync.map());
   if (has_new_auth) RETURN_IF_ERROR(InstallAuth(std::move(auth), sync));
   return true;
+}
+
+void ShardCommands::RecordIsolation(Revision revision) {
+  shardpb::ShardState next = current();
+  shardpb::Isolation& isolation = *next.mutable_isolation();
+  if (isolation.first_revision() == 0 || revision < isolation.first_revision())
+    isolation.set_first_revision(revision);
+  isolation.set_count(std::max(isolation.count(), CoveredIsolationCount(next)) + 1);
+  Save(std::move(next));
 }
 
 bool ShardCommands::AcceptCheckpoint(const shardpb::Sync& sync) {
@@ -327,6 +345,7 @@ void ShardCommands::InstallMap(const shardpb::ShardState& previous, const shardp
   shardpb::ShardState next = previous;
   *next.mutable_map() = map;
   next.set_map_slot(deps_.state.applied.next().value());
+  if (next.isolation().count() <= CoveredIsolationCount(next)) next.clear_isolation();
 
   // The new revision distinguishes the views that own the keys from all earlier views.
   const bool acquires_keys = AcquiresKeys(previous, map);

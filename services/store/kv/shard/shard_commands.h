@@ -54,6 +54,7 @@ class ShardCommands {
   // Compares the shard with what the root has sent. Returns false if the shard has stopped, or if
   // the sender is behind the shard.
   bool AcceptCheckpoint(const shardpb::Sync& sync);
+  void RecordIsolation(Revision revision);
   void ReplaceTokenKey(const std::string& key);
   void Stop(shardpb::Stop::Reason reason, std::string evidence);
 

@@ -56,6 +56,10 @@ class ScriptedSharding final : public cluster::Sharding {
       done(cluster::Alignment{revision.value_or(0), revision.ok()});
     });
   }
+  void AlignWrite(kv::Revision, MonotonicTime deadline,
+                  cluster::ShardCallback<cluster::Alignment> done) override {
+    AlignReachable(deadline, std::move(done));
+  }
   void RaiseRevision(kv::Revision, MonotonicTime, StatusCallback done) override {
     done(raise_status);  // These calls have no clock, so the member has the revision.
   }

@@ -62,6 +62,21 @@ class MapRulesTest : public ::testing::Test {
   kv::Revision compact_revision_ = -1;
 };
 
+TEST_F(MapRulesTest, CoversEachIsolationOnceInBoundedSpace) {
+  shardpb::Isolation isolation;
+  for (int64_t count = 1; count <= kMaxUnorderedSpans + 1; ++count) {
+    isolation.set_count(count);
+    isolation.set_first_revision(100 * count);
+    CoverIsolation("s1", isolation, 100 * count + 5, Next());
+    CoverIsolation("s1", isolation, 100 * count + 9, Next());
+    CoverIsolation("removed", isolation, 100 * count + 9, Next());
+    EXPECT_EQ(etcd::LastUnorderedRevision(map_), 100 * count + 5);
+  }
+  ASSERT_EQ(map_.unordered_size(), kMaxUnorderedSpans);
+  EXPECT_EQ(map_.unordered(0).first(), 100);
+  EXPECT_EQ(map_.unordered(0).last(), 205);
+}
+
 TEST_F(MapRulesTest, RangesSplitTheKeySpaceInOrder) {
   Move("\xff", "s1");
   Move("c", "s2");

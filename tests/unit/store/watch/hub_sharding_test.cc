@@ -31,6 +31,7 @@ class HubShardingTest : public ::testing::Test {
     map.set_version(++map_version_);
     map.add_shards()->set_name("root");
     map.add_shards()->set_name("s1");
+    map.mutable_unordered()->Assign(unordered_.begin(), unordered_.end());
     shardpb::Range& range = *map.add_ranges();
     range.set_prefix("a");
     range.set_owner(owner);
@@ -48,6 +49,11 @@ class HubShardingTest : public ::testing::Test {
   }
   void Unfreeze() { SetRange("root", shardpb::Range::COPYING); }
   void Move() { SetRange("s1", shardpb::Range::MOVED, 2); }
+  void AddUnordered(kv::Revision first, kv::Revision last) {
+    unordered_.emplace_back().set_first(first);
+    unordered_.back().set_last(last);
+    Unfreeze();
+  }
 
   Hub::CreateResult Watch(const WatchRequest& request) {
     const auto view = store_.machine().View();
@@ -64,6 +70,7 @@ class HubShardingTest : public ::testing::Test {
 
   kv::Store store_;
   int64_t map_version_ = 0;
+  std::vector<shardpb::RevisionSpan> unordered_;
   Hub hub_{EncodeText};
   RecordingStream stream_;
 };
@@ -75,6 +82,23 @@ TEST_F(HubShardingTest, DeliversThroughFinalRevisionEvenIfItSkipsTheFreeze) {
   hub_.RequestProgress(&stream_);
   EXPECT_THAT(Responses(), ElementsAre(kLastEvent, kRedirect));
   EXPECT_EQ(stream_.checkpoint, 2);
+}
+
+TEST_F(HubShardingTest, CancelsOnlyWatchersThatStartAfterUnorderedRevision) {
+  for (int i = 0; i < 8; ++i) store_.Put("z", "1");
+  for (const kv::Revision start : {0, 4, 5, 7, 8}) Watch({.key = "k", .start_revision = start});
+  EXPECT_THAT(Responses(), IsEmpty());
+  AddUnordered(4, 6);
+  EXPECT_THAT(Responses(), ::testing::UnorderedElementsAre("2: compacted 8", "3: compacted 8"));
+
+  Watch({.id = 10, .key = "k", .start_revision = 6});
+  Watch({.id = 11, .key = "k", .start_revision = 6, .is_resumed = true});
+  EXPECT_THAT(Responses(), ElementsAre("10: compacted 8"));
+  Unfreeze();
+  EXPECT_THAT(Responses(), IsEmpty());
+
+  AddUnordered(5, 7);
+  EXPECT_THAT(Responses(), ::testing::UnorderedElementsAre("4: compacted 9", "11: compacted 9"));
 }
 
 TEST_F(HubShardingTest, RedirectsBlockedWatcherOnlyAfterItsEvents) {
