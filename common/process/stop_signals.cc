@@ -30,10 +30,15 @@ int StopRequestSignal() {
   return SIGRTMIN;
 }
 
+// The signal by which RunUnlessStopping() reaches it.
+int TaskSignal() {
+  return SIGRTMIN + 1;
+}
+
 sigset_t HandledSignals() {
   sigset_t signals;
   sigemptyset(&signals);
-  for (const int number : {SIGTERM, SIGINT, SIGHUP, StopRequestSignal()})
+  for (const int number : {SIGTERM, SIGINT, SIGHUP, StopRequestSignal(), TaskSignal()})
     sigaddset(&signals, number);
   return signals;
 }
@@ -84,6 +89,16 @@ StopSignals::Request StopSignals::Wait(absl::Duration timeout) {
   return std::exchange(request_, Request::kNone);
 }
 
+// The signal thread runs the task, because it cannot receive a signal at the same time.
+void StopSignals::RunUnlessStopping(std::function<void()> task) {
+  absl::MutexLock lock(&mutex_);
+  task_ = std::move(task);
+  kill(getpid(), TaskSignal());
+  changed_.Await(&mutex_, absl::InfiniteDuration(), [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+    return task_ == nullptr || request_ == Request::kStop;
+  });
+}
+
 void StopSignals::PrintError(absl::string_view reason) const {
   // A write to stderr blocks if it is a full pipe or a file on a hung disk, so another thread does
   // it. That thread avoids stdio, whose lock the logger may be holding.
@@ -111,9 +126,9 @@ void StopSignals::ReceiveSignals() {
   int number = 0;
   while (!IsStopSignal(number) && number != StopRequestSignal()) {
     number = NextSignal(absl::InfiniteDuration());
-    if (number != SIGHUP) continue;
     absl::MutexLock lock(&mutex_);
-    request_ = Request::kReload;
+    if (number == SIGHUP) request_ = Request::kReload;
+    if (number == TaskSignal() && task_ != nullptr) std::exchange(task_, nullptr)();
     changed_.SignalAll();
   }
 

@@ -13,6 +13,7 @@
 #ifndef SYNOD_COMMON_PROCESS_STOP_SIGNALS_H_
 #define SYNOD_COMMON_PROCESS_STOP_SIGNALS_H_
 
+#include <functional>
 #include <optional>
 #include <string>
 
@@ -47,6 +48,10 @@ class StopSignals {
   // has been requested, every call returns kStop.
   Request Wait(absl::Duration timeout);
 
+  // Runs `task` unless a stop has been requested, and waits for it. A signal that arrives in the
+  // meantime stays pending, so a task that calls execve() passes the signal on to the new program.
+  void RunUnlessStopping(std::function<void()> task);
+
   // Prints "<program>: <reason>". Returns after a short time even if stderr blocks.
   void PrintError(absl::string_view reason) const;
 
@@ -64,6 +69,7 @@ class StopSignals {
   SteadyCondVar changed_;
   std::optional<absl::Duration> grace_period_ ABSL_GUARDED_BY(mutex_);
   Request request_ ABSL_GUARDED_BY(mutex_) = Request::kNone;
+  std::function<void()> task_ ABSL_GUARDED_BY(mutex_);  // See RunUnlessStopping().
 };
 
 }  // namespace synod

@@ -24,7 +24,7 @@ bool IsReadOnly(const std::string& path) {
 
 }  // namespace
 
-Restarter::Restarter(char** argv, std::string data_dir, const StopSignals* signals)
+Restarter::Restarter(char** argv, std::string data_dir, StopSignals* signals)
     : argv_(argv), data_dir_(std::move(data_dir)), signals_(*signals) {
   // Executing the link itself would rename the process to "exe". Without a path, execve() fails.
   std::error_code ignored;
@@ -51,7 +51,7 @@ void Restarter::RestartOrExit(const absl::Status& error) const {
   if (MayEndWithoutRepair(error) && !signals_.stop_requested()) {
     signals_.PrintError(absl::StrCat(
         error.message(), "; this member has dropped out, and returns when it can write again"));
-    execve(program_.c_str(), argv_, environment_.data());
+    signals_.RunUnlessStopping([this] { execve(program_.c_str(), argv_, environment_.data()); });
   }
   signals_.ExitWithError(error.message());
 }

@@ -25,7 +25,7 @@ class Restarter {
   static constexpr absl::Duration kDelay = absl::Seconds(2);
 
   // `argv` and `signals` must outlive this object.
-  Restarter(char** argv, std::string data_dir, const StopSignals* signals);
+  Restarter(char** argv, std::string data_dir, StopSignals* signals);
 
   // Returns whether RestartOrExit() has started this run.
   bool is_restart() const { return is_restart_; }
@@ -39,7 +39,7 @@ class Restarter {
 
   char** const argv_;
   const std::string data_dir_;
-  const StopSignals& signals_;
+  StopSignals& signals_;
   bool is_restart_ = false;
   std::string program_;
   std::vector<char*> environment_;  // Prepared in advance, because memory may be short later.
