@@ -359,12 +359,28 @@ void ServerConnection::OnSessionClosed(absl::string_view) {
 }
 
 void ServerConnection::End(Exchange* exchange) {
+  Remove(exchange).reset();
+  CloseIfUnused();
+}
+
+std::unique_ptr<Exchange> ServerConnection::Release(Exchange* exchange) {
+  std::unique_ptr<Exchange> released = Remove(exchange);
+  CloseIfUnused();
+  return released;
+}
+
+std::unique_ptr<Exchange> ServerConnection::Remove(Exchange* exchange) {
   size_t charge = exchange->fixed_charge_bytes_ + exchange->buffer_charge_bytes_;
   SetCharge(charge, 0);
   const size_t position = exchange->index_;
   std::swap(exchanges_[position], exchanges_.back());
   exchanges_[position]->index_ = position;
+  std::unique_ptr<Exchange> removed = std::move(exchanges_.back());
   exchanges_.pop_back();
+  return removed;
+}
+
+void ServerConnection::CloseIfUnused() {
   if (!exchanges_.empty()) return;
   if (session_ended_) return owner_->OnConnectionClosed(this);
   if (drain_state_ == DrainState::kFinal) loop_->ScheduleFlush(this);

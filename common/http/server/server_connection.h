@@ -159,6 +159,9 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
 
   // Deletes the exchange. Precondition: its stream is closed.
   void End(Exchange* exchange);
+  // Like End(), but lets the caller delete the exchange. The connection lasts until the handlers of
+  // the current loop iteration have been flushed, but must no longer be charged for the exchange.
+  std::unique_ptr<Exchange> Release(Exchange* exchange);
 
   Http2Stream* OnNewStream(const HeaderList& headers) override;
   void OnFrame(const nghttp2_frame& frame, bool sent) override;
@@ -198,6 +201,8 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   // changes nothing if the owner rejects the new total.
   bool UpdateCharge(size_t& charge, size_t bytes);
   void SetCharge(size_t& charge, size_t bytes);
+  std::unique_ptr<Exchange> Remove(Exchange* exchange);
+  void CloseIfUnused();
   void FinishDrain();
   void AnnounceClose();
   void DrainExchanges();
