@@ -29,7 +29,7 @@
 #include "balancer/config/file_watcher.h"
 #include "balancer/config/options.h"
 #include "balancer/pool_set.h"
-#include "balancer/proxy/proxy.h"
+#include "balancer/server/proxy.h"
 #include "common/base/clock.h"
 #include "common/base/escaping.h"
 #include "common/base/random.h"

@@ -18,7 +18,7 @@
 #include "absl/status/statusor.h"
 #include "balancer/admin/admin_actions.h"
 #include "balancer/admin/state.h"
-#include "balancer/proxy/proxy.h"
+#include "balancer/server/proxy.h"
 #include "common/log/logger.h"
 #include "common/net/url.h"
 #include "common/tls/tls_context.h"

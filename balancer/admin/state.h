@@ -12,7 +12,7 @@
 #include "balancer/admin/traffic_history.h"
 #include "balancer/control/control.h"
 #include "balancer/control/timeline.h"
-#include "balancer/proxy/proxy.h"
+#include "balancer/server/proxy.h"
 #include "balancer/view/view.h"
 #include "synod/balancer/v1/admin.pb.h"
 

@@ -14,7 +14,7 @@
 #include "absl/strings/str_join.h"
 #include "balancer/policies/authority.h"
 #include "balancer/policies/policy.h"
-#include "balancer/proxy/call_metadata.h"
+#include "balancer/proxy/client_state.h"
 #include "common/base/escaping.h"
 #include "common/base/parse.h"
 #include "common/base/status_macros.h"

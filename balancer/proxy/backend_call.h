@@ -11,7 +11,7 @@
 #include "balancer/proxy/access_log.h"
 #include "balancer/proxy/connection_pool.h"
 #include "balancer/proxy/worker.h"
-#include "balancer/sharding/shard_router.h"
+#include "balancer/cluster/stages/shard_stage.h"
 #include "common/base/monotonic_time.h"
 #include "common/net/task_scope.h"
 

@@ -24,7 +24,7 @@
 #include "absl/time/time.h"
 #include "balancer/failover/message_counter.h"
 #include "balancer/proxy/backend_call.h"
-#include "balancer/proxy/call_metadata.h"
+#include "balancer/proxy/client_state.h"
 #include "balancer/proxy/worker.h"
 #include "common/base/monotonic_time.h"
 #include "common/etcd/methods.h"

@@ -22,8 +22,8 @@
 #include <vector>
 
 #include "absl/functional/function_ref.h"
-#include "balancer/proxy/call_metadata.h"
-#include "balancer/proxy/proxy.h"
+#include "balancer/proxy/client_state.h"
+#include "balancer/server/proxy.h"
 #include "common/limits/fair_share.h"
 
 namespace synod::balancer {

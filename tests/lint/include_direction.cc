@@ -139,7 +139,7 @@ const std::vector<RestrictedLibrary>& RestrictedLibraries() {
       {"common/etcd/", {"common/diagnosis", "common/etcd", "services", "balancer"}},
       {"grpc/",
        {"common/grpc", "services/api", "services/tools/ctl", "balancer/control",
-        "balancer/proxy/local_calls.cc"}},
+        "balancer/server/local_calls.cc"}},
       {"grpcpp/", {"common/grpc", "services/tools/ctl", "balancer/control", "balancer/admin"}},
       {"google/protobuf/",
        {"common/grpc", "services/replication/peers", "services/api", "services/tools/ctl",

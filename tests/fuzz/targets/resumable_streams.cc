@@ -8,7 +8,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
-#include "balancer/failover/resumable_stream.h"
+#include "balancer/cluster/streams/resumable_stream.h"
 #include "common/base/check.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/message_reader.h"

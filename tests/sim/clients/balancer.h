@@ -24,7 +24,7 @@
 
 #include "balancer/control/core/view_updater.h"
 #include "balancer/failover/call_state_machine.h"
-#include "balancer/failover/session_pool.h"
+#include "balancer/cluster/stages/session_pool.h"
 #include "common/base/monotonic_time.h"
 #include "common/base/random.h"
 #include "tests/sim/clients/deliver.h"

@@ -14,8 +14,8 @@
 #include <vector>
 
 #include "absl/strings/string_view.h"
-#include "balancer/failover/message_splitter.h"
-#include "balancer/failover/resumable_stream.h"
+#include "balancer/cluster/streams/message_splitter.h"
+#include "balancer/cluster/streams/resumable_stream.h"
 #include "common/base/random.h"
 #include "services/store/kv/model/types.h"
 #include "tests/sim/node/node.h"

@@ -5,9 +5,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "balancer/failover/call_result.h"
-#include "balancer/failover/cluster_failover.h"
+#include "balancer/cluster/stages/cluster_stage.h"
 #include "balancer/policies/policy.h"
-#include "balancer/sharding/shard_router.h"
+#include "balancer/cluster/stages/shard_stage.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/grpc/message_reader.h"

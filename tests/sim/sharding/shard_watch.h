@@ -15,7 +15,7 @@
 #include <string>
 #include <vector>
 
-#include "balancer/sharding/watch_multiplexer.h"
+#include "balancer/cluster/streams/watch_multiplexer.h"
 #include "tests/sim/sharding/shard_balancer.h"
 
 namespace synod::sim {

@@ -1,8 +1,7 @@
 add_subdirectory(view)
 add_subdirectory(overload)
 add_subdirectory(policies)
-add_subdirectory(failover)
-add_subdirectory(sharding)
+add_subdirectory(cluster)
 add_subdirectory(proxy)
 add_subdirectory(control)
 

@@ -15,7 +15,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "balancer/proxy/proxy.h"
+#include "balancer/server/proxy.h"
 #include "common/base/check.h"
 #include "tests/support/http2/raw_peer.h"
 #include "tests/support/stepped_clock.h"
