@@ -3,33 +3,32 @@ add_subdirectory(console)
 # The policies are found by a pattern, so that a new one has to be listed only in policy.cc.
 file(GLOB policy_sources CONFIGURE_DEPENDS policies/*.cc)
 
-# The data plane and the decisions of the control plane. Only proxy/ performs I/O.
-#
-#   view/           the immutable routing view and the statistics of each backend
-#   overload/       limits on the calls in flight and on the rate of calls
-#   policies/       balancing policies and routing
-#   failover/       retries, sessions for exactly-once writes, and the resumption of streams
-#   sharding/       routes calls and watchers to the shards of a cluster
-#   proxy/          forwards HTTP/2 frames between clients and backends
-#   control/core/   turns health reports and statistics into the next view
+# The data plane and the decisions of the control plane. docs/internals/architecture.md describes the
+# directories.
 synod_library(balancer
   SOURCES
     view/backend_stats.cc view/completed_calls.cc view/view.cc
     overload/backend_gate.cc overload/concurrency_limit.cc overload/miss_detector.cc
     ${policy_sources}
-    failover/call_result.cc failover/call_state_machine.cc failover/cluster_failover.cc
-    failover/delivered_prefix.cc
-    failover/message_splitter.cc failover/resumable_stream.cc failover/resumers.cc
-    failover/session_pool.cc failover/watch_resumer.cc
-    sharding/shard_key.cc sharding/shard_route.cc sharding/shard_router.cc
-    sharding/watch_multiplexer.cc
-    proxy/access_log.cc proxy/backend_call.cc proxy/call.cc proxy/call_metadata.cc
-    proxy/abandoned_keys.cc proxy/client_urls.cc
-    proxy/cluster_call.cc proxy/connection_pool.cc proxy/etcd_leg.cc proxy/flow_window.cc
-    proxy/forwarded_call.cc proxy/generic_call.cc proxy/internal_call.cc
-    proxy/local_calls.cc proxy/proxy.cc proxy/repeatable_call.cc proxy/resumable_call.cc
-    proxy/session_broker.cc proxy/stream_shares.cc proxy/switch_evidence.cc
-    proxy/switch_tracker.cc proxy/watch_call.cc proxy/worker.cc
+    failover/call_result.cc failover/call_state_machine.cc failover/route_stage.cc
+    proxy/access_log.cc proxy/backend_call.cc proxy/call.cc proxy/client_state.cc
+    proxy/connection_pool.cc proxy/error_response.cc proxy/flow_window.cc proxy/gate_stage.cc
+    proxy/generic_call.cc proxy/hedged_relay.cc proxy/plain_relay.cc proxy/request_stages.cc
+    proxy/split_stage.cc proxy/stream_shares.cc proxy/worker.cc
+    cluster/streams/delivered_prefix.cc cluster/streams/message_splitter.cc
+    cluster/streams/resumable_stream.cc cluster/streams/resumers.cc
+    cluster/streams/watch_multiplexer.cc cluster/streams/watch_resumer.cc
+    cluster/stages/cluster_stage.cc cluster/stages/continuation_stage.cc
+    cluster/stages/method_rules.cc cluster/stages/session_pool.cc cluster/stages/session_stage.cc
+    cluster/stages/shard_key.cc cluster/stages/shard_route.cc cluster/stages/shard_stage.cc
+    cluster/switch/abandoned_keys.cc cluster/switch/etcd_response_filter.cc
+    cluster/switch/switch_evidence.cc cluster/switch/switch_stage.cc
+    cluster/switch/switch_tracker.cc
+    cluster/client_revisions.cc cluster/client_urls.cc cluster/cluster_call.cc
+    cluster/cluster_worker.cc cluster/held_relay.cc cluster/internal_call.cc
+    cluster/multiplexed_relay.cc cluster/request_stages.cc cluster/resumed_relay.cc
+    cluster/revision_stage.cc cluster/session_broker.cc
+    server/dispatcher.cc server/local_calls.cc server/proxy.cc
     control/core/cluster_map.cc control/core/ejection.cc control/core/load_weights.cc
     control/core/replica_tracker.cc control/core/scoring.cc control/core/settings.cc
     control/core/shard_tracker.cc control/core/silence_detector.cc control/core/view_builder.cc

@@ -1,103 +1,105 @@
 #include "balancer/cluster/cluster_call.h"
 
+#include <array>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
-#include "balancer/cluster/stages/cluster_stage.h"
-#include "balancer/cluster/stages/shard_key.h"
-#include "balancer/cluster/stages/shard_stage.h"
-#include "common/etcd/errors.h"
-#include "common/etcd/metadata.h"
+#include "balancer/cluster/held_relay.h"
+#include "balancer/cluster/multiplexed_relay.h"
+#include "balancer/cluster/request_stages.h"
+#include "balancer/cluster/resumed_relay.h"
+#include "balancer/cluster/revision_stage.h"
+#include "balancer/cluster/stages/method_rules.h"
+#include "balancer/cluster/switch/switch_stage.h"
+#include "balancer/proxy/generic_call.h"
 
 namespace synod::balancer {
 namespace {
 
-void AdjustClusterFailure(BackendCall& call, bool may_have_executed, bool names_shard,
-                          CallFailure& failure) {
-  if (call.is_write() && may_have_executed && failure.code != absl::StatusCode::kUnavailable)
-    failure = {.reason = std::move(failure.reason)};
-  if (names_shard && failure.code == absl::StatusCode::kUnavailable)
-    failure.reason = absl::StrCat("shard ", ShardName(call.pool()), ": ", failure.reason);
-  if (failure.is_missing_quorum && RequiresLeader(call.request_headers()))
-    failure.exact_message = MessageOf(etcd::Error::kNoLeader);
+// These stages run once per call.
+constexpr auto kClusterRequestStages = std::to_array<RequestStage>({
+    CheckProtocol,
+    RejectInternalMethods,
+    LimitRate,
+    DescribeClient,
+    ApplyRouteTimeout,
+    ChooseClusterRules,
+});
+
+enum class RelayKind : uint8_t { kPlain, kHeld, kResumed, kMultiplexed };
+
+RelayKind ChooseRelay(const Call::Args& args, bool passes_through) {
+  if (args.method == nullptr) return RelayKind::kPlain;  // Such as a method of a newer release.
+  const etcd::Method method = args.method->method;
+  if (!args.is_grpc || !ResumableStream::Supports(method)) return RelayKind::kHeld;
+
+  const bool is_sharded = args.pool.shard_map() != nullptr;
+  if (is_sharded && method == etcd::Method::kWatch) return RelayKind::kMultiplexed;
+  // A stream must continue on another node after a failure, or when its keys move to another shard
+  // or away from etcd.
+  const bool may_move = args.pool.hides_failures() || passes_through ||
+                        (is_sharded && method != etcd::Method::kLeaseKeepAlive);
+  return may_move ? RelayKind::kResumed : RelayKind::kHeld;
+}
+
+// `etcd` is null unless the call passes through to etcd.
+template <class ListeningRelay>
+void UseRelay(Call& call, std::unique_ptr<ListeningRelay> relay, SwitchStage* etcd) {
+  call.backend().set_listener(etcd != nullptr ? etcd->FilterResponses(relay.get()) : relay.get());
+  call.SetRelay(std::move(relay));
 }
 
 }  // namespace
 
-ClusterCall::ClusterCall(const Args& args) : Call(args) {
-  is_timed_method_ = method_->kind != etcd::MethodKind::kStream &&
-                     method_->method != etcd::Method::kWatchView && !IsClusterWide(method_->method);
-}
+std::unique_ptr<Call> MakeClusterCall(Call::Args&& args, const HeaderList& headers,
+                                      ClusterWorker& worker, ClientRevisions& revisions) {
+  const etcd::MethodInfo* const method = args.method;
+  SwitchTracker* const tracker = worker.FindPendingSwitch(args.pool, method, headers);
+  const RelayKind kind = ChooseRelay(args, /*passes_through=*/tracker != nullptr);
+  auto call = std::make_unique<Call>(std::move(args), TraitsOf(method), kClusterRequestStages);
 
-void ClusterCall::CheckMethod() {
-  if (method_->method == etcd::Method::kOpenSession) {
-    // A client cannot use a session through the balancer, but could evict the balancer's sessions.
-    Fail({absl::StatusCode::kUnimplemented, "OpenSession is not forwarded",
-          "use synod-request-id to deduplicate writes"});
-  } else if (method_->method == etcd::Method::kShardPeerCall) {
-    Fail({absl::StatusCode::kUnimplemented, "calls between shards are not forwarded",
-          "use the client URLs of the shard's members"});
+  // These stages run before each attempt.
+  BackendCall& backend = call->backend();
+  SwitchStage* const etcd =
+      tracker != nullptr ? &backend.AddStage<SwitchStage>(tracker, &backend, method) : nullptr;
+  const ClusterStages stages = AddClusterStages(backend, method, &worker);
+  if (kind == RelayKind::kHeld) backend.AddStage<RevisionStage>(call.get(), &revisions);
+
+  const ClusterRelayArgs relay_args{*call, worker, revisions, stages};
+  switch (kind) {
+    case RelayKind::kPlain:
+      UsePlainRelay(*call);
+      break;
+    case RelayKind::kHeld:
+      UseRelay(*call, std::make_unique<HeldRelay>(relay_args), etcd);
+      break;
+    case RelayKind::kResumed:
+      UseRelay(*call, std::make_unique<ResumedRelay>(relay_args, etcd), etcd);
+      break;
+    case RelayKind::kMultiplexed:
+      call->SetRelay(std::make_unique<MultiplexedRelay>(relay_args));
+      break;
   }
+  return call;
 }
 
-void ClusterCall::StartInCluster() {
-  if (!worker_.PassesThrough(pool_, *method_, backend_call_->request_headers()))
-    return StartInSynod();
-  EtcdLeg::Client* const client = this;
-  etcd_leg_ = std::make_unique<EtcdLeg>(worker_.switch_tracker(), backend_call_, client);
-  etcd_leg_->Start();
-}
+std::unique_ptr<Exchange> MakeJsonCallToEtcd(JsonGateway& gateway, Call::Args args,
+                                             const HeaderList& headers, ClusterWorker& worker,
+                                             ClientRevisions& revisions) {
+  args.is_grpc = true;
+  const auto make_call = [args, &worker, &revisions](HeaderList& request, HttpSession* session) {
+    request.RemoveIf([](absl::string_view name) {
+      return name == "content-length" || name == "grpc-accept-encoding";
+    });
+    request.SetOrAdd("content-type", "application/grpc");
+    request.SetOrAdd("te", "trailers");
+    request.SetOrAdd(kGatewayHeader, "*/*");
 
-void ClusterCall::StartInSynod() {
-  const etcd::Method method = method_->method;
-  HeaderList& headers = backend_call_->request_headers();
-  if (IsRoutedByName(method)) {  // An administrative call, which may name its shard.
-    const absl::string_view shard = FindClientMetadata(headers, etcd::kShardKey);
-    if (!shard.empty()) return StartInNamedShard(*backend_call_, shard);
-  }
-  if (pool_.shard_map() != nullptr) return StartInShard(*backend_call_);
-
-  // The cluster has no shards, but a stream may last until it does. Declare that the stream follows
-  // redirects, so that it does not prevent a move.
-  const bool follows_redirects = IsRoutedByKey(method) || method == etcd::Method::kWatch;
-  if (method_->kind == etcd::MethodKind::kStream && follows_redirects &&
-      !pool_.view->lacks_credentials)
-    headers.SetOrAdd(etcd::kMapVersionKey, "0");
-  ClusterOf(*backend_call_).StartInSession();
-}
-
-void ClusterCall::OnDrain() {
-  is_draining_ = true;
-  if (is_endless()) {
-    // The reset code lets a Lock or Campaign call keep its place until the client has reconnected.
-    Fail({.reason = "shutting down", .advice = "reconnect", .reset_code = NGHTTP2_NO_ERROR});
-  } else if (!response_started() && ClusterOf(*backend_call_).IsQuorumMissing()) {
-    // Waiting for a quorum would delay the shutdown for the whole drain timeout.
-    Fail({.reason = DescribeMissingQuorum(*backend_call_->pool().view), .is_missing_quorum = true});
-  }
-}
-
-bool ClusterCall::is_endless() const {
-  using enum etcd::Method;
-  if (method_->method == kSnapshot || method_->method == kRangeStream) return false;
-  return method_->kind == etcd::MethodKind::kStream || method_->method == kWatchView;
-}
-
-// A session does not make it safe for the client to retry, because that retry is a new write. etcd
-// ignores request IDs.
-bool ClusterCall::IsSafeToRepeat() const {
-  const bool is_deduplicated =
-      !backend_call_->pool().view->generic && HasRequestId(backend_call_->request_headers());
-  return method_->kind == etcd::MethodKind::kStream || etcd::IsIdempotent(method_, is_deduplicated);
-}
-
-void ClusterCall::AdjustFailure(CallFailure& failure) const {
-  AdjustClusterFailure(*backend_call_, may_have_executed(),
-                       pool_.shard_map() != nullptr && !is_draining_ && uses_one_shard(), failure);
-}
-
-void UnknownClusterCall::AdjustFailure(CallFailure& failure) const {
-  AdjustClusterFailure(*backend_call_, may_have_executed(), pool_.shard_map() != nullptr, failure);
+    Call::Args inner = args;
+    inner.session = session;
+    return InnerCall{.exchange = MakeClusterCall(std::move(inner), request, worker, revisions),
+                     .is_write = args.method->kind == etcd::MethodKind::kWrite};
+  };
+  return gateway.Begin(headers, args.method->path, &args.client.connection(), make_call);
 }
 
 }  // namespace synod::balancer

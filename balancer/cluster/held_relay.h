@@ -1,4 +1,4 @@
-// A call to a cluster whose bytes are forwarded without being parsed.
+// Relays the bytes of a call to a cluster without parsing them.
 //
 // The call can be retried while its whole request is buffered and the client has not received any
 // part of the response. The response to a unary call is therefore held until it is complete, unless
@@ -8,55 +8,50 @@
 // A large response that names its origin (kOriginKey) can be retried even after it has begun. The
 // next node replays it, and the part that the client already has is skipped.
 //
-// Not thread-safe. Each call belongs to one worker.
+// Not thread-safe. Each relay belongs to one call.
 #ifndef SYNOD_BALANCER_CLUSTER_HELD_RELAY_H_
 #define SYNOD_BALANCER_CLUSTER_HELD_RELAY_H_
 
 #include <cstddef>
 #include <memory>
-#include <optional>
 #include <string>
 
 #include "absl/strings/string_view.h"
-#include "balancer/cluster/streams/delivered_prefix.h"
-#include "balancer/cluster/stages/session_pool.h"
-#include "balancer/cluster/cluster_call.h"
 #include "balancer/cluster/queued_key.h"
-#include "balancer/cluster/session_broker.h"
+#include "balancer/cluster/relay_args.h"
+#include "balancer/cluster/streams/delivered_prefix.h"
+#include "balancer/proxy/relay.h"
 #include "common/http/header_list.h"
 
 namespace synod::balancer {
 
-class ForwardedCall final : public ClusterCall, private SessionBroker::Waiter {
+class HeldRelay final : public Relay, public CallStateMachine::Listener {
  public:
-  using ClusterCall::ClusterCall;
-  ~ForwardedCall() override;
+  explicit HeldRelay(const ClusterRelayArgs& args)
+      : call_(args.call), worker_(args.worker), revisions_(args.revisions), stages_(args.stages) {}
 
- private:
   void Begin() override;
   void OnRequestData(absl::string_view bytes) override;
   void OnRequestEnd(HeaderList&& trailers) override;
   void OnFinished() override;
 
   bool CanRetry() const override;
-  bool CanMove() const override { return CanRetry() && (!response_started() || IsStarved()); }
+  bool CanMove() const override {
+    return CanRetry() && (!call_.response_started() || call_.IsStarved());
+  }
   bool ContinueAfterReset() override { return !origin_.empty() && CanRetry(); }
   void PrepareRetry() override;
-  void RequestSessionSlot() override { backend_call_->pool().sessions.Acquire(this); }
-  void OnSessionExpired() override { backend_call_->pool().sessions.ForgetUser(request_headers()); }
-  void OnShardChanged() override;
+  void OnRequestSent() override { call_.UpdateBuffers(); }
   void OnResponseHeaders(HeaderList&& headers, bool end_stream) override;
   void OnResponseData(absl::string_view bytes) override;
   void OnResponseEnd(HeaderList&& trailers) override;
+  void OnBackendDone(const CallFailure* failure) override { call_.OnBackendDone(failure); }
 
-  const HeaderList& request_headers() const override { return backend_call_->request_headers(); }
-  bool is_long_lived() const override {
-    return method_->retry_policy == etcd::RetryPolicy::kWithSession;
+ private:
+  // Returns true for a Lock or Campaign call.
+  bool is_candidate() const {
+    return call_.method()->retry_policy == etcd::RetryPolicy::kWithSession;
   }
-  void OnSessionSlot(std::optional<SessionPool::Slot> slot) override;
-
-  // Makes the call wait for the revisions that the client has seen.
-  void RequireRevision();
   // Returns true if the request is kept beyond the limits on retries, because only a complete
   // request can follow a redirect.
   bool KeepsRequestForRedirect() const;
@@ -79,7 +74,10 @@ class ForwardedCall final : public ClusterCall, private SessionBroker::Waiter {
   // Makes the next attempt request the response that the client has in part.
   void PrepareReplay();
 
-  std::string client_min_revision_;             // As the client sent it.
+  Call& call_;
+  ClusterWorker& worker_;
+  ClientRevisions& revisions_;
+  const ClusterStages stages_;
   HeaderList held_headers_;                     // The headers of a response that is being held.
   std::unique_ptr<QueuedKey> queued_key_;       // Null unless the call has a key to withdraw.
   std::string origin_;                          // Empty unless the response can be replayed.

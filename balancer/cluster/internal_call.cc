@@ -4,12 +4,20 @@
 #include <utility>
 #include <vector>
 
+#include "balancer/cluster/stages/method_rules.h"
 #include "balancer/failover/call_result.h"
 #include "common/base/escaping.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/grpc/message_reader.h"
 
 namespace synod::balancer {
+namespace {
+
+const etcd::MethodInfo* KnownMethodOf(const PoolContext& pool, const HeaderList& headers) {
+  return pool.view->generic ? nullptr : etcd::FindMethod(headers.Get(":path"));
+}
+
+}  // namespace
 
 HeaderList MakeOwnRequestHeaders(const PoolContext& pool, etcd::Method method) {
   HeaderList headers;
@@ -24,12 +32,19 @@ HeaderList MakeOwnRequestHeaders(const PoolContext& pool, etcd::Method method) {
 
 InternalCall::InternalCall(PoolContext* pool, HeaderList headers, std::string message,
                            absl::Duration max_wait, Callback on_done)
-    : call_(pool, /*client=*/nullptr,
-            pool->view->generic ? nullptr : etcd::FindMethod(headers.Get(":path")), this,
+    : call_(pool, /*client=*/nullptr, TraitsOf(KnownMethodOf(*pool, headers)),
             pool->worker.loop.now()),
       on_done_(std::move(on_done)) {
-  call_.Init(std::move(headers),
-             {.idempotent = true, .may_crash_backend = false, .max_wait = max_wait});
+  if (pool->view->generic) {
+    call_.AddStage<RouteStage>();
+  } else {
+    cluster_stages_.emplace(
+        AddClusterStages(call_, KnownMethodOf(*pool, headers), /*sessions=*/nullptr));
+  }
+  call_.set_listener(this);
+  call_.set_rules({.idempotent = true, .may_crash_backend = false, .max_wait = max_wait});
+
+  call_.request_headers() = std::move(headers);
   call_.request_body().StartRetaining();
   call_.request_body().Append(std::move(message));
   call_.request_body().End(HeaderList());

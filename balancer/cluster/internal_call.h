@@ -5,10 +5,11 @@
 #define SYNOD_BALANCER_CLUSTER_INTERNAL_CALL_H_
 
 #include <functional>
+#include <optional>
 #include <string>
 
 #include "absl/status/statusor.h"
-#include "balancer/cluster/stages/cluster_stage.h"
+#include "balancer/cluster/stages/cluster_stages.h"
 #include "balancer/proxy/backend_call.h"
 
 namespace synod::balancer {
@@ -16,7 +17,7 @@ namespace synod::balancer {
 // Returns the headers of a call to `pool` that carries no credentials of a client.
 HeaderList MakeOwnRequestHeaders(const PoolContext& pool, etcd::Method method);
 
-class InternalCall final : private BackendCall::Owner {
+class InternalCall final : private CallStateMachine::Listener {
  public:
   // Receives the response message without its gRPC framing. Must not delete the call.
   using Callback = std::function<void(absl::StatusOr<std::string>)>;
@@ -25,10 +26,11 @@ class InternalCall final : private BackendCall::Owner {
   InternalCall(PoolContext* pool, HeaderList headers, std::string message, absl::Duration max_wait,
                Callback on_done);
 
-  // See ClusterFailover::ContinueFrom() and InheritShardRoute(). Must precede Start().
-  void ContinueFrom(const CallStateMachine& original) {
-    ClusterOf(call_).ContinueFrom(ClusterOf(original));
-    InheritShardRoute(call_, original);
+  // Makes this call, which cleans up after `original`, outlive its token and use its shard. Must
+  // precede Start(). Precondition: the pool is a Synod cluster.
+  void ContinueFrom(const ClusterStages& original) {
+    cluster_stages_->continuation.ContinueFrom(original.continuation);
+    cluster_stages_->shard.InheritRoute(original.shard);
   }
 
   // Makes the first attempt go to one of the ready backends. Successive values of `turn` select
@@ -52,7 +54,8 @@ class InternalCall final : private BackendCall::Owner {
   void Finish(absl::StatusOr<std::string> result);
 
   BackendCall call_;
-  Callback on_done_;  // Null once the call is over.
+  std::optional<ClusterStages> cluster_stages_;  // Unset in a generic pool.
+  Callback on_done_;                             // Null once the call is over.
   std::string response_;
 };
 

@@ -4,10 +4,9 @@
 #include <deque>
 #include <utility>
 
-#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "balancer/cluster/resumed_relay.h"
 #include "balancer/failover/call_result.h"
-#include "balancer/cluster/stages/cluster_stage.h"
 #include "common/base/escaping.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/grpc_headers.h"
@@ -26,22 +25,26 @@ constexpr absl::Duration kIdleWatchStreamTimeout = absl::Seconds(1);
 }  // namespace
 
 // The backend stream to one shard.
-class WatchCall::ShardCall final : private BackendCall::Owner {
+class MultiplexedRelay::ShardCall final : private CallStateMachine::Listener {
  public:
-  ShardCall(WatchCall* call, PoolContext* pool, std::string shard)
-      : call_(*call),
-        multiplexer_(*call->multiplexer_),
+  ShardCall(MultiplexedRelay* relay, PoolContext* pool, std::string shard)
+      : relay_(*relay),
+        call_(relay->call_),
+        multiplexer_(*relay->multiplexer_),
         shard_(std::move(shard)),
-        backend_call_(pool, &call->client_state_.connection(), call->method_, this,
-                      call->backend_call_->start_time()),
-        window_(&call->worker_.windows, &call->client_state_) {}
+        backend_call_(pool, &call_.client().connection(), call_.backend().traits(),
+                      call_.backend().start_time()),
+        window_(&call_.worker().windows, &call_.client()) {}
 
   void Start() {
-    backend_call_.Init(call_.backend_call_->request_headers(),
-                       call_.backend_call_->retry_state().rules());
-    backend_call_.retry_state().ResetLimits(call_.worker_.loop.now());
     // A watcher may move to this stream long after the token has expired.
-    ClusterOf(backend_call_).MarkAsContinuation();
+    AddClusterStages(backend_call_, call_.method(), /*sessions=*/nullptr)
+        .continuation.MarkAsAdmitted();
+    backend_call_.set_listener(this);
+    backend_call_.set_rules(call_.backend().retry_state().rules());
+    backend_call_.retry_state().ResetLimits(backend_call_.Now());
+
+    backend_call_.request_headers() = call_.backend().request_headers();
     MakeResumable(backend_call_);
     PrepareRetry();
     backend_call_.Start();
@@ -62,17 +65,17 @@ class WatchCall::ShardCall final : private BackendCall::Owner {
   size_t UpdateWindow() {
     const uint64_t handled_bytes = received_bytes_ - multiplexer_.blocked_bytes(shard_);
     if (handled_bytes > (unread_.empty() ? read_bytes_ : unread_.back().shard_bytes))
-      unread_.push_back({handled_bytes, call_.response_bytes_});
-    while (!unread_.empty() && unread_.front().client_bytes <= call_.sent_response_bytes()) {
+      unread_.push_back({handled_bytes, relay_.response_bytes_});
+    while (!unread_.empty() && unread_.front().client_bytes <= relay_.sent_response_bytes()) {
       read_bytes_ = unread_.front().shard_bytes;
       unread_.pop_front();
     }
     const size_t queued = received_bytes_ - read_bytes_;
     if (received_bytes_ < kMinWindowBytes) return queued;
-    const size_t credit = call_.client_state_.connection().session().SendCredit(call_.stream());
+    const size_t credit = call_.client().connection().session().SendCredit(call_.stream());
     window_.Update(
         {read_bytes_, queued, credit, /*may_go_idle=*/true, backend_call_.first_data_delay()},
-        call_.worker_.loop.now(),
+        call_.worker().loop.now(),
         [&](size_t bytes) { return std::max(queued, backend_call_.SetResponseWindow(bytes)); });
     backend_call_.ReleaseResponseWindow(queued);
     return queued;
@@ -92,7 +95,7 @@ class WatchCall::ShardCall final : private BackendCall::Owner {
   bool CanMove() const override {
     return CanRetry() && (multiplexer_.mid_response_shard() != shard_ || call_.IsStarved());
   }
-  bool ContinueAfterReset() override { return call_.ContinueAfterReset(); }
+  bool ContinueAfterReset() override { return ++relay_.reset_count_ <= kMaxWatchResets; }
   void PrepareRetry() override {
     received_bytes_ = read_bytes_ = 0;
     unread_.clear();
@@ -101,7 +104,7 @@ class WatchCall::ShardCall final : private BackendCall::Owner {
         multiplexer_.Restart(shard_, backend_call_.request_headers()));
   }
   void OnRequestSent() override {
-    if (backend_call_.request_body().unsent_size() == 0) call_.ScheduleUpdate();
+    if (backend_call_.request_body().unsent_size() == 0) relay_.ScheduleUpdate();
   }
 
   void OnResponseHeaders(HeaderList&& headers, bool end_stream) override {
@@ -110,7 +113,7 @@ class WatchCall::ShardCall final : private BackendCall::Owner {
   void OnResponseData(absl::string_view bytes) override {
     received_bytes_ += bytes.size();
     multiplexer_.OnResponseBytes(shard_, bytes);
-    call_.Transfer();
+    relay_.Transfer();
   }
   void OnResponseEnd(HeaderList&& trailers) override {
     const std::optional<absl::StatusCode> code = FindStatusCode(trailers);
@@ -123,10 +126,8 @@ class WatchCall::ShardCall final : private BackendCall::Owner {
     }
     if (call_.response_started() && received_bytes_ == 0 && IsRejectedResumption(code))
       return OnUnavailable({.reason = absl::StrCat("cannot resume the stream: ", message)});
-    trailers.RemoveIf([](absl::string_view name) {
-      return absl::StartsWith(name, ":") || name == "content-type";
-    });
-    call_.EnsureResponseStarted();
+    ReduceToTrailers(trailers);
+    relay_.EnsureResponseStarted();
     call_.EndResponse(std::move(trailers));
     call_.OnBackendDone(nullptr);
   }
@@ -134,19 +135,20 @@ class WatchCall::ShardCall final : private BackendCall::Owner {
     if (failure == nullptr) return;
     if (failure->code == absl::StatusCode::kUnavailable && !failure->reset_code)
       return OnUnavailable(*failure);
-    call_.OnFinished();
+    relay_.OnFinished();
     call_.OnBackendDone(failure);
   }
 
   void OnUnavailable(const CallFailure& failure) {
     Cancel();
     has_failed_ = true;
-    call_.ScheduleUpdate();
+    relay_.ScheduleUpdate();
     multiplexer_.OnShardFailed(shard_, failure);
-    call_.Transfer();
+    relay_.Transfer();
   }
 
-  WatchCall& call_;
+  MultiplexedRelay& relay_;
+  Call& call_;
   WatchMultiplexer& multiplexer_;
   const std::string shard_;
   BackendCall backend_call_;
@@ -158,79 +160,76 @@ class WatchCall::ShardCall final : private BackendCall::Owner {
   std::deque<Offsets> unread_;
 };
 
-WatchCall::WatchCall(const Args& args) : ResumableCall(args) {}
-
-WatchCall::~WatchCall() {
-  OnFinished();
+MultiplexedRelay::MultiplexedRelay(const ClusterRelayArgs& args)
+    : call_(args.call), revisions_(args.revisions) {
+  args.stages.shard.OmitShardFromErrors();
 }
 
-void WatchCall::Begin() {
-  // Even without a map, the stream must not prevent a later move that it can follow.
-  if (!pool_.view->lacks_credentials)
-    backend_call_->request_headers().Add(etcd::kMapVersionKey, "0");
-  if (pool_.shard_map() == nullptr) return ResumableCall::Begin();
+MultiplexedRelay::~MultiplexedRelay() = default;
+
+void MultiplexedRelay::Begin() {
+  // Even once the map is gone, the stream must not prevent a later move that it can follow.
+  if (!call_.pool().view->lacks_credentials)
+    call_.backend().request_headers().Add(etcd::kMapVersionKey, "0");
   StartMultiplexing();
   Transfer();
 }
 
-void WatchCall::FailToResume(absl::string_view reason) {
-  if (!stream_.needs_multiplexer()) return ResumableCall::FailToResume(reason);
-  backend_call_->Cancel(CallResult::kCancelled, NGHTTP2_NO_ERROR);
-  backend_call_->request_body() = OutgoingBody();
-  FreeResponseWindow();
-  OnResponseBodyChanged();
+void MultiplexedRelay::Adopt(ResumableStream& stream, int reset_count) {
+  reset_count_ = reset_count;
   StartMultiplexing();
-  multiplexer_->Adopt(stream_);
+  multiplexer_->Adopt(stream);
   Transfer();
 }
 
-void WatchCall::StartMultiplexing() {
-  root_uuid_ = pool_.view->cluster_uuid;
-  response_bytes_ = response_body().unsent_size();
-  multiplexer_ =
-      std::make_unique<WatchMultiplexer>(backend_call_->request_headers(), pool_.view->shard_map);
+void MultiplexedRelay::StartMultiplexing() {
+  root_uuid_ = call_.pool().view->cluster_uuid;
+  response_bytes_ = call_.response_body().unsent_size();
+  multiplexer_ = std::make_unique<WatchMultiplexer>(call_.backend().request_headers(),
+                                                    call_.pool().view->shard_map);
 }
 
-void WatchCall::OnRequestData(absl::string_view bytes) {
-  if (multiplexer_ == nullptr) return ResumableCall::OnRequestData(bytes);
-  backend_call_->request_body().Append(bytes);
+void MultiplexedRelay::OnRequestData(absl::string_view bytes) {
+  call_.backend().request_body().Append(bytes);
   Transfer();
 }
 
-void WatchCall::EnsureResponseStarted() {
-  if (response_started()) return;
+void MultiplexedRelay::OnRequestEnd(HeaderList&& /*trailers*/) {}  // The watchers continue.
+
+void MultiplexedRelay::EnsureResponseStarted() {
+  if (call_.response_started()) return;
   HeaderList headers;
   headers.Add(":status", "200");
   headers.Add("content-type", "application/grpc");
-  StartResponse(headers, /*end_stream=*/false);
+  call_.StartResponse(headers, /*end_stream=*/false);
 }
 
-void WatchCall::Transfer() {
+void MultiplexedRelay::Transfer() {
   if (is_finished_) return;
-  multiplexer_->set_map(pool_.view->shard_map);
+  multiplexer_->set_map(call_.pool().view->shard_map);
   multiplexer_->SetBacklogged(is_backlogged_);
-  OutgoingBody& requests = backend_call_->request_body();
+  OutgoingBody& requests = call_.backend().request_body();
   if (requests.unsent_size() > 0 && multiplexer_->accepts_requests()) {
-    multiplexer_->set_clock(client_state_.ClockFor(pool_));
+    multiplexer_->set_clock(revisions_.ClockFor(call_.pool()));
     const absl::string_view slice = requests.unsent_bytes().substr(0, kWatchRequestSliceBytes);
     multiplexer_->OnRequestBytes(slice);
     requests.MarkSent(slice.size());
     if (requests.unsent_size() > 0) ScheduleUpdate();
   }
-  for (const auto& [shard, call] : shard_calls_) call->SendRequests();
+  for (const auto& [shard, shard_call] : shard_calls_) shard_call->SendRequests();
   SendResponses();
-  if (!UpdateBuffers() ||
-      multiplexer_->held_response_bytes() > worker_.options.replay_buffer_bytes) {
+  if (!call_.UpdateBuffers() ||
+      multiplexer_->held_response_bytes() > call_.worker().options.replay_buffer_bytes) {
     multiplexer_->ReleaseResponse();
     SendResponses();
-    UpdateBuffers();
+    call_.UpdateBuffers();
   }
   if (std::optional<CallFailure> failure = multiplexer_->failure()) {
     if (failure->code == absl::StatusCode::kResourceExhausted)
-      backend_call_->OnLimit(Limit::kRequestSize);
-    if (const std::string& error = pool_.view->shard_map_error; !error.empty())
+      call_.backend().OnLimit(Limit::kRequestSize);
+    if (const std::string& error = call_.pool().view->shard_map_error; !error.empty())
       absl::StrAppend(&failure->reason, "; ", error);
-    return Fail(*std::move(failure));
+    return call_.Fail(*std::move(failure));
   }
   if (multiplexer_->has_stream_change(/*opens=*/true)) ScheduleUpdate();
   if (multiplexer_->has_stream_change(/*opens=*/false))
@@ -238,44 +237,44 @@ void WatchCall::Transfer() {
              [this] { Update(/*closes_idle_streams=*/true); });
   if (const std::optional<absl::Duration> delay = multiplexer_->retry_delay()) {
     Schedule(retry_timer_, *delay, [this] {
-      multiplexer_->set_map(pool_.view->shard_map);
-      if (!multiplexer_->OnRetryTimer(pool_.view->shard_map_error))
-        backend_call_->OnLimit(Limit::kRetryWait);
+      multiplexer_->set_map(call_.pool().view->shard_map);
+      if (!multiplexer_->OnRetryTimer(call_.pool().view->shard_map_error))
+        call_.backend().OnLimit(Limit::kRetryWait);
       Transfer();
     });
   }
 }
 
-void WatchCall::SendResponses() {
+void MultiplexedRelay::SendResponses() {
   std::string responses = multiplexer_->TakeResponses();
   if (responses.empty()) return;
-  client_state_.RecordRevision(pool_, /*cluster_uuid=*/"", multiplexer_->max_revision());
-  if (response_body().unsent_size() == 0 && multiplexer_->mid_response_shard().empty())
+  revisions_.Record(call_.pool(), /*cluster_uuid=*/"", multiplexer_->max_revision());
+  if (call_.response_body().unsent_size() == 0 && multiplexer_->mid_response_shard().empty())
     reset_count_ = 0;
   response_bytes_ += responses.size();
-  response_body().Append(std::move(responses));
+  call_.response_body().Append(std::move(responses));
   EnsureResponseStarted();
-  OnResponseBodyChanged();
+  call_.OnResponseBodyChanged();
 }
 
-void WatchCall::Schedule(std::optional<EventLoop::TimerId>& timer, absl::Duration delay,
-                         std::function<void()> task) {
+void MultiplexedRelay::Schedule(std::optional<EventLoop::TimerId>& timer, absl::Duration delay,
+                                std::function<void()> task) {
   if (timer || is_finished_) return;
-  timer = worker_.loop.AddTimer(delay, [&timer, task = std::move(task)] {
+  timer = call_.worker().loop.AddTimer(delay, [&timer, task = std::move(task)] {
     timer.reset();
     task();
   });
 }
 
-void WatchCall::ScheduleUpdate() {
+void MultiplexedRelay::ScheduleUpdate() {
   Schedule(update_timer_, absl::ZeroDuration(), [this] { Update(/*closes_idle_streams=*/false); });
 }
 
-void WatchCall::Update(bool closes_idle_streams) {
+void MultiplexedRelay::Update(bool closes_idle_streams) {
   // Revisions mean nothing to another cluster. The UUID is unknown while the root is unreachable.
-  if (root_uuid_.empty()) root_uuid_ = pool_.view->cluster_uuid;
-  if (root_uuid_ != pool_.view->cluster_uuid)
-    return Fail({.reason = "the cluster has been replaced", .advice = "reopen the stream"});
+  if (root_uuid_.empty()) root_uuid_ = call_.pool().view->cluster_uuid;
+  if (root_uuid_ != call_.pool().view->cluster_uuid)
+    return call_.Fail({.reason = "the cluster has been replaced", .advice = "reopen the stream"});
   std::erase_if(shard_calls_, [](const auto& entry) { return entry.second->has_failed(); });
   while (!is_finished_) {
     const std::optional<WatchMultiplexer::StreamChange> change =
@@ -284,8 +283,9 @@ void WatchCall::Update(bool closes_idle_streams) {
     const std::string& shard = change->shard;
     shard_calls_.erase(shard);
     if (!change->opens) continue;
-    if (PoolContext* const pool = pool_.FindShard(shard)) {
-      shard_calls_[shard] = std::make_unique<ShardCall>(this, pool, shard);
+    if (const CallContext* const context = call_.pool().FindShard(shard)) {
+      shard_calls_[shard] =
+          std::make_unique<ShardCall>(this, &call_.worker().PoolOf(*context), shard);
       shard_calls_[shard]->Start();
     } else {
       multiplexer_->OnShardFailed(shard, {.reason = "the shard has been removed"});
@@ -294,27 +294,26 @@ void WatchCall::Update(bool closes_idle_streams) {
   Transfer();
 }
 
-void WatchCall::OnFinished() {
+void MultiplexedRelay::OnFinished() {
   is_finished_ = true;
-  for (const auto& [shard, call] : shard_calls_) call->Cancel();
+  for (const auto& [shard, shard_call] : shard_calls_) shard_call->Cancel();
   for (std::optional<EventLoop::TimerId>* const timer :
        {&update_timer_, &retry_timer_, &idle_timer_}) {
-    if (*timer) worker_.loop.CancelTimer(*std::exchange(*timer, std::nullopt));
+    if (*timer) call_.worker().loop.CancelTimer(*std::exchange(*timer, std::nullopt));
   }
 }
 
-size_t WatchCall::extra_buffered_bytes() const {
-  size_t bytes = ResumableCall::extra_buffered_bytes();
-  if (multiplexer_ == nullptr) return bytes;
-  for (const auto& [shard, call] : shard_calls_) bytes += call->buffered_bytes();
+size_t MultiplexedRelay::extra_buffered_bytes() const {
+  if (multiplexer_ == nullptr) return 0;
+  size_t bytes = 0;
+  for (const auto& [shard, shard_call] : shard_calls_) bytes += shard_call->buffered_bytes();
   return bytes + multiplexer_->buffered_bytes();
 }
 
-size_t WatchCall::UpdateResponseWindow() {
-  if (multiplexer_ == nullptr) return ResumableCall::UpdateResponseWindow();
+std::optional<size_t> MultiplexedRelay::UpdateResponseWindows() {
   size_t queued = 0;
-  for (const auto& [shard, call] : shard_calls_) queued += call->UpdateWindow();
-  const bool is_backlogged = response_body().unsent_size() > queued + kMaxWatchBacklogBytes;
+  for (const auto& [shard, shard_call] : shard_calls_) queued += shard_call->UpdateWindow();
+  const bool is_backlogged = call_.response_body().unsent_size() > queued + kMaxWatchBacklogBytes;
   if (is_backlogged_ != is_backlogged) ScheduleUpdate();
   is_backlogged_ = is_backlogged;
   return queued;

@@ -9,32 +9,38 @@
 #include <string>
 
 #include "absl/base/thread_annotations.h"
+#include "absl/container/flat_hash_map.h"
 #include "absl/synchronization/mutex.h"
+#include "balancer/view/view.h"
 #include "common/etcd/revision_clock.h"
 
 namespace synod::balancer {
 
-// Both methods take the UUID of the root, because a cluster that replaces it has other revisions.
-class NewestRevision {
+// Both methods take the view of a pool's root. A cluster that replaces it has other revisions.
+class NewestRevisions {
  public:
-  etcd::SignedRevision Get(const std::string& root_uuid) const {
+  etcd::SignedRevision Get(const View& root) const {
     const absl::MutexLock lock(&mutex_);
-    return root_uuid == root_uuid_ ? newest_ : etcd::SignedRevision();
+    const auto found = entries_.find(root.pool);
+    const bool is_known = found != entries_.end() && found->second.root_uuid == root.cluster_uuid;
+    return is_known ? found->second.newest : etcd::SignedRevision();
   }
 
-  void Record(const std::string& root_uuid, etcd::SignedRevision signed_revision) {
+  void Record(const View& root, etcd::SignedRevision signed_revision) {
     const absl::MutexLock lock(&mutex_);
-    if (root_uuid != root_uuid_) {
-      root_uuid_ = root_uuid;
-      newest_ = {};
-    }
-    if (signed_revision.revision > newest_.revision) newest_ = signed_revision;
+    Entry& entry = entries_[root.pool];
+    if (entry.root_uuid != root.cluster_uuid) entry = {root.cluster_uuid, {}};
+    if (signed_revision.revision > entry.newest.revision) entry.newest = signed_revision;
   }
 
  private:
+  struct Entry {
+    std::string root_uuid;
+    etcd::SignedRevision newest;
+  };
+
   mutable absl::Mutex mutex_;
-  std::string root_uuid_ ABSL_GUARDED_BY(mutex_);
-  etcd::SignedRevision newest_ ABSL_GUARDED_BY(mutex_);
+  absl::flat_hash_map<std::string, Entry> entries_ ABSL_GUARDED_BY(mutex_);  // Keyed by pool.
 };
 
 }  // namespace synod::balancer

@@ -88,7 +88,7 @@ SessionBroker::SessionBroker(PoolContext* context) : context_(*context) {}
 SessionBroker::~SessionBroker() = default;
 
 void SessionBroker::Acquire(Waiter* waiter) {
-  const std::string credentials = CredentialsOf(waiter->request_headers());
+  const std::string credentials = CredentialsOf(waiter->call().request_headers());
   std::string user;
   if (!credentials.empty()) {
     const auto found = users_.find(credentials);
@@ -99,7 +99,7 @@ void SessionBroker::Acquire(Waiter* waiter) {
   SessionPool& pool = pools_[user][waiter->is_long_lived()];
   std::optional<SessionPool::Slot> slot = pool.Acquire();
   if (!slot && pool.can_add_session()) return Await(waiter, etcd::Method::kOpenSession, user);
-  waiter->OnSessionSlot(std::move(slot));
+  waiter->OnSlot(std::move(slot));
 }
 
 void SessionBroker::Await(Waiter* waiter, etcd::Method method, const std::string& subject) {
@@ -108,7 +108,7 @@ void SessionBroker::Await(Waiter* waiter, etcd::Method method, const std::string
   std::unique_ptr<Request>& entry = requests_[key];
   const bool is_new = entry == nullptr;
   if (is_new) {
-    entry = std::make_unique<Request>(this, method, waiter->request_headers(),
+    entry = std::make_unique<Request>(this, method, waiter->call().request_headers(),
                                       std::string(kGrpcPrefixBytes, '\0'));  // An empty message.
   }
   Request& request = *entry;
@@ -133,7 +133,8 @@ void SessionBroker::ForgetUser(const HeaderList& headers) {
   users_.erase(CredentialsOf(headers));
 }
 
-void SessionBroker::SendWithdrawal(const CallStateMachine& call, std::string txn) {
+void SessionBroker::SendWithdrawal(const CallStateMachine& call, const ClusterStages& stages,
+                                   std::string txn) {
   const ProxyOptions& options = context_.worker.options;
   // The limit is per shard, so that an unavailable shard does not affect the locks of the others.
   const auto pending = std::ranges::count_if(requests_, [&call](const auto& entry) {
@@ -148,7 +149,7 @@ void SessionBroker::SendWithdrawal(const CallStateMachine& call, std::string txn
   Request& request = *owned;
   request.key = absl::StrCat("withdrawal ", ++withdrawals_sent_);
   requests_[request.key] = std::move(owned);
-  request.call.ContinueFrom(call);
+  request.call.ContinueFrom(stages);
   request.call.Start();
 }
 
@@ -170,9 +171,9 @@ void SessionBroker::OnRequestDone(Request& request, const absl::StatusOr<std::st
     Cancel(waiter);
     // One expired token must not deprive the user's other writes of their session.
     const bool is_refused =
-        !succeeded && CredentialsOf(waiter->request_headers()) == request.credentials;
+        !succeeded && CredentialsOf(waiter->call().request_headers()) == request.credentials;
     if (is_refused) {
-      waiter->OnSessionSlot(std::nullopt);
+      waiter->OnSlot(std::nullopt);
     } else {
       Acquire(waiter);
     }

@@ -22,35 +22,25 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "absl/status/statusor.h"
-#include "balancer/cluster/stages/session_pool.h"
+#include "balancer/cluster/stages/cluster_stages.h"
 #include "common/etcd/methods.h"
 #include "common/http/header_list.h"
 
 namespace synod::balancer {
 
-class CallStateMachine;
 struct PoolContext;
 
 class SessionBroker {
  public:
-  class Waiter {
-   public:
-    virtual ~Waiter() = default;
-
-    virtual const HeaderList& request_headers() const = 0;
-    // Returns true if the write may keep its slot indefinitely. Such writes have separate sessions,
-    // because a session retains all results that are newer than its oldest incomplete write.
-    virtual bool is_long_lived() const = 0;
-    // `slot` is nullopt if the cluster rejected the request to open a session for the write's
-    // credentials, or if all sessions are full. The write is then sent without a session.
-    virtual void OnSessionSlot(std::optional<SessionPool::Slot> slot) = 0;
-  };
+  using Waiter = SessionStage;
 
   explicit SessionBroker(PoolContext* context);
   ~SessionBroker();
 
-  // Calls OnSessionSlot() once, possibly before returning. While the cluster has no quorum, the
-  // wait lasts until Cancel().
+  // See SessionSource. The write gets no slot if the cluster rejects the request to open a session
+  // for its credentials, or if all sessions are full. While the cluster has no quorum, the wait
+  // lasts until Cancel(). Long-lived writes have separate sessions, because a session retains all
+  // results that are newer than its oldest incomplete write.
   void Acquire(Waiter* waiter);
   // Does nothing if `waiter` is not waiting.
   void Cancel(Waiter* waiter);
@@ -61,7 +51,7 @@ class SessionBroker {
 
   // Sends `txn`, an idempotent TxnRequest with gRPC framing, with the credentials of `call`, and
   // ignores the result. Retries for a limited time. Does nothing if too many calls are pending.
-  void SendWithdrawal(const CallStateMachine& call, std::string txn);
+  void SendWithdrawal(const CallStateMachine& call, const ClusterStages& stages, std::string txn);
   // Cancels the withdrawals and other requests without waiters. Must be called when the balancer
   // switches to another cluster, whose revisions are unrelated.
   void CancelUnawaitedRequests();

@@ -9,7 +9,7 @@
 #include "absl/status/statusor.h"
 #include "balancer/admin/console_data.h"
 #include "balancer/config/pool_options.h"
-#include "balancer/server/proxy.h"
+#include "balancer/proxy/options.h"
 #include "common/config/flags.h"
 #include "common/log/logger.h"
 #include "common/net/url.h"

@@ -9,7 +9,7 @@
 #include "absl/strings/str_replace.h"
 #include "balancer/control/core/backend_selection.h"
 #include "balancer/policies/policy.h"
-#include "balancer/server/proxy.h"
+#include "balancer/proxy/options.h"
 #include "common/base/escaping.h"
 #include "common/base/parse.h"
 #include "common/base/status_macros.h"

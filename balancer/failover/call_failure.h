@@ -13,6 +13,8 @@
 
 namespace synod::balancer {
 
+struct RouteRule;
+
 // Why a call ended without a complete response from a backend.
 struct CallFailure {
   absl::StatusCode code = absl::StatusCode::kUnavailable;
@@ -23,9 +25,11 @@ struct CallFailure {
   // Call::Fail(): the code with which to reset the backend stream, if not CANCEL.
   std::optional<uint32_t> reset_code = {};
   int http_status = 0;  // For clients that do not use gRPC. If 0, it is derived from `code`.
-  std::optional<Shedding> shedding = {};  // Set if the call was rejected to reduce the load.
-  absl::Duration retry_delay = {};        // For such a call, when it is worth repeating.
-  absl::string_view exact_message = {};   // If set, a constant that the client gets instead.
+  std::optional<Shedding> shedding = {};     // Set if the call was rejected to reduce the load.
+  absl::Duration retry_delay = {};           // For such a call, when it is worth repeating.
+  const RouteRule* shedding_rule = nullptr;  // The route whose limit applies, if not the call's.
+  bool is_safe_to_repeat = false;            // Even if the call was executed.
+  absl::string_view exact_message = {};      // If set, a constant that the client gets instead.
 };
 
 }  // namespace synod::balancer

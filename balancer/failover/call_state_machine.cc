@@ -5,14 +5,11 @@
 
 #include "absl/strings/str_cat.h"
 #include "balancer/failover/call_result.h"
-#include "common/base/escaping.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/grpc/outcome.h"
 
 namespace synod::balancer {
 namespace {
-
-using Verdict = RetryState::Verdict;
 
 // If a call should move but cannot be retried at the moment, it checks again after this delay.
 constexpr absl::Duration kMoveRecheckInterval = absl::Seconds(1);
@@ -20,84 +17,60 @@ constexpr absl::Duration kMoveRecheckInterval = absl::Seconds(1);
 // A call has stalled only if it has taken this many times as long as usual.
 constexpr double kStallLatencyFactor = 20;
 
+// The client's timer started slightly before ours, so the rest of its timeout counts as expired.
+constexpr double kUsableTimeoutFraction = 0.9;
+
 }  // namespace
 
-CallStateMachine::CallStateMachine(CallContext* context, const etcd::MethodInfo* method,
-                                   Owner* owner, MonotonicTime now)
-    : owner_(owner),
-      context_(context),
-      method_(method),
-      start_time_(now),
-      other_protocol_(MakePoolProtocol(this, now)) {}
-
-void CallStateMachine::Init(HeaderList headers, const RetryRules& rules) {
-  headers_ = std::move(headers);
-  retry_state_ = RetryState(rules, start_time_);
-}
-
-// The client's timer started slightly before ours, so the last 10% of the timeout count as expired.
-bool CallStateMachine::IsPastDeadline() const {
-  return Now() - start_time_ >= retry_state_.rules().timeout * 0.9;
-}
-
-// --- Attempts ------------------------------------------------------------------------------------
+// --- From the stages to a stream -----------------------------------------------------------------
 
 void CallStateMachine::Start() {
-  CancelTimer();
-  if (state_ == State::kSuspended) state_ = State::kIdle;
-  if (!protocol_->PrepareRouting()) return;
-
-  Route route =
-      retry_state_.Pick(context_->router, headers_.Get(":path"), Now(), hash_key(), method_id_);
-  const bool is_pool_exhausted = route.backend == nullptr || retry_state_.has_tried_all_backends();
-  if (is_pool_exhausted && !retry_state_.maybe_executed() && SwitchPool()) return Start();
-  StartAttempt(std::move(route));
+  SYNOD_CHECK(state_ == State::kIdle && !has_timer_);
+  next_stage_ = 0;
+  Advance();
 }
 
-void CallStateMachine::StartAttempt(Route route) {
-  route_ = std::move(route);
+void CallStateMachine::Resume() {
+  if (!is_suspended()) return;
+  CancelTimer();
+  state_ = State::kIdle;
+  resume_time_ = Now();
+  Advance();
+}
+
+void CallStateMachine::Advance() {
+  while (next_stage_ < stages_.size()) {
+    const Step step = stages_[next_stage_]->Before(*this);
+    switch (step.kind) {
+      case Step::Kind::kContinue:
+        ++next_stage_;
+        break;
+      case Step::Kind::kRestart:
+        next_stage_ = 0;
+        break;
+      case Step::Kind::kWait:
+        return Wait(State::kSuspended, step.delay);
+      case Step::Kind::kFail:
+        return Fail(*step.failure);
+    }
+  }
+  Send();
+}
+
+void CallStateMachine::Send() {
+  SYNOD_CHECK(state_ == State::kIdle) << "a stage has started the call";
   response_ = Response::kNone;
   has_connected_ = false;
-  protocol_->OnRouted();
   if (stall_ == Stall::kMovePending) stall_ = Stall::kHandled;
+
   if (route_.backend == nullptr) {
-    if (retry_state_.CanWait(Now())) return Wait(State::kWaiting, retry_state_.NextWait(Now()));
-    return FailAfterRetries(last_failure_);
+    if (retry_state_.CanWait(Now())) return Wait(State::kBackingOff, retry_state_.NextWait(Now()));
+    return Fail(ExplainTimeout(last_failure_));
   }
-  if (!route_.view->generic || Admit()) Dispatch();
-}
-
-void CallStateMachine::EnterContext(CallContext& next) {
-  OnLeaveContext(next);
-  context_ = &next;
-  route_ = Route();
-  route_.view = context_->view;  // The next attempt must not take this for a replaced cluster.
-  retry_state_.ResetLimits(Now());
-}
-
-void CallStateMachine::LeaveQueueForIdleBackend() {
-  if (state_ != State::kQueued || !hash_key().empty()) return;
-  const BackendGate::Call call = DescribeForGate();
-  const Route route = context_->router.Pick(
-      {.path = call.path, .method = method_id_, .timeout = call.timeout}, Now());
-  if (route.backend != nullptr && route.backend->address != route_.backend->address &&
-      !retry_state_.HasTried(*route.backend) &&
-      route.backend->stats->gate.OutlookFor(call) == BackendGate::Outlook::kRoom)
-    SetTimer(absl::ZeroDuration());
-}
-
-void CallStateMachine::Shed(const CallFailure& failure) {
-  route_.backend = nullptr;  // The call is not one of the backend's.
-  Fail(failure);
-}
-
-void CallStateMachine::Dispatch() {
-  CancelTimer();
-  protocol_->AddHeaders();
 
   // Use the reference count of this worker's copy of the view (via shared_ptr's aliasing
   // constructor), so that workers do not contend for a shared counter.
-  stats_ = ActiveCall({route_.view, route_.backend->stats.get()}, route_.load_class, method_id_,
+  stats_ = ActiveCall({route_.view, route_.backend->stats.get()}, route_.load_class, traits_.id,
                       hash_key());
   StartLatencyTimer();
   attempt_start_time_ = Now();
@@ -106,17 +79,23 @@ void CallStateMachine::Dispatch() {
   Connect();
 }
 
-// The timer starts only after the whole request has arrived, because the upload time depends on the
-// client.
-void CallStateMachine::StartLatencyTimer() {
-  if (!request_body().ended() || response_ != Response::kNone) return;
-  if (!protocol_->IsTimed()) return;
-  stats_.StartLatencyTimer(Now());
-}
-
-void CallStateMachine::OnConnected() {
+void CallStateMachine::OnConnected(size_t max_header_bytes) {
+  SYNOD_CHECK(state_ == State::kConnecting);
   state_ = State::kIdle;
   attempt_start_time_ = Now();
+  for (const auto& stage : stages_) stage->OnSend(*this);
+
+  // Some servers would close the connection, which other clients share.
+  if (headers_.wire_size() > max_header_bytes) {
+    OnLimit(Limit::kHeaderSize);
+    return Fail({.code = absl::StatusCode::kResourceExhausted,
+                 .reason = absl::StrCat("the request's headers exceed the backend's limit of ",
+                                        max_header_bytes, " bytes"),
+                 .advice = "send less metadata",
+                 .http_status = 431});
+  }
+
+  // The backend gets only what remains of the client's timeout.
   const absl::Duration timeout = retry_state_.rules().timeout;
   const absl::Duration elapsed = attempt_start_time_ - start_time_;
   if (timeout != absl::InfiniteDuration() && elapsed > absl::ZeroDuration()) {
@@ -127,133 +106,148 @@ void CallStateMachine::OnConnected() {
     }
     headers_.Set("grpc-timeout", FormatGrpcTimeout(timeout - elapsed));
   }
-  protocol_->OnConnected();
+
   has_connected_ = true;
   if (!SendRequest()) return OnConnectFailed(/*unreachable=*/false, "not accepting new streams");
   state_ = State::kOpen;
 }
 
-void CallStateMachine::OnConnectFailed(bool unreachable, absl::string_view reason) {
-  state_ = State::kIdle;
-  Cancel(unreachable ? CallResult::kFailed : CallResult::kCancelled);
-  const FailedAttempt attempt{.kind = FailedAttempt::Kind::kUnprocessed};
-  Proceed(Decide(attempt), attempt,
-          absl::StrCat(unreachable ? "cannot reach backend " : "backend ",
-                       route_.backend->NameAndAddress(), ": ", reason));
+void CallStateMachine::OnRequestData() {
+  StartLatencyTimer();
+  if (is_suspended() && stages_[next_stage_]->Observe(*this, Stage::Event::kRequestData)) Resume();
 }
 
-void CallStateMachine::FinishAttempt(CallResult result, const HeaderList* response) {
+// The timer starts only after the whole request has arrived, because the upload time depends on the
+// client.
+void CallStateMachine::StartLatencyTimer() {
+  if (traits_.latency_reflects_backend && response_ == Response::kNone && request_body().ended())
+    stats_.StartLatencyTimer(Now());
+}
+
+void CallStateMachine::EnterContext(CallContext& next) {
+  SYNOD_CHECK(state_ == State::kIdle);
+  OnLeaveContext(next);
+  context_ = &next;
+  route_ = Route();
+  route_.view = context_->view;  // The next attempt must not take this for a replaced cluster.
+  retry_state_.ResetLimits(Now());
+}
+
+// --- The response --------------------------------------------------------------------------------
+
+void CallStateMachine::OnStreamHeaders(HeaderList&& headers, bool end_stream) {
+  SYNOD_CHECK(is_open());
+  // Trailers-only responses and JSON gateway responses carry their error in the headers.
+  const CallResult result = ClassifyResult(headers);
+  const bool succeeded = result == CallResult::kCompleted;
+  if (!succeeded && InterceptError(headers, result)) return;
+
+  if (succeeded && !end_stream) {
+    for (const auto& stage : stages_) stage->OnResponse(headers);
+    response_ = Response::kStarted;
+  } else {
+    if (succeeded) context_->retry_budget.OnSuccess();
+    RecordResult(result, &headers);
+    response_ = end_stream ? Response::kComplete : Response::kStartedWithError;
+  }
+  listener_->OnResponseHeaders(std::move(headers), end_stream);
+}
+
+void CallStateMachine::OnStreamTrailers(HeaderList&& trailers) {
+  SYNOD_CHECK(is_open());
+  if (response_ != Response::kStartedWithError) {
+    const CallResult result = ClassifyResult(trailers);
+    if (result == CallResult::kCompleted) {
+      context_->retry_budget.OnSuccess();
+    } else if (InterceptError(trailers, result)) {
+      return;
+    }
+    RecordResult(result, &trailers);
+  }
+  response_ = Response::kComplete;
+  listener_->OnResponseEnd(std::move(trailers));
+}
+
+void CallStateMachine::OnStreamClosed(const StreamEnd& end) {
+  state_ = State::kIdle;  // The stream is gone, so it needs no reset.
+  Cancel(ClassifyResult(end));
+  if (response_ == Response::kComplete) return listener_->OnBackendDone(nullptr);
+  if (!end.connection_lost && response_ == Response::kStarted && listener_->ContinueAfterReset())
+    return AbandonResponse(end.code);
+
+  using enum FailedAttempt::Kind;
+  const bool is_unprocessed = end.unprocessed && response_ == Response::kNone;
+  const bool is_reset = !end.connection_lost && !is_unprocessed;
+  const bool may_be_cause = end.closed_by_peer && response_ == Response::kNone;
+  const std::string backend = route_.backend->NameAndAddress();
+  Recover({.reason = end.connection_lost
+                         ? absl::StrCat("connection to backend ", backend, " lost: ", end.reason)
+                         : absl::StrCat("backend ", backend,
+                                        " ended the stream: ", nghttp2_http2_strerror(end.code)),
+           .reset_code = is_reset ? std::optional(end.code) : std::nullopt,
+           .has_response_begun = response_ == Response::kStarted,
+           .retryable = FailedAttempt{.kind = is_unprocessed ? kUnprocessed : kConnectionLost,
+                                      .request_buffered = !is_reset,
+                                      .time_until_close = may_be_cause ? Now() - attempt_start_time_
+                                                                       : absl::ZeroDuration()}});
+}
+
+void CallStateMachine::RecordResult(CallResult result, const HeaderList* response) {
   if (stats_.is_finished()) return;
   std::optional<absl::StatusCode> code;
   if (response != nullptr)
     code = result == CallResult::kCompleted ? absl::StatusCode::kOk : FindStatusCode(*response);
-  stats_.Finish(OnAttemptEnded(result, code), Now());
+  for (const auto& stage : stages_) result = stage->OnAttemptEnded(result, code);
+  stats_.Finish(result, Now());
 }
 
-void CallStateMachine::Discard(CallResult result, const HeaderList& response, uint32_t reset_code) {
-  FinishAttempt(result, &response);
-  Cancel(result, reset_code);
-}
-
-void CallStateMachine::Cancel(CallResult result, uint32_t reset_code) {
+void CallStateMachine::EndAttempt(CallResult result, std::optional<uint32_t> reset_code) {
   CancelTimer();
-  FinishAttempt(result, /*response=*/nullptr);
-  ReleaseStream(std::exchange(state_, State::kIdle), reset_code);
-}
-
-// --- Responses -----------------------------------------------------------------------------------
-
-void CallStateMachine::OnStreamHeaders(HeaderList&& headers, bool end_stream) {
-  // Trailers-only responses and JSON gateway responses carry their error in the headers.
-  const CallResult result = ClassifyResult(headers);
-  if (InterceptFailure(headers, result)) return;
-  const bool succeeded = result == CallResult::kCompleted;
-  if (succeeded && !end_stream) protocol_->OnResponseBegun(headers);
-  if (end_stream && succeeded) context_->retry_budget.OnSuccess();
-  if (end_stream || !succeeded) FinishAttempt(result, &headers);
-  response_ = end_stream  ? Response::kComplete
-              : succeeded ? Response::kStarted
-                          : Response::kStartedWithError;
-  owner_->OnResponseHeaders(std::move(headers), end_stream);
-}
-
-void CallStateMachine::OnStreamTrailers(HeaderList&& trailers) {
-  if (response_ != Response::kStartedWithError) {
-    const CallResult result = ClassifyResult(trailers);
-    if (InterceptFailure(trailers, result)) return;
-    if (result == CallResult::kCompleted) context_->retry_budget.OnSuccess();
-    FinishAttempt(result, &trailers);
+  RecordResult(result, /*response=*/nullptr);
+  const State state = std::exchange(state_, State::kIdle);
+  if (state == State::kSuspended) {
+    resume_time_ = Now();
+    stages_[next_stage_]->Observe(*this, Stage::Event::kWaitCanceled);
   }
-  response_ = Response::kComplete;
-  owner_->OnResponseEnd(std::move(trailers));
-}
-
-void CallStateMachine::OnStreamClosed(const StreamEnd& end) {
-  state_ = State::kIdle;
-  Cancel(ClassifyResult(end));
-  if (response_ == Response::kComplete) return owner_->OnBackendDone(nullptr);
-  const bool is_unprocessed = end.unprocessed && response_ == Response::kNone;
-  if (!end.connection_lost && response_ == Response::kStarted && owner_->ContinueAfterReset())
-    return AbandonResponse(end.code);
-
-  const bool may_be_cause = end.closed_by_peer && response_ == Response::kNone;
-  FailedAttempt attempt{
-      .kind =
-          is_unprocessed ? FailedAttempt::Kind::kUnprocessed : FailedAttempt::Kind::kConnectionLost,
-      .request_buffered = end.connection_lost || is_unprocessed,
-      .time_until_close = may_be_cause ? Now() - attempt_start_time_ : absl::ZeroDuration()};
-  protocol_->OnStreamClosed(attempt, response_ == Response::kStarted);
-  const Verdict verdict = Decide(attempt);
-  // Pass a reset on, except to a write, whose client might take it for a rejection.
-  if (!attempt.request_buffered && !is_write()) return Fail({.reset_code = end.code});
-  const std::string backend = route_.backend->NameAndAddress();
-  Proceed(verdict, attempt,
-          end.connection_lost
-              ? absl::StrCat("connection to backend ", backend, " lost: ", end.reason)
-              : absl::StrCat("backend ", backend,
-                             " ended the stream: ", nghttp2_http2_strerror(end.code)));
+  ReleaseStream(state, reset_code);
 }
 
 // --- Failures ------------------------------------------------------------------------------------
 
-void CallStateMachine::AbandonResponse(uint32_t reset_code) {
-  Cancel(CallResult::kCancelled);
-  const FailedAttempt attempt{.kind = FailedAttempt::Kind::kConnectionLost,
-                              .remedy = FailedAttempt::Remedy::kOtherBackend};
-  const Verdict verdict = Decide(attempt);
-  if (verdict == Verdict::kFail && !is_write()) return Fail({.reset_code = reset_code});
-  Proceed(
-      verdict, attempt,
-      absl::StrCat("backend ", route_.backend->NameAndAddress(), " cannot complete the response"));
+Verdict CallStateMachine::Judge(AttemptError& error) {
+  error.follows_possible_execution = retry_state_.maybe_executed();
+  for (const auto& stage : stages_) {
+    if (Verdict verdict = stage->After(*this, error); !verdict.accepts()) return verdict;
+  }
+  return Verdict::Accept();
 }
 
-bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result) {
-  const bool may_have_written = retry_state_.maybe_executed() && is_write();
-  if (result == CallResult::kCompleted && !may_have_written) return false;
-  const absl::StatusCode code = FindStatusCode(response).value_or(absl::StatusCode::kOk);
-  if (result == CallResult::kCompleted && code == absl::StatusCode::kOk) return false;
-  std::optional<rpc::Outcome> outcome = FindOutcome(response);
-  if (protocol_->InterceptInstruction(response, outcome)) return true;
+void CallStateMachine::CarryOut(const Verdict& verdict) {
+  if (verdict.kind == Verdict::Kind::kFail) return Fail(*verdict.failure);
 
-  if (const std::optional<FailedAttempt> attempt = FindRetryableFailure(response, result)) {
-    const Verdict verdict = Decide(*attempt);
-    // Report an outage of the pool instead of the backend's error, because it is the better
-    // explanation. An internal error has another cause, so it is passed on.
-    const bool is_internal = attempt->remedy == FailedAttempt::Remedy::kOtherBackend;
-    const bool blames_pool = !is_internal && protocol_->AwaitsRecovery() && owner_->CanRetry();
-    if (verdict != Verdict::kFail || blames_pool) {
-      std::string reason =
-          absl::StrCat("backend ", route_.backend->NameAndAddress(),
-                       " responded: ", PercentDecode(response.Get("grpc-message")));
-      Discard(result, response, NGHTTP2_NO_ERROR);
-      Proceed(verdict, *attempt, std::move(reason));
-      return true;
+  SYNOD_CHECK(!verdict.accepts() && state_ == State::kIdle);
+  listener_->PrepareRetry();
+  if (verdict.kind == Verdict::Kind::kRetry) return Start();
+  Wait(State::kBackingOff, retry_state_.NextWait(Now()));
+}
+
+bool CallStateMachine::InterceptError(HeaderList& response, CallResult result) {
+  AttemptError error{.response = &response,
+                     .outcome = FindOutcome(response),
+                     .retryable = FindRetryableFailure(response, result)};
+  if (const Verdict verdict = Judge(error); !verdict.accepts()) {
+    if (verdict.instruction_result) {
+      EndAttempt(*verdict.instruction_result, /*reset_code=*/std::nullopt);
+    } else {
+      RecordResult(result, &response);
+      EndAttempt(result, NGHTTP2_NO_ERROR);
     }
-  }
-  if (may_have_written && protocol_->InterceptMisleadingError(response, result, outcome))
+    CarryOut(verdict);
     return true;
+  }
 
   // The backend described one attempt, but the client needs the outcome of the whole call.
+  std::optional<rpc::Outcome>& outcome = error.outcome;
   if (outcome && (outcome->is_stored || retry_state_.maybe_executed())) {
     if (!outcome->is_stored) outcome->execution = rpc::Execution::kUnknown;
     outcome->is_stored = false;
@@ -262,65 +256,89 @@ bool CallStateMachine::InterceptFailure(HeaderList& response, CallResult result)
   return false;
 }
 
-Verdict CallStateMachine::Decide(FailedAttempt attempt) {
-  protocol_->CreditProgress();
-  attempt.request_buffered = attempt.request_buffered && owner_->CanRetry();
-  const bool was_throttled = retry_state_.was_throttled();
-  const Verdict verdict = retry_state_.OnFailure(attempt, route_, context_->retry_budget, Now());
-  if (retry_state_.was_throttled() != was_throttled) OnLimit(Limit::kRetryBudget);
-  return verdict;
+void CallStateMachine::Recover(AttemptError error) {
+  // The client of a write might take a reset for a rejection.
+  if (is_write()) error.reset_code.reset();
+  CarryOut(Judge(error));
 }
 
-void CallStateMachine::Proceed(Verdict verdict, const FailedAttempt& attempt, std::string reason) {
-  if (verdict == Verdict::kFail)
-    return protocol_->AwaitsRecovery() ? FailAfterRetries(reason)
-                                       : Fail({.reason = std::move(reason)});
-  if (verdict == Verdict::kSuspectedCrash) {
-    OnLimit(Limit::kSuspectedCrash);
-    return Fail(
-        {.code = absl::StatusCode::kAborted,
-         .reason = absl::StrCat(
-             reason, " after ",
-             absl::FormatDuration(absl::Trunc(attempt.time_until_close, absl::Milliseconds(1))),
-             " of work on this read; it may have caused the failure and was not retried"),
-         .advice = "paginate the read"});
+void CallStateMachine::OnConnectFailed(bool unreachable, absl::string_view reason) {
+  state_ = State::kIdle;
+  Cancel(unreachable ? CallResult::kFailed : CallResult::kCancelled);
+  Recover({.reason = absl::StrCat(unreachable ? "cannot reach backend " : "backend ",
+                                  route_.backend->NameAndAddress(), ": ", reason),
+           .retryable = FailedAttempt{.kind = FailedAttempt::Kind::kUnprocessed}});
+}
+
+void CallStateMachine::AbandonResponse(uint32_t reset_code) {
+  Cancel(CallResult::kCancelled);
+  Recover({.reason = absl::StrCat("backend ", route_.backend->NameAndAddress(),
+                                  " cannot complete the response"),
+           .reset_code = reset_code,
+           .retryable = FailedAttempt{.kind = FailedAttempt::Kind::kConnectionLost,
+                                      .remedy = FailedAttempt::Remedy::kOtherBackend}});
+}
+
+void CallStateMachine::Review() {
+  for (const auto& stage : stages_) {
+    const Verdict verdict = stage->During(*this);
+    if (verdict.accepts()) continue;
+    if (verdict.kind != Verdict::Kind::kFail) Cancel(CallResult::kCancelled);
+    return CarryOut(verdict);
   }
-  const bool is_transparent_retry = attempt.kind == FailedAttempt::Kind::kUnprocessed;
-  ++(is_transparent_retry ? context_->counters.replays_total : context_->counters.retries_total);
-  last_failure_ = std::move(reason);
-  owner_->PrepareRetry();
-  if (verdict == Verdict::kRetry) return Start();
-  Wait(State::kWaiting, retry_state_.NextWait(Now()));
-}
-
-void CallStateMachine::FailAfterRetries(const std::string& reason) {
-  if (const auto outage = protocol_->ExplainOutage()) return Fail(*outage);
-  if (route_.error.empty()) return Fail({.reason = reason});
-  Fail({.reason = reason.empty() ? route_.error
-                                 : absl::StrCat(route_.error, "; previous attempt: ", reason)});
 }
 
 void CallStateMachine::Fail(const CallFailure& failure) {
   if (is_open()) retry_state_.OnMoved(route_, /*is_sent=*/true);
   Cancel(CallResult::kCancelled);
-  owner_->OnBackendDone(&failure);
+  listener_->OnBackendDone(&failure);
+}
+
+std::optional<CallFailure> CallStateMachine::FindOutage() const {
+  for (const auto& stage : stages_) {
+    if (std::optional<CallFailure> outage = stage->FindOutage(*this)) return outage;
+  }
+  return std::nullopt;
+}
+
+void CallStateMachine::AdjustFailure(CallFailure& failure) const {
+  for (const auto& stage : stages_) stage->AdjustFailure(*this, failure);
+}
+
+CallFailure CallStateMachine::ExplainTimeout(const std::string& reason) const {
+  if (std::optional<CallFailure> outage = FindOutage()) return *std::move(outage);
+  if (route_.error.empty()) return {.reason = reason};
+  if (reason.empty()) return {.reason = route_.error};
+  return {.reason = absl::StrCat(route_.error, "; previous attempt: ", reason)};
+}
+
+bool CallStateMachine::IsPastDeadline() const {
+  return Now() - start_time_ >= retry_state_.rules().timeout * kUsableTimeoutFraction;
 }
 
 // --- Waiting and moving --------------------------------------------------------------------------
 
 void CallStateMachine::Wait(State state, absl::Duration delay) {
+  SYNOD_CHECK(state_ == State::kIdle) << "a stage has started the call";
   state_ = state;
-  SetTimer(delay);
+  if (delay != absl::InfiniteDuration()) SetTimer(delay);
+}
+
+void CallStateMachine::Notify(Stage::Event event) {
+  for (const auto& stage : stages_) {
+    if (!stage->Observe(*this, event)) continue;
+    SYNOD_CHECK(is_suspended() && stage == stages_[next_stage_]) << "the stage is not waiting";
+    SetTimer(absl::ZeroDuration());
+  }
 }
 
 void CallStateMachine::OnViewChanged() {
-  if (state_ == State::kWaiting || (is_suspended() && protocol_->is_waiting_for_view())) {
+  if (is_suspended()) {
+    if (stages_[next_stage_]->Observe(*this, Stage::Event::kNewView))
+      SetTimer(absl::ZeroDuration());
+  } else if (state_ == State::kBackingOff) {
     retry_state_.OnViewChanged();
     SetTimer(absl::ZeroDuration());
-  } else if (state_ == State::kQueued) {
-    const Backend* const backend = context_->view->Find(route_.backend->address);
-    if (backend == nullptr || backend->state != route_.backend->state)
-      SetTimer(absl::ZeroDuration());
   } else if (state_ >= State::kConnecting &&
              retry_state_.ShouldMove(route_, *context_->view, is_open())) {
     SetTimer(absl::ZeroDuration());
@@ -336,32 +354,32 @@ void CallStateMachine::ScheduleRebalance(const std::shared_ptr<const View>& befo
 
 void CallStateMachine::OnTimer() {
   has_timer_ = false;
+  if (is_suspended()) return Resume();
   if (state_ >= State::kConnecting) return MoveOrRebalance();
-  if (state_ == State::kQueued) {
-    Cancel(CallResult::kCancelled);
-    return Start();
-  }
-  if (is_suspended()) return protocol_->OnWaitEnded();
+
+  SYNOD_CHECK(state_ == State::kBackingOff);
+  state_ = State::kIdle;
   if (retry_state_.CanWait(Now())) return Start();
   OnLimit(Limit::kRetryWait);
-  FailAfterRetries(last_failure_);
+  Fail(ExplainTimeout(last_failure_));
 }
 
 bool CallStateMachine::DetectStall(absl::Duration silence) {
   const View& view = *context_->view;
   const bool is_unary =
       (route_.load_class == MethodClass::kRead || route_.load_class == MethodClass::kWrite) &&
-      method_id_ != MethodId::kOther;
+      traits_.id != MethodId::kOther;
   if (!is_unary || stall_ != Stall::kNone || response_ != Response::kNone || stats_.is_finished())
     return false;
   BackendStats& stats = *route_.backend->stats;
   const MethodClassStats& class_stats = stats.ForClass(route_.load_class);
   if (silence < kStallLatencyFactor * absl::Seconds(class_stats.mean_latency_seconds.load()))
     return false;
-  if (protocol_->HasReasonToBeSlow(silence)) return false;
+  const auto excuses = [&](const auto& stage) { return stage->ExcusesSilence(*this, silence); };
+  if (std::ranges::any_of(stages_, excuses)) return false;
 
   // If the method has become slow on all backends, this one is not to blame.
-  if (!view.long_lived_methods[static_cast<size_t>(method_id_)] && stats_.IsNewFailure())
+  if (!view.long_lived_methods[static_cast<size_t>(traits_.id)] && stats_.IsNewFailure())
     ++stats.consecutive_failures;
   const RetryRules& rules = retry_state_.rules();
   stall_ = rules.idempotent && rules.max_wait > absl::ZeroDuration() ? Stall::kMovePending
@@ -385,17 +403,18 @@ void CallStateMachine::MoveOrRebalance() {
     }
   }
   if (response_ == Response::kComplete) return;
-  if (!owner_->CanMove()) return SetTimer(kMoveRecheckInterval);
+  if (!listener_->CanMove()) return SetTimer(kMoveRecheckInterval);
 
   ++context_->counters.moves_total;
   last_failure_ =
       absl::StrCat("backend ", route_.backend->NameAndAddress(), " is no longer usable");
-  protocol_->CreditProgress();
+  Notify(Stage::Event::kMove);
   retry_state_.OnMoved(route_, is_open());
   Cancel(CallResult::kCancelled, NGHTTP2_NO_ERROR);
-  owner_->PrepareRetry();
-  if (target) return StartAttempt(*std::move(target));
-  Start();
+  listener_->PrepareRetry();
+  if (!target) return Start();
+  route_ = *std::move(target);
+  Send();
 }
 
 void CallStateMachine::SetTimer(absl::Duration delay) {

@@ -1,218 +1,215 @@
 // The backend side of a call: a sequence of attempts, each of which is a stream to a backend.
 //
-// RetryState (policies/retry.h) decides whether a failed attempt is retried at once, retried after
-// a wait, or reported. The decision depends on how the stream ended and on whether the backend
-// executed the call, which the backend reports in the outcome header (common/grpc/outcome.h). An
-// attempt is also abandoned if a new view shows that its backend is no longer usable.
+// Before each attempt, Advance() runs the call's stages (stage.h) in order. They choose the
+// backend, and may make the call wait. After a failed attempt, the same stages decide what follows.
+// An attempt is also abandoned if a new view shows that its backend is no longer usable.
 //
-// The PoolProtocol (pool_protocol.h) adds what is particular to the kind of pool.
+//              +--------------------- Restart, Retry ------------------------+
+//              v                                                             |
+//   Start() -> stages --- Continue ---> kConnecting ---> kOpen --- error ---> stages
+//              |  ^                                        |                 |
+//              Wait: kSuspended                            v                 Accept, Fail
+//                                                       Listener <-----------+
 //
 // Deterministic and not thread-safe. A subclass provides the clock, the timer and the streams, so
-// the proxy (proxy/backend_call.h) and the simulator both run this code.
+// the proxy (proxy/backend_call.h) and the simulator both run this code. No callback may delete the
+// call.
 #ifndef SYNOD_BALANCER_FAILOVER_CALL_STATE_MACHINE_H_
 #define SYNOD_BALANCER_FAILOVER_CALL_STATE_MACHINE_H_
 
-#include <atomic>
+#include <cstddef>
 #include <cstdint>
-#include <functional>
-#include <map>
 #include <memory>
 #include <optional>
 #include <string>
 #include <utility>
 
+#include "absl/container/inlined_vector.h"
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
+#include "balancer/failover/call_context.h"
 #include "balancer/failover/call_failure.h"
-#include "balancer/failover/pool_protocol.h"
+#include "balancer/failover/stage.h"
 #include "balancer/policies/retry.h"
-#include "balancer/policies/route_stats.h"
-#include "balancer/policies/router.h"
 #include "balancer/view/backend_stats.h"
+#include "common/base/check.h"
 #include "common/base/monotonic_time.h"
-#include "common/etcd/methods.h"
-#include "common/etcd/shard_map.h"
-#include "common/grpc/outcome.h"
 #include "common/http/http2_stream.h"
 #include "common/log/limits.h"
 
 namespace synod::balancer {
 
-class ShardSelector;
-
-// Call counters. Each worker has an atomic instance, and Proxy::counters() returns their sum.
-template <class Number>
-struct CallCounters {
-  Number open{0};
-  Number total{0};
-  Number rejections_total{0};          // Calls that the balancer itself rejected.
-  Number replays_total{0};             // Transparent retries of attempts that were never processed.
-  Number retries_total{0};             // Retries of attempts that may have reached a backend.
-  Number preemptions_total{0};         // Calls preempted to free a stream for another client.
-  Number moves_total{0};               // Attempts abandoned in favor of another backend.
-  Number unprotected_writes_total{0};  // Writes sent without a session, which are not retried.
-  Number redirects_total{0};           // Attempts that reached the wrong shard or a frozen range.
-};
-
-// The state that the calls of one thread to one pool share.
-struct CallContext {
-  CallContext(const std::shared_ptr<const View>& initial_view, uint64_t seed,
-              const RetryBudget::Options& budget,
-              CallCounters<std::atomic<uint64_t>>* call_counters)
-      : view(initial_view), router(view, seed), retry_budget(budget), counters(*call_counters) {}
-
-  // Returns null if the cluster is not known to have shards.
-  const shardpb::ShardMap* shard_map() const { return root->view->shard_map.get(); }
-
-  std::shared_ptr<const View> view;
-  Router router;
-  RetryBudget retry_budget;
-  CallCounters<std::atomic<uint64_t>>& counters;
-  // In a sharded cluster, each shard is a pool. See sharding/shard_router.h.
-  CallContext* root = this;
-  std::map<std::string, CallContext*, std::less<>> shards;  // Set in the root, which is omitted.
+// What the balancer knows about a method. The default values describe an unknown one.
+struct MethodTraits {
+  MethodId id = MethodId::kOther;
+  bool is_write = false;    // The call changes state, so no error may hide its execution.
+  bool is_endless = false;  // The call may last indefinitely.
+  // The call keeps something alive, so it must not share a connection with other kinds of calls.
+  bool is_renewal = false;
+  bool latency_reflects_backend = true;
+  // Whether the duration measures how fast the call was served. If unset, the response shows that.
+  std::optional<bool> is_timed = {};
 };
 
 class CallStateMachine {
  public:
-  class Owner {
+  // Supplies the request and receives the response.
+  class Listener {
    public:
-    virtual ~Owner() = default;
+    virtual ~Listener() = default;
 
     // Returns true if the request can be sent again and the client can accept another response.
     virtual bool CanRetry() const = 0;
     // Like CanRetry(), but for an attempt that has not failed.
     virtual bool CanMove() const { return CanRetry(); }
-    // Called when a node resets the stream during its response, as it must if it fails within a
-    // message. Returns true to try another node.
+    // Called when a backend resets the stream during its response, as it must if it fails within a
+    // message. Returns true to try another backend.
     virtual bool ContinueAfterReset() { return false; }
-    // Called when an attempt has been abandoned and another will follow. The owner must restore
+    // Called when an attempt has been abandoned and another will follow. The listener must restore
     // request_body() and discard any response that it is holding.
     virtual void PrepareRetry() = 0;
     // Called when part of request_body() has been sent, or the backend accepts more of it.
     virtual void OnRequestSent() {}
-    // These three methods are called only for a Synod cluster. The owner must respond to
-    // RequestSessionSlot() with ClusterFailover::OnSessionSlot(), possibly before returning.
-    virtual void RequestSessionSlot() {}
-    virtual void OnSessionExpired() {}
-    // Called between attempts, after context() has become that of another shard.
-    virtual void OnShardChanged() {}
 
-    // These methods deliver the response of the current attempt. The owner may call Cancel() and
+    // These methods deliver the response of the current attempt. The listener may call Cancel() and
     // Start() from them.
     virtual void OnResponseHeaders(HeaderList&& headers, bool end_stream) = 0;
     virtual void OnResponseData(absl::string_view bytes) = 0;
     virtual void OnResponseEnd(HeaderList&& trailers) = 0;
 
-    // Called when the call is over. `failure` is null if the response was complete. May delete the
-    // state machine.
+    // Called when the call is over. `failure` is null if the response was complete.
     virtual void OnBackendDone(const CallFailure* failure) = 0;
   };
 
-  // `method` is null if the method is unknown. All arguments must outlive the call.
-  CallStateMachine(CallContext* context, const etcd::MethodInfo* method, Owner* owner,
-                   MonotonicTime now);
+  // `context` must outlive the call.
+  CallStateMachine(CallContext* context, const MethodTraits& traits, MonotonicTime start_time)
+      : context_(context), traits_(traits), start_time_(start_time) {}
   virtual ~CallStateMachine() = default;
 
-  Owner& owner() const { return *owner_; }
-  void set_owner(Owner* owner) { owner_ = owner; }
+  // --- Setup, which must precede Start() ---------------------------------------------------------
 
-  PoolProtocol& protocol() const { return *protocol_; }
+  // Appends a stage, which lives as long as the call. One of the stages must be a RouteStage.
+  template <class S>
+  S& AddStage(std::unique_ptr<S> stage) {
+    S& added = *stage;
+    stages_.emplace_back(std::move(stage));
+    return added;
+  }
+  template <class S, class... Args>
+  S& AddStage(Args&&... args) {
+    return AddStage(std::make_unique<S>(std::forward<Args>(args)...));
+  }
+  // `listener` must outlive the attempts.
+  void set_listener(Listener* listener) {
+    SYNOD_CHECK(listener_ == nullptr) << "a call never changes its listener";
+    listener_ = listener;
+  }
+  // The timeouts in `rules` count from the call's start time.
+  void set_rules(const RetryRules& rules) { retry_state_ = RetryState(rules, start_time_); }
 
-  // Must be called once, before Start(). The timeouts in `rules` begin now.
-  void Init(HeaderList headers, const RetryRules& rules);
+  // --- Control -----------------------------------------------------------------------------------
 
-  // Identifies a method of a generic backend in the statistics. Must precede Start().
-  void set_method_id(MethodId id) { method_id_ = id; }
-  MethodId method_id() const { return method_id_; }
-
-  // Starts an attempt. May call OnBackendDone() before returning.
+  // Runs the stages from the first one. May call OnBackendDone() before returning. Precondition:
+  // the call is new or has been canceled.
   void Start();
-  // Ends the current attempt or wait without notifying the owner. `reset_code` is sent to the
+  // Runs the stage at which the call waits again. Does nothing unless is_suspended().
+  void Resume();
+  // Asks the stages whether the call may continue as it is (Stage::During()).
+  void Review();
+  // Ends the current attempt or wait without notifying the listener. `reset_code` is sent to the
   // backend. CANCEL tells a node that the client is gone, and NO_ERROR that it may try again.
-  void Cancel(CallResult result, uint32_t reset_code = NGHTTP2_CANCEL);
+  void Cancel(CallResult result, uint32_t reset_code = NGHTTP2_CANCEL) {
+    EndAttempt(result, reset_code);
+  }
   // Ends the call without another attempt, and calls OnBackendDone().
   void Fail(const CallFailure& failure);
-
   // Abandons the current response and tries another backend. If none is left, the call fails with
   // `reset_code`. May call OnBackendDone() before returning.
   void AbandonResponse(uint32_t reset_code = NGHTTP2_REFUSED_STREAM);
 
-  HeaderList& request_headers() { return headers_; }
-  const HeaderList& request_headers() const { return headers_; }
-  virtual OutgoingBody& request_body() = 0;
-
-  // Must be called after the context's view has changed. Only schedules work, so the caller may be
+  // Passes `event` to the stages. This method and the next only schedule work, so the caller may be
   // iterating over the calls.
+  void Notify(Stage::Event event);
+  // Must be called after the context's view has changed.
   void OnViewChanged();
   // Routes the call again after `delay`, and moves it if the policy picks a backend that was not
   // ready in the view `before`. Does nothing unless EnableRebalancing() has been called.
   void ScheduleRebalance(const std::shared_ptr<const View>& before, absl::Duration delay);
   void EnableRebalancing() { is_rebalanced_ = true; }
 
-  CallContext& context() const { return *context_; }
-  const etcd::MethodInfo* method() const { return method_; }
-  RetryState& retry_state() { return retry_state_; }
-  const RetryState& retry_state() const { return retry_state_; }
-  const Route& route() const { return route_; }  // Route of the latest attempt.
-  MonotonicTime start_time() const { return start_time_; }
-  MonotonicTime attempt_start_time() const { return attempt_start_time_; }
-  uint64_t attempt_count() const { return attempt_count_; }
-  bool is_open() const { return state_ == State::kOpen; }
-  bool may_have_executed() const { return retry_state_.maybe_executed() || is_open(); }
-  bool is_write() const { return protocol_->is_write(); }
-  // Returns true if the client's timeout has probably expired.
-  bool IsPastDeadline() const;
+  // --- For the stages ----------------------------------------------------------------------------
+
+  // Makes the following attempts go to another pool or shard. Precondition: there is no attempt.
+  void EnterContext(CallContext& next);
+  void set_route(Route&& route) { route_ = std::move(route); }
+  // Keeps a call that route().backend has never received out of that backend's statistics.
+  void ForgetBackend() { route_.backend = nullptr; }
+  // Identifies a method of a generic backend in the statistics.
+  void set_method_id(MethodId id) { traits_.id = id; }
+  // The reason that the client receives if no further attempt can be made.
+  void set_last_failure(std::string reason) { last_failure_ = std::move(reason); }
+  const std::string& last_failure() const { return last_failure_; }
+
+  bool CanRetry() const { return listener_->CanRetry(); }
+  // These two methods consult all stages. See Stage.
+  std::optional<CallFailure> FindOutage() const;
+  void AdjustFailure(CallFailure& failure) const;
+  // Returns the error of a call that has waited in vain. Prefers an outage to `reason`.
+  CallFailure ExplainTimeout(const std::string& reason) const;
 
   virtual MonotonicTime Now() const = 0;
   // Reports that a limit has affected the call.
-  virtual void OnLimit(Limit) {}
-
-  // The remaining public methods are for the PoolProtocol.
-
-  // Marks the call as waiting, until it is started or canceled. SuspendFor() also calls
-  // PoolProtocol::OnWaitEnded() after `delay`.
-  void Suspend() { state_ = State::kSuspended; }
-  void SuspendFor(absl::Duration delay) { Wait(State::kSuspended, delay); }
-  bool is_suspended() const { return state_ == State::kSuspended; }
-  bool has_connected() const { return has_connected_; }  // Describes the latest attempt.
-  bool has_response_begun() const { return response_ != Response::kNone; }
-  // Like Cancel(), for an attempt whose `response` is not passed on.
-  void Discard(CallResult result, const HeaderList& response, uint32_t reset_code = NGHTTP2_CANCEL);
-  // Like Fail(), but prefers an outage of the pool to `reason` as the explanation.
-  void FailAfterRetries(const std::string& reason);
-  // Makes the following attempts go to another pool or shard.
-  void EnterContext(CallContext& next);
-  // Called at most once, when the call first meets a shard map or a redirect.
-  virtual std::unique_ptr<ShardSelector> MakeShardSelector() = 0;
-  // Returns false if waiting for an unavailable shard would take resources from the other shards.
+  virtual void OnLimit(Limit /*limit*/) {}
+  // Returns false if a long wait would take resources from calls that can proceed.
   virtual bool HasRoomToWait() const { return true; }
-  // The reason that the client receives if no further attempt can be made.
-  const std::string& last_failure() const { return last_failure_; }
-  void set_last_failure(std::string reason) { last_failure_ = std::move(reason); }
+
+  // --- State -------------------------------------------------------------------------------------
+
+  HeaderList& request_headers() { return headers_; }
+  const HeaderList& request_headers() const { return headers_; }
+  virtual OutgoingBody& request_body() = 0;
+  virtual const OutgoingBody& request_body() const = 0;
+  // Returns the value of the metadata by which the pool's policy hashes, or an empty string.
+  absl::string_view hash_key() const;
+
+  CallContext& context() const { return *context_; }
+  const MethodTraits& traits() const { return traits_; }
+  MethodId method_id() const { return traits_.id; }
+  bool is_write() const { return traits_.is_write; }
+  RetryState& retry_state() { return retry_state_; }
+  const RetryState& retry_state() const { return retry_state_; }
+  MonotonicTime start_time() const { return start_time_; }
+  uint64_t attempt_count() const { return attempt_count_; }
+  bool is_suspended() const { return state_ == State::kSuspended; }
+  bool is_open() const { return state_ == State::kOpen; }
+  bool may_have_executed() const { return retry_state_.maybe_executed() || is_open(); }
+  // Returns true if the client's timeout has probably expired.
+  bool IsPastDeadline() const;
+  // Returns 0 while a stage makes the call wait, and infinity if none has ever done so.
+  absl::Duration time_since_suspension() const {
+    return is_suspended() ? absl::ZeroDuration() : Now() - resume_time_;
+  }
+
+  // These methods describe the latest attempt.
+  const Route& route() const { return route_; }
+  MonotonicTime attempt_start_time() const { return attempt_start_time_; }
+  int concurrency() const { return stats_.concurrency(); }
+  bool has_connected() const { return has_connected_; }
+  bool has_response_begun() const { return response_ != Response::kNone; }
 
  protected:
   enum class State : uint8_t {
     kIdle,        // Before, between or after the attempts.
-    kSuspended,   // See Suspend().
-    kWaiting,     // For a usable backend or the end of a backoff.
-    kQueued,      // For room at route().backend. See Admit().
-    kConnecting,  // An attempt waits for a stream. Only this and later states have an attempt.
+    kSuspended,   // A stage has returned Step::Wait().
+    kBackingOff,  // Until a usable backend appears, or before a retry.
+    kConnecting,  // An attempt waits for a stream. Only this and the next state have an attempt.
     kOpen,        // An attempt has a stream.
   };
 
   // Calls OnTimer() after `delay`, unless StopTimer() is called first. At most one timer runs.
   virtual void StartTimer(absl::Duration delay) = 0;
   virtual void StopTimer() = 0;
-  // Returns true if an attempt may be sent to route().backend. Otherwise, it has called Shed() or
-  // AwaitAdmission().
-  virtual bool Admit() { return true; }
-  // Called once for each attempt, when its result is known. Returns the result that counts in the
-  // backend's statistics. `code` is the status of the response, if there is one.
-  virtual CallResult OnAttemptEnded(CallResult result, std::optional<absl::StatusCode> /*code*/) {
-    return result;
-  }
   // Requests a stream to route().backend. Calls OnConnected() or OnConnectFailed(), possibly before
   // returning.
   virtual void Connect() = 0;
@@ -220,36 +217,23 @@ class CallStateMachine {
   // The subclass passes the events of the stream to the OnStream methods below.
   virtual bool SendRequest() = 0;
   // Releases the stream, or the request for one, of a call that was in `state`. No further events
-  // of the attempt may be delivered.
-  virtual void ReleaseStream(State state, uint32_t reset_code) = 0;
-
+  // of the attempt may be delivered. Without `reset_code`, the backend is about to end the stream.
+  virtual void ReleaseStream(State state, std::optional<uint32_t> reset_code) = 0;
   // Called before context() changes to `next`.
   virtual void OnLeaveContext(CallContext& /*next*/) {}
-  // Moves the call to another pool of its route. Returns false if none is ready.
-  virtual bool SwitchPool() { return false; }
 
-  // Routes the call again after `timeout`, or if its backend becomes unusable, unless Dispatch() is
-  // called first.
-  void AwaitAdmission(absl::Duration timeout) { Wait(State::kQueued, timeout); }
-  // Routes a queued call again if another backend has room. Only schedules work.
-  void LeaveQueueForIdleBackend();
-  void Dispatch();                        // Starts the attempt on route().
-  void Shed(const CallFailure& failure);  // Fails a call that route().backend has no room for.
-
-  BackendGate::Call DescribeForGate() const {
-    return {headers_.Get(":path"), retry_state_.rules().timeout, start_time_};
-  }
-  int concurrency() const { return stats_.concurrency(); }  // Describes the latest attempt.
+  Listener& listener() const { return *listener_; }
 
   void OnTimer();
-  void OnConnected();
+  // `max_header_bytes` is the backend's limit.
+  void OnConnected(size_t max_header_bytes = SIZE_MAX);
   // `unreachable` is false if the backend is only at capacity.
   void OnConnectFailed(bool unreachable, absl::string_view reason);
   void OnStreamHeaders(HeaderList&& headers, bool end_stream);
   void OnStreamTrailers(HeaderList&& trailers);
   void OnStreamClosed(const StreamEnd& end);
-  // Must be called when request_body() ends during an attempt.
-  void StartLatencyTimer();
+  // Must be called when request_body() has grown or ended.
+  void OnRequestData();
   // Must be called when response data arrives. Headers do not stop the timer, because some servers
   // send them before they start working.
   void StopLatencyTimer() { stats_.OnResponseStarted(Now()); }
@@ -263,32 +247,38 @@ class CallStateMachine {
   enum class Response : uint8_t { kNone, kStarted, kStartedWithError, kComplete };
   enum class Stall : uint8_t { kNone, kMovePending, kHandled };
 
-  void StartAttempt(Route route);
-  // `response` holds the status, or is null if the attempt ends without one.
-  void FinishAttempt(CallResult result, const HeaderList* response);
-  // Handles the headers or trailers that carry the status. Returns true if the attempt failed and
-  // the owner must not see the response.
-  bool InterceptFailure(HeaderList& response, CallResult result);
-  // Decide() records a failed attempt, and Proceed() carries out the verdict.
-  RetryState::Verdict Decide(FailedAttempt attempt);
-  void Proceed(RetryState::Verdict verdict, const FailedAttempt& attempt, std::string reason);
+  static constexpr size_t kUsualStageCount = 8;
+
+  void Advance();  // Runs the stages from `next_stage_` on, and then Send().
+  void Send();     // Starts an attempt on `route_`.
+  void StartLatencyTimer();
+
+  // Records the attempt's result. `response` holds the status, or is null if there is none.
+  void RecordResult(CallResult result, const HeaderList* response);
+  void EndAttempt(CallResult result, std::optional<uint32_t> reset_code);
+
+  Verdict Judge(AttemptError& error);  // Returns the first verdict that does not accept `error`.
+  // Handles the headers or trailers that carry an error. Returns true if the listener must not see
+  // them.
+  bool InterceptError(HeaderList& response, CallResult result);
+  // Handles an attempt that has ended without a status.
+  void Recover(AttemptError error);
+  void CarryOut(const Verdict& verdict);
+
   void Wait(State state, absl::Duration delay);
   void MoveOrRebalance();
   void SetTimer(absl::Duration delay);
   void CancelTimer();
-  absl::string_view hash_key() const;
 
-  Owner* owner_;
+  Listener* listener_ = nullptr;
   CallContext* context_;
-  const etcd::MethodInfo* const method_;
+  MethodTraits traits_;
   const MonotonicTime start_time_;
-  MethodId method_id_ =
-      method_ != nullptr ? static_cast<MethodId>(method_->method) : MethodId::kOther;
   HeaderList headers_;
   RetryState retry_state_;
-  PoolProtocol default_protocol_;
-  const std::unique_ptr<PoolProtocol> other_protocol_;
-  PoolProtocol* const protocol_ = other_protocol_ ? other_protocol_.get() : &default_protocol_;
+  absl::InlinedVector<std::unique_ptr<Stage>, kUsualStageCount> stages_;
+  size_t next_stage_ = 0;  // While the call is suspended, the stage that it waits for.
+  MonotonicTime resume_time_ = MonotonicTime::InfinitePast();
   uint64_t attempt_count_ = 0;
   std::string last_failure_;
   State state_ = State::kIdle;

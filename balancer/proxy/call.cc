@@ -3,29 +3,18 @@
 #include <algorithm>
 #include <utility>
 
-#include "absl/hash/hash.h"
-#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "balancer/failover/call_result.h"
-#include "common/base/escaping.h"
-#include "common/base/parse.h"
-#include "common/grpc/gateway/gateway_errors.h"
-#include "common/grpc/grpc_headers.h"
-#include "common/grpc/outcome.h"
+#include "balancer/proxy/error_response.h"
+#include "common/base/check.h"
 
 namespace synod::balancer {
 namespace {
 
-constexpr int kMaxProxyHops = 16;
-constexpr absl::string_view kRepeaterKey = "synod-repeater";
 // A call may keep this much for a retry without using the retry memory.
 constexpr size_t kUnchargedRetryBytes = 128 << 10;
 // The amount is lower for generic calls, which include uploads that stall for a long time.
 constexpr size_t kUnchargedGenericRetryBytes = 16 << 10;
-
-// Error messages are truncated to this size. A message may contain a very long request path, and
-// clients reject oversized headers.
-constexpr size_t kMaxErrorMessageBytes = 4 << 10;
 
 // Returns the status of a response that ends without one.
 absl::StatusCode DefaultStatusCode(bool is_grpc) {
@@ -34,44 +23,48 @@ absl::StatusCode DefaultStatusCode(bool is_grpc) {
 
 }  // namespace
 
-Call::Call(const Args& args)
+Call::Call(Args&& args, const MethodTraits& traits, std::span<const RequestStage> request_stages)
     : pool_(args.pool),
       worker_(pool_.worker),
-      client_state_(ClientState::Of(*args.client)),
+      client_state_(args.client),
+      client_connection_(&client_state_.connection()),
+      client_session_(args.session != nullptr ? args.session : &client_connection_->session()),
       method_(args.method),
-      first_backend_call_(&pool_, args.client, method_, this, worker_.loop.now()),
-      client_connection_(args.client),
-      client_session_(args.session != nullptr ? args.session : &args.client->session()),
       is_grpc_(args.is_grpc),
-      rule_(args.rule),
-      limits_(args.limits),
+      rule_(std::move(args.rule)),
+      limits_(std::move(args.limits)),
+      request_stages_(request_stages),
+      first_backend_call_(&pool_, client_connection_, traits, worker_.loop.now()),
       retry_memory_(&worker_.retry_memory, client_state_.id()) {
   ++worker_.counters.total;
   ++worker_.counters.open;
   ++pool_.client_call_count;
-  if (worker_.options.access_log != nullptr) log_state_ = std::make_unique<LogState>();
+  if (worker_.options.access_log == nullptr) return;
+  log_state_ = std::make_unique<LogState>();
+  backend_call_->AddStage<AttemptLogStage>(backend_call_, &log_state_->attempts);
 }
 
+// A connection that is destroyed deletes the calls that have not ended.
 Call::~Call() {
+  if (phase_ != Phase::kEnded) Close();
   --pool_.client_call_count;
-  const bool is_finished = phase_ == Phase::kSent && !backend_call_->is_open();
-  const bool timed_out = !is_finished && backend_call_->IsPastDeadline();
-  if (!is_completion_recorded_)
-    RecordCompletion(timed_out ? absl::StatusCode::kDeadlineExceeded
-                               : absl::StatusCode::kCancelled);
-  backend_call_->Cancel(timed_out ? CallResult::kDeadlineExceeded : CallResult::kClientCancelled);
-  if (log_state_ != nullptr) WriteAccessLog();
-  if (timeout_timer_) worker_.loop.CancelTimer(*timeout_timer_);
-  --worker_.counters.open;
 }
 
-BackendCall* Call::AddBackendCall() {
-  BackendCall::Owner* const owner = this;
-  more_backend_calls_.push_back(std::make_unique<BackendCall>(&pool_, client_connection_, method_,
-                                                              owner, backend_call_->start_time()));
-  more_backend_calls_.back()->SetOrigin(rule_.get(), first_backend_call_.client_id(),
-                                        log_state_ ? &log_state_->attempts : nullptr);
-  return more_backend_calls_.back().get();
+void Call::SetRelay(std::unique_ptr<Relay> relay) {
+  SYNOD_CHECK(replaced_relay_ == nullptr && !is_relay_finished_);
+  replaced_relay_ = std::exchange(relay_, std::move(relay));
+}
+
+BackendCall& Call::AddBackendCall() {
+  BackendCall& call = *more_backend_calls_.emplace_back(std::make_unique<BackendCall>(
+      &pool_, client_connection_, backend_call_->traits(), backend_call_->start_time()));
+  if (log_state_ != nullptr) call.AddStage<AttemptLogStage>(&call, &log_state_->attempts);
+  return call;
+}
+
+void Call::AdvanceTo(Phase phase) {
+  SYNOD_CHECK(phase >= phase_) << static_cast<int>(phase_) << " -> " << static_cast<int>(phase);
+  phase_ = phase;
 }
 
 // --- The request ---------------------------------------------------------------------------------
@@ -82,102 +75,23 @@ void Call::OnHeaders(HeaderList&& received_headers, bool end_stream) {
   HeaderList& headers = backend_call_->request_headers() = std::move(received_headers);
   if (log_state_ != nullptr) AssignRequestId(headers, worker_.random);
   caller_ = client_state_.IdentifyClient(headers);
-  backend_call_->SetOrigin(rule_.get(), caller_.id, log_state_ ? &log_state_->attempts : nullptr);
-  if (!CheckRequest(headers) || !CheckRate()) return;
-  client_state_.PrepareRequest(pool_, method_, is_grpc_, headers);
-  if (pool_.view->generic && !CheckForLoop(headers)) return;
 
-  if (rule_->timeout != absl::InfiniteDuration()) ApplyRouteTimeout(headers);
-  RetryRules rules = ChooseRetryRules(
-      method_, headers, pool_.hides_failures() ? worker_.options.max_wait : absl::ZeroDuration());
-  rules.crash_threshold = worker_.options.crash_threshold;
-  if (pool_.view->generic && is_grpc_) {
-    if (rules.timeout == absl::InfiniteDuration() && !CheckTimeout(headers)) return;
-    rules.max_backend_wait = pool_.MaxBackendWait(*rule_);
-    backend_call_->set_method_id(pool_.stats->generic_methods.Find(
-        headers.Get(":path"), /*exists=*/false, pool_.generic_method_cache));
+  Request request{pool_,    client_state_, caller_,
+                  *rule_,   limits_,       method_,
+                  is_grpc_, headers,       backend_call_->method_id()};
+  for (const RequestStage stage : request_stages_) {
+    if (std::optional<CallFailure> failure = stage(request)) return Fail(*std::move(failure));
   }
-  if (const size_t bytes = client_state_.PredictResponseBytes(backend_call_->method_id()))
+  backend_call_->set_rules(request.retry_rules);
+  backend_call_->set_method_id(request.method_id);
+
+  // A backend that hangs would not enforce the timeout.
+  if (rule_->timeout != absl::InfiniteDuration())
+    timeout_timer_ = worker_.loop.AddTimer(rule_->timeout, [this] { OnRouteTimeout(); });
+  if (const size_t bytes = client_state_.PredictResponseBytes(request.method_id))
     response_window_ = std::make_unique<FlowWindow>(&worker_.windows, &client_state_, bytes);
-  backend_call_->Init(std::move(headers), rules);
   if (end_stream) backend_call_->request_body().End(HeaderList());
-  Begin();
-}
-
-bool Call::CheckRequest(const HeaderList& headers) {
-  using enum absl::StatusCode;
-  if (!headers.Has(":path")) {
-    Fail({kInvalidArgument, "the request has no :path", "CONNECT is not supported"});
-  } else if (!is_grpc_ && client_connection_->uses_http1() &&
-             IsGrpcContentType(headers.Get("content-type"))) {
-    // The HTTP/1.1 server does not send trailers, so a failed gRPC call would look like a success.
-    Fail({.code = kInvalidArgument,
-          .reason = "gRPC requires HTTP/2",
-          .advice = "use HTTP/2",
-          .http_status = 415});
-  } else if (!is_grpc_ && pool_.view->generic && !etcd::IsGatewayPath(headers.Get(":path"))) {
-    // A gRPC server would drop the request without a reason, which looks like its own failure.
-    Fail({.code = kInvalidArgument,
-          .reason = absl::StrCat("pool ", pool_.view->pool, " serves gRPC, not content type ",
-                                 QuoteValue(headers.Get("content-type"))),
-          .advice = "use a gRPC client such as grpcurl; JSON and gRPC-Web are not translated",
-          .http_status = 415});
-  } else {
-    CheckMethod();
-  }
-  return !response_started();
-}
-
-// Some servers would also fail the later calls on that connection, which other clients share.
-bool Call::CheckTimeout(const HeaderList& headers) {
-  const absl::string_view timeout = headers.Get("grpc-timeout");
-  if (!headers.Has("grpc-timeout") || ParseGrpcTimeout(timeout)) return true;
-  Fail({.code = absl::StatusCode::kInvalidArgument,
-        .reason = absl::StrCat("the grpc-timeout ", QuoteValue(timeout), " is malformed"),
-        .advice = "send up to eight digits and a unit, such as 500m"});
-  return false;
-}
-
-bool Call::CheckRate() {
-  const RouteRule* const exhausted = limits_.ChargeRates(caller_.id.principal, worker_.loop.now());
-  if (exhausted == nullptr) return true;
-
-  shedding_rule_ = exhausted;
-  const double rate = exhausted->rate_limiter->calls_per_second();
-  Fail({.code = absl::StatusCode::kResourceExhausted,
-        .reason = absl::StrCat("the client exceeds the limit of ", rate,
-                               " calls per second on route ", exhausted->name),
-        .advice = "retry later",
-        .shedding = Shedding::kRateLimit,
-        .retry_delay = absl::Seconds((1 + worker_.random.NextDouble()) / rate)});
-  return false;
-}
-
-// A plain call ends its loop after a few hops. One that is repeated would multiply at each hop, so
-// it must not pass the same balancer twice. The mark includes the path, because a backend may copy
-// its caller's metadata to the calls that it makes itself.
-bool Call::CheckForLoop(HeaderList& headers) {
-  bool has_looped = std::ranges::count(headers.Get("via"), ',') >= kMaxProxyHops;
-  if (rule_->repeat) {
-    const std::string mark = absl::StrCat(absl::Hex(
-        absl::HashOf(worker_.options.balancer_id, headers.Get(":path")), absl::kZeroPad16));
-    for (size_t i = 0; i < headers.size(); ++i)
-      has_looped |= headers.name(i) == kRepeaterKey && absl::StrContains(headers.value(i), mark);
-    headers.Add(kRepeaterKey, mark);
-  }
-  if (!has_looped) return true;
-  Fail({absl::StatusCode::kFailedPrecondition, "the call has passed too many proxies",
-        "remove the backends that lead back to this balancer"});
-  return false;
-}
-
-// Passes the timeout to the backend and also starts a timer, because a backend that hangs would not
-// enforce the timeout.
-void Call::ApplyRouteTimeout(HeaderList& headers) {
-  if (rule_->timeout <
-      ParseGrpcTimeout(headers.Get("grpc-timeout")).value_or(absl::InfiniteDuration()))
-    headers.SetOrAdd("grpc-timeout", FormatGrpcTimeout(rule_->timeout), /*never_index=*/true);
-  timeout_timer_ = worker_.loop.AddTimer(rule_->timeout, [this] { OnRouteTimeout(); });
+  relay_->Begin();
 }
 
 void Call::OnRouteTimeout() {
@@ -208,13 +122,13 @@ void Call::OnData(absl::string_view bytes) {
     FailOversizedMessage("maxRequestMessageBytes", max_bytes);
     return DiscardRemainingRequest();
   }
-  OnRequestData(bytes);
+  relay_->OnRequestData(bytes);
 }
 
 void Call::OnEnd(HeaderList&& trailers) {
   request_end_time_ = worker_.loop.now();
   if (received_bytes_ > kInitialWindowBytes) worker_.windows.Widen(client_state_);
-  if (!discarding_request_) OnRequestEnd(std::move(trailers));
+  if (!discarding_request_) relay_->OnRequestEnd(std::move(trailers));
 }
 
 void Call::ForwardRequestData(absl::string_view bytes, absl::FunctionRef<bool()> must_keep) {
@@ -267,7 +181,8 @@ void Call::ReleaseRequestWindow(size_t unsent_bytes) {
 // --- The response --------------------------------------------------------------------------------
 
 void Call::StartResponse(const HeaderList& headers, bool end_stream) {
-  phase_ = body.ended() || end_stream ? Phase::kComplete : Phase::kResponding;
+  SYNOD_CHECK(!response_started());
+  AdvanceTo(body.ended() || end_stream ? Phase::kComplete : Phase::kResponding);
   if (end_stream || !is_grpc_) {
     if (const auto code = FindStatusCode(headers); code || end_stream)
       RecordCompletion(code.value_or(DefaultStatusCode(is_grpc_)));
@@ -281,20 +196,21 @@ void Call::StartResponse(const HeaderList& headers, bool end_stream) {
       identified.SetOrAdd(kLoggedRequestIdKey, id, /*never_index=*/true);
     client_session_->SubmitResponse(identified, this);
   }
-  if (phase_ == Phase::kComplete) OnFinished();
+  if (phase_ == Phase::kComplete) FinishRelay();
 }
 
 void Call::EndResponse(HeaderList trailers) {
-  phase_ = Phase::kComplete;
+  AdvanceTo(Phase::kComplete);
   RecordCompletion(FindStatusCode(trailers).value_or(DefaultStatusCode(is_grpc_)));
   body.End(std::move(trailers));
   client_session_->Resume(this);
-  OnFinished();
+  FinishRelay();
 }
 
 bool Call::CountResponseMessages(absl::string_view bytes) {
+  const bool was_stream = response_messages_.count() > 1;
   if (response_messages_.Add(bytes, is_grpc_ ? limits_.max_response_bytes : UINT32_MAX)) {
-    if (response_messages_.count() > 1) backend_call_->MarkAsStream();
+    if (!was_stream && response_messages_.count() > 1) backend_call_->Notify(Stage::Event::kStream);
     return true;
   }
   backend_call_->OnLimit(Limit::kResponseSize);
@@ -324,7 +240,7 @@ void Call::OnSent(size_t bytes) {
 void Call::OnSendComplete() {
   // If the rest of the request would be discarded, tell the client to stop sending by resetting the
   // stream with NO_ERROR (RFC 9113, section 8.1).
-  phase_ = Phase::kSent;
+  AdvanceTo(Phase::kSent);
   if (!discarding_request_ || request_ended()) return;
   // curl 7.88 drops the response if that reset arrives before it has sent its request. A client
   // that does not use gRPC therefore gets some time to finish (see CheckStall()).
@@ -354,6 +270,7 @@ void Call::UpdateRequestWindow() {
 }
 
 size_t Call::UpdateResponseWindow() {
+  if (const std::optional<size_t> queued = relay_->UpdateResponseWindows()) return *queued;
   if (response_window_ == nullptr && backend_call_->received_bytes() < kMinWindowBytes)
     return backend_call_->unreleased_bytes();
   // The response to a write is held until it is complete, so it must not occupy the window.
@@ -362,7 +279,7 @@ size_t Call::UpdateResponseWindow() {
                             : std::min(body.unsent_size(), backend_call_->unreleased_bytes());
   if (response_window_ == nullptr)
     response_window_ = std::make_unique<FlowWindow>(&worker_.windows, &client_state_);
-  const bool is_stream = is_endless() || response_messages_.count() > 1;
+  const bool is_stream = backend_call_->traits().is_endless || response_messages_.count() > 1;
   response_window_->Update(
       {backend_call_->received_bytes() - queued, queued, client_session_->SendCredit(this),
        is_stream, backend_call_->first_data_delay()},
@@ -373,12 +290,13 @@ size_t Call::UpdateResponseWindow() {
 }
 
 bool Call::UpdateBuffers() {
+  if (phase_ == Phase::kEnded) return false;  // The connection no longer accounts for the call.
   UpdateRequestWindow();
   const size_t unreleased_response_bytes = UpdateResponseWindow();
 
   // Data that no longer occupies a window is being kept for a retry.
   const OutgoingBody& request = backend_call_->request_body();
-  const size_t extra_bytes = extra_buffered_bytes();
+  const size_t extra_bytes = relay_->extra_buffered_bytes();
   const size_t total_bytes = request.buffered_bytes() + body.unsent_size() + extra_bytes;
   const size_t uncharged_bytes =
       unreleased_request_bytes_ + unreleased_response_bytes +
@@ -425,73 +343,47 @@ void Call::Fail(CallFailure failure) {
   const CallResult result = failure.code == absl::StatusCode::kDeadlineExceeded
                                 ? CallResult::kDeadlineExceeded
                                 : CallResult::kCancelled;
-  AdjustFailure(failure);
-  // RESOURCE_EXHAUSTED with a pushback invites a retry of a call that was never executed.
+  backend_call_->AdjustFailure(failure);
+
   shedding_ = failure.shedding;
-  if (shedding_ && may_have_executed()) failure = {.reason = std::move(failure.reason)};
+  if (failure.shedding_rule != nullptr) shedding_rule_ = failure.shedding_rule;
   if (shedding_) LogShedding();
+  // RESOURCE_EXHAUSTED with a pushback invites a retry of a call that was never executed.
+  if (shedding_ && may_have_executed()) failure = {.reason = std::move(failure.reason)};
   if (log_state_ != nullptr) log_state_->error = failure.reason;
   RecordCompletion(failure.code);
-  HeaderList headers;
-  if (!response_started()) {
-    const int status = is_grpc_                   ? 200
-                       : failure.http_status != 0 ? failure.http_status
-                                                  : HttpStatusFor(failure.code);
-    headers.Add(":status", absl::StrCat(status));
-    headers.Add("content-type", is_grpc_ ? "application/grpc" : "application/json");
-  }
-  const std::string message = AddErrorHeaders(failure, headers);
+
+  using enum CallProgress;
+  const CallProgress progress = !may_have_executed()                 ? kNotExecuted
+                                : !response_started()                ? kMaybeExecuted
+                                : backend_call_->traits().is_endless ? kStreaming
+                                                                     : kResponding;
+  ErrorResponse response = MakeErrorResponse(failure, progress, is_grpc_);
   backend_call_->Cancel(result, failure.reset_code.value_or(NGHTTP2_CANCEL));
   DiscardRemainingRequest();
+
   if (!response_started()) {
     ++worker_.counters.rejections_total;
     body = OutgoingBody();  // Drops a response that was being held.
-    if (!is_grpc_) body.Append(GatewayError({failure.code, message}));
-    return StartResponse(headers, /*end_stream=*/true);
+    if (!is_grpc_) body.Append(std::move(response.body));
+    return StartResponse(response.headers, /*end_stream=*/true);
   }
-  if (is_grpc_) return EndResponse(std::move(headers));
-  phase_ = Phase::kComplete;
+  if (is_grpc_) return EndResponse(std::move(response.headers));
+  AdvanceTo(Phase::kComplete);
+  FinishRelay();
   client_session_->Reset(this, NGHTTP2_INTERNAL_ERROR);
 }
 
-// Names the client as the rate limit and the queue count it.
-void Call::LogShedding() {
-  LogEntry entry = Logger::LimitReached(
-      worker_.options.log, shedding_ == Shedding::kOverload ? Limit::kOverload : Limit::kRouteRate);
-  entry.With("pool", backend_call_->pool().view->pool).With("route", shedding_rule_->name);
-  AddCaller(client_state_.Describe(caller_), entry);
-}
+void Call::OnDrain() {
+  is_draining_ = true;
+  backend_call_->Notify(Stage::Event::kDrain);
+  // The reset code lets a Lock or Campaign call keep its place until the client has reconnected.
+  if (backend_call_->traits().is_endless)
+    return Fail({.reason = "shutting down", .advice = "reconnect", .reset_code = NGHTTP2_NO_ERROR});
 
-// The message says what failed, whether the call was executed, and whether a retry is safe.
-std::string Call::AddErrorHeaders(const CallFailure& failure, HeaderList& headers) const {
-  const bool maybe_executed = may_have_executed();
-  const bool is_retryable = !maybe_executed || IsSafeToRepeat();
-  const absl::string_view default_advice =
-      is_retryable ? "safe to retry" : "check whether it took effect before retrying";
-  absl::string_view effect =
-      maybe_executed ? "the call may or may not have been executed" : "the call was not executed";
-  if (response_started()) {
-    effect = is_endless() ? "the stream has ended" : "the call was executed, at least in part";
-  }
-  std::string message = absl::StrCat("synod-balancer: ", failure.reason, "; ", effect, ": ",
-                                     failure.advice.empty() ? default_advice : failure.advice);
-  rpc::Outcome outcome = rpc::OutcomeOf(absl::Status(failure.code, ""));
-  if (failure.is_missing_quorum)
-    outcome = {.reason = rpc::Reason::kNoLeader, .fault = rpc::Fault::kCluster};
-  if (!failure.exact_message.empty()) message = std::string(failure.exact_message);
-  outcome.execution = maybe_executed ? rpc::Execution::kUnknown : rpc::Execution::kNotExecuted;
-  if (is_grpc_) {
-    headers.Add("grpc-status", absl::StrCat(static_cast<int>(failure.code)));
-    headers.Add("grpc-message", PercentEncode(message.substr(0, kMaxErrorMessageBytes)));
-  }
-  if (failure.shedding && is_grpc_) {
-    headers.Add("grpc-retry-pushback-ms",
-                absl::StrCat(1 + absl::ToInt64Milliseconds(failure.retry_delay)));
-  } else if (failure.shedding) {
-    headers.Add("retry-after", absl::StrCat(1 + absl::ToInt64Seconds(failure.retry_delay)));
-  }
-  headers.Add(rpc::kOutcomeKey, rpc::FormatOutcome(outcome));
-  return message;
+  // Waiting for the pool to recover would delay the shutdown for the whole drain timeout.
+  if (response_started()) return;
+  if (std::optional<CallFailure> outage = backend_call_->FindOutage()) Fail(*std::move(outage));
 }
 
 void Call::Abort(absl::string_view reason) {
@@ -517,6 +409,45 @@ void Call::ResetStream(uint32_t reset_code) {
   const bool timed_out = reset_code == NGHTTP2_CANCEL && backend_call_->IsPastDeadline();
   RecordCompletion(timed_out ? absl::StatusCode::kDeadlineExceeded : StatusCodeOfReset(reset_code));
   client_session_->Reset(this, reset_code);
+}
+
+void Call::FinishRelay() {
+  if (std::exchange(is_relay_finished_, true)) return;
+  relay_->OnFinished();
+  backend_call_->Notify(Stage::Event::kFinished);
+}
+
+void Call::End() {
+  ReleaseRequestWindow(0);
+  Close();
+  worker_.DeleteLater(client_connection_->Release(this));
+}
+
+void Call::Close() {
+  SYNOD_CHECK(phase_ != Phase::kEnded);
+  FinishRelay();
+
+  const bool is_finished = phase_ == Phase::kSent && !backend_call_->is_open();
+  const bool timed_out = !is_finished && backend_call_->IsPastDeadline();
+  AdvanceTo(Phase::kEnded);
+  if (!is_completion_recorded_)
+    RecordCompletion(timed_out ? absl::StatusCode::kDeadlineExceeded
+                               : absl::StatusCode::kCancelled);
+  backend_call_->Cancel(timed_out ? CallResult::kDeadlineExceeded : CallResult::kClientCancelled);
+
+  if (log_state_ != nullptr) WriteAccessLog();
+  if (timeout_timer_) worker_.loop.CancelTimer(*timeout_timer_);
+  --worker_.counters.open;
+}
+
+// --- Statistics and logs -------------------------------------------------------------------------
+
+// Names the client as the rate limit and the queue count it.
+void Call::LogShedding() {
+  LogEntry entry = Logger::LimitReached(
+      worker_.options.log, shedding_ == Shedding::kOverload ? Limit::kOverload : Limit::kRouteRate);
+  entry.With("pool", backend_call_->pool().view->pool).With("route", shedding_rule_->name);
+  AddCaller(client_state_.Describe(caller_), entry);
 }
 
 // Returns the statistics for the pool of the call, or for any pool if `rule` leads elsewhere.
@@ -572,14 +503,8 @@ void Call::RecordCompletion(absl::StatusCode code) {
 }
 
 void Call::WriteAccessLog() {
-  uint64_t attempt_count = 0;
-  const auto finish = [&attempt_count](BackendCall& call) {
-    call.Cancel(CallResult::kCancelled);  // Records an attempt that is still running.
-    attempt_count += call.attempt_count();
-  };
-  finish(first_backend_call_);
-  for (const auto& call : more_backend_calls_) finish(*call);
-  std::ranges::stable_sort(log_state_->attempts, {}, &AttemptRecord::start);
+  AttemptLog& attempts = log_state_->attempts;
+  std::ranges::stable_sort(attempts.records, {}, &AttemptRecord::start);
   const Backend* const backend = backend_call_->route().backend;
   worker_.options.access_log->Record(
       {.request_headers = backend_call_->request_headers(),
@@ -588,8 +513,8 @@ void Call::WriteAccessLog() {
        .backend = backend != nullptr ? backend->name : absl::string_view(),
        .pool = backend_call_->pool().view->pool,
        .route = rule_->name,
-       .attempt_count = attempt_count,
-       .attempts = log_state_->attempts,
+       .attempt_count = attempts.count,
+       .attempts = attempts.records,
        .error = log_state_->error,
        .duration = log_state_->end_time - backend_call_->start_time(),
        .latency = log_state_->latency,
@@ -601,13 +526,8 @@ void Call::WriteAccessLog() {
 bool Call::IsTimed(absl::StatusCode code) const {
   if (!request_ended() || code == absl::StatusCode::kCancelled || shedding_) return false;
   // A unary call returns either one message or an error.
-  return is_timed_method_.value_or(
+  return backend_call_->traits().is_timed.value_or(
       pool_.view->generic && response_messages_.count() == (code == absl::StatusCode::kOk ? 1 : 0));
-}
-
-void Call::End() {
-  ReleaseRequestWindow(0);
-  client_connection_->End(this);
 }
 
 }  // namespace synod::balancer

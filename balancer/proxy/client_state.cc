@@ -1,19 +1,13 @@
 #include "balancer/proxy/client_state.h"
 
-#include <algorithm>
-#include <any>
 #include <utility>
 
 #include "absl/hash/hash.h"
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
-#include "balancer/failover/call_state_machine.h"
 #include "balancer/policies/authority.h"
-#include "balancer/cluster/client_urls.h"
-#include "balancer/proxy/worker.h"
 #include "common/base/escaping.h"
 #include "common/etcd/continuation.h"
 #include "common/etcd/metadata.h"
@@ -40,14 +34,6 @@ bool IsReservedForBalancer(absl::string_view name) {
          name == etcd::kContinuationKey || name == etcd::kWatchRedirectsKey ||
          name == etcd::kVoucherKey || name == etcd::kMapVersionKey || name == etcd::kClockKey;
 }
-
-// The certificate of a proxy does not identify the proxy's clients.
-bool IsFromProxy(const HeaderList& headers) {
-  return headers.Has(etcd::kForwardedKey) || headers.Has(kGatewayHeader);
-}
-
-// Leaves room for shards that have been removed while a client stayed connected.
-constexpr size_t kMaxRecordedClusters = 4 * etcd::kMaxShards;
 
 constexpr int kPredictionsPerLargeResponse = 32;
 
@@ -118,8 +104,8 @@ bool DescribesCaller(absl::string_view name) {
          name == "forwarded";
 }
 
-ClientState& ClientState::Of(ServerConnection& connection) {
-  return **std::any_cast<std::shared_ptr<ClientState>>(&connection.service_state);
+void RemoveReservedMetadata(HeaderList& headers) {
+  headers.RemoveIf([](absl::string_view name) { return IsReservedForBalancer(name); });
 }
 
 ClientState::ClientState(ServerConnection* connection, const ProxyOptions& options,
@@ -172,25 +158,14 @@ void ClientState::SetForwardedHeaders(HeaderList& headers) {
   if (!identity.empty()) AppendElement(kForwardedCertificateKey, identity, headers);
 }
 
-void ClientState::PrepareRequest(const PoolContext& pool, const etcd::MethodInfo* method,
-                                 bool is_grpc, HeaderList& headers) {
-  headers.RemoveIf(IsReservedForBalancer);
-  if (pool.view->generic) {
-    SetForwardedHeaders(headers);
-  } else if (!certificate_identity().empty()) {
-    // A value that is already present is kept, because it may come from another balancer.
-    headers.Add(kForwardedSerialsKey, SplitDescription(certificate_identity()).serials,
-                /*never_index=*/counter_.use_count() > kMaxIndexedClients);
-  }
+bool ClientState::may_index_identity() const {
+  return counter_.use_count() <= kMaxIndexedClients;
+}
+
+void ClientState::MarkAsForwarded(const BackendTls& tls, HeaderList& headers) const {
   if (options_.identify_callers) IdentifyCaller(connection_, headers);
-  if (pool.connections.tls().has_client_certificate) {
-    // As in etcd, certificates do not authenticate clients of the JSON gateway.
-    if (options_.forward_client_names && method != nullptr && is_grpc &&
-        !connection_.peer_name().empty() && !IsFromProxy(headers)) {
-      headers.Add(etcd::kForwardedNameKey, PercentEncode(connection_.peer_name()));
-    }
-    headers.Add(etcd::kForwardedKey, "1");
-  }
+  if (tls.has_client_certificate) headers.Add(etcd::kForwardedKey, "1");
+
   // A node needs the client's identity to divide its memory fairly, because the calls of many
   // clients arrive on one connection. The node also writes the address to its audit log.
   const absl::string_view path = headers.Get(":path");
@@ -198,67 +173,8 @@ void ClientState::PrepareRequest(const PoolContext& pool, const etcd::MethodInfo
       absl::StartsWith(path, "/synod.cluster.") || absl::StartsWith(path, "/synod.sharding.") ||
       absl::StartsWith(path, "/synod.store.")) {
     headers.SetOrAdd(kClientKey, id_header_,
-                     /*never_index=*/counter_.use_count() > kMaxIndexedClients);
+                     /*never_index=*/!may_index_identity());
   }
-  // A client that names a shard, as synodctl does, wants to reach that shard's nodes.
-  if (method != nullptr && absl::StartsWith(method->path, "/etcdserverpb.Cluster/") &&
-      FindClientMetadata(headers, etcd::kShardKey).empty())
-    SetClientUrls(headers);
-  // The balancer has checked the host name. The node would check it against its own list.
-  if (!is_grpc && !pool.view->generic && HasSameOrigin(headers))
-    headers.RemoveIf([](absl::string_view name) { return name == "origin"; });
-}
-
-void ClientState::SetClientUrls(HeaderList& headers) const {
-  if (!options_.advertised_urls.empty())
-    return headers.Add(etcd::kClientUrlsKey, options_.advertised_urls);
-  headers.Add(etcd::kClientUrlsKey,
-              UrlsUsedByClient(headers, connection_.local_address(), connection_.uses_tls()));
-  if (!options_.announced_url.empty()) headers.Add(etcd::kBalancerUrlKey, options_.announced_url);
-}
-
-void ClientState::RecordRevision(const PoolContext& root, const std::string& cluster_uuid,
-                                 int64_t revision) {
-  for (ClusterRevision& entry : revisions_) {
-    if (entry.cluster_uuid != cluster_uuid ||
-        (cluster_uuid.empty() && entry.root_uuid != root.view->cluster_uuid))
-      continue;
-    entry.revision = std::max(entry.revision, revision);
-    return;
-  }
-  if (revisions_.size() == kMaxRecordedClusters) revisions_.erase(revisions_.begin());
-  revisions_.push_back({root.view->cluster_uuid, cluster_uuid, revision});
-}
-
-void ClientState::RecordRevision(const PoolContext& root, const std::string& cluster_uuid,
-                                 const HeaderList& trailers) {
-  etcd::SignedRevision received;
-  if (!absl::SimpleAtoi(trailers.Get(etcd::kRevisionKey), &received.revision)) return;
-  RecordRevision(root, cluster_uuid, received.revision);
-  if (root.shard_map() != nullptr &&
-      absl::SimpleAtoi(trailers.Get(etcd::kRevisionTagKey), &received.tag))
-    root.stats->newest_revision.Record(root.view->cluster_uuid, received);
-}
-
-etcd::CallerClock ClientState::ClockFor(const PoolContext& root) const {
-  const std::string& root_uuid = root.view->cluster_uuid;
-  etcd::CallerClock clock{.newest = root.stats->newest_revision.Get(root_uuid)};
-  for (const ClusterRevision& entry : revisions_) {
-    if (entry.root_uuid == root_uuid)
-      clock.seen_revision = std::max(clock.seen_revision, entry.revision);
-  }
-  return clock;
-}
-
-void ClientState::RequireRevision(const std::string& cluster_uuid, HeaderList& headers) const {
-  const auto found = std::ranges::find(revisions_, cluster_uuid, &ClusterRevision::cluster_uuid);
-  if (cluster_uuid.empty() || found == revisions_.end() || found->revision <= 0) return;
-  const int64_t revision = found->revision;
-  // If the client's own minimum is higher or malformed, leave it for the node to handle.
-  const absl::string_view text = headers.Get(etcd::kMinRevisionKey);
-  int64_t requested = 0;
-  if (!text.empty() && (!absl::SimpleAtoi(text, &requested) || requested >= revision)) return;
-  headers.SetOrAdd(etcd::kMinRevisionKey, absl::AlphaNum(revision).Piece(), /*never_index=*/true);
 }
 
 void ClientState::RecordLargeResponse(MethodId method, size_t bytes) {

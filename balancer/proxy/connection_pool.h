@@ -32,7 +32,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "absl/functional/function_ref.h"
 #include "absl/strings/string_view.h"
-#include "balancer/server/proxy.h"
+#include "balancer/proxy/options.h"
 #include "balancer/proxy/stream_shares.h"
 #include "balancer/view/view.h"
 #include "common/http/client_connection.h"

@@ -23,7 +23,7 @@
 
 #include "absl/functional/function_ref.h"
 #include "balancer/proxy/client_state.h"
-#include "balancer/server/proxy.h"
+#include "balancer/proxy/options.h"
 #include "common/limits/fair_share.h"
 
 namespace synod::balancer {

@@ -1,6 +1,7 @@
 #include "balancer/proxy/plain_relay.h"
 
 #include <string>
+#include <utility>
 
 #include "absl/strings/escaping.h"
 #include "xds/orca_load_report.pb.h"
@@ -27,31 +28,40 @@ void TakeLoadReport(HeaderList& trailers, const Route& route) {
 
 }  // namespace
 
-void GenericCall::Begin() {
-  backend_call_->request_body().StartRetaining();  // Keep the sent bytes for a retry.
-  backend_call_->Start();
+void PlainRelay::Begin() {
+  call_.backend().request_body().StartRetaining();  // Keep the sent bytes for a retry.
+  call_.backend().Start();
 }
 
-bool GenericCall::CanRetry() const {
-  return !response_started() && backend_call_->request_body().can_rewind() && is_client_connected();
+void PlainRelay::OnRequestData(absl::string_view bytes) {
+  call_.ForwardRequestData(bytes, /*must_keep=*/[] { return false; });
 }
 
-void GenericCall::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
-  if (end_stream) TakeLoadReport(headers, backend_call_->route());
-  backend_call_->request_body().StopRetaining();  // No other attempt can follow.
-  StartResponse(headers, end_stream);
+void PlainRelay::OnRequestEnd(HeaderList&& trailers) {
+  call_.ForwardRequestEnd(std::move(trailers));
 }
 
-void GenericCall::OnResponseData(absl::string_view bytes) {
-  if (!CountResponseMessages(bytes)) return;
-  response_body().Append(bytes);
-  UpdateBuffers();
-  OnResponseBodyChanged();
+bool PlainRelay::CanRetry() const {
+  return !call_.response_started() && call_.backend().request_body().can_rewind() &&
+         call_.is_client_connected();
 }
 
-void GenericCall::OnResponseEnd(HeaderList&& trailers) {
-  TakeLoadReport(trailers, backend_call_->route());
-  EndResponse(std::move(trailers));
+void PlainRelay::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
+  if (end_stream) TakeLoadReport(headers, call_.backend().route());
+  call_.backend().request_body().StopRetaining();  // No other attempt can follow.
+  call_.StartResponse(headers, end_stream);
+}
+
+void PlainRelay::OnResponseData(absl::string_view bytes) {
+  if (!call_.CountResponseMessages(bytes)) return;
+  call_.response_body().Append(bytes);
+  call_.UpdateBuffers();
+  call_.OnResponseBodyChanged();
+}
+
+void PlainRelay::OnResponseEnd(HeaderList&& trailers) {
+  TakeLoadReport(trailers, call_.backend().route());
+  call_.EndResponse(std::move(trailers));
 }
 
 }  // namespace synod::balancer

@@ -39,7 +39,7 @@ class StreamShares {
 
     // Returns the backend connection that carries the stream.
     virtual ClientConnection* backend_connection() const = 0;
-    // Resets the stream and calls Unregister(). May delete the holder.
+    // Resets the stream and calls Unregister().
     virtual void Preempt() = 0;
     // Does nothing if the holder is not registered.
     void Unregister();

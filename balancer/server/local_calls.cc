@@ -11,6 +11,8 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "balancer/cluster/internal_call.h"
+#include "balancer/cluster/request_stages.h"
+#include "balancer/server/connection_state.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/service.h"
 #include "grpc/health/v1/health.pb.h"
@@ -30,7 +32,7 @@ HeaderList LogUnroutedCall(ProxyWorker& worker, const HeaderList& request_header
   if (worker.options.access_log == nullptr) return id;
   HeaderList headers = request_headers;
   AssignRequestId(headers, worker.random);
-  ClientState& client = ClientState::Of(connection);
+  ClientState& client = *ConnectionState::Of(connection).client;
   const Caller caller = client.IdentifyClient(headers);
   worker.options.access_log->Record({.request_headers = headers,
                                      .code = status.code(),
@@ -64,7 +66,8 @@ class LocalCall : public GrpcCall {
     if (!std::exchange(has_ended_, true)) Finish(status, std::move(trailers));
   }
 
-  bool uses_service_port() { return ClientState::Of(connection()).uses_service_port(); }
+  ClientState& client() { return *ConnectionState::Of(connection()).client; }
+  bool uses_service_port() { return client().uses_service_port(); }
 
   ProxyWorker& worker_;
 
@@ -125,7 +128,7 @@ class HealthCall final : public LocalCall {
   }
 
   HealthCheckResponse::ServingStatus CurrentStatus() const {
-    const RouteTable& routes = worker_.routes();
+    const RouteTable& routes = *worker_.routes();
     if (request_.service().empty()) return StatusOf(routes.pools());
     return StatusOf(routes.PoolsOf(request_.service()));
   }
@@ -194,7 +197,7 @@ class ReflectionCall final : public LocalCall {
     v1::ReflectionRequest request;
     if (!request.ParseFromString(requests_.front()))
       return End(absl::InvalidArgumentError("the request cannot be parsed"));
-    const RouteTable& routes = worker_.routes();
+    const RouteTable& routes = *worker_.routes();
     query_ = Query{request.has_list_services(), {routes.pools().rbegin(), routes.pools().rend()}};
 
     // Pools may define the same names. Prefer the pool that serves the service or method, and then
@@ -214,9 +217,9 @@ class ReflectionCall final : public LocalCall {
   // `symbol` is a service or a method. Ignores the catch-all route, which matches any symbol.
   std::set<std::string> PoolsNamedFor(const std::string& symbol) const {
     std::string path = "/" + symbol;
-    const RouteRule* rule = worker_.routes().FindNamed(path + "/", request_headers());
+    const RouteRule* rule = worker_.routes()->FindNamed(path + "/", request_headers());
     if (const size_t dot = path.rfind('.'); rule == nullptr && dot != std::string::npos)
-      rule = worker_.routes().FindNamed(path.replace(dot, 1, "/"), request_headers());
+      rule = worker_.routes()->FindNamed(path.replace(dot, 1, "/"), request_headers());
     std::set<std::string> pools;
     if (rule == nullptr) return pools;
     for (const RouteRule::Target& target : rule->targets) pools.insert(target.pool);
@@ -245,8 +248,11 @@ class ReflectionCall final : public LocalCall {
     headers.RemoveIf(
         [&](absl::string_view name) { return !ShouldForwardHeader(name, *pool->view); });
     headers.Set(":path", method.path);
-    ClientState::Of(connection())
-        .PrepareRequest(*pool, pool->view->generic ? nullptr : &method, /*is_grpc=*/true, headers);
+    if (pool->view->generic) {
+      PrepareGenericRequest(*pool, client(), headers);
+    } else {
+      PrepareClusterRequest(*pool, client(), &method, /*is_grpc=*/true, headers);
+    }
 
     SetTimer(2 * worker_.options.connect_timeout, [this, version] {
       connection().RecordLimit(Limit::kBackendConnectTimeout, Metadata(":path"));
@@ -277,7 +283,7 @@ class ReflectionCall final : public LocalCall {
       for (const auto& service : response.list_services_response().service()) {
         if (absl::StartsWith(service.name(), "grpc.reflection.") ||
             service.name() == "grpc.health.v1.Health" ||
-            worker_.routes().IsPoolOf(service.name(), pool)) {
+            worker_.routes()->IsPoolOf(service.name(), pool)) {
           query_->services->insert(service.name());
         }
       }

@@ -5,7 +5,7 @@
 #include "absl/hash/hash.h"
 #include "absl/memory/memory.h"
 #include "absl/time/time.h"
-#include "balancer/proxy/worker.h"
+#include "balancer/server/dispatcher.h"
 #include "common/base/random.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/gateway/json_gateway.h"
@@ -50,16 +50,10 @@ HttpServerOptions ServerOptions(const ProxyOptions& options) {
 
 }  // namespace
 
-Routing Routing::To(Pool pool) {
-  Routing routing;
-  routing.routes.Add("", "", {.targets = {{pool.view->pool}}});
-  routing.pools.push_back(std::move(pool));
-  return routing;
-}
-
 Proxy::Proxy(ProxyOptions options)
     : options_(std::move(options)),
       retry_memory_(options_.retry_memory_bytes),
+      cluster_observations_(std::make_unique<ClusterObservations>()),
       // Each group of connections has at most one pending lookup.
       resolver_("resolver", options_.role == ListenerRole::kClients ? kResolverThreads : 1,
                 /*max_tasks=*/SIZE_MAX) {}
@@ -82,14 +76,14 @@ absl::StatusOr<std::unique_ptr<Proxy>> Proxy::Start(ProxyOptions options, const 
   Random seed_generator(static_cast<uint64_t>(absl::ToUnixNanos(clock->Wall())) ^
                         absl::HashOf(proxy->options_.balancer_id));
   auto server = HttpServer::Start(ServerOptions(proxy->options_), clock, [&](EventLoop* loop) {
-    auto worker = std::make_unique<ProxyWorker>(
-        loop,
-        ProxyWorker::Shared{proxy->options_, proxy->resolver_, proxy->retry_memory_, *clock,
-                            proxy->gateway_.get()},
-        seed_generator.Next());
-    worker->SetRouting(routing, stats);
-    proxy->workers_.push_back(worker.get());
-    return worker;
+    const Dispatcher::Shared shared{{proxy->options_, proxy->resolver_, proxy->retry_memory_},
+                                    *proxy->cluster_observations_,
+                                    *clock,
+                                    proxy->gateway_.get()};
+    auto dispatcher = std::make_unique<Dispatcher>(loop, shared, seed_generator.Next());
+    dispatcher->SetRouting(routing, stats);
+    proxy->dispatchers_.push_back(dispatcher.get());
+    return dispatcher;
   });
   if (!server.ok()) return server.status();
   proxy->server_ = *std::move(server);
@@ -108,12 +102,13 @@ PoolStatsMap Proxy::UpdatePoolStats(const Routing& routing) {
 
 void Proxy::SetRouting(const Routing& routing) {
   const PoolStatsMap stats = UpdatePoolStats(routing);
-  for (ProxyWorker* worker : workers_)
-    worker->loop.Post([=] { worker->SetRouting(routing, stats); });
+  for (Dispatcher* dispatcher : dispatchers_)
+    dispatcher->worker().loop.Post([=] { dispatcher->SetRouting(routing, stats); });
 }
 
 void Proxy::SetView(std::shared_ptr<const View> view) {
-  for (ProxyWorker* worker : workers_) {
+  for (Dispatcher* dispatcher : dispatchers_) {
+    ProxyWorker* const worker = &dispatcher->worker();
     worker->loop.Post([worker, view] {
       if (PoolContext* pool = worker->FindPool(view->pool))
         pool->SetView(*view, pool->connections.tls());
@@ -122,9 +117,7 @@ void Proxy::SetView(std::shared_ptr<const View> view) {
 }
 
 bool Proxy::HasSwitchedFromEtcd() const {
-  const absl::MutexLock lock(&mutex_);
-  const auto stats = pool_stats_.find(kDefaultPool);
-  return stats != pool_stats_.end() && stats->second->switch_evidence.outlook().has_switched;
+  return cluster_observations_->switch_evidence.outlook().has_switched;
 }
 
 ProxyCounters Proxy::counters(const std::string& pool) const {
@@ -135,13 +128,16 @@ ProxyCounters Proxy::counters(const std::string& pool) const {
   if (stats != pool_stats_.end()) {
     sum.unrouted_calls = stats->second->UnroutedCalls(pool)->Sum();
     sum.generic_paths = stats->second->generic_methods.paths();
-    const SwitchOutlook outlook = stats->second->switch_evidence.outlook();
+  }
+  if (stats != pool_stats_.end() && stats->first == kDefaultPool) {
+    const SwitchOutlook outlook = cluster_observations_->switch_evidence.outlook();
     sum.etcd_conflict = outlook.conflict;
     sum.standby_lag = outlook.lag;
   }
   if (options_.log != nullptr) sum.limits = options_.log->limit_counts();
   if (options_.access_log) sum.access_log_dropped_total = options_.access_log->dropped_total();
-  for (const ProxyWorker* worker : workers_) {
+  for (Dispatcher* dispatcher : dispatchers_) {
+    const ProxyWorker* const worker = &dispatcher->worker();
     sum.calls.open += worker->counters.open;
     sum.calls.total += worker->counters.total;
     sum.calls.rejections_total += worker->counters.rejections_total;

@@ -61,6 +61,7 @@ TEST(IncludeDirectionTest, CatchesEachForbiddenInclude) {
       {"services/node/a.cc", "\"services/tools/undo/apply.h\"", "may include only"},
       {"services/api/a.cc", "\"services/sharding/calls/gatherer.h\"", "may include only"},
       {"balancer/failover/a.h", "\"balancer/cluster/stages/shard_stage.h\"", "may include only"},
+      {"balancer/proxy/a.h", "\"balancer/cluster/held_relay.h\"", "may include only"},
       {"balancer/view/a.h", "\"balancer/policies/policy.h\"", "may include only"},
       {"balancer/proxy/a.h", "\"balancer/control/control.h\"", "may include only"},
       {"balancer/control/a.cc", "\"balancer/admin/state.h\"", "may include only"},

@@ -39,7 +39,7 @@ constexpr std::array kAllowedPaths = {
     "balancer/control/backend_monitor.cc",   // gRPC deadlines.
     "balancer/control/registry_watcher.cc",  // gRPC deadlines.
     "balancer/admin/admin_server.cc",        // gRPC deadlines.
-    "balancer/server/proxy.cc",               // Seeds a random number generator.
+    "balancer/server/proxy.cc",              // Seeds a random number generator.
     // Computes the age of the cluster, which must be measured across restarts.
     "services/replication/cluster/membership/cluster_identity.cc",
     "services/node/recovery/new_cluster.cc",  // A cluster UUID contains its creation time.

@@ -1,5 +1,5 @@
 // Chooses the shard for each attempt of one call, from the balancer's map and the redirects that
-// the call has received. The source with the highest map version wins. CallStateMachine decides
+// the call has received. The source with the highest map version wins. ShardStage decides
 // whether a write may leave its shard.
 //
 // Deterministic and not thread-safe. The proxy and the simulator both run this code.

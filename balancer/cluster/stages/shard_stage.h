@@ -1,45 +1,71 @@
-// Routes calls to the shards of a cluster. A call starts in the root's context. The router finds
-// the call's key (shard_key.h), chooses the shard of each attempt (shard_route.h), follows
-// redirects, and waits while a range is frozen. gRPC Watch streams use watch_multiplexer.h instead.
+// Sends each attempt to the shard that serves the call. A call starts in the root's context. The
+// stage finds the call's key (shard_key.h), chooses the shard (shard_route.h), follows redirects,
+// and waits while a range is frozen. gRPC Watch streams use a WatchMultiplexer instead.
 //
-// A routing mistake costs only a redirect. Nodes decide which keys they serve, and
-// CallStateMachine decides whether a write may leave its shard.
+// A routing mistake costs only a redirect, because nodes decide which keys they serve. Each shard
+// deduplicates its own writes, so a write that may have been executed keeps its shard and its
+// sequence number until that shard's log has returned a result or a rejection.
 //
-// Deterministic and not thread-safe. The proxy and the simulator both run this code.
+// Deterministic and not thread-safe.
 #ifndef SYNOD_BALANCER_CLUSTER_STAGES_SHARD_STAGE_H_
 #define SYNOD_BALANCER_CLUSTER_STAGES_SHARD_STAGE_H_
 
-#include <memory>
+#include <cstdint>
+#include <optional>
 
 #include "absl/strings/string_view.h"
-#include "balancer/failover/call_state_machine.h"
-#include "balancer/cluster/stages/cluster_stage.h"
+#include "balancer/cluster/stages/session_stage.h"
+#include "balancer/cluster/stages/shard_route.h"
+#include "balancer/failover/stage.h"
+#include "common/etcd/methods.h"
 
 namespace synod::balancer {
 
-// Returns the name of the shard that `context` serves. An unsharded cluster is its own root.
-absl::string_view ShardName(const CallContext& context);
-// Returns the context of the named shard in the same cluster as `context`, or null if there is
-// none.
-CallContext* FindShardContext(const CallContext& context, absl::string_view name);
+class ShardStage final : public Stage {
+ public:
+  // Unless `chooses_shard` is set, the call stays where it is started until it is redirected, and
+  // `method` may be null. `session` is the call's next stage.
+  ShardStage(const etcd::MethodInfo* method, SessionStage* session, bool chooses_shard)
+      : method_(method), session_(*session), phase_(chooses_shard ? Phase::kNew : Phase::kRouted) {}
 
-// Implements CallStateMachine::MakeShardSelector(). The functions below require that their calls
-// use this implementation.
-std::unique_ptr<ShardSelector> MakeShardRouter(CallStateMachine* call);
+  // Routes this call, which has not started yet, by the key and the redirects of `original`.
+  void InheritRoute(const ShardStage& original);
+  // Keeps a call whose response has begun in its shard until that shard redirects it.
+  void Stay();
+  // For a call whose failures have nothing to do with its shard.
+  void OmitShardFromErrors() { names_shard_ = false; }
 
-// Starts a client's call in the shard that serves it, which may require waiting for the start of
-// the request. May end the call before returning. Preconditions: the method is known, the call is
-// in the root's context, and there is a shard map.
-void StartInShard(CallStateMachine& call);
-// Like StartInShard(), but for a shard that the client has chosen. Fails the call if the shard is
-// unknown. Needs no map, so that a call for another shard is never served by the root.
-void StartInNamedShard(CallStateMachine& call, absl::string_view name);
+  Step Before(CallStateMachine& call) override;
+  Verdict After(CallStateMachine& call, AttemptError& error) override;
+  void OnSend(CallStateMachine& call) override;
+  bool Observe(CallStateMachine& call, Event event) override;
+  bool ExcusesSilence(const CallStateMachine& call, absl::Duration silence) const override;
+  void AdjustFailure(const CallStateMachine& call, CallFailure& failure) const override;
 
-// Keeps a call whose response has begun in its shard until that shard redirects it.
-void StayInShard(CallStateMachine& call);
+ private:
+  // Why Before() runs next.
+  enum class Phase : uint8_t { kNew, kAwaitingKey, kRouted, kRedirected, kAwaitingShard };
 
-// Routes `call`, which has not started yet, by the key and the redirects of `original`.
-void InheritShardRoute(CallStateMachine& call, const CallStateMachine& original);
+  Step Prepare(CallStateMachine& call);  // Completes the current phase.
+  Step ChooseRoute(CallStateMachine& call);
+  void RouteByKey(const CallStateMachine& call);
+  Step CheckRedirect(CallStateMachine& call);
+  Step EnterTarget(CallStateMachine& call);
+  Step WaitOrFail(CallStateMachine& call);
+  void RecordRedirect(CallStateMachine& call, const etcd::ShardRedirect& redirect);
+
+  absl::string_view TargetName(const CallStateMachine& call) const;
+  // Returns true if an attempt in another shard could execute the write a second time.
+  bool IsBoundToShard(const CallStateMachine& call) const;
+
+  const etcd::MethodInfo* const method_;
+  SessionStage& session_;
+  Phase phase_;
+  bool is_sent_away_ = false;  // The last attempt ended with a redirect that names a shard.
+  bool names_shard_ = true;
+  // Unset until the call meets a shard map or a redirect.
+  std::optional<ShardRoute> route_;
+};
 
 }  // namespace synod::balancer
 

@@ -27,9 +27,9 @@
 
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
-#include "balancer/failover/call_state_machine.h"
 #include "balancer/cluster/streams/resumable_stream.h"
 #include "balancer/cluster/streams/watch_state.h"
+#include "balancer/failover/call_failure.h"
 #include "common/base/backoff.h"
 #include "common/etcd/revision_clock.h"
 #include "common/etcd/shard_map.h"

@@ -2,8 +2,8 @@
 
 #include <utility>
 
-#include "balancer/proxy/client_state.h"
 #include "balancer/cluster/queued_key.h"
+#include "balancer/cluster/request_stages.h"
 #include "common/etcd/queue_entry.h"
 #include "common/grpc/message_reader.h"
 #include "etcd/kv.pb.h"

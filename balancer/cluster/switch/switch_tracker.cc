@@ -24,10 +24,11 @@ constexpr absl::Duration kProbeTimeout = absl::Seconds(3);
 
 }  // namespace
 
-SwitchTracker::SwitchTracker(PoolContext* synod, PoolContext* etcd, const Clock* clock)
+SwitchTracker::SwitchTracker(PoolContext* synod, PoolContext* etcd, SwitchEvidence* evidence,
+                             const Clock* clock)
     : synod_{*synod},
       etcd_{*etcd},
-      evidence_(synod->stats->switch_evidence),
+      evidence_(*evidence),
       clock_(*clock),
       loop_(synod->worker.loop) {
   timer_ = loop_.AddTimer(absl::ZeroDuration(), [this] { Tick(); });

@@ -16,8 +16,8 @@
 #include "absl/container/flat_hash_set.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
-#include "balancer/cluster/switch/abandoned_keys.h"
 #include "balancer/cluster/internal_call.h"
+#include "balancer/cluster/switch/abandoned_keys.h"
 #include "balancer/cluster/switch/switch_evidence.h"
 #include "common/base/clock.h"
 #include "common/etcd/methods.h"
@@ -31,12 +31,13 @@ class SwitchTracker {
    public:
     virtual ~Listener() = default;
     // Called periodically and at the switch, and after each probe if the listener is waiting. May
-    // delete listeners.
+    // remove listeners.
     virtual void OnSwitchProgress() = 0;
   };
 
   // The arguments must outlive the tracker.
-  SwitchTracker(PoolContext* synod, PoolContext* etcd, const Clock* clock);
+  SwitchTracker(PoolContext* synod, PoolContext* etcd, SwitchEvidence* evidence,
+                const Clock* clock);
   ~SwitchTracker();
 
   PoolContext& synod() const { return synod_.pool; }

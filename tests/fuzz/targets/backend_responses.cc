@@ -11,7 +11,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "balancer/proxy/worker.h"
+#include "balancer/server/dispatcher.h"
 #include "common/base/check.h"
 #include "common/limits/memory_budget.h"
 #include "common/net/socket.h"
@@ -113,14 +113,17 @@ void Run(absl::string_view input) {
   SteppedLoop stepped_loop(RemoteBehavior(client_input).step_duration);
   MaliciousBackend backend(&stepped_loop.loop(), input);
   MemoryBudget retry_memory(options.retry_memory_bytes);
-  ProxyWorker worker(&stepped_loop.loop(),
-                     {options, resolver, retry_memory, SystemClock(), /*gateway=*/nullptr},
-                     /*seed=*/1);
-  worker.SetRouting(balancer::Routing::To({MakeSingleBackendView(stats)}),
-                    {{balancer::kDefaultPool, std::make_shared<balancer::PoolStats>()}});
+  balancer::ClusterObservations observations;
+  const SystemClock clock;
+  balancer::Dispatcher dispatcher(
+      &stepped_loop.loop(),
+      {{options, resolver, retry_memory}, observations, clock, /*gateway=*/nullptr}, /*seed=*/1);
+  dispatcher.SetRouting(balancer::Routing::To({MakeSingleBackendView(stats)}),
+                        {{balancer::kDefaultPool, std::make_shared<balancer::PoolStats>()}});
+  ProxyWorker& worker = dispatcher.worker();
   CloseObserver owner;
   ServerConnection connection(&stepped_loop.loop(), std::make_unique<Transport>(sockets.local_fd),
-                              "host", server_options, &worker, &owner);
+                              "host", server_options, &dispatcher, &owner);
   connection.Start();
   RemoteEnd client(&stepped_loop.loop(), sockets.remote_fd, RemoteBehavior(client_input),
                    absl::string_view(client_input).substr(1));

@@ -22,9 +22,9 @@
 #include <utility>
 #include <vector>
 
+#include "balancer/cluster/stages/session_pool.h"
 #include "balancer/control/core/view_updater.h"
 #include "balancer/failover/call_state_machine.h"
-#include "balancer/cluster/stages/session_pool.h"
 #include "common/base/monotonic_time.h"
 #include "common/base/random.h"
 #include "tests/sim/clients/deliver.h"

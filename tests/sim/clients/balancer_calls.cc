@@ -5,10 +5,10 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "balancer/cluster/stages/cluster_stages.h"
+#include "balancer/cluster/stages/method_rules.h"
 #include "balancer/control/backend_monitor.h"
 #include "balancer/failover/call_result.h"
-#include "balancer/cluster/stages/cluster_stage.h"
-#include "balancer/cluster/stages/shard_stage.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/methods.h"
 #include "common/grpc/grpc_headers.h"
@@ -43,20 +43,26 @@ absl::Status StatusOfReply(const Reply& reply, bool is_in_session) {
 
 }  // namespace
 
-// One call. It takes the place of the proxy's BackendCall and of that call's owner.
-class Balancer::Call final : private balancer::CallStateMachine::Owner,
+// One call. It takes the place of the proxy's BackendCall and of that call's relay.
+class Balancer::Call final : private balancer::CallStateMachine::Listener,
+                             private balancer::SessionSource,
                              public balancer::CallStateMachine,
                              public std::enable_shared_from_this<Call> {
  public:
   // `done` is null if `operation_index` is kOpenSessionCall.
   Call(Balancer& host, size_t operation_index, etcd::Method method, const CallMetadata& metadata,
        ReplyCallback done)
-      : CallStateMachine(&host.volatile_state_->context, &etcd::GetMethodInfo(method), this,
-                         host.world_.loop.now()),
+      : CallStateMachine(&host.volatile_state_->context,
+                         balancer::TraitsOf(&etcd::GetMethodInfo(method)), host.world_.loop.now()),
         host_(host),
         operation_index_(operation_index),
         metadata_(metadata),
-        done_(std::move(done)) {}
+        done_(std::move(done)) {
+    balancer::SessionSource* const sessions = this;
+    AddClusterStages(*this, &etcd::GetMethodInfo(method),
+                     operation_index == kOpenSessionCall ? nullptr : sessions);
+    set_listener(this);
+  }
 
   // Ends the attempt if its node has died, unless a stall hides that the connection has closed.
   void CloseStreamIfBroken() {
@@ -73,7 +79,14 @@ class Balancer::Call final : private balancer::CallStateMachine::Owner,
     if (done_) done_(ReplyWith(Outcome::kAmbiguous));
   }
 
+  // Ends the wait for a session.
+  void OnSlot(std::optional<balancer::SessionPool::Slot> slot) {
+    if (session_waiter_ != nullptr)
+      std::exchange(session_waiter_, nullptr)->OnSlot(std::move(slot));
+  }
+
   OutgoingBody& request_body() override { return request_body_; }
+  const OutgoingBody& request_body() const override { return request_body_; }
 
  private:
   // CallStateMachine implementation.
@@ -130,25 +143,26 @@ class Balancer::Call final : private balancer::CallStateMachine::Owner,
     return true;
   }
 
-  void ReleaseStream(State, uint32_t) override { ++stream_id_; }
-
-  std::unique_ptr<balancer::ShardSelector> MakeShardSelector() override {
-    return balancer::MakeShardRouter(this);
-  }
+  void ReleaseStream(State, std::optional<uint32_t>) override { ++stream_id_; }
 
   // Every response consists of one block of headers. Its message is passed in `reply_`.
   void OnResponseData(absl::string_view) override {}
   void OnResponseEnd(HeaderList&&) override {}
 
-  // CallStateMachine::Owner implementation.
-  bool CanRetry() const override { return true; }
-  void PrepareRetry() override { has_lost_session_ = false; }
-  void RequestSessionSlot() override { host_.AcquireSessionSlot(operation_index_); }
-
-  void OnSessionExpired() override {
+  // SessionSource implementation.
+  void Acquire(balancer::SessionStage& waiter) override {
+    session_waiter_ = &waiter;
+    host_.AcquireSessionSlot(operation_index_);
+  }
+  void Cancel(balancer::SessionStage&) override { session_waiter_ = nullptr; }
+  void OnSessionExpired(balancer::SessionStage&) override {
     Hit(CoveragePoint::kSessionExpired);
     has_lost_session_ = true;
   }
+
+  // CallStateMachine::Listener implementation.
+  bool CanRetry() const override { return true; }
+  void PrepareRetry() override { has_lost_session_ = false; }
 
   // Like etcd's clients, the client takes every error except UNAVAILABLE for a rejection.
   void OnResponseHeaders(HeaderList&& headers, bool) override {
@@ -263,6 +277,7 @@ class Balancer::Call final : private balancer::CallStateMachine::Owner,
   const CallMetadata metadata_;
   const ReplyCallback done_;
   OutgoingBody request_body_;
+  balancer::SessionStage* session_waiter_ = nullptr;
   uint64_t timer_id_ = 0;  // Incremented to cancel the timer.
 
   // The current attempt.
@@ -293,8 +308,9 @@ void Balancer::StartCall(size_t operation_index, ReplyCallback done, const CallM
   const auto call =
       std::make_shared<Call>(*this, operation_index, method, metadata, std::move(done));
   volatile_state_->calls[operation_index] = call;
-  call->Init(std::move(headers), rules);
-  ClusterOf(*call).StartInSession();
+  call->request_headers() = std::move(headers);
+  call->set_rules(rules);
+  call->Start();
 }
 
 // The real balancer keeps opening a session that no write waits for, and relies on the node's
@@ -311,16 +327,14 @@ void Balancer::Cancel(size_t operation_index) {
 void Balancer::AcquireSessionSlot(size_t operation_index) {
   VolatileState& state = *volatile_state_;
   if (auto slot = state.sessions.Acquire(); slot || !options_.use_sessions)
-    return ClusterOf(*state.calls.at(operation_index)).OnSessionSlot(std::move(slot));
+    return state.calls.at(operation_index)->OnSlot(std::move(slot));
   state.calls_awaiting_session.insert(operation_index);
   if (state.calls.contains(kOpenSessionCall)) return;
   const auto call = std::make_shared<Call>(*this, kOpenSessionCall, etcd::Method::kOpenSession,
                                            CallMetadata(), nullptr);
   state.calls[kOpenSessionCall] = call;
-  HeaderList headers;
-  headers.Add(":path", etcd::GetMethodInfo(etcd::Method::kOpenSession).path);
-  call->Init(
-      std::move(headers),
+  call->request_headers().Add(":path", etcd::GetMethodInfo(etcd::Method::kOpenSession).path);
+  call->set_rules(
       {.idempotent = true, .may_crash_backend = false, .max_wait = absl::InfiniteDuration()});
   call->Start();
 }
@@ -334,7 +348,7 @@ void Balancer::OnSessionOpened(const WriteReply& reply, int64_t secret) {
     if (response != nullptr) {
       AcquireSessionSlot(operation_index);
     } else {
-      ClusterOf(*call).OnSessionSlot(std::nullopt);
+      call->OnSlot(std::nullopt);
     }
   }
 }

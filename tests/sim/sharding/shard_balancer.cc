@@ -4,10 +4,10 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "balancer/cluster/stages/cluster_stages.h"
+#include "balancer/cluster/stages/method_rules.h"
 #include "balancer/failover/call_result.h"
-#include "balancer/cluster/stages/cluster_stage.h"
 #include "balancer/policies/policy.h"
-#include "balancer/cluster/stages/shard_stage.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/grpc/message_reader.h"
@@ -73,20 +73,26 @@ struct ShardBalancer::Pool {
 };
 
 // Code that delivers an event to a call must hold a reference to it.
-class ShardBalancer::Call final : private balancer::CallStateMachine::Owner,
+class ShardBalancer::Call final : private balancer::CallStateMachine::Listener,
+                                  private balancer::SessionSource,
                                   public balancer::CallStateMachine,
                                   public std::enable_shared_from_this<Call> {
  public:
   Call(ShardBalancer& host, Pool& pool, const etcd::MethodInfo& method,
        std::shared_ptr<KeyOperation> operation, ReplyCallback done)
-      : CallStateMachine(&*pool.context, &method, this, host.world_.loop.now()),
+      : CallStateMachine(&*pool.context, balancer::TraitsOf(&method), host.world_.loop.now()),
         host_(host),
         id_(++host.last_call_id_),
         operation_(std::move(operation)),
-        done_(std::move(done)) {}
+        done_(std::move(done)) {
+    balancer::SessionSource* const sessions = this;
+    AddClusterStages(*this, &method,
+                     method.method == etcd::Method::kOpenSession ? nullptr : sessions);
+    set_listener(this);
+  }
 
   uint64_t id() const { return id_; }
-  Pool& pool() const { return host_.PoolOf(balancer::ShardName(context())); }
+  Pool& pool() const { return host_.PoolOf(context().shard_name()); }
 
   void CloseStreamIfBroken() {
     if (is_open() && (!node_->running() || node_->boot_id() != node_boot_id_))
@@ -98,7 +104,14 @@ class ShardBalancer::Call final : private balancer::CallStateMachine::Owner,
     Finish(operation_->write ? Reply(WriteReply{outcome, {}}) : Reply(ReadReply{outcome, {}}));
   }
 
+  // Ends the wait for a session.
+  void OnSlot(std::optional<balancer::SessionPool::Slot> slot) {
+    if (session_waiter_ != nullptr)
+      std::exchange(session_waiter_, nullptr)->OnSlot(std::move(slot));
+  }
+
   OutgoingBody& request_body() override { return request_body_; }
+  const OutgoingBody& request_body() const override { return request_body_; }
 
  private:
   // CallStateMachine implementation.
@@ -150,20 +163,23 @@ class ShardBalancer::Call final : private balancer::CallStateMachine::Owner,
     return true;
   }
 
-  void ReleaseStream(State, uint32_t) override { ++stream_id_; }
-
-  std::unique_ptr<balancer::ShardSelector> MakeShardSelector() override {
-    return balancer::MakeShardRouter(this);
-  }
+  void ReleaseStream(State, std::optional<uint32_t>) override { ++stream_id_; }
 
   // Every response consists of one block of headers. Its message is passed in `reply_`.
   void OnResponseData(absl::string_view) override {}
   void OnResponseEnd(HeaderList&&) override {}
 
-  // CallStateMachine::Owner implementation.
+  // SessionSource implementation.
+  void Acquire(balancer::SessionStage& waiter) override {
+    session_waiter_ = &waiter;
+    host_.AcquireSessionSlot(shared_from_this());
+  }
+  void Cancel(balancer::SessionStage&) override { session_waiter_ = nullptr; }
+  void OnSessionExpired(balancer::SessionStage&) override {}
+
+  // CallStateMachine::Listener implementation.
   bool CanRetry() const override { return true; }
   void PrepareRetry() override {}
-  void RequestSessionSlot() override { host_.AcquireSessionSlot(shared_from_this()); }
 
   void OnResponseHeaders(HeaderList&& headers, bool) override {
     if (OutcomeOf(reply_) == Outcome::kOk) return Finish(std::move(reply_));
@@ -200,6 +216,7 @@ class ShardBalancer::Call final : private balancer::CallStateMachine::Owner,
   const std::shared_ptr<KeyOperation> operation_;
   ReplyCallback done_;
   OutgoingBody request_body_;
+  balancer::SessionStage* session_waiter_ = nullptr;
   uint64_t timer_id_ = 0;  // Incremented to cancel the timer.
 
   // The current attempt.
@@ -314,7 +331,8 @@ std::shared_ptr<ShardBalancer::Call> ShardBalancer::NewCall(Pool& pool,
   const auto call =
       std::make_shared<Call>(*this, pool, info, std::move(operation), std::move(done));
   calls_[call->id()] = call;
-  call->Init(std::move(headers), rules);
+  call->request_headers() = std::move(headers);
+  call->set_rules(rules);
   // Some requests cannot be parsed, as if they were compressed.
   if (random_.Chance(0.9)) call->request_body().Append(std::move(body));
   call->request_body().End({});
@@ -327,16 +345,13 @@ std::shared_ptr<ShardBalancer::Call> ShardBalancer::NewCall(Pool& pool,
 
 void ShardBalancer::StartCall(std::shared_ptr<KeyOperation> operation, absl::Duration timeout,
                               ReplyCallback done) {
-  const std::shared_ptr<Call> call =
-      NewCall(PoolOf(etcd::kRootShard), std::move(operation), timeout, std::move(done));
-  if (call->context().shard_map() != nullptr) return balancer::StartInShard(*call);
-  ClusterOf(*call).StartInSession();
+  NewCall(PoolOf(etcd::kRootShard), std::move(operation), timeout, std::move(done))->Start();
 }
 
 // Takes the place of the proxy's SessionBroker. No secret is proposed twice (see LogChecker).
 void ShardBalancer::AcquireSessionSlot(const std::shared_ptr<Call>& call) {
   Pool& pool = call->pool();
-  if (auto slot = pool.sessions.Acquire()) return ClusterOf(*call).OnSessionSlot(std::move(slot));
+  if (auto slot = pool.sessions.Acquire()) return call->OnSlot(std::move(slot));
   pool.calls_awaiting_session.push_back(call);
   if (pool.calls_awaiting_session.size() > 1) return;
   const auto secret = static_cast<int64_t>(random_.Next() >> 1);

@@ -1,0 +1,121 @@
+#include "balancer/server/dispatcher.h"
+
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "balancer/cluster/cluster_call.h"
+#include "balancer/policies/split.h"
+#include "balancer/proxy/generic_call.h"
+#include "balancer/server/connection_state.h"
+#include "balancer/server/local_calls.h"
+#include "common/etcd/methods.h"
+#include "common/grpc/grpc_headers.h"
+
+namespace synod::balancer {
+namespace {
+
+constexpr size_t kMaxLocalRequestBytes = 16 << 10;
+
+// Finds no rule if the response must describe several pools.
+RouteMatch MatchCall(const RouteTable& routes, absl::string_view path, const HeaderList& headers,
+                     const etcd::MethodInfo* method, bool is_grpc) {
+  // A call to the JSON gateway takes the route of its gRPC method.
+  RouteMatch match = routes.Find(method != nullptr ? method->path : path, headers);
+  if (match.rule != nullptr && match.rule->is_catch_all && is_grpc && routes.pools().size() > 1 &&
+      SpansPools(method))
+    return {};
+  return match;
+}
+
+}  // namespace
+
+Dispatcher::Dispatcher(EventLoop* loop, const Shared& shared, uint64_t seed)
+    : worker_(loop, shared.proxy, seed),
+      cluster_(&worker_, &shared.cluster, &shared.clock),
+      newest_revisions_(shared.cluster.newest_revisions),
+      gateway_(shared.gateway),
+      local_call_limits_{.max_message_bytes = kMaxLocalRequestBytes,
+                         .request_budget = &worker_.retry_memory,
+                         .response_budget = &worker_.retry_memory} {}
+
+void Dispatcher::SetRouting(const Routing& routing, const PoolStatsMap& stats) {
+  worker_.SetRouting(routing, stats);
+  cluster_.OnRoutingChanged();
+}
+
+void Dispatcher::OnConnection(ServerConnection* client) {
+  const auto state = std::make_shared<ClientState>(client, worker_.options, client_counter_);
+  client->service_state = ConnectionState{state, ClientRevisions(&newest_revisions_)};
+  worker_.windows.Widen(*state);
+}
+
+std::unique_ptr<Exchange> Dispatcher::Begin(const HeaderList& headers, ServerConnection* client) {
+  const ProxyOptions& options = worker_.options;
+  if (options.intercept) {
+    if (std::unique_ptr<Exchange> exchange = options.intercept(headers, client)) return exchange;
+  }
+
+  const absl::string_view path = headers.Get(":path");
+  const etcd::MethodInfo* const method = etcd::FindMethod(path);
+  const bool is_grpc = IsGrpcContentType(headers.Get("content-type")) && !client->uses_http1();
+  const auto serve_locally = [&](const etcd::MethodInfo* local_method) {
+    return MakeLocalCall(&worker_, local_method, is_grpc, {headers, client, local_call_limits_});
+  };
+  if (IsOwnHealthCheck(options, headers)) return serve_locally(/*local_method=*/nullptr);
+
+  const std::shared_ptr<const RouteTable>& routes = worker_.routes();
+  if (auto [rule, limits] = MatchCall(*routes, path, headers, method, is_grpc); rule != nullptr) {
+    PoolContext& pool = ChoosePool(*rule, headers);
+    auto& [state, revisions] = ConnectionState::Of(*client);
+    // Even a generic pool may consist of etcd servers.
+    if (state->uses_service_port() &&
+        (!pool.view->generic || (IsClusterApiPath(path) && !SpansPools(method))))
+      return serve_locally(method);
+
+    if (!pool.view->generic) {
+      // On the JSON gateway's paths, nodes respond with JSON regardless of the content type. They
+      // also limit the size of their messages themselves.
+      const bool is_json = etcd::IsGatewayPath(path);
+      Call::Args args{pool,           *state,
+                      method,         is_grpc && !is_json,
+                      {routes, rule}, {.rate_limited_rules = std::move(limits.rate_limited_rules)}};
+      if (is_json && cluster_.FindPendingSwitch(pool, method, headers) != nullptr)
+        return MakeJsonCallToEtcd(*gateway_, std::move(args), headers, cluster_, revisions);
+      return MakeClusterCall(std::move(args), headers, cluster_, revisions);
+    }
+    if (MayGoToGenericPool(path, *rule)) {
+      return MakeGenericCall(
+          {pool, *state, /*method=*/nullptr, is_grpc, {routes, rule}, std::move(limits)});
+    }
+  }
+
+  // No pool takes the call, so the balancer serves or rejects it.
+  if (is_grpc && !SpansPools(method)) {
+    routes->unmatched_stats().RecordError(absl::StatusCode::kUnimplemented, path,
+                                          /*may_be_misrouted=*/method == nullptr,
+                                          worker_.loop.now());
+  }
+  return serve_locally(method);
+}
+
+PoolContext& Dispatcher::ChoosePool(const RouteRule& rule, const HeaderList& headers) {
+  const auto router_of = [this](const std::string& pool) -> const Router& {
+    return worker_.FindPool(pool)->router;
+  };
+  return *worker_.FindPool(ChooseTarget(rule, headers, router_of, worker_.random).pool);
+}
+
+bool Dispatcher::MayGoToGenericPool(absl::string_view path, const RouteRule& rule) const {
+  // Clients of the JSON gateway send "//v3/kv/range" if their endpoint ends with a slash.
+  while (absl::StartsWith(path, "//")) path.remove_prefix(1);
+  const auto has_prefix = [path](absl::string_view prefix) {
+    return absl::StartsWith(path, prefix);
+  };
+  if (has_prefix("/synod.balancer.") || has_prefix("/synod.paxos."))
+    return worker_.options.role == ListenerRole::kControl;
+  // Calls to the services of a cluster carry its tokens and passwords. If the routes to the cluster
+  // omit a service, the catch-all route must not hand these credentials to another pool.
+  return !rule.is_catch_all || !worker_.HasClusterPool() || !IsClusterApiPath(path);
+}
+
+}  // namespace synod::balancer
