@@ -64,7 +64,7 @@ struct Attempt {
   SimulatedServer::Job* job = nullptr;
 };
 
-// Corresponds to a RepeatableCall.
+// Corresponds to a HedgedRelay.
 struct Call {
   bool HasRunningAttempt() const {
     return std::ranges::any_of(attempts, [](auto& a) { return a.state != Attempt::State::kEnded; });

@@ -1,5 +1,5 @@
 // What the balancer records about a Watch stream, and the requests that restore it on another node.
-// A forwarded stream (watch_resumer.cc) and a multiplexed stream (sharding/watch_multiplexer.h)
+// A forwarded stream (watch_resumer.cc) and a multiplexed stream (watch_multiplexer.h)
 // keep the same records. They differ in whether the node or the balancer assigns the watch IDs.
 //
 // Thread safety: plain value types and stateless functions.
