@@ -87,7 +87,7 @@ endfunction()
 # synod_test(NAME SOURCES a_test.cc ... [DEPS ...] [options of synod_command_test ...])
 # Defines a test NAME.SUITE.CASE for each GoogleTest case in SOURCES. It runs the case with all of
 # its parameters. A comment "// Tier: TIER" directly above a case overrides the labels:
-#   default   removes the label "full"
+#   default   removes the labels "full" and "release"
 #   full      adds that label
 #   clients   replaces the labels, and provides the newest etcd
 #   release   adds that label, and runs the case alone
@@ -127,7 +127,7 @@ function(synod_test name)
       set(labels ${ARG_LABELS})
       set(overrides)
       if(tier STREQUAL "default")
-        list(REMOVE_ITEM labels full)
+        list(REMOVE_ITEM labels full release)
       elseif(tier STREQUAL "full")
         set(overrides LABELS full TIMEOUT 900)
       elseif(tier STREQUAL "clients")

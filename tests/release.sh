@@ -27,7 +27,7 @@
 #                 files of all earlier releases
 #   guides        the previous release's guide and examples against the new programs, where each
 #                 failure needs an upgrade step in the changelog
-#   integrations  the tests labeled "release": the longest fault tests, packages,
+#   integrations  the tests labeled "release": the slowest fault tests, packages,
 #                 slow third-party clients, and moves between shards under a kube-apiserver
 #   applications  Patroni, Traefik, SeaweedFS and a Go client with auto-sync through leader kills,
 #                 frozen leaders, restarts, moves and an undo

@@ -27,6 +27,7 @@ jobs:
     timeout-minutes: 90
     env:
       CCACHE_DIR: /tmp/ccache
+      SYNOD_LINT_BASE: ${{ github.event.pull_request.base.sha }}
     steps:
       # The linters need the history, to tell which files are new.
       - run: |

@@ -26,7 +26,7 @@ endfunction()
 
 synod_clients_test(debian clients)
 # These tests need the newest etcd release, which the go_clients fixture builds.
-synod_clients_test(backup clients FIXTURES go_clients)
+synod_clients_test(backup release FIXTURES go_clients)
 synod_clients_test(compatibility clients FIXTURES go_clients)
 synod_clients_test(etcdctl clients SOURCES synodctl_test.cc FIXTURES go_clients)
 synod_clients_test(gateway clients FIXTURES go_clients)

@@ -9,5 +9,5 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
 grep -oP '"file": "\K[^"]+' "$build/compile_commands.json" |
   grep -E "^($build|$PWD)/(balancer|common|services)/" |
-  xargs -d '\n' -n 1 g++ -fsyntax-only -std=c++23 -DSYNOD_RELEASE='""' \
+  xargs -d '\n' -n 1 -P "$(nproc)" g++ -fsyntax-only -std=c++23 -DSYNOD_RELEASE='""' \
     -DSYNOD_LIBCURL_NAME='""' -I. -isystem "$build/protos" -Werror "${@:2}"

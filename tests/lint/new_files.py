@@ -4,8 +4,9 @@
     new_files.py                    runs all linters
     new_files.py shellcheck ruff    runs only these
 
-mypy omits tests/. clang-tidy needs a finished build. ruff, mypy and eslint are installed into
-build/lint.
+mypy omits tests/. ruff, mypy and eslint are installed into build/lint. clang-tidy needs a finished
+build and is slow, so it checks only those of the files that differ from the commit SYNOD_LINT_BASE.
+The default is the previous release.
 """
 import argparse
 import concurrent.futures
@@ -22,6 +23,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 _CONFIG = ROOT / "tests/lint"
 _TOOLS = ROOT / "build/lint"
 _BASE_COMMIT = "2be31b42"
+_PREVIOUS_RELEASE = "40f2766b"
 _PACKAGES = {"ruff": ["ruff==0.17.8"], "mypy": ["mypy==2.5.0"],
              "eslint": ["eslint@10.17.0", "@eslint/js@10.0.1", "globals@17.16.0"]}
 
@@ -30,11 +32,11 @@ def _git(*arguments):
     return subprocess.check_output(["git", *arguments], text=True)
 
 
-def _list_new_files():
-    """A file that was only renamed is not new."""
+def _list_files(base, changes):
+    """`changes` is a --diff-filter of git. A file that was only renamed is not added."""
     if _git("rev-parse", "--is-shallow-repository").strip() == "true":
         _git("fetch", "--quiet", "--unshallow")
-    names = (_git("diff", "-z", "--name-only", "-M", "-l0", "--diff-filter=A", _BASE_COMMIT) +
+    names = (_git("diff", "-z", "--name-only", "-M", "-l0", f"--diff-filter={changes}", base) +
              _git("ls-files", "-z", "--others", "--exclude-standard"))
     return [path for path in map(pathlib.Path, names.split("\0")) if path.is_file()]
 
@@ -78,6 +80,8 @@ def _list_units(files, build):
 
 def clang_tidy(files, build):
     """The headers of the libraries take most of the time, so a target's files form one unit."""
+    changed = _list_files(os.environ.get("SYNOD_LINT_BASE") or _PREVIOUS_RELEASE, "AMR")
+    files = sorted(set(files) & set(changed))
     pattern = "|".join(re.escape(f"/{path}") + "$" for path in files)
     _TOOLS.mkdir(parents=True, exist_ok=True)
 
@@ -150,7 +154,7 @@ def main():
     build = arguments.build.resolve()
     os.chdir(ROOT)
 
-    new_files = _list_new_files()
+    new_files = _list_files(_BASE_COMMIT, "A")
     failed = []
     for name in arguments.linters or _LINTERS:
         lint, pattern = _LINTERS[name]

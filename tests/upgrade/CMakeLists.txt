@@ -13,7 +13,7 @@ file(CREATE_LINK ../bin/synod-balancer ${next_release}/synod-balancer SYMBOLIC)
 
 synod_e2e_test(upgrade_test
   SOURCES rolling_upgrade_test.cc ../e2e/recovery/bare_connection.cc ../e2e/recovery/checked_load.cc
-  DEPS synod::kv BUILD synod-next-node LOAD core)
+  DEPS synod::kv BUILD synod-next-node LOAD core LABELS release)
 
 synod_command_test(upgrade_data_directories
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/data_directory.py check --programs=${CMAKE_BINARY_DIR}/bin

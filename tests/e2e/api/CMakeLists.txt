@@ -2,7 +2,7 @@
 synod_e2e_test(auth_test)
 synod_e2e_test(lease_test)
 synod_e2e_test(lock_test)
-synod_e2e_test(policies_test LOAD machine)
+synod_e2e_test(policies_test LOAD machine LABELS release)
 synod_e2e_test(pools_test DEPS synod::test_http2)
 synod_e2e_test(watch_e2e_test)
 synod_command_test(compaction_race_test

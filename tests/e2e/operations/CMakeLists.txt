@@ -6,9 +6,9 @@ synod_e2e_test(stop_signal_test)
 synod_e2e_test(election_trace_test)
 synod_e2e_test(auto_join_test
   SOURCES auto_cluster.cc
-  DEPS synod::kv synod::peers synod::rocksdb_engine)
-synod_e2e_test(missed_changes_test)
-synod_e2e_test(slow_join_test LOAD core)
+  DEPS synod::kv synod::peers synod::rocksdb_engine LABELS release)
+synod_e2e_test(missed_changes_test LABELS release)
+synod_e2e_test(slow_join_test LOAD core LABELS release)
 synod_e2e_test(disaster_recovery_test)
 synod_e2e_test(etcd_config_test
   SOURCES tracing_test.cc)

@@ -11,7 +11,7 @@ synod_e2e_test(shard_users_test)
 synod_e2e_test(shard_watch_test)
 synod_e2e_test(revision_clock_test)
 synod_e2e_test(one_address_test)
-synod_e2e_test(contradiction_test)
+synod_e2e_test(contradiction_test LABELS release)
 synod_command_test(isolated_shard_test
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/isolated_shard_test.py ${CMAKE_RUNTIME_OUTPUT_DIRECTORY}
   BUILD synod-node synod-balancer synodctl LABELS e2e faults full TIMEOUT 300 LOAD light)

@@ -24,7 +24,7 @@ synod_test(storage_damage_test
   SOURCES log/acceptor_log_damage_test.cc log/acceptor_log_loss_test.cc
           log/acceptor_log_random_damage_test.cc log/acceptor_log_read_error_test.cc
           log/segment_scan_test.cc log/sequence_ranges_test.cc
-  DEPS synod::fault_env synod::storage LABELS integration)
+  DEPS synod::fault_env synod::storage LABELS release integration)
 
 synod_test(storage_snapshot_test
   SOURCES snapshot/snapshot_test.cc snapshot/snapshot_engine_test.cc
