@@ -109,8 +109,7 @@ class Stage {
   Stage& operator=(const Stage&) = delete;
   virtual ~Stage() = default;
 
-  // --- Decisions. The stages are asked in order, until one does not continue or accept.
-  // ------------
+  // Decisions. The stages are asked in order, until one does not continue or accept.
 
   // Runs before each attempt, and again after a wait or a restart.
   virtual Step Before(CallStateMachine& /*call*/) { return Step::Continue(); }
@@ -121,8 +120,7 @@ class Stage {
     return Verdict::Accept();
   }
 
-  // --- Notifications, which all stages receive.
-  // ----------------------------------------------------
+  // Notifications, which all stages receive.
 
   // The attempt has a stream, and its request headers can be completed.
   virtual void OnSend(CallStateMachine& /*call*/) {}
@@ -136,8 +134,7 @@ class Stage {
   // Returns true to end the stage's wait early.
   virtual bool Observe(CallStateMachine& /*call*/, Event /*event*/) { return false; }
 
-  // --- Explanations.
-  // -------------------------------------------------------------------------------
+  // Explanations.
 
   // Returns true if the backend is not to blame for `silence`.
   virtual bool ExcusesSilence(const CallStateMachine& /*call*/, absl::Duration /*silence*/) const {

@@ -23,7 +23,8 @@ constexpr auto kGenericRequestStages = std::to_array<RequestStage>({
     ChooseGenericRules,
 });
 
-// These stages run before each attempt.
+// These stages run before each attempt. The GateStage is last, because it reserves a slot on the
+// backend, which the attempt must use at once.
 void AddGenericStages(const Call& call, BackendCall& backend) {
   backend.AddStage<RouteStage>();
   backend.AddStage<SplitStage>(&call.worker(), &call.rule());

@@ -37,7 +37,7 @@ void ContinuationStage::OnResponse(const HeaderList& headers) {
 }
 
 Verdict ContinuationStage::After(CallStateMachine& call, AttemptError& error) {
-  if (!call.is_write() || !error.follows_possible_execution ||
+  if (!call.is_write() || !error.follows_possible_execution || error.response == nullptr ||
       CoversEarlierAttempts(*error.response, error.outcome.value_or(rpc::Outcome())))
     return Verdict::Accept();
 

@@ -2,9 +2,8 @@
 //
 // - The attempt says when the client presented its token, which may have expired since then.
 // - Once an attempt of a write may have been executed, the call ends with the write's result or
-// with
-//   UNAVAILABLE. Any other error would tell the client that nothing happened, and the client would
-//   repeat the write. For example, etcd's clients do so if a token has expired.
+//   with UNAVAILABLE. Any other error would tell the client that nothing happened, and the client
+//   would repeat the write. For example, etcd's clients do so if a token has expired.
 //
 // Deterministic and not thread-safe.
 #ifndef SYNOD_BALANCER_CLUSTER_STAGES_CONTINUATION_STAGE_H_

@@ -101,7 +101,7 @@ struct WatchMultiplexer::ShardStream {
 
 WatchMultiplexer::WatchMultiplexer(const HeaderList& headers,
                                    std::shared_ptr<const shardpb::ShardMap> map)
-    : requires_leader_(RequiresLeader(headers)),
+    : requires_leader_(headers.Get(etcd::kHasLeaderKey) == "true"),
       map_(std::move(map)),
       request_reader_(kMaxWatchRequestBytes),
       retry_backoff_(kMinWatcherRetryDelay, kMaxWatcherRetryDelay) {

@@ -14,6 +14,9 @@ namespace {
 constexpr absl::Duration kObservationLifetime = absl::Seconds(10);  // See ObserveRequest.
 // The peers of a member that has just failed need some time to notice that.
 constexpr int kMaxIncompletePolls = 8;
+// A shard that the root reaches, but that cannot reach the root, reports a new isolation after each
+// write. Covering one changes the map, which causes the next sync at once.
+constexpr absl::Duration kMinCoverInterval = absl::Seconds(1);
 
 bool HasChangedSince(const shardpb::Checkpoint& checkpoint, const shardpb::Status& status) {
   return status.revision() != checkpoint.revision() ||
@@ -103,9 +106,12 @@ void Coordinator::MaybeRecordCheckpoints(const ShardMap& map) {
 
 void Coordinator::MaybeCoverIsolation(const shardpb::Shard& shard) {
   const shardpb::Status& status = deps_.syncer->StatusOf(shard);
-  if (status.isolation().count() <= shard.isolation_count() ||
-      std::exchange(is_covering_isolation_, true))
-    return;
+  if (status.isolation().count() <= shard.isolation_count() || is_covering_isolation_) return;
+  ShardWork& work = work_[shard.uuid()];
+  if (local_.Now() < work.next_cover_time) return;  // A later sync wakes the coordinator.
+  work.next_cover_time = local_.Now() + kMinCoverInterval;
+  is_covering_isolation_ = true;
+
   // The read follows the status, so it covers what clients saw here before the shard's writes.
   const auto on_read = [this, self = shared_from_this(), uuid = shard.uuid(),
                         status](const absl::StatusOr<ShardView>& view) {

@@ -44,6 +44,7 @@ class Coordinator : public std::enable_shared_from_this<Coordinator> {
     bool is_syncing = false;
     int64_t sent_map_version = 0;
     MonotonicTime next_sync_time;
+    MonotonicTime next_cover_time;  // See MaybeCoverIsolation().
     // The last sync has shown changes that the shard's checkpoint does not cover.
     bool needs_checkpoint = false;
     bool has_checkpoint = false;  // This coordinator has proposed one since the last request.

@@ -304,7 +304,7 @@ void CoverIsolation(absl::string_view uuid, const shardpb::Isolation& isolation,
   if (shard == shards.end() || shard->isolation_count() >= isolation.count()) return;
   shard->set_isolation_count(isolation.count());
 
-  // The end is always higher than the previous one, so that a hub can tell which spans are new.
+  // The end is always higher than the previous one, which keeps the spans sorted.
   const kv::Revision last = std::max(last_revision, etcd::LastUnorderedRevision(map) + 1);
   shardpb::RevisionSpan& span = *map.add_unordered();
   span.set_first(isolation.first_revision());

@@ -24,10 +24,6 @@ const std::string& NulKey() {
   return nul_key;
 }
 
-std::optional<kv::Revision> SafeStartOf(const Watcher& watcher, const shardpb::ShardMap& map) {
-  return FindSafeStart(map, watcher.request.start_revision, watcher.checked_revision);
-}
-
 }  // namespace
 
 // Client requests.
@@ -80,13 +76,8 @@ Hub::CreateResult Hub::Create(Stream* stream, WatchRequest request, kv::Revision
   ++watcher_count_;
   AssignToGroup(watcher.get());
   if (NeedsRevisionBelow(*watcher, compact_revision)) late_watchers_.push_back(watcher.get());
-  if (shard_state != nullptr) {
-    // A resumed watcher continues from its own last revision, and the previous node checked its
-    // start.
-    if (watcher->request.is_resumed)
-      watcher->checked_revision = etcd::LastUnorderedRevision(shard_state->map());
-    has_leaving_watchers_ |= SafeStartOf(*watcher, shard_state->map()).has_value();
-  }
+  if (shard_state != nullptr && FindSafeStart(shard_state->map(), watcher->request.start_revision))
+    has_leaving_watchers_ = true;
   watchers.emplace(id, std::move(watcher));
   return {Rejection::kNone, id, std::move(placement)};
 }
@@ -483,12 +474,11 @@ void Hub::UpdatePlacements(const kv::ReadView& view) {
   // Destroy() fills the gap with the last watcher, which has then been visited.
   for (size_t i = all_watchers_.size(); i-- > 0;) {
     Watcher* const watcher = all_watchers_[i];
-    if (const std::optional<kv::Revision> safe_start = SafeStartOf(*watcher, map)) {
+    if (const auto safe_start = FindSafeStart(map, watcher->request.start_revision)) {
       watcher->stream->OnCompacted(*watcher, std::max(*safe_start, view.compact_revision()));
       Destroy(watcher);
       continue;
     }
-    watcher->checked_revision = etcd::LastUnorderedRevision(map);
 
     const RevisionLimit& limit = watcher->limit;
     if (is_new_map || (limit.is_final && NextRevisionOf(*watcher) > limit.max_revision)) {

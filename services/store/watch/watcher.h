@@ -95,8 +95,6 @@ class Watcher final : public IndexedRange {
 
   RevisionLimit limit;   // Finite if this shard has frozen or moved any of the keys.
   size_t hub_index = 0;  // Index in the hub's list of all watchers.
-  // The start has been compared with the unordered revisions through this one (FindSafeStart()).
-  kv::Revision checked_revision = 0;
   State state = State::kWaiting;
   bool throttled = false;                      // Catches up in the hub's throttled lane.
   Eviction eviction_reason = Eviction::kNone;  // Why the watcher must leave its group.

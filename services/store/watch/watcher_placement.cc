@@ -70,12 +70,11 @@ WatcherPlacement PlaceWatcher(const shardpb::ShardState& state, absl::string_vie
   return {.limit = limit};
 }
 
-std::optional<kv::Revision> FindSafeStart(const shardpb::ShardMap& map, kv::Revision start_revision,
-                                          kv::Revision checked_revision) {
+std::optional<kv::Revision> FindSafeStart(const shardpb::ShardMap& map,
+                                          kv::Revision start_revision) {
   kv::Revision seen = start_revision - 1;  // The client expects every write that followed this one.
   for (const shardpb::RevisionSpan& span : map.unordered()) {
-    if (span.last() > checked_revision && span.first() <= seen && seen <= span.last())
-      seen = span.last() + 1;
+    if (span.first() <= seen && seen <= span.last()) seen = span.last() + 1;
   }
   return seen < start_revision ? std::nullopt : std::optional(seen + 1);
 }

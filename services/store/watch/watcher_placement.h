@@ -46,10 +46,9 @@ WatcherPlacement PlaceWatcher(const shardpb::ShardState& state, absl::string_vie
                               absl::string_view upper, kv::Revision next_revision);
 
 // A watcher that starts after an unordered revision may miss a later write. Returns the lowest
-// revision from which a watcher is safe again, or nullopt if `start_revision` is safe. Ignores the
-// spans that end at or before `checked_revision`.
-std::optional<kv::Revision> FindSafeStart(const shardpb::ShardMap& map, kv::Revision start_revision,
-                                          kv::Revision checked_revision);
+// revision from which a watcher is safe again, or nullopt if `start_revision` is safe.
+std::optional<kv::Revision> FindSafeStart(const shardpb::ShardMap& map,
+                                          kv::Revision start_revision);
 
 // Returns the cancel reason for kElsewhere or kSpansShards. It is meant for a person unless the
 // stream `follows_redirects` and there is a redirect to follow (common/etcd/watch_redirect.h).

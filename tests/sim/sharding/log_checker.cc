@@ -145,7 +145,7 @@ std::optional<kv::Revision> LogChecker::FindUnsafeWatchRevision() const {
   // A lost shard cannot report its writes.
   if (std::ranges::any_of(replicas_ | std::views::values, &Replica::is_lost)) return std::nullopt;
   for (const kv::Revision revision : undercut_revisions_) {
-    if (!watch::FindSafeStart(map(), revision + 1, /*checked_revision=*/0)) return revision + 1;
+    if (!watch::FindSafeStart(map(), revision + 1)) return revision + 1;
   }
   return std::nullopt;
 }

@@ -93,12 +93,12 @@ TEST_F(HubShardingTest, CancelsOnlyWatchersThatStartAfterUnorderedRevision) {
 
   Watch({.id = 10, .key = "k", .start_revision = 6});
   Watch({.id = 11, .key = "k", .start_revision = 6, .is_resumed = true});
-  EXPECT_THAT(Responses(), ElementsAre("10: compacted 8"));
+  EXPECT_THAT(Responses(), ::testing::UnorderedElementsAre("10: compacted 8", "11: compacted 8"));
   Unfreeze();
   EXPECT_THAT(Responses(), IsEmpty());
 
   AddUnordered(5, 7);
-  EXPECT_THAT(Responses(), ::testing::UnorderedElementsAre("4: compacted 9", "11: compacted 9"));
+  EXPECT_THAT(Responses(), ElementsAre("4: compacted 9"));
 }
 
 TEST_F(HubShardingTest, RedirectsBlockedWatcherOnlyAfterItsEvents) {
