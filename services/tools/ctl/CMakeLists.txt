@@ -25,16 +25,17 @@ synod_library(ctl PROFILE light
     cli/misread_words.cc
     cli/parse_error.cc
     client/deletion_watcher.cc
-    client/failover_channel.cc
     client/http_get.cc
     client/lease_renewer.cc
     client/long_running_command.cc
     client/member_lookup.cc
     client/password.cc
     client/resolve_time.cc
+    client/retrying_client.cc
     client/session.cc
     client/shard_lookup.cc
     client/survey.cc
+    client/watch_reader.cc
     commands/atomic_file_writer.cc commands/backup_destination.cc
     commands/auth_commands.cc
     commands/backup_directory.cc
@@ -70,7 +71,6 @@ synod_library(ctl PROFILE light
     follow/follow_command.cc
     follow/followed_etcd.cc
     follow/follower.cc
-    follow/retrying_client.cc
     kubernetes/bootstrap_recorder.cc
     kubernetes/control_loop.cc
     kubernetes/kubernetes_api.cc

@@ -12,9 +12,8 @@ template <class Service, class Request, class Response>
 absl::StatusOr<Response> ClusterSource::CallWithFailover(
     UnaryMethod<Service, Request, Response> method, const Request& request) {
   Response response;
-  const absl::Status status = channel_.Run([&](const ChannelPointer& channel) {
-    typename Service::Stub stub(channel);
-    return ToAbslStatus((stub.*method)(session_.NewContext().get(), request, &response));
+  const absl::Status status = client_.RunOnce([&](const ChannelPointer& channel) {
+    return client_.CallOnce<Service>(channel, method, request, response);
   });
   RETURN_IF_ERROR(ExplainStoreError(status));
   return response;

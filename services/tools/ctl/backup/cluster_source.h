@@ -12,7 +12,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "services/tools/archive/agent/environment.h"
-#include "services/tools/ctl/client/failover_channel.h"
+#include "services/tools/ctl/client/retrying_client.h"
 #include "services/tools/ctl/client/session.h"
 #include "services/tools/ctl/client/unary_call.h"
 
@@ -21,8 +21,7 @@ namespace synod::ctl {
 class ClusterSource final : public archive::Source {
  public:
   // `session` must outlive the source.
-  explicit ClusterSource(const Session* session)
-      : session_(*session), channel_(session, [](const absl::Status&) { return true; }) {}
+  explicit ClusterSource(const Session* session) : session_(*session), client_(*session, {}) {}
 
   absl::StatusOr<store::v1::ChangesResponse> Changes(
       const store::v1::ChangesRequest& request) override;
@@ -42,7 +41,7 @@ class ClusterSource final : public archive::Source {
   void SetSnapshotContext(grpc::ClientContext* context);
 
   const Session& session_;
-  FailoverChannel channel_;
+  RetryingClient client_;
   size_t snapshot_failures_ = 0;  // Since the last success. Used only by Snapshot().
   absl::Mutex mutex_;
   grpc::ClientContext* snapshot_context_ ABSL_GUARDED_BY(mutex_) = nullptr;

@@ -4,9 +4,8 @@
 
 #include "absl/cleanup/cleanup.h"
 #include "common/base/status_macros.h"
-#include "common/etcd/metadata.h"
 #include "etcd/kv.grpc.pb.h"
-#include "etcd/watch.grpc.pb.h"
+#include "services/tools/ctl/client/watch_reader.h"
 
 namespace synod::ctl {
 
@@ -66,26 +65,16 @@ absl::Status DeletionWatcher::ReadAndWatch(const std::shared_ptr<grpc::Channel>&
     return absl::OkStatus();
   }
 
-  watch_context.AddMetadata(etcd::kHasLeaderKey, "true");
-  session_.AddToken(watch_context);
   SetActiveContext(&watch_context, /*is_watch=*/true);
-  etcdserverpb::WatchRequest watch;
-  watch.mutable_create_request()->set_key(key_);
-  watch.mutable_create_request()->set_start_revision(found.header().revision() + 1);
-  const auto stub = etcdserverpb::Watch::NewStub(channel);
-  const auto stream = stub->Watch(&watch_context);
-  stream->Write(watch);
-  for (etcdserverpb::WatchResponse response; stream->Read(&response);) {
+  etcdserverpb::WatchCreateRequest watch;
+  watch.set_key(key_);
+  watch.set_start_revision(found.header().revision() + 1);
+  return ReadWatch(session_, channel, watch_context, watch, [this](const auto& response) {
     for (const mvccpb::Event& event : response.events()) {
       if (event.type() == mvccpb::Event::DELETE) is_deleted_ = true;
     }
-    if (is_deleted_ || response.canceled()) {
-      watch_context.TryCancel();
-      stream->Finish();
-      return absl::OkStatus();
-    }
-  }
-  return ToAbslStatus(stream->Finish());
+    return !is_deleted_;
+  });
 }
 
 void DeletionWatcher::SetActiveContext(grpc::ClientContext* context, bool is_watch) {

@@ -1,9 +1,12 @@
 #include "services/tools/ctl/client/long_running_command.h"
 
 #include <csignal>
+#include <functional>
+#include <utility>
 
 #include "common/base/status_macros.h"
 #include "etcd/lease.grpc.pb.h"
+#include "services/tools/ctl/client/retrying_client.h"
 #include "services/tools/ctl/client/unary_call.h"
 
 namespace synod::ctl {
@@ -103,34 +106,40 @@ void LongRunningCommand::SetExitReason(ExitReason reason) {
 }
 
 LongRunningCommand::ExitReason LongRunningCommand::Wait() {
-  absl::MutexLock lock(&mutex_);
-  const auto has_exit_reason = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS {
-    return exit_reason_ != ExitReason::kNone;
-  };
   // A renewal may block the internal thread beyond the expiry.
-  while (!mutex_.AwaitWithTimeout(absl::Condition(&has_exit_reason), kExpiryCheckInterval)) {
+  while (!AwaitExitReason(kExpiryCheckInterval)) {
     if (MayHaveLostLease()) return ExitReason::kLeaseExpired;
-    if (watcher_ != nullptr && watcher_->is_deleted()) return ExitReason::kKeyDeleted;
+    if (IsKeyDeleted()) return ExitReason::kKeyDeleted;
   }
+  absl::MutexLock lock(&mutex_);
   return exit_reason_;
 }
 
 absl::Status LongRunningCommand::Call(Method method) {
+  absl::Status rejection;
   const auto attempt = [&](const std::shared_ptr<grpc::Channel>& channel) {
     grpc::ClientContext context;
     session_.AddToken(context);
     SetActiveContext(&context);
-    const grpc::Status call_status = method(channel, &context);
+    absl::Status status = ToAbslStatus(method(channel, &context));
     SetActiveContext(nullptr);
-    return ToAbslStatus(call_status);
+    // The lock and election services report their final errors as UNKNOWN.
+    if (absl::IsUnknown(status)) std::swap(status, rejection);
+    return status;
   };
-  const auto is_cancelled = [this] {
-    absl::MutexLock lock(&mutex_);
+  const auto await_exit = std::bind_front(&LongRunningCommand::AwaitExitReason, this);
+
+  absl::Status status = RetryingClient(session_, {.await_stop = await_exit}).Run(attempt);
+  status.Update(rejection);
+  return AwaitExitReason(absl::ZeroDuration()) ? absl::CancelledError("context canceled") : status;
+}
+
+bool LongRunningCommand::AwaitExitReason(absl::Duration timeout) {
+  absl::MutexLock lock(&mutex_);
+  const auto has_exit_reason = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS {
     return exit_reason_ != ExitReason::kNone;
   };
-  const absl::Status status =
-      RetryWhileUnavailable(session_, session_.Connect(), attempt, is_cancelled);
-  return is_cancelled() ? absl::CancelledError("context canceled") : status;
+  return mutex_.AwaitWithTimeout(absl::Condition(&has_exit_reason), timeout);
 }
 
 void LongRunningCommand::SetActiveContext(grpc::ClientContext* context) {

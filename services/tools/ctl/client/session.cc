@@ -8,11 +8,11 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/strip.h"
-#include "absl/time/clock.h"
 #include "common/base/clock.h"
 #include "common/base/parse.h"
 #include "common/base/status_macros.h"
 #include "common/config/user_file.h"
+#include "common/etcd/errors.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/shard_map.h"
 #include "common/grpc/credentials.h"
@@ -62,6 +62,13 @@ absl::StatusOr<std::vector<AdminEndpoint>> ParseAdminEndpoints(absl::string_view
 std::string UnixTlsServerName(absl::string_view socket_path) {
   const absl::string_view file_name = socket_path.substr(socket_path.rfind('/') + 1);
   return std::string(file_name.substr(0, file_name.rfind(':')));
+}
+
+// A call has no token, and so no user, if authentication was enabled after the last login.
+bool AsksForNewToken(const absl::Status& status) {
+  const std::optional<etcd::Error> error = etcd::ErrorOf(status);
+  return absl::IsUnauthenticated(status) || error == etcd::Error::kAuthOldRevision ||
+         error == etcd::Error::kUserEmpty;
 }
 
 std::chrono::system_clock::time_point DeadlineAfter(absl::Duration duration) {
@@ -242,10 +249,18 @@ absl::Status Session::Authenticate(const std::shared_ptr<grpc::Channel>& channel
 
 absl::Status Session::CallWithTokenRefresh(const std::shared_ptr<grpc::Channel>& channel,
                                            Attempt attempt) const {
+  const uint64_t renewal_count = token_->renewal_count;
   absl::Status status = attempt(channel);
-  if (!absl::IsUnauthenticated(status) || token_->Get().empty()) return status;
-  status = Authenticate(channel);
-  return status.ok() ? attempt(channel) : status;
+  if (!has_user() || !AsksForNewToken(status)) return status;
+
+  absl::ReleasableMutexLock lock(&token_->renewal_mutex);
+  if (token_->renewal_count == renewal_count) {
+    status = Authenticate(channel);
+    ++token_->renewal_count;
+    if (!status.ok()) return status;
+  }
+  lock.Release();
+  return attempt(channel);
 }
 
 absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Dial(const std::string& endpoint,
@@ -405,20 +420,6 @@ ExitCode Session::FailReadingBackup(const absl::Status& status) {
 ExitCode Session::FailUsage(absl::string_view message) {
   Fail(absl::InvalidArgumentError(message));
   return kBadArguments;
-}
-
-absl::Status RetryWhileUnavailable(const Session& session,
-                                   absl::StatusOr<std::shared_ptr<grpc::Channel>> channel,
-                                   Session::Attempt attempt,
-                                   absl::FunctionRef<bool()> is_cancelled) {
-  while (true) {
-    if (channel.ok()) session.FollowMembers(*channel);
-    absl::Status status =
-        channel.ok() ? session.CallWithTokenRefresh(*channel, attempt) : channel.status();
-    if (!absl::IsUnavailable(status) || is_cancelled()) return status;
-    absl::SleepFor(kRetryInterval);
-    channel = session.Connect();
-  }
 }
 
 }  // namespace synod::ctl

@@ -6,6 +6,7 @@
 
 #include <grpcpp/grpcpp.h>
 
+#include <atomic>
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
@@ -131,6 +132,7 @@ class Session {
   // Sends an HTTP GET request for `path` and returns the response body.
   absl::StatusOr<std::string> FetchHttp(const std::string& endpoint, absl::string_view path) const;
 
+  absl::Duration command_timeout() const { return command_timeout_; }
   // Returns the current time plus the command timeout.
   std::chrono::system_clock::time_point CommandDeadline() const;
   // Returns a context that carries the auth token and expires after the command timeout.
@@ -138,9 +140,9 @@ class Session {
   // Adds the auth token, if there is one, to the call's metadata.
   void AddToken(grpc::ClientContext& context) const;
 
-  // Runs `attempt` on `channel`. If the server rejects the auth token, for example because the
-  // token has expired, obtains a new token and runs `attempt` once more. Returns the status of the
-  // last attempt. If obtaining the token fails, returns the same errors as Connect().
+  // Runs `attempt` on `channel`. If the server asks for a new auth token, for example because the
+  // token has expired, obtains one and runs `attempt` once more. Concurrent calls share one login.
+  // Returns the status of the last attempt, or the errors of Connect() if the login fails.
   absl::Status CallWithTokenRefresh(const std::shared_ptr<grpc::Channel>& channel,
                                     Attempt attempt) const;
 
@@ -169,6 +171,10 @@ class Session {
       absl::MutexLock lock(&mutex_);
       value_ = value;
     }
+
+    // Counts the renewals, including failed ones, so a call can tell whether another has made one.
+    std::atomic<uint64_t> renewal_count = 0;
+    absl::Mutex renewal_mutex;
 
    private:
     mutable absl::Mutex mutex_;
@@ -208,15 +214,8 @@ class Session {
 // Converts the status of an RPC. A response from an HTTP server without gRPC yields Unimplemented.
 absl::Status ToAbslStatus(const grpc::Status& status);
 
+// The longest pause between two attempts of a command that waits for the cluster.
 inline constexpr absl::Duration kRetryInterval = absl::Milliseconds(500);
-
-// Runs `attempt` on `channel`, and refreshes the auth token if necessary. If the connection or the
-// attempt fails with Unavailable, this function waits for kRetryInterval, reconnects and tries
-// again. Stops retrying when `is_cancelled` returns true. Returns the status of the last attempt.
-absl::Status RetryWhileUnavailable(const Session& session,
-                                   absl::StatusOr<std::shared_ptr<grpc::Channel>> channel,
-                                   Session::Attempt attempt,
-                                   absl::FunctionRef<bool()> is_cancelled);
 
 }  // namespace synod::ctl
 

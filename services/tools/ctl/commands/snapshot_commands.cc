@@ -162,14 +162,16 @@ absl::StatusOr<Download> DownloadWithRetries(const Session& session, const SaveA
       has_data = true;
       return sink.write(bytes);
     };
-    auto download = DownloadSnapshot(session, arguments, channel, Consistency::kLinearizable,
-                                     {sink.restart, write});
-    if (attempt == kMaxDownloadAttempts) return download;
-    if (absl::IsUnauthenticated(download.status()) && session.has_user()) {
-      RETURN_IF_ERROR(session.Authenticate(channel));
-    } else if (!absl::IsUnavailable(download.status()) || !has_data || !sink.restart().ok()) {
-      return download;
-    }
+    absl::StatusOr<Download> download;
+    const absl::Status status = session.CallWithTokenRefresh(channel, [&](const Channel&) {
+      download = DownloadSnapshot(session, arguments, channel, Consistency::kLinearizable,
+                                  {sink.restart, write});
+      return download.status();
+    });
+    if (status.ok()) return download;
+    if (attempt == kMaxDownloadAttempts || !absl::IsUnavailable(status) || !has_data ||
+        !sink.restart().ok())
+      return status;
   }
 }
 

@@ -13,9 +13,9 @@
 #include "absl/strings/str_join.h"
 #include "common/base/utf8.h"
 #include "common/etcd/errors.h"
-#include "common/etcd/metadata.h"
-#include "etcd/watch.grpc.pb.h"
+#include "services/tools/ctl/client/retrying_client.h"
 #include "services/tools/ctl/client/session.h"
+#include "services/tools/ctl/client/watch_reader.h"
 #include "services/tools/ctl/commands/child_program.h"
 #include "services/tools/ctl/commands/commands.h"
 #include "services/tools/ctl/commands/txn_script.h"
@@ -127,38 +127,22 @@ absl::Status CancellationStatus(const pb::WatchResponse& response) {
              : absl::CancelledError(reason);
 }
 
-// Prints events until the stream ends, and returns the stream's status. If the server cancels the
-// watch, returns CancellationStatus() instead. Advances the start revision of `watch` so that the
-// caller can resume on a new stream.
-absl::Status RunWatchStream(const Session& session, const std::shared_ptr<grpc::Channel>& channel,
-                            const std::vector<std::string>& program,
-                            pb::WatchCreateRequest& watch) {
-  grpc::ClientContext context;
-  context.AddMetadata(etcd::kHasLeaderKey, "true");
-  session.AddToken(context);
-  const auto stub = pb::Watch::NewStub(channel);
-  const auto stream = stub->Watch(&context);
-  pb::WatchRequest request;
-  *request.mutable_create_request() = watch;
-  stream->Write(request);
-  const auto cancel_stream = [&](absl::Status status) {
-    context.TryCancel();
-    stream->Finish();
-    return status;
-  };
-  for (pb::WatchResponse response; stream->Read(&response);) {
-    if (response.canceled()) return cancel_stream(CancellationStatus(response));
-    if (!response.events().empty()) {
-      watch.set_start_revision(response.events().rbegin()->kv().mod_revision() + 1);
-    } else if (!response.created() || watch.start_revision() == 0) {
-      watch.set_start_revision(response.header().revision() + 1);
-    }
-    if (!response.created()) Print(session, response);
-    if (!std::cout) return cancel_stream(absl::UnknownError("cannot write to stdout"));
-    if (!RunProgramForEachEvent(program, response))
-      return cancel_stream(absl::UnknownError("watch stopped because the command failed"));
+// Prints `response`, and advances `watch` past it, so that a new stream can resume there. Returns
+// an error if the command must stop.
+absl::Status HandleWatchResponse(const Session& session, const std::vector<std::string>& program,
+                                 const pb::WatchResponse& response, pb::WatchCreateRequest& watch) {
+  if (response.canceled()) return CancellationStatus(response);
+  if (!response.events().empty()) {
+    watch.set_start_revision(response.events().rbegin()->kv().mod_revision() + 1);
+  } else if (!response.created() || watch.start_revision() == 0) {
+    watch.set_start_revision(response.header().revision() + 1);
   }
-  return ToAbslStatus(stream->Finish());
+
+  if (!response.created()) Print(session, response);
+  if (!std::cout) return absl::UnknownError("cannot write to stdout");
+  if (!RunProgramForEachEvent(program, response))
+    return absl::UnknownError("watch stopped because the command failed");
+  return absl::OkStatus();
 }
 
 ExitCode Watch(const Session& session, const WatchFlags& flags) {
@@ -167,14 +151,22 @@ ExitCode Watch(const Session& session, const WatchFlags& flags) {
         "-w table is not supported by this command; use simple or json"));
   }
   pb::WatchCreateRequest watch = MakeWatchRequest(flags);
-  auto first_channel = session.Connect();
-  if (!first_channel.ok()) return Session::Fail(first_channel.status());
-  const auto run_stream = [&](const std::shared_ptr<grpc::Channel>& channel) {
-    return RunWatchStream(session, channel, flags.program, watch);
+  absl::Status status;
+  const auto run_stream = [&](const std::shared_ptr<grpc::Channel>& channel) -> absl::Status {
+    grpc::ClientContext context;
+    RETURN_IF_ERROR(ReadWatch(session, channel, context, watch, [&](const auto& response) {
+      status = HandleWatchResponse(session, flags.program, response, watch);
+      return status.ok();
+    }));
+    // Only a new token can revive a watcher that has been canceled.
+    return absl::IsUnauthenticated(status) ? status : absl::OkStatus();
   };
-  // Like etcdctl, resume the watch as soon as an endpoint is available.
-  const absl::Status status =
-      RetryWhileUnavailable(session, std::move(first_channel), run_stream, [] { return false; });
+
+  // Like etcdctl, fail if no endpoint responds at first, but resume after any later outage.
+  RetryingClient client(session, {});
+  absl::Status failure = client.Connect();
+  if (failure.ok()) failure = client.Run(run_stream);
+  if (!failure.ok()) return Session::Fail(failure);
   if (!absl::IsCancelled(status)) return Session::Fail(status);
   std::cerr << "watch was canceled (" << status.message() << ")\n"
             << "Error: watch is canceled by the server\n";

@@ -5,13 +5,10 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "common/base/backoff.h"
-#include "common/etcd/metadata.h"
 #include "common/thread/thread.h"
-#include "etcd/watch.grpc.pb.h"
-#include "services/tools/ctl/client/failover_channel.h"
+#include "services/tools/ctl/client/retrying_client.h"
+#include "services/tools/ctl/client/watch_reader.h"
 #include "services/tools/ctl/follow/followed_etcd.h"
-#include "services/tools/ctl/follow/retrying_client.h"
 
 namespace synod::ctl {
 namespace {
@@ -66,48 +63,42 @@ absl::StatusOr<std::deque<mvccpb::KeyValue>> ChangeStream::Take(absl::Duration t
 
 // The owner's other calls report an outage, and renew the token.
 void ChangeStream::Run() {
-  FailoverChannel channel(&session_, IsPassingFailure);
-  for (Backoff backoff(absl::Milliseconds(10), kRetryInterval);;) {
-    const absl::Status status = channel.Run([this](const auto& used) { return Watch(used); });
+  const auto await_stop = [this](absl::Duration delay) {
     const absl::MutexLock lock(&mutex_);
-    if (!IsPassingFailure(status)) {
-      error_ = status;
-      changed_.SignalAll();
-      return;
-    }
-    if (changed_.Await(&mutex_, backoff.Next(),
-                       [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return is_stopping_; }))
-      return;
-  }
+    return changed_.Await(&mutex_, delay,
+                          [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return is_stopping_; });
+  };
+  RetryingClient client(session_, {.await_stop = await_stop});
+  const absl::Status status = client.Run([this](const auto& channel) { return Watch(channel); });
+
+  const absl::MutexLock lock(&mutex_);
+  error_ = status;
+  changed_.SignalAll();
 }
 
 // The watch does not ask for fragments, which etcd builds in quadratic time. Every response
 // therefore consists of whole revisions.
 absl::Status ChangeStream::Watch(const std::shared_ptr<grpc::Channel>& channel) {
   grpc::ClientContext context;
-  session_.AddToken(context);
-  context.AddMetadata(etcd::kHasLeaderKey, "true");  // Leaves a member that is cut off.
   {
     const absl::MutexLock lock(&mutex_);
     if (is_stopping_) return absl::CancelledError();
     context_ = &context;
   }
 
-  etcdserverpb::WatchRequest request;
-  request.mutable_create_request()->set_key(std::string(1, '\0'));
-  request.mutable_create_request()->set_range_end(std::string(1, '\0'));
-  request.mutable_create_request()->set_start_revision(revision_ + 1);
-  const auto stream = etcdserverpb::Watch::NewStub(channel)->Watch(&context);
-  stream->Write(request);
+  etcdserverpb::WatchCreateRequest watch;
+  watch.set_key(std::string(1, '\0'));
+  watch.set_range_end(std::string(1, '\0'));
+  watch.set_start_revision(revision_ + 1);
   absl::Status status;
-  for (etcdserverpb::WatchResponse response; status.ok() && stream->Read(&response);)
+  const absl::Status end = ReadWatch(session_, channel, context, watch, [&](auto& response) {
     status = Receive(response);
-  if (!status.ok()) context.TryCancel();
-  status.Update(ToAbslStatus(stream->Finish()));
+    return status.ok();
+  });
 
   const absl::MutexLock lock(&mutex_);
   context_ = nullptr;
-  return status.ok() ? absl::UnavailableError("etcd has closed the watch") : status;
+  return status.ok() ? end : status;
 }
 
 absl::Status ChangeStream::Receive(etcdserverpb::WatchResponse& response) {

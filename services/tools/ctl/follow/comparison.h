@@ -10,7 +10,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "services/tools/ctl/follow/retrying_client.h"
+#include "services/tools/ctl/client/retrying_client.h"
 
 namespace synod::ctl {
 

@@ -5,7 +5,7 @@
 #define SYNOD_SERVICES_TOOLS_CTL_FOLLOW_ETCD_RELEASES_H_
 
 #include "absl/status/status.h"
-#include "services/tools/ctl/follow/retrying_client.h"
+#include "services/tools/ctl/client/retrying_client.h"
 
 namespace synod::ctl {
 

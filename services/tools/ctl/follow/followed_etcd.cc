@@ -13,7 +13,7 @@
 #include "etcd/kv.grpc.pb.h"
 #include "etcd/lease.grpc.pb.h"
 #include "etcd/maintenance.grpc.pb.h"
-#include "etcd/watch.grpc.pb.h"
+#include "services/tools/ctl/client/watch_reader.h"
 
 namespace synod::ctl {
 namespace {
@@ -89,20 +89,18 @@ absl::StatusOr<int64_t> FollowedEtcd::ReadCompactRevision(int64_t known) {
   if (status.ok()) return known;
   if (etcd::ErrorOf(status) != etcd::Error::kCompacted) return status;
 
-  etcdserverpb::WatchRequest request;
-  request.mutable_create_request()->set_key(ProbeRequest().key());
-  request.mutable_create_request()->set_start_revision(probed);
-  etcdserverpb::WatchResponse response;
+  etcdserverpb::WatchCreateRequest watch;
+  watch.set_key(ProbeRequest().key());
+  watch.set_start_revision(probed);
   RETURN_IF_ERROR(client_.Run([&](const std::shared_ptr<grpc::Channel>& channel) {
-    const auto context = client_.session().NewContext();
-    const auto stream = etcdserverpb::Watch::NewStub(channel)->Watch(context.get());
-    stream->Write(request);
-    while (stream->Read(&response) && !response.canceled()) continue;
-    context->TryCancel();
-    const absl::Status end = ToAbslStatus(stream->Finish());
-    return response.canceled() ? absl::OkStatus() : end;
+    grpc::ClientContext context;
+    context.set_deadline(client_.session().CommandDeadline());
+    return ReadWatch(client_.session(), channel, context, watch, [&](const auto& response) {
+      known = std::max(known, response.compact_revision());
+      return true;
+    });
   }));
-  return std::max(known, response.compact_revision());
+  return known;
 }
 
 absl::StatusOr<LeaseTtls> FollowedEtcd::ReadLeases(const LeaseTtls& known) {

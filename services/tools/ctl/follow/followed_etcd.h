@@ -15,7 +15,7 @@
 #include "absl/status/statusor.h"
 #include "etcd/header.pb.h"
 #include "etcd/maintenance.pb.h"
-#include "services/tools/ctl/follow/retrying_client.h"
+#include "services/tools/ctl/client/retrying_client.h"
 #include "synod/cluster/v1/standby.pb.h"
 
 namespace synod::ctl {

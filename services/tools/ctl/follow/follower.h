@@ -15,9 +15,9 @@
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "services/tools/ctl/client/retrying_client.h"
 #include "services/tools/ctl/follow/change_stream.h"
 #include "services/tools/ctl/follow/followed_etcd.h"
-#include "services/tools/ctl/follow/retrying_client.h"
 #include "synod/cluster/v1/standby.pb.h"
 
 namespace synod::ctl {

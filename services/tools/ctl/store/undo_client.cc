@@ -6,7 +6,6 @@
 
 #include "absl/time/clock.h"
 #include "common/base/status_macros.h"
-#include "common/etcd/errors.h"
 #include "common/etcd/metadata.h"
 #include "etcd/lease.grpc.pb.h"
 #include "services/tools/ctl/client/survey.h"
@@ -15,7 +14,7 @@
 namespace synod::ctl {
 namespace {
 
-constexpr std::chrono::minutes kMinUndoTimeout{1};
+constexpr absl::Duration kMinUndoTimeout = absl::Minutes(1);
 
 bool MayHaveTakenEffect(const absl::Status& status) {
   return absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status) ||
@@ -23,9 +22,8 @@ bool MayHaveTakenEffect(const absl::Status& status) {
          absl::IsInternal(status);
 }
 
-bool MaySucceedLater(const absl::Status& status) {
-  return MayHaveTakenEffect(status) || IsStaleToken(status) ||
-         etcd::ErrorOf(status) == etcd::Error::kTooManyRequests;
+absl::Duration UndoTimeout(const Session& session) {
+  return std::max(session.command_timeout(), kMinUndoTimeout);
 }
 
 etcdserverpb::RangeRequest RangeOfSpan(const kv::Span& keys) {
@@ -39,12 +37,12 @@ etcdserverpb::RangeRequest RangeOfSpan(const kv::Span& keys) {
 }  // namespace
 
 UndoClient::UndoClient(const Session* session)
-    : session_(*session), channel_(session, MaySucceedLater) {}
+    : session_(*session), client_(*session, {.retry_timeout = UndoTimeout(*session)}) {}
 
 absl::StatusOr<cluster::v1::View> UndoClient::Connect() {
-  RETURN_IF_ERROR(channel_.Connect());
+  RETURN_IF_ERROR(client_.Connect());
   cluster::v1::View view;
-  RETURN_IF_ERROR(Retry([&](const std::shared_ptr<grpc::Channel>& channel) -> absl::Status {
+  RETURN_IF_ERROR(client_.Run([&](const std::shared_ptr<grpc::Channel>& channel) -> absl::Status {
     ASSIGN_OR_RETURN(view, FetchView(session_, channel));
     if (view.cluster_uuid().empty()) return absl::UnavailableError("the node is still starting");
     return absl::OkStatus();
@@ -56,11 +54,13 @@ template <class Service, class Request, class Response>
 absl::StatusOr<Response> UndoClient::CallWithRetries(UnaryMethod<Service, Request, Response> method,
                                                      const Request& request) {
   Response response;
-  RETURN_IF_ERROR(Retry([&](const std::shared_ptr<grpc::Channel>& channel) {
+  RETURN_IF_ERROR(client_.Run([&](const std::shared_ptr<grpc::Channel>& channel) {
     typename Service::Stub stub(channel);
-    absl::Status status = ToAbslStatus((stub.*method)(NewContext().get(), request, &response));
+    const absl::Status status =
+        ToAbslStatus((stub.*method)(NewContext().get(), request, &response));
     if (MayHaveTakenEffect(status)) had_unknown_outcome_ = true;
-    return status;
+    // Every write of an undo is guarded, so even one that has lost a conflict can be repeated.
+    return absl::IsAborted(status) ? absl::UnavailableError(status.message()) : status;
   }));
   return response;
 }
@@ -117,31 +117,15 @@ absl::StatusOr<UndoClient::LastChange> UndoClient::FindLastChange(const std::str
                     page->compact_revision()};
 }
 
-absl::Status UndoClient::Retry(Session::Attempt attempt) {
-  const auto deadline = NewDeadline();
-  for (bool is_retry = false;; is_retry = true) {
-    const absl::Status status = channel_.Run(attempt);
-    if (!MaySucceedLater(status)) return status;
-    if (is_retry) {
-      if (std::chrono::system_clock::now() >= deadline) return status;
-      absl::SleepFor(kRetryInterval);
-    }
-  }
-}
-
-std::chrono::system_clock::time_point UndoClient::NewDeadline() const {
-  return std::max(session_.CommandDeadline(), std::chrono::system_clock::now() + kMinUndoTimeout);
-}
-
 std::unique_ptr<grpc::ClientContext> UndoClient::NewContext() const {
   auto context = session_.NewContext();
-  context->set_deadline(NewDeadline());
+  context->set_deadline(absl::ToChronoTime(absl::Now() + UndoTimeout(session_)));
   context->AddMetadata(etcd::kGuardedPutKey, "true");
   return context;
 }
 
 UndoClient::Scan::Scan(UndoClient* client, const kv::Span& keys, int64_t revision)
-    : client_(*client), request_(RangeOfSpan(keys)) {
+    : undo_(*client), request_(RangeOfSpan(keys)) {
   request_.set_revision(revision);
 }
 
@@ -152,14 +136,14 @@ UndoClient::Scan::~Scan() {
 absl::StatusOr<const mvccpb::KeyValue*> UndoClient::Scan::Next() {
   while (next_index_ == chunk_.kvs_size()) {
     if (at_end_) return nullptr;
-    RETURN_IF_ERROR(client_.Retry([this](const auto& channel) { return ReadChunk(channel); }));
+    RETURN_IF_ERROR(undo_.client_.Run([this](const auto& channel) { return ReadChunk(channel); }));
   }
   return &chunk_.kvs(next_index_++);
 }
 
 absl::Status UndoClient::Scan::ReadChunk(const std::shared_ptr<grpc::Channel>& channel) {
   if (stream_ == nullptr) {
-    context_ = client_.NewContext();
+    context_ = undo_.NewContext();
     stream_ = etcdserverpb::KV::Stub(channel).RangeStream(context_.get(), request_);
   }
   if (etcdserverpb::RangeStreamResponse response; stream_->Read(&response)) {

@@ -7,7 +7,6 @@
 #include <grpcpp/grpcpp.h>
 
 #include <atomic>
-#include <chrono>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -15,7 +14,7 @@
 #include "absl/status/statusor.h"
 #include "etcd/kv.grpc.pb.h"
 #include "services/store/kv/model/key_range.h"
-#include "services/tools/ctl/client/failover_channel.h"
+#include "services/tools/ctl/client/retrying_client.h"
 #include "services/tools/ctl/client/session.h"
 #include "services/tools/ctl/client/unary_call.h"
 #include "services/tools/undo/live_store.h"
@@ -61,7 +60,7 @@ class UndoClient final : public undo::LiveStore {
    private:
     absl::Status ReadChunk(const std::shared_ptr<grpc::Channel>& channel);
 
-    UndoClient& client_;
+    UndoClient& undo_;
     etcdserverpb::RangeRequest request_;  // Selects the keys after `chunk_`.
     std::unique_ptr<grpc::ClientContext> context_;
     std::unique_ptr<grpc::ClientReader<etcdserverpb::RangeStreamResponse>> stream_;
@@ -74,12 +73,10 @@ class UndoClient final : public undo::LiveStore {
   template <class Service, class Request, class Response>
   absl::StatusOr<Response> CallWithRetries(UnaryMethod<Service, Request, Response> method,
                                            const Request& request);
-  absl::Status Retry(Session::Attempt attempt);
-  std::chrono::system_clock::time_point NewDeadline() const;
   std::unique_ptr<grpc::ClientContext> NewContext() const;
 
   const Session& session_;
-  FailoverChannel channel_;
+  RetryingClient client_;
   std::atomic<bool> had_unknown_outcome_ = false;
 };
 
