@@ -241,7 +241,7 @@ void RecordElectionDetails(const View& view, const ObservedBackends& observed, T
     return std::tuple(election->complete(), election->steps_size(), election->slots_size());
   };
   const cluster::v1::Election* best = nullptr;
-  const char* reason = nullptr;
+  bool is_restricted = false;
   for (const auto& [address, backend] : observed) {
     const cluster::v1::View* const message = backend.view_message.get();
     if (message == nullptr || message->cluster_uuid() != view.cluster_uuid ||
@@ -254,14 +254,13 @@ void RecordElectionDetails(const View& view, const ObservedBackends& observed, T
         (best == nullptr || progress(&election) > progress(best))) {
       best = &election;
     }
-    if (!message->leading() || message->has_elections() || message->starting()) continue;
-    reason = message->has_restriction()
-                 ? "The balancer needs credentials to read the record of the election."
-                 : "The leader runs a release that does not record elections.";
+    is_restricted |= message->leading() && message->has_restriction() && !message->starting();
   }
-  if (best == nullptr && reason == nullptr) return;
-  timeline.AmendElection(ElectionTitle(*leader, view),
-                         best != nullptr ? diagnosis::SummarizeElection(*best) : reason);
+  if (best == nullptr && !is_restricted) return;
+  timeline.AmendElection(
+      ElectionTitle(*leader, view),
+      best != nullptr ? diagnosis::SummarizeElection(*best)
+                      : "The balancer needs credentials to read the record of the election.");
 }
 
 void RecordVerdict(const cluster::v1::Diagnosis& diagnosis, Timeline& timeline) {

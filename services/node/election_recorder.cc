@@ -31,14 +31,12 @@ cluster::v1::Elections ElectionRecorder::Report() const {
   if (last_) *report.mutable_last() = *last_;
   if (candidacy_)
     *(candidacy_->is_elected ? report.mutable_last() : report.mutable_candidacy()) = OwnRecord();
-  report.set_leader_keeps_no_record(leader_keeps_no_record_);
   return report;
 }
 
 std::optional<paxos::Ballot> ElectionRecorder::BeginFetch() {
   const absl::MutexLock lock(&mutex_);
-  const bool is_needed =
-      leader_ && leader_.node != self_ && !leader_keeps_no_record_ && !(last_ && last_->complete());
+  const bool is_needed = leader_ && leader_.node != self_ && !(last_ && last_->complete());
   if (!is_needed || std::exchange(is_fetching_, true)) return std::nullopt;
   return leader_;
 }
@@ -48,7 +46,6 @@ void ElectionRecorder::EndFetch(const paxos::Ballot& leader,
   const absl::MutexLock lock(&mutex_);
   if (leader != leader_) return;
   is_fetching_ = false;
-  leader_keeps_no_record_ = absl::IsUnimplemented(record.status());
   // The member may have restarted or learned of another leader since it was elected.
   if (record.ok() && record->ballot().round() == leader.round &&
       record->ballot().node() == leader.node.value()) {
@@ -62,7 +59,7 @@ void ElectionRecorder::OnFollow(const paxos::Ballot& leader) {
   trigger_.reset();
   if (std::exchange(leader_, leader) == leader) return;
   last_.reset();
-  is_fetching_ = leader_keeps_no_record_ = false;
+  is_fetching_ = false;
 }
 
 void ElectionRecorder::OnTrigger(paxos::ElectionTrigger trigger) {
@@ -140,7 +137,7 @@ void ElectionRecorder::OnElected() {
   leader_ = candidacy_->ballot;
   trigger_.reset();
   last_.reset();
-  is_fetching_ = leader_keeps_no_record_ = false;
+  is_fetching_ = false;
 }
 
 void ElectionRecorder::OnRepropose(const paxos::Accept& accept, const paxos::Ballot& vote,

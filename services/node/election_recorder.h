@@ -100,7 +100,6 @@ class ElectionRecorder final : public paxos::ElectionObserver {
   // The election of `leader_`, unless it is in `candidacy_`.
   std::optional<cluster::v1::Election> last_ ABSL_GUARDED_BY(mutex_);
   bool is_fetching_ ABSL_GUARDED_BY(mutex_) = false;  // From `leader_`.
-  bool leader_keeps_no_record_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
 }  // namespace synod::node

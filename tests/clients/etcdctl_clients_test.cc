@@ -295,7 +295,7 @@ TEST_P(EtcdctlComparisonTest, AdminCommandsMatchEtcd) {
 INSTANTIATE_TEST_SUITE_P(With, EtcdctlComparisonTest, ::testing::Values(DebianEtcd(), NewestEtcd()),
                          ::testing::PrintToStringParamName());
 
-TEST(SynodctlTest, SupportsClusterFlagWatchExecAndDowngrade) {
+TEST(SynodctlTest, SupportsClusterFlagAndWatchExec) {
   Cluster cluster({});
   const std::string health =
       RunSynodctl(cluster.balancer_address(), {"endpoint", "health", "--cluster"});
@@ -309,8 +309,6 @@ TEST(SynodctlTest, SupportsClusterFlagWatchExecAndDowngrade) {
                         ""};
   EXPECT_EQ(RunStep(Program("synodctl"), cluster.balancer_address(), watch_step).output,
             RunStep(DebianEtcd().etcdctl, cluster.balancer_address(), watch_step).output);
-  EXPECT_EQ(RunSynodctl(cluster.balancer_address(), {"downgrade", "validate", "3.6"}),
-            "exit 0\nDowngrade validate success, cluster version 3.7\n");
 }
 
 TEST(SynodctlTest, ListsAndDisarmsAlarms) {

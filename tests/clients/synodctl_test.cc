@@ -216,9 +216,6 @@ TEST_F(SynodctlJsonTest, EveryCommandPrintsJson) {
   Check("endpoint hashkv", "--cluster");
   Check("defrag", "--cluster --command-timeout=1m");
   CheckEventually("cluster-version finalize", "");
-  Check("downgrade validate", "3.6");
-  CheckRejected("downgrade enable", "3.6");
-  Check("downgrade cancel");
   CheckDataCommands();
   CheckBalancerCommands();
   CheckShardCommands();

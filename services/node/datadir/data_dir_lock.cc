@@ -12,7 +12,6 @@
 #include "common/base/io_error.h"
 #include "common/base/status_macros.h"
 #include "services/node/datadir/file_names.h"
-#include "services/storage/snapshot/state_directories.h"
 
 namespace synod::datadir {
 namespace {
@@ -26,18 +25,6 @@ struct flock WholeFile(int16_t type) {
   range.l_type = type;
   range.l_whence = SEEK_SET;
   return range;
-}
-
-// RocksDB's lock is the only one by which another NFS client can notice a node of release 2.0.0.
-absl::Status CheckDatabaseClosed(const std::string& data_dir, const char* state_dir) {
-  const std::string path = absl::StrCat(data_dir, "/", state_dir, "/LOCK");
-  const int descriptor = open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (descriptor < 0)
-    return errno == ENOENT || errno == ENOTDIR ? absl::OkStatus() : IoError(errno, path);
-  const absl::Cleanup close_file = [descriptor] { close(descriptor); };
-  struct flock range = WholeFile(F_WRLCK);
-  if (fcntl(descriptor, F_OFD_GETLK, &range) != 0) return IoError(errno, path);
-  return range.l_type == F_UNLCK ? absl::OkStatus() : InUseError(data_dir);
 }
 
 }  // namespace
@@ -107,8 +94,6 @@ class DataDirLock::LockFile {
 
 absl::StatusOr<DataDirLock> DataDirLock::Acquire(const std::string& path, Mode mode) {
   ASSIGN_OR_RETURN(DirectoryLock directories, DirectoryLock::Acquire(path, kLogDir));
-  for (const char* state_dir : storage::kStateDirs)
-    RETURN_IF_ERROR(CheckDatabaseClosed(path, state_dir));
   DataDirLock lock(std::move(directories));
   for (const std::string& dir : {path, LogDirOf(path)})
     RETURN_IF_ERROR(lock.files_.emplace_back(std::make_unique<LockFile>(dir))->Lock(mode));

@@ -3,7 +3,7 @@
 // A DirectoryLock alone is not enough, because NFS does not forward the lock of a directory to the
 // server. This class therefore adds an fcntl lock on the file LOCK, both in the data directory and
 // in log/, which copies of the directory may share. The DirectoryLock remains, because it needs no
-// file, and because programs of release 2.0.0 know no other lock.
+// file.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_NODE_DATADIR_DATA_DIR_LOCK_H_
@@ -26,7 +26,7 @@ class DataDirLock {
   enum class Mode : uint8_t {
     kCreate,  // Creates missing lock files. Required for writing to the directory.
     // Locks only the files that exist, which needs neither space nor write permission. It creates
-    // and modifies nothing, and still fails if a node of any release is running.
+    // and modifies nothing, and still fails if a node is running.
     kExisting,
   };
 

@@ -68,7 +68,7 @@ void FetchLoad(Callee callee, const store::v1::LoadRequest& query, absl::Duratio
                std::function<void(absl::StatusOr<store::v1::LoadResponse>)> done);
 
 // Fetches the last election that the callee knows, without blocking. `done` runs exactly once, at
-// the latest when the connection ends. It receives Unimplemented if the callee runs 2.0.0 or older.
+// the latest when the connection ends.
 void FetchElection(Callee callee, std::function<void(absl::StatusOr<cluster::v1::Election>)> done);
 
 // Starts fetching a snapshot from `sender`, without blocking. The sender stays at most a few chunks

@@ -194,17 +194,13 @@ TEST_F(ElectionRecorderTest, FollowerFetchesRecordUntilItIsComplete) {
   EXPECT_TRUE(Last().complete());
 }
 
-TEST_F(ElectionRecorderTest, DistinguishesOldLeaderFromFailedFetch) {
+TEST_F(ElectionRecorderTest, RepeatsFailedFetchAndIgnoresOutdatedOne) {
   Follow(kOldBallot);
   recorder_->EndFetch(recorder_->BeginFetch().value(), absl::UnavailableError(""));
-  EXPECT_FALSE(recorder_->Report().leader_keeps_no_record());
-  recorder_->EndFetch(recorder_->BeginFetch().value(), absl::UnimplementedError(""));
-  EXPECT_TRUE(recorder_->Report().leader_keeps_no_record());
-  EXPECT_EQ(recorder_->BeginFetch(), std::nullopt);
+  EXPECT_EQ(recorder_->BeginFetch(), kOldBallot);
 
   Follow(BallotOf(2, 3));
-  recorder_->EndFetch(kOldBallot, absl::UnimplementedError(""));
-  EXPECT_FALSE(recorder_->Report().leader_keeps_no_record());
+  recorder_->EndFetch(kOldBallot, absl::UnavailableError(""));
   EXPECT_EQ(recorder_->BeginFetch(), BallotOf(2, 3));
 }
 

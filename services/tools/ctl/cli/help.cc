@@ -131,9 +131,6 @@ constexpr Example kExamples[] = {
     {"cluster-version", "Check which members have been upgraded", "synodctl cluster-version"},
     {"cluster-version finalize", "Enable the new formats after upgrading all members",
      "synodctl cluster-version finalize"},
-    {"downgrade validate", "Check a target version", "synodctl downgrade validate 3.6"},
-    {"downgrade enable", "Request a downgrade", "synodctl downgrade enable 3.6"},
-    {"downgrade cancel", "Cancel a downgrade", "synodctl downgrade cancel"},
     {"backup run", "Back up to a directory", "synodctl backup run /mnt/backups/synod"},
     {"backup run", "Keep 30 days of encrypted backups in a bucket",
      "synodctl backup run s3://backups/synod --retention=30d --recipient=$PUBLIC_KEY"},
@@ -260,7 +257,7 @@ constexpr CommandGroup kCommandGroups[] = {
     {"Coordination commands", "lease lock elect"},
     {"Troubleshooting commands", "doctor top du endpoint paxos alarm"},
     {"Cluster management commands",
-     "member move-leader shard lb compaction defrag cluster-version downgrade"},
+     "member move-leader shard lb compaction defrag cluster-version"},
     {"Backup and recovery commands", "undo backup restore snapshot recover convert migrate"},
     {"Access control commands", "auth user role tls"},
 };

@@ -46,7 +46,7 @@ void AddWatchCommand(CLI::App& app, const std::vector<std::string>& program, Act
 void AddLockCommands(CLI::App& app, const std::vector<std::string>& program, Action& action);
 // Adds `member list` and `endpoint {status,health,hashkv}`, and calls AddMemberCommands().
 void AddClusterCommands(CLI::App& app, Action& action);
-// Adds `alarm {list,disarm}`, `defrag` and `downgrade`.
+// Adds `alarm {list,disarm}` and `defrag`.
 void AddMaintenanceCommands(CLI::App& app, Action& action);
 // Adds `snapshot {save,status,restore}`.
 void AddSnapshotCommands(CLI::App& app, Action& action);

@@ -1,4 +1,4 @@
-// The `alarm list`, `alarm disarm`, `defrag` and `downgrade` commands, modeled on etcdctl.
+// The `alarm list`, `alarm disarm` and `defrag` commands, modeled on etcdctl.
 #include <CLI/CLI.hpp>
 #include <iostream>
 #include <memory>
@@ -132,34 +132,6 @@ ExitCode Defrag(const Session& session) {
   return result;
 }
 
-void AddDowngradeCommands(CLI::App& app, Action& action) {
-  using Request = etcdserverpb::DowngradeRequest;
-  auto* downgrade =
-      app.add_subcommand("downgrade", "Manages cluster downgrades (for etcdctl compatibility)")
-          ->require_subcommand(1);
-  const auto add_command = [&](const char* verb, Request::DowngradeAction downgrade_action,
-                               const char* help) {
-    const auto request = std::make_shared<Request>();
-    request->set_action(downgrade_action);
-    auto* command = downgrade->add_subcommand(verb, help);
-    if (downgrade_action != Request::CANCEL)
-      command->add_option("target", *request->mutable_version(), "Target version, such as 3.6")
-          ->required();
-    const auto print = [verb](const etcdserverpb::DowngradeResponse& response) {
-      std::cout << "Downgrade " << verb << " success, cluster version " << response.version()
-                << "\n";
-    };
-    SetAction(command, action, [request, print](const Session& session) {
-      return CallAndPrint<Maintenance>(session, &Maintenance::Stub::Downgrade, *request, print);
-    });
-  };
-  add_command("validate", Request::VALIDATE,
-              "Checks that the target is one minor version below the cluster version");
-  add_command("enable", Request::ENABLE,
-              "Starts a downgrade (always rejected: Synod does not use etcd's storage format)");
-  add_command("cancel", Request::CANCEL, "Cancels an ongoing downgrade");
-}
-
 }  // namespace
 
 void AddMaintenanceCommands(CLI::App& app, Action& action) {
@@ -174,7 +146,6 @@ void AddMaintenanceCommands(CLI::App& app, Action& action) {
   defrag->callback([with_cluster_flag = AddClusterFlag(*defrag), &action] {
     action = with_cluster_flag(Defrag);
   });
-  AddDowngradeCommands(app, action);
 }
 
 }  // namespace synod::ctl

@@ -32,22 +32,7 @@ bool HasFinalOutcome(const cluster::v1::View& view) {
   const auto& steps = view.elections().last().steps();
   const bool is_serving =
       std::ranges::any_of(steps, [](const auto& step) { return step.name() == "serving"; });
-  return view.leader_id() != 0 && (is_serving || view.elections().leader_keeps_no_record());
-}
-
-// Returns the view of a member that records elections, preferably the leader. Returns `fallback` if
-// there is none.
-absl::StatusOr<cluster::v1::View> FindRecordingMember(const Session& session,
-                                                      cluster::v1::View fallback) {
-  ASSIGN_OR_RETURN(const diagnosis::Evidence evidence, Survey(&session).Run());
-  cluster::v1::View best = std::move(fallback);
-  for (const diagnosis::Observation& observation : evidence.observations) {
-    const cluster::v1::View* const view = observation.current_view();
-    if (view == nullptr || view->cluster_uuid() != best.cluster_uuid()) continue;
-    if (view->leading() && !view->has_restriction()) return *view;
-    if (view->elections().has_last()) best = *view;
-  }
-  return best;
+  return view.leader_id() != 0 && is_serving;
 }
 
 absl::StatusOr<cluster::v1::View> AwaitElection(const Session& session, absl::Duration wait) {
@@ -57,7 +42,6 @@ absl::StatusOr<cluster::v1::View> AwaitElection(const Session& session, absl::Du
   while (true) {
     ASSIGN_OR_RETURN(cluster::v1::View view, FetchFullestView(session, channel));
     RETURN_IF_ERROR(CheckUnrestricted(session, view));
-    if (!view.has_elections()) return FindRecordingMember(session, std::move(view));
     if (HasFinalOutcome(view) || clock.Monotonic() >= deadline) return view;
     absl::SleepFor(kElectionPollInterval);
   }
@@ -67,12 +51,6 @@ absl::StatusOr<cluster::v1::View> AwaitElection(const Session& session, absl::Du
 absl::Status CheckHasElection(const cluster::v1::View& view) {
   const cluster::v1::Elections& elections = view.elections();
   if (elections.has_last() || elections.has_candidacy()) return absl::OkStatus();
-  if (!view.has_elections() || elections.leader_keeps_no_record()) {
-    return absl::UnimplementedError(absl::StrCat(
-        view.has_elections() || view.leading() ? "the leader" : view.name(),
-        " runs a release that does not record elections (2.0.0 or older); upgrade it, or use "
-        "'synodctl move-leader' to elect an upgraded member"));
-  }
   return absl::UnavailableError(absl::StrCat(view.name(),
                                              view.leader_id() == 0
                                                  ? " has no leader and no record of an election"

@@ -186,7 +186,6 @@ TEST_F(HistoryTest, AddsRecordOfElectionToItsEntry) {
   message.mutable_leader_ballot()->set_round(2);
   EXPECT_EQ(detail(), "");
   message.set_leading(true);
-  EXPECT_EQ(detail(), "The leader runs a release that does not record elections.");
   message.mutable_restriction();
   const std::string restricted = detail();
   EXPECT_EQ(restricted, "The balancer needs credentials to read the record of the election.");

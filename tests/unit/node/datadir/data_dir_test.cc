@@ -357,7 +357,7 @@ TEST_F(DataDirTest, FileLockAloneExcludesNodeBeforeItsFirstWrite) {
     return storage::ReadWholeFile(storage::Env::Posix(), dir_ / "log/manifest-a").value();
   };
   const std::string manifest = read_manifest();
-  for (const char* name : {"LOCK", "log/LOCK", "state/LOCK"}) {
+  for (const char* name : {"LOCK", "log/LOCK"}) {
     SCOPED_TRACE(name);
     const int holder = open((dir_ / name).c_str(), O_RDWR | O_CLOEXEC);
     struct flock range{};
