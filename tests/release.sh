@@ -23,6 +23,7 @@
 #   joins         joins under load over slow and distant links, with up to 490 MB of data
 #   overload      the goodput and fairness of overloaded services behind the balancer, and no
 #                 rejection while they keep up, also on 2,000 random workloads
+#   speed         the tests that report a duration, one at a time, against their targets
 #   upgrade       a rolling upgrade from the previous release and a rollback under load, and the
 #                 files of all earlier releases
 #   guides        the previous release's guide and examples against the new programs, where each
@@ -45,8 +46,8 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 steps=(asan tsan cores fuzz tidy h2spec etcd seeds models damage syscalls robustness backup joins
-  overload upgrade guides integrations applications rollout kubernetes debian12 debian13 conda
-  arm64)
+  overload speed upgrade guides integrations applications rollout kubernetes debian12 debian13
+  conda arm64)
 previous_release=40f2766b # 2.1.0
 logs=build/release-checks
 source deploy/environment.sh
@@ -80,6 +81,11 @@ step_tsan() {
 step_cores() {
   emulate_many_cores
   tests/run.sh -L '^faults$'
+}
+
+step_speed() {
+  local files='failover|log_bound|lost_values|reconfiguration|write_fairness'
+  SYNOD_BENCHMARK=1 tests/run.sh -j 1 -R "^($files)_test|PeerLink|WritesPauseBriefly"
 }
 
 step_upgrade() {

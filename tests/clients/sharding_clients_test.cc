@@ -19,6 +19,7 @@
 #include "tests/e2e/support/sharded_cluster.h"
 #include "tests/support/await.h"
 #include "tests/support/process/tcp_ports.h"
+#include "tests/support/speed_target.h"
 
 namespace synod::clients {
 namespace {
@@ -185,7 +186,8 @@ TEST_F(ApiServerMoveReleaseTest, WritesPauseBriefly) {
   MoveAll("s1");
   MoveAll("root");
   ASSERT_FALSE(HasFatalFailure());
-  EXPECT_LT(MedianOf(pauses_ms_), 250);
+  testing::ReportSpeed("median pause", absl::Milliseconds(MedianOf(pauses_ms_)),
+                       absl::Milliseconds(250));
 }
 
 // Tier: release

@@ -16,6 +16,7 @@
 #include "gtest/gtest.h"
 #include "tests/e2e/support/client.h"
 #include "tests/e2e/support/cluster.h"
+#include "tests/support/speed_target.h"
 
 namespace synod::e2e {
 namespace {
@@ -101,9 +102,8 @@ TEST(WriteFairnessTest, PutAndKeepAliveCostIsIndependentOfLeaseSize) {
   };
   const absl::Duration small_lease_latency = measure_put_and_keep_alive(2);
   const absl::Duration large_lease_latency = measure_put_and_keep_alive(1);
-  std::cout << "small lease: " << small_lease_latency << ", large lease: " << large_lease_latency
-            << std::endl;
-  EXPECT_LT(large_lease_latency, 3 * small_lease_latency + absl::Milliseconds(10));
+  testing::ReportSpeed("put and renewal of a large lease", large_lease_latency,
+                       3 * small_lease_latency + absl::Milliseconds(10));
 }
 
 TEST(WriteFairnessTest, RevokingLeasesWithInterleavedKeysBarelyDelaysPuts) {
@@ -125,9 +125,7 @@ TEST(WriteFairnessTest, RevokingLeasesWithInterleavedKeysBarelyDelaysPuts) {
   while (revoked_count < kLeases)
     max_put_latency =
         std::max(max_put_latency, MeasureDuration([&] { Put(other_client, "other"); }));
-  std::cout << "writing the keys: " << fill_duration << ", longest put: " << max_put_latency
-            << std::endl;
-  EXPECT_LT(max_put_latency, fill_duration / 10);
+  testing::ReportSpeed("longest put", max_put_latency, fill_duration / 10);
   pb::RangeResponse remaining;
   ASSERT_TRUE(other_client.List("k/", Read::kLinearizable, kTimeout, &remaining).ok());
   EXPECT_EQ(remaining.count(), 0);
@@ -158,8 +156,7 @@ TEST(WriteFairnessTest, ExpensiveTransactionsDoNotStarveOtherClients) {
   const absl::Duration median_put_latency =
       MeasureMedianDuration([&] { Put(other_client, "other"); });
   stop = true;
-  std::cout << "one scan: " << scan_duration << ", median put: " << median_put_latency << std::endl;
-  EXPECT_LT(median_put_latency, 4 * scan_duration);
+  testing::ReportSpeed("median put", median_put_latency, 4 * scan_duration);
 }
 
 TEST(WriteFairnessTest, FloodBeyondComparedKeysLimitFailsNoOtherCall) {

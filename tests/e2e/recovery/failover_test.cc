@@ -22,6 +22,7 @@
 #include "tests/e2e/support/write_load.h"
 #include "tests/support/await.h"
 #include "tests/support/process/process.h"
+#include "tests/support/speed_target.h"
 
 namespace synod::e2e {
 namespace {
@@ -55,8 +56,7 @@ TEST(FailoverTest, LeaderCrashUnderLoadPausesWritesBriefly) {
   ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kFailoverTimeout));
   load.Stop();
 
-  RecordProperty("longest_pause_ms", absl::ToInt64Milliseconds(load.LongestPause(kill_time)));
-  EXPECT_LT(load.LongestPause(kill_time), kSanitizerSlowdown * absl::Seconds(2));
+  testing::ReportSpeed("longest pause", load.LongestPause(kill_time), absl::Seconds(2));
   EXPECT_THAT(load.Verify(cluster.balancer_address()), IsEmpty());
   EXPECT_TRUE(cluster.AwaitEqualRevisions(kFailoverTimeout)) << "the killed node did not catch up";
 }
@@ -88,8 +88,7 @@ TEST(FailoverTest, GracefulLeaderShutdownAvoidsElectionPause) {
   EXPECT_EQ(cluster.process(leader).WaitForExit(kFailoverTimeout), 0);
   load.Stop();
 
-  RecordProperty("longest_pause_ms", absl::ToInt64Milliseconds(load.LongestPause(signal_time)));
-  EXPECT_LT(load.LongestPause(signal_time), kSanitizerSlowdown * absl::Milliseconds(500));
+  testing::ReportSpeed("longest pause", load.LongestPause(signal_time), absl::Milliseconds(500));
   EXPECT_THAT(load.Verify(cluster.balancer_address()), IsEmpty());
   EXPECT_THAT(load.Errors(), IsEmpty()) << "no write may fail during the leadership transfer";
   EXPECT_THAT(cluster.LogOf(leader), HasSubstr("transferring leadership to=n"));

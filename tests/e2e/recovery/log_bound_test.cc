@@ -25,6 +25,7 @@
 #include "tests/e2e/support/cluster.h"
 #include "tests/e2e/support/write_load.h"
 #include "tests/support/await.h"
+#include "tests/support/speed_target.h"
 
 namespace synod::e2e {
 namespace {
@@ -233,11 +234,11 @@ TEST_P(SnapshotTest, LaggingMemberCatchesUpWithoutBlockingWrites) {
   load.Stop();
 
   const absl::Duration pause_before_kill = load.LongestPause(begin, kill_time);
-  PrintMaxPause("while a member was down or fetching a snapshot", pause_before_kill);
-  EXPECT_LT(pause_before_kill, kSanitizerSlowdown * kMaxPause);
+  testing::ReportSpeed("longest pause while a member was down or fetching a snapshot",
+                       pause_before_kill, kMaxPause);
   const absl::Duration pause_after_kill = load.LongestPause(kill_time);
-  PrintMaxPause("after the snapshot sender was killed and restarted", pause_after_kill);
-  EXPECT_LT(pause_after_kill, kSanitizerSlowdown * kMaxFailoverPause);
+  testing::ReportSpeed("longest pause after the snapshot sender was killed and restarted",
+                       pause_after_kill, kMaxFailoverPause);
   EXPECT_THAT(load.Verify(cluster.endpoint()), IsEmpty());
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   const std::string contents = StoreContentsOf(cluster, 1);

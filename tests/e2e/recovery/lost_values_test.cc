@@ -18,6 +18,7 @@
 #include "tests/e2e/support/cluster.h"
 #include "tests/support/await.h"
 #include "tests/support/incompressible.h"
+#include "tests/support/speed_target.h"
 
 namespace synod::e2e {
 namespace {
@@ -138,7 +139,7 @@ TEST_F(LostValuesTest, FetchFromSilentPeerDoesNotBlockEventLoop) {
     max_latency = std::max(max_latency, absl::Now() - start);
     return is_done.load();
   }));
-  EXPECT_LT(max_latency, absl::Seconds(1.5));
+  testing::ReportSpeed("longest read of another key", max_latency, absl::Seconds(1.5));
   cluster_->process(2).Signal(SIGCONT);
 }
 

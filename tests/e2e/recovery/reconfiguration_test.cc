@@ -19,6 +19,7 @@
 #include "tests/support/process/process.h"
 #include "tests/support/process/tcp_ports.h"
 #include "tests/support/process/temp_dir.h"
+#include "tests/support/speed_target.h"
 
 namespace synod::e2e {
 namespace {
@@ -56,10 +57,7 @@ TEST_P(MembershipTest, GrowsFromOneToFiveAndBackToThreeUnderLoad) {
   ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
   load.Stop();
 
-  const absl::Duration longest_pause = load.LongestPause(start_time);
-  std::cout << "longest write pause: "
-            << absl::FormatDuration(absl::Trunc(longest_pause, absl::Milliseconds(1))) << std::endl;
-  EXPECT_LT(longest_pause, kSanitizerSlowdown * kMaxElectionPause);
+  testing::ReportSpeed("longest pause", load.LongestPause(start_time), kMaxElectionPause);
   EXPECT_THAT(load.Verify(cluster.endpoint()), IsEmpty());
   EXPECT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
 }

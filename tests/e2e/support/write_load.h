@@ -21,7 +21,7 @@
 
 namespace synod::e2e {
 
-// Factor for limits on write pauses. Sanitizers slow down the servers about this much.
+// Factor for timeouts. Sanitizers slow down the servers about this much.
 #if defined(ABSL_HAVE_THREAD_SANITIZER) || defined(ABSL_HAVE_ADDRESS_SANITIZER)
 inline constexpr int kSanitizerSlowdown = 10;
 #else

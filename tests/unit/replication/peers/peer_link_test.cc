@@ -16,6 +16,7 @@
 #include "tests/support/await.h"
 #include "tests/support/process/delay_proxy.h"
 #include "tests/support/process/tcp_ports.h"
+#include "tests/support/speed_target.h"
 #include "tests/unit/replication/peers/peer_node.h"
 
 namespace synod::peers {
@@ -38,7 +39,7 @@ TEST(PeerLinkTest, ReconnectsToRestartedPeerPromptly) {
   const absl::Time restart_time = absl::Now();
   b->transport().SetPeers({{a.id(), {kUnreachableUrl}}}, 1);
   ASSERT_TRUE(a.AwaitLink(NodeId(2), absl::StatusCode::kOk));
-  EXPECT_LT(absl::Now() - restart_time, absl::Seconds(3));  // 1 s, plus slack for a busy machine.
+  testing::ReportSpeed("reconnection", absl::Now() - restart_time, absl::Seconds(3));
   a.transport().Send({Heartbeat(a.id(), NodeId(2), 2)});
   ASSERT_TRUE(b->AwaitReceived(1));
   EXPECT_EQ(RoundOf(b->received()[0]), 2u);
