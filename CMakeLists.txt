@@ -1,4 +1,11 @@
 cmake_minimum_required(VERSION 4.4)
+
+# As a subdirectory of another project, Synod provides only its client stubs.
+if(NOT CMAKE_CURRENT_SOURCE_DIR STREQUAL CMAKE_SOURCE_DIR)
+  add_subdirectory(protos EXCLUDE_FROM_ALL)
+  return()
+endif()
+
 include(cmake/SelectCompiler.cmake)
 project(synod VERSION 2.1.0 LANGUAGES CXX)
 

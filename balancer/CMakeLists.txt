@@ -41,7 +41,7 @@ synod_raise_inlining_limit(synod_balancer)
 
 # The backend monitors, the control loop, the admin listeners and the configuration. Only these
 # sources need the headers of the gRPC library.
-synod_library(control PROFILE light
+synod_library(control
   SOURCES
     control/backend_monitor.cc control/control.cc control/control_loop.cc
     control/evidence_collector.cc control/fallback_address.cc control/health_checker.cc

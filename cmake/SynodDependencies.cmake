@@ -27,5 +27,3 @@ pkg_check_modules(yaml REQUIRED IMPORTED_TARGET yaml-0.1)
 # RocksDB's package configuration already uses the cache variables lz4_* and zstd_*.
 pkg_check_modules(liblz4 REQUIRED IMPORTED_TARGET liblz4)
 pkg_check_modules(libzstd REQUIRED IMPORTED_TARGET libzstd)
-find_program(PROTOC protoc REQUIRED)
-find_program(GRPC_CPP_PLUGIN grpc_cpp_plugin REQUIRED)

@@ -21,7 +21,6 @@ build_packages=(
   "libc6-dev                   C library"
   "binutils                    archiver and linker"
   "ninja-build                 runs the build"
-  "ccache                      speeds up rebuilds"
   "pkgconf|pkg-config          finds the libraries that have no CMake config files"
   "protobuf-compiler           generates message classes from protos/"
   "protobuf-compiler-grpc      generates gRPC stubs from protos/"

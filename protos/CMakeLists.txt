@@ -1,5 +1,8 @@
-# Libraries of generated protobuf and gRPC code. For most generated files, parsing the protobuf and
-# gRPC headers dominates the compile time, so these libraries always use a unity build.
+# Libraries of generated protobuf and gRPC code. Other projects use this directory by itself
+# (docs/introduction/clients.md), so it depends on nothing else in Synod's build.
+find_package(gRPC CONFIG REQUIRED)
+find_program(PROTOC protoc REQUIRED)
+find_program(GRPC_CPP_PLUGIN grpc_cpp_plugin REQUIRED)
 
 # Services that need gRPC client stubs.
 set(client_services
@@ -53,39 +56,19 @@ function(synod_generated_library name generator suffix)
   add_library(synod_${name} STATIC ${sources})
   add_library(synod::${name} ALIAS synod_${name})
   target_include_directories(synod_${name} SYSTEM PUBLIC ${CMAKE_CURRENT_BINARY_DIR})
-  set_target_properties(synod_${name} PROPERTIES UNITY_BUILD ON)
+  target_compile_features(synod_${name} PUBLIC cxx_std_17)
 endfunction()
 
 # The message classes of all .proto files.
 synod_generated_library(protos cpp .pb ${client_services} ${test_services} ${messages_only})
 target_link_libraries(synod_protos PUBLIC protobuf::libprotobuf)
-target_compile_options(synod_protos PRIVATE -fno-exceptions) # Protobuf does not use them.
-# Every generated file defines the same static variables, which vary with protobuf's release. Give
-# their names a per-file suffix so that they do not collide in the unity build.
-set_target_properties(synod_protos PROPERTIES
-  UNITY_BUILD_UNIQUE_ID SYNOD_FILE_ID
-  UNITY_BUILD_CODE_BEFORE_INCLUDE [[
-#include <google/protobuf/generated_message_reflection.h>
-#define SYNOD_PASTE(a, b) a##b
-#define SYNOD_JOIN(a, b) SYNOD_PASTE(a, b)
-#define _static_init2_ SYNOD_JOIN(static_init2_, SYNOD_FILE_ID)
-#define file_message_globals SYNOD_JOIN(file_message_globals_, SYNOD_FILE_ID)
-#define schemas SYNOD_JOIN(schemas_, SYNOD_FILE_ID)
-#define file_default_instances SYNOD_JOIN(file_default_instances_, SYNOD_FILE_ID)]])
-# The balancer links gRPC's reflection library, whose messages have the same names as our reflection
-# messages. To avoid a conflict, compile ours into separate object files, so that they are linked
-# only into programs that use them.
-foreach(stem IN LISTS test_services)
-  set_source_files_properties(${CMAKE_CURRENT_BINARY_DIR}/${stem}.pb.cc
-    PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
-endforeach()
+# Every generated file defines the same static variables.
+set_target_properties(synod_protos PROPERTIES UNITY_BUILD OFF)
 
-# Stubs for the gRPC library. They are not performance-critical, so they are built without
-# optimization.
+# Stubs for the gRPC library.
 synod_generated_library(stubs grpc .grpc.pb ${client_services})
 synod_generated_library(test_stubs grpc .grpc.pb ${test_services})
 set_target_properties(synod_test_stubs PROPERTIES EXCLUDE_FROM_ALL ON)
 foreach(stubs synod_stubs synod_test_stubs)
-  target_compile_options(${stubs} PRIVATE ${SYNOD_UNOPTIMIZED})
   target_link_libraries(${stubs} PUBLIC synod::protos gRPC::grpc++)
 endforeach()

@@ -30,9 +30,9 @@ for argument in "$@"; do
   arguments+=("$argument")
 done
 case ${tier:-$implied_tier} in
-  quick) arguments+=(-L '^unit$' -LE '^(full|release)$') groups=(build) ;;
-  default) arguments+=(-LE '^(full|bugs|clients|lint|tools|release)$') groups=(test) ;;
-  full) arguments+=(-LE '^release$') groups=(test full lint) ;;
+  quick) arguments+=(--preset quick) groups=(build) ;;
+  default) arguments+=(--preset release) groups=(test) ;;
+  full) arguments+=(--preset full) groups=(test full lint) ;;
   any) groups=(build) ;;
 esac
 

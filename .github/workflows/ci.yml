@@ -26,7 +26,6 @@ jobs:
       options: --privileged --volume /tmp
     timeout-minutes: 90
     env:
-      CCACHE_DIR: /tmp/ccache
       SYNOD_LINT_BASE: ${{ github.event.pull_request.base.sha }}
     steps:
       # The linters need the history, to tell which files are new.
@@ -36,11 +35,6 @@ jobs:
       - uses: actions/checkout@v7
         with:
           fetch-depth: 0
-      - uses: actions/cache@v6
-        with:
-          path: /tmp/ccache
-          key: ccache-${{ github.sha }}
-          restore-keys: ccache-
       - uses: ./.github/actions/toolchains
       - run: .ci/run
       - if: failure()

@@ -7,12 +7,11 @@ add_custom_command(
   DEPENDS shop.proto)
 add_library(shop_stubs STATIC shop.pb.cc shop.grpc.pb.cc)
 target_include_directories(shop_stubs SYSTEM PUBLIC ${CMAKE_CURRENT_BINARY_DIR})
-target_compile_options(shop_stubs PRIVATE ${SYNOD_UNOPTIMIZED})
 target_link_libraries(shop_stubs PUBLIC gRPC::grpc++ protobuf::libprotobuf)
 
-synod_library(shop_replica PROFILE unoptimized
+synod_library(shop_replica
   SOURCES registration.cc replica.cc store.cc
   DEPS shop_stubs synod::stubs gRPC::grpc++_reflection absl::strings absl::synchronization)
-synod_binary(shop-inventory PROFILE unoptimized SOURCES inventory.cc DEPS synod::shop_replica)
-synod_binary(shop-orders PROFILE unoptimized SOURCES orders.cc DEPS synod::shop_replica)
+synod_binary(shop-inventory SOURCES inventory.cc DEPS synod::shop_replica)
+synod_binary(shop-orders SOURCES orders.cc DEPS synod::shop_replica)
 add_custom_target(shop DEPENDS shop-inventory shop-orders)

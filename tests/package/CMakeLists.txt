@@ -11,6 +11,9 @@ synod_command_test(hardening
 synod_command_test(archive
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/archive.sh ${CMAKE_RUNTIME_OUTPUT_DIRECTORY}
   BUILD programs LABELS release package TIMEOUT 900)
+synod_command_test(client_stubs
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/client_stubs.sh ${CMAKE_BINARY_DIR}
+  BUILD programs LABELS release TIMEOUT 1500)
 
 set(work_dir ${CMAKE_BINARY_DIR}/package)
 synod_command_test(debian_package

@@ -2,7 +2,7 @@
 # (docs/internals/testing.md).
 synod_library(scenario_format SOURCES cluster/format.cc DEPS synod::paxos)
 
-synod_library(scenarios PROFILE light
+synod_library(scenarios
   SOURCES
     cluster/cluster.cc
     cluster/disk_damage.cc

@@ -5,7 +5,7 @@
 set(next_release ${CMAKE_BINARY_DIR}/next-release)
 get_target_property(node_libraries synod-node LINK_LIBRARIES)
 synod_binary(synod-next-node SOURCES ${CMAKE_SOURCE_DIR}/services/node/main.cc
-  DEPS synod::next_version ${node_libraries} PROFILE light)
+  DEPS synod::next_version ${node_libraries})
 set_target_properties(synod-next-node PROPERTIES
   OUTPUT_NAME synod-node RUNTIME_OUTPUT_DIRECTORY ${next_release})
 file(MAKE_DIRECTORY ${next_release})

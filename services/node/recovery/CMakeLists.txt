@@ -5,7 +5,7 @@
 #   survivor.h      a data directory -> a backup, with the values that selection.h picks
 #                   and, in a sharded cluster, the keys that shard_copies.h picks
 #   new_cluster.h   combines the two, and installs the result atomically (replacement.h)
-synod_library(recovery PROFILE light
+synod_library(recovery
   SOURCES
     compressed_spool.cc new_cluster.cc replacement.cc restore.cc selection.cc shard_copies.cc
     survivor.cc

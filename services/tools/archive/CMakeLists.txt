@@ -1,6 +1,6 @@
 # Continuous backups, object storage and the encryption of backups. Only synodctl links this
 # library.
-synod_library(archive PROFILE light
+synod_library(archive
   SOURCES
     curl_transfer.cc directory_store.cc envelope.cc keys.cc libcurl.cc object_store.cc s3_config.cc
     s3_store.cc snapshot_file.cc aws_credentials.cc aws_request.cc

@@ -11,7 +11,7 @@
 #   kubernetes/ the command that keeps the Helm chart from bootstrapping a cluster twice
 #   client/     connections, authentication and retries
 #   output/     JSON, tables and progress
-synod_library(ctl PROFILE light
+synod_library(ctl
   SOURCES
     backup/backup_commands.cc
     backup/cluster_source.cc
@@ -100,9 +100,6 @@ synod_library(ctl PROFILE light
     synod::etcd_snapshot synod::grpc_credentials synod::migration synod::node synod::recovery
     synod::storage synod::undo
     absl::str_format CLI11::CLI11 nlohmann_json::nlohmann_json)
-# Most files in commands/ include CLI11, which is header-only and slow to compile, so this library
-# always uses a unity build.
-set_target_properties(synod_ctl PROPERTIES UNITY_BUILD ON)
 synod_binary(synodctl SOURCES main.cc DEPS synod::commit synod::ctl)
 
 # Loading gRPC and its 40 libraries would take a third of a short command's time, so synodctl

@@ -1,5 +1,5 @@
 # Plans and applies `synodctl undo`. Independent of gRPC, and optimized, unlike synod::ctl.
-synod_library(undo PROFILE light
+synod_library(undo
   SOURCES apply.cc plan_file.cc planner.cc restore_record.cc
   DEPS
     synod::archive synod::common synod::protos synod::storage absl::flat_hash_map absl::function_ref
