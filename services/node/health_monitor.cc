@@ -283,14 +283,14 @@ void HealthMonitor::SampleStorage(
   }
   const ClusterUuid uuid = deps_.member->Status().cluster_uuid;
   const kv::ReadResult<kv::BackupRecord> backup = kv::LastBackup(*state);
-  if (is_root && uuid && backup.error == kv::Error::kNone) {
-    sample.has_backup = backup.response.unix_time_ms != 0;
-    sample.backup_time = sample.has_backup ? absl::FromUnixMillis(backup.response.unix_time_ms)
-                                           : uuid.generated_at();
+  if (is_root && uuid && backup) {
+    sample.has_backup = backup->unix_time_ms != 0;
+    sample.backup_time =
+        sample.has_backup ? absl::FromUnixMillis(backup->unix_time_ms) : uuid.generated_at();
   }
-  if (const kv::BackupRecord archive = kv::LastBackup(*state, kv::BackupKind::kContinuous).response;
-      archive.revision != 0 && deps_.cluster_clock->is_known()) {
-    sample.archive_age = deps_.cluster_clock->Wall() - absl::FromUnixMillis(archive.unix_time_ms);
+  if (const auto archive = kv::LastBackup(*state, kv::BackupKind::kContinuous);
+      archive && archive->revision != 0 && deps_.cluster_clock->is_known()) {
+    sample.archive_age = deps_.cluster_clock->Wall() - absl::FromUnixMillis(archive->unix_time_ms);
   }
   if (volume.total_bytes > 0) free_bytes_gauge_.Set(static_cast<double>(volume.free_bytes));
   const absl::MutexLock lock(&mutex_);

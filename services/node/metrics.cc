@@ -183,7 +183,7 @@ void StoreMetrics::Append(const kv::ReadView& view, const Clock& clock,
     if (const MonotonicTime start = clock.Monotonic(); start >= next_count_time_) {
       const std::string all_keys(1, '\0');
       const auto result = view.Range({.key = all_keys, .range_end = all_keys, .count_only = true});
-      if (result.error == kv::Error::kNone) key_count_ = result.response.count;
+      if (result) key_count_ = result->count;
       next_count_time_ = start + 100 * (clock.Monotonic() - start);
     }
     mutex_.Unlock();
@@ -224,9 +224,9 @@ NodeMetrics::NodeMetrics()
 void NodeMetrics::Update(const kv::ReadView& view) {
   cluster_version.Set(view.cluster_version());
   const kv::ReadResult<kv::BackupRecord> backup = kv::LastBackup(view);
-  if (backup.error != kv::Error::kNone) return;
-  last_backup_time.Set(static_cast<double>(backup.response.unix_time_ms) / 1000);
-  last_backup_revision.Set(static_cast<double>(backup.response.revision));
+  if (!backup) return;
+  last_backup_time.Set(static_cast<double>(backup->unix_time_ms) / 1000);
+  last_backup_revision.Set(static_cast<double>(backup->revision));
 }
 
 void AppendMemberMetrics(const cluster::NodeStatus& status, const cluster::DatabaseSize& size,

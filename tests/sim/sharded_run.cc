@@ -269,12 +269,13 @@ std::string ShardedRun::FindLaggingNode() const {
 void ShardedRun::CompareReplicas(const Shard& shard) {
   // The hash omits the keys that the shard does not own.
   const auto describe = [](const kv::ReadView& view) {
-    const auto [error, hash] = kv::HashStore(view, /*revision=*/0, {[] { return false; }});
+    const auto result = kv::HashStore(view, /*revision=*/0, {[] { return false; }});
+const kv::HashResponse hash = result.value_or({});
     const std::string all_keys(1, '\0');
     shardpb::ShardState state;
     if (view.shard_state() != nullptr) state = *view.shard_state();
     state.clear_map_slot();  // The checker's replica has its own slots.
-    return std::tuple(error, hash.hash, hash.revision, hash.compact_revision,
+    return std::tuple(result.error_or(kv::Error::kNone), hash.hash, hash.revision, hash.compact_revision,
                       view.Range({all_keys, all_keys}).response.kvs, state.SerializeAsString());
   };
   const auto expected = describe(world_.checker.ViewOf(shard.name));

@@ -20,11 +20,10 @@ absl::string_view Credentials::BareToken() const {
 
 PrincipalResult ResolvePrincipal(const Credentials& credentials, const Logins& logins,
                                  const kv::AuthStore& auth_store) {
-  if (!auth_store.enabled()) return {.response = kv::Principal()};
+  if (!auth_store.enabled()) return kv::Principal();
   const absl::string_view token = credentials.BareToken();
   if (token.data() == nullptr) {
-    return {.response =
-                kv::Principal{std::string(credentials.certificate_name), auth_store.revision()}};
+    return kv::Principal{std::string(credentials.certificate_name), auth_store.revision()};
   }
   return logins.Authenticate(token, auth_store, credentials.continuation);
 }

@@ -38,10 +38,11 @@ PrincipalResult Logins::Authenticate(absl::string_view token, const kv::AuthStor
       tokens_.has_simple_tokens() && claims->expiry - now < tokens_.ttl()
           ? Extend(claims->principal.user, absl::ToUnixSeconds(claims->expiry),
                    absl::ToUnixSeconds(now))
-          : kv::ReadResult<bool>{.response = now < claims->expiry};
-  if (!is_valid.response && continuation) is_valid = WasValidAtStart(*claims, *continuation);
-  if (!is_valid.response) return {is_valid.error, std::nullopt};
-  return {.response = std::move(claims->principal)};
+          : now < claims->expiry;
+  if (is_valid != true && continuation) is_valid = WasValidAtStart(*claims, *continuation);
+  if (!is_valid.has_value()) return std::unexpected(is_valid.error());
+  if (!*is_valid) return std::nullopt;
+  return std::move(claims->principal);
 }
 
 bool Logins::TryStartShardLookup(absl::string_view token, const kv::AuthStore& auth_store,
@@ -66,13 +67,14 @@ kv::ReadResult<bool> Logins::WasValidAtStart(const TokenProvider::Claims& claims
   if (!tokens_.has_simple_tokens()) {
     // Admission alone proves nothing about a JWT, because authentication may have been disabled.
     if (continuation.was_admitted) start -= kMaxAdmissionClockSkew;
-    return {.response = start < claims.expiry};
+    return start < claims.expiry;
   }
   // The extensions of an expired token may have been discarded.
-  if (continuation.was_admitted) return {.response = true};
-  const auto [error, expiry] = kv::FindLoginExpiry(*backend_.View(), claims.principal.user,
-                                                   absl::ToUnixSeconds(claims.expiry));
-  return {error, start < absl::FromUnixSeconds(expiry)};
+  if (continuation.was_admitted) return true;
+  const int64_t signed_expiry = absl::ToUnixSeconds(claims.expiry);
+  if (start < absl::FromUnixSeconds(signed_expiry)) return true;
+  return kv::FindLoginExpiry(*backend_.View(), claims.principal.user, signed_expiry)
+      .transform([start](int64_t expiry) { return start < absl::FromUnixSeconds(expiry); });
 }
 
 kv::ReadResult<bool> Logins::Extend(const std::string& user, int64_t signed_expiry,
@@ -81,19 +83,20 @@ kv::ReadResult<bool> Logins::Extend(const std::string& user, int64_t signed_expi
     absl::MutexLock lock(&mutex_);
     if (now != current_second_) accepted_.clear();
     current_second_ = now;
-    if (accepted_.contains(std::pair(user, signed_expiry))) return {.response = true};
+    if (accepted_.contains(std::pair(user, signed_expiry))) return true;
   }
-  const auto [error, expiry] = kv::FindLoginExpiry(*backend_.View(), user, signed_expiry);
-  if (expiry <= now) return {error, false};
-  // The token is valid without an extension. Applying one would fail on the same record.
-  if (error != kv::Error::kNone) return {.response = true};
+  const kv::ReadResult<int64_t> stored = kv::FindLoginExpiry(*backend_.View(), user, signed_expiry);
+  // Damage does not invalidate a token that needs no extension. Applying one would fail.
+  if (!stored && signed_expiry > now) return true;
+  if (!stored) return std::unexpected(stored.error());
+  const int64_t expiry = *stored;
+  if (expiry <= now) return false;
   {
     absl::MutexLock lock(&mutex_);
     if (current_second_ == now) accepted_.emplace(user, signed_expiry);
   }
   const int64_t new_expiry = tokens_.NewExpiry();
-  if (absl::Seconds(expiry - now) > tokens_.ttl() || new_expiry <= expiry)
-    return {.response = true};
+  if (absl::Seconds(expiry - now) > tokens_.ttl() || new_expiry <= expiry) return true;
   const kv::ExtendLoginRequest extension{user, signed_expiry, new_expiry, now};
   shared_->Announce(ToLoginMessage(extension));
   kv::Command command{extension, {.member = self_}};
@@ -101,14 +104,15 @@ kv::ReadResult<bool> Logins::Extend(const std::string& user, int64_t signed_expi
                signed_expiry](const group::ProposeOutcome& outcome) {
     if (outcome.failure != group::Failure::kNone || outcome.result.error != kv::Error::kNone)
       return;
-    if (kv::FindLoginExpiry(*backend.View(), user, signed_expiry).response == signed_expiry)
+    if (kv::FindLoginExpiry(*backend.View(), user, signed_expiry).value_or(signed_expiry) ==
+        signed_expiry)
       Logger::LimitReached(logger, Limit::kLogins).With("user", user);
   };
   // If the proposal fails, a later use of the token repeats it.
   if (backend_.CheckAdmission(command.request, command.header) == kv::Error::kNone) {
     backend_.Propose(std::move(command), backend_.Now() + kLoginExtensionTimeout, std::move(done));
   }
-  return {.response = true};
+  return true;
 }
 
 }  // namespace synod::api

@@ -31,7 +31,8 @@ void SharedLogins::Announce(const shardpb::Login& login) {
 void SharedLogins::LookUp(const shardpb::Login& login, std::function<void()> done) {
   if (!JoinLookup(login, std::move(done))) return;
   QueryShards(login, backend_.Now() + kLoginLookupTimeout, [self = shared_from_this(), login] {
-    self->FinishLookup(login, self->StoredExpiry(login).response > login.now());
+    self->FinishLookup(login,
+                       self->StoredExpiry(login).value_or(login.signed_expiry()) > login.now());
   });
 }
 
@@ -48,7 +49,8 @@ void SharedLogins::LookUpTokenKey(std::function<void()> done) {
 
 void SharedLogins::ServeExtension(const shardpb::Login& login, MonotonicTime deadline,
                                   cluster::ShardCallback<shardpb::Response> done) {
-  if (StoredExpiry(login).response >= login.expiry()) return done(shardpb::Response());
+  if (StoredExpiry(login).value_or(login.signed_expiry()) >= login.expiry())
+    return done(shardpb::Response());
   if (kv::IsRoot(backend_.View()->shard_state())) Announce(login);
   Store(login, deadline, [done = std::move(done)] { done(shardpb::Response()); });
 }
@@ -56,14 +58,15 @@ void SharedLogins::ServeExtension(const shardpb::Login& login, MonotonicTime dea
 void SharedLogins::ServeLookup(const shardpb::Login& login, MonotonicTime deadline,
                                cluster::ShardCallback<shardpb::Response> done) {
   auto respond = [self = shared_from_this(), login, done = std::move(done)] {
-    const auto [error, expiry] = self->StoredExpiry(login);
-    if (error != kv::Error::kNone) return done(kv::ToReadStatus(error));
+    const auto expiry = self->StoredExpiry(login);
+    if (!expiry) return done(kv::ToReadStatus(expiry.error()));
     shardpb::Response response;
     *response.mutable_find_login() = login;
-    response.mutable_find_login()->set_expiry(expiry);
+    response.mutable_find_login()->set_expiry(*expiry);
     done(std::move(response));
   };
-  if (StoredExpiry(login).response > login.now() || !kv::IsRoot(backend_.View()->shard_state()))
+  if (StoredExpiry(login).value_or(login.signed_expiry()) > login.now() ||
+      !kv::IsRoot(backend_.View()->shard_state()))
     return respond();
   QueryShards(login, deadline, std::move(respond));
 }
@@ -138,7 +141,7 @@ void SharedLogins::QueryShards(const shardpb::Login& login, MonotonicTime deadli
 void SharedLogins::Store(const shardpb::Login& login, MonotonicTime deadline,
                          std::function<void()> done) {
   // Applying an extension would fail on the same record.
-  if (StoredExpiry(login).error != kv::Error::kNone) return done();
+  if (!StoredExpiry(login)) return done();
   kv::Command command{
       kv::ExtendLoginRequest{login.user(), login.signed_expiry(), login.expiry(), login.now()},
       {.member = backend_.Status().self}};

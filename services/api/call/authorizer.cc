@@ -17,10 +17,10 @@ absl::StatusOr<kv::Principal> Authorizer::Identify(const kv::AuthStore& auth_sto
   if (HasCurrentCredentials(admitted_principal_, auth_store)) return admitted_principal_;
   Credentials vouched = credentials();
   vouched.continuation = continuation_;
-  auto [error, principal] = ResolvePrincipal(vouched, logins_, auth_store);
-  if (error != kv::Error::kNone) return ToStatus(error);
-  if (!principal.has_value()) return ToStatus(etcd::Error::kInvalidAuthToken);
-  return *std::move(principal);
+  auto principal = ResolvePrincipal(vouched, logins_, auth_store);
+  if (!principal) return ToStatus(principal.error());
+  if (!principal->has_value()) return ToStatus(etcd::Error::kInvalidAuthToken);
+  return **std::move(principal);
 }
 
 absl::StatusOr<kv::Principal> Authorizer::Authenticate(const kv::AuthStore& auth_store) const {

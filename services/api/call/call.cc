@@ -225,17 +225,18 @@ void Call::OnResponseDropped() {
 void Call::RespondInPieces(std::unique_ptr<PiecewiseResponse> response,
                            std::shared_ptr<const kv::ReadView> view, kv::Revision revision) {
   const size_t total_bytes = response->remaining_bytes();
-  auto [error, piece] = response->NextPiece(*view, /*is_original_view=*/true);
+  auto piece = response->NextPiece(*view, /*is_original_view=*/true);
+  const kv::Error error = piece.error_or(kv::Error::kNone);
   if (error == kv::Error::kUnreadable) return reader_.Fail(UnreadableError(response->lost_key()));
   if (error != kv::Error::kNone) return reader_.FailOrRestart(error);
-  if (response->remaining_bytes() == 0) return CompleteWith(std::move(piece), revision);
+  if (response->remaining_bytes() == 0) return CompleteWith(*std::move(piece), revision);
   // The remaining time depends on the client.
   if (IsObserved(options(), method())) RecordLatency(absl::OkStatus(), total_bytes);
   pieces_ = std::move(response);
   pieces_revision_ = revision;
   set_mid_message(true);
   PostToLoop([this, view = std::move(view)] { PinView(view); });
-  SendChunk(std::move(piece), /*then=*/nullptr);
+  SendChunk(*std::move(piece), /*then=*/nullptr);
 }
 
 // A response keeps its memory from piece to piece, so that it never waits for another response.
@@ -251,14 +252,15 @@ void Call::ScheduleNextPiece() {
 void Call::SendNextPiece() {
   if (cancelled()) return reader_.Fail(ToStatus(kv::Error::kCancelled));
   const std::shared_ptr<const kv::ReadView> view = pinned_view();
-  auto [error, piece] = pieces_->NextPiece(view ? *view : *backend().View(), view != nullptr);
+  auto piece = pieces_->NextPiece(view ? *view : *backend().View(), view != nullptr);
+  const kv::Error error = piece.error_or(kv::Error::kNone);
   if (error == kv::Error::kUnreadable) return reader_.Fail(UnreadableError(pieces_->lost_key()));
   if (error == kv::Error::kCompacted) RecordLimit(Limit::kSlowReader);
   if (error != kv::Error::kNone) return reader_.FailOrRestart(error);
-  if (piece.empty()) return PostToLoop([this] { ScheduleNextPiece(); });
-  if (pieces_->remaining_bytes() > 0) return SendChunk(std::move(piece), /*then=*/nullptr);
+  if (piece->empty()) return PostToLoop([this] { ScheduleNextPiece(); });
+  if (pieces_->remaining_bytes() > 0) return SendChunk(*std::move(piece), /*then=*/nullptr);
   set_mid_message(false);
-  CompleteWith(std::move(piece), pieces_revision_);
+  CompleteWith(*std::move(piece), pieces_revision_);
 }
 
 void Call::SendChunk(std::string messages, std::function<void()> then) {

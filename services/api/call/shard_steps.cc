@@ -177,13 +177,13 @@ std::optional<std::vector<std::string>> LeaseKeyReader::Read(Call& call, const k
   if (!has_walked) {
     keys = kv::KeysOfLease(view, lease.id, reader.limits());
   } else if (walked_.bytes > reader.limits().max_response_bytes) {
-    keys.error = kv::Error::kResponseTooLarge;
+    keys = std::unexpected(kv::Error::kResponseTooLarge);
   } else {
-    keys.response = walked_.keys;  // A copy, because the read may run again.
-    std::ranges::sort(keys.response);
+    keys = walked_.keys;  // A copy, because the read may run again.
+    std::ranges::sort(*keys);
   }
-  if (keys.error == kv::Error::kNone) return std::move(keys.response);
-  reader.FailOrRestart(keys.error);
+  if (keys) return *std::move(keys);
+  reader.FailOrRestart(keys.error());
   return std::nullopt;
 }
 

@@ -142,8 +142,10 @@ void WriteSubmitter::RejectUnlessApplied(kv::Error rejection) {
   absl::StatusOr<kv::Principal> principal = call_.authorizer().Identify(view->auth());
   if (!principal.ok()) return Fail(principal.status());
   header_.principal = *std::move(principal);
-  auto [error, result] = kv::FindRetryResult(*view, {*std::move(request_), header_});
-  if (error == kv::Error::kNone) error = result ? result->error : rejection;
+  auto found = kv::FindRetryResult(*view, {*std::move(request_), header_});
+  if (!found) return Fail(ToStatus(found.error()));
+  std::optional<kv::Result>& result = *found;
+  const kv::Error error = result ? result->error : rejection;
   if (error == kv::Error::kAllowanceExceeded) return FailWithTooManyComparedKeys();
   if (result && HasTakenEffect(error))
     range_deletes_.Record(call_, AuditedWrite::Executed(*result));
@@ -202,12 +204,13 @@ bool WriteSubmitter::CheckForDamage() {
 
 absl::Status WriteSubmitter::ProbeAndCheckValues(const kv::ReadView& view, kv::ReadLimits limits) {
   if (header_.is_deduplicated()) {
-    const auto [error, result] = kv::FindRetryResult(view, {*request_, header_});
-    RETURN_IF_ERROR(ToStatus(error));
+    const auto result = kv::FindRetryResult(view, {*request_, header_});
+    if (!result) return ToStatus(result.error());
     // The retry of an applied write is not executed again.
-    if (result && result->error == kv::Error::kNone) return absl::OkStatus();
+    if (result->has_value() && (*result)->error == kv::Error::kNone) return absl::OkStatus();
   }
-  const auto [error, key] = kv::ProbeWrite(view, *request_, limits.is_cancelled);
+  std::string key;
+  const kv::Error error = kv::ProbeWrite(view, *request_, limits.is_cancelled, &key);
   if (error == kv::Error::kNone) return CheckValues(view, limits);
   // An earlier attempt may still be in flight, so the error must not be marked as stored.
   if (error == kv::Error::kReadFailed) return ToStatus(error);
@@ -220,11 +223,12 @@ absl::Status WriteSubmitter::CheckValues(const kv::ReadView& view, kv::ReadLimit
   if (values.empty()) return absl::OkStatus();
   std::string lost_key;
   limits.lost_key = &lost_key;
-  auto [error, checks] = kv::CheckValues(view, values, limits);
+  auto checks = kv::CheckValues(view, values, limits);
+  const kv::Error error = checks.error_or(kv::Error::kNone);
   if (error == kv::Error::kCancelled) return absl::CancelledError();
   if (error == kv::Error::kReadFailed) return ToStatus(error);
   if (error != kv::Error::kNone) return UnreadableError(lost_key);
-  header_.value_checks = std::move(checks);
+  header_.value_checks = *std::move(checks);
   return absl::OkStatus();
 }
 
@@ -263,13 +267,13 @@ void WriteSubmitter::RejectForDeadKeys() {
 
 void WriteSubmitter::CountLeaseKeys(int64_t lease) {
   const MonotonicTime end = call_.backend().Now() + kMaxLeaseCountTime;
-  const auto [error, keys] =
+  const auto keys =
       kv::KeysOfLease(*call_.backend().View(), lease,
                       {[&] { return call_.backend().Now() >= end; }, kMaxCountedLeaseBytes});
-  if (error != kv::Error::kNone) return;
-  write_.operations += std::ssize(keys) / kRevokedKeysPerOperation;
+  if (!keys) return;
+  write_.operations += std::ssize(*keys) / kRevokedKeysPerOperation;
   header_.allowance =
-      static_cast<uint32_t>(std::ssize(keys) + kv::kNewestRules.max_small_lease_keys);
+      static_cast<uint32_t>(std::ssize(*keys) + kv::kNewestRules.max_small_lease_keys);
 }
 
 bool WriteSubmitter::Prepare(Preparation preparation, ReadKind kind) {

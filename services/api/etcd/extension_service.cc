@@ -152,11 +152,11 @@ void Growth(Call& call, const cluster::v1::GrowthRequest&) {
       .access = AdminAccess(), .linearizable = false, .kind = ReadKind::kRange};
   call.Read(options, [&call](const kv::ReadView& view) {
     const kv::ReadResult<kv::BackupRecord> backup = kv::LastBackup(view);
-    if (backup.error != kv::Error::kNone) return call.Fail(ToStatus(backup.error));
+    if (!backup) return call.Fail(ToStatus(backup.error()));
 
     cluster::v1::GrowthResponse response;
-    response.set_backup_time_ms(backup.response.unix_time_ms);
-    response.set_backup_revision(backup.response.revision);
+    response.set_backup_time_ms(backup->unix_time_ms);
+    response.set_backup_revision(backup->revision);
     if (call.options().append_size_history) call.options().append_size_history(response);
     response.add_samples()->set_bytes(call.backend().Size().bytes);
     response.set_quota_bytes(call.backend().Status().db_size_quota_bytes);

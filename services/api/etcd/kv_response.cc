@@ -65,13 +65,13 @@ kv::RangeResponse KvResponse::AddPairs(int field, Source& source) {
   auto result = source.view.BeginRange(
       segment.cursor, source.limits,
       {.pair = encode, .size = measure, .reads_values = remaining_bytes_ < planned_bytes});
-  error_ = exceeds_grpc_limit() ? kv::Error::kResponseTooLarge : result.error;
+  error_ = exceeds_grpc_limit() ? kv::Error::kResponseTooLarge : result.error_or(kv::Error::kNone);
   // Check for cancellation here. A short read does not, and a transaction can have thousands.
   if (error_ == kv::Error::kNone && !source.reads.empty() && source.limits.is_cancelled())
     error_ = kv::Error::kCancelled;
   size_t& sort_bytes = source.limits.max_response_bytes;
   sort_bytes -= std::min(sort_bytes, segment.cursor.sorted_index.size());
-  return std::move(result.response);
+  return std::move(result).value_or({});  // The caller checks `error_`.
 }
 
 // Concatenated protobuf encodings are parsed as a single merged message.
@@ -168,14 +168,14 @@ kv::ReadResult<std::string> KvResponse::NextPiece(const kv::ReadView& view, bool
       AppendKeyValue(segment.field, pair, piece);
       return piece.size() < kResponsePieceBytes;
     });
-    if (error != kv::Error::kNone) return {error, {}};
+    if (error != kv::Error::kNone) return std::unexpected(error);
     if (segment.cursor.remaining_pairs > 0) break;
   }
   // Both passes read the same revision, so they can differ only if the store is damaged.
   if (segments_.empty() ? piece.size() != remaining_bytes_ : piece.size() >= remaining_bytes_)
-    return {kv::Error::kUnreadable, {}};
+    return std::unexpected(kv::Error::kUnreadable);
   remaining_bytes_ -= piece.size();
-  return {kv::Error::kNone, std::move(piece)};
+  return piece;
 }
 
 absl::string_view KvResponse::lost_key() const {

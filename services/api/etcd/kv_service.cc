@@ -159,11 +159,11 @@ void RespondWithOneKey(Call& call, const kv::ReadView& view, const kv::RangeRequ
       reader.revision() < view.revision()
           ? view.Range(AtReadRevision(call, range), reader.limits(), append)
           : view.Range(range, reader.limits(), append);
-  if (result.error != kv::Error::kNone) return reader.FailOrRestart(result.error);
-  if (result.response.count == 0 && reader.RestartEmptyRead(view)) return;
+  if (!result) return reader.FailOrRestart(result.error());
+  if (result->count == 0 && reader.RestartEmptyRead(view)) return;
 
   pb::RangeResponse response;
-  response.set_count(result.response.count);
+  response.set_count(result->count);
   call.Respond(std::move(response), reader.revision(), std::move(fields));
 }
 
@@ -255,12 +255,12 @@ void ReadOnlyTxn(Call& call, const kv::TxnRequest& txn) {
     kv::ReadLimits limits = call.reader().limits();
     limits.max_response_bytes = kMinChargedResponseBytes;
     const kv::Revision revision = call.reader().revision();
-    auto [error, result] = view.TxnAt(revision, txn, limits);
-    if (error != kv::Error::kNone) return call.reader().FailOrRestart(error);
+    auto result = view.TxnAt(revision, txn, limits);
+    if (!result) return call.reader().FailOrRestart(result.error());
 
-    const std::vector<kv::DeferredRead> reads = DeferredReadsOf(result);
+    const std::vector<kv::DeferredRead> reads = DeferredReadsOf(*result);
     pb::TxnResponse response;
-    ToProto(std::move(result), revision, response);
+    ToProto(*std::move(result), revision, response);
     if (reads.empty()) return call.Respond(std::move(response), revision);
     RespondWithReads(call, std::move(response), reads, call.reader().view(), revision);
   });
@@ -327,13 +327,13 @@ class RangeChunks {
       const kv::Revision revision = call_.reader().revision();
       next_.revision = range_.revision > 0 ? range_.revision : revision;
       auto chunk = ReadChunk(view);
-      if (chunk.error != kv::Error::kNone) return call_.reader().FailOrRestart(chunk.error);
-      if (chunk.response.count == 0 && call_.reader().RestartEmptyRead(view)) return;
+      if (!chunk) return call_.reader().FailOrRestart(chunk.error());
+      if (chunk->count == 0 && call_.reader().RestartEmptyRead(view)) return;
 
       call_.FillHeader(revision, &header_);
       call_.AnnounceOrigin(header_);
-      total_key_count_ = chunk.response.count;
-      Send(std::move(chunk.response));
+      total_key_count_ = chunk->count;
+      Send(*std::move(chunk));
     });
   }
 
@@ -347,8 +347,8 @@ class RangeChunks {
         {.access = kv::RequiredAccessFor(next_), .linearizable = false, .kind = ReadKind::kRange},
         [this](const kv::ReadView& view) {
           auto chunk = ReadChunk(view);
-          if (chunk.error != kv::Error::kNone) return call_.reader().FailOrRestart(chunk.error);
-          Send(std::move(chunk.response));
+          if (!chunk) return call_.reader().FailOrRestart(chunk.error());
+          Send(*std::move(chunk));
         });
   }
 
@@ -359,7 +359,7 @@ class RangeChunks {
       kv::ReadLimits limits = call_.reader().limits();
       if (next_.limit > 1) limits.max_response_bytes = kMaxChunkBytes;
       auto chunk = view.Range(next_, limits);
-      if (chunk.error != kv::Error::kResponseTooLarge || next_.limit <= 1) return chunk;
+      if (chunk || chunk.error() != kv::Error::kResponseTooLarge || next_.limit <= 1) return chunk;
     }
   }
 

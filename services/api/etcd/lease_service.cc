@@ -86,8 +86,9 @@ void LeaseTimeToLive(Call& call, const pb::LeaseTimeToLiveRequest& request) {
   auto& key_reader = call.Own<LeaseKeyReader>();
   call.Read(options, [&call, &request, &key_reader](const kv::ReadView& view) {
     if (view.alarms().is_standby()) return call.Fail(ToStatus(kv::Error::kStandby));
-    const auto [error, lease] = kv::FindLease(view, request.id());
-    if (error != kv::Error::kNone) return call.reader().FailOrRestart(error);
+    const auto found = kv::FindLease(view, request.id());
+    if (!found) return call.reader().FailOrRestart(found.error());
+    const std::optional<kv::Lease>& lease = *found;
     if (!lease.has_value()) return RespondLeaseNotFound(call, request.id(), view.revision());
     const auto response = std::make_shared<pb::LeaseTimeToLiveResponse>();
     response->set_id(request.id());
@@ -124,14 +125,14 @@ void LeaseLeases(Call& call, const pb::LeaseLeasesRequest&) {
     for (int64_t last_lease_id = 0;;) {
       if (reader.limits().is_cancelled()) return reader.FailOrRestart(kv::Error::kCancelled);
       const auto page = kv::ListLeases(view, last_lease_id, kLeasesPerPage);
-      if (page.error != kv::Error::kNone) return reader.FailOrRestart(page.error);
-      for (const kv::Lease& lease : page.response) response.add_leases()->set_id(lease.id);
+      if (!page) return reader.FailOrRestart(page.error());
+      for (const kv::Lease& lease : *page) response.add_leases()->set_id(lease.id);
       if (static_cast<size_t>(response.leases_size()) * kBytesPerLease >
           reader.limits().max_response_bytes) {
         return reader.FailOrRestart(kv::Error::kResponseTooLarge);
       }
-      if (page.response.size() < kLeasesPerPage) break;
-      last_lease_id = page.response.back().id;
+      if (page->size() < kLeasesPerPage) break;
+      last_lease_id = page->back().id;
     }
     call.Respond(std::move(response), view.revision());
   });
@@ -254,8 +255,8 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     }
     if (view->alarms().is_standby()) return ToStatus(kv::Error::kStandby);
     const auto lease = kv::FindLease(*view, id);
-    if (lease.error != kv::Error::kNone) return ToStatus(lease.error);
-    return lease.response.has_value() ? lease.response->grant_id : 0;
+    if (!lease) return ToStatus(lease.error());
+    return lease->has_value() ? (*lease)->grant_id : 0;
   }
 
   void AuthorizeAndRenew(RenewalRef renewal_ref) {

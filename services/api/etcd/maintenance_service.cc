@@ -229,10 +229,10 @@ void Hash(Call& call, const pb::HashRequest&) {
   call.Read(HashOptions(), [&call](const kv::ReadView& view) {
     if (const absl::Status status = CheckCoversAllMembers(call, "endpoint hashkv"); !status.ok())
       return call.Fail(status);
-    const auto [error, result] = HashForClient(call, view, /*revision=*/0);
-    if (error != kv::Error::kNone) return call.reader().FailOrRestart(error);
+    const auto result = HashForClient(call, view, /*revision=*/0);
+    if (!result) return call.reader().FailOrRestart(result.error());
     pb::HashResponse response;
-    response.set_hash(result.hash);
+    response.set_hash(result->hash);
     call.Respond(std::move(response), view.revision());
   });
 }
@@ -241,12 +241,12 @@ void HashKv(Call& call, const pb::HashKVRequest& request) {
   call.Read(HashOptions(), [&call, &request](const kv::ReadView& view) {
     if (const absl::Status status = CheckCoversAllMembers(call, "endpoint hashkv"); !status.ok())
       return call.Fail(status);
-    const auto [error, result] = HashForClient(call, view, request.revision());
-    if (error != kv::Error::kNone) return call.reader().FailOrRestart(error);
+    const auto result = HashForClient(call, view, request.revision());
+    if (!result) return call.reader().FailOrRestart(result.error());
     pb::HashKVResponse response;
-    response.set_hash(result.hash);
-    response.set_compact_revision(result.compact_revision);
-    response.set_hash_revision(result.revision);
+    response.set_hash(result->hash);
+    response.set_compact_revision(result->compact_revision);
+    response.set_hash_revision(result->revision);
     call.Respond(std::move(response), view.revision());
   });
 }

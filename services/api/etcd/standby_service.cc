@@ -37,9 +37,9 @@ StandbyStatus ToStandbyStatus(Call& call, const kv::StandbyState& state, kv::Rev
 
 absl::StatusOr<kv::StandbyState> ReadState(const kv::ReadView& view) {
   if (!view.is_readable()) return ToStatus(view.open_error());
-  const auto [error, state] = view.ToReadResult(kv::ReadStandbyState(view.versions()));
-  if (error != kv::Error::kNone) return ToStatus(error);
-  return state;
+  const auto state = view.ToReadResult(kv::ReadStandbyState(view.versions()));
+  if (!state) return ToStatus(state.error());
+  return *state;
 }
 
 absl::StatusOr<kv::StandbyState> RequireStandby(const kv::ReadView& view) {

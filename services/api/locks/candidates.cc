@@ -10,9 +10,9 @@ namespace synod::api {
 namespace {
 
 CandidateResult FirstKeyValue(kv::ReadResult<kv::RangeResponse> result) {
-  if (result.error != kv::Error::kNone) return {result.error, {}};
-  if (result.response.kvs.empty()) return {};
-  return {kv::Error::kNone, std::move(result.response.kvs.front())};
+  if (!result) return std::unexpected(result.error());
+  if (result->kvs.empty()) return std::nullopt;
+  return std::move(result->kvs.front());
 }
 
 }  // namespace
@@ -41,8 +41,8 @@ CandidateResult FindHolder(const kv::ReadView& view, const CandidateRange& candi
                                                            .sort_target = kv::SortTarget::kCreate,
                                                            .keys_only = true},
                                                           limits));
-  if (!oldest.response.has_value()) return oldest;
-  return FirstKeyValue(view.Range({.key = oldest.response->key, .revision = revision}, limits));
+  if (!oldest || !oldest->has_value()) return oldest;
+  return FirstKeyValue(view.Range({.key = (*oldest)->key, .revision = revision}, limits));
 }
 
 kv::ReadResult<QueuePosition> FindQueuePosition(const kv::ReadView& view,
@@ -51,7 +51,7 @@ kv::ReadResult<QueuePosition> FindQueuePosition(const kv::ReadView& view,
                                                 kv::ReadLimits limits) {
   const CandidateResult own_key_result =
       FirstKeyValue(view.Range({.key = own_key.key, .keys_only = true}, limits));
-  if (own_key_result.error != kv::Error::kNone) return {own_key_result.error, {}};
+  if (!own_key_result) return std::unexpected(own_key_result.error());
   CandidateResult predecessor =
       FirstKeyValue(view.Range({.key = candidates.begin,
                                 .range_end = candidates.end,
@@ -61,9 +61,10 @@ kv::ReadResult<QueuePosition> FindQueuePosition(const kv::ReadView& view,
                                 .keys_only = true,
                                 .max_create_revision = own_key.create_revision - 1},
                                limits));
-  const bool own_key_exists = own_key_result.response &&
-                              own_key_result.response->create_revision == own_key.create_revision;
-  return {predecessor.error, {own_key_exists, std::move(predecessor.response)}};
+  if (!predecessor) return std::unexpected(predecessor.error());
+  const std::optional<kv::KeyValue>& found = *own_key_result;
+  return QueuePosition{found && found->create_revision == own_key.create_revision,
+                       *std::move(predecessor)};
 }
 
 kv::TxnRequest TxnIfCreatedAt(kv::Revision expected_revision, const std::string& key,

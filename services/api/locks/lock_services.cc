@@ -232,14 +232,13 @@ class Candidate {
       wait_.Announce(candidates_);
       const absl::StatusOr<kv::Revision> revision = CheckJoinedQueueIsHere(view, candidates_);
       if (!revision.ok()) return Leave(revision.status());
-      const auto [error, position] =
-          FindQueuePosition(view, candidates_, own_key_, call_.reader().limits());
-      if (error != kv::Error::kNone) return call_.reader().FailOrRestart(error);
+      const auto position = FindQueuePosition(view, candidates_, own_key_, call_.reader().limits());
+      if (!position) return call_.reader().FailOrRestart(position.error());
 
-      if (!position.own_key_exists) return call_.Fail(ToStatus(options_.expiry_error));
+      if (!position->own_key_exists) return call_.Fail(ToStatus(options_.expiry_error));
       if (call_.cancelled()) return Leave(ToStatus(kv::Error::kCancelled));
-      if (!position.predecessor.has_value()) return options_.respond(*this, *revision);
-      AwaitPredecessor(position.predecessor->key, view.revision() + 1);
+      if (!position->predecessor.has_value()) return options_.respond(*this, *revision);
+      AwaitPredecessor(position->predecessor->key, view.revision() + 1);
     });
   }
 
@@ -402,12 +401,12 @@ void Leader(Call& call, const v3electionpb::LeaderRequest& request) {
     if (view.alarms().is_standby()) return call.Fail(ToStatus(kv::Error::kStandby));
     call.DetectMoveConflicts(candidates.keys());
     if (auto status = CheckQueueIsHere(view, candidates); !status.ok()) return call.Fail(status);
-    auto [error, leader] = FindHolder(view, candidates, call.reader().limits());
-    if (error != kv::Error::kNone) return call.reader().FailOrRestart(error);
-    if (!leader.has_value()) return call.Fail(ToStatus(etcd::Error::kElectionNoLeader));
+    auto leader = FindHolder(view, candidates, call.reader().limits());
+    if (!leader) return call.reader().FailOrRestart(leader.error());
+    if (!leader->has_value()) return call.Fail(ToStatus(etcd::Error::kElectionNoLeader));
 
     v3electionpb::LeaderResponse response;
-    ToProto(*std::move(leader), *response.mutable_kv());
+    ToProto(**std::move(leader), *response.mutable_kv());
     call.Respond(std::move(response), view.revision());
   });
 }
@@ -430,14 +429,14 @@ class LeaderFeed {
           CheckQueueIsHere(view, candidates_, revision, std::max(revision, next_revision_));
       if (!status.ok()) return call_.Fail(status);
       if (revision == 0) revision = view.revision();
-      auto [error, leader] = FindHolder(view, candidates_, call_.reader().limits(), revision);
-      if (error != kv::Error::kNone) return call_.reader().FailOrRestart(error);
+      auto leader = FindHolder(view, candidates_, call_.reader().limits(), revision);
+      if (!leader) return call_.reader().FailOrRestart(leader.error());
 
       next_revision_ = revision + 1;
-      leader_key_ = leader.has_value() ? leader->key : "";
-      if (!leader.has_value()) return WatchLeader();
+      leader_key_ = leader->has_value() ? (*leader)->key : "";
+      if (!leader->has_value()) return WatchLeader();
       mvccpb::KeyValue pair;
-      ToProto(*std::move(leader), pair);
+      ToProto(**std::move(leader), pair);
       std::string message = EncodeResponse(std::move(pair), revision);
       if (!call_.ReserveResponseMemory(message.size())) return call_.OnResponseDropped();
       call_.SendChunk(std::move(message), [this] { WatchLeader(); });

@@ -143,9 +143,9 @@ const wire::View& ViewService::SelectView(const Views& views, const Stream& stre
   if (!auth_store.enabled()) return views.full;
   if (stream_state.checked_auth_version != VersionOf(auth_store)) {
     stream_state.checked_auth_version = VersionOf(auth_store);
-    const auto [error, caller] = ResolvePrincipal(credentials, environment_.logins, auth_store);
-    if (error != kv::Error::kNone) stream_state.checked_auth_version.reset();
-    stream_state.authenticated = caller.has_value() && !caller->user.empty();
+    const PrincipalResult caller = ResolvePrincipal(credentials, environment_.logins, auth_store);
+    if (!caller) stream_state.checked_auth_version.reset();
+    stream_state.authenticated = caller && caller->has_value() && !(*caller)->user.empty();
   }
   return stream_state.authenticated ? views.full : views.restricted;
 }
@@ -162,10 +162,11 @@ void ViewService::UpdateDirectory(const Stream& stream, StreamState& stream_stat
   bool is_trusted =
       !auth_store.enabled() || environment_.IsTrustedProxy(*stream.client_connection());
   if (!is_trusted) {
-    const auto [error, caller] =
+    const PrincipalResult caller =
         ResolvePrincipal(stream.credentials(), environment_.logins, auth_store);
-    if (error != kv::Error::kNone) stream_state.balancer_auth_version.reset();
-    const kv::User* const user = caller ? auth_store.FindUser(caller->user) : nullptr;
+    if (!caller) stream_state.balancer_auth_version.reset();
+    const kv::User* const user =
+        caller && caller->has_value() ? auth_store.FindUser((*caller)->user) : nullptr;
     is_trusted = user != nullptr && std::ranges::any_of(user->roles, [](const std::string& role) {
                    return role == kBalancerRole || role == kv::AuthStore::kRoot;
                  });

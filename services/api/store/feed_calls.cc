@@ -205,9 +205,9 @@ class ChangesQuery {
     for (const mvccpb::KeyValue& change : response_.changes()) {
       if (change.lease() == 0 || !ids.insert(change.lease()).second) continue;
       if (call_.reader().limits().is_cancelled()) return kv::Error::kCancelled;
-      const auto [error, lease] = kv::FindLease(view, change.lease());
-      if (error != kv::Error::kNone) return error;
-      if (lease) FillStoreLease(*lease, *response_.add_leases());
+      const auto lease = kv::FindLease(view, change.lease());
+      if (!lease) return lease.error();
+      if (lease->has_value()) FillStoreLease(**lease, *response_.add_leases());
     }
     return kv::Error::kNone;
   }
@@ -240,13 +240,13 @@ void ListLeases(Call& call, const storepb::ListLeasesRequest& request) {
       request.limit() == 0 ? kDefaultLeasesPerPage : std::min(request.limit(), kMaxLeasesPerPage);
   const ReadOptions options{.access = AdminAccess(), .kind = ReadKind::kRange};
   call.Read(options, [&call, &request, limit](const kv::ReadView& view) {
-    auto [error, leases] = kv::ListLeases(view, request.after_id(), limit + 1);
-    if (error != kv::Error::kNone) return call.reader().FailOrRestart(error);
+    auto leases = kv::ListLeases(view, request.after_id(), limit + 1);
+    if (!leases) return call.reader().FailOrRestart(leases.error());
 
     storepb::ListLeasesResponse response;
-    response.set_more(leases.size() > limit);
-    if (response.more()) leases.pop_back();
-    for (const kv::Lease& lease : leases) FillStoreLease(lease, *response.add_leases());
+    response.set_more(leases->size() > limit);
+    if (response.more()) leases->pop_back();
+    for (const kv::Lease& lease : *leases) FillStoreLease(lease, *response.add_leases());
     call.Respond(std::move(response), view.revision());
   });
 }
@@ -257,12 +257,13 @@ ShardResult ReadShardChanges(const shardpb::Request& request, const kv::ReadView
                              kv::ReadLimits limits) {
   std::string lost_key;
   limits.lost_key = &lost_key;
-  auto [error, page] = kv::ReadChangePage(view, request.change_page(), limits);
+  auto page = kv::ReadChangePage(view, request.change_page(), limits);
+  const kv::Error error = page.error_or(kv::Error::kNone);
   if (error == kv::Error::kFutureRevision) return StaleMapError();  // The shard was not aligned.
   if (error == kv::Error::kUnreadable) return UnreadableError(lost_key);
   if (error != kv::Error::kNone) return ToStatus(error);
   shardpb::Response response;
-  *response.mutable_change_page() = std::move(page);
+  *response.mutable_change_page() = *std::move(page);
   return response;
 }
 

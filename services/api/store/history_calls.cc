@@ -114,9 +114,9 @@ absl::StatusOr<kv::Revision> FindRevisionBound(const kv::ReadView& view,
   const kv::Revision last = std::min(part.max_revision(), view.revision());
   if (known <= 0 || known < view.compact_revision() || known >= last) return known;
   // A shard that was down has passed the revisions of the others later, but without writing.
-  const auto [error, change] = kv::FindFirstChange(view, prefix, known, last, limits);
-  if (error != kv::Error::kNone) return ToStatus(error);
-  return bound_after(change != 0 ? change - 1 : last);
+  const auto change = kv::FindFirstChange(view, prefix, known, last, limits);
+  if (!change) return ToStatus(change.error());
+  return bound_after(*change != 0 ? *change - 1 : last);
 }
 
 absl::Status TimeTooOldError(int64_t time_ms, absl::Span<const kv::TimeMark> marks,
@@ -325,14 +325,13 @@ ShardResult ReadShardRevisionAt(const shardpb::Request& request, const kv::ReadV
 
   const kv::Revision possible =
       std::min(view.revision(), kv::RevisionPossibleBy(marks, time_ms, part.now_ms()));
-  const auto [walk_error, omitted] =
-      kv::FindFirstChange(view, part.query().prefix(), revision, possible, limits);
-  if (walk_error != kv::Error::kNone) return ToStatus(walk_error);
-  result.set_time_ms(omitted == 0 ? time_ms
-                                  : std::min(time_ms, kv::LastTimeAtRevision(marks, omitted - 1)));
+  const auto omitted = kv::FindFirstChange(view, part.query().prefix(), revision, possible, limits);
+  if (!omitted) return ToStatus(omitted.error());
+  result.set_time_ms(
+      *omitted == 0 ? time_ms : std::min(time_ms, kv::LastTimeAtRevision(marks, *omitted - 1)));
   if (result.time_ms() < time_ms) {
     result.set_uncertain_revision(possible);
-    result.set_is_provisional(marks.empty() || marks.back().revision < omitted);
+    result.set_is_provisional(marks.empty() || marks.back().revision < *omitted);
   }
   return response;
 }

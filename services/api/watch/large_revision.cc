@@ -26,29 +26,30 @@ LargeRevision::LargeRevision(const watch::Watcher& watcher, kv::Revision first_r
 kv::ReadResult<std::string> LargeRevision::NextPiece(const kv::ReadView& view) {
   if (!max_compact_revision_)
     max_compact_revision_ = std::max(view.compact_revision(), first_revision_ - 1);
-  if (view.compact_revision() > *max_compact_revision_) return {kv::Error::kCompacted, {}};
+  if (view.compact_revision() > *max_compact_revision_)
+    return std::unexpected(kv::Error::kCompacted);
   change_count_ = 0;
   if (cursor_.position.revision <= revision()) {
-    auto [error, end] = view.Changes(cursor_, *this);
-    if (error != kv::Error::kNone) return {error, {}};
-    cursor_ = std::move(end);
+    auto end = view.Changes(cursor_, *this);
+    if (!end) return std::unexpected(end.error());
+    cursor_ = *std::move(end);
   }
   const bool is_at_end = cursor_.position.revision > revision() && next_event_.empty();
-  if (is_filling_fragment() && !is_at_end && !IsPieceFull()) return {kv::Error::kNone, {}};
+  if (is_filling_fragment() && !is_at_end && !IsPieceFull()) return {};
   std::string events = std::move(events_);
   events_ = std::exchange(next_event_, {});
   if (is_sized_) {
     const size_t bytes = sent_bytes_ + events.size();
     if (bytes > event_bytes_ || (is_at_end && bytes < event_bytes_))
-      return {kv::Error::kUnreadable, {}};
-    return {kv::Error::kNone, Frame(std::move(events))};
+      return std::unexpected(kv::Error::kUnreadable);
+    return Frame(std::move(events));
   }
   event_bytes_ += events.size();
   if (!request_.fragment && event_bytes_ + envelope_.ByteSizeLong() > kMaxGrpcMessageBytes)
-    return {kv::Error::kResponseTooLarge, {}};
+    return std::unexpected(kv::Error::kResponseTooLarge);
   if (is_at_end) cursor_ = {{first_revision_, 0}, {}};
   is_sized_ = is_at_end;
-  return {kv::Error::kNone, {}};
+  return {};
 }
 
 bool LargeRevision::IsPieceFull() const {

@@ -297,11 +297,11 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, watch::WatchRequest req
   } else if (state.token_rejected_at_version != version) {
     PrincipalResult caller =
         ResolvePrincipal(stream.authorizer().credentials(), environment_.logins, view->auth());
-    if (caller.error != kv::Error::kNone) {
-      OnCloseRequested(stream.id(), ToStatus(caller.error));
+    if (!caller) {
+      OnCloseRequested(stream.id(), ToStatus(caller.error()));
       return true;
     }
-    principal = std::move(caller.response);
+    principal = *std::move(caller);
     state.token_rejected_at_version = principal.has_value() ? std::nullopt : std::optional(version);
   }
   const absl::Status rejection =
@@ -383,22 +383,21 @@ void WatchService::OnPieceRead(WatchStream& stream, kv::ReadResult<std::string> 
   StreamState& state = streams_.at(stream.id());
   const LargeRevision& revision = *state.large_revision;
   state.is_reading_piece = false;
-  if (piece.error == kv::Error::kUnreadable)
-    return End(stream, UnreadableError(revision.lost_key()));
-  if (piece.error == kv::Error::kReadFailed) return End(stream, ToStatus(piece.error));
-  if (piece.error == kv::Error::kNone) {
-    RecordLoad(stream,
-               {.calls = revision.is_done() ? 1 : 0, .response_bytes = piece.response.size()},
+  const kv::Error error = piece.error_or(kv::Error::kNone);
+  if (error == kv::Error::kUnreadable) return End(stream, UnreadableError(revision.lost_key()));
+  if (error == kv::Error::kReadFailed) return End(stream, ToStatus(error));
+  if (piece) {
+    RecordLoad(stream, {.calls = revision.is_done() ? 1 : 0, .response_bytes = piece->size()},
                revision.watched_keys());
-    stream.SendPiece(std::move(piece.response), revision.is_mid_message());
+    stream.SendPiece(*std::move(piece), revision.is_mid_message());
   } else if (revision.has_sent() || stream.has_held_responses()) {
     // A cancellation cannot be sent in order. The client receives it when it resumes the watch.
     stream.RecordLimit(Limit::kSlowReader);
     return End(stream, absl::UnavailableError("synod: cannot complete the events of a revision"));
   } else {
-    CancelLargeRevision(stream, revision, piece.error);
+    CancelLargeRevision(stream, revision, error);
   }
-  if (piece.error != kv::Error::kNone || revision.is_done()) {
+  if (!piece || revision.is_done()) {
     stream.EndLargeRevision();
     state.large_revision.reset();
     state.pinned_view.reset();

@@ -46,7 +46,7 @@ void LocalShard::Commit(const shardpb::Command& command, MonotonicTime deadline,
   kv::Error error = backend.CheckAdmission(proposal.request, proposal.header);
   // A command that needs a damaged record would stop the applier, so it must not enter the log.
   if (error == kv::Error::kNone && backend.may_be_damaged())
-    error = kv::ProbeWrite(*backend.View(), proposal.request, [] { return false; }).error;
+    error = kv::ProbeWrite(*backend.View(), proposal.request, [] { return false; });
   if (error != kv::Error::kNone) return done(ToStatus(error));
   auto on_applied = [done = std::move(done)](const group::ProposeOutcome& outcome) {
     if (outcome.failure != group::Failure::kNone) return done(ConsensusError(outcome.failure));

@@ -69,8 +69,8 @@ class LocalShard {
                     ShardCallback<T> done) {
     disk_tasks.Post([this, read = std::move(read), done = tasks.Bind(std::move(done))] {
       kv::ReadResult<T> result = read(*backend.View());
-      if (result.error != kv::Error::kNone) return done(ToStatus(result.error));
-      done(std::move(result.response));
+      if (!result) return done(ToStatus(result.error()));
+      done(*std::move(result));
     });
   }
 

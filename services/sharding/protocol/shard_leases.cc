@@ -81,11 +81,11 @@ kv::ReadResult<std::vector<kv::LeaseGrantId>> FindEndedGrants(
     const shardpb::ListGrantsResponse& page, const kv::ReadView& view) {
   std::vector<kv::LeaseGrantId> ended;
   for (const shardpb::Grant& grant : page.grants()) {
-    const auto [error, has_ended] = kv::HasGrantEnded(view, {grant.lease(), grant.grant_id()});
-    if (error != kv::Error::kNone) return {error, {}};
-    if (has_ended) ended.push_back({grant.lease(), grant.grant_id()});
+    const auto has_ended = kv::HasGrantEnded(view, {grant.lease(), grant.grant_id()});
+    if (!has_ended) return std::unexpected(has_ended.error());
+    if (*has_ended) ended.push_back({grant.lease(), grant.grant_id()});
   }
-  return {kv::Error::kNone, std::move(ended)};
+  return ended;
 }
 
 }  // namespace
@@ -151,17 +151,17 @@ void ShardLeases::ServeCheck(const shardpb::CheckLeasesRequest& request,
   shardpb::Response response;
   std::map<std::string, AccessQuery> queries;  // By shard.
   for (const shardpb::LeaseUse& use : request.uses()) {
-    const auto [error, lease] = kv::FindLeaseRecord(*view.store, use.lease());
-    if (error != kv::Error::kNone) return done(LocalShard::ToStatus(error));
+    const auto lease = kv::FindLeaseRecord(*view.store, use.lease());
+    if (!lease) return done(LocalShard::ToStatus(lease.error()));
     const int index = response.check_leases().results_size();
-    response.mutable_check_leases()->add_results()->set_grant_id(lease.grant_id);
-    if (lease.grant_id == 0 || use.user().empty() || !view.store->auth().enabled()) continue;
+    response.mutable_check_leases()->add_results()->set_grant_id(lease->grant_id);
+    if (lease->grant_id == 0 || use.user().empty() || !view.store->auth().enabled()) continue;
     for (const std::string& shard : OwnersOfForbiddenKeys(view, use.user())) {
       if (shard == request.shard() && request.map_version() == view.map().version()) continue;
       AccessQuery& query = queries[shard];
       shardpb::LeaseUse& asked = *query.request.mutable_lease_access()->add_uses() = use;
-      asked.set_grant_id(lease.grant_id);
-      query.uses.push_back({index, lease.owner == use.user()});
+      asked.set_grant_id(lease->grant_id);
+      query.uses.push_back({index, lease->owner == use.user()});
     }
   }
   const std::vector<std::pair<std::string, AccessQuery>> calls(queries.begin(), queries.end());

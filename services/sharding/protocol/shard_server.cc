@@ -54,8 +54,8 @@ absl::Status NotEmptyError() {
 
 kv::ReadResult<shardpb::Response> FindDeniedUses(const shardpb::LeaseAccessRequest& request,
                                                  const kv::ReadView& view) {
-  kv::ReadResult<shardpb::Response> result;
-  shardpb::LeaseAccessResponse& response = *result.response.mutable_lease_access();
+  shardpb::Response result;
+  shardpb::LeaseAccessResponse& response = *result.mutable_lease_access();
   for (const shardpb::LeaseUse& use : request.uses()) {
     // The calling shard has verified the user's credentials.
     const kv::Principal principal{use.user(), view.auth().revision()};
@@ -63,12 +63,12 @@ kv::ReadResult<shardpb::Response> FindDeniedUses(const shardpb::LeaseAccessReque
         .level = kv::RequiredAccess::Level::kAuthenticated,
         .leases = {{kv::PermissionType::kWrite, use.lease(), use.grant_id()}}};
     const kv::Error error = view.Authorize(principal, access, [] { return false; });
-    if (kv::IsStorageError(error)) return {error, {}};
+    if (kv::IsStorageError(error)) return std::unexpected(error);
     response.add_is_denied(error != kv::Error::kNone);
   }
   // The keys of a range that has left in the meantime would have been overlooked.
   if (view.shard_state()->map().version() != request.map_version())
-    return {kv::Error::kWrongShard, {}};
+    return std::unexpected(kv::Error::kWrongShard);
   return result;
 }
 
@@ -80,15 +80,16 @@ struct EndLeasesPlan {
 
 kv::ReadResult<EndLeasesPlan> PlanEndLeases(const shardpb::EndLeasesRequest& request,
                                             const kv::ReadView& view) {
-  kv::ReadResult<EndLeasesPlan> plan;
-  shardpb::EndLeasesResponse& response = *plan.response.response.mutable_end_leases();
+  EndLeasesPlan plan;
+  shardpb::EndLeasesResponse& response = *plan.response.mutable_end_leases();
   response.set_is_complete(true);
   response.set_map_version(view.shard_state()->map().version());
   response.set_revision(view.revision());
   for (const shardpb::Grant& grant : request.grants()) {
+    kv::Error error = kv::Error::kNone;
     const auto has_keys = [&](kv::FrozenKeys frozen_keys) {
       bool found = false;
-      plan.error = kv::WalkGrantKeys(
+      error = kv::WalkGrantKeys(
           view, {grant.lease(), grant.grant_id()}, {}, frozen_keys, [] { return false; },
           [&](absl::string_view) {
             found = true;
@@ -100,9 +101,9 @@ kv::ReadResult<EndLeasesPlan> PlanEndLeases(const shardpb::EndLeasesRequest& req
     if (has_keys(kv::FrozenKeys::kInclude)) {
       response.set_is_complete(false);
       if (has_keys(kv::FrozenKeys::kSkip))
-        *plan.response.commands.emplace_back().mutable_end_lease()->mutable_grant() = grant;
+        *plan.commands.emplace_back().mutable_end_lease()->mutable_grant() = grant;
     }
-    if (plan.error != kv::Error::kNone) break;
+    if (error != kv::Error::kNone) return std::unexpected(error);
   }
   return plan;
 }
@@ -192,11 +193,12 @@ void ShardServer::ServeAfterRead(const ShardView& view, const shardpb::Request& 
     case shardpb::Request::kListGrants:
       return local_.ReadFromDisk<shardpb::Response>(
           [this, request](const kv::ReadView& store) {
-            auto [error, page] =
-                kv::ListGrants(store, request.list_grants(), local_.options.audit_grants);
-            kv::ReadResult<shardpb::Response> result{error, {}};
-            *result.response.mutable_list_grants() = std::move(page);
-            return result;
+            return kv::ListGrants(store, request.list_grants(), local_.options.audit_grants)
+                .transform([](shardpb::ListGrantsResponse&& page) {
+                  shardpb::Response response;
+                  *response.mutable_list_grants() = std::move(page);
+                  return response;
+                });
           },
           std::move(done));
     default:  // The member is starting, is stopping, or runs an older release.
@@ -207,11 +209,13 @@ void ShardServer::ServeAfterRead(const ShardView& view, const shardpb::Request& 
 void ShardServer::Export(const shardpb::ExportRequest& request, Done done) {
   const auto lost_key = std::make_shared<std::string>();
   const auto read = [request, lost_key](const kv::ReadView& store) {
-    auto [error, page] = kv::ExportPage(store, request, request.max_bytes(), lost_key.get());
-    if (error != kv::Error::kUnreadable) lost_key->clear();
-    kv::ReadResult<shardpb::Response> result{error, {}};
-    *result.response.mutable_export_page() = std::move(page);
-    return result;
+    auto page = kv::ExportPage(store, request, request.max_bytes(), lost_key.get());
+    if (page || page.error() != kv::Error::kUnreadable) lost_key->clear();
+    return std::move(page).transform([](shardpb::ExportResponse&& exported) {
+      shardpb::Response response;
+      *response.mutable_export_page() = std::move(exported);
+      return response;
+    });
   };
   local_.ReadFromDisk<shardpb::Response>(read, [lost_key, done](auto response) {
     if (lost_key->empty()) return done(std::move(response));
@@ -292,12 +296,11 @@ absl::StatusOr<shardpb::Response> ShardServer::ReportStatus() {
   if (view.has_stopped()) *status.mutable_stop() = view.state().stop();
   if (const shardpb::Range* range = etcd::FindMovingRange(view.map())) {
     const std::string end = etcd::PrefixEnd(range->prefix());
-    const auto [error, keys] =
-        view.store->Range({.key = range->prefix(),
-                           .range_end = end.empty() ? std::string(1, '\0') : end,
-                           .count_only = true});
-    if (error != kv::Error::kNone) return LocalShard::ToStatus(error);
-    status.set_moving_keys(keys.count);
+    const auto keys = view.store->Range({.key = range->prefix(),
+                                         .range_end = end.empty() ? std::string(1, '\0') : end,
+                                         .count_only = true});
+    if (!keys) return LocalShard::ToStatus(keys.error());
+    status.set_moving_keys(keys->count);
   }
   const kv::ActiveAlarms alarms = view.store->alarms().active();
   if (alarms.no_space) status.add_alarms("NOSPACE");

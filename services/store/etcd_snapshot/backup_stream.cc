@@ -127,16 +127,15 @@ absl::Status BackupBuilder::AddVersion(absl::string_view key, const kv::Version&
   const bool filters_leases = lease_filter_ != nullptr && lease_filter_->shard_state() != nullptr;
   if (filters_leases && version.lease != 0) {
     if (last_lease_.lease != version.lease) {
-      const auto [error, lease] = kv::FindLease(*lease_filter_, version.lease);
-      RETURN_IF_ERROR(ToStatus(error));
-      last_lease_ = {version.lease, lease ? lease->grant_id : 0};
+      const auto lease = kv::FindLease(*lease_filter_, version.lease);
+      if (!lease) return ToStatus(lease.error());
+      last_lease_ = {version.lease, lease->has_value() ? (*lease)->grant_id : 0};
     }
     if (last_lease_.grant_id != version.grant_id) {
       // A root that is behind the key's shard also lacks the leases that it has not granted yet.
-      const auto [error, has_ended] =
-          kv::HasGrantEnded(*lease_filter_, {version.lease, version.grant_id});
-      RETURN_IF_ERROR(ToStatus(error));
-      if (has_ended || !kv::IsRoot(lease_filter_->shard_state())) {
+      const auto has_ended = kv::HasGrantEnded(*lease_filter_, {version.lease, version.grant_id});
+      if (!has_ended) return ToStatus(has_ended.error());
+      if (*has_ended || !kv::IsRoot(lease_filter_->shard_state())) {
         ++keys_without_lease_;
         return absl::OkStatus();
       }
@@ -194,11 +193,11 @@ absl::Status BackupBuilder::AddLeaseRecord(const kv::Lease& lease, uint64_t rank
 
 absl::Status BackupBuilder::AddLeasesAndAuth(const kv::ReadView& root) {
   for (int64_t last_lease_id = 0;;) {
-    const auto [error, leases] = kv::ListLeases(root, last_lease_id, kLeaseBatchSize);
-    RETURN_IF_ERROR(ToStatus(error));
-    for (const kv::Lease& lease : leases) RETURN_IF_ERROR(AddLease(lease));
-    if (leases.size() < kLeaseBatchSize) return AddAuth(root.auth());
-    last_lease_id = leases.back().id;
+    const auto leases = kv::ListLeases(root, last_lease_id, kLeaseBatchSize);
+    if (!leases) return ToStatus(leases.error());
+    for (const kv::Lease& lease : *leases) RETURN_IF_ERROR(AddLease(lease));
+    if (leases->size() < kLeaseBatchSize) return AddAuth(root.auth());
+    last_lease_id = leases->back().id;
   }
 }
 

@@ -160,7 +160,7 @@ ReadResult<shardpb::ChangePage> ReadChangePage(const ReadView& view,
                                                ReadLimits limits) {
   const Revision after = request.from().revision();
   if (after >= request.last_revision() || request.last_revision() > view.revision())
-    return {Error::kFutureRevision, {}};
+    return std::unexpected(Error::kFutureRevision);
   const std::shared_ptr<const ReadView> source = RewindCompactions(view, after, after + 1);
   const FeedPoint from = ToFeedPoint(request.from());
   shardpb::ChangePage page;
@@ -174,8 +174,8 @@ ReadResult<shardpb::ChangePage> ReadChangePage(const ReadView& view,
         ToFeedCursor(SkipOtherKeys({end.position, end.key}, request.filter().prefix()));
     return AddTimesToPage(versions, page);
   });
-  if (error != Error::kNone) return {error, {}};
-  return {Error::kNone, std::move(page)};
+  if (error != Error::kNone) return std::unexpected(error);
+  return page;
 }
 
 void MergeChangePages(std::vector<shardpb::ChangePage> pages, size_t max_bytes,
@@ -231,7 +231,7 @@ void MergeChangePages(std::vector<shardpb::ChangePage> pages, size_t max_bytes,
 
 ReadResult<Revision> FindFirstChange(const ReadView& view, absl::string_view prefix, Revision after,
                                      Revision through, ReadLimits limits) {
-  if (after >= through) return {Error::kNone, 0};
+  if (after >= through) return 0;
   Revision first = 0;
   const Error error = view.ReadVersions(limits, [&](const Versions& versions) {
     FirstChangeFinder finder(prefix);
@@ -240,7 +240,8 @@ ReadResult<Revision> FindFirstChange(const ReadView& view, absl::string_view pre
     if (end.ok() && end->position.revision <= through) first = end->position.revision;
     return end.status();
   });
-  return {error, first};
+  if (error != Error::kNone) return std::unexpected(error);
+  return first;
 }
 
 shardpb::ShardMap ShardsWithChanges(const ReadView& root, const std::string& prefix,

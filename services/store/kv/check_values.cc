@@ -51,7 +51,8 @@ class OutcomeRecorder {
 ReadResult<ValueChecks> CheckValues(const ReadView& view, const ValueDependencies& dependencies,
                                     ReadLimits limits) {
   const auto read = [&](const RangeRequest& range, KeyValueSink sink) {
-    return limits.is_cancelled() ? Error::kCancelled : view.Range(range, limits, sink).error;
+    return limits.is_cancelled() ? Error::kCancelled
+                                 : view.Range(range, limits, sink).error_or(Error::kNone);
   };
   ValueChecks checks{.revision = view.revision()};
   OutcomeRecorder recorder(&checks);
@@ -61,7 +62,7 @@ ReadResult<ValueChecks> CheckValues(const ReadView& view, const ValueDependencie
         read({.key = compare.key, .range_end = compare.range_end}, [&](const KeyValueView& pair) {
           recorder.Add(index, pair.key, HoldsForValue(compare, pair.value));
         });
-    if (error != Error::kNone) return {error, {}};
+    if (error != Error::kNone) return std::unexpected(error);
   }
   // A sort is deferred, so it needs no outcomes. Reading its values now lets the call fail before
   // the write takes effect.
@@ -71,9 +72,9 @@ ReadResult<ValueChecks> CheckValues(const ReadView& view, const ValueDependencie
     const Revision revision = std::min(sort->revision, view.revision());
     const Error error = read({.key = sort->key, .range_end = sort->range_end, .revision = revision},
                              [](const KeyValueView&) {});
-    if (IsStorageError(error) || error == Error::kCancelled) return {error, {}};
+    if (IsStorageError(error) || error == Error::kCancelled) return std::unexpected(error);
   }
-  return {Error::kNone, std::move(checks)};
+  return checks;
 }
 
 }  // namespace synod::kv

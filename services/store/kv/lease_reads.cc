@@ -24,9 +24,9 @@ ReadResult<std::vector<std::string>> KeysOfLease(const ReadView& view, int64_t i
       return budget.ChargeResponse(key, /*value_bytes=*/0);
     });
   });
-  if (error != Error::kNone) return {error, {}};
-  if (budget.error() != Error::kNone) return {budget.error(), {}};
-  return {Error::kNone, std::move(keys)};
+  if (error != Error::kNone) return std::unexpected(error);
+  if (budget.error() != Error::kNone) return std::unexpected(budget.error());
+  return keys;
 }
 
 }  // namespace synod::kv

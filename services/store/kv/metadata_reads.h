@@ -17,8 +17,7 @@ namespace synod::kv {
 // command.header.is_deduplicated().
 ReadResult<std::optional<Result>> FindRetryResult(const ReadView& view, const Command& command);
 
-// Returns the expiry of a login (auth/logins.h) in Unix seconds. On error, the response is
-// `signed_expiry`, so that damage does not invalidate a token that needs no extension.
+// Returns the expiry of a login (auth/logins.h) in Unix seconds. It is at least `signed_expiry`.
 ReadResult<int64_t> FindLoginExpiry(const ReadView& view, absl::string_view user,
                                     int64_t signed_expiry);
 

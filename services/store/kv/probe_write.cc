@@ -113,13 +113,14 @@ class WriteProbe {
 
 }  // namespace
 
-ReadResult<std::string> ProbeWrite(const ReadView& view, const Request& request,
-                                   IsCancelled is_cancelled) {
+Error ProbeWrite(const ReadView& view, const Request& request, IsCancelled is_cancelled,
+                 std::string* failed_key) {
   std::string key;
   const Error error = view.ReadVersions({is_cancelled}, [&](const Versions& versions) {
     return std::visit(WriteProbe(versions, view.bounds(), &key), request);
   });
-  return {error, std::move(key)};
+  if (failed_key != nullptr) *failed_key = std::move(key);
+  return error;
 }
 
 }  // namespace synod::kv

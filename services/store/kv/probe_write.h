@@ -12,11 +12,11 @@
 
 namespace synod::kv {
 
-// Returns the first read error. If it is kUnreadable, the response is the affected key, the start
-// of the affected range, or empty. Covers both branches of a transaction. Does not read the value
-// log.
-ReadResult<std::string> ProbeWrite(const ReadView& view, const Request& request,
-                                   IsCancelled is_cancelled);
+// Returns the first read error. If it is kUnreadable, `failed_key` receives the affected key, the
+// start of the affected range, or nothing. Covers both branches of a transaction. Does not read the
+// value log.
+Error ProbeWrite(const ReadView& view, const Request& request, IsCancelled is_cancelled,
+                 std::string* failed_key = nullptr);
 
 }  // namespace synod::kv
 

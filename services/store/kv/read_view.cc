@@ -11,12 +11,12 @@ ReadResult<RangeResponse> ReadView::Range(const RangeRequest& request, ReadLimit
   std::vector<KeyValue> kvs;
   ReadResult<RangeResponse> result =
       Range(request, limits, [&kvs](const KeyValueView& view) { kvs.push_back(ToKeyValue(view)); });
-  result.response.kvs = std::move(kvs);
+  if (result) result->kvs = std::move(kvs);
   return result;
 }
 
 ReadResult<ChangeCursor> ReadView::Changes(const ChangeCursor& from, ChangeReader& reader) const {
-  if (!is_readable()) return {open_error(), {}};
+  if (!is_readable()) return std::unexpected(open_error());
   return ToReadResult(WalkChanges(versions(), from, revision(), compact_revision(), reader));
 }
 

@@ -11,6 +11,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <expected>
 #include <limits>
 #include <memory>
 #include <string>
@@ -38,12 +39,10 @@ Error ClassifyReadError(const absl::Status& status);
 // Converts a storage error back to a status, which is DataLoss only if the data may be damaged.
 absl::Status ToReadStatus(Error error);
 
-// The result of a read. Storage failures are reported as kUnreadable or kReadFailed.
+// The result of a read. The error is never kNone. Storage failures are reported as kUnreadable or
+// kReadFailed.
 template <class T>
-struct ReadResult {
-  Error error = Error::kNone;
-  T response;
-};
+using ReadResult = std::expected<T, Error>;
 
 // A callback that returns true if the read has been canceled. The read then fails with kCancelled.
 // The callback runs on the reading thread every few hundred keys.
@@ -138,8 +137,8 @@ class ReadView {
   Error ToReadError(const absl::Status& status) const;
   template <class T>
   ReadResult<T> ToReadResult(absl::StatusOr<T> response) const {
-    if (!response.ok()) return {ToReadError(response.status()), {}};
-    return {Error::kNone, *std::move(response)};
+    if (!response.ok()) return std::unexpected(ToReadError(response.status()));
+    return *std::move(response);
   }
 
  protected:

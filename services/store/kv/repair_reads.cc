@@ -11,10 +11,10 @@ namespace synod::kv {
 
 ReadResult<HashResponse> HashStore(const ReadView& view, Revision revision, ReadLimits limits,
                                    LostValues lost_values, size_t max_threads) {
-  if (!view.is_readable()) return {view.open_error(), {}};
+  if (!view.is_readable()) return std::unexpected(view.open_error());
   if (revision <= 0) revision = view.revision();
-  if (revision < view.compact_revision()) return {Error::kCompacted, {}};
-  if (revision > view.revision()) return {Error::kFutureRevision, {}};
+  if (revision < view.compact_revision()) return std::unexpected(Error::kCompacted);
+  if (revision > view.revision()) return std::unexpected(Error::kFutureRevision);
   HashResponse response;
   const Error error = view.ReadVersions(limits, [&](const Versions& versions) -> absl::Status {
     OmittedValues omitted;
@@ -25,7 +25,8 @@ ReadResult<HashResponse> HashStore(const ReadView& view, Revision revision, Read
                 MapVersionOf(versions.ownership())};
     return absl::OkStatus();
   });
-  return {error, std::move(response)};
+  if (error != Error::kNone) return std::unexpected(error);
+  return response;
 }
 
 absl::StatusOr<uint64_t> ScrubValues(const ReadView& view, ScrubCursor& cursor) {

@@ -45,20 +45,20 @@ ReadResult<shardpb::ExportResponse> ExportPage(const ReadView& view,
   const shardpb::ShardState& state = *view.shard_state();
   const shardpb::Range* const range = etcd::FindMovingRange(state.map());
   if (range == nullptr || range->owner() != state.name() || range->copy_id() != request.copy_id())
-    return {Error::kWrongShard, {}};
+    return std::unexpected(Error::kWrongShard);
   // Other keys keep raising the revision, so the copy of a frozen range needs a fixed end.
   const Revision last_revision =
       state.frozen_revision() > 0 ? state.frozen_revision() : view.revision();
   const shardpb::Cursor& from = request.from();
   const bool is_within_revision = from.sub_revision() > 0 || !from.change_key().empty();
   if (from.revision() > last_revision - (is_within_revision ? 1 : 0))
-    return {Error::kFutureRevision, {}};
+    return std::unexpected(Error::kFutureRevision);
 
   shardpb::ExportResponse response;
   // A copy without keys needs no history, so a compaction cannot overtake it.
   if (HasCopiedKeys(from) && from.revision() < std::min(view.compact_revision(), last_revision)) {
     response.set_is_compacted(true);
-    return {Error::kNone, std::move(response)};
+    return response;
   }
   shardpb::Import& page = *response.mutable_page();
   page.set_copy_id(request.copy_id());
@@ -67,9 +67,9 @@ ReadResult<shardpb::ExportResponse> ExportPage(const ReadView& view,
     return FillExportPage(versions, SpanOfPrefix(range->prefix()), last_revision, max_bytes, page);
   };
   const Error error = ReadToCompletion(view, fill, lost_key);
-  if (error != Error::kNone) return {error, {}};
+  if (error != Error::kNone) return std::unexpected(error);
   response.set_is_caught_up(page.to().has_all_keys() && page.to().revision() == last_revision);
-  return {Error::kNone, std::move(response)};
+  return response;
 }
 
 ReadResult<std::optional<shardpb::Purge>> PlanPurge(const ReadView& view,
@@ -77,9 +77,9 @@ ReadResult<std::optional<shardpb::Purge>> PlanPurge(const ReadView& view,
                                                     int max_keys) {
   const shardpb::ShardState& state = *view.shard_state();
   const std::optional<int> index = FindPurge(state, request.prefix(), request.phase_version());
-  if (!index) return {Error::kWrongShard, {}};
+  if (!index) return std::unexpected(Error::kWrongShard);
   const shardpb::PurgeProgress& progress = state.purges(*index);
-  if (progress.is_complete()) return {Error::kNone, std::nullopt};
+  if (progress.is_complete()) return std::nullopt;
 
   shardpb::Purge purge;
   purge.set_prefix(request.prefix());
@@ -96,8 +96,8 @@ ReadResult<std::optional<shardpb::Purge>> PlanPurge(const ReadView& view,
   const Error error = ReadToCompletion(view, [&](const Versions& versions) {
     return versions.WalkNewest(span.lower, span.upper, add);
   });
-  if (error != Error::kNone) return {error, {}};
-  return {Error::kNone, std::move(purge)};
+  if (error != Error::kNone) return std::unexpected(error);
+  return purge;
 }
 
 ReadResult<shardpb::ListGrantsResponse> ListGrants(const ReadView& view,
@@ -119,7 +119,8 @@ ReadResult<shardpb::ListGrantsResponse> ListGrants(const ReadView& view,
     SetGrant(grant, *response.mutable_next());
     return absl::OkStatus();
   });
-  return {error, std::move(response)};
+  if (error != Error::kNone) return std::unexpected(error);
+  return response;
 }
 
 Error WalkGrantKeys(const ReadView& view, LeaseGrantId grant, const Span& span,
@@ -139,7 +140,8 @@ ReadResult<LeaseRecord> FindLeaseRecord(const ReadView& root_view, int64_t id) {
     if (found) record = *found;
     return absl::OkStatus();
   });
-  return {error, std::move(record)};
+  if (error != Error::kNone) return std::unexpected(error);
+  return record;
 }
 
 ReadResult<bool> HasGrantEnded(const ReadView& root_view, LeaseGrantId grant) {
@@ -148,7 +150,8 @@ ReadResult<bool> HasGrantEnded(const ReadView& root_view, LeaseGrantId grant) {
     ASSIGN_OR_RETURN(has_ended, IsEndedGrant(versions, grant));
     return absl::OkStatus();
   });
-  return {error, has_ended};
+  if (error != Error::kNone) return std::unexpected(error);
+  return has_ended;
 }
 
 }  // namespace synod::kv

@@ -148,7 +148,8 @@ class SnapshotView final : public ReadView {
 
   ReadResult<RangeResponse> Range(const RangeRequest& request, ReadLimits limits,
                                   KeyValueSink sink) const override {
-    if (const Error error = CheckCanServe(request); error != Error::kNone) return {error, {}};
+    if (const Error error = CheckCanServe(request); error != Error::kNone)
+      return std::unexpected(error);
     const CancellableVersions versions(versions_, limits);
     RequestBudget budget(limits.max_response_bytes);
     return FinishRead(ExecuteRange(versions, request, revision(), budget, sink), budget);
@@ -157,7 +158,7 @@ class SnapshotView final : public ReadView {
   ReadResult<RangeResponse> BeginRange(RangeCursor& cursor, ReadLimits limits,
                                        RangeSinks sinks) const override {
     if (const Error error = CheckCanServe(cursor.request); error != Error::kNone)
-      return {error, {}};
+      return std::unexpected(error);
     const CancellableVersions versions(versions_, limits);
     RequestBudget budget(limits.max_response_bytes);
     return FinishRead(kv::BeginRange(versions, revision(), budget, sinks, cursor), budget);
@@ -174,24 +175,24 @@ class SnapshotView final : public ReadView {
 
   ReadResult<TxnResponse> TxnAt(Revision read_revision, const TxnRequest& request,
                                 ReadLimits limits) const override {
-    if (!is_readable()) return {open_error(), {}};
-    if (read_revision < compact_revision()) return {Error::kCompacted, {}};
-    if (read_revision > revision()) return {Error::kFutureRevision, {}};
+    if (!is_readable()) return std::unexpected(open_error());
+    if (read_revision < compact_revision()) return std::unexpected(Error::kCompacted);
+    if (read_revision > revision()) return std::unexpected(Error::kFutureRevision);
     const CancellableVersions versions(versions_, limits);
     RequestBudget budget(limits.max_response_bytes);
     CompareEvaluator evaluator(versions, budget);
     if (read_revision < revision()) evaluator.set_read_bound(ReadBoundAfter(read_revision));
     const absl::StatusOr<TxnPath> path = ChooseBranches(request, evaluator);
-    if (!path.ok()) return {ToReadError(path.status()), {}};
+    if (!path.ok()) return std::unexpected(ToReadError(path.status()));
     const absl::StatusOr<Error> error = CheckTxn(versions, request, *path, bounds());
-    if (!error.ok()) return {ToReadError(error.status()), {}};
-    if (*error != Error::kNone) return {*error, {}};
+    if (!error.ok()) return std::unexpected(ToReadError(error.status()));
+    if (*error != Error::kNone) return std::unexpected(*error);
     std::optional<TxnRequest> pinned;
     if (read_revision < revision()) SetDefaultRevision(read_revision, pinned.emplace(request));
     absl::StatusOr<TxnResponse> response =
         RunReadOnlyTxn(versions, pinned ? *pinned : request, *path, bounds(), budget);
-    if (!response.ok()) return {ToReadError(response.status()), {}};
-    return {Error::kNone, *std::move(response)};
+    if (!response.ok()) return std::unexpected(ToReadError(response.status()));
+    return *std::move(response);
   }
 
   std::shared_ptr<const ReadView> BeforeCompaction() const override {
@@ -212,9 +213,9 @@ class SnapshotView final : public ReadView {
 
   template <class T>
   ReadResult<T> FinishRead(absl::StatusOr<T> response, const RequestBudget& budget) const {
-    if (budget.error() != Error::kNone) return {budget.error(), {}};
-    if (response.ok()) return {Error::kNone, *std::move(response)};
-    return {ToReadError(response.status()), {}};
+    if (budget.error() != Error::kNone) return std::unexpected(budget.error());
+    if (response.ok()) return *std::move(response);
+    return std::unexpected(ToReadError(response.status()));
   }
 
   const std::shared_ptr<const storage::EngineReader> snapshot_;

@@ -181,8 +181,8 @@ class MvccStateMachine final : public StateMachine {
       view = OpenView(engine_, newest_state_, next_state_, dropped_revision_);
     }
     const ReadResult<HashResponse> result = HashStore(*view, 0, {[] { return false; }});
-    if (result.error == Error::kNone) return result.response.hash;
-    return ToReadStatus(result.error);
+    if (result) return result->hash;
+    return ToReadStatus(result.error());
   }
 
  private:

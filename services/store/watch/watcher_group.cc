@@ -50,11 +50,11 @@ kv::Error WatcherGroup::Read(const kv::ReadView& view) {
   compact_revision_ = view.compact_revision();
   page_stats_ = {};
   kv::ReadResult<kv::ChangeCursor> end = view.Changes(cursor_, *this);
-  if (end.error != kv::Error::kNone) {
+  if (!end) {
     Rewind();
-    return end.error;
+    return end.error();
   }
-  cursor_ = std::move(end.response);
+  cursor_ = *std::move(end);
   mid_revision_ = cursor_.position.revision == current_revision_;  // The page split a revision.
   if (!mid_revision_) SkipTo(cursor_.position.revision);
   return kv::Error::kNone;

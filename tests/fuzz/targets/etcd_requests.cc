@@ -43,11 +43,12 @@ void RunRange(const pb::RangeRequest& message) {
   if (kv::Validate(range) != kv::Error::kNone) return;
   kv::ReadResult<kv::RangeResponse> result = NewStore().TryRange(range);
   SYNOD_CHECK(result.error != kv::Error::kUnreadable);
+  if (!result) return;
   if (range.limit > 0) {
-    SYNOD_CHECK(result.response.kvs.size() <= static_cast<size_t>(range.limit));
+    SYNOD_CHECK(result->kvs.size() <= static_cast<size_t>(range.limit));
   }
   pb::RangeResponse response;
-  api::ToProto(std::move(result.response), response);
+  api::ToProto(*std::move(result), response);
 }
 
 void RunTxn(const pb::TxnRequest& message) {

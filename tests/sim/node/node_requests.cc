@@ -38,13 +38,13 @@ paxos::CommandId Node::Write(kv::Command command, WriteCallback done) {
   const auto* txn = std::get_if<kv::TxnRequest>(&command.request);
   const auto values = txn != nullptr ? kv::FindValueDependencies(*txn) : kv::ValueDependencies();
   if (!values.empty() && options_.bug != Bug::kCompareLostValue) {
-    auto [error, checks] =
+    auto checks =
         kv::CheckValues(*state().machine->View(), values, {[] { return false; }});
-    if (error != kv::Error::kNone) {
+    if (!checks) {
       done({Outcome::kRejected, {}, group::Failure::kOverloaded});
       return {};
     }
-    command.header.value_checks = std::move(checks);
+    command.header.value_checks = *std::move(checks);
   }
   if (kv::RulesOf(state().machine->cluster_version()).compresses_values)
     kv::CompressValues(command.request);
@@ -156,8 +156,8 @@ void Node::RequestLock(const api::CandidateRange& candidates, const kv::KeyValue
     if (failure != group::Failure::kNone) return;
     auto position = api::FindQueuePosition(*volatile_state_->storage.state->View(), candidates,
                                            own_key, {[] { return false; }});
-    if (position.error != kv::Error::kNone) return;
-    auto& [exists, predecessor] = position.response;
+    if (!position) return;
+    auto& [exists, predecessor] = *position;
     if (IsInjected(Bug::kLockWithoutSession)) exists = true;
     if (IsInjected(Bug::kLockOutOfOrder) && predecessor &&
         predecessor->create_revision + 1 == own_key.create_revision)
@@ -207,12 +207,13 @@ void Node::ServeRead(const PendingRead& read) {
   }
   if (result.error == kv::Error::kCompacted) {
     world_.coverage.Hit(CoveragePoint::kCompactedReadRejected);
-    if (IsInjected(Bug::kReadCompactedRevision)) result.error = kv::Error::kNone;
+    if (IsInjected(Bug::kReadCompactedRevision)) result = kv::RangeResponse();
   }
   if (!read.request.serializable && volatile_state_->core->status().role != paxos::Role::kLeader) {
     world_.coverage.Hit(CoveragePoint::kReadByFollower);
   }
-  read.done({Outcome::kOk, std::move(result.response), view->revision(), result.error});
+  const kv::Error error = result.error_or(kv::Error::kNone);
+  read.done({Outcome::kOk, std::move(result).value_or({}), view->revision(), error});
 }
 
 }  // namespace synod::sim

@@ -49,11 +49,11 @@ void ServeRead(const NodeCall& call) {
     if (etcd::ShardFor(etcd::FindRange(view->shard_state()->map(), request.key)) != call.shard.name)
       call.world.shard_coverage.Hit(ShardPoint::kReadFromPreviousOwner);
   }
-  auto [error, response] = view->Range(request);
-  if (error != kv::Error::kNone) return fail(api::ToStatus(error), error);
+  auto response = view->Range(request);
+  if (!response) return fail(api::ToStatus(response.error()), response.error());
   if (!skips_ownership)
     call.world.checker.OnReported(call.shard.name, call.operation->keys, revision);
-  call.respond(absl::OkStatus(), ReadReply{Outcome::kOk, std::move(response), revision});
+  call.respond(absl::OkStatus(), ReadReply{Outcome::kOk, *std::move(response), revision});
 }
 
 // Returns true if the bug has responded to the call.

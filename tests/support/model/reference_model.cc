@@ -52,10 +52,10 @@ Result ReferenceModel::Apply(const Request& request, const CommandHeader& header
 }
 
 ReadResult<RangeResponse> ReferenceModel::Range(const RangeRequest& request) const {
-  if (request.revision <= 0) return {Error::kNone, RangeAt(request, revision_)};
-  if (request.revision > revision_) return {Error::kFutureRevision, {}};
-  if (request.revision < compact_revision_) return {Error::kCompacted, {}};
-  return {Error::kNone, RangeAt(request, request.revision)};
+  if (request.revision <= 0) return RangeAt(request, revision_);
+  if (request.revision > revision_) return std::unexpected(Error::kFutureRevision);
+  if (request.revision < compact_revision_) return std::unexpected(Error::kCompacted);
+  return RangeAt(request, request.revision);
 }
 
 RangeResponse ReferenceModel::RangeAt(const RangeRequest& request, Revision read_revision) const {
@@ -64,9 +64,9 @@ RangeResponse ReferenceModel::RangeAt(const RangeRequest& request, Revision read
 
 ReadResult<TxnResponse> ReferenceModel::ReadOnlyTxn(const TxnRequest& request) const {
   ReferenceModel copy = *this;
-  ReadResult<TxnResponse> result;
-  result.error = copy.Txn(request, result.response);
-  return result;
+  TxnResponse response;
+  if (const Error error = copy.Txn(request, response); error != Error::kNone) return std::unexpected(error);
+  return response;
 }
 
 AlarmResponse ReferenceModel::AllAlarms() const {

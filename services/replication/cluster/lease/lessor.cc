@@ -100,18 +100,18 @@ void Lessor::LoadLeases(const paxos::Ballot& ballot, int64_t after_id, DoneCallb
     absl::MutexLock lock(&mutex_);
     if (!IsActiveAt(ballot)) return done();
     const auto page = kv::ListLeases(*deps_.state->View(), after_id, kLeaseLoadPageSize);
-    if (page.error != kv::Error::kNone) {  // The remaining leases would never expire.
+    if (!page) {  // The remaining leases would never expire.
       deps_.logger->Warn("failed to read the leases; will retry");
       group_->leader_tasks().RunAfter(kRevokeRetryDelay, [this, ballot, after_id, done] {
         LoadLeases(ballot, after_id, done);
       });
       return;
     }
-    for (const kv::Lease& lease : page.response) {
+    for (const kv::Lease& lease : *page) {
       expiry_queue_->TakeOver(lease, Now(), options_.election_timeout);
     }
     lease_count = expiry_queue_->size();
-    after_id = page.response.size() == kLeaseLoadPageSize ? page.response.back().id : 0;
+    after_id = page->size() == kLeaseLoadPageSize ? page->back().id : 0;
   }
   if (after_id != 0) {
     group_->leader_tasks().RunAfter(absl::ZeroDuration(), [this, ballot, after_id, done] {
@@ -172,8 +172,7 @@ void Lessor::RevokeExpired() {
     // damaged records is therefore treated as a failed proposal, which is retried later.
     if (options_.may_be_damaged()) {
       group::ProposeOutcome probe;
-      probe.result.error =
-          kv::ProbeWrite(*deps_.state->View(), request, [] { return false; }).error;
+      probe.result.error = kv::ProbeWrite(*deps_.state->View(), request, [] { return false; });
       if (probe.result.error != kv::Error::kNone) {
         OnRevoked(ballot, request, probe);
         continue;
@@ -329,7 +328,7 @@ LeaseResult Lessor::Evaluate(const LeaseQuery& query, Deadlines& checkpoints_to_
   if (lease == nullptr) {
     // The lease may exist in the store even though LoadLeases() has not reached it yet.
     const auto stored = kv::FindLease(*deps_.state->View(), query.id);
-    const bool not_found = stored.error == kv::Error::kNone && !stored.response.has_value();
+    const bool not_found = stored && !stored->has_value();
     return {not_found ? Kind::kNotFound : Kind::kRetry, 0};
   }
   if (query.grant_id != 0 && query.grant_id != lease->grant_id) return {Kind::kNotFound, 0};

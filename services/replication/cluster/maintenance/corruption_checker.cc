@@ -46,9 +46,9 @@ absl::StatusOr<kv::HashResponse> HashLatestRevision(Backend& backend,
   const auto view = backend.View();
   const kv::ReadResult<kv::HashResponse> result =
       kv::HashStore(*view, view->revision(), {.is_cancelled = is_cancelled}, kv::LostValues::kOmit);
-  if (result.error == kv::Error::kNone) return result.response;
-  if (result.error == kv::Error::kCancelled) return absl::CancelledError("shutdown requested");
-  const absl::Status error = kv::ToReadStatus(result.error);
+  if (result) return *result;
+  if (result.error() == kv::Error::kCancelled) return absl::CancelledError("shutdown requested");
+  const absl::Status error = kv::ToReadStatus(result.error());
   return WithMessage(error, absl::StrCat("initial corruption check: ", error.message()));
 }
 
@@ -226,12 +226,11 @@ absl::StatusOr<kv::HashResponse> HashStore(Backend& backend, kv::Revision revisi
   const kv::ReadResult<kv::HashResponse> result =
       kv::HashStore(*backend.View(), revision,
                     {.is_cancelled = is_cancelled, .lost_key = &lost_key}, kv::LostValues::kOmit);
-  if (result.error == kv::Error::kUnreadable && !lost_key.empty())
+  if (result) return *result;
+  if (result.error() == kv::Error::kUnreadable && !lost_key.empty())
     return absl::DataLossError(
         absl::StrCat("a value of key \"", absl::CHexEscape(lost_key), "\" is lost"));
-  switch (result.error) {
-    case kv::Error::kNone:
-      return result.response;
+  switch (result.error()) {
     case kv::Error::kCompacted:
     case kv::Error::kFutureRevision:
       return absl::OutOfRangeError(
@@ -239,7 +238,7 @@ absl::StatusOr<kv::HashResponse> HashStore(Backend& backend, kv::Revision revisi
     case kv::Error::kCancelled:
       return absl::CancelledError("hash request canceled");
     default:
-      return kv::ToReadStatus(result.error);
+      return kv::ToReadStatus(result.error());
   }
 }
 

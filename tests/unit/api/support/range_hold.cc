@@ -24,13 +24,13 @@ class RangeHold::BlockingView final : public kv::ReadView {
   kv::ReadResult<kv::RangeResponse> Range(const kv::RangeRequest& request, kv::ReadLimits limits,
                                           kv::KeyValueSink sink) const override {
     if (!kv::IsPointRead(request) && !hold_.BlockWhileHeld(limits.is_cancelled))
-      return {kv::Error::kCancelled, {}};
+      return std::unexpected(kv::Error::kCancelled);
     return view_->Range(request, limits, sink);
   }
 
   kv::ReadResult<kv::RangeResponse> BeginRange(kv::RangeCursor& cursor, kv::ReadLimits limits,
                                                kv::RangeSinks sinks) const override {
-    if (!hold_.BlockWhileHeld(limits.is_cancelled)) return {kv::Error::kCancelled, {}};
+    if (!hold_.BlockWhileHeld(limits.is_cancelled)) return std::unexpected(kv::Error::kCancelled);
     return view_->BeginRange(cursor, limits, sinks);
   }
 
@@ -42,7 +42,7 @@ class RangeHold::BlockingView final : public kv::ReadView {
   kv::ReadResult<kv::TxnResponse> TxnAt(kv::Revision revision, const kv::TxnRequest& request,
                                         kv::ReadLimits limits) const override {
     if (!kv::IsPointRead(request) && !hold_.BlockWhileHeld(limits.is_cancelled))
-      return {kv::Error::kCancelled, {}};
+      return std::unexpected(kv::Error::kCancelled);
     return view_->TxnAt(revision, request, limits);
   }
 

@@ -131,10 +131,10 @@ TEST_F(ChangeFeedTest, DatesRevisionsOnlyByShardsThatChangedKeys) {
   request.set_max_bytes(1 << 20);
   std::vector<shardpb::ChangePage> pages;
   for (ReplicatedStore* shard : {&root_, &s1_}) {
-    const auto [error, page] =
+    const auto page =
         ReadChangePage(*shard->replicas[0]->machine().View(), request, {[] { return false; }});
-    ASSERT_EQ(error, Error::kNone);
-    pages.push_back(page);
+    ASSERT_TRUE(page.has_value());
+    pages.push_back(*page);
   }
   store::v1::ChangesResponse response;
   response.set_time_ms(1000);

@@ -17,9 +17,9 @@ struct DeferredReader {
   }
   bool operator()(auto& response) const {
     if (response.deferred == nullptr) return true;
-    const auto [error, range] = view.Range(*response.deferred);
-    if (error == Error::kNone) Fill(range, response);
-    return error != Error::kCompacted;
+    const auto range = view.Range(*response.deferred);
+    if (range) Fill(*range, response);
+    return range || range.error() != Error::kCompacted;
   }
   static void Fill(const RangeResponse& range, RangeResponse& out) { out = range; }
   static void Fill(const RangeResponse& range, PutResponse& out) { out.prev_kv = range.kvs.at(0); }

@@ -197,8 +197,7 @@ class ShardedStoresTest : public ::testing::Test {
     shardpb::PurgeRequest request;
     request.set_prefix(range.prefix());
     request.set_phase_version(range.phase_version());
-    const auto [error, purge] = PlanPurge(*shard.View(), request, /*max_keys=*/2);
-    EXPECT_EQ(error, Error::kNone);
+    const auto purge = PlanPurge(*shard.View(), request, /*max_keys=*/2).value();
     shardpb::Command command;
     if (!purge) return command;
     *command.mutable_purge() = *purge;
@@ -247,10 +246,10 @@ class ShardedStoresTest : public ::testing::Test {
     request.set_max_bytes(max_bytes);
     std::vector<shardpb::ChangePage> pages;
     for (const shardpb::Shard& shard : map_.shards()) {
-      const auto [error, page] =
+      const auto page =
           ReadChangePage(*shards_[shard.name()].View(), request, {[] { return false; }});
-      if (error != Error::kNone) return error;
-      pages.push_back(page);
+      if (!page) return page.error();
+      pages.push_back(*page);
     }
     store::v1::ChangesResponse response;
     MergeChangePages(pages, max_bytes, response);

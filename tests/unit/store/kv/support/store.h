@@ -71,8 +71,8 @@ class Store {
   }
   RangeResponse Range(const RangeRequest& request) {
     auto result = TryRange(request);
-    SYNOD_CHECK(result.error == Error::kNone) << static_cast<int>(result.error);
-    return std::move(result.response);
+    SYNOD_CHECK(result.has_value()) << static_cast<int>(result.error());
+    return *std::move(result);
   }
   std::vector<KeyValue> Get(const std::string& key, Revision revision = 0) {
     return Range({.key = key, .revision = revision}).kvs;

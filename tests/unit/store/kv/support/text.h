@@ -33,9 +33,9 @@ std::string Text(const Change& change);
 
 template <class T>
 std::string Text(const ReadResult<T>& result) {
-  if (result.error != Error::kNone)
-    return "error " + std::to_string(static_cast<int>(result.error));
-  return Text(result.response);
+  if (!result)
+    return "error " + std::to_string(static_cast<int>(result.error()));
+  return Text(*result);
 }
 
 }  // namespace synod::kv
