@@ -84,7 +84,7 @@ step_cores() {
 }
 
 step_speed() {
-  local files='failover|log_bound|lost_values|reconfiguration|write_fairness'
+  local files='archive_faults|failover|log_bound|lost_values|reconfiguration|write_fairness'
   SYNOD_BENCHMARK=1 tests/run.sh -j 1 -R "^($files)_test|PeerLink|WritesPauseBriefly"
 }
 

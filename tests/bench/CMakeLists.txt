@@ -12,12 +12,6 @@ synod_binary(log-sync-bench SOURCES micro/log_sync.cc DEPS synod::storage)
 synod_binary(kv-apply-bench
   SOURCES micro/kv_apply.cc DEPS synod::kv synod::rocksdb_engine absl::str_format)
 
-# synod::stubs is built without optimization, which would be unfair to the gRPC library. This
-# program therefore compiles the service's generated code itself.
-set(kv_service ${CMAKE_BINARY_DIR}/protos/etcd/kv.grpc.pb.cc)
-set_source_files_properties(${kv_service} PROPERTIES GENERATED ON COMPILE_OPTIONS -w)
 synod_binary(grpc-server-bench
-  SOURCES micro/grpc_server.cc ${kv_service}
-  DEPS synod::allocator synod::common synod::protos gRPC::grpc++)
-add_dependencies(grpc-server-bench synod_stubs)
+  SOURCES micro/grpc_server.cc DEPS synod::allocator synod::common synod::stubs)
 set_target_properties(grpc-server-bench PROPERTIES EXCLUDE_FROM_ALL ON)

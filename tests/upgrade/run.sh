@@ -1,6 +1,6 @@
 #!/bin/bash
 # Upgrades a cluster under load from an earlier release to the working tree, rolls it back, upgrades
-# it again and finalizes the upgrade (rolling_upgrade_test.cc). That release must be 2.0 or later.
+# it again and finalizes the upgrade (rolling_upgrade_test.cc). That release must be 2.1 or later.
 #
 #   tests/upgrade/run.sh COMMIT            builds COMMIT in build/upgrade/, or reuses that build
 #   tests/upgrade/run.sh --programs=DIR    uses the earlier release's programs in DIR

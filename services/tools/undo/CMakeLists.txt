@@ -1,4 +1,4 @@
-# Plans and applies `synodctl undo`. Independent of gRPC, and optimized, unlike synod::ctl.
+# Plans and applies `synodctl undo`. Independent of gRPC.
 synod_library(undo
   SOURCES apply.cc plan_file.cc planner.cc restore_record.cc
   DEPS

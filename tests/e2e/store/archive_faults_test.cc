@@ -25,6 +25,7 @@
 #include "tests/e2e/support/sharded_cluster.h"
 #include "tests/support/process/http_get.h"
 #include "tests/support/process/tcp_ports.h"
+#include "tests/support/speed_target.h"
 
 namespace synod::e2e {
 namespace {
@@ -249,8 +250,7 @@ class ArchiveFaultsTest : public ::testing::Test {
       lost =
           std::max(lost, absl::Milliseconds(acknowledged_ms - std::stoll(restored.kvs(0).value())));
     }
-    std::cout << "The restored cluster has lost " << lost << " of writes\n";
-    EXPECT_LE(lost, absl::Seconds(15));
+    testing::ReportSpeed("writes that the restored cluster lacks", lost, absl::Seconds(15));
   }
 
   const testing::TempDir dir_;

@@ -2,7 +2,6 @@
 
 #include <csignal>
 #include <functional>
-#include <utility>
 
 #include "common/base/status_macros.h"
 #include "etcd/lease.grpc.pb.h"
@@ -116,21 +115,18 @@ LongRunningCommand::ExitReason LongRunningCommand::Wait() {
 }
 
 absl::Status LongRunningCommand::Call(Method method) {
-  absl::Status rejection;
   const auto attempt = [&](const std::shared_ptr<grpc::Channel>& channel) {
     grpc::ClientContext context;
     session_.AddToken(context);
     SetActiveContext(&context);
-    absl::Status status = ToAbslStatus(method(channel, &context));
+    const grpc::Status status = method(channel, &context);
     SetActiveContext(nullptr);
-    // The lock and election services report their final errors as UNKNOWN.
-    if (absl::IsUnknown(status)) std::swap(status, rejection);
-    return status;
+    return ToAbslStatus(status);
   };
   const auto await_exit = std::bind_front(&LongRunningCommand::AwaitExitReason, this);
 
-  absl::Status status = RetryingClient(session_, {.await_stop = await_exit}).Run(attempt);
-  status.Update(rejection);
+  RetryingClient client(session_, {.only_outages = true, .await_stop = await_exit});
+  const absl::Status status = client.Run(attempt);
   return AwaitExitReason(absl::ZeroDuration()) ? absl::CancelledError("context canceled") : status;
 }
 

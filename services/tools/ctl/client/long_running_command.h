@@ -58,7 +58,7 @@ class LongRunningCommand {
   int TakeSignal() { return unshared_signal_.exchange(0); }
   bool was_interrupted() const { return was_interrupted_; }
 
-  // Call() runs `method` without a deadline and retries it after passing failures. Returns
+  // Call() runs `method` without a deadline and retries it while it fails with Unavailable. Returns
   // absl::CancelledError if a signal arrives or the lease expires before the RPC completes.
   using Method =
       absl::FunctionRef<grpc::Status(const std::shared_ptr<grpc::Channel>&, grpc::ClientContext*)>;

@@ -32,6 +32,7 @@ absl::Status RetryingClient::Run(Session::Attempt attempt) {
   for (Backoff backoff(kFirstRetryDelay, kRetryInterval);;) {
     absl::Status status = Attempt(attempt, IsPassingFailure);
     if (!IsPassingFailure(status)) return status;
+    if (options_.only_outages && !absl::IsUnavailable(status)) return status;
 
     // The first attempt may have spent the whole time on one frozen member.
     const bool is_retry = backoff.delay() > absl::ZeroDuration();

@@ -31,6 +31,8 @@ class RetryingClient {
     std::string name = {};  // Names the cluster in messages, if a command uses two.
     absl::Duration retry_timeout = absl::InfiniteDuration();  // How long a call is repeated.
     std::function<void(const std::string&)> report_retry = {};
+    // Retries only Unavailable. For a command that would otherwise hide a lasting error forever.
+    bool only_outages = false;
     // Replaces the sleep before a retry. Returns true to end the call with its last error.
     std::function<bool(absl::Duration)> await_stop = {};
   };

@@ -64,11 +64,12 @@ std::string UnixTlsServerName(absl::string_view socket_path) {
   return std::string(file_name.substr(0, file_name.rfind(':')));
 }
 
-// A call has no token, and so no user, if authentication was enabled after the last login.
+// A call has no token, and so no user, if authentication was enabled after the last login. The
+// lock and election services keep only the message of an error.
 bool AsksForNewToken(const absl::Status& status) {
   const std::optional<etcd::Error> error = etcd::ErrorOf(status);
-  return absl::IsUnauthenticated(status) || error == etcd::Error::kAuthOldRevision ||
-         error == etcd::Error::kUserEmpty;
+  return absl::IsUnauthenticated(status) || error == etcd::Error::kInvalidAuthToken ||
+         error == etcd::Error::kAuthOldRevision || error == etcd::Error::kUserEmpty;
 }
 
 std::chrono::system_clock::time_point DeadlineAfter(absl::Duration duration) {

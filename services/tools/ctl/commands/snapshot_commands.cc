@@ -169,9 +169,10 @@ absl::StatusOr<Download> DownloadWithRetries(const Session& session, const SaveA
       return download.status();
     });
     if (status.ok()) return download;
-    if (attempt == kMaxDownloadAttempts || !absl::IsUnavailable(status) || !has_data ||
-        !sink.restart().ok())
-      return status;
+    const bool may_repeat = absl::IsUnauthenticated(status)
+                                ? session.has_user()
+                                : absl::IsUnavailable(status) && has_data && sink.restart().ok();
+    if (attempt == kMaxDownloadAttempts || !may_repeat) return status;
   }
 }
 

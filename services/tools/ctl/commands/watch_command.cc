@@ -151,22 +151,20 @@ ExitCode Watch(const Session& session, const WatchFlags& flags) {
         "-w table is not supported by this command; use simple or json"));
   }
   pb::WatchCreateRequest watch = MakeWatchRequest(flags);
-  absl::Status status;
   const auto run_stream = [&](const std::shared_ptr<grpc::Channel>& channel) -> absl::Status {
     grpc::ClientContext context;
+    absl::Status status;
     RETURN_IF_ERROR(ReadWatch(session, channel, context, watch, [&](const auto& response) {
       status = HandleWatchResponse(session, flags.program, response, watch);
       return status.ok();
     }));
-    // Only a new token can revive a watcher that has been canceled.
-    return absl::IsUnauthenticated(status) ? status : absl::OkStatus();
+    return status;
   };
 
   // Like etcdctl, fail if no endpoint responds at first, but resume after any later outage.
-  RetryingClient client(session, {});
-  absl::Status failure = client.Connect();
-  if (failure.ok()) failure = client.Run(run_stream);
-  if (!failure.ok()) return Session::Fail(failure);
+  RetryingClient client(session, {.only_outages = true});
+  absl::Status status = client.Connect();
+  if (status.ok()) status = client.Run(run_stream);
   if (!absl::IsCancelled(status)) return Session::Fail(status);
   std::cerr << "watch was canceled (" << status.message() << ")\n"
             << "Error: watch is canceled by the server\n";

@@ -42,7 +42,7 @@ UndoClient::UndoClient(const Session* session)
 absl::StatusOr<cluster::v1::View> UndoClient::Connect() {
   RETURN_IF_ERROR(client_.Connect());
   cluster::v1::View view;
-  RETURN_IF_ERROR(client_.Run([&](const std::shared_ptr<grpc::Channel>& channel) -> absl::Status {
+  RETURN_IF_ERROR(Retry([&](const std::shared_ptr<grpc::Channel>& channel) -> absl::Status {
     ASSIGN_OR_RETURN(view, FetchView(session_, channel));
     if (view.cluster_uuid().empty()) return absl::UnavailableError("the node is still starting");
     return absl::OkStatus();
@@ -54,13 +54,12 @@ template <class Service, class Request, class Response>
 absl::StatusOr<Response> UndoClient::CallWithRetries(UnaryMethod<Service, Request, Response> method,
                                                      const Request& request) {
   Response response;
-  RETURN_IF_ERROR(client_.Run([&](const std::shared_ptr<grpc::Channel>& channel) {
+  RETURN_IF_ERROR(Retry([&](const std::shared_ptr<grpc::Channel>& channel) {
     typename Service::Stub stub(channel);
     const absl::Status status =
         ToAbslStatus((stub.*method)(NewContext().get(), request, &response));
     if (MayHaveTakenEffect(status)) had_unknown_outcome_ = true;
-    // Every write of an undo is guarded, so even one that has lost a conflict can be repeated.
-    return absl::IsAborted(status) ? absl::UnavailableError(status.message()) : status;
+    return status;
   }));
   return response;
 }
@@ -117,6 +116,15 @@ absl::StatusOr<UndoClient::LastChange> UndoClient::FindLastChange(const std::str
                     page->compact_revision()};
 }
 
+// A call is aborted while a shard moves or the voters verify their data, and if a balancer suspects
+// it of crashing a node.
+absl::Status UndoClient::Retry(Session::Attempt attempt) {
+  return client_.Run([&](const std::shared_ptr<grpc::Channel>& channel) {
+    const absl::Status status = attempt(channel);
+    return absl::IsAborted(status) ? absl::UnavailableError(status.message()) : status;
+  });
+}
+
 std::unique_ptr<grpc::ClientContext> UndoClient::NewContext() const {
   auto context = session_.NewContext();
   context->set_deadline(absl::ToChronoTime(absl::Now() + UndoTimeout(session_)));
@@ -136,7 +144,7 @@ UndoClient::Scan::~Scan() {
 absl::StatusOr<const mvccpb::KeyValue*> UndoClient::Scan::Next() {
   while (next_index_ == chunk_.kvs_size()) {
     if (at_end_) return nullptr;
-    RETURN_IF_ERROR(undo_.client_.Run([this](const auto& channel) { return ReadChunk(channel); }));
+    RETURN_IF_ERROR(undo_.Retry([this](const auto& channel) { return ReadChunk(channel); }));
   }
   return &chunk_.kvs(next_index_++);
 }

@@ -73,6 +73,7 @@ class UndoClient final : public undo::LiveStore {
   template <class Service, class Request, class Response>
   absl::StatusOr<Response> CallWithRetries(UnaryMethod<Service, Request, Response> method,
                                            const Request& request);
+  absl::Status Retry(Session::Attempt attempt);
   std::unique_ptr<grpc::ClientContext> NewContext() const;
 
   const Session& session_;

@@ -89,7 +89,8 @@ class FakeMember final : public pb::Auth::Service,
   }
   grpc::Status Lock(grpc::ServerContext* context, const v3lockpb::LockRequest*,
                     v3lockpb::LockResponse*) override {
-    return CheckAndExpireToken(*context);
+    const grpc::Status status = CheckAndExpireToken(*context);  // This service drops the code.
+    return status.ok() ? status : grpc::Status(grpc::StatusCode::UNKNOWN, status.error_message());
   }
   // Fails the first stream with UNAVAILABLE. On later streams, cancels the watch with a reason that
   // shows whether the auth token was valid.
