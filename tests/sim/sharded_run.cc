@@ -270,13 +270,14 @@ void ShardedRun::CompareReplicas(const Shard& shard) {
   // The hash omits the keys that the shard does not own.
   const auto describe = [](const kv::ReadView& view) {
     const auto result = kv::HashStore(view, /*revision=*/0, {[] { return false; }});
-const kv::HashResponse hash = result.value_or({});
+    const kv::HashResponse hash = result.value_or({});
     const std::string all_keys(1, '\0');
     shardpb::ShardState state;
     if (view.shard_state() != nullptr) state = *view.shard_state();
     state.clear_map_slot();  // The checker's replica has its own slots.
-    return std::tuple(result.error_or(kv::Error::kNone), hash.hash, hash.revision, hash.compact_revision,
-                      view.Range({all_keys, all_keys}).response.kvs, state.SerializeAsString());
+    return std::tuple(result.error_or(kv::Error::kNone), hash.hash, hash.revision,
+                      hash.compact_revision, view.Range({all_keys, all_keys}).value_or({}).kvs,
+                      state.SerializeAsString());
   };
   const auto expected = describe(world_.checker.ViewOf(shard.name));
   for (const auto& node : shard.nodes) {

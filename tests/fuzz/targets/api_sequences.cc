@@ -64,13 +64,13 @@ struct StateSummary {
       : revision(view.revision()),
         auth_enabled(view.auth().enabled()),
         encoded_auth(view.auth().Encode()),
-        other_state(absl::StrCat(kv::HashStore(view, 0, {[] { return false; }}).response.hash, " ",
+        other_state(absl::StrCat(kv::HashStore(view, 0, {[] { return false; }}).value().hash, " ",
                                  view.compact_revision(), " ",
                                  view.alarms().List(kv::AlarmType::kNone).size())) {
-    for (const kv::Lease& lease : kv::ListLeases(view, 0, 1000).response) {
+    for (const kv::Lease& lease : kv::ListLeases(view, 0, 1000).value()) {
       absl::StrAppend(&other_state, " ", lease.id, ":", lease.ttl);
     }
-    const auto secret_kvs = view.Range({.key = "secret"}).response.kvs;
+    const auto secret_kvs = view.Range({.key = "secret"}).value().kvs;
     if (!secret_kvs.empty()) secret_revision = secret_kvs.front().mod_revision;
   }
   friend bool operator==(const StateSummary&, const StateSummary&) = default;

@@ -42,7 +42,7 @@ void RunRange(const pb::RangeRequest& message) {
   const kv::RangeRequest range = api::FromProto(message);
   if (kv::Validate(range) != kv::Error::kNone) return;
   kv::ReadResult<kv::RangeResponse> result = NewStore().TryRange(range);
-  SYNOD_CHECK(result.error != kv::Error::kUnreadable);
+  SYNOD_CHECK(result.error_or(kv::Error::kNone) != kv::Error::kUnreadable);
   if (!result) return;
   if (range.limit > 0) {
     SYNOD_CHECK(result->kvs.size() <= static_cast<size_t>(range.limit));
@@ -57,7 +57,8 @@ void RunTxn(const pb::TxnRequest& message) {
   if (kv::Validate(txn, kMaxTxnOps) != kv::Error::kNone) return;
   if (!kv::IsReadOnly(txn)) return CheckEncodesAndApplies(std::move(txn));
   kv::Store store = NewStore();
-  SYNOD_CHECK(store.machine().View()->Txn(txn).error != kv::Error::kUnreadable);
+  SYNOD_CHECK(store.machine().View()->Txn(txn).error_or(kv::Error::kNone) !=
+              kv::Error::kUnreadable);
 }
 
 template <class Message>

@@ -50,10 +50,10 @@ State TryApply(const State& state, const Operation& operation) {
   if (const auto* read = std::get_if<ReadOperation>(&operation.body)) {
     if (state->revision() != read->reply.revision) return nullptr;
     const kv::ReadResult<kv::RangeResponse> expected = state->Range(read->request);
-    if (expected.error != read->reply.error) return nullptr;
-    const bool matches =
-        expected.error != kv::Error::kNone ||
-        SerializeForComparison(expected.response) == SerializeForComparison(read->reply.response);
+    if (expected.error_or(kv::Error::kNone) != read->reply.error) return nullptr;
+    const bool matches = expected.error_or(kv::Error::kNone) != kv::Error::kNone ||
+                         SerializeForComparison(expected.value_or({})) ==
+                             SerializeForComparison(read->reply.response);
     return matches ? state : nullptr;
   }
   const auto& write = std::get<WriteOperation>(operation.body);

@@ -190,10 +190,12 @@ absl::StatusOr<kv::HashResponse> Node::HashStore(kv::Revision revision) const {
   if (!HasJoined()) return absl::UnavailableError("member is down");
   const auto hash =
       kv::HashStore(*volatile_state_->member->View(), revision, {[] { return false; }});
-  if (kv::IsStorageError(hash.error)) return kv::ToReadStatus(hash.error);
-  if (hash.error != kv::Error::kNone) return absl::OutOfRangeError("revision is not available");
+  if (kv::IsStorageError(hash.error_or(kv::Error::kNone)))
+    return kv::ToReadStatus(hash.error_or(kv::Error::kNone));
+  if (hash.error_or(kv::Error::kNone) != kv::Error::kNone)
+    return absl::OutOfRangeError("revision is not available");
   world_.coverage.Hit(CoveragePoint::kStoreHashed);
-  return hash.response;
+  return hash.value_or({});
 }
 
 std::unique_ptr<cluster::SnapshotStream> Node::OpenSnapshot(NodeId sender,

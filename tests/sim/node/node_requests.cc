@@ -38,8 +38,7 @@ paxos::CommandId Node::Write(kv::Command command, WriteCallback done) {
   const auto* txn = std::get_if<kv::TxnRequest>(&command.request);
   const auto values = txn != nullptr ? kv::FindValueDependencies(*txn) : kv::ValueDependencies();
   if (!values.empty() && options_.bug != Bug::kCompareLostValue) {
-    auto checks =
-        kv::CheckValues(*state().machine->View(), values, {[] { return false; }});
+    auto checks = kv::CheckValues(*state().machine->View(), values, {[] { return false; }});
     if (!checks) {
       done({Outcome::kRejected, {}, group::Failure::kOverloaded});
       return {};
@@ -200,12 +199,12 @@ void Node::ServeRead(const PendingRead& read) {
     read.done({Outcome::kRejected, {}, 0});
     return;
   }
-  if (kv::IsStorageError(result.error) && (has_damage() || HasReadFailed())) {
+  if (kv::IsStorageError(result.error_or(kv::Error::kNone)) && (has_damage() || HasReadFailed())) {
     world_.coverage.Hit(CoveragePoint::kReadFoundDamage);
     if (!IsInjected(Bug::kHideLostValue)) return read.done({Outcome::kRejected, {}, 0});
-    result.error = kv::Error::kNone;
+    result = kv::RangeResponse();
   }
-  if (result.error == kv::Error::kCompacted) {
+  if (result.error_or(kv::Error::kNone) == kv::Error::kCompacted) {
     world_.coverage.Hit(CoveragePoint::kCompactedReadRejected);
     if (IsInjected(Bug::kReadCompactedRevision)) result = kv::RangeResponse();
   }

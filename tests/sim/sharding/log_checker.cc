@@ -274,7 +274,7 @@ void LogChecker::CheckEvents(Replica& replica, kv::Revision old_revision, bool e
   EventCollector collector;
   const kv::Revision first = std::max(old_revision + 1, replica.view->compact_revision());
   if (first <= replica.view->revision() &&
-      replica.view->Changes({{first, 0}}, collector).error != kv::Error::kNone)
+      replica.view->Changes({{first, 0}}, collector).error_or(kv::Error::kNone) != kv::Error::kNone)
     return Fail(replica, "H5", "cannot read its newest events");
   if (ends_lease) {
     kv::TxnRequest deletions;
@@ -323,7 +323,7 @@ void LogChecker::OnNewMap(const shardpb::ShardMap& next) {
       coverage_.Hit(kPurgeFinished);
       const auto remainder = ViewOf(old_range.other())
                                  .Range({old_range.prefix(), etcd::PrefixEnd(old_range.prefix())});
-      if (remainder.response.count != 0)
+      if (remainder.value_or({}).count != 0)
         Fail(replicas_.at(old_range.other()), "L6",
              Concat("still has keys after purging ", old_range.prefix()));
     }
@@ -421,8 +421,9 @@ LogChecker::Pairs LogChecker::ToPairs(kv::RangeResponse response) {
 void LogChecker::CheckPairs(Replica& replica, const shardpb::Command& step,
                             KeyMask old_served_keys) {
   auto stored = replica.view->Range(ReadOfAllKeys());
-  if (stored.error != kv::Error::kNone) return Fail(replica, "H5", "cannot read its keys");
-  const Pairs old_pairs = std::exchange(replica.pairs, ToPairs(std::move(stored.response)));
+  if (stored.error_or(kv::Error::kNone) != kv::Error::kNone)
+    return Fail(replica, "H5", "cannot read its keys");
+  const Pairs old_pairs = std::exchange(replica.pairs, ToPairs(stored.value_or({})));
   const Pairs expected = ToPairs(history_.Read(ReadOfAllKeys()));
   KeyMask mutable_keys;
   for (const shardpb::Range& range : replica.view->shard_state()->map().ranges()) {
@@ -474,8 +475,8 @@ void LogChecker::CheckReadable(const std::string& prefix, kv::Revision revision)
       placement.kind == kv::Placement::Kind::kFrozen || placement.map_version < map().version();
   if (!placement.is_local() && awaits_map) return;
   const auto stored = replica.view->Range(request);
-  if (!placement.is_local() || stored.error != kv::Error::kNone ||
-      stored.response.kvs != history_.Read(request).kvs)
+  if (!placement.is_local() || stored.error_or(kv::Error::kNone) != kv::Error::kNone ||
+      stored.value_or({}).kvs != history_.Read(request).kvs)
     Fail(replica, "H5", Concat("cannot read range ", prefix, " as of revision ", revision));
 }
 

@@ -33,7 +33,7 @@ void Unfreeze(Node& source) {
 
 void RewriteKeys(Node& owner, const std::string& prefix) {
   const auto keys = owner.member().View()->Range({prefix, etcd::PrefixEnd(prefix)});
-  for (const kv::KeyValue& pair : keys.response.kvs)
+  for (const kv::KeyValue& pair : keys.value_or({}).kvs)
     ProposeInternally(owner, kv::PutRequest{pair.key, pair.value});
 }
 
@@ -57,7 +57,7 @@ void InjectRequestBugs(const ShardedWorld& world, const Shard& callee, shardpb::
   if (world.IsInjected(Bug::kEndNewestGrant) && request.has_end_leases()) {
     for (shardpb::Grant& grant : *request.mutable_end_leases()->mutable_grants()) {
       if (const auto lease =
-              kv::FindLease(world.checker.ViewOf(etcd::kRootShard), grant.lease()).response)
+              kv::FindLease(world.checker.ViewOf(etcd::kRootShard), grant.lease()).value_or({}))
         grant.set_grant_id(lease->grant_id);
     }
   }

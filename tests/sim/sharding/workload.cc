@@ -202,7 +202,7 @@ void Workload::StepLeases() {
   Node* const node = world_.root().DrawResponsiveNode(random_);
   if (node == nullptr) return;
   const auto id = static_cast<int64_t>(random_.Between(1, kMaxLeaseId));
-  const std::optional<kv::Lease> lease = kv::FindLease(*node->member().View(), id).response;
+  const std::optional<kv::Lease> lease = kv::FindLease(*node->member().View(), id).value_or({});
   if (!lease) {
     Grant(*node, id);
   } else if (random_.Chance(0.3)) {

@@ -158,9 +158,9 @@ void ExpectStateAt(const group::State& state, Slot applied) {
   range_request.key = "key";
   range_request.range_end = "kez";
   const auto range_result = view->Range(range_request);
-  ASSERT_EQ(range_result.error, kv::Error::kNone);
-  EXPECT_EQ(range_result.response.kvs.size(), applied.value());
-  for (const auto& kv : range_result.response.kvs) EXPECT_EQ("key" + kv.value.substr(6), kv.key);
+  ASSERT_EQ(range_result.error_or(kv::Error::kNone), kv::Error::kNone);
+  EXPECT_EQ(range_result.value().kvs.size(), applied.value());
+  for (const auto& kv : range_result.value().kvs) EXPECT_EQ("key" + kv.value.substr(6), kv.key);
 }
 
 std::vector<uint64_t> SlotsOf(const std::vector<paxos::AcceptedValue>& values) {

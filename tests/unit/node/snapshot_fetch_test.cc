@@ -224,9 +224,9 @@ TEST_F(SnapshotFetchTest, DoesNotSwapDirectoriesWhileOldStateHasReader) {
   range.key = "key2";
   range.range_end = "key3";
   const auto old_result = reader->Range(range);
-  EXPECT_EQ(old_result.error, kv::Error::kNone);
-  EXPECT_TRUE(old_result.response.kvs.empty());
-  EXPECT_EQ(data_dir_->state()->View()->Range(range).response.kvs.size(), 1u)
+  EXPECT_EQ(old_result.error_or(kv::Error::kNone), kv::Error::kNone);
+  EXPECT_TRUE(old_result.value().kvs.empty());
+  EXPECT_EQ(data_dir_->state()->View()->Range(range).value().kvs.size(), 1u)
       << "new reads must use the new state";
 }
 

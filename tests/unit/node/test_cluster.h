@@ -240,8 +240,8 @@ class ClusterTest : public ::testing::Test {
     kv::RangeRequest range;
     range.key = key;
     const auto result = backend(i).View()->Range(range);
-    EXPECT_EQ(result.error, kv::Error::kNone);
-    return result.response.kvs.empty() ? "<absent>" : result.response.kvs[0].value;
+    EXPECT_EQ(result.error_or(kv::Error::kNone), kv::Error::kNone);
+    return result.value().kvs.empty() ? "<absent>" : result.value().kvs[0].value;
   }
 
   std::string Get(size_t i, const std::string& key) {

@@ -35,7 +35,7 @@ class RevocationTest : public AuthFixture, public ::testing::WithParamInterface<
 
   bool AwaitKey(const std::string& key, bool exists) {
     return testing::Await(absl::Seconds(20), [&] {
-      return (node_.View()->Range({.key = key}).response.count > 0) == exists;
+      return (node_.View()->Range({.key = key}).value().count > 0) == exists;
     });
   }
 };

@@ -131,7 +131,7 @@ class LoginsTest : public TokensTest {
   // Uses `token` on a member that has not seen it before, and waits for any extension.
   bool Use(const TokenProvider& provider, const std::string& token) {
     const bool is_valid =
-        Logins(&provider, &node_).Authenticate(token, auth_store_).response.has_value();
+        Logins(&provider, &node_).Authenticate(token, auth_store_).value().has_value();
     absl::Notification applied;
     node_.AwaitReadable(MonotonicTime::InfiniteFuture(), [&](group::Failure) { applied.Notify(); });
     applied.WaitForNotification();
@@ -180,7 +180,7 @@ TEST_F(LoginsTest, UnreadableExtensionIsAnErrorOnceTokenDependsOnIt) {
   EXPECT_TRUE(Use(*provider, token));
   EXPECT_EQ(node_.View()->applied(), start);
   clock_.Advance(absl::Minutes(4));
-  EXPECT_EQ(Logins(&*provider, &node_).Authenticate(token, auth_store_).error,
+  EXPECT_EQ(Logins(&*provider, &node_).Authenticate(token, auth_store_).error_or(kv::Error::kNone),
             kv::Error::kUnreadable);
 }
 

@@ -275,8 +275,8 @@ TEST_P(DeferredReadsTest, MatchInlineReads) {
     for (bool is_pinned = true; response.remaining_bytes() > 0;) {
       EXPECT_LT(response.memory_bytes(), 5u << 20);
       const auto piece = response.NextPiece(is_pinned ? *view : *node_.View(), is_pinned);
-      ASSERT_EQ(piece.error, kv::Error::kNone);
-      bytes += piece.response;
+      ASSERT_EQ(piece.error_or(kv::Error::kNone), kv::Error::kNone);
+      bytes += piece.value();
       is_pinned = is_pinned && random_.Chance(0.8);
       PutOnNodeAndModel();
     }

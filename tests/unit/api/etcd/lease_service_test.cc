@@ -129,7 +129,7 @@ TEST_F(LeaseServiceTest, RevokeDeletesKeysInOneRevision) {
   pb::LeaseRevokeResponse response;
   EXPECT_EQ(Revoke(7, &response), "OK");
   EXPECT_EQ(response.header().revision(), 4);
-  EXPECT_EQ(harness.node.View()->Range({.key = "a"}).response.count, 0);
+  EXPECT_EQ(harness.node.View()->Range({.key = "a"}).value().count, 0);
   EXPECT_EQ(Revoke(7), "5 etcdserver: requested lease not found");
   EXPECT_EQ(Put("a", 7), "5 etcdserver: requested lease not found");
 }

@@ -63,10 +63,10 @@ TEST_F(OperatorServiceTest, FinalizingAgainSucceedsEvenWithUnreachableMember) {
 TEST_F(OperatorServiceTest, RecordsBackupOfExistingRevision) {
   EXPECT_EQ(RecordBackup(-1), "3 synod: invalid backup revision -1; must be positive");
   EXPECT_THAT(RecordBackup(2), ::testing::HasSubstr("future revision"));
-  EXPECT_EQ(kv::LastBackup(*node_.View()).response, kv::BackupRecord());
+  EXPECT_EQ(kv::LastBackup(*node_.View()).value(), kv::BackupRecord());
   EXPECT_EQ(RecordBackup(1), "OK");
-  EXPECT_EQ(kv::LastBackup(*node_.View()).response.revision, 1);
-  EXPECT_GT(kv::LastBackup(*node_.View()).response.unix_time_ms, 0);
+  EXPECT_EQ(kv::LastBackup(*node_.View()).value().revision, 1);
+  EXPECT_GT(kv::LastBackup(*node_.View()).value().unix_time_ms, 0);
 }
 
 }  // namespace

@@ -66,7 +66,7 @@ TEST_F(LockServiceTest, CreatesKeyAttachedToLease) {
   ASSERT_EQ(holder->Wait(), "OK");
   EXPECT_EQ(holder->response().key(), "l/2");
   EXPECT_EQ(holder->response().header().revision(), 2);
-  const kv::RangeResponse key = harness.node.View()->Range({.key = "l/2"}).response;
+  const kv::RangeResponse key = harness.node.View()->Range({.key = "l/2"}).value();
   ASSERT_EQ(key.count, 1);
   EXPECT_EQ(key.kvs[0].lease, 2);
   EXPECT_EQ(key.kvs[0].value, "");
@@ -88,7 +88,7 @@ TEST_F(LockServiceTest, GrantsDefaultLeaseWhenNoneIsGiven) {
   const auto holder = Lock(0);
   ASSERT_EQ(holder->Wait(), "OK");
   EXPECT_THAT(holder->response().key(), StartsWith("l/"));
-  const auto key = harness.node.View()->Range({.key = holder->response().key()}).response;
+  const auto key = harness.node.View()->Range({.key = holder->response().key()}).value();
   ASSERT_EQ(key.count, 1);
   const auto lease = kv::FindLease(*harness.node.View(), key.kvs[0].lease).response;
   ASSERT_TRUE(lease.has_value());
@@ -197,7 +197,7 @@ TEST_F(LockServiceTest, DelayedWithdrawalLeavesKeyThatClientLibraryHasAdopted) {
 
   harness.node.Apply(
       TxnToWithdraw({.key = "l/2", .create_revision = revision, .mod_revision = revision}));
-  const kv::RangeResponse key = harness.node.View()->Range({.key = "l/2"}).response;
+  const kv::RangeResponse key = harness.node.View()->Range({.key = "l/2"}).value();
   ASSERT_EQ(key.count, 1);
   EXPECT_EQ(key.kvs[0].create_revision, revision);
   EXPECT_EQ(key.kvs[0].value, "v");
@@ -218,7 +218,7 @@ TEST_F(LockServiceTest, CanceledCallLeavesKeyThatClientLibraryHasCreatedMeanwhil
 
   // A withdrawal would take fewer steps than these calls.
   for (int i = 0; i < 3; ++i) ASSERT_EQ(Lock(1)->Wait(), "OK");
-  const kv::RangeResponse key = harness.node.View()->Range({.key = "l/2"}).response;
+  const kv::RangeResponse key = harness.node.View()->Range({.key = "l/2"}).value();
   ASSERT_EQ(key.count, 1);
   EXPECT_EQ(key.kvs[0].create_revision, created);
   EXPECT_EQ(key.kvs[0].version, 2);

@@ -73,8 +73,7 @@ TEST_F(FairLimitsTest, OneUserCannotExhaustWatcherMemory) {
   lock.set_name("lock");
   lock.set_lease(1);
   const int32_t lock_stream_id = root.Start(Method::kLock, GrpcFrame(lock));
-  ASSERT_TRUE(
-      root.Await([&] { return node_.View()->Range({.key = "lock/1"}).response.count > 0; }));
+  ASSERT_TRUE(root.Await([&] { return node_.View()->Range({.key = "lock/1"}).value().count > 0; }));
   ASSERT_EQ(CreateWatcher(root, "k"), "");  // Gives the Lock call time to start its watch.
   node_.Apply(kv::DeleteRangeRequest{.key = "lock/0"});
   EXPECT_EQ(root.AwaitStatus(lock_stream_id), "OK");

@@ -51,7 +51,7 @@ class CandidatesTest : public ::testing::Test {
   void Delete(const std::string& key) { harness.node.Apply(kv::DeleteRangeRequest{.key = key}); }
 
   bool HasKey(const std::string& key) const {
-    return harness.node.View()->Range({.key = key}).response.count > 0;
+    return harness.node.View()->Range({.key = key}).value().count > 0;
   }
   // Waits until `key` exists or, if `exists` is false, until it has been deleted. Returns false on
   // timeout. Once a candidate's key exists, the candidate has joined the queue of waiters.

@@ -170,7 +170,7 @@ void TestNode::QueryLease(const cluster::LeaseQuery& query, MonotonicTime deadli
                           cluster::LeaseOutcomeCallback done) {
   Enqueue(deadline, [this, query, done = std::move(done)](group::Failure failure) {
     using Kind = cluster::LeaseResult::Kind;
-    const auto lease = kv::FindLease(*machine_->View(), query.id).response;
+    const auto lease = kv::FindLease(*machine_->View(), query.id).value();
     if (!lease || (query.grant_id != 0 && query.grant_id != lease->grant_id)) {
       return done({failure, {Kind::kNotFound, 0}});
     }

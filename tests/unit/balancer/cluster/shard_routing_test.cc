@@ -12,6 +12,7 @@
 #include "common/etcd/queue_entry.h"
 #include "common/grpc/grpc_headers.h"
 #include "common/grpc/message_reader.h"
+#include "common/grpc/outcome.h"
 #include "etcd/election.pb.h"
 #include "etcd/kv.pb.h"
 #include "google/protobuf/text_format.h"

@@ -67,7 +67,9 @@ class RepairerTest : public ::testing::Test {
     peer_store_.Apply(request, header);
     return ApplyLocally(request, header).value().front();
   }
-  kv::Error Get(const std::string& key) { return state_.View()->Range({.key = key}).error; }
+  kv::Error Get(const std::string& key) {
+    return state_.View()->Range({.key = key}).error_or(kv::Error::kNone);
+  }
 
   // Flips a bit of `text` in the values, tables and parity files that contain it.
   void Damage(const std::string& text) {
@@ -142,7 +144,7 @@ class RepairerTest : public ::testing::Test {
 TEST_F(RepairerTest, ReadRepairsValueInPlace) {
   Damage(ValueOf("a"));
   peers_.erase(1);
-  EXPECT_EQ(state_.View()->Range({.key = "a"}).response.kvs.at(0).value, ValueOf("a"));
+  EXPECT_EQ(state_.View()->Range({.key = "a"}).value().kvs.at(0).value, ValueOf("a"));
   peers_.clear();
   EXPECT_EQ(machine().Hash(), peer_store_.machine().Hash());
   EXPECT_EQ(repairer_.report().recent_repairs, 1u);
@@ -154,7 +156,7 @@ TEST_F(RepairerTest, ReadRepairsCompressedValueInPlace) {
   ASSERT_NE(std::get<kv::PutRequest>(put).plain_size, 0);
   Apply(put);
   Damage(std::get<kv::PutRequest>(put).value);
-  EXPECT_EQ(state_.View()->Range({.key = "c"}).response.kvs.at(0).value, ValueOf("compressed"));
+  EXPECT_EQ(state_.View()->Range({.key = "c"}).value().kvs.at(0).value, ValueOf("compressed"));
   peers_.clear();
   EXPECT_EQ(machine().Hash(), peer_store_.machine().Hash());
   EXPECT_EQ(repairer_.report().recent_repairs, 1u);
@@ -203,11 +205,13 @@ TEST_F(RepairerTest, ChangeReaderDecidesWhetherToWaitForRepair) {
     SCOPED_TRACE(::testing::PrintToString(reader.target));
     Damage(ValueOf("a"));
     fetch_count_ = 0;
-    EXPECT_EQ(state_.View()->Changes({{2, 0}}, reader).error, kv::Error::kUnreadable);
+    EXPECT_EQ(state_.View()->Changes({{2, 0}}, reader).error_or(kv::Error::kNone),
+              kv::Error::kUnreadable);
     EXPECT_EQ(fetch_count_, 0);
     EXPECT_FALSE(repairer_.may_be_damaged());
     reader.waits_for_repair = true;
-    EXPECT_EQ(state_.View()->Changes({{2, 0}}, reader).error, kv::Error::kNone);
+    EXPECT_EQ(state_.View()->Changes({{2, 0}}, reader).error_or(kv::Error::kNone),
+              kv::Error::kNone);
     EXPECT_EQ(reader.values, std::vector<std::string>{ValueOf("a")});
   }
   EXPECT_EQ(repairer_.report().repaired_total, 3u);
@@ -216,7 +220,9 @@ TEST_F(RepairerTest, ChangeReaderDecidesWhetherToWaitForRepair) {
 TEST_F(RepairerTest, ReadThatMustNotBlockContactsNoPeer) {
   Damage(ValueOf("a"));
   const auto never = [] { return false; };
-  EXPECT_EQ(state_.View()->Range({.key = "a"}, {.is_cancelled = never, .may_repair = false}).error,
+  EXPECT_EQ(state_.View()
+                ->Range({.key = "a"}, {.is_cancelled = never, .may_repair = false})
+                .error_or(kv::Error::kNone),
             kv::Error::kCancelled);
   EXPECT_EQ(fetch_count_, 0);
 }
@@ -266,10 +272,10 @@ TEST_F(RepairerTest, HashFailsOnLostValueOrReportsItsOmission) {
   const auto hash = [this](kv::LostValues lost_values) {
     return kv::HashStore(*state_.View(), /*revision=*/0, {[] { return false; }}, lost_values);
   };
-  EXPECT_EQ(hash(kv::LostValues::kFail).error, kv::Error::kUnreadable);
+  EXPECT_EQ(hash(kv::LostValues::kFail).error_or(kv::Error::kNone), kv::Error::kUnreadable);
   const auto partial = hash(kv::LostValues::kOmit);
-  EXPECT_EQ(partial.error, kv::Error::kNone);
-  EXPECT_EQ(partial.response.omitted.first_key, "a");
+  EXPECT_EQ(partial.error_or(kv::Error::kNone), kv::Error::kNone);
+  EXPECT_EQ(partial.value().omitted.first_key, "a");
 }
 
 TEST_F(RepairerTest, LostValueCostsOnlyTheResponseOfWrite) {
@@ -296,7 +302,7 @@ TEST_F(RepairerTest, CheckedTransactionNeedsNoLostValue) {
   Apply(kv::PutRequest{.key = "b", .ignore_value = true});
   for (const char* key : {"a", "b"}) Damage(ValueOf(key));
   const auto response = std::get<kv::TxnResponse>(
-      Apply(txn, {.request_id = "3/x", .value_checks = checks.response}).response);
+      Apply(txn, {.request_id = "3/x", .value_checks = checks.value()}).response);
   EXPECT_EQ(fetch_count_, 0);
   ASSERT_FALSE(response.succeeded);
   EXPECT_TRUE(std::get<kv::TxnResponse>(response.responses.at(1)).succeeded);

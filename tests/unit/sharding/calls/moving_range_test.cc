@@ -395,7 +395,7 @@ TEST_F(MovingRangeTest, AnnouncesExtendedLoginToOtherShards) {
   };
 
   clock.Advance(api::kDefaultTokenTtl);
-  ASSERT_TRUE(api::Logins(&tokens, &harness.node).Authenticate(token, users).response.has_value());
+  ASSERT_TRUE(api::Logins(&tokens, &harness.node).Authenticate(token, users).value().has_value());
   ASSERT_EQ(announced.size(), 1u);
   EXPECT_EQ(announced[0].user(), "root");
   EXPECT_EQ(announced[0].signed_expiry(), signed_expiry);

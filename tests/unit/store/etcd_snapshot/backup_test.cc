@@ -92,10 +92,10 @@ class RestoredStore {
 
 std::string DumpStore(const kv::ReadView& view) {
   std::string text = kv::Text(view.Range({.key = kv::NulKey(), .range_end = kv::NulKey()}));
-  for (const kv::Lease& lease : kv::ListLeases(view, 0, 100).response) {
+  for (const kv::Lease& lease : kv::ListLeases(view, 0, 100).value()) {
     absl::StrAppend(
         &text, "\nlease ", lease.id, " ", lease.ttl, " ", lease.remaining_ttl, ": ",
-        absl::StrJoin(kv::KeysOfLease(view, lease.id, {[] { return false; }}).response, " "));
+        absl::StrJoin(kv::KeysOfLease(view, lease.id, {[] { return false; }}).value(), " "));
   }
   return text;
 }
@@ -174,7 +174,7 @@ TEST_F(BackupTest, FileHoldsPlainValuesAndRestoreCompressesThem) {
 
   RestoredStore restored(file);
   EXPECT_EQ(restored.View()->cluster_version(), 2u);
-  EXPECT_TRUE(restored.View()->Range({.key = "a"}).response.kvs.at(0).value == value);
+  EXPECT_TRUE(restored.View()->Range({.key = "a"}).value().kvs.at(0).value == value);
   EXPECT_LT(kv::ReadVersion(*restored.View(), {"a", {2, 0}}, /*repair=*/false)->size(), 1000u);
 }
 
@@ -184,7 +184,7 @@ TEST_F(BackupTest, OmitsWritesMadeAfterBackup) {
   const std::string file = CreateBackup(store);
   store.Put("a", "later");
   RestoredStore restored(file);
-  EXPECT_EQ(restored.View()->Range({.key = "a"}).response.kvs[0].value, std::string(10'000, 'x'));
+  EXPECT_EQ(restored.View()->Range({.key = "a"}).value().kvs[0].value, std::string(10'000, 'x'));
 }
 
 TEST_F(BackupTest, BumpsRevisionAndMarksHistoryCompacted) {
@@ -193,8 +193,9 @@ TEST_F(BackupTest, BumpsRevisionAndMarksHistoryCompacted) {
   RestoredStore restored(CreateBackup(store), 1000);
   const auto view = restored.View();
   EXPECT_EQ(view->revision(), 1002);
-  EXPECT_EQ(view->Range({.key = "a", .revision = 1001}).error, kv::Error::kCompacted);
-  EXPECT_EQ(view->Range({.key = "a"}).response.kvs[0].mod_revision, 2);
+  EXPECT_EQ(view->Range({.key = "a", .revision = 1001}).error_or(kv::Error::kNone),
+            kv::Error::kCompacted);
+  EXPECT_EQ(view->Range({.key = "a"}).value().kvs[0].mod_revision, 2);
 }
 
 // A restore must build the same internal structures (key counts, lease index and storage for large
@@ -217,7 +218,7 @@ TEST_F(BackupTest, RestoredStoreAcceptsWrites) {
             1000);
   const auto delete_result = apply(kv::DeleteRangeRequest{.key = "k", .range_end = "l"});
   EXPECT_EQ(std::get<kv::DeleteRangeResponse>(delete_result.response).deleted, 1000);
-  EXPECT_EQ(restored.View()->Range({.key = "k2", .revision = 2003}).response.kvs[0].version, 1);
+  EXPECT_EQ(restored.View()->Range({.key = "k2", .revision = 2003}).value().kvs[0].version, 1);
 }
 
 TEST_F(BackupTest, RejectsRequestIdsFromBeforeRestore) {

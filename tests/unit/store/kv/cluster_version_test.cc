@@ -91,13 +91,13 @@ TEST(ClusterVersionTest, NewVersionGovernsTheSlotsAfterTheRaise) {
 TEST(BackupRecordTest, KeepsLatestReportOfExistingRevision) {
   Store store;
   store.Put("a", "1");
-  EXPECT_EQ(LastBackup(*store.machine().View()).response, BackupRecord());
+  EXPECT_EQ(LastBackup(*store.machine().View()).value(), BackupRecord());
   store.Apply(RecordBackupRequest{{.unix_time_ms = 9000, .revision = 1}});
   const BackupRecord latest{.unix_time_ms = 1000, .revision = 2};
   store.Apply(RecordBackupRequest{latest});
   EXPECT_EQ(store.Apply(RecordBackupRequest{{.unix_time_ms = 2000, .revision = 3}}).error,
             Error::kFutureRevision);
-  EXPECT_EQ(LastBackup(*store.machine().View()).response, latest);
+  EXPECT_EQ(LastBackup(*store.machine().View()).value(), latest);
 }
 
 }  // namespace

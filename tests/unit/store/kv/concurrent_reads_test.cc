@@ -30,15 +30,14 @@ TEST(ConcurrentReadsTest, ViewsAreAtomicAndMonotonic) {
       last_applied = view->applied();
       ASSERT_EQ(view->revision(), 1 + 2 * static_cast<Revision>(last_applied.value()));
       const auto both_keys = view->Range({.key = "a", .range_end = "c"});
-      ASSERT_EQ(both_keys.error, Error::kNone);
+      ASSERT_EQ(both_keys.error_or(Error::kNone), Error::kNone);
       if (!last_applied) continue;
-      ASSERT_EQ(both_keys.response.count, 2);
-      ASSERT_EQ(both_keys.response.kvs[0].value, both_keys.response.kvs[1].value);
-      ASSERT_EQ(both_keys.response.kvs[0].value, std::to_string(last_applied.value()));
+      ASSERT_EQ(both_keys.value().count, 2);
+      ASSERT_EQ(both_keys.value().kvs[0].value, both_keys.value().kvs[1].value);
+      ASSERT_EQ(both_keys.value().kvs[0].value, std::to_string(last_applied.value()));
       // A single-key read uses the version cache. The cache may be newer than the view, but the
       // read must still return the view's value.
-      ASSERT_EQ(view->Range({.key = "a"}).response.kvs.at(0).value,
-                both_keys.response.kvs[0].value);
+      ASSERT_EQ(view->Range({.key = "a"}).value().kvs.at(0).value, both_keys.value().kvs[0].value);
     } while (!is_writer_done);
   };
   std::vector<std::thread> readers;

@@ -105,9 +105,9 @@ class ReferenceModelTest : public ::testing::TestWithParam<uint64_t> {
       ASSERT_EQ(Text(view.Range(range)), Text(model_.Range(range)));
     }
     ASSERT_EQ(view.alarms().List(AlarmType::kNone), model_.AllAlarms().alarms);
-    ASSERT_EQ(ListLeases(view, 0, 100).response, model_.Leases());
+    ASSERT_EQ(ListLeases(view, 0, 100).value(), model_.Leases());
     for (int64_t lease = 1; lease <= RandomRequests::kMaxLeaseId; ++lease) {
-      ASSERT_EQ(KeysOfLease(view, lease, {[] { return false; }}).response,
+      ASSERT_EQ(KeysOfLease(view, lease, {[] { return false; }}).value(),
                 model_.KeysOfLease(lease));
     }
     const TxnRequest txn = requests_.ReadOnlyTxn(model_.revision());
@@ -135,8 +135,8 @@ class ReferenceModelTest : public ::testing::TestWithParam<uint64_t> {
     while (cursor.position.revision <= model_.revision()) {
       list.remaining_changes = 1 + random_.Below(8);
       const auto result = view.Changes(cursor, list);
-      ASSERT_EQ(result.error, Error::kNone);
-      cursor = result.response;
+      ASSERT_EQ(result.error_or(Error::kNone), Error::kNone);
+      cursor = result.value();
     }
     ASSERT_EQ(list.changes, expected);
   }

@@ -37,11 +37,13 @@ TEST(ResponseSizeTest, ReadFailsWhenResponseIsTooLarge) {
   Store store;
   Fill(store);
   const auto view = store.machine().View();
-  EXPECT_EQ(view->Range(kBigRange, ByteLimit(kKeyCount * kValueBytes)).error,
+  EXPECT_EQ(view->Range(kBigRange, ByteLimit(kKeyCount * kValueBytes)).error_or(Error::kNone),
             Error::kResponseTooLarge);
-  EXPECT_EQ(view->Range(kBigRange, ByteLimit(kKeyCount * (kValueBytes + 200))).error, Error::kNone);
+  EXPECT_EQ(
+      view->Range(kBigRange, ByteLimit(kKeyCount * (kValueBytes + 200))).error_or(Error::kNone),
+      Error::kNone);
   TxnRequest two_range_txn{.success = {kBigRange, kBigRange}};
-  const auto txn = view->Txn(two_range_txn, ByteLimit(kKeyCount * (kValueBytes + 200))).response;
+  const auto txn = view->Txn(two_range_txn, ByteLimit(kKeyCount * (kValueBytes + 200))).value();
   EXPECT_EQ(std::get<RangeResponse>(txn.responses.at(0)).deferred, nullptr);
   EXPECT_NE(std::get<RangeResponse>(txn.responses.at(1)).deferred, nullptr);
 }
@@ -52,10 +54,10 @@ TEST(ResponseSizeTest, KeysOnlyAndCountOnlyResponsesFitWithinSmallLimit) {
   const auto view = store.machine().View();
   RangeRequest keys_only_range = kBigRange;
   keys_only_range.keys_only = true;
-  EXPECT_EQ(view->Range(keys_only_range, ByteLimit(kValueBytes)).response.kvs.size(), kKeyCount);
+  EXPECT_EQ(view->Range(keys_only_range, ByteLimit(kValueBytes)).value().kvs.size(), kKeyCount);
   RangeRequest count_only_range = kBigRange;
   count_only_range.count_only = true;
-  EXPECT_EQ(view->Range(count_only_range, ByteLimit(0)).response.count, kKeyCount);
+  EXPECT_EQ(view->Range(count_only_range, ByteLimit(0)).value().count, kKeyCount);
 }
 
 // The read scans all keys but returns only two.
@@ -68,12 +70,12 @@ TEST(ResponseSizeTest, SortedRangeCountsOnlyReturnedKeysTowardLimit) {
   sorted_range.sort_target = SortTarget::kMod;
   sorted_range.sort_order = SortOrder::kDescend;
   const auto result = view->Range(sorted_range, ByteLimit(5 * kValueBytes));
-  ASSERT_EQ(result.error, Error::kNone);
-  EXPECT_EQ(result.response.count, kKeyCount);
-  EXPECT_TRUE(result.response.more);
-  ASSERT_EQ(result.response.kvs.size(), 2u);
-  EXPECT_EQ(result.response.kvs[0].key, "big/29");
-  EXPECT_EQ(result.response.kvs[1].key, "big/28");
+  ASSERT_EQ(result.error_or(Error::kNone), Error::kNone);
+  EXPECT_EQ(result.value().count, kKeyCount);
+  EXPECT_TRUE(result.value().more);
+  ASSERT_EQ(result.value().kvs.size(), 2u);
+  EXPECT_EQ(result.value().kvs[0].key, "big/29");
+  EXPECT_EQ(result.value().kvs[1].key, "big/28");
 }
 
 TEST(ResponseSizeTest, DropsResponseIfSizeCallbackReturnsFalse) {

@@ -149,8 +149,9 @@ TEST(StateMachineTest, ViewIsImmutable) {
   store.Delete("a");
   EXPECT_EQ(view->revision(), 2);
   EXPECT_EQ(view->applied(), Slot(1));
-  EXPECT_EQ(view->Range({.key = "a"}).response.kvs[0].value, "1");
-  EXPECT_EQ(view->Range({.key = "a", .revision = 3}).error, Error::kFutureRevision);
+  EXPECT_EQ(view->Range({.key = "a"}).value().kvs[0].value, "1");
+  EXPECT_EQ(view->Range({.key = "a", .revision = 3}).error_or(Error::kNone),
+            Error::kFutureRevision);
   EXPECT_EQ(store.machine().View()->applied(), Slot(3));
 }
 

@@ -254,7 +254,7 @@ TEST_F(TxnTest, ReadOnlyTxnRunsOnView) {
             "then {range [b=m@3/c3/v1/l0] count 1; else {range [a=y@4/c2/v2/l0] count 1}}");
   TxnRequest future_txn = Then({Get("a")});
   std::get<RangeRequest>(future_txn.success[0]).revision = 9;
-  EXPECT_EQ(view->Txn(future_txn).error, Error::kFutureRevision);
+  EXPECT_EQ(view->Txn(future_txn).error_or(Error::kNone), Error::kFutureRevision);
 }
 
 }  // namespace

@@ -43,7 +43,7 @@ struct LocalStore final : LiveStore {
     const kv::Result result = state.Apply(txn);
     RETURN_IF_ERROR(api::ToStatus(result.error));
     etcdserverpb::TxnResponse response;
-    api::ToProto(kv::IsReadOnly(txn) ? state.machine().View()->Txn(txn).response
+    api::ToProto(kv::IsReadOnly(txn) ? state.machine().View()->Txn(txn).value()
                                      : std::get<kv::TxnResponse>(result.response),
                  result.revision, response);
     return response;

@@ -82,9 +82,9 @@ class LessorTest : public ::testing::Test {
     Apply(kv::PutRequest{.key = std::to_string(id), .lease = id});
   }
   bool LeasedKeyExists(int64_t id) {
-    return state_.View()->Range({.key = std::to_string(id)}).response.count == 1;
+    return state_.View()->Range({.key = std::to_string(id)}).value().count == 1;
   }
-  kv::Lease StoredLease(int64_t id) { return kv::FindLease(*state_.View(), id).response.value(); }
+  kv::Lease StoredLease(int64_t id) { return kv::FindLease(*state_.View(), id).value().value(); }
 
   LeaseResult Query(int64_t id, bool renew = false, int64_t grant_id = 0) {
     std::vector<LeaseResult> results;
@@ -276,7 +276,7 @@ TEST_F(LessorTest, LimitsConcurrentRevocations) {
   for (int64_t id = 1; id <= 3000; ++id) Apply(kv::LeaseGrantRequest{id, 10});
   max_revocations_per_batch_ = 0;
   group_.AdvanceTime(absl::Seconds(11));
-  EXPECT_TRUE(kv::ListLeases(*state_.View(), 0, 1).response.empty());
+  EXPECT_TRUE(kv::ListLeases(*state_.View(), 0, 1).value().empty());
   EXPECT_GT(max_revocations_per_batch_, 16u);
   EXPECT_LE(max_revocations_per_batch_, 64u);
 }
@@ -292,7 +292,7 @@ TEST_F(LessorTest, RevokesLeasesWithManyKeysOneAtATime) {
   }
   max_revocations_per_batch_ = 0;
   group_.AdvanceTime(absl::Seconds(11));
-  EXPECT_TRUE(kv::ListLeases(*state_.View(), 0, 1).response.empty());
+  EXPECT_TRUE(kv::ListLeases(*state_.View(), 0, 1).value().empty());
   EXPECT_EQ(max_revocations_per_batch_, 1u);
 }
 
@@ -301,7 +301,7 @@ TEST_F(LessorTest, NewLeaderLoadsAllPagesOfLeases) {
   DeposeLeader();
   AwaitLeadership();
   group_.AdvanceTime(absl::Seconds(11) + kMaxExpiryDelay);
-  EXPECT_TRUE(kv::ListLeases(*state_.View(), 0, 1).response.empty());
+  EXPECT_TRUE(kv::ListLeases(*state_.View(), 0, 1).value().empty());
 }
 
 }  // namespace

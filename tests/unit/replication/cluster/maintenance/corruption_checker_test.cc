@@ -93,7 +93,7 @@ class DisagreeingPeers final : public PeerClient {
   void FetchHash(HashQuery query, HashCallback done) override {
     if (query.member == silent_peer_) return done(absl::UnavailableError("connection lost"));
     kv::HashResponse hash =
-        kv::HashStore(*backend_.View(), query.revision, {[] { return false; }}).response;
+        kv::HashStore(*backend_.View(), query.revision, {[] { return false; }}).value();
     ++hash.hash;
     done(hash);
   }
@@ -147,7 +147,7 @@ class CorruptionCheckerTest : public ::testing::Test {
   }
 
   absl::StatusOr<kv::HashResponse> MatchingHash(kv::Revision revision = 2) {
-    return kv::HashStore(*state_.View(), revision, {[] { return false; }}).response;
+    return kv::HashStore(*state_.View(), revision, {[] { return false; }}).value();
   }
   absl::StatusOr<kv::HashResponse> MismatchedHash() {
     kv::HashResponse hash = *MatchingHash();

@@ -58,8 +58,8 @@ TEST(ApplierTest, DeferredReadPrecedesCompactionThatIsAlreadyChosen) {
   ASSERT_NE(results[1].view, nullptr);
   const auto& deletion = std::get<kv::TxnResponse>(results[1].response).responses.back();
   const auto read = results[1].view->Range(*std::get<kv::DeleteRangeResponse>(deletion).deferred);
-  ASSERT_EQ(read.error, kv::Error::kNone);
-  EXPECT_EQ(read.response.kvs.at(0).value, value);
+  ASSERT_EQ(read.error_or(kv::Error::kNone), kv::Error::kNone);
+  EXPECT_EQ(read.value().kvs.at(0).value, value);
 }
 
 }  // namespace

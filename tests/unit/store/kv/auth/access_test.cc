@@ -226,7 +226,7 @@ class ReferenceAuthorizer {
   }
   void CollectLease(int64_t id, AccessedKeys& accessed) const {
     const auto keys = KeysOfLease(view_, id, {[] { return false; }});
-    for (const std::string& key : keys.response) accessed.Add(PermissionType::kWrite, key);
+    for (const std::string& key : keys.value()) accessed.Add(PermissionType::kWrite, key);
   }
 
   static bool IsInRange(const std::string& key, const Permission& range) {

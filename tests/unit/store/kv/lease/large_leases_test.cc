@@ -50,7 +50,7 @@ class LargeLeasesTest : public ::testing::Test {
         .count;
   }
   std::vector<std::string> KeysOfLease(int64_t lease) {
-    return kv::KeysOfLease(*store_.machine().View(), lease, {[] { return false; }}).response;
+    return kv::KeysOfLease(*store_.machine().View(), lease, {[] { return false; }}).value();
   }
 
   // Adds the user "u" with write permission on `ranges`.
@@ -164,8 +164,8 @@ TEST_F(LargeLeasesTest, WatchersSeeEveryDeletedKeyOnce) {
     for (ChangeCursor cursor{{revision, 0}, {}}; cursor.position.revision == revision;) {
       list.remaining_changes = 700;
       const auto end = store_.machine().View()->Changes(cursor, list);
-      ASSERT_EQ(end.error, Error::kNone);
-      cursor = end.response;
+      ASSERT_EQ(end.error_or(Error::kNone), Error::kNone);
+      cursor = end.value();
     }
     ASSERT_THAT(list.changes, SizeIs(expected.size()));
     for (size_t i = 0; i < expected.size(); ++i) ASSERT_EQ(list.changes[i], Text(expected[i]));

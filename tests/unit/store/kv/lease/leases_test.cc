@@ -41,9 +41,9 @@ class LeasesTest : public ::testing::Test {
     return store_.ApplyEncoded({command})[0];
   }
 
-  std::vector<Lease> Leases() { return ListLeases(*store_.machine().View(), 0, 100).response; }
+  std::vector<Lease> Leases() { return ListLeases(*store_.machine().View(), 0, 100).value(); }
   std::vector<std::string> KeysOfLease(int64_t lease) {
-    return kv::KeysOfLease(*store_.machine().View(), lease, {[] { return false; }}).response;
+    return kv::KeysOfLease(*store_.machine().View(), lease, {[] { return false; }}).value();
   }
   size_t CountIndexRecords(int64_t lease, int64_t grant_id = 1) {
     return store_.CountRecords(storage::Column::kMeta, LeaseIndexKey(lease, grant_id));
@@ -59,7 +59,7 @@ TEST_F(LeasesTest, RejectsDuplicateId) {
   EXPECT_EQ(Grant(INT64_MAX), Error::kNone);
   EXPECT_THAT(Leases(),
               ElementsAre(Lease{7, 60, 0, 1}, Lease{INT64_MAX, 60, 0, 3}, Lease{-1, 60, 0, 2}));
-  EXPECT_THAT(ListLeases(*store_.machine().View(), 7, 1).response,
+  EXPECT_THAT(ListLeases(*store_.machine().View(), 7, 1).value(),
               ElementsAre(Lease{INT64_MAX, 60, 0, 3}));
   EXPECT_EQ(store_.revision(), 1) << "grants do not advance the revision";
 }

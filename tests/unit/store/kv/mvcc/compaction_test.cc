@@ -50,7 +50,7 @@ TEST(CompactionTest, RevisionsAtOrAboveCompactRevisionStayReadable) {
   store.Delete("gone");  // revision 11
   store.Put("b", "y");
   ASSERT_EQ(store.Compact(5), Error::kNone);
-  EXPECT_EQ(store.TryRange({.key = "a", .revision = 4}).error, Error::kCompacted);
+  EXPECT_EQ(store.TryRange({.key = "a", .revision = 4}).error_or(Error::kNone), Error::kCompacted);
   for (Revision revision = 5; revision <= 9; ++revision)
     EXPECT_EQ(store.Get("a", revision)[0].value, absl::StrCat(revision));
   EXPECT_EQ(store.Get("gone", 10).size(), 1u);
@@ -164,7 +164,7 @@ TEST(CompactionTest, ReportsMissingHistoryAsCorruption) {
   auto batch = store.engine().NewBatch();
   batch->Delete(storage::Column::kHistory, HistoryKey({7, 0}, "a"));
   ASSERT_TRUE(store.engine().Write(*batch).ok());
-  EXPECT_EQ(store.TryRange({.key = "a", .revision = 6}).error, Error::kUnreadable);
+  EXPECT_EQ(store.TryRange({.key = "a", .revision = 6}).error_or(Error::kNone), Error::kUnreadable);
 }
 
 }  // namespace

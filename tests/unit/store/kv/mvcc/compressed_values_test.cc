@@ -127,7 +127,7 @@ TEST(CompressedValuesTest, MalformedBlockIsNeverReturned) {
   for (const PutRequest& put : {truncated, longer, shorter}) {
     Store store;
     store.Apply(put);
-    EXPECT_EQ(store.TryRange({.key = "a"}).error, Error::kUnreadable);
+    EXPECT_EQ(store.TryRange({.key = "a"}).error_or(Error::kNone), Error::kUnreadable);
     // The key can still be replaced.
     EXPECT_EQ(store.Apply(PutRequest{.key = "a", .value = "new", .prev_kv = true}).error,
               Error::kResponseUnreadable);

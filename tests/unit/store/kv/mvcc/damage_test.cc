@@ -71,7 +71,7 @@ TEST_F(DamagedRecordTest, UnreadableViewDoesNotLookEmpty) {
 TEST_F(DamagedRecordTest, LastBackupReportsDamage) {
   Overwrite(storage::Column::kMeta, kLastBackupKey, "x");
   store_.Put("a", "v");  // Replaces the view.
-  EXPECT_EQ(LastBackup(*store_.machine().View()).error, Error::kUnreadable);
+  EXPECT_EQ(LastBackup(*store_.machine().View()).error_or(Error::kNone), Error::kUnreadable);
   EXPECT_EQ(read_error_count_, 1);
 }
 

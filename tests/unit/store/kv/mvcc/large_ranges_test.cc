@@ -60,14 +60,14 @@ TEST_F(LargeRangesTest, PagedAndCountOnlyReadsScanFewKeys) {
   const auto cancel_after_two_checks = [&] { return ++cancellation_checks > 2; };
   const RangeRequest page{.key = KeyOf(100), .range_end = "k0", .limit = 100};
   const auto result = view->Range(page, {cancel_after_two_checks});
-  ASSERT_EQ(result.error, Error::kNone);
-  EXPECT_EQ(result.response.count, kLargeRangeKeys - 100);
-  EXPECT_EQ(result.response.kvs.size(), 100u);
-  EXPECT_TRUE(result.response.more);
+  ASSERT_EQ(result.error_or(Error::kNone), Error::kNone);
+  EXPECT_EQ(result.value().count, kLargeRangeKeys - 100);
+  EXPECT_EQ(result.value().kvs.size(), 100u);
+  EXPECT_TRUE(result.value().more);
   cancellation_checks = 0;
   const RangeRequest count{
       .key = KeyOf(1), .range_end = KeyOf(kLargeRangeKeys - 1), .count_only = true};
-  EXPECT_EQ(view->Range(count, {cancel_after_two_checks}).response.count, kLargeRangeKeys - 2);
+  EXPECT_EQ(view->Range(count, {cancel_after_two_checks}).value().count, kLargeRangeKeys - 2);
 }
 
 // A client that lists a range page by page reads every page at the revision of the first page,
@@ -82,8 +82,8 @@ TEST_F(LargeRangesTest, PagedReadAtRecentRevisionScansFewKeys) {
   const RangeRequest page{.key = KeyOf(3), .range_end = "k0", .limit = 10, .revision = 2};
   const auto result =
       store_.machine().View()->Range(page, {[&] { return ++cancellation_checks > 5; }});
-  ASSERT_EQ(result.error, Error::kNone);
-  EXPECT_EQ(result.response.count, kLargeRangeKeys - 3);
+  ASSERT_EQ(result.error_or(Error::kNone), Error::kNone);
+  EXPECT_EQ(result.value().count, kLargeRangeKeys - 3);
 }
 
 // Tier: full
@@ -168,7 +168,8 @@ TEST_F(LargeRangesTest, LimitsKeysScannedPerCommand) {
   for (size_t i = 20; i < 27; ++i) txn.compare[i].range_end += std::to_string(i);
   EXPECT_EQ(store_.Apply(txn).error, Error::kAllowanceExceeded);
   EXPECT_EQ(store_.revision(), revision_before);
-  EXPECT_EQ(store_.machine().View()->Txn({.compare = txn.compare}).error, Error::kNone)
+  EXPECT_EQ(store_.machine().View()->Txn({.compare = txn.compare}).error_or(Error::kNone),
+            Error::kNone)
       << "read-only transactions have no key limit";
 }
 

@@ -81,7 +81,7 @@ TEST_F(ValueCollectorTest, ReclaimsFilesWithFewLiveKeys) {
   CompactAndSweep(store_.revision());
   EXPECT_EQ(StoredRecords(), 50u);
   ExpectOriginalValues();
-  EXPECT_EQ(old_view->Range({.key = "k7"}).response.kvs.at(0).value, Value(7));
+  EXPECT_EQ(old_view->Range({.key = "k7"}).value().kvs.at(0).value, Value(7));
 }
 
 TEST_F(ValueCollectorTest, ReclaimsFilesThatOnlyHistoryRefersTo) {
@@ -101,7 +101,7 @@ TEST_F(ValueCollectorTest, HistoricalListSurvivesWritesAndMovedValues) {
   const auto list = [revision](const ReadView& view) {
     std::string text;
     const auto result = view.Range({.key = "k", .range_end = "l", .revision = revision});
-    for (const KeyValue& kv : result.response.kvs) absl::StrAppend(&text, kv.key, kv.value);
+    for (const KeyValue& kv : result.value().kvs) absl::StrAppend(&text, kv.key, kv.value);
     return text;
   };
   const std::string expected = list(*store_.machine().View());
@@ -244,7 +244,7 @@ TEST_F(ValueCollectorTest, CorruptValueAffectsOnlyItsKeyAndFile) {
 
   CompactAndSweep(store_.revision());
   EXPECT_EQ(StoredRecords(), kRecordsPerFile + 5u);
-  EXPECT_EQ(store_.TryRange({.key = "k0"}).error, Error::kUnreadable);
+  EXPECT_EQ(store_.TryRange({.key = "k0"}).error_or(Error::kNone), Error::kUnreadable);
   CompactAndSweep(store_.Put("k0", Value(0)).revision);
   EXPECT_EQ(StoredRecords(), 6u);
   ExpectOriginalValues();
@@ -264,7 +264,8 @@ TEST_F(ValueCollectorTest, CollectedChangesAreReportedAsCompacted) {
   FillFiles(2, 1);
   CompactAndSweep(store_.revision());
   ChangeList list;
-  EXPECT_EQ(store_.machine().View()->Changes({{2, 0}, {}}, list).error, Error::kCompacted);
+  EXPECT_EQ(store_.machine().View()->Changes({{2, 0}, {}}, list).error_or(Error::kNone),
+            Error::kCompacted);
   EXPECT_THAT(list.changes, ::testing::SizeIs(1)) << "the moved value of k0 is still readable";
 }
 
@@ -281,7 +282,8 @@ TEST_F(ValueCollectorTest, CollectedChangesAreNotReportedAsDamage) {
   for (int i = 0; i < 3 * kRecordsPerFile; ++i) store_.Put("k", Value(i));
   CompactAndSweep(store_.revision());
   ChangeList list;
-  EXPECT_EQ(store_.machine().View()->Changes({{2, 0}, {}}, list).error, Error::kCompacted);
+  EXPECT_EQ(store_.machine().View()->Changes({{2, 0}, {}}, list).error_or(Error::kNone),
+            Error::kCompacted);
 }
 
 // Tier: full

@@ -29,7 +29,7 @@ class ChangesTest : public ::testing::Test {
   }
   std::vector<std::string> ChangesFrom(Revision revision, ChangeList& list) {
     const auto result = store_.machine().View()->Changes({{revision, 0}, {}}, list);
-    error_ = result.error;
+    error_ = result.error_or(Error::kNone);
     return list.changes;
   }
 

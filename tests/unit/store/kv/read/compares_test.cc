@@ -30,7 +30,7 @@ class ComparesTest : public ::testing::Test {
 
   ValueChecks Check(const TxnRequest& txn) {
     return CheckValues(*store_.machine().View(), FindValueDependencies(txn), {[] { return false; }})
-        .response;
+        .value();
   }
 
   std::string Key() { return absl::StrCat(10 + random_.Below(30)); }

@@ -27,8 +27,9 @@ ReadResult<HashResponse> TryHash(Store& store, Revision revision = 0) {
 
 uint32_t HashOf(Store& store, Revision revision = 0) {
   const ReadResult<HashResponse> result = TryHash(store, revision);
-  SYNOD_CHECK(result.error == Error::kNone) << static_cast<int>(result.error);
-  return result.response.hash;
+  SYNOD_CHECK(result.error_or(Error::kNone) == Error::kNone)
+      << static_cast<int>(result.error_or(Error::kNone));
+  return result.value().hash;
 }
 
 // Writes revisions 2 to 6.
@@ -44,13 +45,14 @@ TEST(HashTest, ReportsRevisionAndCompactRevision) {
   Store store;
   WriteHistory(store);
   ASSERT_EQ(store.Compact(3), Error::kNone);
-  const HashResponse latest_hash = TryHash(store).response;
+  const HashResponse latest_hash = TryHash(store).value();
   EXPECT_EQ(latest_hash.revision, 6);
   EXPECT_EQ(latest_hash.compact_revision, 3);
-  EXPECT_EQ(TryHash(store, 4).response.revision, 4);
-  EXPECT_EQ(TryHash(store, 2).error, Error::kCompacted);
-  EXPECT_EQ(TryHash(store, 3).error, Error::kNone) << "the compaction revision is readable";
-  EXPECT_EQ(TryHash(store, 7).error, Error::kFutureRevision);
+  EXPECT_EQ(TryHash(store, 4).value().revision, 4);
+  EXPECT_EQ(TryHash(store, 2).error_or(Error::kNone), Error::kCompacted);
+  EXPECT_EQ(TryHash(store, 3).error_or(Error::kNone), Error::kNone)
+      << "the compaction revision is readable";
+  EXPECT_EQ(TryHash(store, 7).error_or(Error::kNone), Error::kFutureRevision);
 }
 
 // Members compute their hashes at different times, so later revisions must not affect the result.
@@ -120,10 +122,11 @@ TEST(HashTest, MatchesAcrossReplicasThatApplySameLog) {
       const Revision revision = std::min(a.store().revision(), b.store().revision());
       const ReadResult<HashResponse> hash_a = TryHash(a.store(), revision);
       const ReadResult<HashResponse> hash_b = TryHash(b.store(), revision);
-      if (hash_a.error != Error::kNone || hash_b.error != Error::kNone) continue;
-      if (hash_a.response.compact_revision != hash_b.response.compact_revision) continue;
-      ASSERT_EQ(hash_a.response.hash, hash_b.response.hash)
-          << "seed " << seed << " at " << revision;
+      if (hash_a.error_or(Error::kNone) != Error::kNone ||
+          hash_b.error_or(Error::kNone) != Error::kNone)
+        continue;
+      if (hash_a.value().compact_revision != hash_b.value().compact_revision) continue;
+      ASSERT_EQ(hash_a.value().hash, hash_b.value().hash) << "seed " << seed << " at " << revision;
       ++comparison_count;
     }
   }
@@ -200,8 +203,8 @@ TEST(HashTest, SurvivesConcurrentCompaction) {
   ASSERT_EQ(store.Compact(5), Error::kNone);
   ASSERT_TRUE(store.engine().Flush().ok());
   ASSERT_TRUE(store.machine().DurableAppliedSlot().ok());
-  EXPECT_EQ(HashStore(*view, 0, {NeverCanceled}).error, Error::kNone);
-  EXPECT_EQ(TryHash(store).error, Error::kNone);
+  EXPECT_EQ(HashStore(*view, 0, {NeverCanceled}).error_or(Error::kNone), Error::kNone);
+  EXPECT_EQ(TryHash(store).error_or(Error::kNone), Error::kNone);
 }
 
 TEST(HashTest, ReadsSharedValueOnceAndMatchesCopiesOfIt) {
@@ -219,8 +222,8 @@ TEST(HashTest, ReadsSharedValueOnceAndMatchesCopiesOfIt) {
   }
   int reads = 0;  // Every read of a value checks for cancellation.
   const auto hash = HashStore(*shared.machine().View(), 0, {[&] { return ++reads > 10; }});
-  ASSERT_EQ(hash.error, Error::kNone);
-  EXPECT_EQ(hash.response.hash, *copied.machine().Hash());
+  ASSERT_EQ(hash.error_or(Error::kNone), Error::kNone);
+  EXPECT_EQ(hash.value().hash, *copied.machine().Hash());
 }
 
 TEST(HashTest, DoesNotDependOnThreadsOrCompression) {
@@ -238,9 +241,9 @@ TEST(HashTest, DoesNotDependOnThreadsOrCompression) {
     return HashStore(*compressed.machine().View(), 0, {is_canceled}, LostValues::kFail,
                      /*max_threads=*/4);
   };
-  EXPECT_EQ(hash_on_threads(NeverCanceled).response.hash, HashOf(plain));
+  EXPECT_EQ(hash_on_threads(NeverCanceled).value().hash, HashOf(plain));
   // The walks are too short to check for cancellation, so a read of a value must notice it.
-  EXPECT_EQ(hash_on_threads([] { return true; }).error, Error::kCancelled);
+  EXPECT_EQ(hash_on_threads([] { return true; }).error_or(Error::kNone), Error::kCancelled);
 }
 
 TEST(HashTest, StopsWhenCanceled) {
@@ -249,7 +252,7 @@ TEST(HashTest, StopsWhenCanceled) {
   Store store_with_many_versions;
   for (int i = 0; i < 300; ++i) store_with_many_versions.Put("k", absl::StrCat(i));
   for (Store* store : {&store_with_many_keys, &store_with_many_versions}) {
-    EXPECT_EQ(HashStore(*store->machine().View(), 0, {[] { return true; }}).error,
+    EXPECT_EQ(HashStore(*store->machine().View(), 0, {[] { return true; }}).error_or(Error::kNone),
               Error::kCancelled);
   }
 }

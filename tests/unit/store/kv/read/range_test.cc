@@ -193,16 +193,16 @@ TEST_F(RangeTest, EveryRevisionIsReadable) {
 TEST_F(RangeTest, RejectsCompactedAndFutureRevisions) {
   RangeRequest range = AllKeysRequest();
   range.revision = 10;
-  EXPECT_EQ(store_.TryRange(range).error, Error::kFutureRevision);
+  EXPECT_EQ(store_.TryRange(range).error_or(Error::kNone), Error::kFutureRevision);
   range.revision = -5;  // etcd treats this as the latest revision.
-  EXPECT_EQ(store_.TryRange(range).response.count, 3);
+  EXPECT_EQ(store_.TryRange(range).value().count, 3);
   ASSERT_EQ(store_.Compact(5), Error::kNone);
   range.revision = 4;
-  EXPECT_EQ(store_.TryRange(range).error, Error::kCompacted);
+  EXPECT_EQ(store_.TryRange(range).error_or(Error::kNone), Error::kCompacted);
   range.revision = 5;
-  EXPECT_EQ(store_.TryRange(range).response.count, 4);
+  EXPECT_EQ(store_.TryRange(range).value().count, 4);
   range.revision = -5;
-  EXPECT_EQ(store_.TryRange(range).response.count, 3);
+  EXPECT_EQ(store_.TryRange(range).value().count, 3);
 }
 
 // Wraps a Versions object (the interface for reading the MVCC store) and counts the history records
@@ -355,19 +355,19 @@ class CancelledReadTest : public ::testing::Test {
 TEST_F(CancelledReadTest, ChecksPeriodicallyAndStopsImmediately) {
   const auto view = store_.machine().View();
   RangeRequest request{.key = "k", .range_end = "l"};
-  EXPECT_EQ(view->Range(request, {CancelOnCheck(2)}).error, Error::kCancelled);
+  EXPECT_EQ(view->Range(request, {CancelOnCheck(2)}).error_or(Error::kNone), Error::kCancelled);
   EXPECT_EQ(check_count_, 2);
 
   check_count_ = 0;
   request.limit = 1;
   request.revision = 1 + kKeyCount;  // Forces a history lookup for every key.
-  EXPECT_EQ(view->Range(request, {CancelOnCheck(3)}).error, Error::kCancelled);
+  EXPECT_EQ(view->Range(request, {CancelOnCheck(3)}).error_or(Error::kNone), Error::kCancelled);
   EXPECT_EQ(check_count_, 3);
 
   check_count_ = 0;
   const auto completed_read = view->Range(request, {CancelOnCheck(kKeyCount)});
-  EXPECT_EQ(completed_read.error, Error::kNone);
-  EXPECT_EQ(completed_read.response.count, kKeyCount);
+  EXPECT_EQ(completed_read.error_or(Error::kNone), Error::kNone);
+  EXPECT_EQ(completed_read.value().count, kKeyCount);
   EXPECT_GE(check_count_, kKeyCount / 500);
 }
 
@@ -379,8 +379,8 @@ TEST_F(CancelledReadTest, HistoricalPagesDoNotRescanRemainingKeys) {
   for (int remaining = kKeyCount; remaining > 0; remaining -= 100) {
     store_.Put(absl::StrCat("k", remaining, "-new"), "v");
     const auto result = store_.machine().View()->Range(page, {CancelOnCheck(0)});
-    ASSERT_EQ(result.response.count, remaining);
-    page.key = result.response.kvs.back().key + NulKey();
+    ASSERT_EQ(result.value().count, remaining);
+    page.key = result.value().kvs.back().key + NulKey();
   }
   EXPECT_LT(check_count_, 150);
   EXPECT_EQ(store_.Range({.key = "k", .range_end = "l", .limit = 1, .revision = 11}).count, 10);
@@ -391,13 +391,13 @@ TEST_F(CancelledReadTest, CountsScannedKeysAcrossAllRangesOfTxn) {
   TxnRequest txn;
   const Operation range = RangeRequest{.key = "k1", .range_end = "k11"};
   txn.success.assign(50, range);
-  EXPECT_EQ(view->Txn(txn, {CancelOnCheck(2)}).error, Error::kCancelled);
+  EXPECT_EQ(view->Txn(txn, {CancelOnCheck(2)}).error_or(Error::kNone), Error::kCancelled);
 
   check_count_ = 0;
   const TxnRequest compares{
       .compare = {{.target = CompareTarget::kVersion, .key = "k", .range_end = "l", .number = 2}}};
-  EXPECT_EQ(view->Txn(compares, {CancelOnCheck(1)}).error, Error::kCancelled);
-  EXPECT_TRUE(view->Txn(compares).response.succeeded);
+  EXPECT_EQ(view->Txn(compares, {CancelOnCheck(1)}).error_or(Error::kNone), Error::kCancelled);
+  EXPECT_TRUE(view->Txn(compares).value().succeeded);
 }
 
 }  // namespace

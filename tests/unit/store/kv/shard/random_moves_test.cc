@@ -62,7 +62,7 @@ class RandomMovesTest : public ShardedStoresTest, public ::testing::WithParamInt
 
   void Revoke(const LeaseRevokeRequest& request) {
     const shardpb::Range* moving = etcd::FindMovingRange(map_);
-    const std::optional<Lease> lease = FindLease(*root_.View(), request.id).response;
+    const std::optional<Lease> lease = FindLease(*root_.View(), request.id).value();
     // The model cannot postpone the deletion of frozen keys.
     if (!lease || (moving != nullptr && moving->phase() == shardpb::Range::FROZEN)) return;
     model_.Apply(request);
@@ -145,7 +145,7 @@ class RandomMovesTest : public ShardedStoresTest, public ::testing::WithParamInt
     }
     ChangeList list;
     list.prefix = prefix;
-    ASSERT_EQ(view->Changes({{revision + 1, 0}}, list).error, Error::kNone);
+    ASSERT_EQ(view->Changes({{revision + 1, 0}}, list).error_or(Error::kNone), Error::kNone);
     ASSERT_EQ(list.changes, expected);
   }
 
@@ -192,10 +192,9 @@ class RandomMovesTest : public ShardedStoresTest, public ::testing::WithParamInt
     if (older.compact_revision() != newer.compact_revision()) return;
     const auto a = HashStore(older, revision, {[] { return false; }});
     const auto b = HashStore(newer, revision, {[] { return false; }});
-    ASSERT_EQ(a.error, Error::kNone);
-    ASSERT_EQ(b.error, Error::kNone);
-    ASSERT_TRUE(a.response.map_version != b.response.map_version ||
-                a.response.hash == b.response.hash);
+    ASSERT_EQ(a.error_or(Error::kNone), Error::kNone);
+    ASSERT_EQ(b.error_or(Error::kNone), Error::kNone);
+    ASSERT_TRUE(a.value().map_version != b.value().map_version || a.value().hash == b.value().hash);
   }
 
   Random random_{GetParam()};

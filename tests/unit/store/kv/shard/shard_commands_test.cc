@@ -46,7 +46,7 @@ TEST_F(ShardCommandsTest, DestinationCompressesValuesOnlyFromVersion2) {
   const auto stored_size_after_move = [&](const std::string& key) {
     const Revision revision = root_.Apply(PutRequest{key, value}).revision;
     PurgeAndSettle(FinishMove(StartCopy(key, "s1")));
-    EXPECT_TRUE(s1_.View()->Range({.key = key}).response.kvs.at(0).value == value);
+    EXPECT_TRUE(s1_.View()->Range({.key = key}).value().kvs.at(0).value == value);
     return ReadVersion(*s1_.View(), {key, {revision, 0}}, /*repair=*/false).value().size();
   };
   EXPECT_EQ(stored_size_after_move("a"), value.size());
@@ -104,7 +104,7 @@ TEST_F(ShardCommandsTest, SessionStoresRejectionButRequestIdDoesNot) {
   EXPECT_EQ(root_.Apply(put, {.request_id = "1/x"}).error, Error::kWrongShard);
   SetPhase(range, shardpb::Range::COPYING);
   for (const Result& retry :
-       {root_.Apply(put, session), *FindRetryResult(*root_.View(), {put, session}).response}) {
+       {root_.Apply(put, session), *FindRetryResult(*root_.View(), {put, session}).value()}) {
     ASSERT_EQ(retry.error, Error::kWrongShard);
     EXPECT_TRUE(retry.is_duplicate && retry.placement->is_local());
   }
@@ -240,8 +240,8 @@ TEST_F(ShardCommandsTest, EndLeaseDistinguishesGrantsOfOneLease) {
   for (const char* key : {"b1", "b2", "b3"}) Put(s1_, key, {-1, 1});
   Put(s1_, "b2", {-1, 2});
   shardpb::ListGrantsRequest request;
-  *request.mutable_after() = ListGrants(*s1_.View(), request, 1).response.next();
-  const shardpb::ListGrantsResponse last = ListGrants(*s1_.View(), request, 2).response;
+  *request.mutable_after() = ListGrants(*s1_.View(), request, 1).value().next();
+  const shardpb::ListGrantsResponse last = ListGrants(*s1_.View(), request, 2).value();
   ASSERT_EQ(last.grants_size(), 1);
   EXPECT_EQ(last.grants(0).grant_id(), 2);
   EXPECT_FALSE(last.has_next());
@@ -257,16 +257,16 @@ TEST_F(ShardCommandsTest, RevocationLeavesFrozenKeysToAudit) {
   for (const char* key : {"a", "b", "c"}) Put(root_, key, grant);
   shardpb::Range& range = StartCopy("b", "s1");
   SetPhase(range, shardpb::Range::FROZEN);
-  EXPECT_FALSE(HasGrantEnded(*root_.View(), grant).response);
+  EXPECT_FALSE(HasGrantEnded(*root_.View(), grant).value());
   root_.Apply(LeaseRevokeRequest{1});
-  EXPECT_TRUE(HasGrantEnded(*root_.View(), grant).response);
-  EXPECT_FALSE(HasGrantEnded(*root_.View(), {1, grant.grant_id + 1}).response);
+  EXPECT_TRUE(HasGrantEnded(*root_.View(), grant).value());
+  EXPECT_FALSE(HasGrantEnded(*root_.View(), {1, grant.grant_id + 1}).value());
   EXPECT_EQ(root_.Count("b"), 1);
   EXPECT_EQ(root_.Count("c"), 0);
-  EXPECT_EQ(ListGrants(*root_.View(), {}, 9).response.grants_size(), 1);
+  EXPECT_EQ(ListGrants(*root_.View(), {}, 9).value().grants_size(), 1);
   CatchUp(range);
   HandOver(range);
-  EXPECT_EQ(ListGrants(*root_.View(), {}, 9).response.grants_size(), 0);
+  EXPECT_EQ(ListGrants(*root_.View(), {}, 9).value().grants_size(), 0);
   s1_.Run(EndLeaseCommand(grant));
   EXPECT_EQ(s1_.Count("b"), 0);
 }
@@ -279,7 +279,7 @@ TEST_F(ShardCommandsTest, PartialRevocationFindsKeysThatReturnLater) {
   CatchUp(range);
   root_.Apply(LeaseRevokeRequest{1, 0, true}, {.allowance = 1});
   FinishMove(range);
-  EXPECT_EQ(KeysOfLease(*root_.View(), 1, {NeverCancel}).response,
+  EXPECT_EQ(KeysOfLease(*root_.View(), 1, {NeverCancel}).value(),
             (std::vector<std::string>{"b", "d"}));
 }
 
@@ -292,7 +292,7 @@ TEST_F(ShardCommandsTest, IgnoresComparisonsEvaluatedBeforeHandOver) {
   const TxnRequest has_value{
       .compare = {{.target = CompareTarget::kValue, .key = "b", .value = "x"}}};
   const auto checks =
-      CheckValues(*s1_.View(), FindValueDependencies(has_value), {NeverCancel}).response;
+      CheckValues(*s1_.View(), FindValueDependencies(has_value), {NeverCancel}).value();
   CatchUp(range);
   HandOver(range);
   const Result result = s1_.Apply(has_value, {.value_checks = checks});
@@ -309,7 +309,8 @@ TEST_F(ShardCommandsTest, ImportedVersionCanRepairPeerButHasNoHistory) {
     EXPECT_EQ(ReadVersion(*s1_.View(), {"b", {3, 0}}, /*repair=*/false).value_or(""), "value");
     EXPECT_TRUE(
         absl::IsNotFound(ReadVersion(*s1_.View(), {"b", {2, 0}}, /*repair=*/false).status()));
-    EXPECT_EQ(s1_.View()->Range({.key = "b", .revision = 2}).error, Error::kCompacted);
+    EXPECT_EQ(s1_.View()->Range({.key = "b", .revision = 2}).error_or(Error::kNone),
+              Error::kCompacted);
   }
 }
 
@@ -348,7 +349,7 @@ TEST_F(ShardCommandsTest, SyncInstallsUsersAndDropsEntriesOfDeletedOnes) {
   const shardpb::Command stale_sync = SyncCommand();
   EXPECT_TRUE(is_duplicate_after(ChangePassword{"u", "hash"}));
   EXPECT_FALSE(is_duplicate_after(DeleteUser{"u"}));
-  EXPECT_EQ(FindLoginExpiry(*s1_.View(), "u", 10).response, 10);
+  EXPECT_EQ(FindLoginExpiry(*s1_.View(), "u", 10).value(), 10);
   s1_.Run(stale_sync);
   s1_.Restart();
   EXPECT_EQ(s1_.View()->auth().Encode(), root_.View()->auth().Encode());

@@ -53,7 +53,7 @@ class StandbyTest : public ::testing::Test {
     return {.put = {.key = std::move(key)}, .mod_revision = revision};
   }
   int64_t TtlOf(int64_t lease) {
-    return FindLease(*store_.machine().View(), lease).response.value_or(Lease()).ttl;
+    return FindLease(*store_.machine().View(), lease).value().value_or(Lease()).ttl;
   }
   void Restart() {
     SYNOD_CHECK(store_.engine().Flush().ok());

@@ -155,8 +155,9 @@ class ShardedStoresTest : public ::testing::Test {
     request.set_copy_id(range.copy_id());
     *request.mutable_from() = shards_[range.other()].state().copy().cursor();
     const auto result = ExportPage(*shards_[range.owner()].View(), request, max_bytes);
-    SYNOD_CHECK(result.error == Error::kNone) << static_cast<int>(result.error);
-    return result.response;
+    SYNOD_CHECK(result.error_or(Error::kNone) == Error::kNone)
+        << static_cast<int>(result.error_or(Error::kNone));
+    return result.value();
   }
 
   static shardpb::Command ImportCommand(const shardpb::ExportResponse& response) {
