@@ -1,5 +1,6 @@
 #include "balancer/proxy/stream_shares.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "absl/algorithm/container.h"
@@ -19,25 +20,35 @@ bool ShouldPreempt(size_t victim_streams, size_t requester_streams) {
 
 void StreamShares::Holder::Unregister() {
   if (shares_ == nullptr) return;
-  auto& hosts = std::exchange(shares_, nullptr)->hosts_;
-  const auto host = hosts.find(client_host());
-  if (--host->second.stream_count == 0) return hosts.erase(host);
-  const auto client = host->second.clients.find(client_);
-  Holders& client_holders = client->second;
-  client_holders[index_] = client_holders.back();
-  client_holders[index_]->index_ = index_;
-  client_holders.pop_back();
-  if (client_holders.empty()) host->second.clients.erase(client);
+  StreamShares& shares = *std::exchange(shares_, nullptr);
+  Host& host = *share_->host;
+  --host.stream_count;
+  share_->holders[index_] = share_->holders.back();
+  share_->holders[index_]->index_ = index_;
+  share_->holders.pop_back();
+  if (!share_->holders.empty()) return;
+
+  host.clients[share_->index] = host.clients.back();
+  host.clients[share_->index]->index = share_->index;
+  host.clients.pop_back();
+  shares.clients_.erase(client_);
+  if (host.clients.empty()) shares.hosts_.erase(client_host());
 }
 
 void StreamShares::Register(Holder* holder) {
   SYNOD_CHECK(holder->shares_ == nullptr);
-  Host& host = hosts_[holder->client_host()];
-  Holders& client_holders = host.clients[holder->client_];
+  Client& client = clients_[holder->client_];
+  if (client.host == nullptr) {
+    client.host = &hosts_[holder->client_host()];
+    client.index = client.host->clients.size();
+    client.host->clients.push_back(&client);
+  }
+
   holder->shares_ = this;
-  holder->index_ = client_holders.size();
-  client_holders.push_back(holder);
-  ++host.stream_count;
+  holder->share_ = &client;
+  holder->index_ = client.holders.size();
+  client.holders.push_back(holder);
+  ++client.host->stream_count;
 }
 
 StreamShares::Holder* StreamShares::FindVictim(const Holder& requester) const {
@@ -49,22 +60,19 @@ StreamShares::Holder* StreamShares::FindVictim(const Holder& requester) const {
   const bool is_new_host = requester_host == hosts_.end();
   if (ShouldPreempt(largest_host.stream_count,
                     is_new_host ? 0 : requester_host->second.stream_count))
-    return LargestClient(largest_host).back();
+    return LargestClient(largest_host).holders.back();
   if (is_new_host) return nullptr;
 
-  const auto& clients = requester_host->second.clients;
-  const auto requester_client = clients.find(requester.client_);
-  const Holders& largest_client = LargestClient(requester_host->second);
+  const auto requester_client = clients_.find(requester.client_);
+  const auto& largest_client = LargestClient(requester_host->second).holders;
   const size_t requester_streams =
-      requester_client == clients.end() ? 0 : requester_client->second.size();
+      requester_client == clients_.end() ? 0 : requester_client->second.holders.size();
   return ShouldPreempt(largest_client.size(), requester_streams) ? largest_client.back() : nullptr;
 }
 
-const StreamShares::Holders& StreamShares::LargestClient(const Host& host) {
-  const auto has_fewer_streams = [](const auto& a, const auto& b) {
-    return a.second.size() < b.second.size();
-  };
-  return absl::c_max_element(host.clients, has_fewer_streams)->second;
+const StreamShares::Client& StreamShares::LargestClient(const Host& host) {
+  return **std::ranges::max_element(host.clients, {},
+                                    [](const Client* client) { return client->holders.size(); });
 }
 
 }  // namespace synod::balancer

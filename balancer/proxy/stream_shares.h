@@ -17,8 +17,8 @@
 #include <cstddef>
 #include <string>
 
-#include "absl/container/flat_hash_map.h"
 #include "absl/container/inlined_vector.h"
+#include "absl/container/node_hash_map.h"
 #include "absl/strings/string_view.h"
 #include "common/http/client_connection.h"
 #include "common/http/server/server_connection.h"
@@ -26,6 +26,8 @@
 namespace synod::balancer {
 
 class StreamShares {
+  struct Client;
+
  public:
   // A call that holds a stream from Register() until Unregister(). The StreamShares and the client
   // connection must remain valid until Unregister().
@@ -52,7 +54,8 @@ class StreamShares {
 
     const ServerConnection* const client_;
     StreamShares* shares_ = nullptr;
-    size_t index_ = 0;  // Index of this holder in its client's Holders vector.
+    Client* share_ = nullptr;
+    size_t index_ = 0;  // In `share_->holders`.
   };
 
   // Registers `holder`, which must not be registered with any StreamShares.
@@ -64,15 +67,21 @@ class StreamShares {
   Holder* FindVictim(const Holder& requester) const;
 
  private:
-  using Holders = absl::InlinedVector<Holder*, 2>;  // Never empty.
   struct Host {
     size_t stream_count = 0;
-    absl::flat_hash_map<const ServerConnection*, Holders> clients;  // Never empty.
+    absl::InlinedVector<Client*, 2> clients;  // Never empty.
+  };
+  struct Client {
+    Host* host = nullptr;
+    size_t index = 0;                         // In `host->clients`.
+    absl::InlinedVector<Holder*, 2> holders;  // Never empty.
   };
 
-  static const Holders& LargestClient(const Host& host);
+  static const Client& LargestClient(const Host& host);
 
-  absl::flat_hash_map<std::string, Host> hosts_;
+  // The entries have stable addresses, so only the first stream of a client looks up its host.
+  absl::node_hash_map<std::string, Host> hosts_;
+  absl::node_hash_map<const ServerConnection*, Client> clients_;
 };
 
 }  // namespace synod::balancer
