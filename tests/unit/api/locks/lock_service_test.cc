@@ -90,7 +90,7 @@ TEST_F(LockServiceTest, GrantsDefaultLeaseWhenNoneIsGiven) {
   EXPECT_THAT(holder->response().key(), StartsWith("l/"));
   const auto key = harness.node.View()->Range({.key = holder->response().key()}).value();
   ASSERT_EQ(key.count, 1);
-  const auto lease = kv::FindLease(*harness.node.View(), key.kvs[0].lease).response;
+  const auto lease = kv::FindLease(*harness.node.View(), key.kvs[0].lease).value();
   ASSERT_TRUE(lease.has_value());
   EXPECT_EQ(lease->ttl, 60);
 }
