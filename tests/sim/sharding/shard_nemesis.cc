@@ -3,6 +3,12 @@
 #include <utility>
 
 namespace synod::sim {
+namespace {
+
+// Long enough for the root and a shard to stop waiting for each other, and to write on their own.
+constexpr absl::Duration kLongIsolation = absl::Seconds(4);
+
+}  // namespace
 
 Schedule DrawShardSchedule(int num_shards, absl::Duration length, Random random) {
   using enum Fault;
@@ -63,6 +69,7 @@ void ShardNemesis::Inject(const PlannedFault& planned, Shard& shard, Node& node)
   ShardBalancer& balancer = *balancers_[fault.seed % balancers_.size()];
   switch (fault.fault) {
     case Fault::kIsolateShard:
+      if (fault.seed % 3 == 0) fault.duration += kLongIsolation;
       if (fault.seed % 4 != 0) network_.CutIncoming(shard, fault.duration);
       if (fault.seed % 4 != 1) network_.CutOutgoing(shard, fault.duration);
       break;
