@@ -17,6 +17,7 @@
 #ifndef SYNOD_BALANCER_FAILOVER_CALL_STATE_MACHINE_H_
 #define SYNOD_BALANCER_FAILOVER_CALL_STATE_MACHINE_H_
 
+#include <array>
 #include <cstddef>
 #include <cstdint>
 #include <memory>
@@ -87,18 +88,35 @@ class CallStateMachine {
       : context_(context), traits_(traits), start_time_(start_time) {}
   virtual ~CallStateMachine() = default;
 
+  struct StageDeleter {
+    void operator()(Stage* stage) const { is_on_heap ? delete stage : std::destroy_at(stage); }
+    bool is_on_heap;
+  };
+  template <class S>
+  using StagePointer = std::unique_ptr<S, StageDeleter>;
+
   // --- Setup, which must precede Start() ---------------------------------------------------------
 
   // Appends a stage, which lives as long as the call. One of the stages must be a RouteStage.
+  template <class S, class... Args>
+  S& AddStage(Args&&... args) {
+    return AddStage(MakeStage<S>(std::forward<Args>(args)...));
+  }
+  // The two halves of that, for a stage that an earlier one refers to.
+  template <class S, class... Args>
+  StagePointer<S> MakeStage(Args&&... args) {
+    static_assert(alignof(S) == alignof(Stage), "the stages are packed into one buffer");
+    if (used_stage_bytes_ + sizeof(S) > stage_buffer_.size())
+      return {new S(std::forward<Args>(args)...), {.is_on_heap = true}};
+    void* const memory = &stage_buffer_[used_stage_bytes_];
+    used_stage_bytes_ += sizeof(S);
+    return {new (memory) S(std::forward<Args>(args)...), {.is_on_heap = false}};
+  }
   template <class S>
-  S& AddStage(std::unique_ptr<S> stage) {
+  S& AddStage(StagePointer<S> stage) {
     S& added = *stage;
     stages_.emplace_back(std::move(stage));
     return added;
-  }
-  template <class S, class... Args>
-  S& AddStage(Args&&... args) {
-    return AddStage(std::make_unique<S>(std::forward<Args>(args)...));
   }
   // `listener` must outlive the attempts.
   void set_listener(Listener* listener) {
@@ -248,6 +266,7 @@ class CallStateMachine {
   enum class Stall : uint8_t { kNone, kMovePending, kHandled };
 
   static constexpr size_t kUsualStageCount = 8;
+  static constexpr size_t kUsualStageBytes = 480;
 
   void Advance();  // Runs the stages from `next_stage_` on, and then Send().
   void Send();     // Starts an attempt on `route_`.
@@ -276,7 +295,10 @@ class CallStateMachine {
   const MonotonicTime start_time_;
   HeaderList headers_;
   RetryState retry_state_;
-  absl::InlinedVector<std::unique_ptr<Stage>, kUsualStageCount> stages_;
+  // The usual stages live here, because allocating each would cost 2 % of a call.
+  alignas(Stage) std::array<std::byte, kUsualStageBytes> stage_buffer_;
+  size_t used_stage_bytes_ = 0;
+  absl::InlinedVector<StagePointer<Stage>, kUsualStageCount> stages_;
   size_t next_stage_ = 0;  // While the call is suspended, the stage that it waits for.
   MonotonicTime resume_time_ = MonotonicTime::InfinitePast();
   uint64_t attempt_count_ = 0;

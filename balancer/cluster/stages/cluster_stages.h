@@ -2,7 +2,6 @@
 #ifndef SYNOD_BALANCER_CLUSTER_STAGES_CLUSTER_STAGES_H_
 #define SYNOD_BALANCER_CLUSTER_STAGES_CLUSTER_STAGES_H_
 
-#include <memory>
 #include <utility>
 
 #include "balancer/cluster/stages/cluster_stage.h"
@@ -26,7 +25,7 @@ struct ClusterStages {
 inline ClusterStages AddClusterStages(CallStateMachine& call, const etcd::MethodInfo* method,
                                       SessionSource* sessions) {
   if (method == nullptr) sessions = nullptr;
-  auto session = std::make_unique<SessionStage>(&call, method, sessions);
+  auto session = call.MakeStage<SessionStage>(&call, method, sessions);
 
   auto& cluster = call.AddStage<ClusterStage>(method);
   auto& shard =

@@ -82,8 +82,7 @@ class Bench {
                     const std::function<RangeRequest()>& next_request) {
     const double total_us = MeasureCpuMicros([&] {
       for (int i = 0; i < count; ++i) {
-        SYNOD_CHECK(machine_->View()->Range(next_request()).error_or(kv::Error::kNone) ==
-                    Error::kNone);
+        SYNOD_CHECK(machine_->View()->Range(next_request()).has_value());
       }
     });
     std::printf("%-44s %7.2f us/read\n", name, total_us / count);
