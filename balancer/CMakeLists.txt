@@ -21,12 +21,13 @@ synod_library(balancer
     cluster/stages/cluster_stage.cc cluster/stages/continuation_stage.cc
     cluster/stages/method_rules.cc cluster/stages/session_pool.cc cluster/stages/session_stage.cc
     cluster/stages/shard_key.cc cluster/stages/shard_route.cc cluster/stages/shard_stage.cc
+    cluster/requests/client_urls.cc cluster/requests/internal_call.cc
+    cluster/requests/request_stages.cc
     cluster/switch/abandoned_keys.cc cluster/switch/etcd_response_filter.cc
     cluster/switch/switch_evidence.cc cluster/switch/switch_stage.cc
     cluster/switch/switch_tracker.cc
-    cluster/client_revisions.cc cluster/client_urls.cc cluster/cluster_call.cc
-    cluster/cluster_worker.cc cluster/held_relay.cc cluster/internal_call.cc
-    cluster/multiplexed_relay.cc cluster/request_stages.cc cluster/resumed_relay.cc
+    cluster/client_revisions.cc cluster/cluster_call.cc cluster/cluster_worker.cc
+    cluster/held_relay.cc cluster/multiplexed_relay.cc cluster/resumed_relay.cc
     cluster/revision_stage.cc cluster/session_broker.cc
     server/dispatcher.cc server/local_calls.cc server/proxy.cc
     control/core/cluster_map.cc control/core/ejection.cc control/core/load_weights.cc

@@ -5,7 +5,7 @@
 
 #include "balancer/cluster/held_relay.h"
 #include "balancer/cluster/multiplexed_relay.h"
-#include "balancer/cluster/request_stages.h"
+#include "balancer/cluster/requests/request_stages.h"
 #include "balancer/cluster/resumed_relay.h"
 #include "balancer/cluster/revision_stage.h"
 #include "balancer/cluster/stages/method_rules.h"

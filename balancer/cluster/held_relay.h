@@ -17,8 +17,8 @@
 #include <string>
 
 #include "absl/strings/string_view.h"
-#include "balancer/cluster/queued_key.h"
 #include "balancer/cluster/relay_args.h"
+#include "balancer/cluster/requests/queued_key.h"
 #include "balancer/cluster/streams/delivered_prefix.h"
 #include "balancer/proxy/relay.h"
 #include "common/http/header_list.h"

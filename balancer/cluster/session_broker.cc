@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "balancer/cluster/internal_call.h"
+#include "balancer/cluster/requests/internal_call.h"
 #include "balancer/proxy/worker.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/grpc_headers.h"

@@ -63,7 +63,7 @@ BackendCall& Call::AddBackendCall() {
 }
 
 void Call::AdvanceTo(Phase phase) {
-  SYNOD_CHECK(phase >= phase_) << static_cast<int>(phase_) << " -> " << static_cast<int>(phase);
+  SYNOD_CHECK(phase >= phase_);
   phase_ = phase;
 }
 

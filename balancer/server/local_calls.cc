@@ -10,8 +10,8 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "balancer/cluster/internal_call.h"
-#include "balancer/cluster/request_stages.h"
+#include "balancer/cluster/requests/internal_call.h"
+#include "balancer/cluster/requests/request_stages.h"
 #include "balancer/server/connection_state.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/service.h"

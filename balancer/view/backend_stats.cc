@@ -57,7 +57,7 @@ ActiveCall::ActiveCall(ActiveCall&& other) noexcept {
 
 ActiveCall& ActiveCall::operator=(ActiveCall&& other) noexcept {
   if (this == &other) return *this;
-  Finish(CallResult::kCancelled, start_time_.value_or(MonotonicTime()));
+  if (!is_finished()) Finish(CallResult::kCancelled, start_time_.value_or(MonotonicTime()));
   stats_ = std::exchange(other.stats_, nullptr);
   method_class_ = other.method_class_;
   method_ = other.method_;
@@ -69,7 +69,7 @@ ActiveCall& ActiveCall::operator=(ActiveCall&& other) noexcept {
 }
 
 ActiveCall::~ActiveCall() {
-  Finish(CallResult::kCancelled, start_time_.value_or(MonotonicTime()));
+  if (!is_finished()) Finish(CallResult::kCancelled, start_time_.value_or(MonotonicTime()));
 }
 
 void ActiveCall::StartLatencyTimer(MonotonicTime now) {

@@ -2,8 +2,8 @@
 
 #include <utility>
 
-#include "balancer/cluster/queued_key.h"
-#include "balancer/cluster/request_stages.h"
+#include "balancer/cluster/requests/queued_key.h"
+#include "balancer/cluster/requests/request_stages.h"
 #include "common/etcd/queue_entry.h"
 #include "common/grpc/message_reader.h"
 #include "etcd/kv.pb.h"

@@ -15,7 +15,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "balancer/cluster/internal_call.h"
+#include "balancer/cluster/requests/internal_call.h"
 #include "common/base/monotonic_time.h"
 
 namespace synod::balancer {

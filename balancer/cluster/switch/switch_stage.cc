@@ -4,7 +4,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "balancer/cluster/request_stages.h"
+#include "balancer/cluster/requests/request_stages.h"
 #include "balancer/cluster/stages/method_rules.h"
 #include "balancer/cluster/streams/resumable_stream.h"
 #include "common/base/check.h"

@@ -16,7 +16,7 @@
 #include "absl/container/flat_hash_set.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
-#include "balancer/cluster/internal_call.h"
+#include "balancer/cluster/requests/internal_call.h"
 #include "balancer/cluster/switch/abandoned_keys.h"
 #include "balancer/cluster/switch/switch_evidence.h"
 #include "common/base/clock.h"

@@ -76,8 +76,8 @@ kv::TxnRequest TxnIfCreatedAt(kv::Revision expected_revision, const std::string&
   return txn;
 }
 
-// A balancer builds an equivalent transaction (balancer/cluster/queued_key.h). Keep the two in
-// sync.
+// A balancer builds an equivalent transaction (balancer/cluster/requests/queued_key.h). Keep the
+// two in sync.
 kv::TxnRequest TxnToWithdraw(const kv::KeyValue& own_key) {
   kv::TxnRequest txn;
   txn.compare.push_back(

@@ -176,8 +176,9 @@ class SickMemberTest(unittest.TestCase):
         wait_for("the member to drop out", lambda: "dropping out" in full.log_path.read_text())
         self.assertEqual(request(f"{full.metrics_url}/health")[0], 503)
         self.cluster.balancer.put("key", "value")
+        errors = [f"synod: member {full.name} has dropped out"]
         wait_for("an error in the status", lambda: self.cluster.balancer.call(
-            "maintenance/status", {}).get("errors") == [f"synod: member {full.name} has dropped out"])
+            "maintenance/status", {}).get("errors") == errors)
         result = self.cluster.synodctl("paxos", "status")
         self.assertEqual(result.returncode, 2)
         self.assertIn(f"{full.name} has dropped out", result.stderr)

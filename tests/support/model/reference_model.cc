@@ -65,7 +65,8 @@ RangeResponse ReferenceModel::RangeAt(const RangeRequest& request, Revision read
 ReadResult<TxnResponse> ReferenceModel::ReadOnlyTxn(const TxnRequest& request) const {
   ReferenceModel copy = *this;
   TxnResponse response;
-  if (const Error error = copy.Txn(request, response); error != Error::kNone) return std::unexpected(error);
+  if (const Error error = copy.Txn(request, response); error != Error::kNone)
+    return std::unexpected(error);
   return response;
 }
 

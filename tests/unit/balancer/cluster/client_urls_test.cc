@@ -1,4 +1,4 @@
-#include "balancer/cluster/client_urls.h"
+#include "balancer/cluster/requests/client_urls.h"
 
 #include <gtest/gtest.h>
 

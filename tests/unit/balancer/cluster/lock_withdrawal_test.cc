@@ -10,7 +10,7 @@
 #include <string>
 
 #include "absl/strings/escaping.h"
-#include "balancer/cluster/queued_key.h"
+#include "balancer/cluster/requests/queued_key.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/queue_entry.h"
 #include "common/grpc/message_reader.h"

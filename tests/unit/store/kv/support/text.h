@@ -33,8 +33,7 @@ std::string Text(const Change& change);
 
 template <class T>
 std::string Text(const ReadResult<T>& result) {
-  if (!result)
-    return "error " + std::to_string(static_cast<int>(result.error()));
+  if (!result) return "error " + std::to_string(static_cast<int>(result.error()));
   return Text(*result);
 }
 

@@ -1,8 +1,8 @@
 // A call that the balancer makes itself, with one request message and one response message.
 //
 // Not thread-safe. Each call belongs to one worker.
-#ifndef SYNOD_BALANCER_CLUSTER_INTERNAL_CALL_H_
-#define SYNOD_BALANCER_CLUSTER_INTERNAL_CALL_H_
+#ifndef SYNOD_BALANCER_CLUSTER_REQUESTS_INTERNAL_CALL_H_
+#define SYNOD_BALANCER_CLUSTER_REQUESTS_INTERNAL_CALL_H_
 
 #include <functional>
 #include <optional>
@@ -61,4 +61,4 @@ class InternalCall final : private CallStateMachine::Listener {
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_CLUSTER_INTERNAL_CALL_H_
+#endif  // SYNOD_BALANCER_CLUSTER_REQUESTS_INTERNAL_CALL_H_

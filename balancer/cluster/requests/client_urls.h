@@ -1,8 +1,8 @@
 // Determines the URLs under which a client finds the balancer in the member list.
 //
 // Thread safety: pure function.
-#ifndef SYNOD_BALANCER_CLUSTER_CLIENT_URLS_H_
-#define SYNOD_BALANCER_CLUSTER_CLIENT_URLS_H_
+#ifndef SYNOD_BALANCER_CLUSTER_REQUESTS_CLIENT_URLS_H_
+#define SYNOD_BALANCER_CLUSTER_REQUESTS_CLIENT_URLS_H_
 
 #include <string>
 
@@ -18,4 +18,4 @@ std::string UrlsUsedByClient(const HeaderList& request, absl::string_view local_
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_CLUSTER_CLIENT_URLS_H_
+#endif  // SYNOD_BALANCER_CLUSTER_REQUESTS_CLIENT_URLS_H_

@@ -1,7 +1,7 @@
-#include "balancer/cluster/request_stages.h"
+#include "balancer/cluster/requests/request_stages.h"
 
 #include "absl/strings/match.h"
-#include "balancer/cluster/client_urls.h"
+#include "balancer/cluster/requests/client_urls.h"
 #include "balancer/cluster/stages/method_rules.h"
 #include "common/base/escaping.h"
 #include "common/etcd/metadata.h"

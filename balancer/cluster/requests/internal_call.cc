@@ -1,4 +1,4 @@
-#include "balancer/cluster/internal_call.h"
+#include "balancer/cluster/requests/internal_call.h"
 
 #include <algorithm>
 #include <utility>

@@ -1,8 +1,8 @@
 // The request stages (proxy/request_stages.h) that only a call to a Synod cluster passes.
 //
 // Not thread-safe. Each request belongs to one worker.
-#ifndef SYNOD_BALANCER_CLUSTER_REQUEST_STAGES_H_
-#define SYNOD_BALANCER_CLUSTER_REQUEST_STAGES_H_
+#ifndef SYNOD_BALANCER_CLUSTER_REQUESTS_REQUEST_STAGES_H_
+#define SYNOD_BALANCER_CLUSTER_REQUESTS_REQUEST_STAGES_H_
 
 #include <optional>
 
@@ -27,4 +27,4 @@ void PrepareClusterRequest(const PoolContext& pool, ClientState& client,
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_CLUSTER_REQUEST_STAGES_H_
+#endif  // SYNOD_BALANCER_CLUSTER_REQUESTS_REQUEST_STAGES_H_

@@ -6,8 +6,8 @@
 // another call with the same lease may be using it.
 //
 // Not thread-safe.
-#ifndef SYNOD_BALANCER_CLUSTER_QUEUED_KEY_H_
-#define SYNOD_BALANCER_CLUSTER_QUEUED_KEY_H_
+#ifndef SYNOD_BALANCER_CLUSTER_REQUESTS_QUEUED_KEY_H_
+#define SYNOD_BALANCER_CLUSTER_REQUESTS_QUEUED_KEY_H_
 
 #include <string>
 #include <utility>
@@ -60,4 +60,4 @@ class QueuedKey {
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_CLUSTER_QUEUED_KEY_H_
+#endif  // SYNOD_BALANCER_CLUSTER_REQUESTS_QUEUED_KEY_H_
