@@ -43,7 +43,8 @@ absl::Status DataDirWipedError(const std::string& data_dir, NodeId self) {
       "it (synodctl member remove ",
       HexId(self),
       "), add it again (synodctl member add), and start it with an empty data directory and "
-      "--initial-cluster-state=existing. If the cluster has never been available, empty the data "
+      "--initial-cluster-state=existing. If you have just added it again, only empty the "
+      "directory. If the cluster has never been available, empty the data "
       "directories of all members and restart them instead"));
 }
 
