@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <memory>
 
+#include "absl/time/clock.h"
 #include "common/base/status_macros.h"
 #include "etcd/lease.grpc.pb.h"
 
@@ -13,7 +14,7 @@ namespace pb = etcdserverpb;
 
 absl::StatusOr<pb::LeaseKeepAliveResponse> SendKeepAlive(
     const Session& session, const absl::StatusOr<std::shared_ptr<grpc::Channel>>& channel,
-    int64_t lease) {
+    int64_t lease, absl::Duration timeout) {
   if (!channel.ok()) return channel.status();
   pb::LeaseKeepAliveRequest request;
   request.set_id(lease);
@@ -21,6 +22,7 @@ absl::StatusOr<pb::LeaseKeepAliveResponse> SendKeepAlive(
   bool got_response = false;
   const auto attempt = [&](const std::shared_ptr<grpc::Channel>& connection) {
     const auto context = session.NewContext();
+    context->set_deadline(absl::ToChronoTime(absl::Now() + timeout));
     const auto stream = pb::Lease::NewStub(connection)->LeaseKeepAlive(context.get());
     got_response = stream->Write(request) && stream->WritesDone() && stream->Read(&response);
     return ToAbslStatus(stream->Finish());
@@ -41,7 +43,7 @@ absl::StatusOr<pb::LeaseKeepAliveResponse> LeaseRenewer::Renew() {
   // A request on an existing connection would fail only after the longer command timeout.
   const auto channel = session_.ConnectStartingAt(&endpoint_index_);
   const MonotonicTime send_time = clock_.Monotonic();
-  auto response = SendKeepAlive(session_, channel, lease_);
+  auto response = SendKeepAlive(session_, channel, lease_, RenewalTimeout());
   last_renewal_failed_ = !response.ok();
   if (response.ok()) {
     if (response->ttl() > 0) ttl_ = absl::Seconds(response->ttl());
@@ -53,6 +55,14 @@ absl::StatusOr<pb::LeaseKeepAliveResponse> LeaseRenewer::Renew() {
     endpoint_index_ = (endpoint_index_ + 1) % session_.endpoints().size();
   }
   return response;
+}
+
+// A frozen member may keep a connection open, and must leave time to try another one.
+absl::Duration LeaseRenewer::RenewalTimeout() const {
+  constexpr absl::Duration kMinTimeout = absl::Seconds(1);
+  if (ttl_ == absl::ZeroDuration() || session_.endpoints().size() == 1)
+    return session_.command_timeout();
+  return std::min(session_.command_timeout(), std::max(ttl_ / 4, kMinTimeout));
 }
 
 absl::Duration LeaseRenewer::NextRenewalDelay() const {

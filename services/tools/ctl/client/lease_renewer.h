@@ -39,6 +39,8 @@ class LeaseRenewer {
   bool MayHaveExpired() const { return clock_.Monotonic() >= expiry(); }
 
  private:
+  absl::Duration RenewalTimeout() const;
+
   const Session& session_;
   const int64_t lease_;
   const SystemClock clock_;

@@ -5,8 +5,6 @@
 
 #include "common/base/status_macros.h"
 #include "etcd/lease.grpc.pb.h"
-#include "services/tools/ctl/client/retrying_client.h"
-#include "services/tools/ctl/client/unary_call.h"
 
 namespace synod::ctl {
 namespace {
@@ -14,6 +12,11 @@ namespace {
 namespace pb = etcdserverpb;
 
 constexpr absl::Duration kExpiryCheckInterval = absl::Milliseconds(100);
+
+// A call that does not wait for a lock must outlast one sick member, but not an outage.
+RetryingClient::Options BriefRetries(const Session& session) {
+  return {.retry_timeout = session.command_timeout()};
+}
 
 sigset_t TerminationSignals() {
   sigset_t signals;
@@ -35,12 +38,16 @@ absl::StatusOr<std::unique_ptr<LongRunningCommand>> LongRunningCommand::Start(
   pb::LeaseGrantResponse grant_response;
   MonotonicTime grant_time;
   if (ttl_seconds != 0) {
-    const auto channel = session->Connect();
-    grant_time = SystemClock().Monotonic();
+    RetryingClient client(*session, BriefRetries(*session));
+    RETURN_IF_ERROR(client.Connect());
     pb::LeaseGrantRequest request;
     request.set_ttl(ttl_seconds);
-    ASSIGN_OR_RETURN(grant_response, ctl::Call<pb::Lease>(*session, channel,
-                                                          &pb::Lease::Stub::LeaseGrant, request));
+    // The lease of a failed attempt has no keys, and expires.
+    RETURN_IF_ERROR(client.Run([&](const std::shared_ptr<grpc::Channel>& channel) {
+      grant_time = SystemClock().Monotonic();
+      return client.CallOnce<pb::Lease>(channel, &pb::Lease::Stub::LeaseGrant, request,
+                                        grant_response);
+    }));
   }
   return std::unique_ptr<LongRunningCommand>(new LongRunningCommand(
       session, grant_response.id(), absl::Seconds(grant_response.ttl()), grant_time));
@@ -51,6 +58,7 @@ LongRunningCommand::LongRunningCommand(const Session* session, int64_t lease, ab
     : session_(*session),
       lease_(lease),
       ttl_(ttl),
+      client_(*session, BriefRetries(*session)),
       renewer_(session, lease, ttl, grant_time),
       thread_([this] { Run(); }) {}
 
@@ -147,8 +155,14 @@ void LongRunningCommand::SetActiveContext(grpc::ClientContext* context) {
 absl::Status LongRunningCommand::Revoke() {
   pb::LeaseRevokeRequest request;
   request.set_id(lease_);
-  return ctl::Call<pb::Lease>(session_, session_.Connect(), &pb::Lease::Stub::LeaseRevoke, request)
-      .status();
+  pb::LeaseRevokeResponse response;
+  int attempts = 0;
+  const absl::Status status = client_.Run([&](const std::shared_ptr<grpc::Channel>& channel) {
+    ++attempts;
+    return client_.CallOnce<pb::Lease>(channel, &pb::Lease::Stub::LeaseRevoke, request, response);
+  });
+  // An earlier attempt may have succeeded.
+  return attempts > 1 && absl::IsNotFound(status) ? absl::OkStatus() : status;
 }
 
 }  // namespace synod::ctl

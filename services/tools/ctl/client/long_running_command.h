@@ -22,6 +22,7 @@
 #include "absl/time/time.h"
 #include "services/tools/ctl/client/deletion_watcher.h"
 #include "services/tools/ctl/client/lease_renewer.h"
+#include "services/tools/ctl/client/retrying_client.h"
 #include "services/tools/ctl/client/session.h"
 
 namespace synod::ctl {
@@ -41,6 +42,7 @@ class LongRunningCommand {
 
   int64_t lease() const { return lease_; }
   absl::Duration ttl() const { return ttl_; }
+  RetryingClient& client() { return client_; }  // For calls that return at once.
 
   // Starts to watch the key of the acquired lock or leadership. May be called only once.
   void WatchKey(const std::string& key);
@@ -81,6 +83,7 @@ class LongRunningCommand {
   const Session& session_;
   const int64_t lease_;
   const absl::Duration ttl_;
+  RetryingClient client_;
   LeaseRenewer renewer_;  // Only `thread_` renews.
   std::atomic<int> unshared_signal_ = 0;
   std::atomic<bool> was_interrupted_ = false;

@@ -308,6 +308,7 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Connect() const {
 
 absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::ConnectStartingAt(size_t* index) const {
   std::vector<std::string> failures;
+  absl::Status login;
   for (size_t offset = 0; offset < endpoints_.size(); ++offset) {
     const size_t candidate = (*index + offset) % endpoints_.size();
     auto channel = Dial(endpoints_[candidate]);
@@ -316,10 +317,14 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::ConnectStartingAt(size_t
           absl::StrCat(endpoints_[candidate], " (", channel.status().message(), ")"));
       continue;
     }
+    // A member that has dropped out still accepts connections.
+    login = EnsureToken(*channel);
+    if (absl::IsUnavailable(login)) continue;
     *index = candidate;
-    RETURN_IF_ERROR(EnsureToken(*channel));
+    RETURN_IF_ERROR(login);
     return channel;
   }
+  RETURN_IF_ERROR(login);
   if (std::shared_ptr<grpc::Channel> channel = ConnectToKnownMember()) return channel;
   return absl::UnavailableError(absl::StrCat("cannot connect to ", absl::StrJoin(failures, " or "),
                                              "; check --endpoints and that the server is running"));

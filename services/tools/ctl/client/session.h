@@ -96,7 +96,7 @@ class Session {
   // Returns a channel to the first endpoint that accepts a connection within the dial timeout. If
   // no endpoint does, returns an Unavailable error that lists the endpoints. Also authenticates if
   // a user is set. Returns Unauthenticated if the server rejects the credentials, and Unavailable
-  // if authentication times out or the cluster has no quorum.
+  // if no endpoint can check them.
   absl::StatusOr<std::shared_ptr<grpc::Channel>> Connect() const;
   // Like Connect(), but starts with endpoints()[*index] and wraps around. Sets `*index` to the
   // index of the endpoint that accepted the connection.

@@ -34,19 +34,19 @@ void Print(const Session& session, const pb::RangeResponse& response) {
 }
 
 // Prints the key of the lock holder or the elected leader. The format matches the `get` command.
-absl::Status PrintOwnerKey(const Session& session, const std::string& key) {
+absl::Status PrintOwnerKey(RetryingClient& client, const std::string& key) {
   pb::RangeRequest request;
   request.set_key(key);
-  const auto response = Call<pb::KV>(session, session.Connect(), &pb::KV::Stub::Range, request);
-  if (response.ok()) Print(session, *response);
+  const auto response = client.Call<pb::KV>(&pb::KV::Stub::Range, request);
+  if (response.ok()) Print(client.session(), *response);
   return response.status();
 }
 
 // Prints `key`, then keeps the lock (or remains the leader) until a signal arrives or the key
 // is lost.
-ExitCode HoldUntilSignal(const Session& session, LongRunningCommand& command,
-                         const std::string& key, absl::string_view expired_message) {
-  if (const absl::Status status = PrintOwnerKey(session, key); !status.ok()) {
+ExitCode HoldUntilSignal(LongRunningCommand& command, const std::string& key,
+                         absl::string_view expired_message) {
+  if (const absl::Status status = PrintOwnerKey(command.client(), key); !status.ok()) {
     return Session::Fail(status);
   }
   command.WatchKey(key);
@@ -104,7 +104,7 @@ ExitCode Lock(const Session& session, const LockFlags& flags) {
     return Session::Fail(status);
   }
   if (flags.program_argv.empty()) {
-    return HoldUntilSignal(session, **command, lock.key(), "session expired");
+    return HoldUntilSignal(**command, lock.key(), "session expired");
   }
   return RunUnderLock(**command, flags.program_argv, lock);
 }
@@ -131,7 +131,7 @@ ExitCode Campaign(const Session& session, const ElectFlags& flags) {
     (*command)->Revoke().IgnoreError();  // If this fails, the lease will still expire.
     return Session::Fail(status);
   }
-  return HoldUntilSignal(session, **command, response.leader().key(), "elect: session expired");
+  return HoldUntilSignal(**command, response.leader().key(), "elect: session expired");
 }
 
 // Prints each new leader's key and value. Nothing is printed twice, even if the stream fails over
@@ -157,8 +157,9 @@ ExitCode Observe(const Session& session, const std::string& name) {
     }
     return stream->Finish();
   });
-  return absl::IsCancelled(status) ? kOk
-                                   : Session::Fail(absl::UnknownError("elect: observer lost"));
+  if (absl::IsCancelled(status)) return kOk;
+  if (status.ok()) return Session::Fail(absl::UnknownError("elect: observer lost"));
+  return Session::Fail({status.code(), absl::StrCat("elect: observer lost: ", status.message())});
 }
 
 ExitCode Elect(const Session& session, const ElectFlags& flags) {

@@ -45,9 +45,16 @@ class FakeMember final : public pb::Auth::Service,
   }
 
   std::string address() const { return absl::StrCat("127.0.0.1:", port_); }
+  // Makes all calls fail, as on a member that has dropped out.
+  void LoseLeader() { has_leader_ = false; }
 
  private:
+  static grpc::Status NoLeader() {
+    return {grpc::StatusCode::UNAVAILABLE, "etcdserver: no leader"};
+  }
+
   grpc::Status CheckAndExpireToken(const grpc::ServerContext& context) {
+    if (!has_leader_) return NoLeader();
     const auto token = context.client_metadata().find(etcd::kTokenKey);
     if (token == context.client_metadata().end()) return grpc::Status::OK;
     if (std::string(token->second.data(), token->second.size()) !=
@@ -60,6 +67,7 @@ class FakeMember final : public pb::Auth::Service,
 
   grpc::Status Authenticate(grpc::ServerContext*, const pb::AuthenticateRequest*,
                             pb::AuthenticateResponse* response) override {
+    if (!has_leader_) return NoLeader();
     response->set_token(absl::StrCat(valid_token_.load()));
     return grpc::Status::OK;
   }
@@ -90,7 +98,8 @@ class FakeMember final : public pb::Auth::Service,
   grpc::Status Lock(grpc::ServerContext* context, const v3lockpb::LockRequest*,
                     v3lockpb::LockResponse*) override {
     const grpc::Status status = CheckAndExpireToken(*context);  // This service drops the code.
-    return status.ok() ? status : grpc::Status(grpc::StatusCode::UNKNOWN, status.error_message());
+    if (status.error_code() != grpc::StatusCode::UNAUTHENTICATED) return status;
+    return {grpc::StatusCode::UNKNOWN, status.error_message()};
   }
   // Fails the first stream with UNAVAILABLE. On later streams, cancels the watch with a reason that
   // shows whether the auth token was valid.
@@ -112,6 +121,7 @@ class FakeMember final : public pb::Auth::Service,
 
   const std::vector<int64_t> ttls_;
   std::atomic<size_t> renewal_count_ = 0;
+  std::atomic<bool> has_leader_ = true;
   std::atomic<int> valid_token_ = 1;
   std::atomic<int> watch_count_ = 0;
   int port_ = 0;
@@ -133,6 +143,17 @@ TEST_F(LongRunningTest, LockRefreshesExpiredToken) {
   const Outcome outcome =
       RunWithEndpoints(member.address(), {"--user=u:p", "lock", "l", "--ttl=600", "true"});
   EXPECT_EQ(outcome.code, kOk) << outcome.output;
+}
+
+TEST_F(LongRunningTest, LockPassesOverMemberWithoutLeader) {
+  FakeMember sick;
+  sick.LoseLeader();
+  FakeMember healthy;
+  const std::string endpoints = absl::StrCat(sick.address(), ",", healthy.address());
+  for (const char* flag : {"--dial-timeout=2s", "--user=u:p"}) {
+    const Outcome outcome = RunWithEndpoints(endpoints, {flag, "lock", "l", "--ttl=600", "true"});
+    EXPECT_EQ(outcome.code, kOk) << flag << ": " << outcome.output;
+  }
 }
 
 TEST_F(LongRunningTest, WatchRefreshesExpiredTokenWhenItResumes) {
