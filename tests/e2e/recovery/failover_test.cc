@@ -77,7 +77,7 @@ TEST(FailoverTest, LeaderCrashIsHiddenFromClients) {
 // writes for at least two thirds of a second.
 TEST(FailoverTest, GracefulLeaderShutdownAvoidsElectionPause) {
   Cluster cluster({});
-  WriteLoad load(cluster.balancer_address(), kFailoverWriters);
+  WriteLoad load(cluster.balancer_address(), kFailoverWriters, kFailoverTimeout);
   ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kFailoverTimeout));
   const int leader = cluster.Leader();
   ASSERT_NE(leader, 0);
