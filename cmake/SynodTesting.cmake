@@ -27,7 +27,7 @@ function(synod_add_test name)
     set(ARG_LABELS unit)
   endif()
   if(NOT ARG_TIMEOUT)
-    set(ARG_TIMEOUT 300)
+    set(ARG_TIMEOUT 600) # Only ends a test that hangs. The others may share two cores.
   endif()
   if(SYNOD_SANITIZER OR CMAKE_CROSSCOMPILING)
     math(EXPR ARG_TIMEOUT "${ARG_TIMEOUT} * 10")
