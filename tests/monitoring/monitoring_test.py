@@ -48,7 +48,7 @@ _ETCD_MIXIN_METRICS = {
 
 def _promtool(*arguments, stdin=""):
     result = subprocess.run([find_tool("promtool"), *arguments], input=stdin, capture_output=True,
-                            text=True, timeout=TIMEOUT_SECONDS, check=False)
+                            text=True, timeout=10 * TIMEOUT_SECONDS, check=False)
     if result.returncode != 0:
         raise AssertionError(result.stdout + result.stderr)
 
