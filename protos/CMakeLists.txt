@@ -16,6 +16,7 @@ set(client_services
   etcd/maintenance
   etcd/watch
   synod/balancer/v1/admin
+  synod/cluster/v1/balancers
   synod/cluster/v1/cluster
   synod/cluster/v1/standby
   synod/sharding/v1/admin

@@ -31,6 +31,15 @@ inline constexpr char kClientUrlsKey[] = "synod-client-urls";
 // Set by a balancer to the URL that it listens on. On WatchView, this announces the balancer. With
 // kClientUrlsKey, it requests the URLs of the other balancers too.
 inline constexpr char kBalancerUrlKey[] = "synod-balancer-url";
+// Set by a balancer on WatchView to its name, if it takes its shared settings from this cluster.
+inline constexpr char kBalancerNameKey[] = "synod-balancer-name";
+// Set by a balancer on calls to the winner of an election, to the percent-encoded key with which it
+// has won, and to that key's create revision.
+inline constexpr char kElectionKeyKey[] = "synod-election-key";
+inline constexpr char kElectionRevisionKey[] = "synod-election-revision";
+// An operator's percent-encoded login, on a call to a balancer's admin ports.
+inline constexpr char kOperatorUserKey[] = "synod-user";
+inline constexpr char kOperatorPasswordKey[] = "synod-password";
 // Identifies a write within a session (see session_write.h).
 inline constexpr char kSessionKey[] = "synod-session";
 // Set by a balancer on Lock and Campaign calls. If the request names no lease, the node grants one

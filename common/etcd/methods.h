@@ -73,6 +73,12 @@ enum class Method : uint8_t {
   kGetPhase,
   kMirror,
   kSwitch,
+  kGetSettings,  // Not part of etcd. This method and the next five form the Balancers service.
+  kListBalancers,
+  kGetRoutes,
+  kChangeSettings,
+  kReportBalancer,
+  kCheckOperator,
   kAddShard,  // Not part of etcd. This method and the next five administer shards.
   kRemoveShard,
   kStartMove,

@@ -7,6 +7,7 @@
 #   locks/        Lock and Election
 #   watch/        Watch, and the threads that deliver events
 #   store/        Store, which reports usage, history, changes and load
+#   balancers/    the settings that balancers share, and their reports
 #   status/       health checks, and the stream of the cluster view for balancers
 # What they are built on:
 #   call/         the life cycle of a call: admission, the stages of reads and writes, the response
@@ -18,6 +19,8 @@ synod_library(api
   SOURCES
     client_server.cc reflection_service.cc
     auth/credentials.cc auth/logins.cc auth/passwords.cc auth/shared_logins.cc auth/tokens.cc
+    balancers/balancers_service.cc balancers/shared_state.cc
+    call/password_work.cc
     call/admitted_call.cc call/authorizer.cc call/call.cc call/call_audit.cc call/call_deadline.cc
     call/call_load.cc call/environment.cc call/move_conflict_detector.cc call/scheduled_read.cc
     call/balancer_directory.cc call/shard_steps.cc call/shard_waits.cc call/write_submitter.cc

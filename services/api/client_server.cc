@@ -13,6 +13,7 @@
 #include "common/http/server/server.h"
 #include "common/limits/resource_limits.h"
 #include "common/thread/thread_worker.h"
+#include "services/api/balancers/balancers_service.h"
 #include "services/api/call/environment.h"
 #include "services/api/call/sharded_calls.h"
 #include "services/api/etcd/etcd_services.h"
@@ -131,6 +132,7 @@ class LoopService final : public HttpService {
     RegisterLockServices(calls, watch);
     RegisterExtensionMethods(calls);
     RegisterStandbyService(calls, etcd_reports);
+    RegisterBalancersService(calls);
     RegisterStoreService(calls, store_reads);
     load->Register(calls);
     shards->Register(calls);

@@ -10,13 +10,14 @@ namespace {
 // The lower cost changes which transactions take effect, so members diverge unless all of them
 // switch to this version at the same slot.
 constexpr ClusterVersionRules kNextRules = [] {
-  ClusterVersionRules rules = kVersion2Rules;
+  ClusterVersionRules rules = kVersion3Rules;
   ++rules.state_format;
   rules.costs.range = 64;
   return rules;
 }();
 
-constexpr std::array kRulesByVersion = {ClusterVersionRules(), kVersion2Rules, kNextRules};
+constexpr std::array kRulesByVersion = {ClusterVersionRules(), kVersion2Rules, kVersion3Rules,
+                                        kNextRules};
 
 }  // namespace
 

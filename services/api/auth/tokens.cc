@@ -355,6 +355,12 @@ std::string TokenProvider::SignVoucher(const std::string& user,
   return absl::StrCat(absl::WebSafeBase64Escape(user), "/", absl::WebSafeBase64Escape(signature));
 }
 
+bool IsTrustedAsBalancer(const kv::User* user) {
+  return user != nullptr && std::ranges::any_of(user->roles, [](const std::string& role) {
+           return role == kBalancerRole || role == kv::AuthStore::kRoot;
+         });
+}
+
 bool TokenProvider::IsTrustedVoucher(absl::string_view voucher,
                                      const kv::AuthStore& auth_store) const {
   const std::pair<absl::string_view, absl::string_view> parts =
@@ -365,11 +371,8 @@ bool TokenProvider::IsTrustedVoucher(absl::string_view voucher,
       !absl::WebSafeBase64Unescape(parts.second, &signature)) {
     return false;
   }
-  const auto may_vouch = [](const std::string& role) {
-    return role == kBalancerRole || role == kv::AuthStore::kRoot;
-  };
   const kv::User* const user = auth_store.FindUser(name);
-  return user != nullptr && std::ranges::any_of(user->roles, may_vouch) &&
+  return IsTrustedAsBalancer(user) &&
          KeyFor(auth_store)->Verify(VoucherSigningInput(name, *user), signature);
 }
 

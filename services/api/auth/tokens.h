@@ -60,6 +60,9 @@ inline constexpr absl::Duration kDefaultTokenTtl = absl::Minutes(5);
 // The users with this role may vouch for the calls of other users.
 inline constexpr char kBalancerRole[] = "synod-balancer";
 
+// Returns whether `user`, which may be null, has kBalancerRole or the root role.
+bool IsTrustedAsBalancer(const kv::User* user);
+
 // Generates a 256-bit key for signing simple tokens, using OpenSSL's secure random number
 // generator.
 std::string NewTokenKey();

@@ -37,7 +37,8 @@ constexpr absl::Duration kClusterTimePollInterval = absl::Milliseconds(5);
 // clients still send their old, possibly invalid token when they request a new one.
 bool IsPublic(Method method) {
   return method == Method::kAuthenticate || method == Method::kAuthStatus ||
-         method == Method::kGetPhase;
+         method == Method::kGetPhase || method == Method::kGetSettings ||
+         method == Method::kCheckOperator;
 }
 
 // Returns whether `method` rejects unauthenticated callers. As in etcd, an unauthenticated Watch
@@ -53,7 +54,8 @@ bool IsRootOnly(Method method) {
   const absl::string_view path = etcd::GetMethodInfo(method).path;
   if (absl::StartsWith(path, "/etcdserverpb.Auth/")) return !IsPublic(method);
   return method == Method::kCompact || etcd::IsStoreMethod(method) ||
-         absl::StartsWith(path, "/etcdserverpb.Lease/");
+         absl::StartsWith(path, "/etcdserverpb.Lease/") ||
+         absl::StartsWith(path, "/synod.cluster.v1.Balancers/");
 }
 
 bool DescribesOneShard(Method method) {

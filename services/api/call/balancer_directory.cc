@@ -1,6 +1,7 @@
 #include "services/api/call/balancer_directory.h"
 
 #include <cstddef>
+#include <ranges>
 #include <utility>
 
 #include "absl/strings/match.h"
@@ -23,6 +24,21 @@ void BalancerDirectory::Add(const void* stream, Balancer balancer) {
 void BalancerDirectory::Remove(const void* stream) {
   const absl::MutexLock lock(&mutex_);
   balancers_.erase(stream);
+}
+
+void BalancerDirectory::AddUnconfirmed(const void* stream, NameAndHost balancer) {
+  const absl::MutexLock lock(&mutex_);
+  unconfirmed_.insert_or_assign(stream, std::move(balancer));
+}
+
+void BalancerDirectory::RemoveUnconfirmed(const void* stream) {
+  const absl::MutexLock lock(&mutex_);
+  unconfirmed_.erase(stream);
+}
+
+std::set<BalancerDirectory::NameAndHost> BalancerDirectory::ListUnconfirmed() const {
+  const absl::MutexLock lock(&mutex_);
+  return {std::from_range, std::views::values(unconfirmed_)};
 }
 
 std::set<std::string> BalancerDirectory::OtherUrls(const Balancer& caller,

@@ -10,6 +10,7 @@
 #include <map>
 #include <set>
 #include <string>
+#include <utility>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
@@ -34,9 +35,16 @@ class BalancerDirectory {
   // `client_url`. Omits the balancers that have another scheme or are local to another machine.
   std::set<std::string> OtherUrls(const Balancer& caller, const Url& client_url) const;
 
+  // The balancers that cannot report which shared settings they have applied.
+  using NameAndHost = std::pair<std::string, std::string>;
+  void AddUnconfirmed(const void* stream, NameAndHost balancer);
+  void RemoveUnconfirmed(const void* stream);
+  std::set<NameAndHost> ListUnconfirmed() const;
+
  private:
   mutable absl::Mutex mutex_;
   std::map<const void*, Balancer> balancers_ ABSL_GUARDED_BY(mutex_);
+  std::map<const void*, NameAndHost> unconfirmed_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod::api

@@ -32,7 +32,7 @@ bool IgnoresMetadata(Method method) {
   using enum Method;
   return method == kStatus || method == kDefragment || method == kIdentify ||
          method == kOpenSession || method == kFinalizeUpgrade || method == kRecordBackup ||
-         method == kTraceWrite;
+         method == kTraceWrite || method == kChangeSettings || method == kReportBalancer;
 }
 
 absl::Status WrongMessageCountError() {

@@ -10,6 +10,7 @@
 #include "etcd/auth.pb.h"
 #include "services/api/auth/passwords.h"
 #include "services/api/call/call.h"
+#include "services/api/call/password_work.h"
 #include "services/api/call/shard_steps.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/api/wire/error_table.h"
@@ -19,40 +20,13 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-// Runs `work` on the password hashing pool. Fails the call if the pool's queue is full. As in etcd,
-// the server's request timeout does not apply to hashing.
-void SchedulePasswordHash(Call& call, MemoryShare& queue_memory, const ClientId& client,
-                          std::function<void()> work) {
-  queue_memory.Reassign(client);
-  if (!queue_memory.Resize(call.retained_bytes()))
-    return call.FailWith(group::Failure::kOverloaded);
-
-  // Skip abandoned calls so that they do not delay other calls.
-  const auto run = [&call, work = std::move(work)] {
-    if (call.cancelled()) return call.Fail(ToStatus(kv::Error::kCancelled));
-    if (call.backend().Now() >= call.deadline().client_deadline())
-      return call.FailWith(group::Failure::kTimeout);
-    work();
-  };
-  if (!call.environment().password_pool.Post(client, run))
-    call.FailWith(group::Failure::kOverloaded);
-}
-
-template <class Request>
-void WipeRequest(Request& request) {
-  WipePassword(request.mutable_password());
-}
-
 // --- Authenticate --------------------------------------------------------------------------------
 
 // The steps of Authenticate, in the order in which they run.
 class Login {
  public:
   Login(Call* call, pb::AuthenticateRequest* request)
-      : call_(*call),
-        request_(*request),
-        tokens_(*call->environment().tokens),
-        queue_memory_(&call->environment().password_budget, call->client()) {}
+      : call_(*call), request_(*request), tokens_(*call->environment().tokens) {}
 
   void FindUser() {
     call_.Read({.access = kv::RequiredAccessFor(kv::AuthStatusAction())},
@@ -61,7 +35,9 @@ class Login {
                  if (!auth_store.enabled()) return Fail(etcd::Error::kAuthNotEnabled);
                  if (!tokens_.can_sign()) return Fail(etcd::Error::kVerifyOnlyKey);
                  if (!tokens_.HasKey(auth_store)) return ProposeTokenKey(view);
-                 CheckPassword(auth_store.FindUser(request_.name()));
+                 SchedulePasswordCheck(call_, request_.name(), auth_store.FindUser(request_.name()),
+                                       request_.mutable_password(),
+                                       std::bind_front(&Login::IssueToken, this));
                });
   }
 
@@ -80,23 +56,6 @@ class Login {
                                 return call_.Fail(ToStatus(outcome.result.error));
                               call_.PostToLoop([this] { FindUser(); });
                             });
-  }
-
-  // `user` is null if the name is unknown.
-  void CheckPassword(const kv::User* user) {
-    if (user != nullptr && user->no_password) return Fail(etcd::Error::kUserHasNoPassword);
-
-    // The hashing pool is shared fairly among clients. This caller is not authenticated yet, so
-    // identify it by its host and the requested user name. Repeated failed logins for one user
-    // therefore do not delay other users. All unknown names count as a single user.
-    ClientId client = call_.client();
-    client.principal = absl::HashOf(client.principal, user == nullptr ? "" : request_.name());
-    const auto verify = [this, hash = user == nullptr ? "" : user->password_hash] {
-      const bool matches = VerifyPassword(request_.password(), hash, call_.options().password_cost);
-      WipePassword(request_.mutable_password());
-      matches ? IssueToken(hash) : Fail(etcd::Error::kAuthFailed);
-    };
-    SchedulePasswordHash(call_, queue_memory_, client, verify);
   }
 
   // Signing may take milliseconds, so this step stays on the hashing thread.
@@ -127,7 +86,6 @@ class Login {
   Call& call_;
   pb::AuthenticateRequest& request_;
   const TokenProvider& tokens_;
-  MemoryShare queue_memory_;
 };
 
 void Authenticate(Call& call, pb::AuthenticateRequest& request) {

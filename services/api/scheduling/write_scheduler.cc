@@ -71,6 +71,9 @@ struct RequestSize {
     Add(0);
     for (const kv::MirroredChange& change : request.changes) (*this)(change.put);
   }
+  void operator()(const kv::BalancerRecordsRequest& request) {
+    for (const kv::BalancerRecord& record : request.records) Add(record.value.size());
+  }
   void operator()(const auto&) { Add(0); }
 
   void Add(size_t operation_bytes) {

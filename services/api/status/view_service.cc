@@ -5,14 +5,17 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
+#include "common/base/escaping.h"
 #include "common/base/sha256.h"
 #include "common/base/version.h"
 #include "common/http/server/server_connection.h"
+#include "services/api/balancers/shared_state.h"
 #include "services/api/call/environment.h"
 #include "services/api/wire/error_table.h"
 #include "services/replication/interface/sharding.h"
 #include "services/replication/peers/codec/member_codec.h"
 #include "services/store/kv/alarms.h"
+#include "services/store/kv/balancer_records.h"
 #include "services/store/kv/shard/placement.h"
 
 namespace synod::api {
@@ -63,6 +66,12 @@ wire::View BuildFullView(const CallEnvironment& environment, bool starting) {
   view.mutable_load()->set_errors_per_second(status.load.errors_per_second);
   view.mutable_load()->set_requests_in_flight(status.load.requests_in_flight);
   view.set_starting(starting);
+  view.set_auth_enabled(state->auth().enabled());
+  if (state->is_readable() && CheckSharesSettings(*state).ok()) {
+    // Balancers ignore a version below one that they have seen, so 0 is safe after an error.
+    view.set_settings_version(
+        static_cast<uint64_t>(kv::ReadBalancerVersion(state->versions()).value_or(0)));
+  }
   view.set_issues_vouchers(!starting && state->auth().enabled() && environment.tokens->can_sign());
   if (view.issues_vouchers()) view.set_voucher_key_id(KeyIdOf(state->auth()));
   if (kv::HasStopped(state->shard_state()))
@@ -165,20 +174,33 @@ void ViewService::UpdateDirectory(const Stream& stream, StreamState& stream_stat
     const PrincipalResult caller =
         ResolvePrincipal(stream.credentials(), environment_.logins, auth_store);
     if (!caller) stream_state.balancer_auth_version.reset();
-    const kv::User* const user =
-        caller && caller->has_value() ? auth_store.FindUser((*caller)->user) : nullptr;
-    is_trusted = user != nullptr && std::ranges::any_of(user->roles, [](const std::string& role) {
-                   return role == kBalancerRole || role == kv::AuthStore::kRoot;
-                 });
+    is_trusted =
+        caller && caller->has_value() && IsTrustedAsBalancer(auth_store.FindUser((*caller)->user));
   }
   if (!is_trusted) return environment_.balancers.Remove(&stream);
   environment_.balancers.Add(&stream,
                              {*stream_state.balancer_url, stream.client_connection()->host()});
 }
 
+// Releases before 2.2 announce only their URL.
+void ViewService::NoteIfUnconfirmed(const Stream& stream, const StreamState& stream_state,
+                                    const wire::View& view) const {
+  constexpr size_t kMaxNameBytes = 300;
+  const absl::string_view name = stream.Metadata(etcd::kBalancerNameKey).substr(0, kMaxNameBytes);
+  if (name.empty() && !stream_state.balancer_url) return;
+
+  const bool lacks_credentials = view.has_restriction() && !view.restriction().starting();
+  if (!name.empty() && !lacks_credentials) return environment_.balancers.RemoveUnconfirmed(&stream);
+  environment_.balancers.AddUnconfirmed(
+      &stream,
+      {EscapeForDisplay(name.empty() ? stream_state.balancer_url->ToString() : std::string(name)),
+       stream.client_connection()->host()});
+}
+
 void ViewService::PublishTo(Stream& stream, StreamState& stream_state, const Views& views) const {
   UpdateDirectory(stream, stream_state, views);
   wire::View view = SelectView(views, stream, stream_state);
+  NoteIfUnconfirmed(stream, stream_state, view);
   const shardpb::ShardState* const shard = views.state->shard_state();
   if (shard == nullptr || view.has_restriction()) {
     stream_state.published_map_version = stream_state.sent_map_version = 0;
@@ -238,6 +260,7 @@ void ViewService::OnDestroyed(Stream* stream) {
   const auto removed = streams_.extract({stream->client_connection(), stream});
   if (removed.empty()) return;
   environment_.balancers.Remove(stream);
+  environment_.balancers.RemoveUnconfirmed(stream);
   const std::string& host = removed.mapped().host;
   if (--stream_count_by_host_[host] == 0) stream_count_by_host_.erase(host);
 }

@@ -90,6 +90,9 @@ class ViewService final
                                       StreamState& stream_state) const;
   // Lists the caller in CallEnvironment::balancers for as long as it may receive clients.
   void UpdateDirectory(const Stream& stream, StreamState& stream_state, const Views& views) const;
+  // Tells that directory whether the caller is a balancer that cannot report what it has applied.
+  void NoteIfUnconfirmed(const Stream& stream, const StreamState& stream_state,
+                         const cluster::v1::View& view) const;
   void PublishTo(Stream& stream, StreamState& stream_state, const Views& views) const;
 
   bool HasStream(const ServerConnection* connection) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);

@@ -17,7 +17,7 @@ synod_library(kv
     shard/command_placement.cc shard/export.cc shard/import.cc shard/shard_record.cc
     shard/grant_fences.cc shard/placement.cc shard/rollback.cc shard/shard_commands.cc
     standby/standby.cc standby/standby_record.cc
-    change_feed.cc lease_reads.cc metadata_reads.cc repair_reads.cc
+    balancer_records.cc change_feed.cc lease_reads.cc metadata_reads.cc repair_reads.cc
     alarms.cc check_values.cc command_runner.cc probe_write.cc read_view.cc snapshot_view.cc
     shard_reads.cc state_machine.cc store_import.cc txn.cc
   DEPS

@@ -10,6 +10,7 @@
 #include "common/base/status_macros.h"
 #include "services/store/kv/auth/access.h"
 #include "services/store/kv/auth/logins.h"
+#include "services/store/kv/balancer_records.h"
 #include "services/store/kv/command/first_revision.h"
 #include "services/store/kv/lease/leases.h"
 #include "services/store/kv/mvcc/time_index.h"
@@ -307,6 +308,12 @@ absl::StatusOr<Result> CommandRunner::Handle(const StandbyRequest& request) {
   ASSIGN_OR_RETURN(Result result, ApplyStandbyRequest(request, writes_, state_));
   alarms_.set_standby(std::get<StandbyResponse>(result.response).state.is_read_only());
   return result;
+}
+
+absl::StatusOr<Result> CommandRunner::Handle(const BalancerRecordsRequest& request) {
+  if (!header_->is_internal()) return Reject(Error::kPermissionDenied);
+  ASSIGN_OR_RETURN(const BalancerRecordsResponse response, ChangeBalancerRecords(writes_, request));
+  return MakeResult(response);
 }
 
 }  // namespace synod::kv

@@ -104,6 +104,7 @@ class CommandRunner {
   absl::StatusOr<Result> Handle(const ShardRequest& request);
   absl::StatusOr<Result> Handle(const MarkTimeRequest& request);
   absl::StatusOr<Result> Handle(const StandbyRequest& request);
+  absl::StatusOr<Result> Handle(const BalancerRecordsRequest& request);
 
   const ClusterVersionRules& rules_;  // as of the start of the slot, for all of its commands
   WriteSet& writes_;

@@ -42,6 +42,7 @@ std::vector<std::string> Seeds() {
       kv::EncodeCommand(kv::TxnRequest{.compare = {{.key = "a", .range_end = "z"}}},
                         {.allowance = 9, .value_checks = {{1, {{0, "k"}}}}}),
       kv::EncodeCommand(kv::StandbyRequest{.changes = {{{"k", "v"}, 2, 2, 1}}, .leases = {{7, 9}}}),
+      kv::EncodeCommand(kv::BalancerRecordsRequest{1, {{"a", "b"}}}, {.ballot_round = 1}),
       kv::EncodeCommand(kv::MarkTimeRequest{{1, 20, 1, 10}, {3}}, {.ballot_round = 1}),
       kv::EncodeCommand(kv::RecordBackupRequest{{.unix_time_ms = 1, .revision = 2}}),
   };

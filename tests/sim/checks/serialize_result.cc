@@ -68,6 +68,7 @@ void AppendResponse(std::string&, const kv::RecordBackupResponse&) {}
 void AppendResponse(std::string&, const kv::ExtendLoginResponse&) {}
 void AppendResponse(std::string&, const kv::MarkTimeResponse&) {}
 void AppendResponse(std::string&, const kv::StandbyResponse&) {}
+void AppendResponse(std::string&, const kv::BalancerRecordsResponse&) {}
 
 void AppendResponse(std::string& out, const kv::RaiseClusterVersionResponse& response) {
   AppendNumber(out, response.version);

@@ -314,6 +314,7 @@ TYPED_TEST(ReflectionTest, ListsAndDescribesServices) {
                                           "v3electionpb.Election",
                                           "synod.cluster.v1.Cluster",
                                           "synod.cluster.v1.Standby",
+                                          "synod.cluster.v1.Balancers",
                                           "synod.sharding.v1.ShardPeer",
                                           "synod.sharding.v1.Shards",
                                           "synod.store.v1.Store",

@@ -45,7 +45,8 @@ enum class Kind : uint8_t {
   kExtendLogin = 26,
   kShard = 27,
   kMarkTime = 28,
-  kStandby = 29,  // Only a store of cluster version 2 or later can be a standby.
+  kStandby = 29,          // Only a store of cluster version 2 or later can be a standby.
+  kBalancerRecords = 30,  // Requires ClusterVersionRules::keeps_balancer_records.
 };
 
 template <class T>
@@ -67,6 +68,7 @@ constexpr Kind KindOf() {
   if constexpr (std::is_same_v<T, ShardRequest>) return Kind::kShard;
   if constexpr (std::is_same_v<T, MarkTimeRequest>) return Kind::kMarkTime;
   if constexpr (std::is_same_v<T, StandbyRequest>) return Kind::kStandby;
+  if constexpr (std::is_same_v<T, BalancerRecordsRequest>) return Kind::kBalancerRecords;
   if constexpr (std::is_same_v<T, EnableAuth>) return Kind::kEnableAuth;
   if constexpr (std::is_same_v<T, DisableAuth>) return Kind::kDisableAuth;
   if constexpr (std::is_same_v<T, AddUser>) return Kind::kAddUser;
@@ -332,6 +334,18 @@ void Fields(Codec& codec, Of<Codec, StandbyRequest>& request) {
   codec.List(request.changes);
   codec.Bool(request.is_partial);
   codec.List(request.leases);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, BalancerRecord>& record) {
+  codec.Bytes(record.name);
+  codec.Bytes(record.value);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, BalancerRecordsRequest>& request) {
+  codec.Number(request.new_version);
+  codec.List(request.records);
 }
 
 }  // namespace synod::kv

@@ -35,6 +35,7 @@ struct ResponseKinds {
     if constexpr (std::is_same_v<T, ShardResponse>) return 15;
     if constexpr (std::is_same_v<T, MarkTimeResponse>) return 16;
     if constexpr (std::is_same_v<T, StandbyResponse>) return 17;
+    if constexpr (std::is_same_v<T, BalancerRecordsResponse>) return 18;
   }
 };
 
@@ -156,6 +157,12 @@ void Fields(Codec& codec, Of<Codec, StandbyResponse>& response) {
 template <class Codec>
 void Fields(Codec& codec, Of<Codec, ShardResponse>& response) {
   codec.Bool(response.is_accepted);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, BalancerRecordsResponse>& response) {
+  codec.Bool(response.is_applied);
+  codec.Number(response.version);
 }
 
 }  // namespace

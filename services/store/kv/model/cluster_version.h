@@ -90,11 +90,16 @@ struct ClusterVersionRules {
   DedupLimits dedup{};
 
   bool compresses_values = false;  // Members may propose compressed values (value_compression.h).
-  bool protects_adopted_keys = false;  // Members apply api::ProtectAdoptedKey().
+  bool protects_adopted_keys = false;   // Members apply api::ProtectAdoptedKey().
+  bool keeps_balancer_records = false;  // Members may propose BalancerRecordsRequest.
 };
 
 inline constexpr ClusterVersionRules kVersion2Rules{
     .state_format = 14, .compresses_values = true, .protects_adopted_keys = true};
+inline constexpr ClusterVersionRules kVersion3Rules{.state_format = 15,
+                                                    .compresses_values = true,
+                                                    .protects_adopted_keys = true,
+                                                    .keeps_balancer_records = true};
 
 inline constexpr ClusterVersion kInitialClusterVersion = 1;
 // The version of a store that is restored from a backup. Without compression, it could exceed the

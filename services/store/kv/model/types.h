@@ -472,6 +472,23 @@ struct StandbyResponse {
   StandbyState state{};  // after the request
 };
 
+// See balancer_records.h.
+struct BalancerRecord {
+  std::string name{};
+  std::string value{};  // empty to erase the record
+};
+
+struct BalancerRecordsRequest {
+  // If not zero, the request has an effect only if it raises the version by one.
+  int64_t new_version = 0;
+  std::vector<BalancerRecord> records{};
+};
+
+struct BalancerRecordsResponse {
+  bool is_applied = false;
+  int64_t version = 0;  // after the request
+};
+
 // See CommandHeader::lease_grants.
 struct LeaseGrantId {
   int64_t lease = 0;
@@ -504,16 +521,17 @@ struct HashResponse {
 
 // The requests that are replicated through the log. Range requests and read-only transactions do
 // not go through the log.
-using Request =
-    std::variant<PutRequest, DeleteRangeRequest, TxnRequest, CompactRequest, AlarmRequest,
-                 LeaseGrantRequest, LeaseRevokeRequest, LeaseCheckpointRequest, AuthRequest,
-                 OpenSessionRequest, RaiseClusterVersionRequest, RecordBackupRequest,
-                 ExtendLoginRequest, ShardRequest, MarkTimeRequest, StandbyRequest>;
+using Request = std::variant<PutRequest, DeleteRangeRequest, TxnRequest, CompactRequest,
+                             AlarmRequest, LeaseGrantRequest, LeaseRevokeRequest,
+                             LeaseCheckpointRequest, AuthRequest, OpenSessionRequest,
+                             RaiseClusterVersionRequest, RecordBackupRequest, ExtendLoginRequest,
+                             ShardRequest, MarkTimeRequest, StandbyRequest, BalancerRecordsRequest>;
 using Response =
     std::variant<PutResponse, DeleteRangeResponse, TxnResponse, CompactResponse, AlarmResponse,
                  LeaseGrantResponse, LeaseRevokeResponse, LeaseCheckpointResponse, AuthResponse,
                  OpenSessionResponse, RaiseClusterVersionResponse, RecordBackupResponse,
-                 ExtendLoginResponse, ShardResponse, MarkTimeResponse, StandbyResponse>;
+                 ExtendLoginResponse, ShardResponse, MarkTimeResponse, StandbyResponse,
+                 BalancerRecordsResponse>;
 
 // Reasons why the state machine rejects a request. api/wire/error_table.h maps each to etcd's
 // status code and message. The numeric values are persisted in deduplication sessions, so

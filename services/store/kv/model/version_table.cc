@@ -7,7 +7,7 @@
 namespace synod::kv {
 namespace {
 
-constexpr std::array kRulesByVersion = {ClusterVersionRules(), kVersion2Rules};
+constexpr std::array kRulesByVersion = {ClusterVersionRules(), kVersion2Rules, kVersion3Rules};
 
 }  // namespace
 

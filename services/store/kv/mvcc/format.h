@@ -26,6 +26,8 @@
 //             "kv.fence." number       -> a slot (shard/grant_fences.h)
 //             "kv.standby"             -> the state of following etcd (standby/standby_record.h)
 //             "kv.staged." number      -> a part of etcd's next revision (standby/standby.h)
+//             "kv.balancer_version", "kv.balancers." name
+//                                      -> what the balancers share (balancer_records.h)
 //             "kv.time." revision      -> a time mark (time_index.h)
 //
 // Values are stored in the engine's value log, and versions hold their addresses.

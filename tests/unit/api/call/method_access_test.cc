@@ -109,6 +109,12 @@ constexpr AccessCase kCases[] = {
     {kGetPhase, Effect::kLogin},
     {kMirror, Effect::kChange},
     {kSwitch, Effect::kChange},
+    {kGetSettings, Effect::kLogin},
+    {kListBalancers, Effect::kRead},
+    {kGetRoutes, Effect::kRead},
+    {kChangeSettings, Effect::kChange},
+    {kReportBalancer, Effect::kChange},
+    {kCheckOperator, Effect::kLogin, R"({"name":"root","password":"pass"})"},
     {kAddShard, Effect::kChange},
     {kRemoveShard, Effect::kChange},
     {kStartMove, Effect::kChange},
@@ -140,7 +146,10 @@ std::string EncodeRequest(const AccessCase& test_case) {
 
 class MethodAccessTest : public AuthFixture {
  protected:
-  MethodAccessTest() { node_.Apply(kv::LeaseGrantRequest{7, 60}); }
+  MethodAccessTest() {
+    node_.Apply(kv::RaiseClusterVersionRequest{kv::kNewestClusterVersion});
+    node_.Apply(kv::LeaseGrantRequest{7, 60});
+  }
 
   // Sends the test case's request. Returns "served" on success and the error text on failure. For a
   // rejected watch, the error text is the cancel_reason field.

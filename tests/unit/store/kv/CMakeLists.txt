@@ -1,7 +1,7 @@
 synod_test(kv_test
   SOURCES
     alarms_test.cc cluster_version_test.cc reference_model_test.cc response_size_test.cc
-    state_machine_test.cc txn_test.cc
+    balancer_records_test.cc state_machine_test.cc txn_test.cc
     auth/access_test.cc auth/auth_store_test.cc
     command/command_test.cc command/validate_test.cc
     dedup/dedup_eviction_test.cc dedup/dedup_request_id_test.cc dedup/dedup_session_test.cc

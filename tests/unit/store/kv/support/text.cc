@@ -97,6 +97,11 @@ std::string Text(const StandbyResponse& response) {
   return response.is_applied ? "applied" : "not applied";
 }
 
+std::string Text(const BalancerRecordsResponse& response) {
+  return absl::StrCat(response.is_applied ? "applied" : "not applied", ", version ",
+                      response.version);
+}
+
 std::string Text(const ShardResponse& response) {
   return response.is_accepted ? "accepted" : "not accepted";
 }

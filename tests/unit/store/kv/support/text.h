@@ -28,6 +28,7 @@ std::string Text(const RecordBackupResponse& response);
 std::string Text(const ShardResponse& response);
 std::string Text(const MarkTimeResponse& response);
 std::string Text(const StandbyResponse& response);
+std::string Text(const BalancerRecordsResponse& response);
 std::string Text(const Result& result);
 std::string Text(const Change& change);
 
